@@ -71,7 +71,8 @@ async fn pull_with_timeout(
     };
     let outcome = timeout(state.config.pull_timeout, pull).await;
     outcome.unwrap_or_else(|_| {
-        let (noun, digest) = (state.content.noun(), artifact.digest.short());
+        let noun = state.content.noun();
+        let digest = artifact.digest.short();
         Err(ArtifactError::Unavailable(format!("pulling {noun} {digest} took over {:?}", state.config.pull_timeout)))
     })
 }

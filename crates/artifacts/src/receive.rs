@@ -143,12 +143,15 @@ pub(crate) fn disk_failed(error: &std::io::Error) -> ArtifactError {
 }
 
 fn store_full(content: StoreContent) -> ArtifactError {
-    let (noun, section, advice) = (content.noun(), content.section(), content.advice());
+    let noun = content.noun();
+    let section = content.section();
+    let advice = content.advice();
     ArtifactError::Unavailable(format!("this node's {noun} store is full: {advice} or raise {section}.max-total"))
 }
 
 fn no_disk_space(content: StoreContent) -> ArtifactError {
-    let (section, advice) = (content.section(), content.advice());
+    let section = content.section();
+    let advice = content.advice();
     ArtifactError::Unavailable(format!(
         "this node's disk is almost full, and the rest is for the catalog ({section}.reserve): {advice} that are not \
          needed, or enlarge the disk"
@@ -157,6 +160,7 @@ fn no_disk_space(content: StoreContent) -> ArtifactError {
 
 fn too_large(limits: StreamLimits) -> ArtifactError {
     let StreamLimits { max_bytes, content, .. } = limits;
-    let (noun, section) = (content.noun(), content.section());
+    let noun = content.noun();
+    let section = content.section();
     ArtifactError::TooLarge(format!("an {noun} has at most {max_bytes} bytes ({section}.max-{noun})"))
 }

@@ -62,8 +62,8 @@ impl CacheControl {
         parsed
     }
 
-    /// From a request whose wishes the route ignores. Only `no-store` counts: it does not change the client's reply, but
-    /// keeps that from others (RFC 9111, 5.2.1.5).
+    /// From a request whose wishes the route ignores. Only `no-store` counts: it does not change the client's reply,
+    /// but keeps that from others (RFC 9111, 5.2.1.5).
     pub(crate) fn from_ignored_request(headers: &HeaderMap) -> Self {
         let no_store = headers.contains_key(header::CACHE_CONTROL) && Self::from_request(headers).no_store;
         Self { no_store, ..Self::default() }

@@ -7,8 +7,8 @@ use onrush_types::{Digest, FunctionName, NodeId, Qualifier};
 /// Maximum number of attempts that are remembered.
 const MAX_HISTORY: usize = 8;
 
-/// Stands for "at once" where a time is expected. With the time itself, a call would wait for as long as the clock of the
-/// node that accepted it is ahead of the leader's.
+/// Stands for "at once" where a time is expected. With the time itself, a call would wait for as long as the clock of
+/// the node that accepted it is ahead of the leader's.
 pub const AT_ONCE: u64 = 0;
 
 /// How much the clocks of two nodes may differ without a correction, in milliseconds.
@@ -223,8 +223,8 @@ impl CallRecord {
         self.accepted_ms.saturating_add(self.policy.max_age_ms)
     }
 
-    /// Remembers a failed attempt, or a refusal. Equal refusals in a row are one note, so that they do not replace those
-    /// of attempts.
+    /// Remembers a failed attempt, or a refusal. Equal refusals in a row are one note, so that they do not replace
+    /// those of attempts.
     pub(crate) fn add_note(&mut self, at_ms: u64, why: &str, is_refusal: bool) {
         let why: String = why.chars().take(200).collect();
         if is_refusal && self.history.last().is_some_and(|last| last.why == why) {

@@ -156,7 +156,8 @@ pub(crate) struct WaitingRow<'a> {
 impl<'a> WaitingRow<'a> {
     fn parse(key: &'a Key, entry: &'a Entry) -> Option<Self> {
         let mut parts = key.as_str().split('/').skip(1);
-        let (namespace, receiver) = (parts.next()?, parts.next()?);
+        let namespace = parts.next()?;
+        let receiver = parts.next()?;
         let due_ms = u64::from_str_radix(parts.next()?, 16).ok()?;
         let id = parts.next()?.parse().ok()?;
         let order = std::str::from_utf8(&entry.value).ok().filter(|text| !text.is_empty());
@@ -206,7 +207,8 @@ impl<'a> CallsView<'a> {
         Ok(Some((T::decode(&entry.value)?, entry.revision)))
     }
 
-    /// The entries whose keys begin with this prefix, in their order. They are found one after the other, and not copied.
+    /// The entries whose keys begin with this prefix, in their order. They are found one after the other, and not
+    /// copied.
     pub(crate) fn entries(self, prefix: &str) -> impl Iterator<Item = (&'a Key, &'a Entry)> + use<'a> {
         self.entries_from(prefix, key(prefix.to_owned()))
     }

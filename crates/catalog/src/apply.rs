@@ -1,8 +1,9 @@
 //! The state machine: how a command changes the catalog. Pure, total and deterministic: no clock, no randomness, no
 //! hash map's order; a violated rule is an outcome, never an error (P10).
 //!
-//! A refusal's text is part of the replicated state (`Catalog::requests`). Changing one makes two builds store
-//! different outcomes for the same entry while a cluster is upgraded.
+//! Whether a command is refused, and with which code, must be the same in all builds that share a cluster. The text of
+//! a refusal is stored with it (`Catalog::requests`), but no rule reads it, so builds may word it differently.
+//! The golden files of `proto` contain a few of these texts.
 
 use std::sync::Arc;
 
@@ -97,7 +98,7 @@ impl Catalog {
             }
             Command::RemoveRoute { name } => self.remove_route(name),
             Command::AddToken { name, hash, grant, life_ms, rate } => {
-                self.add_token(name, (*hash, grant, *rate), *life_ms, proposal.at_ms)
+                self.add_token(name, *hash, grant, *rate, *life_ms, proposal.at_ms)
             }
             Command::RemoveToken { name } => self.remove_token(name),
             Command::SetSecret { name, value } => self.set_secret(name, value, proposal.at_ms),

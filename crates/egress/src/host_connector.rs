@@ -68,7 +68,7 @@ impl HostConnector {
         connect_to_any(self.resolver.resolve(host, port).await, &self.rules).await
     }
 
-    /// Checks a host without connecting to it. A name that cannot be resolved is no error, because it may be later.
+    /// Checks a host without connecting to it. A name that cannot be resolved is accepted: it may resolve later.
     ///
     /// # Errors
     /// [`ConnectError::Forbidden`] if functions may reach none of its addresses.

@@ -80,7 +80,7 @@ pub(crate) async fn match_route(cluster: &ClusterContext, parts: &Parts) -> Resu
     let rewritten = filters.path(&path, target.query(), |name| matched.parameter(name))?;
     let entry = matched.entry;
     let function_uri = match rewritten {
-        // Any path can be rewritten to `/`, such as those of a single-page application. It is no prefix then.
+        // Any path can be rewritten to `/`, such as those of a single-page application. It is not a prefix then.
         Some(new) if new.path() != "/" || entry.replaces_prefix => FunctionUri::without_prefix(&path, new),
         Some(new) => FunctionUri::new(new),
         None => FunctionUri::new(target.into_owned()),
@@ -189,7 +189,8 @@ impl MatchedRoute {
             remove_unchecked_token(cluster, &mut parts.headers, &self.filters);
         }
         let target = resolve_route_target(cluster, &self.entry, admitted.qualifier)?;
-        let (entry, filters) = (&*self.entry, &*self.filters);
+        let entry = &*self.entry;
+        let filters = &*self.filters;
         let route = Some(RouteContext { entry, filters, reply_context: &mut self.reply_context, admitted });
         let call = FunctionCall { target, function_uri: self.function_uri.clone(), parts, body, route };
         Ok(call_function(gateway, client, call, log).await?)

@@ -137,8 +137,8 @@ impl KeySpace {
             is_exceeded.then(|| {
                 let owner = namespace.map_or_else(|| "the cluster".to_owned(), |name| format!("namespace {name}"));
                 let message = format!(
-                    "the key-value stores of {owner} are full: this needs {needed} of {limit} bytes. Delete keys, or let \
-                     them expire"
+                    "the key-value stores of {owner} are full: this needs {needed} of {limit} bytes. Delete keys, or \
+                     let them expire"
                 );
                 Outcome::Refused { code: Code::TooLarge, message }
             })
@@ -149,8 +149,8 @@ impl KeySpace {
 /// Why a namespace has no space for content of this size in all.
 pub fn exceeded_content_quota(namespace: &Label, needed: u64, limit: u64) -> String {
     format!(
-        "the objects of namespace {namespace} are at their limit: this needs {needed} of {limit} bytes. Delete objects, or \
-         let them expire"
+        "the objects of namespace {namespace} are at their limit: this needs {needed} of {limit} bytes. Delete \
+         objects, or let them expire"
     )
 }
 

@@ -214,7 +214,7 @@ fn accepts(listener: IpAddr, ip: IpAddr) -> bool {
     listener.is_ipv4() == ip.is_ipv4() || (listener.is_ipv6() && listener.is_unspecified())
 }
 
-/// Whether a seed on the loopback interface was meant: it is no name that just resolves there.
+/// Whether a seed on the loopback interface was meant: it is not a name that just resolves there.
 fn is_loopback_intended(seed: &str) -> bool {
     let host = seed.rsplit_once(':').map_or(seed, |(host, _)| host);
     host == "localhost" || parse_ip(host).is_some()

@@ -57,7 +57,8 @@ pub(crate) fn build_call_queue(
 
 /// The webhooks of the cluster, whose secrets are in its catalog.
 pub(crate) fn build_webhooks(base: &NodeBase, context: &NodeContext, calls: &Arc<CallQueue>) -> Arc<Webhooks> {
-    let (vault, catalog) = (base.vault(), context.catalog.clone());
+    let vault = base.vault();
+    let catalog = context.catalog.clone();
     let read_secret = move |name: &SecretName| open_secret(&vault, &catalog.borrow(), name);
     Webhooks::new(calls.clone(), Arc::new(read_secret))
 }

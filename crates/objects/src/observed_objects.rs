@@ -305,7 +305,7 @@ mod tests {
         assert!(calls(&bench).await.is_empty());
         bench.observed.put(&name("in/a"), photo()).await.unwrap();
         assert!(bench.observed.put_if(&name("in/a"), photo(), ObjectCondition::Absent).await.is_err());
-        assert_eq!(calls(&bench).await.len(), 1, "a refused upload is no event");
+        assert_eq!(calls(&bench).await.len(), 1, "a refused upload is not an event");
         assert_eq!(bench.observed.delete(&name("in/a")).await, Ok(true));
         assert_eq!(bench.observed.delete(&name("in/a")).await, Ok(false));
         let calls = calls(&bench).await;

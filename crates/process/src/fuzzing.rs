@@ -56,8 +56,8 @@ pub fn check_reply(bytes: &[u8]) {
     runtime_api::describe_error(bytes);
 }
 
-/// Seeds for [`check_package`]: a valid package, one with a file outside of it, one with links, and one that exceeds the
-/// limit unpacked.
+/// Seeds for [`check_package`]: a valid package, one with a file outside of it, one with links, and one that exceeds
+/// the limit unpacked.
 pub fn package_seeds() -> Vec<Vec<u8>> {
     let create_zip = |entries: &[(&str, &[u8])]| {
         let mut zip = ZipWriter::new(std::io::Cursor::new(Vec::new()));

@@ -10,8 +10,8 @@ use onrush_seams::{Entropy as _, OsEntropy};
 use openraft::{AsyncRuntime, OptionalSend, TokioRuntime};
 use rand_core::{Error, RngCore, impls};
 
-/// openraft gives an append one heartbeat interval, which is too short for a large one over a long distance. So its time
-/// limits are at least this long, and `PeerClient` has its own.
+/// openraft gives an append one heartbeat interval, which is too short for a large one over a long distance. So its
+/// time limits are at least this long, and `PeerClient` has its own.
 pub(crate) const MIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// tokio, with the random numbers of the rest of the process.

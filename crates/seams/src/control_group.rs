@@ -57,9 +57,11 @@ fn membership<'a>(line: &'a str, controller: Option<&str>) -> Option<&'a str> {
 fn mount_of(line: &str, controller: Option<&str>) -> Option<(PathBuf, PathBuf)> {
     let (place, kind) = line.split_once(" - ")?;
     let mut place = place.split(' ').skip(3);
-    let (root, mount) = (place.next()?, place.next()?);
+    let root = place.next()?;
+    let mount = place.next()?;
     let mut kind = kind.split(' ');
-    let (name, options) = (kind.next()?, kind.nth(1)?);
+    let name = kind.next()?;
+    let options = kind.nth(1)?;
     let fits = match controller {
         None => name == "cgroup2",
         Some(wanted) => name == "cgroup" && options.split(',').any(|option| option == wanted),

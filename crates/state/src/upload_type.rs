@@ -39,8 +39,8 @@ const BEGINNING_BYTES: usize = 12;
 
 /// Chooses the type of an upload, and returns it with the complete body.
 ///
-/// A signed type wins over the client's, and a pattern such as `image/*` must match the latter. Clients that do not know
-/// the type send none or `application/octet-stream`; then the first bytes of the file decide.
+/// A signed type wins over the client's, and a pattern such as `image/*` must match the latter. Clients that do not
+/// know the type send none or `application/octet-stream`; then the first bytes of the file decide.
 pub(crate) async fn choose_type(
     signed: Option<&str>,
     sent: Option<&str>,

@@ -118,7 +118,8 @@ impl StateMachine for KeySpaceState {
     }
 
     fn write_changes(&self, previous: &Self, rows: &mut RowBatch) {
-        let (old, new) = (&previous.keys, &self.keys);
+        let old = &previous.keys;
+        let new = &self.keys;
         if (old.revision, old.time_ms) != (new.revision, new.time_ms) {
             let head = KeySpaceHead { revision: new.revision, time_ms: new.time_ms };
             rows.put(vec![HEAD], encode_stored(VERSION, &head));

@@ -34,8 +34,7 @@ impl AliasTarget {
         Self::Versions(vec![WeightedVersion { version, weight: 1 }])
     }
 
-    /// What is wrong with the target by itself; none means that it may be committed. The text becomes part of the
-    /// replicated outcome of a refused command: builds that run at the same time must produce the same one.
+    /// What is wrong with the target by itself; none means that it may be committed.
     pub fn problem(&self) -> Option<String> {
         let Self::Versions(shares) = self else { return None };
         let different: BTreeSet<_> = shares.iter().map(|share| share.version).collect();

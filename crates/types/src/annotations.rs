@@ -1,5 +1,5 @@
-//! Annotations: data that clients keep with a function, a version, a release or an alias. The platform ignores it, apart
-//! from the names that programs know from the AWS Lambda API.
+//! Annotations: data that clients keep with a function, a version, a release or an alias. The platform ignores it,
+//! apart from the names that programs know from the AWS Lambda API.
 
 use std::collections::BTreeMap;
 

@@ -111,8 +111,7 @@ impl Protocol {
 }
 
 impl FromStr for EgressRule {
-    /// What is wrong and what is allowed. The text becomes part of the replicated outcome of a refused deploy: builds
-    /// that run at the same time must produce the same one.
+    /// What is wrong and what is allowed.
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -125,7 +124,7 @@ impl FromStr for EgressRule {
         }
         let authority = rest.strip_suffix('/').unwrap_or(rest);
         if authority.contains(['/', '?', '#', '@']) {
-            return Err("is a host and perhaps a port; no path, no query, no user".to_owned());
+            return Err("expected a host and an optional port, without a path, query or user".to_owned());
         }
         let (host, port) = match authority.rfind(':').filter(|at| authority.rfind(']').is_none_or(|end| end < *at)) {
             Some(at) => (&authority[..at], Some(&authority[at + 1..])),
@@ -140,7 +139,10 @@ impl FromStr for EgressRule {
             }
             Some("*") => Vec::new(),
             Some(port) => {
-                vec![parse_port(port).ok_or_else(|| format!("{port:?} is no port: 1 to 65535, or * for every one"))?]
+                vec![
+                    parse_port(port)
+                        .ok_or_else(|| format!("invalid port {port:?}: expected 1 to 65535, or * for all"))?,
+                ]
             }
         };
         Ok(Self { protocol: Protocol::of_scheme(scheme), host: parse_host(host)?, ports })
@@ -158,7 +160,7 @@ fn parse_host(host: &str) -> Result<HostPattern, String> {
     }
     if host.starts_with('[') {
         let address = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or_default();
-        address.parse::<Ipv6Addr>().map_err(|_| format!("{host:?} is no IPv6 address"))?;
+        address.parse::<Ipv6Addr>().map_err(|_| format!("{host:?} is not an IPv6 address"))?;
         return Ok(HostPattern::Exact(normalize_host(host)));
     }
     let wildcard = host.strip_prefix("*.");
@@ -171,7 +173,7 @@ fn parse_host(host: &str) -> Result<HostPattern, String> {
         has_valid_bytes && (1..=63).contains(&label.len())
     };
     if name.len() > 253 || !name.strip_suffix('.').unwrap_or(name).split('.').all(is_label) {
-        return Err(format!("{host:?} is no name of a host; one with other letters is written as xn--..."));
+        return Err(format!("{host:?} is not a host name; write international names as xn--..."));
     }
     let name = normalize_host(name);
     Ok(if wildcard.is_some() { HostPattern::Subdomains(format!(".{name}")) } else { HostPattern::Exact(name) })
@@ -257,19 +259,19 @@ mod tests {
             ("ftp://a.example", "\"ftp\" has no default port"),
             ("TCP://a.example:1", "lower-case"),
             ("://a.example:1", "not a scheme"),
-            ("https://a.example/path", "no path"),
-            ("https://user@a.example", "no user"),
-            ("https://a.example:0", "no port"),
-            ("https://a.example:+80", "no port"),
-            ("https://a.example:", "no port"),
+            ("https://a.example/path", "without a path"),
+            ("https://user@a.example", "or user"),
+            ("https://a.example:0", "invalid port"),
+            ("https://a.example:+80", "invalid port"),
+            ("https://a.example:", "invalid port"),
             ("https://a.*.example", "first label"),
             ("https://a*.example", "first label"),
-            ("https://*.", "no name"),
-            ("https://", "no name"),
-            ("https://a..example", "no name"),
+            ("https://*.", "not a host name"),
+            ("https://", "not a host name"),
+            ("https://a..example", "not a host name"),
             ("https://ä.example", "xn--"),
-            ("https://[::1", "no IPv6"),
-            ("https://[a]", "no IPv6"),
+            ("https://[::1", "not an IPv6"),
+            ("https://[a]", "not an IPv6"),
         ] {
             let why = text.parse::<EgressRule>().unwrap_err();
             assert!(why.contains(word), "{text:?}: {why}");

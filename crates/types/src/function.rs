@@ -141,8 +141,7 @@ impl FunctionSpec {
     /// All problems of the spec; empty means that it may be committed.
     ///
     /// Checked before a command is proposed *and* inside `apply`, so that no replica ever stores a spec that its
-    /// worker cannot run. The texts become part of the replicated outcome of a refused command: builds that run at the
-    /// same time must produce the same ones.
+    /// worker cannot run.
     pub fn problems(&self) -> Vec<SpecProblem> {
         let mut problems = Vec::new();
         let mut check = |ok: bool, field, why: String| {

@@ -9,15 +9,14 @@ use serde::{Deserialize, Serialize};
 #[serde(try_from = "String", into = "String")]
 pub struct Label(Arc<str>);
 
-/// The text is not a label. The messages become part of the replicated outcome of refused commands: builds that run at
-/// the same time must produce the same ones.
+/// The text is not a label.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LabelError {
     /// Empty, or over 63 bytes.
     #[error("a name has 1 to 63 characters; {0:?} has {1}")]
     Length(String, usize),
     /// A character that labels must not contain, or `-` at an end.
-    #[error("{0:?} is no name: use a-z, 0-9 and '-' (not at the ends), like \"thumbnail-2\"")]
+    #[error("{0:?} is not a valid name: use a-z, 0-9 and '-' (not at the ends), like \"thumbnail-2\"")]
     Form(String),
 }
 

@@ -82,8 +82,7 @@ pub struct RouteProblem {
     pub why: String,
 }
 
-/// Why two routes cannot exist at the same time. The texts become part of the replicated outcome of a refused command:
-/// builds that run at the same time must produce the same ones.
+/// Why two routes cannot exist at the same time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RouteConflict {
     /// Some requests match both, and neither is more specific.

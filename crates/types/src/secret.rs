@@ -55,8 +55,7 @@ impl SecretName {
         variable(self.name.as_str())
     }
 
-    /// Why a secret cannot have this name; none if it can. The text becomes part of the replicated outcome of a
-    /// refused command: builds that run at the same time must produce the same one.
+    /// Why a secret cannot have this name; none if it can.
     pub fn problem(&self) -> Option<String> {
         name_problem(&self.name)
     }

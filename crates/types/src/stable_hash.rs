@@ -1,5 +1,5 @@
 //! Hashes that are the same on every node and in every release, so that nodes decide alike without asking each other.
-//! They are no protection against chosen collisions.
+//! They do not protect against chosen collisions.
 
 /// FNV-1a over the bytes, followed by [`mix_bits`]. Nodes of different releases have to compute the same value: do not
 /// change it.

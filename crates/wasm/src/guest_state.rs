@@ -1,5 +1,5 @@
-//! The cluster's state, as functions reach it: `wasi:keyvalue`, Spin's interfaces for key-value stores, `wasi:blobstore`
-//! for objects, and HTTP requests to an address that exists only inside of the node.
+//! The cluster's state, as functions reach it: `wasi:keyvalue`, Spin's interfaces for key-value stores,
+//! `wasi:blobstore` for objects, and HTTP requests to an address that exists only inside of the node.
 mod bucket; // an open key-value store
 mod compare_and_swap;
 mod container; // an open object store

@@ -48,7 +48,8 @@ impl StepData {
 
     /// The stored form is that of a request without an address.
     pub(crate) fn encode(&self) -> Bytes {
-        let (method, uri) = (String::new(), String::new());
+        let method = String::new();
+        let uri = String::new();
         StoredRequest { method, uri, headers: self.headers(), event_arn: None, body: self.body.clone() }.encode()
     }
 

@@ -22,7 +22,7 @@ impl Guest for Hello {
         let (response, _sent) = Response::new(Fields::new(), Some(body), no_trailers);
         wit_bindgen::spawn_local(async move {
             let text = format!("Hello from Onrush 0.3 at {authority}!\n");
-            // Nobody is left to tell if the caller has gone.
+            // An error means that the caller has disconnected.
             let _unwritten = writer.write_all(text.into_bytes()).await;
         });
         Ok(response)

@@ -196,7 +196,8 @@ fn letter_filter(context: &CommandContext, args: &LetterArgs, namespace: &str) -
         return Ok(DeadLetterFilter { id: name.clone(), reason, ..DeadLetterFilter::default() });
     }
     let name = parse_function_name(name, context.namespace.as_deref())?;
-    let (namespace, function) = (name.namespace.to_string(), name.name.to_string());
+    let namespace = name.namespace.to_string();
+    let function = name.name.to_string();
     Ok(DeadLetterFilter { namespace, function, reason, id: String::new() })
 }
 
@@ -209,7 +210,7 @@ async fn find_letters(context: &CommandContext, args: &LetterArgs) -> Result<(Ve
         if call.state != "dead" {
             return Err(CliError::new(
                 Code::NotFound,
-                format!("the call {} is no dead letter: {}", call.id, call.state),
+                format!("the call {} is not a dead letter: {}", call.id, call.state),
             ));
         }
         return Ok((vec![call], false));

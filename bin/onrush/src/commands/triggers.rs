@@ -170,7 +170,8 @@ async fn set_triggers(
 
 fn report(wanted: &[&ManifestTrigger], present: &[&Trigger]) -> Result<(), CliError> {
     for ManifestTrigger { name, function, spec } in wanted {
-        let (kind, event) = (kind_name(spec.source.kind()), describe_source(&spec.source));
+        let kind = kind_name(spec.source.kind());
+        let event = describe_source(&spec.source);
         output::print_line(format_args!("set {kind} {name}: {event} starts {function}"))?;
     }
     let names: BTreeSet<_> = wanted.iter().map(|trigger| trigger.name.as_str()).collect();

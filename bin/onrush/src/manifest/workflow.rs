@@ -60,7 +60,7 @@ mod tests {
     fn errors_name_the_table_and_the_step() {
         for (text, words) in [
             ("[workflow.order]\nsteps = ['a', 'c']", ["[workflow.order]: steps[1]: ", "the manifest has a, b"]),
-            ("[workflow.Order]\nsteps = ['a']", ["[workflow.Order]: ", "is no name"]),
+            ("[workflow.Order]\nsteps = ['a']", ["[workflow.Order]: ", "is not a valid name"]),
             ("[workflow.order]\nsteps = []", ["[workflow.order]: ", "expected 1 to 100 steps"]),
             ("[workflow.order]\nsteps = 'a'", ["line 6", "a list: [\"a\"]"]),
             ("[workflow.order]\nsteps = [{ eahc = 'a' }]", ["line 6", "did you mean `each`?"]),

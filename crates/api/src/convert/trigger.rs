@@ -35,7 +35,7 @@ pub(crate) fn trigger_to_wire(trigger: &TriggerStatus) -> v1::Trigger {
         function: trigger.function.name.to_string(),
         name: trigger.name.to_string(),
         kind: trigger.spec.source.kind().to_owned(),
-        // Fails only for maps whose keys are no text, which triggers do not have.
+        // Fails only for maps whose keys are not text, which triggers do not have.
         spec: serde_json::to_string(&trigger.spec).unwrap_or_default(),
         paused: trigger.is_paused,
         next_ms: trigger.next_ms,

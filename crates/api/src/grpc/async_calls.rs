@@ -43,7 +43,8 @@ impl Calls for GrpcService {
             let body = body.collect(self.0.config.max_call_body).await;
             let body = body.map_err(|error| ApiError::new(error.code, error.message))?;
             let node = head.headers.get(NODE).and_then(|node| node.to_str().ok()).unwrap_or_default().to_owned();
-            let (status, headers) = (head.status.as_u16().into(), headers_to_wire(&head.headers));
+            let status = head.status.as_u16().into();
+            let headers = headers_to_wire(&head.headers);
             Some(InvokeReply { status, headers, body, invocation: id.to_string(), node })
         } else {
             None

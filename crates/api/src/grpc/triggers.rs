@@ -33,7 +33,8 @@ impl Triggers for GrpcService {
         request: Request<PauseScheduleRequest>,
     ) -> Result<Response<PauseScheduleReply>, Status> {
         let PauseScheduleRequest { namespace, name, paused } = request.into_inner();
-        let (namespace, name) = (convert::namespace(&namespace)?, convert::field("name", &name)?);
+        let namespace = convert::namespace(&namespace)?;
+        let name = convert::field("name", &name)?;
         self.0.set_schedule_paused(namespace, name, paused).await?;
         Ok(Response::new(PauseScheduleReply {}))
     }

@@ -50,7 +50,8 @@ impl Webhooks {
     pub fn find(&self, path: &str) -> Option<Webhook> {
         let name = path.strip_prefix(PREFIX)?;
         let (name, namespace) = name.split_once('.').unwrap_or((name, DEFAULT_NAMESPACE));
-        let (name, namespace) = (name.parse::<Label>().ok()?, namespace.parse::<Label>().ok()?);
+        let name = name.parse::<Label>().ok()?;
+        let namespace = namespace.parse::<Label>().ok()?;
         let catalog = self.queue.parts.catalog.borrow();
         let (function, trigger) = catalog.trigger(&namespace, &name)?;
         let spec = trigger.spec.webhook()?.clone();
@@ -114,7 +115,8 @@ fn check_signature(
             signature.is_some_and(|signature| is_signed(secret.as_bytes(), &[body], &signature))
         }
         WebhookFormat::Standard => {
-            let (id, time) = (require("webhook-id")?, require("webhook-timestamp")?);
+            let id = require("webhook-id")?;
+            let time = require("webhook-timestamp")?;
             if time.parse::<u64>().ok().is_none_or(|time| time.abs_diff(now) > TOLERANCE_SECONDS) {
                 return Err("the signature is too old, or a clock is wrong".to_owned());
             }

@@ -154,7 +154,7 @@ impl Catalog {
 /// What is wrong with an alias, apart from the versions that exist.
 fn alias_problem(alias: &Label, target: &AliasTarget, annotations: Option<&Annotations>) -> Option<String> {
     if alias.as_str().parse() != Ok(Qualifier::Alias(alias.clone())) {
-        return Some("is no name for one: a number is a version, and latest the newest one".to_owned());
+        return Some("invalid name: a number means a version, and latest means the newest one".to_owned());
     }
     let annotations = || annotations.and_then(annotation_problem).map(|why| format!("annotations: {why}"));
     target.problem().map(|why| format!("\"{target}\" {why}")).or_else(annotations)

@@ -14,7 +14,9 @@ impl Catalog {
     pub(super) fn add_token(
         &mut self,
         name: &Label,
-        (hash, grant, rate): (Digest, &Grant, Option<Rate>),
+        hash: Digest,
+        grant: &Grant,
+        rate: Option<Rate>,
         life_ms: u64,
         at_ms: u64,
     ) -> Result<Effect, CodedError> {
@@ -41,7 +43,8 @@ impl Catalog {
             self.tokens.remove(name);
         }
         let expires_ms = at_ms.saturating_add(life_ms);
-        let (name, grant) = (name.clone(), grant.clone());
+        let name = name.clone();
+        let grant = grant.clone();
         let token = TokenRecord { name: name.clone(), hash, grant, created_ms: at_ms, expires_ms, rate };
         self.tokens.insert(name, Arc::new(token));
         Ok(Effect::Changed(Outcome::Done))
@@ -58,7 +61,7 @@ impl Catalog {
     pub(super) fn use_token(&mut self, name: &Label, at_ms: u64) -> Result<(), CodedError> {
         let token = self.tokens.get(name).filter(|token| at_ms < token.expires_ms);
         let Some(Grant::Join(uses @ 1..)) = token.map(|token| &token.grant) else {
-            let why = format!("the token {name} lets no more nodes in; `onrush token create --join` makes another");
+            let why = format!("the token {name} admits no more nodes; `onrush token create --join` creates another");
             return Err(refuse(Code::Unauthenticated, why));
         };
         let grant = Grant::Join(uses - 1);

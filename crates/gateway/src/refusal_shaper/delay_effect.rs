@@ -2,8 +2,8 @@
 //!
 //! Clients that retry after each reply (a closed loop) are slowed by a delay. In a flood of many independent clients
 //! (an open loop) a delay changes nothing, and costs a timer and a second wake-up for each refusal. Both look alike
-//! while every delay is at its maximum, so delays are suspended then: if the rate of refusals stays as it was, the flood
-//! is an open loop, and if it rises, delays resume at once.
+//! while every delay is at its maximum, so delays are suspended then: if the rate of refusals stays as it was, the
+//! flood is an open loop, and if it rises, delays resume at once.
 
 use std::time::Duration;
 

@@ -11,7 +11,7 @@ use crate::{FormatError, internal};
 const ROW: &str = "TriggerRow";
 
 fn encode_spec(spec: &TriggerSpec) -> String {
-    // Fails only for maps whose keys are no text, which triggers do not have.
+    // Fails only for maps whose keys are not text, which triggers do not have.
     serde_json::to_string(spec).unwrap_or_default()
 }
 

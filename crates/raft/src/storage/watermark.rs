@@ -6,8 +6,8 @@
 
 use crate::raft_types::{LeaderId, LogId, Vote};
 
-/// The file has two slots that are written in turn, so that a torn write leaves the other one intact. File systems write
-/// whole pages, and most disks whole sectors of this size, so each slot has its own.
+/// The file has two slots that are written in turn, so that a torn write leaves the other one intact. File systems
+/// write whole pages, and most disks whole sectors of this size, so each slot has its own.
 const SLOT_DISTANCE: u64 = 4_096;
 /// Slots begin at multiples of this. Older builds had two neighbouring ones, and read all of them.
 const SLOT_BYTES: usize = 512;

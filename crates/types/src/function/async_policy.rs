@@ -59,8 +59,7 @@ impl AsyncPolicy {
 }
 
 impl FromStr for CallDestination {
-    /// What is wrong and what is expected. The text becomes part of the replicated outcome of a refused deploy: builds
-    /// that run at the same time must produce the same one.
+    /// What is wrong and what is expected.
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {

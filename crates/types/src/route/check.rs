@@ -25,8 +25,7 @@ impl RouteSpec {
     /// parameters, and the catalog whether the function exists.
     ///
     /// Checked before a command is proposed *and* inside `apply`, so that no replica ever stores a route that its
-    /// gateway cannot match. The texts become part of the replicated outcome of a refused command: builds that run at
-    /// the same time must produce the same ones.
+    /// gateway cannot match.
     pub fn problems(&self) -> Vec<RouteProblem> {
         let mut problems = Vec::new();
         let mut add = |place: &str, why: String| problems.push(RouteProblem { place: place.to_owned(), why });
@@ -74,23 +73,26 @@ fn method_problem(method: &str, before: &[String]) -> Option<String> {
         let shown = shortened(method);
         return Some(format!("must be one of {known}, not {shown:?}; leave methods out for all"));
     }
-    before.iter().any(|earlier| earlier == method).then(|| format!("{method} is there twice"))
+    before.iter().any(|earlier| earlier == method).then(|| format!("{method} is listed twice"))
 }
 
 fn filter_problems(used: &RouteFilter, mut add: impl FnMut(&str, String)) {
     if used.filter.parse::<Label>().is_err() {
         add(
             ".use",
-            format!("{:?} is no filter's name; `onrush filter list` shows those there are", shortened(&used.filter)),
+            format!(
+                "{:?} is not the name of a filter; `onrush filter list` shows those there are",
+                shortened(&used.filter)
+            ),
         );
     }
     for (name, value) in &used.parameters {
         let field = format!(".{}", shortened(name));
         if name == "use" {
-            add(&field, "is the filter's name and no parameter".to_owned());
+            add(&field, "is the name of the filter, not a parameter".to_owned());
         }
         if depth(value) > MAX_PARAMETER_DEPTH {
-            add(&field, format!("lists and tables lie in each other at most {MAX_PARAMETER_DEPTH} deep"));
+            add(&field, format!("lists and tables may be nested at most {MAX_PARAMETER_DEPTH} deep"));
         } else if !reads_back(value) {
             add(&field, "has a number with more digits than are kept; write fewer".to_owned());
         }

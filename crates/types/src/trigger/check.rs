@@ -19,8 +19,7 @@ const MAX_PATH_BYTES: usize = 1_024;
 const MAX_TEXT_BYTES: usize = 256;
 
 impl TriggerSpec {
-    /// All problems, each of which begins with the name of the key. The texts become part of the replicated outcome of
-    /// a refused command: builds that run at the same time must produce the same ones.
+    /// All problems, each of which begins with the name of the key.
     pub fn problems(&self) -> Vec<String> {
         let mut problems = match &self.source {
             TriggerSource::Schedule(schedule) => schedule_problems(schedule),
@@ -28,7 +27,11 @@ impl TriggerSpec {
             TriggerSource::Objects(objects) => text_problem("prefix", &objects.prefix, MAX_PATH_BYTES),
             TriggerSource::Nats(nats) => {
                 let subject = nats.subject.as_deref().map(|subject| ("subject", subject));
-                [("stream", nats.stream.as_str())].into_iter().chain(subject).flat_map(name_problem).collect()
+                [("stream", nats.stream.as_str())]
+                    .into_iter()
+                    .chain(subject)
+                    .flat_map(|(key, text)| name_problem(key, text))
+                    .collect()
             }
         };
         let is_path = self.path.starts_with('/') && self.path.bytes().all(|byte| byte.is_ascii_graphic());
@@ -48,7 +51,7 @@ fn text_problem(key: &str, text: &str, max_bytes: usize) -> Vec<String> {
 }
 
 /// Streams and subjects: text without spaces.
-fn name_problem((key, text): (&str, &str)) -> Vec<String> {
+fn name_problem(key: &str, text: &str) -> Vec<String> {
     if text.is_empty() || !text.bytes().all(|byte| byte.is_ascii_graphic()) {
         return vec![format!("{key}: must be a name without spaces, such as ORDERS")];
     }

@@ -150,8 +150,8 @@ mod tests {
     #[test]
     fn errors_name_the_key() {
         for (step, words) in [
-            (json!("Resize"), "\"Resize\" is no name"),
-            (json!("resize.shop"), "is no name"),
+            (json!("Resize"), "\"Resize\" is not a valid name"),
+            (json!("resize.shop"), "is not a valid name"),
             (json!(7), "the name of a function, or a table"),
             (json!({ "eahc": "a" }), "unknown field `eahc`"),
             (json!({}), "exactly one of"),
