@@ -20,8 +20,9 @@ use wasmtime::Engine;
 
 use crate::{
     CompilerProcess, Config,
+    background::{COMPILER_NICENESS, lower_priority, run_in_background},
     code_cache::{CodeCache, LoadedCode, remove_if_exists},
-    compile_process::{compile_in_child, compile_to_file, lower_priority, time_limit_error},
+    compile_process::{compile_in_child, compile_to_file, time_limit_error},
     engines::{Engines, InterruptMethod, World},
     inspect,
 };
@@ -73,24 +74,26 @@ impl AotCompiler {
 
     /// Loads the artifact's code: from the cache, from another node, or newly compiled.
     pub(crate) async fn load(&self, path: &Path, digest: Digest) -> Result<(World, LoadedCode), PrepareError> {
-        if let Some(loaded) = self.load_cached(digest).await? {
+        // At the node's own priority, because calls may be waiting for it.
+        if let Some(loaded) = run_blocking(self.cache_loader(digest)).await? {
             return Ok(loaded);
         }
         let max_bytes = self.config.component_bytes;
         let source = path.to_owned();
-        let inspected = run_blocking(move || inspect::inspect(&inspect::read_artifact(&source, max_bytes)?)).await??;
+        let inspected =
+            run_in_background(move || inspect::inspect(&inspect::read_artifact(&source, max_bytes)?)).await??;
         let engine = self.engines.for_world(inspected.world);
         self.download(engine, digest).await?;
-        if let Some(loaded) = self.load_cached(digest).await? {
+        if let Some(loaded) = run_in_background(self.cache_loader(digest)).await? {
             return Ok(loaded);
         }
         let permit = self.wait_for_permit().await?;
         // Another call may have compiled the same artifact meanwhile.
-        if let Some(loaded) = self.load_cached(digest).await? {
+        if let Some(loaded) = run_in_background(self.cache_loader(digest)).await? {
             return Ok(loaded);
         }
         self.compile(engine, InterruptMethod::Epochs, path, digest, permit.running).await?;
-        self.load_cached(digest).await?.ok_or_else(not_loaded)
+        run_in_background(self.cache_loader(digest)).await?.ok_or_else(not_loaded)
     }
 
     /// Like [`AotCompiler::load`], for WASI 0.2 code without epoch checks.
@@ -99,7 +102,7 @@ impl AotCompiler {
         let load_cached = || {
             let cache = self.cache.clone();
             let engine = engine.clone();
-            run_blocking(move || cache.load(&cache.code_path(&digest, &engine), &engine))
+            run_in_background(move || cache.load(&cache.code_path(&digest, &engine), &engine))
         };
         if let Some(loaded) = load_cached().await? {
             return Ok(loaded);
@@ -113,16 +116,16 @@ impl AotCompiler {
         load_cached().await?.ok_or_else(not_loaded)
     }
 
-    async fn load_cached(&self, digest: Digest) -> Result<Option<(World, LoadedCode)>, PrepareError> {
+    /// Returns the work that verifies and maps the artifact's code, if the cache has it.
+    fn cache_loader(&self, digest: Digest) -> impl FnOnce() -> Option<(World, LoadedCode)> + use<> {
         let cache = self.cache.clone();
         let engines = self.engines.clone();
-        run_blocking(move || {
+        move || {
             [World::P2, World::P3].into_iter().find_map(|world| {
                 let engine = engines.for_world(world);
                 Some((world, cache.load(&cache.code_path(&digest, engine), engine)?))
             })
-        })
-        .await
+        }
     }
 
     /// Downloads the code from another node, if this cluster's nodes share keys and one of them has it.
@@ -141,7 +144,7 @@ impl AotCompiler {
             if is_complete { cache.commit(&downloaded, &target) } else { remove_if_exists(&downloaded) }
         };
         // Without the download, this node compiles.
-        run_blocking(commit)
+        run_in_background(commit)
             .await?
             .unwrap_or_else(|error| warn!(%error, "cannot keep compiled code from another node"));
         Ok(())
@@ -185,7 +188,7 @@ impl AotCompiler {
             }
         }
         let cache = self.cache.clone();
-        run_blocking(move || cache.commit(&scratch, &target)).await?.map_err(cannot_keep)
+        run_in_background(move || cache.commit(&scratch, &target)).await?.map_err(cannot_keep)
     }
 
     async fn compile_in_thread(
@@ -201,7 +204,7 @@ impl AotCompiler {
         let max_bytes = self.config.component_bytes;
         let (result_sender, result) = oneshot::channel();
         let work = move || {
-            lower_priority();
+            lower_priority(COMPILER_NICENESS);
             let compiled =
                 inspect::read_artifact(&source, max_bytes).and_then(|bytes| compile_to_file(&engine, &bytes, &target));
             // Held until the work ends, even if its caller has given up: the thread cannot be stopped.
@@ -219,9 +222,7 @@ impl AotCompiler {
 }
 
 /// Runs `work` on a thread that may block.
-pub(crate) async fn run_blocking<T: Send + 'static>(
-    work: impl FnOnce() -> T + Send + 'static,
-) -> Result<T, PrepareError> {
+async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, PrepareError> {
     spawn_blocking(work).await.map_err(|error| PrepareError::Failed(format!("bug: {error}")))
 }
 

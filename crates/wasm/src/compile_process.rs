@@ -14,13 +14,15 @@ use std::{
 };
 
 use onrush_runtime::PrepareError;
-use rustix::process::{Resource, Rlimit, setpriority_process, setrlimit};
+use rustix::process::{Resource, Rlimit, setrlimit};
 use tokio::{io::AsyncReadExt, process::Command, time::timeout};
-use tracing::{debug, warn};
+use tracing::warn;
 use wasmtime::Engine;
 
 use crate::{
-    Config, code_cache,
+    Config,
+    background::{COMPILER_NICENESS, lower_priority},
+    code_cache,
     engines::{InterruptMethod, compiler_engine},
     inspect,
 };
@@ -30,9 +32,6 @@ const UNFIT: u8 = 65;
 
 /// The number that POSIX defines.
 const SIGTERM: i32 = 15;
-
-/// Ten steps below everything that serves.
-const NICENESS: i32 = 10;
 
 /// The argument that requests code without epoch checks.
 const WITHOUT_EPOCHS: &str = "bare";
@@ -102,7 +101,7 @@ pub(crate) fn time_limit_error(config: &Config) -> PrepareError {
 /// The binary has disabled transparent huge pages, as for the node. That is left so, because they round memory up, and
 /// the compiler shares that of the node and its functions.
 pub fn compile_component(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
-    lower_priority();
+    lower_priority(COMPILER_NICENESS);
     let (status, text) = match compile_with_arguments(arguments) {
         Ok(()) => return ExitCode::SUCCESS,
         Err(PrepareError::Unfit(text)) => (UNFIT, text),
@@ -143,15 +142,6 @@ pub(crate) fn compile_to_file(engine: &Engine, bytes: &[u8], target: &Path) -> R
     let code = code.map_err(|error| PrepareError::Unfit(format!("{error:#}")))?;
     let write = || code_cache::create_private(target)?.write_all(&code);
     write().map_err(|error| failed(format!("cannot write {}: {error}", target.display())))
-}
-
-/// Lowers the priority of this thread, and so of the threads that it starts.
-pub(crate) fn lower_priority() {
-    // On Linux the priority belongs to a thread, and new threads inherit it.
-    let thread = rustix::thread::gettid();
-    if let Err(error) = setpriority_process(Some(thread), NICENESS) {
-        debug!(%error, "cannot lower the compiler's priority");
-    }
 }
 
 fn failed(text: String) -> PrepareError {

@@ -24,7 +24,8 @@ use wasmtime_wasi_http::{p2::bindings::ProxyPre, p3::bindings::ServicePre};
 
 use crate::{
     Config,
-    aot_compiler::{AotCompiler, run_blocking},
+    aot_compiler::AotCompiler,
+    background::run_in_background,
     cgi::LinkedProgram,
     code_cache::{CodeCache, LoadedCode},
     dirty_scan::DirtyScan,
@@ -268,7 +269,8 @@ impl Runtime for WasmRuntime {
 
     async fn inspect(&self, path: PathBuf) -> Result<Inspection, PrepareError> {
         let max_bytes = self.config.component_bytes;
-        let inspected = run_blocking(move || inspect::inspect(&inspect::read_artifact(&path, max_bytes)?)).await??;
+        let inspected =
+            run_in_background(move || inspect::inspect(&inspect::read_artifact(&path, max_bytes)?)).await??;
         Ok(inspected.inspection)
     }
 

@@ -1,0 +1,53 @@
+//! Runs the preparation of new code at priorities that running calls do not feel.
+//!
+//! Guests run ten steps below the threads that serve sockets. Work at the node's own priority therefore takes nine
+//! tenths of a core from them, and validating a large component takes some hundred milliseconds.
+
+use std::thread;
+
+use onrush_runtime::PrepareError;
+use rustix::{process::setpriority_process, thread::gettid};
+use tokio::sync::oneshot;
+use tracing::debug;
+
+/// The default niceness of guests. Work inside the node goes no lower, because it takes locks that calls need.
+const PREPARATION_NICENESS: i32 = 10;
+
+/// Beside guests that never pause, the compiler still gets a quarter of each core, so that a deploy ends in time.
+pub(crate) const COMPILER_NICENESS: i32 = 15;
+
+/// Lowers the priority of this thread, and so of the threads that it starts.
+pub(crate) fn lower_priority(niceness: i32) {
+    // On Linux the priority belongs to a thread, and new threads inherit it.
+    if let Err(error) = setpriority_process(Some(gettid()), niceness) {
+        debug!(%error, "cannot lower the priority of a thread");
+    }
+}
+
+/// Runs `work` at the priority of guests. It gets a new thread, because a priority cannot be raised again.
+pub(crate) async fn run_in_background<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, PrepareError> {
+    let (result_sender, result) = oneshot::channel();
+    let thread = thread::Builder::new().name("wasm-prepare".to_owned()).spawn(move || {
+        lower_priority(PREPARATION_NICENESS);
+        result_sender.send(work()).unwrap_or_else(|_| debug!("prepared after the caller gave up"));
+    });
+    thread.map_err(|error| PrepareError::Failed(format!("cannot start a thread: {error}")))?;
+    result.await.map_err(|_| PrepareError::Failed("bug: the preparation panicked".to_owned()))
+}
+
+#[cfg(test)]
+mod tests {
+    use rustix::process::getpriority_process;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn background_work_has_a_lower_priority_and_leaves_that_of_its_caller() {
+        let niceness = || getpriority_process(Some(gettid())).unwrap();
+        let before = niceness();
+        assert!(run_in_background(niceness).await.unwrap() >= PREPARATION_NICENESS);
+        assert_eq!(niceness(), before);
+    }
+}
