@@ -7,6 +7,9 @@ use wasmtime_wasi::I32Exit;
 
 use crate::limits::ReachedLimit;
 
+/// How wasmtime's error for an exit status above 125 begins. That error has no type, and does not contain the status.
+const LARGE_EXIT_STATUS: &str = "exit with invalid exit status";
+
 /// Why this node cannot create an instance, although the function is fine. An error with this context says that the
 /// call has not reached a guest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -56,6 +59,10 @@ impl GuestFailure {
         }
         if let Some(I32Exit(status)) = error.downcast_ref::<I32Exit>() {
             return Self::Function(format!("the function exited with status {status} instead of answering"));
+        }
+        if error.root_cause().to_string().starts_with(LARGE_EXIT_STATUS) {
+            let text = "the function exited with a status above 125, such as 255 or -1, instead of answering";
+            return Self::Function(text.to_owned());
         }
         let mut text = match error.downcast_ref::<Trap>() {
             Some(Trap::UnreachableCodeReached) => "the function trapped: it panicked or aborted".to_owned(),

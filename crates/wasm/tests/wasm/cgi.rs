@@ -99,6 +99,7 @@ async fn an_invalid_reply_is_explained() {
         ("content-type: text/plain\n", "", "without an empty line"),
         ("", "", "without an empty line"),
         ("", "(call $exit (i32.const 3))", "exited with status 3"),
+        ("", "(call $exit (i32.const 255))", "exited with a status above 125"),
         ("", "unreachable", "panicked or aborted"),
         (head, "(call $exit (i32.const 3))", "exited with status 3"),
         (head, "unreachable", "panicked or aborted"),
