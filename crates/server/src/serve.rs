@@ -28,7 +28,7 @@ use crate::{
     bind::listen,
     connection::ConnectionServer,
     eviction::{ConnectionSlot, choose_evictions},
-    open_file_limit::{max_connections_for, open_file_limit},
+    open_file_limit::{max_connections_for, open_file_limit, open_files_for},
     per_ip_limit::{ClientNetwork, PerIpLimit, PerIpPermit},
 };
 
@@ -212,7 +212,9 @@ impl ConnectionTable {
                 warn!(
                     max_connections,
                     configured,
-                    "fewer connections than configured: raise the limit of open files (ulimit -n) to a third more"
+                    "open-file limit too low for the configured connections: raise it to {} (`ulimit -n`, or \
+                     LimitNOFILE= of the service)",
+                    open_files_for(configured)
                 );
             });
         }
