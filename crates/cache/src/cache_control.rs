@@ -2,10 +2,13 @@
 
 use std::time::Duration;
 
-use http::{HeaderMap, header};
+use http::{HeaderMap, HeaderName, header};
 
 /// The largest delta-seconds value (RFC 9111, 1.2.2).
 const MAX_SECONDS: u64 = 1 << 31;
+
+/// Directives for the caches that work on behalf of the origin (RFC 9213).
+const CDN_CACHE_CONTROL: HeaderName = HeaderName::from_static("cdn-cache-control");
 
 /// The request's `max-stale`: how stale a reply it accepts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,10 +38,20 @@ pub(crate) struct CacheControl {
 }
 
 impl CacheControl {
-    /// From a reply. A malformed field counts as `no-store`.
+    /// From a reply. Of `CDN-Cache-Control`, only the prohibitions count: its lifetimes may rely on a CDN's purge.
     pub(crate) fn from_reply(headers: &HeaderMap) -> Self {
+        let mut parsed = Self::from_reply_header(headers, &header::CACHE_CONTROL);
+        let for_cdns = Self::from_reply_header(headers, &CDN_CACHE_CONTROL);
+        parsed.no_store |= for_cdns.no_store;
+        parsed.no_cache |= for_cdns.no_cache;
+        parsed.private |= for_cdns.private;
+        parsed
+    }
+
+    /// From all fields of a reply with this name. A malformed one counts as `no-store`.
+    fn from_reply_header(headers: &HeaderMap, name: &HeaderName) -> Self {
         let mut parsed = Self::default();
-        for value in headers.get_all(header::CACHE_CONTROL) {
+        for value in headers.get_all(name) {
             let outcome = value.to_str().ok().and_then(|text| parsed.parse_field(text));
             parsed.no_store |= outcome.is_none();
         }
@@ -197,6 +210,21 @@ mod tests {
     fn several_fields_are_merged() {
         let both = CacheControl::from_reply(&headers(&["max-age=10", "private"]));
         assert!(both.private && both.max_age.is_some());
+    }
+
+    #[test]
+    fn prohibitions_for_cdns_count_and_their_lifetimes_do_not() {
+        let own = reply("max-age=10");
+        for (text, wanted) in [
+            ("no-store", CacheControl { no_store: true, ..own }),
+            ("no-cache", CacheControl { no_cache: true, ..own }),
+            ("private", CacheControl { private: true, ..own }),
+            ("public, max-age=600", own),
+        ] {
+            let mut both = headers(&["max-age=10"]);
+            both.insert(CDN_CACHE_CONTROL, HeaderValue::from_static(text));
+            assert_eq!(CacheControl::from_reply(&both), wanted, "{text}");
+        }
     }
 
     #[test]
