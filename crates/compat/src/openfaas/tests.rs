@@ -119,6 +119,7 @@ async fn calls_have_the_gateways_paths() {
         let response = bench.api.router().unwrap().oneshot(request).await.unwrap();
         assert_eq!(response.status(), 200, "{path}");
         assert!(response.headers().contains_key("x-call-id"), "{path}");
+        assert_eq!(response.headers()["content-security-policy"], "sandbox", "a page must not act as the API");
     }
     let seen = bench.invoke.seen().await;
     let paths: Vec<_> =
