@@ -78,6 +78,24 @@ async fn a_node_minds_its_own_variables_only_and_names_those_that_are_wrong() {
     assert!(String::from_utf8_lossy(&ended.stderr).contains("is ONRUSH_SEEDS meant?"), "{ended:?}");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_json_log_has_only_json_lines_also_for_the_warning_of_insecure() {
+    let root = tempfile::tempdir().unwrap();
+    let member = Member::new("a", root.path());
+    let mut node = Command::new(EXE);
+    node.arg("start").args(member.arguments(&[])).env("ONRUSH_LOG_FORMAT", "json").env("ONRUSH_LOG", "info");
+    let mut node = node.stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
+    let mut lines = BufReader::new(node.stdout.take().unwrap()).lines();
+    while timeout(TIMEOUT, lines.next_line()).await.unwrap().unwrap().expect("it serves") != "ready" {}
+    kill_process(Pid::from_raw(node.id().unwrap().cast_signed()).unwrap(), Signal::TERM).unwrap();
+    let ended = timeout(TIMEOUT, node.wait_with_output()).await.unwrap().unwrap();
+    let log = String::from_utf8_lossy(&ended.stderr);
+    assert!(log.contains("--insecure disables encryption"), "{log}");
+    for line in log.lines() {
+        assert!(serde_json::from_str::<serde_json::Value>(line).is_ok(), "{line}");
+    }
+}
+
 /// Answers each request as a proxy without a node behind it does: HTTP/2 (RFC 9113) with a page.
 async fn answer_502(mut connection: TcpStream) -> std::io::Result<()> {
     const HEADERS: u8 = 1;
