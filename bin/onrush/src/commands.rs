@@ -19,6 +19,7 @@ mod missing_function; // "did you mean ...?"
 mod new;
 mod object;
 mod releases;
+mod replaced_variables; // `deploy`: variables of a program that nodes set themselves
 mod routes;
 mod secret;
 mod serve;

@@ -10,7 +10,7 @@ use onrush_proto::v1::{
 use onrush_types::{AsyncPolicy, Code, FunctionName, FunctionSpec, Label, Limits, ProcessSpec, RequestId, RuntimeKind};
 use serde::Serialize;
 
-use super::{CommandContext, build, routes, triggers, workflows};
+use super::{CommandContext, build, replaced_variables::replaced_variables, routes, triggers, workflows};
 use crate::{
     args::{DeployArgs, LimitFlags, OutputFormat, UpArgs},
     artifact::{self, LocalArtifact},
@@ -162,6 +162,12 @@ async fn deploy_functions(
         if function.spec.runtime == RuntimeKind::Process && !function.spec.egress.is_empty() {
             output::print_note(format_args!(
                 "warning: {}: nodes with --process-isolation none do not restrict programs to their egress",
+                function.name
+            ));
+        }
+        for variable in replaced_variables(&function.spec) {
+            output::print_note(format_args!(
+                "warning: {}: nodes set {variable} themselves, so its value has no effect. Remove it",
                 function.name
             ));
         }

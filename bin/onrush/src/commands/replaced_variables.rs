@@ -1,0 +1,48 @@
+//! Variables in the environment of a program that nodes replace with values of their own.
+
+use onrush_types::{FunctionSpec, RuntimeKind};
+
+/// Nodes set these for every program, as Lambda does.
+const SET_FOR_ALL: [&str; 9] = [
+    "AWS_LAMBDA_FUNCTION_MEMORY_SIZE",
+    "AWS_LAMBDA_FUNCTION_NAME",
+    "AWS_LAMBDA_FUNCTION_VERSION",
+    "AWS_LAMBDA_INITIALIZATION_TYPE",
+    "AWS_LAMBDA_LOG_GROUP_NAME",
+    "AWS_LAMBDA_LOG_STREAM_NAME",
+    "AWS_LAMBDA_MAX_CONCURRENCY",
+    "LAMBDA_RUNTIME_DIR",
+    "LAMBDA_TASK_ROOT",
+];
+
+/// The names of the function's own variables whose values its program does not see.
+pub(super) fn replaced_variables(spec: &FunctionSpec) -> Vec<&str> {
+    if spec.runtime != RuntimeKind::Process {
+        return Vec::new();
+    }
+    let endpoint = if spec.process.http { "PORT" } else { "AWS_LAMBDA_RUNTIME_API" };
+    spec.environment.keys().map(String::as_str).filter(|name| *name == endpoint || SET_FOR_ALL.contains(name)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use onrush_types::{ArtifactRef, Digest};
+
+    use super::*;
+
+    #[test]
+    fn only_variables_that_nodes_set_for_this_kind_of_function_are_replaced() {
+        for (runtime, is_http, expected) in [
+            (RuntimeKind::Process, true, "LAMBDA_TASK_ROOT PORT"),
+            (RuntimeKind::Process, false, "LAMBDA_TASK_ROOT"),
+            (RuntimeKind::Wasm, false, ""),
+        ] {
+            let mut spec = FunctionSpec::new(runtime, ArtifactRef { digest: Digest([1; 32]), size: 9 });
+            spec.process.http = is_http;
+            for name in ["AWS_REGION", "LAMBDA_TASK_ROOT", "PORT"] {
+                spec.environment.insert(name.to_owned(), "1".to_owned());
+            }
+            assert_eq!(replaced_variables(&spec).join(" "), expected, "{runtime:?}, http: {is_http}");
+        }
+    }
+}
