@@ -30,12 +30,13 @@ help() {
   fmt | lint        format the code; check format and lints
   guests [NAME...]  build the example functions from source into examples/prebuilt
   setup             install missing tools and packages
-  chaos [seeds | nodes | compose | upgrade]
+  chaos [seeds | nodes | compose | service | upgrade]
                     fault injection:
                       seeds               deterministic simulation of whole clusters, from seeds
                       nodes [SCENARIO... | list | all] [--rounds N] [--calls N]
                                           real nodes with process, network, disk and clock faults; needs root
                       compose             a Docker Compose cluster that loses a node
+                      service             the systemd unit: killed, short of memory, stopped; in containers
                       upgrade OLD_BINARY  a rolling upgrade from an older onrush, under load
   fuzz [TARGET... | list] [--seconds N]
                     run the fuzz targets, each for a minute or N seconds; TARGET FILE: run one input again
@@ -139,11 +140,12 @@ chaos() {
       exec "$target/debug/onrush-chaos" --binary "$target/debug/onrush" --logs "$target/chaos" "$@"
       ;;
     compose) exec "$root/deploy/check-compose.sh" "$@" ;;
+    service) exec "$root/deploy/check-service.sh" "$@" ;;
     upgrade)
       [[ $# == 1 && -x $1 ]] || die "usage: ./x chaos upgrade OLD_BINARY, an executable of an older onrush"
       ONRUSH_OLD_BINARY=$(realpath "$1") exec cargo test --locked -p onrush --test upgrade -- --nocapture
       ;;
-    *) die "usage: ./x chaos [seeds | nodes | compose | upgrade]; seeds and nodes have --help" ;;
+    *) die "usage: ./x chaos [seeds | nodes | compose | service | upgrade]; seeds and nodes have --help" ;;
   esac
 }
 
