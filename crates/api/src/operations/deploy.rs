@@ -151,7 +151,7 @@ impl Api {
         progress.report("inspecting", format!("sha256 {}", deploy.spec.artifact.digest.short()));
         let path = self.parts.artifacts.open(deploy.spec.artifact).await?;
         let found = runtime.inspect(path.clone()).await?;
-        progress.report("compiling", found.world);
+        report_preparation(progress, deploy.spec.runtime, found.world);
         let catalog = self.catalog(false).await?;
         let newest = catalog.functions.get(&deploy.name).map_or(VersionNumber(0), |function| function.latest.number);
         let is_started = deploy.spec.runtime == RuntimeKind::Process && self.is_worker();
@@ -273,6 +273,14 @@ impl GuestLog for StartLog {
             lines.pop_front();
         }
         lines.push_back(text.to_owned());
+    }
+}
+
+/// Reports what the runtime does with an artifact. Programs are not compiled, and have no world.
+fn report_preparation(progress: &Progress, runtime: RuntimeKind, world: String) {
+    match runtime {
+        RuntimeKind::Wasm => progress.report("compiling", world),
+        RuntimeKind::Process => progress.report("unpacking", "the package"),
     }
 }
 

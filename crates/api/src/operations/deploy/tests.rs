@@ -49,6 +49,13 @@ async fn a_deploy_reports_its_steps_in_order_and_returns_the_new_version() {
     assert_eq!(*bench.artifacts.secured.lock().unwrap(), [digest]);
 }
 
+#[test]
+fn a_program_is_reported_as_unpacked_and_not_as_compiled() {
+    let (steps, mut listener) = mpsc::channel(1);
+    report_preparation(&Progress(Some(steps)), RuntimeKind::Process, "a world".to_owned());
+    assert_eq!(listener.try_recv().unwrap().step, "unpacking");
+}
+
 #[tokio::test]
 async fn a_repeated_request_returns_the_first_outcome_without_compiling_again() {
     let bench = bench();
