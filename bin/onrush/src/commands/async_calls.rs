@@ -210,7 +210,7 @@ async fn find_letters(context: &CommandContext, args: &LetterArgs) -> Result<(Ve
         if call.state != "dead" {
             return Err(CliError::new(
                 Code::NotFound,
-                format!("the call {} is not a dead letter: {}", call.id, call.state),
+                format!("the call {} is not a dead letter: its state is {}", call.id, call.state),
             ));
         }
         return Ok((vec![call], false));
