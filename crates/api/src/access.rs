@@ -23,7 +23,7 @@ use onrush_types::{Code, DEFAULT_NAMESPACE, Label, Permission};
 
 pub(crate) use self::anonymous::AnonymousRequests;
 use self::challenge::Challenge;
-use crate::{Api, ApiError, audit, rest::endpoint::Endpoint};
+use crate::{Api, ApiError, audit, dashboard, rest::endpoint::Endpoint};
 
 tokio::task_local! {
     static CALLER: Caller;
@@ -222,8 +222,11 @@ impl Api {
     }
 }
 
-/// Whether a path belongs to a service or endpoint that needs no token.
+/// Whether a path belongs to a service, endpoint or file that needs no token.
 fn is_public(path: &str) -> bool {
+    if dashboard::owns_path(path) {
+        return true;
+    }
     let endpoints = Endpoint::ALL.into_iter().filter(|endpoint| endpoint.is_public());
     endpoints.map(|endpoint| endpoint.spec().path).chain(PUBLIC_SERVICES).any(|public| path.starts_with(public))
 }

@@ -1,5 +1,5 @@
-//! The API for operators and tools: gRPC and REST over the same operations, metrics and health. Other crates can add
-//! frontends, such as `onrush-compat`.
+//! The API for operators and tools: gRPC and REST over the same operations, metrics, health and the dashboard.
+//! Other crates can add frontends, such as `onrush-compat`.
 //!
 //! Knows: the operations, their permissions and limits, and the format of responses.
 //! Does not know: consensus, how functions run, the socket that serves it.
@@ -8,6 +8,7 @@ mod api;
 mod audit;
 mod config;
 mod convert;
+mod dashboard;
 mod error;
 pub mod frontend; // what frontends in other crates provide and use
 mod grpc;

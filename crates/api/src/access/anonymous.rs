@@ -1,4 +1,5 @@
-//! Requests of clients without a token: health and the description of the API. Their duration and number are limited.
+//! Requests of clients without a token: health, the description of the API and the dashboard's files. Their duration
+//! and number are limited.
 
 use std::{
     collections::VecDeque,

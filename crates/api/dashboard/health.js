@@ -1,0 +1,42 @@
+// What is wrong with the cluster, and since when.
+
+import { shortName } from "./format.js";
+
+/** How long a function counts as failing after its last error, so that rare errors do not make the page flicker. */
+const FAILING_FOR_MS = 30_000;
+
+/** @param {FunctionStats} numbers @param {Stats} stats */
+export const isFailing = ({ errors_per_s, last_error_ms }, stats) =>
+  Boolean(errors_per_s) || stats.at_ms - (last_error_ms ?? 0) < FAILING_FOR_MS;
+
+/**
+ * The present problems, the most serious first.
+ * @param {Stats} stats
+ * @param {Cluster | null} cluster
+ * @param {Problem[] | null} before the previous result; none if the page has not watched until now
+ * @returns {Problem[]}
+ */
+export function findProblems(stats, cluster, before) {
+  /** @type {Problem[]} */
+  const problems = [];
+  /** @type {(text: string, href: string) => void} */
+  const add = (text, href) => {
+    const known = before?.find((problem) => problem.text === text);
+    problems.push(known ?? { text, href, sinceMs: stats.at_ms, isOlder: !before });
+  };
+  if (cluster && !cluster.quorum) add("The cluster has had no quorum for changes", "#/nodes");
+  for (const { name, state } of stats.nodes) {
+    if (state === "dead") add(`Node ${name} has been down`, "#/nodes");
+    else if (stats.missing_nodes.includes(name)) add(`Node ${name} has not answered`, "#/nodes");
+  }
+  if (!stats.nodes.some((node) => node.state === "ready")) add("No node has been ready", "#/nodes");
+  for (const numbers of stats.functions) {
+    const subject = `Calls of ${shortName(numbers.name)}`;
+    if (numbers.refusals_per_s) add(`${subject} have been refused`, `#/functions/${numbers.name}`);
+    else if (isFailing(numbers, stats)) add(`${subject} have been failing`, `#/logs/${numbers.name}`);
+  }
+  // Functions that the token may not read count only in the totals.
+  const { errors_per_s, refusals_per_s } = stats.cluster;
+  if (!problems.length && (errors_per_s || refusals_per_s)) add("Some calls have been failing", "#/functions");
+  return problems;
+}

@@ -1,0 +1,118 @@
+// The live state of the cluster, from one stream per tab, and the parts of a page that follow it.
+
+import { events, get } from "./api.js";
+import { fill, h } from "./dom.js";
+import { findProblems } from "./health.js";
+import { follow } from "./stream.js";
+
+export const HISTORY_MS = 60_000;
+const STATUS_EVERY_MS = 5000;
+const MAX_SILENCE_MS = 8000;
+
+export const live = {
+  /** @type {Stats[]} The last minute, the oldest first. */
+  history: [],
+  /** @type {Stats | null} None while the stream is interrupted, so that old numbers never pass for new ones. */
+  stats: null,
+  /** @type {Cluster | null} */
+  cluster: null,
+  /** @type {Problem[] | null} */
+  problems: null,
+  /** @type {{sinceMs: number, error: import("./api.js").ApiError} | null} */
+  outage: null,
+};
+
+/** @type {Map<Node, () => void>} */
+const bindings = new Map();
+
+function updateBindings() {
+  for (const [node, update] of bindings) {
+    if (node.isConnected) update();
+    else bindings.delete(node);
+  }
+}
+
+/**
+ * Calls `update` now and with all new numbers, until the node has left the document.
+ * @template {Node} T
+ * @param {T} node
+ * @param {() => void} update
+ */
+export function bind(node, update) {
+  bindings.set(node, update);
+  update();
+  return node;
+}
+
+/** Text that follows the numbers. @param {() => string} read */
+export function liveText(read) {
+  const node = new Text();
+  return bind(node, () => {
+    const text = read();
+    if (node.data !== text) node.data = text;
+  });
+}
+
+/**
+ * A block that is drawn again only when its data changes.
+ * @template T
+ * @param {() => T} read
+ * @param {(data: T) => Child} draw
+ */
+export function liveBlock(read, draw) {
+  const block = h("div");
+  let drawn = "";
+  return bind(block, () => {
+    const data = read();
+    const key = JSON.stringify([data]);
+    if (key !== drawn) fill(block, draw(data));
+    drawn = key;
+  });
+}
+
+/** @type {CallNumbers} */
+const IDLE = { calls_per_s: 0, errors_per_s: 0, refusals_per_s: 0, p50_ms: null, p99_ms: null };
+
+/** A function that is not listed is idle, unless the list is incomplete. @param {string} name */
+export function numbersOfFunction(name, stats = live.stats) {
+  return stats?.functions.find((numbers) => numbers.name === name) ?? (stats?.functions_omitted === 0 ? IDLE : null);
+}
+
+/** @param {string} name */
+export const numbersOfNode = (name) => live.stats?.nodes.find((node) => node.name === name);
+
+/** Keeps `live` up to date until the signal aborts. @param {AbortSignal} signal */
+export function watchCluster(signal) {
+  Object.assign(live, { history: [], stats: null, cluster: null, problems: null, outage: null });
+  let statusAtMs = 0;
+  let statusRead = Promise.resolve();
+  const readStatus = async () => {
+    statusAtMs = Date.now();
+    const before = live.cluster;
+    live.cluster = await get("cluster", signal).catch(() => before);
+    if (before && before.revision !== live.cluster?.revision) events.dispatchEvent(new Event("changed"));
+  };
+  follow("stats?follow", signal, {
+    maxSilenceMs: MAX_SILENCE_MS,
+    onOpen() {
+      statusRead = readStatus();
+    },
+    async onDocument(/** @type {Stats} */ stats) {
+      // The first verdict needs the quorum too.
+      await statusRead;
+      if (live.outage) events.dispatchEvent(new Event("changed"));
+      const hasWatched = live.stats && stats.at_ms - live.stats.at_ms < MAX_SILENCE_MS;
+      live.problems = findProblems(stats, live.cluster, hasWatched ? live.problems : null);
+      live.history = [...live.history.filter(({ at_ms }) => stats.at_ms - at_ms <= HISTORY_MS), stats];
+      live.stats = stats;
+      live.outage = null;
+      updateBindings();
+      if (Date.now() - statusAtMs >= STATUS_EVERY_MS) readStatus();
+    },
+    onError(error) {
+      live.outage = { sinceMs: live.outage?.sinceMs ?? Date.now(), error };
+      live.stats = null;
+      updateBindings();
+    },
+  });
+}

@@ -1,0 +1,132 @@
+// One function: numbers, versions, aliases, schedules and settings.
+
+import { action, form, navigate } from "../actions.js";
+import { change, get, path, pathOf } from "../api.js";
+import { tiles } from "../chart.js";
+import { h } from "../dom.js";
+import { bytes, fullName, parseName, shortName, time } from "../format.js";
+import { numbersOfFunction } from "../live.js";
+import { deployVersion, specOf } from "../versions.js";
+import { badge, buttonLink, card, facts, field, heading, hint, loaded, table, textInput } from "../widgets.js";
+import { triggerList } from "./triggers.js";
+
+/** @param {PageContext} context */
+export function functionPage({ argument, signal }) {
+  const name = fullName(parseName(argument));
+  const short = shortName(name);
+  const describe = () => get(pathOf(name), signal);
+  const remove = async () => {
+    await change("DELETE", pathOf(name));
+    navigate("#/functions");
+    return `${short} is removed.`;
+  };
+  const text = "All its versions, aliases and schedules are removed with it. This cannot be undone.";
+  return [
+    heading(
+      short,
+      buttonLink(`#/try/${name}`, "Try"),
+      buttonLink(`#/logs/${name}`, "Logs"),
+      buttonLink(`#/queues/${name}`, "Queue"),
+      buttonLink(`#/deploy/${name}`, "Deploy"),
+      action("Remove", short, remove, { title: `Remove ${short}?`, text, typed: short }),
+    ),
+    tiles((stats) => numbersOfFunction(name, stats)),
+    loaded(signal, describe, (described) => [
+      card("Versions", versions(described)),
+      card("Settings", settings(described)),
+    ]),
+    card(
+      "Aliases",
+      loaded(
+        signal,
+        () => get(`${pathOf(name)}/aliases`, signal),
+        (list) => aliases(name, list),
+      ),
+      aliasForm(name),
+    ),
+    card("Schedules and triggers", triggerList(signal, name)),
+  ];
+}
+
+/** @param {DeployedFunction} described */
+function versions(described) {
+  const name = fullName(described);
+  const rollBack = (/** @type {Version} */ old) =>
+    action(
+      "Roll back",
+      `to version ${old.version}`,
+      () => deployVersion(name, specOf(old), described.changed_revision),
+      {
+        title: `Roll ${shortName(name)} back to version ${old.version}?`,
+        text: "A new version gets its code and settings, and takes the calls that name no version.",
+      },
+    );
+  return table(
+    described.versions.toReversed(),
+    [
+      { title: "Version", cell: ({ version }) => [`${version} `, version === described.version && badge("newest")] },
+      { title: "Deployed", cell: ({ created_ms }) => time(created_ms) },
+      { title: "Code", cell: ({ digest, size }) => [h("code", {}, digest.slice(0, 12)), ` ${bytes(size)}`] },
+      { title: "Release", cell: ({ release }) => release ?? "–" },
+      { title: "Actions", class: "actions", cell: (row) => row.version !== described.version && rollBack(row) },
+    ],
+    "",
+  );
+}
+
+/** Of the environment only the names, because a dashboard is often on a shared screen. @param {Version} version */
+const settings = (version) => [
+  facts({
+    Runtime: version.runtime,
+    Timeout: version.timeout,
+    Memory: version.memory,
+    Concurrency: version.concurrency ?? "no limit",
+    Idempotent: version.idempotent ? "yes" : "no",
+    Environment: Object.keys(version.environment).join(", "),
+    Secrets: version.secrets.join(", "),
+    Egress: version.egress.join(", "),
+    Stores: version.stores.join(", "),
+  }),
+  hint("To change them, edit `onrush.toml` and run `onrush up`."),
+];
+
+/** @param {string} name @param {Alias[]} list */
+function aliases(name, list) {
+  const controls = (/** @type {Alias} */ alias) => {
+    const target = pathOf(name) + path`/aliases/${alias.name}`;
+    const rollBack = async () => `${alias.name} points to ${(await change("POST", `${target}/rollback`)).to}.`;
+    const remove = () => change("DELETE", target).then(() => `The alias ${alias.name} is removed.`);
+    return [
+      alias.previous !== null &&
+        String(alias.previous) !== alias.to &&
+        action("Roll back", `alias ${alias.name}`, rollBack, {
+          title: `Roll ${alias.name} back?`,
+          text: `Version ${alias.previous} gets all calls of this alias.`,
+        }),
+      action("Remove", `alias ${alias.name}`, remove, {
+        title: `Remove the alias ${alias.name}?`,
+        text: `Calls of ${shortName(name)}@${alias.name} will fail.`,
+      }),
+    ];
+  };
+  return table(
+    list,
+    [
+      { title: "Alias", cell: (alias) => alias.name },
+      { title: "Points to", cell: (alias) => h("code", {}, alias.to) },
+      { title: "Actions", class: "actions", cell: controls },
+    ],
+    "No aliases. An alias names one version, such as `3`, or splits calls by weight: `3=90,4=10`.",
+  );
+}
+
+/** @param {string} name */
+function aliasForm(name) {
+  const alias = textInput({ required: true, placeholder: "live" });
+  const to = textInput({ required: true, placeholder: "3=90,4=10" });
+  const set = async () => {
+    const outcome = await change("PUT", pathOf(name) + path`/aliases/${alias.value.trim()}`, { to: to.value.trim() });
+    return `${outcome.name} points to ${outcome.to}.`;
+  };
+  return form("Set alias", set, field("Alias", alias), field("Points to", to));
+}

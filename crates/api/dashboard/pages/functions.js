@@ -1,0 +1,105 @@
+// All functions, those in trouble first, and all schedules.
+
+import { get } from "../api.js";
+import { fill, h } from "../dom.js";
+import { fullName, time } from "../format.js";
+import { isFailing } from "../health.js";
+import { live, liveBlock, numbersOfFunction } from "../live.js";
+import {
+  badge,
+  buttonLink,
+  card,
+  field,
+  functionLink,
+  heading,
+  hint,
+  loaded,
+  numberColumns,
+  table,
+  textInput,
+} from "../widgets.js";
+import { triggerList } from "./triggers.js";
+
+const PAGE_SIZE = 15;
+
+/** @param {PageContext} context */
+export function functionsPage({ signal }) {
+  const filter = textInput({ type: "search" });
+  const list = h("div");
+  /** @type {DeployedFunction[]} */
+  let functions = [];
+  let start = 0;
+
+  const failingNames = () => {
+    const { stats } = live;
+    return (
+      stats?.functions
+        .filter((numbers) => isFailing(numbers, stats))
+        .map(({ name }) => name)
+        .sort() ?? []
+    );
+  };
+  const drawPage = (/** @type {string[]} */ failing) => {
+    const matches = functions.filter((named) => fullName(named).includes(filter.value.trim().toLowerCase()));
+    const rank = (/** @type {Named} */ named) => Number(!failing.includes(fullName(named)));
+    matches.sort((a, b) => rank(a) - rank(b));
+    if (start >= matches.length) start = 0;
+    const end = Math.min(start + PAGE_SIZE, matches.length);
+    /** @type {(label: string, to: number) => Child} */
+    const turn = (label, to) => h("button", { type: "button", onclick: () => showFrom(to) }, label);
+    return [
+      functionTable(matches.slice(start, end), failing),
+      matches.length > PAGE_SIZE &&
+        h(
+          "p",
+          { class: "row" },
+          `${start + 1} to ${end} of ${matches.length}`,
+          start > 0 && turn("Previous", start - PAGE_SIZE),
+          end < matches.length && turn("Next", end),
+        ),
+    ];
+  };
+  const showFrom = (/** @type {number} */ first) => {
+    start = first;
+    fill(list, liveBlock(failingNames, drawPage));
+  };
+  filter.addEventListener("input", () => showFrom(0));
+
+  const draw = (/** @type {DeployedFunction[]} */ all) => {
+    functions = all;
+    if (!all.length)
+      return hint("No functions yet. Drop a file under Deploy, or run `onrush new hello` and `onrush up`.");
+    showFrom(start);
+    return list;
+  };
+  return [
+    heading("Functions", buttonLink("#/deploy", "Deploy a function")),
+    h(
+      "div",
+      { class: "card" },
+      h("div", { class: "row" }, field("Filter by name", filter)),
+      loaded(signal, () => get("functions", signal), draw),
+    ),
+    card("Schedules and triggers", triggerList(signal)),
+  ];
+}
+
+/** @param {DeployedFunction[]} rows @param {string[]} failing */
+const functionTable = (rows, failing) =>
+  table(
+    rows,
+    [
+      {
+        title: "Function",
+        cell: (row) => [functionLink(fullName(row)), " ", failing.includes(fullName(row)) && badge("failing")],
+      },
+      {
+        title: "Version",
+        class: "minor",
+        cell: (row) => [row.version, h("small", {}, ` ${row.runtime}, ${time(row.created_ms)}`)],
+      },
+      ...numberColumns((/** @type {Named} */ row) => numbersOfFunction(fullName(row))),
+    ],
+    "No function has such a name.",
+    "numbers",
+  );

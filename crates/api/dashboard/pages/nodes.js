@@ -1,0 +1,83 @@
+// The nodes of the cluster: drain, cordon, remove.
+
+import { action } from "../actions.js";
+import { change, get, path } from "../api.js";
+import { h } from "../dom.js";
+import { number, percent } from "../format.js";
+import { liveText, numbersOfNode } from "../live.js";
+import { badge, facts, heading, hint, loaded, table } from "../widgets.js";
+
+/** @param {PageContext} context */
+export const nodesPage = ({ signal }) => [heading("Nodes"), loaded(signal, () => get("cluster", signal), draw, 3000)];
+
+/** @param {Cluster} cluster */
+const draw = ({ quorum, level, nodes }) => [
+  h(
+    "div",
+    { class: "card" },
+    facts({
+      Quorum: quorum ? badge("yes", "good") : badge("no: calls go on, changes are refused", "bad"),
+      Leader: nodes.find((node) => node.leader)?.name ?? "none",
+      Voters: nodes.filter((node) => node.voter).length,
+      "Cluster version": level,
+    }),
+  ),
+  h(
+    "div",
+    { class: "card" },
+    table(
+      nodes,
+      [
+        {
+          title: "Node",
+          cell: (node) => [node.name, h("small", { class: "below" }, node.api, node.zone && `, ${node.zone}`)],
+        },
+        { title: "State", cell: (node) => badge(stateOf(node)) },
+        {
+          title: "Roles",
+          cell: (node) => [node.roles.join(", "), h("small", { class: "below" }, `onrush ${node.version}`)],
+        },
+        { title: "Load", class: "number", cell: ({ name }) => liveText(() => percent(numbersOfNode(name)?.load)) },
+        {
+          title: "Calls/s",
+          class: "number",
+          cell: ({ name }) => liveText(() => number(numbersOfNode(name)?.calls_per_s)),
+        },
+        { title: "Actions", class: "actions", cell: controls },
+      ],
+      "No node has joined yet.",
+    ),
+    hint("To add a node, run `onrush start --seed HOST:7071` on another machine."),
+  ),
+];
+
+/** @param {ClusterNode} node */
+function stateOf({ alive, cordoned, draining, ready }) {
+  if (!alive) return "dead";
+  if (cordoned) return "cordoned";
+  if (draining) return "draining";
+  return ready ? "ready" : "starting";
+}
+
+/** @param {ClusterNode} node */
+function controls({ id, name, alive, draining, cordoned }) {
+  const target = path`nodes/${String(id)}`;
+  /** @type {(verb: string, consequence?: string) => Child} */
+  const command = (verb, consequence) => {
+    const work = () =>
+      change("POST", `${target}/${verb.toLowerCase()}`).then(() => `${name} is ${verb.toLowerCase()}ed.`);
+    return action(verb, name, work, consequence ? { title: `${verb} ${name}?`, text: consequence } : undefined);
+  };
+  return [
+    alive &&
+      (draining
+        ? command("Undrain")
+        : command("Drain", "It finishes its calls and takes no new ones until it restarts.")),
+    cordoned ? command("Uncordon") : command("Cordon", "Other nodes run the calls, also after it restarts."),
+    action("Remove", name, () => change("DELETE", target).then(() => `${name} is removed.`), {
+      title: `Remove ${name} for good?`,
+      text: "Drain and stop it first. It can join again only with an empty data directory.",
+      typed: name,
+    }),
+  ];
+}

@@ -1,0 +1,84 @@
+// Shows a response: its body by its type, and the phases of its call.
+
+import { h } from "./dom.js";
+import { bytes, duration } from "./format.js";
+import { failure, hint } from "./widgets.js";
+
+const MAX_BODY = 16 << 20;
+const MAX_TEXT = 64 << 10;
+
+const PHASES = {
+  filters: "permissions and filters",
+  received: "reading the request",
+  sent: "to the node and back",
+  queued: "waiting in the queue",
+  instance: "running the function",
+};
+
+/** The phases in a `Server-Timing` header as a waterfall. @param {string} header */
+export function phases(header) {
+  // The platform's entries follow the function's own, so they win in the map.
+  const times = new Map([...header.matchAll(/([\w-]+);dur=([\d.]+)/g)].map(([, name, ms]) => [name, Number(ms)]));
+  const total = times.get("first-byte");
+  if (!total) return null;
+  let start = 0;
+  const rows = Object.entries(PHASES).map(([name, meaning]) => {
+    const ms = times.get(name) ?? 0;
+    const bar = h("i");
+    bar.style.marginLeft = `${Math.min(99, (100 * start) / total)}%`;
+    bar.style.width = `${(100 * ms) / total}%`;
+    start += ms;
+    return h("li", {}, h("span", {}, name, h("small", {}, meaning)), h("div", {}, bar), h("span", {}, duration(ms)));
+  });
+  return [h("h3", {}, `${duration(total)} to the first byte`), h("ol", { class: "phases" }, rows)];
+}
+
+/** Reads up to `MAX_BODY`. `problem` says why a part is missing. @param {Response} response */
+async function readBounded(response) {
+  const reader = response.body?.getReader();
+  const chunks = [];
+  let size = 0;
+  let problem = "";
+  try {
+    for (let chunk = await reader?.read(); chunk && !chunk.done; chunk = await reader?.read()) {
+      chunks.push(chunk.value);
+      size += chunk.value.length;
+      if (size <= MAX_BODY) continue;
+      problem = `The body is larger than ${bytes(MAX_BODY)}. Use the command line to get all of it.`;
+      await reader?.cancel();
+    }
+  } catch {
+    problem = `The body broke off after ${bytes(size)}.`;
+  }
+  // Without its own type, so that a browser never opens the saved body as a page of this origin.
+  return { blob: new Blob(chunks, { type: "application/octet-stream" }), problem };
+}
+
+/**
+ * A picture as a picture, text as text, and a link to save any body.
+ * @param {Response} response
+ * @param {string} fileName
+ * @param {AbortSignal} signal frees the memory of the body
+ * @returns {Promise<Child>}
+ */
+export async function body(response, fileName, signal) {
+  const { blob, problem } = await readBounded(response);
+  if (!blob.size) return problem ? failure(problem) : hint("The body is empty.");
+  const urlOf = (/** @type {Blob} */ content) => {
+    const url = URL.createObjectURL(content);
+    signal.addEventListener("abort", () => URL.revokeObjectURL(url));
+    return url;
+  };
+  const type = response.headers.get("content-type") ?? "";
+  const text = await blob.slice(0, MAX_TEXT).text();
+  let preview;
+  if (/^image\/(png|jpeg|gif|webp|avif)\b/.test(type)) preview = h("img", { src: urlOf(blob), alt: fileName });
+  else if (/[\0-\x08]/.test(text)) preview = hint("The body is not text.");
+  else
+    preview = [
+      h("pre", { tabindex: 0 }, text),
+      blob.size > MAX_TEXT && hint(`These are the first ${bytes(MAX_TEXT)}.`),
+    ];
+  const save = () => h("p", {}, h("a", { href: urlOf(blob), download: fileName }, `Save ${bytes(blob.size)}`));
+  return [preview, problem ? failure(problem) : save()];
+}

@@ -1,0 +1,180 @@
+// Types for the JSDoc comments; this file is not served. The documents are those of `../src/views.rs`.
+
+type Child = Node | string | number | null | undefined | false | Child[];
+
+/** What a page is opened with. `#/functions/a.b?x=1` has the argument `a.b`. `signal` aborts when the page is left. */
+interface PageContext {
+  argument: string;
+  query: URLSearchParams;
+  signal: AbortSignal;
+}
+
+/** `minor` columns are hidden on narrow screens. */
+interface Column<Row> {
+  title: string;
+  cell: (row: Row) => Child;
+  class?: string;
+}
+
+/** A question before a change. With `typed`, the user has to type that text. */
+interface Question {
+  title: string;
+  text: string;
+  typed?: string;
+}
+
+interface CallNumbers {
+  calls_per_s: number | null;
+  errors_per_s: number | null;
+  refusals_per_s: number | null;
+  p50_ms: number | null;
+  p99_ms: number | null;
+}
+interface FunctionStats extends CallNumbers {
+  name: string;
+  last_error_ms: number | null;
+}
+interface NodeStats extends CallNumbers {
+  name: string;
+  state: string;
+  leader: boolean;
+  load: number | null;
+}
+interface Stats {
+  at_ms: number;
+  cluster: CallNumbers;
+  nodes: NodeStats[];
+  functions: FunctionStats[];
+  functions_omitted: number;
+  missing_nodes: string[];
+}
+
+interface ClusterNode {
+  id: number;
+  name: string;
+  api: string | null;
+  alive: boolean;
+  ready: boolean;
+  voter: boolean;
+  leader: boolean;
+  draining: boolean;
+  cordoned: boolean;
+  roles: string[];
+  zone: string | null;
+  version: string;
+}
+interface Cluster {
+  revision: number;
+  quorum: boolean;
+  level: number;
+  answered_by: number;
+  nodes: ClusterNode[];
+}
+
+/** `sinceMs` is when the page first saw it. It `isOlder` if it was there when the page began to watch. */
+interface Problem {
+  text: string;
+  href: string;
+  sinceMs: number;
+  isOlder: boolean;
+}
+
+interface Named {
+  name: string;
+  namespace: string;
+}
+interface Version {
+  version: number;
+  revision: number;
+  created_ms: number;
+  release: number | null;
+  runtime: string;
+  digest: string;
+  size: number;
+  timeout: string;
+  memory: string;
+  concurrency: number | null;
+  idempotent: boolean;
+  environment: Record<string, string>;
+  secrets: string[];
+  egress: string[];
+  stores: string[];
+}
+interface DeployedFunction extends Named, Version {
+  changed_revision: number;
+  versions: Version[];
+}
+interface DeployOutcome extends DeployedFunction {
+  changed: boolean;
+  not_ready: { node: string; why: string }[];
+}
+interface Alias {
+  name: string;
+  to: string;
+  previous: number | null;
+}
+interface Trigger extends Named {
+  function: string;
+  kind: string;
+  schedule?: { cron?: string; every?: string; timezone?: string };
+  paused: boolean;
+  next_ms?: number;
+  last_ms?: number;
+  last_call?: string;
+}
+interface LogLine {
+  at_ms: number;
+  node: string;
+  invocation: string | null;
+  stream: string;
+  text: string;
+}
+
+interface AsyncCall {
+  id: string;
+  function: string;
+  namespace: string;
+  state: string;
+  attempts: number;
+  accepted_ms: number;
+  due_ms?: number;
+  ended_ms?: number;
+  status?: number;
+  reason?: string;
+  why?: string;
+  failures?: { at_ms: number; why: string }[];
+}
+interface CallPage {
+  calls: AsyncCall[];
+  next?: string;
+}
+
+interface Workflow extends Named {
+  steps: unknown[];
+}
+interface RunStep {
+  number: number;
+  action: string;
+  state: string;
+  call?: string;
+  why?: string;
+}
+interface Run {
+  id: string;
+  workflow: string;
+  state: string;
+  started_ms: number;
+  ended_ms?: number;
+  why?: string;
+  steps?: RunStep[];
+}
+
+interface Store extends Named {
+  keys: number;
+  bytes: number;
+}
+interface StoreEntry {
+  key: string;
+  size: number;
+  expires_ms?: number;
+}

@@ -1,0 +1,34 @@
+// New versions of a function, for deploys and rollbacks.
+
+import { change, pathOf } from "./api.js";
+import { shortName } from "./format.js";
+
+/** The members of a described function that a deploy does not accept. All others are its code and settings. */
+const DESCRIPTIVE = [
+  "name",
+  "namespace",
+  "changed_revision",
+  "cap",
+  "versions",
+  "version",
+  "revision",
+  "created_ms",
+  "release",
+];
+
+/** @param {Version} version */
+export const specOf = (version) =>
+  Object.fromEntries(Object.entries(version).filter(([member]) => !DESCRIPTIVE.includes(member)));
+
+/**
+ * Deploys a version and returns the outcome as a sentence.
+ * @param {string} name
+ * @param {object} spec
+ * @param {number} [expectedRevision] the cluster refuses if the function has changed since
+ */
+export async function deployVersion(name, spec, expectedRevision) {
+  /** @type {DeployOutcome} */
+  const outcome = await change("PUT", pathOf(name), { ...spec, expected_revision: expectedRevision });
+  const late = outcome.not_ready.map(({ node, why }) => ` Node ${node} cannot run it yet: ${why}.`).join("");
+  return `${shortName(name)} is ${outcome.changed ? "now" : "unchanged"} at version ${outcome.version}.${late}`;
+}
