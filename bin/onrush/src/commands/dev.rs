@@ -148,6 +148,9 @@ fn print_addresses(ports: &[NodePorts], format: OutputFormat) -> Result<(), CliE
         [name(node), format!("http://{}", ports.gateway()), format!("http://{}", ports.api()), ports.peer().to_string()]
     });
     output::print_line(output::format_table(["NODE", "GATEWAY", "API", "PEER"], rows))?;
+    if let Some(first) = ports.first() {
+        output::print_line(format_args!("\nDashboard: http://{}/ui/", first.api()))?;
+    }
     let api = match ports.first() {
         Some(first) if first.api().port() != 7070 => format!(" --api http://{}", first.api()),
         Some(_) | None => String::new(),
