@@ -20,7 +20,7 @@ export function tiles(select) {
   const drawTile = (/** @type {typeof TILES[number]} */ { title, field, format, colour }) => {
     const points = () => live.history.map((stats) => ({ atMs: stats.at_ms, value: select(stats)?.[field] ?? null }));
     const detail = () =>
-      field === "p99_ms" ? `median ${duration(now()?.p50_ms)}` : `peak ${format(peakOf(points()))} in a minute`;
+      field === "p99_ms" ? `median ${duration(now()?.p50_ms)}` : `one-minute peak ${format(peakOf(points()))}`;
     return h(
       "div",
       { class: "tile" },

@@ -58,6 +58,7 @@ const summary = (call) =>
     Ended: call.ended_ms ? time(call.ended_ms) : null,
     Status: call.status,
     Reason: call.reason?.replaceAll("_", " "),
+    "Last error": call.why,
   });
 
 /** @param {string} target @param {AbortSignal} signal */

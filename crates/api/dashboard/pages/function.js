@@ -67,7 +67,7 @@ function versions(described) {
       { title: "Version", cell: ({ version }) => [`${version} `, version === described.version && badge("newest")] },
       { title: "Deployed", cell: ({ created_ms }) => time(created_ms) },
       { title: "Code", cell: ({ digest, size }) => [h("code", {}, digest.slice(0, 12)), ` ${bytes(size)}`] },
-      { title: "Release", cell: ({ release }) => release ?? "–" },
+      { title: "Release", class: "minor", cell: ({ release }) => release ?? "–" },
       { title: "Actions", class: "actions", cell: (row) => row.version !== described.version && rollBack(row) },
     ],
     "",

@@ -28,6 +28,8 @@ export function callLog(signal, name, id) {
     return lines;
   };
   const draw = (/** @type {LogLine[]} */ lines) =>
-    lines.length ? h("ol", { class: "log" }, lines.map(logLine)) : hint("The recent log has no lines of this call.");
+    lines.length
+      ? h("ol", { class: "log" }, lines.map(logLine))
+      : hint("No recent line has the id of this call. Lines without an id are in the log of the function.");
   return loaded(signal, read, draw);
 }

@@ -44,7 +44,7 @@ const storeTable = (stores) =>
     [
       { title: "Store", cell: (store) => link(`#/stores/${fullName(store)}`, shortName(fullName(store))) },
       { title: "Keys", class: "number", cell: (store) => store.keys },
-      { title: "Size", class: "number", cell: (store) => bytes(store.bytes) },
+      { title: "Their size", class: "number", cell: (store) => bytes(store.bytes) },
     ],
     "No stores yet. A store begins with its first key: `onrush kv set KEY VALUE`.",
     "numbers",

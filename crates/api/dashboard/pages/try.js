@@ -133,6 +133,6 @@ async function explain(response, name, signal) {
       ),
     ),
     headers.has("server-timing") && card("Phases", phases(headers.get("server-timing") ?? "")),
-    id && card("Log", callLog(signal, name, id)),
+    id && error?.code !== "not_found" && card("Log", callLog(signal, name, id)),
   ];
 }
