@@ -77,7 +77,7 @@ async fn signed_urls_work_at_every_gateway_and_without_one_node() {
         let key = format!("pictures/{node}.png");
         let target = sign(&cluster, node, &[&key, "--put", "--type", "image/*", "--max", "300KB"]).await;
         let stored = upload(&cluster, (node + 1) % 3, &target, "image/png", picture()).await;
-        assert_eq!(stored, (204, String::new()));
+        assert_eq!(stored, (200, String::new()));
         paths.push(sign(&cluster, node, &[&key]).await);
     }
     for (gateway, path) in paths.iter().enumerate() {
@@ -90,7 +90,7 @@ async fn signed_urls_work_at_every_gateway_and_without_one_node() {
     }
     let target = sign(&cluster, 2, &["late.png", "--put"]).await;
     let is_stored = async || match upload(&cluster, 1, &target, "image/png", picture()).await {
-        (204, _) => Ok(()),
+        (200, _) => Ok(()),
         refused => Err(format!("{refused:?}")),
     };
     wait::until("an upload without one of the nodes", TIMEOUT, is_stored).await;
@@ -107,7 +107,7 @@ async fn signed_urls_permit_nothing_else() {
         (target.replace("a.png", "b.png"), "image/png", 10, 403, "altered"),
         (target.replace("max=10", "max=99"), "image/png", 10, 403, "altered"),
         (format!("{target}&utm_source=mail"), "image/png", 10, 403, "unknown parameter"),
-        (target, "image/png", 10, 204, ""),
+        (target, "image/png", 10, 200, ""),
     ] {
         let (found, text) = upload(&cluster, 0, &path, media_type, vec![b'x'; size]).await;
         assert!(found == status && text.contains(reason), "expected {status}, {reason:?}: {found}, {text}");

@@ -77,7 +77,10 @@ impl SignedObjects {
     async fn upload(&self, grant: &UrlGrant, headers: &HeaderMap, body: Body) -> Result<Response<Body>, StoreError> {
         let (content_type, body) = choose_type(grant.media_type.as_deref(), read_content_type(headers)?, body).await?;
         let object = NewObject { content_type, body, max_bytes: grant.max_bytes, expires_ms: None };
-        Ok(stored_response(&self.objects.put(&grant.name, object).await?))
+        let mut response = stored_response(&self.objects.put(&grant.name, object).await?);
+        // Clients that were written for the presigned URLs of S3 expect 200, not 204.
+        *response.status_mut() = StatusCode::OK;
+        Ok(response)
     }
 
     fn now_seconds(&self) -> u64 {

@@ -41,7 +41,7 @@ async fn a_signed_url_needs_no_token() {
     let authenticator = Arc::new(Authenticator::new(None));
     let gateway = start_private_gateway(Some(authenticator), Config::default(), echo).await;
     assert_eq!(gateway.get("/function/hello").await.status, 401);
-    assert_eq!(put(&gateway, &sign("sign=PUT").await, b"0123456789".to_vec()).await.status, 204);
+    assert_eq!(put(&gateway, &sign("sign=PUT").await, b"0123456789".to_vec()).await.status, 200);
     let url = sign("sign=GET").await;
     let read = gateway.get(&url).await;
     assert_eq!((read.status.as_u16(), &read.body[..]), (200, &b"0123456789"[..]));
@@ -67,7 +67,7 @@ async fn only_pages_of_allowed_origins_can_use_a_signed_url() {
         let preflight = gateway.send(preflight).await;
         let upload = gateway.request("PUT", &url).header(ORIGIN, origin).body(Full::default()).unwrap();
         let upload = gateway.send(upload).await;
-        assert_eq!((preflight.status.as_u16(), upload.status.as_u16()), (204, 204));
+        assert_eq!((preflight.status.as_u16(), upload.status.as_u16()), (204, 200));
         for response in [preflight, upload] {
             assert_eq!(response.headers.contains_key(ACCESS_CONTROL_ALLOW_ORIGIN), allowed, "{origin}");
         }
@@ -96,7 +96,7 @@ async fn an_altered_url_is_refused_with_the_reason() {
 async fn an_upload_over_its_signed_size_is_refused() {
     let gateway = start_gateway(Config { whole_body_bytes: 10, ..Config::default() }, echo).await;
     let url = sign("sign=PUT&max=100").await;
-    assert_eq!(put(&gateway, &url, vec![1; 100]).await.status, 204);
+    assert_eq!(put(&gateway, &url, vec![1; 100]).await.status, 200);
     let refused = put(&gateway, &url, vec![1; 101]).await;
     assert_eq!((refused.status.as_u16(), &refused.json()["code"]), (413, &json!("too_large")));
     // Of unknown length, so that the size is known only while the body comes.

@@ -60,7 +60,7 @@ async fn an_upload_has_the_signed_type_and_size() {
     let fixture = Fixture::new();
     let html = Some((header::CONTENT_TYPE, "text/html"));
     let put = fixture.sign(UrlAction::Put, Some("image/png"), Some(5));
-    assert_eq!(fixture.send(Method::PUT, &put, html.clone(), "12345").await.unwrap().status(), 204);
+    assert_eq!(fixture.send(Method::PUT, &put, html.clone(), "12345").await.unwrap().status(), 200);
     let get = fixture.sign(UrlAction::Get, None, None);
     let read = fixture.send(Method::GET, &get, None, "").await.unwrap();
     assert_eq!(header_of(&read, header::CONTENT_TYPE), "image/png", "the signed type wins");
@@ -71,7 +71,7 @@ async fn an_upload_has_the_signed_type_and_size() {
     let refused = fixture.send(Method::PUT, &pattern, html, "1").await.unwrap_err();
     assert!(refused.code() == Code::Forbidden && refused.to_string().contains("image/*, not text/html"), "{refused}");
     let jpeg = Some((header::CONTENT_TYPE, "IMAGE/jpeg"));
-    assert_eq!(fixture.send(Method::PUT, &pattern, jpeg, "1").await.unwrap().status(), 204);
+    assert_eq!(fixture.send(Method::PUT, &pattern, jpeg, "1").await.unwrap().status(), 200);
 }
 
 #[tokio::test]
