@@ -63,7 +63,8 @@ format() {
 guests_key() {
   {
     find examples tests/guests -type f -not -path '*/target/*' -not -path 'examples/prebuilt/*' \
-      \( -name '*.rs' -o -name '*.toml' -o -name '*.lock' -o -name '*.sh' -o -name '*.wit' -o -name '*.wat' -o -name '*.c' -o -name '*.h' \) \
+      \( -name '*.rs' -o -name '*.toml' -o -name '*.lock' -o -name '*.sh' -o -name '*.wit' -o -name '*.wat' -o -name '*.c' -o -name '*.h' \
+      -o -path '*/page/*' -o -name '*.ttf' \) \
       -print0 2>/dev/null | sort -z | xargs -0 sha256sum
     rustc --version
     /usr/bin/rustc --version 2>/dev/null || true

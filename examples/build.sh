@@ -90,7 +90,7 @@ for name in "${names[@]}"; do
   fi
   flags=$remap
   # Pictures gain a lot from SIMD, which every engine has; the others would not use it.
-  [[ $name == image ]] && flags+=" -C target-feature=+simd128"
+  [[ $name == image || $name == image-service ]] && flags+=" -C target-feature=+simd128"
   # Its own .cargo/config.toml may choose a leaner target.
   triple=$(sed -n 's/^target = "\(.*\)"/\1/p' "$dir/.cargo/config.toml" 2>/dev/null | head -1) || triple=
   triple=${triple:-wasm32-wasip2}
