@@ -69,7 +69,7 @@ async function perform(control, work) {
     if (outcome) notify(outcome);
   } catch (error) {
     const hasLeftPage = error instanceof DOMException && error.name === "AbortError";
-    if (!hasLeftPage) notify(messageOf(error), true);
+    if (!hasLeftPage) notify(`${control.ariaLabel ?? control.textContent}: ${messageOf(error)}`, true);
   }
   control.ariaDisabled = null;
 }

@@ -14,69 +14,79 @@ const TILES = /** @type {const} */ ([
   { title: "Latency, p99", field: "p99_ms", format: duration, colour: "#8b6fe0" },
 ]);
 
-/** The four tiles of the cluster or a function. @param {(stats: Stats) => CallNumbers | null} select */
-export function tiles(select) {
+/** @typedef {{atMs: number, value: number | null}} Point */
+/** @typedef {(stats: Stats) => CallNumbers | null} Selector */
+
+/** The four tiles of the cluster or a function. @param {Selector} select */
+export const tiles = (select) =>
+  h(
+    "div",
+    { class: "tiles" },
+    TILES.map((kind) => tile(kind, select)),
+  );
+
+/** @param {typeof TILES[number]} kind @param {Selector} select */
+function tile({ title, field, format, colour }, select) {
   const now = () => live.stats && select(live.stats);
-  const drawTile = (/** @type {typeof TILES[number]} */ { title, field, format, colour }) => {
-    const points = () => live.history.map((stats) => ({ atMs: stats.at_ms, value: select(stats)?.[field] ?? null }));
-    const detail = () =>
-      field === "p99_ms" ? `median ${duration(now()?.p50_ms)}` : `one-minute peak ${format(peakOf(points()))}`;
-    return h(
-      "div",
-      { class: "tile" },
-      h("span", {}, title),
-      h(
-        "b",
-        {},
-        liveText(() => format(now()?.[field])),
-      ),
-      h("small", {}, liveText(detail)),
-      chart(points, colour),
-    );
-  };
-  return h("div", { class: "tiles" }, TILES.map(drawTile));
+  const pointOf = (/** @type {Stats} */ stats) => ({ atMs: stats.at_ms, value: select(stats)?.[field] ?? null });
+  const points = live.history.map(pointOf);
+  let peak = peakOf(points);
+  // The tile says the same in words, so screen readers skip the chart.
+  const canvas = h("canvas", { "aria-hidden": "true", width: 0, height: 0 });
+  const redraw = () => draw(canvas, points, peak, colour);
+  fitToLayout(canvas, redraw);
+  bind(canvas, () => {
+    const { stats } = live;
+    if (!stats || stats.at_ms === points.at(-1)?.atMs) return;
+    const wasZero = peak === 0;
+    const count = points.length;
+    points.push(pointOf(stats));
+    while (stats.at_ms - points[0].atMs > HISTORY_MS) points.shift();
+    peak = peakOf(points);
+    // A line at zero stays as it is.
+    if (!wasZero || peak > 0 || points.length !== count) redraw();
+  });
+  const detail = () => (field === "p99_ms" ? `median ${duration(now()?.p50_ms)}` : `one-minute peak ${format(peak)}`);
+  return h(
+    "div",
+    { class: "tile" },
+    h("h2", {}, title),
+    h(
+      "b",
+      {},
+      liveText(() => format(now()?.[field])),
+    ),
+    h("small", {}, liveText(detail)),
+    canvas,
+  );
 }
 
-/** @typedef {{atMs: number, value: number | null}} Point */
-
 /** @param {Point[]} points */
-const peakOf = (points) => Math.max(0, ...points.map(({ value }) => value ?? 0));
+const peakOf = (points) => points.reduce((peak, { value }) => Math.max(peak, value ?? 0), 0);
 
 /**
- * The tile says the same in words, so screen readers skip the chart.
- * @param {() => Point[]} read
- * @param {string} colour
+ * Gives a canvas a pixel for each one of the screen. Measuring it in each update would force a layout.
+ * @param {HTMLCanvasElement} canvas
+ * @param {() => void} redraw
  */
-function chart(read, colour) {
-  const canvas = h("canvas", { "aria-hidden": "true", width: 0, height: 0 });
-  let drawn = "";
-  const update = () => {
-    const points = read();
-    // A flat line stays as it is.
-    const key = `${canvas.width} ${points.map(({ value }) => value)}`;
-    if (key !== drawn) draw(canvas, points, colour);
-    drawn = key;
-  };
-  // Measuring the canvas in each update would force a layout.
+function fitToLayout(canvas, redraw) {
   const observer = new ResizeObserver(([{ contentRect }]) => {
     if (!canvas.isConnected) return observer.disconnect();
     canvas.width = contentRect.width * devicePixelRatio;
     canvas.height = contentRect.height * devicePixelRatio;
-    drawn = "";
-    update();
+    redraw();
   });
   observer.observe(canvas);
-  return bind(canvas, update);
 }
 
-/** @param {HTMLCanvasElement} canvas @param {Point[]} points @param {string} colour */
-function draw(canvas, points, colour) {
+/** @param {HTMLCanvasElement} canvas @param {Point[]} points @param {number} peak @param {string} colour */
+function draw(canvas, points, peak, colour) {
   const { width, height } = canvas;
   const context = canvas.getContext("2d");
   if (!context) return;
   const endMs = points.at(-1)?.atMs ?? 0;
   const margin = 2 * devicePixelRatio;
-  const scale = (height - 2 * margin) / (peakOf(points) || 1);
+  const scale = (height - 2 * margin) / (peak || 1);
   context.clearRect(0, 0, width, height);
   context.beginPath();
   let lastMs = 0;

@@ -6,7 +6,8 @@ import { findProblems } from "./health.js";
 import { follow } from "./stream.js";
 
 export const HISTORY_MS = 60_000;
-const STATUS_EVERY_MS = 5000;
+/** The stream has no quorum and no revision, so they are read beside it: more often while a node is not ready. */
+const STATUS_EVERY_MS = { calm: 10_000, troubled: 2000 };
 const MAX_SILENCE_MS = 8000;
 
 export const live = {
@@ -44,12 +45,14 @@ export function bind(node, update) {
   return node;
 }
 
-/** Text that follows the numbers. @param {() => string} read */
+/** A line of text that follows the numbers. @param {() => string} read */
 export function liveText(read) {
   const node = new Text();
-  return bind(node, () => {
+  let shown = "";
+  return bind(h("span", { class: "live" }, node), () => {
     const text = read();
-    if (node.data !== text) node.data = text;
+    if (text !== shown) node.data = text;
+    shown = text;
   });
 }
 
@@ -90,7 +93,7 @@ export function watchCluster(signal) {
     statusAtMs = Date.now();
     const before = live.cluster;
     live.cluster = await get("cluster", signal).catch(() => before);
-    if (before && before.revision !== live.cluster?.revision) events.dispatchEvent(new Event("changed"));
+    if (before && JSON.stringify(before) !== JSON.stringify(live.cluster)) events.dispatchEvent(new Event("changed"));
   };
   follow("stats?follow", signal, {
     maxSilenceMs: MAX_SILENCE_MS,
@@ -107,7 +110,8 @@ export function watchCluster(signal) {
       live.stats = stats;
       live.outage = null;
       updateBindings();
-      if (Date.now() - statusAtMs >= STATUS_EVERY_MS) readStatus();
+      const isCalm = live.cluster?.quorum && stats.nodes.every(({ state }) => state === "ready");
+      if (Date.now() - statusAtMs >= STATUS_EVERY_MS[isCalm ? "calm" : "troubled"]) readStatus();
     },
     onError(error) {
       live.outage = { sinceMs: live.outage?.sinceMs ?? Date.now(), error };

@@ -8,7 +8,7 @@ import { liveText, numbersOfNode } from "../live.js";
 import { badge, facts, heading, hint, loaded, table } from "../widgets.js";
 
 /** @param {PageContext} context */
-export const nodesPage = ({ signal }) => [heading("Nodes"), loaded(signal, () => get("cluster", signal), draw, 3000)];
+export const nodesPage = ({ signal }) => [heading("Nodes"), loaded(signal, () => get("cluster", signal), draw)];
 
 /** @param {Cluster} cluster */
 const draw = ({ quorum, level, nodes }) => [
