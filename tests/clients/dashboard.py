@@ -15,11 +15,12 @@ import ssl
 import sys
 import time
 import urllib.error
+import urllib.parse
 import urllib.request
 import zipfile
 from collections.abc import Callable
 from dataclasses import dataclass
-from http.client import HTTPResponse
+from http.client import HTTPConnection, HTTPResponse, HTTPSConnection
 from pathlib import Path
 from typing import Any, Literal
 
@@ -79,9 +80,10 @@ class Api:
             text = response.read()
             return json.loads(text) if response.headers.get_content_type() == "application/json" else text
 
-    def deploy(self, name: str, code: bytes, **settings: Any) -> None:
+    def deploy_hello(self, name: str, **settings: Any) -> None:
+        """Deploys the code that an earlier test has uploaded through the page."""
+        code = (PREBUILT / "hello.wasm").read_bytes()
         digest = hashlib.sha256(code).hexdigest()
-        self.send("PUT", f"artifacts/{digest}", code)
         self.send("PUT", f"{FUNCTIONS}/{name}", {"digest": digest, "size": len(code), **settings})
 
     def call_orders(self, status: int, body: str) -> None:
@@ -246,7 +248,7 @@ def digests_are_right_without_the_browsers_cryptography(ui: Dashboard) -> None:
 @test
 def a_new_version_keeps_the_settings_and_can_be_rolled_back(ui: Dashboard) -> None:
     settings = {"timeout": "1s 500ms", "environment": {"A": "b"}, "retries": 1, "stores": ["photos"]}
-    ui.api.deploy("hello", (PREBUILT / "hello.wasm").read_bytes(), **settings)
+    ui.api.deploy_hello("hello", **settings)
     second = ui.api.send("GET", f"{FUNCTIONS}/hello")
     ui.go("deploy/hello")
     ui.page.locator("input[type=file]").set_input_files(PREBUILT / "echo.wasm")
@@ -374,8 +376,17 @@ def wait_until_dead(api: Api, call: str) -> None:
 
 
 @test
+def known_code_is_deployed_although_its_upload_breaks_off(ui: Dashboard) -> None:
+    ui.page.route("**/v1/artifacts/*", lambda route: route.abort())
+    ui.go("deploy/spare")
+    ui.page.locator("input[type=file]").set_input_files(PREBUILT / "hello.wasm")
+    ui.press("Deploy")
+    ui.shows("spare is now at version 1")
+    ui.page.unroute("**/v1/artifacts/*")
+
+
+@test
 def a_function_is_removed(ui: Dashboard) -> None:
-    ui.api.deploy("spare", (PREBUILT / "hello.wasm").read_bytes())
     ui.go("functions/spare")
     ui.press("Remove spare")
     ui.confirm(typed="spare")
@@ -498,7 +509,7 @@ def an_update_takes_little_processor_time(ui: Dashboard) -> None:
     """The time of the page's main thread for each document of the stream, while all numbers change."""
     names = [f"busy-{number}" for number in range(20)]
     for name in names:
-        ui.api.deploy(name, (PREBUILT / "hello.wasm").read_bytes())
+        ui.api.deploy_hello(name)
     ui.page.set_viewport_size({"width": 1280, "height": 800})
     ui.page.reload()
     session = ui.page.context.new_cdp_session(ui.page)
@@ -507,12 +518,19 @@ def an_update_takes_little_processor_time(ui: Dashboard) -> None:
     def spent() -> dict[str, float]:
         return {metric["name"]: metric["value"] for metric in session.send("Performance.getMetrics")["metrics"]}
 
+    # One connection: a handshake for each call would take the processor from the browser.
+    url = urllib.parse.urlsplit(ui.api.url)
+    is_tls = url.scheme == "https"
+    caller = HTTPSConnection(url.netloc, context=unverified_tls()) if is_tls else HTTPConnection(url.netloc)
+    headers = {"authorization": f"Bearer {ui.api.token}"} if ui.api.token else {}
+
     def call_during(updates: int) -> None:
         with ui.api.open("GET", "stats?follow") as stream:
             stream.readline()
             for _ in range(updates):
                 for name in random.choices(names, k=random.randint(10, 40)):
-                    ui.api.send("POST", f"{FUNCTIONS}/{name}/invoke", b"")
+                    caller.request("POST", f"{url.path}/v1/{FUNCTIONS}/{name}/invoke", headers=headers)
+                    caller.getresponse().read()
                 stream.readline()
 
     call_during(60)  # fills the charts
