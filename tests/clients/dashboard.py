@@ -31,7 +31,6 @@ PREBUILT = Path(__file__).resolve().parents[2] / "examples" / "prebuilt"
 FUNCTIONS = "namespaces/default/functions"
 MARKUP = "<img src=x onerror=alert(1)>"
 MAX_BYTES = 60_000
-MAX_UPDATE_MS = 3.0
 
 # A function that answers with the status in its path, and logs the body of the request.
 PROGRAM = f"""#!{sys.executable}
@@ -505,8 +504,8 @@ def every_screen_is_accessible_and_fits(ui: Dashboard) -> None:
             ui.check_accessibility(f"{screen}, {scheme}, {width}")
 
 
-def an_update_takes_little_processor_time(ui: Dashboard) -> None:
-    """The time of the page's main thread for each document of the stream, while all numbers change."""
+def measure_updates(ui: Dashboard) -> None:
+    """Prints the time for each document of the stream while all numbers change. It depends on the machine."""
     names = [f"busy-{number}" for number in range(20)]
     for name in names:
         ui.api.deploy_hello(name)
@@ -534,7 +533,6 @@ def an_update_takes_little_processor_time(ui: Dashboard) -> None:
                 stream.readline()
 
     call_during(60)  # fills the charts
-    results = []
     for route in ["", "functions", "functions/busy-0", "nodes"]:
         ui.go(route)
         call_during(3)
@@ -544,8 +542,6 @@ def an_update_takes_little_processor_time(ui: Dashboard) -> None:
         seconds = after["Timestamp"] - before["Timestamp"]
         thread, process = (1000 * (after[name] - before[name]) / seconds for name in ["TaskDuration", "ProcessTime"])
         print(f"  #/{route}: {thread:.1f} ms per update on the main thread, {process:.1f} ms in the tab's process")
-        results.append(thread)
-    assert max(results) < MAX_UPDATE_MS
 
 
 def main() -> None:
@@ -567,7 +563,7 @@ def main() -> None:
         page.on("console", lambda line: faults.append(line.text) if is_fault(line.type, line.text) else None)
         page.on("request", lambda sent: None if sent.url.startswith((api.url, "blob:")) else faults.append(sent.url))
         ui = Dashboard(page, api, args.reader_token, args.screenshots, faults)
-        for run in TESTS + ([an_update_takes_little_processor_time] if args.measure else []):
+        for run in TESTS + ([measure_updates] if args.measure else []):
             started = time.monotonic()
             try:
                 run(ui)

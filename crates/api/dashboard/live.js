@@ -8,6 +8,7 @@ import { follow } from "./stream.js";
 export const HISTORY_MS = 60_000;
 /** The stream has no quorum and no revision, so they are read beside it: more often while a node is not ready. */
 const STATUS_EVERY_MS = { calm: 10_000, troubled: 2000 };
+const STEADY_MS = 5000;
 const MAX_SILENCE_MS = 8000;
 
 export const live = {
@@ -44,6 +45,25 @@ export function bind(node, update) {
   update();
   return node;
 }
+
+/**
+ * Keeps a result for five seconds, the time that the rates average over. Tables that change every second are hard to
+ * read, and are most of the work of an update. An interruption of the stream shows at once.
+ * @template T
+ * @param {() => T} read
+ */
+export function steady(read) {
+  /** @type {{period: number | null, value: T} | undefined} */
+  let last;
+  return () => {
+    const period = live.stats && Math.floor(live.stats.at_ms / STEADY_MS);
+    if (last?.period !== period) last = { period, value: read() };
+    return last.value;
+  };
+}
+
+/** A number in a table. @param {() => string} read */
+export const liveCell = (read) => liveText(steady(read));
 
 /** A line of text that follows the numbers. @param {() => string} read */
 export function liveText(read) {

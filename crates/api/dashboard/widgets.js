@@ -3,7 +3,7 @@
 import { events, get, messageOf } from "./api.js";
 import { fill, h } from "./dom.js";
 import { duration, fullName, number, shortName } from "./format.js";
-import { liveText } from "./live.js";
+import { liveCell } from "./live.js";
 
 /**
  * The heading of a page, with controls beside it.
@@ -95,9 +95,9 @@ export function table(rows, columns, ifEmpty, layout = "stacked") {
  * @returns {Column<Row>[]}
  */
 export const numberColumns = (read) => [
-  { title: "Calls/s", class: "number", cell: (row) => liveText(() => number(read(row)?.calls_per_s)) },
-  { title: "Failed/s", class: "number", cell: (row) => liveText(() => number(read(row)?.errors_per_s)) },
-  { title: "p99", class: "number minor", cell: (row) => liveText(() => duration(read(row)?.p99_ms)) },
+  { title: "Calls/s", class: "number", cell: (row) => liveCell(() => number(read(row)?.calls_per_s)) },
+  { title: "Failed/s", class: "number", cell: (row) => liveCell(() => number(read(row)?.errors_per_s)) },
+  { title: "p99", class: "number minor", cell: (row) => liveCell(() => duration(read(row)?.p99_ms)) },
 ];
 
 /**

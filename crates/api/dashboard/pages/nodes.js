@@ -4,7 +4,7 @@ import { action } from "../actions.js";
 import { change, get, path } from "../api.js";
 import { h } from "../dom.js";
 import { number, percent } from "../format.js";
-import { liveText, numbersOfNode } from "../live.js";
+import { liveCell, numbersOfNode } from "../live.js";
 import { badge, facts, heading, hint, loaded, table } from "../widgets.js";
 
 /** @param {PageContext} context */
@@ -37,11 +37,11 @@ const draw = ({ quorum, level, nodes }) => [
           title: "Roles",
           cell: (node) => [node.roles.join(", "), h("small", { class: "below" }, `onrush ${node.version}`)],
         },
-        { title: "Load", class: "number", cell: ({ name }) => liveText(() => percent(numbersOfNode(name)?.load)) },
+        { title: "Load", class: "number", cell: ({ name }) => liveCell(() => percent(numbersOfNode(name)?.load)) },
         {
           title: "Calls/s",
           class: "number",
-          cell: ({ name }) => liveText(() => number(numbersOfNode(name)?.calls_per_s)),
+          cell: ({ name }) => liveCell(() => number(numbersOfNode(name)?.calls_per_s)),
         },
         { title: "Actions", class: "actions", cell: controls },
       ],

@@ -5,7 +5,7 @@ import { tiles } from "../chart.js";
 import { h } from "../dom.js";
 import { percent, plural, time } from "../format.js";
 import { isFailing } from "../health.js";
-import { live, liveBlock, liveText, numbersOfFunction, numbersOfNode } from "../live.js";
+import { live, liveBlock, liveCell, numbersOfFunction, numbersOfNode, steady } from "../live.js";
 import { badge, card, functionLink, link, loaded, numberColumns, table } from "../widgets.js";
 
 const MAX_ROWS = 6;
@@ -32,7 +32,7 @@ export function overviewPage({ signal }) {
       { class: "columns" },
       card(
         "Active functions",
-        liveBlock(activeFunctions, functionTable),
+        liveBlock(steady(activeFunctions), functionTable),
         h("p", {}, link("#/functions", "All functions")),
       ),
       card("Nodes", liveBlock(notableNodes, nodeTable), h("p", {}, link("#/nodes", "All nodes"))),
@@ -109,7 +109,7 @@ const nodeTable = (rows) =>
     [
       { title: "Node", cell: ({ name }) => name },
       { title: "State", cell: ({ state }) => badge(state) },
-      { title: "Load", class: "number", cell: ({ name }) => liveText(() => percent(numbersOfNode(name)?.load)) },
+      { title: "Load", class: "number", cell: ({ name }) => liveCell(() => percent(numbersOfNode(name)?.load)) },
     ],
     "No node has joined yet.",
     "numbers",
