@@ -28,6 +28,7 @@ mod start;
 mod token;
 mod top;
 mod triggers;
+mod watch; // `up --watch`
 mod workflows;
 
 use std::process::ExitCode;
@@ -72,6 +73,7 @@ pub(crate) fn run(cli: Cli) -> Result<ExitCode, CliError> {
         CliCommand::Token(TokenCommand::Reset(args)) => token::reset(&args, context.format),
         CliCommand::Token(command) => client_runtime()?.block_on(token::run(&context, &command)),
         CliCommand::Dev(args) => client_runtime()?.block_on(dev::run(args, context.format)),
+        CliCommand::Up(args) if args.watch => client_runtime()?.block_on(watch::run(&context, &args)),
         CliCommand::Up(args) => client_runtime()?.block_on(deploy::up(&context, &args)),
         CliCommand::Deploy(args) => client_runtime()?.block_on(deploy::run(&context, &args)),
         CliCommand::Invoke(args) => client_runtime()?.block_on(invoke::run(&context, args)),

@@ -107,15 +107,23 @@ impl Manifest {
     /// # Errors
     /// As [`Self::read`].
     pub(crate) fn read_project(file: Option<&Path>) -> Result<Self, CliError> {
+        Self::read(&Self::find_project(file)?)
+    }
+
+    /// The path that [`Self::read_project`] reads.
+    ///
+    /// # Errors
+    /// There is no `file`, and no manifest in the current directory or above it.
+    pub(crate) fn find_project(file: Option<&Path>) -> Result<PathBuf, CliError> {
         if let Some(file) = file {
-            return Self::read(file);
+            return Ok(file.to_owned());
         }
         if find_manifest(Path::new(".")).is_some() {
-            return Self::read(Path::new(DEFAULT_NAME));
+            return Ok(PathBuf::from(DEFAULT_NAME));
         }
         let current = std::env::current_dir()?;
         match find_project_above(&current) {
-            Some(directory) => Self::read(&directory.join(DEFAULT_NAME)),
+            Some(directory) => Ok(directory.join(DEFAULT_NAME)),
             None => Err(CliError::bad_request(format!(
                 "no {DEFAULT_NAME} in this directory or above it. {CREATE_MANIFEST}"
             ))),

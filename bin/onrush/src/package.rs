@@ -13,6 +13,7 @@ use std::{
 use zip::{ZipWriter, write::SimpleFileOptions};
 
 use self::entries::{PackageEntries, PackageEntry};
+pub(crate) use self::ignore_rules::IgnoreRules;
 use crate::{
     artifact::{LocalArtifact, MAX_ARTIFACT_BYTES, read_with_magic},
     error::CliError,

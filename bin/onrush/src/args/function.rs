@@ -44,6 +44,7 @@ pub(crate) struct BuildArgs {
 #[command(after_help = "\
 Examples:
   onrush up
+  onrush up --watch
   onrush up thumbnail --api http://10.0.0.1:7070")]
 pub(crate) struct UpArgs {
     /// Build and deploy only this function
@@ -51,6 +52,9 @@ pub(crate) struct UpArgs {
     /// The manifest [default: onrush.toml, here or in the nearest directory above]
     #[arg(short = 'f', long, value_name = "FILE")]
     pub(crate) file: Option<PathBuf>,
+    /// Build and deploy again whenever a file is saved, and show what the functions print, until Ctrl-C
+    #[arg(short = 'w', long)]
+    pub(crate) watch: bool,
     #[command(flatten)]
     pub(crate) client: ClientArgs,
 }

@@ -132,8 +132,8 @@ mod tests {
 
     #[test]
     fn unknown_flags_have_no_tip_about_values() {
-        let text = message("onrush up --watch");
-        assert!(text.contains("'--watch'") && !text.contains("as a value"), "{text}");
+        let text = message("onrush up --reload");
+        assert!(text.contains("'--reload'") && !text.contains("as a value"), "{text}");
         assert!(message("onrush up --fiel x").contains("'--file'"), "{}", message("onrush up --fiel x"));
     }
 }

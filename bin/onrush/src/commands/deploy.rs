@@ -59,7 +59,7 @@ pub(super) async fn up(context: &CommandContext, args: &UpArgs) -> Result<(), Cl
 }
 
 /// Checks that a node answers, before a build that may take minutes.
-async fn check_cluster(context: &CommandContext) -> Result<(), CliError> {
+pub(super) async fn check_cluster(context: &CommandContext) -> Result<(), CliError> {
     match context.connect().await?.status().await {
         // A token that may deploy does not have to allow this.
         Ok(_) | Err(CliError::Failed { code: Code::Forbidden, .. }) => Ok(()),
@@ -68,7 +68,11 @@ async fn check_cluster(context: &CommandContext) -> Result<(), CliError> {
 }
 
 /// Deploys the functions of a manifest, or only the one with this name, and then sets their routes.
-async fn deploy_manifest(context: &CommandContext, manifest: &Manifest, name: Option<&str>) -> Result<(), CliError> {
+pub(super) async fn deploy_manifest(
+    context: &CommandContext,
+    manifest: &Manifest,
+    name: Option<&str>,
+) -> Result<(), CliError> {
     let mut functions = Vec::new();
     for (label, function) in manifest.select(name)? {
         let artifact = read_artifact(function.runtime, &manifest.directory.join(&function.source))?;
@@ -94,7 +98,7 @@ async fn deploy_manifest(context: &CommandContext, manifest: &Manifest, name: Op
     outcome.and(triggered)
 }
 
-fn function_name(context: &CommandContext, name: &Label) -> Result<FunctionName, CliError> {
+pub(super) fn function_name(context: &CommandContext, name: &Label) -> Result<FunctionName, CliError> {
     Ok(parse_function_ref(name.as_str(), context.namespace.as_deref())?.function)
 }
 

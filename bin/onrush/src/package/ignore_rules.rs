@@ -15,7 +15,7 @@ const DEPENDENCIES: [&str; 2] = ["node_modules", "vendor"];
 
 /// Why an entry is left out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Exclusion {
+pub(crate) enum Exclusion {
     /// It belongs to version control, or `.onrushignore` lists it.
     Intended,
     /// `.gitignore` lists it.
@@ -26,7 +26,7 @@ pub(super) enum Exclusion {
 
 /// The rules of the package's directory and of those from there to the current one.
 #[derive(Default)]
-pub(super) struct IgnoreRules(Vec<DirectoryRules>);
+pub(crate) struct IgnoreRules(Vec<DirectoryRules>);
 
 struct DirectoryRules {
     onrushignore: Gitignore,
@@ -40,7 +40,7 @@ impl IgnoreRules {
     ///
     /// # Errors
     /// Its `.onrushignore` has an invalid line.
-    pub(super) fn enter(&mut self, directory: &Path) -> io::Result<()> {
+    pub(crate) fn enter(&mut self, directory: &Path) -> io::Result<()> {
         let (onrushignore, error) = Gitignore::new(directory.join(".onrushignore"));
         if let Some(error) = error {
             return Err(io::Error::other(error));
@@ -55,12 +55,12 @@ impl IgnoreRules {
         Ok(())
     }
 
-    pub(super) fn leave(&mut self) {
+    pub(crate) fn leave(&mut self) {
         self.0.pop();
     }
 
     /// Why an entry of the current directory is left out; `None` if it is packaged.
-    pub(super) fn exclusion(&self, path: &Path, is_directory: bool) -> Option<Exclusion> {
+    pub(crate) fn exclusion(&self, path: &Path, is_directory: bool) -> Option<Exclusion> {
         if has_name(path, &HISTORY) {
             return Some(Exclusion::Intended);
         }
