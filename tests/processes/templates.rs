@@ -156,3 +156,37 @@ async fn functions_in_rust() {
         assert_eq!(reqwest::get(&served.url).await.unwrap().status(), 200);
     }
 }
+
+/// Creates a program from a template, runs its own test, and deploys it. Returns its reply to `GET /`, or `None` if
+/// nodes would not find the interpreter.
+async fn serve_program(template: &str, interpreter: &str, own_test: &[&str]) -> Option<String> {
+    let home = tempfile::tempdir().unwrap();
+    if let Err(why) = run_command(home.path(), &["env", "PATH=/usr/local/bin:/usr/bin", interpreter, "--version"]).await
+    {
+        println!("skipped: the template {template} needs {interpreter} on the system: {why}");
+        return None;
+    }
+    run_command(home.path(), &[EXE, "new", "greeter", "--template", template]).await.unwrap();
+    let project = home.path().join("greeter");
+    run_command(&project, own_test).await.unwrap();
+    let cluster = Cluster::start_with(EXE, 1, "process-isolation = \"none\"\n").await;
+    let manifest = project.join("onrush.toml").display().to_string();
+    cluster.onrush(0, &["up", "-f", &manifest]).await.success();
+    let (status, _, body) = cluster.call(0, "/function/greeter/").await.unwrap();
+    assert_eq!(status, 200);
+    Some(String::from_utf8(body.to_vec()).unwrap())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_program_for_node() {
+    let Some(reply) = serve_program("node", "node", &["node", "--test"]).await else { return };
+    let reply: serde_json::Value = serde_json::from_str(&reply).unwrap();
+    assert_eq!(reply["message"], "Hello from greeter!");
+    assert_eq!(reply["next"], "/function/greeter/hello/world");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_static_site() {
+    let Some(page) = serve_program("static", "python3", &["./test.sh"]).await else { return };
+    assert!(page.contains("<h1>Hello from greeter!</h1>"), "{page}");
+}

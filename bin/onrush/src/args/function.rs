@@ -13,11 +13,13 @@ Examples:
   onrush new hello
   cd hello && onrush up
   onrush new tiny --template rust-lean
-  onrush new report --template python")]
+  onrush new report --template python
+  onrush new shop --template flask")]
 pub(crate) struct NewArgs {
     /// Name of the function and of its directory
     pub(crate) name: String,
-    /// rust, rust-lean (cheaper calls, but no println!, std::env or files), python or c
+    /// WebAssembly: rust, rust-lean (cheaper calls, but no println!, std::env or files), python or c. Programs:
+    /// flask, fastapi, node, static or go
     #[arg(long, default_value = "rust")]
     pub(crate) template: String,
     #[command(flatten)]

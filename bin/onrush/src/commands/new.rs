@@ -1,6 +1,6 @@
 //! `new`: creates a project from a template. The templates are part of the binary.
 
-use std::{fs, path::Path};
+use std::{fs, os::unix::fs::PermissionsExt as _, path::Path};
 
 use onrush_types::Label;
 
@@ -13,7 +13,7 @@ use crate::{
 /// A template. `{{name}}` and `{{crate}}` in its files are replaced.
 struct ProjectTemplate {
     name: &'static str,
-    /// The command that installs the compiler.
+    /// The command that installs the compiler or interpreter.
     setup: &'static str,
     /// The path and the text of each file.
     files: &'static [(&'static str, &'static str)],
@@ -26,7 +26,7 @@ macro_rules! files {
     };
 }
 
-const TEMPLATES: [ProjectTemplate; 4] = [
+const TEMPLATES: [ProjectTemplate; 9] = [
     ProjectTemplate {
         name: "rust",
         setup: "rustup target add wasm32-wasip2",
@@ -49,6 +49,43 @@ const TEMPLATES: [ProjectTemplate; 4] = [
         name: "c",
         setup: "pip install ziglang",
         files: files!("c": "function.c", "onrush.toml", "README.md", ".gitignore"),
+    },
+    ProjectTemplate {
+        name: "flask",
+        setup: "sudo apt-get install python3-pip",
+        files: files!(
+            "flask": "app.py", "test_app.py", "requirements.txt", "build.sh", "bootstrap", "onrush.toml",
+            "README.md", ".gitignore", ".onrushignore"
+        ),
+    },
+    ProjectTemplate {
+        name: "fastapi",
+        setup: "sudo apt-get install python3-pip",
+        files: files!(
+            "fastapi": "app.py", "test_app.py", "requirements.txt", "build.sh", "bootstrap", "onrush.toml",
+            "README.md", ".gitignore", ".onrushignore"
+        ),
+    },
+    ProjectTemplate {
+        name: "node",
+        setup: "sudo apt-get install nodejs",
+        files: files!(
+            "node": "app.js", "app.test.js", "server.js", "package.json", "bootstrap", "onrush.toml", "README.md",
+            ".gitignore"
+        ),
+    },
+    ProjectTemplate {
+        name: "static",
+        setup: "sudo apt-get install python3",
+        files: files!(
+            "static": "public/index.html", "public/style.css", "server.py", "test.sh", "bootstrap", "onrush.toml",
+            "README.md"
+        ),
+    },
+    ProjectTemplate {
+        name: "go",
+        setup: "sudo apt-get install golang-go",
+        files: files!("go": "main.go", "main_test.go", "go.mod", "onrush.toml", "README.md", ".gitignore"),
     },
 ];
 
@@ -82,6 +119,10 @@ fn write_project(directory: &Path, name: &Label, template: &ProjectTemplate) -> 
             fs::create_dir_all(parent).map_err(|error| convert_error(parent, error))?;
         }
         fs::write(&path, fill_in(file, text, name)).map_err(|error| convert_error(&path, error))?;
+        if text.starts_with("#!") {
+            let executable = fs::Permissions::from_mode(0o755);
+            fs::set_permissions(&path, executable).map_err(|error| convert_error(&path, error))?;
+        }
     }
     Ok(())
 }
@@ -126,6 +167,10 @@ mod tests {
             if let Ok(package) = fs::read_to_string(directory.join("Cargo.toml")) {
                 assert!(function.source.ends_with("function_2_fast.wasm"), "{:?}", function.source);
                 assert!(package.contains("name = \"function-2-fast\""), "{package}");
+            } else if function.runtime == onrush_types::RuntimeKind::Process {
+                let bootstrap = fs::metadata(directory.join("bootstrap"));
+                let is_executable = bootstrap.is_ok_and(|file| file.permissions().mode() & 0o100 != 0);
+                assert!(is_executable || template.name == "go", "{}", template.name);
             } else {
                 assert!(function.source.ends_with("function.wasm"), "{:?}", function.source);
             }
