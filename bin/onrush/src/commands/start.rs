@@ -47,7 +47,7 @@ pub(super) fn run(args: StartArgs) -> Result<(), CliError> {
         tracing::warn!(%error, "the program's code stays on small pages, which makes short calls slightly slower");
     }
     let runtime = super::io_runtime::create(settings.tune.node.io_threads)?;
-    runtime.block_on(serve(settings))
+    runtime.block_on(serve(settings, log_format))
 }
 
 /// Text is printed whatever the log's filter is. Programs that read JSON expect no other lines.
@@ -91,7 +91,7 @@ fn settings_from_flags(args: StartArgs) -> RawSettings {
     }
 }
 
-async fn serve(settings: Settings) -> Result<(), CliError> {
+async fn serve(settings: Settings, log_format: LogFormat) -> Result<(), CliError> {
     let mut signals = SignalHandlers::install()?;
     let scheme = if settings.insecure { "http" } else { "https" };
     let node = tokio::select! {
@@ -116,13 +116,21 @@ async fn serve(settings: Settings) -> Result<(), CliError> {
             }
             () = signals.wait_for_stop() => {
                 if stop.is_cancelled() {
-                    output::print_note("second signal: stopping at once");
+                    announce(log_format, "second signal: stopping at once");
                     std::process::exit(1);
                 }
-                output::print_note("draining; a second signal stops the node at once");
+                announce(log_format, "draining; a second signal stops the node at once");
                 stop.cancel();
             }
         }
+    }
+}
+
+/// Tells the operator what a signal has caused, as text or as a line of a JSON log.
+fn announce(log_format: LogFormat, text: &str) {
+    match log_format {
+        LogFormat::Text => output::print_note(text),
+        LogFormat::Json => tracing::info!("{text}"),
     }
 }
 
