@@ -3,6 +3,12 @@
 use std::{path::Path, time::Duration};
 
 use onrush_tests::{Cluster, Member, NodeProcess, cluster::TIMEOUT, guests, process, wait};
+use onrush_types::Digest;
+use sha2::{Digest as _, Sha256};
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    net::TcpStream,
+};
 
 const EXE: &str = env!("CARGO_BIN_EXE_onrush");
 
@@ -55,6 +61,26 @@ async fn an_incomplete_or_corrupted_upload_leaves_no_files() {
     wait::until("the store to be empty", TIMEOUT, left).await;
     cluster.deploy(0, "hello", "hello", &[]).await;
     assert_eq!(cluster.call(0, "/function/hello").await.unwrap().0, 200);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_that_sends_a_known_artifact_before_it_reads_gets_an_answer() {
+    let cluster = Cluster::start(EXE, 1).await;
+    // More than the buffers of a connection hold.
+    let bytes = vec![7_u8; 24 << 20];
+    let digest = Digest(Sha256::digest(&bytes).into());
+    let head =
+        format!("PUT /v1/artifacts/{digest} HTTP/1.1\r\nhost: localhost\r\ncontent-length: {}\r\n\r\n", bytes.len());
+    let mut connection = TcpStream::connect(cluster.members[0].api().trim_start_matches("http://")).await.unwrap();
+    for _ in 0..2 {
+        connection.write_all(head.as_bytes()).await.unwrap();
+        connection.write_all(&bytes).await.unwrap();
+        let mut reply = Vec::new();
+        while !reply.ends_with(b"}") {
+            assert_ne!(connection.read_buf(&mut reply).await.unwrap(), 0, "the connection was closed");
+        }
+        assert!(reply.starts_with(b"HTTP/1.1 200"), "{}", String::from_utf8_lossy(&reply));
+    }
 }
 
 fn files_under(dir: &Path) -> Vec<std::path::PathBuf> {

@@ -109,10 +109,7 @@ async function deploy(name, file, isServer, report) {
 
   report(`Uploading ${bytes(file.size)}…`);
   const digest = await sha256(await file.arrayBuffer());
-  await change("PUT", path`artifacts/${digest}`, file).catch((error) => {
-    // A node that has these bytes closes the connection without reading them. If it lacks them, the deploy says so.
-    if (!(error instanceof ApiError && error.code === "unreachable")) throw error;
-  });
+  await change("PUT", path`artifacts/${digest}`, file);
   report("Checking the code and preparing it on all nodes…");
   const settings = existing ? specOf(existing) : { http: runtime === "process" && isServer };
   return deployVersion(name, { ...settings, runtime, digest, size: file.size }, existing?.changed_revision);

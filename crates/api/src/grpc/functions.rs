@@ -38,6 +38,7 @@ impl Functions for GrpcService {
             return Err(ApiError::bad_request("the first message of an upload is its head").into());
         };
         let announced = AnnouncedArtifact {
+            sends_all: false,
             digest: match head.digest.as_str() {
                 "" => None,
                 digest => Some(convert::field("digest", digest)?),

@@ -23,6 +23,9 @@ pub struct AnnouncedArtifact {
     pub digest: Option<Digest>,
     /// The number of bytes.
     pub size: Option<u64>,
+    /// Whether the sender reads no answer before it has sent all bytes, as browsers and most clients of HTTP/1.1. They
+    /// are then received even if this node has them already.
+    pub sends_all: bool,
 }
 
 impl Api {
@@ -78,6 +81,7 @@ impl Api {
             return Err(too_large());
         }
         let expected = announced.digest.zip(announced.size).map(|(digest, size)| ArtifactRef { digest, size });
+        let expected = expected.filter(|_| !announced.sends_all);
         let is_too_large = Arc::new(AtomicBool::new(false));
         let bounded = bounded(bytes, limit, self.config.upload_idle, Arc::clone(&is_too_large));
         let artifact = match self.parts.artifacts.put(bounded, expected).await {

@@ -111,7 +111,7 @@ pub(super) async fn upload(
     request: Request,
 ) -> Result<(StatusCode, Json<ArtifactRef>), ApiError> {
     let size = request.headers().get(header::CONTENT_LENGTH).and_then(|size| size.to_str().ok()?.parse().ok());
-    let announced = AnnouncedArtifact { digest: Some(convert::field("digest", &digest)?), size };
+    let announced = AnnouncedArtifact { digest: Some(convert::field("digest", &digest)?), size, sends_all: true };
     let bytes = request.into_body().into_data_stream().map(|chunk| chunk.map_err(io::Error::other));
     let artifact = api.upload(announced, Box::pin(bytes)).await?;
     Ok((StatusCode::OK, Json(artifact)))

@@ -156,6 +156,6 @@ async fn publish_and_show(
 
 async fn store_package(api: &Api, package: &FunctionPackage) -> Result<ArtifactRef, LambdaError> {
     let bytes = package.artifact.clone();
-    let announced = AnnouncedArtifact { digest: None, size: Some(bytes.len() as u64) };
+    let announced = AnnouncedArtifact { digest: None, size: Some(bytes.len() as u64), sends_all: true };
     api.store_artifact(announced, Box::pin(stream::iter([Ok(bytes)]))).await.map_err(to_lambda_error)
 }
