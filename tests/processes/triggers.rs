@@ -93,8 +93,33 @@ fn seconds(events: &[Value]) -> Vec<u64> {
     seconds
 }
 
+/// The node that leads the calls: only that one reports those that have not ended.
+async fn find_leader(cluster: &Cluster) -> usize {
+    let find = async || {
+        for (index, member) in cluster.members.iter().enumerate() {
+            let metrics = cluster.http.get(format!("{}/metrics", member.api())).send().await;
+            let metrics = metrics.map_err(|error| error.to_string())?.text().await.unwrap_or_default();
+            if metrics.lines().filter_map(|line| line.strip_prefix("onrush_calls_live ")).any(|live| live != "0") {
+                return Ok(index);
+            }
+        }
+        Err("no node reports calls".to_owned())
+    };
+    wait::until("the leader of the calls", TIMEOUT, find).await.0
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn each_tick_starts_one_call_although_the_leader_is_killed() {
+    check_ticks(3).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "takes some minutes"]
+async fn each_tick_starts_one_call_although_fifty_leaders_are_killed() {
+    check_ticks(50).await;
+}
+
+async fn check_ticks(kills: usize) {
     let mut cluster = Cluster::start_with(EXE, 3, SETTINGS).await;
     let results = Results::default();
     let url = results.receive().await;
@@ -102,11 +127,14 @@ async fn each_tick_starts_one_call_although_the_leader_is_killed() {
     let output = deploy(&cluster, &url, schedule).await;
     assert!(output.contains("set schedule each-second: * * * * * * UTC starts echo"), "{output}");
     wait_for_voters(&cluster, "calls").await;
-    // One of them leads.
-    for node in 0..3 {
+    // So that the leader always has a call to report.
+    let delayed = cluster.http.post(format!("{}/async-function/echo", cluster.members[0].gateway()));
+    assert_eq!(delayed.header("x-onrush-delay", "1h").send().await.unwrap().status(), 202);
+    for _ in 0..kills {
+        let node = find_leader(&cluster).await;
         let before = results.events().len();
         cluster.members[node].kill().await;
-        results.wait_for("calls without one node", |events| events.len() >= before + 5).await;
+        results.wait_for("calls without one node", |events| events.len() >= before + 3).await;
         cluster.restart(node).await;
         wait_for_voters(&cluster, "calls").await;
     }
@@ -121,6 +149,7 @@ async fn each_tick_starts_one_call_although_the_leader_is_killed() {
     let seconds = seconds(&events);
     let distinct: BTreeSet<_> = seconds.iter().collect();
     assert_eq!(distinct.len(), seconds.len(), "a tick has started two calls: {seconds:?}");
+    eprintln!("{} ticks over {kills} kills, each with one call", seconds.len());
     let listed = cluster.onrush(2, &["schedule", "list", "-o", "json"]).await.json();
     assert_eq!((&listed[0]["paused"], &listed[0]["function"]), (&true.into(), &"echo".into()), "{listed}");
     let run = cluster.onrush(2, &["schedule", "run", "each-second"]).await.success();
