@@ -141,6 +141,7 @@ step "doc tests" cargo test --workspace --doc --locked --no-fail-fast
 step "documentation" document
 step "systemd unit" deploy/check-unit.sh
 step "monitoring files" deploy/monitoring/check.sh "$target/debug/onrush"
+step "dashboard" deploy/check-dashboard.sh "$target/debug/onrush"
 step "demo" deploy/demo.sh --once --binary "$target/debug/onrush"
 step "compose check" deploy/check-compose.sh "$target/debug/onrush"
 
