@@ -29,6 +29,9 @@ help() {
                     write tables and plots into docs/simulation (takes minutes; --effort 10 is a quick version)
   fmt | lint        format the code; check format and lints
   guests [NAME...]  build the example functions from source into examples/prebuilt
+  release [--binary FILE] [--out DIR] [--fast]
+                    make a tarball, a .deb and a wheel from the release binary, in target/dist (--fast: compress less)
+  release --check   install and run each of them on a clean Debian, in containers
   setup             install missing tools and packages
   chaos [seeds | nodes | compose | service | upgrade]
                     fault injection:
@@ -86,6 +89,7 @@ setup_guests() {
 demo() { setup_host; need_packages "to call functions" curl ca-certificates; exec "$root/deploy/demo.sh" "$@"; }
 fmt() { setup_lints; cargo fmt --all; }
 guests() { setup_host; setup_guests; "$root/examples/build.sh" "$@"; }
+release() { exec "$root/deploy/release.sh" "$@"; }
 
 lint() {
   setup_host
@@ -168,7 +172,7 @@ verb=${1:-help}
 export ONRUSH_X_TARGET=$target ONRUSH_X_CACHE=$cache
 case $verb in
   test) run_test "$@" ;;
-  demo | bench | sim | chaos | fuzz | mutants | help | fmt | lint | guests | setup) "$verb" "$@" ;;
+  demo | bench | sim | chaos | fuzz | mutants | help | fmt | lint | guests | release | setup) "$verb" "$@" ;;
   -h | --help) help ;;
   *) help >&2; exit 2 ;;
 esac
