@@ -1,0 +1,73 @@
+"""A typed client for the REST API of Onrush. Begin with `Client`."""
+
+from .client import Client
+from .encoding import Duration
+from .errors import (
+    ApiError,
+    BadRequest,
+    Behind,
+    CallPending,
+    Conflict,
+    DeadlineExceeded,
+    Forbidden,
+    FunctionFailed,
+    Internal,
+    NotFound,
+    OnrushError,
+    OutcomeUnknown,
+    Overloaded,
+    RateLimited,
+    TooLarge,
+    TransportError,
+    Unauthenticated,
+    Unavailable,
+)
+from .keys import KeyStore
+from .models import (
+    AsyncCall,
+    Deployment,
+    Function,
+    FunctionSettings,
+    KeyInfo,
+    LogLine,
+    ObjectInfo,
+    Reply,
+    SignedUrl,
+    Value,
+)
+from .objects import ObjectStore
+
+__all__ = [
+    "ApiError",
+    "AsyncCall",
+    "BadRequest",
+    "Behind",
+    "CallPending",
+    "Client",
+    "Conflict",
+    "DeadlineExceeded",
+    "Deployment",
+    "Duration",
+    "Forbidden",
+    "Function",
+    "FunctionFailed",
+    "FunctionSettings",
+    "Internal",
+    "KeyInfo",
+    "KeyStore",
+    "LogLine",
+    "NotFound",
+    "ObjectInfo",
+    "ObjectStore",
+    "OnrushError",
+    "OutcomeUnknown",
+    "Overloaded",
+    "RateLimited",
+    "Reply",
+    "SignedUrl",
+    "TooLarge",
+    "TransportError",
+    "Unauthenticated",
+    "Unavailable",
+    "Value",
+]
