@@ -274,6 +274,8 @@ fn a_second_or_missing_owner_of_a_dependency_is_found() {
         package("onrush-raft", &["openraft", "rocksdb"]),
         package("onrush-gossip", &["chitchat"]),
         package("onrush-wasm", &["wasmtime", "wasmtime-wasi"]),
+        package("onrush-objects", &["object_store"]),
+        package("onrush-nats", &["async-nats"]),
     ];
     assert_no_violations(&misplaced_dependencies(&crates));
     crates.push(package("onrush-api", &["wasmtime-wasi-http"]));

@@ -255,7 +255,7 @@ mod tests {
         for (secrets, word) in [
             (&["s3-key"][..], "S3_KEY"),
             (&["a", "b", "a"], "twice"),
-            (&["S3"], "no name"),
+            (&["S3"], "not a valid name"),
             (&["port"], "PORT"),
             (&["x"; SECRETS_PER_FUNCTION + 1], "at most"),
         ] {

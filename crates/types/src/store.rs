@@ -68,7 +68,7 @@ mod tests {
         assert!(problems(&[]).is_empty() && problems(&["default", "sessions"]).is_empty());
         for (names, word) in [
             (&["a", "b", "a"][..], "twice"),
-            (&["a", "a.shop"], "no name"),
+            (&["a", "a.shop"], "not a valid name"),
             (&[""], "1 to 63"),
             (&["a"; STORES_PER_FUNCTION + 1], "at most 16"),
         ] {

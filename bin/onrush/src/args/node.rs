@@ -109,7 +109,7 @@ Examples:
   onrush serve hello.wasm --addr 127.0.0.1:0 --env GREETING=hi
   onrush serve shop.wasm --egress https://api.example.com
   onrush serve shop.wasm --egress http://localhost:3000 --allow-network 127.0.0.0/8
-  onrush serve shop.wasm --store sessions     the store is empty at the start, and ends with this process")]
+  onrush serve shop.wasm --store sessions     the store lasts as long as this process")]
 pub(crate) struct ServeArgs {
     /// A component, or a module for WASI preview 1
     pub(crate) file: PathBuf,

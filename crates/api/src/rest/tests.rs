@@ -467,7 +467,7 @@ fn all_references_of_the_document_resolve() {
     let document = crate::openapi::document();
     walk(&document, &document);
     let takes_json = Endpoint::ALL.iter().filter(|endpoint| matches!(endpoint.spec().request, RequestBody::Json(_)));
-    assert_eq!(takes_json.count(), 7);
+    assert_eq!(takes_json.count(), 8);
 }
 
 #[tokio::test]

@@ -142,7 +142,9 @@ mod tests {
     #[test]
     fn no_refusal_is_delayed_by_more_than_the_longest_delay() {
         let [[.., third]] = refusals_per_second(&[("loud", 8_000)])[..] else { panic!() };
-        assert!((7_950..10_000).contains(&third), "one per client and second, and a test without delays: {third}");
+        // One per client and second. Delays are suspended once, until twice the refusals of a window have passed: the
+        // clients come in waves, so that is up to 3,000 more.
+        assert!((7_950..=11_000).contains(&third), "{third}");
     }
 
     #[test]

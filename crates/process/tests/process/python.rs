@@ -86,7 +86,7 @@ async fn replies_are_returned_unchanged_and_failures_are_explained() {
         ("/raise", "ValueError: no such thing"),
         ("/exit", "exit status: 3"),
         ("/huge", "the function's reply is larger than 6291556 bytes"),
-        ("/sleep", "longer than its time"),
+        ("/sleep", "longer than its timeout"),
     ] {
         let timeout = if path == "/sleep" { Duration::from_secs(5) } else { LONG };
         let error = bench.get(path, timeout).await.unwrap_err();

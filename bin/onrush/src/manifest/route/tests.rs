@@ -47,7 +47,7 @@ fn errors_name_the_table_and_the_key() {
         ("[[route]]\nname = 'r'\npath = '/'\nfunction = 'other'\npahts = 1", ["[[route]] 1: route \"r\": ", "pahts"]),
         ("[[route]]\npath = '/'\nfunction = 'missing'", ["[[route]] 1: function: ", "other, thumbnail"]),
         ("[[route]]\npath = '/'\nfunction = 'other.shop'", ["[[route]] 1: function: ", "unknown function"]),
-        ("[[route]]\npath = '/'\nfunction = 'other@Live'", ["[[route]] 1: function: ", "no name"]),
+        ("[[route]]\npath = '/'\nfunction = 'other@Live'", ["[[route]] 1: function: ", "not a valid name"]),
         ("[[route]]\npath = 'x'\nfunction = 'other'", ["[[route]] 1: route \"other-x\": ", "path: "]),
         ("[[route]]\npath = '/hi/*'\nfunction = 'other'", ["[[route]] 1: route \"other-hi\": path: ", "/hi/{*rest}"]),
         ("[[route]]\nname = 'No'\npath = '/'\nfunction = 'other'", ["[[route]] 1: ", "name: "]),

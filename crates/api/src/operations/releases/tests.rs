@@ -55,7 +55,7 @@ async fn a_rollback_restores_the_last_version_that_had_all_calls() {
     assert_eq!(bench.api.rollback(live(), RequestId::new()).await.unwrap_err().code, Code::NotFound);
     set_target(&bench, "2").await;
     let nowhere = bench.api.rollback(live(), RequestId::new()).await.unwrap_err();
-    assert!(nowhere.code == Code::Conflict && nowhere.message.contains("leads to 2"), "{nowhere}");
+    assert!(nowhere.code == Code::Conflict && nowhere.message.contains("points to 2"), "{nowhere}");
     assert!(set_target(&bench, "2=90,3=10").await.changed);
     let request = RequestId::new();
     let back = bench.api.rollback(live(), request).await.unwrap();

@@ -56,6 +56,8 @@ async fn the_numbers_are_those_of_the_nodes_that_report() {
     assert_eq!((&document["functions_omitted"], &document["missing_nodes"]), (&json!(0), &json!([])));
 
     bench.reports.reports.lock().clear();
+    // Requests of the same instant share their reports.
+    tokio::time::advance(std::time::Duration::from_millis(1)).await;
     let document = stats(&bench, "", None).await;
     assert_eq!(document["missing_nodes"], json!(["node-1"]));
     assert_eq!(document["nodes"][0]["calls_per_s"], Value::Null);
