@@ -224,6 +224,9 @@ impl<S: StateMachine> RaftGroup<S> {
             let Some(deadline) = batch.iter().map(|proposal| proposal.deadline).max() else { return };
             match self.attempt(route, &batch, deadline).await {
                 ProposalAttempt::Committed(committed) => return reply_all(batch, committed),
+                ProposalAttempt::Stopped(ProposeError::Unavailable(why)) if may_be_in_log => {
+                    return fail_all(batch, &ProposeError::outcome_unknown(&why), None);
+                }
                 ProposalAttempt::Stopped(error) => return fail_all(batch, &error, None),
                 ProposalAttempt::Unknown(why) => {
                     debug!(why, "outcome of a write is unknown, sending it again with the same id");
