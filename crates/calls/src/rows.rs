@@ -178,6 +178,24 @@ impl<'a> WaitingRow<'a> {
     }
 }
 
+/// Which kind of call of a queue begins next.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Turn {
+    /// One that is due at once.
+    New,
+    /// One that has waited for a time, such as a retry.
+    Timed,
+}
+
+impl Turn {
+    pub(crate) const fn next(self) -> Self {
+        match self {
+            Self::New => Self::Timed,
+            Self::Timed => Self::New,
+        }
+    }
+}
+
 /// Reads calls from a copy of the state.
 #[derive(Clone, Copy)]
 pub(crate) struct CallsView<'a> {
@@ -232,16 +250,16 @@ impl<'a> CallsView<'a> {
 
     /// The rows of a queue that are due. New calls take turns with those that have waited for a time, so that a steady
     /// stream of new ones does not hold up retries.
-    pub(crate) fn due_rows(self, queue: &QueueName) -> impl Iterator<Item = WaitingRow<'a>> + use<'a> {
+    pub(crate) fn due_rows(self, queue: &QueueName, first: Turn) -> impl Iterator<Item = WaitingRow<'a>> + use<'a> {
         let now_ms = self.now_ms;
         let mut new = self.rows_from(queue, AT_ONCE).take_while(|row| row.due_ms == AT_ONCE).fuse();
         let mut timed = self.rows_from(queue, AT_ONCE + 1).take_while(move |row| row.due_ms <= now_ms).fuse();
-        let mut is_turn_of_new = false;
+        let mut turn = first.next();
         std::iter::from_fn(move || {
-            is_turn_of_new = !is_turn_of_new;
-            match is_turn_of_new {
-                true => new.next().or_else(|| timed.next()),
-                false => timed.next().or_else(|| new.next()),
+            turn = turn.next();
+            match turn {
+                Turn::New => new.next().or_else(|| timed.next()),
+                Turn::Timed => timed.next().or_else(|| new.next()),
             }
         })
     }
@@ -304,7 +322,7 @@ mod tests {
         }
         found.sort_unstable();
         assert_eq!(found, receivers);
-        let due: Vec<_> = view.due_rows(&queue("mail")).map(|row| row.due_ms).collect();
+        let due: Vec<_> = view.due_rows(&queue("mail"), Turn::New).map(|row| row.due_ms).collect();
         assert_eq!(due, [AT_ONCE, 1, AT_ONCE, 2, AT_ONCE], "in turns");
         assert_eq!(view.later_rows(&queue("mail")).map(|row| row.due_ms).collect::<Vec<_>>(), [1_000]);
     }

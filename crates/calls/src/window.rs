@@ -5,6 +5,8 @@ use std::time::Duration;
 use onrush_invoke::LoadReport;
 use tokio::time::Instant;
 
+use crate::rows::Turn;
+
 /// The window of a queue that has not run for a while.
 const FIRST_SIZE: usize = 4;
 
@@ -20,11 +22,13 @@ pub(crate) struct Window {
     peak: usize,
     pause: Duration,
     paused_until: Option<Instant>,
+    /// Changes with each call that begins, so that both kinds get turns also in a window of one.
+    turn: Turn,
 }
 
 impl Default for Window {
     fn default() -> Self {
-        Self { size: FIRST_SIZE, running: 0, peak: 0, pause: PAUSES.0, paused_until: None }
+        Self { size: FIRST_SIZE, running: 0, peak: 0, pause: PAUSES.0, paused_until: None, turn: Turn::New }
     }
 }
 
@@ -39,8 +43,13 @@ impl Window {
         self.running
     }
 
+    pub(crate) const fn turn(&self) -> Turn {
+        self.turn
+    }
+
     pub(crate) fn begin(&mut self) {
         self.running += 1;
+        self.turn = self.turn.next();
         self.peak = self.peak.max(self.running);
     }
 

@@ -221,6 +221,6 @@ fn the_end_of_a_call_leaves_a_row_for_the_next_one_in_its_order() {
     apply(&mut state, end_writes(ids[0], &ended(call.clone(), CallEnd::Finished), revision, &RETENTION)).unwrap();
     let view = CallsView { state: &state, store: &store, now_ms: 1 };
     assert_eq!(view.first_in_order("ab"), Some(ids[1]));
-    let rows: Vec<_> = view.due_rows(&QueueName::of(&call)).collect();
+    let rows: Vec<_> = view.due_rows(&QueueName::of(&call), crate::rows::Turn::New).collect();
     assert!(rows.iter().any(|row| row.id == ids[0] && row.order == Some("ab")), "{rows:?}");
 }

@@ -11,7 +11,7 @@ use super::{BeginningCall, Dispatcher, Effect, RunningCall, Step, Work};
 use crate::{
     changes::{begin_writes, delete_row},
     record::{CallEnd, EndedCall, Lease, StoredRequest},
-    rows::{CallsView, QueueName, WaitingRow, pause_key, request_key},
+    rows::{CallsView, QueueName, Turn, WaitingRow, pause_key, request_key},
     selection::{Candidate, ReadyCall, follow_row, share_slots},
 };
 
@@ -111,7 +111,7 @@ fn find_candidates(view: CallsView<'_>, work: &mut Work, slots: usize) -> Vec<Ca
         let free = window.cloned().unwrap_or_default().free(now).min(slots);
         let is_paused = || queue.function().is_some_and(|function| view.has(&pause_key(&function)));
         if free > 0 && row.due_ms <= view.now_ms && !is_paused() {
-            let ready = view.due_rows(&queue).take(free).count();
+            let ready = view.due_rows(&queue, Turn::New).take(free).count();
             found.push(Candidate { queue: queue.clone(), running, ready });
         }
         work.cursor = Some(queue);
@@ -129,7 +129,8 @@ fn find_calls(
 ) -> Vec<(Key, ReadyCall)> {
     let mut calls: Vec<(Key, ReadyCall)> = Vec::new();
     let mut seen: BTreeSet<InvocationId> = BTreeSet::new();
-    for row in view.due_rows(queue).take(share + MAX_OUTDATED) {
+    let turn = work.windows.get(queue).map_or(Turn::New, |window| window.turn());
+    for row in view.due_rows(queue, turn).take(share + MAX_OUTDATED) {
         if calls.len() == share {
             break;
         }

@@ -137,6 +137,28 @@ async fn refusals_are_no_attempts_and_end_with_the_maximum_age() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_backlog_of_new_calls_does_not_starve_one_that_has_waited() {
+    /// Always has calls in its queue, so that only one call at a time is sent to it.
+    struct Busy;
+    #[async_trait]
+    impl Invoke for Busy {
+        async fn invoke(&self, _: Invocation) -> Result<Reply, InvokeError> {
+            sleep(Duration::from_secs(1)).await;
+            let load = LoadReport { queued: 1, ..LoadReport::default() };
+            Ok(Reply { response: Response::new(Body::empty()), node: "n".into(), load })
+        }
+    }
+    let bench = Bench::start(Arc::new(Busy)).await;
+    let delayed = bench.accept("a", CallOptions { delay: Duration::from_secs(10), ..CallOptions::default() }).await;
+    for _ in 0..60 {
+        bench.accept("b", CallOptions::default()).await;
+    }
+    let ended = bench.end_of(delayed).await;
+    let waited_ms = ended.ended_ms - ended.call.accepted_ms;
+    assert!(waited_ms < 15_000, "{waited_ms} ms");
+}
+
+#[tokio::test(start_paused = true)]
 async fn calls_with_the_same_ordering_key_run_one_after_the_other_in_order() {
     #[derive(Default)]
     struct Slow {
