@@ -244,7 +244,11 @@ impl Simulation {
         let end = self.sim.elapsed() + RECOVERY_TIMEOUT;
         let mut next_restart = self.sim.elapsed() + RESTART_INTERVAL;
         while !self.is_served() {
-            ensure!(self.sim.elapsed() < end, "after {RECOVERY_TIMEOUT:?} without faults, some clients are not served");
+            ensure!(
+                self.sim.elapsed() < end,
+                "after {RECOVERY_TIMEOUT:?} without faults, some clients are not served. The oldest calls:\n{}",
+                self.describe_oldest_calls()
+            );
             self.advance(RESTART_INTERVAL / 10)?;
             if self.sim.elapsed() >= next_restart {
                 next_restart += RESTART_INTERVAL;
