@@ -115,7 +115,12 @@ pub(crate) fn begin_writes(id: InvocationId, call: &CallRecord, revision: u64, f
     writes
 }
 
-/// Deletes a row that is outdated, or whose space is needed.
+/// Deletes an outdated waiting row, unless it has been written again since this revision.
+pub(crate) fn delete_unchanged_row(row: Key, revision: u64) -> Vec<Write> {
+    vec![only_at(revision, delete(row))]
+}
+
+/// Deletes a row whose space is needed.
 pub(crate) fn delete_row(row: Key) -> Vec<Write> {
     vec![delete(row)]
 }

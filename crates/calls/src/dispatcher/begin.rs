@@ -9,9 +9,9 @@ use tracing::error;
 
 use super::{BeginningCall, Dispatcher, Effect, RunningCall, Step, Work};
 use crate::{
-    changes::{begin_writes, delete_row},
-    record::{CallEnd, EndedCall, Lease, StoredRequest},
-    rows::{CallsView, QueueName, Turn, WaitingRow, pause_key, request_key},
+    changes::{begin_writes, delete_unchanged_row, postpone_writes},
+    record::{CallEnd, CallRecord, EndedCall, Lease, StoredRequest},
+    rows::{CallsView, QueueName, Turn, WaitingRow, call_key, pause_key, request_key},
     selection::{Candidate, ReadyCall, follow_row, share_slots},
 };
 
@@ -119,6 +119,21 @@ fn find_candidates(view: CallsView<'_>, work: &mut Work, slots: usize) -> Vec<Ca
     found
 }
 
+/// Deletes a row that leads to no call that may begin. If the first call of its order is not due yet, that one gets its
+/// own row again: a leader whose clock was ahead may have deleted it.
+fn drop_outdated_row(view: CallsView<'_>, row: &WaitingRow<'_>) -> Step {
+    let first = row.order.and_then(|order| view.first_in_order(order));
+    if let Some(id) = first
+        && let Ok(Some((call, revision))) = view.read::<CallRecord>(&call_key(id))
+        && call.lease.is_none()
+        && call.due_ms > view.now_ms
+    {
+        return Step { id, writes: postpone_writes(id, &call, revision, row.key.clone()), effect: Effect::Nothing };
+    }
+    let writes = delete_unchanged_row(row.key.clone(), view.revision(row.key).unwrap_or_default());
+    Step { id: row.id, writes, effect: Effect::Nothing }
+}
+
 /// The calls of a queue that begin, with the rows that have led to them. Adds a step for each outdated row.
 fn find_calls(
     view: CallsView<'_>,
@@ -137,10 +152,7 @@ fn find_calls(
         match follow_row(view, &row) {
             Ok(Some(ready)) if work.is_blocked(&ready) => {}
             Ok(Some(ready)) if seen.insert(ready.id) => calls.push((row.key.clone(), ready)),
-            Ok(Some(_) | None) => {
-                let writes = delete_row(row.key.clone());
-                steps.push(Step { id: row.id, writes, effect: Effect::Nothing });
-            }
+            Ok(Some(_) | None) => steps.push(drop_outdated_row(view, &row)),
             Err(why) => work.report_unreadable(&row, &why),
         }
     }

@@ -159,6 +159,22 @@ async fn a_backlog_of_new_calls_does_not_starve_one_that_has_waited() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_delayed_call_with_an_ordering_key_runs_although_an_earlier_leader_has_deleted_its_row() {
+    let bench = Bench::start(FakeInvoke::new()).await;
+    let after = |seconds| CallOptions {
+        order_key: Some("a".to_owned()),
+        delay: Duration::from_secs(seconds),
+        ..CallOptions::default()
+    };
+    bench.accept("first", after(1)).await;
+    let second = bench.accept("second", after(60)).await;
+    let stored = bench.queue.find(second).await.unwrap().unwrap();
+    let row = QueueName::of(stored.record()).row(stored.record().due_ms, second);
+    bench.queue.parts.keys.write(&bench.queue.store, crate::changes::delete_row(row)).await.unwrap();
+    assert_eq!(bench.end_of(second).await.end, CallEnd::Finished);
+}
+
+#[tokio::test(start_paused = true)]
 async fn calls_with_the_same_ordering_key_run_one_after_the_other_in_order() {
     #[derive(Default)]
     struct Slow {
