@@ -18,6 +18,8 @@ pub struct Config {
     pub max_uploads: usize,
     /// Maximum concurrent changes, such as deploys; one more is refused as overloaded.
     pub max_changes: usize,
+    /// Maximum concurrent writes to stores, apart from uploads; one more is refused as overloaded.
+    pub max_store_writes: usize,
     /// Maximum concurrent readers of logs, followers included; one more is refused as overloaded.
     pub max_log_readers: usize,
     /// Maximum concurrent readers of live numbers; one more is refused as overloaded.
@@ -60,6 +62,7 @@ impl Default for Config {
             max_call_body: 6 << 20,
             max_uploads: 16,
             max_changes: 64,
+            max_store_writes: 512,
             max_log_readers: 256,
             max_stats_readers: 64,
             max_log_tail: 10_000,

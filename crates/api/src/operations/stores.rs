@@ -80,7 +80,7 @@ impl Api {
             let idle = self.config.upload_idle;
             (request.map(|body| limit_idle(body, idle)), self.acquire_upload_permit()?)
         } else {
-            (receive_value(request).await?, acquire_permit(&self.changes, "changes")?)
+            (receive_value(request).await?, acquire_permit(&self.store_writes, "writes to stores")?)
         };
         let work = async move {
             let response = answer(&access, request).await;
@@ -127,7 +127,8 @@ impl Api {
         };
         self.allow_write(change, &store, write.key.as_str())?;
         let keys = Arc::clone(&self.parts.state.keys);
-        self.owned(async move { Ok(keys.write(&store, vec![write]).await?) }).await
+        let permit = acquire_permit(&self.store_writes, "writes to stores")?;
+        self.run_owned(permit, async move { Ok(keys.write(&store, vec![write]).await?) }).await
     }
 
     /// Key-value stores of one namespace, or of all that the caller may read, by name.

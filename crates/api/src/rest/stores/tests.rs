@@ -52,6 +52,15 @@ async fn a_value_is_stored_read_listed_and_deleted() {
 }
 
 #[tokio::test]
+async fn writes_of_keys_and_changes_of_the_catalog_have_separate_limits() {
+    let bench = bench();
+    let _changes = bench.api.changes.try_acquire_many(64).unwrap();
+    assert_eq!(send(&bench, "PUT /v1/keys/sessions/a", "", "1").await.status(), 204);
+    let _writes = bench.api.store_writes.try_acquire_many(512).unwrap();
+    assert_eq!(send(&bench, "PUT /v1/keys/sessions/a", "", "2").await.status(), 503);
+}
+
+#[tokio::test]
 async fn a_write_is_logged_with_its_outcome_and_without_its_value() {
     let bench = bench();
     assert_eq!(send(&bench, "PUT /v1/keys/sessions/a", "if-none-match: *", "hunter2").await.status(), 204);
