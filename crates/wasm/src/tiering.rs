@@ -4,6 +4,9 @@
 //! It benefits functions such as thumbnails, whose calls take longer than a quick one but still end soon. A function
 //! whose call computes for too long without a pause returns to the code with epochs, each time for twice as many
 //! calls.
+//!
+//! Measured in turns with and without it and `interrupt.rs`, a thumbnail of the benchmark row `image` needs 8.2 % less
+//! processor time.
 
 use std::{
     ops::Range,

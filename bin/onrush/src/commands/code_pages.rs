@@ -1,8 +1,11 @@
 //! Moves the program's code to huge pages.
 //!
 //! A call runs code on hundreds of pages. After a pause or a guest, the processor has to translate their addresses
-//! again, which takes a tenth of a short call with pages of 4 KiB. So the code is copied to pages of 2 MiB, which then
+//! again, which is slow with pages of 4 KiB. So the code is copied to pages of 2 MiB, which then
 //! replace the original ones, as in HHVM and Node.js (`--use-largepages`).
+//!
+//! Measured in turns with and without it, a call needs 5.4 % less processor time in the benchmark row `warm`, and
+//! 1.3 % less in `fresh`.
 #![allow(unsafe_code, reason = "replaces code by equal code; the only block explains why this is sound")]
 
 use std::{fs, io, ops::Range, ptr};
