@@ -3,6 +3,7 @@
 //! `POST /?w=200&h=200&fit=cover&format=webp&q=80`; see README.md.
 #[cfg(target_os = "wasi")]
 mod http;
+mod progressive;
 pub mod query;
 pub mod thumbnail;
 

@@ -13,6 +13,7 @@ use image::{
 
 use crate::{
     Problem,
+    progressive::decode_halved,
     query::{Fit, Query},
 };
 
@@ -34,7 +35,7 @@ struct Decoded {
 
 /// Makes a thumbnail; gives back its bytes and their content type.
 pub fn thumbnail(picture: &[u8], query: &Query) -> Result<(Vec<u8>, &'static str), Problem> {
-    let Decoded { pixels, format, orientation, profile } = decode(picture)?;
+    let Decoded { pixels, format, orientation, profile } = decode(picture, query)?;
     // Turning needs a second copy of the pixels, so the thumbnail is turned and not the picture.
     let mut small = resize(pixels, &before_turning(query, orientation))?;
     small.apply_orientation(orientation);
@@ -54,7 +55,7 @@ fn before_turning(query: &Query, orientation: Orientation) -> Query {
     }
 }
 
-fn decode(picture: &[u8]) -> Result<Decoded, Problem> {
+fn decode(picture: &[u8], query: &Query) -> Result<Decoded, Problem> {
     let reader = ImageReader::new(Cursor::new(picture)).with_guessed_format().map_err(|_| not_a_picture())?;
     let format = reader.format().ok_or_else(not_a_picture)?;
     if !matches!(format, ImageFormat::Jpeg | ImageFormat::Png | ImageFormat::WebP) {
@@ -74,7 +75,8 @@ fn decode(picture: &[u8]) -> Result<Decoded, Problem> {
     decoder.set_limits(limits).map_err(decode_problem)?;
     let orientation = decoder.orientation().unwrap_or(Orientation::NoTransforms);
     let profile = decoder.icc_profile().unwrap_or_default();
-    let pixels = DynamicImage::from_decoder(decoder).map_err(decode_problem)?;
+    let halved = query.width.max(query.height).and_then(|side| decode_halved(picture, side));
+    let pixels = halved.map_or_else(|| DynamicImage::from_decoder(decoder), Ok).map_err(decode_problem)?;
     Ok(Decoded { pixels, format, orientation, profile })
 }
 
