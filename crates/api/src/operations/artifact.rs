@@ -11,7 +11,7 @@ use std::{
 use futures::{StreamExt as _, stream};
 use onrush_catalog::{ArtifactError, ByteStream, Function};
 use onrush_types::{ArtifactRef, Code, Digest, Permission};
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::{Mutex, OwnedSemaphorePermit};
 
 use super::acquire_permit;
 use crate::{Api, ApiError};
@@ -24,7 +24,7 @@ pub struct AnnouncedArtifact {
     /// The number of bytes.
     pub size: Option<u64>,
     /// Whether the sender reads no answer before it has sent all bytes, as browsers and most clients of HTTP/1.1. They
-    /// are then received even if this node has them already.
+    /// are then read even if this node has them already.
     pub sends_all: bool,
 }
 
@@ -81,13 +81,18 @@ impl Api {
             return Err(too_large());
         }
         let expected = announced.digest.zip(announced.size).map(|(digest, size)| ArtifactRef { digest, size });
-        let expected = expected.filter(|_| !announced.sends_all);
         let is_too_large = Arc::new(AtomicBool::new(false));
         let bounded = bounded(bytes, limit, self.config.upload_idle, Arc::clone(&is_too_large));
-        let artifact = match self.parts.artifacts.put(bounded, expected).await {
+        let bytes = Arc::new(Mutex::new(bounded.fuse()));
+        let artifact = match self.parts.artifacts.put(borrow_stream(&bytes), expected).await {
             Err(_) if is_too_large.load(Ordering::Relaxed) => return Err(too_large()),
             other => other?,
         };
+        if announced.sends_all {
+            // The store reads nothing of an artifact that it has already.
+            let mut rest = borrow_stream(&bytes);
+            while let Some(Ok(_)) = rest.next().await {}
+        }
         match announced.digest {
             Some(digest) if digest != artifact.digest => {
                 let found = artifact.digest;
@@ -97,6 +102,14 @@ impl Api {
             Some(_) | None => Ok(artifact),
         }
     }
+}
+
+/// A stream that reads from `bytes`. What it leaves can be read later.
+fn borrow_stream(bytes: &Arc<Mutex<stream::Fuse<ByteStream>>>) -> ByteStream {
+    Box::pin(stream::unfold(Arc::clone(bytes), |bytes| async move {
+        let chunk = bytes.lock().await.next().await?;
+        Some((chunk, bytes))
+    }))
 }
 
 /// The stream, which fails if it exceeds `limit` bytes or stalls for `idle`.
