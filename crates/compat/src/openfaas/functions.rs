@@ -82,7 +82,7 @@ pub(super) async fn remove(
     let RemoveDocument { function_name: name, namespace } = api.read_document(request).await?;
     let namespace = namespace.as_deref().unwrap_or(&query.namespace);
     api.remove(function_name(namespace, &name)?, false, RequestId::new()).await?;
-    Ok(StatusCode::OK)
+    Ok(StatusCode::ACCEPTED)
 }
 
 #[derive(Debug, Deserialize)]

@@ -88,7 +88,7 @@ pub(super) async fn create(State(api): State<Arc<Api>>, request: Request) -> Res
         let why = format!("there is a secret {} already; update it", shown_secret_name(&request.name));
         return Err(ApiError::new(Code::Conflict, why));
     }
-    api.set_secret(request).await.map(|_| StatusCode::CREATED)
+    api.set_secret(request).await.map(|_| StatusCode::ACCEPTED)
 }
 
 pub(super) async fn update(State(api): State<Arc<Api>>, request: Request) -> Result<StatusCode, ApiError> {
@@ -97,7 +97,7 @@ pub(super) async fn update(State(api): State<Arc<Api>>, request: Request) -> Res
         let why = format!("there is no secret {}; create it", shown_secret_name(&request.name));
         return Err(ApiError::new(Code::NotFound, why));
     }
-    api.set_secret(request).await.map(|_| StatusCode::OK)
+    api.set_secret(request).await.map(|_| StatusCode::ACCEPTED)
 }
 
 pub(super) async fn remove(State(api): State<Arc<Api>>, request: Request) -> Result<StatusCode, ApiError> {

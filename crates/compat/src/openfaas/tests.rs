@@ -63,7 +63,7 @@ async fn faas_cli_manages_a_function_from_its_first_deploy_to_its_removal() {
     let photo = json!({ "photo": 7 });
     assert_eq!(ask(&bench, "POST", "/function/thumb.openfaas-fn?width=100", &photo).await, (200, photo));
     let gone = json!({ "functionName": "thumb", "namespace": "openfaas-fn" });
-    assert_eq!(ask(&bench, "DELETE", FUNCTIONS, &gone).await.0, 200);
+    assert_eq!(ask(&bench, "DELETE", FUNCTIONS, &gone).await.0, 202);
     assert_eq!(ask(&bench, "DELETE", FUNCTIONS, &gone).await.0, 404);
 }
 
@@ -219,9 +219,9 @@ async fn secrets_are_created_updated_listed_used_and_removed() {
         let bench = bench();
         let document = json!({ "name": name, "namespace": "openfaas-fn", "value": "hunter2" });
         assert_eq!(ask(&bench, "PUT", SECRETS, &document).await.0, 404, "an update of a missing secret");
-        assert_eq!(ask(&bench, "POST", SECRETS, &document).await.0, 201, "{name}");
+        assert_eq!(ask(&bench, "POST", SECRETS, &document).await.0, 202, "{name}");
         assert_eq!(ask(&bench, "POST", SECRETS, &document).await.0, 409);
-        assert_eq!(ask(&bench, "PUT", SECRETS, &document).await.0, 200);
+        assert_eq!(ask(&bench, "PUT", SECRETS, &document).await.0, 202);
         let listed = json!([{ "name": name, "namespace": "openfaas-fn" }]);
         assert_eq!(ask(&bench, "GET", &format!("{SECRETS}?namespace=openfaas-fn"), &Value::Null).await, (200, listed));
         let wasm = bench.artifacts.add(b"\0asm component");
@@ -242,8 +242,8 @@ async fn a_secret_from_a_file_is_text_in_base64() {
     let bench = bench();
     for (document, status) in [
         // What `faas-cli secret create --from-file` sends.
-        (json!({ "name": "both", "value": "hunter2", "rawValue": "aHVudGVyMg==" }), 201),
-        (json!({ "name": "raw", "rawValue": "aHVudGVyMg==" }), 201),
+        (json!({ "name": "both", "value": "hunter2", "rawValue": "aHVudGVyMg==" }), 202),
+        (json!({ "name": "raw", "rawValue": "aHVudGVyMg==" }), 202),
         (json!({ "name": "bytes", "rawValue": "/w==" }), 400),
         (json!({ "name": "neither" }), 400),
     ] {
