@@ -1,6 +1,6 @@
 //! SeaweedFS: a master, three volume servers that each have a copy of every file, and a filer, on loopback.
 
-use std::path::Path;
+use std::{path::Path, time::Duration};
 
 use anyhow::Context as _;
 use tempfile::TempDir;
@@ -12,6 +12,8 @@ use crate::{
 
 /// A copy on two more servers.
 const REPLICATION: &str = "002";
+
+const MASTER_WARM_UP: Duration = Duration::from_secs(17);
 
 #[derive(Debug)]
 pub(crate) struct SeaweedCluster {
@@ -45,6 +47,8 @@ impl SeaweedCluster {
             let name = format!("volume{number}");
             servers.push(start_server(context, dir.path(), &name, &Ports::find()?, "-dir", &[&address, "-max=50"])?);
         }
+        // A new master creates further volumes only after this time, and uploads fail meanwhile.
+        tokio::time::sleep(MASTER_WARM_UP).await;
         let filer = Ports::find()?;
         let replication = format!("-defaultReplicaPlacement={REPLICATION}");
         let arguments = [&*address, &*replication];
