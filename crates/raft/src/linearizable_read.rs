@@ -5,7 +5,10 @@
 //! that arrive meanwhile share the next one. Otherwise each read would cost a message to every voter, and a few dozen
 //! at once would crowd out replication.
 
-use std::sync::Arc;
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering},
+};
 
 use parking_lot::Mutex;
 use tokio::{
@@ -86,6 +89,8 @@ pub(crate) struct ReadQueues {
     local: ReadQueue<ProposeError>,
     /// Reads of all nodes, while this node leads.
     leader: ReadQueue<String>,
+    /// Whether the commit index has reached the end of the log since this process began.
+    is_commit_current: AtomicBool,
 }
 
 impl ReadQueues {
@@ -94,6 +99,7 @@ impl ReadQueues {
             permits: Semaphore::new(capacity),
             local: ReadQueue::new(capacity),
             leader: ReadQueue::new(capacity * 2),
+            is_commit_current: AtomicBool::new(false),
         }
     }
 }
@@ -168,10 +174,21 @@ impl<S: StateMachine> RaftGroup<S> {
         // A round that hangs on a dead peer must not use up the whole time.
         let deadline = deadline.min(Instant::now() + self.config.forward_timeout);
         match timeout_at(deadline, self.raft.get_read_log_id()).await {
-            Ok(Ok((read, _applied))) => Ok(read.map_or(0, |id| id.index)),
+            Ok(Ok((read, _applied))) => Ok(self.cover_earlier_process(read.map_or(0, |id| id.index))),
             Ok(Err(error)) => Err(error.to_string()),
             Err(_) => Err(no_majority()),
         }
+    }
+
+    /// A leader that restarts keeps its term, with a commit index that may be behind what it has acknowledged. Until
+    /// that index has reached the end of its log once, reads wait for the whole log.
+    fn cover_earlier_process(&self, read_index: u64) -> u64 {
+        if self.reads.is_commit_current.load(Ordering::Relaxed) {
+            return read_index;
+        }
+        let last_index = self.raft.data_metrics().borrow().last_log.map_or(0, |id| id.index);
+        self.reads.is_commit_current.fetch_or(read_index >= last_index, Ordering::Relaxed);
+        read_index.max(last_index)
     }
 }
 
