@@ -51,7 +51,7 @@ pub(super) fn check_size(size: Size, max_pixels: u64) -> Result<()> {
 fn read(mut decoder: impl ImageDecoder, max_pixels: u64) -> Result<Decoded> {
     check_size(decoder.dimensions(), max_pixels)?;
     decoder.set_limits(limits())?;
-    // Invalid metadata is no reason to refuse the pixels.
+    // The pixels are used even if the metadata is invalid.
     let orientation = decoder.orientation().unwrap_or(Orientation::NoTransforms);
     let icc = decoder.icc_profile().unwrap_or_default();
     let mut samples = Samples::new(decoder.dimensions(), decoder.color_type());
