@@ -3,6 +3,7 @@
 
 use std::{future::ready, sync::Arc};
 
+use http::HeaderName;
 use onrush_kv::StoreError;
 use onrush_runtime::{Artifact, GuestLog, LineWriter};
 use onrush_state::ClusterState;
@@ -16,7 +17,8 @@ use wasmtime_wasi::{
     p1::{self, WasiP1Ctx},
 };
 use wasmtime_wasi_http::{
-    Error as HttpError, RequestOptions, WasiBody, WasiHttpCtx, WasiHttpCtxView, WasiHttpHooks, WasiHttpView,
+    DEFAULT_FORBIDDEN_HEADERS, Error as HttpError, RequestOptions, WasiBody, WasiHttpCtx, WasiHttpCtxView,
+    WasiHttpHooks, WasiHttpView,
 };
 
 use crate::{
@@ -29,6 +31,9 @@ use crate::{
     limits::{InstanceLimits, LinearMemoryBudget},
     spin_variables, wasi_drafts,
 };
+
+/// The headers that guests neither see nor set. A static, because a constant is built and dropped with each use.
+static FORBIDDEN_HEADERS: [HeaderName; 9] = DEFAULT_FORBIDDEN_HEADERS;
 
 /// The data of one store.
 pub(crate) struct Host {
@@ -230,6 +235,11 @@ type SentRequest = Result<(http::Response<WasiBody>, ConnectionTask), HttpError>
 type ConnectionTask = Box<dyn Future<Output = Result<(), HttpError>> + Send>;
 
 impl WasiHttpHooks for HttpHooks {
+    /// The same rule as the default `forbidden_header_filter`. The default method allocates that filter for each name.
+    fn is_forbidden_header(&mut self, name: &HeaderName) -> bool {
+        FORBIDDEN_HEADERS.contains(name)
+    }
+
     fn send_request(
         &mut self,
         request: http::Request<WasiBody>,
