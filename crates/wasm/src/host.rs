@@ -44,7 +44,8 @@ pub(crate) struct Host {
     limits: InstanceLimits,
     stdout: LineWriter,
     stderr: LineWriter,
-    outgoing_values: Arc<()>,
+    /// `None` until the guest writes its first object.
+    outgoing_values: Option<Arc<()>>,
 }
 
 /// What the stores of one version have in common.
@@ -125,7 +126,7 @@ impl StoreTemplate {
             sent_requests: 0,
         };
         let limits = InstanceLimits::new(self.memory_limit, config, self.memory_budget.clone());
-        Host { wasi, http, hooks, limits, stdout, stderr, outgoing_values: Arc::default() }
+        Host { wasi, http, hooks, limits, stdout, stderr, outgoing_values: None }
     }
 }
 
@@ -195,8 +196,8 @@ impl Host {
     }
 
     /// Each object that the guest writes holds a reference.
-    pub(crate) fn outgoing_values(&self) -> Arc<()> {
-        Arc::clone(&self.outgoing_values)
+    pub(crate) fn outgoing_values(&mut self) -> Arc<()> {
+        Arc::clone(self.outgoing_values.get_or_insert_default())
     }
 }
 

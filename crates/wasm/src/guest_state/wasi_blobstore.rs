@@ -70,7 +70,7 @@ fn add_outgoing_value(types: &mut Interface<'_, String>) -> wasmtime::Result<()>
     types.linker.func_wrap(
         "[static]outgoing-value.new-outgoing-value",
         |mut store: StoreContextMut<'_, Host>, (): ()| {
-            let slots = store.data().outgoing_values();
+            let slots = store.data_mut().outgoing_values();
             if Arc::strong_count(&slots) > MAX_OUTGOING_VALUES + 1 {
                 let message = format!("the guest writes more than {MAX_OUTGOING_VALUES} objects at the same time");
                 return Err(wasmtime::Error::msg(message));
