@@ -120,7 +120,8 @@ impl GuestInstance {
         let request = request.map(|body| body.map_err(request_body_error));
         match &self.entry {
             GuestEntry::P2(proxy) => call_p2(&mut self.store, proxy, request, reply).await?,
-            GuestEntry::P3(service) => call_p3(&mut self.store, service, request, reply).await?,
+            // Boxed, because it would enlarge the future of all calls, which is copied several times before it starts.
+            GuestEntry::P3(service) => Box::pin(call_p3(&mut self.store, service, request, reply)).await?,
             GuestEntry::Program(_) => {
                 return Err(wasmtime::Error::msg("bug: a CGI program was called as HTTP handler"));
             }
