@@ -266,7 +266,7 @@ mod tests {
         let driver = CallDriver {
             reply: ReplySlot::default(),
             caller: Some(caller),
-            state: ReplyState::new(),
+            state: ReplyState::new(Instant::now()),
             deadline: Deadline::after(Duration::from_secs(60)),
             stream_idle,
             max_complete: 1 << 10,

@@ -65,8 +65,8 @@ struct ReplyProgress {
 }
 
 impl ReplyState {
-    pub(crate) fn new() -> Arc<Self> {
-        let progress = ReplyProgress { outcome: None, reader: None, last_progress: Instant::now() };
+    pub(crate) fn new(now: Instant) -> Arc<Self> {
+        let progress = ReplyProgress { outcome: None, reader: None, last_progress: now };
         Arc::new(Self { progress: Mutex::new(progress), abandoned: AtomicBool::new(false) })
     }
 

@@ -11,7 +11,10 @@ use async_trait::async_trait;
 use onrush_invoke::{Body, Invocation, InvokeError, Reached};
 use onrush_runtime::{CallPriority, Permit, Prepared};
 use onrush_types::{Code, InvocationId, LogStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore, oneshot},
+    time::Instant,
+};
 use tracing::warn;
 
 use crate::{
@@ -74,7 +77,8 @@ struct GuestCall {
 #[async_trait]
 impl Prepared for WasmVersion {
     async fn call(&self, call: Invocation, mut permit: Box<dyn Permit>) -> Result<http::Response<Body>, InvokeError> {
-        if call.deadline.has_passed() {
+        let arrived = Instant::now();
+        if call.deadline.instant() <= arrived {
             return Err(InvokeError::deadline(Reached::NotSent, "the call's deadline passed before it could start"));
         }
         let version = self.this.upgrade().ok_or_else(|| InvokeError::refused(Code::Internal, "the version is gone"))?;
@@ -84,7 +88,8 @@ impl Prepared for WasmVersion {
         let priority = if is_quick { CallPriority::Normal } else { poll_fn(|cx| permit.poll_turn(cx)).await };
         let optimized = if is_quick { None } else { self.optimized_code() };
         let (caller, reply_receiver) = oneshot::channel();
-        let state = ReplyState::new();
+        // A quick call has not waited since it arrived.
+        let state = ReplyState::new(if is_quick { arrived } else { Instant::now() });
         let driver = self.new_driver(&call, caller, state.clone());
         let job = CallJob { id: call.id, request: with_authority(call.request), driver, permit, optimized, is_quick };
         let task = self.offload.start_call(version.run(job), is_quick, self.guest_handles.get(priority)).await;
