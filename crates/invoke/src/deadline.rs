@@ -1,8 +1,12 @@
 //! The deadline of a call. The gateway sets it; every later component can only shorten it (P7).
 
-use std::{future::poll_fn, pin::pin, task::Poll, time::Duration};
+use std::{
+    pin::Pin,
+    task::{Context, Poll},
+    time::Duration,
+};
 
-use tokio::time::Instant;
+use tokio::time::{Instant, Sleep, sleep_until};
 
 /// The time by which a call must end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -45,20 +49,36 @@ impl Deadline {
     ///
     /// # Errors
     /// [`DeadlineExceeded`], if `work` did not finish in time.
-    pub async fn bound<F: Future>(self, work: F) -> Result<F::Output, DeadlineExceeded> {
-        let mut work = pin!(work);
-        let mut timer = pin!(None);
-        poll_fn(|cx| {
-            if let Poll::Ready(output) = work.as_mut().poll(cx) {
-                return Poll::Ready(Ok(output));
-            }
-            // The timer starts only when `work` has to wait: it costs more than work that is ready at once.
-            if timer.is_none() {
-                timer.set(Some(tokio::time::sleep_until(self.0)));
-            }
-            timer.as_mut().as_pin_mut().map_or(Poll::Pending, |timer| timer.poll(cx).map(|()| Err(DeadlineExceeded)))
-        })
-        .await
+    pub fn bound<F: Future>(self, work: F) -> impl Future<Output = Result<F::Output, DeadlineExceeded>> {
+        BoundedWork { work, deadline: self.0, timer: None }
+    }
+}
+
+pin_project_lite::pin_project! {
+    /// The future of [`Deadline::bound`]. An `async fn` would hold `work` twice, as its argument and pinned, and copy
+    /// it from one to the other.
+    struct BoundedWork<F> {
+        #[pin]
+        work: F,
+        deadline: Instant,
+        #[pin]
+        timer: Option<Sleep>,
+    }
+}
+
+impl<F: Future> Future for BoundedWork<F> {
+    type Output = Result<F::Output, DeadlineExceeded>;
+
+    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        let mut this = self.project();
+        if let Poll::Ready(output) = this.work.poll(cx) {
+            return Poll::Ready(Ok(output));
+        }
+        // The timer starts only when `work` has to wait: it costs more than work that is ready at once.
+        if this.timer.is_none() {
+            this.timer.set(Some(sleep_until(*this.deadline)));
+        }
+        this.timer.as_pin_mut().map_or(Poll::Pending, |timer| timer.poll(cx).map(|()| Err(DeadlineExceeded)))
     }
 }
 
