@@ -180,12 +180,13 @@ impl Worker {
             None => {
                 // Reserved first, so that calls which wait for the catalog or for a version are bounded as well.
                 let reservation = self.admission.reserve(&call.target.function, buffered_bytes.unwrap_or(0))?;
+                // Both waits are boxed, because they would enlarge the future of all calls.
                 let requested = match known {
                     Some(version) => version,
-                    None => self.await_version(&call.target).await?,
+                    None => Box::pin(self.await_version(&call.target)).await?,
                 };
                 let ReadyVersion { version, prepared } =
-                    self.versions.select_ready(&requested, call.target.fallback).await?;
+                    Box::pin(self.versions.select_ready(&requested, call.target.fallback)).await?;
                 let permit = reservation.admit(&self.admission_request(&call, &version, &prepared, buffered_bytes))?;
                 let number = version.definition.number;
                 let is_earlier = number != requested.definition.number;
