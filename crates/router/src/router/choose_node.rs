@@ -89,7 +89,8 @@ impl Router {
         match self.choose_without_probes(target, tried) {
             FirstChoice::Node(node) => node,
             FirstChoice::Probe { endpoints, nodes } => {
-                let replied = self.probe_loads(&endpoints, &nodes).await;
+                // Boxed, because it would enlarge the future of all calls.
+                let replied = Box::pin(self.probe_loads(&endpoints, &nodes)).await;
                 self.choose_after_probes(&endpoints, &replied, target, tried)
             }
         }
