@@ -75,6 +75,14 @@ impl Body {
         }
     }
 
+    /// The size of a body in memory. `None` for a stream.
+    pub fn whole_len(&self) -> Option<usize> {
+        match &self.0 {
+            BodyKind::Whole(bytes) => Some(bytes.as_ref().map_or(0, Bytes::len)),
+            BodyKind::Stream(_) => None,
+        }
+    }
+
     /// Reads the whole body into memory.
     ///
     /// # Errors

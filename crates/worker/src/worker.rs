@@ -169,7 +169,7 @@ impl Worker {
     }
 
     async fn serve(&self, call: Invocation, progress: &CallProgress) -> Result<Reply, InvokeError> {
-        let buffered_bytes = call.request.body().as_whole().map(|body| body.len());
+        let buffered_bytes = call.request.body().whole_len();
         let known = self.find_version(&call.target);
         let ready = known.as_ref().and_then(|version| Some((version, version.prepared()?)));
         let (prepared, permit, earlier_version) = match ready {

@@ -27,19 +27,18 @@ impl Router {
         let in_flight = node.begin_call();
         let started_at = Instant::now();
         match node.invoke.invoke(call).await {
-            Ok(reply) => {
+            Ok(mut reply) => {
                 let now = Instant::now();
                 let latency = to_micros(now.saturating_duration_since(started_at));
                 let sample = LatencySample { function, latency, busy: reply.load.busy };
                 self.record_reply(node, reply.load, Some(sample), now);
                 self.successes.fetch_add(1, Ordering::Relaxed);
-                let Reply { response, node, load } = reply;
                 // A buffered body has arrived completely. A streamed one counts as in flight until its last byte.
-                let response = response.map(|body| match body.as_whole() {
-                    Some(_) => body,
-                    None => Body::stream(GuardedBody::new(body, in_flight)),
-                });
-                Ok(Reply { response, node, load })
+                let body = reply.response.body_mut();
+                if body.whole_len().is_none() {
+                    *body = Body::stream(GuardedBody::new(std::mem::take(body), in_flight));
+                }
+                Ok(reply)
             }
             Err(error) => {
                 if let Some(load) = error.load {
