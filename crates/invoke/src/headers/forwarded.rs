@@ -19,6 +19,9 @@ const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto")
 /// be one that the client has made up.
 pub const CLIENT_ADDRESS: HeaderName = HeaderName::from_static("x-onrush-client-address");
 
+/// The headers that a request usually gets: five `x-forwarded-*` and `via`.
+const ADDED_HEADERS: usize = 6;
+
 /// What a function learns about the request that its client sent.
 #[derive(Debug, Clone, Copy)]
 pub struct ForwardedRequest<'a> {
@@ -38,6 +41,8 @@ pub struct ForwardedRequest<'a> {
 /// Sets the headers `x-forwarded-*` and [`CLIENT_ADDRESS`]. Those that are present are a trusted proxy's, and are
 /// continued or kept. Returns the scheme that the client used.
 pub(super) fn set_headers(headers: &mut HeaderMap, request: &ForwardedRequest<'_>) -> Scheme {
+    // The map has the size of the client's headers, and would grow several times.
+    headers.reserve(ADDED_HEADERS);
     if let Some(peer) = request.peer {
         let chain = continue_list(headers, &FORWARDED_FOR, peer);
         headers.insert(FORWARDED_FOR, chain);
