@@ -155,7 +155,8 @@ impl Invoke for RemoteNode {
         let sent = async {
             match whole {
                 Some(bytes) => self.send_whole(call, head, bytes).await,
-                None => self.send_stream(call, head, body).await,
+                // Boxed, because it would enlarge the future of all calls.
+                None => Box::pin(self.send_stream(call, head, body)).await,
             }
         };
         deadline.bound(sent).await.unwrap_or_else(|_| Err(self.deadline_error()))
