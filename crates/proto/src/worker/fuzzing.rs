@@ -43,7 +43,7 @@ pub fn check_reply(bytes: &[u8]) {
 
 /// Seeds for [`check_call`]: a call, and one with a repeated header (see `repeat_field`).
 pub fn call_seeds() -> Vec<Vec<u8>> {
-    let header = |name: &str| pb::Header { name: name.to_owned(), value: Bytes::from_static(b"x") };
+    let header = |name: &'static str| pb::Header { name: Bytes::from(name), value: Bytes::from_static(b"x") };
     let head = pb::CallHead {
         invocation: vec![7; 16].into(),
         function: Some(pb::FunctionName { namespace: "default".to_owned(), name: "f".to_owned() }),
@@ -65,7 +65,7 @@ pub fn call_seeds() -> Vec<Vec<u8>> {
 
 /// Seeds for [`check_reply`]: a reply's head and an error.
 pub fn reply_seeds() -> Vec<Vec<u8>> {
-    let header = pb::Header { name: "a".to_owned(), value: Bytes::new() };
+    let header = pb::Header { name: Bytes::from_static(b"a"), value: Bytes::new() };
     let head = pb::ReplyHead { status: 200, node: "n".to_owned(), headers: vec![header], ..Default::default() };
     let frame = |part| pb::ReplyFrame { part: Some(part) }.encode_to_vec();
     let error = pb::CallError { code: "overloaded".to_owned(), retry_after_ms: Some(1_000), ..Default::default() };

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri, header, request, response};
 use onrush_invoke::{
     Body, BodyError, CallTarget, Deadline, EarlierVersion, EventCall, Fallback, Invocation, InvokeError, LoadReport,
@@ -17,8 +17,9 @@ use super::{
 };
 use crate::{FormatError, internal as pb};
 
-/// Headers that are for one connection only and are never forwarded (RFC 9110, 7.6.1).
-const HOP_BY_HOP: [HeaderName; 7] = [
+/// Headers that are for one connection only and are never forwarded (RFC 9110, 7.6.1). A static, because a
+/// constant is built and dropped with each use.
+static HOP_BY_HOP: [HeaderName; 8] = [
     header::CONNECTION,
     header::PROXY_AUTHENTICATE,
     header::PROXY_AUTHORIZATION,
@@ -26,11 +27,11 @@ const HOP_BY_HOP: [HeaderName; 7] = [
     header::TRANSFER_ENCODING,
     header::UPGRADE,
     HeaderName::from_static("keep-alive"),
+    HeaderName::from_static("proxy-connection"),
 ];
-const PROXY_CONNECTION: HeaderName = HeaderName::from_static("proxy-connection");
 
 fn is_hop_by_hop(name: &HeaderName, connection_options: &[HeaderName]) -> bool {
-    HOP_BY_HOP.contains(name) || *name == PROXY_CONNECTION || connection_options.contains(name)
+    HOP_BY_HOP.contains(name) || connection_options.contains(name)
 }
 
 /// The headers that `Connection` lists, which are hop-by-hop too.
@@ -45,16 +46,22 @@ fn connection_options(headers: &HeaderMap) -> Vec<HeaderName> {
 /// Their size in bytes, if it exceeds the limit.
 pub(super) fn encode_headers(headers: &HeaderMap) -> Result<Vec<pb::Header>, usize> {
     let connection_options = connection_options(headers);
-    let mut size = 0;
-    let mut encoded = Vec::with_capacity(headers.len());
-    for (name, value) in headers {
-        if is_hop_by_hop(name, &connection_options) {
-            continue;
-        }
-        size += name.as_str().len() + value.len();
-        encoded.push(pb::Header { name: name.as_str().to_owned(), value: Bytes::copy_from_slice(value.as_bytes()) });
+    let end_to_end = || headers.iter().filter(|(name, _)| !is_hop_by_hop(name, &connection_options));
+    let size: usize = end_to_end().map(|(name, value)| name.as_str().len() + value.len()).sum();
+    if size > HEADER_BYTES_LIMIT {
+        return Err(size);
     }
-    if size > HEADER_BYTES_LIMIT { Err(size) } else { Ok(encoded) }
+    // All names and values share one allocation.
+    let mut buffer = BytesMut::with_capacity(size);
+    let mut copy = |bytes: &[u8]| {
+        buffer.extend_from_slice(bytes);
+        buffer.split().freeze()
+    };
+    let mut encoded = Vec::with_capacity(headers.len());
+    for (name, value) in end_to_end() {
+        encoded.push(pb::Header { name: copy(name.as_str().as_bytes()), value: copy(value.as_bytes()) });
+    }
+    Ok(encoded)
 }
 
 /// Decodes headers. Hop-by-hop headers are dropped even if the sender did not remove them.
@@ -65,8 +72,7 @@ pub(super) fn decode_headers(headers: Vec<pb::Header>, what: &'static str) -> Re
     }
     let mut map = HeaderMap::with_capacity(headers.len());
     for pb::Header { name, value } in headers {
-        let name =
-            HeaderName::from_bytes(name.as_bytes()).map_err(|_| FormatError::Field { what, field: "headers" })?;
+        let name = HeaderName::from_bytes(&name).map_err(|_| FormatError::Field { what, field: "headers" })?;
         let value = HeaderValue::from_maybe_shared(value).map_err(|_| FormatError::Field { what, field: "headers" })?;
         if !is_hop_by_hop(&name, &[]) {
             map.append(name, value);
@@ -244,7 +250,7 @@ mod tests {
 
     #[test]
     fn a_head_with_too_many_headers_is_refused() {
-        let headers = |count| vec![pb::Header { name: "a".to_owned(), value: Bytes::new() }; count];
+        let headers = |count| vec![pb::Header { name: Bytes::from_static(b"a"), value: Bytes::new() }; count];
         assert!(decode_headers(headers(HEADER_COUNT_LIMIT), "CallHead").is_ok());
         assert!(decode_headers(headers(40_000), "CallHead").is_err());
     }
