@@ -1,6 +1,6 @@
 //! Encodes and decodes the heads of calls and replies, errors, and load reports.
 
-use std::time::Duration;
+use std::{fmt::Write as _, time::Duration};
 
 use bytes::{Bytes, BytesMut};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri, header, request, response};
@@ -98,13 +98,21 @@ pub(super) fn encode_call(call: &CallMeta, parts: &request::Parts) -> Result<pb:
         remaining_us: to_micros(call.deadline.remaining()),
         attempt: call.attempt.into(),
         method: parts.method.as_str().to_owned(),
-        uri: parts.uri.to_string(),
+        uri: encode_uri(&parts.uri),
         headers,
         sharing: call.sharing.as_deref().and_then(encode_sharing),
         event: call.event.as_deref().map(|event| pb::EventCall { arn: event.arn.clone() }),
         earlier_version: call.target.fallback.earlier_version,
         other_node: call.target.fallback.other_node,
     })
+}
+
+/// Like `to_string`, which would grow the string with almost each part of the URI.
+fn encode_uri(uri: &Uri) -> String {
+    let mut text = String::with_capacity(128);
+    // Writing to a string cannot fail.
+    write!(text, "{uri}").ok();
+    text
 }
 
 /// A call without its request.
