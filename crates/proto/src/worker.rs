@@ -14,7 +14,10 @@ mod wire; // heads, errors and load reports
 
 use std::time::Duration;
 
-pub use self::{remote::RemoteNode, serve::WorkerService};
+pub use self::{
+    remote::RemoteNode,
+    serve::{WorkerServer, WorkerService},
+};
 
 /// Bodies up to this size are sent in one message with their head. Larger ones and those of unknown length are
 /// streamed.
