@@ -291,6 +291,11 @@ impl FilterStack {
         self.retry.as_ref()
     }
 
+    /// Whether [`Self::answer`] has anything to do.
+    pub fn changes_replies(&self) -> bool {
+        self.headers.is_some() || self.compress.is_some()
+    }
+
     /// Applies `headers` and `compress` to a function's reply.
     pub async fn answer(&self, notes: &mut ReplyContext, mut response: Response<Body>) -> Response<Body> {
         if let Some(headers) = &self.headers {

@@ -15,7 +15,6 @@ use onrush_invoke::{
 };
 use onrush_seams::Entropy;
 use onrush_types::{Code, InvocationId};
-use tokio::time::Instant;
 use tracing::Instrument;
 
 use self::{
@@ -80,7 +79,7 @@ impl CallReply {
         self,
         gateway: &Gateway,
         mut in_flight: InFlightRequest,
-        mut log: CallLogEntry,
+        mut log: Box<CallLogEntry>,
     ) -> Response<ReplyBody> {
         let body = match self.body {
             CallReplyBody::Http(BufferedBody::Complete(bytes), _) => ReplyBody::complete(bytes),
@@ -169,12 +168,14 @@ async fn process_call(
     let streaming = target.streaming;
     let invocation = Invocation { id, target: target.target, deadline, attempt: 1, sharing, event: None, request };
     log.set_reached(Reached::MaybeRan);
-    let sent_at = Instant::now();
+    let sent_at = log.now_if_timed();
     let outcome = match retry {
         None => deadline.bound(gateway.invoke.invoke(invocation).instrument(span)).await,
         Some(retry) => deadline.bound(Box::pin(invoke_with_retries(gateway, retry, invocation)).instrument(span)).await,
     };
-    log.set_phases(time.admitted_at(), sent_at, worker_timing(&outcome));
+    if let Some(sent_at) = sent_at {
+        log.set_phases(time.admitted_at(), sent_at, worker_timing(&outcome));
+    }
     upload.check_size()?;
     if let Ok(outcome) = &outcome {
         gateway.refusal_cache.record_outcome(checked_demand, outcome.as_ref().err());
@@ -272,10 +273,10 @@ async fn finish_reply(
 ) -> Result<(http::response::Parts, BufferedBody), InvokeError> {
     headers::remove_reply_headers(reply.response.headers_mut());
     let response = match route {
-        Some(RouteContext { filters, reply_context, .. }) => {
+        Some(RouteContext { filters, reply_context, .. }) if filters.changes_replies() => {
             Box::pin(filters.answer(reply_context, reply.response)).await
         }
-        None => reply.response,
+        _ => reply.response,
     };
     let (mut head, body) = Response::into_parts(response);
     let body = buffer_available(body, gateway.config.whole_body_bytes).await.map_err(to_invoke_error)?;

@@ -6,6 +6,7 @@ use std::{convert::Infallible, io, net::IpAddr, sync::Arc, time::Duration};
 use http::{HeaderMap, Method, StatusCode, request::Parts, uri::PathAndQuery};
 use onrush_invoke::{BodyError, CallPhases, InvokeError, Reached, TIMING, TraceContext, WorkerTiming, to_micros_u32};
 use onrush_seams::{SystemClock, WallClock as _};
+use onrush_stats::CallStats;
 use onrush_types::{CallOutcome, Code, FunctionName, InvocationId, Origin, VersionNumber};
 use tokio::time::Instant;
 
@@ -31,6 +32,7 @@ pub(crate) struct CallLogger {
     failures: FailureLog,
     access_log: Option<AccessLog>,
     sinks: Vec<Arc<dyn CallSink>>,
+    stats: Option<Arc<CallStats>>,
 }
 
 impl CallLogger {
@@ -39,11 +41,16 @@ impl CallLogger {
             failures: FailureLog::new(config.failure_log_rate),
             access_log: AccessLog::start(config.access_log, config.access_log_queue, io::stderr()),
             sinks: Vec::new(),
+            stats: None,
         }
     }
 
     pub(crate) fn add_sink(&mut self, sink: Arc<dyn CallSink>) {
         self.sinks.push(sink);
+    }
+
+    pub(crate) fn set_stats(&mut self, stats: Arc<CallStats>) {
+        self.stats = Some(stats);
     }
 
     /// Whether records of all calls are needed.
@@ -104,6 +111,7 @@ pub(crate) struct CallLogEntry {
 }
 
 impl CallLogEntry {
+    /// Boxed, because the entry moves with the response through every layer of the server.
     pub(crate) fn start(
         logger: &Arc<CallLogger>,
         config: &Config,
@@ -111,8 +119,8 @@ impl CallLogEntry {
         id: InvocationId,
         started: Instant,
         parts: &Parts,
-    ) -> Self {
-        Self {
+    ) -> Box<Self> {
+        Box::new(Self {
             logger: Arc::clone(logger),
             id,
             started,
@@ -131,7 +139,7 @@ impl CallLogEntry {
             response_bytes: 0,
             code: None,
             is_complete: false,
-        }
+        })
     }
 
     pub(crate) const fn id(&self) -> InvocationId {
@@ -166,6 +174,11 @@ impl CallLogEntry {
 
     pub(crate) fn set_trace(&mut self, trace: TraceContext) {
         self.trace = Some(Box::new(trace));
+    }
+
+    /// The time, if the client or a record needs the phases of this call. Other calls do not read the clock for them.
+    pub(crate) fn now_if_timed(&self) -> Option<Instant> {
+        (self.wants_timing || self.logger.records_calls()).then(Instant::now)
     }
 
     /// A worker has answered, or failed to. The filters had admitted the request at `admitted_at`, and it was sent at
@@ -271,6 +284,11 @@ impl Drop for CallLogEntry {
         if self.code.is_none() && !is_answered {
             self.code = Some(CANCELLED);
             self.log_failure("call cancelled", "the connection was closed before the reply was complete", false);
+        }
+        // Requests for unknown paths and for objects have no function.
+        if let (Some(stats), Some(function)) = (&self.logger.stats, &self.function) {
+            let duration = self.time_to_head.unwrap_or_else(|| self.started.elapsed());
+            stats.record(Some(function), self.outcome(), duration);
         }
         if self.logger.records_calls() {
             let record = self.to_record();

@@ -9,6 +9,7 @@ use onrush_catalog::Catalog;
 use onrush_invoke::{CallTarget, Invoke};
 use onrush_server::{Accept, Server, ServerSummary};
 use onrush_state::SignedObjects;
+use onrush_stats::CallStats;
 use onrush_trust::Authenticator;
 use onrush_types::{ClusterView, DEFAULT_NAMESPACE, Label, LabelError, Limits};
 use tokio::sync::watch;
@@ -167,6 +168,15 @@ impl Gateway {
         // Calls share the logger, and there are none before the gateway serves.
         if let Some(logger) = Arc::get_mut(&mut self.call_logger) {
             logger.add_sink(sink);
+        }
+        self
+    }
+
+    /// Also counts the calls of each function in `stats`.
+    #[must_use]
+    pub fn with_stats(mut self, stats: Arc<CallStats>) -> Self {
+        if let Some(logger) = Arc::get_mut(&mut self.call_logger) {
+            logger.set_stats(stats);
         }
         self
     }

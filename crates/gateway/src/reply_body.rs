@@ -106,7 +106,7 @@ pub(crate) struct ReplyBody {
     content: ReplyContent,
     /// Like `log`, dropped after the last byte, or when the client disconnects.
     _in_flight: Option<InFlightRequest>,
-    log: Option<CallLogEntry>,
+    log: Option<Box<CallLogEntry>>,
 }
 
 enum ReplyContent {
@@ -145,7 +145,7 @@ impl ReplyBody {
 pub(crate) fn track_response(
     mut response: Response<ReplyBody>,
     mut in_flight: InFlightRequest,
-    mut log: Option<CallLogEntry>,
+    mut log: Option<Box<CallLogEntry>>,
 ) -> Response<ReplyBody> {
     let status = response.status();
     in_flight.set_status(status);

@@ -176,7 +176,7 @@ pub(crate) fn start_request(
     gateway: &Gateway,
     client: &ClientConnection,
     parts: &Parts,
-) -> (InFlightRequest, CallLogEntry) {
+) -> (InFlightRequest, Box<CallLogEntry>) {
     let started = Instant::now();
     let id = new_invocation_id();
     let log = CallLogEntry::start(&gateway.call_logger, &gateway.config, client, id, started, parts);

@@ -4,7 +4,6 @@
 use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use onrush_gateway::{CallRecord, CallSink};
 use onrush_invoke::{Invocation, Invoke, InvokeError, Reply};
 use onrush_seams::WallClock;
 use onrush_stats::CallStats;
@@ -12,18 +11,6 @@ use onrush_types::{CallOutcome, FunctionName};
 use onrush_worker::Worker;
 use tokio::time::{Instant, interval};
 use tokio_util::sync::CancellationToken;
-
-/// Counts the calls of the gateway.
-pub(crate) struct GatewayCalls(pub(crate) Arc<CallStats>);
-
-impl CallSink for GatewayCalls {
-    fn record(&self, call: &CallRecord<'_>) {
-        // Requests for unknown paths and for objects have no function.
-        if call.function.is_some() {
-            self.0.record(call.function, call.outcome, call.time_to_head.unwrap_or(call.duration));
-        }
-    }
-}
 
 /// Counts the calls that other components than the gateway take from clients.
 pub(crate) struct CountedInvoke {

@@ -27,7 +27,7 @@ use tonic::service::Routes;
 use tracing::info;
 
 use crate::{
-    call_counting::{CountedInvoke, GatewayCalls},
+    call_counting::CountedInvoke,
     calls::build_webhooks,
     compiled_code::{LocalCode, PeerCode},
     context::NodeContext,
@@ -272,7 +272,7 @@ fn build_gateway(
     let objects = SignedObjects::new(data.observed_objects.clone(), Arc::clone(&context.clock));
     let gateway = gateway.with_objects(objects).with_calls(data.calls.clone());
     let gateway = gateway.with_webhooks(build_webhooks(base, context, &data.calls));
-    let gateway = gateway.with_call_sink(Arc::new(GatewayCalls(base.calls.clone())));
+    let gateway = gateway.with_stats(base.calls.clone());
     Ok(match &base.traces {
         Some(traces) => gateway.with_traces(traces.one_in).with_call_sink(traces.clone()),
         None => gateway,

@@ -115,7 +115,7 @@ impl UpgradedConnection {
         self,
         drain: CancellationToken,
         _permit: Option<ConcurrencyPermit>,
-        mut log: CallLogEntry,
+        mut log: Box<CallLogEntry>,
     ) {
         let Self { client, to_function, mut from_function, limit } = self;
         let Ok(client) = client.await else { return };
