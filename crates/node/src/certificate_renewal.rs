@@ -120,6 +120,11 @@ impl CertificateRenewer {
 
 #[cfg(test)]
 pub(crate) mod tests {
+    use std::{
+        pin::pin,
+        sync::atomic::{AtomicU64, Ordering},
+    };
+
     use onrush_proto::peers::PeerChannels;
     use onrush_seams::{SystemClock, TokioNetwork};
     use onrush_types::{ClusterId, ClusterView};
@@ -152,27 +157,66 @@ pub(crate) mod tests {
         JoinedMember { trust, cluster, _dirs: dirs }
     }
 
-    #[tokio::test]
-    async fn a_node_with_an_expired_certificate_exits_with_instructions() {
-        let member = join_without_control_role(SystemClock.now_ms() - 40 * 86_400_000);
+    struct SettableClock(AtomicU64);
+
+    impl WallClock for SettableClock {
+        fn now_ms(&self) -> u64 {
+            self.0.load(Ordering::Relaxed)
+        }
+    }
+
+    /// The renewer of node 2, which knows no other nodes.
+    async fn build_renewer(
+        trust: Arc<PrivateNetwork>,
+        cluster: ClusterId,
+        clock: Arc<dyn WallClock>,
+    ) -> CertificateRenewer {
         let names = Arc::new(FakeNames::default());
         let own_addresses = finder("127.0.0.1", None, &[], &names).find(&[], None).await;
         let view = watch::Sender::new(Arc::new(ClusterView::empty(NodeId(2))));
-        let renewer = CertificateRenewer {
-            trust: member.trust.clone(),
+        CertificateRenewer {
+            trust,
             me: NodeId(2),
             own_addresses: watch::Sender::new(own_addresses).subscribe(),
             has_control_role: false,
             catalog: watch::Sender::new(Arc::new(Catalog::default())).subscribe(),
             peers: ControlClient::new(PeerChannels::new(
-                member.cluster,
+                cluster,
                 Arc::new(TokioNetwork),
                 AddressBook::new(view.subscribe()),
             )),
-            clock: Arc::new(SystemClock),
-        };
+            clock,
+        }
+    }
+
+    #[tokio::test]
+    async fn a_node_with_an_expired_certificate_exits_with_instructions() {
+        let member = join_without_control_role(SystemClock.now_ms() - 40 * 86_400_000);
+        let renewer = build_renewer(member.trust.clone(), member.cluster, Arc::new(SystemClock)).await;
         let error = renewer.run(CancellationToken::new()).await.unwrap_err().to_string();
         assert!(error.contains("certificate of this node expired at 20"), "{error}");
         assert!(error.contains("onrush node remove 2") && error.contains("onrush token create --join"), "{error}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_certificate_is_renewed_within_a_minute_after_the_clock_is_set() {
+        const YEAR_MS: u64 = 365 * 86_400_000;
+        let right_ms = SystemClock.now_ms();
+        for wrong_ms in [right_ms - YEAR_MS, right_ms + YEAR_MS] {
+            let dir = tempfile::tempdir().unwrap();
+            let trust = PrivateNetwork::open(dir.path(), Arc::new(TokioNetwork), false, None).unwrap();
+            let cluster = ClusterId::new();
+            trust.form_cluster(cluster, NodeId(2), "127.0.0.1:3", wrong_ms).unwrap();
+            let clock = Arc::new(SettableClock(AtomicU64::new(wrong_ms)));
+            let mut renewer = build_renewer(trust.clone(), cluster, clock.clone()).await;
+            renewer.has_control_role = true;
+            let peer = renewer.own_addresses.borrow().registered_peer.clone();
+            let mut running = pin!(renewer.run(CancellationToken::new()));
+            assert!(timeout(Duration::from_secs(1), running.as_mut()).await.is_err(), "it keeps running");
+            assert_eq!(trust.renew_certificate(&peer, true, wrong_ms).unwrap(), CertificateRenewal::NotDue);
+            clock.0.store(right_ms, Ordering::Relaxed);
+            assert!(timeout(Duration::from_mins(1), running.as_mut()).await.is_err(), "it keeps running");
+            assert_eq!(trust.renew_certificate(&peer, true, right_ms).unwrap(), CertificateRenewal::NotDue);
+        }
     }
 }
