@@ -26,3 +26,56 @@ fn the_service_starts_after_the_network_is_up_and_the_clock_is_set() {
         assert!(units.contains(&"network-online.target") && units.contains(&"time-sync.target"), "{key}{units:?}");
     }
 }
+
+#[test]
+fn the_dockerfile_has_no_syntax_that_needs_buildkit() {
+    for line in read_lines("deploy/Dockerfile") {
+        for syntax in ["--mount=", "--network=", "--security=", "--link", "--chmod=", "--parents", "--exclude=", "<<"] {
+            assert!(!line.contains(syntax), "the classic builder does not know {syntax}: {line}");
+        }
+    }
+}
+
+/// The classic builder also runs the stages that its target does not need.
+#[test]
+fn every_stage_copies_from_the_repository_or_from_an_earlier_stage() {
+    let dockerfile = read_lines("deploy/Dockerfile");
+    let mut stages: Vec<&str> = Vec::new();
+    for line in &dockerfile {
+        let words: Vec<&str> = line.split_whitespace().collect();
+        match words.as_slice() {
+            ["FROM", .., "AS", stage] => stages.push(*stage),
+            ["COPY", arguments @ .., _destination] => {
+                if let Some(stage) = arguments.iter().find_map(|word| word.strip_prefix("--from=")) {
+                    assert!(stages.contains(&stage), "{line}");
+                    continue;
+                }
+                for source in arguments.iter().filter(|word| !word.starts_with("--")) {
+                    assert!(root().join(source).try_exists().unwrap(), "{line}");
+                }
+            }
+            _ => {}
+        }
+    }
+    assert_eq!(stages.last(), Some(&"runtime"), "the last stage is the default target");
+}
+
+#[test]
+fn the_build_stage_has_the_compiler_and_the_files_that_cargo_needs() {
+    let image = concat!("FROM rust:", env!("CARGO_PKG_RUST_VERSION"), "-");
+    assert!(read_lines("deploy/Dockerfile").iter().any(|line| line.starts_with(image)), "expected {image}...");
+    let ignored = read_lines(".dockerignore");
+    // Cargo reads the manifests of all members, also of those in `tests`. `onrush new` embeds examples.
+    let inputs = [".cargo/config.toml", "Cargo.lock", "Cargo.toml", "bin", "crates", "examples", "proto", "tests"];
+    for input in inputs {
+        assert!(root().join(input).try_exists().unwrap(), "{input}");
+        for pattern in &ignored {
+            let name = pattern.trim_start_matches("**/").trim_matches('/');
+            let is_ignored = match name.strip_prefix('*') {
+                Some(suffix) => input.ends_with(suffix),
+                None => Path::new(input).starts_with(name),
+            };
+            assert!(!is_ignored, ".dockerignore: {pattern} excludes {input}");
+        }
+    }
+}
