@@ -121,7 +121,7 @@ async fn without_a_majority_a_new_admin_token_comes_later() {
 async fn a_node_that_can_make_no_token_says_why() {
     let root = tempfile::tempdir().unwrap();
     let mut nodes = ["n1", "worker", "open"].map(|name| member(EXE, name, root.path()));
-    let (seeds, admin) = form_cluster(&mut nodes[0]).await;
+    let (seeds, _) = form_cluster(&mut nodes[0]).await;
     let mut arguments = nodes[1].private(&seeds, Some(&nodes[0].dir().join("join-token")));
     arguments.extend(["--roles", "gateway,worker"].map(str::to_owned));
     nodes[1].process = Some(NodeProcess::start(EXE.as_ref(), &arguments, &nodes[1].log_path()));
@@ -139,13 +139,24 @@ async fn a_node_that_can_make_no_token_says_why() {
         assert!(refused.code == 1 && refused.stderr.contains(why), "{refused:?}");
     }
     assert!(!nowhere.try_exists().unwrap(), "a directory that was misspelt is not made");
+}
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_error_for_a_foreign_certificate_says_that_a_proxy_must_forward_tcp() {
+    let root = tempfile::tempdir().unwrap();
+    let mut node = member(EXE, "n1", root.path());
+    let (_, admin) = form_cluster(&mut node).await;
     // A certificate of another authority, as a proxy has one.
     let elsewhere = PrivateNetwork::open(root.path(), Arc::new(TokioNetwork), false, None).unwrap();
     elsewhere.form_cluster(ClusterId::new(), NodeId(1), "localhost:1", 1_800_000_000_000).unwrap();
     let ca = root.path().join("ca.pem").display().to_string();
-    let refused = onrush(&nodes[0], &admin, &["list", "--ca", &ca]).await;
-    assert!(refused.code == 1 && refused.stderr.contains("or a proxy that ends TLS itself"), "{refused:?}");
+    let with_token = onrush(&node, &admin, &["list", "--ca", &ca]).await;
+    let without_token = process::run(EXE.as_ref(), &["list", "--ca", &ca, "--api", &node.api()]).await;
+    for refused in [with_token, without_token] {
+        assert!(refused.code == 1 && refused.stderr.starts_with("error: the server's certificate"), "{refused:?}");
+        assert!(refused.stderr.contains("or a proxy that ends TLS itself"), "{refused:?}");
+        assert!(refused.stderr.contains("a proxy must forward TCP"), "{refused:?}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
