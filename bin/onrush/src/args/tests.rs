@@ -246,3 +246,15 @@ fn wrong_usage_exits_with_code_2() {
     }
     assert_eq!(parse("onrush help").unwrap_err().kind(), ErrorKind::DisplayHelp);
 }
+
+#[test]
+fn the_error_for_a_number_without_a_unit_shows_valid_durations() {
+    for command in ["onrush deploy n --wasm f --timeout", "onrush serve f --timeout"] {
+        let error = parse(&format!("{command} 5")).unwrap_err().to_string();
+        assert!(error.contains("invalid value '5' for '--timeout"), "{error}");
+        let (_, examples) = error.split_once("expected a duration, such as ").expect(&error);
+        for example in examples.lines().next().unwrap().replace(" or ", ", ").split(", ") {
+            assert!(parse(&format!("{command} {example}")).is_ok(), "{command} {example}");
+        }
+    }
+}
