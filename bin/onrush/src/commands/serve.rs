@@ -68,7 +68,7 @@ async fn serve(args: ServeArgs, guests: Handle) -> Result<(), CliError> {
         if args.stores.is_empty() { None } else { Some(open_local_state(scratch.path().join("objects")).await?) };
     let preparing = prepare(&args, artifact.id, guests, scratch.path().join("compiled"), state.as_ref());
     let standalone = tokio::select! {
-        standalone = explain_delay(&args.file, preparing) => standalone?,
+        standalone = explain_delay(&args.file, preparing, print_on_terminal) => standalone?,
         () = signals.wait_for_stop() => return Ok(()),
     };
     let mut gateway = Gateway::standalone(config, standalone);
@@ -96,16 +96,21 @@ async fn serve(args: ServeArgs, guests: Handle) -> Result<(), CliError> {
     }
 }
 
-/// Tells a person why nothing happens yet, if compiling takes long. Scripts expect `Serving` as the first line.
-async fn explain_delay<T>(file: &Path, preparing: impl Future<Output = T>) -> T {
+/// Prints why nothing happens yet, if compiling takes long.
+async fn explain_delay<T>(file: &Path, preparing: impl Future<Output = T>, print: impl FnOnce(&str)) -> T {
     let mut preparing = pin!(preparing);
     if let Ok(prepared) = tokio::time::timeout(Duration::from_secs(1), preparing.as_mut()).await {
         return prepared;
     }
-    if io::stderr().is_terminal() {
-        output::print_note(format_args!("compiling {}...", file.display()));
-    }
+    print(&format!("compiling {}...", file.display()));
     preparing.await
+}
+
+/// Prints only to a terminal, because scripts expect `Serving` as the first line.
+fn print_on_terminal(note: &str) {
+    if io::stderr().is_terminal() {
+        output::print_note(note);
+    }
 }
 
 /// Compiles the component and prepares it for the gateway.
@@ -216,5 +221,26 @@ impl GuestLog for TerminalLog {
         };
         // Drops the line if the queue is full, because the terminal is slower than the guest.
         drop(self.0.try_send(format!("{stream} | {text}")));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::{sync::oneshot, time::timeout};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_slow_compilation_is_reported_while_it_runs() {
+        let file = Path::new("large.wasm");
+        // This compilation ends only after its note.
+        let (sender, slow) = oneshot::channel::<String>();
+        let explained = explain_delay(file, slow, |note| sender.send(note.to_owned()).unwrap());
+        let printed = timeout(Duration::from_secs(2), explained).await.unwrap().unwrap();
+        assert_eq!(printed, "compiling large.wasm...");
+
+        let mut is_printed = false;
+        explain_delay(file, std::future::ready(()), |_| is_printed = true).await;
+        assert!(!is_printed, "a fast compilation needs no note");
     }
 }
