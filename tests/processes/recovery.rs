@@ -84,6 +84,30 @@ async fn a_backup_becomes_a_new_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_backup_that_does_not_fit_prints_one_error_and_keeps_the_old_backup() {
+    let cluster = Cluster::start(EXE, 1).await;
+    cluster.deploy(0, "hello", "hello", &[]).await;
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("backup.onrush").display().to_string();
+    cluster.onrush(0, &["backup", &file]).await.success();
+    let old = std::fs::read(&file).unwrap();
+    let api = cluster.members[0].api();
+    // With SIGXFSZ ignored, a write beyond the limit for files fails as it does on a full disk.
+    let script = r#"trap '' XFSZ; exec prlimit --fsize="$0" "$@""#;
+    // The space ends in the first header, in the code, and in the central directory.
+    for limit in [0, old.len() / 2, old.len() - 50] {
+        let bytes = limit.to_string();
+        let arguments = ["-c", script, &bytes, EXE, "backup", &file, "--api", &api, "-o", "json"];
+        let failed = process::run("sh".as_ref(), &arguments).await;
+        let error: Value = serde_json::from_str(&failed.stderr).unwrap_or_else(|_| panic!("{limit}: {failed:?}"));
+        let message = error["message"].as_str().unwrap();
+        assert!(failed.code == 1 && message.starts_with(&file) && message.contains("File too large"), "{failed:?}");
+        assert!(std::fs::read(&file).unwrap() == old, "{limit}: the old backup has changed");
+        assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 1, "{limit}: a partial file is left");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn one_node_that_is_left_becomes_a_new_cluster() {
     let mut cluster = cluster_with_functions().await;
     let before = list_functions(&cluster, 0).await;

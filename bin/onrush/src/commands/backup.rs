@@ -1,5 +1,7 @@
 //! `backup`, `restore` and `recover`.
 
+mod fused_writer; // one error for a full disk
+
 use std::{
     fmt::Display,
     fs::File,
@@ -13,6 +15,7 @@ use onrush_proto::{catalog::decode_catalog, v1::BackupRequest};
 use serde_json::json;
 use zip::{CompressionMethod, ZipArchive, ZipWriter, write::SimpleFileOptions};
 
+use self::fused_writer::FusedWriter;
 use super::CommandContext;
 use crate::{
     args::{BackupArgs, OutputFormat, RecoverArgs, RestoreArgs},
@@ -38,7 +41,7 @@ pub(super) async fn run(context: &CommandContext, args: &BackupArgs) -> Result<(
     // Readable only by the user, because it has the code of all functions and the hashes of all tokens.
     let mut backup = create_beside(&args.file, 0o600).map_err(|error| convert_error(&error))?;
     // After an error it is not dropped, because it would try to complete the archive and print the next error.
-    let mut zip = ManuallyDrop::new(ZipWriter::new(backup.as_file_mut()));
+    let mut zip = ManuallyDrop::new(ZipWriter::new(FusedWriter::new(backup.as_file_mut())));
     // Compression takes time and hardly reduces the size of code.
     let options = SimpleFileOptions::default().compression_method(CompressionMethod::Stored).large_file(true);
     let mut current = String::new();
