@@ -37,6 +37,7 @@ use onrush_lambda::{KeyRing, LambdaError, LambdaOperation};
 use onrush_types::InvocationId;
 
 use self::request::LambdaRequest;
+pub use self::settings::LAMBDA_VARIABLES;
 
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-amzn-requestid");
 

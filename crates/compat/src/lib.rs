@@ -8,4 +8,4 @@ mod openfaas;
 #[cfg(test)]
 mod testing;
 
-pub use self::frontends::build_frontends;
+pub use self::{frontends::build_frontends, lambda::LAMBDA_VARIABLES};

@@ -1,19 +1,7 @@
 //! Variables in the environment of a program that nodes replace with values of their own.
 
+use onrush_compat::LAMBDA_VARIABLES;
 use onrush_types::{FunctionSpec, RuntimeKind};
-
-/// Nodes set these for every program, as Lambda does.
-const SET_FOR_ALL: [&str; 9] = [
-    "AWS_LAMBDA_FUNCTION_MEMORY_SIZE",
-    "AWS_LAMBDA_FUNCTION_NAME",
-    "AWS_LAMBDA_FUNCTION_VERSION",
-    "AWS_LAMBDA_INITIALIZATION_TYPE",
-    "AWS_LAMBDA_LOG_GROUP_NAME",
-    "AWS_LAMBDA_LOG_STREAM_NAME",
-    "AWS_LAMBDA_MAX_CONCURRENCY",
-    "LAMBDA_RUNTIME_DIR",
-    "LAMBDA_TASK_ROOT",
-];
 
 /// The names of the function's own variables whose values its program does not see.
 pub(super) fn replaced_variables(spec: &FunctionSpec) -> Vec<&str> {
@@ -21,7 +9,11 @@ pub(super) fn replaced_variables(spec: &FunctionSpec) -> Vec<&str> {
         return Vec::new();
     }
     let endpoint = if spec.process.http { "PORT" } else { "AWS_LAMBDA_RUNTIME_API" };
-    spec.environment.keys().map(String::as_str).filter(|name| *name == endpoint || SET_FOR_ALL.contains(name)).collect()
+    spec.environment
+        .keys()
+        .map(String::as_str)
+        .filter(|name| *name == endpoint || LAMBDA_VARIABLES.contains(name))
+        .collect()
 }
 
 #[cfg(test)]

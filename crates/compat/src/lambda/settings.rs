@@ -40,24 +40,23 @@ const UNSUPPORTED: [(&str, &str); 12] = [
 /// Members with a meaning of their own, here or for the operation.
 const OTHERS: [&str; 6] = ["Environment", "FunctionName", "MemorySize", "PackageType", "RevisionId", "Timeout"];
 
-/// Variables that the platform sets itself, or that AWS reserves. Functions do not get credentials from `Role`, so
-/// clients may set those, unlike in AWS.
-const RESERVED_VARIABLES: [&str; 14] = [
-    HANDLER,
-    "_X_AMZN_TRACE_ID",
-    "AWS_DEFAULT_REGION",
-    "AWS_EXECUTION_ENV",
+/// Lambda's variables that nodes set for every program, whatever values the function's own environment has for them.
+pub const LAMBDA_VARIABLES: [&str; 9] = [
     "AWS_LAMBDA_FUNCTION_MEMORY_SIZE",
     "AWS_LAMBDA_FUNCTION_NAME",
     "AWS_LAMBDA_FUNCTION_VERSION",
     "AWS_LAMBDA_INITIALIZATION_TYPE",
     "AWS_LAMBDA_LOG_GROUP_NAME",
     "AWS_LAMBDA_LOG_STREAM_NAME",
-    "AWS_LAMBDA_RUNTIME_API",
-    REGION,
+    "AWS_LAMBDA_MAX_CONCURRENCY",
     "LAMBDA_RUNTIME_DIR",
     "LAMBDA_TASK_ROOT",
 ];
+
+/// Variables that AWS reserves besides [`LAMBDA_VARIABLES`]. Functions do not get credentials from `Role`, so clients
+/// may set those, unlike in AWS.
+const RESERVED_VARIABLES: [&str; 6] =
+    [HANDLER, "_X_AMZN_TRACE_ID", "AWS_DEFAULT_REGION", "AWS_EXECUTION_ENV", "AWS_LAMBDA_RUNTIME_API", REGION];
 
 const MAX_ENVIRONMENT_BYTES: usize = 4 << 10;
 
@@ -200,7 +199,8 @@ fn parse_environment(environment: &Value) -> Result<BTreeMap<String, String>, La
              provided exceeded the 4KB limit. String measured: {shown}"
         )));
     }
-    let reserved: Vec<_> = RESERVED_VARIABLES.into_iter().filter(|name| variables.contains_key(*name)).collect();
+    let names = RESERVED_VARIABLES.into_iter().chain(LAMBDA_VARIABLES);
+    let reserved: Vec<_> = names.filter(|name| variables.contains_key(*name)).collect();
     if !reserved.is_empty() {
         return Err(LambdaError::invalid_parameter(format!(
             "Lambda was unable to configure your environment variables because the environment variables you have \
@@ -259,6 +259,15 @@ mod tests {
         apply_settings(settings.as_object().unwrap(), &mut spec).unwrap();
         let variables: Vec<_> = spec.environment.iter().map(|(name, value)| format!("{name}={value}")).collect();
         assert_eq!(variables, ["A=b", "AWS_REGION=eu-west-3", "_HANDLER=main"]);
+    }
+
+    #[test]
+    fn variables_that_nodes_would_replace_are_refused() {
+        for name in LAMBDA_VARIABLES {
+            let settings = json!({ "Environment": { "Variables": { name: "1" } } });
+            let why = apply(RuntimeKind::Process, &settings).unwrap_err();
+            assert!(why.ends_with(&format!("request: {name}")), "{why}");
+        }
     }
 
     #[test]
