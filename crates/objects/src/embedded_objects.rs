@@ -4,7 +4,7 @@ use std::{convert::Infallible, future::pending, ops::Range, path::PathBuf, sync:
 
 use async_trait::async_trait;
 use futures::{StreamExt as _, stream};
-use http_body::{Body as _, SizeHint};
+use http_body::Body as _;
 use onrush_artifacts::{BlobReferences, LocalArtifactStore, OpenedRange, StoreContent, StoreContext};
 use onrush_catalog::{ArtifactError, ArtifactStore};
 use onrush_invoke::Body;
@@ -17,7 +17,7 @@ use onrush_state::{NewObject, ObjectCondition, ObjectInfo, ObjectName, ObjectPag
 use onrush_trust::Vault;
 use onrush_types::{ArtifactRef, Code, StoreName};
 use tokio::{
-    sync::{Mutex, mpsc},
+    sync::{Mutex, Notify, mpsc},
     time::timeout,
 };
 use tokio_util::sync::CancellationToken;
@@ -30,7 +30,7 @@ use crate::{
     metadata::{decode, encode},
     metrics::ObjectMetrics,
     outside::{S3Content, SERVICE, ServiceSync, context_with},
-    upload::read_body,
+    upload::{SMALL_UPLOAD, UploadBody, read_body},
 };
 
 /// The purpose of the keys that sign URLs.
@@ -41,9 +41,6 @@ const COPY_QUEUE: usize = 4_096;
 
 /// How many new objects are copied at the same time.
 const CONCURRENT_COPIES: usize = 8;
-
-/// Uploads of up to this size are received before the space of their namespace is checked.
-const SMALL_UPLOAD: u64 = 1 << 20;
 
 /// How often the metrics of this node's copies are updated.
 const USAGE_INTERVAL: Duration = Duration::from_secs(10);
@@ -169,18 +166,16 @@ impl EmbeddedObjects {
         }
     }
 
-    /// Refuses a large upload early if its namespace has no space for it. The store of the metadata decides about all
-    /// of them in the end.
-    async fn check_space(&self, name: &ObjectName, size: &SizeHint) -> Result<(), StoreError> {
-        if size.exact().is_some_and(|size| size <= SMALL_UPLOAD) {
-            return Ok(());
-        }
+    /// Refuses an upload early if its namespace has no space for it. That takes two linearizable reads, so it waits
+    /// until the upload turns out to be large. The store of the metadata decides about all uploads in the end.
+    async fn check_space(&self, name: &ObjectName, announced: u64, large: &Notify) -> Result<(), StoreError> {
+        large.notified().await;
         let namespace = &name.store.namespace;
         let (stores, replaced) =
             tokio::try_join!(self.metadata.stores(Some(namespace)), self.head(name, Consistency::Fresh))?;
         let others = stores.iter().fold(0, |sum: u64, store| sum.saturating_add(store.content_bytes));
         let others = others.saturating_sub(replaced.map_or(0, |object| object.size));
-        let needed = others.saturating_add(size.lower().max(1));
+        let needed = others.saturating_add(announced.max(SMALL_UPLOAD + 1));
         if needed <= self.max_namespace {
             return Ok(());
         }
@@ -205,9 +200,8 @@ impl EmbeddedObjects {
     }
 
     /// Stores content on a majority of the voters, or in the S3 service.
-    async fn store_content(&self, body: Body, max_bytes: Option<u64>) -> Result<ArtifactRef, StoreError> {
-        let limit = max_bytes.map_or(self.max_object, |max_bytes| max_bytes.min(self.max_object));
-        let (bytes, failure) = read_body(body, limit)?;
+    async fn store_content(&self, upload: UploadBody) -> Result<ArtifactRef, StoreError> {
+        let UploadBody { bytes, failure, .. } = upload;
         let stored = self.content.put(bytes, None).await;
         let artifact = stored.map_err(|error| failure.take().unwrap_or_else(|| convert_error(error)))?;
         let limit = copy_timeout(artifact.size);
@@ -232,8 +226,15 @@ impl ObjectStore for EmbeddedObjects {
         condition: ObjectCondition,
     ) -> Result<ObjectInfo, StoreError> {
         let NewObject { content_type, body, max_bytes, expires_ms } = object;
-        let size = body.size_hint();
-        let (artifact, ()) = tokio::try_join!(self.store_content(body, max_bytes), self.check_space(name, &size))?;
+        let announced = body.size_hint().lower();
+        let limit = max_bytes.map_or(self.max_object, |max_bytes| max_bytes.min(self.max_object));
+        let upload = read_body(body, limit)?;
+        let large = Arc::clone(&upload.large);
+        let artifact = tokio::select! {
+            biased;
+            Err(error) = self.check_space(name, announced, &large) => return Err(error),
+            stored = self.store_content(upload) => stored?,
+        };
         let ArtifactRef { digest, size } = artifact;
         let object = ObjectInfo { digest, size, content_type, modified_ms: self.clock.now_ms(), expires_ms };
         // Last, so that the object's name never leads to content that is not there. Of two concurrent uploads the later

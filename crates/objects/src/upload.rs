@@ -10,6 +10,18 @@ use onrush_invoke::Body;
 use onrush_kv::StoreError;
 use onrush_types::Code;
 use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+/// Uploads of up to this size are received before the space of their namespace is checked.
+pub(crate) const SMALL_UPLOAD: u64 = 1 << 20;
+
+/// A body that is being uploaded.
+pub(crate) struct UploadBody {
+    pub(crate) bytes: ByteStream,
+    pub(crate) failure: UploadFailure,
+    /// Notified once the body has announced or sent more than [`SMALL_UPLOAD`].
+    pub(crate) large: Arc<Notify>,
+}
 
 /// Why a body ended early, if it did. The store reports only that the stream failed.
 #[derive(Clone, Default)]
@@ -25,16 +37,24 @@ impl UploadFailure {
 ///
 /// # Errors
 /// The body says that it is larger.
-pub(crate) fn read_body(body: Body, limit: u64) -> Result<(ByteStream, UploadFailure), StoreError> {
+pub(crate) fn read_body(body: Body, limit: u64) -> Result<UploadBody, StoreError> {
     if body.size_hint().lower() > limit {
         return Err(too_large(limit));
     }
     let failure = UploadFailure::default();
     let failure_of_stream = failure.clone();
+    let large = Arc::new(Notify::new());
+    if body.size_hint().lower() > SMALL_UPLOAD {
+        large.notify_one();
+    }
+    let large_of_stream = Arc::clone(&large);
     let mut received = 0_u64;
     let bytes = body.into_data_stream().map(move |chunk| {
         let chunk = chunk.map_err(|error| StoreError::new(error.code, error.message)).and_then(|chunk| {
             received = received.saturating_add(chunk.len() as u64);
+            if received > SMALL_UPLOAD {
+                large_of_stream.notify_one();
+            }
             if received > limit { Err(too_large(limit)) } else { Ok(chunk) }
         });
         chunk.map_err(|error| {
@@ -43,7 +63,7 @@ pub(crate) fn read_body(body: Body, limit: u64) -> Result<(ByteStream, UploadFai
             io::Error::other(text)
         })
     });
-    Ok((bytes.boxed(), failure))
+    Ok(UploadBody { bytes: bytes.boxed(), failure, large })
 }
 
 fn too_large(limit: u64) -> StoreError {

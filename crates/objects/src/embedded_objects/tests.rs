@@ -176,13 +176,25 @@ async fn an_upload_ends_at_its_limit_or_with_the_error_of_its_body() {
 /// The store of the metadata refuses small uploads; see the tests of `onrush-kv`.
 #[tokio::test]
 async fn a_full_namespace_refuses_large_uploads_before_they_are_received() {
-    let fixture = Fixture::with(Config { max_namespace: ByteSize::b(10), ..Config::default() }).await;
+    let fixture = Fixture::with(Config { max_namespace: ByteSize::mib(3), ..Config::default() }).await;
+    let large = Bytes::from(vec![7_u8; 2 << 20]);
+    fixture.put("a", large.clone()).await.unwrap();
+    let beginning = stream::iter([Ok::<_, BodyError>(Frame::data(large.clone()))]);
+    let endless = Body::stream(StreamBody::new(beginning.chain(stream::pending())));
+    for body in [Body::from(large.clone()), endless] {
+        let error = fixture.put("b", body).await.unwrap_err();
+        assert!(error.code() == Code::TooLarge && error.to_string().contains("namespace shop"), "{error}");
+    }
+    // The object that is replaced does not count.
+    fixture.put("a", large).await.unwrap();
+}
+
+/// The fake store of the metadata has no quota, so only the early check could refuse.
+#[tokio::test]
+async fn a_small_upload_of_unknown_size_skips_the_early_check_of_space() {
+    let fixture = Fixture::with(Config { max_namespace: ByteSize::b(1), ..Config::default() }).await;
     fixture.put("a", "123456").await.unwrap();
-    fixture.put("b", streamed(vec![Ok("1234")])).await.unwrap();
-    let endless = Body::stream(StreamBody::new(stream::pending::<Result<Frame<Bytes>, BodyError>>()));
-    let error = fixture.put("c", endless).await.unwrap_err();
-    assert!(error.code() == Code::TooLarge && error.to_string().contains("namespace shop"), "{error}");
-    fixture.put("a", streamed(vec![Ok("12345")])).await.unwrap();
+    fixture.put("b", streamed(vec![Ok("12"), Ok("34")])).await.unwrap();
 }
 
 #[tokio::test]
