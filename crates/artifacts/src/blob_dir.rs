@@ -7,7 +7,7 @@ use std::{
     io::{self, Read as _, Write as _},
     path::{Path, PathBuf},
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError, Weak,
+        Arc, Mutex, MutexGuard, PoisonError, RwLock, Weak,
         atomic::{AtomicU64, Ordering},
     },
 };
@@ -36,9 +36,11 @@ pub(crate) struct BlobDir {
     root: PathBuf,
     limits: BlobLimits,
     index: Mutex<BlobIndex>,
-    /// Held while a blob's file is created or deleted, so that garbage collection cannot delete a blob that is being
-    /// uploaded again.
-    file_lock: Mutex<()>,
+    /// Shared while a blob's file is published, exclusive while one is deleted, so that garbage collection cannot
+    /// delete a blob that is being uploaded again.
+    file_lock: RwLock<()>,
+    /// Held while a shard is created, so that no blob is published in one that is not durable yet.
+    shard_lock: Mutex<()>,
     /// Makes the names of files in `tmp` and `quarantine` unique.
     next_file_number: AtomicU64,
 }
@@ -92,7 +94,14 @@ impl BlobDir {
         fs::create_dir_all(root.join(QUARANTINE))?;
         sync_dir(&root)?;
         let index = Mutex::new(scan(&root)?);
-        Ok(Self { root, limits, index, file_lock: Mutex::default(), next_file_number: AtomicU64::default() })
+        Ok(Self {
+            root,
+            limits,
+            index,
+            file_lock: RwLock::default(),
+            shard_lock: Mutex::default(),
+            next_file_number: AtomicU64::default(),
+        })
     }
 
     fn lock_index(&self) -> MutexGuard<'_, BlobIndex> {
@@ -125,7 +134,7 @@ impl BlobDir {
         let number = self.next_file_number.fetch_add(1, Ordering::Relaxed);
         let path = self.root.join(TEMPORARY).join(number.to_string());
         let file = Arc::new(File::options().read(true).write(true).create_new(true).open(&path)?);
-        Ok(BlobWriter { blobs: Arc::clone(self), path, file, hasher: Sha256::new(), size: 0 })
+        Ok(BlobWriter { blobs: Arc::clone(self), path, file, hasher: Sha256::new(), size: 0, is_published: false })
     }
 
     /// Compares a blob's content with its digest. A corrupt blob is moved to the quarantine, and the result is `None`.
@@ -137,7 +146,7 @@ impl BlobDir {
             blob.verified = true;
             return Ok(Some(*blob));
         }
-        let _files = self.file_lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let _files = self.file_lock.write().unwrap_or_else(PoisonError::into_inner);
         // A new upload may have replaced the corrupt file since it was read.
         if self.lock_index().blobs.get(&digest).is_none_or(|blob| blob.verified) {
             return Ok(self.lock_index().blobs.get(&digest).copied());
@@ -174,7 +183,7 @@ impl BlobDir {
 
     /// Deletes a blob unless it was used after `since`.
     pub(crate) fn remove_unused(&self, digest: Digest, since: Instant) -> io::Result<bool> {
-        let _files = self.file_lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let _files = self.file_lock.write().unwrap_or_else(PoisonError::into_inner);
         if self.lock_index().blobs.get(&digest).is_none_or(|blob| blob.last_used > since) {
             return Ok(false);
         }
@@ -201,16 +210,21 @@ impl BlobDir {
         true
     }
 
+    fn create_shard(&self, shard: &Path) -> io::Result<()> {
+        let _shards = self.shard_lock.lock().unwrap_or_else(PoisonError::into_inner);
+        match fs::create_dir(shard) {
+            Ok(()) => sync_dir(&self.root),
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
     /// Moves a complete file from `tmp` to its final place.
     fn publish(&self, path: &Path, artifact: ArtifactRef) -> io::Result<()> {
         let target = self.path(artifact.digest);
         let shard = target.parent().unwrap_or(&self.root);
-        let _files = self.file_lock.lock().unwrap_or_else(PoisonError::into_inner);
-        match fs::create_dir(shard) {
-            Ok(()) => sync_dir(&self.root)?,
-            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
-            Err(error) => return Err(error),
-        }
+        self.create_shard(shard)?;
+        let _files = self.file_lock.read().unwrap_or_else(PoisonError::into_inner);
         fs::rename(path, &target)?;
         sync_dir(shard)?;
         let blob = BlobInfo { size: artifact.size, verified: true, last_used: Instant::now() };
@@ -245,6 +259,7 @@ pub(crate) struct BlobWriter {
     file: Arc<File>,
     hasher: Sha256,
     size: u64,
+    is_published: bool,
 }
 
 impl BlobWriter {
@@ -272,10 +287,11 @@ impl BlobWriter {
     }
 
     /// Makes the blob durable and visible: syncs the file, renames it, syncs the directory.
-    pub(crate) fn commit(self) -> io::Result<ArtifactRef> {
+    pub(crate) fn commit(mut self) -> io::Result<ArtifactRef> {
         let artifact = self.artifact();
         self.file.sync_all()?;
         self.blobs.publish(&self.path, artifact)?;
+        self.is_published = true;
         Ok(artifact)
     }
 }
@@ -285,8 +301,11 @@ impl Drop for BlobWriter {
         let mut index = self.blobs.lock_index();
         index.reserved_bytes = index.reserved_bytes.saturating_sub(self.size);
         drop(index);
+        if self.is_published {
+            return;
+        }
         match fs::remove_file(&self.path) {
-            // `NotFound` is the usual case: the file was renamed.
+            // The file was renamed, but its directory could not be synced.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Ok(()) => {}
             Err(error) => {
