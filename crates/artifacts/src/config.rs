@@ -20,7 +20,8 @@ pub struct Config {
     pub max_uploads: usize,
     /// Concurrent pulls from peers; further ones wait. Default `4`.
     pub max_pulls: usize,
-    /// Concurrent copies to peers; further ones wait. Default `8`.
+    /// Concurrent copies to peers; further ones wait. As many blobs below 256 KiB stay in memory until they are
+    /// copied. Default `8`.
     pub max_pushes: usize,
     /// Concurrent reads of local copies, for peers that pull and for copies to peers; further ones are refused.
     /// Default `32`.

@@ -127,6 +127,7 @@ pub struct FakePeers {
     down: Mutex<BTreeSet<NodeId>>,
     pulls: Mutex<Vec<NodeId>>,
     pushes: Mutex<Vec<NodeId>>,
+    size_requests: Mutex<Vec<NodeId>>,
 }
 
 impl FakePeers {
@@ -160,6 +161,11 @@ impl FakePeers {
         lock(&self.pushes).clone()
     }
 
+    /// The nodes that were asked for the size of an artifact, in order.
+    pub fn size_requests(&self) -> Vec<NodeId> {
+        lock(&self.size_requests).clone()
+    }
+
     fn store_of(&self, node: NodeId) -> Result<Arc<dyn ArtifactStore>, ArtifactError> {
         let store = lock(&self.stores).get(&node).cloned();
         let is_up = !lock(&self.down).contains(&node);
@@ -170,7 +176,9 @@ impl FakePeers {
 #[async_trait]
 impl ArtifactPeers for FakePeers {
     async fn size_on(&self, node: NodeId, digest: Digest) -> Result<Option<u64>, ArtifactError> {
-        Ok(self.store_of(node)?.local_size(digest).await)
+        let store = self.store_of(node)?;
+        lock(&self.size_requests).push(node);
+        Ok(store.local_size(digest).await)
     }
 
     async fn push(&self, node: NodeId, artifact: ArtifactRef, bytes: ByteStream) -> Result<(), ArtifactError> {

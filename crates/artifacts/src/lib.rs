@@ -25,5 +25,6 @@ pub use self::{
     content::StoreContent,
     error::Error,
     references::{BlobReference, BlobReferences, ReferenceStream},
+    secure::BlobCopies,
     store::{LocalArtifactStore, OpenedRange, StoreContext},
 };

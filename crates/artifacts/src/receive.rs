@@ -1,5 +1,6 @@
 //! Receives a blob: its chunks are hashed and written on blocking threads while the next ones arrive. An upload that
-//! waits for its client holds no thread, so that there may be many slow ones.
+//! waits for its client holds no thread, so that there may be many slow ones. A blob that is smaller than one
+//! batch is received first, and then stored in one step on a blocking thread.
 
 use std::{sync::Arc, time::Duration};
 
@@ -26,6 +27,13 @@ pub(crate) struct StreamLimits {
     pub(crate) content: StoreContent,
 }
 
+/// A blob that is on this node's disk, synced.
+pub(crate) struct ReceivedBlob {
+    pub(crate) artifact: ArtifactRef,
+    /// The content of a small blob that this node did not have before, so that other nodes probably lack it too.
+    pub(crate) new_content: Option<Bytes>,
+}
+
 /// Writes a stream to a blob. On any error, or if the content differs from `expected`, nothing is stored. `progress`
 /// learns what has arrived.
 pub(crate) async fn receive_blob(
@@ -34,7 +42,7 @@ pub(crate) async fn receive_blob(
     expected: Option<ArtifactRef>,
     limits: StreamLimits,
     progress: &watch::Sender<ReceivedPart>,
-) -> Result<ArtifactRef, ArtifactError> {
+) -> Result<ReceivedBlob, ArtifactError> {
     if let Some(wanted) = expected
         && wanted.size > limits.max_bytes
     {
@@ -42,22 +50,24 @@ pub(crate) async fn receive_blob(
     }
     let blobs = Arc::clone(blobs);
     let needed = expected.map_or(0, |artifact| artifact.size);
-    let mut writer = access_disk(move || {
-        // Before anything is received.
-        if !blobs.has_disk_space(needed) {
-            return Err(no_disk_space(limits.content));
-        }
-        blobs.create_blob().map_err(|error| disk_failed(&error))
-    })
-    .await?;
     let mut stream = IncomingBlob { bytes, received: 0, has_ended: false, expected, limits };
-    let mut batch = stream.read_batch().await?;
+    // A blob that is announced as large is refused before its first byte if the disk has no space for it.
+    let is_large = needed > BATCH_BYTES as u64;
+    let mut batch = if is_large { Vec::new() } else { stream.read_batch().await? };
+    if stream.has_ended {
+        return access_disk(move || store_small(&blobs, &batch, expected, limits.content)).await;
+    }
+    let mut writer = access_disk(move || create_writer(&blobs, needed, limits.content)).await?;
+    if is_large {
+        batch = stream.read_batch().await?;
+    }
     while !batch.is_empty() {
         let written = access_disk(move || write_batch(writer, &batch, limits.content));
         (writer, batch) = tokio::try_join!(written, stream.read_batch())?;
         progress.send_replace(writer.received());
     }
-    access_disk(move || commit_expected(writer, expected)).await
+    let artifact = access_disk(move || commit_expected(writer, expected)).await?;
+    Ok(ReceivedBlob { artifact, new_content: None })
 }
 
 async fn access_disk<T: Send + 'static>(
@@ -114,6 +124,31 @@ impl IncomingBlob {
             Some(_) | None => Ok(Some(chunk)),
         }
     }
+}
+
+/// Stores a blob of which `batch` has all chunks.
+fn store_small(
+    blobs: &Arc<BlobDir>,
+    batch: &[Bytes],
+    expected: Option<ArtifactRef>,
+    content: StoreContent,
+) -> Result<ReceivedBlob, ArtifactError> {
+    let bytes = match batch {
+        [chunk] => chunk.clone(),
+        chunks => Bytes::from(chunks.concat::<u8>()),
+    };
+    let writer = create_writer(blobs, bytes.len() as u64, content)?;
+    let writer = write_batch(writer, std::slice::from_ref(&bytes), content)?;
+    let is_new = blobs.touch(writer.artifact().digest).is_none();
+    let artifact = commit_expected(writer, expected)?;
+    Ok(ReceivedBlob { artifact, new_content: is_new.then_some(bytes) })
+}
+
+fn create_writer(blobs: &Arc<BlobDir>, needed: u64, content: StoreContent) -> Result<BlobWriter, ArtifactError> {
+    if !blobs.has_disk_space(needed) {
+        return Err(no_disk_space(content));
+    }
+    blobs.create_blob().map_err(|error| disk_failed(&error))
 }
 
 fn write_batch(mut writer: BlobWriter, batch: &[Bytes], content: StoreContent) -> Result<BlobWriter, ArtifactError> {

@@ -3,12 +3,18 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Mutex, PoisonError},
+    pin::pin,
+    sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
 
-use futures::{StreamExt as _, future::join_all, stream::FuturesUnordered};
-use onrush_catalog::{ArtifactError, ArtifactStore as _};
+use bytes::Bytes;
+use futures::{
+    FutureExt as _, StreamExt as _,
+    future::{BoxFuture, join_all},
+    stream::{self, FuturesUnordered},
+};
+use onrush_catalog::{ArtifactError, ArtifactStore as _, ByteStream};
 use onrush_types::{ArtifactRef, NodeId};
 use tokio::time::{Instant, sleep, timeout_at};
 use tracing::debug;
@@ -21,13 +27,57 @@ const MAX_BACKOFF: Duration = Duration::from_millis(1_600);
 /// The last error for each voter without a copy.
 type CopyErrors = Mutex<BTreeMap<NodeId, String>>;
 
-/// Returns the voters with a copy as soon as they are a majority. Copies to all voters at the same time, including
-/// those that gossip reports as dead, because gossip may be wrong.
-pub(crate) async fn secure(
+/// A blob that a majority of the voters has, and its copies to the other voters. Dropping it cancels those.
+pub struct BlobCopies<'a> {
+    store: &'a LocalArtifactStore,
+    artifact: ArtifactRef,
+    /// The voters with a copy.
+    holders: Vec<NodeId>,
+    /// Each one yields its node, or `None` if it has failed.
+    pending: FuturesUnordered<BoxFuture<'a, Option<NodeId>>>,
+}
+
+impl BlobCopies<'_> {
+    /// The blob.
+    pub const fn artifact(&self) -> ArtifactRef {
+        self.artifact
+    }
+
+    /// Continues the remaining copies until `work` ends. They are usually almost complete, and a cancelled one has to
+    /// be sent again.
+    pub async fn continue_during<T>(&mut self, work: impl Future<Output = T>) -> T {
+        let mut work = pin!(work);
+        loop {
+            tokio::select! {
+                biased;
+                Some(holder) = self.pending.next() => self.holders.extend(holder),
+                outcome = &mut work => return outcome,
+            }
+        }
+    }
+
+    /// Whether all nodes that should hold the blob are known to have it.
+    pub fn is_complete(&self) -> bool {
+        let local_node = self.store.local_node();
+        let placement = self.store.placement();
+        placement.holders(self.artifact.digest).all(|node| node == local_node || self.holders.contains(&node))
+    }
+
+    pub(crate) fn into_holders(mut self) -> Vec<NodeId> {
+        self.holders.sort_unstable();
+        self.holders
+    }
+}
+
+/// Returns as soon as a majority of the voters has a copy. Copies to all voters at the same time, including those that
+/// gossip reports as dead, because gossip may be wrong. With `content`, the first attempts send it from memory, without
+/// asking whether the voter has a copy.
+pub(crate) async fn copy_to_majority(
     store: &LocalArtifactStore,
     artifact: ArtifactRef,
+    content: Option<Bytes>,
     timeout: Duration,
-) -> Result<Vec<NodeId>, ArtifactError> {
+) -> Result<BlobCopies<'_>, ArtifactError> {
     let deadline = Instant::now() + timeout;
     let voters = store.voters();
     let majority = voters.len() / 2 + 1;
@@ -41,11 +91,14 @@ pub(crate) async fn secure(
     })??;
     let local_node = store.local_node();
     let mut holders: Vec<_> = voters.iter().copied().filter(|id| *id == local_node).collect();
-    let errors = CopyErrors::default();
-    let others = voters.iter().copied().filter(|id| *id != local_node);
-    let mut copies: FuturesUnordered<_> = others.map(|id| copy_with_retries(store, artifact, id, &errors)).collect();
+    let errors = Arc::new(CopyErrors::default());
+    let mut pending = FuturesUnordered::new();
+    for node in voters.iter().copied().filter(|id| *id != local_node) {
+        pending.push(copy_with_retries(store, artifact, content.clone(), node, Arc::clone(&errors)).boxed());
+    }
+    drop(content);
     while holders.len() < majority {
-        match timeout_at(deadline, copies.next()).await {
+        match timeout_at(deadline, pending.next()).await {
             Ok(Some(holder)) => holders.extend(holder),
             Ok(None) | Err(_) => {
                 let voters: Vec<_> = voters.iter().copied().collect();
@@ -53,8 +106,7 @@ pub(crate) async fn secure(
             }
         }
     }
-    holders.sort_unstable();
-    Ok(holders)
+    Ok(BlobCopies { store, artifact, holders, pending })
 }
 
 impl LocalArtifactStore {
@@ -88,12 +140,17 @@ impl LocalArtifactStore {
 async fn copy_with_retries(
     store: &LocalArtifactStore,
     artifact: ArtifactRef,
+    mut content: Option<Bytes>,
     node: NodeId,
-    errors: &CopyErrors,
+    errors: Arc<CopyErrors>,
 ) -> Option<NodeId> {
     let mut backoff = MIN_BACKOFF;
     loop {
-        let error = match copy(store, artifact, node).await {
+        let copied = match content.take() {
+            Some(content) => push_content(store, artifact, content, node).await,
+            None => copy(store, artifact, node).await,
+        };
+        let error = match copied {
             Ok(()) => return Some(node),
             Err(error) => error,
         };
@@ -106,6 +163,17 @@ async fn copy_with_retries(
         sleep(backoff).await;
         backoff = (backoff * 2).min(MAX_BACKOFF);
     }
+}
+
+async fn push_content(
+    store: &LocalArtifactStore,
+    artifact: ArtifactRef,
+    content: Bytes,
+    node: NodeId,
+) -> Result<(), ArtifactError> {
+    let _permit = store.acquire_push().await?;
+    let bytes: ByteStream = Box::pin(stream::iter([Ok::<_, std::io::Error>(content)]));
+    store.peers().push(node, artifact, bytes).await
 }
 
 async fn copy(store: &LocalArtifactStore, artifact: ArtifactRef, node: NodeId) -> Result<(), ArtifactError> {

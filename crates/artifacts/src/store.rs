@@ -9,6 +9,7 @@ use std::{
 };
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use futures::StreamExt as _;
 use onrush_catalog::{ArtifactError, ArtifactPeers, ArtifactStore, ByteStream, Catalog};
 use onrush_seams::DiskReserve;
@@ -25,9 +26,9 @@ use crate::{
     blob_dir::{BlobDir, BlobInfo, BlobLimits, ReadDiskSpace},
     placement::Placement,
     pull::{PullTable, pull},
-    receive::{StreamLimits, disk_failed, receive_blob},
+    receive::{ReceivedBlob, StreamLimits, disk_failed, receive_blob},
     references::FunctionCode,
-    secure::secure,
+    secure::{BlobCopies, copy_to_majority},
 };
 
 /// Blobs of up to this size are pulled before they are read.
@@ -73,9 +74,23 @@ pub(crate) struct StoreState {
     upload_slots: Semaphore,
     push_slots: Semaphore,
     read_slots: Arc<Semaphore>,
+    /// For small blobs that stay in memory until they are copied.
+    buffer_slots: Arc<Semaphore>,
     pull_table: Mutex<PullTable>,
     /// Held while a blob is verified, so that concurrent first uses of a large one read it once.
     verifications: Mutex<BTreeMap<Digest, Weak<tokio::sync::Mutex<()>>>>,
+}
+
+/// The content of a blob, which holds its permit until the last copy was sent.
+struct BufferedContent {
+    bytes: Bytes,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl AsRef<[u8]> for BufferedContent {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
 }
 
 impl StoreState {
@@ -175,11 +190,27 @@ impl LocalArtifactStore {
             upload_slots: Semaphore::new(config.max_uploads),
             push_slots: Semaphore::new(config.max_pushes),
             read_slots: Arc::new(Semaphore::new(config.max_reads)),
+            buffer_slots: Arc::new(Semaphore::new(config.max_pushes)),
             pull_table: Mutex::default(),
             verifications: Mutex::default(),
             config,
         };
         Ok(Arc::new(Self { state: Arc::new(state) }))
+    }
+
+    /// Stores bytes on this node and on a majority of the voters, as [`put`](ArtifactStore::put) and
+    /// [`secure`](ArtifactStore::secure) do. `timeout` gives the time limit of the copies for a size.
+    ///
+    /// # Errors
+    /// Those of both.
+    pub async fn put_on_majority(
+        &self,
+        bytes: ByteStream,
+        timeout: fn(u64) -> Duration,
+    ) -> Result<BlobCopies<'_>, ArtifactError> {
+        let ReceivedBlob { artifact, new_content } = self.receive(bytes, None).await?;
+        let content = new_content.and_then(|bytes| self.try_buffer(bytes));
+        copy_to_majority(self, artifact, content, timeout(artifact.size)).await
     }
 
     /// Opens a range of a blob, which must lie within its size. A large blob that is not on this node can be read while
@@ -230,6 +261,25 @@ impl LocalArtifactStore {
         permit.map_err(|_| ArtifactError::Internal("the store is closed".to_owned()))
     }
 
+    async fn receive(&self, bytes: ByteStream, expected: Option<ArtifactRef>) -> Result<ReceivedBlob, ArtifactError> {
+        let state = &self.state;
+        let _permit = state.upload_slots.try_acquire().map_err(|_| {
+            let limit = state.config.max_uploads;
+            ArtifactError::Unavailable(format!(
+                "node {} already receives {limit} uploads; try again",
+                self.local_node()
+            ))
+        })?;
+        let progress = watch::Sender::default();
+        receive_blob(&state.blobs, bytes, expected, state.stream_limits(), &progress).await
+    }
+
+    /// Keeps content in memory; `None` if too many blobs are there already, so that it is read from the disk again.
+    fn try_buffer(&self, bytes: Bytes) -> Option<Bytes> {
+        let permit = Arc::clone(&self.state.buffer_slots).try_acquire_owned().ok()?;
+        Some(Bytes::from_owner(BufferedContent { bytes, _permit: permit }))
+    }
+
     fn try_acquire_read(&self) -> Result<OwnedSemaphorePermit, ArtifactError> {
         Arc::clone(&self.state.read_slots).try_acquire_owned().map_err(|_| {
             let limit = self.state.config.max_reads;
@@ -248,19 +298,11 @@ impl ArtifactStore for LocalArtifactStore {
         {
             return Ok(wanted);
         }
-        let _permit = state.upload_slots.try_acquire().map_err(|_| {
-            let limit = state.config.max_uploads;
-            ArtifactError::Unavailable(format!(
-                "node {} already receives {limit} uploads; try again",
-                self.local_node()
-            ))
-        })?;
-        let progress = watch::Sender::default();
-        receive_blob(&state.blobs, bytes, expected, state.stream_limits(), &progress).await
+        self.receive(bytes, expected).await.map(|blob| blob.artifact)
     }
 
     async fn secure(&self, artifact: ArtifactRef, timeout: Duration) -> Result<Vec<NodeId>, ArtifactError> {
-        secure(self, artifact, timeout).await
+        copy_to_majority(self, artifact, None, timeout).await.map(BlobCopies::into_holders)
     }
 
     async fn open(&self, artifact: ArtifactRef) -> Result<PathBuf, ArtifactError> {

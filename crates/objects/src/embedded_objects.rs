@@ -5,8 +5,8 @@ use std::{convert::Infallible, future::pending, ops::Range, path::PathBuf, sync:
 use async_trait::async_trait;
 use futures::{StreamExt as _, stream};
 use http_body::Body as _;
-use onrush_artifacts::{BlobReferences, LocalArtifactStore, OpenedRange, StoreContent, StoreContext};
-use onrush_catalog::{ArtifactError, ArtifactStore};
+use onrush_artifacts::{BlobCopies, BlobReferences, LocalArtifactStore, OpenedRange, StoreContent, StoreContext};
+use onrush_catalog::{ArtifactError, ArtifactStore, ByteStream};
 use onrush_invoke::Body;
 use onrush_kv::{
     Change, Condition, Conflict, Consistency, KeyPage, KeyRange, KeyValueStore, StoreError, Write,
@@ -199,21 +199,37 @@ impl EmbeddedObjects {
         }
     }
 
-    /// Stores content on a majority of the voters, or in the S3 service.
-    async fn store_content(&self, upload: UploadBody) -> Result<ArtifactRef, StoreError> {
+    /// Stores content on a majority of the voters, or in the S3 service. In the first case, also returns its copies.
+    async fn store_content(&self, upload: UploadBody) -> Result<(ArtifactRef, Option<BlobCopies<'_>>), StoreError> {
         let UploadBody { bytes, failure, .. } = upload;
-        let stored = self.content.put(bytes, None).await;
-        let artifact = stored.map_err(|error| failure.take().unwrap_or_else(|| convert_error(error)))?;
-        let limit = copy_timeout(artifact.size);
-        let secured = match &self.service {
-            None => self.content.secure(artifact, limit).await.map(drop),
-            // Also if the service has the content already: it may be about to delete it.
-            Some(_) => timeout(limit, self.content.send_copy(artifact, SERVICE)).await.unwrap_or_else(|_| {
-                Err(ArtifactError::Unavailable(format!("the S3 service did not accept the object within {limit:?}")))
-            }),
+        let stored = if self.service.is_some() {
+            self.store_in_service(bytes).await.map(|artifact| (artifact, None))
+        } else {
+            self.content.put_on_majority(bytes, copy_timeout).await.map(|copies| (copies.artifact(), Some(copies)))
         };
-        secured.map_err(convert_error)?;
+        stored.map_err(|error| failure.take().unwrap_or_else(|| convert_error(error)))
+    }
+
+    /// Also sends content that the service has already: it may be about to delete it.
+    async fn store_in_service(&self, bytes: ByteStream) -> Result<ArtifactRef, ArtifactError> {
+        let artifact = self.content.put(bytes, None).await?;
+        let limit = copy_timeout(artifact.size);
+        timeout(limit, self.content.send_copy(artifact, SERVICE)).await.map_err(|_| {
+            ArtifactError::Unavailable(format!("the S3 service did not accept the object within {limit:?}"))
+        })??;
         Ok(artifact)
+    }
+
+    async fn write_metadata(
+        &self,
+        name: &ObjectName,
+        object: &ObjectInfo,
+        condition: ObjectCondition,
+    ) -> Result<(), StoreError> {
+        let change =
+            Change::SetReference { value: encode(object), expires_ms: object.expires_ms, content_bytes: object.size };
+        let condition = self.convert_condition(name, condition).await?;
+        self.metadata.write(&name.store, vec![Write { key: name.key.clone(), condition, change }]).await.map(drop)
     }
 }
 
@@ -230,7 +246,7 @@ impl ObjectStore for EmbeddedObjects {
         let limit = max_bytes.map_or(self.max_object, |max_bytes| max_bytes.min(self.max_object));
         let upload = read_body(body, limit)?;
         let large = Arc::clone(&upload.large);
-        let artifact = tokio::select! {
+        let (artifact, copies) = tokio::select! {
             biased;
             Err(error) = self.check_space(name, announced, &large) => return Err(error),
             stored = self.store_content(upload) => stored?,
@@ -239,12 +255,15 @@ impl ObjectStore for EmbeddedObjects {
         let object = ObjectInfo { digest, size, content_type, modified_ms: self.clock.now_ms(), expires_ms };
         // Last, so that the object's name never leads to content that is not there. Of two concurrent uploads the later
         // write wins as a whole.
-        let change = Change::SetReference { value: encode(&object), expires_ms, content_bytes: object.size };
-        let condition = self.convert_condition(name, condition).await?;
-        self.metadata.write(&name.store, vec![Write { key: name.key.clone(), condition, change }]).await?;
-        if self.service.is_none() {
-            // If the queue is full, the next repair copies the object.
-            let _is_queued = self.new_objects.try_send(artifact).is_ok();
+        let write = self.write_metadata(name, &object, condition);
+        if let Some(mut copies) = copies {
+            copies.continue_during(write).await?;
+            if !copies.is_complete() {
+                // If the queue is full, the next repair copies the object.
+                let _is_queued = self.new_objects.try_send(artifact).is_ok();
+            }
+        } else {
+            write.await?;
         }
         self.metrics.count_upload(size);
         Ok(object)

@@ -16,6 +16,7 @@ use crate::{
 };
 
 mod arriving; // reads during a pull
+mod copies; // uploads that are copied at once
 mod objects; // a store for objects
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -197,7 +198,7 @@ async fn an_interrupted_or_wrongly_announced_upload_leaves_nothing() {
 async fn a_cancelled_upload_leaves_nothing() {
     let config = Config { max_uploads: 1, ..Config::default() };
     let fixture = Fixture::new(config).await;
-    let endless = stream::iter([Ok(Bytes::from_static(b"hel"))]).chain(stream::pending()).boxed();
+    let endless = stream::iter([Ok(Bytes::from(megabyte()))]).chain(stream::pending()).boxed();
     let store = Arc::clone(&fixture.store);
     let upload = tokio::spawn(async move { store.put(endless, None).await });
     wait_until("the upload has begun", || fixture.temporary_files() == 1).await;

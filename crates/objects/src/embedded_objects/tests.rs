@@ -159,6 +159,17 @@ async fn an_upload_without_a_majority_stores_no_object() {
 }
 
 #[tokio::test]
+async fn only_an_object_that_lacks_a_copy_is_queued() {
+    let fixture = Fixture::new().await;
+    fixture.put("a", "on all nodes").await.unwrap();
+    fixture.peers.set_down(3, true);
+    let incomplete = fixture.put("b", "on two nodes").await.unwrap();
+    let mut queue = fixture.store.copy_queue.lock().await;
+    assert_eq!(queue.try_recv().unwrap().digest, incomplete.digest);
+    assert!(queue.try_recv().is_err());
+}
+
+#[tokio::test]
 async fn an_upload_ends_at_its_limit_or_with_the_error_of_its_body() {
     let fixture = Fixture::new().await;
     let known = Body::whole("hello");
