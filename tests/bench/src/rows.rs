@@ -222,8 +222,8 @@ pub(crate) const ALL_ROWS: &[BenchRow] = &[
     },
     BenchRow {
         name: "burst-links",
-        title: "10,000 clients open the same signed URL at once, through three gateways, beside nginx with the file",
-        threshold: "all answered, 3 times nginx's p99 and CPU time",
+        title: "10,000 clients ask the image service for one new picture and open its link, three nodes, beside nginx",
+        threshold: "1 execution, all answered; the link alone: 3 times nginx's p99 and CPU time",
         target: "1.5 times",
         measure: |context| Box::pin(burst_links::run(context)),
     },

@@ -20,6 +20,18 @@ pub(crate) struct BurstReply {
 
 /// Opens a connection for each URL, then sends all requests.
 pub(crate) async fn send_all(urls: &[Uri]) -> anyhow::Result<Vec<BurstReply>> {
+    exchange_all(urls, |mut connection, url| async move { connection.get(&url).await }).await
+}
+
+/// Opens a connection for each URL, then runs `exchange` on all of them. It may send several requests, and returns the
+/// last reply.
+pub(crate) async fn exchange_all<F>(
+    urls: &[Uri],
+    exchange: impl Fn(HttpConnection, Uri) -> F,
+) -> anyhow::Result<Vec<BurstReply>>
+where
+    F: Future<Output = anyhow::Result<HttpReply>> + Send + 'static,
+{
     let mut connections = Vec::with_capacity(urls.len());
     for batch in urls.chunks(CONNECT_BATCH) {
         let mut opening = JoinSet::new();
@@ -32,9 +44,10 @@ pub(crate) async fn send_all(urls: &[Uri]) -> anyhow::Result<Vec<BurstReply>> {
     }
     let start = Instant::now();
     let mut requests = JoinSet::new();
-    for (mut connection, url) in connections {
+    for (connection, url) in connections {
+        let reply = exchange(connection, url);
         requests.spawn(async move {
-            let reply = tokio::time::timeout(REQUEST_TIMEOUT, connection.get(&url)).await;
+            let reply = tokio::time::timeout(REQUEST_TIMEOUT, reply).await;
             let reply = reply.map_err(anyhow::Error::from).and_then(|reply| reply);
             BurstReply { reply, latency: start.elapsed() }
         });
