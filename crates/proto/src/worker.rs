@@ -5,6 +5,7 @@
 mod bodies; // bodies as streams of messages
 #[cfg(any(test, feature = "test-util"))]
 pub mod fuzzing;
+mod multiplex; // small calls on a shared stream
 mod remote; // the client
 mod serve; // the server
 mod sharing; // options of `cache` and `coalesce`
@@ -15,6 +16,7 @@ mod wire; // heads, errors and load reports
 use std::time::Duration;
 
 pub use self::{
+    multiplex::{MULTIPLEX_PATH, StreamPolicy},
     remote::RemoteNode,
     serve::{WorkerServer, WorkerService},
 };

@@ -13,7 +13,7 @@ use http_body::{Body as HttpBody, Frame};
 use onrush_invoke::{Body, BodyError};
 use onrush_types::Code;
 use tokio::sync::oneshot;
-use tonic::{Status, Streaming};
+use tonic::Status;
 
 use super::{
     CHUNK_LIMIT, HEADER_BYTES_LIMIT, WHOLE_BODY_LIMIT,
@@ -145,23 +145,23 @@ fn encode_trailers(trailers: &http::HeaderMap) -> BodyPart {
 }
 
 /// A body that arrives as a stream of messages.
-pub(super) struct ReceivedBody<F, G> {
+pub(super) struct ReceivedBody<S, G> {
     /// Data that came with the head.
     first: Bytes,
-    frames: Option<Streaming<F>>,
+    frames: Option<S>,
     /// Converts the status of a broken connection.
     convert_status: fn(Status) -> BodyError,
     /// Dropped with the body, to stop the stream in the other direction.
     _guard: G,
 }
 
-impl<F, G> ReceivedBody<F, G> {
-    pub(super) fn new(first: Bytes, frames: Streaming<F>, convert_status: fn(Status) -> BodyError, guard: G) -> Self {
+impl<S, G> ReceivedBody<S, G> {
+    pub(super) fn new(first: Bytes, frames: S, convert_status: fn(Status) -> BodyError, guard: G) -> Self {
         Self { first, frames: Some(frames), convert_status, _guard: guard }
     }
 }
 
-impl<F: BodyMessage, G: Unpin> HttpBody for ReceivedBody<F, G> {
+impl<F: BodyMessage, S: Stream<Item = Result<F, Status>> + Unpin, G: Unpin> HttpBody for ReceivedBody<S, G> {
     type Data = Bytes;
     type Error = BodyError;
 

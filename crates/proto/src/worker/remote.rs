@@ -4,17 +4,19 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures::{Stream, StreamExt as _};
 use onrush_invoke::{
     Body, BodyError, Deadline, EarlierVersion, Invocation, Invoke, InvokeError, LoadProbe, LoadReport, Reached, Reply,
 };
 use onrush_types::{Code, NodeId, VersionNumber};
 use parking_lot::Mutex;
 use tokio::{sync::oneshot, time::Instant};
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Status};
 
 use super::{
     MESSAGE_LIMIT, WHOLE_BODY_LIMIT,
     bodies::{CallFrames, ReceivedBody},
+    multiplex::Multiplexer,
     wire::{CallMeta, decode_error, decode_load, decode_response, encode_call, split_call},
 };
 use crate::{
@@ -34,12 +36,13 @@ pub struct RemoteNode {
     peers: PeerChannels,
     /// The client, and when its address was looked up.
     client: Mutex<Option<(Instant, Client)>>,
+    multiplexer: Multiplexer,
 }
 
 impl RemoteNode {
     /// The worker of this node. Connects with the first call.
     pub fn new(node: NodeId, peers: PeerChannels) -> Self {
-        Self { node, peers, client: Mutex::default() }
+        Self { node, peers, client: Mutex::default(), multiplexer: Multiplexer::default() }
     }
 
     fn client(&self) -> Result<Client, InvokeError> {
@@ -57,6 +60,13 @@ impl RemoteNode {
             .max_encoding_message_size(MESSAGE_LIMIT);
         *cached = Some((now, client.clone()));
         Ok(client)
+    }
+
+    /// Opens a stream for small calls, once per lookup of the address. It takes calls for `lifetime` from the lookup.
+    pub(super) fn open_stream(&self, lifetime: Duration) {
+        if let Some((since, client)) = &*self.client.lock() {
+            self.multiplexer.open(client, *since + lifetime);
+        }
     }
 
     /// Converts a transport error. Only a failed connect proves that the call did not run; after any other error it
@@ -82,10 +92,16 @@ impl RemoteNode {
     }
 
     async fn send_whole(&self, call: CallMeta, head: pb::CallHead, body: Bytes) -> Result<Reply, InvokeError> {
+        let mut message = pb::CallRequest { head: Some(head), body };
+        if let Some(frames) = self.multiplexer.try_send(&mut message) {
+            return self.receive(frames, call.deadline, ()).await;
+        }
         let mut client = self.client()?;
-        let request = with_timeout(pb::CallRequest { head: Some(head), body }, &call);
+        let request = with_timeout(message, &call);
         let response = client.call(request).await.map_err(|status| self.convert_error(&status, call.deadline))?;
-        self.receive(response, call.deadline, ()).await
+        // Only after an answer: calls to an unreachable node would also wait for the stream's connect timeout.
+        self.open_stream(ADDRESS_TTL);
+        self.receive(response.into_inner(), call.deadline, ()).await
     }
 
     async fn send_stream(&self, call: CallMeta, head: pb::CallHead, body: Body) -> Result<Reply, InvokeError> {
@@ -96,7 +112,7 @@ impl RemoteNode {
         let exchange = async {
             let response = client.call_stream(request).await;
             let response = response.map_err(|status| self.convert_error(&status, call.deadline))?;
-            self.receive(response, call.deadline, caller_guard).await
+            self.receive(response.into_inner(), call.deadline, caller_guard).await
         };
         tokio::select! {
             biased;
@@ -106,14 +122,12 @@ impl RemoteNode {
     }
 
     /// Reads the reply's head. `guard` is dropped with the reply's body.
-    async fn receive<G: Send + Unpin + 'static>(
-        &self,
-        response: Response<Streaming<pb::ReplyFrame>>,
-        deadline: Deadline,
-        guard: G,
-    ) -> Result<Reply, InvokeError> {
-        let mut frames = response.into_inner();
-        let first = frames.message().await.map_err(|status| self.convert_error(&status, deadline))?;
+    async fn receive<S, G>(&self, mut frames: S, deadline: Deadline, guard: G) -> Result<Reply, InvokeError>
+    where
+        S: Stream<Item = Result<pb::ReplyFrame, Status>> + Send + Unpin + 'static,
+        G: Send + Unpin + 'static,
+    {
+        let first = frames.next().await.transpose().map_err(|status| self.convert_error(&status, deadline))?;
         let head = match first.and_then(|frame| frame.part) {
             Some(pb::reply_frame::Part::Head(head)) => head,
             Some(pb::reply_frame::Part::Error(error)) => {
@@ -187,8 +201,8 @@ fn with_timeout<T>(message: T, call: &CallMeta) -> Request<T> {
 
 /// Reads the end of the stream, which has arrived or is about to. Dropping the stream before its end would reset it,
 /// which costs a frame and looks like a cancelled call.
-async fn read_to_end(frames: &mut Streaming<pb::ReplyFrame>) {
-    while let Ok(Some(_)) = frames.message().await {}
+async fn read_to_end<S: Stream<Item = Result<pb::ReplyFrame, Status>> + Unpin>(frames: &mut S) {
+    while let Some(Ok(_)) = frames.next().await {}
 }
 
 fn reply_interrupted(status: Status) -> BodyError {

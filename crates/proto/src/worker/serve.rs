@@ -8,7 +8,7 @@ use std::{
 };
 
 use bytes::{Bytes, BytesMut};
-use futures::Stream;
+use futures::{Stream, stream::BoxStream};
 use onrush_invoke::{Body, BodyError, Invocation, Invoke, InvokeError, LoadSource, Reply};
 use onrush_types::{ClusterId, Code, NodeId};
 use tonic::{Request, Response, Status, Streaming};
@@ -16,6 +16,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::{
     MESSAGE_LIMIT, WHOLE_BODY_LIMIT,
     bodies::{BodyMessage, BodyPart, BodySplitter, ReceivedBody},
+    multiplex::{StreamPolicy, serve_stream},
     wire::{decode_call, encode_error, encode_load, encode_reply_head},
 };
 use crate::{
@@ -26,6 +27,7 @@ use crate::{
 
 /// Serves calls of other nodes. The worker's errors, including refusals, are sent as messages with all their fields. A
 /// gRPC status means that the transport failed.
+#[derive(Clone)]
 pub struct WorkerService {
     invoke: Arc<dyn Invoke>,
     load: LoadSource,
@@ -49,7 +51,7 @@ impl WorkerService {
             .max_encoding_message_size(MESSAGE_LIMIT)
     }
 
-    async fn run(&self, call: Result<Invocation, InvokeError>) -> Response<ReplyFrames> {
+    pub(super) async fn run(&self, call: Result<Invocation, InvokeError>) -> Response<ReplyFrames> {
         let outcome = match call {
             Ok(call) => self.invoke.invoke(call).await,
             Err(error) => Err(error),
@@ -68,7 +70,7 @@ impl WorkerService {
     }
 }
 
-fn malformed(error: FormatError) -> InvokeError {
+pub(super) fn malformed(error: FormatError) -> InvokeError {
     InvokeError::refused(Code::BadRequest, error.to_string())
 }
 
@@ -76,12 +78,23 @@ fn malformed(error: FormatError) -> InvokeError {
 impl worker_server::Worker for WorkerService {
     type CallStream = ReplyFrames;
     type CallStreamStream = ReplyFrames;
+    type MultiplexStream = BoxStream<'static, Result<pb::MultiplexReply, Status>>;
 
     async fn call(&self, request: Request<pb::CallRequest>) -> Result<Response<ReplyFrames>, Status> {
         let checked = self.check_recipient(&request);
         let pb::CallRequest { head, body } = request.into_inner();
         let call = checked.and_then(|()| decode_call(head, Body::whole(body)).map_err(malformed));
         Ok(self.run(call).await)
+    }
+
+    async fn multiplex(
+        &self,
+        request: Request<Streaming<pb::MultiplexRequest>>,
+    ) -> Result<Response<Self::MultiplexStream>, Status> {
+        check_identity(&request, self.cluster, self.me)?;
+        let policy = request.extensions().get::<StreamPolicy>().cloned();
+        let policy = policy.ok_or_else(|| Status::unimplemented("this listener takes one call per request"))?;
+        Ok(Response::new(serve_stream(self.clone(), policy, request.into_inner())))
     }
 
     async fn load(&self, request: Request<pb::LoadRequest>) -> Result<Response<pb::LoadReport>, Status> {
@@ -133,6 +146,11 @@ impl ReplyFrames {
         ready.push_back(pb::ReplyFrame { part: Some(pb::reply_frame::Part::Head(head)) });
         ready.extend(first.into_iter().map(pb::ReplyFrame::from_part));
         Ok(Self { ready, rest: (!ended).then_some(splitter) })
+    }
+
+    /// Whether it is known that no frame follows.
+    pub(super) fn has_ended(&self) -> bool {
+        self.ready.is_empty() && self.rest.is_none()
     }
 
     fn from_error(error: &InvokeError, node: &str) -> Self {
