@@ -15,7 +15,7 @@ use http::{Request, Response};
 use onrush_catalog::Catalog;
 use onrush_proto::{
     peers::{AuthenticatedPeer, removed_status},
-    worker::WorkerServer,
+    worker::{MULTIPLEX_PATH, StreamPolicy, WorkerServer},
 };
 use onrush_server::{Accept, PeerAddress, Server, adapt_tower};
 use onrush_trust::PrivateNetwork;
@@ -43,6 +43,8 @@ pub(crate) struct PeerRoutes {
     /// None with `--insecure`.
     trust: Option<Arc<PrivateNetwork>>,
     members: Arc<OnceLock<ClusterMembers>>,
+    /// Cancelled when the listener drains. In an `Arc`, because cloning a token takes a lock.
+    drain: Arc<CancellationToken>,
 }
 
 struct PeerServices {
@@ -61,7 +63,12 @@ struct ClusterMembers {
 impl PeerRoutes {
     pub(crate) fn new(routes: Routes, trust: Option<Arc<PrivateNetwork>>) -> Self {
         let services = PeerServices { router: routes.into_axum_router(), worker: None };
-        Self { services: Arc::new(ArcSwap::from_pointee(services)), trust, members: Arc::default() }
+        Self {
+            services: Arc::new(ArcSwap::from_pointee(services)),
+            trust,
+            members: Arc::default(),
+            drain: Arc::default(),
+        }
     }
 
     /// Replaces the routes once the node belongs to a cluster, and refuses nodes that the catalog lists as removed.
@@ -86,6 +93,12 @@ impl PeerRoutes {
         }
         let node = request.extensions().get::<PeerAddress>().and_then(|peer| trust.find_peer(peer.0));
         let node = node.ok_or_else(|| Status::unauthenticated("only members of this cluster may use this service"))?;
+        self.refuse_removed(node, path)?;
+        request.extensions_mut().insert(AuthenticatedPeer(node));
+        Ok(())
+    }
+
+    fn refuse_removed(&self, node: NodeId, path: &str) -> Result<(), Status> {
         if let Some(members) = self.members.get() {
             let catalog = members.catalog.borrow();
             // A removed node that still leads or votes needs Raft to hand that over: the other nodes cannot agree on
@@ -98,8 +111,14 @@ impl PeerRoutes {
                 return Err(removed_status(node, cluster.id));
             }
         }
-        request.extensions_mut().insert(AuthenticatedPeer(node));
         Ok(())
+    }
+
+    /// A stream of calls must notice the removal of its peer, and must end for the listener to drain.
+    fn build_stream_policy(&self, peer: Option<AuthenticatedPeer>) -> StreamPolicy {
+        let routes = self.clone();
+        let authorize = move || peer.map_or(Ok(()), |peer| routes.refuse_removed(peer.0, MULTIPLEX_PATH));
+        StreamPolicy::new(authorize, CancellationToken::clone(&self.drain).cancelled_owned())
     }
 }
 
@@ -115,6 +134,10 @@ impl Service<Request<hyper::body::Incoming>> for PeerRoutes {
     fn call(&mut self, mut request: Request<hyper::body::Incoming>) -> Self::Future {
         if let Err(status) = self.authenticate(&mut request) {
             return Box::pin(std::future::ready(Ok(status.into_http())));
+        }
+        if request.uri().path() == MULTIPLEX_PATH {
+            let policy = self.build_stream_policy(request.extensions().get::<AuthenticatedPeer>().copied());
+            request.extensions_mut().insert(policy);
         }
         let services = self.services.load();
         if let Some(worker) = &services.worker
@@ -143,6 +166,7 @@ pub(crate) async fn serve<A: Accept>(
     routes: PeerRoutes,
     drain: CancellationToken,
 ) -> anyhow::Result<()> {
+    let routes = PeerRoutes { drain: Arc::new(drain.clone()), ..routes };
     let summary = listener.serve(adapt_tower(routes), drain, CancellationToken::new()).await;
     info!(?summary, "peer listener closed");
     Ok(())

@@ -22,7 +22,7 @@ use onrush_consensus::{
 use onrush_proto::{
     peers::PeerChannels,
     stores::StoresService,
-    worker::{RemoteNode, WorkerService},
+    worker::{MULTIPLEX_PATH, RemoteNode, StreamPolicy, WorkerService},
 };
 use onrush_router::{LocalWorker, PeerClient, Router, RouterParts};
 use onrush_seams::{Listener, Network, OsEntropy, WallClock as _};
@@ -264,7 +264,10 @@ async fn serve_peers(listener: Arc<dyn Listener>, routes: Arc<Mutex<Routes>>, cl
         let routes = Arc::clone(&routes);
         let cluster = Arc::clone(&cluster);
         connections.spawn(async move {
-            let service = TowerToHyperService::new(tower::service_fn(move |request| {
+            let service = TowerToHyperService::new(tower::service_fn(move |mut request: http::Request<_>| {
+                if request.uri().path() == MULTIPLEX_PATH {
+                    request.extensions_mut().insert(StreamPolicy::unrestricted());
+                }
                 let routes = routes.lock().clone();
                 duplicate_delivery::deliver(Arc::clone(&cluster), routes, request)
             }));
