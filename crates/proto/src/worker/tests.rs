@@ -1,5 +1,7 @@
 //! Tests of client and server over a TCP connection.
 
+mod multiplex;
+
 use std::{
     io,
     net::SocketAddr,
