@@ -211,7 +211,7 @@ impl SharingPlan {
             append(parts.uri.scheme_str().unwrap_or_default().as_bytes());
             append(parts.uri.authority().map_or("", http::uri::Authority::as_str).as_bytes());
             for name in FORWARDED {
-                append_header(&parts.headers, &name, &mut append);
+                append_values(&parts.headers, &name, &mut append);
             }
         }
         if self.body {
@@ -223,7 +223,9 @@ impl SharingPlan {
         for name in &self.vary {
             append_header(&parts.headers, name, &mut append);
         }
-        append(blake3::hash(body).as_bytes());
+        // Always the last part, so that it is not mistaken for another one.
+        let body_digest = (!body.is_empty()).then(|| blake3::hash(body));
+        append(body_digest.as_ref().map_or(&[][..], |digest| digest.as_bytes()));
         SharingKey(blake3::hash(&encoded).into())
     }
 }
@@ -231,8 +233,13 @@ impl SharingPlan {
 /// Appends a header's name, the number of its values, and the values. The name, because another route to the same
 /// function may vary by another header.
 fn append_header(headers: &HeaderMap, name: &HeaderName, append: &mut impl FnMut(&[u8])) {
-    let values = headers.get_all(name);
     append(name.as_str().as_bytes());
+    append_values(headers, name, append);
+}
+
+/// Appends the number of a header's values, and the values.
+fn append_values(headers: &HeaderMap, name: &HeaderName, append: &mut impl FnMut(&[u8])) {
+    let values = headers.get_all(name);
     append(&(values.iter().count() as u64).to_le_bytes());
     for value in values {
         append(value.as_bytes());
