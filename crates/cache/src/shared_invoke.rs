@@ -1,15 +1,14 @@
 //! The path of a shareable call: cache lookup, then a shared execution.
 
 use std::{
-    pin::Pin,
     sync::Arc,
     time::{Duration, SystemTime},
 };
 
 use http::{HeaderMap, StatusCode};
 use onrush_invoke::{
-    Body, Deadline, Invocation, Invoke, InvokeError, LoadReport, Reached, Reply, SharingKey, SharingOptions,
-    SharingScope,
+    Body, Deadline, Invocation, Invoke, InvokeError, InvokeFuture, LoadReport, Reached, Reply, SharingKey,
+    SharingOptions, SharingScope, box_future,
 };
 use onrush_seams::{Entropy, OsEntropy, SystemClock, WallClock};
 use onrush_types::{Code, InvocationId};
@@ -421,16 +420,12 @@ async fn wait_for_outcome(watcher: &mut watch::Receiver<FlightState>) -> FlightS
 
 impl Invoke for CachingInvoke {
     // Written out instead of with `async_trait`: a call that shares nothing gets the inner future without another box.
-    fn invoke<'a, 'b>(
-        &'a self,
-        mut call: Invocation,
-    ) -> Pin<Box<dyn Future<Output = Result<Reply, InvokeError>> + Send + 'b>>
+    fn invoke<'a: 'b, 'b>(&'a self, mut call: Invocation) -> InvokeFuture<'b>
     where
-        'a: 'b,
         Self: 'b,
     {
         match call.sharing.take_if(|sharing| sharing.scope == self.scope) {
-            Some(sharing) => Box::pin(self.invoke_shared(call, sharing)),
+            Some(sharing) => box_future(|| self.invoke_shared(call, sharing)),
             // Whatever its method is, a request that may share a reply does not change anything.
             None if call.sharing.is_some() => self.context.inner.invoke(call),
             None => match self.context.uris.write_target(&call.request) {

@@ -43,7 +43,7 @@ mod upgrade; // WebSockets and other protocols after an upgrade
 
 const CACHE_STATUS: HeaderName = HeaderName::from_static("cache-status");
 
-/// A request for a function.
+/// A request for a function. Passed in a box, because each asynchronous function would keep a copy.
 pub(crate) struct FunctionCall<'a> {
     pub(crate) target: ResolvedTarget,
     pub(crate) function_uri: FunctionUri,
@@ -103,7 +103,7 @@ impl CallReply {
 pub(crate) async fn call_function(
     gateway: &Gateway,
     client: &ClientConnection,
-    call: FunctionCall<'_>,
+    call: Box<FunctionCall<'_>>,
     log: &mut CallLogEntry,
 ) -> Result<CallReply, InvokeError> {
     log.set_function(&call.target.target.function);
@@ -128,7 +128,7 @@ pub(crate) async fn call_function(
 async fn process_call(
     gateway: &Gateway,
     client: &ClientConnection,
-    mut call: FunctionCall<'_>,
+    mut call: Box<FunctionCall<'_>>,
     time: CallTime,
     log: &mut CallLogEntry,
 ) -> Result<CallReply, InvokeError> {
@@ -139,7 +139,7 @@ async fn process_call(
         return Box::pin(asked.answer(gateway, client, call, time, log)).await;
     }
     let id = log.id();
-    let FunctionCall { target, function_uri, mut parts, body, mut route } = call;
+    let FunctionCall { target, function_uri, mut parts, body, mut route } = *call;
     headers::refuse_other_protocols(&parts)?;
     let CallTime { max_timeout, timeout, deadline, .. } = time;
     let body_size = body.size_hint().exact();

@@ -18,7 +18,7 @@ use http::{
 };
 use hyper::body::{Body as _, Incoming};
 use onrush_filters::FilterRejection;
-use onrush_invoke::{FunctionPath, InvokeError, Reached};
+use onrush_invoke::{FunctionPath, InvokeError, Reached, box_future};
 use onrush_seams::{Entropy, WallClock};
 use onrush_state::SignedObjects;
 use onrush_types::{Code, InvocationId};
@@ -73,7 +73,7 @@ pub(crate) async fn answer_request(
             _ => match find_named_function(cluster, &mut parts) {
                 Some(function) => function,
                 // Boxed, so that other requests do not enlarge the future of calls by name.
-                None => return Box::pin(answer_other_path(gateway, cluster, client, parts, body)).await,
+                None => return box_future(|| answer_other_path(gateway, cluster, client, parts, body)).await,
             },
         },
     };
@@ -86,7 +86,7 @@ pub(crate) async fn answer_request(
             return track_response(response, in_flight, Some(log));
         }
     };
-    let call = FunctionCall { target, function_uri: uri, parts, body, route: None };
+    let call = Box::new(FunctionCall { target, function_uri: uri, parts, body, route: None });
     match call_function(gateway, client, call, &mut log).await {
         Ok(reply) => reply.into_response(gateway, in_flight, log),
         Err(error) => track_response(failure_response(gateway, &error, &mut log), in_flight, Some(log)),

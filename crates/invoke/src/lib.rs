@@ -4,6 +4,7 @@
 //! may be retried.
 //! Does not know: where a call runs, how it gets there, what runs it.
 mod body;
+mod boxed_future;
 mod deadline;
 mod error;
 mod event;
@@ -17,12 +18,11 @@ mod sharing;
 mod timing;
 mod trace_context;
 
-use std::pin::Pin;
-
 use async_trait::async_trait;
 
 pub use self::{
     body::{Body, BodyError, GuardedBody},
+    boxed_future::{InvokeFuture, box_future},
     deadline::{Deadline, DeadlineExceeded},
     error::{InvokeError, Reached},
     event::{EVENT_ANSWERED, EVENT_FAILED, EVENT_OUTCOME, EventCall},
@@ -63,12 +63,8 @@ pub type LoadSource = std::sync::Arc<dyn Fn() -> LoadReport + Send + Sync>;
 impl<T: Invoke + ?Sized> Invoke for std::sync::Arc<T> {
     // Written out instead of with `async_trait`: every call passes here, and this way gets no second box for its
     // future.
-    fn invoke<'a, 'b>(
-        &'a self,
-        call: Invocation,
-    ) -> Pin<Box<dyn Future<Output = Result<Reply, InvokeError>> + Send + 'b>>
+    fn invoke<'a: 'b, 'b>(&'a self, call: Invocation) -> InvokeFuture<'b>
     where
-        'a: 'b,
         Self: 'b,
     {
         (**self).invoke(call)

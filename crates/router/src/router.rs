@@ -8,9 +8,8 @@ use std::{
 };
 
 use arc_swap::{ArcSwap, Guard};
-use async_trait::async_trait;
 use onrush_catalog::Catalog;
-use onrush_invoke::{Invocation, Invoke, InvokeError, LoadProbe, LoadSource, Reply};
+use onrush_invoke::{Invocation, Invoke, InvokeError, InvokeFuture, LoadProbe, LoadSource, Reply, box_future};
 use onrush_seams::Entropy;
 use onrush_types::{ClusterView, Code, NodeId};
 use parking_lot::Mutex;
@@ -183,11 +182,9 @@ impl Router {
         });
         self.endpoints.store(Arc::new(endpoints));
     }
-}
 
-#[async_trait]
-impl Invoke for Router {
-    async fn invoke(&self, call: Invocation) -> Result<Reply, InvokeError> {
+    /// Sends a call to the best node, and to others as long as it may be retried.
+    async fn route(&self, call: Invocation) -> Result<Reply, InvokeError> {
         let Invocation { id, target, deadline, attempt, sharing, event, mut request } = call;
         let function = hash_target(&target);
         let mut history = CallHistory::new(attempt);
@@ -242,6 +239,15 @@ impl Invoke for Router {
             node = next;
             request = again;
         }
+    }
+}
+
+impl Invoke for Router {
+    fn invoke<'a: 'b, 'b>(&'a self, call: Invocation) -> InvokeFuture<'b>
+    where
+        Self: 'b,
+    {
+        box_future(|| self.route(call))
     }
 }
 

@@ -16,6 +16,7 @@ use std::{
     time::Duration,
 };
 
+use onrush_invoke::box_future;
 use rustix::time::{ClockId, clock_gettime};
 use tokio::{
     runtime::Handle,
@@ -57,15 +58,16 @@ impl OffloadPolicy {
     /// Starts the work of a call, with `is_quick` from [`OffloadPolicy::is_quick`]. That of a quick function is
     /// polled here first, which is mostly enough: a task with its wake-ups and timers costs as much as a tiny
     /// function. Returns `None` if the work is done.
-    pub(crate) fn start_call(
+    pub(crate) fn start_call<W: Future<Output = ()> + Send + 'static>(
         self: &Arc<Self>,
-        work: impl Future<Output = ()> + Send + 'static,
+        create_work: impl FnOnce() -> W,
         is_quick: bool,
         guest_threads: &Handle,
     ) -> impl Future<Output = Option<AbortHandle>> {
         let clock = if is_quick { ComputeClock::Wall } else { ComputeClock::ThreadCpu };
         // Boxed before anything else: the work has some kilobytes, which a future around it would copy once more.
-        let work = Box::pin(MeasuredWork { work, policy: Arc::clone(self), total: 0, longest_poll: 0, clock });
+        let policy = Arc::clone(self);
+        let work = box_future(|| MeasuredWork { work: create_work(), policy, total: 0, longest_poll: 0, clock });
         async move {
             match Handle::try_current() {
                 Ok(current) if is_quick => {
@@ -330,7 +332,7 @@ mod tests {
             }
             done.send(()).unwrap();
         };
-        policy.start_call(work, policy.is_quick(), guest_thread.runtime.handle()).await;
+        policy.start_call(|| work, policy.is_quick(), guest_thread.runtime.handle()).await;
         ended.await.unwrap();
         threads.lock().clone()
     }
@@ -357,7 +359,8 @@ mod tests {
         let policy = Arc::new(OffloadPolicy::new(Duration::from_secs(1)));
         policy.average.store(0, Ordering::Relaxed);
         let (done, ended) = oneshot::channel();
-        let task = policy.start_call(async move { done.send(7).unwrap() }, true, guest_thread.runtime.handle()).await;
+        let task =
+            policy.start_call(|| async move { done.send(7).unwrap() }, true, guest_thread.runtime.handle()).await;
         assert!(task.is_none());
         assert_eq!(ended.await.unwrap(), 7);
         let (held, released) = oneshot::channel::<()>();
@@ -365,7 +368,7 @@ mod tests {
             let _held = held;
             panic!("on purpose");
         };
-        assert!(policy.start_call(work, policy.is_quick(), guest_thread.runtime.handle()).await.is_none());
+        assert!(policy.start_call(|| work, policy.is_quick(), guest_thread.runtime.handle()).await.is_none());
         assert!(released.await.is_err(), "what it held is dropped");
         guest_thread.runtime.shutdown_background();
     }
@@ -393,7 +396,7 @@ mod tests {
             std::future::pending::<()>().await;
             drop(held);
         };
-        let task = policy.start_call(work, policy.is_quick(), guest_thread.runtime.handle()).await.unwrap();
+        let task = policy.start_call(|| work, policy.is_quick(), guest_thread.runtime.handle()).await.unwrap();
         assert_eq!(moved.await.unwrap(), guest_thread.id);
         task.abort();
         assert!(released.await.is_err(), "what it held is dropped");

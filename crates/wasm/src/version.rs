@@ -92,7 +92,7 @@ impl Prepared for WasmVersion {
         let state = ReplyState::new(if is_quick { arrived } else { Instant::now() });
         let driver = self.new_driver(&call, caller, state.clone());
         let job = CallJob { id: call.id, request: with_authority(call.request), driver, permit, optimized, is_quick };
-        let task = self.offload.start_call(version.run(job), is_quick, self.guest_handles.get(priority)).await;
+        let task = self.offload.start_call(|| version.run(job), is_quick, self.guest_handles.get(priority)).await;
         if task.is_none() {
             self.offload.yield_if_tiny().await;
         }

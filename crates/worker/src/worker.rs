@@ -5,11 +5,10 @@ use std::{
     time::Duration,
 };
 
-use async_trait::async_trait;
 use onrush_catalog::{ArtifactStore, Catalog, LogLineStream, LogQuery};
 use onrush_invoke::{
-    CallTarget, EarlierVersion, Invocation, Invoke, InvokeError, LoadReport, Reached, Reply, WorkerTiming,
-    to_micros_u32,
+    CallTarget, EarlierVersion, Invocation, Invoke, InvokeError, InvokeFuture, LoadReport, Reached, Reply,
+    WorkerTiming, box_future, to_micros_u32,
 };
 use onrush_runtime::{Prepared, Runtime};
 use onrush_seams::WallClock;
@@ -168,6 +167,24 @@ impl Worker {
         self.logs.stream(query)
     }
 
+    /// Serves a call within its deadline, and counts it.
+    async fn run_call(&self, call: Invocation) -> Result<Reply, InvokeError> {
+        let started = Instant::now();
+        let progress = CallProgress::default();
+        let outcome = call.deadline.bound(self.serve(call, &progress)).await;
+        let mut outcome = outcome.unwrap_or_else(|_| Err(deadline_error(progress.reached())));
+        let elapsed = started.elapsed();
+        self.metrics.count_call(outcome.as_ref().err().map(|error| error.code));
+        let ending = outcome.as_ref().map_or_else(InvokeError::outcome, Reply::outcome);
+        self.stats.record(None, ending, elapsed);
+        let load = match &mut outcome {
+            Ok(reply) => &mut reply.load,
+            Err(error) => error.load.get_or_insert_with(|| self.admission.load()),
+        };
+        load.timing = progress.timing(to_micros_u32(elapsed));
+        outcome
+    }
+
     async fn serve(&self, call: Invocation, progress: &CallProgress) -> Result<Reply, InvokeError> {
         let buffered_bytes = call.request.body().whole_len();
         let known = self.find_version(&call.target);
@@ -291,23 +308,12 @@ impl CallProgress {
     }
 }
 
-#[async_trait]
 impl Invoke for Worker {
-    async fn invoke(&self, call: Invocation) -> Result<Reply, InvokeError> {
-        let started = Instant::now();
-        let progress = CallProgress::default();
-        let outcome = call.deadline.bound(self.serve(call, &progress)).await;
-        let mut outcome = outcome.unwrap_or_else(|_| Err(deadline_error(progress.reached())));
-        let elapsed = started.elapsed();
-        self.metrics.count_call(outcome.as_ref().err().map(|error| error.code));
-        let ending = outcome.as_ref().map_or_else(InvokeError::outcome, Reply::outcome);
-        self.stats.record(None, ending, elapsed);
-        let load = match &mut outcome {
-            Ok(reply) => &mut reply.load,
-            Err(error) => error.load.get_or_insert_with(|| self.admission.load()),
-        };
-        load.timing = progress.timing(to_micros_u32(elapsed));
-        outcome
+    fn invoke<'a: 'b, 'b>(&'a self, call: Invocation) -> InvokeFuture<'b>
+    where
+        Self: 'b,
+    {
+        box_future(|| self.run_call(call))
     }
 }
 

@@ -43,11 +43,11 @@ impl<'a> AsyncRequest<'a> {
         self,
         gateway: &Gateway,
         client: &ClientConnection,
-        call: FunctionCall<'_>,
+        call: Box<FunctionCall<'_>>,
         time: CallTime,
         log: &mut CallLogEntry,
     ) -> Result<CallReply, InvokeError> {
-        let FunctionCall { target, function_uri, mut parts, body, mut route } = call;
+        let FunctionCall { target, function_uri, mut parts, body, mut route } = *call;
         headers::refuse_other_protocols(&parts)?;
         let options = CallOptions::from_headers(&parts.headers).map_err(to_refusal)?;
         headers::rewrite_request(&mut parts, function_uri, client, log.client_address())?;

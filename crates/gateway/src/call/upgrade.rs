@@ -61,13 +61,13 @@ impl UpgradeRequest {
 pub(super) async fn call_with_upgrade(
     gateway: &Gateway,
     client: &ClientConnection,
-    call: FunctionCall<'_>,
+    call: Box<FunctionCall<'_>>,
     time: CallTime,
     upgrade: UpgradeRequest,
     log: &mut CallLogEntry,
 ) -> Result<CallReply, InvokeError> {
     let id = log.id();
-    let FunctionCall { target, function_uri, mut parts, mut route, .. } = call;
+    let FunctionCall { target, function_uri, mut parts, mut route, .. } = *call;
     let deadline = time.deadline;
     headers::rewrite_request(&mut parts, function_uri, client, log.client_address())?;
     if let Some(route) = &route {

@@ -1,5 +1,6 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use async_trait::async_trait;
 use futures::{future::join_all, stream};
 use http_body_util::{BodyExt, StreamBody};
 use onrush_catalog::{CatalogStore, Command, Proposal, fake::FakeStore};

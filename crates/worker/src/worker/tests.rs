@@ -3,6 +3,7 @@ use std::{
     sync::atomic::{AtomicBool, AtomicUsize, Ordering},
 };
 
+use async_trait::async_trait;
 use http_body_util::BodyExt;
 use onrush_catalog::{ArtifactError, ByteStream, CatalogStore, Command, Proposal, fake::FakeStore};
 use onrush_invoke::{Body, Deadline};
