@@ -30,6 +30,7 @@ const LAYERS: &[(&str, u8)] = &[
     ("onrush-process", 3),
     ("onrush-wasm", 3),
     ("onrush-cache", 3),
+    ("onrush-client", 3),
     ("onrush-artifacts", 3),
     ("onrush-gossip", 3),
     ("onrush-nats", 3),
@@ -216,7 +217,7 @@ fn collect_sources(folder: &Path, sources: &mut Vec<SourceFile>) {
 
 fn sources() -> Vec<SourceFile> {
     let mut sources = Vec::new();
-    for folder in ["crates", "bin", "tests"] {
+    for folder in ["crates", "bin", "clients/rust", "tests"] {
         collect_sources(&root().join(folder), &mut sources);
     }
     sources

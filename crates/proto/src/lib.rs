@@ -4,8 +4,8 @@
 //! Does not know: openraft, RocksDB, how anything is decided.
 //!
 //! Generated types do not leave this crate, with two exceptions (`docs/adr/0003-where-prost-types-end.md`):
-//! `consensus` converts Raft's records itself, because this crate must not depend on openraft, and `api` implements the
-//! public services itself.
+//! `consensus` converts Raft's records itself, because this crate must not depend on openraft, and `api` and `client`
+//! use the messages of the public services themselves.
 pub mod artifacts; // artifacts between nodes
 pub mod catalog; // commands, outcomes and snapshots, in messages and on disk
 pub mod compiled_code; // compiled functions between nodes

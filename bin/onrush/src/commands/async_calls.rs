@@ -1,18 +1,14 @@
 //! Asynchronous calls: `invoke --async`, `result`, `queue` and `dlq`.
 
-use std::time::Duration;
-
 use onrush_api::views::{AsyncCallView, DeadLettersView};
 use onrush_proto::v1::{
-    AsyncCall, CancelCallRequest, DeadLetterFilter, DeadLettersReply, DescribeCallRequest, GetResultReply,
-    GetResultRequest, InvokeRequest, ListCallsRequest, ListDeadLettersRequest, PurgeRequest, RedriveRequest,
-    SetPausedRequest,
+    AsyncCall, DeadLetterFilter, DeadLettersReply, DescribeCallRequest, GetResultReply, InvokeRequest,
+    ListCallsRequest, ListDeadLettersRequest, PurgeRequest, RedriveRequest, SetPausedRequest,
 };
 use onrush_types::{Code, DEFAULT_NAMESPACE, InvocationId};
 use reqwest::{Body, Response};
 use serde::Deserialize;
 use serde_json::json;
-use tokio::time::{Instant, sleep};
 
 use super::{
     CommandContext,
@@ -20,23 +16,17 @@ use super::{
 };
 use crate::{
     args::{DlqCommand, LetterArgs, OutputFormat, QueueCommand, ResultArgs},
-    client::{ApiClient, parse_function_name},
+    client::parse_function_name,
     error::CliError,
     output::{self, format_age, format_time, replace_control_characters},
 };
-
-/// The longest time for which a node holds a request.
-const MAX_WAIT: Duration = Duration::from_secs(60);
-
-/// The pause before a node is asked again that had to answer early.
-const POLL_PAUSE: Duration = Duration::from_millis(200);
 
 /// Maximum number of calls in a list.
 const MAX_LISTED: usize = 1_000;
 
 /// Has a call accepted, and prints its id.
 pub(super) async fn start(context: &CommandContext, request: InvokeRequest) -> Result<(), CliError> {
-    let id = context.connect().await?.calls().start(request).await?.into_inner().id;
+    let id = context.connect().await?.invoke_async(request).await?;
     match context.format {
         OutputFormat::Json => output::print_json(&json!({ "id": id })),
         OutputFormat::Table => output::print_line(id),
@@ -44,7 +34,7 @@ pub(super) async fn start(context: &CommandContext, request: InvokeRequest) -> R
 }
 
 pub(super) async fn result(context: &CommandContext, args: &ResultArgs) -> Result<(), CliError> {
-    let GetResultReply { call, reply } = wait_for_result(&context.connect().await?, args).await?;
+    let GetResultReply { call, reply } = context.connect().await?.result(&args.id.to_string(), args.wait).await?;
     let call = call.unwrap_or_default();
     let has_finished = call.state == "finished";
     if let Some(reply) = reply {
@@ -56,21 +46,6 @@ pub(super) async fn result(context: &CommandContext, args: &ResultArgs) -> Resul
         }
     }
     if has_finished { Ok(()) } else { Err(explain_state(&call)) }
-}
-
-async fn wait_for_result(client: &ApiClient, args: &ResultArgs) -> Result<GetResultReply, CliError> {
-    let deadline = Instant::now() + args.wait;
-    loop {
-        let remaining = deadline.saturating_duration_since(Instant::now());
-        let wait_ms = u64::try_from(remaining.min(MAX_WAIT).as_millis()).unwrap_or_default();
-        let request = GetResultRequest { id: args.id.to_string(), wait_ms };
-        let found = client.calls().get_result(request).await?.into_inner();
-        let has_ended = found.call.as_ref().is_some_and(|call| call.ended_ms.is_some());
-        if has_ended || Instant::now() >= deadline {
-            return Ok(found);
-        }
-        sleep(POLL_PAUSE).await;
-    }
 }
 
 /// Why a call has no result.
@@ -137,9 +112,9 @@ fn print_calls(context: &CommandContext, calls: Vec<AsyncCall>, has_more: bool, 
 }
 
 async fn cancel(context: &CommandContext, id: InvocationId) -> Result<(), CliError> {
-    let cancelled = context.connect().await?.calls().cancel(CancelCallRequest { id: id.to_string() }).await?;
+    let cancelled = context.connect().await?.cancel(&id.to_string()).await?;
     match context.format {
-        OutputFormat::Json => output::print_json(&AsyncCallView::from(cancelled.into_inner())),
+        OutputFormat::Json => output::print_json(&AsyncCallView::from(cancelled)),
         OutputFormat::Table => output::print_line(format_args!("cancelled {id}")),
     }
 }

@@ -2,11 +2,8 @@
 
 use std::path::Path;
 
-use futures::stream;
 use onrush_api::views::{DeployedView, NotReadyView, RouteSetView};
-use onrush_proto::v1::{
-    self, DeployRequest, DescribeRequest, UploadHead, UploadRequest, deploy_event::Event, upload_request::Part,
-};
+use onrush_proto::v1::{self, DeployRequest, DeployStep, DescribeRequest};
 use onrush_types::{AsyncPolicy, Code, FunctionName, FunctionSpec, Label, Limits, ProcessSpec, RequestId, RuntimeKind};
 use serde::Serialize;
 
@@ -20,9 +17,6 @@ use crate::{
     output, package,
     progress::ProgressReporter,
 };
-
-/// Bytes per message of an upload.
-const CHUNK_BYTES: usize = 256 << 10;
 
 /// A function to deploy.
 struct FunctionToDeploy {
@@ -60,7 +54,7 @@ pub(super) async fn up(context: &CommandContext, args: &UpArgs) -> Result<(), Cl
 
 /// Checks that a node answers, before a build that may take minutes.
 pub(super) async fn check_cluster(context: &CommandContext) -> Result<(), CliError> {
-    match context.connect().await?.status().await {
+    match context.connect().await?.status().await.map_err(CliError::from) {
         // A token that may deploy does not have to allow this.
         Ok(_) | Err(CliError::Failed { code: Code::Forbidden, .. }) => Ok(()),
         Err(error) => Err(error),
@@ -190,29 +184,16 @@ async fn deploy_functions(
 async fn upload(client: &ApiClient, function: &FunctionToDeploy, progress: &ProgressReporter) -> Result<(), CliError> {
     let LocalArtifact { bytes, id } = &function.artifact;
     progress.start_upload(&function.name.to_string(), id.size);
-    let head = UploadHead { digest: id.digest.to_string(), size: id.size };
-    // The transport takes the next message when it can send it, so this counts the bytes that were sent.
     let bar = match progress {
         ProgressReporter::Bar(bar) => Some(bar.clone()),
         ProgressReporter::Lines | ProgressReporter::Silent => None,
     };
-    let rest = bytes.clone();
-    let messages = stream::unfold((Some(Part::Head(head)), rest), move |(next, mut rest)| {
-        let bar = bar.clone();
-        async move {
-            let part = match next {
-                Some(head) => head,
-                None if rest.is_empty() => return None,
-                None => Part::Data(rest.split_to(rest.len().min(CHUNK_BYTES))),
-            };
-            if let (Some(bar), Part::Data(data)) = (&bar, &part) {
-                bar.inc(data.len() as u64);
-            }
-            Some((UploadRequest { part: Some(part) }, (None, rest)))
+    let on_sent = move |size: u64| {
+        if let Some(bar) = &bar {
+            bar.inc(size);
         }
-    });
-    client.functions().upload(messages).await?;
-    Ok(())
+    };
+    Ok(client.upload(bytes.clone(), id.digest, on_sent).await?)
 }
 
 /// Deploys the code and settings of the previous version again, as a new version.
@@ -253,19 +234,11 @@ async fn deploy(
         expected_revision,
         request_id: RequestId::new().to_string(),
     };
-    let mut events = client.functions().deploy(request).await?.into_inner();
-    while let Some(event) = events.message().await? {
-        match event.event {
-            Some(Event::Step(step)) => {
-                let detail = if step.detail.is_empty() { String::new() } else { format!(" ({})", step.detail) };
-                progress.start_step(format!("{name}: {}{detail}", step.step));
-            }
-            Some(Event::Done(done)) => return Ok(done.into()),
-            None => {}
-        }
-    }
-    let why = format!("the node did not report the outcome of the deploy; check it with `onrush describe {name}`");
-    Err(CliError::new(Code::OutcomeUnknown, why))
+    let on_step = |step: DeployStep| {
+        let detail = if step.detail.is_empty() { String::new() } else { format!(" ({})", step.detail) };
+        progress.start_step(format!("{name}: {}{detail}", step.step));
+    };
+    Ok(client.deploy_uploaded(request, on_step).await?.into())
 }
 
 fn encode_spec(spec: &FunctionSpec) -> v1::FunctionSpec {
@@ -305,7 +278,7 @@ async fn report(client: &ApiClient, name: &FunctionName, deployed: &DeployedView
     if !deployed.not_ready.is_empty() {
         output::print_note("until then, these nodes run the previous version, if there is one");
     }
-    if client.is_private {
+    if client.is_private() {
         return output::print_line(format_args!("call it: onrush invoke {}", gateway_name(name)));
     }
     // This is only a hint, so an error must not make the deploy fail.

@@ -50,7 +50,7 @@ async fn set(context: &CommandContext, args: &SecretSetArgs) -> Result<(), CliEr
         request_id: RequestId::new().to_string(),
     };
     let set: SecretSetView = client.secrets().set(request).await?.into_inner().into();
-    if !client.is_private {
+    if !client.is_private() {
         output::print_note(
             "warning: this cluster runs with --insecure, so all clients in its network can obtain its secrets",
         );

@@ -36,7 +36,7 @@ struct NodeReport {
 }
 
 pub(super) async fn check(connection: &ConnectionOptions) -> Vec<Finding> {
-    let status = async { connection.connect().await?.status().await }.await;
+    let status = async { connection.connect().await?.status().await.map_err(CliError::from) }.await;
     let status = match status.map_err(|error| connection.explain(error)) {
         Ok(status) => StatusView::from(status),
         // A machine without a node can be as it should.
