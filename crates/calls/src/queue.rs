@@ -187,6 +187,16 @@ impl CallQueue {
         self.parts.keys.write(&self.store, vec![Write::new(pause_key(function), change)]).await.map(drop)
     }
 
+    /// Whether the calls of a function are stopped from beginning.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    pub async fn is_paused(&self, function: &FunctionName) -> Result<bool, StoreError> {
+        let keys = [pause_key(function)];
+        let found = self.parts.keys.get(&self.store, &keys, Consistency::Fresh).await?;
+        Ok(found.iter().any(Option::is_some))
+    }
+
     /// Waits until no attempt runs on behalf of this node, so that it can stop without a repetition.
     pub async fn wait_until_idle(&self) {
         // Cannot fail: the sender lives as long as `self`.

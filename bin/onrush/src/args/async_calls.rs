@@ -52,6 +52,11 @@ Examples:
 Examples:
   onrush queue resume mail")]
     Resume(QueueFunctionArgs),
+    /// Show whether the calls of a function are paused
+    #[command(after_help = "\
+Examples:
+  onrush queue status mail")]
+    Status(QueueFunctionArgs),
     /// Print the keys that check the signatures of callbacks
     #[command(after_help = "\
 Examples:
@@ -149,7 +154,7 @@ impl QueueCommand {
         match self {
             Self::List(args) | Self::Keys(args) => &args.client,
             Self::Cancel(args) => &args.client,
-            Self::Pause(args) | Self::Resume(args) => &args.client,
+            Self::Pause(args) | Self::Resume(args) | Self::Status(args) => &args.client,
         }
     }
 }

@@ -2,8 +2,8 @@
 
 use onrush_api::views::{AsyncCallView, DeadLettersView};
 use onrush_proto::v1::{
-    AsyncCall, DeadLetterFilter, DeadLettersReply, DescribeCallRequest, GetResultReply, InvokeRequest,
-    ListCallsRequest, ListDeadLettersRequest, PurgeRequest, RedriveRequest, SetPausedRequest,
+    AsyncCall, DeadLetterFilter, DeadLettersReply, DescribeCallRequest, GetPausedRequest, GetResultReply,
+    InvokeRequest, ListCallsRequest, ListDeadLettersRequest, PurgeRequest, RedriveRequest, SetPausedRequest,
 };
 use onrush_types::{Code, DEFAULT_NAMESPACE, InvocationId};
 use reqwest::{Body, Response};
@@ -69,6 +69,7 @@ pub(super) async fn queue(context: &CommandContext, command: &QueueCommand) -> R
         QueueCommand::Cancel(args) => cancel(context, args.id).await,
         QueueCommand::Pause(args) => set_paused(context, &args.name, true).await,
         QueueCommand::Resume(args) => set_paused(context, &args.name, false).await,
+        QueueCommand::Status(args) => print_status(context, &args.name).await,
         QueueCommand::Keys(_) => print_keys(context).await,
     }
 }
@@ -127,6 +128,17 @@ async fn set_paused(context: &CommandContext, name: &str, paused: bool) -> Resul
         OutputFormat::Json => output::print_json(&json!({ "paused": paused })),
         OutputFormat::Table if paused => output::print_line(format_args!("paused the asynchronous calls of {name}")),
         OutputFormat::Table => output::print_line(format_args!("resumed the asynchronous calls of {name}")),
+    }
+}
+
+async fn print_status(context: &CommandContext, name: &str) -> Result<(), CliError> {
+    let name = parse_function_name(name, context.namespace.as_deref())?;
+    let request = GetPausedRequest { namespace: name.namespace.to_string(), function: name.name.to_string() };
+    let paused = context.connect().await?.calls().get_paused(request).await?.into_inner().paused;
+    let state = if paused { "paused" } else { "not paused" };
+    match context.format {
+        OutputFormat::Json => output::print_json(&json!({ "paused": paused })),
+        OutputFormat::Table => output::print_line(format_args!("the asynchronous calls of {name} are {state}")),
     }
 }
 

@@ -39,7 +39,7 @@ export function queuesPage({ argument, query, signal }) {
     ];
   };
   return [
-    heading(argument ? `Queue of ${shortName(argument)}` : "Queues", argument && pauseControls(argument)),
+    heading(argument ? `Queue of ${shortName(argument)}` : "Queues", argument && pauseControls(argument, signal)),
     h(
       "div",
       { class: "card" },
@@ -51,17 +51,18 @@ export function queuesPage({ argument, query, signal }) {
   ];
 }
 
-/** The API does not tell whether a queue is paused, so both buttons are there. @param {string} name */
-function pauseControls(name) {
+/** Whether a queue is paused, and the button that changes it. @param {string} name @param {AbortSignal} signal */
+function pauseControls(name, signal) {
   const target = `${pathOf(name)}/pause`;
   const subject = `calls of ${shortName(name)}`;
-  return [
-    action("Pause", subject, () => change("PUT", target).then(() => `The ${subject} are paused.`), {
-      title: `Pause the ${subject}?`,
-      text: "Asynchronous calls are still accepted, but none begins until you resume them.",
-    }),
-    action("Resume", subject, () => change("DELETE", target).then(() => `The ${subject} begin again.`)),
-  ];
+  const pause = action("Pause", subject, () => change("PUT", target).then(() => `The ${subject} are paused.`), {
+    title: `Pause the ${subject}?`,
+    text: "Asynchronous calls are still accepted, but none begins until you resume them.",
+  });
+  const resume = action("Resume", subject, () => change("DELETE", target).then(() => `The ${subject} begin again.`));
+  const draw = (/** @type {{ paused: boolean }} */ { paused }) =>
+    h("div", { class: "row" }, paused ? [badge("paused"), resume] : pause);
+  return loaded(signal, () => get(target, signal), draw, EVERY_MS);
 }
 
 /** @param {AsyncCall[]} calls @param {boolean} hasMore */

@@ -5,9 +5,10 @@ use std::time::Duration;
 use onrush_calls::{CallOptions, MAX_WAIT};
 use onrush_invoke::headers::NODE;
 use onrush_proto::v1::{
-    AsyncCall, CancelCallRequest, DeadLettersReply, DescribeCallRequest, GetResultReply, GetResultRequest, InvokeReply,
-    InvokeRequest, ListCallsReply, ListCallsRequest, ListDeadLettersRequest, PurgeRequest, RedriveRequest,
-    SetPausedReply, SetPausedRequest, StartCallReply, calls_server::Calls,
+    AsyncCall, CancelCallRequest, DeadLettersReply, DescribeCallRequest, GetPausedReply, GetPausedRequest,
+    GetResultReply, GetResultRequest, InvokeReply, InvokeRequest, ListCallsReply, ListCallsRequest,
+    ListDeadLettersRequest, PurgeRequest, RedriveRequest, SetPausedReply, SetPausedRequest, StartCallReply,
+    calls_server::Calls,
 };
 use onrush_types::InvocationId;
 use tonic::{Request, Response, Status};
@@ -86,6 +87,12 @@ impl Calls for GrpcService {
     async fn purge(&self, request: Request<PurgeRequest>) -> Result<Response<DeadLettersReply>, Status> {
         let filter = convert::letter_filter(&request.into_inner().filter.unwrap_or_default())?;
         Ok(Response::new(convert::letter_change_to_wire(self.0.purge(filter).await?)))
+    }
+
+    async fn get_paused(&self, request: Request<GetPausedRequest>) -> Result<Response<GetPausedReply>, Status> {
+        let GetPausedRequest { namespace, function } = request.into_inner();
+        let paused = self.0.are_calls_paused(&convert::function_name(&namespace, &function)?).await?;
+        Ok(Response::new(GetPausedReply { paused }))
     }
 
     async fn set_paused(&self, request: Request<SetPausedRequest>) -> Result<Response<SetPausedReply>, Status> {

@@ -140,6 +140,13 @@ impl Api {
         self.owned(async move { Ok(calls.set_paused(&function, is_paused).await?) }).await
     }
 
+    /// Whether the asynchronous calls of a function are paused.
+    pub(crate) async fn are_calls_paused(&self, function: &FunctionName) -> Result<bool, ApiError> {
+        self.allow(Some(&function.namespace), Permission::Read)?;
+        self.find(function, false).await?;
+        Ok(self.parts.calls.is_paused(function).await?)
+    }
+
     /// The keys with which receivers check the callbacks of a namespace.
     pub(crate) fn callback_keys(&self, namespace: &Label) -> Result<Vec<String>, ApiError> {
         self.allow(Some(namespace), Permission::Deploy)?;

@@ -157,6 +157,14 @@ pub(super) async fn purge(
     Ok(Json(convert::letter_change_to_wire(change).into()))
 }
 
+pub(super) async fn is_paused(
+    State(api): State<Arc<Api>>,
+    PathParams((namespace, name)): PathParams<(String, String)>,
+) -> Result<Json<Value>, ApiError> {
+    let paused = api.are_calls_paused(&convert::function_name(&namespace, &name)?).await?;
+    Ok(Json(json!({ "paused": paused })))
+}
+
 pub(super) async fn pause(
     State(api): State<Arc<Api>>,
     PathParams((namespace, name)): PathParams<(String, String)>,

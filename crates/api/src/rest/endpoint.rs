@@ -28,6 +28,7 @@ pub(crate) enum Endpoint {
     ListDeadLetters,
     RedriveDeadLetters,
     PurgeDeadLetters,
+    GetPaused,
     PauseCalls,
     ResumeCalls,
     CallbackKeys,
@@ -142,7 +143,7 @@ const FRESH: (&str, &str) = ("fresh", "boolean");
 const REQUEST_ID: (&str, &str) = ("request_id", "string");
 
 impl Endpoint {
-    pub(crate) const ALL: [Self; 76] = [
+    pub(crate) const ALL: [Self; 77] = [
         Self::ListAll,
         Self::List,
         Self::Describe,
@@ -160,6 +161,7 @@ impl Endpoint {
         Self::ListDeadLetters,
         Self::RedriveDeadLetters,
         Self::PurgeDeadLetters,
+        Self::GetPaused,
         Self::PauseCalls,
         Self::ResumeCalls,
         Self::CallbackKeys,
@@ -245,7 +247,7 @@ impl Endpoint {
                 self.call_spec()
             }
             Self::ListDeadLetters | Self::RedriveDeadLetters | Self::PurgeDeadLetters => self.dead_letter_spec(),
-            Self::PauseCalls | Self::ResumeCalls | Self::CallbackKeys => self.queue_spec(),
+            Self::GetPaused | Self::PauseCalls | Self::ResumeCalls | Self::CallbackKeys => self.queue_spec(),
             Self::ListWorkflows | Self::SetWorkflow | Self::RemoveWorkflow => self.workflow_spec(),
             Self::StartRun | Self::ListRuns => self.runs_spec(),
             Self::DescribeRun | Self::CancelRun | Self::ResumeRun | Self::SignalRun => self.run_spec(),

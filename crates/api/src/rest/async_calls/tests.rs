@@ -89,12 +89,15 @@ async fn a_paused_function_keeps_its_calls_until_it_is_resumed() {
     deploy(&bench, "hello").await;
     let pause = "/v1/namespaces/default/functions/hello/pause";
     assert_eq!(read(&bench, &format!("PUT {pause}")).await, (200, json!({ "paused": true })));
+    assert_eq!(read(&bench, &format!("GET {pause}")).await, (200, json!({ "paused": true })));
     let _nodes = run_calls(&bench);
     let location = start(&bench, "function=hello").await.headers()["location"].to_str().unwrap().to_owned();
     assert_eq!(read(&bench, &format!("GET {location}/result?wait=100ms")).await.0, 202);
     assert_eq!(read(&bench, &format!("DELETE {pause}")).await, (200, json!({ "paused": false })));
+    assert_eq!(read(&bench, &format!("GET {pause}")).await, (200, json!({ "paused": false })));
     assert_eq!(read(&bench, &format!("GET {location}/result?wait=30s")).await.0, 200);
     assert_eq!(read(&bench, "PUT /v1/namespaces/default/functions/gone/pause").await.0, 404);
+    assert_eq!(read(&bench, "GET /v1/namespaces/default/functions/gone/pause").await.0, 404);
 }
 
 #[tokio::test]

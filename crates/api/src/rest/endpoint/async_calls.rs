@@ -89,6 +89,10 @@ impl Endpoint {
         const PAUSE: &str = "/v1/namespaces/{namespace}/functions/{name}/pause";
         const PAUSED: ResponseBody = ResponseBody::Json("Paused");
         match self {
+            Self::GetPaused => EndpointSpec {
+                errors: READ_ONE,
+                ..read(PAUSE, "Whether the asynchronous calls of the function are paused", PAUSED)
+            },
             Self::PauseCalls => EndpointSpec {
                 response: PAUSED,
                 errors: CHANGE_ERRORS,
