@@ -145,7 +145,9 @@ async fn a_function_in_python() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn functions_in_rust() {
-    for (template, target) in [("rust", "wasm32-wasip2"), ("rust-lean", "wasm32-unknown-unknown")] {
+    let templates =
+        [("rust", "wasm32-wasip2"), ("rust-wstd", "wasm32-wasip2"), ("rust-lean", "wasm32-unknown-unknown")];
+    for (template, target) in templates {
         let home = tempfile::tempdir().unwrap();
         // Fails if the target's standard library is not installed.
         let library = "test -d \"$(rustc --print target-libdir --target \"$0\")\"";
@@ -155,6 +157,17 @@ async fn functions_in_rust() {
         let served = ServeProcess::start(EXE.as_ref(), &[&file.display().to_string()]).await;
         assert_eq!(reqwest::get(&served.url).await.unwrap().status(), 200);
     }
+}
+
+/// They run on this machine, so they need no compiler for WebAssembly.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_tests_of_the_wstd_template_pass() {
+    let home = tempfile::tempdir().unwrap();
+    run_command(home.path(), &[EXE, "new", "greeter", "--template", "rust-wstd"]).await.unwrap();
+    // Keeps the compiled dependencies for the next run.
+    let target = concat!(env!("CARGO_TARGET_TMPDIR"), "/rust-wstd");
+    let printed = run_command(&home.path().join("greeter"), &["cargo", "test", "--target-dir", target]).await.unwrap();
+    assert!(printed.contains("3 passed"), "{printed}");
 }
 
 /// Creates a program from a template, runs its own test, and deploys it. Returns its reply to `GET /`, or `None` if

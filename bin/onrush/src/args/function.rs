@@ -18,8 +18,8 @@ Examples:
 pub(crate) struct NewArgs {
     /// Name of the function and of its directory
     pub(crate) name: String,
-    /// WebAssembly: rust, rust-lean (cheaper calls, but no println!, std::env or files), python or c. Programs:
-    /// flask, fastapi, node, static or go
+    /// WebAssembly: rust, rust-wstd (async), rust-lean (cheaper calls, but no println!, std::env or files), python or
+    /// c. Programs: flask, fastapi, node, static or go
     #[arg(long, default_value = "rust")]
     pub(crate) template: String,
     #[command(flatten)]

@@ -26,11 +26,16 @@ macro_rules! files {
     };
 }
 
-const TEMPLATES: [ProjectTemplate; 9] = [
+const TEMPLATES: [ProjectTemplate; 10] = [
     ProjectTemplate {
         name: "rust",
         setup: "rustup target add wasm32-wasip2",
         files: files!("rust": "Cargo.toml", "src/lib.rs", "onrush.toml", "README.md", ".gitignore"),
+    },
+    ProjectTemplate {
+        name: "rust-wstd",
+        setup: "rustup target add wasm32-wasip2",
+        files: files!("rust-wstd": "Cargo.toml", "src/lib.rs", "onrush.toml", "README.md", ".gitignore"),
     },
     ProjectTemplate {
         name: "rust-lean",
