@@ -32,6 +32,7 @@ from .models import (
     LogLine,
     ObjectInfo,
     Reply,
+    RequestOptions,
     SignedUrl,
     Value,
 )
@@ -64,6 +65,7 @@ __all__ = [
     "Overloaded",
     "RateLimited",
     "Reply",
+    "RequestOptions",
     "SignedUrl",
     "TooLarge",
     "TransportError",

@@ -12,7 +12,17 @@ from typing import Self, Unpack
 from .encoding import Duration, duration, segment, to_bytes, with_query
 from .errors import CallPending, parse_error
 from .keys import KeyStore
-from .models import AsyncCall, Deployment, Function, FunctionSettings, LogLine, Reply, from_document
+from .models import (
+    AsyncCall,
+    Deployment,
+    Function,
+    FunctionSettings,
+    LogLine,
+    Reply,
+    RequestOptions,
+    from_document,
+    parse_function,
+)
 from .objects import ObjectStore
 from .transport import Transport
 
@@ -87,40 +97,29 @@ class Client:
         headers = {"content-type": "application/json"}
         deployed = self._transport.request("PUT", path, json.dumps(document).encode(), headers).json()
         not_ready = {entry["node"]: entry["why"] for entry in deployed["not_ready"]}
-        return Deployment(from_document(Function, deployed), deployed["changed"], not_ready)
+        return Deployment(parse_function(deployed), deployed["changed"], not_ready)
 
     def functions(self, *, all_namespaces: bool = False) -> list[Function]:
         """The functions of the client's namespace, or of all that the token may read."""
         path = "/v1/functions" if all_namespaces else f"/v1/namespaces/{segment(self.namespace)}/functions"
-        return [from_document(Function, entry) for entry in self._transport.request("GET", path).json()]
+        return [parse_function(entry) for entry in self._transport.request("GET", path).json()]
 
     def describe(self, name: str) -> Function:
         """A function with its newest version."""
-        return from_document(Function, self._transport.request("GET", self._function_path(name)).json())
+        return parse_function(self._transport.request("GET", self._function_path(name)).json())
 
     def remove(self, name: str, *, with_routes: bool = False) -> None:
         """Removes a function with all its versions."""
         query = {"with_routes": "true" if with_routes else None}
         self._transport.request("DELETE", with_query(self._function_path(name), query))
 
-    def invoke(
-        self,
-        name: str,
-        body: bytes | str = b"",
-        *,
-        method: str = "POST",
-        path: str = "/",
-        headers: Mapping[str, str] | None = None,
-    ) -> Reply:
-        """Calls a function and returns its reply, whatever the status. Raises an `ApiError` if there is no reply.
-
-        `path` may have a query. The function gets it unchanged, so it must be percent-encoded.
-        """
+    def invoke(self, name: str, body: bytes | str = b"", **request: Unpack[RequestOptions]) -> Reply:
+        """Calls a function and returns its reply, whatever the status. Raises an `ApiError` if there is no reply."""
         function, has_qualifier, qualifier = name.partition("@")
         if has_qualifier and not qualifier:
             raise ValueError(f"invalid name {name!r}: expected a version or an alias after @")
-        query = {"method": method, "path": path, "qualifier": qualifier or None}
-        target = with_query(f"{self._function_path(function)}/invoke", query)
+        query, headers = _split_request(**request)
+        target = with_query(f"{self._function_path(function)}/invoke", {**query, "qualifier": qualifier or None})
         with self._transport.open("POST", target, to_bytes(body), headers, timeout=self._transport.timeout) as response:
             return _function_reply(self._transport.read(response))
 
@@ -129,24 +128,23 @@ class Client:
         name: str,
         body: bytes | str = b"",
         *,
-        method: str = "POST",
-        path: str = "/",
-        headers: Mapping[str, str] | None = None,
         idempotency_key: str | None = None,
         delay: Duration | None = None,
         order_key: str | None = None,
         callback_url: str | None = None,
+        **request: Unpack[RequestOptions],
     ) -> str:
         """Queues a call and returns its id. With an `idempotency_key`, the request is safe to repeat."""
         function, at, qualifier = name.partition("@")
-        query = {"function": self._full_name(function) + at + qualifier, "method": method, "path": path}
+        query, headers = _split_request(**request)
+        query["function"] = self._full_name(function) + at + qualifier
         options = {
             "idempotency-key": idempotency_key,
             "x-onrush-delay": duration(delay),
             "x-onrush-order-key": order_key,
             "x-callback-url": callback_url,
         }
-        headers = {**(headers or {}), **{header: value for header, value in options.items() if value is not None}}
+        headers.update({header: value for header, value in options.items() if value is not None})
         accepted = self._transport.request("POST", with_query("/v1/calls", query), to_bytes(body), headers)
         return str(accepted.json()["id"])
 
@@ -171,11 +169,11 @@ class Client:
 
     def status(self, id: str) -> AsyncCall:
         """The state of an asynchronous call."""
-        return from_document(AsyncCall, self._transport.request("GET", f"/v1/calls/{segment(id)}").json())
+        return self._request_call("GET", id)
 
     def cancel(self, id: str) -> AsyncCall:
         """Ends an asynchronous call that waits or runs."""
-        return from_document(AsyncCall, self._transport.request("DELETE", f"/v1/calls/{segment(id)}").json())
+        return self._request_call("DELETE", id)
 
     def logs(self, name: str, *, tail: int | None = None, follow: bool = False) -> Generator[LogLine, None, None]:
         """The last lines that a function wrote on all nodes. With `follow` also new ones, until it is closed."""
@@ -199,12 +197,22 @@ class Client:
         """A store of objects. It needs no setup."""
         return ObjectStore(self._transport, self._full_name(store))
 
+    def _request_call(self, method: str, id: str) -> AsyncCall:
+        return from_document(AsyncCall, self._transport.request(method, f"/v1/calls/{segment(id)}").json())
+
     def _full_name(self, name: str) -> str:
         return name if "." in name else f"{name}.{self.namespace}"
 
     def _function_path(self, name: str) -> str:
         function, _, namespace = self._full_name(name).partition(".")
         return f"/v1/namespaces/{segment(namespace)}/functions/{segment(function)}"
+
+
+def _split_request(
+    method: str = "POST", path: str = "/", headers: Mapping[str, str] | None = None
+) -> tuple[dict[str, str], dict[str, str]]:
+    """The query parameters and the headers that pass `RequestOptions` to the API."""
+    return {"method": method, "path": path}, dict(headers or {})
 
 
 def _function_reply(reply: Reply) -> Reply:

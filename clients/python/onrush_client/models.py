@@ -41,6 +41,15 @@ class FunctionSettings(TypedDict, total=False):
     annotations: dict[str, str]
 
 
+class RequestOptions(TypedDict, total=False):
+    """The request that a function gets; by default `POST /`."""
+
+    method: str
+    path: str
+    """May have a query. The function gets it unchanged, so it must be percent-encoded."""
+    headers: Mapping[str, str] | None
+
+
 @dataclass(frozen=True)
 class Function:
     """A function with the settings of its newest version. `changed_revision` is that of its last change."""
@@ -54,25 +63,14 @@ class Function:
     created_ms: int
     digest: str
     size: int
-    runtime: str
-    timeout: str
-    memory: str
-    concurrency: int | None
-    reuse: int
-    streaming: bool
-    idempotent: bool
-    environment: dict[str, str]
-    secrets: list[str]
-    egress: list[str]
-    stores: list[str]
-    http: bool
-    instance_concurrency: int | None
-    warm: int
-    retries: int | None
-    max_age: str | None
-    on_success: str | None
-    on_failure: str | None
-    annotations: dict[str, str]
+    settings: FunctionSettings
+    """As `deploy` takes them. Those that the function does not set are left out."""
+
+
+def parse_function(document: Mapping[str, Any]) -> Function:
+    """The API has the settings beside the other members."""
+    settings = {name: document[name] for name in FunctionSettings.__annotations__ if document.get(name) is not None}
+    return from_document(Function, {**document, "settings": settings})
 
 
 @dataclass(frozen=True)

@@ -61,7 +61,8 @@ class Functions(unittest.TestCase):
         with connect(os.environ["ONRUSH_TOKEN"], "shop") as shop:
             first = shop.deploy("cart", ECHO, timeout="5s", environment={"A": "ü"})
             self.assertEqual((first.changed, first.not_ready), (True, {}))
-            self.assertEqual((first.function.timeout, first.function.environment), ("5s", {"A": "ü"}))
+            settings = first.function.settings
+            self.assertEqual((settings["timeout"], settings["environment"]), ("5s", {"A": "ü"}))
             self.assertFalse(shop.deploy("cart", ECHO, timeout="5s", environment={"A": "ü"}).changed)
             self.assertEqual(shop.functions(), [client.describe("cart.shop")])
             self.assertNotIn("cart", [function.name for function in client.functions()])
