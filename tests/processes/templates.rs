@@ -90,6 +90,13 @@ async fn a_function_in_c() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_test_of_the_c_template_passes() {
+    let home = tempfile::tempdir().unwrap();
+    run_command(home.path(), &[EXE, "new", "greeter", "--template", "c"]).await.unwrap();
+    run_command(&home.path().join("greeter"), &["./test.sh"]).await.unwrap();
+}
+
 /// Added to the template: failures of all kinds, and an unusual status.
 const FAILURES: &str = r#"
 

@@ -53,7 +53,7 @@ const TEMPLATES: [ProjectTemplate; 10] = [
     ProjectTemplate {
         name: "c",
         setup: "pip install ziglang",
-        files: files!("c": "function.c", "onrush.toml", "README.md", ".gitignore"),
+        files: files!("c": "function.c", "test.sh", "onrush.toml", "README.md", ".gitignore"),
     },
     ProjectTemplate {
         name: "flask",
