@@ -25,6 +25,8 @@ help() {
   bench [list | run ROW... | all | report] [--quick] [--beside FILE]
                     benchmarks against comparable systems; report writes docs/benchmarks.md
                     (--beside: against another build of onrush, in turns)
+  bench save-to-served ONRUSH [TEMPLATE...]
+                    the time from saving a file to the new reply under `onrush up --watch`, for each template
   sim [OPTIONS]     simulate load balancing over 1,000 nodes, compare it with queueing theory and other policies, and
                     write tables and plots into docs/simulation (takes minutes; --effort 10 is a quick version)
   fmt | lint        format the code; check format and lints
@@ -107,8 +109,9 @@ bench() {
       need_packages "to generate load, pin processes to cores and run the compared systems" wrk curl util-linux nginx-light etcd-server nats-server
       exec "$root/tests/bench/run.sh" "$@"
       ;;
+    save-to-served) exec "$root/tests/bench/save-to-served.sh" "${@:2}" ;;
     list | report) exec "$root/tests/bench/run.sh" "$@" ;;
-    *) die "usage: ./x bench [list | run ROW... | all | report] [--quick] [--beside FILE]" ;;
+    *) die "usage: ./x bench [list | run ROW... | all | report | save-to-served ONRUSH] [--quick] [--beside FILE]" ;;
   esac
 }
 

@@ -141,6 +141,7 @@ step "doc tests" cargo test --workspace --doc --locked --no-fail-fast
 step "documentation" document
 step "systemd unit" deploy/check-unit.sh
 step "monitoring files" deploy/monitoring/check.sh "$target/debug/onrush"
+step "OpenAPI document" deploy/check-openapi.sh "$target/debug/onrush"
 step "dashboard" deploy/check-dashboard.sh "$target/debug/onrush"
 step "Python client" deploy/check-python-client.sh "$target/debug/onrush"
 step "demo" deploy/demo.sh --once --binary "$target/debug/onrush"

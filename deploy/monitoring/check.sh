@@ -3,22 +3,22 @@
 #
 #   deploy/monitoring/check.sh [ONRUSH]      ONRUSH: the binary of the node; without it, its metrics are not checked
 #
-# Without promtool, prints `skipped: REASON` and exits with 0.
+# Installs promtool if needed. Without it, prints `skipped: REASON` and exits with 0.
 set -euo pipefail
 
-cd "$(dirname "$0")"
-binary=${1:+$(cd "$OLDPWD" && realpath "$1")}
-readonly binary
+root=$(cd "$(dirname "$0")/../.." && pwd)
+binary=${1:+$(realpath "$1")}
+readonly root binary
+cd "$root/deploy/monitoring"
 
-command -v promtool >/dev/null || { echo "skipped: promtool is not installed (Debian: prometheus)"; exit 0; }
+# shellcheck source=deploy/lib/packages.sh
+source "$root/deploy/lib/packages.sh"
+# shellcheck source=deploy/lib/node.sh
+source "$root/deploy/lib/node.sh"
 
-work=$(mktemp -d)
-node=
-stop() {
-  if [[ -n $node ]]; then kill "$node" 2>/dev/null || true; wait "$node" 2>/dev/null || true; fi
-  rm -rf "$work"
-}
-trap stop EXIT
+# In a subshell, because it exits if it cannot install.
+command -v promtool >/dev/null || (need_packages "to check metrics and alert rules" prometheus) || true
+command -v promtool >/dev/null || skip "promtool is not installed (Debian: prometheus)"
 
 promtool check rules alerts.yml
 promtool test rules alerts_test.yml
@@ -32,16 +32,7 @@ PYTHON
 promtool check rules "$work/dashboard.json"
 
 [[ -n $binary ]] || exit 0
-"$binary" start --insecure --data-dir "$work/data" --gateway 127.0.0.1:0 --api 127.0.0.1:0 --peer 127.0.0.1:0 \
-  >"$work/out" 2>"$work/log" &
-node=$!
-for ((waited = 0; waited < 600; waited++)); do
-  grep -qx ready "$work/out" && break
-  kill -0 "$node" 2>/dev/null || break
-  sleep 0.1
-done
-grep -qx ready "$work/out" || { echo "the node did not start"; cat "$work/log"; exit 1; }
-api=$(sed -n 's/^api //p' "$work/out")
+start_node "$binary" --insecure
 "$binary" deploy hello --wasm ../../examples/prebuilt/hello.wasm --api "$api" >/dev/null
 "$binary" invoke hello --api "$api" >/dev/null
 curl -fsS "$api/metrics" >"$work/metrics"
