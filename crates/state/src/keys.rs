@@ -169,6 +169,8 @@ fn written_response(written: &Written) -> Response<Body> {
     };
     if written.counters.is_empty() {
         *response.status_mut() = StatusCode::NO_CONTENT;
+    } else {
+        set_header(&mut response, header::CONTENT_TYPE, "text/plain");
     }
     set_header(&mut response, header::ETAG, &format!("\"{}\"", written.revision));
     response
