@@ -90,7 +90,7 @@ fn path_schema(name: &str) -> Value {
 
 fn query_schema(name: &str, kind: &str) -> Value {
     match name {
-        "request_id" => uuid(),
+        "request_id" => request_id(),
         "consistency" => stores::consistency(),
         _ => json!({ "type": kind }),
     }
@@ -169,6 +169,11 @@ fn uuid() -> Value {
     json!({ "type": "string", "format": "uuid" })
 }
 
+/// An empty one is the same as none: the node generates it.
+fn request_id() -> Value {
+    json!({ "anyOf": [uuid(), { "const": "" }] })
+}
+
 fn nullable_uuid() -> Value {
     json!({ "type": ["string", "null"], "format": "uuid" })
 }
@@ -201,7 +206,7 @@ fn function_spec() -> Value {
 
 fn alias_schemas() -> Value {
     let target = json!({ "to": { "type": "string", "examples": ["3", "3=90,4=10", "latest"] } });
-    let asked = json!({ "expected_revision": nullable("integer"), "request_id": uuid() });
+    let asked = json!({ "expected_revision": nullable("integer"), "request_id": request_id() });
     let shown = merged(
         &target,
         &json!({
@@ -231,7 +236,7 @@ fn secret_schemas() -> Value {
     let laggards = json!({ "type": "array", "items": text() });
     json!({
         "KeysRotated": object(&["key", "secrets"], json!({ "key": text(), "secrets": number() })),
-        "SetSecret": closed_object(&["value"], json!({ "value": value, "request_id": uuid() })),
+        "SetSecret": closed_object(&["value"], json!({ "value": value, "request_id": request_id() })),
         "Secret": object(&names, shown),
         "SecretSet": object(&["revision", "laggards"], json!({ "revision": number(), "laggards": laggards })),
     })
@@ -247,7 +252,7 @@ fn route() -> Value {
 fn route_schemas() -> Value {
     let names = ["name", "namespace", "path", "methods", "function", "qualifier", "filters", "revision"];
     let shown = merged(&route(), &json!({ "name": label(), "namespace": label(), "revision": number() }));
-    let asked = json!({ "expected_revision": nullable("integer"), "request_id": uuid() });
+    let asked = json!({ "expected_revision": nullable("integer"), "request_id": request_id() });
     let mut used = object(&["use"], json!({ "use": text() }));
     used["additionalProperties"] = true.into();
     let parameter = json!({
@@ -303,7 +308,7 @@ fn schemas() -> Value {
         }),
     );
     let memory = json!({ "memory": { "type": ["string", "integer"] } });
-    let asked = json!({ "expected_revision": nullable("integer"), "request_id": uuid() });
+    let asked = json!({ "expected_revision": nullable("integer"), "request_id": request_id() });
     let names = ["name", "namespace", "version", "runtime", "digest"];
     let functions = json!({
         "Any": {},
@@ -316,9 +321,9 @@ fn schemas() -> Value {
         "Artifact": object(&["digest", "size"], json!({ "digest": digest(), "size": number() })),
         "SetVoters": closed_object(
             &["wanted"],
-            json!({ "wanted": { "type": "integer", "enum": [1, 3, 5, 7] }, "request_id": uuid() }),
+            json!({ "wanted": { "type": "integer", "enum": [1, 3, 5, 7] }, "request_id": request_id() }),
         ),
-        "Upgrade": closed_object(&[], json!({ "hold": flag(), "request_id": uuid() })),
+        "Upgrade": closed_object(&[], json!({ "hold": flag(), "request_id": request_id() })),
         "Deploy": closed_object(&["digest"], merged(&merged(&function_spec(), &memory), &asked)),
         "Deployed": object(&names, deployed),
         "Version": object(&["version", "runtime", "digest"], version),

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{closed_object, flag, label, merged, number, object, reference, text, uuid};
+use super::{closed_object, flag, label, merged, number, object, reference, request_id, text, uuid};
 
 pub(super) fn schemas() -> Value {
     let one_of = |values: &[&str]| json!({ "type": "string", "enum": values });
@@ -29,7 +29,7 @@ pub(super) fn schemas() -> Value {
     });
     let triggers = json!({ "type": "object", "additionalProperties": reference("TriggerSpec") });
     json!({
-        "SetTriggers": closed_object(&["triggers"], json!({ "triggers": triggers, "request_id": uuid() })),
+        "SetTriggers": closed_object(&["triggers"], json!({ "triggers": triggers, "request_id": request_id() })),
         "TriggerSpec": closed_object(&[], spec.clone()),
         "Trigger": object(&["name", "function", "namespace", "kind", "paused"], merged(&spec, &shown)),
     })

@@ -446,7 +446,7 @@ fn the_document_has_formats_for_ids() {
     let document = crate::openapi::document();
     for schema in ["Deploy", "SetAlias", "SetRoute", "SetSecret", "SetTriggers", "SetVoters", "Upgrade"] {
         let id = &document["components"]["schemas"][schema]["properties"]["request_id"];
-        assert_eq!(id["format"], "uuid", "{schema}");
+        assert_eq!(id["anyOf"][0]["format"], "uuid", "{schema}");
     }
 }
 
