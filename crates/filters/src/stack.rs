@@ -271,6 +271,11 @@ impl FilterStack {
         }
     }
 
+    /// Whether the route has `cache` or `coalesce`.
+    pub const fn shares_replies(&self) -> bool {
+        self.sharing.is_some()
+    }
+
     /// Whether a request may share a reply with identical ones.
     pub fn share(&self, asked: &ShareRequest<'_>) -> ShareDecision {
         self.sharing.as_ref().map_or(ShareDecision::Disabled, |plan| plan.share(asked))

@@ -196,6 +196,11 @@ impl MatchedRoute {
         Ok(call_function(gateway, client, call, log).await?)
     }
 
+    /// Whether the route has `cache` or `coalesce`.
+    pub(crate) fn shares_replies(&self) -> bool {
+        self.filters.shares_replies()
+    }
+
     /// Applies the filters that every response passes, errors included.
     pub(crate) fn seal_response(&self, headers: &mut http::HeaderMap) {
         self.filters.seal(&self.reply_context, headers);
