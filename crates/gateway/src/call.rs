@@ -167,10 +167,10 @@ async fn process_call(
     let span = tracing::debug_span!("call", invocation = %id, function = %target.target.function);
     let streaming = target.streaming;
     let invocation = Invocation { id, target: target.target, deadline, attempt: 1, sharing, event: None, request };
-    log.set_reached(Reached::MaybeRan);
     // Other connections read their requests first, so that calls run in a row while their code is in the processor's
     // cache. Under load this saves a tenth of a small call; a single call does not wait.
     tokio::task::yield_now().await;
+    log.set_reached(Reached::MaybeRan);
     let sent_at = log.now_if_timed();
     let outcome = match retry {
         None => deadline.bound(gateway.invoke.invoke(invocation).instrument(span)).await,
