@@ -66,7 +66,17 @@ fn the_build_stage_has_the_compiler_and_the_files_that_cargo_needs() {
     assert!(read_lines("deploy/Dockerfile").iter().any(|line| line.starts_with(image)), "expected {image}...");
     let ignored = read_lines(".dockerignore");
     // Cargo reads the manifests of all members, also of those in `tests`. `onrush new` embeds examples.
-    let inputs = [".cargo/config.toml", "Cargo.lock", "Cargo.toml", "bin", "crates", "examples", "proto", "tests"];
+    let inputs = [
+        ".cargo/config.toml",
+        "Cargo.lock",
+        "Cargo.toml",
+        "bin",
+        "clients/rust",
+        "crates",
+        "examples",
+        "proto",
+        "tests",
+    ];
     for input in inputs {
         assert!(root().join(input).try_exists().unwrap(), "{input}");
         for pattern in &ignored {
