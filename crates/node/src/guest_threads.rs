@@ -36,13 +36,16 @@ impl GuestThreads {
 }
 
 fn build_runtime(name: &str, threads: usize, niceness: i32) -> std::io::Result<Runtime> {
-    Builder::new_multi_thread()
+    let mut builder = Builder::new_multi_thread();
+    // `cargo install --git` does not read `.cargo/config.toml`, which sets this.
+    #[cfg(tokio_unstable)]
+    builder.disable_lifo_slot();
+    builder
         .worker_threads(threads)
         .thread_name(name)
         // The worker's queue decides which call is next, not tokio's scheduler: an admitted call starts before other
         // guests continue.
         .global_queue_interval(1)
-        .disable_lifo_slot()
         .on_thread_start(move || {
             // Linux has a niceness for each thread. If it cannot be changed, guests compete as equals.
             let _refused = rustix::process::setpriority_process(None, niceness).is_err();
