@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use http::HeaderValue;
-use onrush_server::PeerAddress;
+use onrush_server::{PeerAddress, TlsFlag};
 use tokio::sync::Semaphore;
 
 use crate::Config;
@@ -16,7 +16,10 @@ pub(crate) struct ClientConnection {
     pub(crate) address_header: HeaderValue,
     /// The peer is a trusted proxy, so its `forwarded` and `x-forwarded-*` headers are used.
     pub(crate) is_trusted: bool,
+    /// The listener accepts only TLS.
     pub(crate) is_encrypted: bool,
+    /// The client's choice, on a listener that accepts TLS and plain text.
+    pub(crate) tls_flag: Option<TlsFlag>,
     /// Bounds the refusals that are delayed at the same time to half of the HTTP/2 streams, so that the others are
     /// free for further requests.
     pub(crate) delayed_refusals: Semaphore,
@@ -32,7 +35,12 @@ impl ClientConnection {
             address_header: address_header.unwrap_or_else(|_| HeaderValue::from_static("unknown")),
             is_trusted: config.trusts(address),
             is_encrypted,
+            tls_flag: None,
             delayed_refusals: Semaphore::new(max_delayed_refusals),
         }
+    }
+
+    pub(crate) fn uses_tls(&self) -> bool {
+        self.is_encrypted || self.tls_flag.as_ref().is_some_and(TlsFlag::is_set)
     }
 }

@@ -194,8 +194,8 @@ impl Gateway {
         // The listener of a private cluster adds TLS to its connections.
         let is_encrypted =
             matches!(&gateway.functions, ServedFunctions::Cluster(cluster) if cluster.authenticator.is_some());
-        let new_service = |peer| {
-            let client = ClientConnection::new(&gateway.config, peer, is_encrypted);
+        let new_service = |peer, tls_flag| {
+            let client = ClientConnection { tls_flag, ..ClientConnection::new(&gateway.config, peer, is_encrypted) };
             // Requests count references to their connection only, because all threads share the gateway's count.
             let connection = Arc::new((Arc::clone(&gateway), client));
             service_fn(move |request| {
@@ -213,7 +213,7 @@ impl Gateway {
             }
         };
         let summary = tokio::select! {
-            summary = server.serve(new_service, drain, force) => summary,
+            summary = server.serve_with_tls_flag(new_service, drain, force) => summary,
             never = update_routes => match never {},
             never = gateway.call_logger.report_omissions() => match never {},
         };

@@ -104,7 +104,7 @@ pub(crate) fn rewrite_request(
     let request = ForwardedRequest {
         peer: Some(&client.address_header),
         reported_client: client.is_trusted.then_some(client_address),
-        is_encrypted: client.is_encrypted,
+        is_encrypted: client.uses_tls(),
         authority: &authority,
         removed_prefix: function_uri.removed_prefix.as_ref(),
     };

@@ -8,7 +8,7 @@ use tokio::{
     net::{TcpListener, TcpStream},
 };
 
-use crate::Config;
+use crate::{Config, TlsFlag};
 
 /// Number of TCP keep-alive probes without an answer after which the kernel ends a connection.
 const KEEPALIVE_PROBES: u32 = 3;
@@ -57,6 +57,11 @@ pub trait Accept: Send + 'static {
 
     /// Accepts the next connection, with Nagle's algorithm off. Dropping the future loses no connection.
     fn accept(&self) -> impl Future<Output = io::Result<(Self::Io, SocketAddr)>> + Send;
+
+    /// Whether a connection uses TLS. None if the listener does not leave that to its clients.
+    fn tls_flag(_connection: &Self::Io) -> Option<TlsFlag> {
+        None
+    }
 }
 
 impl Accept for TcpListener {

@@ -16,6 +16,7 @@ mod per_ip_limit; // connections per client address
 mod reply_progress; // detects replies that the peer does not read
 mod serve; // accept, drain, force
 mod service; // reports requests to `activity`; adapts tower services
+mod tls_flag; // whether a connection has chosen TLS
 
 pub use self::{
     bind::{Accept, BindError},
@@ -23,4 +24,5 @@ pub use self::{
     open_file_limit::{open_file_limit, raise_open_file_limit},
     serve::{BoundServer, Server, ServerSummary},
     service::{PeerAddress, Unauthenticated, adapt_tower},
+    tls_flag::TlsFlag,
 };

@@ -22,7 +22,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::{error, warn};
 
 use crate::{
-    Accept, BindError, Config, PeerAddress,
+    Accept, BindError, Config, PeerAddress, TlsFlag,
     accept_batch::{AcceptBatch, with_readiness},
     activity::ConnectionActivity,
     bind::listen,
@@ -128,6 +128,25 @@ impl<A: Accept> Server<A> {
         B::Data: Send,
         B::Error: Into<BoxError>,
     {
+        self.serve_with_tls_flag(move |peer, _| new_service(peer), drain, force).await
+    }
+
+    /// As [`serve`](Self::serve), for services that need their connection's [`Accept::tls_flag`].
+    pub async fn serve_with_tls_flag<F, S, B>(
+        self,
+        new_service: F,
+        drain: CancellationToken,
+        force: CancellationToken,
+    ) -> ServerSummary
+    where
+        F: Fn(PeerAddress, Option<TlsFlag>) -> S,
+        S: Service<Request<Incoming>, Response = Response<B>> + Send + 'static,
+        S::Future: Send + 'static,
+        S::Error: Into<BoxError>,
+        B: Body + Send + 'static,
+        B::Data: Send,
+        B::Error: Into<BoxError>,
+    {
         let Self { listener, config, .. } = self;
         let request_tasks = TaskTracker::new();
         let server = Arc::new(ConnectionServer::new(&config, request_tasks.clone()));
@@ -144,7 +163,7 @@ impl<A: Accept> Server<A> {
                 let activity = server.new_activity();
                 let connection = {
                     let server = Arc::clone(&server);
-                    let service = new_service(peer);
+                    let service = new_service(peer, A::tls_flag(&stream));
                     let activity = Arc::clone(&activity);
                     let drain = drain.child_token();
                     async move { server.serve(stream, service, peer, activity, drain).await }
