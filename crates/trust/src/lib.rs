@@ -13,12 +13,14 @@ mod derived_keys; // for other purposes, from the keys that all nodes have
 mod function_secrets; // decrypted for a function's instances
 #[cfg(any(test, feature = "test-util"))]
 pub mod fuzzing;
+mod gateway_certificate; // the operator's own, for browsers
 mod gossip; // encrypted datagrams
 mod join; // credentials of a node that joins, and what it is issued
 mod json_fetcher; // documents of an identity provider
 mod member_keys; // a node's certificates and keys on disk
 mod network; // the network of a node in a private cluster
 mod oidc; // tokens of an identity provider
+mod optional_tls; // TLS and plain text on one port
 mod private_file; // files that only their owner can read
 mod public_tls; // servers that do not belong to the cluster
 mod rate_limit; // of clients
@@ -37,9 +39,11 @@ pub use self::{
     client_network::build_client_network,
     code_seal::CodeSeal,
     function_secrets::{open_function_secrets, open_secret},
+    gateway_certificate::GatewayCertificate,
     join::{IssuedIdentity, JoinCredentials, bind_request_id, is_bound_to},
     network::{BootstrapTokens, CertificateRenewal, PrivateNetwork},
     oidc::{ClaimRule, OidcConfig, OidcIssuer},
+    optional_tls::{OptionalTlsConnection, OptionalTlsListener},
     public_tls::public_tls,
     secret::Secret,
     shared_keys::SharedKeys,

@@ -85,8 +85,20 @@ pub(crate) fn client_server(keys: &MemberKeys) -> Result<ServerConfig, TrustErro
     let config = config.map_err(TrustError::at("TLS"))?.with_no_client_auth();
     let config = config.with_single_cert(certificate_chain(keys), parse_private_key(&keys.key)?);
     let mut config = config.map_err(TrustError::at(what))?;
-    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+    config.alpn_protocols = http_protocols();
     Ok(config)
+}
+
+/// For a gateway with the operator's own certificate.
+pub(crate) fn gateway_server(resolver: Arc<dyn ResolvesServerCert>) -> Result<ServerConfig, TrustError> {
+    let config = ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
+    let mut config = config.map_err(TrustError::at("TLS"))?.with_no_client_auth().with_cert_resolver(resolver);
+    config.alpn_protocols = http_protocols();
+    Ok(config)
+}
+
+fn http_protocols() -> Vec<Vec<u8>> {
+    vec![b"h2".to_vec(), b"http/1.1".to_vec()]
 }
 
 pub(crate) fn root_store(keys: &MemberKeys) -> Result<RootCertStore, TrustError> {

@@ -83,6 +83,12 @@ enum TlsState<T> {
 }
 
 impl<T: AsyncRead + AsyncWrite + Unpin> TlsConnection<T> {
+    /// A connection of a client that is not a node.
+    pub(crate) fn new(io: T, peer: SocketAddr, config: Arc<ServerConfig>) -> Self {
+        let state = TlsState::Handshake(Box::new(TlsAcceptor::from(config).accept(io)));
+        Self { state, peer, number: 0, nodes: Arc::default() }
+    }
+
     fn poll_stream(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Pin<&mut TlsStream<T>>>> {
         if let TlsState::Handshake(handshake) = &mut self.state {
             match ready!(Pin::new(handshake).poll(cx)) {
