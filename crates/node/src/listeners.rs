@@ -2,7 +2,9 @@
 //! not ready until it is.
 
 use anyhow::Context as _;
-use onrush_server::BoundServer;
+use onrush_server::{BoundServer, Server};
+use onrush_trust::{GatewayCertificate, OptionalTlsListener, TlsListener};
+use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -20,10 +22,32 @@ pub(crate) struct Listeners {
 
 /// The listeners for clients, which are served once the node is ready.
 pub(crate) struct ClientListeners {
-    pub(crate) gateway: BoundServer,
-    pub(crate) api: BoundServer,
+    pub(crate) gateway: ClientListener,
+    pub(crate) api: ClientListener,
     /// To be cancelled when the node is ready. Ends the replies that it is not.
     pub(crate) ready: CancellationToken,
+}
+
+/// A listener for clients, by what it accepts.
+pub(crate) enum ClientListener {
+    Plain(BoundServer),
+    Tls(Server<TlsListener<TcpListener>>),
+    OptionalTls(Server<OptionalTlsListener>),
+}
+
+impl ClientListener {
+    fn new(server: BoundServer, base: &NodeBase, certificate: Option<&GatewayCertificate>) -> Self {
+        match (&base.trust, certificate) {
+            (None, None) => Self::Plain(server),
+            (None, Some(certificate)) => {
+                Self::OptionalTls(server.map_listener(|tcp| certificate.wrap_plain_listener(tcp)))
+            }
+            (Some(trust), None) => Self::Tls(server.map_listener(|tcp| trust.wrap_client_listener(tcp))),
+            (Some(trust), Some(certificate)) => {
+                Self::Tls(server.map_listener(|tcp| certificate.wrap_private_listener(trust.wrap_client_listener(tcp))))
+            }
+        }
+    }
 }
 
 impl Listeners {
@@ -49,8 +73,16 @@ impl Listeners {
     /// Serves peers from now on, and tells clients that the node is not ready.
     pub(crate) fn open(self, base: &NodeBase, supervisor: &mut Supervisor) -> anyhow::Result<ClientListeners> {
         let ready = supervisor.stop_of(Stage::Ingress).child_token();
-        let gateway = self.gateway.try_clone()?;
-        let api = self.api.try_clone()?;
+        if let Some(certificate) = base.settings.gateway_certificate.clone() {
+            let reloads = certificate.run(supervisor.stop_of(Stage::Ingress));
+            supervisor.spawn(Stage::Ingress, "gateway certificate", async move {
+                reloads.await;
+                Ok(())
+            });
+        }
+        let certificate = base.settings.gateway_certificate.as_deref();
+        let gateway = ClientListener::new(self.gateway.try_clone()?, base, certificate);
+        let api = ClientListener::new(self.api.try_clone()?, base, None);
         spawn_not_ready("gateway before it is ready", gateway, base, &ready, supervisor);
         spawn_not_ready("api before it is ready", api, base, &ready, supervisor);
         let routes = base.peer_routes.clone();
@@ -62,29 +94,28 @@ impl Listeners {
             }
             None => supervisor.spawn(Stage::Work, "peer listener", peer_server::serve(self.peer, routes, stop)),
         }
-        Ok(ClientListeners { gateway: self.gateway, api: self.api, ready })
+        let gateway = ClientListener::new(self.gateway, base, certificate);
+        let api = ClientListener::new(self.api, base, None);
+        Ok(ClientListeners { gateway, api, ready })
     }
 }
 
 /// Tells the clients of one listener that the node is not ready, until `ready` is cancelled.
 fn spawn_not_ready(
     name: &'static str,
-    listener: BoundServer,
+    listener: ClientListener,
     base: &NodeBase,
     ready: &CancellationToken,
     supervisor: &mut Supervisor,
 ) {
     let health = base.health.clone();
-    let trust = base.trust.clone();
     let ready = ready.clone();
     let stop = supervisor.stop_of(Stage::Ingress);
     supervisor.spawn(Stage::Ingress, name, async move {
-        match trust {
-            Some(trust) => {
-                let listener = listener.map_listener(|listener| trust.wrap_client_listener(listener));
-                not_ready::serve(listener, health, ready).await;
-            }
-            None => not_ready::serve(listener, health, ready).await,
+        match listener {
+            ClientListener::Plain(server) => not_ready::serve(server, health, ready).await,
+            ClientListener::Tls(server) => not_ready::serve(server, health, ready).await,
+            ClientListener::OptionalTls(server) => not_ready::serve(server, health, ready).await,
         }
         // The supervisor takes a task that ends before its stage does for a failure.
         stop.cancelled().await;

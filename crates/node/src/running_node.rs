@@ -31,7 +31,7 @@ use crate::{
     function_data::FunctionData,
     health::Phase,
     key_sync::KeySync,
-    listeners::ClientListeners,
+    listeners::{ClientListener, ClientListeners},
     node_base::NodeBase,
     supervisor::{Stage, Supervisor},
     telemetry,
@@ -176,30 +176,24 @@ impl RunningNode {
         let ClientListeners { gateway: gateway_listener, api: api_listener, ready } = listeners;
         ready.cancel();
         let api = onrush_server::adapt_tower(self.api.router()?);
-        let trust = self.base.trust.clone();
         let drain = supervisor.stop_of(Stage::Ingress);
-        supervisor.spawn(Stage::Ingress, "api listener", async {
+        supervisor.spawn(Stage::Ingress, "api listener", async move {
             let force = CancellationToken::new();
-            match trust {
-                Some(trust) => {
-                    let listener = api_listener.map_listener(|listener| trust.wrap_client_listener(listener));
-                    listener.serve(api, drain, force).await
-                }
-                None => api_listener.serve(api, drain, force).await,
+            match api_listener {
+                ClientListener::Plain(server) => server.serve(api, drain, force).await,
+                ClientListener::Tls(server) => server.serve(api, drain, force).await,
+                ClientListener::OptionalTls(server) => server.serve(api, drain, force).await,
             };
             Ok(())
         });
         if let Some(gateway) = self.gateway.take() {
-            let trust = self.base.trust.clone();
             let drain = supervisor.stop_of(Stage::Ingress);
-            supervisor.spawn(Stage::Ingress, "gateway listener", async {
+            supervisor.spawn(Stage::Ingress, "gateway listener", async move {
                 let force = CancellationToken::new();
-                let summary = match trust {
-                    Some(trust) => {
-                        let listener = gateway_listener.map_listener(|listener| trust.wrap_client_listener(listener));
-                        gateway.serve(listener, drain, force).await
-                    }
-                    None => gateway.serve(gateway_listener, drain, force).await,
+                let summary = match gateway_listener {
+                    ClientListener::Plain(server) => gateway.serve(server, drain, force).await,
+                    ClientListener::Tls(server) => gateway.serve(server, drain, force).await,
+                    ClientListener::OptionalTls(server) => gateway.serve(server, drain, force).await,
                 };
                 info!(?summary, "gateway closed");
                 Ok(())

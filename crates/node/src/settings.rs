@@ -8,7 +8,7 @@ mod variables; // names of environment variables
 use std::{net::SocketAddr, num::NonZeroUsize, path::PathBuf, sync::Arc, time::Duration};
 
 use onrush_process::confine::Isolation;
-use onrush_trust::{OidcConfig, OidcIssuer};
+use onrush_trust::{GatewayCertificate, OidcConfig, OidcIssuer};
 use onrush_types::{Label, Roles};
 use serde::Deserialize;
 
@@ -28,6 +28,10 @@ pub struct RawSettings {
     pub seeds: Option<Vec<String>>,
     /// The address for calls of functions. Default `0.0.0.0:8080`.
     pub gateway: Option<String>,
+    /// A file with a certificate chain in PEM, which the gateway presents to browsers. Needs `tls_key`.
+    pub tls_cert: Option<PathBuf>,
+    /// A file with the private key of `tls_cert` in PEM.
+    pub tls_key: Option<PathBuf>,
     /// The address for gRPC, REST and metrics. Default `0.0.0.0:7070`.
     pub api: Option<String>,
     /// The address for peers, TCP and UDP. Default `0.0.0.0:7071`.
@@ -190,6 +194,8 @@ pub struct Settings {
     pub seeds: Vec<String>,
     /// The address for calls of functions.
     pub gateway: SocketAddr,
+    /// The operator's own certificate for the gateway.
+    pub gateway_certificate: Option<Arc<GatewayCertificate>>,
     /// The address for gRPC, REST and metrics.
     pub api: SocketAddr,
     /// The address for peers.

@@ -63,6 +63,13 @@ pub(crate) struct StartArgs {
     /// Address of the gateway, for calls [default: 0.0.0.0:8080]
     #[arg(long, value_name = "ADDR")]
     pub(crate) gateway: Option<String>,
+    /// Certificate chain in PEM that the gateway presents to browsers, such as certbot's fullchain.pem. Renewed files
+    /// need no restart
+    #[arg(long, value_name = "FILE")]
+    pub(crate) tls_cert: Option<PathBuf>,
+    /// Private key of --tls-cert in PEM, such as certbot's privkey.pem
+    #[arg(long, value_name = "FILE")]
+    pub(crate) tls_key: Option<PathBuf>,
     /// Address of the API: gRPC, REST and metrics [default: 0.0.0.0:7070]
     #[arg(long, value_name = "ADDR")]
     pub(crate) api: Option<String>,

@@ -132,6 +132,7 @@ const COMMANDS: &[&str] = &[
     "onrush cluster upgrade --finalize -o json",
     "onrush cluster rotate-keys -o json",
     "onrush start --data-dir d --insecure --aws-keys f",
+    "onrush start --data-dir d --tls-cert c --tls-key k",
     "onrush token create --aws --keys f -o json",
     "onrush compile-component a b",
 ];

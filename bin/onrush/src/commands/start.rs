@@ -77,6 +77,8 @@ fn settings_from_flags(args: StartArgs) -> RawSettings {
         data_dir: args.data_dir,
         seeds: Some(args.seeds).filter(|seeds| !seeds.is_empty()),
         gateway: args.gateway,
+        tls_cert: args.tls_cert,
+        tls_key: args.tls_key,
         api: args.api,
         peer: args.peer,
         advertise: args.advertise,
@@ -94,12 +96,13 @@ fn settings_from_flags(args: StartArgs) -> RawSettings {
 async fn serve(settings: Settings, log_format: LogFormat) -> Result<(), CliError> {
     let mut signals = SignalHandlers::install()?;
     let scheme = if settings.insecure { "http" } else { "https" };
+    let gateway_scheme = if settings.gateway_certificate.is_some() { "https" } else { scheme };
     let node = tokio::select! {
         node = Node::start(settings) => node?,
         () = signals.wait_for_stop() => return Ok(()),
     };
     let addresses = node.addresses();
-    print_state(format_args!("gateway {scheme}://{}", addresses.gateway));
+    print_state(format_args!("gateway {gateway_scheme}://{}", addresses.gateway));
     print_state(format_args!("api {scheme}://{}", addresses.api));
     print_state(format_args!("peer {}", addresses.peer));
     let stop = CancellationToken::new();

@@ -3,11 +3,12 @@
 use std::{
     fmt::Display,
     net::{IpAddr, SocketAddr},
+    path::PathBuf,
     sync::Arc,
 };
 
 use onrush_process::confine::Isolation;
-use onrush_trust::{OidcIssuer, TrustError};
+use onrush_trust::{GatewayCertificate, OidcIssuer, TrustError};
 use onrush_types::{Label, Roles};
 
 use super::{AccessSettings, RawSettings, Settings, SettingsProblem};
@@ -47,6 +48,7 @@ impl RawSettings {
         let peer = problems.check("--peer", peer);
         let insecure = self.insecure == Some(true);
         let issuer = resolve_issuer(&mut problems, self.access, insecure);
+        let gateway_certificate = resolve_certificate(&mut problems, self.tls_cert, self.tls_key, insecure);
         if self.data_dir.is_none() {
             problems.add("--data-dir", "is required: the directory for all data of this node");
         }
@@ -67,6 +69,7 @@ impl RawSettings {
                 data_dir,
                 seeds: self.seeds.unwrap_or_default(),
                 gateway,
+                gateway_certificate,
                 api,
                 peer,
                 advertise: self.advertise,
@@ -92,6 +95,27 @@ fn resolve_issuer(problems: &mut Problems, access: Option<AccessSettings>, insec
     }
     let issuer = OidcIssuer::new(config);
     issuer.map_err(|TrustError { what, why }| problems.add(what, why)).ok()
+}
+
+fn resolve_certificate(
+    problems: &mut Problems,
+    chain: Option<PathBuf>,
+    key: Option<PathBuf>,
+    insecure: bool,
+) -> Option<Arc<GatewayCertificate>> {
+    match (&chain, &key) {
+        (Some(_), None) => problems.add("--tls-key", "is required with --tls-cert: a file such as privkey.pem"),
+        (None, Some(_)) => problems.add("--tls-cert", "is required with --tls-key: a file such as fullchain.pem"),
+        (Some(_), Some(_)) | (None, None) => {}
+    }
+    let chain = chain?;
+    let certificate = GatewayCertificate::open(chain.clone(), key?);
+    let certificate = certificate.map_err(|TrustError { what, why }| problems.add(what, why)).ok()?;
+    if !insecure && certificate.names().is_empty() {
+        let why = "the certificate has no DNS name (subjectAltName), by which a private cluster would choose it";
+        problems.add("--tls-cert", format_args!("{}: {why}", chain.display()));
+    }
+    Some(certificate)
 }
 
 /// Parses `IP:PORT`, `:PORT` for all addresses, or `localhost:PORT`.

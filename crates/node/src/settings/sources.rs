@@ -21,8 +21,8 @@ impl RawSettings {
 
     /// Reads `ONRUSH_NAME`, `ONRUSH_DATA_DIR`, `ONRUSH_SEEDS` (comma-separated), `ONRUSH_GATEWAY_ADDR`,
     /// `ONRUSH_API_ADDR`, `ONRUSH_PEER_ADDR`, `ONRUSH_ADVERTISE`, `ONRUSH_VOTERS`, `ONRUSH_ROLES`, `ONRUSH_ZONE`,
-    /// `ONRUSH_INSECURE`, `ONRUSH_JOIN_TOKEN`, `ONRUSH_AWS_KEYS`, `ONRUSH_LOG` and `ONRUSH_LOG_FORMAT`. (`ONRUSH_API`
-    /// and `ONRUSH_GATEWAY` without `_ADDR` are settings of the client.)
+    /// `ONRUSH_INSECURE`, `ONRUSH_JOIN_TOKEN`, `ONRUSH_AWS_KEYS`, `ONRUSH_TLS_CERT`, `ONRUSH_TLS_KEY`, `ONRUSH_LOG` and
+    /// `ONRUSH_LOG_FORMAT`. (`ONRUSH_API` and `ONRUSH_GATEWAY` without `_ADDR` are settings of the client.)
     ///
     /// # Errors
     /// A value is not UTF-8, not a valid number or not a boolean.
@@ -61,6 +61,8 @@ impl RawSettings {
             data_dir: text("ONRUSH_DATA_DIR").map(PathBuf::from),
             seeds: text("ONRUSH_SEEDS").map(|list| list.split(',').map(|seed| seed.trim().to_owned()).collect()),
             gateway: text("ONRUSH_GATEWAY_ADDR"),
+            tls_cert: text("ONRUSH_TLS_CERT").map(PathBuf::from),
+            tls_key: text("ONRUSH_TLS_KEY").map(PathBuf::from),
             api: text("ONRUSH_API_ADDR"),
             peer: text("ONRUSH_PEER_ADDR"),
             advertise: text("ONRUSH_ADVERTISE"),
@@ -84,6 +86,8 @@ impl RawSettings {
             data_dir: overrides.data_dir.or(self.data_dir),
             seeds: overrides.seeds.or(self.seeds),
             gateway: overrides.gateway.or(self.gateway),
+            tls_cert: overrides.tls_cert.or(self.tls_cert),
+            tls_key: overrides.tls_key.or(self.tls_key),
             api: overrides.api.or(self.api),
             peer: overrides.peer.or(self.peer),
             advertise: overrides.advertise.or(self.advertise),

@@ -84,6 +84,17 @@ fn the_identity_provider_is_checked() {
 }
 
 #[test]
+fn a_certificate_needs_its_key_and_readable_files() {
+    let chain: RawSettings = toml::from_str("tls-cert = '/missing/fullchain.pem'").unwrap();
+    let variables = [("ONRUSH_TLS_KEY".to_owned(), "/missing/privkey.pem".to_owned())].into();
+    let key = RawSettings::from_variables(&variables).unwrap();
+    assert_eq!(invalid_settings(valid().merge(chain.clone())), ["--tls-key"]);
+    assert_eq!(invalid_settings(valid().merge(key.clone())), ["--tls-cert"]);
+    let problems = valid().merge(chain).merge(key).resolve().unwrap_err();
+    assert!(problems[0].why.starts_with("/missing/fullchain.pem: cannot be read"), "{problems:?}");
+}
+
+#[test]
 fn listen_addresses_have_short_forms() {
     assert_eq!(parse_address(":7").unwrap(), "0.0.0.0:7".parse().unwrap());
     assert_eq!(parse_address("localhost:0").unwrap(), "127.0.0.1:0".parse().unwrap());

@@ -5,7 +5,7 @@ use tracing::warn;
 const PREFIX: &str = "ONRUSH_";
 
 /// The variables that `onrush start` reads.
-pub(super) const NODE_VARIABLES: [&str; 15] = [
+pub(super) const NODE_VARIABLES: [&str; 17] = [
     "ONRUSH_NAME",
     "ONRUSH_DATA_DIR",
     "ONRUSH_SEEDS",
@@ -18,6 +18,8 @@ pub(super) const NODE_VARIABLES: [&str; 15] = [
     "ONRUSH_ZONE",
     "ONRUSH_INSECURE",
     "ONRUSH_AWS_KEYS",
+    "ONRUSH_TLS_CERT",
+    "ONRUSH_TLS_KEY",
     "ONRUSH_JOIN_TOKEN",
     "ONRUSH_LOG",
     "ONRUSH_LOG_FORMAT",
