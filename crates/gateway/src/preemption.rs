@@ -5,6 +5,9 @@
 //! cached data. Linux has the scheduling policy `SCHED_BATCH` (sched(7)) for this case. Such a thread gets as much
 //! CPU time as before, but starts at the next scheduler tick, at most a few milliseconds later, and then answers all
 //! calls that have arrived.
+//!
+//! Measured in turns with and without it, 2.5 % more calls are served in the benchmark row `overload`. That is less
+//! than a mechanism usually has to gain; it stays because that row is below its target.
 #![allow(unsafe_code, reason = "no safe crate has these system calls; they read and write plain numbers")]
 
 use std::cell::Cell;

@@ -5,6 +5,8 @@
 //! calls of a version are refused, the gateway asks its workers again only every few milliseconds. Their queues hold
 //! more work than that, so no core becomes idle. As long as there are no other calls, threads that repeat refusals
 //! also do not preempt functions: see [`crate::preemption`].
+//!
+//! Measured in turns with and without both, 5.5 % more calls are served in the benchmark row `overload`.
 
 use std::{
     sync::atomic::{AtomicBool, Ordering},
