@@ -131,14 +131,14 @@ fn serve_peers(
         .add_service(raft)
         .add_service(catalog)
         .add_service(artifacts.into_server())
+        .add_service(WorkerService::new(cached_worker.clone(), load_source(worker), cluster, me).into_server())
         .add_service(ControlService::server(local_control.clone(), cluster, me))
         .add_service(StoresService::server(node.data.group_host.clone(), cluster, me));
     if let Some(code) = share_compiled_code(base, context, &node.runtimes) {
         routes = routes.add_service(CompiledCodeService::server(code, cluster, me));
     }
-    let calls = WorkerService::new(cached_worker.clone(), load_source(worker), cluster, me).into_server();
     let consensus = Arc::clone(consensus);
-    base.peer_routes.replace(routes, calls, context.catalog.clone(), move |node| consensus.is_voter(node));
+    base.peer_routes.replace(routes, context.catalog.clone(), move |node| consensus.is_voter(node));
 }
 
 /// Starts the tasks that inform operators or replace their work: monitoring and, except with `--insecure`, the renewal

@@ -15,7 +15,7 @@ use http::{Request, Response};
 use onrush_catalog::Catalog;
 use onrush_proto::{
     peers::{AuthenticatedPeer, removed_status},
-    worker::{MULTIPLEX_PATH, StreamPolicy, WorkerServer},
+    worker::{MULTIPLEX_PATH, StreamPolicy},
 };
 use onrush_server::{Accept, PeerAddress, Server, adapt_tower};
 use onrush_trust::PrivateNetwork;
@@ -31,27 +31,18 @@ const JOIN_SERVICE: &str = "/onrush.internal.v1.Join/";
 
 const RAFT_SERVICE: &str = "/onrush.internal.v1.Raft/";
 
-const WORKER_SERVICE: &str = "/onrush.internal.v1.Worker/";
-
 /// The timeout of requests without a certificate. Longer than the cluster takes to agree on a new node.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The routes of the peer listener. Cheap to clone; all clones share the routes.
 #[derive(Clone)]
 pub(crate) struct PeerRoutes {
-    services: Arc<ArcSwap<PeerServices>>,
+    routes: Arc<ArcSwap<Router>>,
     /// None with `--insecure`.
     trust: Option<Arc<PrivateNetwork>>,
     members: Arc<OnceLock<ClusterMembers>>,
     /// Cancelled when the listener drains. In an `Arc`, because cloning a token takes a lock.
     drain: Arc<CancellationToken>,
-}
-
-struct PeerServices {
-    router: Router,
-    /// Forwarded calls skip the router, which allocates path parameters and a clone of the route for each request.
-    /// None until the node belongs to a cluster.
-    worker: Option<WorkerServer>,
 }
 
 /// Finds out which nodes belong to the cluster.
@@ -62,26 +53,20 @@ struct ClusterMembers {
 
 impl PeerRoutes {
     pub(crate) fn new(routes: Routes, trust: Option<Arc<PrivateNetwork>>) -> Self {
-        let services = PeerServices { router: routes.into_axum_router(), worker: None };
-        Self {
-            services: Arc::new(ArcSwap::from_pointee(services)),
-            trust,
-            members: Arc::default(),
-            drain: Arc::default(),
-        }
+        let routes = Arc::new(ArcSwap::from_pointee(routes.into_axum_router()));
+        Self { routes, trust, members: Arc::default(), drain: Arc::default() }
     }
 
     /// Replaces the routes once the node belongs to a cluster, and refuses nodes that the catalog lists as removed.
     pub(crate) fn replace(
         &self,
         routes: Routes,
-        worker: WorkerServer,
         catalog: watch::Receiver<Arc<Catalog>>,
         is_voter: impl Fn(NodeId) -> bool + Send + Sync + 'static,
     ) {
         // A node has one catalog; a second call does not change it.
         let _first = self.members.set(ClusterMembers { catalog, is_voter: Box::new(is_voter) }).is_ok();
-        self.services.store(Arc::new(PeerServices { router: routes.into_axum_router(), worker: Some(worker) }));
+        self.routes.store(Arc::new(routes.into_axum_router()));
     }
 
     /// Authenticates a request and adds its [`Sender`]. The certificate of a removed node is not accepted any more.
@@ -139,14 +124,7 @@ impl Service<Request<hyper::body::Incoming>> for PeerRoutes {
             let policy = self.build_stream_policy(request.extensions().get::<AuthenticatedPeer>().copied());
             request.extensions_mut().insert(policy);
         }
-        let services = self.services.load();
-        if let Some(worker) = &services.worker
-            && request.uri().path().starts_with(WORKER_SERVICE)
-        {
-            let reply = worker.clone().call(request);
-            return Box::pin(async move { reply.await.map(|response| response.map(axum::body::Body::new)) });
-        }
-        let mut routes = services.router.clone();
+        let mut routes = Router::clone(&self.routes.load());
         let is_unauthenticated = self.trust.is_some() && request.uri().path().starts_with(JOIN_SERVICE);
         let reply = async move { routes.call(request.map(axum::body::Body::new)).await };
         if !is_unauthenticated {

@@ -18,7 +18,7 @@ use std::time::Duration;
 pub use self::{
     multiplex::{MULTIPLEX_PATH, StreamPolicy},
     remote::RemoteNode,
-    serve::{WorkerServer, WorkerService},
+    serve::WorkerService,
 };
 
 /// Bodies up to this size are sent in one message with their head. Larger ones and those of unknown length are

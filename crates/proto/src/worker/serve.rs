@@ -35,9 +35,6 @@ pub struct WorkerService {
     me: NodeId,
 }
 
-/// A [`WorkerService`] as a tower service for HTTP requests.
-pub type WorkerServer = worker_server::WorkerServer<WorkerService>;
-
 impl WorkerService {
     /// A service for this worker and its load reports.
     pub fn new(invoke: Arc<dyn Invoke>, load: LoadSource, cluster: ClusterId, me: NodeId) -> Self {
@@ -45,7 +42,7 @@ impl WorkerService {
     }
 
     /// The gRPC service, with its message limits.
-    pub fn into_server(self) -> WorkerServer {
+    pub fn into_server(self) -> worker_server::WorkerServer<Self> {
         worker_server::WorkerServer::new(self)
             .max_decoding_message_size(MESSAGE_LIMIT)
             .max_encoding_message_size(MESSAGE_LIMIT)
