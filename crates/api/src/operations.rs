@@ -11,6 +11,7 @@ mod backup;
 mod call;
 mod cluster;
 mod deploy;
+mod idle_limit; // ends uploads that stall
 mod logs;
 mod releases;
 mod routes;

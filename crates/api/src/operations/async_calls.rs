@@ -9,7 +9,7 @@ use onrush_calls::{
 };
 use onrush_types::{Code, FunctionName, FunctionRef, InvocationId, Label, Permission};
 
-use super::{CallRequest, call::build_request, stores::limit_idle};
+use super::{CallRequest, call::build_request, idle_limit::limit_idle};
 use crate::{
     Api, ApiError,
     audit::{self, AuditedChange},

@@ -4,14 +4,13 @@
 use std::{sync::Arc, time::Duration};
 
 use http::{Method, Request, Response};
-use http_body_util::{BodyExt as _, StreamBody};
-use onrush_invoke::{Body, BodyError};
+use onrush_invoke::Body;
 use onrush_kv::{Change, Consistency, Entry, Key, KeyPage, KeyRange, StoreUsage, Write, Written};
 use onrush_state::{StateAccess, StoreScope, answer, read_value};
 use onrush_types::{Code, DEFAULT_NAMESPACE, Label, Permission, StoreName};
 use tokio::time::timeout;
 
-use super::acquire_permit;
+use super::{acquire_permit, idle_limit::limit_idle};
 use crate::{
     Api, ApiError,
     audit::{self, AuditedChange},
@@ -161,18 +160,4 @@ async fn receive_value(request: Request<Body>) -> Result<Request<Body>, ApiError
     let value =
         value.map_err(|_| ApiError::bad_request(format!("the value was not complete within {VALUE_TIMEOUT:?}")))??;
     Ok(Request::from_parts(head, Body::whole(value)))
-}
-
-/// The body of an upload, which fails if it stalls.
-pub(super) fn limit_idle(body: Body, idle: Duration) -> Body {
-    let frames = futures::stream::unfold(Some(body), move |body| async move {
-        let mut body = body?;
-        let frame = match timeout(idle, body.frame()).await {
-            Ok(frame) => frame?,
-            Err(_) => Err(BodyError::new(Code::BadRequest, format!("the upload stalled for {idle:?}"))),
-        };
-        let rest = frame.is_ok().then_some(body);
-        Some((frame, rest))
-    });
-    Body::stream(StreamBody::new(frames))
 }

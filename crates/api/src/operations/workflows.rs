@@ -8,7 +8,7 @@ use onrush_invoke::Body;
 use onrush_types::{Code, InvocationId, Label, Permission, WorkflowName, WorkflowSpec};
 use onrush_workflows::{NewRun, NewSignal, Run, RunPage};
 
-use super::stores::limit_idle;
+use super::idle_limit::limit_idle;
 use crate::{
     Api, ApiError,
     audit::{self, AuditedChange},
