@@ -32,7 +32,7 @@ help() {
   fmt | lint        format the code; check format and lints
   guests [NAME...]  build the example functions from source into examples/prebuilt
   release [--binary FILE] [--out DIR] [--fast]
-                    make a tarball, a .deb and a wheel from the release binary, in target/dist (--fast: compress less)
+                    build a static binary, and make a tarball, a .deb and a wheel in target/dist (--fast: compress less)
   release --check   install and run each of them on a clean Debian, in containers
   setup             install missing tools and packages
   chaos [seeds | nodes | compose | service | upgrade]
@@ -91,7 +91,10 @@ setup_guests() {
 demo() { setup_host; need_packages "to call functions" curl ca-certificates; exec "$root/deploy/demo.sh" "$@"; }
 fmt() { setup_lints; cargo fmt --all; }
 guests() { setup_host; setup_guests; "$root/examples/build.sh" "$@"; }
-release() { exec "$root/deploy/release.sh" "$@"; }
+release() {
+  [[ " $* " =~ \ (--binary|--check|--help|-h)\  ]] || setup_host
+  exec "$root/deploy/release.sh" "$@"
+}
 
 lint() {
   setup_host

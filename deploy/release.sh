@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Makes a tarball, a Debian package and a wheel from a binary, with their checksums. Run by `./x release`.
 #
-#   deploy/release.sh [--binary FILE] [--out DIR] [--fast]     default: the release binary, into target/dist
+#   deploy/release.sh [--binary FILE] [--out DIR] [--fast]     default: builds a static binary; into target/dist
 #   deploy/release.sh --check [--out DIR]                      installs and runs what is in DIR (check-release.sh)
 #
 # --fast compresses less. With both --binary and --check, the packages are made and then checked.
@@ -32,6 +32,18 @@ while (($#)); do
   esac
   shift
 done
+
+# Links all libraries into the binary, so that it runs on systems with any C library. Only the last crate gets the
+# flags, so the others are shared with `cargo build --release`.
+build_static_binary() {
+  local libraries=$target/static-libraries
+  mkdir -p "$libraries"
+  # RocksDB's bindings ask for the shared libstdc++. The linker takes what it finds in the first directory.
+  ln -sf "$(g++ -print-file-name=libstdc++.a)" "$libraries"
+  say "building a static binary"
+  (cd "$root" && cargo rustc --release --locked -p onrush --bin onrush -- -C target-feature=+crt-static -L "$libraries")
+  binary=$target/release/onrush
+}
 
 # Writes the scripts for bash, zsh and fish, if the binary has them.
 make_completions() {
@@ -66,6 +78,7 @@ make_tarball() {
 
 # The packages, with versions, that have the symbols which the binary needs.
 library_dependencies() {
+  [[ $(readelf --dynamic "$work/onrush") == *NEEDED* ]] || return 0
   mkdir "$work/debian"
   # dpkg-shlibdeps works only in a source package.
   touch "$work/debian/control"
@@ -98,7 +111,7 @@ Version: $deb_version
 Architecture: $architecture
 Maintainer: ${ONRUSH_MAINTAINER:-Onrush project}
 Installed-Size: $size
-Depends: $libraries, passwd
+Depends: ${libraries:+$libraries, }passwd
 Recommends: bubblewrap, ca-certificates
 Section: net
 Priority: optional
@@ -112,9 +125,8 @@ TEXT
 }
 
 make_packages() {
-  binary=${binary:-$target/release/onrush}
-  [[ -f $binary && -x $binary ]] ||
-    die "$binary is not an executable: run 'cargo build --release --locked -p onrush', or pass --binary FILE"
+  [[ -n $binary ]] || build_static_binary
+  [[ -f $binary && -x $binary ]] || die "$binary is not an executable: without --binary, one is built"
   need_packages "to make packages" binutils dpkg-dev python3
   work=$(mktemp -d)
   trap 'rm -rf "$work"' EXIT

@@ -18,6 +18,8 @@ mod output; // tables, JSON, notes
 mod package; // zip files of programs
 mod progress; // progress of uploads and deploys
 mod similar_name; // "did you mean ...?"
+#[cfg(target_env = "gnu")]
+mod static_resolver; // name resolution without shared libraries
 mod temporary_file; // files that appear under their name once they are complete
 
 use std::process::ExitCode;
@@ -39,6 +41,10 @@ fn main() -> ExitCode {
     // 2 MiB (measured: half of the time of the thread that serves sockets), and an idle node would need a third more
     // memory. If the kernel refuses to disable them, the node is slower, but works.
     let _refused = rustix::thread::disable_transparent_huge_pages(true).is_err();
+    #[cfg(target_env = "gnu")]
+    if cfg!(target_feature = "crt-static") {
+        static_resolver::use_built_in_services();
+    }
     let cli = args::parse_command_line();
     let format = cli.format();
     match commands::run(cli) {
