@@ -213,7 +213,8 @@ impl BlobDir {
     fn create_shard(&self, shard: &Path) -> io::Result<()> {
         let _shards = self.shard_lock.lock().unwrap_or_else(PoisonError::into_inner);
         match fs::create_dir(shard) {
-            Ok(()) => sync_dir(&self.root),
+            // A directory that exists counts as synced, so the next write has to create it again.
+            Ok(()) => sync_dir(&self.root).inspect_err(|_| drop(fs::remove_dir(shard))),
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
             Err(error) => Err(error),
         }
