@@ -15,7 +15,11 @@ use self::{
     call_record::{CallRecord, CallSink},
     failure_log::{CallFailure, FailureLog, INTERVAL},
 };
-use crate::{Config, client_address::resolve_client_address, client_connection::ClientConnection};
+use crate::{
+    Config,
+    client_address::resolve_client_address,
+    client_connection::{ClientConnection, RequestRecorders},
+};
 
 mod access_log; // writes lines in the background
 pub(crate) mod call_record; // a call that has ended, as text or JSON (pure)
@@ -87,7 +91,7 @@ impl CallLogger {
 /// What the logs say about one call. Dropped, and then recorded, after the last byte of the reply, or when the client
 /// disconnects.
 pub(crate) struct CallLogEntry {
-    logger: Arc<CallLogger>,
+    recorders: Arc<RequestRecorders>,
     id: InvocationId,
     started: Instant,
     client: IpAddr,
@@ -113,7 +117,6 @@ pub(crate) struct CallLogEntry {
 impl CallLogEntry {
     /// Boxed, because the entry moves with the response through every layer of the server.
     pub(crate) fn start(
-        logger: &Arc<CallLogger>,
         config: &Config,
         client: &ClientConnection,
         id: InvocationId,
@@ -121,7 +124,7 @@ impl CallLogEntry {
         parts: &Parts,
     ) -> Box<Self> {
         Box::new(Self {
-            logger: Arc::clone(logger),
+            recorders: Arc::clone(&client.recorders),
             id,
             started,
             client: resolve_client_address(config, client, &parts.headers),
@@ -178,7 +181,7 @@ impl CallLogEntry {
 
     /// The time, if the client or a record needs the phases of this call. Other calls do not read the clock for them.
     pub(crate) fn now_if_timed(&self) -> Option<Instant> {
-        (self.wants_timing || self.logger.records_calls()).then(Instant::now)
+        (self.wants_timing || self.recorders.logger.records_calls()).then(Instant::now)
     }
 
     /// A worker has answered, or failed to. The filters had admitted the request at `admitted_at`, and it was sent at
@@ -236,7 +239,7 @@ impl CallLogEntry {
 
     fn log_failure(&self, event: &'static str, reason: &str, is_platform_fault: bool) {
         let failure = CallFailure { event, reason, reached: self.reached, is_platform_fault };
-        self.logger.failures.log(&failure, || self.to_record());
+        self.recorders.logger.failures.log(&failure, || self.to_record());
     }
 
     fn to_record(&self) -> CallRecord<'_> {
@@ -286,16 +289,16 @@ impl Drop for CallLogEntry {
             self.log_failure("call cancelled", "the connection was closed before the reply was complete", false);
         }
         // Requests for unknown paths and for objects have no function.
-        if let (Some(stats), Some(function)) = (&self.logger.stats, &self.function) {
+        if let (Some(stats), Some(function)) = (&self.recorders.logger.stats, &self.function) {
             let duration = self.time_to_head.unwrap_or_else(|| self.started.elapsed());
             stats.record(Some(function), self.outcome(), duration);
         }
-        if self.logger.records_calls() {
+        if self.recorders.logger.records_calls() {
             let record = self.to_record();
-            if let Some(access_log) = &self.logger.access_log {
+            if let Some(access_log) = &self.recorders.logger.access_log {
                 access_log.record(&record);
             }
-            for sink in &self.logger.sinks {
+            for sink in &self.recorders.logger.sinks {
                 sink.record(&record);
             }
         }

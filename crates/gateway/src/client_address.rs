@@ -66,7 +66,7 @@ mod tests {
     fn resolve(peer: &str, headers: &[(&str, &str)]) -> String {
         let config = Config { trusted_proxies: vec!["10.0.0.0/8".parse().unwrap()], ..Config::default() };
         let address: IpAddr = peer.parse().unwrap();
-        let client = ClientConnection::new(&config, PeerAddress(SocketAddr::new(address, 1)), false);
+        let client = ClientConnection::without_gateway(&config, PeerAddress(SocketAddr::new(address, 1)));
         let mut map = HeaderMap::new();
         for (name, value) in headers {
             map.append(HeaderName::from_bytes(name.as_bytes()).unwrap(), value.parse().unwrap());

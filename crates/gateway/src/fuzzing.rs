@@ -51,7 +51,7 @@ pub fn check_request(bytes: &[u8]) {
     let (parts, ()) = request.into_parts();
     let config = Config { trusted_proxies: vec!["10.0.0.0/8".parse().expect("a network")], ..Config::default() };
     for address in [[192, 0, 2, 7], [10, 0, 0, 1]].map(IpAddr::from) {
-        let client = ClientConnection::new(&config, PeerAddress(SocketAddr::new(address, 1)), false);
+        let client = ClientConnection::without_gateway(&config, PeerAddress(SocketAddr::new(address, 1)));
         let resolved = resolve_client_address(&config, &client, &parts.headers);
         assert!(client.is_trusted || resolved == address, "an untrusted client has set its address");
         headers::client_timeout(&parts.headers).ok();

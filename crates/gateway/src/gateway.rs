@@ -16,9 +16,17 @@ use tokio::sync::watch;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
-    CallSink, Config, HealthCheck, call_log::CallLogger, client_connection::ClientConnection, error::GatewayMode,
-    metrics::GatewayMetrics, refusal_cache::RefusalCache, refusal_shaper::RefusalShaper, request_body::ReadBudget,
-    route_updates::RouteUpdates, stack::answer_request, target::ResolvedTarget,
+    CallSink, Config, HealthCheck,
+    call_log::CallLogger,
+    client_connection::{ClientConnection, RequestRecorders},
+    error::GatewayMode,
+    metrics::GatewayMetrics,
+    refusal_cache::RefusalCache,
+    refusal_shaper::RefusalShaper,
+    request_body::ReadBudget,
+    route_updates::RouteUpdates,
+    stack::answer_request,
+    target::ResolvedTarget,
 };
 
 /// What the gateway of a node uses.
@@ -195,7 +203,10 @@ impl Gateway {
         let is_encrypted =
             matches!(&gateway.functions, ServedFunctions::Cluster(cluster) if cluster.authenticator.is_some());
         let new_service = |peer, tls_flag| {
-            let client = ClientConnection { tls_flag, ..ClientConnection::new(&gateway.config, peer, is_encrypted) };
+            let recorders =
+                RequestRecorders { logger: Arc::clone(&gateway.call_logger), metrics: Arc::clone(&gateway.metrics) };
+            let client =
+                ClientConnection { tls_flag, ..ClientConnection::new(&gateway.config, peer, is_encrypted, recorders) };
             // Requests count references to their connection only, because all threads share the gateway's count.
             let connection = Arc::new((Arc::clone(&gateway), client));
             service_fn(move |request| {

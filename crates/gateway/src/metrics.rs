@@ -7,6 +7,8 @@ use metrics::{Counter, Gauge, Histogram};
 use onrush_filters::ConcurrencyPermit;
 use tokio::time::Instant;
 
+use crate::client_connection::RequestRecorders;
+
 /// Requests by the status class of their response: `1xx` to `5xx`, or `cancelled` if the client disconnected before.
 const REQUESTS: &str = "onrush_gateway_requests_total";
 /// Seconds from a request's head to the last byte of its reply.
@@ -41,11 +43,6 @@ impl GatewayMetrics {
             in_flight: metrics::gauge!(IN_FLIGHT),
         })
     }
-
-    pub(crate) fn start_request(self: &Arc<Self>, started: Instant) -> InFlightRequest {
-        self.in_flight.increment(1);
-        InFlightRequest { metrics: Arc::clone(self), started, class: 0, permit: None }
-    }
 }
 
 /// Counts a refusal. The handle is looked up each time, because the names of the filters are not known in advance.
@@ -55,7 +52,7 @@ pub(crate) fn count_refusal(filter: &'static str) {
 
 /// One request; its metrics are recorded when it is dropped.
 pub(crate) struct InFlightRequest {
-    metrics: Arc<GatewayMetrics>,
+    recorders: Arc<RequestRecorders>,
     started: Instant,
     class: usize,
     /// The permit of the route's `concurrency-limit`.
@@ -63,6 +60,11 @@ pub(crate) struct InFlightRequest {
 }
 
 impl InFlightRequest {
+    pub(crate) fn start(recorders: &Arc<RequestRecorders>, started: Instant) -> Self {
+        recorders.metrics.in_flight.increment(1);
+        Self { recorders: Arc::clone(recorders), started, class: 0, permit: None }
+    }
+
     pub(crate) fn set_status(&mut self, status: StatusCode) {
         self.class = usize::from(status.as_u16() / 100).min(CLASSES.len() - 1);
     }
@@ -70,8 +72,9 @@ impl InFlightRequest {
 
 impl Drop for InFlightRequest {
     fn drop(&mut self) {
-        self.metrics.in_flight.decrement(1);
-        self.metrics.duration.record(self.started.elapsed());
-        self.metrics.requests_by_class[self.class].increment(1);
+        let metrics = &self.recorders.metrics;
+        metrics.in_flight.decrement(1);
+        metrics.duration.record(self.started.elapsed());
+        metrics.requests_by_class[self.class].increment(1);
     }
 }

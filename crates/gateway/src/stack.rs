@@ -184,8 +184,8 @@ pub(crate) fn start_request(
 ) -> (InFlightRequest, Box<CallLogEntry>) {
     let started = Instant::now();
     let id = new_invocation_id();
-    let log = CallLogEntry::start(&gateway.call_logger, &gateway.config, client, id, started, parts);
-    (gateway.metrics.start_request(started), log)
+    let log = CallLogEntry::start(&gateway.config, client, id, started, parts);
+    (InFlightRequest::start(&client.recorders, started), log)
 }
 
 /// Logs an error and creates its response.

@@ -5,7 +5,7 @@ use super::*;
 /// What the function gets for a request from a client, or from a trusted proxy that reports its client's address.
 fn rewrite(request: http::request::Builder, reported: Option<IpAddr>) -> Result<Parts, InvokeError> {
     let peer = onrush_server::PeerAddress("192.0.2.7:1".parse().unwrap());
-    let client = ClientConnection::new(&crate::Config::default(), peer, false);
+    let client = ClientConnection::without_gateway(&crate::Config::default(), peer);
     let client = ClientConnection { is_trusted: reported.is_some(), ..client };
     let (mut parts, ()) = request.body(()).unwrap().into_parts();
     let uri = FunctionUri::new(PathAndQuery::from_static("/in?q"));
