@@ -4,6 +4,7 @@ use std::{net::IpAddr, sync::Arc};
 
 use http::HeaderValue;
 use onrush_server::{PeerAddress, TlsFlag};
+use onrush_types::Label;
 use tokio::sync::Semaphore;
 
 use crate::{Config, call_log::CallLogger, metrics::GatewayMetrics};
@@ -23,6 +24,8 @@ pub(crate) struct ClientConnection {
     /// free for further requests.
     pub(crate) delayed_refusals: Semaphore,
     pub(crate) recorders: Arc<RequestRecorders>,
+    /// One copy per connection, because each call by name clones it several times.
+    pub(crate) default_namespace: Label,
 }
 
 /// The gateway's logs and metrics, behind a reference count of one connection. Requests clone this one, because all
@@ -50,6 +53,7 @@ impl ClientConnection {
             tls_flag: None,
             delayed_refusals: Semaphore::new(max_delayed_refusals),
             recorders: Arc::new(recorders),
+            default_namespace: Label::default_namespace(),
         }
     }
 

@@ -70,7 +70,7 @@ pub(crate) async fn answer_request(
         ServedFunctions::Cluster(cluster) => match parts.uri.path() {
             "/healthz" => return health_response(cluster.health.live(), "ok"),
             "/readyz" => return health_response(gateway.check_readiness(cluster), "ready"),
-            _ => match find_named_function(cluster, &mut parts) {
+            _ => match find_named_function(cluster, client, &mut parts) {
                 Some(function) => function,
                 // Boxed, so that other requests do not enlarge the future of calls by name.
                 None => return box_future(|| answer_other_path(gateway, cluster, client, parts, body)).await,
@@ -200,12 +200,16 @@ pub(crate) fn failure_response(gateway: &Gateway, error: &InvokeError, log: &mut
 }
 
 /// Resolves a path such as `/function/NAME/...` in the local catalog; `None` for other paths.
-fn find_named_function(cluster: &ClusterContext, parts: &mut Parts) -> Option<Result<NamedFunction, InvokeError>> {
+fn find_named_function(
+    cluster: &ClusterContext,
+    client: &ClientConnection,
+    parts: &mut Parts,
+) -> Option<Result<NamedFunction, InvokeError>> {
     let Parts { uri, headers, .. } = parts;
     let path = uri.path_and_query().map_or("/", PathAndQuery::as_str);
     let path = FunctionPath::parse(path)?;
     let mut resolve = || {
-        let reference = parse_reference(&path.reference, &cluster.default_namespace)?;
+        let reference = parse_reference(&path.reference, &client.default_namespace)?;
         // First, so that unauthorized clients do not learn which functions exist.
         check_permission(cluster, headers, &reference.function.namespace)?;
         remove_token(cluster, headers);

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use onrush_catalog::{Catalog, FunctionVersion};
 use onrush_invoke::{CallTarget, InvokeError};
 use onrush_seams::{Entropy, OsEntropy};
-use onrush_types::{Code, Digest, FunctionRef, FunctionSpec, Label, Limits, Qualifier, RuntimeKind};
+use onrush_types::{Code, Digest, FunctionName, FunctionRef, FunctionSpec, Label, Limits, Qualifier, RuntimeKind};
 
 /// The version for a call, with the properties that the gateway needs.
 #[derive(Debug, Clone)]
@@ -50,16 +50,18 @@ pub(crate) fn resolve_target(catalog: &Catalog, reference: &FunctionRef) -> Resu
         return Err(InvokeError::refused(refusal.code, refusal.why));
     }
     let version = function.resolve(&reference.qualifier, || OsEntropy.next_u64());
-    let mut resolved = version.map(from_version).ok_or_else(|| not_found(catalog, reference))?;
+    let version = version.ok_or_else(|| not_found(catalog, reference))?;
+    // The name is cloned from the request, because all cores share the reference counts of the catalog's copy.
+    let mut resolved = from_version(reference.function.clone(), version);
     // Only a call that does not name a version may run an earlier one on a node where the newest is not ready.
     resolved.target.fallback.earlier_version = function.follows_newest(&reference.qualifier);
     Ok(resolved)
 }
 
-fn from_version(version: &Arc<FunctionVersion>) -> ResolvedTarget {
+fn from_version(function: FunctionName, version: &Arc<FunctionVersion>) -> ResolvedTarget {
     // The revision is that of the version and not of the whole catalog, so that a worker does not wait for unrelated
     // changes.
-    let target = CallTarget::new(version.function.clone(), version.number, version.revision);
+    let target = CallTarget::new(function, version.number, version.revision);
     let resolved = ResolvedTarget::new(target, &version.spec.limits);
     let FunctionSpec { runtime, idempotent, artifact, process, .. } = &version.spec;
     let accepts_upgrades = *runtime == RuntimeKind::Process && process.http;

@@ -4,6 +4,8 @@ use std::{fmt, str::FromStr, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 
+use crate::DEFAULT_NAMESPACE;
+
 /// A DNS label (RFC 1123, section 2.1): 1 to 63 of `a-z`, `0-9` and `-`, with no `-` at either end.
 #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
@@ -21,6 +23,11 @@ pub enum LabelError {
 }
 
 impl Label {
+    /// [`DEFAULT_NAMESPACE`] in a new allocation, so with a reference count of its own.
+    pub fn default_namespace() -> Self {
+        Self(DEFAULT_NAMESPACE.into())
+    }
+
     /// The label as text.
     pub fn as_str(&self) -> &str {
         &self.0
@@ -71,6 +78,11 @@ impl fmt::Debug for Label {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_default_namespace_is_a_valid_label() {
+        assert_eq!(Label::default_namespace(), DEFAULT_NAMESPACE.parse::<Label>().unwrap());
+    }
 
     #[test]
     fn labels_are_dns_labels() {
