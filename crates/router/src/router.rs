@@ -1,11 +1,7 @@
 //! The path of a call through the router: choose a node, send the call, and retry on another node where that is
 //! allowed.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, atomic::AtomicU32},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use arc_swap::{ArcSwap, Guard};
 use onrush_catalog::Catalog;
@@ -27,7 +23,7 @@ use crate::{
     node_handle::NodeHandle,
     policy::{LatencyModel, PolicyParams},
     replay_body::ReplayRequest,
-    retry_budget::RetryBudget,
+    retry_budget::{RetryBudget, SuccessCount},
 };
 
 mod choose_node; // candidates, probes and the policy's choice
@@ -103,8 +99,7 @@ pub struct Router {
     model: LatencyModel,
     started_at: Instant,
     retry_budget: Mutex<RetryBudget>,
-    /// Successful calls since the retry budget was last used.
-    successes: AtomicU32,
+    successes: SuccessCount,
     /// Wakes the readmission of ejected nodes.
     node_ejected: Notify,
     metrics: RouterMetrics,
@@ -120,6 +115,7 @@ impl Router {
             let node = NodeHandle::new(parts.me, invoke, None, 0.0);
             LocalNode { node, load }
         });
+        let retry_budget = RetryBudget::new(config.retry_percent, config.retry_per_second, now);
         let router = Self {
             me: parts.me,
             local,
@@ -130,8 +126,8 @@ impl Router {
             nodes: Mutex::default(),
             model: LatencyModel::new(&params, config.known_functions),
             started_at: now,
-            retry_budget: Mutex::new(RetryBudget::new(config.retry_percent, config.retry_per_second, now)),
-            successes: AtomicU32::new(0),
+            successes: SuccessCount::new(&retry_budget),
+            retry_budget: Mutex::new(retry_budget),
             node_ejected: Notify::new(),
             metrics: RouterMetrics::new(),
             params,

@@ -1,9 +1,6 @@
 //! What becomes of a call after a failed attempt.
 
-use std::{
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use onrush_invoke::{CallTarget, InvokeError, Reached, SharingOptions};
 use onrush_types::NodeId;
@@ -98,7 +95,7 @@ impl Router {
                 self.metrics.rerouted.increment(1);
             }
             RetryDecision::Retry => {
-                let successes = self.successes.swap(0, Ordering::Relaxed);
+                let successes = self.successes.take();
                 if !self.retry_budget.lock().try_take(Instant::now(), successes) {
                     self.metrics.over_budget.increment(1);
                     return RetryDecision::GiveUp;

@@ -1,6 +1,6 @@
 //! Sends a call to one node, and learns from its reply or failure.
 
-use std::sync::{Arc, atomic::Ordering};
+use std::sync::Arc;
 
 use onrush_invoke::{Body, GuardedBody, Invocation, InvokeError, LoadReport, Reply};
 use tokio::time::Instant;
@@ -32,7 +32,7 @@ impl Router {
                 let latency = to_micros(now.saturating_duration_since(started_at));
                 let sample = LatencySample { function, latency, busy: reply.load.busy };
                 self.record_reply(node, reply.load, Some(sample), now);
-                self.successes.fetch_add(1, Ordering::Relaxed);
+                self.successes.increment();
                 // A buffered body has arrived completely. A streamed one counts as in flight until its last byte.
                 let body = reply.response.body_mut();
                 if body.whole_len().is_none() {
