@@ -54,9 +54,9 @@ impl NodeHandle {
     }
 
     /// Counts a call on this node until the guard is dropped.
-    pub(crate) fn begin_call(self: &Arc<Self>) -> InFlightGuard {
+    pub(crate) fn begin_call(self: &Arc<Self>) -> InFlightCall<'_> {
         self.stats.begin_call();
-        InFlightGuard(Arc::clone(self))
+        InFlightCall(self)
     }
 
     pub(crate) fn is_ejected(&self) -> bool {
@@ -116,7 +116,27 @@ pub(crate) fn to_reported_load(report: LoadReport) -> ReportedLoad {
     ReportedLoad { in_flight: report.in_flight, busy: report.busy, wait: to_micros(report.expected_wait) }
 }
 
-/// Counts one call of this gateway, until the last byte of its reply.
+/// Counts one call of this gateway, until the head of its reply. Borrows the node, whose reference count all cores
+/// share.
+pub(crate) struct InFlightCall<'a>(&'a Arc<NodeHandle>);
+
+impl InFlightCall<'_> {
+    /// Keeps the call counted while its reply streams.
+    pub(crate) fn into_guard(self) -> InFlightGuard {
+        let guard = InFlightGuard(Arc::clone(self.0));
+        // The guard ends the call instead.
+        std::mem::forget(self);
+        guard
+    }
+}
+
+impl Drop for InFlightCall<'_> {
+    fn drop(&mut self) {
+        self.0.stats.end_call();
+    }
+}
+
+/// Counts one call of this gateway, until the last byte of its streamed reply.
 pub(crate) struct InFlightGuard(Arc<NodeHandle>);
 
 impl Drop for InFlightGuard {

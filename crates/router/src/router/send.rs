@@ -36,7 +36,7 @@ impl Router {
                 // A buffered body has arrived completely. A streamed one counts as in flight until its last byte.
                 let body = reply.response.body_mut();
                 if body.whole_len().is_none() {
-                    *body = Body::stream(GuardedBody::new(std::mem::take(body), in_flight));
+                    *body = Body::stream(GuardedBody::new(std::mem::take(body), in_flight.into_guard()));
                 }
                 Ok(reply)
             }
