@@ -12,7 +12,7 @@ use onrush_invoke::{Body, Invocation, InvokeError, Reached};
 use onrush_runtime::{CallPriority, Permit, Prepared};
 use onrush_types::{Code, InvocationId, LogStream};
 use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore, oneshot},
+    sync::{Semaphore, SemaphorePermit, oneshot},
     time::Instant,
 };
 use tracing::warn;
@@ -215,9 +215,9 @@ impl WasmVersion {
     }
 
     /// Waits for a compute slot, and then reserves one of the function's instances.
-    async fn wait_for_start(&self, permit: &mut dyn Permit) -> Result<OwnedSemaphorePermit, InvokeError> {
+    async fn wait_for_start(&self, permit: &mut dyn Permit) -> Result<SemaphorePermit<'_>, InvokeError> {
         poll_fn(|cx| permit.poll_compute(cx)).await?;
-        self.concurrency.clone().try_acquire_owned().map_err(|_| {
+        self.concurrency.try_acquire().map_err(|_| {
             overloaded("the function already uses its share of this node's instances ([tune.wasm] function-share)")
         })
     }

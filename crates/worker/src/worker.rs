@@ -189,10 +189,12 @@ impl Worker {
         let buffered_bytes = call.request.body().whole_len();
         let known = self.find_version(&call.target);
         let ready = known.as_ref().and_then(|version| Some((version, version.prepared()?)));
+        // Borrowed where possible, because all cores share the reference count.
+        let selected;
         let (prepared, permit, earlier_version) = match ready {
             Some((version, prepared)) => {
                 let request = self.admission_request(&call, version, prepared, buffered_bytes);
-                (Arc::clone(prepared), self.admission.admit(&request)?, None)
+                (prepared, self.admission.admit(&request)?, None)
             }
             None => {
                 // Reserved first, so that calls which wait for the catalog or for a version are bounded as well.
@@ -207,7 +209,8 @@ impl Worker {
                 let permit = reservation.admit(&self.admission_request(&call, &version, &prepared, buffered_bytes))?;
                 let number = version.definition.number;
                 let is_earlier = number != requested.definition.number;
-                (prepared, permit, is_earlier.then_some(EarlierVersion(number)))
+                selected = prepared;
+                (&selected, permit, is_earlier.then_some(EarlierVersion(number)))
             }
         };
         progress.set_admitted(permit.ticket());
