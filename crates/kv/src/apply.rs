@@ -68,8 +68,9 @@ impl KeySpace {
     fn execute(&mut self, proposal: &Proposal) -> Outcome {
         let before = self.clone();
         let mut written = Written { revision: self.revision + 1, counters: Vec::new() };
+        let store = self.shared_name(&proposal.store);
         for write in &proposal.writes {
-            if let Err(outcome) = self.execute_write(&proposal.store, write, &mut written) {
+            if let Err(outcome) = self.execute_write(&store, write, &mut written) {
                 *self = before;
                 return outcome;
             }

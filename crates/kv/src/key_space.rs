@@ -69,6 +69,15 @@ impl Totals {
     }
 }
 
+/// Adds an entry to the totals with this name. `OrdMap::entry` would clone the name and search twice.
+fn add_to_totals<N: Ord + Clone>(all: &mut OrdMap<N, Totals>, name: &N, size: u64, entry: &Entry) {
+    if let Some(totals) = all.get_mut(name) {
+        totals.add(size, entry);
+        return;
+    }
+    all.entry(name.clone()).or_default().add(size, entry);
+}
+
 /// A request whose outcome is remembered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RememberedRequest {
@@ -110,7 +119,8 @@ impl KeySpace {
         requests: impl IntoIterator<Item = (RememberedRequest, Outcome)>,
     ) -> Self {
         let mut state = Self { revision, time_ms, ..Self::default() };
-        for (key, entry) in entries {
+        for (mut key, entry) in entries {
+            key.store = state.shared_name(&key.store);
             state.insert(key, entry);
         }
         for (request, outcome) in requests {
@@ -150,19 +160,20 @@ impl KeySpace {
         self.namespace_usage.get(namespace).map_or(0, |totals| totals.content_bytes)
     }
 
-    /// Inserts or replaces an entry.
-    pub(crate) fn insert(&mut self, mut key: EntryKey, entry: Entry) {
-        // All entries of a store share its name: that saves memory, and makes comparisons of keys quick.
-        if let Some((name, _)) = self.usage.get_key_value(&key.store) {
-            key.store = name.clone();
-        }
+    /// The copy of a store's name that all its entries share. That saves memory, and makes comparisons of keys quick.
+    pub(crate) fn shared_name(&self, store: &StoreName) -> StoreName {
+        self.usage.get_key_value(store).map_or(store, |(name, _)| name).clone()
+    }
+
+    /// Inserts or replaces an entry. Its key should have the [shared name](Self::shared_name) of its store.
+    pub(crate) fn insert(&mut self, key: EntryKey, entry: Entry) {
         let entry = Arc::new(entry);
         if let Some(replaced) = self.entries.insert(key.clone(), Arc::clone(&entry)) {
             self.subtract(&key, &replaced);
         }
         let size = key.stored_bytes(&entry);
-        self.usage.entry(key.store.clone()).or_default().add(size, &entry);
-        self.namespace_usage.entry(key.store.namespace.clone()).or_default().add(size, &entry);
+        add_to_totals(&mut self.usage, &key.store, size, &entry);
+        add_to_totals(&mut self.namespace_usage, &key.store.namespace, size, &entry);
         self.total_bytes += size;
         if let Some(expires_ms) = entry.expires_ms {
             self.expirations.insert((expires_ms, key));
