@@ -2,6 +2,7 @@
 
 use onrush_kv::{Entry, EntryKey, KeySpace, Outcome, RememberedRequest};
 use onrush_types::ClusterVersion;
+use prost::Message as _;
 
 use super::{command::read_request_id, invalid, read_entry, read_store, write_entry};
 use crate::{
@@ -49,14 +50,24 @@ pub fn read_request_row(row: internal::StoreRequestRow) -> Result<(RememberedReq
 }
 
 /// Encodes a state for the disk and for peers.
+///
+/// Concatenated protobuf messages are one message, so rows are encoded one at a time. As messages, all rows together
+/// would take about as much memory as the state.
 pub fn encode_key_space(format: ClusterVersion, state: &KeySpace) -> Vec<u8> {
+    let head = Some(KeySpaceHead { revision: state.revision, time_ms: state.time_ms });
+    let mut bytes = encode_stored(format, &internal::KeySpaceSnapshot { head, ..Default::default() });
+    // Usually enough, since it includes an overhead for each entry.
+    bytes.reserve(usize::try_from(state.stored_bytes(None)).unwrap_or_default());
+    let mut part = internal::KeySpaceSnapshot::default();
+    for (key, entry) in state.entries.iter() {
+        part.entries.push(entry_row(key, entry));
+        part.encode_raw(&mut bytes);
+        part.entries.clear();
+    }
     let outcome = |request: &RememberedRequest| Some(request_row(*request, state.outcomes.get(&request.request)?));
-    let snapshot = internal::KeySpaceSnapshot {
-        head: Some(KeySpaceHead { revision: state.revision, time_ms: state.time_ms }),
-        entries: state.entries.iter().map(|(key, entry)| entry_row(key, entry)).collect(),
-        requests: state.request_order.iter().filter_map(outcome).collect(),
-    };
-    encode_stored(format, &snapshot)
+    part.requests = state.request_order.iter().filter_map(outcome).collect();
+    part.encode_raw(&mut bytes);
+    bytes
 }
 
 /// Decodes a state from [`encode_key_space`].
@@ -85,6 +96,8 @@ mod tests {
             state.apply(&proposal(at_ms, vec![Write::new(format!("key-{at_ms}").parse().unwrap(), change)]));
         }
         let bytes = encode_key_space(ClusterVersion::FIRST, &state);
+        let whole: internal::KeySpaceSnapshot = decode_stored(SNAPSHOT, &bytes).unwrap();
+        assert_eq!(bytes, encode_stored(ClusterVersion::FIRST, &whole), "the bytes are those of one message");
         assert_eq!(decode_key_space(&bytes), Ok(state));
         assert!(decode_key_space(&bytes[..bytes.len() - 1]).is_err());
     }

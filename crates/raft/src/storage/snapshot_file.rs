@@ -38,21 +38,23 @@ impl SnapshotFile {
 
     /// Encodes a state. Equal states have equal bytes and equal ids on every node.
     pub(crate) fn encode<S: StateMachine>(state: &AppliedState<S>) -> (SnapshotMeta, Self) {
-        let machine = state.machine.encode_snapshot();
+        let mut bytes = state.machine.encode_snapshot();
         let position = state.applied.map_or_else(|| "empty".to_owned(), |id| id.to_string());
         let meta = SnapshotMeta {
             last_log_id: state.applied,
             last_membership: state.membership.clone(),
-            snapshot_id: format!("{position}-{:08x}", crc32c::crc32c(&machine)),
+            snapshot_id: format!("{position}-{:08x}", crc32c::crc32c(&bytes)),
         };
         let description = encode_stored(ClusterVersion::FIRST, &write_snapshot_meta(&meta));
         let length = u32::try_from(description.len()).expect("a description contains a few ids, not 4 GiB");
-        let mut bytes = Vec::with_capacity(HEADER_BYTES + description.len() + machine.len());
-        bytes.extend_from_slice(MAGIC);
-        bytes.extend_from_slice(&[0; 4]);
-        bytes.extend_from_slice(&length.to_le_bytes());
-        bytes.extend_from_slice(&description);
-        bytes.extend_from_slice(&machine);
+        let mut head = Vec::with_capacity(HEADER_BYTES + description.len());
+        head.extend_from_slice(MAGIC);
+        head.extend_from_slice(&[0; 4]);
+        head.extend_from_slice(&length.to_le_bytes());
+        head.extend_from_slice(&description);
+        // In place, so that a large state is not in memory once more.
+        bytes.reserve_exact(head.len());
+        drop(bytes.splice(..0, head));
         let crc = crc32c::crc32c(&bytes[12..]);
         bytes[8..12].copy_from_slice(&crc.to_le_bytes());
         (meta, Self(bytes.into()))
