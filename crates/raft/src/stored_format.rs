@@ -8,10 +8,16 @@ use crate::{FormatError, StateMachine};
 /// Encodes a message for storage. `version` is the lowest one that supports all of its content, so that older builds
 /// can read it for as long as possible.
 pub(crate) fn encode_stored(version: ClusterVersion, message: &impl Message) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(message.encoded_len() + 1);
-    bytes.push(version.0);
-    message.encode_raw(&mut bytes);
+    let mut bytes = Vec::new();
+    append_stored(&mut bytes, version, message);
     bytes
+}
+
+/// Appends what [`encode_stored`] returns.
+pub(crate) fn append_stored(bytes: &mut Vec<u8>, version: ClusterVersion, message: &impl Message) {
+    bytes.reserve_exact(message.encoded_len() + 1);
+    bytes.push(version.0);
+    message.encode_raw(bytes);
 }
 
 /// Reads what [`encode_stored`] has written. `what` names the message in errors.

@@ -12,7 +12,7 @@ use crate::{
         disk::{Disk, Table},
         error::StorageFault,
     },
-    stored_format::{decode_stored, encode_stored},
+    stored_format::{append_stored, decode_stored},
 };
 
 /// The checksum to which the next row refers.
@@ -31,10 +31,9 @@ pub(crate) fn end_key() -> Vec<u8> {
 
 /// Encodes the row that follows `previous`, and returns the link for the next one.
 pub(crate) fn encode_row<S: StateMachine>(entry: &Entry<S>, previous: ChainLink) -> (Vec<u8>, ChainLink) {
-    let stored = encode_stored(required_version::<S>(entry), &entry.to_message());
     let mut row = vec![0; 4];
     row.extend_from_slice(&previous.0.to_le_bytes());
-    row.extend_from_slice(&stored);
+    append_stored(&mut row, required_version::<S>(entry), &entry.to_message());
     let crc = crc32c::crc32c(&row[4..]);
     row[..4].copy_from_slice(&crc.to_le_bytes());
     (row, ChainLink(crc))

@@ -34,6 +34,8 @@ use crate::StateMachine;
 const TABLES: [Table; 3] = [Table::Log, Table::Meta, Table::State];
 /// The interval at which a directory in use is tried again.
 const LOCK_RETRY: Duration = Duration::from_millis(20);
+/// The most that a write batch needs for a change beside its key and its row, including its own header.
+const CHANGE_OVERHEAD: usize = 24;
 
 /// Opens a group's directory, which is created if it is missing. Blocks on the disk, and up to
 /// [`StorageConfig::lock_wait`] while another process has the directory open.
@@ -219,6 +221,15 @@ fn to_io_error(error: rocksdb::Error) -> io::Error {
     io::Error::new(kind, error)
 }
 
+/// The space that a change takes in a write batch, or a little more.
+fn batch_bytes(change: &RowChange) -> usize {
+    let content = match change {
+        RowChange::Put(_, first, second) | RowChange::DeleteRange(_, first, second) => first.len() + second.len(),
+        RowChange::Delete(_, key) => key.len(),
+    };
+    content + CHANGE_OVERHEAD
+}
+
 impl<S: StateMachine> RocksDbRows<S> {
     fn family(&self, table: Table) -> io::Result<&rocksdb::ColumnFamily> {
         let name = family_name::<S>(table);
@@ -245,7 +256,7 @@ impl<S: StateMachine> RowStore for RocksDbRows<S> {
     }
 
     fn write(&self, changes: Vec<RowChange>, durability: Durability) -> io::Result<()> {
-        let mut batch = WriteBatch::default();
+        let mut batch = WriteBatch::with_capacity_bytes(changes.iter().map(batch_bytes).sum());
         for change in changes {
             match change {
                 RowChange::Put(table, key, row) => batch.put_cf(self.family(table)?, key, row),
