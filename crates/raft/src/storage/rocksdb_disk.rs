@@ -36,6 +36,9 @@ const TABLES: [Table; 3] = [Table::Log, Table::Meta, Table::State];
 const LOCK_RETRY: Duration = Duration::from_millis(20);
 /// The most that a write batch needs for a change beside its key and its row, including its own header.
 const CHANGE_OVERHEAD: usize = 24;
+/// Flushed files of the state at which they are compacted; RocksDB's default is 4. Each of them spans all keys, so a
+/// compaction rewrites the whole next level. More files only slow down reads, and the state is read once, at the start.
+const STATE_COMPACTION_FILES: i32 = 16;
 
 /// Opens a group's directory, which is created if it is missing. Blocks on the disk, and up to
 /// [`StorageConfig::lock_wait`] while another process has the directory open.
@@ -163,6 +166,11 @@ fn column_families<S: StateMachine>(config: &StorageConfig) -> [ColumnFamilyDesc
         options.set_write_buffer_size(to_usize(config.write_buffer.as_u64()));
         options.set_max_write_buffer_number(2);
         options.set_compression_type(DBCompressionType::Lz4);
+        if table == Table::State {
+            options.set_level_zero_file_num_compaction_trigger(STATE_COMPACTION_FILES);
+            options.set_level_zero_slowdown_writes_trigger(STATE_COMPACTION_FILES * 3);
+            options.set_level_zero_stop_writes_trigger(STATE_COMPACTION_FILES * 4);
+        }
         ColumnFamilyDescriptor::new(family_name::<S>(table), options)
     })
 }
