@@ -9,6 +9,7 @@ use std::{
 use anyhow::{Context as _, ensure};
 use serde_json::json;
 use tempfile::TempDir;
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
     context::BenchContext,
@@ -18,8 +19,9 @@ use crate::{
 
 /// The name of the work queue, which is also the subject of its messages.
 const QUEUE: &str = "calls";
-/// How often the queue is created, every 100 ms, before the servers count as broken: first they elect a leader.
-const MAX_ATTEMPTS: usize = 300;
+/// How long a first request is repeated before the servers count as broken: first they elect a leader.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(60);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// When a server has its messages on disk.
@@ -72,6 +74,10 @@ impl NatsCluster {
         }
         let addresses: Vec<_> = ports.iter().map(|ports| format!("127.0.0.1:{}", ports.clients)).collect();
         create_queue(&addresses[0]).await?;
+        for address in &addresses {
+            let added = repeat_request(address, QUEUE, "first", is_acknowledgement).await;
+            added.with_context(|| format!("the stream takes no message through {address}"))?;
+        }
         Ok(Self { servers, addresses, _dir: dir })
     }
 
@@ -85,8 +91,13 @@ impl NatsCluster {
 /// Adds a message to the work queue. Returns once its leader has acknowledged it.
 pub(crate) async fn add_message(connection: &mut NatsConnection, message: &str) -> anyhow::Result<()> {
     let answer = connection.request(QUEUE, message).await?;
-    ensure!(answer.contains("\"seq\""), "JetStream does not acknowledge a message: {answer}");
+    ensure!(is_acknowledgement(&answer), "JetStream does not acknowledge a message: {answer}");
     Ok(())
+}
+
+/// A refusal has a sequence number too, which is 0.
+fn is_acknowledgement(answer: &str) -> bool {
+    answer.contains("\"seq\"") && !answer.contains("\"error\"")
 }
 
 /// The version of the installed server, such as `nats-server: v2.9.10`. Empty without one.
@@ -127,19 +138,34 @@ fn server_config(dir: &Path, ports: &[Ports], number: usize, durability: NatsDur
 }
 
 async fn create_queue(address: &str) -> anyhow::Result<()> {
-    let mut connection = NatsConnection::open(address).await?;
     let config = json!({
         "name": QUEUE, "subjects": [QUEUE], "retention": "workqueue", "storage": "file", "num_replicas": 3,
     });
-    let mut attempts = 1;
+    let subject = format!("$JS.API.STREAM.CREATE.{QUEUE}");
+    let created = repeat_request(address, &subject, &config.to_string(), |answer| answer.contains("\"created\"")).await;
+    created.context("nats-server cannot create a stream with three replicas")
+}
+
+/// Sends a request until it has the expected answer. During an election, servers refuse requests or drop them.
+async fn repeat_request(
+    address: &str,
+    subject: &str,
+    message: &str,
+    is_expected: fn(&str) -> bool,
+) -> anyhow::Result<()> {
+    let started = Instant::now();
     loop {
-        let answer = connection.request(&format!("$JS.API.STREAM.CREATE.{QUEUE}"), &config.to_string()).await?;
-        if answer.contains("\"created\"") {
+        // A late answer on the same connection would be taken for the next one.
+        let mut connection = NatsConnection::open(address).await?;
+        let answer = match timeout(ANSWER_TIMEOUT, connection.request(subject, message)).await {
+            Ok(answer) => answer?,
+            Err(_) => format!("no answer within {ANSWER_TIMEOUT:?}"),
+        };
+        if is_expected(&answer) {
             return Ok(());
         }
-        ensure!(attempts < MAX_ATTEMPTS, "nats-server cannot create a stream with three replicas: {answer}");
-        attempts += 1;
-        tokio::time::sleep(RETRY_DELAY).await;
+        ensure!(started.elapsed() < ELECTION_TIMEOUT, "{answer}");
+        sleep(RETRY_DELAY).await;
     }
 }
 
@@ -152,5 +178,12 @@ mod tests {
         let versions = ["nats-server: v2.9.10", "nats-server: v2.10.0", "nats-server: v2.14.5", "nats-server: v3.0.1"];
         assert_eq!(versions.map(can_sync), [false, true, true, true]);
         assert!(!can_sync(""));
+    }
+
+    #[test]
+    fn a_refusal_is_not_an_acknowledgement() {
+        assert!(is_acknowledgement(r#"{"stream":"calls","seq":7}"#));
+        assert!(!is_acknowledgement(r#"{"error":{"code":503},"stream":"calls","seq":0}"#));
+        assert!(!is_acknowledgement("NATS/1.0 503"));
     }
 }
