@@ -51,7 +51,7 @@ pub(crate) struct BenchRow {
 impl BenchRow {
     /// The longest that a measurement may take.
     pub(crate) const fn time_limit(quick: bool) -> Duration {
-        Duration::from_secs(if quick { 240 } else { 1_200 })
+        Duration::from_secs(if quick { 480 } else { 1_200 })
     }
 }
 

@@ -1,6 +1,6 @@
 //! Clients that write small values to a cluster: to Onrush and etcd over HTTP, and to NATS JetStream.
 
-use std::{cell::RefCell, rc::Rc, time::Duration};
+use std::{cell::RefCell, rc::Rc, sync::LazyLock, time::Duration};
 
 use anyhow::{bail, ensure};
 use bytes::Bytes;
@@ -25,6 +25,16 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) const VALUE_BYTES: usize = 256;
 /// The pause after a failed write.
 const RETRY_DELAY: Duration = Duration::from_millis(5);
+/// The size of the text that bodies are taken from. No body is larger.
+const RANDOM_TEXT_BYTES: usize = 1 << 20;
+
+/// A body that does not compress. Onrush compresses its files and JetStream does not, so a regular one would favour it.
+fn random_body(bytes: usize) -> &'static str {
+    static TEXT: LazyLock<String> =
+        LazyLock::new(|| (0..RANDOM_TEXT_BYTES).map(|_| char::from(b'0' + rand::random::<u8>() % 64)).collect());
+    let start = rand::random::<u32>() as usize % (RANDOM_TEXT_BYTES - bytes + 1);
+    &TEXT.as_str()[start..start + bytes]
+}
 
 /// What is written, and to which system.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -122,7 +132,7 @@ impl Writers {
                 (Method::PUT, format!("/v1/keys/bench/{writer:08}"), self.content(number, VALUE_BYTES))
             }
             WriteKind::OnrushCall { bytes } => {
-                (Method::POST, format!("/async-function/{CALLED_FUNCTION}"), self.content(number, bytes))
+                (Method::POST, format!("/async-function/{CALLED_FUNCTION}"), random_body(bytes).to_owned())
             }
             WriteKind::EtcdKey | WriteKind::EtcdValue => {
                 // Keys and values are base64, and digits are valid base64.
@@ -163,7 +173,7 @@ impl Writers {
                 ensure!(reply.status.is_success(), "{}: {}", reply.status, String::from_utf8_lossy(&reply.body));
             }
             WriterConnection::JetStream { connection, message_bytes } => {
-                nats::add_message(connection, &self.content(number, *message_bytes)).await?;
+                nats::add_message(connection, random_body(*message_bytes)).await?;
             }
         }
         Ok(())

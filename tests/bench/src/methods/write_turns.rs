@@ -14,6 +14,10 @@ use crate::{
 
 /// The duration of a turn.
 pub(crate) const TURN_DURATION: Duration = Duration::from_secs(2);
+/// Servers are idle if they use less than a fifth of a core for this long.
+const IDLE_WINDOW: Duration = Duration::from_millis(100);
+/// The most windows that the end of a turn waits for it.
+const MAX_IDLE_WINDOWS: usize = 100;
 
 /// One kind of writes, and what was measured for it.
 pub(crate) struct MeasuredWrites<'a> {
@@ -25,19 +29,51 @@ pub(crate) struct MeasuredWrites<'a> {
     /// CPU time per write in each turn, in microseconds.
     cpu_micros: Vec<f64>,
     latencies: Vec<Duration>,
+    /// Whether a turn ends only when the servers are idle.
+    waits_until_idle: bool,
 }
 
 impl<'a> MeasuredWrites<'a> {
     /// Writes whose CPU time is that of these servers.
     pub(crate) fn new(label: &str, writers: Writers, servers: Vec<&'a ServerProcess>) -> Self {
         let label = label.to_owned();
-        Self { label, writers, servers, rates: Vec::new(), cpu_micros: Vec::new(), latencies: Vec::new() }
+        Self {
+            label,
+            writers,
+            servers,
+            rates: Vec::new(),
+            cpu_micros: Vec::new(),
+            latencies: Vec::new(),
+            waits_until_idle: false,
+        }
+    }
+
+    /// Adds the work that follows a turn, such as compactions and snapshots, to its CPU time. Otherwise that work would
+    /// slow down the turn of the other system.
+    pub(crate) fn with_background_work(mut self) -> Self {
+        self.waits_until_idle = true;
+        self
+    }
+
+    /// Waits until the servers have done their background work, or for a limited time.
+    pub(crate) async fn wait_until_idle(&self) -> anyhow::Result<()> {
+        for _ in 0..MAX_IDLE_WINDOWS {
+            let before = self.precise_cpu_time()?;
+            tokio::time::sleep(IDLE_WINDOW).await;
+            if self.precise_cpu_time()?.saturating_sub(before) < IDLE_WINDOW / 5 {
+                break;
+            }
+        }
+        Ok(())
     }
 
     pub(crate) async fn run_turn(&mut self, turn: usize, duration: Duration) -> anyhow::Result<()> {
         self.writers.run = turn;
         let cpu_before = self.cpu_time()?;
         let samples = self.writers.write_for(duration).await?;
+        if self.waits_until_idle {
+            self.wait_until_idle().await?;
+        }
         let cpu_spent = self.cpu_time()?.saturating_sub(cpu_before);
         let successes = samples.iter().filter(|sample| sample.is_success);
         let latencies: Vec<_> = successes.map(|sample| sample.latency).collect();
@@ -58,6 +94,10 @@ impl<'a> MeasuredWrites<'a> {
 
     fn cpu_time(&self) -> anyhow::Result<Duration> {
         self.servers.iter().map(|server| server.cpu_time()).sum()
+    }
+
+    fn precise_cpu_time(&self) -> anyhow::Result<Duration> {
+        self.servers.iter().map(|server| server.precise_cpu_time()).sum()
     }
 
     /// An empty table for [`add_to`](Self::add_to).

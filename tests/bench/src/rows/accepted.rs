@@ -34,7 +34,7 @@ impl Workload {
     fn list() -> Vec<Self> {
         let mut peers = vec![(NatsDurability::Unsynced, 256), (NatsDurability::Unsynced, 4_096)];
         if nats::can_sync(&nats::version()) {
-            peers.push((NatsDurability::Synced, 256));
+            peers.extend([(NatsDurability::Synced, 256), (NatsDurability::Synced, 4_096)]);
         }
         let workloads = |(peer, bytes)| [64, 256].map(|clients| Self { peer, bytes, clients });
         peers.into_iter().flat_map(workloads).collect()
@@ -80,11 +80,12 @@ async fn compare(
     let calls = writers(WriteKind::OnrushCall { bytes }, gateways).await?;
     cluster.wait_for_replicas(context, "calls").await?;
     let messages = writers(WriteKind::JetStreamMessage { bytes }, nats.addresses.clone()).await?;
-    let mut calls = MeasuredWrites::new(&workload.label("onrush"), calls, cluster.servers());
+    let mut calls = MeasuredWrites::new(&workload.label("onrush"), calls, cluster.servers()).with_background_work();
     let peer_label = workload.label(workload.peer_name());
-    let mut messages = MeasuredWrites::new(&peer_label, messages, nats.servers.iter().collect());
+    let mut messages = MeasuredWrites::new(&peer_label, messages, nats.servers.iter().collect()).with_background_work();
     for writes in [&mut calls, &mut messages] {
         writes.writers.write_for(context.pick(TURN_DURATION, WARM_UP)).await?;
+        writes.wait_until_idle().await?;
     }
     write_turns::run_alternating(turns, &mut calls, &mut messages).await?;
     calls.add_to(&mut result.table);
@@ -103,7 +104,8 @@ fn notes(turns: usize) -> Vec<String> {
             "Each client sends one call after the other, and waits for its `202` or for the acknowledgement of its \
              message. The clients are spread over the three members. After a warm-up, {turns} alternating turns of \
              {TURN_DURATION:?}, each compared with the one beside it: medians. The function is paused and the stream \
-             has no consumer, so nothing else runs."
+             has no consumer, so nothing else runs. Bodies are random text. After a turn, a system finishes its \
+             background work, which counts as its CPU time."
         ),
         "All members of both systems are on one core and one disk. **A majority of Onrush's nodes syncs each call \
          before it is accepted. JetStream acknowledges a message before it is synced**, so a power cut can lose it. \
