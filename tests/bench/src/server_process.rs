@@ -111,6 +111,11 @@ impl ServerProcess {
         with_children(self.pid).into_iter().map(resident_bytes_of).sum()
     }
 
+    /// The most resident memory that the server has had, without its children, in bytes.
+    pub(crate) fn peak_resident_bytes(&self) -> anyhow::Result<u64> {
+        read_status_bytes(self.pid, "VmHWM")
+    }
+
     pub(crate) fn signal(&self, signal: Signal) -> anyhow::Result<()> {
         send_signal(self.pid, signal)
     }
@@ -169,10 +174,14 @@ fn parse_cpu_ticks(stat: &str) -> Option<u64> {
 }
 
 fn resident_bytes_of(pid: u32) -> anyhow::Result<u64> {
+    read_status_bytes(pid, "VmRSS")
+}
+
+fn read_status_bytes(pid: u32, field: &str) -> anyhow::Result<u64> {
     let status =
         fs::read_to_string(format!("/proc/{pid}/status")).with_context(|| format!("process {pid} has exited"))?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-    let line = line.with_context(|| format!("/proc/{pid}/status has no VmRSS"))?;
+    let line = status.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':'));
+    let line = line.with_context(|| format!("/proc/{pid}/status has no {field}"))?;
     Ok(line.trim().trim_end_matches(" kB").trim().parse::<u64>()? * 1024)
 }
 

@@ -15,6 +15,7 @@ use crate::{
     methods::durable_writes::{WriteKind, Writers},
     number_format::format_number,
     results::{ResultTable, RowResult},
+    server_process::ServerProcess,
     statistics::{LatencyHistogram, median, ratio},
 };
 
@@ -48,9 +49,9 @@ pub(crate) async fn run(context: &BenchContext) -> anyhow::Result<RowResult> {
     let expected = context.waiting_calls.unwrap_or_else(|| context.pick(100_000, 1_000_000));
     let mut empty = MeasuredCluster::start(context, "without waiting calls").await?;
     let mut full = MeasuredCluster::start(context, "with them").await?;
-    let mib_before = full.resident_mib()?;
+    let mib_before = full.largest_mib(ServerProcess::resident_bytes)?;
     let waiting = full.add_waiting_calls(expected).await?;
-    let mib = full.resident_mib()?;
+    let mib = full.largest_mib(ServerProcess::resident_bytes)?;
     let turns = context.pick(4, 16);
     for turn in 1..=turns {
         let order = if turn % 2 == 0 { [&mut empty, &mut full] } else { [&mut full, &mut empty] };
@@ -58,7 +59,8 @@ pub(crate) async fn run(context: &BenchContext) -> anyhow::Result<RowResult> {
             measured.run_turn(turn).await?;
         }
     }
-    let (drained, meanwhile) = full.drain(context).await?;
+    let (drained, meanwhile) = full.drain(context, waiting).await?;
+    let peak_mib = full.largest_mib(ServerProcess::peak_resident_bytes)?;
     let mut table = ResultTable::new(&["cluster", "p99 of calls, ms", "p99 of catalog writes, ms"]);
     for measured in [&empty, &full] {
         let figures = [&measured.calls, &measured.writes].map(|turns| format_number(median(turns.iter().copied())));
@@ -73,7 +75,7 @@ pub(crate) async fn run(context: &BenchContext) -> anyhow::Result<RowResult> {
         claims: vec![
             Claim::at_most("p99 of calls beside that without waiting calls", "x", LATENCY_GOALS, calls),
             Claim::at_most("p99 of catalog writes beside that without", "x", LATENCY_GOALS, writes),
-            Claim::at_most("resident memory of the largest node", "MiB", MEMORY_GOALS, mib),
+            Claim::at_most("peak resident memory of the largest node", "MiB", MEMORY_GOALS, peak_mib),
         ],
         table,
         notes: vec![
@@ -100,13 +102,13 @@ impl MeasuredCluster {
         let cluster = OnrushCluster::start(context, &ClusterSpec::for_waiting_calls(context, 3)).await?;
         cluster.deploy(context, "hello", "hello", &[]).await?;
         cluster.deploy_paused(context).await?;
+        cluster.wait_for_replicas(context, "calls").await?;
         Ok(Self { name, cluster, calls: Vec::new(), writes: Vec::new() })
     }
 
     /// The memory of the largest node.
-    fn resident_mib(&self) -> anyhow::Result<f64> {
-        let servers = self.cluster.servers();
-        let sizes = servers.iter().map(|server| server.resident_bytes());
+    fn largest_mib(&self, read_bytes: fn(&ServerProcess) -> anyhow::Result<u64>) -> anyhow::Result<f64> {
+        let sizes = self.cluster.servers().into_iter().map(read_bytes);
         Ok(ratio(sizes.collect::<anyhow::Result<Vec<_>>>()?.into_iter().max().unwrap_or(0), 1 << 20))
     }
 
@@ -156,8 +158,11 @@ impl MeasuredCluster {
     }
 
     /// Lets the waiting calls run for a while. Returns how many of them ended per second, and the p99 of other calls.
-    async fn drain(&self, context: &BenchContext) -> anyhow::Result<(f64, f64)> {
+    async fn drain(&self, context: &BenchContext, accepted: usize) -> anyhow::Result<(f64, f64)> {
         let before = self.cluster.count_waiting_calls(context).await?;
+        if before < accepted as f64 {
+            print_progress(format!("{accepted} calls were accepted, but the leader reports only {before}"));
+        }
         let start = Instant::now();
         self.cluster.resume_calls().await?;
         let p99 = self.p99_of_calls(context.pick(TURN_DURATION, TURN_DURATION * 5)).await?;
