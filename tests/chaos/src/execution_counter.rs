@@ -14,7 +14,9 @@ use tokio::{
     task::JoinHandle,
 };
 
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// Longer than any pause of a node. One that is paused between its connect and its request would otherwise run a call
+/// that is not counted.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 const REPLY: &[u8] = b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\nconnection: close\r\n\r\n";
 
 /// How often a call was executed.
