@@ -51,6 +51,9 @@ struct ChaosArguments {
     /// Asynchronous calls in each round of the scenario `calls`. A full test has 100,000.
     #[arg(long, default_value_t = 3_000)]
     calls: u64,
+    /// How many of them are sent per second. At a higher rate the scenario is shorter, and has fewer faults.
+    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..))]
+    call_rate: u32,
     /// Use the containers of docker-compose.yml: needs no root, skips scenarios that Docker does not support.
     #[arg(long)]
     compose: bool,
@@ -132,7 +135,7 @@ async fn play_rounds(
     let mut runner = ScenarioRunner::start(environment, &arguments.binary).await?;
     for round in 1..=arguments.rounds {
         let played = match scenario.name == scenarios::DURABLE_CALLS.name {
-            true => runner.play_calls(scenario, arguments.calls).await,
+            true => runner.play_calls(scenario, arguments.calls, arguments.call_rate).await,
             false => runner.play(scenario).await,
         };
         let round_report = played.with_context(|| format!("round {round}"))?;

@@ -27,8 +27,6 @@ use crate::{
 const CLIENTS: u64 = 32;
 /// Clients whose calls have an ordering key: the number of the client.
 const ORDERED_CLIENTS: u64 = 8;
-/// The pace of each client.
-const CALL_INTERVAL: Duration = Duration::from_millis(320);
 /// After this time, a client sends its call again through another node, with the same idempotency key.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
@@ -51,6 +49,8 @@ struct CallClients {
     /// The number of the first call.
     first: u64,
     count: u64,
+    /// The pace of each client.
+    call_interval: Duration,
     accepted: Mutex<AcceptedCalls>,
 }
 
@@ -66,7 +66,7 @@ impl CallClients {
 
     async fn send_calls(self: Arc<Self>, client: u64) -> anyhow::Result<()> {
         let order = (client < ORDERED_CLIENTS).then(|| format!("client-{client}"));
-        let mut ticks = interval(CALL_INTERVAL);
+        let mut ticks = interval(self.call_interval);
         for number in self.numbers(client) {
             ticks.tick().await;
             let id = self.send_call(number, order.as_deref()).await?;
@@ -103,12 +103,17 @@ impl CallClients {
 }
 
 impl ScenarioRunner {
-    /// Sends this many calls while the faults of the scenario follow each other at random, and waits until all have
-    /// run.
+    /// Sends `count` calls, `rate` per second, while the faults of the scenario follow each other at random, and waits
+    /// until all have run.
     ///
     /// # Errors
     /// If the cluster does not recover, or if calls are no longer accepted.
-    pub(crate) async fn play_calls(&mut self, scenario: &Scenario, count: u64) -> anyhow::Result<FaultReport> {
+    pub(crate) async fn play_calls(
+        &mut self,
+        scenario: &Scenario,
+        count: u64,
+        rate: u32,
+    ) -> anyhow::Result<FaultReport> {
         ensure!(count < CALL_NUMBERS_PER_ROUND, "--calls: must be below {CALL_NUMBERS_PER_ROUND}");
         self.first_call += CALL_NUMBERS_PER_ROUND;
         let path = self.executions.call_path(FUNCTION, self.first_call);
@@ -119,6 +124,7 @@ impl ScenarioRunner {
             path: Box::new(move |number| path(number - first).replacen("/function/", "/async-function/", 1)),
             first,
             count,
+            call_interval: Duration::from_secs(CLIENTS) / rate,
             accepted: Mutex::default(),
         });
         let mut running = JoinSet::new();
