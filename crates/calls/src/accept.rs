@@ -1,7 +1,7 @@
 //! Accepts calls: checks them, and stores them on the disks of a majority before the client gets an answer.
 
 use bytes::Bytes;
-use http::Request;
+use http::{Request, uri::PathAndQuery};
 use onrush_invoke::{Body, EventCall};
 use onrush_kv::{Change, Conflict, Consistency, StoreError, Write};
 use onrush_types::{Code, CodedError, FunctionName, FunctionRef, InvocationId, Qualifier};
@@ -67,8 +67,9 @@ impl CallQueue {
             body: body.map_err(to_coded_error)?,
         };
         let hash = |kind: &str, text: &str| hash_text(&[kind, &function.to_string(), text]);
-        let idempotency =
-            options.idempotency_key.map(|key| (hash("idempotency", &key), digest_request(&request, &qualifier)));
+        let path = head.uri.path_and_query().map_or("/", PathAndQuery::as_str);
+        let digest = || digest_request(&request, path, &qualifier);
+        let idempotency = options.idempotency_key.map(|key| (hash("idempotency", &key), digest()));
         let order = match options.order_key {
             Some(key) => Some(OrderPosition {
                 key: hash("order", &key),
@@ -134,7 +135,7 @@ impl CallQueue {
                 Ok(prepared.id)
             }
             Err(StoreError::Conflict(Conflict { key, .. })) => match &prepared.idempotency {
-                Some((hash, digest)) if key == idempotency_key(hash) => self.find_first(hash, digest).await,
+                Some((hash, digest)) if key == idempotency_key(hash) => self.find_first(prepared, hash, digest).await,
                 // A repetition of this write, or of a schedule's.
                 Some(_) | None => Ok(prepared.id),
             },
@@ -147,13 +148,18 @@ impl CallQueue {
     }
 
     /// The first call with an idempotency key.
-    async fn find_first(&self, hash: &str, digest: &Bytes) -> Result<InvocationId, CodedError> {
+    async fn find_first(
+        &self,
+        repeated: &PreparedCall,
+        hash: &str,
+        digest: &Bytes,
+    ) -> Result<InvocationId, CodedError> {
         let keys = [idempotency_key(hash)];
         let found = self.parts.keys.get(&self.store, &keys, Consistency::Fresh).await.map_err(to_coded_error)?;
         let gone = || CodedError { code: Code::Unavailable, why: "the idempotency key expired just now".to_owned() };
         let entry = found.into_iter().next().flatten().ok_or_else(gone)?;
         let known = KnownRequest::decode(&entry.value).map_err(to_coded_error)?;
-        if known.digest != *digest {
+        if known.digest != *digest && !is_digest_with_host(&known.digest, repeated) {
             let why = "idempotency-key: another request was sent with this key; use a new key for each request";
             return Err(CodedError { code: Code::Conflict, why: why.to_owned() });
         }
@@ -191,10 +197,16 @@ pub(crate) fn hash_text(parts: &[&str]) -> String {
     digest.iter().take(16).map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// What makes two requests equal: all but the headers, which proxies change.
-fn digest_request(request: &StoredRequest, qualifier: &Qualifier) -> Bytes {
+/// Whether this is the digest of a call's request with its whole URI, as earlier builds have stored it.
+fn is_digest_with_host(digest: &Bytes, prepared: &PreparedCall) -> bool {
+    let Target::Function(qualifier) = &prepared.call.target else { return false };
+    *digest == digest_request(&prepared.request, &prepared.request.uri, qualifier)
+}
+
+/// What makes two requests equal: all but the headers, which proxies change, and the host, which differs between nodes.
+fn digest_request(request: &StoredRequest, path: &str, qualifier: &Qualifier) -> Bytes {
     let mut hash = Sha256::new();
-    for part in [&request.method, &request.uri, &qualifier.to_string()] {
+    for part in [request.method.as_str(), path, qualifier.to_string().as_str()] {
         hash.update(part.as_bytes());
         hash.update([0_u8]);
     }

@@ -44,6 +44,19 @@ async fn repeating_a_request_with_its_key_returns_the_first_call() {
 }
 
 #[tokio::test]
+async fn a_request_can_be_repeated_through_another_node() {
+    let (queue, _) = new_queue(Config::default()).await;
+    let call_at = |uri: &str| {
+        let mut new = call("mail", vec![1], with_key("a"));
+        *new.request.uri_mut() = uri.parse().unwrap();
+        new
+    };
+    let first = queue.accept(call_at("http://node-1:8080/a?b")).await.unwrap();
+    assert_eq!(queue.accept(call_at("http://node-2:8080/a?b")).await, Ok(first));
+    assert_eq!(queue.accept(call_at("http://node-1:8080/a?c")).await.unwrap_err().code, Code::Conflict);
+}
+
+#[tokio::test]
 async fn a_call_keeps_its_large_body_although_its_client_got_no_answer() {
     let (queue, keys) = new_queue(Config::default()).await;
     let body = vec![7; 200 << 10];
