@@ -38,7 +38,7 @@ help() {
   chaos [seeds | nodes | compose | service | upgrade]
                     fault injection:
                       seeds               deterministic simulation of whole clusters, from seeds
-                      nodes [SCENARIO... | list | all] [--rounds N] [--calls N]
+                      nodes [SCENARIO... | list | all] [--rounds N] [--calls N] [--call-rate N]
                                           real nodes with process, network, disk and clock faults; needs root
                       compose             a Docker Compose cluster that loses a node
                       service             the systemd unit: killed, short of memory, stopped; in containers
