@@ -11,7 +11,10 @@ use crate::{
     claim::{Claim, Goals},
     cluster::{ClusterNode, ClusterSpec, OnrushCluster},
     context::{BenchContext, print_progress},
-    load::open_loop::{self, RequestStream},
+    load::{
+        closed_loop::{self, ClosedLoopClients},
+        open_loop::{self, RequestStream},
+    },
     methods::durable_writes::{WriteKind, Writers},
     number_format::format_number,
     results::{ResultTable, RowResult},
@@ -28,6 +31,8 @@ const FILL_DURATION: Duration = Duration::from_secs(5);
 const CALL_RATE: f64 = 500.0;
 /// Clients that write to the catalog.
 const WRITERS: usize = 4;
+/// Clients that find the rate of the function without the queue.
+const DIRECT_CLIENTS: u32 = 32;
 /// How long other calls, and then catalog writes, are measured in each turn.
 const TURN_DURATION: Duration = Duration::from_secs(4);
 const LATENCY_GOALS: Goals = Goals { threshold: 1.1, target: 1.05 };
@@ -59,6 +64,7 @@ pub(crate) async fn run(context: &BenchContext) -> anyhow::Result<RowResult> {
             measured.run_turn(turn).await?;
         }
     }
+    let direct = empty.rate_of_direct_calls().await?;
     let (drained, meanwhile) = full.drain(context, waiting).await?;
     let peak_mib = full.largest_mib(ServerProcess::peak_resident_bytes)?;
     let mut table = ResultTable::new(&["cluster", "p99 of calls, ms", "p99 of catalog writes, ms"]);
@@ -82,7 +88,8 @@ pub(crate) async fn run(context: &BenchContext) -> anyhow::Result<RowResult> {
             format!(
                 "{waiting} calls with bodies of {BODY_BYTES} B wait for a paused function. The largest node had \
                  {mib_before:.0} MiB before and {mib:.0} MiB with them. Resumed, {drained:.0} of them ended per second \
-                 beside the other calls."
+                 beside the other calls. Called directly through one gateway, the function answers {direct:.0} per \
+                 second."
             ),
             format!(
                 "{turns} alternating turns of each cluster, with {CALL_RATE} calls per second of another function \
@@ -155,6 +162,13 @@ impl MeasuredCluster {
         };
         let samples = open_loop::run(vec![stream]).await?;
         Ok(open_loop::latencies_with_failures(samples.iter().flatten()).percentile_ms(99.0))
+    }
+
+    /// How many synchronous calls of the same guest are answered per second, in a closed loop.
+    async fn rate_of_direct_calls(&self) -> anyhow::Result<f64> {
+        let url: Uri = format!("{}/function/hello", self.cluster.nodes[0].gateway()).parse()?;
+        let clients = ClosedLoopClients { url, count: DIRECT_CLIENTS, ramp_up: Duration::ZERO, end: TURN_DURATION };
+        Ok(closed_loop::run(clients).await?.goodput(Duration::ZERO, TURN_DURATION))
     }
 
     /// Lets the waiting calls run for a while. Returns how many of them ended per second, and the p99 of other calls.
