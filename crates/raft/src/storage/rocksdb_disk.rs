@@ -34,6 +34,11 @@ use crate::StateMachine;
 const TABLES: [Table; 3] = [Table::Log, Table::Meta, Table::State];
 /// The interval at which a directory in use is tried again.
 const LOCK_RETRY: Duration = Duration::from_millis(20);
+/// The most that a write batch needs for a change beside its key and its row, including its own header.
+const CHANGE_OVERHEAD: usize = 24;
+/// Flushed files of the state at which they are compacted; RocksDB's default is 4. Each of them spans all keys, so a
+/// compaction rewrites the whole next level. More files only slow down reads, and the state is read once, at the start.
+const STATE_COMPACTION_FILES: i32 = 16;
 
 /// Opens a group's directory, which is created if it is missing. Blocks on the disk, and up to
 /// [`StorageConfig::lock_wait`] while another process has the directory open.
@@ -161,6 +166,11 @@ fn column_families<S: StateMachine>(config: &StorageConfig) -> [ColumnFamilyDesc
         options.set_write_buffer_size(to_usize(config.write_buffer.as_u64()));
         options.set_max_write_buffer_number(2);
         options.set_compression_type(DBCompressionType::Lz4);
+        if table == Table::State {
+            options.set_level_zero_file_num_compaction_trigger(STATE_COMPACTION_FILES);
+            options.set_level_zero_slowdown_writes_trigger(STATE_COMPACTION_FILES * 3);
+            options.set_level_zero_stop_writes_trigger(STATE_COMPACTION_FILES * 4);
+        }
         ColumnFamilyDescriptor::new(family_name::<S>(table), options)
     })
 }
@@ -219,6 +229,15 @@ fn to_io_error(error: rocksdb::Error) -> io::Error {
     io::Error::new(kind, error)
 }
 
+/// The space that a change takes in a write batch, or a little more.
+fn batch_bytes(change: &RowChange) -> usize {
+    let content = match change {
+        RowChange::Put(_, first, second) | RowChange::DeleteRange(_, first, second) => first.len() + second.len(),
+        RowChange::Delete(_, key) => key.len(),
+    };
+    content + CHANGE_OVERHEAD
+}
+
 impl<S: StateMachine> RocksDbRows<S> {
     fn family(&self, table: Table) -> io::Result<&rocksdb::ColumnFamily> {
         let name = family_name::<S>(table);
@@ -245,7 +264,7 @@ impl<S: StateMachine> RowStore for RocksDbRows<S> {
     }
 
     fn write(&self, changes: Vec<RowChange>, durability: Durability) -> io::Result<()> {
-        let mut batch = WriteBatch::default();
+        let mut batch = WriteBatch::with_capacity_bytes(changes.iter().map(batch_bytes).sum());
         for change in changes {
             match change {
                 RowChange::Put(table, key, row) => batch.put_cf(self.family(table)?, key, row),
