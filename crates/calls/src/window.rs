@@ -80,7 +80,8 @@ impl Window {
             self.size = (self.size / 2).max(1);
             self.peak = self.running;
             self.paused_until = Some(now + self.pause);
-            self.pause = (self.pause * 2).min(PAUSES.1);
+            // Slowly: if the pause doubled, a receiver that refuses every second call would get almost none.
+            self.pause = (self.pause + self.pause / 4).min(PAUSES.1);
         }
     }
 }
@@ -105,6 +106,26 @@ mod tests {
         assert_eq!(window.free(Instant::now()), 0, "paused");
         tokio::time::advance(PAUSES.0).await;
         assert_eq!(window.free(Instant::now()), FIRST_SIZE);
+    }
+
+    /// Sends one call after the other, as soon as the window allows it. Returns the time that this takes.
+    async fn time_for(window: &mut Window, refused: impl Iterator<Item = bool>) -> Duration {
+        let started = Instant::now();
+        for is_refused in refused {
+            tokio::time::sleep_until(window.paused_until.unwrap_or(started)).await;
+            window.begin();
+            if is_refused { window.refused(Instant::now()) } else { window.answered(None) }
+        }
+        started.elapsed()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_busy_receiver_gets_calls_and_one_that_refuses_all_gets_few() {
+        let mut window = Window::default();
+        let busy = time_for(&mut window, (0..8).map(|call| call < 7)).await;
+        assert!(busy < Duration::from_secs(2), "seven refusals in a row took {busy:?}");
+        let down = time_for(&mut window, (0..30).map(|_| true)).await;
+        assert!(down > Duration::from_mins(2), "thirty refusals in a row took {down:?}");
     }
 
     #[tokio::test(start_paused = true)]
