@@ -135,7 +135,7 @@ impl CallQueue {
                 Ok(prepared.id)
             }
             Err(StoreError::Conflict(Conflict { key, .. })) => match &prepared.idempotency {
-                Some((hash, digest)) if key == idempotency_key(hash) => self.find_first(prepared, hash, digest).await,
+                Some((hash, digest)) if key == idempotency_key(hash) => self.find_first(hash, digest).await,
                 // A repetition of this write, or of a schedule's.
                 Some(_) | None => Ok(prepared.id),
             },
@@ -148,18 +148,13 @@ impl CallQueue {
     }
 
     /// The first call with an idempotency key.
-    async fn find_first(
-        &self,
-        repeated: &PreparedCall,
-        hash: &str,
-        digest: &Bytes,
-    ) -> Result<InvocationId, CodedError> {
+    async fn find_first(&self, hash: &str, digest: &Bytes) -> Result<InvocationId, CodedError> {
         let keys = [idempotency_key(hash)];
         let found = self.parts.keys.get(&self.store, &keys, Consistency::Fresh).await.map_err(to_coded_error)?;
         let gone = || CodedError { code: Code::Unavailable, why: "the idempotency key expired just now".to_owned() };
         let entry = found.into_iter().next().flatten().ok_or_else(gone)?;
         let known = KnownRequest::decode(&entry.value).map_err(to_coded_error)?;
-        if known.digest != *digest && !is_digest_with_host(&known.digest, repeated) {
+        if known.digest != *digest {
             let why = "idempotency-key: another request was sent with this key; use a new key for each request";
             return Err(CodedError { code: Code::Conflict, why: why.to_owned() });
         }
@@ -195,12 +190,6 @@ pub(crate) fn hash_text(parts: &[&str]) -> String {
     }
     let digest: [u8; 32] = hash.finalize().into();
     digest.iter().take(16).map(|byte| format!("{byte:02x}")).collect()
-}
-
-/// Whether this is the digest of a call's request with its whole URI, as earlier builds have stored it.
-fn is_digest_with_host(digest: &Bytes, prepared: &PreparedCall) -> bool {
-    let Target::Function(qualifier) = &prepared.call.target else { return false };
-    *digest == digest_request(&prepared.request, &prepared.request.uri, qualifier)
 }
 
 /// What makes two requests equal: all but the headers, which proxies change, and the host, which differs between nodes.
