@@ -26,18 +26,25 @@ const CLIENTS: usize = 200;
 /// How often each client shortens a link and votes.
 const ROUNDS: usize = 3;
 
-/// The example's program in this language.
-fn program(example: &str, language: &str) -> String {
+/// Deploys an example in this language: a component for Rust, otherwise a program.
+async fn deploy_example(cluster: &Cluster, node: usize, name: &str, language: &str, version: &str) {
+    let (example, store) = if name.starts_with("links") { ("links", "links") } else { ("poll", "votes") };
     let examples = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples");
-    examples.join(example).join(language).display().to_string()
+    let (source, kind) = match language {
+        "rust" => (guests::component(example), &["--wasm"][..]),
+        _ => (examples.join(example).join(language), &["--http", "--process"][..]),
+    };
+    let (source, version) = (source.display().to_string(), format!("VERSION={version}"));
+    let options = [source.as_str(), "--store", store, "--env", &version, "--env", "ANSWERS=tea coffee"];
+    cluster.onrush(node, &[&["deploy", name][..], kind, &options].concat()).await.success();
 }
 
-async fn deploy_program(cluster: &Cluster, node: usize, name: &str, language: &str, version: &str) {
-    let (example, store) = if name.starts_with("links") { ("links", "links") } else { ("poll", "votes") };
-    let source = program(example, language);
-    let version = format!("VERSION={version}");
-    let arguments = ["deploy", name, "--process", &source, "--http", "--store", store, "--env", &version];
-    cluster.onrush(node, &[&arguments[..], &["--env", "ANSWERS=tea coffee"]].concat()).await.success();
+fn has_node_js() -> bool {
+    let is_installed = Path::new("/usr/bin/node").is_file();
+    if !is_installed {
+        println!("without Node.js, which is not installed");
+    }
+    is_installed
 }
 
 /// A client that does not follow short links.
@@ -93,11 +100,10 @@ async fn follow(http: &Client, gateway: &str, link: &str) -> Result<String, Stri
     location.ok_or(format!("{link}: {}", reply.status()))
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn links_and_votes_of_a_burst_survive_a_dead_node_and_a_deploy() {
+async fn check_burst(language: &str) {
     let mut cluster = Cluster::start_with(EXE, 3, NO_ISOLATION).await;
     for name in ["links", "poll"] {
-        deploy_program(&cluster, 0, name, "python", "1").await;
+        deploy_example(&cluster, 0, name, language, "1").await;
     }
     let http = new_client();
     let gateways: Vec<_> = cluster.members.iter().map(|member| member.gateway()).collect();
@@ -124,7 +130,7 @@ async fn links_and_votes_of_a_burst_survive_a_dead_node_and_a_deploy() {
     cluster.members[0].kill().await;
     wait_for(40).await;
     for name in ["links", "poll"] {
-        deploy_program(&cluster, 1, name, "python", "2").await;
+        deploy_example(&cluster, 1, name, language, "2").await;
     }
     let answers = tokio::time::timeout(2 * TIMEOUT, clients.join_all()).await.unwrap();
 
@@ -144,27 +150,36 @@ async fn links_and_votes_of_a_burst_survive_a_dead_node_and_a_deploy() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn links_and_votes_in_rust_survive_a_dead_node_and_a_deploy() {
+    check_burst("rust").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn links_and_votes_in_python_survive_a_dead_node_and_a_deploy() {
+    check_burst("python").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn links_and_votes_in_node_js_survive_a_dead_node_and_a_deploy() {
+    if has_node_js() {
+        check_burst("node").await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_examples_in_all_languages_share_their_data() {
     let cluster = Cluster::start_with(EXE, 1, NO_ISOLATION).await;
     let gateway = cluster.members[0].gateway();
     let http = new_client();
-    let mut languages = vec!["python"];
-    if Path::new("/usr/bin/node").is_file() {
+    let mut languages = vec!["rust", "python"];
+    if has_node_js() {
         languages.push("node");
-    } else {
-        println!("without Node.js, which is not installed");
     }
     for language in &languages {
         for name in ["links", "poll"] {
-            deploy_program(&cluster, 0, &format!("{name}-{language}"), language, "1").await;
+            deploy_example(&cluster, 0, &format!("{name}-{language}"), language, "1").await;
         }
     }
-    for (name, store) in [("links", "links"), ("poll", "votes")] {
-        let component = guests::component(name).display().to_string();
-        let arguments = ["deploy", &format!("{name}-rust"), "--wasm", &component, "--store", store];
-        cluster.onrush(0, &[&arguments[..], &["--env", "ANSWERS=tea coffee"]].concat()).await.success();
-    }
-    languages.push("rust");
 
     for (votes, language) in (1_u32..).zip(&languages) {
         let url = format!("https://example.com/{language}?a=b");
