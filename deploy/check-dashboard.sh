@@ -18,11 +18,7 @@ source "$root/deploy/lib/node.sh"
 
 say() { printf 'dashboard: %s\n' "$*"; }
 
-# In a subshell, because it exits if it cannot install.
-command -v chromium >/dev/null || (need_packages "to test the dashboard" chromium fonts-dejavu-core) || true
-command -v chromium >/dev/null || skip "no chromium command"
-use_venv browser "$root/tests/clients/browser.txt"
-
+use_browser "$root/tests/clients/browser.txt"
 start_node "$binary"
 admin=$(<"$work/data/admin-token")
 reader=$("$binary" token create reader --allow '*:read' --api "$api" --token "$admin" 2>>"$work/log")

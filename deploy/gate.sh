@@ -143,6 +143,7 @@ step "systemd unit" deploy/check-unit.sh
 step "monitoring files" deploy/monitoring/check.sh "$target/debug/onrush"
 step "OpenAPI document" deploy/check-openapi.sh "$target/debug/onrush"
 step "dashboard" deploy/check-dashboard.sh "$target/debug/onrush"
+step "page of the image service" deploy/check-image-service.sh "$target/debug/onrush"
 step "Python client" deploy/check-python-client.sh "$target/debug/onrush"
 step "demo" deploy/demo.sh --once --binary "$target/debug/onrush"
 step "compose check" deploy/check-compose.sh "$target/debug/onrush"

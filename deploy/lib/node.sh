@@ -44,3 +44,11 @@ use_venv() {
   "$venv/bin/python" -m pip install --quiet -r "$2" || skip "the packages of $2 are not available"
   touch "$venv/complete"
 }
+
+# use_browser REQUIREMENTS: installs Chromium and sets $venv to its driver, or skips the check. Needs packages.sh.
+use_browser() {
+  # In a subshell, because it exits if it cannot install.
+  command -v chromium >/dev/null || (need_packages "to test pages" chromium fonts-dejavu-core) || true
+  command -v chromium >/dev/null || skip "no chromium command"
+  use_venv browser "$1"
+}
