@@ -241,6 +241,10 @@ fn parse_duration(text: &str) -> Result<Duration, String> {
     humantime::parse_duration(text).map_err(|_| "expected a duration, such as 500ms, 30s, 2h or 7d".to_owned())
 }
 
+fn parse_id(text: &str) -> Result<onrush_types::InvocationId, &'static str> {
+    text.trim().parse().map_err(|_| "expected the id of a call or a run, such as 0190163d-8694-739b-aea5-966c26f8ad91")
+}
+
 fn parse_size(text: &str) -> Result<ByteSize, String> {
     text.parse().map_err(|_| "expected a size, such as 64MiB".to_owned())
 }

@@ -5,7 +5,7 @@ use std::{path::PathBuf, time::Duration};
 use clap::{Args, Subcommand};
 use onrush_types::InvocationId;
 
-use super::{ClientArgs, parse_duration};
+use super::{ClientArgs, parse_duration, parse_id};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -17,6 +17,7 @@ Every node answers. If the call has failed, is not known or has not ended yet, t
 says which.")]
 pub(crate) struct ResultArgs {
     /// The id, as `onrush invoke --async` prints it
+    #[arg(value_parser = parse_id)]
     pub(crate) id: InvocationId,
     /// Wait for the end of the call for up to this time
     #[arg(long, value_name = "TIME", value_parser = parse_duration, default_value = "0s")]
@@ -76,6 +77,7 @@ pub(crate) struct QueueListArgs {
 #[derive(Debug, Args)]
 pub(crate) struct QueueCancelArgs {
     /// The id of the call
+    #[arg(value_parser = parse_id)]
     pub(crate) id: InvocationId,
     #[command(flatten)]
     pub(crate) client: ClientArgs,

@@ -35,6 +35,14 @@ fn all_documented_commands_are_parsed() {
     }
 }
 
+#[test]
+fn a_wrong_id_gets_an_example() {
+    for line in ["onrush result 123", "onrush queue cancel hello", "onrush workflow resume letters"] {
+        let error = parse(line).unwrap_err().to_string();
+        assert!(error.contains("expected the id of a call or a run"), "{line}: {error}");
+    }
+}
+
 const COMMANDS: &[&str] = &[
     "onrush dev",
     "onrush dev --nodes 5 --data-dir d",

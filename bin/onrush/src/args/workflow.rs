@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand};
 use onrush_types::{InvocationId, Label};
 
-use super::ClientArgs;
+use super::{ClientArgs, parse_id};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum WorkflowCommand {
@@ -84,6 +84,7 @@ pub(crate) struct WorkflowTargetArgs {
 #[derive(Debug, Args)]
 pub(crate) struct WorkflowRunArgs {
     /// The id of the run
+    #[arg(value_parser = parse_id)]
     pub(crate) id: InvocationId,
     #[command(flatten)]
     pub(crate) client: ClientArgs,
@@ -92,6 +93,7 @@ pub(crate) struct WorkflowRunArgs {
 #[derive(Debug, Args)]
 pub(crate) struct WorkflowSignalArgs {
     /// The id of the run
+    #[arg(value_parser = parse_id)]
     pub(crate) id: InvocationId,
     /// The name of the signal, as in the workflow
     pub(crate) name: Label,
