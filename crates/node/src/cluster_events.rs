@@ -10,6 +10,9 @@ use tracing::{info, warn};
 /// An election takes about a second. A quorum that is missing for longer is reported.
 const QUORUM_PATIENCE: Duration = Duration::from_secs(5);
 
+/// A node that has just joined is in the catalog before gossip has had enough heartbeats to call it alive.
+const NEW_MEMBER_PATIENCE: Duration = Duration::from_secs(5);
+
 const MINUTE: Duration = Duration::from_secs(60);
 /// More changes than this are counted, but not logged one by one.
 const LINES_PER_MINUTE: u32 = 30;
@@ -62,6 +65,8 @@ pub(crate) fn observe_members(
 #[derive(Debug, Default)]
 pub(crate) struct ClusterHistory {
     members: BTreeMap<NodeId, MemberState>,
+    /// When each member was first observed.
+    known_since: BTreeMap<NodeId, Instant>,
     leader: Option<NodeId>,
     quorum_missing_since: Option<Instant>,
     is_quorum_lost: bool,
@@ -71,16 +76,20 @@ impl ClusterHistory {
     /// Records an observation and returns what has changed.
     pub(crate) fn update(&mut self, observed: &ClusterObservation, now: Instant) -> Vec<ClusterEvent> {
         let mut events = Vec::new();
-        for (id, state) in &observed.members {
+        let mut members = observed.members.clone();
+        self.known_since.retain(|id, _| members.contains_key(id));
+        for (id, state) in &mut members {
             use MemberState::{Alive, Dead, Stopped, Unknown};
+            let is_new = now.duration_since(*self.known_since.entry(*id).or_insert(now)) < NEW_MEMBER_PATIENCE;
             match (self.members.get(id).copied().unwrap_or(Unknown), *state) {
+                (Unknown, Dead) if is_new => *state = Unknown,
                 (Alive | Unknown, Dead) => events.push(ClusterEvent::MemberDied(*id)),
                 (Alive, Stopped) => events.push(ClusterEvent::MemberStopped(*id)),
                 (Dead | Stopped, Alive) => events.push(ClusterEvent::MemberReturned(*id)),
                 _ => {}
             }
         }
-        self.members = observed.members.clone();
+        self.members = members;
         if let Some(leader) = observed.leader
             && self.leader != Some(leader)
         {
@@ -197,9 +206,18 @@ mod tests {
         ] {
             assert_eq!(history.update(&observed, Instant::now()), expected, "{observed:?}");
         }
-        let mut restarted = ClusterHistory::default();
-        let unheard = restarted.update(&observe(Dead, Some(1), true), Instant::now());
-        assert!(unheard.contains(&ClusterEvent::MemberDied(NodeId(2))), "a member that died while this node was away");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_new_member_has_some_time_to_be_heard() {
+        use MemberState::{Alive, Dead};
+        let started = Instant::now();
+        for (then, expected) in [(Alive, vec![]), (Dead, vec![ClusterEvent::MemberDied(NodeId(2))])] {
+            let mut history = ClusterHistory::default();
+            assert_eq!(history.update(&observe(Dead, None, true), started), []);
+            assert_eq!(history.update(&observe(Dead, None, true), started + SECOND), []);
+            assert_eq!(history.update(&observe(then, None, true), started + NEW_MEMBER_PATIENCE), expected);
+        }
     }
 
     #[tokio::test(start_paused = true)]
