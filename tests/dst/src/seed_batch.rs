@@ -53,7 +53,11 @@ impl SeedBatch {
         let BatchProgress { failed, coverage, .. } = progress.into_inner();
         println!("{}", coverage.table());
         println!("{} seeds from {} on: {} failed {failed:?}", self.count, self.from, failed.len());
-        let missing = if self.count < FULL_COVERAGE_SEEDS { Vec::new() } else { coverage.missing_events() };
+        let mut missing = if self.count < FULL_COVERAGE_SEEDS { Vec::new() } else { coverage.missing_events() };
+        // Three nodes are all voters.
+        if self.nodes.is_some_and(|nodes| nodes <= 3) {
+            missing.retain(|event| *event != "voter count changes");
+        }
         if !missing.is_empty() {
             println!("events that never occurred: {}", missing.join(", "));
         }
