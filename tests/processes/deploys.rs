@@ -128,7 +128,8 @@ async fn a_deploy_disturbs_no_call() {
         longest(&usual)
     );
     assert_none_failed(&calls);
-    // A call that waits for a version to be compiled takes about half as long as the deploy. A busy machine slows down both.
+    // A call that waits for a version to be compiled takes about half as long as the deploy. A busy machine slows down
+    // both.
     let limit = longest(&usual) + Duration::from_millis(250).max(preparing / 4);
     assert!(longest(&calls) < limit, "a call took {:?}, more than {limit:?}", longest(&calls));
 }

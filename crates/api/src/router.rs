@@ -1,4 +1,4 @@
-//! The router of the API's listener: REST, the dashboard, the frontends under their own paths, and gRPC by content type.
+//! Routes on the API's listener: REST, the dashboard, the frontends under their own paths, and gRPC by content type.
 
 use std::sync::Arc;
 

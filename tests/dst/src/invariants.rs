@@ -1,6 +1,6 @@
 //! The invariants that are checked after each step: a node never takes back a vote, all nodes have the same catalog and
-//! the same keys after the same log entry, the last applied entry of a running node never decreases, and no asynchronous
-//! call is lost between its rows.
+//! the same keys after the same log entry, the last applied entry of a running node never decreases, and no
+//! asynchronous call is lost between its rows.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

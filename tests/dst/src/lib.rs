@@ -1,9 +1,9 @@
 //! Deterministic simulation testing: a whole cluster in one thread, with faults in its network, disks and clocks. A
 //! seed determines the run: two runs of one seed are equal, to the last byte that nodes send each other.
 //!
-//! Real: bootstrap, Raft, the catalog, the key-value stores, asynchronous calls, the router, gRPC. Simulated: the network (turmoil), the
-//! disks (a power cut loses what was not synced), the clocks, gossip, and the execution of functions. RocksDB, wasm and
-//! the gateway are tested with real processes (`onrush-chaos`).
+//! Real: bootstrap, Raft, the catalog, the key-value stores, asynchronous calls, the router, gRPC. Simulated: the
+//! network (turmoil), the disks (a power cut loses what was not synced), the clocks, gossip, and the execution of
+//! functions. RocksDB, wasm and the gateway are tested with real processes (`onrush-chaos`).
 //!
 //! Knows: what a cluster guarantees, and how to detect a violation. Does not know: how nodes are implemented.
 mod call_ledger; // asynchronous calls, seen from outside

@@ -88,8 +88,8 @@ fn queue(command: Command, cluster: &SimulatedCluster) {
     cluster.operator_commands().push_back(Proposal { request: RequestId::new(), at_ms: 1, command });
 }
 
-/// Whether every node runs and all agree on at least three voters, of the catalog and of each group of stores. Then every
-/// entry is on two disks or more.
+/// Whether every node runs and all agree on at least three voters, of the catalog and of each group of stores. Then
+/// every entry is on two disks or more.
 pub(crate) fn has_redundant_voters(cluster: &SimulatedCluster) -> bool {
     let voters = |node: Arc<Consensus>| -> BTreeSet<_> { (**node.voters().borrow()).clone() };
     let voter_sets: Option<BTreeSet<_>> =
