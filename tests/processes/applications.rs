@@ -1,6 +1,6 @@
 //! The examples `links` and `poll` in a burst: two hundred clients at once, while a node dies and the functions are
 //! deployed again. Nothing that a client was told is lost.
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
+#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "helpers of tests")]
 
 use std::{
     collections::BTreeMap,
