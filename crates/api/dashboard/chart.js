@@ -2,9 +2,11 @@
 
 import { h } from "./dom.js";
 import { duration, number } from "./format.js";
-import { HISTORY_MS, bind, live, liveText } from "./live.js";
+import { HISTORY_MS, bind, live, liveText, steady } from "./live.js";
 
 const MAX_GAP_MS = 3500;
+/** A line is drawn at once if its value rises by this factor above the peak that it shows. */
+const JUMP = 1.25;
 
 /** The colours have enough contrast in both themes. */
 const TILES = /** @type {const} */ ([
@@ -33,18 +35,21 @@ function tile({ title, field, format, colour }, select) {
   let peak = peakOf(points);
   // The tile says the same in words, so screen readers skip the chart.
   const canvas = h("canvas", { "aria-hidden": "true", width: 0, height: 0 });
-  const redraw = () => draw(canvas, points, peak, colour);
+  // Drawing costs more than the rest of an update, so lines change together with the tables.
+  const steadyTime = steady(() => live.stats?.at_ms);
+  let drawn = { atMs: steadyTime(), peak };
+  const redraw = () => {
+    drawn = { atMs: steadyTime(), peak };
+    draw(canvas, points, peak, colour);
+  };
   fitToLayout(canvas, redraw);
   bind(canvas, () => {
     const { stats } = live;
     if (!stats || stats.at_ms === points.at(-1)?.atMs) return;
-    const wasZero = peak === 0;
-    const count = points.length;
     points.push(pointOf(stats));
     while (stats.at_ms - points[0].atMs > HISTORY_MS) points.shift();
     peak = peakOf(points);
-    // A line at zero stays as it is.
-    if (!wasZero || peak > 0 || points.length !== count) redraw();
+    if (steadyTime() !== drawn.atMs || peak > drawn.peak * JUMP) redraw();
   });
   const detail = () => (field === "p99_ms" ? `median ${duration(now()?.p50_ms)}` : `one-minute peak ${format(peak)}`);
   return h(
