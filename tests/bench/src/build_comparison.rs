@@ -1,17 +1,18 @@
-//! Compares two builds of Onrush on the workload of a row: `./x bench run ROW... --beside FILE`.
+//! Compares two builds of Onrush and the peer of a row on its workload: `./x bench run ROW... --beside FILE`.
 //!
-//! The speed of a shared machine changes within seconds, so each short turn is compared with the other build's turn
+//! The speed of a shared machine changes within seconds, so each short turn is compared with the turns of the others
 //! beside it. The reported ratios are medians over these pairs.
+
+mod contender; // a build or a peer that takes turns
+mod workload; // what each row deploys and calls
 
 use std::path::Path;
 
-use anyhow::Context as _;
-
+use self::{contender::Contender, workload::RowWorkload};
 use crate::{
     claim::{Claim, Goals},
-    cluster::{ClusterNode, ClusterSpec, OnrushCluster},
     context::{BenchContext, print_progress},
-    load::wrk::{self, WrkResult, WrkTarget},
+    load::wrk::WrkResult,
     methods::{open_loop_flood, overloaded_node::OverloadedNode},
     number_format::format_number,
     results::{ResultTable, RowResult},
@@ -23,159 +24,42 @@ const TOLERANCE: f64 = 0.03;
 const MIN_RATIO: Goals = Goals { threshold: 1.0 - TOLERANCE, target: 1.0 };
 const MAX_RATIO: Goals = Goals { threshold: 1.0 + TOLERANCE, target: 1.0 };
 
-/// The workload of a row that measures rates.
-struct RowWorkload {
-    row: &'static str,
-    /// The roles of each node. The last node is called.
-    roles: &'static [&'static str],
-    deployment: Deployment,
-    path: &'static str,
-    connections: usize,
+/// What a system has reached in each turn.
+struct MeasuredTurns {
+    label: &'static str,
+    turns: Vec<WrkResult>,
 }
 
-/// What is deployed.
-enum Deployment {
-    Guest {
-        name: &'static str,
-        options: &'static [&'static str],
-    },
-    /// A route with this filter.
-    Route(&'static str),
-}
+/// One figure of a turn.
+type Figure = fn(&WrkResult) -> f64;
 
-impl RowWorkload {
-    fn url(&self, cluster: &OnrushCluster) -> anyhow::Result<String> {
-        Ok(format!("{}{}", called_node(cluster)?.gateway(), self.path))
-    }
-}
+const RATE: Figure = |result| result.rate;
+const CPU_MICROS: Figure = |result| result.cpu_micros;
+const P99_MS: Figure = |result| result.p99.as_secs_f64() * 1e3;
 
-fn called_node(cluster: &OnrushCluster) -> anyhow::Result<&ClusterNode> {
-    cluster.nodes.last().context("the cluster has no nodes")
-}
-
-const WORKLOADS: &[RowWorkload] = &[
-    RowWorkload {
-        row: "fresh",
-        roles: &[""],
-        deployment: Deployment::Guest { name: "hello", options: &[] },
-        path: "/function/hello",
-        connections: 64,
-    },
-    RowWorkload {
-        row: "reuse",
-        roles: &[""],
-        deployment: Deployment::Guest { name: "hello", options: &["--reuse", "1000"] },
-        path: "/function/hello",
-        connections: 64,
-    },
-    RowWorkload {
-        row: "forwarded",
-        roles: &["worker,control", "gateway"],
-        deployment: Deployment::Guest { name: "hello", options: &["--reuse", "1000"] },
-        path: "/function/hello",
-        connections: 64,
-    },
-    RowWorkload {
-        row: "cached",
-        roles: &[""],
-        deployment: Deployment::Route("{ use = \"cache\", ttl = \"1h\" }"),
-        path: "/shared",
-        connections: 64,
-    },
-    RowWorkload {
-        row: "coalesced",
-        roles: &[""],
-        deployment: Deployment::Route("{ use = \"coalesce\" }"),
-        path: "/shared?sleep=10",
-        connections: 512,
-    },
-    RowWorkload {
-        row: "warm",
-        roles: &[""],
-        deployment: Deployment::Guest { name: "work", options: &[] },
-        path: "/function/work?us=100",
-        connections: 8,
-    },
-    RowWorkload {
-        row: "image",
-        roles: &[""],
-        deployment: Deployment::Guest { name: "image", options: &[] },
-        path: "/function/image?w=160&h=160&fit=cover",
-        connections: 8,
-    },
-];
-
-/// Compares the measured build with the one at `other`, on one row.
+/// Compares the measured build with the one at `other` and with the peer, on one row.
 pub(crate) async fn compare(context: &BenchContext, row: &str, other: &Path) -> anyhow::Result<RowResult> {
     if row == "overload" {
         return compare_floods(context, other).await;
     }
-    let workload = WORKLOADS.iter().find(|workload| workload.row == row).with_context(|| {
-        let rows: Vec<_> = WORKLOADS.iter().map(|workload| workload.row).collect();
-        format!("the row {row} cannot compare two builds; these can: {}, overload", rows.join(", "))
-    })?;
-    let builds = [start(context, workload, &context.paths.onrush).await?, start(context, workload, other).await?];
-    let script = post_photo(context, workload, &builds[0])?;
-    let mut pairs = Vec::new();
+    let workload = RowWorkload::find(row)?;
+    let contenders = [
+        Contender::start_build(context, "this build", workload, &context.paths.onrush, workload.is_private).await?,
+        Contender::start_build(context, "the other build", workload, other, workload.is_private).await?,
+        Contender::start_peer(context, workload).await?,
+    ];
+    let mut measured = contenders.each_ref().map(|one| MeasuredTurns { label: one.label, turns: Vec::new() });
     for turn in 0..context.pick(10, 24) {
-        let mut pair = [None; 2];
-        // The order alternates, so that a machine that slows down steadily favours neither.
-        for index in if turn % 2 == 0 { [0, 1] } else { [1, 0] } {
-            pair[index] = Some(measure_turn(context, workload, &builds[index], script.as_deref()).await?);
-        }
-        if let [Some(own), Some(others)] = pair {
-            pairs.push([own, others]);
+        // This build is beside both others. Their order alternates, so that a machine that slows down steadily favours
+        // none.
+        for index in if turn % 2 == 0 { [1, 0, 2] } else { [2, 0, 1] } {
+            measured[index].turns.push(contenders[index].measure_turn(context, workload).await?);
         }
     }
-    for build in builds {
-        build.stop().await;
+    for contender in contenders {
+        contender.stop().await;
     }
-    evaluate(&pairs)
-}
-
-async fn start(context: &BenchContext, workload: &RowWorkload, program: &Path) -> anyhow::Result<OnrushCluster> {
-    let spec = ClusterSpec { roles: workload.roles.to_vec(), ..ClusterSpec::new(context, workload.roles.len()) };
-    let cluster = OnrushCluster::start_build(context, &spec, program).await?;
-    match workload.deployment {
-        Deployment::Guest { name, options } => {
-            let file = context.guest(name)?.display().to_string();
-            cluster.run(&[&["deploy", name, "--wasm", &file], options].concat()).await?;
-            called_node(&cluster)?.wait_until_callable(context, workload.path).await?;
-        }
-        Deployment::Route(filter) => cluster.deploy_routes(context, &[filter]).await?,
-    }
-    Ok(cluster)
-}
-
-/// Writes a script that sends the photo of `examples/image`, for the function that needs one.
-fn post_photo(
-    context: &BenchContext,
-    workload: &RowWorkload,
-    cluster: &OnrushCluster,
-) -> anyhow::Result<Option<String>> {
-    if workload.row != "image" {
-        return Ok(None);
-    }
-    let photo = context.paths.root.join("examples/image/sample.jpg");
-    let script = cluster.dir().join("post.lua");
-    let text = format!(
-        "wrk.method = \"POST\"\nwrk.headers[\"Content-Type\"] = \"image/jpeg\"\n\
-         wrk.body = io.open({:?}, \"rb\"):read(\"*a\")\n",
-        photo.display().to_string()
-    );
-    std::fs::write(&script, text)?;
-    Ok(Some(script.display().to_string()))
-}
-
-async fn measure_turn(
-    context: &BenchContext,
-    workload: &RowWorkload,
-    cluster: &OnrushCluster,
-    script: Option<&str>,
-) -> anyhow::Result<WrkResult> {
-    let url = workload.url(cluster)?;
-    let target = WrkTarget { url: &url, connections: workload.connections, script };
-    wrk::measure_turn(context, &target, &cluster.servers()).await
+    Ok(evaluate(&measured))
 }
 
 /// Floods both builds in turns.
@@ -204,33 +88,43 @@ async fn compare_floods(context: &BenchContext, other: &Path) -> anyhow::Result<
     })
 }
 
-fn evaluate(pairs: &[[WrkResult; 2]]) -> anyhow::Result<RowResult> {
-    anyhow::ensure!(!pairs.is_empty(), "no turn was measured");
-    let mut table = ResultTable::new(&["figure", "this build", "the other build", "ratio", "quartiles of the ratio"]);
-    let mut median_ratio = |label: &str, figure: fn(&WrkResult) -> f64| {
-        let mut ratios: Vec<_> = pairs.iter().map(|[own, other]| figure(own) / figure(other)).collect();
-        ratios.sort_by(f64::total_cmp);
-        let [own, other] = [0, 1].map(|build| format_number(median(pairs.iter().map(|pair| figure(&pair[build])))));
-        let quartiles = [ratios.len() / 4, ratios.len() * 3 / 4].map(|index| format!("{:.3}", ratios[index]));
-        let ratio = median(ratios);
-        table.add_line(&[label, &own, &other, &format!("{ratio:.3}"), &quartiles.join(" to ")]);
-        print_progress(format!("{label}: {ratio:.3} times the other build ({})", quartiles.join(" to ")));
-        ratio
-    };
-    let rate = median_ratio("requests/s", |result| result.rate);
-    let cpu_time = median_ratio("CPU µs per request", |result| result.cpu_micros);
-    median_ratio("p99 ms", |result| result.p99.as_secs_f64() * 1e3);
-    Ok(RowResult {
+/// The turns are those of this build, the other build and the peer.
+fn evaluate(measured: &[MeasuredTurns; 3]) -> RowResult {
+    let [own, other, peer] = measured;
+    let mut table = ResultTable::new(&["figure", "beside", "this build", "that one", "ratio", "quartiles"]);
+    for (name, figure) in [("requests/s", RATE), ("CPU µs per request", CPU_MICROS), ("p99 ms", P99_MS)] {
+        for beside in [other, peer] {
+            let ratios = own.sorted_ratios(beside, figure);
+            let [first, third] = [1, 3].map(|quarter| ratios[ratios.len() * quarter / 4]);
+            let quartiles = format!("{first:.3} to {third:.3}");
+            let ratio = format!("{:.3}", median(ratios));
+            let [own, others] = [own, beside].map(|one| format_number(median(one.turns.iter().map(figure))));
+            table.add_line(&[name, beside.label, &own, &others, &ratio, &quartiles]);
+            print_progress(format!("{name}: {ratio} times that of {} ({quartiles})", beside.label));
+        }
+    }
+    let ratio = |figure| median(own.sorted_ratios(other, figure));
+    RowResult {
         claims: vec![
-            Claim::at_least("rate beside the other build", "x", MIN_RATIO, rate),
-            Claim::at_most("CPU per request beside the other build", "x", MAX_RATIO, cpu_time),
+            Claim::at_least("rate beside the other build", "x", MIN_RATIO, ratio(RATE)),
+            Claim::at_most("CPU per request beside the other build", "x", MAX_RATIO, ratio(CPU_MICROS)),
         ],
         table,
         notes: vec![format!(
-            "Medians over {} pairs of turns of 2 s; each turn is compared with its neighbour.",
-            pairs.len()
+            "Medians over {} turns of 2 s; each turn is compared with its neighbours.",
+            own.turns.len()
         )],
-    })
+    }
+}
+
+impl MeasuredTurns {
+    /// The ratios of the turns that were beside each other.
+    fn sorted_ratios(&self, other: &Self, figure: Figure) -> Vec<f64> {
+        let pairs = self.turns.iter().zip(&other.turns);
+        let mut ratios: Vec<_> = pairs.map(|(own, other)| figure(own) / figure(other)).collect();
+        ratios.sort_by(f64::total_cmp);
+        ratios
+    }
 }
 
 #[cfg(test)]
@@ -240,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_machine_that_slows_down_for_both_builds_changes_no_ratio() {
+    fn a_machine_that_slows_down_for_all_systems_changes_no_ratio() {
         let result = |rate: f64| WrkResult {
             rate,
             cpu_micros: 1e6 / rate,
@@ -248,16 +142,10 @@ mod tests {
             p99: Duration::from_millis(2),
             steal_ticks: 0,
         };
-        let pairs = [1_000.0, 500.0, 750.0].map(|speed| [result(speed * 1.1), result(speed)]);
-        let claims = evaluate(&pairs).unwrap().claims;
+        let turns = |factor: f64| [1_000.0, 500.0, 750.0].map(|speed| result(speed * factor)).into();
+        let measured = [1.1, 1.0, 0.5].map(|factor| MeasuredTurns { label: "system", turns: turns(factor) });
+        let claims = evaluate(&measured).claims;
         let values: Vec<_> = claims.iter().map(|claim| (claim.value * 1_000.0).round()).collect();
         assert_eq!(values, [1_100.0, 909.0]);
-    }
-
-    #[test]
-    fn every_workload_belongs_to_a_row() {
-        for workload in WORKLOADS {
-            assert!(crate::rows::find(workload.row).is_ok(), "{}", workload.row);
-        }
     }
 }

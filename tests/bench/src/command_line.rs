@@ -85,7 +85,7 @@ struct MeasureOptions {
     /// The folder for results
     #[arg(long)]
     results: PathBuf,
-    /// Another `onrush` program to compare with, in turns; prints the ratios and saves no results
+    /// Another `onrush` program that takes turns with this one and the peer; prints the ratios and saves no results
     #[arg(long, value_name = "FILE")]
     beside: Option<PathBuf>,
     /// The root of the repository
