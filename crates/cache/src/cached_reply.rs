@@ -79,11 +79,11 @@ impl CachedReply {
     }
 
     /// The reply to a call that the cache answers.
-    pub(crate) fn to_hit(&self, request: &http::Request<Body>, now: Instant, load: LoadReport) -> Reply {
+    pub(crate) fn to_hit(&self, method: &Method, request: &HeaderMap, now: Instant, load: LoadReport) -> Reply {
         let age = self.age(now);
         let cache_status = CacheStatus { ttl: Some(self.lifetime.ttl(age)), ..CacheStatus::default() };
-        let is_unconditional_get = *request.method() == Method::GET
-            && !CACHE_CONDITIONS.iter().any(|name| request.headers().contains_key(name));
+        let is_unconditional_get =
+            *method == Method::GET && !CACHE_CONDITIONS.iter().any(|name| request.contains_key(name));
         let mut headers = self.hit_headers.clone();
         headers.insert(header::AGE, HeaderValue::from(age.as_secs()));
         let body = Body::whole(self.body.clone());
@@ -96,7 +96,7 @@ impl CachedReply {
                 headers.remove(header::CACHE_STATUS);
             }
             let response = new_response(self.head.status, headers, body);
-            adapt_response(&RequestHead::new(request), response, cache_status)
+            adapt_response(&RequestHead { method: method.clone(), headers: request.clone() }, response, cache_status)
         };
         Reply { response, node: self.node.clone(), load }
     }

@@ -12,7 +12,7 @@ use std::{
 
 use http::{HeaderMap, HeaderName};
 use moka::{Expiry, sync::Cache};
-use onrush_invoke::SharingKey;
+use onrush_invoke::{SharingKey, headers::is_added_header};
 use onrush_seams::Entropy;
 use tokio::time::Instant;
 
@@ -74,6 +74,15 @@ impl ReplyCache {
                 CacheLookup { variant_key, reply }
             }
             entry => CacheLookup { variant_key: key, reply: valid_reply(entry).ok_or(ForwardReason::UriMiss) },
+        }
+    }
+
+    /// Like [`Self::find`], for a request without the platform's headers. Replies that vary by those are not found.
+    pub(crate) fn find_early(&self, key: SharingKey, request: &HeaderMap) -> Option<Arc<CachedReply>> {
+        match self.entries.get(&key) {
+            Some(CacheEntry::Vary(names)) if names.iter().any(is_added_header) => None,
+            Some(CacheEntry::Vary(names)) => valid_reply(self.entries.get(&variant_key(key, &names, request))),
+            entry => valid_reply(entry),
         }
     }
 

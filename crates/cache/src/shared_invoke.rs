@@ -5,7 +5,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use http::{HeaderMap, StatusCode};
+use http::{HeaderMap, Method, StatusCode, request::Parts};
 use onrush_invoke::{
     Body, Deadline, Invocation, Invoke, InvokeError, InvokeFuture, LoadReport, Reached, Reply, SharingKey,
     SharingOptions, SharingScope, box_future,
@@ -117,11 +117,7 @@ impl CachingInvoke {
     }
 
     async fn invoke_shared(&self, call: Invocation, sharing: Box<SharingOptions>) -> Result<Reply, InvokeError> {
-        let request_control = match &sharing.cache {
-            Some(caching) if caching.obey_request => CacheControl::from_request(call.request.headers()),
-            Some(_) => CacheControl::from_ignored_request(call.request.headers()),
-            None => CacheControl::default(),
-        };
+        let request_control = read_request_control(&sharing, call.request.headers());
         if !is_shareable(call.request.headers()) || (sharing.cache.is_none() && sharing.coalesce.is_none()) {
             return self.run_alone(call, ForwardReason::Bypass).await;
         }
@@ -209,7 +205,8 @@ impl CachingInvoke {
             }
         };
         if is_hit {
-            return CacheOutcome::Hit(reply.to_hit(&query.call.request, now, (self.load)()));
+            let request = &query.call.request;
+            return CacheOutcome::Hit(reply.to_hit(request.method(), request.headers(), now, (self.load)()));
         }
         let is_fresh = age < reply.lifetime.fresh_for && !reply.lifetime.always_validate;
         let reason = if request_control.no_cache || is_fresh { ForwardReason::Request } else { ForwardReason::Stale };
@@ -233,14 +230,24 @@ impl CachingInvoke {
     /// Looks for a reply that was stored after [`Self::try_cache`].
     fn find_fresh(&self, query: CacheQuery<'_>) -> Option<Reply> {
         query.sharing.cache.as_ref()?;
-        let found = self.context.replies.find(query.sharing.key, query.call.request.headers());
-        let reply = found.reply.ok()?;
+        let request = &query.call.request;
+        let reply = self.context.replies.find(query.sharing.key, request.headers()).reply.ok()?;
+        self.serve_if_fresh(&reply, request.method(), request.headers(), query.request_control)
+    }
+
+    fn serve_if_fresh(
+        &self,
+        reply: &CachedReply,
+        method: &Method,
+        headers: &HeaderMap,
+        request_control: &CacheControl,
+    ) -> Option<Reply> {
         let now = Instant::now();
-        if reply.lifetime.reuse(reply.age(now), query.request_control) != ReuseDecision::Serve {
+        if reply.lifetime.reuse(reply.age(now), request_control) != ReuseDecision::Serve {
             return None;
         }
         self.context.metrics.hits.increment(1);
-        Some(reply.to_hit(&query.call.request, now, (self.load)()))
+        Some(reply.to_hit(method, headers, now, (self.load)()))
     }
 
     /// Starts an execution that other calls can wait for, and waits for its reply.
@@ -380,6 +387,15 @@ impl CacheContext {
     }
 }
 
+/// The request's `Cache-Control`, as far as the route obeys it.
+fn read_request_control(sharing: &SharingOptions, headers: &HeaderMap) -> CacheControl {
+    match &sharing.cache {
+        Some(caching) if caching.obey_request => CacheControl::from_request(headers),
+        Some(_) => CacheControl::from_ignored_request(headers),
+        None => CacheControl::default(),
+    }
+}
+
 /// A copy of a call. `None` if the body is a stream, which can be read only once.
 pub(crate) fn copy_invocation(call: &Invocation, id: InvocationId, deadline: Deadline) -> Option<Invocation> {
     let body = call.request.body().as_whole()?;
@@ -433,6 +449,15 @@ impl Invoke for CachingInvoke {
                 None => self.context.inner.invoke(call),
             },
         }
+    }
+
+    fn stored_reply(&self, sharing: &SharingOptions, request: &Parts) -> Option<Reply> {
+        let Parts { method, headers, .. } = request;
+        if sharing.scope != self.scope || sharing.cache.is_none() || !is_shareable(headers) {
+            return None;
+        }
+        let reply = self.context.replies.find_early(sharing.key, headers)?;
+        self.serve_if_fresh(&reply, method, headers, &read_request_control(sharing, headers))
     }
 }
 

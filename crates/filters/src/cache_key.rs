@@ -161,6 +161,10 @@ impl SharingPlan {
         self.vary.contains(name)
     }
 
+    pub(crate) fn varies_by_added_header(&self) -> bool {
+        self.vary.iter().any(onrush_invoke::headers::is_added_header)
+    }
+
     /// Whether requests with a body may share replies.
     pub(crate) fn includes_body(&self) -> bool {
         self.body

@@ -260,15 +260,26 @@ impl FilterStack {
 
     /// Changes the request's headers to what the function sees. The URI must be the function's already.
     pub fn shape(&self, parts: &mut Parts) {
-        if let Some(auth) = &self.auth {
-            auth.remove_credentials(&mut parts.headers);
-        }
+        self.remove_credentials(&mut parts.headers);
         if let Some(spin) = &self.spin {
             spin.set_headers(parts);
         }
         if let Some(headers) = &self.headers {
             headers.request.apply(&mut parts.headers);
         }
+    }
+
+    /// The first step of [`Self::shape`]: removes what `auth` has checked, unless the function is to see it.
+    pub fn remove_credentials(&self, headers: &mut HeaderMap) {
+        if let Some(auth) = &self.auth {
+            auth.remove_credentials(headers);
+        }
+    }
+
+    /// Whether the route shares replies by a key for which no header of the platform or of a filter is needed.
+    pub fn shares_without_added_headers(&self) -> bool {
+        let is_plain = |plan: &SharingPlan| !plan.varies_by_added_header();
+        self.spin.is_none() && self.headers.is_none() && self.sharing.as_ref().is_some_and(is_plain)
     }
 
     /// Whether the route has `cache` or `coalesce`.

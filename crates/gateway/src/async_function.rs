@@ -85,7 +85,7 @@ async fn accept_call(
     let path = parts.uri.path_and_query().map_or("/", PathAndQuery::as_str).replacen("/async-", "/", 1);
     let invalid = || InvokeError::refused(Code::BadRequest, "expected /async-function/NAME[.NAMESPACE][@QUALIFIER]");
     let path = FunctionPath::parse(&path).ok_or_else(invalid)?;
-    let function = parse_reference(&path.reference, &cluster.default_namespace)?;
+    let function = parse_reference(&path.reference, &client.default_namespace)?;
     check_permission(cluster, &parts.headers, &function.function.namespace)?;
     remove_token(cluster, &mut parts.headers);
     log.set_function(&function.function);

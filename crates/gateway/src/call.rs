@@ -20,6 +20,7 @@ use tracing::Instrument;
 use self::{
     async_request::AsyncRequest,
     call_time::CallTime,
+    stored_reply::{EarlyLookup, answer_hit, look_up},
     upgrade::{UpgradeRequest, UpgradedConnection, call_with_upgrade},
 };
 use crate::{
@@ -39,6 +40,7 @@ use crate::{
 
 mod async_request; // answers before the call has ended
 mod call_time; // the timeout of a call
+mod stored_reply; // answers from the cache without a call
 mod upgrade; // WebSockets and other protocols after an upgrade
 
 const CACHE_STATUS: HeaderName = HeaderName::from_static("cache-status");
@@ -138,9 +140,14 @@ async fn process_call(
     if let Some(asked) = AsyncRequest::of(gateway, &call) {
         return Box::pin(asked.answer(gateway, client, call, time, log)).await;
     }
+    headers::refuse_other_protocols(&call.parts)?;
+    let early_share = match look_up(gateway, client, &mut call, time.max_timeout)? {
+        EarlyLookup::Hit(reply) => return answer_hit(gateway, call, reply, time, log).await,
+        EarlyLookup::Miss(share) => Some(share),
+        EarlyLookup::Skipped => None,
+    };
     let id = log.id();
     let FunctionCall { target, function_uri, mut parts, body, mut route } = *call;
-    headers::refuse_other_protocols(&parts)?;
     let CallTime { max_timeout, timeout, deadline, .. } = time;
     let body_size = body.size_hint().exact();
     let check_refusals = || gateway.refusal_cache.check(&target.target, timeout, body_size);
@@ -155,7 +162,7 @@ async fn process_call(
     let RequestBody { body, upload } = RequestBody::read(body, gateway, body_limit, deadline).await?;
     let is_head = parts.method == Method::HEAD;
     let share = route.as_ref().map_or(ShareDecision::Disabled, |route| {
-        route.filters.share(&share_request(&parts, &body, &target, max_timeout))
+        early_share.unwrap_or_else(|| route.filters.share(&share_request(&parts, &body, &target, max_timeout)))
     });
     let (sharing, cache_bypass) = share.into_options();
     let retry = route.as_ref().and_then(|route| route.filters.retry()).filter(|_| target.idempotent);
@@ -168,8 +175,10 @@ async fn process_call(
     let streaming = target.streaming;
     let invocation = Invocation { id, target: target.target, deadline, attempt: 1, sharing, event: None, request };
     // Other connections read their requests first, so that calls run in a row while their code is in the processor's
-    // cache. Under load this saves a tenth of a small call; a single call does not wait.
-    tokio::task::yield_now().await;
+    // cache. Under load this saves a tenth of a small call; a single call does not wait. Most shared calls run no code.
+    if invocation.sharing.is_none() {
+        tokio::task::yield_now().await;
+    }
     log.set_reached(Reached::MaybeRan);
     let sent_at = log.now_if_timed();
     let outcome = match retry {

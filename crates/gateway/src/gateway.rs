@@ -11,7 +11,7 @@ use onrush_server::{Accept, Server, ServerSummary};
 use onrush_state::SignedObjects;
 use onrush_stats::CallStats;
 use onrush_trust::Authenticator;
-use onrush_types::{ClusterView, DEFAULT_NAMESPACE, Label, LabelError, Limits};
+use onrush_types::{ClusterView, Limits};
 use tokio::sync::watch;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
@@ -86,7 +86,6 @@ pub(crate) struct ClusterContext {
     pub(crate) catalog: watch::Receiver<Arc<Catalog>>,
     pub(crate) routes: RouteUpdates,
     pub(crate) health: Arc<dyn HealthCheck>,
-    pub(crate) default_namespace: Label,
     pub(crate) node: HeaderValue,
     pub(crate) authenticator: Option<Arc<Authenticator>>,
     /// `None` if the node accepts no asynchronous calls.
@@ -97,22 +96,18 @@ pub(crate) struct ClusterContext {
 
 impl Gateway {
     /// The gateway of a node. Its metrics go to the recorder that is installed now.
-    ///
-    /// # Errors
-    /// Never in practice: the default namespace is a valid label.
-    pub fn new(config: Config, dependencies: GatewayDependencies) -> Result<Self, LabelError> {
+    pub fn new(config: Config, dependencies: GatewayDependencies) -> Self {
         let GatewayDependencies { invoke, catalog, view, health, node, authenticator } = dependencies;
         let cluster = ClusterContext {
             routes: RouteUpdates::new(catalog.clone(), view),
             catalog,
             health,
-            default_namespace: DEFAULT_NAMESPACE.parse()?,
             node: HeaderValue::from_str(&node).unwrap_or(HeaderValue::from_static("unnamed")),
             authenticator,
             calls: None,
             webhooks: None,
         };
-        Ok(Self::with_functions(config, invoke, ServedFunctions::Cluster(cluster)))
+        Self::with_functions(config, invoke, ServedFunctions::Cluster(cluster))
     }
 
     /// A gateway that passes every request to one function. If the function fails, the response is 500 instead of

@@ -7,12 +7,12 @@ use http::{
     HeaderMap, HeaderName, Method, Uri, Version,
     header::{HOST, TRANSFER_ENCODING, UPGRADE},
     request::Parts,
-    uri::Authority,
+    uri::{Authority, PathAndQuery, Scheme},
 };
 pub(crate) use onrush_invoke::headers::{ERROR_ORIGIN, INVOCATION, NODE, remove_reply_headers};
 use onrush_invoke::{
     InvokeError,
-    headers::{ForwardedRequest, append_via, rewrite_request_headers},
+    headers::{ForwardedRequest, append_via, keep_client_headers, rewrite_request_headers},
 };
 use onrush_types::Code;
 
@@ -110,13 +110,32 @@ pub(crate) fn rewrite_request(
     };
     let scheme = rewrite_request_headers(headers, &request);
     append_via(headers, parts.version);
+    parts.uri = absolute_uri(scheme, authority, function_uri.path_and_query)?;
+    parts.version = Version::HTTP_11;
+    Ok(())
+}
+
+/// The part of [`rewrite_request`] that says what a direct client asks for: the URI, the removed prefix, and its own
+/// headers. [`rewrite_request`] has the same result with and without it.
+pub(crate) fn address_direct_request(
+    parts: &mut Parts,
+    function_uri: &FunctionUri,
+    client: &ClientConnection,
+) -> Result<(), InvokeError> {
+    let authority = request_authority(parts)?;
+    parts.headers.remove(HOST);
+    keep_client_headers(&mut parts.headers, function_uri.removed_prefix.as_ref());
+    let scheme = if client.uses_tls() { Scheme::HTTPS } else { Scheme::HTTP };
+    parts.uri = absolute_uri(scheme, authority, function_uri.path_and_query.clone())?;
+    Ok(())
+}
+
+fn absolute_uri(scheme: Scheme, authority: Authority, path_and_query: PathAndQuery) -> Result<Uri, InvokeError> {
     let mut uri = http::uri::Parts::default();
     uri.scheme = Some(scheme);
     uri.authority = Some(authority);
-    uri.path_and_query = Some(function_uri.path_and_query);
-    parts.uri = Uri::from_parts(uri).map_err(|_| bad_request("invalid request target: expected a path"))?;
-    parts.version = Version::HTTP_11;
-    Ok(())
+    uri.path_and_query = Some(path_and_query);
+    Uri::from_parts(uri).map_err(|_| bad_request("invalid request target: expected a path"))
 }
 
 #[cfg(test)]

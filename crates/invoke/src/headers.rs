@@ -33,6 +33,22 @@ pub fn rewrite_request_headers(headers: &mut HeaderMap, request: &ForwardedReque
     forwarded::set_headers(headers, request)
 }
 
+/// Leaves what the function sees of a direct client's own headers, and adds only the prefix that was removed from the
+/// path.
+pub fn keep_client_headers(headers: &mut HeaderMap, removed_prefix: Option<&HeaderValue>) {
+    remove_request_headers(headers, false);
+    join_cookies(headers);
+    if let Some(prefix) = removed_prefix {
+        headers.insert(forwarded::FORWARDED_PREFIX, prefix.clone());
+    }
+}
+
+/// Whether the platform may add this header to a request, or change it, after [`keep_client_headers`].
+pub fn is_added_header(name: &HeaderName) -> bool {
+    let name = name.as_str();
+    matches!(name, "via" | "traceparent" | "tracestate") || name.starts_with("x-forwarded-") || is_platform_header(name)
+}
+
 /// Removes hop-by-hop headers, and those that only the platform may set, from a function's reply.
 pub fn remove_reply_headers(headers: &mut HeaderMap) {
     remove_headers(headers, is_platform_header);

@@ -45,6 +45,12 @@ pub trait Invoke: Send + Sync {
     /// # Errors
     /// [`InvokeError`] tells what failed and whether the function may have run.
     async fn invoke(&self, call: Invocation) -> Result<Reply, InvokeError>;
+
+    /// A fresh reply that a cache has for this request. The request may still lack the headers for which
+    /// [`headers::is_added_header`] holds.
+    fn stored_reply(&self, _sharing: &SharingOptions, _request: &http::request::Parts) -> Option<Reply> {
+        None
+    }
 }
 
 /// Probes the load of a worker on another node.
@@ -68,5 +74,9 @@ impl<T: Invoke + ?Sized> Invoke for std::sync::Arc<T> {
         Self: 'b,
     {
         (**self).invoke(call)
+    }
+
+    fn stored_reply(&self, sharing: &SharingOptions, request: &http::request::Parts) -> Option<Reply> {
+        (**self).stored_reply(sharing, request)
     }
 }

@@ -96,7 +96,7 @@ pub(crate) async fn build_components(
     let node = RunningNode {
         me: context.me,
         api: Api::new(base.settings.tune.api.clone(), api),
-        gateway: Some(build_gateway(&base, &context, &cached_router, authenticator, &data)?),
+        gateway: Some(build_gateway(&base, &context, &cached_router, authenticator, &data)),
         key_sync: local_control.key_sync.clone(),
         base,
         consensus,
@@ -259,7 +259,7 @@ fn build_gateway(
     invoke: &Arc<CachingInvoke>,
     authenticator: Arc<Authenticator>,
     data: &FunctionData,
-) -> anyhow::Result<Gateway> {
+) -> Gateway {
     let parts = GatewayDependencies {
         invoke: invoke.clone(),
         catalog: context.catalog.clone(),
@@ -268,15 +268,15 @@ fn build_gateway(
         node: context.name.as_str().into(),
         authenticator: base.trust.is_some().then_some(authenticator),
     };
-    let gateway = Gateway::new(base.settings.tune.gateway.clone(), parts)?;
+    let gateway = Gateway::new(base.settings.tune.gateway.clone(), parts);
     let objects = SignedObjects::new(data.observed_objects.clone(), Arc::clone(&context.clock));
     let gateway = gateway.with_objects(objects).with_calls(data.calls.clone());
     let gateway = gateway.with_webhooks(build_webhooks(base, context, &data.calls));
     let gateway = gateway.with_stats(base.calls.clone());
-    Ok(match &base.traces {
+    match &base.traces {
         Some(traces) => gateway.with_traces(traces.one_in).with_call_sink(traces.clone()),
         None => gateway,
-    })
+    }
 }
 
 fn readiness_check(health: &Health) -> Arc<dyn Fn() -> Result<(), String> + Send + Sync> {

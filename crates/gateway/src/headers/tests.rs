@@ -102,3 +102,21 @@ fn an_upgrade_that_concerns_the_connection_itself_is_ignored() {
         assert_eq!(upgrade_protocol(&headers), expected.map(str::as_bytes), "{lines:?}");
     }
 }
+
+#[test]
+fn a_request_that_was_addressed_for_the_cache_reaches_the_function_unchanged() {
+    let peer = onrush_server::PeerAddress("192.0.2.7:1".parse().unwrap());
+    let client = ClientConnection::without_gateway(&crate::Config::default(), peer);
+    let uri = FunctionUri::without_prefix("/shop/in", PathAndQuery::from_static("/in?q"));
+    let [plain, addressed] = [false, true].map(|is_addressed| {
+        let request = Request::get("/shop/in?q").version(Version::HTTP_2).header("host", "h:81");
+        let request = request.header("x-forwarded-prefix", "/forged").header("connection", "x-a").header("x-a", "1");
+        let (mut parts, ()) = request.header("cookie", "a=1").header("cookie", "b=2").body(()).unwrap().into_parts();
+        if is_addressed {
+            address_direct_request(&mut parts, &uri, &client).unwrap();
+        }
+        rewrite_request(&mut parts, uri.clone(), &client, client.address).unwrap();
+        (parts.uri, parts.headers)
+    });
+    assert_eq!(plain, addressed);
+}

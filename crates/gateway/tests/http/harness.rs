@@ -21,7 +21,9 @@ use hyper_util::{
 use onrush_calls::{CallQueue, Webhooks};
 use onrush_catalog::{CatalogStore, Command, Proposal, fake::FakeStore};
 use onrush_gateway::{CallRecord, CallSink, Config, Gateway, GatewayDependencies, HealthCheck};
-use onrush_invoke::{Body, BodyError, CallTarget, Invocation, Invoke, InvokeError, LoadReport, Reply};
+use onrush_invoke::{
+    Body, BodyError, CallTarget, Invocation, Invoke, InvokeError, LoadReport, Reply, SharingKey, SharingOptions,
+};
 use onrush_kv::fake::FakeKeyValueStore;
 use onrush_seams::SystemClock;
 use onrush_server::{Server, ServerSummary};
@@ -80,6 +82,8 @@ pub(crate) struct FakeFunction {
     pub(crate) calls: Mutex<Vec<ReceivedCall>>,
     /// Number of calls that are running.
     pub(crate) running: Arc<AtomicUsize>,
+    /// If set, the keys of shared calls, for which there is a stored reply afterwards.
+    pub(crate) stored_keys: Mutex<Option<Vec<SharingKey>>>,
 }
 
 /// A call as the function received it.
@@ -99,7 +103,7 @@ impl FakeFunction {
         R: Future<Output = Result<Response<Body>, InvokeError>> + Send + 'static,
     {
         let answer = Box::new(move |call| -> FakeReply { Box::pin(answer(call)) });
-        Arc::new(Self { answer, calls: Mutex::default(), running: Arc::default() })
+        Arc::new(Self { answer, calls: Mutex::default(), running: Arc::default(), stored_keys: Mutex::default() })
     }
 }
 
@@ -107,6 +111,9 @@ impl FakeFunction {
 impl Invoke for FakeFunction {
     async fn invoke(&self, call: Invocation) -> Result<Reply, InvokeError> {
         let _running = RunningCall::new(&self.running);
+        if let (Some(keys), Some(sharing)) = (&mut *self.stored_keys.lock().unwrap(), &call.sharing) {
+            keys.push(sharing.key);
+        }
         let (parts, body) = call.request.into_parts();
         let received = ReceivedCall {
             parts: parts.clone(),
@@ -118,6 +125,12 @@ impl Invoke for FakeFunction {
         let request = Request::from_parts(parts, body);
         let response = (self.answer)(Invocation { request, ..call }).await?;
         Ok(Reply { response, node: "worker-7".into(), load: LoadReport::default() })
+    }
+
+    fn stored_reply(&self, sharing: &SharingOptions, _request: &http::request::Parts) -> Option<Reply> {
+        let is_stored = self.stored_keys.lock().unwrap().as_ref()?.contains(&sharing.key);
+        let response = Response::new(Body::from("stored"));
+        is_stored.then(|| Reply { response, node: "worker-7".into(), load: LoadReport::default() })
     }
 }
 
@@ -204,7 +217,7 @@ where
     let objects = SignedObjects::new(Arc::new(FakeObjectStore::default()), Arc::new(SystemClock));
     let keys = Arc::<FakeKeyValueStore>::default();
     let queue = onrush_calls::fake::queue(onrush_calls::Config::default(), &keys, store.watch());
-    let gateway = Gateway::new(config.clone(), dependencies).unwrap();
+    let gateway = Gateway::new(config.clone(), dependencies);
     let read_secret = |_: &SecretName| SecretValue::new("It's a Secret to Everybody");
     let webhooks = Webhooks::new(queue.clone(), Arc::new(read_secret));
     let gateway = gateway.with_objects(objects).with_calls(queue.clone()).with_webhooks(webhooks).with_traces(0);

@@ -13,5 +13,6 @@ mod objects;
 mod private;
 mod refusals;
 mod routes;
+mod stored_replies;
 mod upgrades;
 mod webhooks;

@@ -471,3 +471,27 @@ async fn cost_of_a_cache_hit() {
     }
     println!("{:?} for each of {ROUNDS} hits; {} executions", began.elapsed() / ROUNDS, function.calls());
 }
+
+#[tokio::test(start_paused = true)]
+async fn only_a_fresh_reply_for_the_same_variant_is_found_before_a_call() {
+    let find = |shared: &CachingInvoke, sharing: &SharingOptions, headers: Headers| {
+        shared.stored_reply(sharing, &call(sharing, headers).request.into_parts().0)
+    };
+    let cache = shared(&quick(&[("cache-control", "max-age=60"), ("vary", "accept")]));
+    assert!(find(&cache, &cached(), &[]).is_none());
+    fetch(&cache, &cached(), &[]).await;
+    let hit = find(&cache, &cached(), &[]).unwrap();
+    assert_eq!(read(hit).await, (200, "onrush; hit; ttl=60".into(), "reply 1".into()));
+    assert!(find(&cache, &cached(), &[("accept", "text/html")]).is_none());
+    assert!(find(&cache, &cached(), &[("range", "bytes=0-1")]).is_none());
+    assert!(find(&cache, &coalesced(), &[]).is_none());
+    assert!(find(&cache, &SharingOptions { scope: SharingScope::Cluster, ..cached() }, &[]).is_none());
+    let obeying = SharingOptions { cache: Some(CacheOptions { obey_request: true, ..caching() }), ..cached() };
+    assert!(find(&cache, &obeying, &[("cache-control", "no-cache")]).is_none());
+    sleep(Duration::from_secs(60)).await;
+    assert!(find(&cache, &cached(), &[]).is_none());
+
+    let cache = shared(&quick(&[("cache-control", "max-age=60"), ("vary", "x-forwarded-for")]));
+    fetch(&cache, &cached(), &[]).await;
+    assert!(find(&cache, &cached(), &[]).is_none(), "the request does not have that header yet");
+}
