@@ -21,6 +21,12 @@ const MAX_WAIT: Duration = Duration::from_secs(10);
 /// Maximum number of writes in a batch, and of bytes in their values. A store accepts a little more.
 pub(crate) const MAX_BATCH: (usize, usize) = (900, 768 << 10);
 
+/// A batch with this many clients does not wait for more.
+const MAX_GATHERED: usize = 256;
+
+/// The turns of the runtime without a new write after which a batch does not wait for more.
+const IDLE_TURNS: u32 = 2;
+
 /// Writes to one store.
 pub(crate) struct BatchWriter {
     keys: Arc<dyn KeyValueStore>,
@@ -117,7 +123,23 @@ impl BatchWriter {
 
     async fn write_pending(self: Arc<Self>) {
         while let Some(batch) = self.next_batch() {
+            let answered = batch.len();
             self.write_batch(batch).await;
+            self.gather(answered).await;
+        }
+    }
+
+    /// Lets the clients that were just answered send their next call, as long as calls keep arriving. Otherwise they
+    /// would form a batch of their own, in turns with those that wait. No timer is involved.
+    async fn gather(&self, answered: usize) {
+        let count_waiting = || self.pending.lock().queue.len();
+        let mut waiting = count_waiting();
+        let expected = (waiting + answered).min(MAX_GATHERED);
+        let mut idle_turns = 0;
+        while expected > 1 && waiting < expected && idle_turns < IDLE_TURNS {
+            tokio::task::yield_now().await;
+            let before = std::mem::replace(&mut waiting, count_waiting());
+            idle_turns = if waiting == before { idle_turns + 1 } else { 0 };
         }
     }
 
@@ -244,6 +266,26 @@ mod tests {
         totals.sort_unstable();
         assert_eq!(totals, (1..=50).collect::<Vec<i64>>());
         assert!(keys.state().revision <= 2, "{} writes to the store", keys.state().revision);
+    }
+
+    #[tokio::test]
+    async fn clients_that_return_at_once_share_the_next_batch_with_one_that_waits() {
+        let keys = Arc::new(FakeKeyValueStore::default());
+        let writer = BatchWriter::new(keys.clone(), calls_store());
+        let (reply, outcome) = oneshot::channel();
+        {
+            let mut pending = writer.pending.lock();
+            pending.queue.push_back(PendingWrite { writes: lock("waits"), bytes: 0, since: Instant::now(), reply });
+            pending.is_writing = true;
+        }
+        let write_next = async {
+            writer.gather(2).await;
+            Arc::clone(&writer).write_pending().await;
+        };
+        let ((), first, second) =
+            tokio::join!(biased; write_next, writer.write(lock("first")), writer.write(lock("second")));
+        assert!(first.is_ok() && second.is_ok() && outcome.await.unwrap().is_ok());
+        assert_eq!(keys.state().revision, 1, "one write to the store");
     }
 
     #[tokio::test(start_paused = true)]

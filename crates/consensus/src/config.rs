@@ -171,6 +171,7 @@ impl Config {
             queue_bytes: self.queue_bytes,
             batch: self.batch,
             batch_bytes: self.batch_bytes,
+            linger: Duration::ZERO,
             batches_in_flight: self.batches_in_flight,
             reads_in_flight: self.reads_in_flight,
             longest_wait: self.longest_wait,

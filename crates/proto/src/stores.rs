@@ -4,14 +4,12 @@
 //! Values are copied out of messages: a part of a message would keep the whole message in memory.
 mod command; // proposals and their outcomes
 mod request; // requests between nodes
-mod rows; // the state, row by row and as a snapshot
+mod rows; // the state as a snapshot
 mod service; // the gRPC service and its client
 
 pub use self::{
     request::{StoreOperation, StoreReply, StoreRequest},
-    rows::{
-        KeySpaceHead, decode_key_space, encode_key_space, entry_row, read_entry_row, read_request_row, request_row,
-    },
+    rows::{decode_key_space, encode_key_space},
     service::{LocalStores, StoresClient, StoresService},
 };
 

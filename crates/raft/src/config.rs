@@ -40,6 +40,9 @@ pub struct GroupConfig {
     pub batch: usize,
     /// Maximum size of the commands in one entry.
     pub batch_bytes: ByteSize,
+    /// How long a leader waits for further proposals if several members have just made one. For groups whose members
+    /// batch their commands themselves, and zero for others.
+    pub linger: Duration,
     /// Maximum number of entries that this node proposes at once.
     pub batches_in_flight: usize,
     /// Maximum number of waiting linearizable reads. More are refused as overloaded.
@@ -78,6 +81,7 @@ impl Default for GroupConfig {
             queue_bytes: ByteSize::mib(64),
             batch: 128,
             batch_bytes: ByteSize::kib(512),
+            linger: Duration::ZERO,
             batches_in_flight: 4,
             reads_in_flight: 1_024,
             longest_wait: Duration::from_secs(9),

@@ -8,6 +8,7 @@
 //! settings of its own. The path of a group: [`storage::open`] → [`RaftGroup::start`] → [`GroupRegistry::add`], whose
 //! services are served → [`RaftGroup::run`] until it stops → [`RaftGroup::shutdown`].
 mod append_timeout; // how long an append may take
+mod batch_collector; // which proposals share an entry
 mod config;
 #[cfg(any(test, feature = "test-util"))]
 pub mod counter; // an example state machine
@@ -19,6 +20,7 @@ pub mod fuzzing; // entry points for fuzzing
 mod group; // one group on this node: start, run, shut down
 mod leadership; // who leads, and whether there is a quorum
 mod linearizable_read; // read index: confirmations shared by all waiting reads
+mod logged_commands; // the commands of an entry, decoded once
 mod membership; // which member becomes a learner or a voter
 mod messages; // protobuf, generated from proto/raft.proto
 mod peer_client; // openraft's calls to other members

@@ -12,8 +12,10 @@ use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
 use crate::{
-    GroupConfig, ProposeError, RaftGroup, StateMachine,
+    GroupConfig, Leadership, ProposeError, RaftGroup, StateMachine,
+    batch_collector::BatchCollector,
     leadership::{LeaderRoute, stopped_reason},
+    logged_commands::LoggedCommands,
     pending_proposal::{CommittedBatch, LogPresence, PendingProposal, ProposeFailure},
     status::CallFailure,
 };
@@ -90,53 +92,31 @@ struct InFlightPermits {
 /// Proposals that wait when it ends are refused at once: their reply channels close, and nothing of them was sent.
 pub(crate) async fn run<S: StateMachine>(
     group: Arc<RaftGroup<S>>,
-    mut queue: mpsc::Receiver<PendingProposal<S>>,
+    queue: mpsc::Receiver<PendingProposal<S>>,
     stop: CancellationToken,
 ) {
     let in_flight = Arc::new(Semaphore::new(group.config.batches_in_flight));
     let first_in_flight = Arc::new(Semaphore::new(1));
-    let mut held_back = None;
+    let voters = group.voters();
+    let mut collector = BatchCollector::new(queue, &group.config);
     loop {
         let next = async {
             let in_flight = Arc::clone(&in_flight).acquire_owned().await.ok()?;
-            let first_proposal = match held_back.take() {
-                Some(proposal) => proposal,
-                None => queue.recv().await?,
-            };
+            let first_proposal = collector.next_proposal().await?;
+            let has_waited = first_in_flight.available_permits() == 0;
             let first = timeout(MAX_BATCH_DELAY, Arc::clone(&first_in_flight).acquire_owned()).await;
-            Some((InFlightPermits { _in_flight: in_flight, _first: first.ok().and_then(Result::ok) }, first_proposal))
+            let lingers = !group.config.linger.is_zero() && group.leadership() == Leadership::Leader;
+            let expected = if lingers { collector.expected(has_waited).min(voters.borrow().len()) } else { 0 };
+            let batch = collector.collect(first_proposal, expected).await;
+            Some((InFlightPermits { _in_flight: in_flight, _first: first.ok().and_then(Result::ok) }, batch))
         };
-        let Some(Some((permits, first_proposal))) = stop.run_until_cancelled(next).await else { return };
-        let batch = collect_batch(first_proposal, &mut queue, &mut held_back, &group.config);
+        let Some(Some((permits, batch))) = stop.run_until_cancelled(next).await else { return };
         let task = Arc::clone(&group);
         group.tasks.spawn(async move {
             task.propose_until_decided(batch).await;
             drop(permits);
         });
     }
-}
-
-/// Takes as many waiting proposals as fit into one entry. One that does not fit is held back for the next entry.
-fn collect_batch<S: StateMachine>(
-    first: PendingProposal<S>,
-    queue: &mut mpsc::Receiver<PendingProposal<S>>,
-    held_back: &mut Option<PendingProposal<S>>,
-    config: &GroupConfig,
-) -> Vec<PendingProposal<S>> {
-    let mut count = first.commands.len();
-    let mut bytes = first.bytes as u64;
-    let mut batch = vec![first];
-    while count < config.batch && bytes < config.batch_bytes.0 {
-        let Ok(next) = queue.try_recv() else { break };
-        if count + next.commands.len() > config.batch || bytes + next.bytes as u64 > config.batch_bytes.0 {
-            *held_back = Some(next);
-            break;
-        }
-        count += next.commands.len();
-        bytes += next.bytes as u64;
-        batch.push(next);
-    }
-    batch
 }
 
 impl<S: StateMachine> RaftGroup<S> {
@@ -249,7 +229,7 @@ impl<S: StateMachine> RaftGroup<S> {
     async fn attempt(&self, route: LeaderRoute, batch: &[PendingProposal<S>], deadline: Instant) -> ProposalAttempt<S> {
         let commands: Vec<S::Command> = batch.iter().flat_map(|proposal| proposal.commands.iter().cloned()).collect();
         match route {
-            LeaderRoute::Local => self.append_locally(commands, deadline).await,
+            LeaderRoute::Local => self.append_locally(&commands, deadline).await,
             LeaderRoute::Remote(leader) => match self.forward_proposal(leader, &commands, deadline).await {
                 Ok(committed) => ProposalAttempt::Committed(committed),
                 Err(CallFailure::Unknown { why }) => ProposalAttempt::Unknown(why),
@@ -271,7 +251,13 @@ impl<S: StateMachine> RaftGroup<S> {
     }
 
     /// Appends to this node's own log, as the leader.
-    async fn append_locally(&self, commands: Vec<S::Command>, deadline: Instant) -> ProposalAttempt<S> {
+    async fn append_locally(&self, commands: &[S::Command], deadline: Instant) -> ProposalAttempt<S> {
+        let commands = match LoggedCommands::encode(commands) {
+            Ok(commands) => commands,
+            Err(error) => {
+                return ProposalAttempt::NotProposed { error: ProposeError::Internal(error.to_string()), leader: None };
+            }
+        };
         let written = match self.raft.client_write_ff(commands).await {
             Ok(written) => written,
             Err(fatal) => {

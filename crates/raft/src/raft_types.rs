@@ -4,13 +4,13 @@ use std::{cmp::Ordering, fmt, marker::PhantomData};
 
 use openraft::{EmptyNode, impls::OneshotResponder};
 
-use crate::{StateMachine, seeded_runtime::SeededRuntime, storage::SnapshotFile};
+use crate::{StateMachine, logged_commands::LoggedCommands, seeded_runtime::SeededRuntime, storage::SnapshotFile};
 
 /// The types that openraft uses for a group: entries with a batch of commands, and one outcome for each of them.
 pub(crate) struct TypeConfig<S>(PhantomData<fn() -> S>);
 
 impl<S: StateMachine> openraft::RaftTypeConfig for TypeConfig<S> {
-    type D = Vec<S::Command>;
+    type D = LoggedCommands<S>;
     type R = Vec<S::Outcome>;
     type NodeId = u64;
     type Node = EmptyNode;

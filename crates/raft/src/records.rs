@@ -8,6 +8,7 @@ use onrush_types::ClusterVersion;
 
 use crate::{
     FormatError, StateMachine,
+    logged_commands::LoggedCommands,
     messages::{self, entry},
     raft_types::{Entry, EntryPayload, LeaderId, LogId, Membership, SnapshotMeta, StoredMembership, Vote},
 };
@@ -92,8 +93,7 @@ impl<S: StateMachine> ProtobufRecord for Entry<S> {
         let payload = match &self.payload {
             EntryPayload::Blank => entry::Payload::Blank(messages::Empty {}),
             EntryPayload::Normal(commands) => {
-                let commands = commands.iter().map(|command| S::encode_command(command).into()).collect();
-                entry::Payload::Batch(messages::CommandBatch { commands })
+                entry::Payload::Batch(messages::CommandBatch { commands: commands.encoded().to_vec() })
             }
             EntryPayload::Membership(membership) => entry::Payload::Membership(membership.to_message()),
         };
@@ -103,10 +103,7 @@ impl<S: StateMachine> ProtobufRecord for Entry<S> {
     fn from_message(message: messages::Entry) -> Result<Self, FormatError> {
         let payload = match message.payload.ok_or_else(|| invalid_field("Entry", "payload"))? {
             entry::Payload::Blank(messages::Empty {}) => EntryPayload::Blank,
-            entry::Payload::Batch(batch) => {
-                let commands = batch.commands.into_iter().map(S::decode_command).collect::<Result<Vec<_>, _>>()?;
-                EntryPayload::Normal(commands)
-            }
+            entry::Payload::Batch(batch) => EntryPayload::Normal(LoggedCommands::decode(batch.commands)?),
             entry::Payload::Membership(membership) => EntryPayload::Membership(Membership::from_message(membership)?),
         };
         Ok(Self { log_id: read_required(message.log_id, "Entry", "log_id")?, payload })

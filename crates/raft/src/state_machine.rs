@@ -29,6 +29,10 @@ pub trait StateMachine: Clone + Default + fmt::Debug + Send + Sync + 'static {
     /// The newest version of stored records and messages that this build reads. It reads all older ones as well.
     const NEWEST_VERSION: ClusterVersion;
 
+    /// Whether the effects of each entry are written as rows. Otherwise the state on disk is its last snapshot, and a
+    /// start applies the log behind that again: commands cost less, and a start takes longer.
+    const HAS_ROWS: bool = true;
+
     /// Applies a command. Must be total and deterministic: no panics, no clock, no randomness, no hash map's order.
     ///
     /// A command whose fate is unknown is proposed again, so a repeated command must return its first outcome and have
@@ -41,7 +45,8 @@ pub trait StateMachine: Clone + Default + fmt::Debug + Send + Sync + 'static {
     /// The version that each member must support while the group has this state.
     fn version(view: &Self::View) -> ClusterVersion;
 
-    /// Reads the rows that [`write_changes`](Self::write_changes) has written.
+    /// Reads the rows that [`write_changes`](Self::write_changes) has written. Both are only called with
+    /// [`HAS_ROWS`](Self::HAS_ROWS).
     ///
     /// # Errors
     /// A row that it never writes, or the disk's error.

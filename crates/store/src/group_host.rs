@@ -5,6 +5,7 @@ use std::{
     fs, io,
     path::{Path, PathBuf},
     sync::Arc,
+    time::Duration,
 };
 
 use async_trait::async_trait;
@@ -12,7 +13,8 @@ use onrush_catalog::{Catalog, CatalogStore};
 use onrush_kv::StoreError;
 use onrush_proto::stores::{LocalStores, StoreReply, StoreRequest, StoresClient};
 use onrush_raft::{
-    GroupId, GroupMember, GroupRegistry, LogPosition, PeerNetwork, RaftGroup, RollbackDetector, StartError,
+    GroupConfig, GroupId, GroupMember, GroupRegistry, LogPosition, PeerNetwork, RaftGroup, RollbackDetector,
+    StartError,
     storage::{Storage, StorageConfig, StorageOpenError},
 };
 use onrush_seams::WallClock;
@@ -23,6 +25,9 @@ use tokio_util::sync::CancellationToken;
 use tracing::info;
 
 use crate::{Config, hosted_group::HostedGroup, key_space_state::KeySpaceState, placement::replicas};
+
+/// How long the leader of the calls waits for the batches of other nodes. See [`GroupConfig::linger`].
+const CALLS_LINGER: Duration = Duration::from_millis(2);
 
 /// The Raft groups of stores. Their ids are stored and never change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -266,7 +271,8 @@ impl GroupHost {
             None => open_storage(dir, group, &self.config.storage).await?,
         };
         let member = GroupMember { group, node: *me };
-        let config = self.config.group_config(*versions);
+        let linger = if group == StoreGroup::Calls.id() { CALLS_LINGER } else { Duration::ZERO };
+        let config = GroupConfig { linger, ..self.config.group_config(*versions) };
         let raft = RaftGroup::start(member, config, storage, Arc::clone(network)).await?;
         add_detector(group, raft.rollback_detector());
         registry.add(&raft);

@@ -1,4 +1,4 @@
-//! The state of a group as rows with one message each, and as a snapshot with all rows.
+//! The state of a group as a snapshot, with one row for each entry and each remembered request.
 
 use onrush_kv::{Entry, EntryKey, KeySpace, Outcome, RememberedRequest};
 use onrush_types::ClusterVersion;
@@ -8,30 +8,22 @@ use super::{command::read_request_id, invalid, read_entry, read_store, write_ent
 use crate::{
     FormatError,
     catalog::{decode_stored, encode_stored},
-    internal,
+    internal::{self, KeySpaceHead},
 };
-
-pub use crate::internal::KeySpaceHead;
 
 const SNAPSHOT: &str = "KeySpaceSnapshot";
 
-/// The row of an entry.
-pub fn entry_row(key: &EntryKey, entry: &Entry) -> internal::EntryRow {
+fn entry_row(key: &EntryKey, entry: &Entry) -> internal::EntryRow {
     internal::EntryRow { store: Some((&key.store).into()), entry: Some(write_entry(&key.key, entry)) }
 }
 
-/// Reads a row of [`entry_row`].
-///
-/// # Errors
-/// A field that it never writes.
-pub fn read_entry_row(row: internal::EntryRow) -> Result<(EntryKey, Entry), FormatError> {
+fn read_entry_row(row: internal::EntryRow) -> Result<(EntryKey, Entry), FormatError> {
     let store = read_store("EntryRow", row.store)?;
     let (key, entry) = read_entry(&row.entry.ok_or_else(|| invalid("EntryRow", "entry"))?)?;
     Ok((EntryKey { store, key }, entry))
 }
 
-/// The row of a remembered request.
-pub fn request_row(request: RememberedRequest, outcome: &Outcome) -> internal::StoreRequestRow {
+fn request_row(request: RememberedRequest, outcome: &Outcome) -> internal::StoreRequestRow {
     internal::StoreRequestRow {
         request: bytes::Bytes::copy_from_slice(request.request.0.as_bytes()),
         at_ms: request.at_ms,
@@ -39,11 +31,7 @@ pub fn request_row(request: RememberedRequest, outcome: &Outcome) -> internal::S
     }
 }
 
-/// Reads a row of [`request_row`].
-///
-/// # Errors
-/// A field that it never writes.
-pub fn read_request_row(row: internal::StoreRequestRow) -> Result<(RememberedRequest, Outcome), FormatError> {
+fn read_request_row(row: internal::StoreRequestRow) -> Result<(RememberedRequest, Outcome), FormatError> {
     const WHAT: &str = "StoreRequestRow";
     let request = RememberedRequest { request: read_request_id(WHAT, &row.request)?, at_ms: row.at_ms };
     Ok((request, row.outcome.ok_or_else(|| invalid(WHAT, "outcome"))?.try_into()?))

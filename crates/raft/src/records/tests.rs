@@ -29,7 +29,8 @@ pub(crate) fn payloads() -> impl Strategy<Value = EntryPayload<Counter>> {
     let addition = any::<(u64, u64)>().prop_map(|(request, amount)| Addition { request, amount });
     prop_oneof![
         Just(()).prop_map(|()| EntryPayload::Blank),
-        prop::collection::vec(addition, 0..4).prop_map(EntryPayload::Normal),
+        prop::collection::vec(addition, 0..4)
+            .prop_map(|commands| EntryPayload::Normal(LoggedCommands::encode(&commands).unwrap())),
         memberships().prop_map(EntryPayload::Membership),
     ]
 }

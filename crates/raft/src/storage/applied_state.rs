@@ -48,14 +48,16 @@ impl<S: StateMachine> AppliedState<S> {
             });
             state.applied = Some(entry.log_id);
         }
-        let changes = state.changes_since(self);
+        let changes = if S::HAS_ROWS { state.changes_since(self) } else { Vec::new() };
         Transition { state, outcomes, changes }
     }
 
     /// All rows of this state, after the deletion of those that were there.
     pub(crate) fn replace_all(&self) -> Vec<RowChange> {
         let mut changes = vec![RowChange::DeleteRange(Table::State, vec![0], vec![0xff])];
-        changes.extend(self.changes_since(&Self::default()));
+        if S::HAS_ROWS {
+            changes.extend(self.changes_since(&Self::default()));
+        }
         changes
     }
 
@@ -73,6 +75,9 @@ impl<S: StateMachine> AppliedState<S> {
 
     /// Reads all rows.
     pub(crate) fn load(disk: &Disk) -> Result<Self, StorageFault> {
+        if !S::HAS_ROWS {
+            return Ok(Self::default());
+        }
         Ok(Self {
             machine: S::load(&StateRows { disk })?,
             applied: read_row::<S, _>(disk, APPLIED_KEY, "LogId")?,

@@ -14,6 +14,7 @@ use openraft::{
 use super::{SnapshotFile, Storage};
 use crate::{
     StateMachine,
+    logged_commands::LoggedCommands,
     raft_types::{Entry, EntryPayload, LeaderId, LogId, Membership, Vote},
 };
 
@@ -31,6 +32,7 @@ impl<S: StateMachine> Storage<S> {
     /// # Panics
     /// If the disk fails.
     pub fn commit(&mut self, term: u64, commands: Vec<S::Command>) -> Vec<S::Outcome> {
+        let commands = LoggedCommands::encode(&commands).expect("the commands read back");
         self.commit_payload(term, EntryPayload::Normal(commands))
     }
 
@@ -92,6 +94,15 @@ impl<S: StateMachine> Storage<S> {
         let next_index = applied.map_or(0, |id| id.index + 1);
         let entries = now(self.log.try_get_log_entries(next_index..)).expect("the disk works");
         now(self.state.apply(entries)).expect("the disk works");
+    }
+
+    /// Deletes the applied entries from the log.
+    ///
+    /// # Panics
+    /// If the disk fails, or nothing is applied.
+    pub fn purge_applied(&mut self) {
+        let applied = self.state.current().applied.expect("an entry is applied");
+        now(self.log.purge(applied)).expect("the disk works");
     }
 
     /// A snapshot file of the current state.

@@ -13,7 +13,7 @@ use super::{
     log_store::{COMMITTED_KEY, LogStore, PURGED_KEY, WrittenLog, read_log_id, read_vote},
     state_store::{StateStore, StateWorkers},
 };
-use crate::{StateMachine, raft_types::LogId};
+use crate::{FormatError, StateMachine, raft_types::LogId};
 
 /// The key of a row that is written at each start.
 const OPENED_KEY: &[u8] = b"opened";
@@ -70,8 +70,8 @@ pub(super) fn read_log<S: StateMachine>(disk: &Disk) -> Result<WrittenLog, Stora
     Ok(written)
 }
 
-/// The state from its rows, or from a snapshot whose install was interrupted; and the last log id of the stored
-/// snapshot.
+/// The state from its rows, or from the snapshot if it has none or an install was interrupted; and the last log id of
+/// the stored snapshot.
 pub(super) fn read_state<S: StateMachine>(
     disk: &Disk,
     written: &WrittenLog,
@@ -79,6 +79,11 @@ pub(super) fn read_state<S: StateMachine>(
     let state = AppliedState::<S>::load(disk)?;
     let Some(bytes) = disk.files.read_snapshot()? else { return Ok((state, None)) };
     match SnapshotFile::new(bytes).decode::<S>() {
+        Ok((meta, restored)) if !S::HAS_ROWS => Ok((restored, meta.last_log_id)),
+        Err(error @ FormatError::Newer { .. }) if !S::HAS_ROWS => Err(error.into()),
+        Err(error) if !S::HAS_ROWS && written.purged.is_some() => {
+            Err(StorageFault::damaged(format!("the snapshot of its {} cannot be read: {error}", S::NAME)))
+        }
         Ok((meta, restored)) if meta.last_log_id > state.applied => {
             info!(last = %describe(meta.last_log_id), "completing the install of a snapshot");
             disk.rows.write(restored.replace_all(), Durability::Synced)?;
@@ -92,7 +97,7 @@ pub(super) fn read_state<S: StateMachine>(
         }
         Ok((meta, _)) => Ok((state, meta.last_log_id)),
         Err(error) => {
-            error!(%error, "stored snapshot is damaged and set aside; the rows contain its state. Check the disk");
+            error!(%error, "stored snapshot is damaged and set aside; rows and log contain its state. Check the disk");
             disk.files.set_snapshot_aside()?;
             Ok((state, None))
         }

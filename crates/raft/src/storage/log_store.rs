@@ -117,15 +117,13 @@ impl<S: StateMachine> LogStore<S> {
         let write = move || {
             let mut changes = Vec::with_capacity(entries.len());
             let mut recent = Vec::with_capacity(entries.len());
-            for entry in &entries {
-                let (row, link) = log_chain::encode_row::<S>(entry, next.link);
+            for entry in entries {
+                let (row, link) = log_chain::encode_row::<S>(&entry, next.link);
                 let key = log_chain::row_key(entry.log_id.index);
-                // As the other members read it. What was proposed here may differ, such as in the precision of a time.
-                let stored = log_chain::decode_row::<S>(&key, &row)?.entry;
-                recent.push(SizedEntry { entry: stored, bytes: to_u64(row.len()) });
-                changes.push(RowChange::Put(Table::Log, key, row));
                 next.last = Some(entry.log_id);
                 next.link = link;
+                recent.push(SizedEntry { entry, bytes: to_u64(row.len()) });
+                changes.push(RowChange::Put(Table::Log, key, row));
             }
             let watermark = next.next_watermark();
             disk.rows.write(changes, Durability::Synced)?;

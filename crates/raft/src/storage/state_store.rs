@@ -6,7 +6,7 @@
 //! The effects of a batch, the last applied log id and the membership are one write. It is ordered, not synced: the
 //! entries themselves are synced in the log, so a power cut that loses the effects loses the log id with them, and the
 //! same entries are applied again. A purge is a later synced write, so no entry is deleted before its effects are on
-//! disk.
+//! disk. A state machine without rows writes nothing here: only entries that a stored snapshot contains are purged.
 
 use std::sync::Arc;
 
@@ -128,7 +128,9 @@ impl<S: StateMachine> RaftStateMachine<TypeConfig<S>> for StateStore<S> {
         let disk = self.disk.clone();
         let apply = move || {
             let Transition { state, outcomes, changes } = state.apply(&entries);
-            disk.rows.write(changes, Durability::Ordered)?;
+            if S::HAS_ROWS {
+                disk.rows.write(changes, Durability::Ordered)?;
+            }
             Ok((state, outcomes))
         };
         let applied = self.workers.state.run(apply).await;
@@ -173,8 +175,7 @@ impl<S: StateMachine> RaftStateMachine<TypeConfig<S>> for StateStore<S> {
     /// Entries are not applied meanwhile, so this does not wait for a snapshot that is being built: files are replaced
     /// atomically.
     ///
-    /// A damaged file is not a reason to stop: the rows contain the same state, so another snapshot is built from
-    /// them.
+    /// A damaged file is not a reason to stop: another one is built from the state in memory.
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<S>>, StorageError> {
         let disk = self.disk.clone();
         let snapshot = Arc::clone(&self.snapshot);

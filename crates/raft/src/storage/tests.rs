@@ -15,6 +15,7 @@ use openraft::{
 use super::{StorageConfig, memory_disk, memory_disk::MemoryDisk};
 use crate::{
     counter::{Addition, Counter},
+    logged_commands::LoggedCommands,
     raft_types::{Entry, EntryPayload, LeaderId, LogId},
 };
 
@@ -41,8 +42,9 @@ fn blank(term: u64, index: u64) -> CounterEntry {
 /// An entry of term 1 that adds these amounts. Each addition is a request of its own.
 fn additions(index: u64, amounts: &[u64]) -> CounterEntry {
     let requests = index * 1_000..;
-    let commands = requests.zip(amounts).map(|(request, amount)| Addition { request, amount: *amount }).collect();
-    CounterEntry { log_id: log_id(1, index), payload: EntryPayload::Normal(commands) }
+    let commands: Vec<_> =
+        requests.zip(amounts).map(|(request, amount)| Addition { request, amount: *amount }).collect();
+    CounterEntry { log_id: log_id(1, index), payload: EntryPayload::Normal(LoggedCommands::encode(&commands).unwrap()) }
 }
 
 /// Appends entries and applies them, like a leader with a quorum.
