@@ -143,8 +143,7 @@ async fn process_call(
     headers::refuse_other_protocols(&call.parts)?;
     let early_share = match look_up(gateway, client, &mut call, time.max_timeout)? {
         EarlyLookup::Hit(reply) => return answer_hit(gateway, call, reply, time, log).await,
-        EarlyLookup::Miss(share) => Some(share),
-        EarlyLookup::Skipped => None,
+        EarlyLookup::Miss(share) => share,
     };
     let id = log.id();
     let FunctionCall { target, function_uri, mut parts, body, mut route } = *call;
@@ -161,10 +160,9 @@ async fn process_call(
     start_trace(gateway, &mut parts.headers, log);
     let RequestBody { body, upload } = RequestBody::read(body, gateway, body_limit, deadline).await?;
     let is_head = parts.method == Method::HEAD;
-    let share = route.as_ref().map_or(ShareDecision::Disabled, |route| {
-        early_share.unwrap_or_else(|| route.filters.share(&share_request(&parts, &body, &target, max_timeout)))
-    });
-    let (sharing, cache_bypass) = share.into_options();
+    let share = early_share
+        .or_else(|| Some(route.as_ref()?.filters.share(&share_request(&parts, &body, &target, max_timeout))));
+    let (sharing, cache_bypass) = share.unwrap_or(ShareDecision::Disabled).into_options();
     let retry = route.as_ref().and_then(|route| route.filters.retry()).filter(|_| target.idempotent);
     // Routes that share replies or retry always ask, because that may succeed even in a flood.
     if route.is_some() && sharing.is_none() && retry.is_none() {
@@ -172,7 +170,7 @@ async fn process_call(
     }
     let request = Request::from_parts(parts, body);
     let span = tracing::debug_span!("call", invocation = %id, function = %target.target.function);
-    let streaming = target.streaming;
+    let limit = stream_limit(gateway, target.streaming, deadline);
     let invocation = Invocation { id, target: target.target, deadline, attempt: 1, sharing, event: None, request };
     // Other connections read their requests first, so that calls run in a row while their code is in the processor's
     // cache. Under load this saves a tenth of a small call; a single call does not wait. Most shared calls run no code.
@@ -194,12 +192,9 @@ async fn process_call(
     }
     let reply = time.check_outcome(outcome).map_err(|error| upload.explain_timeout(error, timeout))?;
     log.set_node(&reply.node);
-    let limit = stream_limit(gateway, streaming, deadline);
     let permit = take_permit(&mut route);
     let (mut head, body) = finish_reply(gateway, id, reply, is_head, route).await?;
-    if let Some(reason) = cache_bypass {
-        head.headers.append(CACHE_STATUS, reason);
-    }
+    head.headers.extend(cache_bypass.map(|reason| (CACHE_STATUS, reason)));
     Ok(CallReply { head, body: CallReplyBody::Http(body, limit), permit })
 }
 

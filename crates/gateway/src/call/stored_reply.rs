@@ -21,10 +21,8 @@ use crate::{call_log::CallLogEntry, client_connection::ClientConnection, gateway
 pub(super) enum EarlyLookup {
     /// A fresh reply.
     Hit(Reply),
-    /// Nothing that can be served at once. The call goes on with this key.
-    Miss(ShareDecision),
-    /// The key depends on the complete request.
-    Skipped,
+    /// Nothing that can be served at once. The call goes on with this key; `None` if that needs the whole request.
+    Miss(Option<ShareDecision>),
 }
 
 /// Looks for a fresh reply. Changes the request only as [`headers::rewrite_request`] and the filters would.
@@ -34,9 +32,9 @@ pub(super) fn look_up(
     call: &mut FunctionCall<'_>,
     timeout: Duration,
 ) -> Result<EarlyLookup, InvokeError> {
-    let Some(route) = &call.route else { return Ok(EarlyLookup::Skipped) };
+    let Some(route) = &call.route else { return Ok(EarlyLookup::Miss(None)) };
     if client.is_trusted || !call.body.is_end_stream() || !route.filters.shares_without_added_headers() {
-        return Ok(EarlyLookup::Skipped);
+        return Ok(EarlyLookup::Miss(None));
     }
     headers::address_direct_request(&mut call.parts, &call.function_uri, client)?;
     route.filters.remove_credentials(&mut call.parts.headers);
@@ -45,7 +43,7 @@ pub(super) fn look_up(
         ShareDecision::Share(sharing) => gateway.invoke.stored_reply(sharing, &call.parts),
         ShareDecision::Disabled | ShareDecision::Bypass(_) => None,
     };
-    Ok(reply.map_or(EarlyLookup::Miss(share), EarlyLookup::Hit))
+    Ok(reply.map_or(EarlyLookup::Miss(Some(share)), EarlyLookup::Hit))
 }
 
 /// Completes a hit like the reply of a call.
