@@ -11,7 +11,7 @@ mod config;
 mod formation; // a group's first member
 mod group_host; // the replicas on this node
 mod hosted_group; // one replica: its tasks, and operations on it
-mod key_space_state; // the state machine over Raft, and its rows
+mod key_space_state; // the state machine over Raft
 mod local_replica; // what the leader of a group sees
 mod metrics;
 mod placement; // which nodes hold a group (pure)
