@@ -13,7 +13,7 @@ use onrush_proto::{
     },
     internal,
 };
-use onrush_raft::{FormatError, RowBatch, StateMachine, StateRows, storage::StorageFault};
+use onrush_raft::{FormatError, RowBatch, RowFormat, StateMachine, StateRows, storage::StorageFault};
 use onrush_types::{ClusterVersion, FunctionName, Label, NodeId, RouteName, SecretName};
 use prost::Message;
 
@@ -58,34 +58,6 @@ impl CatalogState {
             let Some((id, committed)) = id.and_then(|id| Some((id, self.catalog.requests.get(id)?))) else { continue };
             rows.put(request_key(number), encode_stored(version, &request_row(*id, committed)));
         }
-    }
-}
-
-impl StateMachine for CatalogState {
-    type Command = Proposal;
-    type Outcome = Committed;
-    type View = Catalog;
-
-    const NAME: &'static str = "catalog";
-    const NEWEST_VERSION: ClusterVersion = ClusterVersion::NEWEST;
-
-    fn apply(&mut self, proposal: &Proposal) -> Committed {
-        let catalog = Arc::make_mut(&mut self.catalog);
-        let remembered = catalog.request_order.len();
-        let added = usize::from(!catalog.requests.contains_key(&proposal.request));
-        let committed = catalog.apply(proposal);
-        let dropped = (remembered + added).saturating_sub(catalog.request_order.len());
-        self.requests.end += to_u64(added);
-        self.requests.start += to_u64(dropped);
-        committed
-    }
-
-    fn view(&self) -> &Arc<Catalog> {
-        &self.catalog
-    }
-
-    fn version(catalog: &Catalog) -> ClusterVersion {
-        catalog.level()
     }
 
     fn load(rows: &StateRows<'_>) -> Result<Self, StorageFault> {
@@ -153,6 +125,35 @@ impl StateMachine for CatalogState {
             encode_stored(version, &internal::SecretRow::from(&**secret))
         });
         self.write_requests(previous, rows);
+    }
+}
+
+impl StateMachine for CatalogState {
+    type Command = Proposal;
+    type Outcome = Committed;
+    type View = Catalog;
+
+    const NAME: &'static str = "catalog";
+    const NEWEST_VERSION: ClusterVersion = ClusterVersion::NEWEST;
+    const ROWS: Option<RowFormat<Self>> = Some(RowFormat { load: Self::load, write_changes: Self::write_changes });
+
+    fn apply(&mut self, proposal: &Proposal) -> Committed {
+        let catalog = Arc::make_mut(&mut self.catalog);
+        let remembered = catalog.request_order.len();
+        let added = usize::from(!catalog.requests.contains_key(&proposal.request));
+        let committed = catalog.apply(proposal);
+        let dropped = (remembered + added).saturating_sub(catalog.request_order.len());
+        self.requests.end += to_u64(added);
+        self.requests.start += to_u64(dropped);
+        committed
+    }
+
+    fn view(&self) -> &Arc<Catalog> {
+        &self.catalog
+    }
+
+    fn version(catalog: &Catalog) -> ClusterVersion {
+        catalog.level()
     }
 
     fn encode_snapshot(&self) -> Vec<u8> {

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use bytes::Bytes;
 use onrush_types::ClusterVersion;
 
-use crate::{FormatError, RowBatch, StateMachine, StateRows, storage::StorageFault};
+use crate::{FormatError, RowBatch, RowFormat, StateMachine, StateRows, storage::StorageFault};
 
 /// Adds to the counter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,32 +32,7 @@ pub struct Counter(Arc<CounterView>);
 /// The version byte of a snapshot.
 const SNAPSHOT_VERSION: u8 = ClusterVersion::FIRST.0;
 
-impl StateMachine for Counter {
-    type Command = Addition;
-    type Outcome = u64;
-    type View = CounterView;
-
-    const NAME: &'static str = "counter";
-    const NEWEST_VERSION: ClusterVersion = ClusterVersion::NEWEST;
-
-    fn apply(&mut self, addition: &Addition) -> u64 {
-        if let Some(first) = self.0.outcomes.get(&addition.request) {
-            return *first;
-        }
-        let state = Arc::make_mut(&mut self.0);
-        state.total = state.total.saturating_add(addition.amount);
-        state.outcomes.insert(addition.request, state.total);
-        state.total
-    }
-
-    fn view(&self) -> &Arc<CounterView> {
-        &self.0
-    }
-
-    fn version(_view: &CounterView) -> ClusterVersion {
-        ClusterVersion::FIRST
-    }
-
+impl Counter {
     /// One row for each request. The total is that of the largest outcome, since additions are never negative.
     fn load(rows: &StateRows<'_>) -> Result<Self, StorageFault> {
         let mut state = CounterView::default();
@@ -79,6 +54,34 @@ impl StateMachine for Counter {
             let key = [&b"r"[..], &request.to_be_bytes()].concat();
             rows.put(key, self.0.outcomes[request].to_be_bytes().to_vec());
         }
+    }
+}
+
+impl StateMachine for Counter {
+    type Command = Addition;
+    type Outcome = u64;
+    type View = CounterView;
+
+    const NAME: &'static str = "counter";
+    const NEWEST_VERSION: ClusterVersion = ClusterVersion::NEWEST;
+    const ROWS: Option<RowFormat<Self>> = Some(RowFormat { load: Self::load, write_changes: Self::write_changes });
+
+    fn apply(&mut self, addition: &Addition) -> u64 {
+        if let Some(first) = self.0.outcomes.get(&addition.request) {
+            return *first;
+        }
+        let state = Arc::make_mut(&mut self.0);
+        state.total = state.total.saturating_add(addition.amount);
+        state.outcomes.insert(addition.request, state.total);
+        state.total
+    }
+
+    fn view(&self) -> &Arc<CounterView> {
+        &self.0
+    }
+
+    fn version(_view: &CounterView) -> ClusterVersion {
+        ClusterVersion::FIRST
     }
 
     fn encode_snapshot(&self) -> Vec<u8> {

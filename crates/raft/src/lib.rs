@@ -49,6 +49,6 @@ pub use self::{
     pending_proposal::{CommittedBatch, ProposeFailure},
     raft_types::{LeaderId, LogId, Vote},
     rollback::{LogPosition, RollbackDetector},
-    state_machine::{RowBatch, StateMachine, StateRows},
+    state_machine::{RowBatch, RowFormat, StateMachine, StateRows},
     status::describe_status,
 };

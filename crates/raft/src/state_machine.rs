@@ -29,9 +29,9 @@ pub trait StateMachine: Clone + Default + fmt::Debug + Send + Sync + 'static {
     /// The newest version of stored records and messages that this build reads. It reads all older ones as well.
     const NEWEST_VERSION: ClusterVersion;
 
-    /// Whether the effects of each entry are written as rows. Otherwise the state on disk is its last snapshot, and a
+    /// How the effects of each entry are written as rows. With `None`, the state on disk is its last snapshot, and a
     /// start applies the log behind that again: commands cost less, and a start takes longer.
-    const HAS_ROWS: bool = true;
+    const ROWS: Option<RowFormat<Self>>;
 
     /// Applies a command. Must be total and deterministic: no panics, no clock, no randomness, no hash map's order.
     ///
@@ -44,17 +44,6 @@ pub trait StateMachine: Clone + Default + fmt::Debug + Send + Sync + 'static {
 
     /// The version that each member must support while the group has this state.
     fn version(view: &Self::View) -> ClusterVersion;
-
-    /// Reads the rows that [`write_changes`](Self::write_changes) has written. Both are only called with
-    /// [`HAS_ROWS`](Self::HAS_ROWS).
-    ///
-    /// # Errors
-    /// A row that it never writes, or the disk's error.
-    fn load(rows: &StateRows<'_>) -> Result<Self, StorageFault>;
-
-    /// Writes what has changed since `previous`, which is the default state where all rows are to be written. The
-    /// changes are one atomic write, together with the index of the last applied entry.
-    fn write_changes(&self, previous: &Self, rows: &mut RowBatch);
 
     /// The whole state, in bytes that name their version. Equal states must have equal bytes on every node.
     fn encode_snapshot(&self) -> Vec<u8>;
@@ -91,6 +80,16 @@ pub trait StateMachine: Clone + Default + fmt::Debug + Send + Sync + 'static {
     /// # Errors
     /// Bytes that it never writes.
     fn decode_outcome(bytes: Bytes) -> Result<Self::Outcome, FormatError>;
+}
+
+/// How a state is stored as rows.
+#[derive(Debug)]
+pub struct RowFormat<S> {
+    /// Reads what `write_changes` has written. Fails with a row that is never written, or with the disk's error.
+    pub load: fn(&StateRows<'_>) -> Result<S, StorageFault>,
+    /// Writes what has changed in `state` since `previous`, which is the default state where all rows are to be
+    /// written. The changes are one atomic write, together with the index of the last applied entry.
+    pub write_changes: fn(state: &S, previous: &S, rows: &mut RowBatch),
 }
 
 /// The key of the row with the last applied log id.

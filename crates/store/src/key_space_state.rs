@@ -8,7 +8,7 @@ use onrush_proto::{
     internal,
     stores::{decode_key_space, encode_key_space},
 };
-use onrush_raft::{FormatError, RowBatch, StateMachine, StateRows, storage::StorageFault};
+use onrush_raft::{FormatError, RowFormat, StateMachine};
 use onrush_types::ClusterVersion;
 use prost::Message;
 
@@ -37,7 +37,7 @@ impl StateMachine for KeySpaceState {
 
     const NAME: &'static str = "stores";
     const NEWEST_VERSION: ClusterVersion = ClusterVersion::NEWEST;
-    const HAS_ROWS: bool = false;
+    const ROWS: Option<RowFormat<Self>> = None;
 
     fn apply(&mut self, proposal: &Proposal) -> Outcome {
         Arc::make_mut(&mut self.keys).apply(proposal)
@@ -50,12 +50,6 @@ impl StateMachine for KeySpaceState {
     fn version(_keys: &KeySpace) -> ClusterVersion {
         VERSION
     }
-
-    fn load(_rows: &StateRows<'_>) -> Result<Self, StorageFault> {
-        Ok(Self::default())
-    }
-
-    fn write_changes(&self, _previous: &Self, _rows: &mut RowBatch) {}
 
     fn encode_snapshot(&self) -> Vec<u8> {
         encode_key_space(VERSION, &self.keys)

@@ -11,7 +11,7 @@ use crate::{
     StateMachine,
     raft_types::{Entry, EntryPayload, LogId, StoredMembership},
     records::ProtobufRecord,
-    state_machine::{APPLIED_KEY, MEMBERSHIP_KEY, RowBatch, StateRows},
+    state_machine::{APPLIED_KEY, MEMBERSHIP_KEY, RowBatch, RowFormat, StateRows},
     stored_format::{decode_stored, encode_stored},
 };
 
@@ -48,20 +48,19 @@ impl<S: StateMachine> AppliedState<S> {
             });
             state.applied = Some(entry.log_id);
         }
-        let changes = if S::HAS_ROWS { state.changes_since(self) } else { Vec::new() };
+        let changes = state.changes_since(self);
         Transition { state, outcomes, changes }
     }
 
     /// All rows of this state, after the deletion of those that were there.
     pub(crate) fn replace_all(&self) -> Vec<RowChange> {
         let mut changes = vec![RowChange::DeleteRange(Table::State, vec![0], vec![0xff])];
-        if S::HAS_ROWS {
-            changes.extend(self.changes_since(&Self::default()));
-        }
+        changes.extend(self.changes_since(&Self::default()));
         changes
     }
 
     fn changes_since(&self, previous: &Self) -> Vec<RowChange> {
+        let Some(format) = S::ROWS else { return Vec::new() };
         let mut rows = RowBatch::default();
         if let Some(applied) = &self.applied {
             rows.put(APPLIED_KEY.to_vec(), encode_stored(ClusterVersion::FIRST, &applied.to_message()));
@@ -69,17 +68,14 @@ impl<S: StateMachine> AppliedState<S> {
         if self.membership != previous.membership {
             rows.put(MEMBERSHIP_KEY.to_vec(), encode_stored(ClusterVersion::FIRST, &self.membership.to_message()));
         }
-        self.machine.write_changes(&previous.machine, &mut rows);
+        (format.write_changes)(&self.machine, &previous.machine, &mut rows);
         rows.changes
     }
 
     /// Reads all rows.
-    pub(crate) fn load(disk: &Disk) -> Result<Self, StorageFault> {
-        if !S::HAS_ROWS {
-            return Ok(Self::default());
-        }
+    pub(crate) fn load(disk: &Disk, format: &RowFormat<S>) -> Result<Self, StorageFault> {
         Ok(Self {
-            machine: S::load(&StateRows { disk })?,
+            machine: (format.load)(&StateRows { disk })?,
             applied: read_row::<S, _>(disk, APPLIED_KEY, "LogId")?,
             membership: read_row::<S, _>(disk, MEMBERSHIP_KEY, "StoredMembership")?.unwrap_or_default(),
         })

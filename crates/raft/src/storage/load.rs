@@ -76,14 +76,10 @@ pub(super) fn read_state<S: StateMachine>(
     disk: &Disk,
     written: &WrittenLog,
 ) -> Result<(AppliedState<S>, Option<LogId>), StorageFault> {
-    let state = AppliedState::<S>::load(disk)?;
+    let Some(format) = S::ROWS else { return read_state_without_rows(disk, written) };
+    let state = AppliedState::load(disk, &format)?;
     let Some(bytes) = disk.files.read_snapshot()? else { return Ok((state, None)) };
     match SnapshotFile::new(bytes).decode::<S>() {
-        Ok((meta, restored)) if !S::HAS_ROWS => Ok((restored, meta.last_log_id)),
-        Err(error @ FormatError::Newer { .. }) if !S::HAS_ROWS => Err(error.into()),
-        Err(error) if !S::HAS_ROWS && written.purged.is_some() => {
-            Err(StorageFault::damaged(format!("the snapshot of its {} cannot be read: {error}", S::NAME)))
-        }
         Ok((meta, restored)) if meta.last_log_id > state.applied => {
             info!(last = %describe(meta.last_log_id), "completing the install of a snapshot");
             disk.rows.write(restored.replace_all(), Durability::Synced)?;
@@ -100,6 +96,26 @@ pub(super) fn read_state<S: StateMachine>(
             error!(%error, "stored snapshot is damaged and set aside; rows and log contain its state. Check the disk");
             disk.files.set_snapshot_aside()?;
             Ok((state, None))
+        }
+    }
+}
+
+/// The state from its snapshot, and the last log id in it.
+fn read_state_without_rows<S: StateMachine>(
+    disk: &Disk,
+    written: &WrittenLog,
+) -> Result<(AppliedState<S>, Option<LogId>), StorageFault> {
+    let Some(bytes) = disk.files.read_snapshot()? else { return Ok((AppliedState::default(), None)) };
+    match SnapshotFile::new(bytes).decode::<S>() {
+        Ok((meta, restored)) => Ok((restored, meta.last_log_id)),
+        Err(error @ FormatError::Newer { .. }) => Err(error.into()),
+        Err(error) if written.purged.is_some() => {
+            Err(StorageFault::damaged(format!("the snapshot of its {} cannot be read: {error}", S::NAME)))
+        }
+        Err(error) => {
+            error!(%error, "stored snapshot is damaged and set aside; the log contains its state. Check the disk");
+            disk.files.set_snapshot_aside()?;
+            Ok((AppliedState::default(), None))
         }
     }
 }

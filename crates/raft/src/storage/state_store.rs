@@ -128,7 +128,7 @@ impl<S: StateMachine> RaftStateMachine<TypeConfig<S>> for StateStore<S> {
         let disk = self.disk.clone();
         let apply = move || {
             let Transition { state, outcomes, changes } = state.apply(&entries);
-            if S::HAS_ROWS {
+            if !changes.is_empty() {
                 disk.rows.write(changes, Durability::Ordered)?;
             }
             Ok((state, outcomes))
