@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use crate::{
     cache_status::CacheStatus,
     cacheability::ReplyHead,
-    conditional::CACHE_CONDITIONS,
+    conditional::is_conditional,
     freshness::ReplyLifetime,
     shared_reply::{ReplyContent, RequestHead, SharedReply, adapt_response, new_response},
     written_uris::UriVersion,
@@ -82,8 +82,7 @@ impl CachedReply {
     pub(crate) fn to_hit(&self, method: &Method, request: &HeaderMap, now: Instant, load: LoadReport) -> Reply {
         let age = self.age(now);
         let cache_status = CacheStatus { ttl: Some(self.lifetime.ttl(age)), ..CacheStatus::default() };
-        let is_unconditional_get =
-            *method == Method::GET && !CACHE_CONDITIONS.iter().any(|name| request.contains_key(name));
+        let is_unconditional_get = *method == Method::GET && !is_conditional(request);
         let mut headers = self.hit_headers.clone();
         headers.insert(header::AGE, HeaderValue::from(age.as_secs()));
         let body = Body::whole(self.body.clone());
@@ -96,7 +95,7 @@ impl CachedReply {
                 headers.remove(header::CACHE_STATUS);
             }
             let response = new_response(self.head.status, headers, body);
-            adapt_response(&RequestHead { method: method.clone(), headers: request.clone() }, response, cache_status)
+            adapt_response(method, request, response, cache_status)
         };
         Reply { response, node: self.node.clone(), load }
     }

@@ -17,6 +17,11 @@ pub(crate) fn is_shareable(headers: &HeaderMap) -> bool {
     !PASS_THROUGH.iter().any(|name| headers.contains_key(name))
 }
 
+/// Whether a request has a condition that the cache evaluates.
+pub(crate) fn is_conditional(request: &HeaderMap) -> bool {
+    CACHE_CONDITIONS.iter().any(|name| request.contains_key(name))
+}
+
 /// Whether this request gets `304 Not Modified` instead of this reply.
 pub(crate) fn is_not_modified(method: &Method, request: &HeaderMap, status: StatusCode, reply: &HeaderMap) -> bool {
     if status != StatusCode::OK || !(*method == Method::GET || *method == Method::HEAD) {

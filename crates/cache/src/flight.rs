@@ -104,10 +104,11 @@ impl FlightTable {
 
     /// Joins the flight for this key or starts one. `find_cached` looks into the cache again under the lock: an
     /// execution stores its reply before it leaves the table, so a call that finds no flight may find the reply.
+    /// Only a leader calls `observe_uri`, which takes a lock that all keys share.
     pub(crate) fn join_or_lead<T>(
         &self,
         key: SharingKey,
-        uri: UriVersion,
+        observe_uri: impl FnOnce() -> UriVersion,
         coalesce: &CoalesceOptions,
         find_cached: impl FnOnce() -> Option<T>,
     ) -> FlightRole<T> {
@@ -127,7 +128,7 @@ impl FlightTable {
         if self.count.load(Ordering::Relaxed) >= self.max_flights {
             return FlightRole::RunAlone;
         }
-        let (flight, watcher) = Flight::unlisted(key, uri);
+        let (flight, watcher) = Flight::unlisted(key, observe_uri());
         if shard.insert(key, Arc::clone(&flight)).is_none() {
             self.count.fetch_add(1, Ordering::Relaxed);
         }
@@ -187,7 +188,7 @@ mod tests {
     }
 
     fn join_or_lead(flights: &FlightTable) -> FlightRole<()> {
-        flights.join_or_lead(KEY, uri(), &coalesce(), || None)
+        flights.join_or_lead(KEY, uri, &coalesce(), || None)
     }
 
     #[tokio::test(start_paused = true)]
@@ -201,7 +202,7 @@ mod tests {
         assert!(!flights.remove_if_unwatched(&flight, || false));
         assert!(flights.remove_if_unwatched(&flight, || true));
         assert_eq!(flights.count(), 0);
-        assert!(matches!(flights.join_or_lead(KEY, uri(), &coalesce(), || Some(())), FlightRole::Cached(())));
+        assert!(matches!(flights.join_or_lead(KEY, uri, &coalesce(), || Some(())), FlightRole::Cached(())));
     }
 
     #[tokio::test(start_paused = true)]
@@ -220,7 +221,7 @@ mod tests {
     async fn the_number_of_flights_is_bounded() {
         let flights = FlightTable::new(1);
         let FlightRole::Lead(..) = join_or_lead(&flights) else { panic!() };
-        let other = flights.join_or_lead(SharingKey([2; 32]), uri(), &coalesce(), || None::<()>);
+        let other = flights.join_or_lead(SharingKey([2; 32]), uri, &coalesce(), || None::<()>);
         assert!(matches!(other, FlightRole::RunAlone));
     }
 }

@@ -5,7 +5,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use http::{HeaderMap, Method, StatusCode, request::Parts};
+use http::{HeaderMap, Method, Request, StatusCode, request::Parts};
 use onrush_invoke::{
     Body, Deadline, Invocation, Invoke, InvokeError, InvokeFuture, LoadReport, Reached, Reply, SharingKey,
     SharingOptions, SharingScope, box_future,
@@ -30,7 +30,7 @@ use crate::{
     memory_budget::MemoryBudget,
     metrics::CacheMetrics,
     reply_cache::{CacheLookup, ReplyCache},
-    shared_reply::{RequestHead, SharedReply, adapt_response, new_response},
+    shared_reply::{SharedReply, adapt_response, new_response},
     written_uris::{WriteTarget, WrittenUris},
 };
 
@@ -149,7 +149,7 @@ impl CachingInvoke {
             // `NotSent`, because nothing has run for this call.
             match outcome.map_err(|_| timed_out(Reached::NotSent))? {
                 FlightState::Replied(reply) if reply.is_for(call.request.headers()) => {
-                    return Ok(self.collapsed(&reply, call, reason));
+                    return Ok(self.collapsed(&reply, &call.request, reason));
                 }
                 // The leader's request differs from this one in a header of `Vary`.
                 FlightState::Replied(_) | FlightState::Running => {
@@ -214,14 +214,14 @@ impl CachingInvoke {
     }
 
     fn join_flight(&self, key: SharingKey, query: CacheQuery<'_>, reason: ForwardReason) -> FlightRole<Reply> {
-        let uri = self.context.uris.observe(&query.call.request);
+        let observe_uri = || self.context.uris.observe(&query.call.request);
         match &query.sharing.coalesce {
             // A client that demands a newer reply needs a new execution.
             Some(coalesce) if reason != ForwardReason::Request && !query.request_control.no_cache => {
-                self.context.flights.join_or_lead(key, uri, coalesce, || self.find_fresh(query))
+                self.context.flights.join_or_lead(key, observe_uri, coalesce, || self.find_fresh(query))
             }
             Some(_) | None => {
-                let (flight, watcher) = Flight::unlisted(key, uri);
+                let (flight, watcher) = Flight::unlisted(key, observe_uri());
                 FlightRole::Lead(flight, watcher)
             }
         }
@@ -278,13 +278,17 @@ impl CachingInvoke {
             || InvokeError::interrupted(Code::Internal, "the shared execution of this call ended without a reply");
         let reply = match received.map_err(|_| lost())? {
             LeaderReply::Failed(error) => return Err(error),
-            LeaderReply::Shared(reply) => {
-                reply.to_reply(&request, client_cache_status(&reply, reason, false), (self.load)())
-            }
+            LeaderReply::Shared(reply) => reply.to_reply(
+                &request.method,
+                &request.headers,
+                client_cache_status(&reply, reason, false),
+                (self.load)(),
+            ),
             LeaderReply::Own(reply) => {
                 let Reply { response, node, .. } = *reply;
                 let cache_status = CacheStatus { forwarded: Some(reason), ..CacheStatus::default() };
-                Reply { response: adapt_response(&request, response, cache_status), node, load: (self.load)() }
+                let response = adapt_response(&request.method, &request.headers, response, cache_status);
+                Reply { response, node, load: (self.load)() }
             }
         };
         // Kept until now, because an execution without watchers is cancelled.
@@ -293,11 +297,9 @@ impl CachingInvoke {
     }
 
     /// Answers a call with the reply of another call's execution.
-    fn collapsed(&self, reply: &SharedReply, call: Invocation, reason: ForwardReason) -> Reply {
+    fn collapsed(&self, reply: &SharedReply, request: &Request<Body>, reason: ForwardReason) -> Reply {
         self.context.metrics.collapsed.increment(1);
-        let (parts, _) = call.request.into_parts();
-        let request = RequestHead { method: parts.method, headers: parts.headers };
-        reply.to_reply(&request, client_cache_status(reply, reason, true), (self.load)())
+        reply.to_reply(request.method(), request.headers(), client_cache_status(reply, reason, true), (self.load)())
     }
 
     /// Runs a call without sharing anything.
@@ -331,7 +333,7 @@ impl CachingInvoke {
         let uri = self.context.uris.observe(&query.call.request);
         let (flight, watcher) = match &sharing.coalesce {
             None => Flight::unlisted(variant_key, uri),
-            Some(coalesce) => match self.context.flights.join_or_lead(variant_key, uri, coalesce, || None::<()>) {
+            Some(coalesce) => match self.context.flights.join_or_lead(variant_key, || uri, coalesce, || None::<()>) {
                 FlightRole::Lead(flight, watcher) => (flight, watcher),
                 // Another call is executing, or the limit is reached. Dropping `refresh` lets a later call try.
                 FlightRole::Wait(_) | FlightRole::RunAlone | FlightRole::Cached(()) => return,
@@ -399,7 +401,7 @@ fn read_request_control(sharing: &SharingOptions, headers: &HeaderMap) -> CacheC
 /// A copy of a call. `None` if the body is a stream, which can be read only once.
 pub(crate) fn copy_invocation(call: &Invocation, id: InvocationId, deadline: Deadline) -> Option<Invocation> {
     let body = call.request.body().as_whole()?;
-    let mut request = http::Request::new(Body::whole(body));
+    let mut request = Request::new(Body::whole(body));
     *request.method_mut() = call.request.method().clone();
     *request.uri_mut() = call.request.uri().clone();
     *request.headers_mut() = call.request.headers().clone();

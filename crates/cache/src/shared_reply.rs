@@ -10,7 +10,7 @@ use crate::{
     broadcast_body::BroadcastBody,
     cache_status::CacheStatus,
     cacheability::ReplyHead,
-    conditional::{CACHE_CONDITIONS, is_not_modified},
+    conditional::{is_conditional, is_not_modified},
     vary::requests_match,
 };
 
@@ -24,11 +24,6 @@ pub(crate) struct RequestHead {
 impl RequestHead {
     pub(crate) fn new<B>(request: &http::Request<B>) -> Self {
         Self { method: request.method().clone(), headers: request.headers().clone() }
-    }
-
-    fn is_not_modified(&self, status: StatusCode, headers: &HeaderMap) -> bool {
-        CACHE_CONDITIONS.iter().any(|name| self.headers.contains_key(name))
-            && is_not_modified(&self.method, &self.headers, status, headers)
     }
 }
 
@@ -54,8 +49,14 @@ impl SharedReply {
         self.head.shareable_vary().is_some_and(|names| requests_match(names, &self.request.headers, request))
     }
 
-    /// The reply in the form that `request` asks for.
-    pub(crate) fn to_reply(&self, request: &RequestHead, cache_status: CacheStatus, load: LoadReport) -> Reply {
+    /// The reply in the form that a request with this method and these headers asks for.
+    pub(crate) fn to_reply(
+        &self,
+        method: &Method,
+        request: &HeaderMap,
+        cache_status: CacheStatus,
+        load: LoadReport,
+    ) -> Reply {
         let body = match &self.content {
             ReplyContent::Complete(bytes) => Body::whole(bytes.clone()),
             ReplyContent::Streaming(body) => Body::stream(body.subscribe()),
@@ -65,7 +66,7 @@ impl SharedReply {
             headers.insert(header::AGE, HeaderValue::from(age.as_secs()));
         }
         let response = new_response(self.head.status, headers, body);
-        Reply { response: adapt_response(request, response, cache_status), node: self.node.clone(), load }
+        Reply { response: adapt_response(method, request, response, cache_status), node: self.node.clone(), load }
     }
 }
 
@@ -79,18 +80,19 @@ pub(crate) fn new_response(status: StatusCode, headers: HeaderMap, body: Body) -
 /// Brings a complete response into the form that a request asks for: evaluates its conditions, removes the body for
 /// `HEAD`, and adds `Cache-Status`.
 pub(crate) fn adapt_response(
-    request: &RequestHead,
+    method: &Method,
+    request: &HeaderMap,
     response: Response<Body>,
     cache_status: CacheStatus,
 ) -> Response<Body> {
     let (parts, mut body) = response.into_parts();
     let mut status = parts.status;
     let mut headers = parts.headers;
-    if request.is_not_modified(status, &headers) {
+    if is_conditional(request) && is_not_modified(method, request, status, &headers) {
         status = StatusCode::NOT_MODIFIED;
         headers = not_modified_headers(&headers);
         body = Body::empty();
-    } else if request.method == Method::HEAD {
+    } else if *method == Method::HEAD {
         let length = http_body::Body::size_hint(&body).exact();
         if let Some(length) = length.filter(|_| !headers.contains_key(header::CONTENT_LENGTH)) {
             headers.insert(header::CONTENT_LENGTH, HeaderValue::from(length));
