@@ -47,6 +47,18 @@ impl Flight {
         &self.uri
     }
 
+    /// Whether further calls may have its reply.
+    fn is_current(&self, coalesce: &CoalesceOptions) -> bool {
+        self.started_at.elapsed() < coalesce.lock_age && !self.uri.is_outdated()
+    }
+
+    /// Adds a waiting call, unless there are too many.
+    fn watch(&self, coalesce: &CoalesceOptions) -> Option<watch::Receiver<FlightState>> {
+        // One of the receivers is the leader's.
+        let waiting = self.state.receiver_count().saturating_sub(1);
+        u32::try_from(waiting).is_ok_and(|waiting| waiting < coalesce.waiters).then(|| self.state.subscribe())
+    }
+
     /// Sends the outcome to all waiting calls, if there are any.
     pub(crate) fn publish(&self, state: FlightState) {
         self.state.send_replace(state);
@@ -113,14 +125,8 @@ impl FlightTable {
         find_cached: impl FnOnce() -> Option<T>,
     ) -> FlightRole<T> {
         let mut shard = self.lock_shard(key);
-        if let Some(flight) = shard.get(&key)
-            && flight.started_at.elapsed() < coalesce.lock_age
-            && !flight.uri.is_outdated()
-        {
-            // One of the receivers is the leader's.
-            let waiting = flight.state.receiver_count().saturating_sub(1);
-            let has_room = u32::try_from(waiting).is_ok_and(|waiting| waiting < coalesce.waiters);
-            return if has_room { FlightRole::Wait(flight.state.subscribe()) } else { FlightRole::RunAlone };
+        if let Some(flight) = shard.get(&key).filter(|flight| flight.is_current(coalesce)) {
+            return flight.watch(coalesce).map_or(FlightRole::RunAlone, FlightRole::Wait);
         }
         if let Some(cached) = find_cached() {
             return FlightRole::Cached(cached);
@@ -133,6 +139,11 @@ impl FlightTable {
             self.count.fetch_add(1, Ordering::Relaxed);
         }
         FlightRole::Lead(flight, watcher)
+    }
+
+    /// Joins the flight for this key, if there is one with room.
+    pub(crate) fn join(&self, key: SharingKey, coalesce: &CoalesceOptions) -> Option<watch::Receiver<FlightState>> {
+        self.lock_shard(key).get(&key).filter(|flight| flight.is_current(coalesce))?.watch(coalesce)
     }
 
     /// Closes a flight to further calls.

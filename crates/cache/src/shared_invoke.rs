@@ -7,7 +7,7 @@ use std::{
 
 use http::{HeaderMap, Method, Request, StatusCode, request::Parts};
 use onrush_invoke::{
-    Body, Deadline, Invocation, Invoke, InvokeError, InvokeFuture, LoadReport, Reached, Reply, SharingKey,
+    Body, Deadline, Invocation, Invoke, InvokeError, InvokeFuture, JoinFuture, LoadReport, Reached, Reply, SharingKey,
     SharingOptions, SharingScope, box_future,
 };
 use onrush_seams::{Entropy, OsEntropy, SystemClock, WallClock};
@@ -33,6 +33,8 @@ use crate::{
     shared_reply::{SharedReply, adapt_response, new_response},
     written_uris::{WriteTarget, WrittenUris},
 };
+
+mod early; // replies for requests that are not calls yet
 
 /// Reads the load of this node's worker, for replies that come from the cache.
 type LoadSource = Box<dyn Fn() -> LoadReport + Send + Sync>;
@@ -116,7 +118,8 @@ impl CachingInvoke {
         Ok(reply)
     }
 
-    async fn invoke_shared(&self, call: Invocation, sharing: Box<SharingOptions>) -> Result<Reply, InvokeError> {
+    async fn invoke_shared(&self, mut call: Invocation, sharing: Box<SharingOptions>) -> Result<Reply, InvokeError> {
+        let mut joined = early::take_joined_flight(&mut call);
         let request_control = read_request_control(&sharing, call.request.headers());
         if !is_shareable(call.request.headers()) || (sharing.cache.is_none() && sharing.coalesce.is_none()) {
             return self.run_alone(call, ForwardReason::Bypass).await;
@@ -133,10 +136,14 @@ impl CachingInvoke {
             if request_control.only_if_cached {
                 return Ok(self.gateway_timeout(reason));
             }
-            if stale.is_none() && self.context.replies.is_hit_for_miss(found.variant_key, Instant::now()) {
-                return self.run_alone(call, ForwardReason::HitForMiss).await;
-            }
-            let mut watcher = match self.join_flight(found.variant_key, query, reason) {
+            let role = match joined.take() {
+                Some(watcher) => FlightRole::Wait(watcher),
+                None if stale.is_none() && self.context.replies.is_hit_for_miss(found.variant_key, Instant::now()) => {
+                    return self.run_alone(call, ForwardReason::HitForMiss).await;
+                }
+                None => self.join_flight(found.variant_key, query, reason),
+            };
+            let mut watcher = match role {
                 FlightRole::Wait(watcher) => watcher,
                 FlightRole::Cached(reply) => return Ok(reply),
                 FlightRole::RunAlone => return self.run_alone(call, reason).await,
@@ -149,7 +156,7 @@ impl CachingInvoke {
             // `NotSent`, because nothing has run for this call.
             match outcome.map_err(|_| timed_out(Reached::NotSent))? {
                 FlightState::Replied(reply) if reply.is_for(call.request.headers()) => {
-                    return Ok(self.collapsed(&reply, &call.request, reason));
+                    return Ok(self.collapsed(&reply, call.request.method(), call.request.headers(), reason));
                 }
                 // The leader's request differs from this one in a header of `Vary`.
                 FlightState::Replied(_) | FlightState::Running => {
@@ -297,9 +304,9 @@ impl CachingInvoke {
     }
 
     /// Answers a call with the reply of another call's execution.
-    fn collapsed(&self, reply: &SharedReply, request: &Request<Body>, reason: ForwardReason) -> Reply {
+    fn collapsed(&self, reply: &SharedReply, method: &Method, request: &HeaderMap, reason: ForwardReason) -> Reply {
         self.context.metrics.collapsed.increment(1);
-        reply.to_reply(request.method(), request.headers(), client_cache_status(reply, reason, true), (self.load)())
+        reply.to_reply(method, request, client_cache_status(reply, reason, true), (self.load)())
     }
 
     /// Runs a call without sharing anything.
@@ -454,12 +461,17 @@ impl Invoke for CachingInvoke {
     }
 
     fn stored_reply(&self, sharing: &SharingOptions, request: &Parts) -> Option<Reply> {
-        let Parts { method, headers, .. } = request;
-        if sharing.scope != self.scope || sharing.cache.is_none() || !is_shareable(headers) {
-            return None;
-        }
-        let reply = self.context.replies.find_early(sharing.key, headers)?;
-        self.serve_if_fresh(&reply, method, headers, &read_request_control(sharing, headers))
+        self.find_early(sharing, request)
+    }
+
+    fn join_execution<'a>(
+        &'a self,
+        sharing: &SharingOptions,
+        request: &'a mut Parts,
+        deadline: Deadline,
+    ) -> Option<JoinFuture<'a>> {
+        let watcher = self.join_early(sharing, request)?;
+        Some(box_future(|| self.wait_early(watcher, request, deadline)))
     }
 }
 

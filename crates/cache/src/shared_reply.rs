@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode, header};
-use onrush_invoke::{Body, LoadReport, Reply};
+use onrush_invoke::{Body, LoadReport, Reply, headers::is_added_header};
 
 use crate::{
     broadcast_body::BroadcastBody,
@@ -47,6 +47,10 @@ pub(crate) struct SharedReply {
 impl SharedReply {
     pub(crate) fn is_for(&self, request: &HeaderMap) -> bool {
         self.head.shareable_vary().is_some_and(|names| requests_match(names, &self.request.headers, request))
+    }
+
+    pub(crate) fn varies_by_added_header(&self) -> bool {
+        self.head.shareable_vary().is_some_and(|names| names.iter().any(is_added_header))
     }
 
     /// The reply in the form that a request with this method and these headers asks for.

@@ -20,7 +20,7 @@ use tracing::Instrument;
 use self::{
     async_request::AsyncRequest,
     call_time::CallTime,
-    stored_reply::{EarlyLookup, answer_hit, look_up},
+    early_reply::{EarlyLookup, answer_early, look_up},
     upgrade::{UpgradeRequest, UpgradedConnection, call_with_upgrade},
 };
 use crate::{
@@ -40,7 +40,7 @@ use crate::{
 
 mod async_request; // answers before the call has ended
 mod call_time; // the timeout of a call
-mod stored_reply; // answers from the cache without a call
+mod early_reply; // answers with a stored or shared reply, without a call
 mod upgrade; // WebSockets and other protocols after an upgrade
 
 const CACHE_STATUS: HeaderName = HeaderName::from_static("cache-status");
@@ -141,8 +141,8 @@ async fn process_call(
         return Box::pin(asked.answer(gateway, client, call, time, log)).await;
     }
     headers::refuse_other_protocols(&call.parts)?;
-    let early_share = match look_up(gateway, client, &mut call, time.max_timeout)? {
-        EarlyLookup::Hit(reply) => return answer_hit(gateway, call, reply, time, log).await,
+    let early_share = match look_up(gateway, client, &mut call, time, log).await? {
+        EarlyLookup::Found(reply) => return answer_early(gateway, call, reply, time, log).await,
         EarlyLookup::Miss(share) => share,
     };
     let id = log.id();

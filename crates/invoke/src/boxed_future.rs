@@ -7,6 +7,9 @@ use crate::{InvokeError, Reply};
 /// The future of [`Invoke::invoke`](crate::Invoke::invoke), for implementations that do not use `async_trait`.
 pub type InvokeFuture<'a> = Pin<Box<dyn Future<Output = Result<Reply, InvokeError>> + Send + 'a>>;
 
+/// The future of [`Invoke::join_execution`](crate::Invoke::join_execution).
+pub type JoinFuture<'a> = Pin<Box<dyn Future<Output = Option<Reply>> + Send + 'a>>;
+
 /// Like `Box::pin(create())`, but the box is allocated first. So the compiler creates the future in its box, and does
 /// not copy all its kilobytes there from the stack.
 #[inline]

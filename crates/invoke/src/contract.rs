@@ -1,8 +1,9 @@
 //! What the parts of the data path offer to each other.
 
 use async_trait::async_trait;
+use http::request::Parts;
 
-use crate::{Invocation, InvokeError, InvokeFuture, LoadReport, Reply, SharingOptions};
+use crate::{Deadline, Invocation, InvokeError, InvokeFuture, JoinFuture, LoadReport, Reply, SharingOptions};
 
 /// Runs calls. Each part of the data path implements it: the worker on this node, the client of another node, and the
 /// router that chooses between them.
@@ -18,7 +19,20 @@ pub trait Invoke: Send + Sync {
 
     /// A fresh reply that a cache has for this request. The request may still lack the headers for which
     /// [`is_added_header`](crate::headers::is_added_header) holds.
-    fn stored_reply(&self, _sharing: &SharingOptions, _request: &http::request::Parts) -> Option<Reply> {
+    fn stored_reply(&self, _sharing: &SharingOptions, _request: &Parts) -> Option<Reply> {
+        None
+    }
+
+    /// Joins the running execution of an identical request, if there is one. The request may lack the same headers.
+    ///
+    /// If the future gives no reply, the request goes to [`invoke`](Self::invoke) with its extensions, which say what
+    /// it has waited for. So does one whose deadline has passed.
+    fn join_execution<'a>(
+        &'a self,
+        _sharing: &SharingOptions,
+        _request: &'a mut Parts,
+        _deadline: Deadline,
+    ) -> Option<JoinFuture<'a>> {
         None
     }
 }
@@ -46,7 +60,16 @@ impl<T: Invoke + ?Sized> Invoke for std::sync::Arc<T> {
         (**self).invoke(call)
     }
 
-    fn stored_reply(&self, sharing: &SharingOptions, request: &http::request::Parts) -> Option<Reply> {
+    fn stored_reply(&self, sharing: &SharingOptions, request: &Parts) -> Option<Reply> {
         (**self).stored_reply(sharing, request)
+    }
+
+    fn join_execution<'a>(
+        &'a self,
+        sharing: &SharingOptions,
+        request: &'a mut Parts,
+        deadline: Deadline,
+    ) -> Option<JoinFuture<'a>> {
+        (**self).join_execution(sharing, request, deadline)
     }
 }

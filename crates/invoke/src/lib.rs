@@ -21,7 +21,7 @@ mod trace_context;
 
 pub use self::{
     body::{Body, BodyError, GuardedBody},
-    boxed_future::{InvokeFuture, box_future},
+    boxed_future::{InvokeFuture, JoinFuture, box_future},
     contract::{Invoke, LoadProbe, LoadSource},
     deadline::{Deadline, DeadlineExceeded},
     error::{InvokeError, Reached},

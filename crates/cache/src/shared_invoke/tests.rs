@@ -24,6 +24,7 @@ use super::*;
 mod caching;
 mod cluster;
 mod coalescing;
+mod early_joins;
 mod streaming;
 
 /// Answers a call, given its number (from 1).

@@ -22,7 +22,8 @@ use onrush_calls::{CallQueue, Webhooks};
 use onrush_catalog::{CatalogStore, Command, Proposal, fake::FakeStore};
 use onrush_gateway::{CallRecord, CallSink, Config, Gateway, GatewayDependencies, HealthCheck};
 use onrush_invoke::{
-    Body, BodyError, CallTarget, Invocation, Invoke, InvokeError, LoadReport, Reply, SharingKey, SharingOptions,
+    Body, BodyError, CallTarget, Deadline, Invocation, Invoke, InvokeError, JoinFuture, LoadReport, Reply, SharingKey,
+    SharingOptions,
 };
 use onrush_kv::fake::FakeKeyValueStore;
 use onrush_seams::SystemClock;
@@ -132,7 +133,26 @@ impl Invoke for FakeFunction {
         let response = Response::new(Body::from("stored"));
         is_stored.then(|| Reply { response, node: "worker-7".into(), load: LoadReport::default() })
     }
+
+    /// Joins for a request with `x-join`: it gets a reply for the value `reply`, and [`Joined`] for any other.
+    fn join_execution<'a>(
+        &'a self,
+        _sharing: &SharingOptions,
+        request: &'a mut http::request::Parts,
+        _deadline: Deadline,
+    ) -> Option<JoinFuture<'a>> {
+        let gets_reply = request.headers.get("x-join")? == "reply";
+        Some(Box::pin(async move {
+            request.extensions.insert(Joined);
+            let response = Response::new(Body::from("shared"));
+            gets_reply.then(|| Reply { response, node: "worker-7".into(), load: LoadReport::default() })
+        }))
+    }
 }
+
+/// The extension of a request that has waited for an execution.
+#[derive(Clone)]
+pub(crate) struct Joined;
 
 /// Keeps the records of a gateway's calls.
 #[derive(Default)]

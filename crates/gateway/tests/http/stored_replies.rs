@@ -6,7 +6,7 @@ use onrush_gateway::Config;
 use onrush_invoke::Body;
 use serde_json::json;
 
-use crate::harness::{TestGateway, TestResponse, start_gateway};
+use crate::harness::{Joined, TestGateway, TestResponse, start_gateway};
 
 /// Starts a gateway with a cache, and the route `/r/{tenant}/x` with these filters.
 async fn start(config: Config, filters: serde_json::Value) -> TestGateway {
@@ -42,6 +42,16 @@ async fn a_stored_reply_is_served_without_a_call_to_identical_requests_only() {
     ] {
         assert_eq!(get(&gateway, path, headers).await.body, "called", "{path} {headers:?}");
     }
+}
+
+#[tokio::test]
+async fn a_request_that_joins_an_execution_is_called_only_if_it_gets_no_reply() {
+    let gateway = start(Config::default(), json!([{ "use": "coalesce" }])).await;
+    assert_eq!(get(&gateway, "/r/a/x", &[("x-join", "reply")]).await.body, "shared");
+    assert!(gateway.function.calls.lock().unwrap().is_empty());
+    assert_eq!(get(&gateway, "/r/a/x", &[("x-join", "failure")]).await.body, "called");
+    assert!(gateway.take_last_call().parts.extensions.get::<Joined>().is_some());
+    assert_eq!(get(&gateway, "/r/a/x", &[("x-join", "reply"), ("cookie", "a=b")]).await.body, "called");
 }
 
 #[tokio::test]

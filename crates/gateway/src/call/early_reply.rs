@@ -1,10 +1,8 @@
-//! Answers a request from the cache before a call is prepared for it.
+//! Answers a request from the cache, or with the reply to an identical one, before a call is prepared for it.
 //!
 //! The headers that the gateway adds for a direct client follow from the URI, or are not part of any key. So the key is
 //! made without them, and a hit needs neither them nor an invocation. Requests from trusted proxies and those with a
 //! body take the path of all calls, on which the cache answers, too.
-
-use std::time::Duration;
 
 use http::Method;
 use hyper::body::Body as _;
@@ -19,18 +17,20 @@ use crate::{call_log::CallLogEntry, client_connection::ClientConnection, gateway
 
 /// What the cache has for a request.
 pub(super) enum EarlyLookup {
-    /// A fresh reply.
-    Hit(Reply),
-    /// Nothing that can be served at once. The call goes on with this key; `None` if that needs the whole request.
+    /// A fresh reply, or that of an execution which the request has waited for.
+    Found(Reply),
+    /// No such reply. The call goes on with this key; `None` if that needs the whole request.
     Miss(Option<ShareDecision>),
 }
 
-/// Looks for a fresh reply. Changes the request only as [`headers::rewrite_request`] and the filters would.
-pub(super) fn look_up(
+/// Looks for a fresh reply, or waits for a running execution. Changes the request's head only as
+/// [`headers::rewrite_request`] and the filters would.
+pub(super) async fn look_up(
     gateway: &Gateway,
     client: &ClientConnection,
     call: &mut FunctionCall<'_>,
-    timeout: Duration,
+    time: CallTime,
+    log: &mut CallLogEntry,
 ) -> Result<EarlyLookup, InvokeError> {
     let Some(route) = &call.route else { return Ok(EarlyLookup::Miss(None)) };
     if client.is_trusted || !call.body.is_end_stream() || !route.filters.shares_without_added_headers() {
@@ -38,16 +38,25 @@ pub(super) fn look_up(
     }
     headers::address_direct_request(&mut call.parts, &call.function_uri, client)?;
     route.filters.remove_credentials(&mut call.parts.headers);
-    let share = route.filters.share(&share_request(&call.parts, &Body::empty(), &call.target, timeout));
-    let reply = match &share {
-        ShareDecision::Share(sharing) => gateway.invoke.stored_reply(sharing, &call.parts),
-        ShareDecision::Disabled | ShareDecision::Bypass(_) => None,
-    };
-    Ok(reply.map_or(EarlyLookup::Miss(Some(share)), EarlyLookup::Hit))
+    let share = route.filters.share(&share_request(&call.parts, &Body::empty(), &call.target, time.max_timeout));
+    let ShareDecision::Share(sharing) = &share else { return Ok(EarlyLookup::Miss(Some(share))) };
+    let sent_at = log.now_if_timed();
+    let mut reply = gateway.invoke.stored_reply(sharing, &call.parts);
+    if reply.is_none()
+        && let Some(execution) = gateway.invoke.join_execution(sharing, &mut call.parts, time.deadline)
+    {
+        log.set_reached(Reached::MaybeRan);
+        reply = execution.await;
+    }
+    let Some(reply) = reply else { return Ok(EarlyLookup::Miss(Some(share))) };
+    if let Some(sent_at) = sent_at {
+        log.set_phases(time.admitted_at(), sent_at, reply.load.timing);
+    }
+    Ok(EarlyLookup::Found(reply))
 }
 
-/// Completes a hit like the reply of a call.
-pub(super) async fn answer_hit(
+/// Completes the reply like that of a call.
+pub(super) async fn answer_early(
     gateway: &Gateway,
     mut call: Box<FunctionCall<'_>>,
     reply: Reply,
@@ -57,9 +66,6 @@ pub(super) async fn answer_hit(
     start_trace(gateway, &mut call.parts.headers, log);
     log.set_reached(Reached::MaybeRan);
     log.set_node(&reply.node);
-    if let Some(sent_at) = log.now_if_timed() {
-        log.set_phases(time.admitted_at(), sent_at, reply.load.timing);
-    }
     let limit = stream_limit(gateway, call.target.streaming, time.deadline);
     let permit = take_permit(&mut call.route);
     let is_head = call.parts.method == Method::HEAD;
