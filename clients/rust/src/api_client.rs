@@ -183,7 +183,8 @@ async fn connect_plain(api: &str) -> Result<Channel, ClientError> {
     let endpoint = endpoint
         .connect_timeout(CONNECT_TIMEOUT)
         .tcp_nodelay(true)
-        // As in `dial`: a machine that fails does not close its connections.
+        // As in `dial`: cancelled requests must not end the connection, and a machine that fails does not close it.
+        .http2_max_local_error_reset_streams(None)
         .http2_keep_alive_interval(Duration::from_secs(10))
         .keep_alive_timeout(Duration::from_secs(5))
         .keep_alive_while_idle(true);

@@ -147,6 +147,9 @@ pub fn dial(
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
         .max_frame_size(MAX_FRAME_BYTES)
+        // The late answer to a cancelled request counts as an error, and the count never falls. With a limit, load
+        // probes that time out would end the connection with all its calls, again and again in a busy cluster.
+        .http2_max_local_error_reset_streams(None)
         .http2_keep_alive_interval(Duration::from_secs(10))
         .keep_alive_timeout(Duration::from_secs(5))
         .keep_alive_while_idle(true);

@@ -130,6 +130,8 @@ impl Config {
             http2_connection_window_bytes: 1 << 30,
             http2_max_frame_bytes: 256 << 10,
             http2_max_pending_resets: 1_000,
+            // Includes the uploads of refused calls that were still on their way.
+            http2_max_error_resets: usize::MAX,
             http2_ping_interval: Duration::from_secs(10),
             http2_ping_timeout: Duration::from_secs(5),
             ..Self::default()

@@ -14,7 +14,7 @@ use std::{
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures::{StreamExt, stream};
+use futures::{FutureExt as _, StreamExt, future, stream};
 use http::{HeaderMap, header};
 use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
@@ -25,7 +25,7 @@ use onrush_invoke::{
 use onrush_seams::{Connection, DatagramSocket, Listener, Network, TokioNetwork};
 use onrush_types::{ClusterId, Code, FunctionName, InvocationId, NodeId, Origin, Revision, VersionNumber};
 use parking_lot::Mutex;
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot};
 
 use super::{RemoteNode, WorkerService};
 use crate::peers::PeerChannels;
@@ -289,6 +289,35 @@ async fn cancelling_a_call_drops_the_workers_future_and_the_requests_body() {
         assert!(worker_dropped.await.is_err());
         assert!(body_dropped.await.is_err());
     }
+}
+
+#[tokio::test]
+async fn late_replies_to_thousands_of_cancelled_calls_do_not_break_another_call() {
+    const AT_ONCE: usize = 150;
+    let (started, mut running) = mpsc::channel(AT_ONCE);
+    let remote = start_worker(move |_| {
+        let (answer, answered) = oneshot::channel::<()>();
+        started.try_send(answer).unwrap();
+        answered.map(|_| ok(Body::from("late")))
+    })
+    .await;
+    // Calls with a streamed body have a request of their own, as load probes do.
+    let start_call = || remote.invoke(call(body_of(Vec::new())));
+    let cancel_calls = async {
+        let answer_first = running.recv().await;
+        for _ in 0..30 {
+            let calls = future::join_all((0..AT_ONCE).map(|_| start_call()));
+            let all_running = stream::poll_fn(|cx| running.poll_recv(cx)).take(AT_ONCE).collect::<Vec<_>>();
+            // The replies cross the cancellations.
+            tokio::select! {
+                answers = all_running => drop(answers),
+                outcomes = calls => panic!("ended without an answer: {:?}", outcomes[0].as_ref().err()),
+            }
+        }
+        drop(answer_first);
+    };
+    let first = start_call().map(|outcome| outcome.map(drop).unwrap());
+    future::join(first, cancel_calls).await;
 }
 
 #[tokio::test]

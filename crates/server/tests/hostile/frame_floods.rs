@@ -4,12 +4,12 @@ use bytes::Bytes;
 use http_body_util::Full;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use onrush_server::Config;
-use tokio::io::AsyncWriteExt;
+use tokio::{io::AsyncWriteExt, net::TcpStream};
 
 use crate::{
     http2_frames::{
-        CONTINUATION, END_STREAM, HEADERS, PING, SETTINGS, frame, get, open, read_goaway_code, request, reset,
-        wait_for_pong,
+        CONTINUATION, DATA, END_STREAM, HEADERS, PING, SETTINGS, frame, get, open, read_frame, read_goaway_code,
+        request, reset, wait_for_pong,
     },
     test_server::{SHORT_TIMEOUT, TestServer, start, wait_until, with_timeout},
 };
@@ -70,6 +70,33 @@ async fn a_client_that_resets_a_third_of_its_requests_is_served() {
         }
     }
     wait_for_pong(&mut stream).await;
+}
+
+/// Sends data for 1,100 requests that have been answered, as the uploads of calls do that are refused at once.
+async fn send_late_data(server: &TestServer) -> TcpStream {
+    let mut stream = open(server, 65_535).await;
+    let ids: Vec<u32> = stream_ids().take(1_100).collect();
+    for batch in ids.chunks(100) {
+        let requests: Vec<u8> = batch.iter().flat_map(|id| request(*id, "/")).collect();
+        stream.write_all(&requests).await.unwrap();
+        let mut replies = 0;
+        while replies < batch.len() {
+            replies += usize::from(read_frame(&mut stream).await.unwrap().0 == DATA);
+        }
+    }
+    let late: Vec<u8> = ids.iter().flat_map(|id| frame(DATA, 0, *id, &[0; 1_024])).collect();
+    // The connection may be aborted before everything is sent.
+    stream.write_all(&late).await.ok();
+    stream
+}
+
+#[tokio::test]
+async fn a_flood_of_late_data_ends_the_connection_of_a_client_but_not_that_of_a_peer() {
+    let server = start(Config::default());
+    let code = read_goaway_code(&mut send_late_data(&server).await).await;
+    assert!(code.is_none_or(|code| code == ENHANCE_YOUR_CALM), "{code:?}");
+    let server = start(Config::for_peers());
+    wait_for_pong(&mut send_late_data(&server).await).await;
 }
 
 #[tokio::test]

@@ -7,6 +7,7 @@ use tokio::{
 
 use crate::test_server::{TestServer, with_timeout};
 
+pub(crate) const DATA: u8 = 0;
 pub(crate) const HEADERS: u8 = 1;
 pub(crate) const RST_STREAM: u8 = 3;
 pub(crate) const SETTINGS: u8 = 4;
