@@ -231,6 +231,8 @@ impl RunningNode {
     /// Tells the other nodes to send no more calls, before this node begins to refuse them.
     async fn announce_shutdown(&self) {
         self.base.health.set(Phase::Stopping);
+        // Before `draining`, which without it tells the other nodes to take over votes and copies.
+        self.gossip.set_ready(false);
         self.gossip.set_draining(true);
         let is_alone = self.gossip.view().borrow().alive().all(|node| node.id == self.me);
         if !is_alone {

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 ///
 /// 1: nodes, functions, requests. 2: routes. 3: releases, aliases, annotations. 4: tokens. 5: secrets. 6: levels.
 /// 7: stores and further Raft groups, egress of other protocols than HTTP, settings of asynchronous calls.
+/// 8: one membership for all groups, and the cluster's time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct ClusterVersion(pub u8);
@@ -18,8 +19,11 @@ impl ClusterVersion {
     pub const FIRST: Self = Self(3);
     /// The newest version that builds without cluster versions can read, and the version of clusters that they formed.
     pub const WITHOUT_VERSIONS: Self = Self(5);
+    /// The first version in which all groups have the catalog's voters, copies follow the members, and time is the
+    /// majority's.
+    pub const ONE_MEMBERSHIP: Self = Self(8);
     /// The newest version that this build supports.
-    pub const NEWEST: Self = Self(7);
+    pub const NEWEST: Self = Self(8);
 }
 
 impl fmt::Display for ClusterVersion {

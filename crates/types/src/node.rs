@@ -119,6 +119,18 @@ pub struct NodeInfo {
     pub lacks: Vec<IsolationLayer>,
 }
 
+impl NodeInfo {
+    /// Whether an operator has drained the node. It may leave for good, so its votes and copies move to other nodes.
+    pub const fn is_drained(&self) -> bool {
+        self.alive && self.draining && self.ready
+    }
+
+    /// Whether the process is shutting down. It is expected back, so it keeps its votes and copies.
+    pub const fn is_stopping(&self) -> bool {
+        self.alive && self.draining && !self.ready
+    }
+}
+
 /// All nodes that gossip knows: an immutable snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterView {
