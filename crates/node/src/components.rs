@@ -6,30 +6,22 @@ use anyhow::Context as _;
 use onrush_api::{Api, ApiDependencies, AuditLog};
 use onrush_artifacts::{LocalArtifactStore, StoreContext};
 use onrush_cache::CachingInvoke;
-use onrush_consensus::{Consensus, NodeIdentity, join_service, member_service};
+use onrush_consensus::{Consensus, NodeIdentity};
 use onrush_gateway::{Gateway, GatewayDependencies};
 use onrush_invoke::{LoadSource, SharingScope};
 use onrush_lambda::KeyRing;
-use onrush_proto::{
-    artifacts::{ArtifactClient, ArtifactsService},
-    compiled_code::{CompiledCodePeers, CompiledCodeService},
-    control::ControlService,
-    stores::StoresService,
-    worker::{RemoteNode, WorkerService},
-};
+use onrush_proto::{artifacts::ArtifactClient, worker::RemoteNode};
 use onrush_router::{LocalWorker, PeerClient, Router, RouterParts};
-use onrush_runtime::{CodePeers, Runtime};
+use onrush_runtime::Runtime;
 use onrush_seams::{DiskSpace, OsEntropy};
 use onrush_state::SignedObjects;
-use onrush_trust::{Authenticator, CodeSeal};
+use onrush_trust::Authenticator;
 use onrush_worker::{Worker, WorkerParts};
-use tonic::service::Routes;
 use tracing::info;
 
 use crate::{
     call_counting::CountedInvoke,
     calls::build_webhooks,
-    compiled_code::{LocalCode, PeerCode},
     context::NodeContext,
     data_paths::data_paths,
     function_data::FunctionData,
@@ -38,6 +30,7 @@ use crate::{
     local_control::LocalControl,
     monitoring::start_monitoring,
     node_base::NodeBase,
+    peer_services::serve_peers,
     running_node::RunningNode,
     runtimes::{probe_confinement, start_runtimes},
     state_backup::StateBackup,
@@ -114,33 +107,6 @@ pub(crate) async fn build_components(
     Ok(node)
 }
 
-/// Serves all services for peers, and admits new nodes.
-fn serve_peers(
-    node: &RunningNode,
-    context: &NodeContext,
-    artifacts: &Arc<LocalArtifactStore>,
-    local_control: &Arc<LocalControl>,
-) {
-    let RunningNode { base, consensus, worker, cached_worker, .. } = node;
-    let NodeContext { me, cluster, .. } = *context;
-    base.introduction.enable_admission(consensus.clone(), Arc::clone(&context.clock), base.trust.clone());
-    let (raft, catalog) = consensus.services();
-    let artifacts = ArtifactsService::new(artifacts.clone(), cluster, me).with_objects(node.data.objects.content());
-    let mut routes = Routes::new(join_service(base.introduction.clone()))
-        .add_service(member_service(base.introduction.clone()))
-        .add_service(raft)
-        .add_service(catalog)
-        .add_service(artifacts.into_server())
-        .add_service(WorkerService::new(cached_worker.clone(), load_source(worker), cluster, me).into_server())
-        .add_service(ControlService::server(local_control.clone(), cluster, me))
-        .add_service(StoresService::server(node.data.group_host.clone(), cluster, me));
-    if let Some(code) = share_compiled_code(base, context, &node.runtimes) {
-        routes = routes.add_service(CompiledCodeService::server(code, cluster, me));
-    }
-    let consensus = Arc::clone(consensus);
-    base.peer_routes.replace(routes, context.catalog.clone(), move |node| consensus.is_voter(node));
-}
-
 /// Starts the tasks that inform operators or replace their work: monitoring and, except with `--insecure`, the renewal
 /// of the node's certificate and requested admin tokens.
 fn start_operator_tasks(
@@ -176,23 +142,6 @@ async fn open_artifact_store(
     Ok(LocalArtifactStore::open(config, data_paths(&base.dir).artifacts, store_context).await?)
 }
 
-/// Exchanges compiled code with other nodes. None with `--insecure`: only shared keys can prove where code is from.
-fn share_compiled_code(
-    base: &NodeBase,
-    context: &NodeContext,
-    runtimes: &[Arc<dyn Runtime>],
-) -> Option<Arc<LocalCode>> {
-    let seal = CodeSeal::new(base.trust.as_ref()?.vault());
-    let peers: Arc<dyn CodePeers> = Arc::new(PeerCode {
-        me: context.me,
-        view: context.view.clone(),
-        peers: CompiledCodePeers::new(context.connect_peers()),
-        seal: seal.clone(),
-    });
-    runtimes.iter().for_each(|runtime| runtime.use_peers(Arc::clone(&peers)));
-    Some(Arc::new(LocalCode { runtimes: runtimes.to_vec(), seal }))
-}
-
 fn read_aws_keys(file: Option<&Path>) -> anyhow::Result<Option<Arc<KeyRing>>> {
     let Some(file) = file else { return Ok(None) };
     let bytes = std::fs::read(file).with_context(|| format!("--aws-keys {}", file.display()))?;
@@ -219,7 +168,7 @@ fn build_worker(
     Worker::new(base.settings.tune.worker.clone(), parts)
 }
 
-fn load_source(worker: &Arc<Worker>) -> LoadSource {
+pub(crate) fn load_source(worker: &Arc<Worker>) -> LoadSource {
     let worker = Arc::clone(worker);
     Arc::new(move || worker.load())
 }

@@ -37,6 +37,7 @@ mod not_ready; // replies to clients before the node is ready
 mod own_addresses; // keeps them current while the node runs
 mod owner; // file ownership of commands that root runs
 mod peer_server; // authentication and routes of the peer listener
+mod peer_services; // what a member offers to the others
 mod private_network; // TLS and tokens, or --insecure
 mod process_metrics; // processor, memory and open files
 pub mod recovery;

@@ -1,0 +1,69 @@
+//! The gRPC services that a member offers to the other nodes.
+
+use std::sync::Arc;
+
+use onrush_artifacts::LocalArtifactStore;
+use onrush_consensus::{join_service, member_service};
+use onrush_proto::{
+    artifacts::ArtifactsService,
+    compiled_code::{CompiledCodePeers, CompiledCodeService},
+    control::ControlService,
+    stores::StoresService,
+    worker::WorkerService,
+};
+use onrush_runtime::{CodePeers, Runtime};
+use onrush_trust::CodeSeal;
+use tonic::service::Routes;
+
+use crate::{
+    compiled_code::{LocalCode, PeerCode},
+    components::load_source,
+    context::NodeContext,
+    local_control::LocalControl,
+    node_base::NodeBase,
+    running_node::RunningNode,
+};
+
+/// Serves all services for peers, and admits new nodes.
+pub(crate) fn serve_peers(
+    node: &RunningNode,
+    context: &NodeContext,
+    artifacts: &Arc<LocalArtifactStore>,
+    local_control: &Arc<LocalControl>,
+) {
+    let RunningNode { base, consensus, worker, cached_worker, .. } = node;
+    let NodeContext { me, cluster, .. } = *context;
+    base.introduction.enable_admission(consensus.clone(), Arc::clone(&context.clock), base.trust.clone());
+    let (raft, catalog) = consensus.services();
+    let artifacts = ArtifactsService::new(artifacts.clone(), cluster, me).with_objects(node.data.objects.content());
+    let mut routes = Routes::new(join_service(base.introduction.clone()))
+        .add_service(member_service(base.introduction.clone()))
+        .add_service(raft)
+        .add_service(catalog)
+        .add_service(artifacts.into_server())
+        .add_service(WorkerService::new(cached_worker.clone(), load_source(worker), cluster, me).into_server())
+        .add_service(ControlService::server(local_control.clone(), cluster, me))
+        .add_service(StoresService::server(node.data.group_host.clone(), cluster, me));
+    if let Some(code) = share_compiled_code(base, context, &node.runtimes) {
+        routes = routes.add_service(CompiledCodeService::server(code, cluster, me));
+    }
+    let consensus = Arc::clone(consensus);
+    base.peer_routes.replace(routes, context.catalog.clone(), move |node| consensus.is_voter(node));
+}
+
+/// Exchanges compiled code with other nodes. None with `--insecure`: only shared keys can prove where code is from.
+fn share_compiled_code(
+    base: &NodeBase,
+    context: &NodeContext,
+    runtimes: &[Arc<dyn Runtime>],
+) -> Option<Arc<LocalCode>> {
+    let seal = CodeSeal::new(base.trust.as_ref()?.vault());
+    let peers: Arc<dyn CodePeers> = Arc::new(PeerCode {
+        me: context.me,
+        view: context.view.clone(),
+        peers: CompiledCodePeers::new(context.connect_peers()),
+        seal: seal.clone(),
+    });
+    runtimes.iter().for_each(|runtime| runtime.use_peers(Arc::clone(&peers)));
+    Some(Arc::new(LocalCode { runtimes: runtimes.to_vec(), seal }))
+}
