@@ -2,7 +2,7 @@
 
 use std::os::unix::fs::PermissionsExt as _;
 
-use onrush_tests::{Cluster, Member, NodeProcess, cluster::TIMEOUT, process};
+use onrush_tests::{Cluster, Member, NodeProcess, cluster::TIMEOUT, process, stores::wait_for_voters, wait};
 use serde_json::Value;
 
 const EXE: &str = env!("CARGO_BIN_EXE_onrush");
@@ -142,4 +142,71 @@ async fn one_node_that_is_left_becomes_a_new_cluster() {
     back.ready(TIMEOUT).await;
     member.process = Some(back);
     cluster.deploy(0, "hello", "echo", &[]).await;
+}
+
+/// The copy of a group on a node, from the report of `recover`.
+fn copy_of<'a>(report: &'a Value, group: &str, node: &str) -> &'a Value {
+    let group =
+        report["groups"].as_array().expect("groups").iter().find(|one| one["name"] == group).expect("the group");
+    group["copies"].as_array().expect("copies").iter().find(|copy| copy["node"] == node).expect("the node")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_group_is_recovered_from_the_survivor_that_has_most_of_it() {
+    let mut cluster = cluster_with_functions().await;
+    cluster.onrush(0, &["kv", "set", "old", "1"]).await.success();
+    wait_for_voters(&cluster, "keys").await;
+    let stale = cluster.members[2].dir().display().to_string();
+    cluster.members[2].kill().await;
+    // The first write may have to wait for an election.
+    let write = async || {
+        let written = cluster.onrush(0, &["kv", "set", "new", "2"]).await;
+        if written.code == 0 { Ok(()) } else { Err(written.stderr) }
+    };
+    wait::until("a write without the third node", TIMEOUT, write).await;
+    let picture = cluster.root().join("picture").display().to_string();
+    std::fs::write(&picture, "many bytes").unwrap();
+    cluster.deploy(0, "late", "hello-p3", &[]).await;
+    cluster.onrush(0, &["object", "put", "a", &picture]).await.success();
+    for member in &mut cluster.members {
+        member.kill().await;
+    }
+
+    let others = [0, 1].map(|index| cluster.members[index].dir().display().to_string());
+    let recover = ["recover", "--data-dir", &stale, "--from", &others[0], "--from", &others[1], "-o", "json"];
+    let report = process::run(EXE.as_ref(), &recover).await.json();
+    let [behind, current] = ["n3", "n1"].map(|node| copy_of(&report, "keys", node));
+    assert!(behind["entries"] == 1 && current["entries"] == 2, "{report}");
+    assert!(behind["last_write_ms"].as_u64() < current["last_write_ms"].as_u64(), "{report}");
+    assert_eq!(copy_of(&report, "objects", "n3")["copy"], "missing");
+    assert_eq!(report["warnings"], serde_json::json!([]));
+
+    process::run(EXE.as_ref(), &[&recover[..], &["--yes"]].concat()).await.success();
+    for member in &cluster.members[..2] {
+        member.wipe().await;
+    }
+    start_alone(&mut cluster.members[2]).await;
+    assert_eq!(cluster.onrush(2, &["kv", "get", "new"]).await.success(), "2");
+    assert_eq!(cluster.onrush(2, &["object", "get", "a"]).await.success(), "many bytes");
+    cluster.onrush(2, &["invoke", "late"]).await.success();
+    cluster.onrush(2, &["kv", "set", "later", "3"]).await.success();
+    let keys = cluster.onrush(2, &["kv", "list", "-o", "json"]).await.json();
+    assert!(keys[0]["key"] == "later" && keys[0]["revision"].as_u64() > Some(1 << 32), "{keys}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recovery_that_would_lose_a_group_needs_force() {
+    let mut cluster = Cluster::start(EXE, 1).await;
+    cluster.onrush(0, &["kv", "set", "a", "1"]).await.success();
+    cluster.members[0].kill().await;
+    std::fs::remove_dir_all(cluster.members[0].dir().join("groups/1")).unwrap();
+
+    let dir = cluster.members[0].dir().display().to_string();
+    let report = process::run(EXE.as_ref(), &["recover", "--data-dir", &dir]).await;
+    assert!(report.code == 0 && report.stderr.contains("the group keys, but it is not on n1"), "{report:?}");
+    let refused = process::run(EXE.as_ref(), &["recover", "--data-dir", &dir, "--yes"]).await;
+    assert!(refused.code == 1 && refused.stderr.contains("--force"), "{refused:?}");
+    process::run(EXE.as_ref(), &["recover", "--data-dir", &dir, "--yes", "--force"]).await.success();
+    cluster.restart(0).await;
+    cluster.onrush(0, &["kv", "set", "a", "2", "--if-absent"]).await.success();
 }

@@ -18,8 +18,10 @@ mod logs;
 mod missing_function; // "did you mean ...?"
 mod new;
 mod object;
+mod recover;
 mod releases;
 mod replaced_variables; // `deploy`: variables of a program that nodes set themselves
+mod restore;
 mod routes;
 mod secret;
 mod serve;
@@ -100,8 +102,8 @@ pub(crate) fn run(cli: Cli) -> Result<ExitCode, CliError> {
         CliCommand::Kv(command) => client_runtime()?.block_on(kv::run(&context, &command)),
         CliCommand::Object(command) => client_runtime()?.block_on(object::run(&context, &command)),
         CliCommand::Backup(args) => client_runtime()?.block_on(backup::run(&context, &args)),
-        CliCommand::Restore(args) => backup::restore(&args, context.format),
-        CliCommand::Recover(args) => backup::recover(&args, context.format),
+        CliCommand::Restore(args) => restore::run(&args, context.format),
+        CliCommand::Recover(args) => recover::run(&args, context.format),
         CliCommand::Cluster(command) => client_runtime()?.block_on(cluster::cluster(&context, command)),
     }
     .map_err(|error| context.connection.explain(error))

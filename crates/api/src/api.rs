@@ -3,13 +3,10 @@
 use std::sync::Arc;
 
 use axum::{Router, routing::MethodRouter};
-use bytes::Bytes;
-use futures::stream::BoxStream;
 use http::{HeaderMap, Method, Uri};
 use onrush_calls::CallQueue;
 use onrush_catalog::{ArtifactStore, CatalogStore, NodeControl};
 use onrush_invoke::Invoke;
-use onrush_kv::StoreError;
 use onrush_runtime::Runtime;
 use onrush_seams::WallClock;
 use onrush_state::ClusterState;
@@ -20,10 +17,7 @@ use onrush_workflows::Workflows;
 use tokio::sync::Semaphore;
 use tokio_util::task::TaskTracker;
 
-use crate::{AuditLog, Config, access::AnonymousRequests, operations::ReportCache};
-
-/// Files of a backup in chunks, each with the name of its file. The chunks of a file are consecutive.
-pub type BackupStream = BoxStream<'static, Result<(String, Bytes), StoreError>>;
+use crate::{AuditLog, BackupSource, Config, access::AnonymousRequests, operations::ReportCache};
 
 /// The components of the node that the API uses.
 #[derive(Clone)]
@@ -34,8 +28,8 @@ pub struct ApiDependencies {
     pub artifacts: Arc<dyn ArtifactStore>,
     /// The stores where functions keep keys and objects.
     pub state: ClusterState,
-    /// Reads the keys for a backup and, if the argument is true, the objects.
-    pub state_backup: Arc<dyn Fn(bool) -> BackupStream + Send + Sync>,
+    /// Reads everything for a backup.
+    pub state_backup: Arc<dyn BackupSource>,
     /// Controls nodes and the cluster.
     pub control: Arc<dyn NodeControl>,
     /// Reports the recent calls of all nodes.

@@ -19,7 +19,10 @@ use onrush_types::{
 use uuid::Uuid;
 
 pub(crate) use self::{
-    async_call::{call_id, call_to_wire, letter_change_to_wire, letter_filter, optional_namespace, page_to_wire},
+    async_call::{
+        call_id, call_to_wire, held_work_to_wire, letter_change_to_wire, letter_filter, optional_namespace,
+        page_to_wire,
+    },
     release::{alias_name, alias_request, alias_to_wire, publish_request, published_to_wire, set_alias_reply},
     route::{RouteText, filters_to_wire, route_name, route_request, route_spec, route_to_wire, set_route_reply},
     secret::{secret_name, secret_request, secret_to_wire},

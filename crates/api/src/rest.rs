@@ -83,6 +83,8 @@ fn handler(endpoint: Endpoint) -> MethodRouter<Arc<Api>> {
         Endpoint::GetPaused => routing::get(async_calls::is_paused),
         Endpoint::PauseCalls => routing::put(async_calls::pause),
         Endpoint::ResumeCalls => routing::delete(async_calls::resume),
+        Endpoint::DescribeHeld => routing::get(async_calls::held),
+        Endpoint::ReleaseHeld => routing::post(async_calls::release),
         Endpoint::CallbackKeys => routing::get(async_calls::callback_keys),
         Endpoint::ListTriggers => routing::get(triggers::list),
         Endpoint::SetTriggers => routing::put(triggers::set),

@@ -309,7 +309,7 @@ impl Bench {
             store: Arc::clone(&store) as _,
             artifacts: Arc::clone(&artifacts) as _,
             state,
-            state_backup: Arc::new(|_| futures::StreamExt::boxed(futures::stream::empty())),
+            state_backup: Arc::new(FakeBackup),
             control: Arc::clone(&control) as _,
             reports: Arc::clone(&reports) as _,
             runtimes: vec![Arc::clone(&runtime) as _],
@@ -382,4 +382,14 @@ pub async fn answer(bench: &Bench, method: &str, path: &str, credentials: Option
         request = request.header(AUTHORIZATION, credentials);
     }
     bench.api.router().unwrap().oneshot(request.body(Body::from("{}")).unwrap()).await.unwrap()
+}
+
+/// A backup that consists of an empty catalog.
+struct FakeBackup;
+
+#[async_trait::async_trait]
+impl crate::BackupSource for FakeBackup {
+    async fn start(self: Arc<Self>, _: crate::BackupOptions) -> Result<crate::BackupStream, onrush_kv::StoreError> {
+        Ok(Box::pin(futures::stream::iter([Ok(("catalog".to_owned(), bytes::Bytes::new()))])))
+    }
 }

@@ -17,7 +17,7 @@ use serde::Serialize;
 pub(crate) use self::stats::round;
 pub use self::{
     alias::{AliasSetView, AliasView, PublishedView},
-    async_call::{AsyncCallPageView, AsyncCallView, DeadLettersView, FailedAttemptView},
+    async_call::{AsyncCallPageView, AsyncCallView, DeadLettersView, FailedAttemptView, HeldWorkView},
     route::{FilterView, ParameterView, RouteSetView, RouteView},
     secret::{SecretSetView, SecretView},
     stats::{CallNumbers, ClusterStatsView, FunctionStatsView, NodeStatsView, StatsView},

@@ -2,12 +2,11 @@
 
 use std::{path::PathBuf, sync::Arc};
 
-use futures::FutureExt as _;
 use onrush_catalog::{Catalog, NodeRecord};
 use onrush_raft::storage::{self, StorageConfig, StorageOpenError};
 use onrush_types::{ClusterId, Label, NodeId, Roles};
 
-use crate::{CatalogStorage, DataDir, DataDirError, NodeIdentity, catalog_state::CatalogState};
+use crate::{DataDir, DataDirError, NodeIdentity, catalog_state::CatalogState};
 
 /// Why there is no new cluster.
 #[derive(Debug, thiserror::Error)]
@@ -34,47 +33,53 @@ pub enum RecoveryError {
     EmptyBackup,
 }
 
-/// The first node of a new cluster, or a node that could become it.
+/// The first node of a new cluster.
 #[derive(Debug, Clone)]
 pub struct RecoveredNode {
     /// The node's identity.
     pub identity: NodeIdentity,
     /// Its catalog.
     pub catalog: Arc<Catalog>,
-    /// The last log entry of a node that still belongs to its old cluster: term, leader and index, in the order in
-    /// which Raft compares them. The catalog's revision is less precise, since the catalog may be behind the log.
+}
+
+/// What a stopped node has of the catalog.
+#[derive(Debug, Clone)]
+pub struct StoredCatalog {
+    /// The node's identity.
+    pub identity: NodeIdentity,
+    /// The catalog with the whole log applied.
+    pub catalog: Arc<Catalog>,
+    /// The last log entry: term, leader and index, in the order in which Raft compares them.
     pub log_end: Option<[u64; 3]>,
+    /// When the last change was proposed, in milliseconds since 1970, unless the log was cut after it.
+    pub last_write_ms: Option<u64>,
 }
 
 impl DataDir {
-    /// What the node in this directory has applied, and how long its log is. Does not change anything. Blocks on the
-    /// disk.
+    /// Reads the catalog of the node in this directory. Does not change anything. Blocks on the disk.
     ///
     /// # Errors
     /// [`RecoveryError`].
-    pub fn inspect(&self, config: &StorageConfig) -> Result<RecoveredNode, RecoveryError> {
+    pub fn inspect(&self, config: &StorageConfig) -> Result<StoredCatalog, RecoveryError> {
         let identity = self.identity()?.ok_or_else(|| RecoveryError::NoNode(self.path().to_owned()))?;
-        let mut storage: CatalogStorage = storage::open(&self.raft_dir(identity.node)?, config)?;
-        let catalog = storage.view.borrow().clone();
-        Ok(RecoveredNode { identity, catalog, log_end: log_end(&mut storage) })
+        let member = storage::read_member::<CatalogState>(&self.raft_dir(identity.node)?, config)?;
+        let catalog = Arc::clone(member.state.catalog());
+        let last_write_ms = member.last_command.map(|proposal| proposal.at_ms);
+        Ok(StoredCatalog { identity, catalog, log_end: member.log_end, last_write_ms })
     }
 
-    /// Makes the node in this directory the only member of a new cluster with all its data. Other nodes of the old
-    /// cluster can join only as new nodes. Blocks on the disk.
+    /// Makes the node in this directory the only member of a new cluster with this catalog of its old cluster. Other
+    /// nodes of the old cluster can join only as new nodes. Blocks on the disk.
     ///
     /// # Errors
     /// [`RecoveryError`].
-    pub fn recover(&self, config: &StorageConfig) -> Result<RecoveredNode, RecoveryError> {
+    pub fn recover(&self, config: &StorageConfig, mut catalog: Catalog) -> Result<RecoveredNode, RecoveryError> {
         let old = self.identity()?.ok_or_else(|| RecoveryError::NoNode(self.path().to_owned()))?;
         let identity = NodeIdentity { cluster: ClusterId::new(), formation: None, ..old };
-        let catalog = self.reset_catalog(config, identity.node, |catalog| {
-            let record = catalog.nodes.get(&identity.node).map(|record| NodeRecord::clone(record));
-            let record = record.unwrap_or_else(|| new_record(identity.node, &identity.name));
-            catalog.reset_cluster(identity.cluster, NodeRecord { cordoned: false, ..record });
-        })?;
-        // The last step: until then the node does not start, and the recovery can be repeated.
-        self.write_identity(&identity)?;
-        Ok(RecoveredNode { identity, catalog, log_end: None })
+        let record = catalog.nodes.get(&identity.node).map(|record| NodeRecord::clone(record));
+        let record = record.unwrap_or_else(|| new_record(identity.node, &identity.name));
+        catalog.reset_cluster(identity.cluster, NodeRecord { cordoned: false, ..record });
+        self.install_catalog(config, identity, catalog)
     }
 
     /// Makes this empty directory the first node of a new cluster with the catalog of a backup. Tokens are dropped:
@@ -85,7 +90,7 @@ impl DataDir {
     pub fn restore(
         &self,
         config: &StorageConfig,
-        backup: Catalog,
+        mut backup: Catalog,
         name: Label,
     ) -> Result<RecoveredNode, RecoveryError> {
         if let Some(identity) = self.identity()? {
@@ -96,36 +101,24 @@ impl DataDir {
         }
         let cluster = ClusterId::new();
         let node = backup.last_node.next();
-        let catalog = self.reset_catalog(config, node, |catalog| {
-            *catalog = backup;
-            catalog.tokens.clear();
-            catalog.reset_cluster(cluster, new_record(node, &name));
-        })?;
-        let identity = NodeIdentity { cluster, node, name, formation: None };
-        self.write_identity(&identity)?;
-        Ok(RecoveredNode { identity, catalog, log_end: None })
+        backup.tokens.clear();
+        backup.reset_cluster(cluster, new_record(node, &name));
+        self.install_catalog(config, NodeIdentity { cluster, node, name, formation: None }, backup)
     }
 
-    /// Changes the catalog on disk and makes `node` the only voter.
-    fn reset_catalog(
+    /// Replaces the catalog on disk and makes this node its only voter.
+    fn install_catalog(
         &self,
         config: &StorageConfig,
-        node: NodeId,
-        change: impl FnOnce(&mut Catalog),
-    ) -> Result<Arc<Catalog>, RecoveryError> {
-        let state = storage::reset_to_single_voter(&self.raft_dir(node)?, config, node, |state: &mut CatalogState| {
-            let mut catalog = Catalog::clone(state.catalog());
-            change(&mut catalog);
-            *state = CatalogState::new(catalog);
-        })?;
-        Ok(Arc::clone(state.catalog()))
+        identity: NodeIdentity,
+        catalog: Catalog,
+    ) -> Result<RecoveredNode, RecoveryError> {
+        let replace = |state: &mut CatalogState| *state = CatalogState::new(catalog);
+        let state = storage::reset_to_single_voter(&self.raft_dir(identity.node)?, config, identity.node, replace)?;
+        // The last step: until then the node does not start, and the command can be repeated.
+        self.write_identity(&identity)?;
+        Ok(RecoveredNode { identity, catalog: Arc::clone(state.catalog()) })
     }
-}
-
-fn log_end(storage: &mut CatalogStorage) -> Option<[u64; 3]> {
-    // Both parts of the position are in memory, so this does not wait.
-    let position = storage.position().now_or_never()?.ok()?;
-    position.last_log.map(|id| [id.leader_id.term, id.leader_id.node_id, id.index])
 }
 
 /// The address is corrected when the node starts.
@@ -138,6 +131,7 @@ mod tests {
     use onrush_types::Revision;
 
     use super::*;
+    use crate::CatalogStorage;
 
     #[tokio::test]
     async fn the_end_of_the_log_counts_although_the_catalog_is_behind() {

@@ -1,88 +1,62 @@
-//! Creates a new cluster from the data directory of one node, or from a backup, while no node runs.
+//! Creates a new cluster from the data directories of surviving nodes, or from a backup, while no node runs.
 
-mod restore;
+mod blobs; // files of code and objects
+mod recover; // from surviving nodes
+mod report; // what the survivors have
+mod restore; // from a backup
+mod restored_keys; // the key of a restored cluster, and its secrets
 
-use std::{collections::BTreeSet, fs, path::Path, sync::Arc};
+use std::collections::BTreeMap;
 
-use anyhow::ensure;
-use onrush_artifacts::blob_path;
-use onrush_catalog::Catalog;
-pub use onrush_consensus::RecoveredNode;
-use onrush_consensus::{DataDir, StorageConfig};
-use onrush_seams::TokioNetwork;
-use onrush_store::reset_groups;
-use onrush_trust::PrivateNetwork;
+pub use onrush_catalog::Catalog;
+pub use onrush_consensus::{NodeIdentity, RecoveredNode};
+use onrush_kv::KeySpace;
+use onrush_store::StoreGroup;
 pub use onrush_trust::SharedKeys;
-use onrush_types::{ArtifactRef, Digest, FunctionName};
+use onrush_types::ClusterVersion;
 
-pub use self::restore::BackupRestore;
-use crate::{data_paths::data_paths, owner::act_as_owner};
+pub use self::{
+    blobs::MissingArtifacts,
+    recover::Recovery,
+    report::{CopyReport, CopyState, GroupReport},
+    restore::{BackupRestore, RestoreOptions, RestoreReport},
+};
+pub use crate::state_backup::{ARTIFACTS, BackupManifest, CATALOG, MANIFEST, OBJECTS, ObjectCoverage};
 
-/// Code that the catalog refers to and that is not in the data directory, since each artifact is on a few nodes only.
-#[derive(Debug, Default)]
-pub struct MissingArtifacts {
-    /// The artifacts.
-    pub artifacts: BTreeSet<Digest>,
-    /// The functions whose versions need them.
-    pub functions: BTreeSet<FunctionName>,
+/// The first cluster version with stores.
+const WITH_STORES: ClusterVersion = ClusterVersion(7);
+
+/// The least distance between the revisions of a lost cluster and its successor.
+const REVISION_GAP: u64 = 1 << 32;
+
+/// A wrong clock must not push revisions beyond what JSON numbers hold exactly, which is 2^53.
+const MAX_CLOCK_REVISION: u64 = 1 << 52;
+
+/// The revision at which a new cluster continues. The lost cluster has handed out revisions after `known`, and a
+/// client's condition on one of them must not match another write. The time in microseconds also keeps two restores of
+/// the same backup apart.
+fn continued_revision(known: u64, now_ms: u64) -> u64 {
+    known.saturating_add(REVISION_GAP).max(now_ms.saturating_mul(1_000).min(MAX_CLOCK_REVISION))
 }
 
-/// Makes the node with this data directory the only member of a new cluster, with the same catalog. A private cluster
-/// also gets new first tokens, since the old ones may be lost.
-///
-/// # Errors
-/// What is wrong with the directory, and what to do.
-pub fn recover(data_dir: &Path) -> anyhow::Result<(RecoveredNode, MissingArtifacts)> {
-    act_as_owner(data_dir)?;
-    let dir = DataDir::open(data_dir)?;
-    let trust = open_signing_network(&dir)?;
-    if let Some(identity) = dir.identity()? {
-        // Before the node's identity changes, so that an interrupted recovery can be repeated.
-        reset_groups(&data_paths(&dir).groups, &StorageConfig::default(), identity.node)?;
+/// Adds the group of keys if it is missing. The lost cluster may have created it later, and handed out its revisions.
+fn add_key_group(states: &mut BTreeMap<StoreGroup, KeySpace>, catalog: &Catalog) {
+    if catalog.level() >= WITH_STORES {
+        states.entry(StoreGroup::Keys).or_default();
     }
-    let node = dir.recover(&StorageConfig::default())?;
-    trust.renew_bootstrap_tokens()?;
-    let missing = find_missing_artifacts(&dir, &node.catalog);
-    Ok((node, missing))
 }
 
-/// Reports what [`recover`] would keep. Changes nothing.
-///
-/// # Errors
-/// As for [`recover`].
-pub fn inspect(data_dir: &Path) -> anyhow::Result<(RecoveredNode, MissingArtifacts)> {
-    act_as_owner(data_dir)?;
-    let dir = DataDir::open(data_dir)?;
-    open_signing_network(&dir)?;
-    let node = dir.inspect(&StorageConfig::default())?;
-    let missing = find_missing_artifacts(&dir, &node.catalog);
-    Ok((node, missing))
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-/// Opens the node's keys. Refuses a node of a private cluster that cannot sign certificates: it could never admit
-/// another node.
-fn open_signing_network(dir: &DataDir) -> anyhow::Result<Arc<PrivateNetwork>> {
-    // Without an identity, since opening changes no files then.
-    let trust = PrivateNetwork::open(dir.path(), Arc::new(TokioNetwork), false, None)?;
-    ensure!(
-        !trust.is_member() || trust.authority_key().is_some(),
-        "{}: this node does not have the role control, and so cannot sign certificates for the nodes of a new cluster. \
-         Recover a node with the role control, or restore a backup",
-        dir.path().display()
-    );
-    Ok(trust)
-}
-
-fn find_missing_artifacts(dir: &DataDir, catalog: &Catalog) -> MissingArtifacts {
-    let folder = data_paths(dir).artifacts;
-    let mut missing = MissingArtifacts::default();
-    for version in catalog.functions.values().flat_map(|function| function.versions.values()) {
-        let ArtifactRef { digest, size } = version.spec.artifact;
-        let is_complete = fs::metadata(blob_path(&folder, digest)).is_ok_and(|found| found.len() == size);
-        if !is_complete {
-            missing.artifacts.insert(digest);
-            missing.functions.insert(version.function.clone());
-        }
+    #[test]
+    fn revisions_continue_far_above_all_that_were_handed_out() {
+        const NOW_MS: u64 = 1_800_000_000_000;
+        let first = continued_revision(7, NOW_MS);
+        let writes_in_a_minute = 50_000_000;
+        assert!(continued_revision(7, NOW_MS + 60_000) > first + writes_in_a_minute, "the same backup again");
+        assert!(continued_revision(first, 0) > first + writes_in_a_minute, "with a clock that is behind");
+        assert!(continued_revision(7, u64::MAX) < 1 << 53);
     }
-    missing
 }

@@ -1,137 +1,288 @@
-//! The part of a backup that the catalog does not have: the keys of all stores and, on request, objects.
+//! The files of a backup, in the order in which they are sent:
 //!
 //! | file | content |
 //! |---|---|
+//! | `catalog` | the catalog |
+//! | `artifacts/SHA256` | the code of a function |
 //! | `keys/NUMBER` | some keys |
+//! | `calls/NUMBER` | some rows of asynchronous calls, schedules and workflows |
 //! | `objects/SHA256` | the content of an object |
-//! | `object-names/NUMBER` | some objects, after their content |
+//! | `object-names/NUMBER` | some objects |
+//! | `manifest.json` | what the backup has and lacks |
+//!
+//! A build ignores the files that it does not know, so older builds can restore the rest.
 
-use std::{collections::BTreeSet, sync::Arc};
+mod content; // code and objects, verified
+mod manifest;
+mod writer; // sends files in chunks
 
-use bytes::Bytes;
-use futures::StreamExt as _;
-use onrush_api::BackupStream;
-use onrush_kv::{AllEntries, Consistency, Entry, Key, KeyValueStore as _, StoreError};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use async_trait::async_trait;
+use onrush_api::{BackupOptions, BackupSource, BackupStream};
+use onrush_catalog::{ArtifactStore, Catalog, CatalogStore};
+use onrush_kv::{AllEntries, Consistency, Entry, EntryKey, KeySpace, KeyValueStore as _, StoreError};
 use onrush_objects::{EmbeddedObjects, content_of};
-use onrush_store::{GroupHost, ReplicatedStore, StoreGroup, encode_backup_part};
-use onrush_types::{ArtifactRef, Code, StoreName};
-use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
+use onrush_proto::{catalog::encode_catalog, group_snapshots::GroupSnapshotsClient};
+use onrush_seams::WallClock;
+use onrush_store::{GroupHost, ReplicatedStore, StoreGroup, encode_backup_parts};
+use onrush_trust::PrivateNetwork;
+use onrush_types::{ArtifactRef, Code, Digest};
 
-/// The folders of a backup.
+pub use self::manifest::{BackupManifest, ObjectCoverage};
+use self::{
+    content::{ContentError, ContentSource, write_content},
+    writer::BackupWriter,
+};
+use crate::{calls::BODIES, context::NodeContext, function_data::FunctionData, node_base::NodeBase};
+
+/// The file with the catalog.
+pub const CATALOG: &str = "catalog";
+/// The file with the [`BackupManifest`].
+pub const MANIFEST: &str = "manifest.json";
+/// The folder with the code of functions, named by its sha256.
+pub const ARTIFACTS: &str = "artifacts/";
+/// The folder with the content of objects, named by its sha256.
+pub const OBJECTS: &str = "objects/";
 pub(crate) const KEYS: &str = "keys/";
+pub(crate) const CALLS: &str = "calls/";
 pub(crate) const OBJECT_NAMES: &str = "object-names/";
-pub(crate) const OBJECTS: &str = "objects/";
-
-/// Chunks that wait for the client. The largest are pages of keys, with about 1 MiB.
-const QUEUED_CHUNKS: usize = 4;
 
 /// Reads the state of a cluster for backups.
 pub(crate) struct StateBackup {
+    catalog: Arc<dyn CatalogStore>,
+    catalog_timeout: Duration,
     host: Arc<GroupHost>,
+    peers: GroupSnapshotsClient,
+    artifacts: Arc<dyn ArtifactStore>,
     objects: Arc<EmbeddedObjects>,
+    has_s3: bool,
+    trust: Option<Arc<PrivateNetwork>>,
+    clock: Arc<dyn WallClock>,
+}
+
+/// One state of the catalog and of each group.
+struct ClusterSnapshot {
+    /// `None` if only older builds have a replica.
+    calls: Option<Arc<KeySpace>>,
+    keys: Arc<KeySpace>,
+    object_names: Arc<KeySpace>,
+    catalog: Arc<Catalog>,
+}
+
+/// A backup that is being sent.
+struct RunningBackup {
+    source: Arc<StateBackup>,
+    options: BackupOptions,
+    writer: BackupWriter,
+    manifest: BackupManifest,
+    /// The content of objects that was sent.
+    sent: BTreeSet<Digest>,
 }
 
 impl StateBackup {
-    /// What the API reads.
-    pub(crate) fn source(
-        host: &Arc<GroupHost>,
-        objects: &Arc<EmbeddedObjects>,
-    ) -> Arc<dyn Fn(bool) -> BackupStream + Send + Sync> {
-        let backup = Arc::new(Self { host: Arc::clone(host), objects: Arc::clone(objects) });
-        Arc::new(move |with_objects| Arc::clone(&backup).read(with_objects))
+    pub(crate) fn new(
+        base: &NodeBase,
+        context: &NodeContext,
+        catalog: Arc<dyn CatalogStore>,
+        artifacts: Arc<dyn ArtifactStore>,
+        data: &FunctionData,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            catalog,
+            catalog_timeout: base.settings.tune.api.fresh_timeout,
+            host: Arc::clone(&data.group_host),
+            peers: GroupSnapshotsClient::new(context.connect_peers()),
+            artifacts,
+            objects: Arc::clone(&data.objects),
+            has_s3: base.settings.tune.objects.s3.is_some(),
+            trust: base.trust.clone(),
+            clock: Arc::clone(&context.clock),
+        })
     }
 
-    /// The files, in chunks. Writes that are acknowledged meanwhile may be missing.
-    fn read(self: Arc<Self>, with_objects: bool) -> BackupStream {
-        let (chunks, receiver) = mpsc::channel(QUEUED_CHUNKS);
-        let writer = BackupWriter(chunks);
+    /// Reads each state before the states that it refers to: a call has its body and its function, and a call that has
+    /// finished has its effects on keys and objects.
+    async fn take_snapshot(&self) -> Result<ClusterSnapshot, StoreError> {
+        // So that this node knows which groups exist.
+        self.read_catalog().await?;
+        let calls = self.host.snapshot(StoreGroup::Calls, &self.peers).await?;
+        let keys = self.read_group(StoreGroup::Keys).await?;
+        let object_names = self.read_group(StoreGroup::Objects).await?;
+        Ok(ClusterSnapshot { calls, keys, object_names, catalog: self.read_catalog().await? })
+    }
+
+    async fn read_catalog(&self) -> Result<Arc<Catalog>, StoreError> {
+        let catalog = self.catalog.fresh(self.catalog_timeout).await;
+        catalog.map_err(|error| StoreError::new(error.code(), error.to_string()))
+    }
+
+    /// One state of a group or, from older builds, its entries page by page.
+    async fn read_group(&self, group: StoreGroup) -> Result<Arc<KeySpace>, StoreError> {
+        if let Some(state) = self.host.snapshot(group, &self.peers).await? {
+            return Ok(state);
+        }
+        let mut pages = AllEntries::new(ReplicatedStore::new(Arc::clone(&self.host), group));
+        let mut entries = Vec::new();
+        while let Some((store, page)) = pages.next_page().await? {
+            entries.extend(page.into_iter().map(|(key, entry)| (EntryKey::new(&store, &key), entry)));
+        }
+        Ok(Arc::new(KeySpace::restore(0, 0, entries, [])))
+    }
+
+    async fn find_object(&self, name: &EntryKey) -> Result<Option<Entry>, StoreError> {
+        let names = ReplicatedStore::new(Arc::clone(&self.host), StoreGroup::Objects);
+        let found = names.get(&name.store, std::slice::from_ref(&name.key), Consistency::Fresh).await?;
+        Ok(found.into_iter().next().flatten())
+    }
+}
+
+#[async_trait]
+impl BackupSource for StateBackup {
+    async fn start(self: Arc<Self>, options: BackupOptions) -> Result<BackupStream, StoreError> {
+        let snapshot = self.take_snapshot().await?;
+        let shared_keys = self.trust.as_ref().and_then(|trust| trust.shared_keys());
+        let manifest = BackupManifest {
+            created_ms: self.clock.now_ms(),
+            key_id: shared_keys.map(|keys| keys.current().id().to_string()),
+            has_calls: snapshot.calls.is_some(),
+            has_s3: self.has_s3,
+            coverage: match (options.with_objects, self.has_s3) {
+                (true, _) => ObjectCoverage::Content,
+                (false, true) => ObjectCoverage::Names,
+                (false, false) => ObjectCoverage::Nothing,
+            },
+            ..BackupManifest::default()
+        };
+
+        let (writer, chunks) = BackupWriter::new();
+        let mut backup = RunningBackup { source: self, options, writer, manifest, sent: BTreeSet::new() };
         // Ends at the next chunk after the client has gone.
         tokio::spawn(async move {
-            if let Err(error) = self.write(&writer, with_objects).await {
-                let _is_sent = writer.0.send(Err(error)).await.is_ok();
+            if let Err(error) = backup.write_files(&snapshot).await {
+                backup.writer.fail(error).await;
             }
         });
-        ReceiverStream::new(receiver).boxed()
+        Ok(chunks)
+    }
+}
+
+impl RunningBackup {
+    async fn write_files(&mut self, snapshot: &ClusterSnapshot) -> Result<(), StoreError> {
+        let now_ms = self.manifest.created_ms;
+        self.writer.write(CATALOG, encode_catalog(&snapshot.catalog).into()).await?;
+        self.write_code(&snapshot.catalog).await?;
+        self.write_parts(KEYS, &snapshot.keys, live_entries(&snapshot.keys, now_ms)).await?;
+        if let Some(calls) = &snapshot.calls {
+            self.write_parts(CALLS, calls, live_entries(calls, now_ms)).await?;
+        }
+        self.write_objects(&snapshot.object_names).await?;
+
+        let manifest = serde_json::to_vec_pretty(&self.manifest);
+        let manifest = manifest.map_err(|error| StoreError::new(Code::Internal, error.to_string()))?;
+        self.writer.write(MANIFEST, manifest.into()).await
     }
 
-    async fn write(&self, writer: &BackupWriter, with_objects: bool) -> Result<(), StoreError> {
-        // The first request would create a group.
-        if self.host.exists(StoreGroup::Keys) {
-            let mut pages = AllEntries::new(ReplicatedStore::new(Arc::clone(&self.host), StoreGroup::Keys));
-            let mut number = 0_u32;
-            while let Some((store, entries)) = pages.next_page().await? {
-                number += 1;
-                writer.write(format!("{KEYS}{number:08}"), encode_backup_part(&store, entries)).await?;
-            }
-        }
-        if with_objects && self.host.exists(StoreGroup::Objects) {
-            self.write_objects(writer).await?;
-        }
-        Ok(())
-    }
-
-    async fn write_objects(&self, writer: &BackupWriter) -> Result<(), StoreError> {
-        let names = ReplicatedStore::new(Arc::clone(&self.host), StoreGroup::Objects);
-        let mut pages = AllEntries::new(names.clone());
-        let mut number = 0_u32;
-        let mut contents = BTreeSet::new();
-        while let Some((store, objects)) = pages.next_page().await? {
-            let mut complete = Vec::with_capacity(objects.len());
-            for (key, entry) in objects {
-                let artifact = content_of(&entry)?;
-                if !contents.contains(&artifact.digest) {
-                    if let Err(error) = self.objects.content().open(artifact).await {
-                        if is_replaced(&names, &store, &key, &entry).await? {
-                            continue;
-                        }
-                        let message = format!("object {key:?} of store {store} cannot be read: {error}");
-                        return Err(StoreError::new(error.code(), message));
-                    }
-                    self.write_content(writer, artifact).await?;
-                    contents.insert(artifact.digest);
+    async fn write_code(&mut self, catalog: &Catalog) -> Result<(), StoreError> {
+        let versions = catalog.functions.values().flat_map(|function| function.versions.values());
+        let versions: BTreeMap<_, _> = versions.map(|version| (version.spec.artifact.digest, version)).collect();
+        for version in versions.into_values() {
+            let source = ContentSource::Code(&*self.source.artifacts);
+            match write_content(&self.writer, source, version.spec.artifact, true).await {
+                Ok(()) => {}
+                Err(ContentError::Unreadable(error)) => {
+                    self.skip(format!("the code of {} version {}", version.function, version.number), &error)?;
                 }
-                complete.push((key, entry));
+                Err(ContentError::Interrupted(error)) => return Err(error),
             }
-            number += 1;
-            writer.write(format!("{OBJECT_NAMES}{number:08}"), encode_backup_part(&store, complete)).await?;
         }
         Ok(())
     }
 
-    async fn write_content(&self, writer: &BackupWriter, artifact: ArtifactRef) -> Result<(), StoreError> {
-        let file = format!("{OBJECTS}{}", artifact.digest);
-        // So that there is a file even for an empty object.
-        writer.write(file.clone(), Bytes::new()).await?;
-        let (_, mut chunks) = self.objects.content().read(artifact.digest).await.map_err(|error| {
-            let message = format!("content {} cannot be read: {error}", artifact.digest);
-            StoreError::new(error.code(), message)
-        })?;
-        while let Some(chunk) = chunks.next().await {
-            let chunk = chunk.map_err(|error| StoreError::new(Code::Internal, error.to_string()))?;
-            writer.write(file.clone(), chunk).await?;
+    async fn write_parts(
+        &self,
+        folder: &str,
+        state: &KeySpace,
+        entries: impl Iterator<Item = (EntryKey, Entry)>,
+    ) -> Result<(), StoreError> {
+        for (index, part) in encode_backup_parts(state.revision, self.manifest.created_ms, entries).enumerate() {
+            self.writer.write(&format!("{folder}{:08}", index + 1), part.into()).await?;
         }
+        Ok(())
+    }
+
+    async fn write_objects(&mut self, names: &KeySpace) -> Result<(), StoreError> {
+        let mut included = Vec::new();
+        for (name, entry) in live_entries(names, self.manifest.created_ms) {
+            // The large bodies of calls belong to their rows, and a bucket keeps them only until the calls expire.
+            let is_body = name.store.name.as_str() == BODIES;
+            if !is_body {
+                self.manifest.objects += 1;
+                self.manifest.object_bytes += entry.content_bytes;
+            }
+            let entry = match if is_body { ObjectCoverage::Content } else { self.manifest.coverage } {
+                ObjectCoverage::Content => self.write_object(&name, entry).await?,
+                ObjectCoverage::Names => Some(entry),
+                ObjectCoverage::Nothing => None,
+            };
+            included.extend(entry.map(|entry| (name, entry)));
+        }
+        self.write_parts(OBJECT_NAMES, names, included.into_iter()).await
+    }
+
+    /// Sends the content of an object. Returns its entry, which is a later one if the object was replaced and its
+    /// content deleted during the backup. `None` if it was deleted, or is skipped.
+    async fn write_object(&mut self, name: &EntryKey, mut entry: Entry) -> Result<Option<Entry>, StoreError> {
+        loop {
+            let written = match content_of(&entry) {
+                Ok(content) => self.write_object_content(content).await,
+                Err(error) => Err(ContentError::Unreadable(error)),
+            };
+            let error = match written {
+                Ok(()) => return Ok(Some(entry)),
+                Err(ContentError::Unreadable(error)) => error,
+                Err(ContentError::Interrupted(error)) => {
+                    return Err(StoreError::new(error.code(), format!("{}: {error}", describe_object(name))));
+                }
+            };
+            match self.source.find_object(name).await? {
+                None => return Ok(None),
+                Some(current) if current.revision != entry.revision => entry = current,
+                Some(_) => return self.skip(describe_object(name), &error).map(|()| None),
+            }
+        }
+    }
+
+    async fn write_object_content(&mut self, content: ArtifactRef) -> Result<(), ContentError> {
+        if !self.sent.contains(&content.digest) {
+            // A bucket has no second copy to fall back to, and each download from it has a price.
+            let verifies_first = !self.source.has_s3 || self.options.skips_unreadable;
+            write_content(&self.writer, ContentSource::Objects(&self.source.objects), content, verifies_first).await?;
+            self.sent.insert(content.digest);
+        }
+        Ok(())
+    }
+
+    /// Lists something that cannot be read, if the client allows that.
+    fn skip(&mut self, what: String, error: &StoreError) -> Result<(), StoreError> {
+        if !self.options.skips_unreadable {
+            let why = format!("{what} cannot be read: {error}. To leave it out of the backup, use --skip-unreadable");
+            return Err(StoreError::new(error.code(), why));
+        }
+        self.manifest.unreadable.push(what);
         Ok(())
     }
 }
 
-struct BackupWriter(mpsc::Sender<Result<(String, Bytes), StoreError>>);
-
-impl BackupWriter {
-    /// Waits until the client has received the previous chunks.
-    async fn write(&self, file: String, chunk: impl Into<Bytes>) -> Result<(), StoreError> {
-        let sent = self.0.send(Ok((file, chunk.into()))).await;
-        sent.map_err(|_| StoreError::new(Code::Unavailable, "the client has gone"))
-    }
+fn live_entries(state: &KeySpace, now_ms: u64) -> impl Iterator<Item = (EntryKey, Entry)> {
+    let live = state.entries.iter().filter(move |(_, entry)| !entry.is_expired(now_ms));
+    live.map(|(key, entry)| (key.clone(), Entry::clone(entry)))
 }
 
-/// Whether an object was deleted or replaced since it was listed.
-async fn is_replaced(
-    names: &ReplicatedStore,
-    store: &StoreName,
-    key: &Key,
-    listed: &Entry,
-) -> Result<bool, StoreError> {
-    let found = names.get(store, std::slice::from_ref(key), Consistency::Fresh).await?;
-    Ok(found.into_iter().next().flatten().is_none_or(|entry| entry.revision != listed.revision))
+pub(crate) fn describe_object(name: &EntryKey) -> String {
+    format!("object {:?} of store {}", name.key, name.store)
 }

@@ -1,30 +1,113 @@
 //! The entries of a group in a backup. It has several parts, each of which is a snapshot with some of the entries.
 
-use std::path::Path;
+use std::{collections::BTreeMap, sync::Arc};
 
-use onrush_kv::{Entry, EntryKey, Key, KeySpace};
+use async_trait::async_trait;
+use bytes::Bytes;
+use onrush_kv::{Change, Entry, EntryKey, KeySpace, StoreError, Write};
 use onrush_proto::{
     FormatError,
+    group_snapshots::{GroupSnapshotsClient, LocalSnapshots},
     stores::{decode_key_space, encode_key_space},
 };
-use onrush_raft::storage::{StorageConfig, reset_to_single_voter};
-use onrush_types::{NodeId, StoreName};
+use onrush_raft::{GroupId, StateMachine as _};
+use onrush_types::{Code, StoreName};
+use tokio::{task::spawn_blocking, time::Instant};
 
 use crate::{
-    HostError, StoreGroup,
-    group_host::group_dir,
+    GroupHost, StoreGroup,
     key_space_state::{KeySpaceState, VERSION},
 };
 
-/// A part of a backup with these entries.
-pub fn encode_backup_part(store: &StoreName, entries: Vec<(Key, Entry)>) -> Vec<u8> {
-    let entries = entries.into_iter().map(|(key, entry)| (EntryKey { store: store.clone(), key }, entry));
-    encode_key_space(VERSION, &KeySpace::restore(0, 0, entries, []))
+/// A part ends after this many bytes of keys and values.
+const PART_BYTES: usize = 1 << 20;
+
+/// What an entry adds to its key and its value in a part, roughly.
+const ENTRY_BYTES: usize = 64;
+
+impl GroupHost {
+    /// One state of a group, with every write that was acknowledged before. A node without a replica loads it into its
+    /// memory. `None` if only older builds have a replica, which cannot send it.
+    ///
+    /// # Errors
+    /// The group has no quorum.
+    pub async fn snapshot(
+        &self,
+        group: StoreGroup,
+        peers: &GroupSnapshotsClient,
+    ) -> Result<Option<Arc<KeySpace>>, StoreError> {
+        // The first request would create the group.
+        if !self.exists(group) {
+            return Ok(Some(Arc::default()));
+        }
+        self.wait_until_formed(group.id(), Instant::now() + self.config.timeout).await?;
+        let mut failure = match self.read_replica(group.id()).await {
+            Ok(state) => return Ok(Some(state)),
+            Err(error) => Some(error),
+        };
+
+        let mut has_older_build = false;
+        for node in self.remote_replicas(group.id()) {
+            match peers.read(node, group.id().0).await {
+                Ok(Some(bytes)) => {
+                    let state = spawn_blocking(move || decode_key_space(&bytes)).await.map_err(internal_error)?;
+                    return Ok(Some(Arc::new(state.map_err(internal_error)?)));
+                }
+                Ok(None) => has_older_build = true,
+                Err(error) => failure = Some(error),
+            }
+        }
+        failure.filter(|_| !has_older_build).map_or(Ok(None), Err)
+    }
+
+    async fn read_replica(&self, group: GroupId) -> Result<Arc<KeySpace>, StoreError> {
+        let missing = || StoreError::new(Code::Unavailable, "this node has no replica of the store");
+        let hosted = self.hosted(group).ok_or_else(missing)?;
+        let state = hosted.group.read(Instant::now() + self.config.timeout).await;
+        state.map_err(|error| StoreError::new(error.code(), error.to_string()))
+    }
+}
+
+#[async_trait]
+impl LocalSnapshots for GroupHost {
+    async fn encode_snapshot(&self, group: u64) -> Result<Bytes, StoreError> {
+        let state = KeySpaceState::new(KeySpace::clone(&*self.read_replica(GroupId(group)).await?));
+        spawn_blocking(move || state.encode_snapshot().into()).await.map_err(internal_error)
+    }
+}
+
+fn internal_error(error: impl ToString) -> StoreError {
+    StoreError::new(Code::Internal, error.to_string())
+}
+
+/// Encodes entries as parts of a backup, in the format that every build with stores reads. `revision` is the group's,
+/// and `time_ms` the time of the backup.
+pub fn encode_backup_parts(
+    revision: u64,
+    time_ms: u64,
+    entries: impl Iterator<Item = (EntryKey, Entry)>,
+) -> impl Iterator<Item = Vec<u8>> {
+    let mut entries = entries.fuse();
+    std::iter::from_fn(move || {
+        let mut part = Vec::new();
+        let mut bytes = 0;
+        while bytes < PART_BYTES
+            && let Some((key, entry)) = entries.next()
+        {
+            bytes += key.key.as_str().len() + entry.value.len() + ENTRY_BYTES;
+            part.push((key, entry));
+        }
+        (!part.is_empty()).then(|| encode_key_space(VERSION, &KeySpace::restore(revision, time_ms, part, [])))
+    })
 }
 
 /// The entries of a group from a backup.
 #[derive(Debug, Default)]
-pub struct GroupBackup(Vec<(EntryKey, Entry)>);
+pub struct GroupBackup {
+    revision: u64,
+    time_ms: u64,
+    entries: Vec<(EntryKey, Entry)>,
+}
 
 impl GroupBackup {
     /// Adds a part of the backup.
@@ -33,63 +116,86 @@ impl GroupBackup {
     /// The part is damaged, or a newer build has written it.
     pub fn add_part(&mut self, part: &[u8]) -> Result<(), FormatError> {
         let part = decode_key_space(part)?;
-        self.0.extend(part.entries.iter().map(|(key, entry)| (key.clone(), Entry::clone(entry))));
+        // The parts of older builds do not have the group's revision.
+        let revisions = part.entries.values().map(|entry| entry.revision);
+        self.revision = revisions.fold(self.revision.max(part.revision), u64::max);
+        self.time_ms = self.time_ms.max(part.time_ms);
+        self.entries.extend(part.entries.iter().map(|(key, entry)| (key.clone(), Entry::clone(entry))));
         Ok(())
     }
 
-    /// Whether the backup has no entries of the group.
-    pub const fn is_empty(&self) -> bool {
-        self.0.is_empty()
+    /// Drops the entries for which `keep` is false.
+    pub fn retain(&mut self, mut keep: impl FnMut(&EntryKey, &Entry) -> bool) {
+        self.entries.retain(|(key, entry)| keep(key, entry));
     }
 
-    /// Makes `node` the only member of the group, with these entries. `dir` contains a directory for each group.
-    /// Blocks on the disk, and can be repeated after an interruption.
-    ///
-    /// # Errors
-    /// [`HostError`]; each says what to do.
-    pub fn restore(self, dir: &Path, config: &StorageConfig, node: NodeId, group: StoreGroup) -> Result<(), HostError> {
-        // Later writes must have higher revisions, since clients compare them.
-        let revision = self.0.iter().map(|(_, entry)| entry.revision).max().unwrap_or_default();
-        let restored = KeySpaceState::new(KeySpace::restore(revision, 0, self.0, []));
-        let dir = group_dir(dir, group.id());
-        reset_to_single_voter(&dir, config, node, |state: &mut KeySpaceState| *state = restored)?;
-        Ok(())
+    /// The state with all entries.
+    pub fn into_state(self) -> KeySpace {
+        KeySpace::restore(self.revision, self.time_ms, self.entries, [])
     }
+}
+
+/// The state of a stopped group after writes that set or delete keys. Unlike a proposal, this has no conditions and no
+/// quota, and does not touch the group's time.
+pub fn apply_writes(state: KeySpace, store: &StoreName, writes: Vec<Write>) -> KeySpace {
+    if writes.is_empty() {
+        return state;
+    }
+    let revision = state.revision + 1;
+    let mut changed = BTreeMap::new();
+    for Write { key, change, .. } in writes {
+        let entry = match change {
+            Change::Set { value, expires_ms } => Some(Entry { value, revision, expires_ms, content_bytes: 0 }),
+            Change::Delete => None,
+            Change::SetReference { .. } | Change::Add { .. } => unreachable!("restores only set and delete keys"),
+        };
+        changed.insert(EntryKey::new(store, &key), entry);
+    }
+
+    let kept = state.entries.iter().filter(|(key, _)| !changed.contains_key(*key));
+    let kept = kept.map(|(key, entry)| (key.clone(), Entry::clone(entry)));
+    let written = changed.iter().filter_map(|(key, entry)| Some((key.clone(), entry.clone()?)));
+    KeySpace::restore(revision, state.time_ms, kept.chain(written), [])
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
-    use onrush_kv::{Change, Write, fake::proposal};
+    use onrush_kv::fake::proposal;
 
     use super::*;
 
+    fn entry(key: &str, bytes: usize, revision: u64) -> (EntryKey, Entry) {
+        let key = EntryKey::new(&proposal(0, Vec::new()).store, &key.parse().unwrap());
+        (key, Entry { value: vec![7; bytes].into(), revision, expires_ms: None, content_bytes: 0 })
+    }
+
+    fn revisions(state: &KeySpace) -> Vec<(&str, u64)> {
+        state.entries.iter().map(|(key, entry)| (key.key.as_str(), entry.revision)).collect()
+    }
+
     #[test]
     fn a_restored_group_has_the_entries_of_all_parts() {
-        let dir = tempfile::tempdir().unwrap();
-        let store = proposal(0, Vec::new()).store;
-        let entry = |text: &str, revision| {
-            (
-                text.parse::<Key>().unwrap(),
-                Entry { value: text.to_owned().into(), revision, expires_ms: None, content_bytes: 0 },
-            )
-        };
-        let mut backup = GroupBackup::default();
-        assert!(backup.is_empty());
-        for entries in [vec![entry("a", 7), entry("b", 3)], vec![entry("c", 5)]] {
-            backup.add_part(&encode_backup_part(&store, entries)).unwrap();
+        let entries = [entry("a", PART_BYTES, 7), entry("b", 1, 3), entry("c", 0, 5)];
+        // With the group's revision, and without it as in older builds.
+        for (revision, expected) in [(9, 9), (0, 7)] {
+            let parts: Vec<_> = encode_backup_parts(revision, 40, entries.iter().cloned()).collect();
+            assert_eq!(parts.len(), 2);
+            let mut backup = GroupBackup::default();
+            parts.iter().for_each(|part| backup.add_part(part).unwrap());
+            assert!(backup.add_part(b"something else").is_err());
+
+            let state = backup.into_state();
+            assert_eq!(revisions(&state), [("a", 7), ("b", 3), ("c", 5)]);
+            assert_eq!((state.revision, state.time_ms), (expected, 40));
         }
-        assert!(backup.add_part(b"something else").is_err());
-        backup.restore(dir.path(), &StorageConfig::default(), NodeId(4), StoreGroup::Keys).unwrap();
-        let read = |state: &mut KeySpaceState| {
-            let write = Write::new("d".parse().unwrap(), Change::Add { amount: 1, expires_ms: None });
-            onrush_raft::StateMachine::apply(state, &proposal(9, vec![write]));
-        };
-        let group = group_dir(dir.path(), StoreGroup::Keys.id());
-        let state = reset_to_single_voter(&group, &StorageConfig::default(), NodeId(4), read).unwrap();
-        let view: &Arc<KeySpace> = onrush_raft::StateMachine::view(&state);
-        let entries = view.entries.iter().map(|(key, entry)| (key.key.as_str(), entry.revision));
-        assert_eq!(entries.collect::<Vec<_>>(), [("a", 7), ("b", 3), ("c", 5), ("d", 8)]);
+    }
+
+    #[test]
+    fn writes_to_a_stopped_group_keep_the_revisions_of_other_keys() {
+        let state = KeySpace::restore(7, 40, [entry("a", 1, 7), entry("b", 1, 3), entry("c", 1, 5)], []);
+        let set = Write::new("c".parse().unwrap(), Change::Set { value: "x".into(), expires_ms: None });
+        let delete = Write::new("b".parse().unwrap(), Change::Delete);
+        let state = apply_writes(state, &proposal(0, Vec::new()).store, vec![set, delete]);
+        assert_eq!(revisions(&state), [("a", 7), ("c", 8)]);
     }
 }

@@ -58,6 +58,16 @@ Examples:
 Examples:
   onrush queue status mail")]
     Status(QueueFunctionArgs),
+    /// Start the calls, runs and triggers that a restored cluster holds
+    #[command(after_help = "\
+Examples:
+  onrush queue release --dry-run
+  onrush queue release
+
+After `onrush restore`, the calls and runs from the backup wait, and triggers take no messages from NATS, because the \
+original cluster may still be doing that work. Release them once it has stopped. This applies to all namespaces, and \
+requires a token with admin.")]
+    Release(QueueReleaseArgs),
     /// Print the keys that check the signatures of callbacks
     #[command(after_help = "\
 Examples:
@@ -70,6 +80,15 @@ The first key signs. Receivers accept all of them, because a new one follows whe
 /// A command about a namespace.
 #[derive(Debug, Args)]
 pub(crate) struct QueueListArgs {
+    #[command(flatten)]
+    pub(crate) client: ClientArgs,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct QueueReleaseArgs {
+    /// Only show what is held
+    #[arg(long)]
+    pub(crate) dry_run: bool,
     #[command(flatten)]
     pub(crate) client: ClientArgs,
 }
@@ -156,6 +175,7 @@ impl QueueCommand {
         match self {
             Self::List(args) | Self::Keys(args) => &args.client,
             Self::Cancel(args) => &args.client,
+            Self::Release(args) => &args.client,
             Self::Pause(args) | Self::Resume(args) | Self::Status(args) => &args.client,
         }
     }

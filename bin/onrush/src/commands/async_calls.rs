@@ -1,9 +1,10 @@
 //! Asynchronous calls: `invoke --async`, `result`, `queue` and `dlq`.
 
-use onrush_api::views::{AsyncCallView, DeadLettersView};
+use onrush_api::views::{AsyncCallView, DeadLettersView, HeldWorkView};
 use onrush_proto::v1::{
-    AsyncCall, DeadLetterFilter, DeadLettersReply, DescribeCallRequest, GetPausedRequest, GetResultReply,
-    InvokeRequest, ListCallsRequest, ListDeadLettersRequest, PurgeRequest, RedriveRequest, SetPausedRequest,
+    AsyncCall, DeadLetterFilter, DeadLettersReply, DescribeCallRequest, DescribeHeldRequest, GetPausedRequest,
+    GetResultReply, HeldWork, InvokeRequest, ListCallsRequest, ListDeadLettersRequest, PurgeRequest, RedriveRequest,
+    ReleaseRequest, SetPausedRequest,
 };
 use onrush_types::{Code, DEFAULT_NAMESPACE, InvocationId};
 use reqwest::{Body, Response};
@@ -70,6 +71,11 @@ pub(super) async fn queue(context: &CommandContext, command: &QueueCommand) -> R
         QueueCommand::Pause(args) => set_paused(context, &args.name, true).await,
         QueueCommand::Resume(args) => set_paused(context, &args.name, false).await,
         QueueCommand::Status(args) => print_status(context, &args.name).await,
+        QueueCommand::Release(_) if context.namespace.is_some() => Err(CliError::Usage(
+            "`queue release` applies to all namespaces: omit --namespace, and unset ONRUSH_NAMESPACE".to_owned(),
+        )),
+        QueueCommand::Release(args) if args.dry_run => print_held(context).await,
+        QueueCommand::Release(_) => release(context).await,
         QueueCommand::Keys(_) => print_keys(context).await,
     }
 }
@@ -87,7 +93,50 @@ async fn list(context: &CommandContext) -> Result<(), CliError> {
             break;
         }
     }
-    print_calls(context, calls, !request.after.is_empty(), "no asynchronous calls wait or run")
+    print_calls(context, calls, !request.after.is_empty(), "no asynchronous calls wait or run")?;
+
+    // Only a hint: older nodes do not know the request, and a token for one namespace may not make it.
+    if context.format == OutputFormat::Table
+        && let Ok(held) = client.calls().describe_held(DescribeHeldRequest {}).await
+        && *held.get_ref() != HeldWork::default()
+    {
+        output::print_note(format_args!(
+            "{} from a backup wait for `onrush queue release`",
+            describe_held(held.get_ref())
+        ));
+    }
+    Ok(())
+}
+
+async fn print_held(context: &CommandContext) -> Result<(), CliError> {
+    let held = context.connect().await?.calls().describe_held(DescribeHeldRequest {}).await?.into_inner();
+    match context.format {
+        OutputFormat::Json => output::print_json(&HeldWorkView::from(held)),
+        OutputFormat::Table => output::print_line(format_args!("would release {}", describe_held(&held))),
+    }
+}
+
+async fn release(context: &CommandContext) -> Result<(), CliError> {
+    let client = context.connect().await?;
+    let mut total = HeldWork::default();
+    loop {
+        let released = client.calls().release(ReleaseRequest {}).await?.into_inner();
+        total.calls += released.calls;
+        total.runs += released.runs;
+        total.triggers += released.triggers;
+        if !released.more {
+            break;
+        }
+    }
+    match context.format {
+        OutputFormat::Json => output::print_json(&HeldWorkView::from(total)),
+        OutputFormat::Table => output::print_line(format_args!("released {}", describe_held(&total))),
+    }
+}
+
+fn describe_held(held: &HeldWork) -> String {
+    let HeldWork { calls, runs, triggers, more } = held;
+    format!("{}{calls} calls, {runs} runs and {triggers} triggers", if *more { "at least " } else { "" })
 }
 
 fn print_calls(context: &CommandContext, calls: Vec<AsyncCall>, has_more: bool, none: &str) -> Result<(), CliError> {

@@ -1,192 +1,152 @@
-//! `backup`, `restore` and `recover`.
+//! `backup`.
 
+mod archive; // the zip file
 mod fused_writer; // one error for a full disk
 
 use std::{
     fmt::Display,
-    fs::File,
-    io::{Read as _, Write as _},
-    mem::ManuallyDrop,
+    fs::{self, File},
+    io::{self, BufWriter, IsTerminal as _, Seek, Write},
+    os::fd::AsFd as _,
     path::Path,
 };
 
-use onrush_node::recovery::{self, BackupRestore, MissingArtifacts, RecoveredNode, SharedKeys};
-use onrush_proto::{catalog::decode_catalog, v1::BackupRequest};
+use onrush_node::recovery::{BackupManifest, ObjectCoverage};
+use onrush_proto::v1::{BackupPiece, BackupRequest};
 use serde_json::json;
-use zip::{CompressionMethod, ZipArchive, ZipWriter, write::SimpleFileOptions};
+use tonic::Streaming;
+use zip::ZipWriter;
 
-use self::fused_writer::FusedWriter;
+use self::{
+    archive::{Archive, ArchiveSummary},
+    fused_writer::FusedWriter,
+};
 use super::CommandContext;
 use crate::{
-    args::{BackupArgs, OutputFormat, RecoverArgs, RestoreArgs},
+    args::{BackupArgs, OutputFormat},
     error::CliError,
     output,
     progress::ProgressReporter,
     temporary_file::create_beside,
 };
 
-/// The file of the backup with the catalog.
-const CATALOG: &str = "catalog";
-/// The folders of the backup with functions' code and with objects.
-const ARTIFACTS: &str = "artifacts/";
-const OBJECTS: &str = "objects/";
-/// Bounds what is read. No catalog is as large.
-const MAX_CATALOG_BYTES: u64 = 1 << 30;
-
 pub(super) async fn run(context: &CommandContext, args: &BackupArgs) -> Result<(), CliError> {
-    let convert_error = |error: &dyn Display| CliError::internal(format!("{}: {error}", args.file.display()));
+    let is_stdout = args.file == Path::new("-") || args.file == Path::new("/dev/stdout");
+    if is_stdout && io::stdout().is_terminal() {
+        return Err(CliError::Usage("a backup is binary data: redirect standard output, or name a file".to_owned()));
+    }
     let request = BackupRequest { objects: args.objects };
-    let mut pieces = context.connect().await?.cluster().backup(request).await?.into_inner();
-    let progress = ProgressReporter::new(context.format);
-    // Readable only by the user, because it has the code of all functions and the hashes of all tokens.
-    let mut backup = create_beside(&args.file, 0o600).map_err(|error| convert_error(&error))?;
-    // After an error it is not dropped, because it would try to complete the archive and print the next error.
-    let mut zip = ManuallyDrop::new(ZipWriter::new(FusedWriter::new(backup.as_file_mut())));
-    // Compression takes time and hardly reduces the size of code.
-    let options = SimpleFileOptions::default().compression_method(CompressionMethod::Stored).large_file(true);
-    let mut current = String::new();
-    let mut artifacts = 0_u64;
-    let mut objects = 0_u64;
-    let mut bytes = 0_u64;
-    while let Some(piece) = pieces.message().await? {
-        if piece.file != current {
-            progress.start_step(format!("receiving {}", piece.file));
-            zip.start_file(&piece.file, options).map_err(|error| convert_error(&error))?;
-            current = piece.file;
-            artifacts += u64::from(current.starts_with(ARTIFACTS));
-            objects += u64::from(current.starts_with(OBJECTS));
-        }
-        bytes += piece.data.len() as u64;
-        zip.write_all(&piece.data).map_err(|error| convert_error(&error))?;
-    }
-    ManuallyDrop::into_inner(zip).finish().map_err(|error| convert_error(&error))?;
-    backup.as_file().sync_all().map_err(|error| convert_error(&error))?;
-    backup.persist(&args.file).map_err(|error| convert_error(&error.error))?;
-    progress.finish();
-    let size = output::format_bytes(bytes);
-    let file = args.file.display();
-    match context.format {
-        OutputFormat::Json => output::print_json(
-            &json!({ "file": args.file, "artifacts": artifacts, "objects": objects, "bytes": bytes }),
-        ),
-        OutputFormat::Table if args.objects => output::print_line(format_args!(
-            "{file}: the catalog, {artifacts} artifacts, all keys and {objects} objects, {size}"
-        )),
-        OutputFormat::Table => {
-            output::print_line(format_args!("{file}: the catalog, {artifacts} artifacts and all keys, {size}"))
-        }
-    }
-}
+    let mut cluster = context.connect().await?.cluster();
+    let pieces =
+        if args.skip_unreadable { cluster.backup_readable(request).await } else { cluster.backup(request).await };
 
-pub(super) fn restore(args: &RestoreArgs, format: OutputFormat) -> Result<(), CliError> {
-    let invalid = |error: &dyn Display| CliError::bad_request(format!("{}: {error}", args.file.display()));
-    let name = args.name.as_deref().map(str::parse).transpose();
-    let name = name.map_err(|error| CliError::Usage(format!("--name: {error}")))?;
-    let keys = args.keys.as_deref().map(SharedKeys::read).transpose();
-    let keys = keys.map_err(|error| CliError::bad_request(format!("--keys: {error}")))?;
-    let file = File::open(&args.file).map_err(|error| invalid(&error))?;
-    let zip = ZipArchive::new(file);
-    let mut zip = zip.map_err(|error| invalid(&format_args!("is not a backup of Onrush: {error}")))?;
-    let mut bytes = Vec::new();
-    let entry = zip.by_name(CATALOG).map_err(|_| invalid(&"is not a backup of Onrush: it has no catalog"))?;
-    entry.take(MAX_CATALOG_BYTES).read_to_end(&mut bytes).map_err(|error| invalid(&error))?;
-    let catalog = decode_catalog(&bytes).map_err(|error| invalid(&error))?;
-    let mut restoring = BackupRestore::open(&args.data_dir)?;
-    let progress = ProgressReporter::new(format);
-    for index in 0..zip.len() {
-        let mut entry = zip.by_index(index).map_err(|error| invalid(&error))?;
-        let name = entry.name().map_err(|error| invalid(&error))?.into_owned();
-        progress.start_step(format!("restoring {name}"));
-        restoring.restore_file(&name, &mut entry).map_err(|error| invalid(&format_args!("{name}: {error:#}")))?;
-    }
-    progress.finish();
-    let node = restoring.finish(catalog, name, args.insecure, keys)?;
-    print_new_cluster(&node, &MissingArtifacts::default(), &args.data_dir, format)
-}
-
-pub(super) fn recover(args: &RecoverArgs, format: OutputFormat) -> Result<(), CliError> {
-    let found = if args.yes { recovery::recover(&args.data_dir) } else { recovery::inspect(&args.data_dir) };
-    let (node, missing) = found?;
-    if format == OutputFormat::Table && !missing.artifacts.is_empty() {
-        output::print_note(missing_artifacts_warning(&missing, &args.data_dir));
-    }
-    if args.yes {
-        return print_new_cluster(&node, &missing, &args.data_dir, format);
-    }
-    if format == OutputFormat::Json {
-        return output::print_json(&to_document(&node, &missing));
-    }
-    let RecoveredNode { identity, catalog, log_end } = &node;
-    output::print_line(format_args!(
-        "node {} of cluster {} has revision {} with {} functions, and its log ends at {}. Recover the node whose log \
-         ends at the highest position; positions are compared like versions: 3.1.20 is higher than 3.1.7. With --yes, \
-         this node becomes the only member of a new cluster",
-        identity.name,
-        identity.cluster,
-        catalog.revision,
-        catalog.functions.len(),
-        log_end.unwrap_or_default().map(|number| number.to_string()).join(".")
-    ))
-}
-
-fn missing_artifacts_warning(missing: &MissingArtifacts, data_dir: &Path) -> String {
-    let functions: Vec<_> = missing.functions.iter().map(ToString::to_string).collect();
-    format!(
-        "warning: {} artifacts are not on this node, of the functions {}. Copy the files in the folder artifacts of \
-         all other nodes to {}, before you start this node and before you empty the directories of the others. To see \
-         what is still missing, run this command again without --yes",
-        missing.artifacts.len(),
-        output::join_names(&functions),
-        data_dir.join("artifacts").display()
-    )
-}
-
-fn to_document(node: &RecoveredNode, missing: &MissingArtifacts) -> serde_json::Value {
-    let functions: Vec<_> = missing.functions.iter().map(ToString::to_string).collect();
-    json!({
-        "cluster": node.identity.cluster, "node": node.identity.node, "name": node.identity.name,
-        "revision": node.catalog.revision, "log_end": node.log_end, "functions": node.catalog.functions.len(),
-        "lost_secrets": lost_secrets(node),
-        "missing": { "artifacts": missing.artifacts, "functions": functions },
-    })
-}
-
-/// The secrets whose values were lost with the keys of the old cluster.
-fn lost_secrets(node: &RecoveredNode) -> Vec<String> {
-    let secrets = node.catalog.secrets.values().filter(|secret| secret.value.is_none());
-    secrets.map(|secret| secret.name.to_string()).collect()
-}
-
-/// Prints the first node of a new cluster, and what to do next.
-fn print_new_cluster(
-    node: &RecoveredNode,
-    missing: &MissingArtifacts,
-    data_dir: &Path,
-    format: OutputFormat,
-) -> Result<(), CliError> {
-    if format == OutputFormat::Json {
-        return output::print_json(&to_document(node, missing));
-    }
-    let lost = lost_secrets(node);
-    if !lost.is_empty() {
-        output::print_note(format_args!(
-            "warning: the values of these secrets are lost, because a backup does not contain the keys: {}. Set them \
-             again with `onrush secret set`, or restore the backup into another directory with --keys",
-            lost.join(", ")
-        ));
-    }
-    let copy_artifacts = if missing.artifacts.is_empty() { "" } else { "Copy the missing artifacts. " };
-    let is_private = data_dir.join("trust.json").is_file();
-    let new_tokens = || {
-        let dir = data_dir.display();
-        format!(". Once it is ready, the new tokens are in {dir}/admin-token and {dir}/join-token")
+    let name = if is_stdout { "standard output".to_owned() } else { args.file.display().to_string() };
+    let download =
+        Download { pieces: pieces?.into_inner(), name: &name, progress: ProgressReporter::new(context.format) };
+    let summary = if is_stdout {
+        download.write_stream(io::stdout().as_fd().try_clone_to_owned().map(File::from)).await?
+    } else if fs::metadata(&args.file).is_ok_and(|found| !found.is_file()) {
+        // A pipe or a device must not be replaced by a file.
+        download.write_stream(File::options().write(true).open(&args.file)).await?
+    } else {
+        download.replace_file(&args.file).await?
     };
-    output::print_line(format_args!(
-        "node {} is the first one of the new cluster {}, with {} functions. {copy_artifacts}Start it, and let other \
-         nodes join with empty data directories{}",
-        node.identity.name,
-        node.identity.cluster,
-        node.catalog.functions.len(),
-        if is_private { new_tokens() } else { String::new() }
-    ))
+
+    let manifest = summary.manifest.clone().unwrap_or_else(|| manifest_of_older_build(args.objects));
+    let result = describe(args, &name, &summary, &manifest, context.format)?;
+    if context.format == OutputFormat::Table {
+        print_omissions(&manifest);
+    }
+    if is_stdout {
+        output::print_note(result);
+        return Ok(());
+    }
+    output::print_line(result)
+}
+
+/// A backup that is being received.
+struct Download<'a> {
+    pieces: Streaming<BackupPiece>,
+    /// Where it is written, for messages.
+    name: &'a str,
+    progress: ProgressReporter,
+}
+
+impl Download<'_> {
+    fn failed(&self, error: impl Display) -> CliError {
+        CliError::internal(format!("{}: {error}", self.name))
+    }
+
+    async fn replace_file(mut self, path: &Path) -> Result<ArchiveSummary, CliError> {
+        // Readable only by the user, because it has the code of all functions and all their data.
+        let mut file = create_beside(path, 0o600).map_err(|error| self.failed(error))?;
+        let summary = Box::pin(self.receive(ZipWriter::new(FusedWriter::new(file.as_file_mut())))).await?;
+        file.as_file().sync_all().map_err(|error| self.failed(error))?;
+        file.persist(path).map_err(|error| self.failed(error.error))?;
+        Ok(summary)
+    }
+
+    /// After an error the archive lacks its directory, so `restore` refuses it.
+    async fn write_stream(mut self, stream: io::Result<File>) -> Result<ArchiveSummary, CliError> {
+        let mut stream = BufWriter::new(stream.map_err(|error| self.failed(error))?);
+        let summary = Box::pin(self.receive(ZipWriter::new_stream(FusedWriter::new(&mut stream)))).await?;
+        stream.flush().map_err(|error| self.failed(error))?;
+        Ok(summary)
+    }
+
+    async fn receive<W: Write + Seek>(&mut self, zip: ZipWriter<W>) -> Result<ArchiveSummary, CliError> {
+        let mut archive = Archive::new(zip);
+        while let Some(piece) = self.pieces.message().await? {
+            if piece.file != archive.current_file() {
+                self.progress.start_step(format!("receiving {}", piece.file));
+                archive.start_file(piece.file).map_err(|error| self.failed(error))?;
+            }
+            archive.append(&piece.data).map_err(|error| self.failed(error))?;
+        }
+        archive.finish().map_err(|error| self.failed(error))
+    }
+}
+
+/// Describes a backup of a build that wrote no manifest.
+pub(super) fn manifest_of_older_build(has_objects: bool) -> BackupManifest {
+    let coverage = if has_objects { ObjectCoverage::Content } else { ObjectCoverage::Nothing };
+    BackupManifest { coverage, ..BackupManifest::default() }
+}
+
+pub(super) fn print_omissions(manifest: &BackupManifest) {
+    for omission in manifest.omissions() {
+        output::print_note(format_args!("not in the backup: {}", output::replace_control_characters(&omission)));
+    }
+}
+
+fn describe(
+    args: &BackupArgs,
+    name: &str,
+    summary: &ArchiveSummary,
+    manifest: &BackupManifest,
+    format: OutputFormat,
+) -> Result<String, CliError> {
+    let ArchiveSummary { artifacts, objects, bytes, .. } = summary;
+    if format == OutputFormat::Json {
+        let document = json!({
+            "file": args.file, "artifacts": artifacts, "objects": objects, "bytes": bytes,
+            "left_out": manifest.omissions(), "unreadable": manifest.unreadable,
+        });
+        return serde_json::to_string_pretty(&document).map_err(|error| CliError::internal(error.to_string()));
+    }
+
+    let mut parts = vec!["the catalog".to_owned(), format!("{artifacts} artifacts"), "all keys".to_owned()];
+    if manifest.has_calls {
+        parts.push("all asynchronous calls and workflows".to_owned());
+    }
+    match manifest.coverage {
+        ObjectCoverage::Content => parts.push(format!("{objects} objects")),
+        ObjectCoverage::Names => parts.push(format!("the names of {} objects", manifest.objects)),
+        ObjectCoverage::Nothing => {}
+    }
+    let keys = match manifest.key_id {
+        Some(_) => ". Secrets, signed URLs and the keys of callbacks also need a copy of a node's trust.json",
+        None => "",
+    };
+    Ok(format!("{name}: {}, {}{keys}", parts.join(", "), output::format_bytes(*bytes)))
 }

@@ -81,3 +81,7 @@ pub(crate) fn letter_change_to_wire(change: LetterChange) -> v1::DeadLettersRepl
     let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
     v1::DeadLettersReply { changed: count(change.changed), skipped: count(change.skipped), more: change.has_more }
 }
+
+pub(crate) const fn held_work_to_wire(held: onrush_calls::HeldWork) -> v1::HeldWork {
+    v1::HeldWork { calls: held.calls, runs: held.runs, triggers: held.triggers, more: held.has_more }
+}

@@ -5,10 +5,10 @@ use std::time::Duration;
 use onrush_calls::{CallOptions, MAX_WAIT};
 use onrush_invoke::headers::NODE;
 use onrush_proto::v1::{
-    AsyncCall, CancelCallRequest, DeadLettersReply, DescribeCallRequest, GetPausedReply, GetPausedRequest,
-    GetResultReply, GetResultRequest, InvokeReply, InvokeRequest, ListCallsReply, ListCallsRequest,
-    ListDeadLettersRequest, PurgeRequest, RedriveRequest, SetPausedReply, SetPausedRequest, StartCallReply,
-    calls_server::Calls,
+    AsyncCall, CancelCallRequest, DeadLettersReply, DescribeCallRequest, DescribeHeldRequest, GetPausedReply,
+    GetPausedRequest, GetResultReply, GetResultRequest, HeldWork, InvokeReply, InvokeRequest, ListCallsReply,
+    ListCallsRequest, ListDeadLettersRequest, PurgeRequest, RedriveRequest, ReleaseRequest, SetPausedReply,
+    SetPausedRequest, StartCallReply, calls_server::Calls,
 };
 use onrush_types::InvocationId;
 use tonic::{Request, Response, Status};
@@ -99,5 +99,13 @@ impl Calls for GrpcService {
         let SetPausedRequest { namespace, function, paused } = request.into_inner();
         self.0.set_calls_paused(convert::function_name(&namespace, &function)?, paused).await?;
         Ok(Response::new(SetPausedReply {}))
+    }
+
+    async fn describe_held(&self, _request: Request<DescribeHeldRequest>) -> Result<Response<HeldWork>, Status> {
+        Ok(Response::new(convert::held_work_to_wire(self.0.count_held().await?)))
+    }
+
+    async fn release(&self, _request: Request<ReleaseRequest>) -> Result<Response<HeldWork>, Status> {
+        Ok(Response::new(convert::held_work_to_wire(self.0.release_held().await?)))
     }
 }

@@ -11,10 +11,18 @@ use onrush_types::{CodedError, Revision};
 use tonic::{Request, Response, Status};
 
 use super::{GrpcService, functions::ReplyStream};
-use crate::{ApiError, convert};
+use crate::{ApiError, BackupOptions, BackupStream, convert};
 
 fn changed(outcome: Result<Revision, ApiError>) -> Result<Response<ChangeReply>, Status> {
     Ok(Response::new(ChangeReply { revision: outcome?.0 }))
+}
+
+fn backup_pieces(chunks: BackupStream) -> Response<ReplyStream<BackupPiece>> {
+    let pieces = chunks.map(|chunk| match chunk {
+        Ok((file, data)) => Ok(BackupPiece { file, data }),
+        Err(error) => Err(ApiError::from(error).into()),
+    });
+    Response::new(Box::pin(pieces))
 }
 
 #[async_trait::async_trait]
@@ -57,9 +65,15 @@ impl Cluster for GrpcService {
     type BackupStream = ReplyStream<BackupPiece>;
 
     async fn backup(&self, request: Request<BackupRequest>) -> Result<Response<Self::BackupStream>, Status> {
-        let pieces = self.0.backup(request.into_inner().objects).await?;
-        let piece = |(file, data): (String, bytes::Bytes)| BackupPiece { file, data };
-        Ok(Response::new(Box::pin(pieces.map(move |next| next.map(piece).map_err(Into::into)))))
+        let options = BackupOptions { with_objects: request.into_inner().objects, skips_unreadable: false };
+        Ok(backup_pieces(self.0.backup(options).await?))
+    }
+
+    type BackupReadableStream = ReplyStream<BackupPiece>;
+
+    async fn backup_readable(&self, request: Request<BackupRequest>) -> Result<Response<Self::BackupStream>, Status> {
+        let options = BackupOptions { with_objects: request.into_inner().objects, skips_unreadable: true };
+        Ok(backup_pieces(self.0.backup(options).await?))
     }
 
     type AuditStream = ReplyStream<AuditLine>;

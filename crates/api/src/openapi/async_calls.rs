@@ -15,7 +15,9 @@ pub(super) fn schemas() -> Value {
     });
     let page = json!({ "calls": { "type": "array", "items": reference("AsyncCall") }, "next": text() });
     let letters = json!({ "changed": number(), "skipped": number(), "more": flag() });
+    let held = json!({ "calls": number(), "runs": number(), "triggers": number(), "more": flag() });
     json!({
+        "HeldWork": object(&["calls", "runs", "triggers", "more"], held),
         "AcceptedCall": object(&["id"], json!({ "id": uuid() })),
         "AsyncCall": object(&["id", "function", "namespace", "state", "attempts", "accepted_ms"], call),
         "AsyncCallPage": object(&["calls"], page),

@@ -23,7 +23,7 @@ use super::{
 use crate::{
     Api, ApiError, convert,
     operations::CallRequest,
-    views::{AsyncCallPageView, AsyncCallView, DeadLettersView},
+    views::{AsyncCallPageView, AsyncCallView, DeadLettersView, HeldWorkView},
 };
 
 #[derive(Debug, Default, Deserialize)]
@@ -179,6 +179,14 @@ pub(super) async fn resume(
 ) -> Result<Json<Value>, ApiError> {
     api.set_calls_paused(convert::function_name(&namespace, &name)?, false).await?;
     Ok(Json(json!({ "paused": false })))
+}
+
+pub(super) async fn held(State(api): State<Arc<Api>>) -> Result<Json<HeldWorkView>, ApiError> {
+    Ok(Json(convert::held_work_to_wire(api.count_held().await?).into()))
+}
+
+pub(super) async fn release(State(api): State<Arc<Api>>) -> Result<Json<HeldWorkView>, ApiError> {
+    Ok(Json(convert::held_work_to_wire(api.release_held().await?).into()))
 }
 
 pub(super) async fn callback_keys(

@@ -31,6 +31,8 @@ pub(crate) enum Endpoint {
     GetPaused,
     PauseCalls,
     ResumeCalls,
+    DescribeHeld,
+    ReleaseHeld,
     CallbackKeys,
     ListTriggers,
     SetTriggers,
@@ -143,7 +145,7 @@ const FRESH: (&str, &str) = ("fresh", "boolean");
 const REQUEST_ID: (&str, &str) = ("request_id", "string");
 
 impl Endpoint {
-    pub(crate) const ALL: [Self; 77] = [
+    pub(crate) const ALL: [Self; 79] = [
         Self::ListAll,
         Self::List,
         Self::Describe,
@@ -164,6 +166,8 @@ impl Endpoint {
         Self::GetPaused,
         Self::PauseCalls,
         Self::ResumeCalls,
+        Self::DescribeHeld,
+        Self::ReleaseHeld,
         Self::CallbackKeys,
         Self::ListTriggers,
         Self::SetTriggers,
@@ -248,6 +252,7 @@ impl Endpoint {
             }
             Self::ListDeadLetters | Self::RedriveDeadLetters | Self::PurgeDeadLetters => self.dead_letter_spec(),
             Self::GetPaused | Self::PauseCalls | Self::ResumeCalls | Self::CallbackKeys => self.queue_spec(),
+            Self::DescribeHeld | Self::ReleaseHeld => self.held_spec(),
             Self::ListWorkflows | Self::SetWorkflow | Self::RemoveWorkflow => self.workflow_spec(),
             Self::StartRun | Self::ListRuns => self.runs_spec(),
             Self::DescribeRun | Self::CancelRun | Self::ResumeRun | Self::SignalRun => self.run_spec(),

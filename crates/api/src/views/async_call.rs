@@ -104,3 +104,23 @@ impl From<v1::DeadLettersReply> for DeadLettersView {
         Self { changed, skipped, more }
     }
 }
+
+/// What a restored cluster holds, or has released.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct HeldWorkView {
+    /// Calls that have not ended, including the steps of runs.
+    pub calls: u64,
+    /// Runs of workflows that have not ended.
+    pub runs: u64,
+    /// Triggers that take no events.
+    pub triggers: u64,
+    /// Whether there may be more than one request counts or releases.
+    pub more: bool,
+}
+
+impl From<v1::HeldWork> for HeldWorkView {
+    fn from(held: v1::HeldWork) -> Self {
+        let v1::HeldWork { calls, runs, triggers, more } = held;
+        Self { calls, runs, triggers, more }
+    }
+}

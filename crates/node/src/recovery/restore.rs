@@ -1,43 +1,82 @@
 //! Restores a backup into an empty data directory.
 
 use std::{
-    fs::{self, File},
-    io::{self, Read},
+    collections::{BTreeMap, BTreeSet},
+    io::Read,
     path::Path,
     sync::Arc,
 };
 
-use anyhow::{Context as _, bail, ensure};
-use onrush_artifacts::blob_path;
-use onrush_catalog::{ActiveKeys, Catalog, SecretRecord};
+use anyhow::bail;
+use onrush_calls::{HeldWork, calls_store, hold_calls, restart_schedules};
+use onrush_catalog::Catalog;
 use onrush_consensus::{DataDir, RecoveredNode, RecoveryError, StorageConfig};
-use onrush_seams::{SystemClock, TokioNetwork, WallClock as _, sync_dir};
-use onrush_store::{GroupBackup, StoreGroup};
-use onrush_trust::{PrivateNetwork, SharedKeys, Vault};
-use onrush_types::{Digest, Label};
-use sha2::{Digest as _, Sha256};
+use onrush_kv::KeySpace;
+use onrush_objects::content_of;
+use onrush_seams::{SystemClock, TokioNetwork, WallClock as _};
+use onrush_store::{GroupBackup, StoreGroup, apply_writes, install_group};
+use onrush_trust::{PrivateNetwork, SharedKeys};
+use onrush_types::{ClusterId, Digest, Label, Revision};
+use onrush_workflows::hold_runs;
 
+use super::{
+    BackupManifest, MissingArtifacts, add_key_group,
+    blobs::{BlobError, write_blob},
+    continued_revision,
+    restored_keys::{decrypt_secrets, encrypt_secrets, inherit_keys},
+};
 use crate::{
     data_paths::data_paths,
     node_name::{DEFAULT_PEER_PORT, default_name},
     owner::act_as_owner,
-    state_backup::{KEYS, OBJECT_NAMES, OBJECTS},
+    state_backup::{ARTIFACTS, CALLS, KEYS, OBJECT_NAMES, OBJECTS, describe_object},
 };
 
 /// The peer address in the first certificate. It is replaced when the node starts.
 const PLACEHOLDER_PEER: &str = "localhost:7071";
 
-/// The folder of the backup with the functions' code.
-const ARTIFACTS: &str = "artifacts/";
-
-/// Bounds what is read of a file with keys. `onrush backup` writes about 1 MiB.
+/// Bounds what is read of a file with entries. `onrush backup` writes about 1 MiB.
 const MAX_PART_BYTES: u64 = 64 << 20;
+
+/// How a backup is restored.
+#[derive(Default)]
+pub struct RestoreOptions {
+    /// The name of the first node; the host name without one.
+    pub name: Option<Label>,
+    /// The new cluster has neither encryption nor authentication.
+    pub is_insecure: bool,
+    /// The shared keys of the cluster that the backup is from.
+    pub old_keys: Option<SharedKeys>,
+    /// Damaged objects and code are listed, and do not fail the restore.
+    pub skips_unreadable: bool,
+}
+
+/// How a restored cluster differs from the original, beside the omissions of its backup.
+#[derive(Debug)]
+pub struct RestoreReport {
+    /// The first node.
+    pub node: RecoveredNode,
+    /// The cluster that the backup is from.
+    pub original: Option<ClusterId>,
+    /// What waits for its release.
+    pub held: HeldWork,
+    /// The names of the original cluster's tokens, which are not valid here.
+    pub dropped_tokens: Vec<Label>,
+    /// Whether the cluster lacks the key that the original signed with.
+    pub has_lost_key: bool,
+    /// The objects that were left out because their content is damaged, described for people.
+    pub damaged_objects: Vec<String>,
+    /// The code that the backup lacks, or that is damaged.
+    pub missing: MissingArtifacts,
+}
 
 /// A data directory that a backup is being restored into.
 pub struct BackupRestore {
     dir: DataDir,
-    keys: GroupBackup,
-    object_names: GroupBackup,
+    options: RestoreOptions,
+    groups: BTreeMap<StoreGroup, GroupBackup>,
+    /// The content of objects that was skipped.
+    damaged: BTreeSet<Digest>,
 }
 
 impl BackupRestore {
@@ -45,135 +84,124 @@ impl BackupRestore {
     ///
     /// # Errors
     /// The directory has other content, or is in use.
-    pub fn open(data_dir: &Path) -> anyhow::Result<Self> {
+    pub fn open(data_dir: &Path, options: RestoreOptions) -> anyhow::Result<Self> {
         act_as_owner(data_dir)?;
         let dir = DataDir::open(data_dir)?;
         // Before any artifact is written there.
         if let Some(identity) = dir.identity()? {
             return Err(RecoveryError::NotEmpty { path: data_dir.to_owned(), cluster: identity.cluster }.into());
         }
-        Ok(Self { dir, keys: GroupBackup::default(), object_names: GroupBackup::default() })
+        // An interrupted restore of another backup may have left groups that this one does not replace.
+        match std::fs::remove_dir_all(data_paths(&dir).groups) {
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error.into()),
+            Ok(()) | Err(_) => {}
+        }
+        Ok(Self { dir, options, groups: BTreeMap::new(), damaged: BTreeSet::new() })
     }
 
-    /// Restores a file of the backup. Ignores the catalog, and files that this build does not know.
+    /// Restores a file of the backup. Ignores the catalog, the manifest, and files that this build does not know.
     ///
     /// # Errors
     /// The file is damaged, or cannot be written.
     pub fn restore_file(&mut self, name: &str, bytes: &mut dyn Read) -> anyhow::Result<()> {
         let paths = data_paths(&self.dir);
         if let Some(digest) = name.strip_prefix(ARTIFACTS) {
-            return write_blob(&paths.artifacts, digest.parse()?, bytes);
+            return self.restore_blob(&paths.artifacts, digest.parse()?, bytes).map(drop);
         }
         if let Some(digest) = name.strip_prefix(OBJECTS) {
-            return write_blob(&paths.objects, digest.parse()?, bytes);
-        }
-        let group = if name.starts_with(KEYS) {
-            &mut self.keys
-        } else if name.starts_with(OBJECT_NAMES) {
-            &mut self.object_names
-        } else {
+            let digest = digest.parse()?;
+            if !self.restore_blob(&paths.objects, digest, bytes)? {
+                self.damaged.insert(digest);
+            }
             return Ok(());
-        };
+        }
+
+        let folders = [(KEYS, StoreGroup::Keys), (OBJECT_NAMES, StoreGroup::Objects), (CALLS, StoreGroup::Calls)];
+        let Some((_, group)) = folders.into_iter().find(|(folder, _)| name.starts_with(folder)) else { return Ok(()) };
         let mut part = Vec::new();
         bytes.take(MAX_PART_BYTES).read_to_end(&mut part)?;
-        Ok(group.add_part(&part)?)
+        Ok(self.groups.entry(group).or_default().add_part(&part)?)
     }
 
-    /// Writes the catalog and the node's identity, after all other files. Secrets keep their values only with
-    /// `old_keys`, the shared keys of the cluster that the backup is from.
+    /// Returns false if the blob is damaged and may be skipped.
+    fn restore_blob(&self, folder: &Path, digest: Digest, bytes: &mut dyn Read) -> anyhow::Result<bool> {
+        match write_blob(folder, digest, bytes) {
+            Ok(()) => Ok(true),
+            Err(BlobError::Damaged(_)) if self.options.skips_unreadable => Ok(false),
+            Err(BlobError::Damaged(why)) => bail!(
+                "content {digest} is damaged in this backup: {why}. To restore everything else, use --skip-unreadable"
+            ),
+            Err(BlobError::Disk(error)) => Err(error.into()),
+        }
+    }
+
+    /// Writes the groups, the catalog and the node's identity, after all other files.
     ///
     /// # Errors
     /// The directory was used before, the keys are from another cluster, or the disk fails.
-    pub fn finish(
-        self,
-        mut catalog: Catalog,
-        name: Option<Label>,
-        insecure: bool,
-        old_keys: Option<SharedKeys>,
-    ) -> anyhow::Result<RecoveredNode> {
+    pub fn finish(mut self, mut catalog: Catalog, manifest: &BackupManifest) -> anyhow::Result<RestoreReport> {
+        let damaged_objects = self.drop_damaged_objects(manifest);
+        let Self { dir, options: RestoreOptions { name, is_insecure, old_keys, .. }, groups, .. } = self;
         let name = name.map_or_else(|| default_name(DEFAULT_PEER_PORT), Ok)?;
-        let keys = SharedKeys::random()?;
-        let vault = if insecure { Vault::insecure() } else { Vault::new(keys.clone()) };
-        reencrypt_secrets(&mut catalog, old_keys, &vault)?;
-        let Self { dir, keys: stored_keys, object_names } = self;
+        let now_ms = SystemClock.now_ms();
+
+        let secrets = decrypt_secrets(&catalog, old_keys.as_ref())?;
+        let inherited = old_keys.as_ref().map(|keys| inherit_keys(keys, &catalog, manifest)).transpose()?;
+        let was_private = manifest.key_id.is_some() || !catalog.tokens.is_empty();
+        let has_lost_key = if is_insecure { was_private } else { !was_private || inherited.is_none() };
+        let keys = (!is_insecure).then(|| inherited.map_or_else(SharedKeys::random, Ok)).transpose()?;
+        encrypt_secrets(&mut catalog, &secrets, keys.as_ref())?;
+
+        let mut states = groups.into_iter().map(|(group, backup)| (group, backup.into_state())).collect();
+        add_key_group(&mut states, &catalog);
+        let held = hold_work(&mut states, &catalog, now_ms);
         let config = StorageConfig::default();
         // Before the node has its identity, so that an interrupted restore can be repeated.
-        for (group, backup) in [(StoreGroup::Keys, stored_keys), (StoreGroup::Objects, object_names)] {
-            if !backup.is_empty() {
-                backup.restore(&data_paths(&dir).groups, &config, catalog.last_node.next(), group)?;
-            }
+        for (group, mut state) in states {
+            state.revision = continued_revision(state.revision, now_ms);
+            install_group(&data_paths(&dir).groups, &config, catalog.last_node.next(), group, state, &mut catalog)?;
         }
+
+        let original = catalog.cluster.as_ref().map(|cluster| cluster.id);
+        let dropped_tokens = catalog.tokens.keys().cloned().collect();
+        let missing = MissingArtifacts::find(&catalog, &[data_paths(&dir).artifacts]);
+        catalog.revision = Revision(continued_revision(catalog.revision.0, now_ms));
         let node = dir.restore(&config, catalog, name)?;
-        if !insecure {
+        if let Some(keys) = keys {
             let trust = PrivateNetwork::open(dir.path(), Arc::new(TokioNetwork), false, None)?;
-            let cluster = node.identity.cluster;
-            trust.form_cluster_with_keys(keys, cluster, node.identity.node, PLACEHOLDER_PEER, SystemClock.now_ms())?;
+            trust.form_cluster_with_keys(keys, node.identity.cluster, node.identity.node, PLACEHOLDER_PEER, now_ms)?;
         }
-        Ok(node)
+        Ok(RestoreReport { node, original, held, dropped_tokens, has_lost_key, damaged_objects, missing })
+    }
+
+    /// Returns the objects whose content was skipped. They keep their names if a bucket may have the content.
+    fn drop_damaged_objects(&mut self, manifest: &BackupManifest) -> Vec<String> {
+        let mut damaged_objects = Vec::new();
+        let Some(names) = self.groups.get_mut(&StoreGroup::Objects) else { return damaged_objects };
+        names.retain(|name, entry| {
+            let is_damaged = content_of(entry).is_ok_and(|content| self.damaged.contains(&content.digest));
+            if is_damaged {
+                damaged_objects.push(describe_object(name));
+            }
+            !is_damaged || manifest.has_s3
+        });
+        damaged_objects
     }
 }
 
-/// Writes the file of a blob if it has the right content.
-fn write_blob(store: &Path, digest: Digest, bytes: &mut dyn Read) -> anyhow::Result<()> {
-    let path = blob_path(store, digest);
-    let folder = path.parent().context("a blob has a folder")?;
-    fs::create_dir_all(folder)?;
-    let temporary = path.with_extension("part");
-    let mut writer = HashingWriter { file: File::create(&temporary)?, hasher: Sha256::new() };
-    io::copy(bytes, &mut writer)?;
-    let HashingWriter { file, hasher } = writer;
-    file.sync_all()?;
-    let actual = Digest(hasher.finalize().into());
-    ensure!(actual == digest, "content {digest} is damaged in this backup: its bytes have the sha256 {actual}");
-    fs::rename(temporary, &path)?;
-    Ok(sync_dir(folder)?)
-}
+/// Holds what the original cluster may be running too, and lets schedules continue without repeating a tick.
+fn hold_work(states: &mut BTreeMap<StoreGroup, KeySpace>, catalog: &Catalog, now_ms: u64) -> HeldWork {
+    let state = states.remove(&StoreGroup::Calls).unwrap_or_default();
+    let (mut writes, held) = hold_calls(&state, catalog);
+    let (run_writes, runs) = hold_runs(&state);
+    writes.extend(run_writes);
+    writes.extend(restart_schedules(&state, catalog, now_ms));
 
-/// Re-encrypts the secrets for the new cluster. Those that cannot be decrypted lose their values.
-fn reencrypt_secrets(catalog: &mut Catalog, old_keys: Option<SharedKeys>, new: &Vault) -> anyhow::Result<()> {
-    let has_keys = old_keys.is_some();
-    // The key of clusters with --insecure is public.
-    let vaults: Vec<_> = old_keys.map(Vault::new).into_iter().chain([Vault::insecure()]).collect();
-    let mut secrets = Vec::new();
-    let mut undecrypted = Vec::new();
-    catalog.keys = ActiveKeys::default();
-    for secret in catalog.secrets.values() {
-        let SecretRecord { name, value, .. } = &**secret;
-        let opened = value.as_ref().and_then(|value| vaults.iter().find_map(|vault| vault.open(name, value).ok()));
-        if opened.is_none() && value.is_some() {
-            undecrypted.push(name.to_string());
-        }
-        let value = opened.map(|value| new.seal(name, &value, None)).transpose()?;
-        catalog.keys.current = value.as_ref().map(|value| value.key).or(catalog.keys.current);
-        secrets.push(Arc::new(SecretRecord { value, ..SecretRecord::clone(secret) }));
+    let state = apply_writes(state, &calls_store(), writes);
+    if !state.entries.is_empty() {
+        states.insert(StoreGroup::Calls, state);
     }
-    if has_keys && !undecrypted.is_empty() {
-        bail!(
-            "--keys: these keys are not those of the cluster at the time of the backup: they do not decrypt {}. Use \
-             trust.json of a node from that time, or omit --keys and set these secrets again",
-            undecrypted.join(", ")
-        );
-    }
-    catalog.secrets = secrets.into_iter().map(|secret| (secret.name.clone(), secret)).collect();
-    Ok(())
-}
-
-/// Hashes what it writes.
-struct HashingWriter {
-    file: File,
-    hasher: Sha256,
-}
-
-impl io::Write for HashingWriter {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let written = self.file.write(bytes)?;
-        self.hasher.update(&bytes[..written]);
-        Ok(written)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        self.file.flush()
-    }
+    HeldWork { runs, ..held }
 }
 
 #[cfg(test)]
@@ -183,10 +211,10 @@ mod tests {
     #[test]
     fn a_backup_is_not_restored_into_the_directory_of_a_node() {
         let temp = tempfile::tempdir().unwrap();
-        let restore = BackupRestore::open(temp.path()).unwrap();
-        let catalog = crate::formation::tests::catalog(1);
-        restore.finish(catalog, Some("a".parse().unwrap()), true, None).unwrap();
-        let error = BackupRestore::open(temp.path()).err().unwrap().to_string();
+        let options = || RestoreOptions { name: "a".parse().ok(), is_insecure: true, ..RestoreOptions::default() };
+        let restore = BackupRestore::open(temp.path(), options()).unwrap();
+        restore.finish(crate::formation::tests::catalog(1), &BackupManifest::default()).unwrap();
+        let error = BackupRestore::open(temp.path(), options()).err().unwrap().to_string();
         assert!(error.contains("restore into an empty directory"), "{error}");
     }
 }

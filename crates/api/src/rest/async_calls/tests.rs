@@ -42,6 +42,28 @@ async fn read(bench: &Bench, line: &str) -> (u16, Value) {
 }
 
 #[tokio::test]
+async fn restored_calls_are_counted_and_released_with_an_audit_line() {
+    use onrush_catalog::Catalog;
+    use onrush_kv::KeyValueStore as _;
+
+    let bench = bench();
+    deploy(&bench, "hello").await;
+    let accepted = start(&bench, "function=hello").await;
+    let location = accepted.headers()["location"].to_str().unwrap().to_owned();
+    let (writes, _) = onrush_calls::hold_calls(&bench.call_rows.state(), &Catalog::default());
+    bench.call_rows.write(&onrush_calls::calls_store(), writes).await.unwrap();
+    let _nodes = run_calls(&bench);
+
+    let one_call = (200, json!({ "calls": 1, "runs": 0, "triggers": 0, "more": false }));
+    assert_eq!(read(&bench, "GET /v1/held").await, one_call);
+    assert_eq!(read(&bench, "POST /v1/held/release").await, one_call);
+    assert_eq!(read(&bench, &format!("GET {location}/result?wait=30s")).await.0, 200);
+    assert_eq!(read(&bench, "GET /v1/held").await.1["calls"], 0);
+    let log = std::fs::read_to_string(bench.folder.path().join("audit/changes.jsonl")).unwrap();
+    assert!(log.contains("calls release"), "{log}");
+}
+
+#[tokio::test]
 async fn a_call_is_accepted_listed_and_answered() {
     let bench = bench();
     deploy(&bench, "hello").await;

@@ -85,6 +85,21 @@ impl Endpoint {
         }
     }
 
+    pub(super) const fn held_spec(self) -> EndpointSpec {
+        const HELD: ResponseBody = ResponseBody::Json("HeldWork");
+        match self {
+            Self::ReleaseHeld => EndpointSpec {
+                response: HELD,
+                errors: &[502, 503],
+                ..write("POST", "/v1/held/release", "Lets the calls, runs and triggers from a backup start")
+            },
+            _ => EndpointSpec {
+                errors: &[503],
+                ..read("/v1/held", "Counts what a restored cluster holds until it is released", HELD)
+            },
+        }
+    }
+
     pub(super) const fn queue_spec(self) -> EndpointSpec {
         const PAUSE: &str = "/v1/namespaces/{namespace}/functions/{name}/pause";
         const PAUSED: ResponseBody = ResponseBody::Json("Paused");
