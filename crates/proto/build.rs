@@ -20,6 +20,7 @@ const INTERNAL: &[&str] = &[
     "onrush/internal/v1/raft.proto",
     "onrush/internal/v1/handshake.proto",
     "onrush/internal/v1/peer.proto",
+    "onrush/internal/v1/group_snapshots.proto",
     "onrush/internal/v1/artifacts.proto",
     "onrush/internal/v1/worker.proto",
     "onrush/internal/v1/stores.proto",

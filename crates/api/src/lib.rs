@@ -21,8 +21,9 @@ pub mod testing;
 pub mod views;
 
 pub use self::{
-    api::{Api, ApiDependencies, BackupStream},
+    api::{Api, ApiDependencies},
     audit::{AuditLog, LocalChange},
     config::{AuditConfig, Config},
     error::ApiError,
+    operations::{BackupOptions, BackupSource, BackupStream},
 };

@@ -30,6 +30,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 pub use self::{
     artifact::AnnouncedArtifact,
+    backup::{BackupOptions, BackupSource, BackupStream},
     call::{CallReply, CallRequest, ResolvedVersion},
     deploy::{DeployRequest, Deployed, NotReady, Progress},
     logs::DEFAULT_TAIL,

@@ -67,7 +67,7 @@ fn only_if_absent(write: Write) -> Write {
 }
 
 /// The row that makes the leader look for a call when it is due.
-fn waiting_row(id: InvocationId, call: &CallRecord, due_ms: u64) -> Write {
+pub(crate) fn waiting_row(id: InvocationId, call: &CallRecord, due_ms: u64) -> Write {
     let order = call.order.as_ref().map(|order| order.key.clone().into());
     set(QueueName::of(call).row(due_ms, id), order.unwrap_or_default(), None)
 }

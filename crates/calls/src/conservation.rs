@@ -29,6 +29,9 @@ pub fn check_rows(state: &KeySpace) -> Result<(), String> {
     let mut totals: BTreeMap<String, i64> = BTreeMap::new();
     for (id, call) in &calls {
         *totals.entry(count_key(&call.function).to_string()).or_default() += 1;
+        if view.is_held(*id) {
+            continue;
+        }
         let runs = view.has(&running_key(*id));
         if runs != call.lease.is_some() {
             return Err(format!("call {id} has another state than its rows: {call:?}"));
@@ -53,9 +56,9 @@ pub fn check_rows(state: &KeySpace) -> Result<(), String> {
     Ok(())
 }
 
-/// The ordering keys whose first call runs, or to which a row leads.
+/// The ordering keys whose first call runs or is held, or to which a row leads.
 fn find_orders(view: CallsView<'_>, calls: &[(InvocationId, CallRecord)]) -> BTreeSet<String> {
-    let running = calls.iter().filter(|(_, call)| call.lease.is_some());
+    let running = calls.iter().filter(|(id, call)| call.lease.is_some() || view.is_held(*id));
     let running = running.filter_map(|(_, call)| Some(call.order.as_ref()?.key.clone()));
     let waiting = view.entries("w/").filter_map(|(_, entry)| String::from_utf8(entry.value.to_vec()).ok());
     running.chain(waiting).collect()

@@ -9,6 +9,7 @@
 //! [`changes`] has the rules as batches of writes, for features that change calls together with rows of their own.
 mod accept; // a request becomes a stored call
 mod attempt; // one attempt
+mod backup; // restored calls wait for their release
 mod batch_writer; // joins the writes of many clients
 mod bodies; // large bodies are objects
 mod callback; // signed requests to URLs
@@ -37,6 +38,7 @@ mod window; // how many calls of a function run at once (pure)
 
 pub use self::{
     accept::NewCall,
+    backup::{HeldWork, hold_calls},
     bodies::{BodyName, BodyPart, BodyStore},
     callback::{CallbackClient, SigningKeys},
     config::Config,
@@ -50,6 +52,6 @@ pub use self::{
     rows::calls_store,
     triggers::{
         Announcement, Event, EventFollower, EventSink, EventSource, ReadSecret, Scheduler, TriggerStatus, Webhook,
-        Webhooks, check_trigger,
+        Webhooks, check_trigger, restart_schedules,
     },
 };

@@ -27,7 +27,7 @@ pub(crate) fn follow_row(view: CallsView<'_>, row: &WaitingRow<'_>) -> Result<Op
     };
     let Some(id) = id else { return Ok(None) };
     let Some((call, revision)) = view.read::<CallRecord>(&call_key(id))? else { return Ok(None) };
-    let is_ready = call.lease.is_none() && call.due_ms <= view.now_ms;
+    let is_ready = call.lease.is_none() && call.due_ms <= view.now_ms && !view.is_held(id);
     Ok(is_ready.then_some(ReadyCall { id, call, revision }))
 }
 

@@ -38,7 +38,7 @@ pub use onrush_raft::storage::memory_disk;
 pub use onrush_raft::storage::{StorageConfig, StorageOpenError};
 
 #[cfg(feature = "rocksdb")]
-pub use self::recovery::{RecoveredNode, RecoveryError};
+pub use self::recovery::{RecoveredNode, RecoveryError, StoredCatalog};
 pub use self::{
     bootstrap::{BootstrapOptions, find_identity},
     bootstrap_error::BootstrapError,

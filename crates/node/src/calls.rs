@@ -18,7 +18,7 @@ use onrush_types::{Code, Label, SecretName, StoreName};
 use crate::{context::NodeContext, node_base::NodeBase, workflows::build_step_observer};
 
 /// The store in each namespace with the large bodies of its calls.
-const BODIES: &str = "onrush-calls";
+pub(crate) const BODIES: &str = "onrush-calls";
 
 /// The purpose of the derived keys that sign callbacks.
 const CALLBACK_KEYS: &str = "callbacks";

@@ -69,7 +69,7 @@ pub(crate) async fn build_components(
         store: consensus.clone(),
         artifacts: artifacts.clone(),
         state: data.state(&context),
-        state_backup: StateBackup::source(&data.group_host, &data.objects),
+        state_backup: StateBackup::new(&base, &context, consensus.clone(), artifacts.clone(), &data),
         control: control.clone(),
         reports: control,
         runtimes: runtimes.clone(),

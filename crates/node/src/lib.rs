@@ -44,7 +44,7 @@ pub mod recovery;
 mod running_node; // serves, and stops in order
 mod runtimes;
 pub mod settings;
-mod state_backup; // keys and objects in backups
+mod state_backup; // the files of a backup
 mod stores; // key-value stores
 mod supervisor; // owns the tasks
 pub mod telemetry;

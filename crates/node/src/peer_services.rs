@@ -8,6 +8,7 @@ use onrush_proto::{
     artifacts::ArtifactsService,
     compiled_code::{CompiledCodePeers, CompiledCodeService},
     control::ControlService,
+    group_snapshots::GroupSnapshotsService,
     stores::StoresService,
     worker::WorkerService,
 };
@@ -38,6 +39,7 @@ pub(crate) fn serve_peers(
     let artifacts = ArtifactsService::new(artifacts.clone(), cluster, me).with_objects(node.data.objects.content());
     let mut routes = Routes::new(join_service(base.introduction.clone()))
         .add_service(member_service(base.introduction.clone()))
+        .add_service(GroupSnapshotsService::server(node.data.group_host.clone(), cluster, me))
         .add_service(raft)
         .add_service(catalog)
         .add_service(artifacts.into_server())

@@ -11,6 +11,7 @@ pub mod catalog; // commands, outcomes and snapshots, in messages and on disk
 pub mod compiled_code; // compiled functions between nodes
 pub mod control; // drain, logs, audit log, keys and certificates of another node
 mod error; // error codes as gRPC statuses
+pub mod group_snapshots; // the state of a group of stores, for backups
 mod node_report; // recent calls of another node
 pub mod peers; // connections to other nodes
 mod redacted; // messages with secrets, which `Debug` does not print

@@ -37,8 +37,6 @@ use std::sync::Arc;
 use openraft::storage::{RaftLogStorage as _, RaftStateMachine as _};
 use tokio::sync::watch;
 
-#[cfg(feature = "rocksdb")]
-pub use self::rocksdb_disk::{open, reset_to_single_voter};
 pub use self::{
     config::StorageConfig,
     disk::Table,
@@ -51,6 +49,11 @@ pub(crate) use self::{
     snapshot_file::SnapshotFile,
     state_store::StateStore,
     stored_snapshot::StoredSnapshot,
+};
+#[cfg(feature = "rocksdb")]
+pub use self::{
+    rocksdb_disk::{open, reset_to_single_voter},
+    single_voter::{StoredMember, read_member},
 };
 use crate::{LogPosition, StateMachine};
 

@@ -22,10 +22,10 @@ mod replicated_store; // implements `KeyValueStore`
 pub mod simulation; // groups on simulated disks
 
 pub use self::{
-    backup::{GroupBackup, encode_backup_part},
+    backup::{GroupBackup, apply_writes, encode_backup_parts},
     config::Config,
     group_host::{GroupHost, HostContext, HostError, StoreGroup, StoredGroups, open_groups},
     local_replica::LocalReplica,
-    recovery::reset_groups,
+    recovery::{StoredReplica, install_group, read_replica},
     replicated_store::ReplicatedStore,
 };

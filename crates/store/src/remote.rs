@@ -69,7 +69,7 @@ impl GroupHost {
         Err(failure)
     }
 
-    fn remote_replicas(&self, group: GroupId) -> Vec<NodeId> {
+    pub(crate) fn remote_replicas(&self, group: GroupId) -> Vec<NodeId> {
         let view = self.context.view.borrow().clone();
         let mut nodes = replicas(&self.context.catalog.borrow(), group);
         nodes.retain(|node| *node != self.context.me);

@@ -8,6 +8,7 @@
 //! the last one. What needs time or bodies, such as a step with many calls, is left to the [`Runner`] on the leader.
 //! [`Workflows`] is for clients, on every node.
 mod accept; // the calls of a step that has several
+mod backup; // restored runs wait for their release
 mod change; // each change of a run as one batch of writes (pure)
 mod config;
 mod definitions; // workflows as clients define them
@@ -29,6 +30,7 @@ mod step_data; // what steps get and return
 mod workflows;
 
 pub use self::{
+    backup::hold_runs,
     config::Config,
     observer::StepObserver,
     rules::StepRules,

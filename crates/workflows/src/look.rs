@@ -40,6 +40,9 @@ pub(crate) fn next_action(view: &RunsView<'_>, stored: &StoredRun) -> Result<Nex
     let Some(step) = run.present_step().filter(|_| run.state == RunState::Running) else {
         return Ok(NextAction::CleanUp);
     };
+    if view.is_held(*id) {
+        return Ok(NextAction::Nothing);
+    }
     if run.expires_ms <= view.now_ms {
         let why = "the run did not end within its longest time ([tune.workflows] max-time)";
         return Ok(NextAction::Fail(StepFailure::new(CallEnd::TooOld, why)));

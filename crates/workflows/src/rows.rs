@@ -36,7 +36,7 @@ const MAX_TIME: u64 = (1 << 48) - 1;
 /// Rows that are read at once to find those that are due.
 const DUE_PAGE: usize = 16;
 
-const DUE: &str = "workflow/due/";
+pub(crate) const DUE: &str = "workflow/due/";
 pub(crate) const LIVE: &str = "workflow/live/";
 pub(crate) const ENDED: &str = "workflow/ended/";
 pub(crate) const DEFINITIONS: &str = "workflow/definition/";

@@ -3,14 +3,14 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use onrush_catalog::Catalog;
-use onrush_kv::StoreReplica;
+use onrush_kv::{KeySpace, StoreReplica};
 use onrush_types::{FunctionName, Label, Revision};
 use tokio::time::sleep;
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use tracing::warn;
 
 use super::{EventSink, EventSource};
-use crate::CallQueue;
+use crate::{CallQueue, rows::CallsView};
 
 /// How often the triggers and the lead are looked at.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -39,8 +39,8 @@ impl EventFollower {
         let mut followed: BTreeMap<TriggerVersion, AbortOnDropHandle<()>> = BTreeMap::new();
         while stop.run_until_cancelled(sleep(INTERVAL)).await.is_some() {
             let catalog = self.queue.parts.catalog.borrow().clone();
-            let wanted =
-                if self.replica.leading_state().is_some() { self.find_triggers(&catalog) } else { BTreeMap::new() };
+            let state = self.replica.leading_state();
+            let wanted = state.map(|state| self.find_triggers(&catalog, &state)).unwrap_or_default();
             followed.retain(|trigger, task| wanted.contains_key(trigger) && !task.is_finished());
             for (trigger, (source, events)) in wanted {
                 followed
@@ -51,12 +51,19 @@ impl EventFollower {
     }
 
     /// All triggers that a source provides, with the source.
-    fn find_triggers(&self, catalog: &Catalog) -> BTreeMap<TriggerVersion, (Arc<dyn EventSource>, EventSink)> {
+    fn find_triggers(
+        &self,
+        catalog: &Catalog,
+        state: &KeySpace,
+    ) -> BTreeMap<TriggerVersion, (Arc<dyn EventSource>, EventSink)> {
+        let view = CallsView { state, store: &self.queue.store, now_ms: 0 };
         let mut found = BTreeMap::new();
         for function in catalog.functions.values() {
             for (name, trigger) in &function.triggers {
                 let source = self.sources.iter().find(|source| source.provides(&trigger.spec.source));
-                let Some(source) = source else { continue };
+                let Some(source) = source.filter(|_| !view.is_trigger_held(&function.name.namespace, name)) else {
+                    continue;
+                };
                 let version = (function.name.clone(), name.clone(), trigger.changed);
                 found.insert(version, (Arc::clone(source), EventSink::new(&self.queue, function, name, trigger)));
             }

@@ -115,7 +115,7 @@ impl Scheduler {
                 }
             };
             let last_call = stored.as_ref().and_then(|state| state.last_call.parse::<InvocationId>().ok());
-            let is_running = last_call.is_some_and(|id| view.has(&call_key(id)));
+            let is_running = last_call.is_some_and(|id| view.has(&call_key(id)) && !view.is_held(id));
             match plan_firing(schedule, stored.as_ref(), view.now_ms, limits, is_running) {
                 Some(firing) => round.writes.push(PlannedWrite { schedule, firing, revision }),
                 None => {

@@ -68,7 +68,7 @@ pub fn reset_to_single_voter<S: StateMachine>(
     single_voter::reset(&disk, node, change).map_err(|fault| fault.at(dir.to_owned()))
 }
 
-fn open_disk<S: StateMachine>(dir: &Path, config: &StorageConfig) -> Result<Disk, StorageOpenError> {
+pub(super) fn open_disk<S: StateMachine>(dir: &Path, config: &StorageConfig) -> Result<Disk, StorageOpenError> {
     claim_directory::<S>(dir)?;
     let rows = match open_rows::<S>(dir, config, &database_options(config)) {
         Err(StorageOpenError::Damaged { why, .. }) => open_before_tear::<S>(dir, config, &why)?,
