@@ -1,0 +1,154 @@
+//! The data directories and backups that released builds have written, in `released/COMMIT.tar.xz`, open whole.
+//!
+//! Calls, runs and tokens in them have expired or will, so the tests check what is stored without a time limit.
+#![allow(clippy::unwrap_used, reason = "helpers of tests")]
+
+use std::path::{Path, PathBuf};
+
+use onrush_tests::{
+    Member, NodeProcess,
+    cluster::TIMEOUT,
+    private::{self, member},
+    process,
+};
+use serde_json::Value;
+use tempfile::TempDir;
+
+const EXE: &str = env!("CARGO_BIN_EXE_onrush");
+
+/// The only node of a cluster with the data of a released build.
+struct Node {
+    member: Member,
+    /// None with `--insecure`.
+    token: Option<String>,
+    root: TempDir,
+}
+
+fn text(path: &Path) -> &str {
+    path.to_str().unwrap()
+}
+
+impl Node {
+    async fn unpack(commit: &str) -> Self {
+        let root = tempfile::tempdir().unwrap();
+        let archive = format!("{}/../../tests/processes/released/{commit}.tar.xz", env!("CARGO_MANIFEST_DIR"));
+        process::run("tar".as_ref(), &["-xJf", &archive, "--no-same-owner", "-C", text(root.path())]).await.success();
+        Self { member: member(EXE, "n1", root.path()), token: None, root }
+    }
+
+    fn file(&self, name: &str) -> PathBuf {
+        self.root.path().join(name)
+    }
+
+    fn use_directory(&self, name: &str) {
+        std::fs::rename(self.file(name), self.member.dir()).unwrap();
+    }
+
+    /// Runs a command on the data directory.
+    async fn offline(&self, arguments: &[&str]) -> String {
+        process::run(EXE.as_ref(), &[arguments, &["--data-dir", text(self.member.dir())]].concat()).await.success()
+    }
+
+    async fn start(&mut self) {
+        let seeds = [self.member.peer()];
+        let is_private = self.member.dir().join("trust.json").is_file();
+        let arguments = if is_private { self.member.private(&seeds, None) } else { self.member.arguments(&seeds) };
+        self.member.process = Some(NodeProcess::start(EXE.as_ref(), &arguments, &self.member.log_path()));
+        self.member.running().ready(TIMEOUT).await;
+        if is_private {
+            self.offline(&["token", "reset"]).await;
+            self.token = Some(format!("@{}", self.member.dir().join("admin-token").display()));
+        }
+    }
+
+    async fn run(&self, arguments: &[&str]) -> String {
+        match &self.token {
+            Some(token) => private::onrush(&self.member, token, arguments).await.success(),
+            None => process::run(EXE.as_ref(), &[arguments, &["--api", &self.member.api()]].concat()).await.success(),
+        }
+    }
+
+    async fn json(&self, arguments: &[&str]) -> Value {
+        serde_json::from_str(&self.run(&[arguments, &["-o", "json"]].concat()).await).unwrap()
+    }
+
+    async fn assert_lists(&self, arguments: &[&str], expected: &[&str]) {
+        let listed = self.run(arguments).await;
+        assert!(expected.iter().all(|name| listed.contains(name)), "{arguments:?} lacks one of {expected:?}: {listed}");
+    }
+
+    async fn check_catalog_of_1c3e1bf(&self) {
+        self.assert_lists(&["list"], &["hello", "echo"]).await;
+        self.assert_lists(&["describe", "hello"], &["live"]).await;
+        self.assert_lists(&["route", "list"], &["home"]).await;
+        self.assert_lists(&["secret", "list"], &["api-key"]).await;
+        assert_eq!(self.run(&["invoke", "echo", "-d", "text"]).await, "text");
+    }
+
+    async fn check_stores_of_8bc6bc6(&self) {
+        assert_eq!(self.json(&["kv", "list", "--store", "sessions"]).await.as_array().unwrap().len(), 51);
+        assert_eq!(self.run(&["object", "get", "small.txt", "--store", "photos"]).await.len(), 6);
+        let copy = self.file("big.bin");
+        self.run(&["object", "get", "cats/big.bin", "--store", "photos", "-o", text(&copy)]).await;
+        assert_eq!(std::fs::metadata(copy).unwrap().len(), 600_000);
+        self.assert_lists(&["schedule", "list"], &["nightly"]).await;
+        self.assert_lists(&["trigger", "list"], &["pushed"]).await;
+    }
+
+    /// What the backups of 8bc6bc6 do not have.
+    async fn check_calls_of_8bc6bc6(&self) {
+        self.assert_lists(&["workflow", "list"], &["order", "signal paid"]).await;
+        assert_eq!(self.json(&["queue", "status", "later"]).await["paused"], true);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_data_directories_of_1c3e1bf_open() {
+    for directory in ["insecure", "private"] {
+        let mut node = Node::unpack("1c3e1bf").await;
+        node.use_directory(directory);
+        node.start().await;
+        node.check_catalog_of_1c3e1bf().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_of_1c3e1bf_is_restored() {
+    let mut node = Node::unpack("1c3e1bf").await;
+    let backup = node.file("private.backup");
+    let keys = node.file("private/trust.json");
+    let report = node.offline(&["restore", text(&backup), "--name", "n1", "--keys", text(&keys), "-o", "json"]).await;
+    assert_eq!(serde_json::from_str::<Value>(&report).unwrap()["lost_secrets"], serde_json::json!([]));
+    node.start().await;
+    node.check_catalog_of_1c3e1bf().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_data_directory_of_8bc6bc6_opens() {
+    let mut node = Node::unpack("8bc6bc6").await;
+    node.use_directory("private");
+    node.start().await;
+    node.check_stores_of_8bc6bc6().await;
+    node.check_calls_of_8bc6bc6().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_of_8bc6bc6_is_recovered() {
+    let mut node = Node::unpack("8bc6bc6").await;
+    node.use_directory("cluster/n1");
+    let others = ["cluster/n2", "cluster/n3"].map(|name| node.file(name));
+    node.offline(&["recover", "--from", text(&others[0]), "--from", text(&others[1]), "--yes"]).await;
+    node.start().await;
+    node.check_stores_of_8bc6bc6().await;
+    node.check_calls_of_8bc6bc6().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_of_8bc6bc6_is_restored_and_says_what_it_lacks() {
+    let mut node = Node::unpack("8bc6bc6").await;
+    let backup = node.file("cluster.backup");
+    let report = node.offline(&["restore", text(&backup), "--name", "n1", "--insecure", "-o", "json"]).await;
+    assert!(report.contains("workflows, runs, asynchronous calls"), "{report}");
+    node.start().await;
+    node.check_stores_of_8bc6bc6().await;
+}
