@@ -10,7 +10,7 @@ use tokio::{sync::watch, task::spawn_blocking};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::{
-    blob_dir::ReceivedPart,
+    blob_writer::ReceivedPart,
     pull::{RunningPull, start_pull},
     receive::disk_failed,
     store::StoreState,
@@ -19,20 +19,17 @@ use crate::{
 /// The size of the chunks.
 const CHUNK_BYTES: u64 = 256 << 10;
 
-/// The bytes of a blob in this range, which must lie within its size. Returns when the first ones have arrived.
-///
-/// The last byte of the blob is sent after the whole content was verified, so that no reader takes a damaged blob for a
-/// complete one.
+/// The bytes of a blob, which are not verified: the pull may change to another source after wrong ones. Returns when
+/// the first ones have arrived.
 pub(crate) async fn read_while_pulling(
     state: &Arc<StoreState>,
     artifact: ArtifactRef,
-    range: Range<u64>,
 ) -> Result<ByteStream, ArtifactError> {
     let RunningPull { outcome, received } = start_pull(state, artifact);
     let mut reader = ArrivingBlob {
         state: Arc::clone(state),
         artifact,
-        range,
+        range: 0..artifact.size,
         received,
         // Goes on while the client is slow.
         pull: AbortOnDropHandle::new(tokio::spawn(outcome)),
@@ -81,8 +78,8 @@ impl ArrivingBlob {
             return Some((Arc::clone(file), self.range.end));
         }
         let received = self.received.borrow();
-        let verified_later = self.artifact.size.saturating_sub(1);
-        let end = received.bytes.min(verified_later).min(self.range.end);
+        // The last byte waits for the commit, because the end of the reader cancels the pull.
+        let end = received.bytes.min(self.artifact.size.saturating_sub(1));
         // There is no file between two attempts to pull the blob.
         received.file.upgrade().filter(|_| end > self.range.start).map(|file| (file, end))
     }

@@ -1,25 +1,35 @@
 //! The directory of blobs: `ab/abcd…` for the blob with this digest, `tmp` for uploads in progress, `quarantine` for
-//! corrupt blobs. All functions that access the disk block, so they are called from blocking threads.
+//! corrupt blobs, `abcd….crc32` for checksums. All functions that access the disk block, so they are called from
+//! blocking threads.
 
 use std::{
     collections::BTreeMap,
     fs::{self, File},
-    io::{self, Read as _, Write as _},
+    io::{self, Read as _},
     path::{Path, PathBuf},
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError, RwLock, Weak,
+        Arc, Mutex, MutexGuard, PoisonError, RwLock,
         atomic::{AtomicU64, Ordering},
     },
 };
 
 use onrush_seams::{DiskReserve, DiskSpace, sync_dir};
 use onrush_types::{ArtifactRef, Digest};
-use sha2::{Digest as _, Sha256};
 use tokio::time::Instant;
-use tracing::{error, warn};
+use tracing::{debug, error, warn};
+
+use crate::checksums::{BLOCK_BYTES, BlobHasher, BlockChecksums};
 
 const TEMPORARY: &str = "tmp";
 const QUARANTINE: &str = "quarantine";
+/// Files with checksums are in the root, where builds that do not know them ignore them.
+const CHECKSUMS_SUFFIX: &str = ".crc32";
+
+/// A blob of up to this size is hashed quickly, so its checksums are not saved.
+pub(crate) const QUICKLY_HASHED_BYTES: u64 = 8 << 20;
+
+/// `EIO`: the disk cannot read a sector.
+const DEVICE_ERROR: i32 = 5;
 
 /// Reads the space of the store's disk; `None` if the system does not say.
 pub type ReadDiskSpace = Arc<dyn Fn() -> Option<DiskSpace> + Send + Sync>;
@@ -41,7 +51,7 @@ pub(crate) struct BlobDir {
     file_lock: RwLock<()>,
     /// Held while a shard is created, so that no blob is published in one that is not durable yet.
     shard_lock: Mutex<()>,
-    /// Makes the names of files in `tmp` and `quarantine` unique.
+    /// Makes the names of files in `tmp` and `quarantine` unique, and numbers published files.
     next_file_number: AtomicU64,
 }
 
@@ -53,6 +63,26 @@ pub(crate) struct BlobLimits {
     pub(crate) max_quarantine: usize,
     pub(crate) reserve: DiskReserve,
     pub(crate) read_disk_space: ReadDiskSpace,
+    /// Whether the cluster version allows files with checksums.
+    pub(crate) may_save_checksums: Box<dyn Fn() -> bool + Send + Sync>,
+}
+
+/// Why there is no space for a blob.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum SpaceShortage {
+    /// The store has reached its size limit.
+    StoreFull,
+    /// The rest of the disk is reserved for the catalog.
+    DiskFull,
+}
+
+/// The result of comparing a file with its digest.
+pub(crate) enum Verification {
+    Intact(BlobInfo),
+    /// The blob is not in the index.
+    Absent,
+    /// The file was corrupt or had disappeared, and the blob is no longer in the index.
+    Damaged,
 }
 
 #[derive(Default)]
@@ -73,13 +103,16 @@ pub struct BlobUsage {
     pub bytes: u64,
 }
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub(crate) struct BlobInfo {
     /// In bytes.
     pub(crate) size: u64,
-    /// Whether the content was compared with the digest since the process has started.
-    pub(crate) verified: bool,
+    /// When this process last compared the content with the digest.
+    pub(crate) verified_at: Option<Instant>,
+    pub(crate) checksums: Option<BlockChecksums>,
     pub(crate) last_used: Instant,
+    /// Tells the file from a later one that has replaced it; `None` if it is older than the process.
+    file_number: Option<u64>,
 }
 
 impl BlobDir {
@@ -93,11 +126,12 @@ impl BlobDir {
         fs::create_dir_all(&temporary)?;
         fs::create_dir_all(root.join(QUARANTINE))?;
         sync_dir(&root)?;
-        let index = Mutex::new(scan(&root)?);
+        let index = scan(&root)?;
+        delete_orphaned_checksums(&root, &index)?;
         Ok(Self {
             root,
             limits,
-            index,
+            index: Mutex::new(index),
             file_lock: RwLock::default(),
             shard_lock: Mutex::default(),
             next_file_number: AtomicU64::default(),
@@ -118,7 +152,18 @@ impl BlobDir {
         let mut index = self.lock_index();
         let blob = index.blobs.get_mut(&digest)?;
         blob.last_used = Instant::now();
-        Some(*blob)
+        Some(blob.clone())
+    }
+
+    /// Finds a blob without recording a use.
+    pub(crate) fn find(&self, digest: Digest) -> Option<BlobInfo> {
+        self.lock_index().blobs.get(&digest).cloned()
+    }
+
+    /// Whether a blob is in the index, and its file exists and has the right size.
+    pub(crate) fn has_file(&self, artifact: ArtifactRef) -> bool {
+        self.find(artifact.digest).is_some_and(|blob| blob.size == artifact.size)
+            && fs::metadata(self.path(artifact.digest)).is_ok_and(|file| file.len() == artifact.size)
     }
 
     pub(crate) fn usage(&self) -> BlobUsage {
@@ -127,35 +172,77 @@ impl BlobDir {
     }
 
     pub(crate) fn list(&self) -> Vec<(Digest, BlobInfo)> {
-        self.lock_index().blobs.iter().map(|(digest, blob)| (*digest, *blob)).collect()
+        self.lock_index().blobs.iter().map(|(digest, blob)| (*digest, blob.clone())).collect()
     }
 
-    pub(crate) fn create_blob(self: &Arc<Self>) -> io::Result<BlobWriter> {
+    pub(crate) fn temporary_path(&self) -> PathBuf {
         let number = self.next_file_number.fetch_add(1, Ordering::Relaxed);
-        let path = self.root.join(TEMPORARY).join(number.to_string());
-        let file = Arc::new(File::options().read(true).write(true).create_new(true).open(&path)?);
-        Ok(BlobWriter { blobs: Arc::clone(self), path, file, hasher: Sha256::new(), size: 0, is_published: false })
+        self.root.join(TEMPORARY).join(number.to_string())
     }
 
-    /// Compares a blob's content with its digest. A corrupt blob is moved to the quarantine, and the result is `None`.
-    pub(crate) fn verify(&self, digest: Digest) -> io::Result<Option<BlobInfo>> {
-        let hashed = hash_file(&self.path(digest));
-        if matches!(&hashed, Ok(actual) if *actual == digest) {
-            let mut index = self.lock_index();
-            let Some(blob) = index.blobs.get_mut(&digest) else { return Ok(None) };
-            blob.verified = true;
-            return Ok(Some(*blob));
+    fn checksums_path(&self, digest: Digest) -> PathBuf {
+        self.root.join(format!("{digest}{CHECKSUMS_SUFFIX}"))
+    }
+
+    /// The checksums of a blob, from memory or from their file.
+    pub(crate) fn load_checksums(&self, digest: Digest, blob: &BlobInfo) -> Option<BlockChecksums> {
+        if blob.checksums.is_some() || blob.size <= QUICKLY_HASHED_BYTES {
+            return blob.checksums.clone();
         }
+        let saved = BlockChecksums::decode(&fs::read(self.checksums_path(digest)).ok()?, blob.size)?;
+        Some(self.lock_index().blobs.get_mut(&digest)?.checksums.get_or_insert(saved).clone())
+    }
+
+    /// Does not sync the file: checksums that are lost or wrong are computed again.
+    fn save_checksums(&self, artifact: ArtifactRef, checksums: &BlockChecksums) {
+        if artifact.size > QUICKLY_HASHED_BYTES
+            && (self.limits.may_save_checksums)()
+            && let Err(error) = fs::write(self.checksums_path(artifact.digest), checksums.encode())
+        {
+            debug!(digest = %artifact.digest, %error, "failed to save the checksums of a blob");
+        }
+    }
+
+    /// Compares a blob's content with its digest. A corrupt blob is moved to the quarantine.
+    pub(crate) fn verify(&self, digest: Digest) -> io::Result<Verification> {
+        let Some(before) = self.find(digest) else { return Ok(Verification::Absent) };
+        let reason = match hash_file(&self.path(digest)) {
+            Ok(hasher) if hasher.artifact().digest == digest => return Ok(self.record_intact(&hasher)),
+            Ok(_) => "the digest does not match".to_owned(),
+            Err(error) if error.kind() == io::ErrorKind::NotFound || error.raw_os_error() == Some(DEVICE_ERROR) => {
+                error.to_string()
+            }
+            // Such as too many open files, which says nothing about this one.
+            Err(error) => return Err(error),
+        };
+
         let _files = self.file_lock.write().unwrap_or_else(PoisonError::into_inner);
-        // A new upload may have replaced the corrupt file since it was read.
-        if self.lock_index().blobs.get(&digest).is_none_or(|blob| blob.verified) {
-            return Ok(self.lock_index().blobs.get(&digest).copied());
+        match self.find(digest) {
+            None => Ok(Verification::Absent),
+            // A new upload has replaced the corrupt file since it was read.
+            Some(blob) if blob.file_number != before.file_number => Ok(Verification::Intact(blob)),
+            Some(_) => {
+                error!(%digest, reason, "stored copy is damaged or missing, replacing it from another node");
+                self.quarantine(digest)?;
+                self.remove_from_index(digest);
+                Ok(Verification::Damaged)
+            }
         }
-        let reason = hashed.err().map_or_else(|| "the digest does not match".to_owned(), |error| error.to_string());
-        error!(%digest, reason, "stored artifact is corrupt, moving it to the quarantine");
-        self.quarantine(digest)?;
-        self.remove_from_index(digest);
-        Ok(None)
+    }
+
+    fn record_intact(&self, hasher: &BlobHasher) -> Verification {
+        let artifact = hasher.artifact();
+        let checksums = hasher.checksums();
+        self.save_checksums(artifact, &checksums);
+
+        let mut index = self.lock_index();
+        let Some(blob) = index.blobs.get_mut(&artifact.digest) else { return Verification::Absent };
+        let indexed_size = std::mem::replace(&mut blob.size, artifact.size);
+        blob.verified_at = Some(Instant::now());
+        blob.checksums = Some(checksums);
+        let blob = blob.clone();
+        index.stored_bytes = index.stored_bytes.saturating_sub(indexed_size) + artifact.size;
+        Verification::Intact(blob)
     }
 
     /// Moves a blob's file to the quarantine, or deletes it if that is full.
@@ -176,8 +263,12 @@ impl BlobDir {
 
     fn remove_from_index(&self, digest: Digest) {
         let mut index = self.lock_index();
-        if let Some(blob) = index.blobs.remove(&digest) {
-            index.stored_bytes = index.stored_bytes.saturating_sub(blob.size);
+        let Some(blob) = index.blobs.remove(&digest) else { return };
+        index.stored_bytes = index.stored_bytes.saturating_sub(blob.size);
+        drop(index);
+        if blob.size > QUICKLY_HASHED_BYTES {
+            // The next start deletes a file that is left.
+            let _is_deleted = fs::remove_file(self.checksums_path(digest)).is_ok();
         }
     }
 
@@ -194,20 +285,29 @@ impl BlobDir {
         Ok(true)
     }
 
-    /// Whether the disk has space for this many bytes beside what the catalog needs.
-    pub(crate) fn has_disk_space(&self, bytes: u64) -> bool {
-        self.limits.reserve.allows((self.limits.read_disk_space)(), bytes)
+    /// Whether there is space for this many bytes now.
+    pub(crate) fn check_space(&self, bytes: u64) -> Result<(), SpaceShortage> {
+        self.lock_with_space(bytes).map(drop)
     }
 
-    /// Reserves space for an upload; returns whether there was enough.
-    fn try_reserve(&self, bytes: u64) -> bool {
+    /// Reserves space for a part of an upload, until [`Self::release`].
+    pub(crate) fn reserve(&self, bytes: u64) -> Result<(), SpaceShortage> {
+        self.lock_with_space(bytes)?.reserved_bytes += bytes;
+        Ok(())
+    }
+
+    pub(crate) fn release(&self, bytes: u64) {
         let mut index = self.lock_index();
-        let wanted = index.stored_bytes.saturating_add(index.reserved_bytes).saturating_add(bytes);
-        if wanted > self.limits.max_total {
-            return false;
+        index.reserved_bytes = index.reserved_bytes.saturating_sub(bytes);
+    }
+
+    fn lock_with_space(&self, bytes: u64) -> Result<MutexGuard<'_, BlobIndex>, SpaceShortage> {
+        if !self.limits.reserve.allows((self.limits.read_disk_space)(), bytes) {
+            return Err(SpaceShortage::DiskFull);
         }
-        index.reserved_bytes += bytes;
-        true
+        let index = self.lock_index();
+        let wanted = index.stored_bytes.saturating_add(index.reserved_bytes).saturating_add(bytes);
+        if wanted > self.limits.max_total { Err(SpaceShortage::StoreFull) } else { Ok(index) }
     }
 
     fn create_shard(&self, shard: &Path) -> io::Result<()> {
@@ -221,98 +321,27 @@ impl BlobDir {
     }
 
     /// Moves a complete file from `tmp` to its final place.
-    fn publish(&self, path: &Path, artifact: ArtifactRef) -> io::Result<()> {
+    pub(crate) fn publish(&self, path: &Path, artifact: ArtifactRef, checksums: BlockChecksums) -> io::Result<()> {
         let target = self.path(artifact.digest);
         let shard = target.parent().unwrap_or(&self.root);
         self.create_shard(shard)?;
         let _files = self.file_lock.read().unwrap_or_else(PoisonError::into_inner);
         fs::rename(path, &target)?;
         sync_dir(shard)?;
-        let blob = BlobInfo { size: artifact.size, verified: true, last_used: Instant::now() };
+        self.save_checksums(artifact, &checksums);
+
+        let now = Instant::now();
+        let blob = BlobInfo {
+            size: artifact.size,
+            verified_at: Some(now),
+            checksums: Some(checksums),
+            last_used: now,
+            file_number: Some(self.next_file_number.fetch_add(1, Ordering::Relaxed)),
+        };
         let mut index = self.lock_index();
         let replaced_bytes = index.blobs.insert(artifact.digest, blob).map_or(0, |replaced| replaced.size);
         index.stored_bytes = index.stored_bytes.saturating_sub(replaced_bytes) + artifact.size;
         Ok(())
-    }
-}
-
-#[derive(Debug)]
-pub(crate) enum WriteError {
-    /// The store has reached its size limit.
-    Full,
-    /// The rest of the disk is reserved for the catalog.
-    NoDiskSpace,
-    Disk(io::Error),
-}
-
-/// The part of a blob that has arrived.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct ReceivedPart {
-    /// Its file, until the blob is complete or its transfer has failed.
-    pub(crate) file: Weak<File>,
-    pub(crate) bytes: u64,
-}
-
-/// A blob that is being written. If it is dropped without [`Self::commit`], its file is deleted.
-pub(crate) struct BlobWriter {
-    blobs: Arc<BlobDir>,
-    path: PathBuf,
-    file: Arc<File>,
-    hasher: Sha256,
-    size: u64,
-    is_published: bool,
-}
-
-impl BlobWriter {
-    pub(crate) fn write(&mut self, bytes: &[u8]) -> Result<(), WriteError> {
-        let length = bytes.len() as u64;
-        if !self.blobs.has_disk_space(length) {
-            return Err(WriteError::NoDiskSpace);
-        }
-        if !self.blobs.try_reserve(length) {
-            return Err(WriteError::Full);
-        }
-        self.size += length;
-        self.hasher.update(bytes);
-        self.file.write_all(bytes).map_err(WriteError::Disk)
-    }
-
-    /// What can be read already.
-    pub(crate) fn received(&self) -> ReceivedPart {
-        ReceivedPart { file: Arc::downgrade(&self.file), bytes: self.size }
-    }
-
-    /// Digest and size of the bytes written so far.
-    pub(crate) fn artifact(&self) -> ArtifactRef {
-        ArtifactRef { digest: Digest(self.hasher.clone().finalize().into()), size: self.size }
-    }
-
-    /// Makes the blob durable and visible: syncs the file, renames it, syncs the directory.
-    pub(crate) fn commit(mut self) -> io::Result<ArtifactRef> {
-        let artifact = self.artifact();
-        self.file.sync_all()?;
-        self.blobs.publish(&self.path, artifact)?;
-        self.is_published = true;
-        Ok(artifact)
-    }
-}
-
-impl Drop for BlobWriter {
-    fn drop(&mut self) {
-        let mut index = self.blobs.lock_index();
-        index.reserved_bytes = index.reserved_bytes.saturating_sub(self.size);
-        drop(index);
-        if self.is_published {
-            return;
-        }
-        match fs::remove_file(&self.path) {
-            // The file was renamed, but its directory could not be synced.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Ok(()) => {}
-            Err(error) => {
-                warn!(path = %self.path.display(), %error, "failed to delete a temporary file; the next start will");
-            }
-        }
     }
 }
 
@@ -331,7 +360,13 @@ fn scan(root: &Path) -> io::Result<BlobIndex> {
             let metadata = entry.metadata()?;
             match digest.filter(|digest| metadata.is_file() && *digest.to_string() == *entry.file_name()) {
                 Some(digest) => {
-                    let blob = BlobInfo { size: metadata.len(), verified: false, last_used: Instant::now() };
+                    let blob = BlobInfo {
+                        size: metadata.len(),
+                        verified_at: None,
+                        checksums: None,
+                        last_used: Instant::now(),
+                        file_number: None,
+                    };
                     index.stored_bytes += blob.size;
                     index.blobs.insert(digest, blob);
                 }
@@ -342,14 +377,25 @@ fn scan(root: &Path) -> io::Result<BlobIndex> {
     Ok(index)
 }
 
-fn hash_file(path: &Path) -> io::Result<Digest> {
+fn delete_orphaned_checksums(root: &Path, index: &BlobIndex) -> io::Result<()> {
+    for entry in fs::read_dir(root)? {
+        let entry = entry?;
+        let digest = entry.file_name().to_str().and_then(|name| name.strip_suffix(CHECKSUMS_SUFFIX)?.parse().ok());
+        if digest.is_some_and(|digest: Digest| !index.blobs.contains_key(&digest)) {
+            fs::remove_file(entry.path())?;
+        }
+    }
+    Ok(())
+}
+
+fn hash_file(path: &Path) -> io::Result<BlobHasher> {
     let mut file = File::open(path)?;
-    let mut hasher = Sha256::new();
-    let mut buffer = vec![0; 256 << 10];
+    let mut hasher = BlobHasher::default();
+    let mut buffer = vec![0; BLOCK_BYTES];
     loop {
         let length = file.read(&mut buffer)?;
         if length == 0 {
-            return Ok(Digest(hasher.finalize().into()));
+            return Ok(hasher);
         }
         hasher.update(&buffer[..length]);
     }

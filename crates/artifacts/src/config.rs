@@ -26,7 +26,7 @@ pub struct Config {
     /// Concurrent reads of local copies, for peers that pull and for copies to peers; further ones are refused.
     /// Default `32`.
     pub max_reads: usize,
-    /// Chunk size when a local copy is read. Default `256KiB`.
+    /// Chunk size when a local copy is read, rounded up to a multiple of 256 KiB. Default `256KiB`.
     pub chunk: ByteSize,
     /// How long a sender may send nothing. Default `15s`.
     #[serde(with = "humantime_serde")]
@@ -36,17 +36,22 @@ pub struct Config {
     pub pull_timeout: Duration,
     /// Maximum number of peers that may fail during a pull. Default `8`.
     pub pull_attempts: usize,
-    /// Nodes that should hold a copy of an artifact, if there are enough nodes. Default `3`.
+    /// Nodes that should hold a copy of an artifact, if there are enough nodes. All voters do. Default `3`.
     pub copies: usize,
     /// Whether this node pulls the newest version of every function before it is called. Default `false`.
     pub prefetch: bool,
-    /// How often missing copies are repaired. After a change of the catalog it takes at most `repair-pause`. Default
-    /// `30s`.
+    /// How often missing copies are repaired. After a change of the catalog or the members it takes at most
+    /// `repair-pause`. Default `30s`.
     #[serde(with = "humantime_serde")]
     pub repair_interval: Duration,
     /// Minimum time between two repairs. Default `1s`.
     #[serde(with = "humantime_serde")]
     pub repair_pause: Duration,
+    /// How long a node may be dead before other nodes replace its copies. Default `5m`.
+    #[serde(with = "humantime_serde")]
+    pub replace_after: Duration,
+    /// Bytes per second that are read to find damaged copies; 0 turns that off. Default `256KiB`.
+    pub scrub_rate: ByteSize,
     /// How long a blob without references is kept after its last use. Default `1h`.
     #[serde(with = "humantime_serde")]
     pub collect_after: Duration,
@@ -72,6 +77,8 @@ impl Default for Config {
             prefetch: false,
             repair_interval: Duration::from_secs(30),
             repair_pause: Duration::from_secs(1),
+            replace_after: Duration::from_secs(5 * 60),
+            scrub_rate: ByteSize::kib(256),
             collect_after: Duration::from_secs(60 * 60),
             quarantine: 8,
         }

@@ -26,11 +26,21 @@ impl StoreContent {
         }
     }
 
+    /// The value of the label `content` in metrics and logs.
+    pub(crate) const fn label(self) -> &'static str {
+        match self {
+            Self::Code => "code",
+            Self::Objects => "objects",
+        }
+    }
+
     /// How users free space.
     pub(crate) const fn advice(self) -> &'static str {
         match self {
-            Self::Code => "remove functions",
-            Self::Objects => "delete objects",
+            Self::Code => "remove functions that are not needed; their space returns after artifacts.collect-after",
+            Self::Objects => {
+                "delete objects that are not needed; their space returns within minutes, later for large ones"
+            }
         }
     }
 }

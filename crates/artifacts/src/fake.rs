@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    ops::Range,
     path::PathBuf,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
@@ -9,10 +10,21 @@ use std::{
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures::{StreamExt as _, TryStreamExt as _, stream};
-use onrush_catalog::{ArtifactError, ArtifactPeers, ArtifactStore, ByteStream};
-use onrush_types::{ArtifactRef, Digest, NodeId};
+use futures::{
+    FutureExt as _, StreamExt as _, TryStreamExt as _,
+    future::{BoxFuture, ready},
+    stream::{self, BoxStream},
+};
+use onrush_catalog::{
+    ArtifactError, ArtifactPeers, ArtifactStore, ByteStream, Catalog, ClusterIdentity, Inventory, InventoryRequest,
+    NodeRecord,
+};
+use onrush_types::{
+    ArtifactRef, ClusterId, ClusterVersion, ClusterVersionRange, Digest, Label, NodeAddresses, NodeId, NodeInfo, Roles,
+};
 use sha2::{Digest as _, Sha256};
+
+use crate::{BlobReference, BlobReferences, ReferenceStream, RefreshCatalog};
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
@@ -27,6 +39,91 @@ pub fn artifact_of(bytes: &[u8]) -> ArtifactRef {
 pub fn stream_of(bytes: &[u8]) -> ByteStream {
     let chunks: Vec<_> = bytes.chunks(64 << 10).map(|chunk| Ok(Bytes::copy_from_slice(chunk))).collect();
     stream::iter(chunks).boxed()
+}
+
+#[expect(clippy::expect_used, reason = "the name is valid for every id")]
+fn node_name(id: u64) -> Label {
+    format!("node-{id}").parse().expect("a valid name")
+}
+
+/// What gossip says about a node that serves.
+pub fn node_info(id: u64) -> NodeInfo {
+    let address = ([127, 0, 0, 1], 1).into();
+    NodeInfo {
+        id: NodeId(id),
+        name: node_name(id),
+        addresses: NodeAddresses { gateway: address, api: address, peer: address },
+        roles: Roles::default(),
+        slots: 1,
+        speed: 100,
+        zone: None,
+        generation: 1,
+        draining: false,
+        ready: true,
+        alive: true,
+        version: String::new(),
+        levels: ClusterVersionRange::SUPPORTED,
+        lacks: Vec::new(),
+    }
+}
+
+/// The catalog of a new cluster with these members and up to three voters.
+pub fn catalog_of(members: &[u64]) -> Catalog {
+    let record = |id| NodeRecord {
+        id: NodeId(id),
+        name: node_name(id),
+        peer: String::new(),
+        roles: Roles::default(),
+        cordoned: false,
+    };
+    let nodes = members.iter().map(|id| (NodeId(*id), Arc::new(record(*id)))).collect();
+    let cluster = ClusterIdentity { id: ClusterId::new(), voters: 3, level: Some(ClusterVersion::NEWEST), held: false };
+    Catalog { cluster: Some(cluster), nodes, ..Catalog::default() }
+}
+
+/// For a catalog that is never behind.
+pub fn always_fresh() -> RefreshCatalog {
+    Arc::new(|| ready(Ok(())).boxed())
+}
+
+/// References that a test sets. Until then, their list breaks off.
+#[derive(Default)]
+pub struct FakeReferences(Mutex<Option<Vec<ArtifactRef>>>);
+
+impl FakeReferences {
+    /// Replaces the blobs in use.
+    pub fn set(&self, blobs: &[ArtifactRef]) {
+        *lock(&self.0) = Some(blobs.to_vec());
+    }
+
+    /// Adds a blob in use.
+    pub fn add(&self, blob: ArtifactRef) {
+        lock(&self.0).get_or_insert_default().push(blob);
+    }
+
+    /// Makes the list break off.
+    pub fn fail(&self) {
+        *lock(&self.0) = None;
+    }
+}
+
+impl BlobReferences for FakeReferences {
+    fn list(&self) -> ReferenceStream {
+        let Some(blobs) = lock(&self.0).clone() else {
+            return stream::iter([Ok(vec![]), Err(ArtifactError::Unavailable("no quorum".to_owned()))]).boxed();
+        };
+        let references: Vec<_> =
+            blobs.into_iter().map(|artifact| BlobReference { artifact, is_newest: false }).collect();
+        stream::iter(references).chunks(7).map(Ok).boxed()
+    }
+
+    fn find_names(&self, digests: BTreeSet<Digest>) -> BoxFuture<'static, Result<Vec<String>, ArtifactError>> {
+        ready(Ok(digests.iter().map(Digest::to_string).collect())).boxed()
+    }
+
+    fn changes(&self) -> BoxStream<'static, ()> {
+        stream::pending().boxed()
+    }
 }
 
 /// A store in memory. [`ArtifactStore::open`] writes the blob to a file in `dir`.
@@ -125,6 +222,8 @@ impl ArtifactStore for FakeArtifacts {
 pub struct FakePeers {
     stores: Mutex<BTreeMap<NodeId, Arc<dyn ArtifactStore>>>,
     down: Mutex<BTreeSet<NodeId>>,
+    old_builds: Mutex<BTreeSet<NodeId>>,
+    range_bytes: Mutex<u64>,
     pulls: Mutex<Vec<NodeId>>,
     pushes: Mutex<Vec<NodeId>>,
     size_requests: Mutex<Vec<NodeId>>,
@@ -149,6 +248,16 @@ impl FakePeers {
         } else {
             nodes.remove(&NodeId(node))
         };
+    }
+
+    /// Makes a node respond as a build without ranges and inventories.
+    pub fn set_old_build(&self, node: u64) {
+        lock(&self.old_builds).insert(NodeId(node));
+    }
+
+    /// The size of all ranges that were pulled.
+    pub fn range_bytes(&self) -> u64 {
+        *lock(&self.range_bytes)
     }
 
     /// The nodes that artifacts were pulled from, in order.
@@ -191,5 +300,28 @@ impl ArtifactPeers for FakePeers {
         let store = self.store_of(node)?;
         lock(&self.pulls).push(node);
         store.read(digest).await
+    }
+
+    async fn pull_range(
+        &self,
+        node: NodeId,
+        artifact: ArtifactRef,
+        range: Range<u64>,
+    ) -> Result<Option<Bytes>, ArtifactError> {
+        let store = self.store_of(node)?;
+        if lock(&self.old_builds).contains(&node) {
+            return Ok(None);
+        }
+        let bytes = store.read_range(artifact, range).await?;
+        *lock(&self.range_bytes) += bytes.len() as u64;
+        Ok(Some(bytes))
+    }
+
+    async fn inventory_of(&self, node: NodeId, request: InventoryRequest) -> Result<Option<Inventory>, ArtifactError> {
+        let store = self.store_of(node)?;
+        if lock(&self.old_builds).contains(&node) {
+            return Ok(None);
+        }
+        store.inventory(request).await.map(Some)
     }
 }

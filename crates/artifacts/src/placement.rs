@@ -1,47 +1,85 @@
-//! Placement of blobs on nodes by rendezvous hashing: which ones this node should hold, and which ones it may delete.
-
-use std::collections::BTreeSet;
+//! Placement of blobs on the members of the cluster, by rendezvous hashing.
 
 use onrush_catalog::Catalog;
-use onrush_types::{ClusterView, Digest, NodeId, mix_bits};
-use tokio::time::Instant;
+use onrush_types::{ClusterVersion, Digest, NodeId, mix_bits};
 
-use crate::{BlobReference, blob_dir::BlobInfo};
+use crate::{StoreContent, members::Member};
 
-/// The nodes that may hold blobs, and how many of them should hold each one.
-#[derive(Debug)]
+/// The members, and how many of them should hold each blob.
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Placement {
-    me: NodeId,
-    /// The nodes that are alive. The flag is `true` for a node that stays.
-    nodes: Vec<(NodeId, bool)>,
-    copies: usize,
-    /// Whether this node also holds the newest version of every function.
-    prefetch: bool,
+    pub(crate) members: Vec<Member>,
+    /// The number of copies before an upload is acknowledged: as many as a majority has voters.
+    pub(crate) quorum: usize,
+    /// A blob with fewer copies is reported.
+    pub(crate) min_copies: usize,
+    /// The number of holders of each blob.
+    pub(crate) copies: usize,
+    /// Whether all voters are holders. They are for code, so that a cluster can be recovered from any one of them.
+    ranks_voters_first: bool,
+    /// Whether an upload must reach a majority of the voters. Builds before cluster version 8 rely on that.
+    pub(crate) uploads_to_voters: bool,
 }
 
 impl Placement {
-    pub(crate) fn new(catalog: &Catalog, view: &ClusterView, copies: usize, prefetch: bool) -> Self {
-        let is_schedulable = |id| catalog.nodes.get(&id).is_none_or(|node| !node.cordoned);
-        let nodes = view.alive().map(|node| (node.id, is_schedulable(node.id) && !node.draining)).collect();
-        Self { me: view.me, nodes, copies, prefetch }
+    pub(crate) fn new(members: Vec<Member>, catalog: &Catalog, content: StoreContent, copies: usize) -> Self {
+        // During a change of the voters, the old and the new ones vote.
+        let max_voters = catalog.cluster.as_ref().map_or(usize::MAX, |cluster| cluster.voters.into());
+        let voters = members.iter().filter(|member| member.is_voter).count().min(max_voters);
+        let quorum = voters / 2 + 1;
+        let min_copies = copies.max(quorum).min(members.len());
+        let is_code = content == StoreContent::Code;
+        Self {
+            members,
+            quorum,
+            min_copies,
+            copies: if is_code { min_copies.max(voters) } else { min_copies },
+            ranks_voters_first: is_code,
+            uploads_to_voters: is_code || catalog.level() < ClusterVersion::ONE_MEMBERSHIP,
+        }
     }
 
-    /// The nodes that should hold a blob.
-    pub(crate) fn holders(&self, digest: Digest) -> impl Iterator<Item = NodeId> {
-        rank_nodes(digest, &self.nodes).take(self.copies)
+    pub(crate) fn member(&self, id: NodeId) -> Option<&Member> {
+        self.members.iter().find(|member| member.id == id)
     }
 
-    /// Whether this node should hold a blob.
-    pub(crate) fn is_local(&self, blob: &BlobReference) -> bool {
-        (self.prefetch && blob.is_newest) || self.holders(blob.artifact.digest).any(|holder| holder == self.me)
+    /// All members, in the order in which they should hold a blob.
+    pub(crate) fn rank(&self, digest: Digest) -> Vec<&Member> {
+        let mut ranking: Vec<_> = self.members.iter().collect();
+        ranking.sort_by_cached_key(|member| {
+            (member.status, self.ranks_voters_first && !member.is_voter, rendezvous_weight(digest, &[member.id]))
+        });
+        ranking
     }
-}
 
-/// Nodes by their rendezvous weight for a blob, with leaving nodes last. The flag is `true` for a node that stays.
-fn rank_nodes(digest: Digest, nodes: &[(NodeId, bool)]) -> impl Iterator<Item = NodeId> {
-    let mut order: Vec<_> = nodes.iter().map(|(id, stays)| (!stays, rendezvous_weight(digest, &[*id]), *id)).collect();
-    order.sort_unstable();
-    order.into_iter().map(|(_, _, id)| id)
+    /// The members that should hold a blob.
+    pub(crate) fn holders(&self, digest: Digest) -> impl Iterator<Item = &Member> {
+        self.rank(digest).into_iter().take(self.copies)
+    }
+
+    pub(crate) fn is_holder(&self, node: NodeId, digest: Digest) -> bool {
+        self.holders(digest).any(|holder| holder.id == node)
+    }
+
+    /// Whether each blob has the same holders in both placements.
+    pub(crate) fn has_same_holders(&self, other: &Self) -> bool {
+        let rank_key = |member: &Member| (member.id, member.status, self.ranks_voters_first && member.is_voter);
+        self.copies == other.copies && self.members.iter().map(rank_key).eq(other.members.iter().map(rank_key))
+    }
+
+    /// The members that `me` asks for a blob, in this order:
+    ///
+    /// 1. the holders, in an order that differs from node to node to spread the load,
+    /// 2. all other members that are alive,
+    /// 3. those that gossip does not report as alive: it may be wrong, and it knows no nodes yet right after the start.
+    pub(crate) fn rank_sources(&self, digest: Digest, me: NodeId) -> Vec<NodeId> {
+        let mut ranking = self.rank(digest);
+        if let Some(holders) = ranking.get_mut(..self.copies) {
+            holders.sort_by_key(|holder| rendezvous_weight(digest, &[me, holder.id]));
+        }
+        ranking.sort_by_key(|member| !member.is_alive);
+        ranking.into_iter().map(|member| member.id).filter(|id| *id != me).collect()
+    }
 }
 
 /// The same on every node, whatever Rust release has compiled it: a number of the generator SplitMix64, whose seed is
@@ -60,97 +98,54 @@ fn splitmix64(seed: u64, position: u64) -> u64 {
     mix_bits(seed.wrapping_add(position.wrapping_mul(0x9e37_79b9_7f4a_7c15)))
 }
 
-/// The nodes to pull a blob from, in this order:
-///
-/// 1. those that should hold it, in an order that differs from node to node to spread the load,
-/// 2. the voters,
-/// 3. all other nodes that are alive,
-/// 4. voters that gossip does not report as alive: it may be wrong, and it knows no nodes yet right after the start.
-pub(crate) fn rank_sources(
-    digest: Digest,
-    view: &ClusterView,
-    voters: &BTreeSet<NodeId>,
-    copies: usize,
-) -> Vec<NodeId> {
-    let nodes: Vec<_> = view.alive().map(|node| (node.id, !node.draining)).collect();
-    let ranking: Vec<_> = rank_nodes(digest, &nodes).collect();
-    let mut order: Vec<_> = ranking
-        .iter()
-        .enumerate()
-        .filter(|(_, id)| **id != view.me)
-        .map(|(rank, id)| {
-            let class = if rank < copies { 0 } else { 2 - u8::from(voters.contains(id)) };
-            (class, rendezvous_weight(digest, &[view.me, *id]), *id)
-        })
-        .collect();
-    order.sort_unstable();
-    let presumed_dead = voters.iter().copied().filter(|id| *id != view.me && !view.is_alive(*id));
-    order.into_iter().map(|(_, _, id)| id).chain(presumed_dead).collect()
-}
-
-/// The blobs that were not used after `since`. Those without references may be deleted.
-pub(crate) fn find_idle(held: &[(Digest, BlobInfo)], since: Instant) -> BTreeSet<Digest> {
-    held.iter().filter(|(_, blob)| blob.last_used <= since).map(|(digest, _)| *digest).collect()
-}
-
-/// Whether this node's catalog is recent enough to delete blobs without references: the node belongs to a cluster and
-/// sees a majority of its voters.
-pub(crate) fn may_collect_garbage(catalog: &Catalog, view: &ClusterView, voters: &BTreeSet<NodeId>) -> bool {
-    let alive = voters.iter().filter(|id| view.is_alive(**id)).count();
-    catalog.cluster.is_some() && alive > voters.len() / 2
-}
-
 #[cfg(test)]
 mod tests {
-    use std::{collections::BTreeMap, sync::Arc, time::Duration};
+    use std::collections::{BTreeMap, BTreeSet};
 
-    use onrush_types::{NodeAddresses, NodeInfo};
     use proptest::prelude::*;
 
     use super::*;
+    use crate::{fake::catalog_of, members::MemberStatus};
 
-    fn view(me: u64, nodes: &[(u64, bool, bool)]) -> ClusterView {
-        let address = ([127, 0, 0, 1], 1).into();
-        let info = |(id, alive, draining): &(u64, bool, bool)| NodeInfo {
-            id: NodeId(*id),
-            name: "a".parse().unwrap(),
-            addresses: NodeAddresses { gateway: address, api: address, peer: address },
-            roles: Default::default(),
-            slots: 1,
-            speed: 100,
-            zone: None,
-            generation: 1,
-            draining: *draining,
-            ready: true,
-            alive: *alive,
-            version: String::new(),
-            levels: onrush_types::ClusterVersionRange::SUPPORTED,
-            lacks: Vec::new(),
-        };
-        let nodes = nodes.iter().map(|node| (NodeId(node.0), Arc::new(info(node)))).collect();
-        ClusterView { me: NodeId(me), nodes }
+    /// Nodes 1 to 3 vote.
+    fn members(count: u64) -> Vec<Member> {
+        let status = MemberStatus::Active;
+        let member = |id| Member { id: NodeId(id), status, is_voter: id <= 3, is_alive: true, is_stopping: false };
+        (1..=count).map(member).collect()
     }
 
-    fn holders(digest: Digest, nodes: &[(NodeId, bool)]) -> BTreeSet<NodeId> {
-        rank_nodes(digest, nodes).take(3).collect()
+    fn place_objects(members: Vec<Member>) -> Placement {
+        Placement::new(members, &catalog_of(&[]), StoreContent::Objects, 3)
+    }
+
+    fn holders(placement: &Placement, digest: [u8; 32]) -> BTreeSet<NodeId> {
+        placement.holders(Digest(digest)).map(|holder| holder.id).collect()
     }
 
     proptest! {
         #[test]
         fn losing_a_node_moves_only_its_own_blobs(digest: [u8; 32], count in 4_u64..40, gone: prop::sample::Index) {
-            let nodes: Vec<_> = (1..=count).map(|id| (NodeId(id), true)).collect();
-            let before = holders(Digest(digest), &nodes);
-            let gone = nodes[gone.index(nodes.len())].0;
-            let rest: Vec<_> = nodes.iter().copied().filter(|(id, _)| *id != gone).collect();
-            let after = holders(Digest(digest), &rest);
+            let mut members = members(count);
+            let before = holders(&place_objects(members.clone()), digest);
+            let gone = members.remove(gone.index(members.len())).id;
+            let after = holders(&place_objects(members), digest);
             prop_assert_eq!(after.len(), 3);
             prop_assert!(before.iter().filter(|id| **id != gone).all(|id| after.contains(id)));
         }
 
         #[test]
-        fn a_leaving_node_gets_no_blobs_while_there_are_others(digest: [u8; 32], drained in 1_u64..6) {
-            let nodes: Vec<_> = (1..=5).map(|id| (NodeId(id), id != drained)).collect();
-            prop_assert!(!holders(Digest(digest), &nodes).contains(&NodeId(drained)));
+        fn a_drained_node_gets_no_blobs_while_there_are_others(digest: [u8; 32], drained in 0_usize..5) {
+            let mut members = members(5);
+            members[drained].status = MemberStatus::Drained;
+            let drained = members[drained].id;
+            prop_assert!(!place_objects(members).is_holder(drained, Digest(digest)));
+        }
+
+        #[test]
+        fn code_is_on_all_voters(digest: [u8; 32], copies in 1_usize..6) {
+            let holders = holders(&Placement::new(members(9), &catalog_of(&[]), StoreContent::Code, copies), digest);
+            prop_assert_eq!(holders.len(), copies.max(3));
+            prop_assert!(holders.is_superset(&[1, 2, 3].map(NodeId).into()));
         }
     }
 
@@ -165,62 +160,25 @@ mod tests {
 
     #[test]
     fn blobs_are_spread_evenly() {
-        let nodes: Vec<_> = (1..=10).map(|id| (NodeId(id), true)).collect();
+        let placement = place_objects(members(10));
         let mut shares = BTreeMap::<_, u32>::new();
         for seed in 0..1_000_u32 {
             let mut digest = [0; 32];
             digest[..4].copy_from_slice(&seed.to_le_bytes());
-            holders(Digest(digest), &nodes).into_iter().for_each(|id| *shares.entry(id).or_default() += 1);
+            holders(&placement, digest).into_iter().for_each(|id| *shares.entry(id).or_default() += 1);
         }
         assert!(shares.len() == 10 && shares.values().all(|share| (220..380).contains(share)), "{shares:?}");
     }
 
     #[test]
-    fn sources_begin_with_the_nodes_that_should_hold_the_blob() {
-        let nodes: Vec<_> = (1..=9).map(|id| (id, id != 4, false)).collect();
-        let view = view(1, &nodes);
-        let voters = BTreeSet::from([NodeId(8), NodeId(4)]);
-        let digest = Digest([9; 32]);
-        let order = rank_sources(digest, &view, &voters, 3);
-        assert_eq!(order.len(), 8);
-        assert!(!order.contains(&NodeId(1)));
-        assert_eq!(order.last(), Some(&NodeId(4)), "a voter that gossip reports as dead comes last");
-        let alive: Vec<_> = view.alive().map(|node| (node.id, true)).collect();
-        let expected_holders: BTreeSet<_> = holders(digest, &alive).into_iter().filter(|id| *id != NodeId(1)).collect();
-        assert_eq!(order[..expected_holders.len()].iter().copied().collect::<BTreeSet<_>>(), expected_holders);
-        assert!(order.iter().position(|id| *id == NodeId(8)).unwrap() <= expected_holders.len());
-    }
-
-    #[test]
-    fn without_gossip_the_sources_are_the_voters() {
-        let voters = BTreeSet::from([NodeId(1), NodeId(2), NodeId(3)]);
-        let alone = ClusterView::empty(NodeId(2));
-        assert_eq!(rank_sources(Digest([1; 32]), &alone, &voters, 3), [NodeId(1), NodeId(3)]);
-    }
-
-    #[tokio::test]
-    async fn a_blob_is_idle_if_it_was_not_used_since() {
-        let now = Instant::now() + Duration::from_secs(10);
-        let blob = |age| BlobInfo { size: 1, verified: true, last_used: now - Duration::from_secs(age) };
-        let held = [(Digest([1; 32]), blob(9)), (Digest([2; 32]), blob(4)), (Digest([3; 32]), blob(5))];
-        let idle = find_idle(&held, now - Duration::from_secs(5));
-        assert_eq!(idle, BTreeSet::from([Digest([1; 32]), Digest([3; 32])]));
-    }
-
-    #[test]
-    fn garbage_is_collected_only_with_a_majority_of_the_voters_alive() {
-        let mut catalog = Catalog::default();
-        let view = view(1, &[(1, true, false), (2, true, false), (3, false, false)]);
-        let voters = [1, 2, 3].map(NodeId).into();
-        assert!(!may_collect_garbage(&catalog, &view, &voters));
-        catalog.cluster = Some(onrush_catalog::ClusterIdentity {
-            id: onrush_types::ClusterId::new(),
-            voters: 3,
-            level: None,
-            held: false,
-        });
-        assert!(may_collect_garbage(&catalog, &view, &voters));
-        assert!(!may_collect_garbage(&catalog, &view, &[1, 3].map(NodeId).into()));
-        assert!(!may_collect_garbage(&catalog, &view, &BTreeSet::new()));
+    fn sources_begin_with_the_holders_and_end_with_dead_members() {
+        let mut members = members(9);
+        members[3].is_alive = false;
+        let placement = place_objects(members);
+        let order = placement.rank_sources(Digest([9; 32]), NodeId(1));
+        assert_eq!((order.len(), order.last()), (8, Some(&NodeId(4))));
+        let mut expected = holders(&placement, [9; 32]);
+        expected.retain(|id| ![1, 4].contains(&id.0));
+        assert_eq!(order[..expected.len()].iter().copied().collect::<BTreeSet<_>>(), expected);
     }
 }

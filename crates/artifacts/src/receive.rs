@@ -12,19 +12,21 @@ use tokio::{sync::watch, task::spawn_blocking};
 
 use crate::{
     StoreContent,
-    blob_dir::{BlobDir, BlobWriter, ReceivedPart, WriteError},
+    blob_dir::{BlobDir, SpaceShortage},
+    blob_writer::{BlobWriter, ReceivedPart, WriteError, total_length},
+    store::StoreState,
 };
 
 /// Chunks are written together once they have this size. An upload has up to two such batches in memory.
 const BATCH_BYTES: usize = 256 << 10;
 
 #[derive(Clone, Copy)]
-pub(crate) struct StreamLimits {
-    pub(crate) max_bytes: u64,
+struct StreamLimits {
+    max_bytes: u64,
     /// Longest time between two chunks.
-    pub(crate) idle_timeout: Duration,
+    idle_timeout: Duration,
     /// For messages.
-    pub(crate) content: StoreContent,
+    content: StoreContent,
 }
 
 /// A blob that is on this node's disk, synced.
@@ -37,44 +39,62 @@ pub(crate) struct ReceivedBlob {
 /// Writes a stream to a blob. On any error, or if the content differs from `expected`, nothing is stored. `progress`
 /// learns what has arrived.
 pub(crate) async fn receive_blob(
-    blobs: &Arc<BlobDir>,
+    state: &StoreState,
     bytes: ByteStream,
     expected: Option<ArtifactRef>,
-    limits: StreamLimits,
     progress: &watch::Sender<ReceivedPart>,
 ) -> Result<ReceivedBlob, ArtifactError> {
-    if let Some(wanted) = expected
-        && wanted.size > limits.max_bytes
-    {
+    let StoreState { config, content, .. } = state;
+    let limits = StreamLimits { max_bytes: config.max_artifact.0, idle_timeout: config.idle, content: *content };
+    let announced = expected.map_or(0, |artifact| artifact.size);
+    if announced > limits.max_bytes {
         return Err(too_large(limits));
     }
-    let blobs = Arc::clone(blobs);
-    let needed = expected.map_or(0, |artifact| artifact.size);
+    // A blob that is announced as large is refused before its first byte if there is no space for it.
+    if announced > BATCH_BYTES as u64 {
+        ensure_space(state, announced).await?;
+    }
+
     let mut stream = IncomingBlob { bytes, received: 0, has_ended: false, expected, limits };
-    // A blob that is announced as large is refused before its first byte if the disk has no space for it.
-    let is_large = needed > BATCH_BYTES as u64;
-    let mut batch = if is_large { Vec::new() } else { stream.read_batch().await? };
+    let mut batch = stream.read_batch().await?;
     if stream.has_ended {
-        return access_disk(move || store_small(&blobs, &batch, expected, limits.content)).await;
+        return receive_small(state, &batch, expected).await;
     }
-    let mut writer = access_disk(move || create_writer(&blobs, needed, limits.content)).await?;
-    if is_large {
-        batch = stream.read_batch().await?;
-    }
+
+    let blobs = Arc::clone(&state.blobs);
+    let mut writer = access_disk(move || BlobWriter::create(blobs)).await?.map_err(|error| disk_failed(&error))?;
     while !batch.is_empty() {
-        let written = access_disk(move || write_batch(writer, &batch, limits.content));
-        (writer, batch) = tokio::try_join!(written, stream.read_batch())?;
+        (writer, batch) = tokio::try_join!(write_batch(state, writer, batch), stream.read_batch())?;
         progress.send_replace(writer.received());
     }
-    let artifact = access_disk(move || commit_expected(writer, expected)).await?;
+    let artifact = access_disk(move || commit_expected(writer, expected)).await??;
     Ok(ReceivedBlob { artifact, new_content: None })
 }
 
-async fn access_disk<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, ArtifactError> + Send + 'static,
+/// Runs blocking work on a blocking thread.
+pub(crate) async fn access_disk<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, ArtifactError> {
     let done = spawn_blocking(work).await;
-    done.unwrap_or_else(|error| Err(ArtifactError::Internal(format!("the writer panicked: {error}"))))
+    done.map_err(|error| ArtifactError::Internal(format!("a task of the store has failed: {error}")))
+}
+
+/// Returns when there is space for this many bytes, after evicting cached copies if necessary.
+async fn ensure_space(state: &StoreState, bytes: u64) -> Result<(), ArtifactError> {
+    let blobs = Arc::clone(&state.blobs);
+    match access_disk(move || blobs.check_space(bytes)).await? {
+        Ok(()) => Ok(()),
+        Err(shortage) => handle_write_error(state, WriteError::NoSpace(shortage), bytes).await,
+    }
+}
+
+/// `Ok` if space was freed, so that the write of this many bytes can be repeated.
+async fn handle_write_error(state: &StoreState, error: WriteError, bytes: u64) -> Result<(), ArtifactError> {
+    match error {
+        WriteError::Disk(error) => Err(disk_failed(&error)),
+        WriteError::NoSpace(_) if state.free_space(bytes).await => Ok(()),
+        WriteError::NoSpace(shortage) => Err(no_space(state.content, shortage)),
+    }
 }
 
 /// A stream that is checked while it arrives.
@@ -127,39 +147,50 @@ impl IncomingBlob {
 }
 
 /// Stores a blob of which `batch` has all chunks.
-fn store_small(
-    blobs: &Arc<BlobDir>,
+async fn receive_small(
+    state: &StoreState,
     batch: &[Bytes],
     expected: Option<ArtifactRef>,
-    content: StoreContent,
 ) -> Result<ReceivedBlob, ArtifactError> {
     let bytes = match batch {
         [chunk] => chunk.clone(),
         chunks => Bytes::from(chunks.concat::<u8>()),
     };
-    let writer = create_writer(blobs, bytes.len() as u64, content)?;
-    let writer = write_batch(writer, std::slice::from_ref(&bytes), content)?;
-    let is_new = blobs.touch(writer.artifact().digest).is_none();
-    let artifact = commit_expected(writer, expected)?;
-    Ok(ReceivedBlob { artifact, new_content: is_new.then_some(bytes) })
+    loop {
+        let blobs = Arc::clone(&state.blobs);
+        let content = bytes.clone();
+        match access_disk(move || store_small(&blobs, content, expected)).await? {
+            Ok(outcome) => return outcome,
+            Err(error) => handle_write_error(state, error, bytes.len() as u64).await?,
+        }
+    }
 }
 
-fn create_writer(blobs: &Arc<BlobDir>, needed: u64, content: StoreContent) -> Result<BlobWriter, ArtifactError> {
-    if !blobs.has_disk_space(needed) {
-        return Err(no_disk_space(content));
-    }
-    blobs.create_blob().map_err(|error| disk_failed(&error))
+/// The inner error is that of the commit.
+fn store_small(
+    blobs: &Arc<BlobDir>,
+    bytes: Bytes,
+    expected: Option<ArtifactRef>,
+) -> Result<Result<ReceivedBlob, ArtifactError>, WriteError> {
+    let mut writer = BlobWriter::create(Arc::clone(blobs)).map_err(WriteError::Disk)?;
+    writer.write(std::slice::from_ref(&bytes))?;
+    let new_content = blobs.touch(writer.artifact().digest).is_none().then_some(bytes);
+    Ok(commit_expected(writer, expected).map(|artifact| ReceivedBlob { artifact, new_content }))
 }
 
-fn write_batch(mut writer: BlobWriter, batch: &[Bytes], content: StoreContent) -> Result<BlobWriter, ArtifactError> {
-    for chunk in batch {
-        writer.write(chunk).map_err(|error| match error {
-            WriteError::Full => store_full(content),
-            WriteError::NoDiskSpace => no_disk_space(content),
-            WriteError::Disk(error) => disk_failed(&error),
-        })?;
+async fn write_batch(
+    state: &StoreState,
+    mut writer: BlobWriter,
+    mut batch: Vec<Bytes>,
+) -> Result<BlobWriter, ArtifactError> {
+    loop {
+        let written;
+        (written, writer, batch) = access_disk(move || (writer.write(&batch), writer, batch)).await?;
+        match written {
+            Ok(()) => return Ok(writer),
+            Err(error) => handle_write_error(state, error, total_length(&batch)).await?,
+        }
     }
-    Ok(writer)
 }
 
 fn commit_expected(writer: BlobWriter, expected: Option<ArtifactRef>) -> Result<ArtifactRef, ArtifactError> {
@@ -177,20 +208,17 @@ pub(crate) fn disk_failed(error: &std::io::Error) -> ArtifactError {
     ArtifactError::Internal(format!("this node cannot access its stored files: {error}"))
 }
 
-fn store_full(content: StoreContent) -> ArtifactError {
+fn no_space(content: StoreContent, shortage: SpaceShortage) -> ArtifactError {
     let noun = content.noun();
     let section = content.section();
     let advice = content.advice();
-    ArtifactError::Unavailable(format!("this node's {noun} store is full: {advice} or raise {section}.max-total"))
-}
-
-fn no_disk_space(content: StoreContent) -> ArtifactError {
-    let section = content.section();
-    let advice = content.advice();
-    ArtifactError::Unavailable(format!(
-        "this node's disk is almost full, and the rest is for the catalog ({section}.reserve): {advice} that are not \
-         needed, or enlarge the disk"
-    ))
+    ArtifactError::Unavailable(match shortage {
+        SpaceShortage::StoreFull => format!("this node's {noun} store is full: raise {section}.max-total, or {advice}"),
+        SpaceShortage::DiskFull => format!(
+            "this node's disk is almost full, and the rest is for the catalog ({section}.reserve): enlarge the disk, \
+             or {advice}"
+        ),
+    })
 }
 
 fn too_large(limits: StreamLimits) -> ArtifactError {

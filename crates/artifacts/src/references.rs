@@ -1,13 +1,17 @@
 //! Which blobs are in use. A store copies those to the nodes that should hold them, and deletes the others.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use futures::{
-    StreamExt as _,
+    FutureExt as _, StreamExt as _,
+    future::{BoxFuture, ready},
     stream::{self, BoxStream},
 };
 use onrush_catalog::{ArtifactError, Catalog};
-use onrush_types::ArtifactRef;
+use onrush_types::{ArtifactRef, Digest};
 use tokio::{sync::watch, task::spawn_blocking};
 
 /// A blob that is in use.
@@ -30,6 +34,9 @@ pub trait BlobReferences: Send + Sync + 'static {
     /// are deleted.
     fn list(&self) -> ReferenceStream;
 
+    /// For each of these blobs, the name of something that uses it, for messages.
+    fn find_names(&self, digests: BTreeSet<Digest>) -> BoxFuture<'static, Result<Vec<String>, ArtifactError>>;
+
     /// Yields each time that new blobs are in use and should be copied before the next regular repair.
     fn changes(&self) -> BoxStream<'static, ()>;
 }
@@ -46,6 +53,13 @@ impl BlobReferences for FunctionCode {
             listed.map_err(|error| ArtifactError::Internal(format!("the list of functions failed: {error}")))
         };
         stream::once(listed).boxed()
+    }
+
+    fn find_names(&self, mut digests: BTreeSet<Digest>) -> BoxFuture<'static, Result<Vec<String>, ArtifactError>> {
+        let catalog = Arc::clone(&self.0.borrow());
+        let versions = catalog.functions.values().flat_map(|function| function.versions.values());
+        let users = versions.filter(|version| digests.remove(&version.spec.artifact.digest));
+        ready(Ok(users.map(|version| format!("{}@{}", version.function, version.number.0)).collect())).boxed()
     }
 
     fn changes(&self) -> BoxStream<'static, ()> {

@@ -1,178 +1,183 @@
-//! The repair loop: pulls the blobs that this node should hold, and deletes those without references.
+//! The repair loop: pulls the blobs that this node should hold, and deletes those that it need not keep.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, convert::Infallible, sync::Arc, time::Duration};
 
-use futures::{StreamExt as _, stream};
-use onrush_catalog::ArtifactStore as _;
-use onrush_types::{ArtifactRef, Digest};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use onrush_catalog::ArtifactError;
+use onrush_types::ArtifactRef;
 use tokio::{
-    task::spawn_blocking,
-    time::{Instant, MissedTickBehavior},
+    sync::watch,
+    time::{Instant, sleep, sleep_until, timeout},
 };
-use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
 use crate::{
-    BlobReference, StoreContent,
-    placement::{Placement, find_idle, may_collect_garbage},
-    store::{LocalArtifactStore, StoreState},
+    BlobReference, StoreContent, collect::IdleBlobs, placement::Placement, receive::access_disk, store::StoreState,
 };
+
+/// The backoff after a repair that has not finished its work.
+const MIN_BACKOFF: Duration = Duration::from_secs(1);
+const MAX_BACKOFF: Duration = Duration::from_secs(30);
 
 /// What one repair did, in blobs.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct RepairReport {
-    pub(crate) pulled: usize,
+    pub(crate) copied: usize,
     pub(crate) failed: usize,
     pub(crate) removed: usize,
 }
 
-/// Blobs that are deleted unless they turn out to be in use.
-struct IdleBlobs {
-    digests: BTreeSet<Digest>,
-    /// None of them was used after this time.
-    since: Instant,
+impl RepairReport {
+    fn count(mut self, is_copied: bool) -> Self {
+        self.copied += usize::from(is_copied);
+        self.failed += usize::from(!is_copied);
+        self
+    }
 }
 
-impl LocalArtifactStore {
-    /// Repairs at an interval and when new blobs are in use, until `stop`. Each node pulls its own blobs.
-    pub async fn run(self: Arc<Self>, stop: CancellationToken) {
-        let config = &self.state.config;
-        let mut changes = self.state.references.changes();
-        let mut tick = tokio::time::interval(config.repair_interval);
-        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+/// A blob in use that this node has or should hold.
+struct LocalReference {
+    artifact: ArtifactRef,
+    is_holder: bool,
+    is_stored: bool,
+}
+
+impl StoreState {
+    /// Repairs at an interval, and immediately when the holders change, new blobs are in use or a copy is damaged.
+    pub(crate) async fn run_repairs(self: &Arc<Self>, mut placements: watch::Receiver<Placement>) -> Infallible {
+        let content = self.content.label();
+        let mut new_references = self.references.changes();
+        let mut backoff = Duration::ZERO;
         loop {
-            tokio::select! {
-                () = stop.cancelled() => return,
-                _ = tick.tick() => {}
-                Some(()) = changes.next() => {}
-            }
-            tokio::select! {
-                () = stop.cancelled() => return,
-                report = self.repair() => {
-                    if report != RepairReport::default() {
-                        let RepairReport { pulled, failed, removed } = report;
-                        info!(content = self.state.content.section(), pulled, failed, removed, "blobs repaired");
-                    }
+            let before = placements.borrow_and_update().clone();
+            let outcome = self.repair().await;
+            match &outcome {
+                Ok(report) if *report == RepairReport::default() => {}
+                Ok(RepairReport { copied, failed: 0, removed }) => info!(content, copied, removed, "copies repaired"),
+                Ok(RepairReport { copied, failed, .. }) => {
+                    warn!(content, copied, failed, "repair incomplete, retrying")
                 }
+                // Usual right after the start, and until the cluster has objects.
+                Err(error) => debug!(content, %error, "references not listed, retrying"),
             }
+
+            let has_failed = !outcome.is_ok_and(|report| report.failed == 0);
+            let needs_retry = has_failed || self.space_pressure.is_high();
+            backoff = if needs_retry { (backoff * 2).clamp(MIN_BACKOFF, MAX_BACKOFF) } else { Duration::ZERO };
+            let interval = self.config.repair_interval;
+            let earliest = Instant::now() + self.config.repair_pause;
+            // After a failure, a member that has come back may have the missing blobs.
+            let is_relevant =
+                |now: &Placement| if has_failed { *now != before } else { !now.has_same_holders(&before) };
+            let changed = async { placements.wait_for(is_relevant).await.is_ok() };
             tokio::select! {
-                () = stop.cancelled() => return,
-                () = tokio::time::sleep(config.repair_pause) => {}
+                () = sleep(if needs_retry { backoff.min(interval) } else { interval }) => {}
+                () = self.repair_request.notified() => {}
+                Some(()) = new_references.next() => {}
+                true = changed => backoff = Duration::ZERO,
             }
+            sleep_until(earliest).await;
         }
     }
 
-    pub(crate) async fn repair(&self) -> RepairReport {
-        let content = self.state.content;
-        let mut report = RepairReport::default();
-        let placement = Arc::new(self.placement());
+    /// # Errors
+    /// The list of the blobs in use is incomplete, so no blob without references was deleted.
+    pub(crate) async fn repair(self: &Arc<Self>) -> Result<RepairReport, ArtifactError> {
         // Before the references are listed: a blob that gets its first reference meanwhile was stored or used since.
         let mut idle = self.find_idle_blobs();
-        let mut batches = self.state.references.list();
-        while let Some(batch) = batches.next().await {
-            let batch = match batch {
-                Ok(batch) => batch,
-                Err(error) => {
-                    // Usual right after the start, when the store of the references is not ready yet.
-                    debug!(content = content.section(), %error, "references not listed, so nothing is deleted");
-                    return report;
-                }
-            };
-            let placed = Arc::clone(&placement);
-            // On a blocking thread: with 10,000 functions on 500 nodes this takes too long for an async one.
-            let divided =
-                spawn_blocking(move || batch.into_iter().partition::<Vec<_>, _>(|blob| placed.is_local(blob)));
-            let Ok((local, remote)) = divided.await else { return report };
-            for blob in &local {
-                idle.digests.remove(&blob.artifact.digest);
-            }
-            let surplus: Vec<_> =
-                remote.into_iter().filter(|blob| idle.digests.remove(&blob.artifact.digest)).collect();
-            self.pull_missing(local, &mut report).await;
-            if content == StoreContent::Objects {
-                report.removed += self.delete_surplus(surplus, &placement, idle.since).await;
-            }
+        (self.links.refresh_catalog)().await?;
+
+        let mut report = RepairReport::default();
+        let mut batches = self.references.list();
+        while let Some(batch) = batches.try_next().await? {
+            report = self.repair_batch(batch, &mut idle, report).await?;
         }
-        report.removed += self.delete_unused(idle.digests, idle.since).await;
-        report
+        report.removed += self.delete_idle(idle).await;
+        Ok(report)
     }
 
-    /// The blobs that were not used for a while; none while the node's knowledge may be outdated.
-    fn find_idle_blobs(&self) -> IdleBlobs {
-        let StoreState { config, links, blobs, .. } = &*self.state;
-        let now = Instant::now();
-        let may_delete = may_collect_garbage(&links.catalog.borrow(), &links.view.borrow(), &self.voters());
-        match now.checked_sub(config.collect_after) {
-            Some(since) if may_delete => IdleBlobs { digests: find_idle(&blobs.list(), since), since },
-            Some(_) | None => IdleBlobs { digests: BTreeSet::new(), since: now },
-        }
-    }
+    /// Removes the blobs of the batch from `idle`.
+    async fn repair_batch(
+        self: &Arc<Self>,
+        batch: Vec<BlobReference>,
+        idle: &mut IdleBlobs,
+        mut report: RepairReport,
+    ) -> Result<RepairReport, ArtifactError> {
+        let mut surplus: IdleBlobs = batch.iter().filter_map(|blob| idle.remove_entry(&blob.artifact.digest)).collect();
+        let state = Arc::clone(self);
+        let mut local = access_disk(move || state.select_local(batch)).await?;
 
-    async fn pull_missing(&self, blobs: Vec<BlobReference>, report: &mut RepairReport) {
-        let state = &self.state;
-        let mut pulls = stream::iter(blobs)
-            .map(|BlobReference { artifact, .. }| async move {
-                let was_stored = state.blobs.touch(artifact.digest).is_some();
-                // Opening a blob for the first time verifies it. Objects are verified when they are read instead,
-                // because reading all of them after each start may take hours.
-                let outcome = if was_stored && state.content == StoreContent::Objects {
-                    Ok(())
-                } else {
-                    self.open(artifact).await.map(drop)
-                };
-                (was_stored, artifact, outcome)
-            })
-            .buffer_unordered(state.config.max_pulls);
-        while let Some((was_stored, artifact, outcome)) = pulls.next().await {
-            match outcome {
-                Ok(()) => report.pulled += usize::from(!was_stored),
-                Err(error) => {
-                    report.failed += 1;
-                    debug!(digest = %artifact.digest, %error, "failed to pull a blob that this node should hold");
-                }
+        if let Some(backing) = &self.backing {
+            let unbacked = backing.find_missing(local.iter().map(|blob| blob.artifact).collect()).await?;
+            let unbacked: BTreeSet<_> = unbacked.into_iter().map(|artifact| artifact.digest).collect();
+            local.retain(|blob| unbacked.contains(&blob.artifact.digest));
+            if !local.is_empty() && backing.is_writable().await? {
+                let stored: Vec<_> = local.drain(..).filter(|blob| blob.is_stored).map(|blob| blob.artifact).collect();
+                let uploads = stream::iter(stored).map(|artifact| self.repair_backing_store(artifact));
+                report = self.count_copies(uploads, report).await;
             }
         }
+
+        let mut missing = Vec::new();
+        for LocalReference { artifact, is_stored, .. } in local.into_iter().filter(|blob| blob.is_holder) {
+            self.blobs.touch(artifact.digest);
+            surplus.remove(&artifact.digest);
+            missing.extend((!is_stored).then_some(artifact));
+        }
+        report = self.count_copies(stream::iter(missing).map(|artifact| self.repair_copy(artifact)), report).await;
+        if self.content == StoreContent::Objects {
+            report.removed += self.delete_surplus(surplus).await;
+        }
+        Ok(report)
     }
 
-    /// Deletes idle copies that only other nodes should hold, once those have theirs.
-    ///
-    /// Two nodes with different views of the cluster cannot both delete the last copies: asking a node for its copy
-    /// counts as a use, after which that node does not delete it.
-    async fn delete_surplus(&self, surplus: Vec<BlobReference>, placement: &Placement, since: Instant) -> usize {
-        let mut digests = BTreeSet::new();
-        for BlobReference { artifact, .. } in surplus {
-            if self.is_on_all_holders(artifact, placement).await {
-                digests.insert(artifact.digest);
-            }
-        }
-        self.delete_unused(digests, since).await
+    async fn count_copies(
+        &self,
+        copies: impl futures::Stream<Item: Future<Output = bool>>,
+        report: RepairReport,
+    ) -> RepairReport {
+        let outcomes = copies.buffer_unordered(self.config.max_pulls);
+        outcomes.fold(report, |report, is_copied| async move { report.count(is_copied) }).await
     }
 
-    async fn is_on_all_holders(&self, artifact: ArtifactRef, placement: &Placement) -> bool {
-        let holders: Vec<_> = placement.holders(artifact.digest).collect();
-        for holder in &holders {
-            if self.peers().size_on(*holder, artifact.digest).await != Ok(Some(artifact.size)) {
-                return false;
-            }
-        }
-        !holders.is_empty()
-    }
-
-    /// Deletes blobs, except those that were used after `since`. Returns how many were deleted.
-    async fn delete_unused(&self, digests: BTreeSet<Digest>, since: Instant) -> usize {
-        if digests.is_empty() {
-            return 0;
-        }
-        let blobs = Arc::clone(&self.state.blobs);
-        let removed = spawn_blocking(move || {
-            let remove = |digest| {
-                blobs.remove_unused(digest, since).unwrap_or_else(|error| {
-                    warn!(%digest, %error, "failed to delete an unreferenced blob");
-                    false
-                })
-            };
-            digests.into_iter().filter(|digest| remove(*digest)).count()
+    /// Blocks: it looks up files, and ranks all members for each blob.
+    fn select_local(&self, batch: Vec<BlobReference>) -> Vec<LocalReference> {
+        let placement = self.placement();
+        let mut seen = BTreeSet::new();
+        let distinct = batch.into_iter().filter(|blob| seen.insert(blob.artifact.digest));
+        let classified = distinct.map(|BlobReference { artifact, is_newest }| LocalReference {
+            artifact,
+            is_holder: (self.config.prefetch && is_newest) || placement.is_holder(self.links.me, artifact.digest),
+            is_stored: self.blobs.has_file(artifact),
         });
-        removed.await.unwrap_or(0)
+        classified.filter(|blob| blob.is_holder || blob.is_stored).collect()
+    }
+
+    /// Pulls a blob whose file was found missing. Returns whether this node has it now.
+    pub(crate) async fn repair_copy(self: &Arc<Self>, artifact: ArtifactRef) -> bool {
+        let _permit = self.repair_slots.acquire().await;
+        let blobs = Arc::clone(&self.blobs);
+        // The repair and the queue may both have found the blob missing.
+        if access_disk(move || blobs.has_file(artifact)).await == Ok(true) {
+            return true;
+        }
+        self.record_repair(artifact, self.ensure_copy(artifact, Duration::ZERO).await)
+    }
+
+    async fn repair_backing_store(self: &Arc<Self>, artifact: ArtifactRef) -> bool {
+        let _permit = self.repair_slots.acquire().await;
+        let sent = timeout(self.config.pull_timeout, self.send_to_backing_store(artifact)).await;
+        self.record_repair(artifact, sent.unwrap_or_else(|late| Err(ArtifactError::Unavailable(late.to_string()))))
+    }
+
+    fn record_repair(&self, artifact: ArtifactRef, outcome: Result<(), ArtifactError>) -> bool {
+        match &outcome {
+            Ok(()) => self.metrics.repairs.increment(1),
+            Err(error) => {
+                self.metrics.failed_repairs.increment(1);
+                debug!(digest = %artifact.digest, %error, "failed to create a missing copy");
+            }
+        }
+        outcome.is_ok()
     }
 }

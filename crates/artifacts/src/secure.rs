@@ -1,43 +1,83 @@
-//! Copies an artifact to a majority of the voters before a version that needs it is committed. The cluster can then
-//! lose any minority of the voters without losing the function's code. The same holds for objects.
+//! Copies an upload to its holders before anything refers to it. It is secure with as many copies as a majority has
+//! voters, so the cluster can lose as many nodes as Raft can. Other members stand in for holders that are down.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     pin::pin,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
 use bytes::Bytes;
 use futures::{
     FutureExt as _, StreamExt as _,
-    future::{BoxFuture, join_all},
+    future::BoxFuture,
     stream::{self, FuturesUnordered},
 };
-use onrush_catalog::{ArtifactError, ArtifactStore as _, ByteStream};
+use onrush_catalog::ArtifactError;
 use onrush_types::{ArtifactRef, NodeId};
 use tokio::time::{Instant, sleep, timeout_at};
-use tracing::debug;
 
-use crate::store::LocalArtifactStore;
+use crate::{members::Member, placement::Placement, store::StoreState};
 
 const MIN_BACKOFF: Duration = Duration::from_millis(100);
 const MAX_BACKOFF: Duration = Duration::from_millis(1_600);
 
-/// The last error for each voter without a copy.
-type CopyErrors = Mutex<BTreeMap<NodeId, String>>;
+/// How often a waiting upload checks whether the members have changed, or gossip has given up on one.
+const RECHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// A blob that a majority of the voters has, and its copies to the other voters. Dropping it cancels those.
+/// A blob that is secure, and its remaining copies. Dropping it cancels those.
 pub struct BlobCopies<'a> {
-    store: &'a LocalArtifactStore,
+    state: &'a Arc<StoreState>,
     artifact: ArtifactRef,
-    /// The voters with a copy.
-    holders: Vec<NodeId>,
-    /// Each one yields its node, or `None` if it has failed.
-    pending: FuturesUnordered<BoxFuture<'a, Option<NodeId>>>,
+    timeout: Duration,
+    /// Each node that was chosen for a copy, and this node.
+    nodes: BTreeMap<NodeId, CopyState>,
+    attempts: FuturesUnordered<BoxFuture<'a, CopyAttempt>>,
 }
 
-impl BlobCopies<'_> {
+enum CopyState {
+    Sending,
+    /// With the last error. Further attempts may be running.
+    Failing(ArtifactError),
+    Stored,
+}
+
+struct CopyAttempt {
+    node: NodeId,
+    /// The time that the attempt has waited before it started.
+    backoff: Duration,
+    outcome: Result<(), ArtifactError>,
+}
+
+impl<'a> BlobCopies<'a> {
+    /// Returns as soon as the blob is secure. With `content`, the first attempts send it from memory, without asking
+    /// whether the node has a copy.
+    pub(crate) async fn create(
+        state: &'a Arc<StoreState>,
+        artifact: ArtifactRef,
+        content: Option<Bytes>,
+        timeout: Duration,
+    ) -> Result<Self, ArtifactError> {
+        let deadline = Instant::now() + timeout;
+        if state.links.voters.borrow().is_empty() {
+            let why = "no voters are known yet; try again when the cluster is formed";
+            return Err(ArtifactError::Unavailable(why.to_owned()));
+        }
+        timeout_at(deadline, state.ensure_copy(artifact, Duration::MAX)).await.map_err(|_| {
+            let noun = state.content.noun();
+            ArtifactError::Unavailable(format!(
+                "{noun} {} did not arrive on this node in time",
+                artifact.digest.short()
+            ))
+        })??;
+
+        let nodes = BTreeMap::from([(state.links.me, CopyState::Stored)]);
+        let mut copies = Self { state, artifact, timeout, nodes, attempts: FuturesUnordered::new() };
+        copies.wait_until_secure(content, deadline).await?;
+        Ok(copies)
+    }
+
     /// The blob.
     pub const fn artifact(&self) -> ArtifactRef {
         self.artifact
@@ -50,154 +90,160 @@ impl BlobCopies<'_> {
         loop {
             tokio::select! {
                 biased;
-                Some(holder) = self.pending.next() => self.holders.extend(holder),
+                Some(attempt) = self.attempts.next() => self.record(attempt),
                 outcome = &mut work => return outcome,
             }
         }
     }
 
-    /// Whether all nodes that should hold the blob are known to have it.
-    pub fn is_complete(&self) -> bool {
-        let local_node = self.store.local_node();
-        let placement = self.store.placement();
-        placement.holders(self.artifact.digest).all(|node| node == local_node || self.holders.contains(&node))
-    }
-
-    pub(crate) fn into_holders(mut self) -> Vec<NodeId> {
-        self.holders.sort_unstable();
-        self.holders
-    }
-}
-
-/// Returns as soon as a majority of the voters has a copy. Copies to all voters at the same time, including those that
-/// gossip reports as dead, because gossip may be wrong. With `content`, the first attempts send it from memory, without
-/// asking whether the voter has a copy.
-pub(crate) async fn copy_to_majority(
-    store: &LocalArtifactStore,
-    artifact: ArtifactRef,
-    content: Option<Bytes>,
-    timeout: Duration,
-) -> Result<BlobCopies<'_>, ArtifactError> {
-    let deadline = Instant::now() + timeout;
-    let voters = store.voters();
-    let majority = voters.len() / 2 + 1;
-    let noun = store.state.content.noun();
-    if voters.is_empty() {
-        return Err(ArtifactError::Unavailable("no voters are known yet; try again when the cluster is formed".into()));
-    }
-    let opened = timeout_at(deadline, store.open(artifact)).await;
-    opened.map_err(|_| {
-        ArtifactError::Unavailable(format!("{noun} {} did not arrive on this node in time", artifact.digest.short()))
-    })??;
-    let local_node = store.local_node();
-    let mut holders: Vec<_> = voters.iter().copied().filter(|id| *id == local_node).collect();
-    let errors = Arc::new(CopyErrors::default());
-    let mut pending = FuturesUnordered::new();
-    for node in voters.iter().copied().filter(|id| *id != local_node) {
-        pending.push(copy_with_retries(store, artifact, content.clone(), node, Arc::clone(&errors)).boxed());
-    }
-    drop(content);
-    while holders.len() < majority {
-        match timeout_at(deadline, pending.next()).await {
-            Ok(Some(holder)) => holders.extend(holder),
-            Ok(None) | Err(_) => {
-                let voters: Vec<_> = voters.iter().copied().collect();
-                return Err(no_majority(noun, &voters, &holders, &errors));
-            }
-        }
-    }
-    Ok(BlobCopies { store, artifact, holders, pending })
-}
-
-impl LocalArtifactStore {
-    /// Copies a blob to the nodes that should hold it and have no copy. What fails is left to the next repair.
-    pub async fn copy_to_holders(&self, artifact: ArtifactRef) {
-        let local_node = self.local_node();
-        let holders: Vec<_> =
-            self.placement().holders(artifact.digest).filter(|holder| *holder != local_node).collect();
-        let copies = holders.into_iter().map(|holder| async move { (holder, copy(self, artifact, holder).await) });
-        for (holder, copied) in join_all(copies).await {
-            if let Err(error) = copied {
-                debug!(digest = %artifact.digest.short(), %holder, %error, "copy failed, leaving it to the repair");
-            }
-        }
-    }
-}
-
-impl LocalArtifactStore {
-    /// Sends a copy to a node, whether it has one or not.
+    /// To be called once the blob has a reference. A node that was drained before did not know that the blob is in use
+    /// and may be stopped now, so its copy is made up for. The remaining copies continue in the background.
     ///
     /// # Errors
-    /// [`ArtifactError`].
-    pub async fn send_copy(&self, artifact: ArtifactRef, node: NodeId) -> Result<(), ArtifactError> {
-        let _permit = self.acquire_push().await?;
-        let (artifact, bytes) = self.read(artifact.digest).await?;
-        self.peers().push(node, artifact, bytes).await
-    }
-}
-
-/// Retries until the node has a copy. `None` after an error that would come again.
-async fn copy_with_retries(
-    store: &LocalArtifactStore,
-    artifact: ArtifactRef,
-    mut content: Option<Bytes>,
-    node: NodeId,
-    errors: Arc<CopyErrors>,
-) -> Option<NodeId> {
-    let mut backoff = MIN_BACKOFF;
-    loop {
-        let copied = match content.take() {
-            Some(content) => push_content(store, artifact, content, node).await,
-            None => copy(store, artifact, node).await,
-        };
-        let error = match copied {
-            Ok(()) => return Some(node),
-            Err(error) => error,
-        };
-        errors.lock().unwrap_or_else(PoisonError::into_inner).insert(node, error.to_string());
-        match error {
-            ArtifactError::TooLarge(_) | ArtifactError::Internal(_) => return None,
-            // `Rejected` also means an interrupted stream. The content itself was verified on this node.
-            ArtifactError::Rejected(_) | ArtifactError::Missing(_) | ArtifactError::Unavailable(_) => {}
+    /// [`ArtifactError::Unavailable`] if the blob is no longer secure.
+    pub async fn finish(mut self) -> Result<(), ArtifactError> {
+        let placement = self.wait_until_secure(None, Instant::now() + self.timeout).await?;
+        for member in placement.members.iter().filter(|member| member.is_alive) {
+            if self.nodes.get(&member.id).is_some_and(|copy| !matches!(copy, CopyState::Stored)) {
+                self.state.repair_queue.add(self.artifact, member.id);
+            }
         }
-        sleep(backoff).await;
-        backoff = (backoff * 2).min(MAX_BACKOFF);
+        Ok(())
+    }
+
+    /// The nodes with a copy.
+    pub(crate) fn into_nodes(self) -> Vec<NodeId> {
+        self.nodes.into_iter().filter(|(_, copy)| matches!(copy, CopyState::Stored)).map(|(id, _)| id).collect()
+    }
+
+    async fn wait_until_secure(
+        &mut self,
+        mut content: Option<Bytes>,
+        deadline: Instant,
+    ) -> Result<Placement, ArtifactError> {
+        loop {
+            let placement = self.state.placement();
+            let content = content.take();
+            for node in self.choose_nodes(&placement) {
+                self.nodes.insert(node, CopyState::Sending);
+                self.start_attempt(node, content.clone(), Duration::ZERO);
+            }
+            drop(content);
+
+            if self.is_secure(&placement) {
+                return Ok(placement);
+            }
+            let now = Instant::now();
+            if now >= deadline {
+                return Err(self.too_few_copies(&placement));
+            }
+            match timeout_at(deadline.min(now + RECHECK_INTERVAL), self.attempts.next()).await {
+                Ok(Some(attempt)) => self.record(attempt),
+                Ok(None) => return Err(self.too_few_copies(&placement)),
+                Err(_) => {}
+            }
+        }
+    }
+
+    /// The nodes that should get a copy and were not chosen before. Holders are tried even if gossip reports them as
+    /// dead, because it may be wrong.
+    fn choose_nodes(&self, placement: &Placement) -> BTreeSet<NodeId> {
+        let mut ranking = placement.rank(self.artifact.digest);
+        let mut chosen: BTreeSet<_> = ranking.iter().take(placement.copies).map(|member| member.id).collect();
+
+        let is_failing = |member: &Member| matches!(self.nodes.get(&member.id), Some(CopyState::Failing(_)));
+        ranking.sort_by_key(|member| (is_failing(member), !member.is_alive));
+        chosen.extend(ranking.iter().take(placement.copies).map(|member| member.id));
+
+        let voters = ranking.iter().filter(|member| placement.uploads_to_voters && member.is_voter);
+        chosen.extend(voters.map(|member| member.id));
+        chosen.retain(|id| !self.nodes.contains_key(id));
+        chosen
+    }
+
+    /// A copy on a drained node counts only while too few other nodes work, and never as the only one.
+    fn is_secure(&self, placement: &Placement) -> bool {
+        let count_stored = |class: fn(&Member) -> bool| {
+            let is_stored = |member: &Member| matches!(self.nodes.get(&member.id), Some(CopyState::Stored));
+            placement.members.iter().filter(|member| class(member) && is_stored(member)).count()
+        };
+        let has_all_it_can_get = |class: fn(&Member) -> bool| {
+            let is_sending = |member: &Member| matches!(self.nodes.get(&member.id), Some(CopyState::Sending));
+            count_stored(class) >= placement.quorum
+                || !placement.members.iter().any(|member| class(member) && member.is_alive && is_sending(member))
+        };
+        count_stored(|_| true) >= placement.quorum
+            && has_all_it_can_get(Member::is_lasting)
+            && (count_stored(Member::is_lasting) > 0 || !placement.members.iter().any(Member::is_lasting))
+            && (!placement.uploads_to_voters || has_all_it_can_get(|member| member.is_voter))
+    }
+
+    fn start_attempt(&self, node: NodeId, content: Option<Bytes>, backoff: Duration) {
+        let Self { state, artifact, .. } = *self;
+        let attempt = async move {
+            if !backoff.is_zero() {
+                sleep(backoff).await;
+            }
+            let outcome = match content {
+                Some(content) => state.push_content(artifact, content, node).await,
+                None => state.copy_to(artifact, node).await,
+            };
+            CopyAttempt { node, backoff, outcome }
+        };
+        self.attempts.push(attempt.boxed());
+    }
+
+    fn record(&mut self, attempt: CopyAttempt) {
+        let CopyAttempt { node, backoff, outcome } = attempt;
+        match &outcome {
+            Ok(()) | Err(ArtifactError::TooLarge(_) | ArtifactError::Internal(_)) => {}
+            // `Rejected` also means an interrupted stream. The content itself was verified on this node.
+            Err(ArtifactError::Rejected(_) | ArtifactError::Missing(_) | ArtifactError::Unavailable(_)) => {
+                self.start_attempt(node, None, (backoff * 2).clamp(MIN_BACKOFF, MAX_BACKOFF));
+            }
+        }
+        self.nodes.insert(node, outcome.map_or_else(CopyState::Failing, |()| CopyState::Stored));
+    }
+
+    fn too_few_copies(&self, placement: &Placement) -> ArtifactError {
+        let describe = |member: &Member| match self.nodes.get(&member.id)? {
+            CopyState::Sending => Some(format!("node {} (no response in time)", member.id)),
+            CopyState::Failing(error) => Some(format!("node {} ({error})", member.id)),
+            CopyState::Stored => None,
+        };
+        let missing: Vec<_> = placement.members.iter().filter_map(describe).collect();
+        let chosen = placement.members.iter().filter(|member| self.nodes.contains_key(&member.id)).count();
+        ArtifactError::Unavailable(format!(
+            "the {} is on {} of {chosen} nodes and must be on {}, not only on drained ones; missing: {}",
+            self.state.content.noun(),
+            chosen - missing.len(),
+            placement.quorum,
+            missing.join(", ")
+        ))
     }
 }
 
-async fn push_content(
-    store: &LocalArtifactStore,
-    artifact: ArtifactRef,
-    content: Bytes,
-    node: NodeId,
-) -> Result<(), ArtifactError> {
-    let _permit = store.acquire_push().await?;
-    let bytes: ByteStream = Box::pin(stream::iter([Ok::<_, std::io::Error>(content)]));
-    store.peers().push(node, artifact, bytes).await
-}
-
-async fn copy(store: &LocalArtifactStore, artifact: ArtifactRef, node: NodeId) -> Result<(), ArtifactError> {
-    let _permit = store.acquire_push().await?;
-    let peers = store.peers();
-    if peers.size_on(node, artifact.digest).await? == Some(artifact.size) {
-        return Ok(());
+impl StoreState {
+    /// Sends this node's copy to a node that has none.
+    pub(crate) async fn copy_to(self: &Arc<Self>, artifact: ArtifactRef, node: NodeId) -> Result<(), ArtifactError> {
+        let _permit = self.acquire_push().await?;
+        if self.links.peers.size_on(node, artifact.digest).await? == Some(artifact.size) {
+            return Ok(());
+        }
+        let (artifact, bytes) = self.read_copy(artifact.digest).await?;
+        self.links.peers.push(node, artifact, bytes).await
     }
-    let (artifact, bytes) = store.read(artifact.digest).await?;
-    peers.push(node, artifact, bytes).await
-}
 
-fn no_majority(noun: &str, voters: &[NodeId], holders: &[NodeId], errors: &CopyErrors) -> ArtifactError {
-    let errors = errors.lock().unwrap_or_else(PoisonError::into_inner);
-    let describe = |id: &NodeId| {
-        let error = errors.get(id).map_or("no answer in time", String::as_str);
-        format!("node {id} ({error})")
-    };
-    let missing: Vec<_> = voters.iter().filter(|id| !holders.contains(id)).map(describe).collect();
-    ArtifactError::Unavailable(format!(
-        "the {noun} is on {} of {} voters and must be on {}; missing: {}",
-        holders.len(),
-        voters.len(),
-        voters.len() / 2 + 1,
-        missing.join(", ")
-    ))
+    async fn push_content(&self, artifact: ArtifactRef, content: Bytes, node: NodeId) -> Result<(), ArtifactError> {
+        let _permit = self.acquire_push().await?;
+        self.links.peers.push(node, artifact, stream::iter([Ok(content)]).boxed()).await
+    }
+
+    pub(crate) async fn send_to_backing_store(self: &Arc<Self>, artifact: ArtifactRef) -> Result<(), ArtifactError> {
+        let backing = self.backing.as_ref();
+        let backing = backing.ok_or_else(|| ArtifactError::Internal("there is no backing store".to_owned()))?;
+        let _permit = self.acquire_push().await?;
+        let (artifact, bytes) = self.read_copy(artifact.digest).await?;
+        backing.upload(artifact, bytes).await
+    }
 }

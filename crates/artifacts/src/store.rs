@@ -1,46 +1,43 @@
 //! [`LocalArtifactStore`], the implementation of [`ArtifactStore`].
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     ops::Range,
     path::PathBuf,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures::StreamExt as _;
-use onrush_catalog::{ArtifactError, ArtifactPeers, ArtifactStore, ByteStream, Catalog};
+use futures::{StreamExt as _, TryStreamExt as _, future::BoxFuture};
+use onrush_catalog::{ArtifactError, ArtifactPeers, ArtifactStore, ByteStream, Catalog, Inventory, InventoryRequest};
 use onrush_seams::DiskReserve;
-use onrush_types::{ArtifactRef, ClusterView, Digest, NodeId};
+use onrush_types::{ArtifactRef, ClusterVersion, ClusterView, Digest, NodeId};
 use tokio::{
-    io::AsyncReadExt as _,
-    sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit, watch},
+    sync::{Notify, OwnedSemaphorePermit, Semaphore, SemaphorePermit, watch},
+    time::Instant,
 };
-use tokio_util::io::ReaderStream;
+use tokio_util::sync::CancellationToken;
 
 use crate::{
-    BlobReferences, BlobUsage, Config, Error, StoreContent,
-    arriving_blob::read_while_pulling,
-    blob_dir::{BlobDir, BlobInfo, BlobLimits, ReadDiskSpace},
+    BackingStore, BlobReferences, BlobUsage, Config, Error, StoreContent,
+    blob_dir::{BlobDir, BlobLimits, ReadDiskSpace},
+    collect::SpacePressure,
+    local_read::{LocalBlob, VerificationTable},
+    members::MemberTracker,
+    metrics::CopyMetrics,
     placement::Placement,
     pull::{PullTable, pull},
-    receive::{ReceivedBlob, StreamLimits, disk_failed, receive_blob},
+    receive::{ReceivedBlob, disk_failed, receive_blob},
     references::FunctionCode,
-    secure::{BlobCopies, copy_to_majority},
+    repair_queue::RepairQueue,
+    secure::BlobCopies,
+    survey::SurveyCache,
 };
 
-/// Blobs of up to this size are pulled before they are read.
-const SMALL_BLOB: u64 = 1 << 20;
-
-/// A part of a blob that can be read.
-pub enum OpenedRange {
-    /// The path of the whole blob on this node.
-    Stored(PathBuf),
-    /// The bytes of the range, as they arrive from another node.
-    Arriving(ByteStream),
-}
+/// Waits until this node's catalog has every change that was acknowledged before the call. Fails without a quorum.
+pub type RefreshCatalog = Arc<dyn Fn() -> BoxFuture<'static, Result<(), ArtifactError>> + Send + Sync>;
 
 /// What the store needs from the rest of the node.
 #[derive(Clone)]
@@ -51,8 +48,10 @@ pub struct StoreContext {
     pub view: watch::Receiver<Arc<ClusterView>>,
     /// The current voters.
     pub voters: watch::Receiver<Arc<BTreeSet<NodeId>>>,
-    /// The catalog. Its functions refer to artifacts, and cordoned nodes get no copies.
+    /// The catalog. Its members hold the copies, and its functions refer to artifacts.
     pub catalog: watch::Receiver<Arc<Catalog>>,
+    /// Called before copies are moved, deleted or counted.
+    pub refresh_catalog: RefreshCatalog,
     /// The stores of other nodes.
     pub peers: Arc<dyn ArtifactPeers>,
     /// Reads the space of the store's disk.
@@ -68,17 +67,26 @@ pub(crate) struct StoreState {
     pub(crate) config: Config,
     pub(crate) content: StoreContent,
     pub(crate) references: Arc<dyn BlobReferences>,
+    pub(crate) backing: Option<Arc<dyn BackingStore>>,
     pub(crate) links: StoreContext,
     pub(crate) blobs: Arc<BlobDir>,
+    pub(crate) metrics: CopyMetrics,
     pub(crate) pull_slots: Semaphore,
+    /// Half of the pull slots, so that a long repair does not delay calls and reads.
+    pub(crate) repair_slots: Semaphore,
     upload_slots: Semaphore,
     push_slots: Semaphore,
     read_slots: Arc<Semaphore>,
     /// For small blobs that stay in memory until they are copied.
     buffer_slots: Arc<Semaphore>,
     pull_table: Mutex<PullTable>,
-    /// Held while a blob is verified, so that concurrent first uses of a large one read it once.
-    verifications: Mutex<BTreeMap<Digest, Weak<tokio::sync::Mutex<()>>>>,
+    members: Mutex<MemberTracker>,
+    pub(crate) verifications: VerificationTable,
+    /// Starts a repair before its interval has passed.
+    pub(crate) repair_request: Notify,
+    pub(crate) repair_queue: RepairQueue,
+    pub(crate) space_pressure: SpacePressure,
+    pub(crate) surveys: SurveyCache,
 }
 
 /// The content of a blob, which holds its permit until the last copy was sent.
@@ -98,51 +106,66 @@ impl StoreState {
         self.pull_table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn stream_limits(&self) -> StreamLimits {
-        let Self { config, content, .. } = self;
-        StreamLimits { max_bytes: config.max_artifact.0, idle_timeout: config.idle, content: *content }
+    /// Which nodes should hold which blobs, by what is known now.
+    pub(crate) fn placement(&self) -> Placement {
+        let mut tracker = self.members.lock().unwrap_or_else(PoisonError::into_inner);
+        let catalog = Arc::clone(&self.links.catalog.borrow());
+        let view = Arc::clone(&self.links.view.borrow());
+        let voters = Arc::clone(&self.links.voters.borrow());
+        let members = tracker.update(&catalog, &view, &voters, Instant::now());
+        Placement::new(members, &catalog, self.content, self.config.copies)
     }
 
-    fn verification_lock(&self, digest: Digest) -> Arc<tokio::sync::Mutex<()>> {
-        let mut locks = self.verifications.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(lock) = locks.get(&digest).and_then(Weak::upgrade) {
-            return lock;
-        }
-        locks.retain(|_, lock| lock.strong_count() > 0);
-        let lock = Arc::default();
-        locks.insert(digest, Arc::downgrade(&lock));
-        lock
-    }
-
-    /// Finds a blob on this node. Its content is verified at the first use since the process has started.
-    async fn find_verified(&self, digest: Digest) -> Result<Option<BlobInfo>, ArtifactError> {
-        match self.blobs.touch(digest) {
-            Some(blob) if !blob.verified => {
-                let lock = self.verification_lock(digest);
-                let _verification = lock.lock().await;
-                if let Some(verified) = self.blobs.touch(digest).filter(|blob| blob.verified) {
-                    return Ok(Some(verified));
-                }
-                let blobs = Arc::clone(&self.blobs);
-                let verified = tokio::task::spawn_blocking(move || blobs.verify(digest)).await;
-                let verified =
-                    verified.map_err(|error| ArtifactError::Internal(format!("the verification panicked: {error}")))?;
-                verified.map_err(|error| disk_failed(&error))
-            }
-            known => Ok(known),
+    /// Makes sure that this node has a copy that was verified within `max_age`, by pulling one if necessary.
+    pub(crate) async fn ensure_copy(
+        self: &Arc<Self>,
+        artifact: ArtifactRef,
+        max_age: Duration,
+    ) -> Result<(), ArtifactError> {
+        self.blobs.touch(artifact.digest);
+        match self.find_verified(artifact.digest, max_age).await? {
+            Some(blob) => self.check_size(artifact, blob.size),
+            None => pull(self, artifact).await,
         }
     }
 
-    /// The path of a blob on this node; `None` if it is not here.
-    async fn local_path(&self, artifact: ArtifactRef) -> Result<Option<PathBuf>, ArtifactError> {
-        let Some(blob) = self.find_verified(artifact.digest).await? else { return Ok(None) };
-        if blob.size != artifact.size {
-            let digest = artifact.digest.short();
+    pub(crate) fn check_size(&self, artifact: ArtifactRef, stored_size: u64) -> Result<(), ArtifactError> {
+        if stored_size == artifact.size {
+            return Ok(());
+        }
+        let digest = artifact.digest.short();
+        let noun = self.content.noun();
+        Err(ArtifactError::Rejected(format!("{noun} {digest} has {stored_size} bytes, not {}", artifact.size)))
+    }
+
+    /// Reads the local copy for another node or the backing store.
+    pub(crate) async fn read_copy(
+        self: &Arc<Self>,
+        digest: Digest,
+    ) -> Result<(ArtifactRef, ByteStream), ArtifactError> {
+        let permit = self.try_acquire_read()?;
+        self.blobs.touch(digest);
+        let opened = self.open_local(digest, 0..u64::MAX).await?;
+        let LocalBlob { size, bytes } = opened.ok_or(ArtifactError::Missing(digest))?;
+        let bytes = bytes.map(move |chunk| {
+            // Moved into the closure, so that it lives as long as the stream.
+            let _permit = &permit;
+            chunk
+        });
+        Ok((ArtifactRef { digest, size }, bytes.boxed()))
+    }
+
+    pub(crate) async fn acquire_push(&self) -> Result<SemaphorePermit<'_>, ArtifactError> {
+        let permit = self.push_slots.acquire().await;
+        permit.map_err(|_| ArtifactError::Internal("the store is closed".to_owned()))
+    }
+
+    fn try_acquire_read(&self) -> Result<OwnedSemaphorePermit, ArtifactError> {
+        Arc::clone(&self.read_slots).try_acquire_owned().map_err(|_| {
+            let limit = self.config.max_reads;
             let noun = self.content.noun();
-            let message = format!("{noun} {digest} has {} bytes, not {}", blob.size, artifact.size);
-            return Err(ArtifactError::Rejected(message));
-        }
-        Ok(Some(self.blobs.path(artifact.digest)))
+            ArtifactError::Unavailable(format!("node {} already sends {limit} {noun}s; try again", self.links.me))
+        })
     }
 }
 
@@ -154,7 +177,7 @@ impl LocalArtifactStore {
     /// A setting is not valid, or the directory cannot be used.
     pub async fn open(config: Config, dir: PathBuf, links: StoreContext) -> Result<Arc<Self>, Error> {
         let references = Arc::new(FunctionCode(links.catalog.clone()));
-        Self::open_for(StoreContent::Code, references, config, dir, links).await
+        Self::open_for(StoreContent::Code, references, None, config, dir, links).await
     }
 
     /// Opens a store for any content. It keeps the blobs that `references` lists.
@@ -164,6 +187,7 @@ impl LocalArtifactStore {
     pub async fn open_for(
         content: StoreContent,
         references: Arc<dyn BlobReferences>,
+        backing: Option<Arc<dyn BackingStore>>,
         config: Config,
         dir: PathBuf,
         links: StoreContext,
@@ -172,11 +196,13 @@ impl LocalArtifactStore {
             return Err(Error::Config(message));
         }
         let root = dir.clone();
+        let catalog = links.catalog.clone();
         let limits = BlobLimits {
             max_total: config.max_total.0,
             max_quarantine: config.quarantine,
             reserve: DiskReserve { bytes: config.reserve.0 },
             read_disk_space: Arc::clone(&links.disk_space),
+            may_save_checksums: Box::new(move || catalog.borrow().level() >= ClusterVersion::ONE_MEMBERSHIP),
         };
         let opened = tokio::task::spawn_blocking(move || BlobDir::open(root, limits)).await;
         let opened = opened.unwrap_or_else(|error| Err(std::io::Error::other(error)));
@@ -184,48 +210,63 @@ impl LocalArtifactStore {
         let state = StoreState {
             content,
             references,
-            links,
+            backing,
             blobs,
+            metrics: CopyMetrics::new(content),
             pull_slots: Semaphore::new(config.max_pulls),
+            repair_slots: Semaphore::new(config.max_pulls.div_ceil(2)),
             upload_slots: Semaphore::new(config.max_uploads),
             push_slots: Semaphore::new(config.max_pushes),
             read_slots: Arc::new(Semaphore::new(config.max_reads)),
             buffer_slots: Arc::new(Semaphore::new(config.max_pushes)),
             pull_table: Mutex::default(),
-            verifications: Mutex::default(),
+            members: Mutex::new(MemberTracker::new(links.me, config.replace_after)),
+            verifications: VerificationTable::default(),
+            repair_request: Notify::new(),
+            repair_queue: RepairQueue::default(),
+            space_pressure: SpacePressure::default(),
+            surveys: SurveyCache::default(),
+            links,
             config,
         };
         Ok(Arc::new(Self { state: Arc::new(state) }))
     }
 
-    /// Stores bytes on this node and on a majority of the voters, as [`put`](ArtifactStore::put) and
+    /// Repairs, scrubs and deletes copies, until `stop`.
+    pub async fn run(self: Arc<Self>, stop: CancellationToken) {
+        let state = &self.state;
+        let placements = watch::Sender::new(state.placement());
+        tokio::select! {
+            () = stop.cancelled() => {}
+            never = state.watch_members(&placements) => match never {},
+            never = state.run_repairs(placements.subscribe()) => match never {},
+            never = state.run_repair_queue() => match never {},
+            never = state.monitor_copies(placements.subscribe()) => match never {},
+            never = state.run_scrubs() => match never {},
+        }
+    }
+
+    /// Stores bytes on this node and on a quorum of nodes, as [`put`](ArtifactStore::put) and
     /// [`secure`](ArtifactStore::secure) do. `timeout` gives the time limit of the copies for a size.
     ///
     /// # Errors
     /// Those of both.
-    pub async fn put_on_majority(
+    pub async fn put_on_quorum(
         &self,
         bytes: ByteStream,
         timeout: fn(u64) -> Duration,
     ) -> Result<BlobCopies<'_>, ArtifactError> {
         let ReceivedBlob { artifact, new_content } = self.receive(bytes, None).await?;
         let content = new_content.and_then(|bytes| self.try_buffer(bytes));
-        copy_to_majority(self, artifact, content, timeout(artifact.size)).await
+        BlobCopies::create(&self.state, artifact, content, timeout(artifact.size)).await
     }
 
-    /// Opens a range of a blob, which must lie within its size. A large blob that is not on this node can be read while
-    /// it is pulled.
+    /// Sends this node's copy to the backing store, whether that has the blob or not.
     ///
     /// # Errors
-    /// As for [`open`](ArtifactStore::open).
-    pub async fn open_range(&self, artifact: ArtifactRef, range: Range<u64>) -> Result<OpenedRange, ArtifactError> {
-        if let Some(path) = self.state.local_path(artifact).await? {
-            return Ok(OpenedRange::Stored(path));
-        }
-        if artifact.size <= SMALL_BLOB {
-            return ArtifactStore::open(self, artifact).await.map(OpenedRange::Stored);
-        }
-        read_while_pulling(&self.state, artifact, range).await.map(OpenedRange::Arriving)
+    /// This node has no copy, there is no backing store, or it has failed.
+    pub async fn send_to_backing_store(&self, artifact: ArtifactRef) -> Result<(), ArtifactError> {
+        self.state.send_to_backing_store(artifact).await
     }
 
     /// Number and size of the blobs on this node.
@@ -233,45 +274,14 @@ impl LocalArtifactStore {
         self.state.blobs.usage()
     }
 
-    /// Which nodes should hold which blobs, by what is known now.
-    pub(crate) fn placement(&self) -> Placement {
-        let StoreState { config, content, links, .. } = &*self.state;
-        let copies = match content {
-            StoreContent::Code => config.copies,
-            // The other copies are deleted in time, and a majority of the voters must keep theirs.
-            StoreContent::Objects => config.copies.max(self.voters().len() / 2 + 1),
-        };
-        Placement::new(&links.catalog.borrow(), &links.view.borrow(), copies, config.prefetch)
-    }
-
-    pub(crate) fn local_node(&self) -> NodeId {
-        self.state.links.me
-    }
-
-    pub(crate) fn voters(&self) -> Arc<BTreeSet<NodeId>> {
-        Arc::clone(&self.state.links.voters.borrow())
-    }
-
-    pub(crate) fn peers(&self) -> &Arc<dyn ArtifactPeers> {
-        &self.state.links.peers
-    }
-
-    pub(crate) async fn acquire_push(&self) -> Result<SemaphorePermit<'_>, ArtifactError> {
-        let permit = self.state.push_slots.acquire().await;
-        permit.map_err(|_| ArtifactError::Internal("the store is closed".to_owned()))
-    }
-
     async fn receive(&self, bytes: ByteStream, expected: Option<ArtifactRef>) -> Result<ReceivedBlob, ArtifactError> {
         let state = &self.state;
         let _permit = state.upload_slots.try_acquire().map_err(|_| {
             let limit = state.config.max_uploads;
-            ArtifactError::Unavailable(format!(
-                "node {} already receives {limit} uploads; try again",
-                self.local_node()
-            ))
+            ArtifactError::Unavailable(format!("node {} already receives {limit} uploads; try again", state.links.me))
         })?;
         let progress = watch::Sender::default();
-        receive_blob(&state.blobs, bytes, expected, state.stream_limits(), &progress).await
+        receive_blob(state, bytes, expected, &progress).await
     }
 
     /// Keeps content in memory; `None` if too many blobs are there already, so that it is read from the disk again.
@@ -279,22 +289,13 @@ impl LocalArtifactStore {
         let permit = Arc::clone(&self.state.buffer_slots).try_acquire_owned().ok()?;
         Some(Bytes::from_owner(BufferedContent { bytes, _permit: permit }))
     }
-
-    fn try_acquire_read(&self) -> Result<OwnedSemaphorePermit, ArtifactError> {
-        Arc::clone(&self.state.read_slots).try_acquire_owned().map_err(|_| {
-            let limit = self.state.config.max_reads;
-            let noun = self.state.content.noun();
-            ArtifactError::Unavailable(format!("node {} already sends {limit} {noun}s; try again", self.local_node()))
-        })
-    }
 }
 
 #[async_trait]
 impl ArtifactStore for LocalArtifactStore {
     async fn put(&self, bytes: ByteStream, expected: Option<ArtifactRef>) -> Result<ArtifactRef, ArtifactError> {
-        let state = &self.state;
         if let Some(wanted) = expected
-            && state.find_verified(wanted.digest).await?.is_some_and(|blob| blob.size == wanted.size)
+            && self.local_size(wanted.digest).await == Some(wanted.size)
         {
             return Ok(wanted);
         }
@@ -302,38 +303,33 @@ impl ArtifactStore for LocalArtifactStore {
     }
 
     async fn secure(&self, artifact: ArtifactRef, timeout: Duration) -> Result<Vec<NodeId>, ArtifactError> {
-        copy_to_majority(self, artifact, None, timeout).await.map(BlobCopies::into_holders)
+        BlobCopies::create(&self.state, artifact, None, timeout).await.map(BlobCopies::into_nodes)
     }
 
+    /// Verifies the file each time, because the caller reads it without checksums.
     async fn open(&self, artifact: ArtifactRef) -> Result<PathBuf, ArtifactError> {
-        if let Some(path) = self.state.local_path(artifact).await? {
-            return Ok(path);
-        }
-        pull(&self.state, artifact).await?;
-        self.state.local_path(artifact).await?.ok_or(ArtifactError::Missing(artifact.digest))
+        self.state.ensure_copy(artifact, Duration::ZERO).await?;
+        Ok(self.state.blobs.path(artifact.digest))
     }
 
     async fn read(&self, digest: Digest) -> Result<(ArtifactRef, ByteStream), ArtifactError> {
-        let permit = self.try_acquire_read()?;
-        let blob = self.state.find_verified(digest).await?.ok_or(ArtifactError::Missing(digest))?;
-        let file = tokio::fs::File::open(self.state.blobs.path(digest)).await.map_err(|error| disk_failed(&error))?;
-        let chunk_size = usize::try_from(self.state.config.chunk.0).unwrap_or(256 << 10);
-        let bytes = ReaderStream::with_capacity(file.take(blob.size), chunk_size).map(move |chunk| {
-            // Moved into the closure, so that it lives as long as the stream.
-            let _permit = &permit;
-            chunk
-        });
-        Ok((ArtifactRef { digest, size: blob.size }, bytes.boxed()))
+        self.state.read_copy(digest).await
     }
 
     async fn local_size(&self, digest: Digest) -> Option<u64> {
-        match self.state.find_verified(digest).await {
-            Ok(blob) => blob.map(|blob| blob.size),
-            Err(error) => {
-                tracing::warn!(%digest, %error, "failed to verify a stored artifact");
-                None
-            }
-        }
+        self.state.confirm_copy(digest).await
+    }
+
+    async fn read_range(&self, artifact: ArtifactRef, range: Range<u64>) -> Result<Bytes, ArtifactError> {
+        let _permit = self.state.read_slots.acquire().await;
+        let opened = self.state.open_range(artifact, range).await?;
+        let chunks = opened.ok_or(ArtifactError::Missing(artifact.digest))?;
+        let chunks: Vec<_> = chunks.try_collect().await.map_err(|error| disk_failed(&error))?;
+        Ok(chunks.concat().into())
+    }
+
+    async fn inventory(&self, request: InventoryRequest) -> Result<Inventory, ArtifactError> {
+        self.state.take_inventory(request).await
     }
 }
 

@@ -1,14 +1,17 @@
 //! The interface of the artifact store: blobs named by their sha256.
 
-use std::{io, path::PathBuf, pin::Pin, time::Duration};
+use std::{io, ops::Range, path::PathBuf, pin::Pin, time::Duration};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures::Stream;
+use futures::{Stream, TryStreamExt as _};
 use onrush_types::{ArtifactRef, Code, Digest, NodeId};
 
 /// A stream of an artifact's bytes.
 pub type ByteStream = Pin<Box<dyn Stream<Item = io::Result<Bytes>> + Send>>;
+
+/// Maximum size of a range that one node reads from another in one request.
+pub const MAX_RANGE_BYTES: u64 = 1 << 20;
 
 /// Why an artifact could not be stored, copied or read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -22,7 +25,7 @@ pub enum ArtifactError {
     /// No reachable node has the artifact.
     #[error("no reachable node has artifact {0}")]
     Missing(Digest),
-    /// Fewer nodes than a majority of the voters hold a copy.
+    /// Too few nodes hold a copy, or a node cannot serve the request now.
     #[error("{0}")]
     Unavailable(String),
     /// The disk failed, or a stored blob is damaged.
@@ -42,8 +45,33 @@ impl ArtifactError {
     }
 }
 
-/// Content-addressed blobs: stored on the node that receives them, replicated to a majority of the voters, and pulled
-/// by the nodes that need them.
+/// Asks a node which of some blobs it has.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct InventoryRequest {
+    /// At most [`Self::MAX_BLOBS`].
+    pub blobs: Vec<ArtifactRef>,
+    /// Whether the node should pull the blobs that it lacks, in the background.
+    pub pull_missing: bool,
+}
+
+impl InventoryRequest {
+    /// Maximum number of blobs in a request.
+    pub const MAX_BLOBS: usize = 4_096;
+}
+
+/// The response to an [`InventoryRequest`]. It has the node's own state, because gossip lags.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Inventory {
+    /// For each blob of the request, whether the node has a file of its size.
+    pub is_stored: Vec<bool>,
+    /// Whether an operator has drained the node.
+    pub is_drained: bool,
+    /// Whether the node is shutting down.
+    pub is_stopping: bool,
+}
+
+/// Content-addressed blobs: stored on the node that receives them, replicated to the nodes that should hold them, and
+/// pulled by the nodes that need them.
 #[async_trait]
 pub trait ArtifactStore: Send + Sync {
     /// Stores bytes on this node's disk, synced. `expected` is what the sender announced; if the digest or size
@@ -53,7 +81,8 @@ pub trait ArtifactStore: Send + Sync {
     /// [`ArtifactError::Rejected`], [`ArtifactError::TooLarge`] or a failing disk.
     async fn put(&self, bytes: ByteStream, expected: Option<ArtifactRef>) -> Result<ArtifactRef, ArtifactError>;
 
-    /// Replicates an artifact until a majority of the voters have a synced copy. Returns the nodes that have one.
+    /// Replicates an artifact until it has as many synced copies as a majority has voters. Returns the nodes that have
+    /// one.
     ///
     /// # Errors
     /// [`ArtifactError::Unavailable`] if the majority is not reached in time.
@@ -73,6 +102,30 @@ pub trait ArtifactStore: Send + Sync {
 
     /// The size of a local copy, if there is one.
     async fn local_size(&self, digest: Digest) -> Option<u64>;
+
+    /// Reads a range of a local copy, for peers. It has at most [`MAX_RANGE_BYTES`] and lies within the artifact.
+    ///
+    /// # Errors
+    /// [`ArtifactError::Missing`] if this node has no copy.
+    async fn read_range(&self, artifact: ArtifactRef, range: Range<u64>) -> Result<Bytes, ArtifactError> {
+        let (_, chunks) = self.read(artifact.digest).await?;
+        let chunks: Vec<_> = chunks.try_collect().await.map_err(|error| ArtifactError::Internal(error.to_string()))?;
+        let bounds = usize::try_from(range.start).ok().zip(usize::try_from(range.end).ok());
+        let part = bounds.and_then(|(start, end)| chunks.concat().get(start..end).map(Bytes::copy_from_slice));
+        part.ok_or_else(|| ArtifactError::Rejected(format!("the artifact has no bytes {range:?}")))
+    }
+
+    /// Which of some blobs are on this node.
+    ///
+    /// # Errors
+    /// A failing disk.
+    async fn inventory(&self, request: InventoryRequest) -> Result<Inventory, ArtifactError> {
+        let mut inventory = Inventory::default();
+        for blob in request.blobs {
+            inventory.is_stored.push(self.local_size(blob.digest).await == Some(blob.size));
+        }
+        Ok(inventory)
+    }
 }
 
 /// The artifact stores of other nodes.
@@ -95,4 +148,29 @@ pub trait ArtifactPeers: Send + Sync {
     /// # Errors
     /// [`ArtifactError::Missing`] if it has none, [`ArtifactError::Unavailable`] if the node cannot be reached.
     async fn pull(&self, node: NodeId, digest: Digest) -> Result<(ArtifactRef, ByteStream), ArtifactError>;
+
+    /// Reads a range of a node's copy, of at most [`MAX_RANGE_BYTES`]. `None` if the node's build cannot do that.
+    ///
+    /// # Errors
+    /// As for [`pull`](Self::pull).
+    async fn pull_range(
+        &self,
+        _node: NodeId,
+        _artifact: ArtifactRef,
+        _range: Range<u64>,
+    ) -> Result<Option<Bytes>, ArtifactError> {
+        Ok(None)
+    }
+
+    /// Asks a node which of some blobs it has. `None` if the node's build cannot do that.
+    ///
+    /// # Errors
+    /// [`ArtifactError::Unavailable`] if the node cannot be reached.
+    async fn inventory_of(
+        &self,
+        _node: NodeId,
+        _request: InventoryRequest,
+    ) -> Result<Option<Inventory>, ArtifactError> {
+        Ok(None)
+    }
 }

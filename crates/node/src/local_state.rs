@@ -35,6 +35,7 @@ pub async fn open_local_state(dir: PathBuf) -> anyhow::Result<ClusterState> {
             view: watch::Sender::new(Arc::new(ClusterView::empty(me))).subscribe(),
             voters: watch::Sender::new(Arc::new(BTreeSet::from([me]))).subscribe(),
             catalog: watch::Sender::new(Arc::new(Catalog::default())).subscribe(),
+            refresh_catalog: Arc::new(|| Box::pin(std::future::ready(Ok(())))),
             peers: Arc::new(NoPeers),
             disk_space: Arc::new(move || DiskSpace::of(&disk)),
         },

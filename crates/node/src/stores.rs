@@ -1,9 +1,11 @@
 //! Key-value and object stores: this node's part of them, and what functions and operators see of the whole.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use anyhow::ensure;
+use futures::FutureExt as _;
 use onrush_artifacts::StoreContext;
+use onrush_catalog::{ArtifactError, CatalogStore as _};
 use onrush_consensus::Consensus;
 use onrush_kv::Quota;
 use onrush_objects::{EmbeddedObjects, ObjectsContext, ObservedObjects};
@@ -13,6 +15,9 @@ use onrush_state::ClusterState;
 use onrush_store::{GroupHost, HostContext, ReplicatedStore, StoreGroup, StoredGroups};
 
 use crate::{context::NodeContext, data_paths::data_paths, node_base::NodeBase};
+
+/// How long a repair or a survey of copies waits for the catalog's quorum.
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The replicas of this node. They start with [`GroupHost::run`].
 pub(crate) fn build_group_host(
@@ -45,10 +50,9 @@ pub(crate) fn build_group_host(
 pub(crate) async fn open_object_store(
     base: &NodeBase,
     context: &NodeContext,
-    consensus: &Consensus,
+    consensus: &Arc<Consensus>,
     host: &Arc<GroupHost>,
 ) -> anyhow::Result<Arc<EmbeddedObjects>> {
-    let dir = base.dir.path().to_owned();
     let groups = Arc::clone(host);
     let tune = &base.settings.tune;
     let quota = Quota { content_bytes: tune.objects.max_namespace.0, ..tune.stores.quota() };
@@ -57,16 +61,37 @@ pub(crate) async fn open_object_store(
         has_metadata: Arc::new(move || groups.exists(StoreGroup::Objects)),
         vault: base.vault(),
         clock: Arc::clone(&context.clock),
-        node: StoreContext {
-            me: context.me,
-            view: context.view.clone(),
-            voters: consensus.voters(),
-            catalog: context.catalog.clone(),
-            peers: Arc::new(ArtifactClient::new(context.connect_peers()).for_objects()),
-            disk_space: Arc::new(move || DiskSpace::of(&dir)),
-        },
+        node: build_store_context(base, context, consensus, ArtifactClient::new(context.connect_peers()).for_objects()),
     };
     Ok(EmbeddedObjects::open(base.settings.tune.objects.clone(), data_paths(&base.dir).objects, objects).await?)
+}
+
+/// What a store of code or of objects needs from this node.
+pub(crate) fn build_store_context(
+    base: &NodeBase,
+    context: &NodeContext,
+    consensus: &Arc<Consensus>,
+    peers: ArtifactClient,
+) -> StoreContext {
+    let dir = base.dir.path().to_owned();
+    let catalog_store = Arc::clone(consensus);
+    StoreContext {
+        me: context.me,
+        view: context.view.clone(),
+        voters: consensus.voters(),
+        catalog: context.catalog.clone(),
+        refresh_catalog: Arc::new(move || refresh_catalog(Arc::clone(&catalog_store)).boxed()),
+        peers: Arc::new(peers),
+        disk_space: Arc::new(move || DiskSpace::of(&dir)),
+    }
+}
+
+async fn refresh_catalog(consensus: Arc<Consensus>) -> Result<(), ArtifactError> {
+    let fresh =
+        consensus.fresh(REFRESH_TIMEOUT).await.map_err(|error| ArtifactError::Unavailable(error.to_string()))?;
+    let mut catalog = consensus.watch();
+    let published = catalog.wait_for(|catalog| catalog.revision >= fresh.revision).await;
+    published.map(drop).map_err(|_| ArtifactError::Unavailable("the node is stopping".to_owned()))
 }
 
 /// What functions and operators see.

@@ -30,12 +30,18 @@ pub struct Config {
     /// Concurrent uploads from clients and other nodes; further ones are refused. Each may take 512 KiB of memory.
     /// Default `512`.
     pub max_uploads: usize,
-    /// Nodes that hold a copy of an object, if there are enough nodes. At least a majority of the voters do. Default
-    /// `3`.
+    /// Nodes that hold a copy of an object, if there are enough nodes. At least as many as a majority has voters.
+    /// Default `3`.
     pub copies: usize,
-    /// How often missing copies are repaired, and content without an object is deleted. Default `10m`.
+    /// How often all copies are checked, and content without an object is deleted. A change of the members starts a
+    /// repair immediately. Default `10m`.
     #[serde(with = "humantime_serde")]
     pub repair_interval: Duration,
+    /// How long a node may be dead before other nodes replace its copies. Default `5m`.
+    #[serde(with = "humantime_serde")]
+    pub replace_after: Duration,
+    /// Bytes per second that are read to find damaged copies; 0 turns that off. Default `4MiB`.
+    pub scrub_rate: ByteSize,
     /// How long content without an object is kept after its last use. Default `1h`.
     #[serde(with = "humantime_serde")]
     pub collect_after: Duration,
@@ -54,13 +60,15 @@ impl Default for Config {
             max_uploads: 512,
             copies: 3,
             repair_interval: Duration::from_secs(10 * 60),
+            replace_after: Duration::from_secs(5 * 60),
+            scrub_rate: ByteSize::mib(4),
             collect_after: Duration::from_secs(60 * 60),
             s3: None,
         }
     }
 }
 
-/// How long copying an object of this size to a majority of the voters may take.
+/// How long copying an object of this size to other nodes may take.
 pub(crate) fn copy_timeout(size: u64) -> Duration {
     COPY_GRACE + Duration::from_secs(size / MIN_COPY_RATE)
 }
@@ -98,6 +106,8 @@ impl Config {
             pull_timeout: copy_timeout(self.max_object.0),
             copies: self.copies,
             repair_interval: self.repair_interval,
+            replace_after: self.replace_after,
+            scrub_rate: self.scrub_rate,
             collect_after: self.collect_after,
             ..onrush_artifacts::Config::default()
         }

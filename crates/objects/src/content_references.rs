@@ -1,14 +1,16 @@
 //! Which blobs are the content of objects: a list of all metadata, page by page.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use futures::{
-    StreamExt as _, TryStreamExt as _,
+    FutureExt as _, StreamExt as _, TryFutureExt as _, TryStreamExt as _,
+    future::BoxFuture,
     stream::{self, BoxStream},
 };
 use onrush_artifacts::{BlobReference, BlobReferences, ReferenceStream};
 use onrush_catalog::ArtifactError;
 use onrush_kv::{AllEntries, KeyValueStore, StoreError};
+use onrush_types::Digest;
 
 use crate::metadata::content_of;
 
@@ -20,16 +22,33 @@ pub(crate) struct ContentReferences {
 
 impl BlobReferences for ContentReferences {
     fn list(&self) -> ReferenceStream {
+        // The store refreshes the catalog before it lists, so this is not outdated.
         if !(self.has_metadata)() {
-            // An error, so that nothing is deleted should this node not know yet that there are objects.
-            let error = ArtifactError::Unavailable("the cluster has no objects yet".to_owned());
-            return stream::iter([Err(error)]).boxed();
+            return stream::empty().boxed();
         }
         let pages = stream::try_unfold(AllEntries::new(Arc::clone(&self.metadata)), next_references);
         pages.map_err(|error| ArtifactError::Unavailable(error.to_string())).boxed()
     }
 
-    /// New content is copied by [`EmbeddedObjects::run`](crate::EmbeddedObjects::run), without a list of all objects.
+    fn find_names(&self, mut digests: BTreeSet<Digest>) -> BoxFuture<'static, Result<Vec<String>, ArtifactError>> {
+        let mut entries = AllEntries::new(Arc::clone(&self.metadata));
+        let names = async move {
+            let mut names = Vec::new();
+            while !digests.is_empty()
+                && let Some((store, page)) = entries.next_page().await?
+            {
+                for (key, entry) in page {
+                    if digests.remove(&content_of(&entry)?.digest) {
+                        names.push(format!("{store}/{key}"));
+                    }
+                }
+            }
+            Ok(names)
+        };
+        names.map_err(|error: StoreError| ArtifactError::Unavailable(error.to_string())).boxed()
+    }
+
+    /// An upload copies its content itself, without a list of all objects.
     fn changes(&self) -> BoxStream<'static, ()> {
         stream::pending().boxed()
     }

@@ -3,10 +3,11 @@
 use std::{convert::Infallible, future::pending, ops::Range, path::PathBuf, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use futures::{StreamExt as _, stream};
 use http_body::Body as _;
-use onrush_artifacts::{BlobCopies, BlobReferences, LocalArtifactStore, OpenedRange, StoreContent, StoreContext};
-use onrush_catalog::{ArtifactError, ArtifactStore, ByteStream};
+use onrush_artifacts::{
+    BackingStore, BlobCopies, CopySurvey, LocalArtifactStore, ReadCaching, StoreContent, StoreContext,
+};
+use onrush_catalog::{ArtifactError, ArtifactStore, ByteStream, Catalog, Command};
 use onrush_invoke::Body;
 use onrush_kv::{
     Change, Condition, Conflict, Consistency, KeyPage, KeyRange, KeyValueStore, StoreError, Write,
@@ -15,9 +16,9 @@ use onrush_kv::{
 use onrush_seams::WallClock;
 use onrush_state::{NewObject, ObjectCondition, ObjectInfo, ObjectName, ObjectPage, ObjectStore, UrlKey};
 use onrush_trust::Vault;
-use onrush_types::{ArtifactRef, Code, StoreName};
+use onrush_types::{ArtifactRef, Code, NodeId, StoreName};
 use tokio::{
-    sync::{Mutex, Notify, mpsc},
+    sync::{Notify, watch},
     time::timeout,
 };
 use tokio_util::sync::CancellationToken;
@@ -25,22 +26,16 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     Config,
     config::copy_timeout,
+    content_body::into_body,
     content_references::ContentReferences,
-    file_body::{read_file, read_stream},
     metadata::{decode, encode},
     metrics::ObjectMetrics,
-    outside::{S3Content, SERVICE, ServiceSync, context_with},
+    outside::{S3Collector, S3Folder},
     upload::{SMALL_UPLOAD, UploadBody, read_body},
 };
 
 /// The purpose of the keys that sign URLs.
 const URL_KEYS: &str = "object urls";
-
-/// New objects that wait for their further copies. When there are more, the next repair makes those.
-const COPY_QUEUE: usize = 4_096;
-
-/// How many new objects are copied at the same time.
-const CONCURRENT_COPIES: usize = 8;
 
 /// How often the metrics of this node's copies are updated.
 const USAGE_INTERVAL: Duration = Duration::from_secs(10);
@@ -82,14 +77,11 @@ pub struct EmbeddedObjects {
     metadata: Arc<dyn KeyValueStore>,
     content: Arc<LocalArtifactStore>,
     /// The S3 service that has all content, if there is one.
-    service: Option<ServiceSync>,
+    service: Option<S3Collector>,
+    catalog: watch::Receiver<Arc<Catalog>>,
     vault: Vault,
     clock: Arc<dyn WallClock>,
     metrics: ObjectMetrics,
-    /// New objects that a majority of the voters has, but maybe not yet all nodes that should.
-    new_objects: mpsc::Sender<ArtifactRef>,
-    /// Taken by [`run`](Self::run).
-    copy_queue: Mutex<mpsc::Receiver<ArtifactRef>>,
 }
 
 impl EmbeddedObjects {
@@ -102,34 +94,33 @@ impl EmbeddedObjects {
             return Err(Error::Config(message));
         }
         let ObjectsContext { metadata, has_metadata, vault, clock, node } = context;
-        let references: Arc<dyn BlobReferences> =
-            Arc::new(ContentReferences { metadata: Arc::clone(&metadata), has_metadata });
+        let references = Arc::new(ContentReferences { metadata: Arc::clone(&metadata), has_metadata });
+        let catalog = node.catalog.clone();
+        let folder = config.s3.as_ref().map(|s3| S3Folder::new(s3, catalog.clone()));
+        let folder = folder.transpose().map_err(Error::Service)?.map(Arc::new);
+        let backing = folder.clone().map(|folder| folder as Arc<dyn BackingStore>);
         let settings = config.content_store();
-        let s3 = config.s3.as_ref().map(S3Content::new).transpose().map_err(Error::Service)?.map(Arc::new);
-        let stored_on = s3.as_ref().map_or_else(|| node.clone(), |s3| context_with(Arc::clone(s3), &node));
-        let content =
-            LocalArtifactStore::open_for(StoreContent::Objects, Arc::clone(&references), settings, dir, stored_on)
-                .await?;
-        let service = s3.map(|service| ServiceSync {
-            service,
-            content: Arc::clone(&content),
-            references,
-            node,
-            clock: Arc::clone(&clock),
-            collect_after: config.collect_after,
-        });
-        let (new_objects, copy_queue) = mpsc::channel(COPY_QUEUE);
+        let content = LocalArtifactStore::open_for(
+            StoreContent::Objects,
+            references.clone(),
+            backing,
+            settings,
+            dir,
+            node.clone(),
+        )
+        .await?;
+        let service =
+            folder.map(|folder| S3Collector { folder, references, node, collect_after: config.collect_after });
         Ok(Arc::new(Self {
             max_object: config.max_object.0,
             max_namespace: config.max_namespace.0,
             metadata,
             content,
             service,
+            catalog,
             vault,
             clock,
             metrics: ObjectMetrics::new(),
-            new_objects,
-            copy_queue: Mutex::new(copy_queue),
         }))
     }
 
@@ -138,10 +129,32 @@ impl EmbeddedObjects {
         self.content.clone()
     }
 
-    /// Copies new objects, repairs missing copies and deletes unused content, until `stop`.
+    /// Whether an S3 service is configured.
+    pub const fn is_in_service(&self) -> bool {
+        self.service.is_some()
+    }
+
+    /// The copies of all objects, by a survey that began less than `max_age` before this call, or after it. Content in
+    /// the S3 service needs no copies.
+    ///
+    /// # Errors
+    /// The objects cannot be listed, as without a quorum.
+    pub async fn survey_copies(&self, max_age: Duration) -> Result<Arc<CopySurvey>, ArtifactError> {
+        self.content.survey_copies(max_age).await
+    }
+
+    /// The whole content of an object, without keeping a copy on this node. If the bytes are wrong, the stream ends
+    /// with an error before it is complete.
+    ///
+    /// # Errors
+    /// No reachable node has the content.
+    pub async fn stream_content(&self, content: ArtifactRef) -> Result<ByteStream, StoreError> {
+        self.content.stream(content, 0..content.size, ReadCaching::PassThrough).await.map_err(convert_error)
+    }
+
+    /// Repairs missing and damaged copies and deletes unused content, until `stop`.
     pub async fn run(self: Arc<Self>, stop: CancellationToken) {
         let repair = Arc::clone(&self.content).run(stop.clone());
-        let copies = stop.run_until_cancelled(self.copy_new_objects());
         let usage = stop.run_until_cancelled(self.report_usage());
         let service = stop.run_until_cancelled(async {
             match &self.service {
@@ -149,20 +162,25 @@ impl EmbeddedObjects {
                 None => pending().await,
             }
         });
-        tokio::join!(repair, copies, usage, service);
-    }
-
-    /// Copies new objects to all nodes that should hold them. [`put`](ObjectStore::put) waits for a majority only.
-    async fn copy_new_objects(&self) {
-        let mut queue = self.copy_queue.lock().await;
-        let new_objects = stream::poll_fn(|cx| queue.poll_recv(cx));
-        new_objects.for_each_concurrent(CONCURRENT_COPIES, |object| self.content.copy_to_holders(object)).await;
+        tokio::join!(repair, usage, service);
     }
 
     async fn report_usage(&self) -> Infallible {
         loop {
             self.metrics.set_usage(self.content.usage());
             tokio::time::sleep(USAGE_INTERVAL).await;
+        }
+    }
+
+    /// Refuses requests while some nodes may run a build without objects.
+    fn check_level(&self) -> Result<(), StoreError> {
+        let catalog = self.catalog.borrow();
+        // The first use of objects forms a group. A process without a cluster needs none.
+        match catalog.allows(&Command::FormGroup { group: 1, founder: NodeId(1) }) {
+            Err(refusal) if catalog.cluster.is_some() => {
+                Err(StoreError::new(refusal.code, format!("objects cannot be used: {}", refusal.why)))
+            }
+            Ok(()) | Err(_) => Ok(()),
         }
     }
 
@@ -199,13 +217,18 @@ impl EmbeddedObjects {
         }
     }
 
-    /// Stores content on a majority of the voters, or in the S3 service. In the first case, also returns its copies.
+    /// Stores content on a quorum of nodes, or in the S3 service. In the first case, also returns its copies.
     async fn store_content(&self, upload: UploadBody) -> Result<(ArtifactRef, Option<BlobCopies<'_>>), StoreError> {
         let UploadBody { bytes, failure, .. } = upload;
-        let stored = if self.service.is_some() {
+        let stored = if let Some(service) = self.service.as_ref().filter(|service| !service.folder.is_read_only()) {
+            if !service.folder.is_writable().await.map_err(convert_error)? {
+                let why = "uploads are refused, because the S3 folder belongs to another cluster. Set another `folder` \
+                           in [tune.objects.s3], or `take-over` as the node's log says";
+                return Err(StoreError::new(Code::Conflict, why));
+            }
             self.store_in_service(bytes).await.map(|artifact| (artifact, None))
         } else {
-            self.content.put_on_majority(bytes, copy_timeout).await.map(|copies| (copies.artifact(), Some(copies)))
+            self.content.put_on_quorum(bytes, copy_timeout).await.map(|copies| (copies.artifact(), Some(copies)))
         };
         stored.map_err(|error| failure.take().unwrap_or_else(|| convert_error(error)))
     }
@@ -214,7 +237,7 @@ impl EmbeddedObjects {
     async fn store_in_service(&self, bytes: ByteStream) -> Result<ArtifactRef, ArtifactError> {
         let artifact = self.content.put(bytes, None).await?;
         let limit = copy_timeout(artifact.size);
-        timeout(limit, self.content.send_copy(artifact, SERVICE)).await.map_err(|_| {
+        timeout(limit, self.content.send_to_backing_store(artifact)).await.map_err(|_| {
             ArtifactError::Unavailable(format!("the S3 service did not accept the object within {limit:?}"))
         })??;
         Ok(artifact)
@@ -241,6 +264,7 @@ impl ObjectStore for EmbeddedObjects {
         object: NewObject,
         condition: ObjectCondition,
     ) -> Result<ObjectInfo, StoreError> {
+        self.check_level()?;
         let NewObject { content_type, body, max_bytes, expires_ms } = object;
         let announced = body.size_hint().lower();
         let limit = max_bytes.map_or(self.max_object, |max_bytes| max_bytes.min(self.max_object));
@@ -258,10 +282,9 @@ impl ObjectStore for EmbeddedObjects {
         let write = self.write_metadata(name, &object, condition);
         if let Some(mut copies) = copies {
             copies.continue_during(write).await?;
-            if !copies.is_complete() {
-                // If the queue is full, the next repair copies the object.
-                let _is_queued = self.new_objects.try_send(artifact).is_ok();
-            }
+            let unconfirmed =
+                |error| StoreError::new(Code::OutcomeUnknown, format!("nodes left during the upload: {error}"));
+            copies.finish().await.map_err(unconfirmed)?;
         } else {
             write.await?;
         }
@@ -270,6 +293,7 @@ impl ObjectStore for EmbeddedObjects {
     }
 
     async fn head(&self, name: &ObjectName, consistency: Consistency) -> Result<Option<ObjectInfo>, StoreError> {
+        self.check_level()?;
         let entries = self.metadata.get(&name.store, std::slice::from_ref(&name.key), consistency).await?;
         entries.first().and_then(Option::as_ref).map(decode).transpose()
     }
@@ -279,10 +303,8 @@ impl ObjectStore for EmbeddedObjects {
         let range = range.unwrap_or(0..object.size);
         let bytes = range.end.saturating_sub(range.start);
         let failed = |error| StoreError::new(Code::Internal, format!("the object cannot be read: {error}"));
-        let body = match self.content.open_range(artifact, range.clone()).await.map_err(convert_error)? {
-            OpenedRange::Stored(path) => read_file(path, range).await.map_err(failed)?,
-            OpenedRange::Arriving(content) => read_stream(content, bytes),
-        };
+        let chunks = self.content.stream(artifact, range, ReadCaching::KeepCopy).await.map_err(convert_error)?;
+        let body = into_body(chunks, bytes).await.map_err(failed)?;
         self.metrics.count_download(bytes);
         Ok(body)
     }
@@ -302,6 +324,7 @@ impl ObjectStore for EmbeddedObjects {
         range: &KeyRange,
         consistency: Consistency,
     ) -> Result<ObjectPage, StoreError> {
+        self.check_level()?;
         let KeyPage { entries, has_more } = self.metadata.list(store, range, consistency).await?;
         let objects = entries.into_iter().map(|(key, entry)| Ok((key, decode(&entry)?)));
         Ok(ObjectPage { objects: objects.collect::<Result<_, StoreError>>()?, has_more })

@@ -8,6 +8,7 @@ mod tests;
 
 use std::{
     io,
+    ops::Range,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
@@ -16,8 +17,10 @@ use std::{
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures::{Stream, StreamExt as _, future::ready, stream, stream::BoxStream};
-use onrush_catalog::{ArtifactError, ArtifactPeers, ArtifactStore, ByteStream};
+use futures::{Stream, StreamExt as _, TryStreamExt as _, future::ready, stream, stream::BoxStream};
+use onrush_catalog::{
+    ArtifactError, ArtifactPeers, ArtifactStore, ByteStream, Inventory, InventoryRequest, MAX_RANGE_BYTES,
+};
 use onrush_types::{ArtifactRef, ClusterId, Code, Digest, NodeId};
 use parking_lot::Mutex;
 use tokio::time::timeout;
@@ -27,8 +30,8 @@ use crate::{
     FormatError, code_status,
     error::CODE_KEY,
     internal::{
-        ArtifactChunk, ArtifactDigest, ArtifactSize, Nothing, artifact_chunk::Part, artifacts_client::ArtifactsClient,
-        artifacts_server,
+        ArtifactChunk, ArtifactDigest, ArtifactInventory, ArtifactInventoryRequest, ArtifactRange, ArtifactSize,
+        Nothing, artifact_chunk::Part, artifacts_client::ArtifactsClient, artifacts_server,
     },
     peers::{PeerChannel, PeerChannels, check_identity},
     status_code,
@@ -83,6 +86,10 @@ impl ArtifactsService {
         self.objects.as_ref().ok_or_else(|| code_status(Code::Unavailable, "this node stores no objects"))
     }
 
+    fn select_store(&self, is_object: bool) -> Result<&Arc<dyn ArtifactStore>, Status> {
+        if is_object { self.objects() } else { Ok(&self.artifacts) }
+    }
+
     /// The requested blob, and the store that may have it.
     fn find_store(&self, request: &ArtifactDigest) -> Result<(&Arc<dyn ArtifactStore>, Digest), Status> {
         if request.object.is_empty() {
@@ -102,6 +109,7 @@ impl ArtifactsService {
 #[async_trait]
 impl artifacts_server::Artifacts for ArtifactsService {
     type PullStream = BoxStream<'static, Result<ArtifactChunk, Status>>;
+    type PullRangeStream = Self::PullStream;
 
     async fn size(&self, request: Request<ArtifactDigest>) -> Result<Response<ArtifactSize>, Status> {
         check_identity(&request, self.cluster, self.me)?;
@@ -117,7 +125,7 @@ impl artifacts_server::Artifacts for ArtifactsService {
         let first =
             first.map_err(|_| code_status(Code::BadRequest, "the artifact's head did not arrive in time"))??;
         let is_object = matches!(&first, Some(ArtifactChunk { part: Some(Part::Object(_)) }));
-        let store = if is_object { self.objects()? } else { &self.artifacts };
+        let store = self.select_store(is_object)?;
         let artifact = decode_head(first)?;
         let stored = store.put(decode_chunks(chunks, self.timeouts.idle), Some(artifact)).await;
         stored.map_err(|error| error_status(&error))?;
@@ -137,6 +145,32 @@ impl artifacts_server::Artifacts for ArtifactsService {
             }
         });
         Ok(Response::new(stream::iter([Ok(head)]).chain(data).boxed()))
+    }
+
+    async fn pull_range(&self, request: Request<ArtifactRange>) -> Result<Response<Self::PullRangeStream>, Status> {
+        check_identity(&request, self.cluster, self.me)?;
+        let ArtifactRange { artifact, is_object, start, end } = request.into_inner();
+        let artifact = artifact.ok_or(FormatError::Field { what: "ArtifactRange", field: "artifact" })?;
+        let artifact = ArtifactRef::try_from(artifact)?;
+        if start > end || end > artifact.size || end - start > MAX_RANGE_BYTES {
+            return Err(FormatError::Field { what: "ArtifactRange", field: "end" }.into());
+        }
+
+        let read = self.select_store(is_object)?.read_range(artifact, start..end).await;
+        let bytes = read.map_err(|error| error_status(&error))?;
+        Ok(Response::new(stream::iter(split_into_chunks(bytes)).map(Ok).boxed()))
+    }
+
+    async fn inventory(
+        &self,
+        request: Request<ArtifactInventoryRequest>,
+    ) -> Result<Response<ArtifactInventory>, Status> {
+        check_identity(&request, self.cluster, self.me)?;
+        let ArtifactInventoryRequest { blobs, are_objects, pull_missing } = request.into_inner();
+        let blobs = blobs.into_iter().map(ArtifactRef::try_from).collect::<Result<_, _>>()?;
+        let inventory = self.select_store(are_objects)?.inventory(InventoryRequest { blobs, pull_missing }).await;
+        let Inventory { is_stored, is_drained, is_stopping } = inventory.map_err(|error| error_status(&error))?;
+        Ok(Response::new(ArtifactInventory { is_stored, is_drained, is_stopping }))
     }
 }
 
@@ -265,6 +299,60 @@ impl ArtifactPeers for ArtifactClient {
         let (artifact, chunks) = opened.map_err(|status: Status| self.convert_error(node, digest, &status))?;
         Ok((artifact, decode_chunks(chunks, self.timeouts.idle)))
     }
+
+    async fn pull_range(
+        &self,
+        node: NodeId,
+        artifact: ArtifactRef,
+        range: Range<u64>,
+    ) -> Result<Option<Bytes>, ArtifactError> {
+        let limit = self.timeouts.response;
+        let mut client = self.connect(node)?;
+        let Range { start, end } = range;
+        let request = ArtifactRange { artifact: Some(artifact.into()), is_object: self.is_for_objects, start, end };
+        let chunks = match timeout(limit, client.pull_range(request)).await.map_err(|_| timeout_error(node, limit))? {
+            Ok(response) => decode_chunks(response.into_inner(), self.timeouts.idle),
+            Err(status) if status.code() == tonic::Code::Unimplemented => return Ok(None),
+            Err(status) => return Err(self.convert_error(node, artifact.digest, &status)),
+        };
+        let bytes = collect_exactly(chunks, end.saturating_sub(start)).await;
+        bytes.map(Some).map_err(|error| ArtifactError::Unavailable(format!("node {node}: {error}")))
+    }
+
+    async fn inventory_of(&self, node: NodeId, request: InventoryRequest) -> Result<Option<Inventory>, ArtifactError> {
+        let InventoryRequest { blobs, pull_missing } = request;
+        let count = blobs.len();
+        // The node looks up a file for each blob.
+        let limit = if blobs.is_empty() { self.timeouts.response } else { self.timeouts.idle };
+        let blobs = blobs.into_iter().map(Into::into).collect();
+        let request = ArtifactInventoryRequest { blobs, are_objects: self.is_for_objects, pull_missing };
+
+        let mut client = self.connect(node)?;
+        let response = timeout(limit, client.inventory(request)).await.map_err(|_| timeout_error(node, limit))?;
+        let ArtifactInventory { is_stored, is_drained, is_stopping } = match response {
+            Ok(response) => response.into_inner(),
+            Err(status) if status.code() == tonic::Code::Unimplemented => return Ok(None),
+            Err(status) => return Err(self.convert_error(node, Digest([0; 32]), &status)),
+        };
+        if is_stored.len() != count {
+            let why = format!("node {node} reported {} blobs instead of {count}", is_stored.len());
+            return Err(ArtifactError::Unavailable(why));
+        }
+        Ok(Some(Inventory { is_stored, is_drained, is_stopping }))
+    }
+}
+
+async fn collect_exactly(mut chunks: ByteStream, length: u64) -> io::Result<Bytes> {
+    let mut bytes = Vec::with_capacity(usize::try_from(length.min(MAX_RANGE_BYTES)).unwrap_or_default());
+    while bytes.len() as u64 <= length
+        && let Some(chunk) = chunks.try_next().await?
+    {
+        bytes.extend_from_slice(&chunk);
+    }
+    if bytes.len() as u64 != length {
+        return Err(io::Error::other(format!("received {} bytes instead of {length}", bytes.len())));
+    }
+    Ok(bytes.into())
 }
 
 /// The data of a stream after its head. A second head is an error. The reader bounds the number of bytes.

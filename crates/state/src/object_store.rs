@@ -78,7 +78,7 @@ impl fmt::Debug for UrlKey {
 /// All object stores of a cluster. A store exists as long as it has objects.
 #[async_trait]
 pub trait ObjectStore: Send + Sync + 'static {
-    /// Stores an object or replaces it. It is on the disks of a majority when this returns.
+    /// Stores an object or replaces it. When this returns, it survives the loss of as many nodes as Raft does.
     ///
     /// # Errors
     /// [`StoreError`]; with `too_large`, nothing was stored.

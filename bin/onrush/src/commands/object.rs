@@ -4,16 +4,21 @@ use std::{
     path::Path,
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
 };
 
 use bytes::Bytes;
-use futures::{StreamExt as _, TryStreamExt as _, stream::BoxStream};
-use http::HeaderValue;
+use futures::{
+    StreamExt as _, TryStreamExt as _,
+    stream::{self, BoxStream},
+};
+use http::{HeaderValue, header::ETAG};
 use onrush_client::{ListedObject, ObjectOptions, SignOptions, SignedUrl};
-use reqwest::Body;
+use onrush_types::Digest;
+use reqwest::{Body, Response};
 use serde_json::json;
+use sha2::{Digest as _, Sha256};
 use tokio_util::io::ReaderStream;
 
 use super::{
@@ -141,10 +146,41 @@ fn media_type(path: &Path) -> &'static str {
 async fn get(context: &CommandContext, args: &ObjectGetArgs) -> Result<(), CliError> {
     let store = store_name(&args.store.name, context.namespace.as_deref())?;
     let response = context.connect().await?.objects(&store.to_string())?.get(&args.key).await?;
-    match &args.output {
+    let Some(digest) = digest_of(&response) else { return write_body(response, args.output.as_deref()).await };
+    let is_damaged = Arc::new(AtomicBool::new(false));
+    let written = write_body(verify_body(response, digest, Arc::clone(&is_damaged)), args.output.as_deref()).await;
+    if is_damaged.load(Relaxed) {
+        let key = replace_control_characters(&args.key);
+        return Err(CliError::internal(format!("the bytes received for {key} do not match its sha256; try again")));
+    }
+    written
+}
+
+async fn write_body(response: Response, output: Option<&Path>) -> Result<(), CliError> {
+    match output {
         Some(file) => write_to_file(response, file).await,
         None => copy_body(response, tokio::io::stdout()).await.map(drop),
     }
+}
+
+/// The sha256 in the entity tag, unless a proxy has replaced that.
+fn digest_of(response: &Response) -> Option<Digest> {
+    response.headers().get(ETAG)?.to_str().ok()?.trim_start_matches("W/").trim_matches('"').parse().ok()
+}
+
+/// The same body. If it has another digest, it ends with an error, so that no file is replaced by it.
+fn verify_body(response: Response, digest: Digest, is_damaged: Arc<AtomicBool>) -> Response {
+    let mut hasher = Sha256::new();
+    let check = move |chunk: Option<reqwest::Result<Bytes>>| match chunk {
+        Some(chunk) => chunk.inspect(|chunk| hasher.update(chunk)).map_err(std::io::Error::other),
+        None if Digest(hasher.finalize_reset().into()) == digest => Ok(Bytes::new()),
+        None => {
+            is_damaged.store(true, Relaxed);
+            Err(std::io::ErrorKind::InvalidData.into())
+        }
+    };
+    let chunks = response.bytes_stream().map(Some).chain(stream::iter([None])).map(check);
+    http::Response::new(Body::wrap_stream(chunks)).into()
 }
 
 async fn list(context: &CommandContext, args: &ObjectListArgs) -> Result<(), CliError> {
@@ -209,5 +245,19 @@ mod tests {
         assert_eq!(media_type(Path::new("a/b.JPG")), "image/jpeg");
         assert_eq!(media_type(Path::new("html")), "application/octet-stream");
         assert_eq!(media_type(Path::new("-")), "application/octet-stream");
+    }
+
+    #[tokio::test]
+    async fn a_download_with_another_digest_replaces_no_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("copy");
+        let tag = format!("\"{}\"", Digest(Sha256::digest(b"right").into()));
+        for body in ["right", "wrong"] {
+            let response = Response::from(http::Response::builder().header(ETAG, &tag).body(body).unwrap());
+            let digest = digest_of(&response).unwrap();
+            let written = write_body(verify_body(response, digest, Arc::default()), Some(&file)).await;
+            assert_eq!(written.is_ok(), body == "right");
+            assert_eq!(std::fs::read_to_string(&file).unwrap(), "right");
+        }
     }
 }

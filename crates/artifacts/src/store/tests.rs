@@ -1,23 +1,26 @@
-use std::{fs, io, path::Path};
+use std::{
+    fs, io,
+    path::Path,
+    sync::atomic::{AtomicBool, Ordering},
+};
 
 use bytes::Bytes;
 use bytesize::ByteSize;
 use futures::stream;
-use onrush_catalog::{ClusterIdentity, Function, FunctionVersion};
+use onrush_catalog::{Function, FunctionVersion};
 use onrush_seams::DiskSpace;
-use onrush_types::{ClusterId, FunctionName, FunctionSpec, Revision, RuntimeKind, VersionNumber};
-use tokio_util::sync::CancellationToken;
+use onrush_types::{FunctionName, FunctionSpec, Revision, RuntimeKind, VersionNumber};
 
 use super::*;
 use crate::{
-    BlobReference,
-    fake::{FakeArtifacts, FakePeers, artifact_of, stream_of},
+    fake::{FakeArtifacts, FakePeers, artifact_of, catalog_of, node_info, stream_of},
     repair::RepairReport,
 };
 
 mod arriving; // reads during a pull
 mod copies; // uploads that are copied at once
 mod objects; // a store for objects
+mod repairs; // pulls and deletions
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -30,6 +33,7 @@ struct Fixture {
     voters: watch::Sender<Arc<BTreeSet<NodeId>>>,
     catalog: watch::Sender<Arc<Catalog>>,
     disk: Arc<Mutex<DiskSpace>>,
+    has_quorum: Arc<AtomicBool>,
 }
 
 impl Fixture {
@@ -41,7 +45,14 @@ impl Fixture {
         let catalog = watch::Sender::new(Arc::new(Catalog::default()));
         let disk = Arc::new(Mutex::new(DiskSpace { free: 1 << 40, total: 1 << 40 }));
         let space = Arc::clone(&disk);
+        let has_quorum = Arc::new(AtomicBool::new(true));
+        let quorum = Arc::clone(&has_quorum);
+        let refresh_catalog: RefreshCatalog = Arc::new(move || {
+            let outcome = quorum.load(Ordering::Relaxed).then_some(());
+            Box::pin(std::future::ready(outcome.ok_or_else(|| ArtifactError::Unavailable("no quorum".to_owned()))))
+        });
         let links = StoreContext {
+            refresh_catalog,
             me: NodeId(1),
             view: view.subscribe(),
             voters: voters.subscribe(),
@@ -50,7 +61,7 @@ impl Fixture {
             disk_space: Arc::new(move || Some(*space.lock().unwrap())),
         };
         let store = LocalArtifactStore::open(config, dir.path().join("blobs"), links).await.unwrap();
-        let fixture = Self { dir, store, peers, view, voters, catalog, disk };
+        let fixture = Self { dir, store, peers, view, voters, catalog, disk, has_quorum };
         fixture.set_alive(&[1, 2, 3]);
         fixture
     }
@@ -66,8 +77,10 @@ impl Fixture {
         self.dir.path().join("blobs")
     }
 
+    /// Sets the members, which are all alive.
     fn set_alive(&self, ids: &[u64]) {
-        let nodes = ids.iter().map(|id| (NodeId(*id), Arc::new(node(*id)))).collect();
+        self.catalog.send_modify(|catalog| Arc::make_mut(catalog).nodes = catalog_of(ids).nodes);
+        let nodes = ids.iter().map(|id| (NodeId(*id), Arc::new(node_info(*id)))).collect();
         self.view.send_replace(Arc::new(ClusterView { me: NodeId(1), nodes }));
     }
 
@@ -79,13 +92,16 @@ impl Fixture {
     }
 
     fn deploy(&self, artifacts: &[ArtifactRef]) {
-        let cluster = Some(ClusterIdentity { id: ClusterId::new(), voters: 3, level: None, held: false });
-        let mut catalog = Catalog { cluster, ..Catalog::default() };
+        let mut catalog = Catalog { nodes: self.catalog.borrow().nodes.clone(), ..catalog_of(&[]) };
         for (number, artifact) in artifacts.iter().enumerate() {
             let function = function(&format!("f{number}"), *artifact);
             catalog.functions.insert(function.name.clone(), Arc::new(function));
         }
         self.catalog.send_replace(Arc::new(catalog));
+    }
+
+    async fn repair(&self) -> RepairReport {
+        self.store.state.repair().await.unwrap()
     }
 
     fn temporary_files(&self) -> usize {
@@ -103,26 +119,6 @@ impl Fixture {
             all.extend(chunk.unwrap());
         }
         Ok(all)
-    }
-}
-
-fn node(id: u64) -> onrush_types::NodeInfo {
-    let address = ([127, 0, 0, 1], 1).into();
-    onrush_types::NodeInfo {
-        id: NodeId(id),
-        name: format!("node-{id}").parse().unwrap(),
-        addresses: onrush_types::NodeAddresses { gateway: address, api: address, peer: address },
-        roles: Default::default(),
-        slots: 1,
-        speed: 100,
-        zone: None,
-        generation: 1,
-        draining: false,
-        ready: true,
-        alive: true,
-        version: "0.1.0".into(),
-        levels: onrush_types::ClusterVersionRange::SUPPORTED,
-        lacks: Vec::new(),
     }
 }
 
@@ -292,7 +288,8 @@ async fn without_a_majority_the_error_names_the_missing_voters() {
     let artifact = fixture.put(b"hello").await.unwrap();
     let error = fixture.store.secure(artifact, Duration::from_secs(3)).await.unwrap_err().to_string();
     assert!(error.contains("1 of 3") && error.contains("node 2 (node 2 is down)"), "{error}");
-    // This node is no longer a voter, so its copy does not count.
+    // This node is no longer a member, so its copy does not count.
+    fixture.set_alive(&[2, 3, 4]);
     fixture.voters.send_replace(Arc::new([2, 3, 4].map(NodeId).into()));
     fixture.add_peer(2);
     let error = fixture.store.secure(artifact, Duration::from_secs(3)).await.unwrap_err().to_string();
@@ -414,80 +411,6 @@ async fn a_new_upload_replaces_a_corrupt_blob() {
     fixture.reopen().await;
     assert_eq!(fixture.store.put(stream_of(b"hello"), Some(artifact)).await, Ok(artifact));
     assert_eq!(fixture.read(artifact.digest).await.unwrap(), b"hello");
-}
-
-#[tokio::test]
-async fn repair_pulls_the_artifacts_that_this_node_should_hold() {
-    let fixture = Fixture::new(Config::default()).await;
-    let artifact = fixture.add_peer(2).add(b"hello");
-    fixture.deploy(&[artifact, artifact_of(b"nowhere")]);
-    assert_eq!(fixture.store.repair().await, RepairReport { pulled: 1, failed: 1, removed: 0 });
-    assert_eq!(fixture.store.local_size(artifact.digest).await, Some(5));
-    assert_eq!(fixture.store.repair().await, RepairReport { pulled: 0, failed: 1, removed: 0 });
-}
-
-#[tokio::test]
-async fn a_new_version_is_pulled_without_waiting_for_the_interval() {
-    let config =
-        Config { repair_interval: Duration::from_secs(3_600), repair_pause: Duration::ZERO, ..Config::default() };
-    let fixture = Fixture::new(config).await;
-    let artifact = fixture.add_peer(2).add(b"hello");
-    let stop = CancellationToken::new();
-    let running = tokio::spawn(Arc::clone(&fixture.store).run(stop.clone()));
-    fixture.deploy(&[artifact]);
-    wait_until("the artifact is pulled", || fixture.store.state.blobs.list().len() == 1).await;
-    stop.cancel();
-    tokio::time::timeout(TIMEOUT, running).await.unwrap().unwrap();
-}
-
-#[tokio::test(start_paused = true)]
-async fn only_unreferenced_and_unused_artifacts_are_deleted() {
-    let fixture = Fixture::new(Config::default()).await;
-    let referenced = fixture.put(b"referenced").await.unwrap();
-    let old = fixture.put(b"old").await.unwrap();
-    let recently_used = fixture.put(b"recently used").await.unwrap();
-    fixture.deploy(&[referenced]);
-    assert_eq!(fixture.store.repair().await.removed, 0);
-    tokio::time::advance(Duration::from_secs(3_500)).await;
-    assert!(fixture.store.local_size(recently_used.digest).await.is_some());
-    tokio::time::advance(Duration::from_secs(101)).await;
-    // Without a majority of the voters alive, the catalog may be outdated.
-    fixture.set_alive(&[1]);
-    assert_eq!(fixture.store.repair().await.removed, 0);
-    fixture.set_alive(&[1, 3]);
-    assert_eq!(fixture.store.repair().await.removed, 1);
-    let stored: BTreeSet<_> = fixture.store.state.blobs.list().into_iter().map(|(digest, _)| digest).collect();
-    assert_eq!(stored, BTreeSet::from([referenced.digest, recently_used.digest]));
-    assert!(!fixture.store.state.blobs.path(old.digest).try_exists().unwrap());
-    assert!(fixture.read(referenced.digest).await.is_ok());
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_referenced_artifact_stays_even_if_other_nodes_should_hold_it() {
-    let fixture = Fixture::new(Config { copies: 1, ..Config::default() }).await;
-    let mut not_local = None;
-    for number in 0..64_u8 {
-        let artifact = artifact_of(&[number]);
-        fixture.deploy(&[artifact]);
-        if !fixture.store.placement().is_local(&BlobReference { artifact, is_newest: true }) {
-            not_local = Some((number, artifact));
-            break;
-        }
-    }
-    let (number, artifact) = not_local.unwrap();
-    fixture.put(&[number]).await.unwrap();
-    tokio::time::advance(Duration::from_secs(36_000)).await;
-    assert_eq!(fixture.store.repair().await, RepairReport::default());
-    assert_eq!(fixture.store.local_size(artifact.digest).await, Some(1));
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_node_without_a_catalog_deletes_nothing() {
-    let fixture = Fixture::new(Config::default()).await;
-    fixture.put(b"hello").await.unwrap();
-    tokio::time::advance(Duration::from_secs(36_000)).await;
-    assert_eq!(fixture.store.repair().await, RepairReport::default());
-    assert_eq!(fixture.store.state.blobs.list().len(), 1);
 }
 
 #[tokio::test]

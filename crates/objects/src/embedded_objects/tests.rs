@@ -2,18 +2,17 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use bytesize::ByteSize;
+use futures::{StreamExt as _, stream};
 use http_body::Frame;
 use http_body_util::StreamBody;
 use onrush_artifacts::{
     BlobUsage,
-    fake::{FakeArtifacts, FakePeers},
+    fake::{FakeArtifacts, FakePeers, always_fresh, catalog_of, node_info},
 };
-use onrush_catalog::{Catalog, ClusterIdentity};
 use onrush_invoke::BodyError;
 use onrush_kv::fake::FakeKeyValueStore;
 use onrush_state::{conformance::check_object_store, fake::FakeClock};
-use onrush_types::{ClusterId, ClusterVersionRange, ClusterView, Digest, NodeAddresses, NodeId, NodeInfo};
-use tokio::sync::watch;
+use onrush_types::{ClusterVersion, ClusterView, Digest};
 
 use super::*;
 
@@ -24,7 +23,7 @@ struct Fixture {
     store: Arc<EmbeddedObjects>,
     metadata: Arc<FakeKeyValueStore>,
     peers: Arc<FakePeers>,
-    _dir: tempfile::TempDir,
+    dir: tempfile::TempDir,
 }
 
 impl Fixture {
@@ -33,20 +32,27 @@ impl Fixture {
     }
 
     async fn with(config: Config) -> Self {
+        Self::open(config, &Arc::default(), catalog_of(&[1, 2, 3])).await
+    }
+
+    async fn open(config: Config, metadata: &Arc<FakeKeyValueStore>, catalog: Catalog) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let peers = FakePeers::new();
         peers.add(2, FakeArtifacts::new(dir.path()));
         peers.add(3, FakeArtifacts::new(dir.path()));
-        let metadata = Arc::new(FakeKeyValueStore::default());
+        let metadata = Arc::clone(metadata);
         let context = ObjectsContext {
             metadata: metadata.clone(),
             has_metadata: Arc::new(|| true),
             vault: Vault::insecure(),
             clock: Arc::new(FakeClock::at(7)),
-            node: store_context(peers.clone()),
+            node: StoreContext {
+                catalog: watch::Sender::new(Arc::new(catalog)).subscribe(),
+                ..store_context(peers.clone())
+            },
         };
         let store = EmbeddedObjects::open(config, dir.path().join("objects"), context).await.unwrap();
-        Self { store, metadata, peers, _dir: dir }
+        Self { store, metadata, peers, dir }
     }
 
     async fn put(&self, key: &str, body: impl Into<Body>) -> Result<ObjectInfo, StoreError> {
@@ -64,38 +70,18 @@ impl Fixture {
 }
 
 fn store_context(peers: Arc<FakePeers>) -> StoreContext {
-    let nodes = [1, 2, 3].map(|id| (NodeId(id), Arc::new(node(id)))).into_iter().collect();
+    let nodes = [1, 2, 3].map(|id| (NodeId(id), Arc::new(node_info(id)))).into_iter().collect();
     let view = ClusterView { me: NodeId(1), nodes };
     let voters: BTreeSet<_> = [1, 2, 3].map(NodeId).into();
-    let cluster = Some(ClusterIdentity { id: ClusterId::new(), voters: 3, level: None, held: false });
-    let catalog = Catalog { cluster, ..Catalog::default() };
+    let catalog = catalog_of(&[1, 2, 3]);
     StoreContext {
         me: NodeId(1),
         view: watch::Sender::new(Arc::new(view)).subscribe(),
         voters: watch::Sender::new(Arc::new(voters)).subscribe(),
         catalog: watch::Sender::new(Arc::new(catalog)).subscribe(),
+        refresh_catalog: always_fresh(),
         peers,
         disk_space: Arc::new(|| None),
-    }
-}
-
-fn node(id: u64) -> NodeInfo {
-    let address = ([127, 0, 0, 1], 1).into();
-    NodeInfo {
-        id: NodeId(id),
-        name: format!("node-{id}").parse().unwrap(),
-        addresses: NodeAddresses { gateway: address, api: address, peer: address },
-        roles: Default::default(),
-        slots: 1,
-        speed: 100,
-        zone: None,
-        generation: 1,
-        draining: false,
-        ready: true,
-        alive: true,
-        version: String::new(),
-        levels: ClusterVersionRange::SUPPORTED,
-        lacks: Vec::new(),
     }
 }
 
@@ -159,14 +145,30 @@ async fn an_upload_without_a_majority_stores_no_object() {
 }
 
 #[tokio::test]
-async fn only_an_object_that_lacks_a_copy_is_queued() {
+async fn a_survey_counts_missing_copies_and_names_unavailable_objects() {
     let fixture = Fixture::new().await;
     fixture.put("a", "on all nodes").await.unwrap();
     fixture.peers.set_down(3, true);
-    let incomplete = fixture.put("b", "on two nodes").await.unwrap();
-    let mut queue = fixture.store.copy_queue.lock().await;
-    assert_eq!(queue.try_recv().unwrap().digest, incomplete.digest);
-    assert!(queue.try_recv().is_err());
+    let lost = fixture.put("b", "on two nodes").await.unwrap();
+    fixture.peers.set_down(3, false);
+    let survey = fixture.store.survey_copies(Duration::ZERO).await.unwrap();
+    assert_eq!(*survey, CopySurvey { missing_copies: 1, ..CopySurvey::default() });
+
+    fixture.peers.set_down(2, true);
+    std::fs::remove_file(onrush_artifacts::blob_path(&fixture.dir.path().join("objects"), lost.digest)).unwrap();
+    let survey = fixture.store.survey_copies(Duration::ZERO).await.unwrap();
+    assert_eq!((survey.missing_copies, survey.unavailable), (2, 1));
+    assert_eq!(survey.examples, ["photos.shop/b"]);
+}
+
+#[tokio::test]
+async fn an_upload_is_refused_before_its_body_while_the_cluster_version_has_no_objects() {
+    let mut catalog = catalog_of(&[1, 2, 3]);
+    catalog.cluster.as_mut().unwrap().level = Some(ClusterVersion(6));
+    let fixture = Fixture::open(Config::default(), &Arc::default(), catalog).await;
+    let error = fixture.put("a", "hello").await.unwrap_err();
+    assert!(error.code() == Code::Conflict && error.to_string().contains("objects cannot be used"), "{error}");
+    assert_eq!((fixture.store.content.usage().blobs, fixture.peers.pushes().len()), (0, 0));
 }
 
 #[tokio::test]

@@ -1,6 +1,6 @@
 //! Settings of an outside S3 service: `[tune.objects.s3]`.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
@@ -17,6 +17,7 @@ pub struct S3Config {
     #[serde(default = "default_region")]
     pub region: String,
     /// A file with `aws_access_key_id = ...` and `aws_secret_access_key = ...`, as the tools of Amazon write it.
+    /// It may have `aws_session_token`, and is read again every ten seconds.
     pub credentials: PathBuf,
     /// The folder in the bucket. Each cluster needs its own. Default `onrush`.
     #[serde(default = "default_folder")]
@@ -24,6 +25,13 @@ pub struct S3Config {
     /// A PEM file with authorities that are trusted beside the public ones.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub authorities: Option<PathBuf>,
+    /// The id of the cluster that owns the folder, if this cluster should replace it as the owner.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub take_over: Option<String>,
+    /// Whether the content moves back to the disks of the nodes: they store new objects, and fetch all others from
+    /// the service. Default `false`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub read_only: bool,
 }
 
 fn default_region() -> String {
@@ -32,41 +40,4 @@ fn default_region() -> String {
 
 fn default_folder() -> String {
     "onrush".to_owned()
-}
-
-/// The keys that sign requests. `Debug` is not implemented, so that no log contains them.
-pub(super) struct Credentials {
-    pub(super) access_key_id: String,
-    pub(super) secret_access_key: String,
-}
-
-impl Credentials {
-    pub(super) fn read(file: &Path) -> Result<Self, String> {
-        let text = std::fs::read_to_string(file).map_err(|error| format!("credentials {}: {error}", file.display()))?;
-        Self::parse(&text)
-            .map_err(|missing| format!("credentials {}: there is no line {missing} = ...", file.display()))
-    }
-
-    /// Reads the first profile of the file. The error is the missing key.
-    fn parse(text: &str) -> Result<Self, &'static str> {
-        let find = |key: &'static str| {
-            let values = text.lines().filter_map(|line| line.split_once('='));
-            let mut values = values.filter(|(name, _)| name.trim() == key).map(|(_, value)| value.trim().to_owned());
-            values.next().filter(|value| !value.is_empty()).ok_or(key)
-        };
-        Ok(Self { access_key_id: find("aws_access_key_id")?, secret_access_key: find("aws_secret_access_key")? })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn credentials_have_the_form_of_amazons_tools() {
-        let text = "[default]\naws_access_key_id = AKIA\naws_secret_access_key=a/b=c\n";
-        let credentials = Credentials::parse(text).ok().unwrap();
-        assert_eq!((credentials.access_key_id.as_str(), credentials.secret_access_key.as_str()), ("AKIA", "a/b=c"));
-        assert_eq!(Credentials::parse("aws_access_key_id = AKIA").err(), Some("aws_secret_access_key"));
-    }
 }

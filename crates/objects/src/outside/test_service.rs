@@ -20,7 +20,7 @@ use super::S3Config;
 
 const BUCKET: &str = "/photos";
 
-/// Keys with their content, which counts as stored a day ago.
+/// Keys with their content.
 type Files = BTreeMap<String, Bytes>;
 
 #[derive(Default)]
@@ -29,6 +29,11 @@ struct Service {
     /// Parts by the id of their upload.
     uploads: BTreeMap<String, BTreeMap<u32, Bytes>>,
     refused: usize,
+    /// Bytes of content in responses.
+    sent: usize,
+    /// How often each key was stored, which is also its time in seconds since 1970.
+    writes: BTreeMap<String, u64>,
+    has_no_conditions: bool,
 }
 
 /// A running service. Ends with the test.
@@ -55,12 +60,27 @@ impl TestService {
             credentials,
             folder: "onrush".to_owned(),
             authorities: None,
+            take_over: None,
+            read_only: false,
         };
         Self { config, service, _dir: dir }
     }
 
     pub(crate) fn keys(&self) -> Vec<String> {
         self.service.lock().files.keys().cloned().collect()
+    }
+
+    /// Changes the files behind the back of the cluster.
+    pub(crate) fn edit(&self, change: impl FnOnce(&mut BTreeMap<String, Bytes>)) {
+        change(&mut self.service.lock().files);
+    }
+
+    pub(crate) fn refuse_conditions(&self) {
+        self.service.lock().has_no_conditions = true;
+    }
+
+    pub(crate) fn sent_bytes(&self) -> usize {
+        self.service.lock().sent
     }
 
     /// Requests without a signature.
@@ -87,15 +107,16 @@ async fn answer(
         .collect();
     let key = uri.path().strip_prefix(BUCKET).unwrap().trim_start_matches('/').to_owned();
     match (method.as_str(), query.get("uploadId").cloned()) {
-        ("GET", None) if query.contains_key("list-type") => list(&service.files, &query["prefix"]),
-        ("GET" | "HEAD", None) => match service.files.get(&key) {
-            Some(content) => describe(content, if method == Method::HEAD { Bytes::new() } else { content.clone() }),
-            None => reply(StatusCode::NOT_FOUND, ""),
-        },
+        ("GET", None) if query.contains_key("list-type") => list(&service, &query["prefix"]),
+        ("GET" | "HEAD", None) => read(&mut service, &key, &method, &headers),
+        ("PUT", None) if headers.contains_key(header::IF_NONE_MATCH) && service.has_no_conditions => {
+            reply(StatusCode::BAD_REQUEST, "")
+        }
         ("PUT", None) if headers.contains_key(header::IF_NONE_MATCH) && service.files.contains_key(&key) => {
             reply(StatusCode::PRECONDITION_FAILED, "")
         }
         ("PUT", None) => {
+            *service.writes.entry(key.clone()).or_default() += 1;
             service.files.insert(key, body);
             reply(StatusCode::OK, "")
         }
@@ -127,14 +148,14 @@ async fn answer(
     }
 }
 
-fn modified() -> SystemTime {
-    SystemTime::now() - Duration::from_hours(24)
+fn modified(service: &Service, key: &str) -> SystemTime {
+    SystemTime::UNIX_EPOCH + Duration::from_secs(service.writes.get(key).copied().unwrap_or(0))
 }
 
-fn list(files: &Files, prefix: &str) -> Response<Body> {
+fn list(service: &Service, prefix: &str) -> Response<Body> {
     let mut text = "<ListBucketResult>".to_owned();
-    for (key, content) in files.iter().filter(|(key, _)| key.starts_with(prefix)) {
-        let modified = humantime::format_rfc3339_seconds(modified());
+    for (key, content) in service.files.iter().filter(|(key, _)| key.starts_with(prefix)) {
+        let modified = humantime::format_rfc3339_seconds(modified(service, key));
         let size = content.len();
         write!(text, "<Contents><Key>{key}</Key><Size>{size}</Size><LastModified>{modified}</LastModified></Contents>")
             .unwrap();
@@ -142,13 +163,20 @@ fn list(files: &Files, prefix: &str) -> Response<Body> {
     reply(StatusCode::OK, &format!("{text}</ListBucketResult>"))
 }
 
-fn describe(content: &Bytes, body: Bytes) -> Response<Body> {
-    Response::builder()
-        .header(header::CONTENT_LENGTH, content.len())
-        .header(header::ETAG, "\"a\"")
-        .header(header::LAST_MODIFIED, httpdate::fmt_http_date(modified()))
-        .body(Body::from(body))
-        .unwrap()
+fn read(service: &mut Service, key: &str, method: &Method, headers: &HeaderMap) -> Response<Body> {
+    let Some(mut content) = service.files.get(key).cloned() else { return reply(StatusCode::NOT_FOUND, "") };
+    let modified = httpdate::fmt_http_date(modified(service, key));
+    let mut response = Response::builder().header(header::ETAG, "\"a\"").header(header::LAST_MODIFIED, modified);
+    if let Some(range) = headers.get(header::RANGE) {
+        let (first, last) = range.to_str().unwrap().trim_start_matches("bytes=").split_once('-').unwrap();
+        let content_range = format!("bytes {first}-{last}/{}", content.len());
+        response = response.status(StatusCode::PARTIAL_CONTENT).header(header::CONTENT_RANGE, content_range);
+        content = content.slice(first.parse::<usize>().unwrap()..=last.parse().unwrap());
+    }
+    let response = response.header(header::CONTENT_LENGTH, content.len());
+    let body = if method == Method::HEAD { Bytes::new() } else { content };
+    service.sent += body.len();
+    response.body(Body::from(body)).unwrap()
 }
 
 fn reply(status: StatusCode, text: &str) -> Response<Body> {

@@ -38,15 +38,8 @@ async fn store_with(artifact: ArtifactRef) -> (Fixture, Arc<LocalArtifactStore>,
     (fixture, store, sender)
 }
 
-async fn open(
-    store: &LocalArtifactStore,
-    artifact: ArtifactRef,
-    range: Range<u64>,
-) -> Result<ByteStream, ArtifactError> {
-    match store.open_range(artifact, range).await? {
-        OpenedRange::Arriving(bytes) => Ok(bytes),
-        OpenedRange::Stored(path) => panic!("{} is complete", path.display()),
-    }
+async fn open(store: &LocalArtifactStore, artifact: ArtifactRef) -> Result<ByteStream, ArtifactError> {
+    store.stream(artifact, 0..artifact.size, crate::ReadCaching::KeepCopy).await
 }
 
 async fn read_until(bytes: &mut ByteStream, length: usize) -> Vec<u8> {
@@ -68,11 +61,9 @@ async fn a_large_blob_is_read_while_it_arrives() {
         // So that the first part is written: a batch ends with the next chunk.
         sender.send(Bytes::copy_from_slice(&last[..300_000])).await.unwrap();
     };
-    let (opened, part, ()) =
-        tokio::join!(open(&store, artifact, 0..artifact.size), open(&store, artifact, 500_000..900_000), send);
+    let (opened, part, ()) = tokio::join!(open(&store, artifact), open(&store, artifact), send);
     let (mut opened, mut part) = (opened.unwrap(), part.unwrap());
-    assert!(read_until(&mut part, 400_000).await == content[500_000..900_000]);
-    assert!(part.next().await.is_none());
+    assert!(content.starts_with(&read_until(&mut part, 400_000).await), "a second reader shares the pull");
     let mut read = read_until(&mut opened, 1_000_000).await;
     sender.send(Bytes::copy_from_slice(&last[300_000..])).await.unwrap();
     drop(sender);
@@ -80,7 +71,7 @@ async fn a_large_blob_is_read_while_it_arrives() {
         read.extend(chunk.unwrap());
     }
     assert!(read == content);
-    assert!(matches!(store.open_range(artifact, 0..1).await.unwrap(), OpenedRange::Stored(_)));
+    assert_eq!(store.local_size(artifact.digest).await, Some(artifact.size));
 }
 
 #[tokio::test]
@@ -95,7 +86,7 @@ async fn a_damaged_blob_is_never_read_to_its_end() {
         drop(sender);
     };
     let read = async {
-        let mut bytes = open(&store, artifact, 0..artifact.size).await?;
+        let mut bytes = open(&store, artifact).await?;
         let mut length = 0;
         while let Some(chunk) = bytes.next().await {
             length += chunk.map_err(|error| ArtifactError::Internal(error.to_string()))?.len();

@@ -2,8 +2,8 @@
 
 use super::*;
 
-async fn put_on_majority<'a>(fixture: &'a Fixture, bytes: &[u8]) -> BlobCopies<'a> {
-    fixture.store.put_on_majority(stream_of(bytes), |_| TIMEOUT).await.unwrap()
+async fn put_on_quorum<'a>(fixture: &'a Fixture, bytes: &[u8]) -> BlobCopies<'a> {
+    fixture.store.put_on_quorum(stream_of(bytes), |_| TIMEOUT).await.unwrap()
 }
 
 #[tokio::test]
@@ -14,9 +14,8 @@ async fn a_new_small_blob_is_sent_from_memory_without_asking_for_it() {
     // Nothing else can be read from the disk meanwhile.
     let _read = fixture.store.read(other_blob.digest).await.unwrap();
     let content = &megabyte()[..100 << 10];
-    let mut copies = put_on_majority(&fixture, content).await;
+    let mut copies = put_on_quorum(&fixture, content).await;
     copies.continue_during(async {}).await;
-    assert!(copies.is_complete());
     assert_eq!(copies.artifact(), artifact_of(content));
     assert_eq!(fs::read(fixture.store.open(copies.artifact()).await.unwrap()).unwrap(), content);
     for other in others {
@@ -30,8 +29,8 @@ async fn a_new_small_blob_is_sent_from_memory_without_asking_for_it() {
 async fn a_known_blob_is_not_sent_again() {
     let fixture = Fixture::new(Config::default()).await;
     fixture.add_peer(2);
-    drop(put_on_majority(&fixture, b"hello").await);
-    drop(put_on_majority(&fixture, b"hello").await);
+    drop(put_on_quorum(&fixture, b"hello").await);
+    drop(put_on_quorum(&fixture, b"hello").await);
     assert_eq!(fixture.peers.pushes(), [NodeId(2)]);
 }
 
@@ -42,7 +41,7 @@ async fn blobs_of_any_size_are_copied_also_without_memory_for_them() {
     let _buffered = fixture.store.try_buffer(Bytes::from_static(b"other")).unwrap();
     for size in [0, 5, (256 << 10) - 1, 256 << 10, 1 << 20] {
         let content = &megabyte()[..size];
-        let artifact = put_on_majority(&fixture, content).await.artifact();
+        let artifact = put_on_quorum(&fixture, content).await.artifact();
         assert_eq!(artifact, artifact_of(content));
         assert_eq!(other.local_size(artifact.digest).await, Some(artifact.size));
     }
@@ -53,9 +52,8 @@ async fn blobs_of_any_size_are_copied_also_without_memory_for_them() {
 async fn the_last_copy_continues_beside_other_work() {
     let fixture = Fixture::new(Config::default()).await;
     fixture.add_peer(2);
-    let mut copies = put_on_majority(&fixture, b"hello").await;
+    let mut copies = put_on_quorum(&fixture, b"hello").await;
     copies.continue_during(async {}).await;
-    assert!(!copies.is_complete(), "node 3 is down");
     let three = fixture.add_peer(3);
     let arrived = async {
         while three.local_size(artifact_of(b"hello").digest).await.is_none() {
@@ -63,5 +61,5 @@ async fn the_last_copy_continues_beside_other_work() {
         }
     };
     copies.continue_during(tokio::time::timeout(TIMEOUT, arrived)).await.expect("node 3 gets its copy");
-    assert!(copies.is_complete());
+    assert_eq!(copies.into_nodes(), [1, 2, 3].map(NodeId));
 }

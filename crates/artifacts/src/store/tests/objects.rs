@@ -1,35 +1,7 @@
 //! A store for objects: its references come from elsewhere, and it deletes surplus copies.
 
-use futures::stream::BoxStream;
-
 use super::*;
-use crate::ReferenceStream;
-
-/// References that a test sets. `None` stands for a list that breaks off.
-#[derive(Default)]
-struct FakeReferences(Mutex<Option<Vec<ArtifactRef>>>);
-
-impl FakeReferences {
-    fn set(&self, blobs: &[ArtifactRef]) {
-        *self.0.lock().unwrap() = Some(blobs.to_vec());
-    }
-}
-
-impl BlobReferences for FakeReferences {
-    fn list(&self) -> ReferenceStream {
-        let Some(blobs) = self.0.lock().unwrap().clone() else {
-            return stream::iter([Ok(vec![]), Err(ArtifactError::Unavailable("no quorum".to_owned()))]).boxed();
-        };
-        // One blob per batch.
-        let batches: Vec<_> =
-            blobs.into_iter().map(|artifact| Ok(vec![BlobReference { artifact, is_newest: false }])).collect();
-        stream::iter(batches).boxed()
-    }
-
-    fn changes(&self) -> BoxStream<'static, ()> {
-        stream::pending().boxed()
-    }
-}
+use crate::fake::FakeReferences;
 
 /// The same node with a store for objects in another directory. All nodes vote, and each blob has one copy more than
 /// half of them.
@@ -41,13 +13,13 @@ async fn object_store(fixture: &Fixture) -> (Arc<LocalArtifactStore>, Arc<FakeRe
     let dir = fixture.dir.path().join("objects");
     let config = Config { copies: 1, ..Config::default() };
     let listed = Arc::clone(&references) as Arc<dyn BlobReferences>;
-    let store = LocalArtifactStore::open_for(StoreContent::Objects, listed, config, dir, links).await.unwrap();
+    let store = LocalArtifactStore::open_for(StoreContent::Objects, listed, None, config, dir, links).await.unwrap();
     (store, references)
 }
 
 /// A blob on this node that only nodes 2 and 3 should hold.
 async fn put_surplus(store: &LocalArtifactStore) -> (Vec<u8>, ArtifactRef) {
-    let is_local = |artifact| store.placement().is_local(&BlobReference { artifact, is_newest: false });
+    let is_local = |artifact: ArtifactRef| store.state.placement().is_holder(NodeId(1), artifact.digest);
     let bytes = (0..=u8::MAX).map(|byte| vec![byte; 9]).find(|bytes| !is_local(artifact_of(bytes))).unwrap();
     let artifact = store.put(stream_of(&bytes), None).await.unwrap();
     (bytes, artifact)
@@ -62,24 +34,29 @@ async fn a_surplus_copy_is_deleted_once_all_holders_have_theirs() {
     let others = [fixture.add_peer(2), fixture.add_peer(3)];
     others[0].add(&bytes);
     tokio::time::advance(Duration::from_secs(3_601)).await;
-    assert_eq!(store.repair().await, RepairReport::default(), "node 3 has no copy yet");
+    assert_eq!(store.state.repair().await.unwrap(), RepairReport::default(), "node 3 has no copy yet");
     others[1].add(&bytes);
-    assert_eq!(store.repair().await, RepairReport { removed: 1, ..RepairReport::default() });
+    assert_eq!(store.state.repair().await.unwrap(), RepairReport { removed: 1, ..RepairReport::default() });
     assert_eq!(store.usage(), BlobUsage { blobs: 0, bytes: 0 });
     // It is pulled again when it is read here.
     assert_eq!(fs::read(store.open(artifact).await.unwrap()).unwrap(), bytes);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_new_copy_reaches_the_holders_without_a_repair() {
+async fn deleted_content_is_collected_within_minutes_when_the_disk_is_full() {
     let fixture = Fixture::new(Config::default()).await;
-    let (store, _) = object_store(&fixture).await;
-    let others = [fixture.add_peer(2), fixture.add_peer(3)];
-    let (_, artifact) = put_surplus(&store).await;
-    store.copy_to_holders(artifact).await;
-    for other in others {
-        assert_eq!(other.local_size(artifact.digest).await, Some(9));
-    }
+    let (store, references) = object_store(&fixture).await;
+    references.set(&[]);
+    store.put(stream_of(b"deleted"), None).await.unwrap();
+    tokio::time::advance(Duration::from_secs(61)).await;
+    let unnamed_yet = store.put(stream_of(b"uploading"), None).await.unwrap();
+    assert_eq!(store.state.repair().await.unwrap().removed, 0);
+
+    fixture.disk.lock().unwrap().free = 0;
+    let error = store.put(stream_of(b"refused"), None).await.unwrap_err();
+    assert!(error.to_string().contains("returns within minutes"), "{error}");
+    assert_eq!(store.state.repair().await.unwrap().removed, 1);
+    assert_eq!(store.usage(), BlobUsage { blobs: 1, bytes: unnamed_yet.size });
 }
 
 #[tokio::test(start_paused = true)]
@@ -88,9 +65,9 @@ async fn an_incomplete_list_of_references_deletes_nothing() {
     let (store, references) = object_store(&fixture).await;
     let artifact = store.put(stream_of(b"hello"), None).await.unwrap();
     tokio::time::advance(Duration::from_secs(3_601)).await;
-    assert_eq!(store.repair().await, RepairReport::default());
+    assert!(store.state.repair().await.is_err());
     references.set(&[]);
-    assert_eq!(store.repair().await.removed, 1);
+    assert_eq!(store.state.repair().await.unwrap().removed, 1);
     assert_eq!(store.local_size(artifact.digest).await, None);
 }
 
@@ -101,7 +78,8 @@ async fn messages_name_the_settings_of_objects() {
     let config = Config { max_artifact: ByteSize(4), ..Config::default() };
     let references = Arc::<FakeReferences>::default();
     let dir = fixture.dir.path().join("objects");
-    let store = LocalArtifactStore::open_for(StoreContent::Objects, references, config, dir, links).await.unwrap();
+    let store =
+        LocalArtifactStore::open_for(StoreContent::Objects, references, None, config, dir, links).await.unwrap();
     let error = store.put(stream_of(b"hello"), None).await.unwrap_err();
     assert_eq!(error.to_string(), "an object has at most 4 bytes (objects.max-object)");
 }

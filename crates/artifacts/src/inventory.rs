@@ -1,0 +1,72 @@
+//! Which of some blobs a node has: this node's response, and the request to any node.
+
+use std::sync::Arc;
+
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use onrush_catalog::{ArtifactError, Inventory, InventoryRequest};
+use onrush_types::{ArtifactRef, Digest, NodeId};
+
+use crate::{members::MemberStatus, receive::access_disk, store::StoreState};
+
+/// Concurrent requests to a node whose build must be asked for each blob.
+const CONCURRENT_SIZE_REQUESTS: usize = 16;
+
+impl StoreState {
+    /// Does not count as a use of the blobs.
+    pub(crate) async fn take_inventory(&self, request: InventoryRequest) -> Result<Inventory, ArtifactError> {
+        let InventoryRequest { blobs, pull_missing } = request;
+        let files = Arc::clone(&self.blobs);
+        let look_up = move || (blobs.iter().map(|blob| files.has_file(*blob)).collect::<Vec<_>>(), blobs);
+        let (is_stored, blobs) = access_disk(look_up).await?;
+        if pull_missing {
+            self.request_copies(&blobs, &is_stored, self.links.me);
+        }
+        Ok(self.inventory_with_state(self.links.me, is_stored))
+    }
+
+    /// Asks any node, also this one or one with an older build.
+    pub(crate) async fn request_inventory(
+        &self,
+        node: NodeId,
+        request: InventoryRequest,
+    ) -> Result<Inventory, ArtifactError> {
+        if node == self.links.me {
+            return self.take_inventory(request).await;
+        }
+        let peers = &self.links.peers;
+        if let Some(inventory) = peers.inventory_of(node, request.clone()).await? {
+            return Ok(inventory);
+        }
+
+        let InventoryRequest { blobs, pull_missing } = request;
+        if blobs.is_empty() {
+            // A node that is still starting implements no request at all.
+            peers.size_on(node, Digest([0; 32])).await?;
+        }
+        let has_blob = |blob: ArtifactRef| async move {
+            peers.size_on(node, blob.digest).await.map(|size| size == Some(blob.size))
+        };
+        let responses = stream::iter(blobs.clone()).map(has_blob).buffered(CONCURRENT_SIZE_REQUESTS);
+        let is_stored: Vec<_> = responses.try_collect().await?;
+        if pull_missing {
+            // That build cannot be told to pull, so this node sends the copies.
+            self.request_copies(&blobs, &is_stored, node);
+        }
+        Ok(self.inventory_with_state(node, is_stored))
+    }
+
+    fn request_copies(&self, blobs: &[ArtifactRef], is_stored: &[bool], node: NodeId) {
+        for (blob, _) in blobs.iter().zip(is_stored).filter(|(_, is_stored)| !**is_stored) {
+            self.repair_queue.add(*blob, node);
+        }
+    }
+
+    fn inventory_with_state(&self, node: NodeId, is_stored: Vec<bool>) -> Inventory {
+        let member = self.placement().member(node).copied();
+        Inventory {
+            is_stored,
+            is_drained: member.is_some_and(|member| member.status == MemberStatus::Drained),
+            is_stopping: member.is_some_and(|member| member.is_stopping),
+        }
+    }
+}
