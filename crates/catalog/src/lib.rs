@@ -18,7 +18,7 @@ mod token;
 mod upgrade;
 
 pub use self::{
-    artifact::{ArtifactError, ArtifactPeers, ArtifactStore, ByteStream},
+    artifact::{ArtifactError, ArtifactPeers, ArtifactStore, ByteStream, Inventory, InventoryRequest, MAX_RANGE_BYTES},
     command::{Command, Committed, ExpectedAnnotations, Outcome, Proposal},
     control::{
         AuditQuery, AuditStream, ClusterStatus, KeyRotation, LogLineStream, LogQuery, NodeControl, NodeNotReady,

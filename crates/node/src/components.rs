@@ -4,7 +4,7 @@ use std::{path::Path, sync::Arc};
 
 use anyhow::Context as _;
 use onrush_api::{Api, ApiDependencies, AuditLog};
-use onrush_artifacts::{LocalArtifactStore, StoreContext};
+use onrush_artifacts::LocalArtifactStore;
 use onrush_cache::CachingInvoke;
 use onrush_consensus::{Consensus, NodeIdentity};
 use onrush_gateway::{Gateway, GatewayDependencies};
@@ -13,7 +13,7 @@ use onrush_lambda::KeyRing;
 use onrush_proto::{artifacts::ArtifactClient, worker::RemoteNode};
 use onrush_router::{LocalWorker, PeerClient, Router, RouterParts};
 use onrush_runtime::Runtime;
-use onrush_seams::{DiskSpace, OsEntropy};
+use onrush_seams::OsEntropy;
 use onrush_state::SignedObjects;
 use onrush_trust::Authenticator;
 use onrush_worker::{Worker, WorkerParts};
@@ -34,6 +34,7 @@ use crate::{
     running_node::RunningNode,
     runtimes::{probe_confinement, start_runtimes},
     state_backup::StateBackup,
+    stores::build_store_context,
     supervisor::{Stage, Supervisor},
 };
 
@@ -127,17 +128,9 @@ fn start_operator_tasks(
 async fn open_artifact_store(
     base: &NodeBase,
     context: &NodeContext,
-    consensus: &Consensus,
+    consensus: &Arc<Consensus>,
 ) -> anyhow::Result<Arc<LocalArtifactStore>> {
-    let dir = base.dir.path().to_owned();
-    let store_context = StoreContext {
-        me: context.me,
-        view: context.view.clone(),
-        voters: consensus.voters(),
-        catalog: context.catalog.clone(),
-        peers: Arc::new(ArtifactClient::new(context.connect_peers())),
-        disk_space: Arc::new(move || DiskSpace::of(&dir)),
-    };
+    let store_context = build_store_context(base, context, consensus, ArtifactClient::new(context.connect_peers()));
     let config = base.settings.tune.artifacts.clone();
     Ok(LocalArtifactStore::open(config, data_paths(&base.dir).artifacts, store_context).await?)
 }
