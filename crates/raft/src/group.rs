@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, atomic::AtomicUsize},
+    sync::{Arc, OnceLock, atomic::AtomicUsize},
 };
 
 use onrush_types::NodeId;
@@ -21,7 +21,7 @@ use crate::{
     append_timeout::AppendTimeouts,
     linearizable_read::ReadQueues,
     peer_client::PeerClients,
-    proposer::{self, ProposalQueue},
+    proposer::{self, ProposalQueue, Stamper},
     raft_types::RaftHandle,
     storage::{IoWorker, Storage, StoredSnapshot},
 };
@@ -63,6 +63,7 @@ pub struct RaftGroup<S: StateMachine> {
     pub(crate) snapshot_worker: IoWorker,
     pub(crate) network: Arc<dyn PeerNetwork>,
     pub(crate) proposals: ProposalQueue<S>,
+    pub(crate) stamper: OnceLock<Stamper<S>>,
     pub(crate) reads: ReadQueues,
     /// Appends from the leader that openraft has not taken yet.
     pub(crate) pending_appends: Arc<Semaphore>,
@@ -117,6 +118,7 @@ impl<S: StateMachine> RaftGroup<S> {
             snapshot_worker,
             network,
             proposals: ProposalQueue::new(&config),
+            stamper: OnceLock::new(),
             reads: ReadQueues::new(config.reads_in_flight),
             pending_appends: Arc::new(Semaphore::new(MAX_PENDING_APPENDS)),
             leader_contact: watch::Sender::new(None),

@@ -25,6 +25,9 @@ use crate::{
 /// whose leader has died, does not delay the next.
 const MAX_BATCH_DELAY: Duration = Duration::from_millis(10);
 
+/// Changes the commands of an entry on the leader, before it appends them.
+pub(crate) type Stamper<S> = Box<dyn Fn(&mut [<S as StateMachine>::Command]) + Send + Sync>;
+
 /// The proposals that wait on this node.
 pub(crate) struct ProposalQueue<S: StateMachine> {
     sender: mpsc::Sender<PendingProposal<S>>,
@@ -146,6 +149,12 @@ impl<S: StateMachine> RaftGroup<S> {
         self.enqueue(commands, deadline, true).await
     }
 
+    /// Passes the commands of each entry to `stamp` before this node appends them as the leader, for what only the
+    /// leader may decide, such as the time. A second call has no effect.
+    pub fn stamp_commands(&self, stamp: impl Fn(&mut [S::Command]) + Send + Sync + 'static) {
+        let _is_first = self.stamper.set(Box::new(stamp)).is_ok();
+    }
+
     async fn enqueue(
         &self,
         commands: Vec<S::Command>,
@@ -227,9 +236,15 @@ impl<S: StateMachine> RaftGroup<S> {
     }
 
     async fn attempt(&self, route: LeaderRoute, batch: &[PendingProposal<S>], deadline: Instant) -> ProposalAttempt<S> {
-        let commands: Vec<S::Command> = batch.iter().flat_map(|proposal| proposal.commands.iter().cloned()).collect();
+        let mut commands: Vec<S::Command> =
+            batch.iter().flat_map(|proposal| proposal.commands.iter().cloned()).collect();
         match route {
-            LeaderRoute::Local => self.append_locally(&commands, deadline).await,
+            LeaderRoute::Local => {
+                if let Some(stamp) = self.stamper.get() {
+                    stamp(&mut commands);
+                }
+                self.append_locally(&commands, deadline).await
+            }
             LeaderRoute::Remote(leader) => match self.forward_proposal(leader, &commands, deadline).await {
                 Ok(committed) => ProposalAttempt::Committed(committed),
                 Err(CallFailure::Unknown { why }) => ProposalAttempt::Unknown(why),
