@@ -26,8 +26,11 @@ impl KeySpace {
         if let Some(first) = self.outcomes.get(&proposal.request) {
             return first.clone();
         }
-        let elapsed_ms = proposal.at_ms.saturating_sub(self.time_ms);
-        self.time_ms = self.time_ms.max(proposal.at_ms);
+        let elapsed_ms = match &proposal.stamp {
+            Some(stamp) => self.advance(stamp),
+            None if self.timeline.is_some() => 0,
+            None => self.advance_to_proposer(proposal.at_ms),
+        };
         self.delete_expired();
         let outcome = self.execute(proposal);
         self.remember(proposal.request, elapsed_ms, outcome.clone());
@@ -37,6 +40,13 @@ impl KeySpace {
     /// Whether entries have expired that no proposal has deleted yet.
     pub fn has_expired_entries(&self, now_ms: u64) -> bool {
         self.expirations.get_min().is_some_and(|(expires_ms, _)| *expires_ms <= now_ms)
+    }
+
+    /// The rule of cluster version 7. Returns the milliseconds that have elapsed.
+    fn advance_to_proposer(&mut self, at_ms: u64) -> u64 {
+        let elapsed_ms = at_ms.saturating_sub(self.time_ms);
+        self.time_ms += elapsed_ms;
+        elapsed_ms
     }
 
     fn delete_expired(&mut self) {
@@ -70,7 +80,7 @@ impl KeySpace {
         let mut written = Written { revision: self.revision + 1, counters: Vec::new() };
         let store = self.shared_name(&proposal.store);
         for write in &proposal.writes {
-            if let Err(outcome) = self.execute_write(&store, write, &mut written) {
+            if let Err(outcome) = self.execute_write(&store, write, proposal.at_ms, &mut written) {
                 *self = before;
                 return outcome;
             }
@@ -83,7 +93,13 @@ impl KeySpace {
         Outcome::Written(written)
     }
 
-    fn execute_write(&mut self, store: &StoreName, write: &Write, written: &mut Written) -> Result<(), Outcome> {
+    fn execute_write(
+        &mut self,
+        store: &StoreName,
+        write: &Write,
+        at_ms: u64,
+        written: &mut Written,
+    ) -> Result<(), Outcome> {
         let key = EntryKey::new(store, &write.key);
         // Most writes replace or delete whatever is there.
         let needs_current = write.condition != Condition::None || matches!(write.change, Change::Add { .. });
@@ -103,18 +119,19 @@ impl KeySpace {
                 return Ok(());
             }
             Change::Set { value, expires_ms } => {
-                Entry { value: value.clone(), revision: written.revision, expires_ms: *expires_ms, content_bytes: 0 }
+                let expires_ms = self.translate_expiry(*expires_ms, at_ms);
+                Entry { value: value.clone(), revision: written.revision, expires_ms, content_bytes: 0 }
             }
             Change::SetReference { value, expires_ms, content_bytes } => Entry {
                 value: value.clone(),
                 revision: written.revision,
-                expires_ms: *expires_ms,
+                expires_ms: self.translate_expiry(*expires_ms, at_ms),
                 content_bytes: *content_bytes,
             },
             Change::Add { amount, expires_ms } => {
                 let start = current.map_or(Some(0), |entry| entry.as_counter());
                 let total = start.and_then(|start| start.checked_add(*amount)).ok_or_else(|| not_a_counter(write))?;
-                let expires_ms = current.map_or(*expires_ms, |entry| entry.expires_ms);
+                let expires_ms = current.map_or(self.translate_expiry(*expires_ms, at_ms), |entry| entry.expires_ms);
                 written.counters.push(total);
                 Entry { value: total.to_string().into(), revision: written.revision, expires_ms, content_bytes: 0 }
             }

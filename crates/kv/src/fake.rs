@@ -65,7 +65,8 @@ impl FakeKeyValueStore {
 pub fn proposal(at_ms: u64, writes: Vec<Write>) -> Proposal {
     let label: Label = DEFAULT_NAMESPACE.parse().expect("a label");
     let quota = Quota { namespace_bytes: u64::MAX, total_bytes: u64::MAX, content_bytes: u64::MAX };
-    Proposal { request: RequestId::new(), at_ms, store: StoreName::new(label.clone(), label), writes, quota }
+    let store = StoreName::new(label.clone(), label);
+    Proposal { request: RequestId::new(), at_ms, stamp: None, store, writes, quota }
 }
 
 #[async_trait]

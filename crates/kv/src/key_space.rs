@@ -5,7 +5,7 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet, Vector};
 use onrush_types::{Label, RequestId, StoreName};
 
-use crate::{Entry, Key, Outcome};
+use crate::{Entry, Key, Outcome, Timeline};
 
 /// What an entry costs beside its key and its value, in bytes.
 const ENTRY_OVERHEAD: u64 = 64;
@@ -92,8 +92,10 @@ pub struct RememberedRequest {
 pub struct KeySpace {
     /// Incremented by each accepted proposal.
     pub revision: u64,
-    /// The latest time of a proposer, in milliseconds since 1970.
+    /// The time of the last proposal, in milliseconds since 1970. Entries that expire by then no longer exist.
     pub time_ms: u64,
+    /// None until a leader has stamped a proposal.
+    pub timeline: Option<Timeline>,
     /// All entries, ordered by store and key.
     pub entries: OrdMap<EntryKey, Arc<Entry>>,
     /// The totals of each store.

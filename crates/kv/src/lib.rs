@@ -2,7 +2,7 @@
 //! change it.
 //!
 //! Knows: keys, conditions, counters, expiry, quotas.
-//! Does not know: Raft, the disk, clocks. The proposer's time is part of each proposal.
+//! Does not know: Raft, the disk. The rules read no clock: times are part of each proposal.
 mod all_entries; // everything, page by page
 mod apply; // how a proposal changes the state
 mod entry; // keys and values
@@ -14,6 +14,7 @@ mod key_space; // the state
 mod memory_store; // stores of a single process
 mod read; // lists of keys
 mod replica; // the state as the leader of a group sees it
+mod timeline; // how the time of a group advances, and what a step of it does
 mod write; // proposals and their outcomes
 
 pub use self::{
@@ -26,5 +27,6 @@ pub use self::{
     memory_store::MemoryStore,
     read::{KeyPage, KeyRange, MAX_PAGE_KEYS},
     replica::StoreReplica,
+    timeline::{LeaderStamp, StampClock, Timeline},
     write::{Change, Condition, MAX_WRITES, Outcome, Proposal, Quota, Write, Written},
 };

@@ -5,43 +5,57 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use onrush_seams::WallClock;
 use onrush_types::{Label, RequestId, StoreName};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::{
-    Consistency, Entry, EntryKey, Key, KeyPage, KeyRange, KeySpace, KeyValueStore, Proposal, Quota, StoreError,
-    StoreUsage, Write, Written,
+    Consistency, Entry, EntryKey, Key, KeyPage, KeyRange, KeySpace, KeyValueStore, Proposal, Quota, StampClock,
+    StoreError, StoreUsage, Write, Written,
 };
 
 /// Stores that end with their process.
 pub struct MemoryStore {
     state: Mutex<KeySpace>,
-    clock: Arc<dyn WallClock>,
+    clock: StampClock,
     quota: Quota,
 }
 
 impl MemoryStore {
     /// Without any keys.
     pub fn new(clock: Arc<dyn WallClock>, quota: Quota) -> Arc<Self> {
-        Arc::new(Self { state: Mutex::default(), clock, quota })
+        Arc::new(Self { state: Mutex::default(), clock: StampClock::new(clock), quota })
+    }
+
+    /// Locks the state, and advances its time.
+    fn current_state(&self) -> MutexGuard<'_, KeySpace> {
+        let mut state = self.state.lock();
+        state.advance(&self.clock.stamp());
+        state
     }
 }
 
 #[async_trait]
 impl KeyValueStore for MemoryStore {
     async fn get(&self, store: &StoreName, keys: &[Key], _: Consistency) -> Result<Vec<Option<Entry>>, StoreError> {
-        let now_ms = self.clock.now_ms();
-        let state = self.state.lock();
-        let read = |key| state.get(&EntryKey::new(store, key), now_ms).map(|entry| Entry::clone(entry));
+        let state = self.current_state();
+        let read = |key| state.get(&EntryKey::new(store, key), state.time_ms).map(|entry| Entry::clone(entry));
         Ok(keys.iter().map(read).collect())
     }
 
     async fn list(&self, store: &StoreName, range: &KeyRange, _: Consistency) -> Result<KeyPage, StoreError> {
-        Ok(self.state.lock().list(store, range, self.clock.now_ms()))
+        let state = self.current_state();
+        Ok(state.list(store, range, state.time_ms))
     }
 
     async fn write(&self, store: &StoreName, writes: Vec<Write>) -> Result<Written, StoreError> {
-        let at_ms = self.clock.now_ms();
-        let proposal = Proposal { request: RequestId::new(), at_ms, store: store.clone(), writes, quota: self.quota };
+        let stamp = self.clock.stamp();
+        let proposal = Proposal {
+            request: RequestId::new(),
+            at_ms: stamp.now_ms,
+            stamp: Some(stamp),
+            store: store.clone(),
+            writes,
+            quota: self.quota,
+        };
         self.state.lock().apply(&proposal).into_result()
     }
 

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use onrush_types::{Code, RequestId, StoreName};
 
-use crate::{Conflict, Key, StoreError};
+use crate::{Conflict, Key, LeaderStamp, StoreError};
 
 /// Maximum number of writes in one proposal.
 pub const MAX_WRITES: usize = 1_000;
@@ -85,8 +85,10 @@ pub struct Quota {
 pub struct Proposal {
     /// Identifies the request, so that a repeated one takes effect once.
     pub request: RequestId,
-    /// The proposer's time, in milliseconds since 1970.
+    /// The proposer's time, in milliseconds since 1970. The expiry times of the writes are relative to it.
     pub at_ms: u64,
+    /// Set by the leader from cluster version 8 on. Before the first stamp, a group has the latest `at_ms` as its time.
+    pub stamp: Option<LeaderStamp>,
     /// The store.
     pub store: StoreName,
     /// The writes, in order.

@@ -3,7 +3,7 @@
 
 use std::path::PathBuf;
 
-use onrush_kv::{Change, Condition, KeySpace, Proposal, Quota, Write};
+use onrush_kv::{Change, Condition, KeySpace, LeaderStamp, Proposal, Quota, Write};
 use onrush_proto::{
     internal::StoreProposal,
     stores::{decode_key_space, encode_key_space},
@@ -27,7 +27,7 @@ fn proposal(id: u128, at_ms: u64, store: &str, writes: Vec<Write>) -> Proposal {
     let store = StoreName::new("shop".parse().expect("a label"), store.parse().expect("a label"));
     let quota = Quota { namespace_bytes: 2_000, total_bytes: 4_000, content_bytes: 1_000 };
     let request = RequestId(Uuid::from_u128(id));
-    Proposal { request, at_ms, store, writes, quota, ..onrush_kv::fake::proposal(0, Vec::new()) }
+    Proposal { request, at_ms, stamp: None, store, writes, quota }
 }
 
 /// Every kind of write and outcome, a repeated request, and a proposer whose clock is two hours ahead.
@@ -53,6 +53,25 @@ fn proposals_7() -> Vec<Proposal> {
         proposal(10, at(70), "locks", vec![lock()]),
         proposal(11, at(80), "locks", vec![lock()]),
     ]
+}
+
+/// The same, and stamps: the time comes back, a proposer is wrong, the time steps, and an unconfirmed leader follows.
+fn proposals_8() -> Vec<Proposal> {
+    let stamped = |id, at_ms, key, stamp| {
+        let writes = vec![set(key, "cart", Some(at_ms + HOUR_MS))];
+        Proposal { stamp: Some(stamp), ..proposal(id, at_ms, "sessions", writes) }
+    };
+    let first = LeaderStamp { clock: 71, monotonic_ms: 500, now_ms: START_MS + 100, is_confirmed: true };
+    let stepped = LeaderStamp { monotonic_ms: 2_500, now_ms: START_MS + HOUR_MS, ..first };
+    let unconfirmed = LeaderStamp { clock: 72, monotonic_ms: 9, now_ms: START_MS - HOUR_MS, is_confirmed: false };
+    let mut proposals = proposals_7();
+    proposals.extend([
+        stamped(20, first.now_ms, "dora", first),
+        stamped(21, START_MS + 9 * HOUR_MS, "emil", first),
+        stamped(22, stepped.now_ms, "finn", stepped),
+        stamped(23, stepped.now_ms, "greta", unconfirmed),
+    ]);
+    proposals
 }
 
 fn apply(proposals: &[Proposal]) -> KeySpace {
@@ -96,12 +115,17 @@ fn a_log_of_format_7_leads_to_the_snapshot_of_the_released_build() {
     check_golden_files(7, &proposals_7());
 }
 
+#[test]
+fn a_log_of_format_8_leads_to_its_snapshot() {
+    check_golden_files(8, &proposals_8());
+}
+
 /// Run it once for each new format: `cargo test -p onrush-proto --test stored_keys -- --ignored`.
 #[test]
 #[ignore = "writes the golden files of the current format"]
 fn write_golden_files() {
-    let format = 7;
-    let proposals = proposals_7();
+    let format = 8;
+    let proposals = proposals_8();
     let snapshot = encode_key_space(ClusterVersion(format), &apply(&proposals));
     std::fs::create_dir_all(golden(format, "")).unwrap();
     std::fs::write(golden(format, "key-proposals.bin"), encode_log(&proposals)).unwrap();

@@ -4,10 +4,32 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use rand::Rng as _;
 
-/// The date and time. It may jump, so durations are never computed from it.
+/// The date and time. It may jump, so durations are never computed from it. In a cluster it is the time of the majority
+/// of the members' clocks (docs/clocks.md); the defaults describe a machine that has only its own clock.
 pub trait WallClock: Send + Sync {
     /// Milliseconds since the Unix epoch.
     fn now_ms(&self) -> u64;
+
+    /// Whether a majority of the clocks has confirmed this time. Nothing may be deleted because of an unconfirmed one.
+    fn is_confirmed(&self) -> bool {
+        true
+    }
+
+    /// How often the time has been set back. The period between two such events is an era.
+    fn era(&self) -> u64 {
+        0
+    }
+
+    /// The latest time that this clock has shown in `era` or after it. A credential of that era is valid only if it
+    /// expires later, so that setting the time back does not make it valid again.
+    fn latest_ms_since(&self, _era: u64) -> u64 {
+        self.now_ms()
+    }
+
+    /// The latest time that this clock has shown in the current era.
+    fn latest_ms(&self) -> u64 {
+        self.latest_ms_since(self.era())
+    }
 }
 
 /// The operating system's clock.

@@ -4,7 +4,7 @@ mod operations; // reads, writes and expiry
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
-use onrush_kv::Consistency;
+use onrush_kv::{Consistency, StampClock};
 use onrush_raft::RaftGroup;
 use tokio::{
     sync::watch,
@@ -18,13 +18,15 @@ use crate::{
 };
 
 /// How often a leader deletes expired entries that no write has deleted, and figures are updated.
-const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
+const UPKEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A replica on this node.
 pub(crate) struct HostedGroup {
     pub(crate) group: Arc<RaftGroup<KeySpaceState>>,
     pub(crate) config: Config,
     pub(crate) context: HostContext,
+    /// Stamps proposals while this node leads.
+    stamps: StampClock,
     /// Whether the replica has had all acknowledged writes once since it started. Before that, local reads would miss
     /// old data.
     is_current: watch::Sender<bool>,
@@ -32,7 +34,8 @@ pub(crate) struct HostedGroup {
 
 impl HostedGroup {
     pub(crate) fn new(group: Arc<RaftGroup<KeySpaceState>>, config: Config, context: HostContext) -> Self {
-        Self { group, config, context, is_current: watch::Sender::new(false) }
+        let stamps = operations::stamp_proposals(&group, &context);
+        Self { group, config, context, stamps, is_current: watch::Sender::new(false) }
     }
 
     /// Runs until `stop` is cancelled or the group fails.

@@ -12,7 +12,7 @@ use onrush_raft::{FormatError, RowFormat, StateMachine};
 use onrush_types::ClusterVersion;
 use prost::Message;
 
-/// The first version with key-value stores, and the format of their records.
+/// The first version with key-value stores, and the format of their records without stamps.
 pub(crate) const VERSION: ClusterVersion = ClusterVersion(7);
 
 /// The most that a write adds to its key and its value when it is encoded.
@@ -47,20 +47,20 @@ impl StateMachine for KeySpaceState {
         &self.keys
     }
 
-    fn version(_keys: &KeySpace) -> ClusterVersion {
-        VERSION
+    fn version(keys: &KeySpace) -> ClusterVersion {
+        if keys.timeline.is_some() { ClusterVersion::ONE_MEMBERSHIP } else { VERSION }
     }
 
     fn encode_snapshot(&self) -> Vec<u8> {
-        encode_key_space(VERSION, &self.keys)
+        encode_key_space(Self::version(&self.keys), &self.keys)
     }
 
     fn decode_snapshot(bytes: &[u8]) -> Result<Self, FormatError> {
         decode_key_space(bytes).map(Self::new).map_err(to_raft_error)
     }
 
-    fn required_version(_proposal: &Proposal) -> ClusterVersion {
-        VERSION
+    fn required_version(proposal: &Proposal) -> ClusterVersion {
+        if proposal.stamp.is_some() { ClusterVersion::ONE_MEMBERSHIP } else { VERSION }
     }
 
     fn encode_command(proposal: &Proposal) -> Vec<u8> {
@@ -71,7 +71,7 @@ impl StateMachine for KeySpaceState {
         decode::<internal::StoreProposal>("StoreProposal", bytes)?.try_into().map_err(to_raft_error)
     }
 
-    /// A little more than the exact number, for which everything would have to be copied.
+    /// A little more than the exact number, for which everything would have to be copied. Includes a stamp.
     fn encoded_len(proposal: &Proposal) -> usize {
         let size = |write: &Write| {
             let value = match &write.change {
@@ -106,13 +106,16 @@ fn to_raft_error(error: onrush_proto::FormatError) -> FormatError {
 
 #[cfg(test)]
 mod tests {
-    use onrush_kv::{Condition, Key, MAX_KEY_BYTES, fake::proposal};
+    use onrush_kv::{Condition, Key, LeaderStamp, MAX_KEY_BYTES, fake::proposal};
     use onrush_raft::storage::{
         Storage, StorageConfig, StorageOpenError,
         memory_disk::{self, MemoryDisk},
     };
 
     use super::*;
+
+    const STAMP: LeaderStamp =
+        LeaderStamp { clock: u64::MAX, monotonic_ms: u64::MAX, now_ms: u64::MAX, is_confirmed: true };
 
     fn write(key: &str, value: Option<&str>) -> Write {
         let change = match value {
@@ -130,6 +133,17 @@ mod tests {
     }
 
     #[test]
+    fn only_stamps_need_version_8() {
+        let mut state = KeySpaceState::default();
+        for (stamp, version) in [(None, 7), (Some(STAMP), 8)] {
+            let proposal = Proposal { stamp, ..proposal(1, vec![write("a", Some("1"))]) };
+            state.apply(&proposal);
+            assert_eq!(KeySpaceState::required_version(&proposal), ClusterVersion(version));
+            assert_eq!(state.encode_snapshot()[0], version);
+        }
+    }
+
+    #[test]
     fn the_estimated_size_of_a_proposal_is_enough() {
         let reference =
             Change::SetReference { value: vec![7; 300].into(), expires_ms: Some(u64::MAX), content_bytes: u64::MAX };
@@ -138,7 +152,9 @@ mod tests {
         let write = |change| Write { condition: Condition::Revision(u64::MAX), ..Write::new(key.clone(), change) };
         let writes: Vec<_> = changes.map(write).into();
         for writes in [Vec::new(), writes] {
-            let proposal = proposal(u64::MAX, writes);
+            let label = || "n".repeat(63).parse().unwrap();
+            let store = onrush_types::StoreName::new(label(), label());
+            let proposal = Proposal { stamp: Some(STAMP), store, ..proposal(u64::MAX, writes) };
             let exact = KeySpaceState::encode_command(&proposal).len();
             let estimate = KeySpaceState::encoded_len(&proposal);
             assert!(estimate >= exact && estimate < exact + 1_000, "{estimate} instead of {exact}");

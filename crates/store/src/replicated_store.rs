@@ -68,6 +68,7 @@ impl KeyValueStore for ReplicatedStore {
         let proposal = Proposal {
             request: RequestId::new(),
             at_ms: self.host.context.clock.now_ms(),
+            stamp: None,
             store: store.clone(),
             writes,
             quota: self.quota,

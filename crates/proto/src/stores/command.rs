@@ -1,7 +1,7 @@
 //! Proposals and their outcomes.
 
 use bytes::Bytes;
-use onrush_kv::{Change, Condition, Conflict, Outcome, Proposal, Quota, Write, Written};
+use onrush_kv::{Change, Condition, Conflict, LeaderStamp, Outcome, Proposal, Quota, Write, Written};
 use onrush_types::{Code, RequestId};
 
 use super::{invalid, read_key, read_store};
@@ -19,6 +19,7 @@ impl From<&Proposal> for internal::StoreProposal {
         Self {
             request: Bytes::copy_from_slice(proposal.request.0.as_bytes()),
             at_ms: proposal.at_ms,
+            stamp: proposal.stamp.map(write_stamp),
             store: Some((&proposal.store).into()),
             writes: proposal.writes.iter().map(Into::into).collect(),
             namespace_bytes: proposal.quota.namespace_bytes,
@@ -36,6 +37,7 @@ impl TryFrom<internal::StoreProposal> for Proposal {
         Ok(Self {
             request: read_request_id(WHAT, &wire.request)?,
             at_ms: wire.at_ms,
+            stamp: wire.stamp.map(read_stamp),
             store: read_store(WHAT, wire.store)?,
             writes: wire.writes.into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?,
             quota: Quota {
@@ -45,6 +47,16 @@ impl TryFrom<internal::StoreProposal> for Proposal {
             },
         })
     }
+}
+
+const fn write_stamp(stamp: LeaderStamp) -> internal::LeaderStamp {
+    let LeaderStamp { clock, monotonic_ms, now_ms, is_confirmed } = stamp;
+    internal::LeaderStamp { clock, monotonic_ms, now_ms, confirmed: is_confirmed }
+}
+
+const fn read_stamp(stamp: internal::LeaderStamp) -> LeaderStamp {
+    let internal::LeaderStamp { clock, monotonic_ms, now_ms, confirmed } = stamp;
+    LeaderStamp { clock, monotonic_ms, now_ms, is_confirmed: confirmed }
 }
 
 pub(super) fn read_request_id(what: &'static str, bytes: &[u8]) -> Result<RequestId, FormatError> {

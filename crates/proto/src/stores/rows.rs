@@ -1,8 +1,8 @@
 //! The state of a group as a snapshot, with one row for each entry and each remembered request.
 
-use onrush_kv::{Entry, EntryKey, KeySpace, Outcome, RememberedRequest};
+use onrush_kv::{Entry, EntryKey, KeySpace, Outcome, RememberedRequest, Timeline};
 use onrush_types::ClusterVersion;
-use prost::Message as _;
+use prost::Message;
 
 use super::{command::read_request_id, invalid, read_entry, read_store, write_entry};
 use crate::{
@@ -12,6 +12,24 @@ use crate::{
 };
 
 const SNAPSHOT: &str = "KeySpaceSnapshot";
+
+/// The field numbers of `KeySpaceSnapshot`.
+const HEAD_FIELD: usize = 1;
+const ENTRIES_FIELD: usize = 2;
+const REQUESTS_FIELD: usize = 3;
+
+/// Protobuf's wire type of a nested message.
+const LENGTH_DELIMITED: usize = 2;
+
+fn head_row(state: &KeySpace) -> KeySpaceHead {
+    let write = |Timeline { clock, monotonic_ms, rewound_ms }| internal::Timeline { clock, monotonic_ms, rewound_ms };
+    KeySpaceHead { revision: state.revision, time_ms: state.time_ms, timeline: state.timeline.map(write) }
+}
+
+const fn read_timeline(timeline: internal::Timeline) -> Timeline {
+    let internal::Timeline { clock, monotonic_ms, rewound_ms } = timeline;
+    Timeline { clock, monotonic_ms, rewound_ms }
+}
 
 fn entry_row(key: &EntryKey, entry: &Entry) -> internal::EntryRow {
     internal::EntryRow { store: Some((&key.store).into()), entry: Some(write_entry(&key.key, entry)) }
@@ -42,7 +60,7 @@ fn read_request_row(row: internal::StoreRequestRow) -> Result<(RememberedRequest
 /// Concatenated protobuf messages are one message, so rows are encoded one at a time. As messages, all rows together
 /// would take about as much memory as the state.
 pub fn encode_key_space(format: ClusterVersion, state: &KeySpace) -> Vec<u8> {
-    let head = Some(KeySpaceHead { revision: state.revision, time_ms: state.time_ms });
+    let head = Some(head_row(state));
     let mut bytes = encode_stored(format, &internal::KeySpaceSnapshot { head, ..Default::default() });
     // Usually enough, since it includes an overhead for each entry.
     bytes.reserve(usize::try_from(state.stored_bytes(None)).unwrap_or_default());
@@ -58,16 +76,57 @@ pub fn encode_key_space(format: ClusterVersion, state: &KeySpace) -> Vec<u8> {
     bytes
 }
 
-/// Decodes a state from [`encode_key_space`].
+/// Decodes a state from [`encode_key_space`], one row at a time: beside the bytes, only the state takes memory.
 ///
 /// # Errors
 /// The bytes are invalid, or have a newer format.
 pub fn decode_key_space(bytes: &[u8]) -> Result<KeySpace, FormatError> {
-    let snapshot: internal::KeySpaceSnapshot = decode_stored(SNAPSHOT, bytes)?;
-    let head = snapshot.head.ok_or_else(|| invalid(SNAPSHOT, "head"))?;
-    let entries = snapshot.entries.into_iter().map(read_entry_row).collect::<Result<Vec<_>, _>>()?;
-    let requests = snapshot.requests.into_iter().map(read_request_row).collect::<Result<Vec<_>, _>>()?;
-    Ok(KeySpace::restore(head.revision, head.time_ms, entries, requests))
+    let (format, fields) = bytes.split_at(bytes.len().min(1));
+    decode_stored::<()>(SNAPSHOT, format)?;
+
+    let head: KeySpaceHead = decode_rows(fields, HEAD_FIELD).next().ok_or_else(|| invalid(SNAPSHOT, "head"))??;
+    let requests = decode_rows(fields, REQUESTS_FIELD).map(|row| read_request_row(row?));
+    let requests = requests.collect::<Result<Vec<_>, _>>()?;
+
+    let mut failure = None;
+    let entries = decode_rows(fields, ENTRIES_FIELD).map(|row| read_entry_row(row?));
+    let entries = entries.map_while(|entry| entry.map_err(|error| failure = Some(error)).ok());
+    let mut state = KeySpace::restore(head.revision, head.time_ms, entries, requests);
+    state.timeline = head.timeline.map(read_timeline);
+    failure.map_or(Ok(state), Err)
+}
+
+/// The messages with this field number. Ends after the first error.
+fn decode_rows<M: Message + Default>(mut fields: &[u8], wanted: usize) -> impl Iterator<Item = Result<M, FormatError>> {
+    std::iter::from_fn(move || {
+        while !fields.is_empty() {
+            match take_field(&mut fields) {
+                Ok((number, row)) if number == wanted => return Some(M::decode(row).map_err(malformed)),
+                Ok(_) => {}
+                Err(error) => {
+                    fields = &[];
+                    return Some(Err(error));
+                }
+            }
+        }
+        None
+    })
+}
+
+/// Removes the first field, which must be a message. Returns its number and its bytes.
+fn take_field<'a>(fields: &mut &'a [u8]) -> Result<(usize, &'a [u8]), FormatError> {
+    // The tag is a varint, like a length.
+    let tag = prost::decode_length_delimiter(&mut *fields).map_err(malformed)?;
+    if tag & 0b111 != LENGTH_DELIMITED {
+        return Err(malformed("a field is not a message"));
+    }
+    let length = prost::decode_length_delimiter(&mut *fields).map_err(malformed)?;
+    let row = fields.split_off(..length).ok_or_else(|| malformed("the last row is incomplete"))?;
+    Ok((tag >> 3, row))
+}
+
+fn malformed(why: impl std::fmt::Display) -> FormatError {
+    FormatError::Malformed { what: SNAPSHOT, why: why.to_string() }
 }
 
 #[cfg(test)]
@@ -88,5 +147,20 @@ mod tests {
         assert_eq!(bytes, encode_stored(ClusterVersion::FIRST, &whole), "the bytes are those of one message");
         assert_eq!(decode_key_space(&bytes), Ok(state));
         assert!(decode_key_space(&bytes[..bytes.len() - 1]).is_err());
+    }
+
+    #[test]
+    fn a_snapshot_with_an_invalid_row_or_a_newer_format_is_refused() {
+        let empty = encode_key_space(ClusterVersion::FIRST, &KeySpace::default());
+        let mut with_invalid_row = empty.clone();
+        let row = internal::KeySpaceSnapshot { entries: vec![internal::EntryRow::default()], ..Default::default() };
+        row.encode_raw(&mut with_invalid_row);
+        assert_eq!(decode_key_space(&with_invalid_row), Err(invalid("EntryRow", "store")));
+
+        let newer = [&[u8::MAX], &empty[1..]].concat();
+        assert!(matches!(decode_key_space(&newer), Err(FormatError::Newer { .. })));
+        for without_head in [&empty[..0], &empty[..1]] {
+            assert!(decode_key_space(without_head).is_err());
+        }
     }
 }

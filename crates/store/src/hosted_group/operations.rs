@@ -1,40 +1,72 @@
-//! Reads and writes on one replica, and the deletion of expired entries.
+//! Reads and writes on one replica, and the time of its group: stamps, and the deletion of expired entries.
 
 use std::sync::Arc;
 
-use onrush_kv::{Consistency, EntryKey, KeyPage, KeySpace, Outcome, Proposal, StoreError};
+use onrush_catalog::Catalog;
+use onrush_kv::{Consistency, EntryKey, KeyPage, KeySpace, Outcome, Proposal, StampClock, StoreError};
 use onrush_proto::stores::{StoreOperation, StoreReply, StoreRequest};
-use onrush_raft::{Leadership, ProposeError};
-use onrush_types::{Code, DEFAULT_NAMESPACE, RequestId, StoreName};
-use tokio::time::Instant;
+use onrush_raft::{Leadership, ProposeError, RaftGroup};
+use onrush_types::{ClusterVersion, Code, DEFAULT_NAMESPACE, Label, RequestId, StoreName};
+use tokio::{sync::watch, time::Instant};
 
 use super::HostedGroup;
+use crate::{HostContext, key_space_state::KeySpaceState};
 
 /// Maximum number of proposals that delete expired entries in one round.
 const DELETIONS_PER_ROUND: usize = 200;
 
+/// Makes a replica stamp the proposals that it appends as the leader. Returns the clock of the stamps.
+pub(super) fn stamp_proposals(group: &RaftGroup<KeySpaceState>, context: &HostContext) -> StampClock {
+    let stamps = StampClock::new(Arc::clone(&context.clock));
+    let clock = stamps.clone();
+    let catalog = context.catalog.clone();
+    let view = group.view();
+    group.stamp_commands(move |proposals| {
+        let state = Arc::clone(&view.borrow());
+        let stamp = uses_stamps(&state, &catalog).then(|| clock.stamp());
+        proposals.iter_mut().for_each(|proposal| proposal.stamp = stamp);
+    });
+    stamps
+}
+
+/// Whether the cluster has reached version 8. The group may show that before this node's catalog does.
+fn uses_stamps(state: &KeySpace, catalog: &watch::Receiver<Arc<Catalog>>) -> bool {
+    state.timeline.is_some() || catalog.borrow().level() >= ClusterVersion::ONE_MEMBERSHIP
+}
+
 impl HostedGroup {
-    /// Deletes entries that have expired without a later write.
+    /// Deletes entries that have expired without a later write, and records steps of the time.
     pub(super) async fn delete_expired(&self) {
         for _ in 0..DELETIONS_PER_ROUND {
-            let now_ms = self.context.clock.now_ms();
-            let has_expired = self.group.view().borrow().has_expired_entries(now_ms);
-            if !has_expired || self.group.leadership() != Leadership::Leader {
+            if self.group.leadership() != Leadership::Leader || !self.needs_empty_proposal() {
                 return;
             }
-            let Ok(label) = DEFAULT_NAMESPACE.parse::<onrush_types::Label>() else { return };
-            let proposal = Proposal {
-                request: RequestId::new(),
-                at_ms: now_ms,
-                store: StoreName::new(label.clone(), label),
-                writes: Vec::new(),
-                quota: self.config.quota(),
-            };
+            let Some(proposal) = self.empty_proposal() else { return };
             let deadline = Instant::now() + self.config.timeout;
-            if self.group.propose_as_leader(vec![proposal], deadline).await.is_err() {
-                return;
-            }
+            let Ok(committed) = self.group.propose_as_leader(vec![proposal], deadline).await else { return };
+            self.group.wait_until_applied(committed.index, deadline).await;
         }
+    }
+
+    fn needs_empty_proposal(&self) -> bool {
+        let state = Arc::clone(&self.group.view().borrow());
+        match uses_stamps(&state, &self.context.catalog) {
+            true => state.needs_stamp(&self.stamps.stamp()),
+            false => state.has_expired_entries(self.context.clock.now_ms()),
+        }
+    }
+
+    /// A proposal that only advances the group's time.
+    fn empty_proposal(&self) -> Option<Proposal> {
+        let label: Label = DEFAULT_NAMESPACE.parse().ok()?;
+        Some(Proposal {
+            request: RequestId::new(),
+            at_ms: self.context.clock.now_ms(),
+            stamp: None,
+            store: StoreName::new(label.clone(), label),
+            writes: Vec::new(),
+            quota: self.config.quota(),
+        })
     }
 
     /// Executes an operation, which the leader decides wherever it is.
@@ -42,11 +74,41 @@ impl HostedGroup {
         let deadline = Instant::now() + request.timeout.min(self.config.timeout);
         match request.operation {
             StoreOperation::Write(proposal) => self.write(proposal, deadline).await.map(StoreReply::Outcome),
-            read => {
-                let view = self.read_view(request.consistency, deadline).await?;
-                Ok(read_state(&view, read, self.context.clock.now_ms()))
+            read => self.read(&read, request.consistency, deadline).await,
+        }
+    }
+
+    /// A fresh read reports an entry as expired only after the log has, so that no clock can bring the entry back.
+    /// This node's clock only tells when the group's time has to be advanced first.
+    async fn read(
+        &self,
+        read: &StoreOperation,
+        consistency: Consistency,
+        deadline: Instant,
+    ) -> Result<StoreReply, StoreError> {
+        let state = self.read_view(consistency, deadline).await?;
+        let now_ms = self.context.clock.now_ms();
+        if !uses_stamps(&state, &self.context.catalog) {
+            return Ok(read_state(&state, read, now_ms));
+        }
+
+        if consistency == Consistency::Fresh {
+            let reply = read_state(&state, read, state.time_ms);
+            if !has_expired_entry(&reply, now_ms) {
+                return Ok(reply);
+            }
+            if let Some(advanced) = self.advance_time(deadline).await {
+                return Ok(read_state(&advanced, read, advanced.time_ms));
             }
         }
+        Ok(read_state(&state, read, now_ms.max(state.time_ms)))
+    }
+
+    /// The state at the leader's current time; none if the group accepts no writes.
+    async fn advance_time(&self, deadline: Instant) -> Option<Arc<KeySpace>> {
+        let committed = self.group.propose(vec![self.empty_proposal()?], deadline).await.ok()?;
+        let is_applied = self.group.wait_until_applied(committed.index, deadline).await;
+        is_applied.then(|| Arc::clone(&self.group.view().borrow()))
     }
 
     async fn write(&self, proposal: Proposal, deadline: Instant) -> Result<Outcome, StoreError> {
@@ -72,17 +134,21 @@ fn to_store_error(error: &ProposeError) -> StoreError {
     StoreError::new(error.code(), error.to_string())
 }
 
-fn read_state(state: &KeySpace, operation: StoreOperation, now_ms: u64) -> StoreReply {
+fn has_expired_entry(reply: &StoreReply, now_ms: u64) -> bool {
+    matches!(reply, StoreReply::Entries(entries, _) if entries.iter().any(|(_, entry)| entry.is_expired(now_ms)))
+}
+
+fn read_state(state: &KeySpace, operation: &StoreOperation, now_ms: u64) -> StoreReply {
     match operation {
         StoreOperation::Get { store, keys } => {
-            let entry = |key: onrush_kv::Key| {
-                let entry = state.get(&EntryKey::new(&store, &key), now_ms)?;
-                Some((key, onrush_kv::Entry::clone(entry)))
+            let entry = |key: &onrush_kv::Key| {
+                let entry = state.get(&EntryKey::new(store, key), now_ms)?;
+                Some((key.clone(), onrush_kv::Entry::clone(entry)))
             };
-            StoreReply::Entries(keys.into_iter().filter_map(entry).collect(), false)
+            StoreReply::Entries(keys.iter().filter_map(entry).collect(), false)
         }
         StoreOperation::List { store, range } => {
-            let KeyPage { entries, has_more } = state.list(&store, &range, now_ms);
+            let KeyPage { entries, has_more } = state.list(store, range, now_ms);
             StoreReply::Entries(entries, has_more)
         }
         StoreOperation::Stores { namespace } => StoreReply::Stores(state.stores(namespace.as_ref()).collect()),
