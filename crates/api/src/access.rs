@@ -133,7 +133,7 @@ impl Api {
         let text =
             extract_token(credentials).ok_or_else(|| unknown("authorization: expected `Bearer TOKEN`".to_owned()))?;
         let catalog = self.parts.store.watch().borrow().clone();
-        let received = self.parts.authenticator.authenticate(&catalog, &text, self.parts.clock.now_ms());
+        let received = self.parts.authenticator.authenticate(&catalog, &text, self.parts.clock.latest_ms());
         let principal = received.inspect_err(|error| {
             if let Some(claims) = &error.claimed_identity {
                 audit::set_claimed_identity(claims.clone());
@@ -212,6 +212,7 @@ impl Api {
             | Command::SetLevel { .. }
             | Command::FormGroup { .. }
             | Command::ConfirmGroup { .. }
+            | Command::EndEra { .. }
             | Command::AddToken { .. }
             | Command::RemoveToken { .. }
             | Command::AnnounceKey { .. }

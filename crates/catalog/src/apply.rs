@@ -107,6 +107,7 @@ impl Catalog {
             Command::ActivateKey { key } => self.activate_key(*key),
             Command::ReencryptSecret { name, changed, value } => self.reencrypt_secret(name, *changed, value),
             Command::RetireKey { key } => self.retire_key(*key),
+            Command::EndEra { era, latest_ms } => Ok(self.end_era(*era, *latest_ms)),
         }
     }
 

@@ -236,6 +236,13 @@ pub enum Command {
         /// The key.
         key: KeyId,
     },
+    /// Records that the cluster's time was set back, so that expired tokens and signed URLs stay expired.
+    EndEra {
+        /// The era that ends. If it has ended already, nothing changes.
+        era: u64,
+        /// The latest time of that era, in milliseconds since the epoch.
+        latest_ms: u64,
+    },
 }
 
 /// The annotations of a function whose names begin with a prefix, as a client has read them.
@@ -288,7 +295,8 @@ impl Command {
             | Self::AnnounceKey { .. }
             | Self::ActivateKey { .. }
             | Self::ReencryptSecret { .. }
-            | Self::RetireKey { .. } => false,
+            | Self::RetireKey { .. }
+            | Self::EndEra { .. } => false,
         }
     }
 }

@@ -7,6 +7,7 @@ mod apply;
 mod artifact;
 mod command;
 mod control;
+mod eras;
 #[cfg(feature = "test-util")]
 pub mod fake;
 mod function;
@@ -24,6 +25,7 @@ pub use self::{
         AuditQuery, AuditStream, ClusterStatus, KeyRotation, LogLineStream, LogQuery, NodeControl, NodeNotReady,
         NodeStatus, VersionName,
     },
+    eras::{ERAS_KEPT, Eras},
     function::{Alias, Function, FunctionVersion, Release, Trigger},
     placement::{owner_of, serves, serving, share_of_cap},
     secret::{ActiveKeys, SECRETS_IN_ALL, SECRETS_PER_NAMESPACE, SecretRecord, in_namespace},

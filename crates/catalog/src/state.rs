@@ -11,7 +11,7 @@ use onrush_types::{
     RouteSpec, SecretName, VersionNumber,
 };
 
-use crate::{ActiveKeys, Committed, Function, FunctionVersion, SecretRecord, TokenRecord, Trigger};
+use crate::{ActiveKeys, Committed, Eras, Function, FunctionVersion, SecretRecord, TokenRecord, Trigger};
 
 /// Number of requests whose outcomes are remembered, for repeated request ids. More than a cluster commits during the
 /// 9 s in which clients repeat a request, at several thousand writes a second.
@@ -123,6 +123,8 @@ pub struct Catalog {
     pub secrets: OrdMap<SecretName, Arc<SecretRecord>>,
     /// The keys that encrypt and decrypt them.
     pub keys: ActiveKeys,
+    /// When the cluster's time was set back.
+    pub eras: Eras,
     /// First outcomes by request id.
     pub requests: OrdMap<RequestId, Committed>,
     /// The request ids in the order of their arrival; the oldest is dropped first.

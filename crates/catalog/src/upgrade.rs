@@ -11,6 +11,7 @@ impl Command {
     pub fn required_version(&self) -> ClusterVersion {
         match self {
             Self::SetLevel { level, .. } => (*level).max(ClusterVersion(6)),
+            Self::EndEra { .. } => ClusterVersion::ONE_MEMBERSHIP,
             Self::FormGroup { .. }
             | Self::ConfirmGroup { .. }
             | Self::SetTriggers { .. }

@@ -72,6 +72,8 @@ impl CatalogState {
                     snapshot.cluster = head.cluster;
                     snapshot.keys = head.keys;
                     snapshot.groups = head.groups;
+                    snapshot.era = head.era;
+                    snapshot.era_ends_ms = head.era_ends_ms;
                 }
                 Some(NODE) => snapshot.nodes.push(decode_row("NodeRow", row)?),
                 Some(FUNCTION) => snapshot.functions.push(decode_row("FunctionRow", row)?),
@@ -215,6 +217,8 @@ fn take_head(snapshot: &mut internal::CatalogSnapshot) -> internal::CatalogSnaps
         cluster: snapshot.cluster.take(),
         keys: snapshot.keys.take(),
         groups: mem::take(&mut snapshot.groups),
+        era: snapshot.era,
+        era_ends_ms: mem::take(&mut snapshot.era_ends_ms),
         ..Default::default()
     }
 }

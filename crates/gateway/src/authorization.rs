@@ -6,7 +6,6 @@ use http::{
 };
 use onrush_filters::FilterStack;
 use onrush_invoke::InvokeError;
-use onrush_seams::{SystemClock, WallClock as _};
 use onrush_trust::{AuthError, Principal, Token, extract_token};
 use onrush_types::{Code, Label, Permission};
 
@@ -41,7 +40,7 @@ pub(crate) fn authenticate(cluster: &ClusterContext, headers: &HeaderMap) -> Res
         return Err(InvokeError::refused(Code::Unauthenticated, message));
     };
     let catalog = cluster.catalog.borrow();
-    let principal = authenticator.authenticate(&catalog, token, SystemClock.now_ms()).map_err(to_invoke_error)?;
+    let principal = authenticator.authenticate(&catalog, token, cluster.clock.latest_ms()).map_err(to_invoke_error)?;
     authenticator.check_rate(&catalog, &principal).map_err(to_invoke_error)?;
     Ok(Some(principal))
 }
@@ -69,7 +68,7 @@ pub(crate) fn remove_unchecked_token(cluster: &ClusterContext, headers: &mut Hea
             // This includes tokens that have expired or belong to another cluster.
             let has_own_format = token.trim().parse::<Token>().is_ok();
             let is_accepted =
-                || authenticator.authenticate(&cluster.catalog.borrow(), &token, SystemClock.now_ms()).is_ok();
+                || authenticator.authenticate(&cluster.catalog.borrow(), &token, cluster.clock.latest_ms()).is_ok();
             has_own_format || (!filters.takes_authorization() && is_accepted())
         })
     };

@@ -7,6 +7,7 @@ use hyper::service::service_fn;
 use onrush_calls::{CallQueue, Webhooks};
 use onrush_catalog::Catalog;
 use onrush_invoke::{CallTarget, Invoke};
+use onrush_seams::{SystemClock, WallClock};
 use onrush_server::{Accept, Server, ServerSummary};
 use onrush_state::SignedObjects;
 use onrush_stats::CallStats;
@@ -88,6 +89,8 @@ pub(crate) struct ClusterContext {
     pub(crate) health: Arc<dyn HealthCheck>,
     pub(crate) node: HeaderValue,
     pub(crate) authenticator: Option<Arc<Authenticator>>,
+    /// Decides whether tokens have expired.
+    pub(crate) clock: Arc<dyn WallClock>,
     /// `None` if the node accepts no asynchronous calls.
     pub(crate) calls: Option<Arc<CallQueue>>,
     /// `None` if the node accepts no webhooks.
@@ -104,6 +107,7 @@ impl Gateway {
             health,
             node: HeaderValue::from_str(&node).unwrap_or(HeaderValue::from_static("unnamed")),
             authenticator,
+            clock: Arc::new(SystemClock),
             calls: None,
             webhooks: None,
         };
@@ -156,7 +160,16 @@ impl Gateway {
         self
     }
 
-    /// Also accepts webhooks, under the same condition.
+    /// Checks tokens against this clock instead of the system's.
+    #[must_use]
+    pub fn with_clock(mut self, clock: Arc<dyn WallClock>) -> Self {
+        if let ServedFunctions::Cluster(cluster) = &mut self.functions {
+            cluster.clock = clock;
+        }
+        self
+    }
+
+    /// Also accepts webhooks, if it is the gateway of a node.
     #[must_use]
     pub fn with_webhooks(mut self, webhooks: Arc<Webhooks>) -> Self {
         if let ServedFunctions::Cluster(cluster) = &mut self.functions {

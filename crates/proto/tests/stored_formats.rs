@@ -549,6 +549,7 @@ fn commands() -> impl Strategy<Value = Command> {
         (0..=FORMAT, any::<bool>()).prop_map(|(level, held)| Command::SetLevel { level: ClusterVersion(level), held }),
         (any::<u64>(), node()).prop_map(|(group, founder)| Command::FormGroup { group, founder }),
         (any::<u64>(), node()).prop_map(|(group, founder)| Command::ConfirmGroup { group, founder }),
+        (0..3_u64, any::<u64>()).prop_map(|(era, latest_ms)| Command::EndEra { era, latest_ms }),
         (names(), specs(), prop::option::of(any::<u64>().prop_map(Revision)))
             .prop_map(|(name, spec, expected)| Command::PutFunction { name, spec, expected }),
         (names(), any::<bool>()).prop_map(|(name, with_routes)| Command::RemoveFunction { name, with_routes }),

@@ -198,7 +198,7 @@ fn sign(
         UrlAction::Get => end.div_ceil(READ_URL_STEP) * READ_URL_STEP,
         UrlAction::Put => end,
     };
-    let url = UrlGrant { action, name, until, media_type, max_bytes }.sign(key);
+    let url = UrlGrant { action, name, until, era: access.state.clock.era(), media_type, max_bytes }.sign(key);
     json_response(&json!({ "url": url, "expires": format_rfc3339_seconds(from_seconds(until)).to_string() }))
 }
 

@@ -38,7 +38,8 @@ impl SignedObjects {
     /// # Errors
     /// `forbidden`, with the reason: the URL has unknown parameters, was altered, or has expired.
     pub fn authorize(&self, method: &Method, uri: &Uri) -> Result<UrlGrant, StoreError> {
-        UrlGrant::verify(method, uri, self.now_seconds(), |store| self.objects.url_keys(store))
+        let latest_seconds = |era| self.clock.latest_ms_since(era) / 1_000;
+        UrlGrant::verify(method, uri, latest_seconds, |store| self.objects.url_keys(store))
     }
 
     /// Does what the URL permits.

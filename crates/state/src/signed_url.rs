@@ -1,7 +1,7 @@
 //! Signed URLs, each of which permits to read or to write one object without a token:
 //!
 //! ```text
-//! /objects/STORE.NAMESPACE/KEY?until=SECONDS[&type=TYPE][&max=BYTES]&sig=SIGNATURE
+//! /objects/STORE.NAMESPACE/KEY?until=SECONDS[&era=NUMBER][&type=TYPE][&max=BYTES]&sig=SIGNATURE
 //! ```
 //!
 //! The signature is the HMAC-SHA256 of the method, a space, and the URL before `&sig=`, in base64url. Pure.
@@ -55,6 +55,8 @@ pub struct UrlGrant {
     pub(crate) name: ObjectName,
     /// In seconds since 1970.
     pub(crate) until: u64,
+    /// How often the cluster's time had been set back when the URL was signed. Omitted from the URL while it is 0.
+    pub(crate) era: u64,
     /// The media type of an upload, or a pattern such as `image/*`.
     pub(crate) media_type: Option<String>,
     /// The maximum size of an upload.
@@ -68,14 +70,15 @@ impl UrlGrant {
         format!("{}&sig={signature}", self.unsigned_url())
     }
 
-    /// Checks a request's URL. `find_keys` returns the keys of a store.
+    /// Checks a request's URL. `latest_seconds` returns the latest time since an era, and `find_keys` the keys of a
+    /// store.
     ///
     /// # Errors
     /// `forbidden`: the URL has unknown parameters, was altered, or has expired.
     pub(crate) fn verify(
         method: &Method,
         uri: &Uri,
-        now_seconds: u64,
+        latest_seconds: impl FnOnce(u64) -> u64,
         find_keys: impl FnOnce(&StoreName) -> Vec<UrlKey>,
     ) -> Result<Self, StoreError> {
         let mut parameters = Parameters::parse(uri.query());
@@ -88,7 +91,7 @@ impl UrlGrant {
         if !find_keys(&grant.name.store).iter().any(is_valid) {
             return Err(altered());
         }
-        if grant.until <= now_seconds {
+        if grant.until <= latest_seconds(grant.era) {
             let expired = format_rfc3339_seconds(from_seconds(grant.until));
             return Err(forbidden(format!("this URL expired at {expired}: request a new one")));
         }
@@ -97,15 +100,16 @@ impl UrlGrant {
 
     fn parse(method: &Method, path: &str, parameters: &mut Parameters) -> Option<Self> {
         // All of them first: what is left is reported as unknown.
-        let [until, media_type, max_bytes] = ["until", "type", "max"].map(|name| parameters.take(name));
+        let [until, era, media_type, max_bytes] = ["until", "era", "type", "max"].map(|name| parameters.take(name));
         let until = until?.parse().ok()?;
+        let era = era.map_or(Some(0), |text| text.parse().ok().filter(|era| *era > 0))?;
         let max_bytes = max_bytes.map(|text| text.parse()).transpose().ok()?;
         let action = if method == Method::HEAD { UrlAction::Get } else { UrlAction::from_name(method.as_str())? };
         let StatePath { store, key, .. } = StatePath::parse(path).ok()??;
         let (name, namespace) = store.split_once('.')?;
         let store = StoreName::new(namespace.parse().ok()?, name.parse().ok()?);
         let name = ObjectName { store, key: key?.parse().ok()? };
-        Some(Self { action, name, until, media_type, max_bytes })
+        Some(Self { action, name, until, era, media_type, max_bytes })
     }
 
     /// The URL up to its signature. The same for all spellings of a path that mean the same key.
@@ -113,6 +117,9 @@ impl UrlGrant {
         let ObjectName { store, key } = &self.name;
         let mut query = form_urlencoded::Serializer::new(String::new());
         query.append_pair("until", &self.until.to_string());
+        if self.era > 0 {
+            query.append_pair("era", &self.era.to_string());
+        }
         if let Some(media_type) = &self.media_type {
             query.append_pair("type", media_type);
         }

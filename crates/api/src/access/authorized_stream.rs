@@ -81,7 +81,7 @@ impl Api {
             };
             loop {
                 let current = catalog.borrow_and_update().clone();
-                match authenticator.authenticate(&current, &credentials, clock.now_ms()) {
+                match authenticator.authenticate(&current, &credentials, clock.latest_ms()) {
                     Ok(principal) => {
                         let missing = required.as_ref().filter(|required| !required.is_granted_to(&principal));
                         if let Some(RequiredPermission { permission, .. }) = missing {

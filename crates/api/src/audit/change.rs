@@ -59,6 +59,7 @@ impl AuditedChange {
             Command::SetLevel { level, held: false } => ("level", level.to_string()),
             Command::FormGroup { group, .. } => ("group form", group.to_string()),
             Command::ConfirmGroup { group, .. } => ("group confirm", group.to_string()),
+            Command::EndEra { era, .. } => ("time set back", format!("era {era}")),
             Command::FormCluster { name, .. } => ("form", name.to_string()),
             Command::AllocateNode { name, .. } => ("join", name.to_string()),
             Command::UpdateNode { node, .. } => ("move", format!("node {node}")),

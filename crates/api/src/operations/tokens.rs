@@ -4,7 +4,8 @@ use std::{sync::Arc, time::Duration};
 
 use onrush_catalog::{Command, Grant, TokenRecord};
 use onrush_trust::{Secret, Token, TokenKind};
-use onrush_types::{Code, Label, Permission, Rate, RequestId, Revision};
+use onrush_types::{ClusterVersion, Code, Label, Permission, Rate, RequestId, Revision};
+use tokio::time::{Instant, sleep};
 
 use crate::{Api, ApiError, access::is_oidc_user};
 
@@ -12,6 +13,12 @@ use crate::{Api, ApiError, access::is_oidc_user};
 const CLIENT_LIFETIME: Duration = Duration::from_secs(90 * 24 * 3_600);
 const NODE_LIFETIME: Duration = Duration::from_secs(24 * 3_600);
 const MAX_LIFETIME: Duration = Duration::from_secs(10 * 366 * 24 * 3_600);
+
+/// How long the creation of a token waits for the cluster's time, and how often it checks.
+const CLOCK_TIMEOUT: Duration = Duration::from_secs(5);
+const CLOCK_POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// The time of a node may go back by this much without ending an era.
+const CLOCK_TOLERANCE_MS: u64 = 1_000;
 
 /// A request to create a token.
 #[derive(Debug, Clone)]
@@ -43,13 +50,19 @@ impl Api {
         if life > MAX_LIFETIME {
             return Err(ApiError::bad_request("life: at most ten years"));
         }
-        if self.catalog(false).await?.requests.contains_key(&request) {
+        let catalog = self.catalog(false).await?;
+        if catalog.requests.contains_key(&request) {
             let why = format!(
                 "this request created the token {name} before, and its text is shown only once; revoke it and create \
                  another"
             );
             return Err(ApiError::new(Code::Conflict, why));
         }
+        // Older builds do not report their time, so it may never be confirmed before this version.
+        if catalog.level() >= ClusterVersion::ONE_MEMBERSHIP {
+            self.wait_for_settled_time().await?;
+        }
+
         let secret = Secret::random().map_err(|error| ApiError::new(Code::Internal, error.to_string()))?;
         let token = Token { kind, name: name.clone(), secret, authority };
         let life_ms = u64::try_from(life.as_millis()).unwrap_or(u64::MAX);
@@ -57,6 +70,22 @@ impl Api {
         let command = Command::AddToken { name, hash: token.secret.hash(), grant, life_ms, rate };
         self.change(request, command).await?;
         Ok((token.to_text(), expires_ms))
+    }
+
+    /// Waits until the time is confirmed, and a step back is recorded. A new token deletes the expired ones, so a wrong
+    /// time would delete valid tokens; and the end of an era would include the new token.
+    async fn wait_for_settled_time(&self) -> Result<(), ApiError> {
+        let clock = &self.parts.clock;
+        let deadline = Instant::now() + CLOCK_TIMEOUT;
+        while !clock.is_confirmed() || clock.latest_ms() > clock.now_ms().saturating_add(CLOCK_TOLERANCE_MS) {
+            if Instant::now() >= deadline {
+                let why = "no majority of the nodes' clocks agrees on the time; check the clocks, start or remove the \
+                           nodes that are down, and try again";
+                return Err(ApiError::new(Code::Unavailable, why));
+            }
+            sleep(CLOCK_POLL_INTERVAL).await;
+        }
+        Ok(())
     }
 
     /// All tokens, by name.
@@ -69,7 +98,7 @@ impl Api {
     pub(crate) async fn revoke_token(self: &Arc<Self>, name: Label, request: RequestId) -> Result<Revision, ApiError> {
         self.allow(None, Permission::Admin)?;
         let catalog = self.catalog(false).await?;
-        let now = self.parts.clock.now_ms();
+        let now = self.parts.clock.latest_ms();
         let is_administrator =
             |token: &&Arc<TokenRecord>| token.expires_ms > now && token.allows(None, Permission::Admin);
         let mut administrators = catalog.tokens.values().filter(is_administrator).map(|token| &token.name);

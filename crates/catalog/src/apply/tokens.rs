@@ -57,6 +57,21 @@ impl Catalog {
         known.map(|_| Effect::Changed(Outcome::Done)).ok_or_else(missing)
     }
 
+    /// Starts the next era. Tokens that have expired in this one get an expiry that is past on every clock.
+    pub(super) fn end_era(&mut self, era: u64, latest_ms: u64) -> Effect {
+        if era != self.eras.current {
+            return Effect::Unchanged(Outcome::Done);
+        }
+        self.eras.end_current(latest_ms);
+
+        let expired: Vec<_> = self.tokens.values().filter(|token| token.expires_ms <= latest_ms).cloned().collect();
+        for token in expired {
+            let token = TokenRecord { expires_ms: 0, ..TokenRecord::clone(&token) };
+            self.tokens.insert(token.name.clone(), Arc::new(token));
+        }
+        Effect::Changed(Outcome::Done)
+    }
+
     /// Lets one node in.
     pub(super) fn use_token(&mut self, name: &Label, at_ms: u64) -> Result<(), CodedError> {
         let token = self.tokens.get(name).filter(|token| at_ms < token.expires_ms);

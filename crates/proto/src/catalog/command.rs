@@ -62,6 +62,7 @@ impl From<&Command> for WireCommand {
             Command::ConfirmGroup { group, founder } => {
                 Self::ConfirmGroup(internal::ConfirmGroup { group: *group, founder: founder.0 })
             }
+            Command::EndEra { era, latest_ms } => Self::EndEra(internal::EndEra { era: *era, latest_ms: *latest_ms }),
             Command::PutFunction { name, spec, expected } => Self::PutFunction(put_function(name, spec, *expected)),
             Command::RemoveFunction { name, with_routes } => {
                 Self::RemoveFunction(internal::RemoveFunction { name: Some(name.into()), with_routes: *with_routes })
@@ -139,6 +140,7 @@ impl TryFrom<WireCommand> for Command {
             WireCommand::ConfirmGroup(confirm) => {
                 Self::ConfirmGroup { group: confirm.group, founder: NodeId(confirm.founder) }
             }
+            WireCommand::EndEra(end) => Self::EndEra { era: end.era, latest_ms: end.latest_ms },
             WireCommand::PutFunction(put) => Self::PutFunction {
                 name: put.name.ok_or_else(|| invalid("PutFunction", "name"))?.try_into()?,
                 spec: put.spec.ok_or_else(|| invalid("PutFunction", "spec"))?.try_into()?,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use onrush_catalog::{
-    Catalog, ClusterIdentity, Committed, Function, GroupRecord, NodeRecord, RetiredNumbers, Route, SecretRecord,
+    Catalog, ClusterIdentity, Committed, Eras, Function, GroupRecord, NodeRecord, RetiredNumbers, Route, SecretRecord,
     TokenRecord,
 };
 use onrush_types::{FunctionName, NodeId, ReleaseNumber, RequestId, Revision, VersionNumber};
@@ -60,6 +60,8 @@ pub fn head_row(catalog: &Catalog) -> internal::CatalogSnapshot {
         secrets: Vec::new(),
         keys: secret::keys_row(&catalog.keys),
         groups: catalog.groups.iter().map(|(group, record)| group_row(*group, record)).collect(),
+        era: catalog.eras.current,
+        era_ends_ms: catalog.eras.ends_ms.clone(),
     }
 }
 
@@ -134,6 +136,7 @@ impl TryFrom<internal::CatalogSnapshot> for Catalog {
             revision: Revision(wire.revision),
             last_node: NodeId(wire.last_node),
             keys: secret::keys(wire.keys.take()),
+            eras: Eras { current: wire.era, ends_ms: std::mem::take(&mut wire.era_ends_ms) },
             ..Self::default()
         };
         fill_catalog(&mut catalog, wire)?;

@@ -30,7 +30,7 @@ impl Fixture {
         let key = &self.objects.url_keys(&store)[0];
         let name = ObjectName { store, key: "a".parse().unwrap() };
         let media_type = media_type.map(ToOwned::to_owned);
-        UrlGrant { action, name, until: 4_600, media_type, max_bytes }.sign(key)
+        UrlGrant { action, name, until: 4_600, era: 0, media_type, max_bytes }.sign(key)
     }
 
     async fn send(

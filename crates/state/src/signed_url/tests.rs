@@ -5,7 +5,7 @@ const KEY: UrlKey = UrlKey([1; 32]);
 fn grant(action: UrlAction, key: &str) -> UrlGrant {
     let store = StoreName::new("shop".parse().unwrap(), "photos".parse().unwrap());
     let name = ObjectName { store, key: key.parse().unwrap() };
-    UrlGrant { action, name, until: 1_000, media_type: None, max_bytes: None }
+    UrlGrant { action, name, until: 1_000, era: 0, media_type: None, max_bytes: None }
 }
 
 fn verify(method: &str, url: &str, now: u64) -> Result<UrlGrant, String> {
@@ -13,7 +13,7 @@ fn verify(method: &str, url: &str, now: u64) -> Result<UrlGrant, String> {
         |store: &StoreName| if store.name.as_str() == "photos" { vec![UrlKey([2; 32]), KEY] } else { vec![] };
     let uri: Uri = url.parse().unwrap();
     assert!(is_signed(&uri), "{url}");
-    let verified = UrlGrant::verify(&method.parse().unwrap(), &uri, now, find_keys);
+    let verified = UrlGrant::verify(&method.parse().unwrap(), &uri, |_| now, find_keys);
     verified.map_err(|error| {
         assert_eq!(error.code(), Code::Forbidden, "{error}");
         error.to_string()
@@ -80,4 +80,20 @@ fn a_path_without_a_signature_belongs_to_the_routes() {
     for path in ["/objects/a.b/c", "/objects/a.b/c?until=1", "/object/a.b/c?sig=1", "/objects?sig=1"] {
         assert!(!is_signed(&path.parse().unwrap()), "{path}");
     }
+}
+
+#[test]
+fn a_url_that_has_expired_in_its_era_stays_expired_when_the_time_is_set_back() {
+    let verify = |url: &str| {
+        let latest_seconds = |era| if era == 0 { 5_000 } else { 10 };
+        let verified = UrlGrant::verify(&Method::GET, &url.parse().unwrap(), latest_seconds, |_| vec![KEY]);
+        verified.map_err(|error| error.to_string())
+    };
+    let old = grant(UrlAction::Get, "a").sign(&KEY);
+    assert!(verify(&old).unwrap_err().contains("expired"));
+    assert!(verify(&old.replace("&sig=", "&era=1&sig=")).unwrap_err().contains("altered"));
+
+    let new = UrlGrant { era: 1, ..grant(UrlAction::Get, "a") };
+    assert!(new.sign(&KEY).contains("?until=1000&era=1&sig="));
+    assert_eq!(verify(&new.sign(&KEY)), Ok(new));
 }

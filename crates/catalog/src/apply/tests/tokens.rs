@@ -41,3 +41,27 @@ fn a_refused_token_changes_nothing_and_one_whose_time_is_over_makes_room() {
     catalog.apply(&at(50, add("ci", Grant::Join(7)))).accepted().unwrap();
     assert_eq!(catalog.tokens[&label("ci")].grant, Grant::Join(7));
 }
+
+#[test]
+fn a_token_that_has_expired_stays_expired_when_the_time_is_set_back() {
+    let mut catalog = formed();
+    let hash = onrush_types::Digest([7; 32]);
+    let add = |name: &str, life_ms| {
+        let grant = crate::Grant::Join(1);
+        let command = Command::AddToken { name: name.parse().unwrap(), hash, grant, life_ms, rate: None };
+        Proposal { at_ms: 1_000, ..propose(command) }
+    };
+    let is_valid = |catalog: &Catalog, name: &str| catalog.token(&name.parse().unwrap(), hash, 1_001).is_ok();
+    let end_era = || propose(Command::EndEra { era: 0, latest_ms: 5_000 });
+
+    for proposal in [add("short", 4_000), add("long", 4_001), end_era()] {
+        catalog.apply(&proposal).accepted().unwrap();
+    }
+    assert!(!is_valid(&catalog, "short") && is_valid(&catalog, "long"));
+
+    for proposal in [add("new", 10), end_era()] {
+        catalog.apply(&proposal).accepted().unwrap();
+    }
+    assert!(is_valid(&catalog, "new"), "a second node reports the same event");
+    assert_eq!(catalog.eras.current, 1);
+}
