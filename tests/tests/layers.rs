@@ -31,6 +31,7 @@ const LAYERS: &[(&str, u8)] = &[
     ("onrush-wasm", 3),
     ("onrush-cache", 3),
     ("onrush-client", 3),
+    ("onrush-clock", 3),
     ("onrush-artifacts", 3),
     ("onrush-gossip", 3),
     ("onrush-nats", 3),

@@ -4,6 +4,7 @@
 //! onrush.json        marks the directory, with its format
 //! lock               held by the process that uses it
 //! generation         incremented by each start, for gossip
+//! time               the latest time of the cluster, to notice a clock that was set back
 //! join-token         admits this node to a cluster, if an operator has put it there
 //! joining.json       the request for admission, written before it is sent
 //! identity.json      cluster, node id and name, written before Raft starts

@@ -11,7 +11,7 @@ use onrush_proto::{
     FormatError, code_status,
     internal::{
         AdmitReply, AdmitRequest, HelloReply, HelloRequest, IssuedIdentity as IssuedIdentityMessage,
-        Refusal as RefusalMessage,
+        Refusal as RefusalMessage, TimeReport,
         join_server::{Join, JoinServer},
     },
 };
@@ -43,6 +43,7 @@ pub struct JoinContext {
     wait_reason: watch::Sender<String>,
     admission: OnceLock<NodeAdmission>,
     handshakes: OnceLock<Arc<Handshakes>>,
+    time_reporter: OnceLock<Box<dyn Fn() -> TimeReport + Send + Sync>>,
     /// The node that members of a cluster expect at this address, while this process belongs to none.
     expected_node: watch::Sender<Option<NodeId>>,
 }
@@ -80,6 +81,7 @@ impl JoinContext {
             wait_reason: watch::Sender::default(),
             admission: OnceLock::new(),
             handshakes: OnceLock::new(),
+            time_reporter: OnceLock::new(),
             expected_node: watch::Sender::default(),
         };
         match (dir.identity()?, dir.pending_join()?) {
@@ -99,6 +101,12 @@ impl JoinContext {
     ) {
         // A second call has no effect.
         let _is_first = self.admission.set(NodeAdmission { store, clock, trust }).is_ok();
+    }
+
+    /// From now on `Hello` reports this node's clocks, by which the members steer theirs.
+    pub fn report_time(&self, reporter: impl Fn() -> TimeReport + Send + Sync + 'static) {
+        // A process has one clock.
+        let _is_first = self.time_reporter.set(Box::new(reporter)).is_ok();
     }
 
     /// From now on this node answers handshakes.
@@ -178,6 +186,7 @@ impl Join for JoinService {
             cluster: identity.cluster.map(write_cluster).unwrap_or_default(),
             node: identity.node.0,
             name: identity.name,
+            time: self.context.time_reporter.get().map(|report| report()),
         }))
     }
 
@@ -205,7 +214,7 @@ impl NodeAdmission {
         let now_ms = self.clock.now_ms();
         let command = read_admission(&request, self.trust.is_some())?;
         if self.trust.is_some() {
-            self.check_token(&request, now_ms)?;
+            self.check_token(&request, self.clock.latest_ms())?;
             self.check_sender(request_id, &request.public_key).await?;
         }
         let proposal = Proposal { request: request_id, at_ms: now_ms, command };

@@ -7,7 +7,7 @@ use onrush_consensus::{
     BootstrapOptions, DataDir, JoinContext, NodeIdentity, NodeRegistration, find_identity, join_service, member_service,
 };
 use onrush_gossip::GossipSocket;
-use onrush_seams::{NameCache, Network, OsEntropy, SystemClock, TokioNetwork};
+use onrush_seams::{NameCache, Network, OsEntropy, TokioNetwork};
 use onrush_stats::CallStats;
 use onrush_types::Label;
 use tokio_util::sync::CancellationToken;
@@ -17,10 +17,12 @@ use tracing::warn;
 use crate::{
     ListenAddresses, Settings,
     advertise::{AddressFinder, find_source_address},
+    cluster_time::open_clock,
     components::build_components,
     guest_threads::GuestThreads,
     health::Health,
     listeners::{ClientListeners, Listeners},
+    memory_check::warn_of_quotas_beyond_memory,
     node_base::NodeBase,
     node_name::default_name,
     own_addresses::OwnAddresses,
@@ -49,7 +51,9 @@ impl Node {
         let metrics = telemetry::install_metrics_recorder();
         let data_dir = settings.data_dir.clone();
         let dir = tokio::task::spawn_blocking(move || DataDir::open(&data_dir)).await??;
-        let trust = open_private_network(&settings, &dir)?;
+        warn_of_quotas_beyond_memory(&settings);
+        let cluster_clock = open_clock(&settings, &dir)?;
+        let trust = open_private_network(&settings, &dir, cluster_clock.clone())?;
         if trust.is_some()
             && let Err(error) = dir.close_to_others()
         {
@@ -73,7 +77,8 @@ impl Node {
         let own_addresses = OwnAddresses::find(finder).await;
         let name = settings.name.clone().map_or_else(|| default_name(addresses.peer.port()), Ok)?;
         let introduction = JoinContext::new(&dir, &settings.seeds, &OsEntropy)?;
-        // Other nodes may ask for this one's identity from the start.
+        introduction.report_time(cluster_clock.time_reporter());
+        // Other nodes may ask for this one's identity and time from the start.
         let routes =
             Routes::new(join_service(Arc::clone(&introduction))).add_service(member_service(Arc::clone(&introduction)));
         let node = &settings.tune.node;
@@ -83,7 +88,8 @@ impl Node {
             name,
             dir,
             network,
-            clock: Arc::new(SystemClock),
+            clock: cluster_clock.clone(),
+            cluster_clock,
             metrics,
             calls: CallStats::new(node.counted_functions),
             health: Health::new(),

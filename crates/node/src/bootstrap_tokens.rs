@@ -11,6 +11,8 @@ use tracing::{info, warn};
 
 const DAY_MS: u64 = 24 * 3_600 * 1_000;
 const ADMIN_TOKEN_LIFE_MS: u64 = 3_650 * DAY_MS;
+/// 1 January 2025. A clock that shows an earlier time has not been set, as on a board without a battery.
+const EARLIEST_PLAUSIBLE_MS: u64 = 1_735_689_600_000;
 const JOIN_TOKEN_LIFE_MS: u64 = DAY_MS;
 /// How many nodes can join with the first join token.
 const JOIN_TOKEN_NODES: u32 = 16;
@@ -24,7 +26,7 @@ pub(crate) async fn register_bootstrap_tokens(
     clock: &Arc<dyn WallClock>,
 ) -> anyhow::Result<()> {
     let Some(tokens) = trust.bootstrap_tokens()? else { return Ok(()) };
-    let add_admin = add_token_command(&tokens.admin, admin_grant(), ADMIN_TOKEN_LIFE_MS);
+    let add_admin = add_token_command(&tokens.admin, admin_grant(), admin_token_life_ms(clock.now_ms()));
     let add_join = add_token_command(&tokens.join, Grant::Join(JOIN_TOKEN_NODES), JOIN_TOKEN_LIFE_MS);
     for command in [add_admin, add_join] {
         while let Err(why) = add_token(store, clock, command.clone()).await {
@@ -43,7 +45,7 @@ pub(crate) async fn add_admin_token(
     clock: &Arc<dyn WallClock>,
     token: &Token,
 ) -> Result<Option<Revision>, String> {
-    add_token(store, clock, add_token_command(token, admin_grant(), ADMIN_TOKEN_LIFE_MS)).await
+    add_token(store, clock, add_token_command(token, admin_grant(), admin_token_life_ms(clock.now_ms()))).await
 }
 
 async fn add_token(
@@ -59,6 +61,11 @@ async fn add_token(
         Ok(Err(refusal)) => Err(refusal.why),
         Err(error) => Err(error.to_string()),
     }
+}
+
+/// An admin token that is created before the clock is set must outlast the step to the real date.
+const fn admin_token_life_ms(now_ms: u64) -> u64 {
+    if now_ms < EARLIEST_PLAUSIBLE_MS { 10 * ADMIN_TOKEN_LIFE_MS } else { ADMIN_TOKEN_LIFE_MS }
 }
 
 fn admin_grant() -> Grant {

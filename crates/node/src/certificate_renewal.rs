@@ -11,16 +11,20 @@ use onrush_proto::control::{ControlClient, IssuedCertificate};
 use onrush_seams::WallClock;
 use onrush_trust::{CertificateRenewal, PrivateNetwork};
 use onrush_types::NodeId;
-use tokio::{sync::watch, time::timeout};
+use tokio::{
+    sync::watch,
+    time::{Instant, timeout},
+};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use crate::advertise::AdvertisedAddresses;
 
-/// Short, because a machine without a clock chip gets the right time after the node has started. A check only compares
-/// times.
-const CHECK_INTERVAL: Duration = Duration::from_mins(1);
+/// Short, because other nodes refuse the certificate as soon as the cluster's time has stepped beyond it.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const RETRY_INTERVAL: Duration = Duration::from_mins(1);
+/// A time that has gained more than this on the monotonic clock has stepped.
+const MAX_DRIFT: Duration = Duration::from_mins(1);
 
 /// Renews a node's certificate. Open connections keep the old one.
 pub(crate) struct CertificateRenewer {
@@ -39,26 +43,34 @@ impl CertificateRenewer {
     /// Runs until `stop` is cancelled.
     ///
     /// # Errors
-    /// The certificate has expired. Other nodes refuse this one, so it cannot get a new certificate.
+    /// The certificate has expired. Other nodes refuse this one, so it cannot get a new certificate. If the time is
+    /// unconfirmed or has stepped, it may be wrong, and the node waits for a correction instead.
     pub(crate) async fn run(self, stop: CancellationToken) -> anyhow::Result<()> {
         let mut own_addresses = self.own_addresses.clone();
+        let started = Instant::now();
+        let started_ms = self.clock.now_ms();
+        let mut is_expiry_logged = false;
         loop {
-            if let Some(expired_ms) = self.trust.certificate_expired_at(self.clock.now_ms()) {
-                return Err(self.expired_error(expired_ms));
-            }
-            let pause = match stop.run_until_cancelled(self.renew()).await {
-                None => return Ok(()),
-                Some(Ok(is_renewed)) => {
-                    if is_renewed {
-                        info!("certificate renewed");
+            let is_confirmed = self.clock.is_confirmed();
+            let now_ms = self.clock.now_ms();
+            let has_stepped = Duration::from_millis(now_ms.saturating_sub(started_ms)) > started.elapsed() + MAX_DRIFT;
+            let expiry = self.trust.certificate_expired_at(now_ms).map(|expired_ms| self.expired_error(expired_ms));
+            let was_logged = std::mem::replace(&mut is_expiry_logged, expiry.is_some());
+
+            let pause = match expiry {
+                Some(error) if is_confirmed && !has_stepped => return Err(error),
+                Some(error) => {
+                    if !was_logged {
+                        warn!(%error, "certificate expired by a time that may be wrong, waiting for a correction");
                     }
                     CHECK_INTERVAL
                 }
-                Some(Err(error)) => {
-                    warn!(error = %format_args!("{error:#}"), "certificate cannot be renewed, trying again");
-                    RETRY_INTERVAL
-                }
+                None => match stop.run_until_cancelled(self.try_renewal()).await {
+                    Some(pause) => pause,
+                    None => return Ok(()),
+                },
             };
+
             let has_new_address = async {
                 if own_addresses.changed().await.is_err() {
                     std::future::pending::<()>().await;
@@ -70,12 +82,28 @@ impl CertificateRenewer {
         }
     }
 
+    /// Renews the certificate if it is due. Returns the time until the next check.
+    async fn try_renewal(&self) -> Duration {
+        match self.renew().await {
+            Ok(is_renewed) => {
+                if is_renewed {
+                    info!("certificate renewed");
+                }
+                CHECK_INTERVAL
+            }
+            Err(error) => {
+                warn!(error = %format_args!("{error:#}"), "certificate cannot be renewed, trying again");
+                RETRY_INTERVAL
+            }
+        }
+    }
+
     fn expired_error(&self, expired_ms: u64) -> anyhow::Error {
         let expired_at = humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_millis(expired_ms));
         let me = self.me;
         anyhow::anyhow!(
-            "the certificate of this node expired at {expired_at}, and other nodes refuse it now. If this machine's \
-             clock is wrong, set it and start the node again. Otherwise run `onrush node remove {me}` on another node, \
+            "the certificate of this node expired at {expired_at}, and other nodes refuse it now. If the nodes' \
+             clocks are wrong, set them and start the node again. Otherwise run `onrush node remove {me}` on another node, \
              empty the data directory, and start this node with a new join token (`onrush token create --join`). Nodes \
              with the role control renew an expired certificate by themselves"
         )
@@ -199,7 +227,20 @@ pub(crate) mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_certificate_is_renewed_within_a_minute_after_the_clock_is_set() {
+    async fn a_node_outlasts_a_step_of_the_time_beyond_its_certificate() {
+        let right_ms = SystemClock.now_ms();
+        let member = join_without_control_role(right_ms);
+        let clock = Arc::new(SettableClock(AtomicU64::new(right_ms)));
+        let renewer = build_renewer(member.trust.clone(), member.cluster, clock.clone()).await;
+        let mut running = pin!(renewer.run(CancellationToken::new()));
+        for now_ms in [right_ms, right_ms + 365 * 86_400_000, right_ms] {
+            clock.0.store(now_ms, Ordering::Relaxed);
+            assert!(timeout(3 * RETRY_INTERVAL, running.as_mut()).await.is_err(), "it keeps running");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_certificate_is_renewed_within_a_second_after_the_clock_is_set() {
         const YEAR_MS: u64 = 365 * 86_400_000;
         let right_ms = SystemClock.now_ms();
         for wrong_ms in [right_ms - YEAR_MS, right_ms + YEAR_MS] {
@@ -215,7 +256,7 @@ pub(crate) mod tests {
             assert!(timeout(Duration::from_secs(1), running.as_mut()).await.is_err(), "it keeps running");
             assert_eq!(trust.renew_certificate(&peer, true, wrong_ms).unwrap(), CertificateRenewal::NotDue);
             clock.0.store(right_ms, Ordering::Relaxed);
-            assert!(timeout(Duration::from_mins(1), running.as_mut()).await.is_err(), "it keeps running");
+            assert!(timeout(Duration::from_secs(1), running.as_mut()).await.is_err(), "it keeps running");
             assert_eq!(trust.renew_certificate(&peer, true, right_ms).unwrap(), CertificateRenewal::NotDue);
         }
     }

@@ -22,6 +22,7 @@ use tracing::info;
 use crate::{
     call_counting::CountedInvoke,
     calls::build_webhooks,
+    cluster_time::start_time_records,
     context::NodeContext,
     data_paths::data_paths,
     function_data::FunctionData,
@@ -46,7 +47,7 @@ pub(crate) async fn build_components(
 ) -> anyhow::Result<RunningNode> {
     info!(node = %identity.node, name = %identity.name, cluster = %identity.cluster, "node belongs to a cluster");
     // Before gossip and Raft, so that a process with a copied data directory never replaces the original node there.
-    let mut proven = prove_node(&base, &identity).await?;
+    let mut proven = prove_node(&base, &identity, supervisor).await?;
     let stored_groups = std::mem::take(&mut proven.stored_groups);
     // Gossip announces which isolation layers this host lacks.
     let confinement = probe_confinement(&base).await?;
@@ -108,8 +109,8 @@ pub(crate) async fn build_components(
     Ok(node)
 }
 
-/// Starts the tasks that inform operators or replace their work: monitoring and, except with `--insecure`, the renewal
-/// of the node's certificate and requested admin tokens.
+/// Starts the tasks that inform operators or replace their work: monitoring, records of the time and, except with
+/// `--insecure`, the renewal of the node's certificate and requested admin tokens.
 fn start_operator_tasks(
     node: &RunningNode,
     context: &NodeContext,
@@ -117,6 +118,7 @@ fn start_operator_tasks(
     supervisor: &mut Supervisor,
 ) {
     start_monitoring(node, context, supervisor);
+    start_time_records(&node.base, node.consensus.clone(), supervisor);
     if let Some(renewer) = context.build_certificate_renewer(&node.base) {
         supervisor.spawn(Stage::Work, "certificate renewal", renewer.run(supervisor.stop_of(Stage::Work)));
     }
@@ -210,7 +212,7 @@ fn build_gateway(
         node: context.name.as_str().into(),
         authenticator: base.trust.is_some().then_some(authenticator),
     };
-    let gateway = Gateway::new(base.settings.tune.gateway.clone(), parts);
+    let gateway = Gateway::new(base.settings.tune.gateway.clone(), parts).with_clock(Arc::clone(&context.clock));
     let objects = SignedObjects::new(data.observed_objects.clone(), Arc::clone(&context.clock));
     let gateway = gateway.with_objects(objects).with_calls(data.calls.clone());
     let gateway = gateway.with_webhooks(build_webhooks(base, context, &data.calls));

@@ -1,4 +1,5 @@
-//! A node joins the activities of its cluster: it proves its identity, gossips, and takes part in Raft, in this order.
+//! A node joins the activities of its cluster: it takes the time, proves its identity, gossips, and takes part in Raft,
+//! in this order.
 
 use std::sync::Arc;
 
@@ -12,7 +13,10 @@ use onrush_store::{StoredGroups, open_groups};
 use onrush_types::{ClusterView, IsolationLayer, NodeId};
 use tokio::sync::watch;
 
-use crate::{address_book::AddressBook, context::NodeContext, data_paths::data_paths, node_base::NodeBase};
+use crate::{
+    address_book::AddressBook, cluster_time::synchronize_clock, context::NodeContext, data_paths::data_paths,
+    node_base::NodeBase, supervisor::Supervisor,
+};
 
 /// A node's Raft storage, and the proof that this process is that node.
 pub(crate) struct ProvenNode {
@@ -23,12 +27,18 @@ pub(crate) struct ProvenNode {
 }
 
 /// Opens the Raft storage and proves to the other members that no other process is this node.
-pub(crate) async fn prove_node(base: &NodeBase, identity: &NodeIdentity) -> anyhow::Result<ProvenNode> {
+pub(crate) async fn prove_node(
+    base: &NodeBase,
+    identity: &NodeIdentity,
+    supervisor: &mut Supervisor,
+) -> anyhow::Result<ProvenNode> {
     let NodeBase { settings, network, dir, introduction, .. } = base;
     let config = &settings.tune.consensus;
     let mut storage = dir.open_storage(config, identity).await?;
     let mut stored_groups = open_groups(&data_paths(dir).groups, &settings.tune.stores.storage).await?;
     let positions = stored_groups.positions().await.map_err(anyhow::Error::msg)?;
+    // Before the first connection that checks a certificate.
+    synchronize_clock(base, identity, storage.view.clone(), supervisor).await;
     let claim = IdentityClaim {
         config,
         identity,

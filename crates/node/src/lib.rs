@@ -13,6 +13,7 @@ mod cluster_control; // operations on any node, and on all of them
 mod cluster_events; // what has changed in the cluster
 mod cluster_reports; // recent calls of all nodes
 mod cluster_status;
+mod cluster_time; // the clock that the members' majority steers
 mod compiled_code; // exchanged between nodes
 mod components; // builds the components
 mod context; // what the components share
@@ -29,6 +30,7 @@ mod listen_addresses;
 mod listeners;
 mod local_control; // operations that this node performs for its peers
 mod local_state; // stores without a cluster
+mod memory_check; // whether the quotas of the stores fit into memory
 mod metrics;
 mod monitoring; // metrics and log lines about the cluster and the machine
 mod node_base; // what a node has before it belongs to a cluster

@@ -80,11 +80,12 @@ mod tests {
 
     #[test]
     fn each_metric_has_a_help_text_and_is_documented() {
-        let documents = ["async", "caching", "monitoring", "objects", "overload", "state"];
+        let documents = ["async", "caching", "clocks", "monitoring", "objects", "overload", "state"];
         let documents = documents.map(|name| read(&format!("docs/{name}.md"))).concat();
         for file in [
             "cache/src/metrics.rs",
             "calls/src/metrics.rs",
+            "clock/src/metrics.rs",
             "gateway/src/metrics.rs",
             "gateway/src/refusal_cache.rs",
             "gateway/src/refusal_shaper.rs",

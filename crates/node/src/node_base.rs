@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use onrush_clock::ClusterClock;
 use onrush_consensus::{DataDir, JoinContext};
 use onrush_gossip::GossipSocket;
 use onrush_seams::{Network, WallClock};
@@ -22,7 +23,10 @@ pub(crate) struct NodeBase {
     pub(crate) network: Arc<dyn Network>,
     /// None with `--insecure`.
     pub(crate) trust: Option<Arc<PrivateNetwork>>,
+    /// The cluster's time, as components read it.
     pub(crate) clock: Arc<dyn WallClock>,
+    /// The same clock, for steering it and for its deviation.
+    pub(crate) cluster_clock: Arc<ClusterClock>,
     pub(crate) metrics: telemetry::RenderMetrics,
     /// The calls that this node takes from clients.
     pub(crate) calls: Arc<CallStats>,

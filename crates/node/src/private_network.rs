@@ -4,16 +4,21 @@ use std::{fs, io, sync::Arc};
 
 use anyhow::{Context as _, bail};
 use onrush_consensus::DataDir;
-use onrush_seams::TokioNetwork;
+use onrush_seams::{TokioNetwork, WallClock};
 use onrush_trust::PrivateNetwork;
 
 use crate::Settings;
 
 /// Opens the private network; none with `--insecure`. A data directory cannot change from one mode to the other.
-pub(crate) fn open_private_network(settings: &Settings, dir: &DataDir) -> anyhow::Result<Option<Arc<PrivateNetwork>>> {
+pub(crate) fn open_private_network(
+    settings: &Settings,
+    dir: &DataDir,
+    clock: Arc<dyn WallClock>,
+) -> anyhow::Result<Option<Arc<PrivateNetwork>>> {
     let has_identity = dir.identity()?.is_some();
     let token = if has_identity { None } else { read_join_token(settings, dir)? };
-    let network = PrivateNetwork::open(dir.path(), Arc::new(TokioNetwork), has_identity, token.as_deref())?;
+    let network =
+        PrivateNetwork::open_with_clock(dir.path(), Arc::new(TokioNetwork), clock, has_identity, token.as_deref())?;
     match (settings.insecure, network.is_member()) {
         (true, true) => bail!(
             "--insecure: this data directory belongs to a private cluster; start the node without --insecure, or with \

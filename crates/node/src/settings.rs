@@ -83,6 +83,8 @@ pub struct ComponentSettings {
     /// Gossip.
     #[serde(rename = "cluster")]
     pub gossip: onrush_gossip::Config,
+    /// The cluster's time.
+    pub clock: onrush_clock::Config,
     /// The artifact store.
     pub artifacts: onrush_artifacts::Config,
     /// The object store.

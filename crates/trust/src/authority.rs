@@ -12,8 +12,6 @@ use crate::TrustError;
 
 /// How long a node's certificate is valid. It is renewed after two thirds of that.
 pub(crate) const CERTIFICATE_LIFETIME: Duration = Duration::days(30);
-/// How far the clocks of two nodes may differ.
-const MAX_CLOCK_SKEW: Duration = Duration::hours(1);
 
 /// The domain of the names in nodes' certificates.
 const NODE_DOMAIN: &str = ".nodes.onrush.internal";
@@ -78,7 +76,8 @@ impl Authority {
         let mut params = CertificateParams::new(names.to_vec()).map_err(TrustError::at(what))?;
         let now = OffsetDateTime::from_unix_timestamp(i64::try_from(now_ms / 1_000).unwrap_or(i64::MAX));
         let now = now.map_err(TrustError::at(what))?;
-        params.not_before = now - MAX_CLOCK_SKEW;
+        // A later start would protect nothing, and would shut the node out when the time is set back.
+        params.not_before = OffsetDateTime::UNIX_EPOCH;
         params.not_after = now + CERTIFICATE_LIFETIME;
         params.distinguished_name = common_name(format!("node {node}"));
         params.use_authority_key_identifier_extension = true;

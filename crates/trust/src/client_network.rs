@@ -3,11 +3,11 @@
 use std::{io, net::SocketAddr, sync::Arc};
 
 use async_trait::async_trait;
-use onrush_seams::{Connection, DatagramSocket, Listener, Network, TokioNetwork};
+use onrush_seams::{Connection, DatagramSocket, Listener, Network, SystemClock, TokioNetwork, WallClock};
 use rustls::{ClientConfig, pki_types::ServerName};
 use tokio_rustls::TlsConnector;
 
-use crate::{Fingerprint, TrustError, tls};
+use crate::{Fingerprint, TrustError, tls, verify::ServerCheck};
 
 struct ClientNetwork(Arc<ClientConfig>);
 
@@ -16,7 +16,9 @@ struct ClientNetwork(Arc<ClientConfig>);
 /// # Errors
 /// A defect of the build.
 pub fn build_client_network(authority: Fingerprint) -> Result<Arc<dyn Network>, TrustError> {
-    Ok(Arc::new(ClientNetwork(Arc::new(tls::client_by_fingerprint(Some(authority))?))))
+    let clock: Arc<dyn WallClock> = Arc::new(SystemClock);
+    let config = tls::client_by_fingerprint(Some(authority), ServerCheck::ValidNow, &clock)?;
+    Ok(Arc::new(ClientNetwork(Arc::new(config))))
 }
 
 #[async_trait]

@@ -14,7 +14,8 @@ const NOW_MS: u64 = 1_700_000_000_000;
 
 /// Arbitrary bytes do not decrypt, and neither does a member's datagram after a byte of it was changed.
 pub fn check_datagram(bytes: &[u8]) {
-    let node = || SealedSocket::new(Arc::new(NullSocket), Arc::new(|| Some(Secret::from([7; 32]).into())));
+    let keys = || Some(Secret::from([7; 32]).into());
+    let node = || SealedSocket::new(Arc::new(NullSocket), Arc::new(keys), Arc::new(onrush_seams::SystemClock));
     let sender = node();
     let receiver = node();
     assert_eq!(receiver.open(bytes, NOW_MS), None);

@@ -22,7 +22,7 @@ use chacha20poly1305::{
     KeyInit as _, XChaCha20Poly1305, XNonce,
     aead::{Aead as _, Payload},
 };
-use onrush_seams::{DatagramSocket, Entropy as _, OsEntropy, SystemClock, WallClock as _};
+use onrush_seams::{DatagramSocket, Entropy as _, OsEntropy, WallClock};
 use parking_lot::Mutex;
 use tracing::warn;
 
@@ -33,7 +33,7 @@ const NONCE_LENGTH: usize = 24;
 const TIME_LENGTH: usize = 8;
 const PURPOSE: &[u8] = b"onrush gossip 1";
 
-/// How far the clocks of two nodes may differ.
+/// How far the times of two nodes may differ. Both use the cluster's time.
 const MAX_CLOCK_SKEW_MS: u64 = 300_000;
 /// How many senders are remembered. More than a cluster has nodes, including restarts.
 const MAX_SENDERS: usize = 4_096;
@@ -47,6 +47,7 @@ pub(crate) type KeySource = Arc<dyn Fn() -> Option<SharedKeys> + Send + Sync>;
 pub(crate) struct SealedSocket {
     inner: Arc<dyn DatagramSocket>,
     keys: KeySource,
+    clock: Arc<dyn WallClock>,
     sender: [u8; SENDER_LENGTH],
     count: AtomicU64,
     senders: Mutex<HashMap<[u8; SENDER_LENGTH], ReplayWindow>>,
@@ -81,11 +82,19 @@ impl ReplayWindow {
 }
 
 impl SealedSocket {
-    pub(crate) fn new(inner: Arc<dyn DatagramSocket>, keys: KeySource) -> Self {
+    pub(crate) fn new(inner: Arc<dyn DatagramSocket>, keys: KeySource, clock: Arc<dyn WallClock>) -> Self {
         let mut sender = [0; SENDER_LENGTH];
         sender[..8].copy_from_slice(&OsEntropy.next_u64().to_le_bytes());
         sender[8..].copy_from_slice(&OsEntropy.next_u64().to_le_bytes());
-        Self { inner, keys, sender, count: AtomicU64::new(0), senders: Mutex::default(), refused: AtomicU64::new(0) }
+        Self {
+            inner,
+            keys,
+            clock,
+            sender,
+            count: AtomicU64::new(0),
+            senders: Mutex::default(),
+            refused: AtomicU64::new(0),
+        }
     }
 
     /// Encrypts a datagram. None while this node has no keys.
@@ -122,7 +131,7 @@ impl SealedSocket {
         let mut senders = self.senders.lock();
         if senders.len() >= MAX_SENDERS && !senders.contains_key(&sender) {
             // After this time, old datagrams of a silent sender are refused because of their age.
-            senders.retain(|_, window| window.updated_ms + 2 * MAX_CLOCK_SKEW_MS > now_ms);
+            senders.retain(|_, window| window.updated_ms.abs_diff(now_ms) < 2 * MAX_CLOCK_SKEW_MS);
             if senders.len() >= MAX_SENDERS {
                 return false;
             }
@@ -155,7 +164,7 @@ impl DatagramSocket for SealedSocket {
     }
 
     async fn send_to(&self, bytes: &[u8], to: SocketAddr) -> io::Result<usize> {
-        let sealed = self.seal(bytes, SystemClock.now_ms());
+        let sealed = self.seal(bytes, self.clock.now_ms());
         let sealed = sealed.ok_or_else(|| io::Error::other("this node has no key for gossip yet"))?;
         self.inner.send_to(&sealed, to).await.map(|_| bytes.len())
     }
@@ -164,7 +173,7 @@ impl DatagramSocket for SealedSocket {
         let mut sealed = vec![0; 1 << 16];
         loop {
             let (length, from) = self.inner.recv_from(&mut sealed).await?;
-            let opened = self.open(sealed.get(..length).unwrap_or_default(), SystemClock.now_ms());
+            let opened = self.open(sealed.get(..length).unwrap_or_default(), self.clock.now_ms());
             // A payload that does not fit into the buffer is refused as well.
             let Some((opened, target)) =
                 opened.as_ref().and_then(|opened| Some((opened, buffer.get_mut(..opened.len())?)))
@@ -180,6 +189,8 @@ impl DatagramSocket for SealedSocket {
 
 #[cfg(test)]
 mod tests {
+    use onrush_seams::SystemClock;
+
     use super::*;
     use crate::fuzzing::NullSocket;
 
@@ -188,7 +199,7 @@ mod tests {
     }
 
     fn node_with_keys(keys: SharedKeys) -> SealedSocket {
-        SealedSocket::new(Arc::new(NullSocket), Arc::new(move || Some(keys.clone())))
+        SealedSocket::new(Arc::new(NullSocket), Arc::new(move || Some(keys.clone())), Arc::new(SystemClock))
     }
 
     #[test]
@@ -253,7 +264,8 @@ mod tests {
         let key = Secret::random().unwrap();
         let sealed = node(&key).seal(b"word", SystemClock.now_ms()).unwrap();
         let received = ReceivedDatagrams(Mutex::new(vec![sealed, b"plain".to_vec()]));
-        let node = SealedSocket::new(Arc::new(received), Arc::new(move || Some(key.clone().into())));
+        let node =
+            SealedSocket::new(Arc::new(received), Arc::new(move || Some(key.clone().into())), Arc::new(SystemClock));
         let mut buffer = [0; 64];
         let (length, _) = node.recv_from(&mut buffer).await.unwrap();
         assert_eq!(buffer[..length].escape_ascii().to_string(), "word");

@@ -2,6 +2,7 @@
 
 mod bootstrap; // the authority and the first tokens of a new cluster
 mod certificates; // issues, renews and installs nodes' certificates
+mod time_requests; // connections that do not depend on the time
 
 use std::{
     io,
@@ -12,7 +13,7 @@ use std::{
 
 use arc_swap::ArcSwap;
 use async_trait::async_trait;
-use onrush_seams::{Connection, DatagramSocket, Listener, Network};
+use onrush_seams::{Connection, DatagramSocket, Listener, Network, SystemClock, WallClock};
 use onrush_server::Accept;
 use onrush_types::{ClusterId, NodeId};
 use parking_lot::Mutex;
@@ -29,11 +30,14 @@ use crate::{
     member_keys::{KEYS_FILE, MemberKeys},
     tls,
     tls_listener::{ConnectedNodes, TlsListener},
+    verify::ServerCheck,
 };
 
 /// A network whose connections are private.
 pub struct PrivateNetwork {
     inner: Arc<dyn Network>,
+    /// Decides whether certificates have expired and datagrams are recent.
+    clock: Arc<dyn WallClock>,
     dir: PathBuf,
     join_token: Option<Token>,
     join_key: JoinKey,
@@ -53,16 +57,24 @@ struct Membership {
     member_client: Option<Arc<ClientConfig>>,
     /// For connections to addresses where any node may answer.
     fingerprint_client: Arc<ClientConfig>,
+    /// For requests to members for their time.
+    time_client: Option<Arc<ClientConfig>>,
 }
 
 impl Membership {
     /// `authority` verifies servers at addresses where any node may answer.
-    fn member(keys: MemberKeys, authority: Option<Fingerprint>) -> Result<Self, TrustError> {
+    fn member(
+        keys: MemberKeys,
+        authority: Option<Fingerprint>,
+        clock: &Arc<dyn WallClock>,
+    ) -> Result<Self, TrustError> {
+        let time_client = tls::client_by_fingerprint(Some(keys.fingerprint()), ServerCheck::NamesMember, clock)?;
         Ok(Self {
-            peer_server: Arc::new(tls::peer_server(&keys)?),
+            peer_server: Arc::new(tls::peer_server(&keys, clock)?),
             client_server: Some(Arc::new(tls::client_server(&keys)?)),
-            member_client: Some(Arc::new(tls::member_client(&keys)?)),
-            fingerprint_client: Arc::new(tls::client_by_fingerprint(authority)?),
+            member_client: Some(Arc::new(tls::member_client(&keys, clock)?)),
+            fingerprint_client: Arc::new(tls::client_by_fingerprint(authority, ServerCheck::ValidNow, clock)?),
+            time_client: Some(Arc::new(time_client)),
             keys: Some(keys),
         })
     }
@@ -71,6 +83,7 @@ impl Membership {
     fn pristine(
         authority: Option<Fingerprint>,
         expected_node: watch::Sender<Option<NodeId>>,
+        clock: &Arc<dyn WallClock>,
     ) -> Result<Self, TrustError> {
         let own = Authority::generate(ClusterId::new())?;
         Ok(Self {
@@ -78,20 +91,35 @@ impl Membership {
             peer_server: Arc::new(tls::pristine_server(own, expected_node)?),
             client_server: None,
             member_client: None,
-            fingerprint_client: Arc::new(tls::client_by_fingerprint(authority)?),
+            time_client: None,
+            fingerprint_client: Arc::new(tls::client_by_fingerprint(authority, ServerCheck::ValidNow, clock)?),
         })
     }
 }
 
 impl PrivateNetwork {
-    /// Opens the network of the node with this data directory. `has_identity` says whether the directory holds a
-    /// member's identity; otherwise the node can join a cluster with `join_token`.
+    /// As [`open_with_clock`](Self::open_with_clock), with the system clock.
     ///
     /// # Errors
     /// The text is not a join token, or stored keys are unreadable.
     pub fn open(
         dir: &Path,
         inner: Arc<dyn Network>,
+        has_identity: bool,
+        join_token: Option<&str>,
+    ) -> Result<Arc<Self>, TrustError> {
+        Self::open_with_clock(dir, inner, Arc::new(SystemClock), has_identity, join_token)
+    }
+
+    /// Opens the network of the node with this data directory. `has_identity` says whether the directory holds a
+    /// member's identity; otherwise the node can join a cluster with `join_token`.
+    ///
+    /// # Errors
+    /// The text is not a join token, or stored keys are unreadable.
+    pub fn open_with_clock(
+        dir: &Path,
+        inner: Arc<dyn Network>,
+        clock: Arc<dyn WallClock>,
         has_identity: bool,
         join_token: Option<&str>,
     ) -> Result<Arc<Self>, TrustError> {
@@ -107,14 +135,15 @@ impl PrivateNetwork {
         let membership = match MemberKeys::read(&dir.join(KEYS_FILE))? {
             Some(keys) if has_identity => {
                 let authority = keys.fingerprint();
-                Membership::member(keys, Some(authority))?
+                Membership::member(keys, Some(authority), &clock)?
             }
             // The node was interrupted while it joined or formed its cluster, and will repeat that.
-            Some(keys) => Membership::member(keys, expected_authority)?,
-            None => Membership::pristine(expected_authority, expected_node.clone())?,
+            Some(keys) => Membership::member(keys, expected_authority, &clock)?,
+            None => Membership::pristine(expected_authority, expected_node.clone(), &clock)?,
         };
         Ok(Arc::new(Self {
             inner,
+            clock,
             dir: dir.to_owned(),
             join_token,
             join_key,
@@ -191,7 +220,7 @@ impl PrivateNetwork {
     fn store_keys(&self, keys: MemberKeys) -> Result<(), TrustError> {
         let authority = keys.fingerprint();
         // Fails if a key and its certificate do not match, before anything is written.
-        let membership = Membership::member(keys.clone(), Some(authority))?;
+        let membership = Membership::member(keys.clone(), Some(authority), &self.clock)?;
         keys.write(&self.dir.join(KEYS_FILE))?;
         self.membership.store(Arc::new(membership));
         Ok(())
@@ -221,7 +250,7 @@ impl Network for PrivateNetwork {
     async fn datagrams(&self, address: SocketAddr) -> io::Result<Arc<dyn DatagramSocket>> {
         let membership = Arc::clone(&self.membership);
         let keys = Arc::new(move || membership.load().keys.as_ref().map(|keys| keys.shared.clone()));
-        Ok(Arc::new(SealedSocket::new(self.inner.datagrams(address).await?, keys)))
+        Ok(Arc::new(SealedSocket::new(self.inner.datagrams(address).await?, keys, Arc::clone(&self.clock))))
     }
 
     async fn resolve(&self, name: &str) -> io::Result<Vec<SocketAddr>> {

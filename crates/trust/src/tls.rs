@@ -1,13 +1,15 @@
 //! The rustls configurations. Nodes use TLS 1.3 between themselves; clients may use 1.2.
 
-use std::sync::Arc;
+use std::{fmt, sync::Arc, time::Duration};
 
+use onrush_seams::WallClock;
 use onrush_types::NodeId;
 use rustls::{
     ClientConfig, RootCertStore, ServerConfig,
-    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
+    pki_types::{CertificateDer, PrivateKeyDer, UnixTime, pem::PemObject as _},
     server::{ClientHello, ResolvesServerCert, WebPkiClientVerifier},
     sign::CertifiedKey,
+    time_provider::TimeProvider,
     version::TLS13,
 };
 use tokio::sync::watch;
@@ -17,21 +19,45 @@ use crate::{
     authority::{NewAuthority, parse_node_hostname},
     crypto_provider::provider,
     member_keys::MemberKeys,
-    verify::FingerprintVerifier,
+    verify::{FingerprintVerifier, ServerCheck},
 };
 
-/// For clients and joining nodes, which know the authority's fingerprint only. With none every server is accepted.
-pub(crate) fn client_by_fingerprint(authority: Option<Fingerprint>) -> Result<ClientConfig, TrustError> {
+/// The time at which certificates must be valid.
+struct CertificateTime(Arc<dyn WallClock>);
+
+impl TimeProvider for CertificateTime {
+    fn current_time(&self) -> Option<UnixTime> {
+        Some(UnixTime::since_unix_epoch(Duration::from_millis(self.0.now_ms())))
+    }
+}
+
+impl fmt::Debug for CertificateTime {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("CertificateTime")
+    }
+}
+
+fn time_provider(clock: &Arc<dyn WallClock>) -> Arc<dyn TimeProvider> {
+    Arc::new(CertificateTime(Arc::clone(clock)))
+}
+
+/// For connections without a client certificate, to servers that are known by their authority's fingerprint. With no
+/// fingerprint every server is accepted.
+pub(crate) fn client_by_fingerprint(
+    authority: Option<Fingerprint>,
+    check: ServerCheck,
+    clock: &Arc<dyn WallClock>,
+) -> Result<ClientConfig, TrustError> {
     let provider = provider();
-    let config = ClientConfig::builder_with_provider(Arc::clone(&provider)).with_protocol_versions(&[&TLS13]);
-    let config = config.map_err(TrustError::at("TLS"))?;
-    let verifier = Arc::new(FingerprintVerifier { authority, provider });
+    let config = ClientConfig::builder_with_details(Arc::clone(&provider), time_provider(clock));
+    let config = config.with_protocol_versions(&[&TLS13]).map_err(TrustError::at("TLS"))?;
+    let verifier = Arc::new(FingerprintVerifier { authority, check, provider });
     Ok(config.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth())
 }
 
 /// For connections from member to member: both present a certificate, and the server's must name the expected node.
-pub(crate) fn member_client(keys: &MemberKeys) -> Result<ClientConfig, TrustError> {
-    let config = ClientConfig::builder_with_provider(provider()).with_protocol_versions(&[&TLS13]);
+pub(crate) fn member_client(keys: &MemberKeys, clock: &Arc<dyn WallClock>) -> Result<ClientConfig, TrustError> {
+    let config = ClientConfig::builder_with_details(provider(), time_provider(clock)).with_protocol_versions(&[&TLS13]);
     let config = config.map_err(TrustError::at("TLS"))?.with_root_certificates(root_store(keys)?);
     config
         .with_client_auth_cert(certificate_chain(keys), parse_private_key(&keys.key)?)
@@ -39,11 +65,11 @@ pub(crate) fn member_client(keys: &MemberKeys) -> Result<ClientConfig, TrustErro
 }
 
 /// For the peer listener of a member. Certificates are optional, because joining nodes have none.
-pub(crate) fn peer_server(keys: &MemberKeys) -> Result<ServerConfig, TrustError> {
+pub(crate) fn peer_server(keys: &MemberKeys, clock: &Arc<dyn WallClock>) -> Result<ServerConfig, TrustError> {
     let what = "TLS between nodes";
     let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(root_store(keys)?), provider());
     let verifier = verifier.allow_unauthenticated().build().map_err(TrustError::at(what))?;
-    let config = ServerConfig::builder_with_provider(provider()).with_protocol_versions(&[&TLS13]);
+    let config = ServerConfig::builder_with_details(provider(), time_provider(clock)).with_protocol_versions(&[&TLS13]);
     let config = config.map_err(TrustError::at(what))?.with_client_cert_verifier(verifier);
     config.with_single_cert(certificate_chain(keys), parse_private_key(&keys.key)?).map_err(TrustError::at(what))
 }

@@ -6,7 +6,7 @@ use rustls::{
     CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
     client::{
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-        verify_server_cert_signed_by_trust_anchor,
+        verify_server_cert_signed_by_trust_anchor, verify_server_name,
     },
     crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature},
     pki_types::{CertificateDer, ServerName, UnixTime},
@@ -21,7 +21,18 @@ pub(crate) struct FingerprintVerifier {
     /// Servers send their authority's certificate after their own. With no fingerprint every server is accepted:
     /// before there is a cluster, nodes ask each other for their ids and send no secrets.
     pub(crate) authority: Option<Fingerprint>,
+    pub(crate) check: ServerCheck,
     pub(crate) provider: Arc<CryptoProvider>,
+}
+
+/// What a server's certificate needs beside the authority's signature.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ServerCheck {
+    /// It is valid now. Any node of the cluster may answer.
+    ValidNow,
+    /// It names the expected member, and may have expired: a node that asks for the time does not know it yet. A member
+    /// keeps its key when it renews, so its old certificates are of no use to others.
+    NamesMember,
 }
 
 /// When a certificate expired, in seconds since the epoch; none if it is valid, or invalid for another reason.
@@ -34,12 +45,20 @@ pub(crate) fn expired_at(certificate: &CertificateDer<'_>, roots: &RootCertStore
     }
 }
 
+/// Whether the validity of a certificate begins after `now`.
+pub(crate) fn is_not_valid_yet(certificate: &CertificateDer<'_>, roots: &RootCertStore, now: UnixTime) -> bool {
+    let Ok(certificate) = ParsedCertificate::try_from(certificate) else { return false };
+    let algorithms = provider().signature_verification_algorithms.all;
+    let verified = verify_server_cert_signed_by_trust_anchor(&certificate, roots, &[], now, algorithms);
+    matches!(verified, Err(Error::InvalidCertificate(CertificateError::NotValidYetContext { .. })))
+}
+
 impl ServerCertVerifier for FingerprintVerifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
-        _name: &ServerName<'_>,
+        name: &ServerName<'_>,
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
@@ -50,8 +69,20 @@ impl ServerCertVerifier for FingerprintVerifier {
         roots.add(authority.clone().into_owned())?;
         let certificate = ParsedCertificate::try_from(end_entity)?;
         let algorithms = self.provider.signature_verification_algorithms.all;
-        // The name is not verified: any node of the cluster may answer.
-        verify_server_cert_signed_by_trust_anchor(&certificate, &roots, &[], now, algorithms)?;
+        let verify_at = |time| verify_server_cert_signed_by_trust_anchor(&certificate, &roots, &[], time, algorithms);
+        match self.check {
+            ServerCheck::ValidNow => verify_at(now)?,
+            ServerCheck::NamesMember => {
+                verify_server_name(&certificate, name)?;
+                match verify_at(now) {
+                    Err(Error::InvalidCertificate(
+                        CertificateError::ExpiredContext { not_after: valid_at, .. }
+                        | CertificateError::NotValidYetContext { not_before: valid_at, .. },
+                    )) => verify_at(valid_at)?,
+                    verified => verified?,
+                }
+            }
+        }
         Ok(ServerCertVerified::assertion())
     }
 

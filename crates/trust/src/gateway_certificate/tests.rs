@@ -56,7 +56,8 @@ async fn handshake<A: Accept>(
     name: &'static str,
     authority: Option<Fingerprint>,
 ) -> Vec<CertificateDer<'static>> {
-    let mut config = tls::client_by_fingerprint(authority).unwrap();
+    let clock: Arc<dyn onrush_seams::WallClock> = Arc::new(onrush_seams::SystemClock);
+    let mut config = tls::client_by_fingerprint(authority, crate::verify::ServerCheck::ValidNow, &clock).unwrap();
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     let socket = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
     let (mut server, _) = listener.accept().await.unwrap();

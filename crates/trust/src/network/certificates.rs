@@ -12,7 +12,7 @@ use crate::{
     authority::{Authority, CERTIFICATE_LIFETIME, public_key_of},
     member_keys::{MemberKeys, encode_certificate},
     tls,
-    verify::expired_at,
+    verify::{expired_at, is_not_valid_yet},
 };
 
 /// The outcome of [`renew_certificate`](PrivateNetwork::renew_certificate).
@@ -95,7 +95,8 @@ impl PrivateNetwork {
 
     /// Renews this node's certificate if two thirds of its lifetime have passed or if it is not for the address
     /// `peer`. A node with the role `control` that lacks the authority's key, because it joined without the role, asks
-    /// for it in the same way.
+    /// for it in the same way. A time that has gone back is no reason: it may be wrong, and the new certificate would
+    /// then have expired.
     ///
     /// # Errors
     /// Signing failed, or the keys cannot be written.
@@ -107,8 +108,11 @@ impl PrivateNetwork {
     ) -> Result<CertificateRenewal, TrustError> {
         let Some(keys) = self.membership.load().keys.clone() else { return Ok(CertificateRenewal::NotDue) };
         let lifetime_ms = u64::try_from(CERTIFICATE_LIFETIME.whole_milliseconds()).unwrap_or(0);
+        let roots = tls::root_store(&keys)?;
         let is_current = |(signed_ms, host): &(u64, String)| {
-            host == peer && (*signed_ms..*signed_ms + lifetime_ms / 3 * 2).contains(&now_ms)
+            // Certificates of builds before cluster version 8 are valid only from the time of their signature.
+            let is_early = now_ms < *signed_ms && is_not_valid_yet(&keys.certificate(), &roots, to_unix_time(now_ms));
+            host == peer && now_ms < signed_ms.saturating_add(lifetime_ms / 3 * 2) && !is_early
         };
         let lacks_key = has_control_role && keys.authority_key.is_none();
         if !lacks_key && keys.signed.as_ref().is_some_and(is_current) {
@@ -151,7 +155,7 @@ impl PrivateNetwork {
     /// Replaces this node's certificate, for new connections. Also stores the authority's key if there is one.
     ///
     /// # Errors
-    /// The certificate is for another key, or the keys cannot be written.
+    /// The certificate is for another key or has expired, or the keys cannot be written.
     pub fn install_certificate(
         &self,
         certificate: &[u8],
@@ -161,6 +165,11 @@ impl PrivateNetwork {
     ) -> Result<(), TrustError> {
         let _update = self.update.lock();
         let Some(keys) = self.membership.load().keys.clone() else { return Ok(()) };
+        if expired_at(&certificate.into(), &tls::root_store(&keys)?, to_unix_time(now_ms)).is_some() {
+            let why = "it has expired already; check the clock of the node that signed it".to_owned();
+            return Err(TrustError { what: "the new certificate", why });
+        }
+
         let certificate = encode_certificate(certificate);
         let authority_key = authority_key.or(keys.authority_key);
         let signed = Some((now_ms, peer.to_owned()));
@@ -172,7 +181,10 @@ impl PrivateNetwork {
     pub fn certificate_expired_at(&self, now_ms: u64) -> Option<u64> {
         let membership = self.membership.load();
         let keys = membership.keys.as_ref().filter(|keys| keys.authority_key.is_none())?;
-        let now = UnixTime::since_unix_epoch(Duration::from_millis(now_ms));
-        Some(expired_at(&keys.certificate(), &tls::root_store(keys).ok()?, now)? * 1_000)
+        Some(expired_at(&keys.certificate(), &tls::root_store(keys).ok()?, to_unix_time(now_ms))? * 1_000)
     }
+}
+
+fn to_unix_time(time_ms: u64) -> UnixTime {
+    UnixTime::since_unix_epoch(Duration::from_millis(time_ms))
 }

@@ -1,4 +1,4 @@
-use onrush_seams::{SystemClock, TokioNetwork, WallClock as _};
+use onrush_seams::TokioNetwork;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
@@ -32,7 +32,7 @@ fn join_token(founder: &PrivateNetwork) -> String {
 }
 
 /// Exchanges a few bytes over a connection. Returns the node that the receiver identified as the sender.
-async fn exchange(from: &PrivateNetwork, to: &PrivateNetwork, expected: Option<u64>) -> io::Result<Option<NodeId>> {
+async fn exchange(from: &dyn Network, to: &PrivateNetwork, expected: Option<u64>) -> io::Result<Option<NodeId>> {
     let listener = to.wrap_peer_listener(tokio::net::TcpListener::bind("127.0.0.1:0").await?);
     let address = listener.local_addr()?;
     let echo = async {
@@ -60,7 +60,7 @@ async fn a_node_joins_with_a_token_and_is_then_identified_by_its_certificate() {
     let founder = form_cluster(&dirs[0], cluster, "127.0.0.1", now_ms());
     let token = join_token(&founder);
     let joining = open(&dirs[1], Some(&token));
-    assert_eq!(exchange(&joining, &founder, None).await.unwrap(), None, "a node without a certificate may connect");
+    assert_eq!(exchange(&*joining, &founder, None).await.unwrap(), None, "a node without a certificate may connect");
     let credentials = joining.join_credentials().unwrap().unwrap();
     assert_eq!(credentials.secret.hash(), founder.bootstrap_tokens().unwrap().unwrap().join.secret.hash());
     let issued = founder.issue_identity(NodeId(2), "127.0.0.1", true, &credentials.public_key, now_ms()).unwrap();
@@ -68,17 +68,17 @@ async fn a_node_joins_with_a_token_and_is_then_identified_by_its_certificate() {
     let interrupted = PrivateNetwork::open(dirs[1].path(), Arc::new(TokioNetwork), false, Some(&token)).unwrap();
     let repeated = interrupted.join_credentials().unwrap().unwrap();
     assert_eq!(repeated.public_key, credentials.public_key, "a node without a stored identity repeats its request");
-    assert_eq!(exchange(&joining, &founder, Some(1)).await.unwrap(), Some(NodeId(2)));
-    assert_eq!(exchange(&founder, &joining, Some(2)).await.unwrap(), Some(NodeId(1)));
-    assert!(exchange(&founder, &joining, Some(3)).await.is_err(), "this is another node");
+    assert_eq!(exchange(&*joining, &founder, Some(1)).await.unwrap(), Some(NodeId(2)));
+    assert_eq!(exchange(&*founder, &joining, Some(2)).await.unwrap(), Some(NodeId(1)));
+    assert!(exchange(&*founder, &joining, Some(3)).await.is_err(), "this is another node");
     let restarted = open(&dirs[1], None);
-    assert_eq!(exchange(&restarted, &founder, Some(1)).await.unwrap(), Some(NodeId(2)), "after a restart");
+    assert_eq!(exchange(&*restarted, &founder, Some(1)).await.unwrap(), Some(NodeId(2)), "after a restart");
 
     let impostor = open(&dirs[2], None);
     impostor.form_cluster(cluster, NodeId(2), "127.0.0.1", now_ms()).unwrap();
-    assert!(exchange(&impostor, &founder, Some(1)).await.is_err(), "another authority with the same names");
+    assert!(exchange(&*impostor, &founder, Some(1)).await.is_err(), "another authority with the same names");
     let next = open(&dirs[3], Some(&token));
-    assert!(exchange(&next, &impostor, None).await.is_err(), "a token is presented to its own cluster only");
+    assert!(exchange(&*next, &impostor, None).await.is_err(), "a token is presented to its own cluster only");
 }
 
 #[tokio::test]
@@ -87,8 +87,8 @@ async fn a_node_without_a_cluster_notices_members_that_expect_another_node_at_it
     let member = open(&dirs[0], None);
     member.form_cluster(ClusterId::new(), NodeId(2), "127.0.0.1", now_ms()).unwrap();
     let pristine = open(&dirs[1], None);
-    assert!(exchange(&pristine, &pristine, None).await.is_ok() && pristine.expected_node().borrow().is_none());
-    assert!(exchange(&member, &pristine, Some(1)).await.is_err());
+    assert!(exchange(&*pristine, &pristine, None).await.is_ok() && pristine.expected_node().borrow().is_none());
+    assert!(exchange(&*member, &pristine, Some(1)).await.is_err());
     assert_eq!(*pristine.expected_node().borrow(), Some(NodeId(1)));
 }
 
@@ -127,7 +127,7 @@ async fn certificates_are_renewed_with_the_authoritys_key() {
     assert_eq!(worker.renew_certificate(peer, true, start + DAY_MS).unwrap(), CertificateRenewal::NotDue);
     assert!(worker.sign_certificate(NodeId(3), "127.0.0.1:3", &public_key, start).is_ok());
     let restarted = open(&dirs[1], None);
-    assert_eq!(exchange(&restarted, &founder, Some(1)).await.unwrap(), Some(NodeId(2)), "after a restart");
+    assert_eq!(exchange(&*restarted, &founder, Some(1)).await.unwrap(), Some(NodeId(2)), "after a restart");
 }
 
 #[tokio::test]
@@ -156,8 +156,8 @@ async fn a_recovered_cluster_has_another_id_and_the_same_authority() {
     let issued = founder.issue_identity(NodeId(4), "127.0.0.1", true, &credentials.public_key, now_ms()).unwrap();
     joining.install_identity(ClusterId::new(), NodeId(4), &issued).unwrap();
     assert_eq!(joining.renew_certificate("127.0.0.1", true, now_ms()).unwrap(), CertificateRenewal::Renewed);
-    assert_eq!(exchange(&joining, &founder, Some(1)).await.unwrap(), Some(NodeId(4)));
-    assert_eq!(exchange(&founder, &joining, Some(4)).await.unwrap(), Some(NodeId(1)));
+    assert_eq!(exchange(&*joining, &founder, Some(1)).await.unwrap(), Some(NodeId(4)));
+    assert_eq!(exchange(&*founder, &joining, Some(4)).await.unwrap(), Some(NodeId(1)));
 }
 
 #[tokio::test]
@@ -192,4 +192,58 @@ async fn bootstrap_tokens_are_published_once_and_only_their_owner_can_read_them(
     assert_eq!(std::fs::read_to_string(&admin).unwrap().trim(), first.admin.to_text());
     let mode = std::os::unix::fs::PermissionsExt::mode(&std::fs::metadata(admin).unwrap().permissions());
     assert_eq!(mode & 0o777, 0o600);
+}
+
+struct FixedClock(u64);
+
+impl WallClock for FixedClock {
+    fn now_ms(&self) -> u64 {
+        self.0
+    }
+}
+
+/// The network of a member whose time of the cluster is `now_ms`.
+fn reopen_at(dir: &TempDir, now_ms: u64) -> Arc<PrivateNetwork> {
+    PrivateNetwork::open_with_clock(dir.path(), Arc::new(TokioNetwork), Arc::new(FixedClock(now_ms)), true, None)
+        .unwrap()
+}
+
+#[tokio::test]
+async fn certificates_are_judged_by_the_clusters_time_and_survive_a_step_back() {
+    let [dir] = temp_dirs();
+    let signed_ms = now_ms() - 400 * DAY_MS;
+    form_cluster(&dir, ClusterId::new(), "127.0.0.1:1", signed_ms)
+        .renew_certificate("127.0.0.1:1", true, signed_ms)
+        .unwrap();
+    for at_ms in [signed_ms, signed_ms - 365 * DAY_MS] {
+        let member = reopen_at(&dir, at_ms);
+        assert_eq!(exchange(&*member, &member, Some(1)).await.unwrap(), Some(NodeId(1)));
+        assert_eq!(member.renew_certificate("127.0.0.1:1", true, at_ms).unwrap(), CertificateRenewal::NotDue);
+    }
+}
+
+#[tokio::test]
+async fn a_node_whose_clock_is_a_year_ahead_can_only_ask_named_members_for_the_time() {
+    let dirs = temp_dirs::<2>();
+    let cluster = ClusterId::new();
+    let member = form_cluster(&dirs[0], cluster, "127.0.0.1", now_ms());
+    let impostor = form_cluster(&dirs[1], cluster, "127.0.0.1", now_ms());
+    let ahead = reopen_at(&dirs[0], now_ms() + 365 * DAY_MS);
+    assert!(exchange(&*ahead, &member, Some(1)).await.is_err());
+
+    let for_time = ahead.for_time_requests();
+    assert_eq!(exchange(&*for_time, &member, Some(1)).await.unwrap(), None, "it is not authenticated");
+    assert!(exchange(&*for_time, &member, Some(2)).await.is_err(), "another node");
+    assert!(exchange(&*for_time, &member, None).await.is_err(), "an expired certificate of any node");
+    assert!(exchange(&*for_time, &impostor, Some(1)).await.is_err(), "another authority");
+}
+
+#[tokio::test]
+async fn a_certificate_from_a_node_whose_clock_is_far_behind_is_not_installed() {
+    let [dir] = temp_dirs();
+    let member = form_cluster(&dir, ClusterId::new(), "127.0.0.1:1", now_ms());
+    let public_key = &member.join_key.public_key;
+    let expired = member.sign_certificate(NodeId(1), "127.0.0.1:1", public_key, now_ms() - 365 * DAY_MS).unwrap();
+    let refusal = member.install_certificate(&expired, None, "127.0.0.1:1", now_ms()).unwrap_err();
+    assert!(refusal.to_string().contains("check the clock"), "{refusal}");
 }

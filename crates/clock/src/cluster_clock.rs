@@ -1,0 +1,191 @@
+//! The clock that the components of a node read. Reading it takes no lock.
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::SeqCst},
+};
+
+use onrush_catalog::{Catalog, Eras};
+use onrush_proto::internal::TimeReport;
+use onrush_seams::WallClock;
+use onrush_types::ClusterVersion;
+use parking_lot::Mutex;
+use tokio::{
+    sync::{Notify, watch},
+    time::Instant,
+};
+
+use crate::{
+    ClockReport,
+    steering::{Estimate, TOLERANCE_MS},
+};
+
+/// Instead of an offset: the time is that of the system clock, including its steps.
+const FOLLOWS_SYSTEM: i64 = i64::MIN;
+
+/// The latest time that the cluster had in an era. A node stores it to notice a step back across a restart.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct TimeMark {
+    /// The era.
+    pub era: u64,
+    /// The time, in milliseconds since the epoch.
+    pub latest_ms: u64,
+}
+
+/// The cluster's time on this node. Until [`ClockSync`](crate::ClockSync) has heard other members, it is the time of
+/// the system clock.
+pub struct ClusterClock {
+    system: Arc<dyn WallClock>,
+    started: Instant,
+    /// The time minus the monotonic clock.
+    offset_ms: AtomicI64,
+    is_confirmed: AtomicBool,
+    /// False below cluster version 8, whose catalog cannot end an era.
+    has_eras: AtomicBool,
+    era: AtomicU64,
+    /// The latest confirmed time in `era`.
+    latest_ms: AtomicU64,
+    eras: Mutex<Eras>,
+    /// Notified when a member asks for the time while it is unconfirmed: that member may confirm it.
+    pub(crate) asked: Notify,
+    /// The end of an era that a majority has seen and the catalog may lack.
+    pub(crate) rewind: watch::Sender<Option<TimeMark>>,
+}
+
+impl ClusterClock {
+    /// `mark` is the last [`mark`](Self::mark) of this node's previous process.
+    pub fn new(system: Arc<dyn WallClock>, mark: Option<TimeMark>) -> Arc<Self> {
+        Arc::new(Self {
+            system,
+            started: Instant::now(),
+            offset_ms: FOLLOWS_SYSTEM.into(),
+            is_confirmed: false.into(),
+            has_eras: mark.is_some().into(),
+            era: mark.map_or(0, |mark| mark.era).into(),
+            latest_ms: mark.map_or(0, |mark| mark.latest_ms).into(),
+            eras: Mutex::default(),
+            asked: Notify::new(),
+            rewind: watch::Sender::default(),
+        })
+    }
+
+    /// How far the system clock is ahead of the cluster's time; negative if it is behind, and 0 while it is right.
+    pub fn deviation_ms(&self) -> i64 {
+        let deviation_ms = to_signed(self.system.now_ms()) - to_signed(self.now_ms());
+        if deviation_ms.unsigned_abs() <= TOLERANCE_MS { 0 } else { deviation_ms }
+    }
+
+    /// What a later process of this node should know; none below cluster version 8.
+    pub fn mark(&self) -> Option<TimeMark> {
+        let era = self.era();
+        self.has_eras.load(SeqCst).then(|| TimeMark { era, latest_ms: self.raise_latest() })
+    }
+
+    /// Answers the other members' requests for the time.
+    pub fn time_reporter(self: &Arc<Self>) -> impl Fn() -> TimeReport + Send + Sync + use<> {
+        let clock = Arc::clone(self);
+        move || clock.answer().into()
+    }
+
+    pub(crate) fn answer(&self) -> ClockReport {
+        let report = self.report();
+        if !report.is_confirmed {
+            self.asked.notify_one();
+        }
+        report
+    }
+
+    pub(crate) fn report(&self) -> ClockReport {
+        let is_confirmed = self.is_confirmed();
+        let mark = TimeMark { era: self.era(), latest_ms: self.raise_latest() };
+        ClockReport { system_ms: self.system.now_ms(), cluster_ms: self.now_ms(), is_confirmed, mark }
+    }
+
+    pub(crate) fn monotonic_ms(&self) -> i64 {
+        i64::try_from(self.started.elapsed().as_millis()).unwrap_or(i64::MAX)
+    }
+
+    /// The system clock minus the monotonic clock.
+    pub(crate) fn system_offset(&self) -> i64 {
+        // A thread that was suspended between the two readings would see a step.
+        let read = || {
+            let before_ms = self.monotonic_ms();
+            let offset = to_signed(self.system.now_ms()) - before_ms;
+            (offset, self.monotonic_ms() - before_ms <= 1)
+        };
+        let exact = std::iter::repeat_with(read).take(3).find(|(_, is_exact)| *is_exact);
+        exact.unwrap_or_else(read).0
+    }
+
+    /// The current time, for the system clock's offset `system`.
+    pub(crate) fn estimate(&self, system: i64) -> Estimate {
+        let offset = Some(self.offset_ms.load(SeqCst)).filter(|offset| *offset != FOLLOWS_SYSTEM);
+        Estimate { offset: offset.unwrap_or(system), is_confirmed: self.is_confirmed() }
+    }
+
+    /// Sets the time. With `follows_system` it also makes the next steps of the system clock.
+    pub(crate) fn set(&self, estimate: Estimate, follows_system: bool) {
+        self.raise_latest();
+        self.offset_ms.store(if follows_system { FOLLOWS_SYSTEM } else { estimate.offset }, SeqCst);
+        // After the offset, so that the previous time never counts as confirmed.
+        self.is_confirmed.store(estimate.is_confirmed, SeqCst);
+    }
+
+    /// Takes the eras from the catalog.
+    pub(crate) fn follow_catalog(&self, catalog: &Catalog) {
+        self.has_eras.store(catalog.level() >= ClusterVersion::ONE_MEMBERSHIP, SeqCst);
+        self.eras.lock().clone_from(&catalog.eras);
+        if self.era.swap(catalog.eras.current, SeqCst) != catalog.eras.current {
+            self.latest_ms.store(0, SeqCst);
+        }
+    }
+
+    /// Forgets that this node has seen a later time.
+    pub(crate) fn limit_latest(&self, limit_ms: u64) {
+        self.latest_ms.fetch_min(limit_ms, SeqCst);
+    }
+
+    /// Records the current time if it is confirmed. Returns the latest recorded one.
+    fn raise_latest(&self) -> u64 {
+        if !self.has_eras.load(SeqCst) {
+            return 0;
+        }
+        let latest_ms = self.latest_ms.load(SeqCst);
+        let now_ms = if self.is_confirmed() { self.now_ms() } else { 0 };
+        // At most one write in a millisecond, so that cores rarely compete for the value.
+        if now_ms > latest_ms {
+            self.latest_ms.fetch_max(now_ms, SeqCst);
+        }
+        latest_ms.max(now_ms)
+    }
+}
+
+impl WallClock for ClusterClock {
+    fn now_ms(&self) -> u64 {
+        match self.offset_ms.load(SeqCst) {
+            FOLLOWS_SYSTEM => self.system.now_ms(),
+            offset => u64::try_from(self.monotonic_ms().saturating_add(offset)).unwrap_or(0),
+        }
+    }
+
+    fn is_confirmed(&self) -> bool {
+        self.is_confirmed.load(SeqCst)
+    }
+
+    fn era(&self) -> u64 {
+        self.era.load(SeqCst)
+    }
+
+    fn latest_ms_since(&self, era: u64) -> u64 {
+        let current = self.era();
+        // A later era is one that this node's catalog does not have yet.
+        let in_current_ms = if era <= current { self.raise_latest() } else { 0 };
+        let in_ended_ms = if era < current { self.eras.lock().latest_ms_since(era) } else { 0 };
+        self.now_ms().max(in_current_ms).max(in_ended_ms)
+    }
+}
+
+/// A time as a signed number, small enough that sums and differences of two do not overflow.
+pub(crate) fn to_signed(time_ms: u64) -> i64 {
+    i64::try_from(time_ms).unwrap_or(i64::MAX).min(i64::MAX / 4)
+}

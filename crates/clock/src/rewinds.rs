@@ -1,0 +1,61 @@
+//! When the cluster's time goes back, its era ends. Until the catalog has recorded that, each node judges credentials
+//! by the latest time that it has seen.
+
+use std::{convert::Infallible, sync::Arc, time::Duration};
+
+use onrush_catalog::{CatalogStore, Command, Proposal};
+use onrush_seams::WallClock as _;
+use onrush_types::RequestId;
+use tracing::debug;
+
+use crate::{
+    ClockReport, ClusterClock, TimeMark,
+    steering::{TOLERANCE_MS, reached_by_majority},
+};
+
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The times of two right nodes differ by up to this.
+const MIN_REWIND_MS: u64 = 2 * TOLERANCE_MS;
+
+/// Compares this node's latest time with that of the other members, if it is in the future. An era ends only if a
+/// majority has gone back; a time that only a minority has seen is forgotten.
+pub(crate) fn check_rewind(clock: &ClusterClock, peers: &[ClockReport], members: usize) {
+    let own = clock.report();
+    if !has_gone_back(&own) {
+        return;
+    }
+    let era = own.mark.era;
+    let reports = || peers.iter().chain([&own]).filter(|report| report.mark.era == era);
+
+    if let Some(reached_ms) = reached_by_majority(reports().map(|report| report.mark.latest_ms), members) {
+        clock.limit_latest(reached_ms);
+    }
+
+    let ends_ms = reports().filter(|report| has_gone_back(report)).map(|report| report.mark.latest_ms);
+    if let Some(latest_ms) = reached_by_majority(ends_ms, members) {
+        clock.rewind.send_replace(Some(TimeMark { era, latest_ms }));
+    }
+}
+
+const fn has_gone_back(report: &ClockReport) -> bool {
+    report.is_confirmed && report.mark.latest_ms > report.cluster_ms.saturating_add(MIN_REWIND_MS)
+}
+
+/// Ends the era in the catalog each time a majority has gone back. After a failure, the next round of
+/// [`ClockSync`](crate::ClockSync) asks for it again.
+pub async fn record_rewinds(clock: Arc<ClusterClock>, catalog: Arc<dyn CatalogStore>) -> Infallible {
+    let mut rewinds = clock.rewind.subscribe();
+    loop {
+        let rewind = *rewinds.borrow_and_update();
+        if let Some(TimeMark { era, latest_ms }) = rewind.filter(|rewind| rewind.era == clock.era()) {
+            let command = Command::EndEra { era, latest_ms };
+            let proposal = Proposal { request: RequestId::new(), at_ms: clock.now_ms(), command };
+            if let Err(error) = catalog.commit(proposal, COMMIT_TIMEOUT).await {
+                debug!(%error, "step back of the time not recorded yet");
+            }
+        }
+        // Cannot fail: `clock` has the sender.
+        let _changed = rewinds.changed().await.is_ok();
+    }
+}
