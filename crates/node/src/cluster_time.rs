@@ -26,12 +26,17 @@ use crate::{
 
 const MARK_FILE: &str = "time";
 const MARK_INTERVAL: Duration = Duration::from_millis(500);
+/// How long a process may have run after its last mark, if it was killed.
+const MARK_LAG_MS: u64 = 750;
 
 /// The clock of all components. It shows the system's time until [`synchronize_clock`].
 pub(crate) fn open_clock(settings: &Settings, dir: &DataDir) -> anyhow::Result<Arc<ClusterClock>> {
     let problems = settings.tune.clock.problems();
     ensure!(problems.is_empty(), "[tune.clock]: {}", problems.join("; "));
-    Ok(ClusterClock::new(Arc::new(SystemClock), read_mark(&dir.path().join(MARK_FILE))))
+
+    let mark = read_mark(&dir.path().join(MARK_FILE));
+    let mark = mark.map(|mark| TimeMark { latest_ms: mark.latest_ms.saturating_add(MARK_LAG_MS), ..mark });
+    Ok(ClusterClock::new(Arc::new(SystemClock), mark))
 }
 
 /// Takes the time from the members in `catalog`, and keeps doing so in the background.

@@ -242,7 +242,13 @@ impl OidcIssuer {
         }
         let claims = self.verify(token)?;
         let user = Arc::new(self.find_user(&claims)?);
-        let expires_ms = claims.get("exp").and_then(serde_json::Value::as_u64).unwrap_or(0).saturating_mul(1_000);
+        let expires_ms =
+            claims.get("exp").and_then(serde_json::Value::as_f64).map_or(0, |seconds| (seconds * 1_000.0) as u64);
+        // The verifier has only this machine's clock, which may be behind the cluster's time.
+        if Duration::from_millis(now_ms.saturating_sub(expires_ms)) > MAX_CLOCK_SKEW {
+            return Err(AuthError::unauthenticated("the token has expired (exp)".to_owned(), None));
+        }
+
         let cached_until_ms = expires_ms.min(now_ms + TOKEN_CACHE_MS);
         self.cache_token(hash, VerifiedToken { user: Arc::clone(&user), cached_until_ms }, now_ms);
         Ok(user)

@@ -221,6 +221,17 @@ async fn a_verified_token_is_cached_but_not_beyond_its_expiry() {
 }
 
 #[tokio::test]
+async fn a_token_that_has_expired_by_the_clusters_time_is_refused_whatever_the_system_clock_says() {
+    let key = SigningKey::ec("first");
+    let provider = FakeProvider::start(&key).await;
+    let issuer = OidcIssuer::new(provider.config()).unwrap();
+    fetch_keys(&issuer).await;
+    let token = key.sign(&json!({ "iss": provider.url, "aud": "onrush", "exp": now() + 600, "groups": "ops" }));
+    let refusal = issuer.authenticate(&token, (now() + 3_600) * 1_000).unwrap_err();
+    assert!(refusal.why.contains("expired"), "{}", refusal.why);
+}
+
+#[tokio::test]
 async fn insecure_settings_and_foreign_documents_are_refused() {
     let provider = FakeProvider::start(&SigningKey::ec("first")).await;
     let issuer_with = |field: &str, value: Value| {
