@@ -1,4 +1,4 @@
-//! Objects: signed URLs at every gateway of a cluster, also without one of its nodes; limits; the command line.
+//! Objects: signed URLs at every gateway, also without one of the nodes; limits; the command line; repairs.
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
 use onrush_tests::{Cluster, cluster::TIMEOUT, stores::wait_for_voters, wait};
@@ -151,4 +151,32 @@ async fn the_command_line_stores_objects_up_to_the_limits() {
     for missing in [&["get", "cats/tom.jpg"], &["delete", "cats/tom.jpg"]] {
         assert_eq!(object(missing).await.code, 1, "{missing:?}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_node_gets_its_copies_and_a_damaged_one_is_replaced() {
+    let mut cluster = Cluster::start(EXE, 1).await;
+    let file = cluster.root().join("tom.png");
+    std::fs::write(&file, picture()).unwrap();
+    let stored = cluster.onrush(0, &["object", "put", "tom.png", file.to_str().unwrap(), "-o", "json"]).await.json();
+    let digest = stored["digest"].as_str().unwrap();
+
+    let joined = cluster.join("n2").await;
+    let copy = cluster.members[joined].dir().join("objects").join(&digest[..2]).join(digest);
+    let is_intact = async || match std::fs::read(&copy) {
+        Ok(bytes) if bytes == picture() => Ok(()),
+        other => Err(format!("{:?}", other.map(|bytes| bytes.len()))),
+    };
+    wait::until("a copy on the new node", TIMEOUT, is_intact).await;
+
+    let mut damaged = picture();
+    damaged[SIZE - 1] ^= 1;
+    std::fs::write(&copy, damaged).unwrap();
+    cluster.onrush(joined, &["object", "get", "tom.png", "-o", file.to_str().unwrap()]).await.success();
+    assert!(std::fs::read(&file).unwrap() == picture());
+    wait::until("the damaged copy to be replaced", TIMEOUT, is_intact).await;
+
+    let metrics = cluster.http.get(format!("{}/metrics", cluster.members[joined].api())).send().await.unwrap();
+    let metrics = metrics.text().await.unwrap();
+    assert!(metrics.contains("onrush_artifacts_damaged_total{content=\"objects\"} 1\n"), "{metrics}");
 }

@@ -1,15 +1,34 @@
 //! Which of some blobs a node has: this node's response, and the request to any node.
 
-use std::sync::Arc;
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use onrush_catalog::{ArtifactError, Inventory, InventoryRequest};
 use onrush_types::{ArtifactRef, Digest, NodeId};
 
-use crate::{members::MemberStatus, receive::access_disk, store::StoreState};
+use crate::{
+    members::{Member, MemberStatus},
+    placement::Placement,
+    receive::access_disk,
+    store::StoreState,
+    survey::CopiesByBlob,
+};
 
-/// Concurrent requests to a node whose build must be asked for each blob.
+/// Concurrent requests for single blobs.
 const CONCURRENT_SIZE_REQUESTS: usize = 16;
+
+/// The copies that [`StoreState::confirm_sole_copies`] has verified during the current drain.
+#[derive(Default)]
+pub(crate) struct ConfirmedCopies(Mutex<BTreeSet<(Digest, NodeId)>>);
+
+impl ConfirmedCopies {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, BTreeSet<(Digest, NodeId)>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
 
 impl StoreState {
     /// Does not count as a use of the blobs.
@@ -53,6 +72,41 @@ impl StoreState {
             self.request_copies(&blobs, &is_stored, node);
         }
         Ok(self.inventory_with_state(node, is_stored))
+    }
+
+    /// An inventory does not read the files. So a copy that will be the only one after a drain is verified, and is
+    /// removed from `copies` unless it is intact.
+    pub(crate) async fn confirm_sole_copies(
+        self: &Arc<Self>,
+        placement: &Placement,
+        blobs: &[ArtifactRef],
+        copies: &mut CopiesByBlob,
+    ) {
+        let find_sole_copy = |blob: &ArtifactRef| {
+            let members: Vec<_> = copies.get(&blob.digest)?.iter().filter_map(|id| placement.member(*id)).collect();
+            let staying: Vec<&Member> = members.iter().copied().filter(|member| member.is_staying()).collect();
+            let [sole] = staying[..] else { return None };
+            let is_leaving = members.iter().any(|member| member.status == MemberStatus::Drained);
+            (is_leaving && !self.confirmed_copies.lock().contains(&(blob.digest, sole.id))).then_some((*blob, sole.id))
+        };
+        let unconfirmed: Vec<_> = blobs.iter().filter_map(find_sole_copy).collect();
+
+        let confirm = |(blob, node): (ArtifactRef, NodeId)| async move {
+            let size = if node == self.links.me {
+                self.confirm_copy(blob.digest).await
+            } else {
+                self.links.peers.size_on(node, blob.digest).await.ok().flatten()
+            };
+            (blob.digest, node, size == Some(blob.size))
+        };
+        let mut outcomes = stream::iter(unconfirmed).map(confirm).buffer_unordered(CONCURRENT_SIZE_REQUESTS);
+        while let Some((digest, node, is_intact)) = outcomes.next().await {
+            if is_intact {
+                self.confirmed_copies.lock().insert((digest, node));
+            } else {
+                copies.entry(digest).or_default().remove(&node);
+            }
+        }
     }
 
     fn request_copies(&self, blobs: &[ArtifactRef], is_stored: &[bool], node: NodeId) {

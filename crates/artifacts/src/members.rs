@@ -36,6 +36,11 @@ impl Member {
     pub(crate) fn is_lasting(&self) -> bool {
         self.status < MemberStatus::Drained
     }
+
+    /// For a member that responds: whether it is neither drained nor stopping.
+    pub(crate) fn is_staying(&self) -> bool {
+        self.status != MemberStatus::Drained && !self.is_stopping
+    }
 }
 
 /// What gossip has said about the members so far.

@@ -58,7 +58,7 @@ impl LocalArtifactStore {
 
         if caching == ReadCaching::KeepCopy
             && state.should_cache(artifact).await
-            && let Some(cached) = read_and_cache(&state, artifact, range.clone(), is_small).await?
+            && let Ok(Some(cached)) = read_and_cache(&state, artifact, range.clone(), is_small).await
         {
             return Ok(cached);
         }
@@ -84,28 +84,21 @@ impl StoreState {
     }
 }
 
-/// Reads a small blob after it was pulled, or the whole of a large one during its pull. `None` if this node cannot
-/// store it.
+/// Reads a small blob after it was pulled, or the whole of a large one during its pull.
 async fn read_and_cache(
     state: &Arc<StoreState>,
     artifact: ArtifactRef,
     range: Range<u64>,
     is_small: bool,
 ) -> Result<Option<ByteStream>, ArtifactError> {
-    let opened = async {
-        if is_small {
-            state.ensure_copy(artifact, Duration::MAX).await?;
-            return state.open_range(artifact, range).await;
-        }
-        let arriving = read_while_pulling(state, artifact).await?;
-        let state = Arc::clone(state);
-        let reopen = move |offset| read_remote(state, artifact, offset..artifact.size);
-        Ok(Some(verify_digest(resume_after_error(arriving, reopen), artifact)))
-    };
-    match opened.await {
-        Err(missing @ ArtifactError::Missing(_)) => Err(missing),
-        opened => Ok(opened.ok().flatten()),
+    if is_small {
+        state.ensure_copy(artifact, Duration::MAX).await?;
+        return state.open_range(artifact, range).await;
     }
+    let arriving = read_while_pulling(state, artifact).await?;
+    let state = Arc::clone(state);
+    let reopen = move |offset| read_remote(state, artifact, offset..artifact.size);
+    Ok(Some(verify_digest(resume_after_error(arriving, reopen), artifact)))
 }
 
 async fn read_whole(state: Arc<StoreState>, artifact: ArtifactRef) -> Result<ByteStream, ArtifactError> {
@@ -119,7 +112,7 @@ async fn read_remote(
     range: Range<u64>,
 ) -> Result<ByteStream, ArtifactError> {
     let sources = BlobSources::new(&state, artifact.digest);
-    let reader = RemoteReader { state, artifact, range, sources, open_stream: None };
+    let reader = RemoteReader { state, artifact, range, sources, has_progressed: false, open_stream: None };
     let Some((first, reader)) = reader.next_chunk().await? else { return Ok(stream::empty().boxed()) };
     let rest = stream::try_unfold(reader, RemoteReader::next_chunk).map_err(io::Error::other);
     Ok(stream::iter([Ok(first)]).chain(rest).boxed())
@@ -131,6 +124,8 @@ struct RemoteReader {
     /// What is still to be read.
     range: Range<u64>,
     sources: BlobSources,
+    /// Whether one of `sources` has sent bytes.
+    has_progressed: bool,
     /// The rest of the range, from a source that sends it in one response.
     open_stream: Option<ByteStream>,
 }
@@ -138,10 +133,15 @@ struct RemoteReader {
 impl RemoteReader {
     async fn next_chunk(mut self) -> Result<Option<(Bytes, Self)>, ArtifactError> {
         while !self.range.is_empty() {
+            // The copies may have moved during a long read.
+            if self.sources.current().is_err() && std::mem::take(&mut self.has_progressed) {
+                self.sources = BlobSources::new(&self.state, self.artifact.digest);
+            }
             let source = self.sources.current()?;
             match self.read_from(source).await {
                 Ok(chunk) => {
                     self.range.start += chunk.len() as u64;
+                    self.has_progressed = true;
                     return Ok(Some((chunk, self)));
                 }
                 Err(error) => self.sources.record_failure(error),

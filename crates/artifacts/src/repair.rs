@@ -25,12 +25,14 @@ pub(crate) struct RepairReport {
     pub(crate) copied: usize,
     pub(crate) failed: usize,
     pub(crate) removed: usize,
+    pub(crate) last_error: Option<ArtifactError>,
 }
 
 impl RepairReport {
-    fn count(mut self, is_copied: bool) -> Self {
-        self.copied += usize::from(is_copied);
-        self.failed += usize::from(!is_copied);
+    fn count(mut self, outcome: Result<(), ArtifactError>) -> Self {
+        self.copied += usize::from(outcome.is_ok());
+        self.failed += usize::from(outcome.is_err());
+        self.last_error = outcome.err().or(self.last_error);
         self
     }
 }
@@ -53,11 +55,13 @@ impl StoreState {
             let outcome = self.repair().await;
             match &outcome {
                 Ok(report) if *report == RepairReport::default() => {}
-                Ok(RepairReport { copied, failed: 0, removed }) => info!(content, copied, removed, "copies repaired"),
-                Ok(RepairReport { copied, failed, .. }) => {
-                    warn!(content, copied, failed, "repair incomplete, retrying")
+                Ok(RepairReport { copied, removed, last_error: None, .. }) => {
+                    info!(content, copied, removed, "copies repaired");
                 }
-                // Usual right after the start, and until the cluster has objects.
+                Ok(RepairReport { copied, failed, last_error: Some(error), .. }) => {
+                    warn!(content, copied, failed, %error, "repair incomplete, retrying");
+                }
+                // Usual right after the start.
                 Err(error) => debug!(content, %error, "references not listed, retrying"),
             }
 
@@ -133,11 +137,11 @@ impl StoreState {
 
     async fn count_copies(
         &self,
-        copies: impl futures::Stream<Item: Future<Output = bool>>,
+        copies: impl futures::Stream<Item: Future<Output = Result<(), ArtifactError>>>,
         report: RepairReport,
     ) -> RepairReport {
         let outcomes = copies.buffer_unordered(self.config.max_pulls);
-        outcomes.fold(report, |report, is_copied| async move { report.count(is_copied) }).await
+        outcomes.fold(report, |report, outcome| async move { report.count(outcome) }).await
     }
 
     /// Blocks: it looks up files, and ranks all members for each blob.
@@ -153,24 +157,24 @@ impl StoreState {
         classified.filter(|blob| blob.is_holder || blob.is_stored).collect()
     }
 
-    /// Pulls a blob whose file was found missing. Returns whether this node has it now.
-    pub(crate) async fn repair_copy(self: &Arc<Self>, artifact: ArtifactRef) -> bool {
+    /// Pulls a blob whose file was found missing.
+    pub(crate) async fn repair_copy(self: &Arc<Self>, artifact: ArtifactRef) -> Result<(), ArtifactError> {
         let _permit = self.repair_slots.acquire().await;
         let blobs = Arc::clone(&self.blobs);
         // The repair and the queue may both have found the blob missing.
         if access_disk(move || blobs.has_file(artifact)).await == Ok(true) {
-            return true;
+            return Ok(());
         }
         self.record_repair(artifact, self.ensure_copy(artifact, Duration::ZERO).await)
     }
 
-    async fn repair_backing_store(self: &Arc<Self>, artifact: ArtifactRef) -> bool {
+    async fn repair_backing_store(self: &Arc<Self>, artifact: ArtifactRef) -> Result<(), ArtifactError> {
         let _permit = self.repair_slots.acquire().await;
         let sent = timeout(self.config.pull_timeout, self.send_to_backing_store(artifact)).await;
         self.record_repair(artifact, sent.unwrap_or_else(|late| Err(ArtifactError::Unavailable(late.to_string()))))
     }
 
-    fn record_repair(&self, artifact: ArtifactRef, outcome: Result<(), ArtifactError>) -> bool {
+    fn record_repair(&self, artifact: ArtifactRef, outcome: Result<(), ArtifactError>) -> Result<(), ArtifactError> {
         match &outcome {
             Ok(()) => self.metrics.repairs.increment(1),
             Err(error) => {
@@ -178,6 +182,6 @@ impl StoreState {
                 debug!(digest = %artifact.digest, %error, "failed to create a missing copy");
             }
         }
-        outcome.is_ok()
+        outcome
     }
 }

@@ -66,11 +66,10 @@ impl StoreState {
 
     /// A copy that fails is requested again by the next survey.
     async fn create_copy(self: &Arc<Self>, artifact: ArtifactRef, node: NodeId) {
-        if node == self.links.me {
-            self.repair_copy(artifact).await;
-            return;
-        }
         let copied = async {
+            if node == self.links.me {
+                return self.repair_copy(artifact).await;
+            }
             self.ensure_copy(artifact, Duration::MAX).await?;
             self.copy_to(artifact, node).await
         };

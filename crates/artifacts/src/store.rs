@@ -24,6 +24,7 @@ use crate::{
     BackingStore, BlobReferences, BlobUsage, Config, Error, StoreContent,
     blob_dir::{BlobDir, BlobLimits, ReadDiskSpace},
     collect::SpacePressure,
+    inventory::ConfirmedCopies,
     local_read::{LocalBlob, VerificationTable},
     members::MemberTracker,
     metrics::CopyMetrics,
@@ -87,6 +88,7 @@ pub(crate) struct StoreState {
     pub(crate) repair_queue: RepairQueue,
     pub(crate) space_pressure: SpacePressure,
     pub(crate) surveys: SurveyCache,
+    pub(crate) confirmed_copies: ConfirmedCopies,
 }
 
 /// The content of a blob, which holds its permit until the last copy was sent.
@@ -226,6 +228,7 @@ impl LocalArtifactStore {
             repair_queue: RepairQueue::default(),
             space_pressure: SpacePressure::default(),
             surveys: SurveyCache::default(),
+            confirmed_copies: ConfirmedCopies::default(),
             links,
             config,
         };

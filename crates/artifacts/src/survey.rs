@@ -110,7 +110,7 @@ impl StoreState {
 type BlobsByNode = BTreeMap<NodeId, Vec<ArtifactRef>>;
 
 /// For each blob, the nodes that have it.
-type CopiesByBlob = BTreeMap<Digest, BTreeSet<NodeId>>;
+pub(crate) type CopiesByBlob = BTreeMap<Digest, BTreeSet<NodeId>>;
 
 /// A survey in progress.
 struct Survey {
@@ -125,6 +125,10 @@ impl Survey {
     async fn run(state: Arc<StoreState>) -> SurveyOutcome {
         (state.links.refresh_catalog)().await?;
         let placement = probe_members(&state).await;
+        if placement.members.iter().all(|member| member.status != MemberStatus::Drained) {
+            state.confirmed_copies.lock().clear();
+        }
+
         let mut batches = state.references.list();
         let mut survey =
             Self { state, placement, result: CopySurvey::default(), unavailable_examples: BTreeSet::new() };
@@ -164,7 +168,7 @@ impl Survey {
         let copies = self.find_copies(requests, false).await;
         let is_in_place = |blob: &ArtifactRef, holders: &[Member]| {
             copies.get(&blob.digest).is_some_and(|nodes| nodes.len() == holders.len())
-                && holders.iter().filter(|holder| stays(holder)).count() >= 2
+                && holders.iter().filter(|holder| holder.is_staying()).count() >= 2
                 && !holders.iter().any(|holder| holder.is_stopping)
         };
         let others: Vec<_> =
@@ -175,6 +179,7 @@ impl Survey {
 
         let requests = self.placement.members.iter().map(|member| (member.id, others.clone())).collect();
         let mut copies = self.find_copies(requests, false).await;
+        self.state.confirm_sole_copies(&self.placement, &others, &mut copies).await;
         let mut missing = BlobsByNode::new();
         for blob in others {
             for node in self.count_blob(blob.digest, &copies.remove(&blob.digest).unwrap_or_default()) {
@@ -223,13 +228,13 @@ impl Survey {
         let lacks_copy = |member: &&&Member| member.is_alive && !nodes.contains(&member.id);
         let with_copy: Vec<_> = ranking.iter().filter(|member| nodes.contains(&member.id)).collect();
         // The next members stand in for holders that are down, so that a drain neither waits for those nor loses a copy.
-        let successors = ranking.iter().filter(|member| member.is_alive && stays(member)).take(placement.copies);
+        let successors = ranking.iter().filter(|member| member.is_alive && member.is_staying()).take(placement.copies);
         let waiting_successors: Vec<_> = successors.filter(lacks_copy).map(|member| member.id).collect();
 
         let holders = ranking.iter().take(placement.copies);
         let mut should_pull: BTreeSet<_> = holders.filter(lacks_copy).map(|member| member.id).collect();
         for member in &with_copy {
-            if !with_copy.iter().any(|other| other.id != member.id && stays(other)) {
+            if !with_copy.iter().any(|other| other.id != member.id && other.is_staying()) {
                 *result.last_copies.entry(member.id).or_default() += 1;
             }
             if member.status == MemberStatus::Drained && !waiting_successors.is_empty() {
@@ -239,10 +244,6 @@ impl Survey {
         }
         should_pull
     }
-}
-
-fn stays(member: &Member) -> bool {
-    member.status != MemberStatus::Drained && !member.is_stopping
 }
 
 /// The placement, with what each member says about itself: gossip takes a moment to spread a drain.

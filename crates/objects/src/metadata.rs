@@ -80,6 +80,20 @@ mod tests {
     }
 
     #[test]
+    fn a_name_that_cluster_version_7_has_stored_is_read_and_written_alike() {
+        let stored = Bytes::from_static(include_bytes!("../tests/golden/version-7/big.name"));
+        let object = ObjectInfo {
+            digest: "34e95fe8877d07873716a3f575a4ea908b2e776b18e0b5122d33f7a93ff012b4".parse().unwrap(),
+            size: 600_000,
+            content_type: "application/octet-stream".to_owned(),
+            modified_ms: 0x01a2_b266_47ed,
+            expires_ms: Some(9),
+        };
+        assert_eq!(encode(&object), stored);
+        assert_eq!(decode(&entry(stored)), Ok(object));
+    }
+
+    #[test]
     fn an_unknown_version_and_damaged_values_are_errors() {
         let valid = [&[1_u8][..], &[0; 48]].concat();
         assert!(decode(&entry(valid.clone().into())).is_ok());

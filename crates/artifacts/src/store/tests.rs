@@ -18,7 +18,10 @@ use crate::{
 };
 
 mod arriving; // reads during a pull
+mod cluster; // several stores in one process
 mod copies; // uploads that are copied at once
+mod damage; // reads and scrubs of damaged files, and reads without a copy
+mod membership; // copies follow the members
 mod objects; // a store for objects
 mod repairs; // pulls and deletions
 

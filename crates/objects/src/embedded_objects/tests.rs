@@ -280,3 +280,27 @@ async fn each_store_signs_urls_with_a_key_of_its_own() {
     let keys = fixture.store.url_keys(&name("a").store);
     assert!(keys.len() == 1 && keys != fixture.store.url_keys(&other));
 }
+
+#[tokio::test]
+async fn an_object_that_cluster_version_7_has_stored_is_read() {
+    let dir = tempfile::tempdir().unwrap();
+    let content = include_bytes!("../../tests/golden/version-7/small.content");
+    std::fs::create_dir(dir.path().join("4c")).unwrap();
+    let file = dir.path().join("4c/4c47b3e816fbe7d40cef9f665ba8f0be1ae68b5e8e7ed70f5b6bab7f70528e8f");
+    std::fs::write(file, content).unwrap();
+    let metadata = Arc::new(FakeKeyValueStore::default());
+    let value = Bytes::from_static(include_bytes!("../../tests/golden/version-7/small.name"));
+    let change = Change::SetReference { value, expires_ms: None, content_bytes: 6 };
+    metadata.write(&name("a").store, vec![Write::new(name("a").key, change)]).await.unwrap();
+
+    let context = ObjectsContext {
+        metadata,
+        has_metadata: Arc::new(|| true),
+        vault: Vault::insecure(),
+        clock: Arc::new(FakeClock::default()),
+        node: store_context(FakePeers::new()),
+    };
+    let store = EmbeddedObjects::open(Config::default(), dir.path().to_owned(), context).await.unwrap();
+    let object = store.head(&name("a"), Consistency::Fresh).await.unwrap().unwrap();
+    assert_eq!(store.read(&object, None).await.unwrap().collect(9).await.unwrap(), content[..]);
+}

@@ -5,7 +5,7 @@ use std::{io, ops::Range, sync::Arc, time::Duration};
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, future::ready, stream};
 use object_store::{
-    Error, GetOptions, ObjectMeta, ObjectStore as _, PutMode, PutMultipartOptions, PutOptions, PutPayload,
+    Error, GetOptions, ObjectMeta, ObjectStore as _, PutMode, PutMultipartOptions, PutOptions, PutPayload, RetryConfig,
     WriteMultipart,
     aws::{AmazonS3, AmazonS3Builder},
     path::Path,
@@ -17,6 +17,10 @@ use tokio::time::Instant;
 use tracing::warn;
 
 use super::{config::S3Config, credentials::CredentialsFile, transport::Transport};
+
+/// How often and how long a failed request is repeated. A client waits meanwhile.
+const RETRIES: usize = 5;
+const RETRY_TIME: Duration = Duration::from_secs(15);
 
 /// The shortest time between two log lines about failed requests.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
@@ -61,6 +65,7 @@ impl S3Content {
             .with_bucket_name(&config.bucket)
             .with_region(&config.region)
             .with_credentials(Arc::new(CredentialsFile::open(&config.credentials)?))
+            .with_retry(RetryConfig { max_retries: RETRIES, retry_timeout: RETRY_TIME, ..RetryConfig::default() })
             .with_allow_http(true)
             // Not all services have it.
             .with_disable_bulk_delete(true)

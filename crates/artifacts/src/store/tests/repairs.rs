@@ -7,9 +7,13 @@ async fn repair_pulls_the_artifacts_that_this_node_should_hold() {
     let fixture = Fixture::new(Config::default()).await;
     let artifact = fixture.add_peer(2).add(b"hello");
     fixture.deploy(&[artifact, artifact_of(b"nowhere")]);
-    assert_eq!(fixture.repair().await, RepairReport { copied: 1, failed: 1, removed: 0 });
+    let last_error = Some(ArtifactError::Missing(artifact_of(b"nowhere").digest));
+    assert_eq!(
+        fixture.repair().await,
+        RepairReport { copied: 1, failed: 1, removed: 0, last_error: last_error.clone() }
+    );
     assert_eq!(fixture.store.local_size(artifact.digest).await, Some(5));
-    assert_eq!(fixture.repair().await, RepairReport { copied: 0, failed: 1, removed: 0 });
+    assert_eq!(fixture.repair().await, RepairReport { copied: 0, failed: 1, removed: 0, last_error });
 }
 
 #[tokio::test]
