@@ -11,6 +11,7 @@ mod eras;
 #[cfg(feature = "test-util")]
 pub mod fake;
 mod function;
+mod health;
 mod placement;
 mod secret;
 mod state;
@@ -27,6 +28,7 @@ pub use self::{
     },
     eras::{ERAS_KEPT, Eras},
     function::{Alias, Function, FunctionVersion, Release, Trigger},
+    health::{ClusterHealth, GroupHealth, HealthAge, NodeHealth},
     placement::{owner_of, serves, serving, share_of_cap},
     secret::{ActiveKeys, SECRETS_IN_ALL, SECRETS_PER_NAMESPACE, SecretRecord, in_namespace},
     state::{

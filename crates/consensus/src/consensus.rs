@@ -10,7 +10,7 @@ use onrush_raft::{
     RollbackDetector, StartError, storage::StorageOpenError,
 };
 use onrush_seams::{Network, WallClock};
-use onrush_types::{ClusterId, ClusterView, NodeId};
+use onrush_types::{ClusterId, ClusterView, NodeId, ReplicaReport};
 use tokio::sync::watch;
 use tokio_util::task::TaskTracker;
 use tonic::service::interceptor::InterceptedService;
@@ -232,9 +232,19 @@ impl Consensus {
         self.group.snapshot_size().bytes
     }
 
-    /// The current voters; during a membership change, those of both configurations. Notifies on every change.
+    /// The current voters; during a membership change, those that are in both sets. Notifies on every change.
     pub fn voters(&self) -> watch::Receiver<Arc<BTreeSet<NodeId>>> {
         self.group.voters()
+    }
+
+    /// The voters after the last complete change, which the other groups follow. Notifies on every change.
+    pub fn settled_voters(&self) -> watch::Receiver<Arc<BTreeSet<NodeId>>> {
+        self.group.settled_voters()
+    }
+
+    /// What this node's replica of the catalog knows about its group.
+    pub fn report(&self) -> ReplicaReport {
+        self.group.report()
     }
 
     /// Whether a node's vote counts, even if only until a membership change is complete.

@@ -1,9 +1,10 @@
 //! The tasks that keep a node registered and its Raft group in order, as long as the node may take part.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use onrush_catalog::{Catalog, CatalogStore as _};
-use onrush_raft::{GroupError, MembershipTarget};
+use onrush_raft::{GroupError, Liveness, MembershipTarget};
+use onrush_types::{ClusterView, NodeId};
 use tokio_util::sync::CancellationToken;
 
 use crate::{Consensus, RunError, registration, version_upgrade};
@@ -37,9 +38,10 @@ impl Consensus {
     async fn maintain_membership(self: Arc<Self>, stop: CancellationToken) {
         let catalog = self.watch();
         let view = self.view.clone();
-        let target = move || membership_target(&catalog.borrow());
-        let alive = move || view.borrow().alive().map(|node| node.id).collect();
-        Arc::clone(&self.group).maintain_membership(target, alive, stop).await;
+        let failure_detector = view.clone();
+        let target = move |members: &BTreeSet<NodeId>| membership_target(&catalog.borrow(), &view.borrow(), members);
+        let liveness = move || Liveness::of(&failure_detector.borrow());
+        Arc::clone(&self.group).maintain_membership(target, liveness, stop).await;
     }
 
     /// Waits until other members do not accept this process as the node. A process with a majority behind it
@@ -61,12 +63,14 @@ impl Consensus {
 }
 
 /// All nodes of the catalog get the log; those with the role `control` may vote.
-fn membership_target(catalog: &Catalog) -> Option<MembershipTarget> {
+fn membership_target(catalog: &Catalog, view: &ClusterView, members: &BTreeSet<NodeId>) -> Option<MembershipTarget> {
     let cluster = catalog.cluster.as_ref()?;
     let eligible = catalog.nodes.values().filter(|node| node.roles.control).map(|node| node.id);
     Some(MembershipTarget {
         nodes: catalog.nodes.keys().copied().collect(),
         eligible: eligible.collect(),
         voters: usize::from(cluster.voters),
+        removed: members.iter().copied().filter(|node| catalog.was_removed(*node)).collect(),
+        drained: view.alive().filter(|node| node.is_drained()).map(|node| node.id).collect(),
     })
 }

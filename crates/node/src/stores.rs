@@ -35,6 +35,7 @@ pub(crate) fn build_group_host(
         dir: data_paths(&base.dir).groups,
         versions: base.settings.tune.consensus.supported_versions(),
         catalog: context.catalog.clone(),
+        voters: consensus.settled_voters(),
         commits: consensus.clone(),
         view: context.view.clone(),
         network: consensus.member_network(context.connect_peers()),

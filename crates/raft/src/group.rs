@@ -2,7 +2,10 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, OnceLock, atomic::AtomicUsize},
+    sync::{
+        Arc, OnceLock, Weak,
+        atomic::{AtomicBool, AtomicUsize},
+    },
 };
 
 use onrush_types::NodeId;
@@ -12,18 +15,18 @@ use openraft::{
 };
 use tokio::{
     sync::{Semaphore, watch},
-    time::Instant,
+    time::{Instant, sleep},
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
-    GroupConfig, GroupError, PeerNetwork, RollbackDetector, StartError, StateMachine,
+    Departure, GroupConfig, GroupError, PeerNetwork, RollbackDetector, StartError, StateMachine,
     append_timeout::AppendTimeouts,
     linearizable_read::ReadQueues,
     peer_client::PeerClients,
     proposer::{self, ProposalQueue, Stamper},
-    raft_types::RaftHandle,
-    storage::{IoWorker, Storage, StoredSnapshot},
+    raft_types::{LogId, RaftHandle},
+    storage::{IoWorker, LogSize, RowStore, Storage, StoredSnapshot},
 };
 
 /// Capacity for appends from the leader that openraft has not taken yet. The leader sends one at a time, and again
@@ -59,6 +62,12 @@ pub struct RaftGroup<S: StateMachine> {
     pub(crate) view: watch::Receiver<Arc<S::View>>,
     pub(crate) applied: watch::Receiver<u64>,
     pub(crate) snapshot: Arc<StoredSnapshot>,
+    pub(crate) log_size: LogSize,
+    /// Tells whether the storage is still open.
+    open_rows: Weak<dyn RowStore>,
+    /// When this node last left the group and deleted its state.
+    pub(crate) departure: Option<Departure>,
+    pub(crate) is_handing_over: AtomicBool,
     /// Checks snapshots from the leader.
     pub(crate) snapshot_worker: IoWorker,
     pub(crate) network: Arc<dyn PeerNetwork>,
@@ -70,6 +79,7 @@ pub struct RaftGroup<S: StateMachine> {
     /// When a leader's last message was accepted.
     pub(crate) leader_contact: watch::Sender<Option<Instant>>,
     pub(crate) voters: watch::Sender<Arc<BTreeSet<NodeId>>>,
+    pub(crate) settled_voters: watch::Sender<Arc<BTreeSet<NodeId>>>,
     /// Rotates through the voters while no leader is known.
     pub(crate) next_probe: AtomicUsize,
     /// Why this node does not support the group's version.
@@ -93,7 +103,9 @@ impl<S: StateMachine> RaftGroup<S> {
         storage: Storage<S>,
         network: Arc<dyn PeerNetwork>,
     ) -> Result<Arc<Self>, StartError> {
-        let Storage { mut log, state, view, applied } = storage;
+        let Storage { mut log, state, view, applied, departure } = storage;
+        let log_size = log.size();
+        let open_rows = log.open_rows();
         log.purge_only_applied(applied.clone());
         let view_sender = state.view_sender();
         let snapshot = state.stored_snapshot();
@@ -107,7 +119,8 @@ impl<S: StateMachine> RaftGroup<S> {
             removed: removed.clone(),
             append_timeouts: Arc::new(AppendTimeouts::new(&config)),
         };
-        let openraft_config = config.openraft(member.node).validate().map_err(|error| StartError(error.to_string()))?;
+        let openraft_config = openraft::Config { enable_elect: departure.is_none(), ..config.openraft(member.node) };
+        let openraft_config = openraft_config.validate().map_err(|error| StartError(error.to_string()))?;
         let raft = RaftHandle::<S>::new(member.node.0, Arc::new(openraft_config), clients, log, state).await;
         let group = Self {
             member,
@@ -115,6 +128,10 @@ impl<S: StateMachine> RaftGroup<S> {
             view,
             applied,
             snapshot,
+            log_size,
+            open_rows,
+            departure,
+            is_handing_over: AtomicBool::new(false),
             snapshot_worker,
             network,
             proposals: ProposalQueue::new(&config),
@@ -123,6 +140,7 @@ impl<S: StateMachine> RaftGroup<S> {
             pending_appends: Arc::new(Semaphore::new(MAX_PENDING_APPENDS)),
             leader_contact: watch::Sender::new(None),
             voters: watch::Sender::default(),
+            settled_voters: watch::Sender::default(),
             next_probe: AtomicUsize::default(),
             unsupported_version: watch::Sender::default(),
             removed,
@@ -164,6 +182,7 @@ impl<S: StateMachine> RaftGroup<S> {
             biased;
             () = stop.cancelled() => Ok(()),
             why = self.watch_metrics() => Err(GroupError::Stopped(why)),
+            why = self.limit_log() => Err(GroupError::Stopped(why)),
             ended = &mut proposer => Err(GroupError::Stopped(format!("the proposer ended: {ended:?}"))),
             ended = &mut reads => Err(GroupError::Stopped(format!("the task of linearizable reads ended: {ended:?}"))),
         }
@@ -176,6 +195,14 @@ impl<S: StateMachine> RaftGroup<S> {
         }
         self.tasks.close();
         self.tasks.wait().await;
+    }
+
+    /// Waits until the storage is closed, after [`shutdown`](Self::shutdown). A snapshot that openraft has begun to
+    /// build outlives it, and would write into the directory.
+    pub async fn wait_until_closed(&self) {
+        while self.open_rows.strong_count() > 0 {
+            sleep(self.config.retry_pause).await;
+        }
     }
 
     /// This node and the group's id.
@@ -226,11 +253,21 @@ impl<S: StateMachine> RaftGroup<S> {
         let _removed = removed.wait_for(|removed| *removed).await.is_ok();
     }
 
-    /// Publishes the voters. Returns when openraft has stopped.
+    /// The last entry of this node's log.
+    pub(crate) fn last_log(&self) -> Option<LogId> {
+        self.raft.data_metrics().borrow().last_log
+    }
+
+    /// Publishes the voters, and permits campaigns once the log has reached the departure. Returns when openraft has
+    /// stopped.
     async fn watch_metrics(&self) -> String {
         let mut metrics = self.raft.metrics();
+        let mut awaited = self.departure;
         loop {
             self.publish_voters();
+            if awaited.take_if(|departure| !departure.is_after_log(self.last_log())).is_some() {
+                self.raft.runtime_config().elect(true);
+            }
             let running_state = metrics.borrow_and_update().running_state.clone();
             if let Err(fatal) = running_state {
                 return fatal.to_string();

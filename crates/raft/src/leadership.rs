@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use onrush_types::NodeId;
+use onrush_types::{NodeId, ReplicaReport};
 use tokio::{
     sync::watch,
     time::{Instant, timeout},
@@ -102,9 +102,28 @@ impl<S: StateMachine> RaftGroup<S> {
         self.raft.metrics().borrow().current_term
     }
 
-    /// The current voters; during a membership change, those of both configurations. Notifies on every change.
+    /// The current voters; during a membership change, those that are in both sets. Notifies on every change.
     pub fn voters(&self) -> watch::Receiver<Arc<BTreeSet<NodeId>>> {
         self.voters.subscribe()
+    }
+
+    /// The voters after the last complete change, for other groups to follow. Notifies on every change.
+    pub fn settled_voters(&self) -> watch::Receiver<Arc<BTreeSet<NodeId>>> {
+        self.settled_voters.subscribe()
+    }
+
+    /// What this replica knows about its group.
+    pub fn report(&self) -> ReplicaReport {
+        let membership = Arc::clone(&self.raft.metrics().borrow().membership_config);
+        let to_nodes = |ids: &BTreeSet<u64>| ids.iter().copied().map(NodeId).collect();
+        ReplicaReport {
+            group: self.member.group.0,
+            leader: self.leader(),
+            has_quorum: self.has_quorum(),
+            voters: membership.membership().get_joint_config().iter().map(to_nodes).collect(),
+            membership_index: membership.log_id().map_or(0, |id| id.index),
+            applied_index: self.applied_index(),
+        }
     }
 
     /// Whether a node's vote counts, even if only until a membership change is complete.
@@ -164,19 +183,14 @@ impl<S: StateMachine> RaftGroup<S> {
         // voters early would call a cluster safe that still depends on its founder.
         let configs = membership.membership().get_joint_config();
         let is_in_all = |node: &u64| configs.iter().all(|config| config.contains(node));
-        let voters: BTreeSet<NodeId> = membership.voter_ids().filter(is_in_all).map(NodeId).collect();
-        self.voters.send_if_modified(|known| {
-            let changed = **known != voters;
-            if changed {
-                *known = Arc::new(voters);
-            }
-            changed
-        });
+        publish(&self.voters, membership.voter_ids().filter(is_in_all).map(NodeId).collect());
+        publish(&self.settled_voters, configs.iter().take(1).flatten().copied().map(NodeId).collect());
     }
 
     /// Selects the node for the next attempt. `hint` is the leader that another node has named; it is used once.
     pub(crate) fn route_to_leader(&self, hint: &mut Option<NodeId>) -> LeaderRoute {
         let known_leader = match self.leadership() {
+            Leadership::Leader if self.is_handing_over() => return LeaderRoute::Unknown,
             Leadership::Leader => return LeaderRoute::Local,
             Leadership::Stopped(why) => return LeaderRoute::Stopped(stopped_reason::<S>(&why)),
             Leadership::Follower(leader) => Some(leader),
@@ -194,6 +208,16 @@ impl<S: StateMachine> RaftGroup<S> {
         let turn = self.next_probe.fetch_add(1, Ordering::Relaxed);
         others.get(turn.checked_rem(others.len())?).map(|node| **node)
     }
+}
+
+fn publish(known: &watch::Sender<Arc<BTreeSet<NodeId>>>, voters: BTreeSet<NodeId>) {
+    known.send_if_modified(|known| {
+        let changed = **known != voters;
+        if changed {
+            *known = Arc::new(voters);
+        }
+        changed
+    });
 }
 
 pub(crate) fn stopped_reason<S: StateMachine>(why: &str) -> String {

@@ -12,14 +12,17 @@ mod batch_collector; // which proposals share an entry
 mod config;
 #[cfg(any(test, feature = "test-util"))]
 pub mod counter; // an example state machine
+mod departure; // when a former member may delete its state
 mod election; // a voter that refuses a candidate for its shorter log campaigns itself
 mod error; // encodings, proposals, groups
 mod forwarding; // proposals and reads through the leader on another node
 #[cfg(feature = "test-util")]
 pub mod fuzzing; // entry points for fuzzing
 mod group; // one group on this node: start, run, shut down
+mod handover; // leadership transfer
 mod leadership; // who leads, and whether there is a quorum
 mod linearizable_read; // read index: confirmations shared by all waiting reads
+mod log_compaction; // cuts the log by its size
 mod logged_commands; // the commands of an entry, decoded once
 mod membership; // which member becomes a learner or a voter
 mod messages; // protobuf, generated from proto/raft.proto
@@ -40,10 +43,11 @@ mod stored_format; // the version byte in front of each stored message
 
 pub use self::{
     config::GroupConfig,
+    departure::Departure,
     error::{FormatError, GroupError, ProposeError, StartError},
     group::{GroupId, GroupMember, RaftGroup, SnapshotSize},
     leadership::Leadership,
-    membership::{MembershipTarget, odd_voter_count},
+    membership::{Liveness, MembershipTarget, odd_voter_count},
     peer_network::{PeerChannel, PeerNetwork, box_channel},
     peer_service::{CatalogServer, GroupRegistry, PeerService, RaftServer},
     pending_proposal::{CommittedBatch, ProposeFailure},

@@ -124,7 +124,7 @@ impl<S: StateMachine> RaftGroup<S> {
     pub(crate) async fn read_index_as_leader(&self) -> Result<u64, ReadIndexFailure> {
         let permit = self.reads.permits.try_acquire();
         let _permit = permit.map_err(|_| ReadIndexFailure::Overloaded(too_many_reads()))?;
-        if self.leadership() != Leadership::Leader {
+        if self.leadership() != Leadership::Leader || self.is_handing_over() {
             return Err(ReadIndexFailure::NotLeader);
         }
         let deadline = Instant::now() + self.config.forward_timeout;
@@ -186,7 +186,7 @@ impl<S: StateMachine> RaftGroup<S> {
         if self.reads.is_commit_current.load(Ordering::Relaxed) {
             return read_index;
         }
-        let last_index = self.raft.data_metrics().borrow().last_log.map_or(0, |id| id.index);
+        let last_index = self.last_log().map_or(0, |id| id.index);
         self.reads.is_commit_current.fetch_or(read_index >= last_index, Ordering::Relaxed);
         read_index.max(last_index)
     }

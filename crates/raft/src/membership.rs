@@ -3,8 +3,10 @@
 //! - Every target node is at least a learner, so that it has the log and can be promoted.
 //! - Learners are promoted if they are eligible, alive and have caught up, in steps that keep the number of voters
 //!   odd: with two voters one failure stops writes just as with one, but there are two nodes that can fail.
-//! - A voter is demoted only if it is no longer a target node, is no longer eligible or was dead for long and has a
-//!   replacement, or exceeds the wanted number.
+//! - A voter that is ineligible, drained or dead for long loses its vote only in the step that promotes its
+//!   replacement. The number of voters falls only if a voter was removed from the cluster, if there are more than
+//!   wanted, or if drained voters are so many that the group would stop with them.
+//! - A leader never demotes itself, and a leader that drains hands over before any other change.
 //! - A change whose new voters lack an alive majority is not begun: it could never be completed.
 
 use std::{
@@ -12,7 +14,7 @@ use std::{
     time::Duration,
 };
 
-use onrush_types::NodeId;
+use onrush_types::{ClusterView, NodeId};
 use tokio::time::Instant;
 
 mod keeper;
@@ -26,6 +28,27 @@ pub struct MembershipTarget {
     pub eligible: BTreeSet<NodeId>,
     /// The wanted number of voters.
     pub voters: usize,
+    /// Members that were removed from the cluster. They lose their vote even without a replacement.
+    pub removed: BTreeSet<NodeId>,
+    /// Nodes that may leave for good, and so should not vote.
+    pub drained: BTreeSet<NodeId>,
+}
+
+/// What the failure detector knows.
+#[derive(Debug, Clone, Default)]
+pub struct Liveness {
+    /// The nodes that are alive.
+    pub alive: BTreeSet<NodeId>,
+    /// Those of them that are about to stop, for a moment or for good. They should not lead.
+    pub draining: BTreeSet<NodeId>,
+}
+
+impl Liveness {
+    /// What gossip knows.
+    pub fn of(view: &ClusterView) -> Self {
+        let draining = view.alive().filter(|node| node.draining).map(|node| node.id).collect();
+        Self { alive: view.alive().map(|node| node.id).collect(), draining }
+    }
 }
 
 /// Everything that the rule depends on.
@@ -38,12 +61,31 @@ pub(crate) struct MembershipSituation<'a> {
     /// Voters and learners.
     pub(crate) members: &'a BTreeSet<NodeId>,
     pub(crate) leader: NodeId,
-    /// According to the failure detector.
-    pub(crate) alive: &'a BTreeSet<NodeId>,
+    /// Includes the leader.
+    pub(crate) liveness: &'a Liveness,
     /// Dead for long enough to be replaced.
     pub(crate) long_dead: &'a BTreeSet<NodeId>,
     /// Members whose log is nearly as long as the leader's.
     pub(crate) caught_up: &'a BTreeSet<NodeId>,
+}
+
+impl MembershipSituation<'_> {
+    fn is_alive(&self, node: NodeId) -> bool {
+        self.liveness.alive.contains(&node)
+    }
+
+    /// Whether a member can take over a vote or the leadership.
+    fn can_take_over(&self, node: NodeId) -> bool {
+        self.is_alive(node) && self.caught_up.contains(&node) && !self.liveness.draining.contains(&node)
+    }
+
+    /// The change that makes one of these voters the leader; none if no voter can take over.
+    fn hand_over_to<'n>(&self, voters: impl IntoIterator<Item = &'n NodeId>) -> Option<MembershipChange> {
+        let is_removed = |node: &NodeId| self.target.is_some_and(|target| target.removed.contains(node));
+        let is_successor = |node: &NodeId| *node != self.leader && self.can_take_over(*node) && !is_removed(node);
+        let successors: Vec<_> = voters.into_iter().copied().filter(is_successor).collect();
+        (!successors.is_empty()).then_some(MembershipChange::HandOver(successors))
+    }
 }
 
 /// One step towards the target.
@@ -53,6 +95,8 @@ pub(crate) enum MembershipChange {
     /// Replaces all voters. Former ones become learners.
     SetVoters(BTreeSet<NodeId>),
     RemoveLearners(BTreeSet<NodeId>),
+    /// Makes one of these voters the leader.
+    HandOver(Vec<NodeId>),
 }
 
 /// The largest odd number up to `count`, at least 1.
@@ -67,61 +111,74 @@ pub(crate) fn next_change(now: &MembershipSituation<'_>) -> Option<MembershipCha
         // began.
         return now.voters.last().cloned().map(MembershipChange::SetVoters);
     };
+    if !voters.contains(&now.leader) {
+        // It has completed a joint change without itself. openraft lets it lead on, and fails if it removes itself.
+        return now.hand_over_to(voters);
+    }
+    if now.liveness.draining.contains(&now.leader)
+        && let Some(handover) = now.hand_over_to(voters)
+    {
+        return Some(handover);
+    }
+
     let target = now.target?;
     if let Some(node) = target.nodes.iter().find(|node| !now.members.contains(node)) {
         return Some(MembershipChange::AddLearner(*node));
     }
-    if let Some(better) = better_voters(now, target, voters) {
-        return Some(MembershipChange::SetVoters(better));
+    if let Some(change) = best_voters(now, target, voters).and_then(|best| step_towards(now, voters, best)) {
+        return Some(change);
     }
     let is_obsolete = |node: &&NodeId| !target.nodes.contains(node) && !voters.contains(node);
     let obsolete: BTreeSet<NodeId> = now.members.iter().filter(is_obsolete).copied().collect();
     (!obsolete.is_empty()).then_some(MembershipChange::RemoveLearners(obsolete))
 }
 
-/// Other voters than now, if that is an improvement which can be completed.
-fn better_voters(
+/// The best voters that are available now; none if they lack an alive majority.
+fn best_voters(
     now: &MembershipSituation<'_>,
     target: &MembershipTarget,
     voters: &BTreeSet<NodeId>,
 ) -> Option<BTreeSet<NodeId>> {
-    let can_be_promoted =
-        |node: &&NodeId| !voters.contains(node) && now.alive.contains(node) && now.caught_up.contains(node);
-    let mut candidates = target.eligible.iter().filter(can_be_promoted).copied();
-    let mut better: BTreeSet<_> = voters.intersection(&target.nodes).copied().collect();
-    let removed = voters.len() - better.len();
-    // Removed voters are replaced in the same step where possible.
-    better.extend(candidates.by_ref().take(removed));
-    while better.len() > target.voters {
-        let demoted = first_to_demote(now, &better)?;
-        better.remove(&demoted);
+    let is_drained = |node: &NodeId| target.drained.contains(node);
+    let is_fit = |node: &NodeId| target.eligible.contains(node) && !now.long_dead.contains(node) && !is_drained(node);
+    let mut current: Vec<_> = voters.difference(&target.removed).copied().collect();
+    current.sort_by_key(|node| (!now.is_alive(*node), is_drained(node), *node != now.leader, *node));
+    let (fit, unfit): (Vec<_>, Vec<_>) = current.into_iter().partition(is_fit);
+    let candidates: Vec<_> =
+        target.eligible.difference(voters).copied().filter(|node| now.can_take_over(*node)).collect();
+
+    let available = fit.len() + candidates.len();
+    let count = if available >= target.voters { target.voters } else { voters.len().max(odd_voter_count(available)) };
+    let mut best: BTreeSet<_> = fit.into_iter().chain(candidates).chain(unfit).take(count).collect();
+
+    let staying: BTreeSet<_> = best.difference(&target.drained).copied().collect();
+    if staying.len() * 2 <= best.len() && has_alive_majority(now, &staying) {
+        best = staying;
     }
-    if removed == 0 && better.len() == voters.len() {
-        let candidates: Vec<_> = candidates.collect();
-        let unfit = voters.iter().find(|node| now.long_dead.contains(node) || !target.eligible.contains(node));
-        match (unfit, candidates.first()) {
-            (Some(unfit), Some(replacement)) => {
-                better.remove(unfit);
-                better.insert(*replacement);
-            }
-            (Some(_), None) | (None, _) => {
-                let count = odd_voter_count(target.voters.min(better.len() + candidates.len()));
-                let missing = count.saturating_sub(better.len());
-                better.extend(candidates.iter().take(missing));
-            }
-        }
-    }
-    let alive = better.iter().filter(|node| **node == now.leader || now.alive.contains(node)).count();
-    (better != *voters && alive * 2 > better.len()).then_some(better)
+    has_alive_majority(now, &best).then_some(best)
 }
 
-/// The voter that is demoted first if there are too many: a dead one, then the newest; the leader last.
-fn first_to_demote(now: &MembershipSituation<'_>, voters: &BTreeSet<NodeId>) -> Option<NodeId> {
-    let rank = |node: &NodeId| {
-        let is_leader = *node == now.leader;
-        (!is_leader, !now.alive.contains(node) && !is_leader, *node)
-    };
-    voters.iter().copied().max_by_key(rank)
+fn has_alive_majority(now: &MembershipSituation<'_>, voters: &BTreeSet<NodeId>) -> bool {
+    voters.iter().filter(|node| now.is_alive(**node)).count() * 2 > voters.len()
+}
+
+/// The change from `voters` to `best`. A leader that is not among them first hands over, for which it may have to
+/// promote its successor.
+fn step_towards(
+    now: &MembershipSituation<'_>,
+    voters: &BTreeSet<NodeId>,
+    mut best: BTreeSet<NodeId>,
+) -> Option<MembershipChange> {
+    if !best.contains(&now.leader) {
+        if let Some(handover) = now.hand_over_to(voters.intersection(&best)) {
+            return Some(handover);
+        }
+        if best.is_subset(voters) {
+            return None;
+        }
+        best.insert(now.leader);
+    }
+    (best != *voters).then_some(MembershipChange::SetVoters(best))
 }
 
 /// For how long each member has been dead, as observed by this leader.

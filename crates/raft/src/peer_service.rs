@@ -36,6 +36,8 @@ trait GroupEndpoint: Send + Sync {
     ) -> Result<messages::SnapshotReply, Status>;
     async fn commit(&self, request: messages::CommitRequest) -> Result<messages::CommitReply, Status>;
     async fn read_index(&self) -> Result<messages::ReadIndexReply, Status>;
+    async fn members(&self) -> Result<messages::MembersReply, Status>;
+    async fn campaign(&self, term: u64) -> Result<(), Status>;
 }
 
 /// The groups of this node, by id.
@@ -106,6 +108,11 @@ impl Raft for PeerService {
         };
         self.groups.find(head.group)?.install_snapshot(head, chunks).await.map(Response::new)
     }
+
+    async fn campaign(&self, request: Request<messages::CampaignRequest>) -> Result<Response<messages::Empty>, Status> {
+        let messages::CampaignRequest { group, term } = request.into_inner();
+        self.groups.find(group)?.campaign(term).await.map(|()| Response::new(messages::Empty {}))
+    }
 }
 
 #[tonic::async_trait]
@@ -124,6 +131,13 @@ impl Catalog for PeerService {
     ) -> Result<Response<messages::ReadIndexReply>, Status> {
         self.groups.find(request.into_inner().group)?.read_index().await.map(Response::new)
     }
+
+    async fn members(
+        &self,
+        request: Request<messages::ReadIndexRequest>,
+    ) -> Result<Response<messages::MembersReply>, Status> {
+        self.groups.find(request.into_inner().group)?.members().await.map(Response::new)
+    }
 }
 
 impl<S: StateMachine> RaftGroup<S> {
@@ -137,6 +151,22 @@ impl<S: StateMachine> RaftGroup<S> {
         let why = self.config.versions.problem(version).unwrap_or_default();
         self.unsupported_version.send_replace(Some(why.clone()));
         Err(Status::failed_precondition(why))
+    }
+
+    /// Refuses a leader from before this node's departure, which may still count it as a voter.
+    fn check_leader(&self, vote: &Vote) -> Result<(), Status> {
+        if self.departure.is_some_and(|departure| departure.is_after_leader(vote)) {
+            return Err(outdated_member());
+        }
+        Ok(())
+    }
+
+    fn refuse_read(&self, failure: ReadIndexFailure) -> Status {
+        match failure {
+            ReadIndexFailure::Overloaded(why) => coded_status(Code::Overloaded, why),
+            ReadIndexFailure::NotLeader => refusal(Code::Unavailable, "this node does not lead", self.leader()),
+            ReadIndexFailure::Unconfirmed(why) => refusal(Code::Unavailable, &why, None),
+        }
     }
 
     /// Refuses a snapshot that could not be installed. openraft would stop for good during the install, although the
@@ -159,6 +189,7 @@ impl<S: StateMachine> GroupEndpoint for RaftGroup<S> {
     async fn append(&self, request: messages::AppendRequest) -> Result<messages::AppendReply, Status> {
         self.check_version(request.version)?;
         let request = AppendRequest::<S>::from_message(request)?;
+        self.check_leader(&request.vote)?;
         // openraft's inbox is unbounded. A leader that stops waiting sends again, while its first request is still in
         // the inbox of a follower whose disk hangs. So the permit belongs to the request, not to the caller.
         let permit = Arc::clone(&self.pending_appends).try_acquire_owned();
@@ -183,9 +214,12 @@ impl<S: StateMachine> GroupEndpoint for RaftGroup<S> {
         // A removed node that does not know of its removal would cause one election after the other. One that knows
         // has a log as long as this node's, and may be the only node with the change that takes its vote away.
         if let Some(removed) = self.network.removal_refusal(candidate)
-            && request.last_log_id < self.raft.data_metrics().borrow().last_log
+            && request.last_log_id < self.last_log()
         {
             return Err(removed);
+        }
+        if self.departure.is_some_and(|departure| departure.is_after_log(request.last_log_id)) {
+            return Err(outdated_member());
         }
         let reply = self.answer_candidate(request).await.map_err(|error| raft_stopped(&error))?;
         Ok(reply.to_message())
@@ -197,6 +231,7 @@ impl<S: StateMachine> GroupEndpoint for RaftGroup<S> {
         chunks: Streaming<SnapshotChunk>,
     ) -> Result<messages::SnapshotReply, Status> {
         let vote: Vote = read_required(head.vote, "SnapshotHead", "vote")?;
+        self.check_leader(&vote)?;
         let meta = head.meta.ok_or_else(|| invalid_chunk("meta"))?;
         let file = receive_snapshot(&meta, chunks, self.config.storage.max_snapshot.0).await?;
         let meta = read_snapshot_meta(meta)?;
@@ -224,15 +259,25 @@ impl<S: StateMachine> GroupEndpoint for RaftGroup<S> {
     }
 
     async fn read_index(&self) -> Result<messages::ReadIndexReply, Status> {
-        match self.read_index_as_leader().await {
-            Ok(index) => Ok(messages::ReadIndexReply { index }),
-            Err(ReadIndexFailure::Overloaded(why)) => Err(coded_status(Code::Overloaded, why)),
-            Err(ReadIndexFailure::NotLeader) => {
-                Err(refusal(Code::Unavailable, "this node does not lead", self.leader()))
-            }
-            Err(ReadIndexFailure::Unconfirmed(why)) => Err(refusal(Code::Unavailable, &why, None)),
-        }
+        let index = self.read_index_as_leader().await.map_err(|failure| self.refuse_read(failure))?;
+        Ok(messages::ReadIndexReply { index })
     }
+
+    async fn members(&self) -> Result<messages::MembersReply, Status> {
+        self.read_members_as_leader().await.map_err(|failure| self.refuse_read(failure))
+    }
+
+    async fn campaign(&self, term: u64) -> Result<(), Status> {
+        // A late or repeated request must not end the term of the next leader.
+        if term != self.term() || self.departure.is_some_and(|departure| departure.is_after_log(self.last_log())) {
+            return Err(coded_status(Code::Unavailable, "this node is not up to date with the sender"));
+        }
+        self.raft.trigger().elect().await.map_err(|fatal| raft_stopped(&fatal))
+    }
+}
+
+fn outdated_member() -> Status {
+    coded_status(Code::Unavailable, "the sender has missed that this node left the group")
 }
 
 /// Receives a snapshot's file. One that exceeds `max_bytes` or its announced size is refused at once.

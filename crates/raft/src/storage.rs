@@ -16,6 +16,7 @@ mod files; // the snapshot and the watermark
 mod io_worker; // the threads that may block
 mod load; // checks what is found at the start, and completes or refuses it
 pub(crate) mod log_chain; // log rows with checksums, and the check of the whole log
+mod log_size; // how many bytes the log has
 mod log_store; // openraft's log storage
 #[cfg(feature = "rocksdb")]
 mod marker; // the file that says what a directory contains
@@ -43,8 +44,9 @@ pub use self::{
     error::{StorageFault, StorageOpenError},
 };
 pub(crate) use self::{
-    disk::{Disk, RowChange},
+    disk::{Disk, RowChange, RowStore},
     io_worker::IoWorker,
+    log_size::LogSize,
     log_store::LogStore,
     snapshot_file::SnapshotFile,
     state_store::StateStore,
@@ -55,7 +57,7 @@ pub use self::{
     rocksdb_disk::{open, reset_to_single_voter},
     single_voter::{StoredMember, read_member},
 };
-use crate::{LogPosition, StateMachine};
+use crate::{Departure, LogPosition, StateMachine};
 
 /// Everything that a member stores of a group. Its directory is released when all parts are dropped.
 #[derive(Debug)]
@@ -66,6 +68,8 @@ pub struct Storage<S: StateMachine> {
     pub view: watch::Receiver<Arc<S::View>>,
     /// The index of the last applied entry, 0 before the first. Notifies after `view` shows the entry's effects.
     pub applied: watch::Receiver<u64>,
+    /// When this node last left the group and deleted its state. The user of this crate stores it.
+    pub departure: Option<Departure>,
 }
 
 impl<S: StateMachine> Storage<S> {

@@ -8,10 +8,13 @@ use std::{
 };
 
 use onrush_raft::{
-    GroupConfig, GroupId, GroupMember, GroupRegistry, MembershipTarget, PeerChannel, PeerNetwork, RaftGroup,
-    box_channel,
+    Departure, GroupConfig, GroupId, GroupMember, GroupRegistry, Leadership, Liveness, MembershipTarget, PeerChannel,
+    PeerNetwork, RaftGroup, box_channel,
     counter::{Addition, Counter},
-    storage::memory_disk::{self, MemoryDisk},
+    storage::{
+        Table,
+        memory_disk::{self, MemoryDisk},
+    },
 };
 use onrush_types::NodeId;
 use parking_lot::Mutex;
@@ -28,6 +31,9 @@ const MAX_MESSAGE_BYTES: usize = 1 << 20;
 struct MemoryNetwork {
     services: Arc<Mutex<BTreeMap<NodeId, Routes>>>,
     round_trip: Duration,
+    draining: Arc<Mutex<BTreeSet<NodeId>>>,
+    /// The wanted members; nodes 1 to 3 if there are none.
+    wanted: Arc<Mutex<BTreeSet<NodeId>>>,
 }
 
 impl PeerNetwork for MemoryNetwork {
@@ -46,8 +52,14 @@ impl PeerNetwork for MemoryNetwork {
 }
 
 impl MemoryNetwork {
-    fn running(&self) -> BTreeSet<NodeId> {
-        self.services.lock().keys().copied().collect()
+    fn liveness(&self) -> Liveness {
+        Liveness { alive: self.services.lock().keys().copied().collect(), draining: self.draining.lock().clone() }
+    }
+
+    fn target(&self) -> MembershipTarget {
+        let wanted = self.wanted.lock().clone();
+        let nodes = if wanted.is_empty() { (1..=3).map(NodeId).collect() } else { wanted };
+        MembershipTarget { eligible: nodes.clone(), voters: nodes.len(), nodes, ..MembershipTarget::default() }
     }
 }
 
@@ -75,18 +87,30 @@ async fn start_group(
 }
 
 async fn start_node(node: NodeId, disk: &MemoryDisk, network: &MemoryNetwork) -> TestNode {
-    let group = start_group(GroupId::DEFAULT, node, disk, network).await;
+    serve(start_group(GroupId::DEFAULT, node, disk, network).await, network)
+}
+
+/// Starts a node that has deleted its state.
+async fn start_departed(node: NodeId, departure: Departure, network: &MemoryNetwork) -> TestNode {
+    let mut storage = memory_disk::open(&MemoryDisk::new(), &config().storage).unwrap();
+    storage.departure = Some(departure);
+    let member = GroupMember { group: GroupId::DEFAULT, node };
+    serve(RaftGroup::start(member, config(), storage, Arc::new(network.clone())).await.unwrap(), network)
+}
+
+fn serve(group: Arc<RaftGroup<Counter>>, network: &MemoryNetwork) -> TestNode {
+    let node = group.member().node;
     let registry = Arc::new(GroupRegistry::default());
     registry.add(&group);
     let (raft, catalog) = registry.services(MAX_MESSAGE_BYTES);
     network.services.lock().insert(node, Routes::new(raft).add_service(catalog));
     let stop = CancellationToken::new();
     tokio::spawn(Arc::clone(&group).run(stop.clone()));
-    let nodes: BTreeSet<NodeId> = (1..=3).map(NodeId).collect();
-    let target = move || Some(MembershipTarget { eligible: nodes.clone(), nodes: nodes.clone(), voters: 3 });
+    let operator = network.clone();
+    let target = move |_: &BTreeSet<NodeId>| Some(operator.target());
     let failure_detector = network.clone();
-    let alive = move || failure_detector.running();
-    tokio::spawn(Arc::clone(&group).maintain_membership(target, alive, stop.clone()));
+    let liveness = move || failure_detector.liveness();
+    tokio::spawn(Arc::clone(&group).maintain_membership(target, liveness, stop.clone()));
     TestNode { group, registry, stop }
 }
 
@@ -176,4 +200,112 @@ async fn groups_on_one_node_are_independent() {
     other.shutdown().await;
     node.registry.remove(GroupId(7));
     assert_eq!(node.total().await, 5);
+}
+
+/// Starts nodes 1 to 3 on these disks, with node 1 as the leader.
+async fn start_three(disks: &[MemoryDisk; 3], network: &MemoryNetwork) -> [TestNode; 3] {
+    let first = start_node(NodeId(1), &disks[0], network).await;
+    first.group.initialize().await.unwrap();
+    let second = start_node(NodeId(2), &disks[1], network).await;
+    let third = start_node(NodeId(3), &disks[2], network).await;
+    wait_for_three_voters(&first).await;
+    [first, second, third]
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_draining_leader_hands_over_faster_than_an_election_timeout() {
+    let network = MemoryNetwork { round_trip: Duration::from_millis(2), ..MemoryNetwork::default() };
+    let [first, second, _third] = start_three(&[(); 3].map(|()| MemoryDisk::new()), &network).await;
+    // A new leader refuses to vote while its own lease lasts.
+    let lease_end = Instant::now() + config().election_max;
+
+    let mut longest = Duration::ZERO;
+    let mut request = 0;
+    while first.group.leadership() == Leadership::Leader {
+        if Instant::now() > lease_end {
+            network.draining.lock().insert(NodeId(1));
+        }
+        request += 1;
+        assert!(request < 2_000, "node 1 still leads");
+        let started = Instant::now();
+        assert_eq!(second.add(request, 1).await, request);
+        longest = longest.max(started.elapsed());
+    }
+    assert!(longest < config().election_min, "a write took {longest:?}");
+    assert_eq!(first.add(0, 0).await, request);
+    assert!(first.group.is_voter(NodeId(1)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_deleted_its_state_forms_no_majority_with_a_member_that_missed_its_departure() {
+    // The outdated member was the leader, or a follower.
+    for outdated in [0, 2] {
+        let network = MemoryNetwork { round_trip: Duration::from_millis(2), ..MemoryNetwork::default() };
+        let disks = [(); 3].map(|()| MemoryDisk::new());
+        let mut nodes = Vec::from(start_three(&disks, &network).await);
+        nodes[0].add(1, 5).await;
+        let outdated_id = nodes[outdated].group.member().node;
+        nodes.remove(outdated).stop(&network).await;
+        let departing = nodes.remove(0);
+        let staying = nodes.remove(0);
+        let departing_id = departing.group.member().node;
+        let staying_id = staying.group.member().node;
+
+        assert_eq!(departing.group.confirm_departure(&[staying_id]).await, None, "it is still a voter");
+        *network.wanted.lock() = [staying_id].into();
+        let departure = timeout(TIMEOUT, async {
+            loop {
+                if let Some(departure) = departing.group.confirm_departure(&[staying_id]).await {
+                    return departure;
+                }
+            }
+        });
+        let departure = departure.await.unwrap();
+        departing.stop(&network).await;
+        assert_eq!(staying.add(2, 3).await, 8);
+
+        // The two others are cut off from the only voter.
+        let separate = MemoryNetwork { round_trip: network.round_trip, ..MemoryNetwork::default() };
+        let emptied = start_departed(departing_id, departure, &separate).await;
+        let returned = start_node(outdated_id, &disks[outdated], &separate).await;
+        let addition = vec![Addition { request: 3, amount: 100 }];
+        assert!(returned.group.propose(addition, Instant::now() + TIMEOUT).await.is_err(), "node {outdated_id}");
+
+        // Both join again.
+        let services: BTreeMap<_, _> =
+            [&network, &separate].iter().flat_map(|part| part.services.lock().clone()).collect();
+        network.services.lock().clone_from(&services);
+        separate.services.lock().clone_from(&services);
+        network.wanted.lock().clear();
+        wait_for_three_voters(&staying).await;
+        assert_eq!(emptied.total().await, 8);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_log_is_cut_by_its_size() {
+    let disk = MemoryDisk::new();
+    let mut config = GroupConfig::default();
+    config.storage.max_log = bytesize::ByteSize::kib(128);
+    let storage = memory_disk::open::<Counter>(&disk, &config.storage).unwrap();
+    let member = GroupMember { group: GroupId::DEFAULT, node: NodeId(1) };
+    let network = MemoryNetwork::default();
+    *network.wanted.lock() = [NodeId(1)].into();
+    let node = serve(RaftGroup::start(member, config, storage, Arc::new(network.clone())).await.unwrap(), &network);
+    node.group.initialize().await.unwrap();
+
+    // Far fewer entries than `snapshot_every`.
+    for _ in 0..60 {
+        let additions = vec![Addition { request: 1, amount: 1 }; 1_000];
+        node.group.propose(additions, Instant::now() + TIMEOUT).await.unwrap();
+    }
+    let log_bytes = || disk.rows(Table::Log).iter().map(|(_, row)| row.len()).sum::<usize>();
+    let cut = async {
+        while log_bytes() > 200 << 10 {
+            node.total().await;
+            tokio::time::advance(Duration::from_millis(100)).await;
+        }
+    };
+    timeout(TIMEOUT, cut).await.unwrap_or_else(|_| panic!("the log has {} bytes", log_bytes()));
+    assert!(disk.snapshot().is_some());
 }

@@ -47,7 +47,7 @@ impl GroupHost {
         };
 
         let mut has_older_build = false;
-        for node in self.remote_replicas(group.id()) {
+        for node in self.context.other_replicas(group.id()) {
             match peers.read(node, group.id().0).await {
                 Ok(Some(bytes)) => {
                     let state = spawn_blocking(move || decode_key_space(&bytes)).await.map_err(internal_error)?;
@@ -62,7 +62,7 @@ impl GroupHost {
 
     async fn read_replica(&self, group: GroupId) -> Result<Arc<KeySpace>, StoreError> {
         let missing = || StoreError::new(Code::Unavailable, "this node has no replica of the store");
-        let hosted = self.hosted(group).ok_or_else(missing)?;
+        let hosted = self.hosted(group).filter(|hosted| hosted.can_serve()).ok_or_else(missing)?;
         let state = hosted.group.read(Instant::now() + self.config.timeout).await;
         state.map_err(|error| StoreError::new(error.code(), error.to_string()))
     }

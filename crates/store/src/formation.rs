@@ -3,14 +3,14 @@
 
 use std::time::Duration;
 
-use onrush_catalog::{Catalog, Command, GroupRecord, Outcome, Proposal};
+use onrush_catalog::{Command, GroupRecord, Outcome, Proposal};
 use onrush_kv::StoreError;
 use onrush_raft::GroupId;
 use onrush_types::{Code, RequestId};
 use tokio::time::{Instant, sleep, timeout_at};
 use tracing::{info, warn};
 
-use crate::{GroupHost, HostContext, StoreGroup, hosted_group::HostedGroup, placement::replicas};
+use crate::{GroupHost, HostContext, StoreGroup, hosted_group::HostedGroup};
 
 /// The pause after a failed attempt.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
@@ -25,7 +25,7 @@ impl GroupHost {
             match current.groups.get(&group.0) {
                 Some(record) if record.is_formed => return Ok(()),
                 Some(record) if current.nodes.contains_key(&record.founder) => {}
-                Some(_) | None => self.request_formation(&current, group, deadline).await?,
+                Some(_) | None => self.request_formation(group, deadline).await?,
             }
             if !matches!(timeout_at(deadline, catalog.changed()).await, Ok(Ok(()))) {
                 let why = "the key-value stores are not available yet: their first node does not answer. Try again";
@@ -34,15 +34,27 @@ impl GroupHost {
         }
     }
 
-    async fn request_formation(&self, catalog: &Catalog, group: GroupId, deadline: Instant) -> Result<(), StoreError> {
+    async fn request_formation(&self, group: GroupId, deadline: Instant) -> Result<(), StoreError> {
         let view = self.context.view.borrow().clone();
-        let members = replicas(catalog, group);
-        let is_alive = |node: &&onrush_types::NodeId| view.get(**node).is_some_and(|info| info.alive);
-        let founder = members.iter().find(is_alive).or(members.first()).copied();
+        let members = self.context.with_placement(|placement| placement.replicas(group));
+        let founder = members
+            .into_iter()
+            .min_by_key(|node| view.get(*node).map_or((true, true), |info| (!info.alive, info.draining)));
         let founder = founder.ok_or_else(|| StoreError::new(Code::Unavailable, "no node has the role control"))?;
         let command = Command::FormGroup { group: group.0, founder };
         let commit = commit(&self.context, command, deadline.saturating_duration_since(Instant::now())).await;
-        commit.map_err(|(code, why)| StoreError::new(code, format!("key-value stores cannot be used: {why}")))
+        commit.map_err(|(code, why)| StoreError::new(code, format!("{} cannot be used: {why}", feature_of(group))))
+    }
+}
+
+/// What a group is for, in the words of its users.
+fn feature_of(group: GroupId) -> &'static str {
+    if group == StoreGroup::Objects.id() {
+        "objects"
+    } else if group == StoreGroup::Calls.id() {
+        "asynchronous calls"
+    } else {
+        "key-value stores"
     }
 }
 

@@ -1,4 +1,5 @@
-//! Runs this node's replicas: those that it has on disk, and those that the placement gives it.
+//! Runs this node's replicas: those that it has on disk, and those that the placement gives it. Deletes those
+//! that have left their group.
 
 use std::{
     collections::BTreeMap,
@@ -9,22 +10,19 @@ use std::{
 };
 
 use async_trait::async_trait;
-use onrush_catalog::{Catalog, CatalogStore};
 use onrush_kv::StoreError;
-use onrush_proto::stores::{LocalStores, StoreReply, StoreRequest, StoresClient};
+use onrush_proto::stores::{LocalStores, StoreReply, StoreRequest};
 use onrush_raft::{
-    GroupConfig, GroupId, GroupMember, GroupRegistry, LogPosition, PeerNetwork, RaftGroup, RollbackDetector,
-    StartError,
+    Departure, GroupConfig, GroupId, GroupMember, LogPosition, RaftGroup, StartError,
     storage::{Storage, StorageConfig, StorageOpenError},
 };
-use onrush_seams::WallClock;
-use onrush_types::{ClusterVersionRange, ClusterView, Code, NodeId};
+use onrush_types::{Code, ReplicaReport};
 use parking_lot::Mutex;
 use tokio::{sync::watch, task::JoinSet};
 use tokio_util::sync::CancellationToken;
-use tracing::info;
+use tracing::{info, warn};
 
-use crate::{Config, hosted_group::HostedGroup, key_space_state::KeySpaceState, placement::replicas};
+use crate::{Config, HostContext, departure_files, hosted_group::HostedGroup, key_space_state::KeySpaceState, metrics};
 
 /// How long the leader of the calls waits for the batches of other nodes. See [`GroupConfig::linger`].
 const CALLS_LINGER: Duration = Duration::from_millis(2);
@@ -82,37 +80,12 @@ pub enum HostError {
     Stopped(String),
 }
 
-/// What the replicas need from the rest of the node.
-#[derive(Clone)]
-pub struct HostContext {
-    /// This node.
-    pub me: NodeId,
-    /// Contains a directory for each group.
-    pub dir: PathBuf,
-    /// The versions that this node supports.
-    pub versions: ClusterVersionRange,
-    /// The catalog, which says which groups there are.
-    pub catalog: watch::Receiver<Arc<Catalog>>,
-    /// For new groups.
-    pub commits: Arc<dyn CatalogStore>,
-    /// Which nodes are alive.
-    pub view: watch::Receiver<Arc<ClusterView>>,
-    /// The other members of the groups.
-    pub network: Arc<dyn PeerNetwork>,
-    /// Answers them.
-    pub registry: Arc<GroupRegistry>,
-    /// The nodes with a replica, for requests to groups that this node does not hold.
-    pub peers: StoresClient,
-    /// For expiry.
-    pub clock: Arc<dyn WallClock>,
-    /// Gets the detector of each group that starts, so that peers with a disk that was set back are refused.
-    pub add_detector: Arc<dyn Fn(GroupId, RollbackDetector) + Send + Sync>,
-}
-
 /// The groups on this node's disk, opened and not running.
 #[derive(Debug, Default)]
 pub struct StoredGroups {
     pub(crate) open: BTreeMap<GroupId, Storage<KeySpaceState>>,
+    /// The groups that this node has left at some time.
+    pub(crate) departures: BTreeMap<GroupId, Departure>,
     /// Has groups that are not open yet, instead of a directory.
     #[cfg(feature = "test-util")]
     pub(crate) simulated_disk: Option<crate::simulation::SimulatedDisk>,
@@ -124,11 +97,15 @@ impl StoredGroups {
     /// # Errors
     /// Why a log cannot be read.
     pub async fn positions(&mut self) -> Result<Vec<(GroupId, LogPosition)>, String> {
-        let mut positions = Vec::new();
+        let mut positions = BTreeMap::new();
         for (group, storage) in &mut self.open {
-            positions.push((*group, storage.position().await?));
+            positions.insert(*group, storage.position().await?);
         }
-        Ok(positions)
+        for (group, departure) in &self.departures {
+            let position = positions.entry(*group).or_default();
+            *position = departure.raise(*position);
+        }
+        Ok(positions.into_iter().collect())
     }
 
     /// The storage of a group; none if its directory is not open yet.
@@ -147,7 +124,9 @@ impl StoredGroups {
 /// # Errors
 /// [`HostError`]; each says what to do.
 pub async fn open_groups(dir: &Path, config: &StorageConfig) -> Result<StoredGroups, HostError> {
-    let mut groups = StoredGroups::default();
+    let departures = departure_files::read_departures(dir);
+    let departures = departures.map_err(|cause| HostError::Directory { path: dir.to_owned(), cause })?;
+    let mut groups = StoredGroups { departures, ..StoredGroups::default() };
     for group in list_groups(dir)? {
         groups.open.insert(group, open_storage(dir, group, config).await?);
     }
@@ -206,7 +185,7 @@ pub struct GroupHost {
 impl GroupHost {
     /// The replicas that [`run`](Self::run) starts: those of `stored`, and later ones.
     pub fn new(config: Config, context: HostContext, stored: StoredGroups) -> Arc<Self> {
-        crate::metrics::describe();
+        metrics::describe();
         Arc::new(Self { config, context, stored: Mutex::new(stored), running: watch::Sender::default() })
     }
 
@@ -225,51 +204,87 @@ impl GroupHost {
     }
 
     async fn start_and_watch(
-        &self,
+        self: &Arc<Self>,
         stop: &CancellationToken,
         stop_groups: &CancellationToken,
-        groups: &mut JoinSet<Result<(), HostError>>,
+        groups: &mut JoinSet<Result<Option<GroupId>, HostError>>,
     ) -> Result<(), HostError> {
         let mut catalog = self.context.catalog.clone();
+        let mut voters = self.context.voters.clone();
         loop {
-            let current = Arc::clone(&catalog.borrow_and_update());
-            for group in self.groups_to_start(&current) {
+            catalog.mark_unchanged();
+            voters.mark_unchanged();
+            for group in self.groups_to_start() {
                 let hosted = self.start_group(group).await?;
-                groups.spawn(Arc::clone(&hosted).run(stop_groups.clone()));
+                groups.spawn(Arc::clone(self).run_group(Arc::clone(&hosted), stop_groups.clone()));
                 self.running.send_modify(|running| drop(running.insert(group, hosted)));
             }
+            // The senders end with the catalog, which stops this node.
             tokio::select! {
                 biased;
                 () = stop.cancelled() => return Ok(()),
                 Some(ended) = groups.join_next() => {
-                    let ended = ended.unwrap_or_else(|error| Err(HostError::Stopped(error.to_string())));
-                    return ended.and_then(|()| Err(HostError::Stopped("a group ended early".to_owned())));
+                    let retired = ended.unwrap_or_else(|error| Err(HostError::Stopped(error.to_string())))?;
+                    let retired = retired.ok_or_else(|| HostError::Stopped("a group ended early".to_owned()))?;
+                    self.running.send_modify(|running| drop(running.remove(&retired)));
                 }
-                // Fails if the catalog has stopped, which stops this node.
-                changed = catalog.changed() => if changed.is_err() {
-                    stop.cancelled().await;
-                }
+                Ok(()) = catalog.changed() => {}
+                Ok(()) = voters.changed() => {}
             }
         }
     }
 
-    fn groups_to_start(&self, catalog: &Catalog) -> Vec<GroupId> {
+    fn groups_to_start(&self) -> Vec<GroupId> {
+        let catalog = Arc::clone(&self.context.catalog.borrow());
         let running = self.running.borrow();
         let stored = self.stored.lock();
-        let is_wanted = |group: &GroupId| {
+        let groups = catalog.groups.iter().map(|(group, record)| (GroupId(*group), record));
+        let wanted = groups.filter(|(group, record)| {
+            let is_founding = !record.is_formed && record.founder == self.context.me;
             !running.contains_key(group)
-                && (stored.open.contains_key(group) || replicas(catalog, *group).contains(&self.context.me))
-        };
-        catalog.groups.keys().map(|group| GroupId(*group)).filter(is_wanted).collect()
+                && (stored.open.contains_key(group) || is_founding || self.context.is_replica(*group))
+        });
+        wanted.map(|(group, _)| group).collect()
+    }
+
+    /// Runs a replica until `stop` is cancelled. If it leaves its group before, deletes it and returns the group.
+    async fn run_group(
+        self: Arc<Self>,
+        hosted: Arc<HostedGroup>,
+        stop: CancellationToken,
+    ) -> Result<Option<GroupId>, HostError> {
+        let Some(departure) = Arc::clone(&hosted).run(stop.clone()).await? else { return Ok(None) };
+        let group = hosted.group.member().group;
+        if stop.run_until_cancelled(hosted.group.wait_until_closed()).await.is_none() {
+            return Ok(None);
+        }
+        metrics::clear_usage(StoreGroup::name(group));
+        match self.delete_replica(group, departure).await {
+            Ok(()) => info!(group = StoreGroup::name(group), "replica deleted, since this node has left its group"),
+            Err(error) => warn!(group = StoreGroup::name(group), %error, "former replica stays until the next start"),
+        }
+        Ok(Some(group))
+    }
+
+    async fn delete_replica(&self, group: GroupId, departure: Departure) -> io::Result<()> {
+        self.stored.lock().departures.insert(group, departure);
+        #[cfg(feature = "test-util")]
+        if let Some(disk) = &self.stored.lock().simulated_disk {
+            disk.delete(group, departure);
+            return Ok(());
+        }
+        let dir = self.context.dir.clone();
+        tokio::task::spawn_blocking(move || departure_files::delete_replica(&dir, group, departure)).await?
     }
 
     async fn start_group(&self, group: GroupId) -> Result<Arc<HostedGroup>, HostError> {
         let HostContext { me, dir, network, registry, add_detector, versions, .. } = &self.context;
         let stored = self.stored.lock().take(group)?;
-        let storage = match stored {
+        let mut storage = match stored {
             Some(storage) => storage,
             None => open_storage(dir, group, &self.config.storage).await?,
         };
+        storage.departure = self.stored.lock().departures.get(&group).copied();
         let member = GroupMember { group, node: *me };
         let linger = if group == StoreGroup::Calls.id() { CALLS_LINGER } else { Duration::ZERO };
         let config = GroupConfig { linger, ..self.config.group_config(*versions) };
@@ -282,7 +297,13 @@ impl GroupHost {
 
     /// The replica of a group on this node, if it runs.
     pub(crate) fn hosted(&self, group: GroupId) -> Option<Arc<HostedGroup>> {
-        self.running.borrow().get(&group).cloned()
+        self.running.borrow().get(&group).filter(|hosted| !hosted.has_retired()).cloned()
+    }
+
+    /// What this node's replicas know about their groups.
+    pub fn report(&self) -> Vec<ReplicaReport> {
+        let running = self.running.borrow();
+        running.values().filter(|hosted| !hosted.has_retired()).map(|hosted| hosted.group.report()).collect()
     }
 
     /// Whether a group exists. The first request to a group forms it.
@@ -294,7 +315,7 @@ impl GroupHost {
     pub async fn wait_until_current(&self) {
         let catalog = Arc::clone(&self.context.catalog.borrow());
         for group in catalog.groups.keys().map(|group| GroupId(*group)) {
-            if !replicas(&catalog, group).contains(&self.context.me) {
+            if !self.context.is_replica(group) {
                 continue;
             }
             let mut running = self.running.subscribe();
@@ -310,8 +331,8 @@ impl GroupHost {
 #[async_trait]
 impl LocalStores for GroupHost {
     async fn execute(&self, request: StoreRequest) -> Result<StoreReply, StoreError> {
-        let hosted = self.hosted(GroupId(request.group));
+        let hosted = self.hosted(GroupId(request.group)).filter(|hosted| hosted.can_serve());
         let hosted = hosted.ok_or_else(|| StoreError::new(Code::Unavailable, "this node has no replica of the store"));
-        hosted?.execute(request).await
+        hosted?.execute_until_retired(request).await
     }
 }

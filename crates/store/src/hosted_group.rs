@@ -1,21 +1,21 @@
 //! One replica and its tasks.
 
 mod operations; // reads, writes and expiry
+mod retirement; // when the replica has left its group
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, convert::Infallible, sync::Arc, time::Duration};
 
-use onrush_kv::{Consistency, StampClock};
-use onrush_raft::RaftGroup;
+use onrush_kv::{Consistency, StampClock, StoreError};
+use onrush_proto::stores::{StoreOperation, StoreReply, StoreRequest};
+use onrush_raft::{Departure, Liveness, RaftGroup};
+use onrush_types::{Code, NodeId};
 use tokio::{
     sync::watch,
     time::{Instant, sleep, timeout},
 };
 use tokio_util::sync::CancellationToken;
 
-use crate::{
-    Config, HostContext, HostError, StoreGroup, formation, key_space_state::KeySpaceState, metrics,
-    placement::membership_target,
-};
+use crate::{Config, HostContext, HostError, StoreGroup, formation, key_space_state::KeySpaceState, metrics};
 
 /// How often a leader deletes expired entries that no write has deleted, and figures are updated.
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(1);
@@ -30,24 +30,37 @@ pub(crate) struct HostedGroup {
     /// Whether the replica has had all acknowledged writes once since it started. Before that, local reads would miss
     /// old data.
     is_current: watch::Sender<bool>,
+    /// Cancelled when the replica has left its group.
+    retired: CancellationToken,
 }
 
 impl HostedGroup {
     pub(crate) fn new(group: Arc<RaftGroup<KeySpaceState>>, config: Config, context: HostContext) -> Self {
         let stamps = operations::stamp_proposals(&group, &context);
-        Self { group, config, context, stamps, is_current: watch::Sender::new(false) }
+        Self {
+            group,
+            config,
+            context,
+            stamps,
+            is_current: watch::Sender::new(false),
+            retired: CancellationToken::new(),
+        }
     }
 
-    /// Runs until `stop` is cancelled or the group fails.
-    pub(crate) async fn run(self: Arc<Self>, stop: CancellationToken) -> Result<(), HostError> {
+    /// Runs until `stop` is cancelled, the group fails, or this node has left the group.
+    pub(crate) async fn run(self: Arc<Self>, stop: CancellationToken) -> Result<Option<Departure>, HostError> {
         let outcome = tokio::select! {
             biased;
             ended = Arc::clone(&self.group).run(stop.clone()) => {
-                ended.map_err(|error| HostError::Stopped(error.to_string()))
+                ended.map(|()| None).map_err(|error| HostError::Stopped(error.to_string()))
             }
             // Ends when `stop` is cancelled.
-            () = self.maintain_membership(stop.clone()) => Ok(()),
+            () = self.maintain_membership(stop.clone()) => Ok(None),
             never = self.run_upkeep() => match never {},
+            departure = self.wait_for_departure() => {
+                self.retired.cancel();
+                Ok(Some(departure))
+            }
         };
         self.context.registry.remove(self.group.member().group);
         self.group.shutdown().await;
@@ -56,16 +69,45 @@ impl HostedGroup {
 
     async fn maintain_membership(&self, stop: CancellationToken) {
         let group = self.group.member().group;
-        let catalog = self.context.catalog.clone();
-        let view = self.context.view.clone();
-        let target = move || {
-            let catalog = catalog.borrow();
-            // Others join once the catalog says who has formed the group.
-            catalog.groups.get(&group.0).filter(|record| record.is_formed)?;
-            membership_target(&catalog, group)
+        let context = &self.context;
+        let target = |members: &BTreeSet<NodeId>| {
+            context.with_placement(|placement| {
+                // Others join once the catalog says who has formed the group.
+                placement.catalog.groups.get(&group.0).filter(|record| record.is_formed)?;
+                placement.target(group, members, &context.view.borrow())
+            })
         };
-        let alive = move || view.borrow().alive().map(|node| node.id).collect();
-        Arc::clone(&self.group).maintain_membership(target, alive, stop).await;
+        let liveness = || Liveness::of(&context.view.borrow());
+        Arc::clone(&self.group).maintain_membership(target, liveness, stop).await;
+    }
+
+    pub(crate) fn has_retired(&self) -> bool {
+        self.retired.is_cancelled()
+    }
+
+    /// Whether requests should use this replica. One that is still catching up would keep them waiting, and one that
+    /// other nodes have replaced gets no more changes.
+    pub(crate) fn can_serve(&self) -> bool {
+        let member = self.group.member();
+        let is_voter = self.group.is_voter(member.node);
+        if self.context.is_replica(member.group) {
+            is_voter || *self.is_current.borrow()
+        } else {
+            is_voter && self.group.has_quorum()
+        }
+    }
+
+    /// Executes an operation. If the replica leaves its group meanwhile, fails so that another replica is tried.
+    pub(crate) async fn execute_until_retired(&self, request: StoreRequest) -> Result<StoreReply, StoreError> {
+        let is_write = matches!(request.operation, StoreOperation::Write(_));
+        tokio::select! {
+            biased;
+            reply = self.execute(request) => reply,
+            () = self.retired.cancelled() => {
+                let code = if is_write { Code::OutcomeUnknown } else { Code::Unavailable };
+                Err(StoreError::new(code, "the store has moved to other nodes"))
+            }
+        }
     }
 
     async fn run_upkeep(&self) -> Infallible {

@@ -8,8 +8,11 @@
 //! over one group, from any node.
 mod backup; // a group's entries in backups
 mod config;
+mod departure_files; // what a former replica leaves on disk
 mod formation; // a group's first member
 mod group_host; // the replicas on this node
+mod health; // quorums, and the nodes that they depend on
+mod host_context; // what replicas need from the node
 mod hosted_group; // one replica: its tasks, and operations on it
 mod key_space_state; // the state machine over Raft
 mod local_replica; // what the leader of a group sees
@@ -24,7 +27,9 @@ pub mod simulation; // groups on simulated disks
 pub use self::{
     backup::{GroupBackup, apply_writes, encode_backup_parts},
     config::Config,
-    group_host::{GroupHost, HostContext, HostError, StoreGroup, StoredGroups, open_groups},
+    group_host::{GroupHost, HostError, StoreGroup, StoredGroups, open_groups},
+    health::MemberReports,
+    host_context::HostContext,
     local_replica::LocalReplica,
     recovery::{StoredReplica, install_group, read_replica},
     replicated_store::ReplicatedStore,

@@ -25,3 +25,8 @@ pub(crate) fn record_usage(group: &'static str, state: &KeySpace, voters: usize)
     metrics::gauge!(KEYS, "group" => group).set(state.entries.len() as f64);
     metrics::gauge!(VOTERS, "group" => group).set(voters as f64);
 }
+
+/// A former replica reports no usage.
+pub(crate) fn clear_usage(group: &'static str) {
+    record_usage(group, &KeySpace::default(), 0);
+}

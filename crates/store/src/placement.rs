@@ -1,29 +1,99 @@
-//! Which nodes hold a group, by rendezvous hashing over the nodes that may vote: every node knows it without asking.
+//! Which nodes hold a group. Every node knows it without asking.
+//!
+//! From cluster version 8, all groups have the catalog's voters. Before, each group is placed by rendezvous hashing
+//! over the nodes that may vote, as the builds of that version do it.
+
+use std::collections::BTreeSet;
 
 use onrush_catalog::Catalog;
 use onrush_raft::{GroupId, MembershipTarget};
-use onrush_types::{NodeId, mix_bits};
+use onrush_types::{ClusterVersion, ClusterView, NodeId, mix_bits};
 
-/// Nodes with a replica beside the voters. They replace voters that are dead for long.
+/// With fewer voters, learners make up this number of replicas, so that `recover` has a survivor.
+const MIN_REPLICAS: usize = 3;
+
+/// Nodes with a replica beside the voters, in the placement by hash.
 const SPARE_REPLICAS: usize = 2;
 
-/// The nodes that should hold a group, the preferred ones first.
-pub(crate) fn replicas(catalog: &Catalog, group: GroupId) -> Vec<NodeId> {
-    let mut nodes: Vec<_> = catalog.nodes.values().filter(|node| node.roles.control).map(|node| node.id).collect();
-    nodes.sort_unstable_by_key(|node| (mix(group.0 ^ mix(node.0)), *node));
-    nodes.truncate(voters(catalog) + SPARE_REPLICAS);
-    nodes
+/// The placement of all groups.
+#[derive(Clone, Copy)]
+pub(crate) struct Placement<'a> {
+    pub(crate) catalog: &'a Catalog,
+    /// The catalog's voters.
+    pub(crate) voters: &'a BTreeSet<NodeId>,
 }
 
-/// The membership that a group should have.
-pub(crate) fn membership_target(catalog: &Catalog, group: GroupId) -> Option<MembershipTarget> {
-    let nodes: std::collections::BTreeSet<_> = replicas(catalog, group).into_iter().collect();
-    let target = MembershipTarget { eligible: nodes.clone(), nodes, voters: voters(catalog) };
-    (!target.nodes.is_empty()).then_some(target)
-}
+impl Placement<'_> {
+    /// Whether the groups follow the catalog's voters.
+    pub(crate) fn follows_catalog(self) -> bool {
+        self.catalog.level() >= ClusterVersion::ONE_MEMBERSHIP
+    }
 
-fn voters(catalog: &Catalog) -> usize {
-    catalog.cluster.as_ref().map_or(1, |cluster| usize::from(cluster.voters))
+    /// The nodes that should hold a group, the preferred ones first.
+    pub(crate) fn replicas(self, group: GroupId) -> Vec<NodeId> {
+        if !self.follows_catalog() {
+            let mut nodes = self.ranked_by_hash(group);
+            nodes.truncate(self.wanted_voters() + SPARE_REPLICAS);
+            return nodes;
+        }
+        let mut nodes: Vec<_> = self.catalog_voters().collect();
+        let learners = MIN_REPLICAS.saturating_sub(nodes.len());
+        nodes.extend(self.control_nodes().filter(|node| !self.voters.contains(node)).take(learners));
+        nodes
+    }
+
+    /// The nodes that may vote in a group.
+    pub(crate) fn eligible(self, group: GroupId) -> BTreeSet<NodeId> {
+        if self.follows_catalog() {
+            self.catalog_voters().collect()
+        } else {
+            self.replicas(group).into_iter().collect()
+        }
+    }
+
+    /// The membership that a group with these members should have.
+    pub(crate) fn target(
+        self,
+        group: GroupId,
+        members: &BTreeSet<NodeId>,
+        view: &ClusterView,
+    ) -> Option<MembershipTarget> {
+        let eligible = self.eligible(group);
+        let mut target = MembershipTarget {
+            nodes: self.replicas(group).into_iter().collect(),
+            voters: eligible.len(),
+            eligible,
+            removed: members.iter().copied().filter(|node| self.catalog.was_removed(*node)).collect(),
+            // The catalog moves the votes of drained nodes, and the group follows.
+            drained: BTreeSet::new(),
+        };
+        if !self.follows_catalog() {
+            target.voters = self.wanted_voters();
+            target.drained = view.alive().filter(|node| node.is_drained()).map(|node| node.id).collect();
+        }
+        (!target.eligible.is_empty()).then_some(target)
+    }
+
+    /// All nodes that may vote, with the replicas of version 7 first.
+    pub(crate) fn ranked_by_hash(self, group: GroupId) -> Vec<NodeId> {
+        let mut nodes: Vec<_> = self.control_nodes().collect();
+        nodes.sort_unstable_by_key(|node| (mix(group.0 ^ mix(node.0)), *node));
+        nodes
+    }
+
+    /// The nodes with the role `control`, the oldest first.
+    pub(crate) fn control_nodes(self) -> impl Iterator<Item = NodeId> {
+        self.catalog.nodes.values().filter(|node| node.roles.control).map(|node| node.id)
+    }
+
+    /// Without removed nodes, which vote in the catalog's group for a moment longer.
+    fn catalog_voters(self) -> impl Iterator<Item = NodeId> {
+        self.voters.iter().copied().filter(move |node| !self.catalog.was_removed(*node))
+    }
+
+    fn wanted_voters(self) -> usize {
+        self.catalog.cluster.as_ref().map_or(1, |cluster| usize::from(cluster.voters))
+    }
 }
 
 /// The first number of SplitMix64 with this seed: the same on every node, whatever build it runs.
@@ -32,48 +102,61 @@ const fn mix(seed: u64) -> u64 {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use onrush_catalog::{Command, Proposal};
     use onrush_types::{ClusterId, RequestId, Roles};
 
     use super::*;
 
-    fn catalog(nodes: u64) -> Catalog {
+    pub(crate) fn apply(catalog: &mut Catalog, command: Command) {
+        catalog.apply(&Proposal { request: RequestId::new(), at_ms: 0, command });
+    }
+
+    /// Nodes 1 to `nodes`, all with the role `control`.
+    pub(crate) fn catalog(nodes: u64, level: u8) -> Catalog {
         let mut catalog = Catalog::default();
         let peer = "127.0.0.1:7071".to_owned();
         for node in 1..=nodes {
             let name = format!("n{node}").parse().unwrap();
-            let roles = Roles { control: node % 4 != 0, ..Roles::default() };
+            let roles = Roles::default();
             let command = match node {
                 1 => Command::FormCluster { cluster: ClusterId::new(), voters: 3, name, peer: peer.clone(), roles },
                 _ => Command::AllocateNode { name, peer: peer.clone(), roles, token: None },
             };
-            catalog.apply(&Proposal { request: RequestId::new(), at_ms: 0, command });
+            apply(&mut catalog, command);
         }
+        apply(&mut catalog, Command::SetLevel { level: ClusterVersion(level), held: false });
         catalog
     }
 
-    #[test]
-    fn a_small_cluster_has_a_replica_on_every_node_that_may_vote() {
-        let mut nodes = replicas(&catalog(5), GroupId(1));
-        nodes.sort_unstable();
-        assert_eq!(nodes, [1, 2, 3, 5].map(NodeId));
-        assert_eq!(membership_target(&Catalog::default(), GroupId(1)).map(|target| target.voters), None);
+    pub(crate) fn ids(ids: &[u64]) -> BTreeSet<NodeId> {
+        ids.iter().copied().map(NodeId).collect()
+    }
+
+    fn replicas(catalog: &Catalog, voters: &[u64], group: u64) -> BTreeSet<NodeId> {
+        Placement { catalog, voters: &ids(voters) }.replicas(GroupId(group)).into_iter().collect()
     }
 
     #[test]
-    fn in_a_large_cluster_groups_are_on_different_nodes_and_rarely_move() {
-        let before = catalog(60);
-        let after = catalog(62);
-        let groups: Vec<_> = (1..=8).map(GroupId).collect();
-        assert!(groups.iter().all(|group| replicas(&before, *group).len() == 5));
-        let distinct: std::collections::BTreeSet<_> =
-            groups.iter().flat_map(|group| replicas(&before, *group)).collect();
-        assert!(distinct.len() > 20, "{distinct:?}");
-        let moved = groups.iter().map(|group| {
-            let old = replicas(&before, *group);
-            replicas(&after, *group).iter().filter(|node| !old.contains(node)).count()
-        });
-        assert!(moved.sum::<usize>() <= 8, "two new nodes take over little");
+    fn all_groups_have_the_voters_of_the_catalog_however_many_nodes_join() {
+        for (nodes, group) in [(3, 1), (10, 1), (10, 3), (60, 2)] {
+            assert_eq!(replicas(&catalog(nodes, 8), &[1, 2, 3], group), ids(&[1, 2, 3]));
+        }
+    }
+
+    #[test]
+    fn a_single_voter_has_the_oldest_other_nodes_as_learners() {
+        let mut catalog = catalog(6, 8);
+        apply(&mut catalog, Command::RemoveNode { node: NodeId(1) });
+        let placement = Placement { catalog: &catalog, voters: &ids(&[5]) };
+        let target = placement.target(GroupId(1), &ids(&[1, 5, 9]), &ClusterView::empty(NodeId(5))).unwrap();
+        assert_eq!((target.nodes, target.eligible, target.voters), (ids(&[2, 3, 5]), ids(&[5]), 1));
+        assert_eq!(target.removed, ids(&[1]), "node 9 is newer than this catalog");
+    }
+
+    #[test]
+    fn before_version_8_groups_are_where_the_released_build_expects_them() {
+        let keys = replicas(&catalog(9, 7), &[1, 2, 3], 1);
+        assert!(keys.len() == 5 && keys.is_disjoint(&ids(&[1, 2, 3])), "{keys:?}");
     }
 }

@@ -8,13 +8,13 @@ use onrush_raft::{
     StateMachine as _,
     storage::{StorageConfig, StorageOpenError, read_member, reset_to_single_voter},
 };
-use onrush_types::{ClusterVersion, NodeId};
+use onrush_types::NodeId;
 
 use crate::{
     HostError, StoreGroup,
     group_host::{group_dir, list_groups},
     key_space_state::KeySpaceState,
-    placement::replicas,
+    placement::Placement,
 };
 
 /// What a stopped node has of a group.
@@ -59,8 +59,8 @@ pub fn read_replica(
     let Some(log_end) = member.log_end else { return Ok(None) };
 
     // A replaced member may never get the entry that removes it. From version 8 on it deletes its replica.
-    let is_replaced =
-        catalog.level() < ClusterVersion::ONE_MEMBERSHIP && !replicas(catalog, group.id()).contains(&node);
+    let placement = Placement { catalog, voters: &std::collections::BTreeSet::new() };
+    let is_replaced = !placement.follows_catalog() && !placement.replicas(group.id()).contains(&node);
     let has_left = is_replaced || !member.members.contains(&node);
     Ok(Some(StoredReplica { state: KeySpace::clone(member.state.view()), log_end, has_left }))
 }

@@ -5,11 +5,11 @@ use std::time::Duration;
 use onrush_kv::{Consistency, StoreError};
 use onrush_proto::stores::{StoreOperation, StoreReply, StoreRequest};
 use onrush_raft::GroupId;
-use onrush_types::{Code, NodeId};
+use onrush_types::Code;
 use tokio::time::{Instant, sleep};
 use tracing::debug;
 
-use crate::{GroupHost, placement::replicas};
+use crate::GroupHost;
 
 /// The pause after all nodes with a replica were asked in vain.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
@@ -30,15 +30,20 @@ impl GroupHost {
         let mut may_have_written = false;
         loop {
             request.timeout = deadline.saturating_duration_since(Instant::now());
-            // A replica that other nodes have replaced stays on the disk, but gets no more changes.
-            let is_replica = replicas(&self.context.catalog.borrow(), group).contains(&self.context.me);
-            if let Some(hosted) = self.hosted(group).filter(|_| is_replica) {
-                return hosted.execute(request).await.map_err(|error| match may_have_written {
-                    true => StoreError::new(Code::OutcomeUnknown, error.to_string()),
-                    false => error,
-                });
-            }
-            let error = match self.execute_remotely(group, &request).await {
+            let reply = match self.hosted(group).filter(|hosted| hosted.can_serve()) {
+                Some(hosted) => match hosted.execute_until_retired(request.clone()).await {
+                    Err(error) if !hosted.has_retired() => {
+                        return Err(if may_have_written {
+                            StoreError::new(Code::OutcomeUnknown, error.to_string())
+                        } else {
+                            error
+                        });
+                    }
+                    reply => reply,
+                },
+                None => self.execute_remotely(group, &request).await,
+            };
+            let error = match reply {
                 Err(error) if may_have_written || is_worth_a_retry(error.code()) => error,
                 decided => return decided,
             };
@@ -54,7 +59,7 @@ impl GroupHost {
     /// Asks the nodes with a replica one after the other; those that are alive first.
     async fn execute_remotely(&self, group: GroupId, request: &StoreRequest) -> Result<StoreReply, StoreError> {
         let mut failure = StoreError::new(Code::Unavailable, "no node with a replica of the store is known");
-        for node in self.remote_replicas(group) {
+        for node in self.context.other_replicas(group) {
             match self.context.peers.execute(node, request).await {
                 Err(error) if is_outcome_unknown(failure.code()) || is_worth_a_retry(error.code()) => {
                     debug!(%node, %error, "store request failed, asking another node");
@@ -67,14 +72,6 @@ impl GroupHost {
             }
         }
         Err(failure)
-    }
-
-    pub(crate) fn remote_replicas(&self, group: GroupId) -> Vec<NodeId> {
-        let view = self.context.view.borrow().clone();
-        let mut nodes = replicas(&self.context.catalog.borrow(), group);
-        nodes.retain(|node| *node != self.context.me);
-        nodes.sort_by_key(|node| !view.get(*node).is_some_and(|info| info.alive));
-        nodes
     }
 }
 

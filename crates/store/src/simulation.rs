@@ -7,7 +7,7 @@ use std::{
 
 use onrush_kv::KeySpace;
 use onrush_raft::{
-    GroupId,
+    Departure, GroupId,
     storage::{
         Storage, StorageConfig, Table,
         memory_disk::{self, MemoryDisk, WriteDelay},
@@ -28,18 +28,37 @@ pub struct SimulatedDisk {
     pub config: StorageConfig,
 }
 
+/// The key of the row that stands for the file with a group's departure.
+const DEPARTURE_KEY: &[u8] = b"departure";
+
 impl SimulatedDisk {
+    fn part(&self, group: GroupId) -> Option<&MemoryDisk> {
+        self.parts.iter().find(|(known, _)| known.id() == group).map(|(_, part)| part)
+    }
+
     /// The storage of a group; none if the group is stored elsewhere.
     pub(crate) fn open(&self, group: GroupId) -> Result<Option<Storage<KeySpaceState>>, HostError> {
-        let part = self.parts.iter().find(|(known, _)| known.id() == group);
-        let Some((_, part)) = part else { return Ok(None) };
+        let Some(part) = self.part(group) else { return Ok(None) };
         Ok(Some(memory_disk::open_delayed(part, &self.config, self.write_delay.clone())?))
+    }
+
+    /// Replaces a replica with its departure.
+    pub(crate) fn delete(&self, group: GroupId, departure: Departure) {
+        if let Some(part) = self.part(group) {
+            part.replace();
+            part.put_row(Table::Meta, DEPARTURE_KEY.to_vec(), departure.to_string().into_bytes());
+        }
     }
 }
 
 fn is_empty(disk: &MemoryDisk) -> bool {
-    let mut tables = [Table::Log, Table::Meta, Table::State].into_iter();
-    disk.snapshot().is_none() && tables.all(|table| disk.rows(table).is_empty())
+    let mut rows = [Table::Log, Table::Meta, Table::State].into_iter().flat_map(|table| disk.rows(table));
+    disk.snapshot().is_none() && rows.all(|(key, _)| key == DEPARTURE_KEY)
+}
+
+fn read_departure(disk: &MemoryDisk) -> Option<Departure> {
+    let (_, row) = disk.rows(Table::Meta).into_iter().find(|(key, _)| key == DEPARTURE_KEY)?;
+    String::from_utf8(row).ok()?.parse().ok()
 }
 
 impl StoredGroups {
@@ -52,7 +71,9 @@ impl StoredGroups {
         for (group, _) in disk.parts.iter().filter(|(_, part)| !is_empty(part)) {
             open.extend(disk.open(group.id())?.map(|storage| (group.id(), storage)));
         }
-        Ok(Self { open, simulated_disk: Some(disk) })
+        let departures =
+            disk.parts.iter().filter_map(|(group, part)| Some((group.id(), read_departure(part)?))).collect();
+        Ok(Self { open, departures, simulated_disk: Some(disk) })
     }
 }
 

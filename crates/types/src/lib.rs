@@ -17,6 +17,7 @@ mod id;
 mod isolation;
 mod label;
 mod log;
+mod member_report;
 mod name;
 mod node;
 mod rate;
@@ -45,6 +46,7 @@ pub use self::{
     isolation::IsolationLayer,
     label::{Label, LabelError},
     log::{LogLine, LogStream},
+    member_report::{MemberReport, ReplicaReport},
     name::{FunctionName, FunctionRef, Qualifier, RefError},
     node::{ClusterView, NodeAddresses, NodeInfo, Role, Roles},
     rate::{Rate, RateError},

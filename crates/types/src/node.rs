@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fmt, net::SocketAddr, str::FromStr, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{ClusterVersionRange, IsolationLayer, Label, NodeId};
+use crate::{ClusterVersion, ClusterVersionRange, IsolationLayer, Label, NodeId};
 
 /// A role of a node in the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
@@ -122,12 +122,13 @@ pub struct NodeInfo {
 impl NodeInfo {
     /// Whether an operator has drained the node. It may leave for good, so its votes and copies move to other nodes.
     pub const fn is_drained(&self) -> bool {
-        self.alive && self.draining && self.ready
+        // Older builds announce a shutdown in the same way.
+        self.alive && self.draining && self.ready && self.levels.newest.0 >= ClusterVersion::ONE_MEMBERSHIP.0
     }
 
     /// Whether the process is shutting down. It is expected back, so it keeps its votes and copies.
     pub const fn is_stopping(&self) -> bool {
-        self.alive && self.draining && !self.ready
+        self.alive && self.draining && !self.is_drained()
     }
 }
 

@@ -49,6 +49,7 @@ pub(crate) fn build_group_host(
         dir: PathBuf::new(),
         versions: ClusterVersionRange::SUPPORTED,
         catalog: consensus.watch(),
+        voters: consensus.settled_voters(),
         commits: consensus.clone(),
         view: context.view,
         network: consensus.member_network(peers()),

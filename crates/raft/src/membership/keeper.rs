@@ -1,39 +1,55 @@
 //! The leader's task that changes the membership towards its target. Nothing else may change it: two changes at once
 //! can leave a joint configuration behind while both callers see success.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeSet, VecDeque},
+    sync::Arc,
+};
 
 use onrush_types::NodeId;
 use openraft::{ChangeMembers, EmptyNode};
-use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info};
 
-use super::{DeadMembers, MembershipChange, MembershipSituation, MembershipTarget, next_change};
-use crate::{Leadership, RaftGroup, StateMachine};
+use super::{DeadMembers, Liveness, MembershipChange, MembershipSituation, MembershipTarget, next_change};
+use crate::{Leadership, RaftGroup, StateMachine, raft_types::RaftMetrics};
+
+/// A member has caught up if it has all entries that the leader had applied this many rounds ago.
+const CAUGHT_UP_ROUNDS: usize = 8;
+
+/// What a node has observed since it became the leader.
+#[derive(Default)]
+struct Observations {
+    dead: DeadMembers,
+    /// The applied index in each of the last rounds, the oldest first.
+    applied: VecDeque<u64>,
+    /// Rotates through the successors.
+    handovers: usize,
+}
 
 impl<S: StateMachine> RaftGroup<S> {
-    /// Keeps the membership at `target` while this node leads, until `stop` is cancelled. `alive` returns the nodes
-    /// that the failure detector considers alive.
+    /// Keeps the membership at its target while this node leads, until `stop` is cancelled. `target` gets the current
+    /// members.
     pub async fn maintain_membership(
         self: Arc<Self>,
-        target: impl Fn() -> Option<MembershipTarget> + Send,
-        alive: impl Fn() -> BTreeSet<NodeId> + Send,
+        target: impl Fn(&BTreeSet<NodeId>) -> Option<MembershipTarget> + Send,
+        liveness: impl Fn() -> Liveness + Send,
         stop: CancellationToken,
     ) {
-        let mut dead = DeadMembers::default();
+        let mut observed = Observations::default();
         let mut ticks = interval(self.config.membership_interval);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         while stop.run_until_cancelled(ticks.tick()).await.is_some() {
             if self.leadership() != Leadership::Leader {
                 // The next leader observes for itself: what this node saw before it was cut off proves nothing.
-                dead = DeadMembers::default();
+                observed = Observations::default();
                 continue;
             }
-            let Some(change) = self.next_membership_change(target().as_ref(), alive(), &mut dead) else { continue };
-            info!(state = S::NAME, ?change, "changing membership");
+            let Some(change) = self.next_membership_change(&target, liveness(), &mut observed) else { continue };
+            info!(state = S::NAME, ?change, group = self.member.group.0, "changing membership");
             // An incomplete change is safe: the next round, here or on another leader, completes it.
-            let changed = timeout(self.config.longest_wait, self.change_membership(change));
+            let changed = timeout(self.config.longest_wait, self.change_membership(change, &mut observed));
             match stop.run_until_cancelled(changed).await {
                 None => return,
                 Some(Ok(Ok(()))) => {}
@@ -45,36 +61,60 @@ impl<S: StateMachine> RaftGroup<S> {
 
     fn next_membership_change(
         &self,
-        target: Option<&MembershipTarget>,
-        mut alive: BTreeSet<NodeId>,
-        dead: &mut DeadMembers,
+        target: &impl Fn(&BTreeSet<NodeId>) -> Option<MembershipTarget>,
+        mut liveness: Liveness,
+        observed: &mut Observations,
     ) -> Option<MembershipChange> {
         let metrics = self.raft.metrics().borrow().clone();
         let membership = metrics.membership_config.membership();
         let to_nodes = |ids: &BTreeSet<u64>| ids.iter().copied().map(NodeId).collect();
         let voters: Vec<BTreeSet<NodeId>> = membership.get_joint_config().iter().map(to_nodes).collect();
         let members: BTreeSet<NodeId> = membership.nodes().map(|(id, _)| NodeId(*id)).collect();
-        alive.insert(self.member.node);
+
+        liveness.alive.insert(self.member.node);
         let now = Instant::now();
-        dead.update(&members, &alive, now);
-        let last_index = metrics.last_log_index.unwrap_or(0);
-        let has_caught_up = |matched: u64| last_index.saturating_sub(matched) <= self.config.caught_up_lag;
-        let replication = metrics.replication.unwrap_or_default();
-        let caught_up = replication.iter().filter(|(_, matched)| matched.is_some_and(|id| has_caught_up(id.index)));
+        observed.dead.update(&members, &liveness.alive, now);
         next_change(&MembershipSituation {
-            target,
+            target: target(&members).as_ref(),
             voters: &voters,
             members: &members,
             leader: self.member.node,
-            alive: &alive,
-            long_dead: &dead.dead_for(self.config.voter_dead_after, now),
-            caught_up: &caught_up.map(|(node, _)| NodeId(*node)).collect(),
+            liveness: &liveness,
+            long_dead: &observed.dead.dead_for(self.config.voter_dead_after, now),
+            caught_up: &self.find_caught_up(&metrics, &mut observed.applied),
         })
     }
 
-    async fn change_membership(&self, change: MembershipChange) -> Result<(), String> {
+    /// The members that lack only few entries, and only recent ones: a short log may consist of large entries.
+    fn find_caught_up(&self, metrics: &RaftMetrics, applied: &mut VecDeque<u64>) -> BTreeSet<NodeId> {
+        if applied.len() == CAUGHT_UP_ROUNDS {
+            applied.pop_front();
+        }
+        applied.push_back(metrics.last_applied.map_or(0, |id| id.index));
+
+        let nearly_last = metrics.last_log_index.unwrap_or(0).saturating_sub(self.config.caught_up_lag);
+        let required = applied.front().map_or(nearly_last, |earlier| nearly_last.max(*earlier));
+        let followers = metrics.replication.iter().flatten();
+        let caught_up = followers.filter(|(_, matched)| matched.is_some_and(|id| id.index >= required));
+        caught_up.map(|(node, _)| NodeId(*node)).collect()
+    }
+
+    /// Hands over to the next of these voters. Writes wait during an attempt, so a failed one is followed by a pause.
+    async fn hand_over_to_any(&self, successors: &[NodeId], observed: &mut Observations) -> Result<(), String> {
+        let successor = observed.handovers.checked_rem(successors.len()).and_then(|turn| successors.get(turn));
+        let Some(successor) = successor else { return Ok(()) };
+        observed.handovers += 1;
+        let handed_over = self.hand_over(*successor).await;
+        if handed_over.is_err() {
+            sleep(self.config.election_max).await;
+        }
+        handed_over
+    }
+
+    async fn change_membership(&self, change: MembershipChange, observed: &mut Observations) -> Result<(), String> {
         let to_ids = |nodes: BTreeSet<NodeId>| nodes.into_iter().map(|node| node.0).collect();
         let changed = match change {
+            MembershipChange::HandOver(successors) => return self.hand_over_to_any(&successors, observed).await,
             MembershipChange::AddLearner(node) => self.raft.add_learner(node.0, EmptyNode {}, false).await,
             MembershipChange::SetVoters(voters) => {
                 self.raft.change_membership(ChangeMembers::ReplaceAllVoters(to_ids(voters)), true).await

@@ -1,11 +1,12 @@
 use super::*;
 
-/// A group whose leader is node 1.
+/// A group whose leader is node 1 at first.
 struct TestGroup {
     target: MembershipTarget,
     voters: Vec<BTreeSet<NodeId>>,
     members: BTreeSet<NodeId>,
-    alive: BTreeSet<NodeId>,
+    leader: NodeId,
+    liveness: Liveness,
     long_dead: BTreeSet<NodeId>,
     caught_up: BTreeSet<NodeId>,
 }
@@ -17,10 +18,11 @@ fn ids(ids: &[u64]) -> BTreeSet<NodeId> {
 /// Nodes 1 to `nodes`, all eligible.
 fn target(nodes: u64, voters: usize) -> MembershipTarget {
     let nodes: BTreeSet<NodeId> = (1..=nodes).map(NodeId).collect();
-    MembershipTarget { eligible: nodes.clone(), nodes, voters }
+    MembershipTarget { eligible: nodes.clone(), nodes, voters, ..MembershipTarget::default() }
 }
 
 fn without(mut target: MembershipTarget, node: u64) -> MembershipTarget {
+    target.removed.insert(NodeId(node));
     target.nodes.remove(&NodeId(node));
     target.eligible.remove(&NodeId(node));
     target
@@ -38,7 +40,8 @@ impl TestGroup {
         Self {
             target,
             voters: vec![ids(voters)],
-            alive: members.clone(),
+            leader: NodeId(1),
+            liveness: Liveness { alive: members.clone(), draining: BTreeSet::new() },
             caught_up: members.clone(),
             members,
             long_dead: BTreeSet::new(),
@@ -46,7 +49,7 @@ impl TestGroup {
     }
 
     fn with_dead(mut self, dead: &[u64]) -> Self {
-        self.alive = self.alive.difference(&ids(dead)).copied().collect();
+        self.liveness.alive = self.liveness.alive.difference(&ids(dead)).copied().collect();
         self
     }
 
@@ -60,13 +63,46 @@ impl TestGroup {
         self
     }
 
+    fn with_stopping(mut self, stopping: &[u64]) -> Self {
+        self.liveness.draining = ids(stopping);
+        self
+    }
+
+    fn with_drained(mut self, drained: &[u64]) -> Self {
+        self.target.drained = ids(drained);
+        self.with_stopping(drained)
+    }
+
+    /// Makes all changes, with learners that catch up immediately. Returns each set of voters on the way.
+    fn settle(&mut self) -> Vec<BTreeSet<NodeId>> {
+        let mut history = Vec::new();
+        for _ in 0..30 {
+            match self.next() {
+                None => return history,
+                Some(MembershipChange::AddLearner(node)) => {
+                    self.members.insert(node);
+                    self.caught_up.insert(node);
+                    self.liveness.alive.insert(node);
+                }
+                Some(MembershipChange::SetVoters(voters)) => {
+                    assert!(voters.contains(&self.leader), "the leader has demoted itself");
+                    history.push(voters.clone());
+                    self.voters = vec![voters];
+                }
+                Some(MembershipChange::RemoveLearners(nodes)) => self.members.retain(|node| !nodes.contains(node)),
+                Some(MembershipChange::HandOver(successors)) => self.leader = successors[0],
+            }
+        }
+        panic!("the membership does not settle: {history:?}");
+    }
+
     fn next(&self) -> Option<MembershipChange> {
         next_change(&MembershipSituation {
             target: Some(&self.target),
             voters: &self.voters,
             members: &self.members,
-            leader: NodeId(1),
-            alive: &self.alive,
+            leader: self.leader,
+            liveness: &self.liveness,
             long_dead: &self.long_dead,
             caught_up: &self.caught_up,
         })
@@ -75,6 +111,15 @@ impl TestGroup {
 
 fn set_voters(wanted: &[u64]) -> Option<MembershipChange> {
     Some(MembershipChange::SetVoters(ids(wanted)))
+}
+
+fn hand_over(successors: &[u64]) -> Option<MembershipChange> {
+    Some(MembershipChange::HandOver(successors.iter().copied().map(NodeId).collect()))
+}
+
+/// The target of a group that follows these voters.
+fn following(voters: &[u64]) -> MembershipTarget {
+    MembershipTarget { nodes: ids(voters), eligible: ids(voters), voters: voters.len(), ..MembershipTarget::default() }
 }
 
 #[test]
@@ -117,10 +162,10 @@ fn a_voter_that_is_dead_for_long_is_replaced_if_possible() {
 }
 
 #[test]
-fn two_dead_voters_are_replaced_one_after_the_other() {
+fn two_dead_voters_are_replaced_in_one_step() {
     let members: Vec<u64> = (1..=7).collect();
     let group = TestGroup::new(target(7, 5), &[1, 2, 3, 4, 5], &members).with_long_dead(&[2, 3]);
-    assert_eq!(group.next(), set_voters(&[1, 3, 4, 5, 6]));
+    assert_eq!(group.next(), set_voters(&[1, 4, 5, 6, 7]));
 }
 
 #[test]
@@ -135,9 +180,68 @@ fn a_removed_voter_loses_its_vote_and_then_the_log() {
 }
 
 #[test]
-fn a_removed_leader_gives_its_vote_to_another_node() {
-    let group = TestGroup::new(without(target(4, 3), 1), &[1, 2, 3], &[1, 2, 3, 4]);
-    assert_eq!(group.next(), set_voters(&[2, 3, 4]));
+fn a_removed_leader_hands_over_before_it_loses_its_vote() {
+    let mut group = TestGroup::new(without(target(4, 3), 1), &[1, 2, 3], &[1, 2, 3, 4]);
+    assert_eq!(group.next(), hand_over(&[2, 3]));
+    assert_eq!(group.settle(), [ids(&[2, 3, 4])]);
+}
+
+#[test]
+fn a_leader_without_a_vote_only_hands_over() {
+    let group = || TestGroup::new(following(&[2, 3, 4, 5]), &[2, 3, 4], &[1, 2, 3, 4]);
+    assert_eq!(group().next(), hand_over(&[2, 3, 4]));
+    assert_eq!(group().with_late(&[2, 3, 4]).next(), None, "it neither adds node 5 nor removes itself");
+}
+
+#[test]
+fn a_stopping_leader_hands_over_and_keeps_its_vote() {
+    let group = || TestGroup::new(target(4, 3), &[1, 2, 3], &[1, 2, 3, 4]);
+    assert_eq!(group().with_stopping(&[1, 2]).next(), hand_over(&[3]));
+    assert_eq!(group().with_stopping(&[1]).with_dead(&[2]).with_late(&[3]).next(), None, "no successor");
+    assert_eq!(group().with_stopping(&[1]).settle(), []);
+}
+
+#[test]
+fn a_drained_voter_is_replaced_if_possible() {
+    let four = || TestGroup::new(target(4, 3), &[1, 2, 3], &[1, 2, 3, 4]);
+    assert_eq!(four().with_drained(&[1]).settle(), [ids(&[2, 3, 4])]);
+    assert_eq!(four().with_drained(&[2]).with_late(&[4]).settle(), []);
+    assert_eq!(four().with_drained(&[2, 4]).settle(), [], "a drained node is not promoted");
+    let single = TestGroup::new(target(2, 1), &[1], &[1, 2]);
+    assert_eq!(single.with_drained(&[1]).settle(), [ids(&[1, 2]), ids(&[2])]);
+}
+
+#[test]
+fn drained_voters_give_up_their_votes_if_the_group_would_stop_with_them() {
+    let three = || TestGroup::new(target(3, 3), &[1, 2, 3], &[1, 2, 3]);
+    assert_eq!(three().with_drained(&[3]).settle(), []);
+    assert_eq!(three().with_drained(&[1, 3]).settle(), [ids(&[2])]);
+    assert_eq!(three().with_drained(&[1, 2, 3]).settle(), []);
+    assert_eq!(three().with_drained(&[1, 3]).with_dead(&[2]).settle(), []);
+    assert_eq!(TestGroup::new(target(2, 3), &[1, 2], &[1, 2]).with_drained(&[1]).settle(), [ids(&[2])]);
+}
+
+#[test]
+fn a_voter_that_is_no_longer_wanted_stays_until_its_replacement_has_caught_up() {
+    let group = || TestGroup::new(following(&[4, 5, 6]), &[1, 2, 3], &[1, 2, 3, 4, 5, 6]);
+    assert_eq!(group().with_late(&[4, 5, 6]).next(), None);
+    assert_eq!(group().with_dead(&[4, 5, 6]).next(), None);
+    assert_eq!(group().with_late(&[5, 6]).next(), set_voters(&[1, 2, 4]));
+    let to_one = TestGroup::new(following(&[4]), &[1, 2, 3], &[1, 2, 3, 4]);
+    assert_eq!(to_one.with_late(&[4]).next(), None, "it does not shrink first");
+}
+
+#[test]
+fn any_group_reaches_any_wanted_voters_without_a_moment_of_fewer() {
+    let subsets = || (1_u64..64).map(|bits| (1..=6).filter(|node| bits >> (node - 1) & 1 == 1).collect::<Vec<u64>>());
+    for from in subsets().filter(|from| from.contains(&1)) {
+        for to in subsets() {
+            let mut group = TestGroup::new(following(&to), &from, &from);
+            let history = group.settle();
+            assert_eq!((&group.voters[0], &group.members), (&ids(&to), &ids(&to)), "from {from:?}");
+            assert!(history.iter().all(|voters| voters.len() >= from.len().min(to.len())), "{from:?}: {history:?}");
+        }
+    }
 }
 
 #[test]

@@ -22,6 +22,8 @@ pub struct StorageConfig {
     /// Maximum size of a snapshot from a peer. A larger state could not be sent to a new node, so the catalog is full
     /// at a quarter of this.
     pub max_snapshot: ByteSize,
+    /// Size of the log at which a snapshot replaces its older entries. A log may grow to the size of its snapshot.
+    pub max_log: ByteSize,
     /// Maximum size of one read of the log. The first entry is returned whatever its size.
     pub max_read: ByteSize,
     /// How long to wait for another process to release the data directory.
@@ -38,6 +40,7 @@ impl Default for StorageConfig {
             wal_total: ByteSize::mib(64),
             open_files: 256,
             max_snapshot: ByteSize::gib(1),
+            max_log: ByteSize::mib(64),
             max_read: ByteSize::mib(2),
             lock_wait: Duration::from_secs(2),
         }

@@ -4,7 +4,7 @@
 use tracing::{error, info, warn};
 
 use super::{
-    SnapshotFile, Storage, StorageConfig,
+    LogSize, SnapshotFile, Storage, StorageConfig,
     applied_state::AppliedState,
     disk::{Disk, Durability, RowChange, Table},
     error::StorageFault,
@@ -31,22 +31,29 @@ pub(crate) fn load<S: StateMachine>(
     workers: StorageWorkers,
     config: &StorageConfig,
 ) -> Result<Storage<S>, StorageFault> {
-    let mut written = read_log::<S>(&disk)?;
+    let size = LogSize::default();
+    let mut written = measure_log::<S>(&disk, &size)?;
     let (state, snapshot) = read_state::<S>(&disk, &written)?;
     check_coverage::<S>(&written, state.applied, snapshot)?;
     sync_recovered(&disk, &mut written)?;
     let last = written.last.map(|id| id.index);
     info!(state = S::NAME, last, applied = state.applied.map(|id| id.index), "storage opened");
-    let log = LogStore::new(disk.clone(), workers.log, workers.log_reads, config.max_read.as_u64(), written);
+    let log = LogStore::new(disk.clone(), workers.log, workers.log_reads, config.max_read.as_u64(), written, size);
     let state = StateStore::new(disk, workers.state, state, snapshot, config.max_snapshot.as_u64());
     let view = state.view_sender().subscribe();
     let applied = state.applied();
-    Ok(Storage { log, state, view, applied })
+    Ok(Storage { log, state, view, applied, departure: None })
 }
 
+#[cfg(feature = "rocksdb")]
 pub(super) fn read_log<S: StateMachine>(disk: &Disk) -> Result<WrittenLog, StorageFault> {
+    measure_log::<S>(disk, &LogSize::default())
+}
+
+/// Reads and checks the log, and adds its entries to `size`.
+fn measure_log<S: StateMachine>(disk: &Disk, size: &LogSize) -> Result<WrittenLog, StorageFault> {
     let purged = read_log_id::<S>(disk, PURGED_KEY)?;
-    let (last, link) = log_chain::check_log::<S>(disk, purged)?;
+    let (last, link) = log_chain::check_log::<S>(disk, purged, size)?;
     let committed = read_log_id::<S>(disk, COMMITTED_KEY)?;
     let mut written = WrittenLog { vote: read_vote::<S>(disk)?, committed, purged, last, link, watermarks: 0 };
     match disk.files.read_watermark()? {

@@ -7,8 +7,9 @@
 use crate::{
     StateMachine, messages,
     raft_types::{Entry, LogId},
-    records::{ProtobufRecord as _, required_version},
+    records::{ProtobufRecord as _, required_version, to_u64},
     storage::{
+        LogSize,
         disk::{Disk, Table},
         error::StorageFault,
     },
@@ -71,12 +72,15 @@ pub(crate) fn decode_row<S: StateMachine>(key: &[u8], row: &[u8]) -> Result<LogR
 pub(crate) fn check_log<S: StateMachine>(
     disk: &Disk,
     purged: Option<LogId>,
+    size: &LogSize,
 ) -> Result<(Option<LogId>, ChainLink), StorageFault> {
     let mut last = purged;
     let mut link: Option<ChainLink> = None;
     disk.rows.scan(Table::Log, &[], &mut |key, row| {
+        let bytes = to_u64(row.len());
         let row = decode_row::<S>(key, row)?;
         let id = row.entry.log_id;
+        size.append(id.index, bytes);
         let expected = last.map_or(0, |last| last.index + 1);
         if id.index != expected {
             let why = format!("the log continues with entry {}, not with {expected}", id.index);

@@ -5,6 +5,7 @@ use std::{
     fmt::Debug,
     io,
     ops::{Bound, RangeBounds},
+    sync::{Arc, Weak},
 };
 
 use onrush_types::ClusterVersion;
@@ -15,7 +16,8 @@ use openraft::{
 use tokio::sync::watch;
 
 use super::{
-    disk::{Disk, Durability, RowChange, Table},
+    LogSize,
+    disk::{Disk, Durability, RowChange, RowStore, Table},
     error::StorageFault,
     io_worker::IoWorker,
     log_chain::{self, ChainLink},
@@ -50,6 +52,7 @@ pub(crate) struct LogStore<S: StateMachine> {
     writer: IoWorker,
     reader: LogReader<S>,
     written: WrittenLog,
+    size: LogSize,
     /// The last applied index, if purging waits for it.
     applied: Option<watch::Receiver<u64>>,
 }
@@ -75,10 +78,27 @@ impl WrittenLog {
 }
 
 impl<S: StateMachine> LogStore<S> {
-    pub(crate) fn new(disk: Disk, writer: IoWorker, readers: IoWorker, max_read: u64, written: WrittenLog) -> Self {
+    pub(crate) fn new(
+        disk: Disk,
+        writer: IoWorker,
+        readers: IoWorker,
+        max_read: u64,
+        written: WrittenLog,
+        size: LogSize,
+    ) -> Self {
         let recent = RecentEntries::new(max_read);
         let reader = LogReader { disk: disk.clone(), worker: readers, max_read, recent };
-        Self { disk, writer, reader, written, applied: None }
+        Self { disk, writer, reader, written, size, applied: None }
+    }
+
+    /// The size of this log, from now on.
+    pub(crate) fn size(&self) -> LogSize {
+        self.size.clone()
+    }
+
+    /// Can be upgraded for as long as any part of the storage has the disk open.
+    pub(crate) fn open_rows(&self) -> Weak<dyn RowStore> {
+        Arc::downgrade(&self.disk.rows)
     }
 
     /// Makes purging wait until the state has the effects of the purged entries, by itself or by a snapshot.
@@ -132,12 +152,14 @@ impl<S: StateMachine> LogStore<S> {
         };
         let (written, recent) = self.writer.run(write).await?;
         self.written = written;
+        recent.iter().for_each(|sized| self.size.append(sized.entry.log_id.index, sized.bytes));
         self.reader.recent.append(recent);
         Ok(())
     }
 
     async fn truncate_from(&mut self, index: u64) -> Result<(), StorageFault> {
         self.reader.recent.truncate_from(index);
+        self.size.truncate_from(index);
         let mut next = self.written.clone();
         let disk = self.disk.clone();
         let write = move || {
@@ -288,6 +310,7 @@ impl<S: StateMachine> RaftLogStorage<TypeConfig<S>> for LogStore<S> {
             next.link = ChainLink::default();
         }
         self.reader.recent.purge_to(log_id.index);
+        self.size.purge_to(log_id.index);
         let first_kept = log_id.index.saturating_add(1);
         let stored = encode_stored(ClusterVersion::FIRST, &log_id.to_message());
         let changes = vec![

@@ -1,0 +1,79 @@
+//! Leadership transfer (Ongaro's dissertation, 3.10), which openraft 0.9 lacks.
+//!
+//! The leader stops proposing and sending heartbeats, waits until its successor has the whole log, and asks it to
+//! campaign. The leader's own vote then elects the successor among three voters. With more voters, or a successor whose
+//! build lacks the request, the election succeeds once the followers' leases have run out.
+
+use std::sync::atomic::Ordering;
+
+use onrush_types::NodeId;
+use tokio::time::timeout;
+
+use crate::{
+    RaftGroup, StateMachine, describe_status,
+    messages::{CampaignRequest, raft_client::RaftClient},
+    raft_types::RaftMetrics,
+};
+
+/// The time limit for the election, in multiples of the longest election timeout: a lease, a timeout and a spare.
+const ELECTION_TIMEOUTS: u32 = 3;
+
+/// Suspends the leader's proposals, reads and heartbeats while it exists.
+struct SuspendedLeader<'a, S: StateMachine>(&'a RaftGroup<S>);
+
+impl<'a, S: StateMachine> SuspendedLeader<'a, S> {
+    fn new(group: &'a RaftGroup<S>) -> Self {
+        group.is_handing_over.store(true, Ordering::Relaxed);
+        group.raft.runtime_config().heartbeat(false);
+        Self(group)
+    }
+}
+
+impl<S: StateMachine> Drop for SuspendedLeader<'_, S> {
+    fn drop(&mut self) {
+        self.0.raft.runtime_config().heartbeat(true);
+        self.0.is_handing_over.store(false, Ordering::Relaxed);
+    }
+}
+
+impl<S: StateMachine> RaftGroup<S> {
+    /// Returns once this node no longer leads. After an error it leads on.
+    pub(crate) async fn hand_over(&self, successor: NodeId) -> Result<(), String> {
+        let _suspended = SuspendedLeader::new(self);
+        let mut metrics = self.raft.metrics();
+
+        let has_whole_log = |metrics: &RaftMetrics| {
+            let matched = metrics.replication.as_ref().and_then(|followers| *followers.get(&successor.0)?);
+            !metrics.state.is_leader() || matched.map(|id| id.index) >= metrics.last_log_index
+        };
+        if timeout(self.config.election_max, metrics.wait_for(has_whole_log)).await.is_err() {
+            return Err(format!("node {successor} lacks the end of the log"));
+        }
+
+        let election = async {
+            if metrics.borrow().state.is_leader() {
+                self.request_campaign(successor).await?;
+            }
+            let stepped_down = metrics.wait_for(|metrics| !metrics.state.is_leader()).await;
+            stepped_down.map(drop).map_err(|_| "Raft has stopped".to_owned())
+        };
+        let elected = timeout(self.config.election_max * ELECTION_TIMEOUTS, election).await;
+        elected.unwrap_or_else(|_| Err("no other node was elected in time".to_owned()))
+    }
+
+    async fn request_campaign(&self, successor: NodeId) -> Result<(), String> {
+        let request = async {
+            let channel = self.network.authenticated_channel(successor).await?;
+            RaftClient::new(channel).campaign(CampaignRequest { group: self.member.group.0, term: self.term() }).await
+        };
+        match request.await {
+            Err(status) if status.code() != tonic::Code::Unimplemented => Err(describe_status(&status)),
+            Ok(_) | Err(_) => Ok(()),
+        }
+    }
+
+    /// Whether this node is transferring its leadership, and so must neither propose nor confirm reads.
+    pub(crate) fn is_handing_over(&self) -> bool {
+        self.is_handing_over.load(Ordering::Relaxed)
+    }
+}

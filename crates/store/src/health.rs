@@ -1,0 +1,239 @@
+//! The health of all groups, and which nodes their quorums depend on, from the reports of the nodes.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use onrush_catalog::{Catalog, ClusterHealth, GroupHealth, NodeHealth};
+use onrush_kv::Consistency;
+use onrush_proto::stores::StoreOperation;
+use onrush_raft::GroupId;
+use onrush_types::{DEFAULT_NAMESPACE, MemberReport, NodeId, ReplicaReport};
+use tokio::time::timeout;
+
+use crate::{GroupHost, StoreGroup, placement::Placement};
+
+/// The time limit for the read that shows whether a group on nodes with an older build has a quorum.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The nodes that have responded, with their reports. Nodes with an older build have none.
+pub type MemberReports = BTreeMap<NodeId, Option<MemberReport>>;
+
+impl GroupHost {
+    /// Assesses the catalog's group and those of the stores. Copies of objects are left to the caller.
+    pub async fn assess(&self, reports: &MemberReports) -> ClusterHealth {
+        let catalog = self.context.catalog.borrow().clone();
+        let voters = self.context.voters.borrow().clone();
+        let mut probed = BTreeSet::new();
+        if reports.values().any(Option::is_none) {
+            for group in used_groups(&catalog, reports) {
+                if !replicas_of(group, reports).any(|(_, replica)| replica.has_quorum) && self.probe(group).await {
+                    probed.insert(group);
+                }
+            }
+        }
+        assess(Placement { catalog: &catalog, voters: &voters }, reports, &probed)
+    }
+
+    async fn probe(&self, group: GroupId) -> bool {
+        let read = StoreOperation::Stores { namespace: DEFAULT_NAMESPACE.parse().ok() };
+        matches!(timeout(PROBE_TIMEOUT, self.execute_anywhere(group, read, Consistency::Fresh)).await, Ok(Ok(_)))
+    }
+}
+
+/// The groups of stores that may have data. One whose founder fails before it is formed gets another founder.
+fn used_groups(catalog: &Catalog, reports: &MemberReports) -> Vec<GroupId> {
+    let used = catalog.groups.iter().filter(|(_, record)| record.is_formed || reports.contains_key(&record.founder));
+    used.map(|(group, _)| GroupId(*group)).collect()
+}
+
+fn replicas_of(group: GroupId, reports: &MemberReports) -> impl Iterator<Item = (NodeId, &ReplicaReport)> {
+    reports.iter().filter_map(move |(node, report)| {
+        Some((*node, report.as_ref()?.replicas.iter().find(|replica| replica.group == group.0)?))
+    })
+}
+
+fn is_draining(node: NodeId, reports: &MemberReports) -> bool {
+    reports.get(&node).and_then(Option::as_ref).is_some_and(|report| report.is_draining)
+}
+
+/// One group, as its most current replica knows it.
+struct ObservedGroup<'a> {
+    id: GroupId,
+    reports: &'a MemberReports,
+    leader: Option<NodeId>,
+    /// One set, or two during a joint change.
+    voter_sets: Vec<BTreeSet<NodeId>>,
+    /// The nodes that may vote.
+    eligible: BTreeSet<NodeId>,
+    /// The nodes whose replica is in contact with the leader.
+    in_contact: BTreeSet<NodeId>,
+    /// Only nodes with an older build hold the group, and any of the eligible nodes may be a voter.
+    is_unreported: bool,
+}
+
+impl<'a> ObservedGroup<'a> {
+    fn new(id: GroupId, eligible: BTreeSet<NodeId>, reports: &'a MemberReports, is_unreported: bool) -> Self {
+        let replicas = || replicas_of(id, reports).filter(|_| !is_unreported);
+        let rank = |(node, replica): &(NodeId, &ReplicaReport)| {
+            (replica.has_quorum, replica.membership_index, replica.leader == Some(*node))
+        };
+        let current = replicas().max_by_key(rank).map(|(_, replica)| replica);
+        let older_builds = reports.iter().filter(|(_, report)| report.is_none()).map(|(node, _)| *node);
+        let in_contact = replicas().filter(|(_, replica)| replica.has_quorum).map(|(node, _)| node);
+        Self {
+            id,
+            reports,
+            leader: current.filter(|replica| replica.has_quorum).and_then(|replica| replica.leader),
+            voter_sets: current.map(|replica| replica.voters.clone()).unwrap_or_default(),
+            eligible,
+            in_contact: in_contact.chain(older_builds).collect(),
+            is_unreported,
+        }
+    }
+
+    fn name(&self) -> &'static str {
+        if self.id == GroupId::DEFAULT { "catalog" } else { StoreGroup::name(self.id) }
+    }
+
+    fn voters(&self) -> BTreeSet<NodeId> {
+        self.voter_sets.iter().flatten().copied().collect()
+    }
+
+    fn is_majority(&self, is_counted: impl Fn(NodeId) -> bool) -> bool {
+        let holds =
+            |voters: &BTreeSet<NodeId>| voters.iter().filter(|node| is_counted(**node)).count() * 2 > voters.len();
+        !self.voter_sets.is_empty() && self.voter_sets.iter().all(holds)
+    }
+
+    fn has_quorum(&self) -> bool {
+        self.is_unreported || (self.leader.is_some() && self.is_majority(|node| self.reports.contains_key(&node)))
+    }
+
+    fn health(&self) -> GroupHealth {
+        let voters = self.voters();
+        let applied = || {
+            let replicas = replicas_of(self.id, self.reports).filter(|(node, _)| voters.contains(node));
+            replicas.map(|(_, replica)| replica.applied_index)
+        };
+        let lag = applied().max().unwrap_or(0) - applied().min().unwrap_or(0);
+        let has_quorum = self.has_quorum();
+        let leader = self.leader.filter(|_| has_quorum);
+        GroupHealth { name: self.name(), leader, voters: voters.into_iter().collect(), has_quorum, lag }
+    }
+
+    /// Why the group depends on a node; none if it does not. Other draining nodes may stop at any time, unless the node
+    /// is down already: then its removal takes nothing from the group.
+    fn find_dependency(&self, node: NodeId, catalog: &Catalog) -> Option<String> {
+        let is_up = self.reports.contains_key(&node);
+        if !self.has_quorum() {
+            let may_have_data = !is_up || replicas_of(self.id, self.reports).any(|(holder, _)| holder == node);
+            return may_have_data.then(|| "there is no quorum, and this node may have the latest data".to_owned());
+        }
+
+        let is_leaving = |other: NodeId| is_up && is_draining(other, self.reports);
+        let stays = |other: NodeId| other != node && self.in_contact.contains(&other) && !is_leaving(other);
+        let voters = if self.is_unreported { self.eligible.clone() } else { self.voters() };
+        let absent: Vec<_> = voters.iter().copied().filter(|other| *other != node && !stays(*other)).collect();
+        let holds = if self.is_unreported { absent.is_empty() } else { self.is_majority(stays) };
+        if !voters.contains(&node) || holds {
+            return None;
+        }
+
+        let describe = |other: &NodeId| {
+            let name =
+                catalog.nodes.get(other).map_or_else(|| format!("node {other}"), |record| record.name.to_string());
+            match self.reports.get(other) {
+                None => format!("{name} is down"),
+                Some(_) if is_leaving(*other) => format!("{name} is draining"),
+                Some(_) => format!("{name} has no contact to the leader"),
+            }
+        };
+        Some(match (voters.len(), absent.is_empty()) {
+            (1, _) => "this node is the only voter".to_owned(),
+            (count, true) => format!("the quorum needs all {count} voters"),
+            (_, false) => {
+                let absent: Vec<_> = absent.iter().map(describe).collect();
+                format!("the quorum needs this node, since {}", absent.join(" and "))
+            }
+        })
+    }
+
+    fn is_staying(&self, node: NodeId) -> bool {
+        self.reports.contains_key(&node) && !is_draining(node, self.reports)
+    }
+
+    /// Whether a draining node leads, and another voter can take over.
+    fn will_move_leadership(&self, node: NodeId) -> bool {
+        self.leader == Some(node) && self.voters().into_iter().any(|other| self.is_staying(other))
+    }
+
+    /// Whether the leader is going to take the vote from a drained node. This mirrors the rule in `onrush-raft`.
+    fn will_move_vote(&self, node: NodeId) -> bool {
+        let voters = self.voters();
+        let has_replacement = self.eligible.difference(&voters).any(|other| self.is_staying(*other));
+        let is_surplus = !self.eligible.contains(&node) && self.eligible.is_subset(&voters);
+        let undrained = voters.iter().filter(|other| !is_draining(**other, self.reports)).count();
+        let staying = voters.iter().filter(|other| self.is_staying(**other)).count();
+        let will_shrink = undrained * 2 <= voters.len() && staying * 2 > undrained;
+        self.has_quorum() && voters.contains(&node) && (has_replacement || is_surplus || will_shrink)
+    }
+}
+
+/// `probed` are the groups that only nodes with an older build hold, and that have answered a read.
+fn assess(placement: Placement<'_>, reports: &MemberReports, probed: &BTreeSet<GroupId>) -> ClusterHealth {
+    let catalog = placement.catalog;
+    let mut groups = vec![ObservedGroup::new(GroupId::DEFAULT, placement.control_nodes().collect(), reports, false)];
+    for group in used_groups(catalog, reports) {
+        groups.push(ObservedGroup::new(group, placement.eligible(group), reports, probed.contains(&group)));
+    }
+    ClusterHealth {
+        groups: groups.iter().map(ObservedGroup::health).collect(),
+        missing_copies: None,
+        nodes: catalog.nodes.keys().map(|node| (*node, assess_node(*node, &groups, catalog, reports))).collect(),
+    }
+}
+
+fn assess_node(node: NodeId, groups: &[ObservedGroup<'_>], catalog: &Catalog, reports: &MemberReports) -> NodeHealth {
+    let report = reports.get(&node).and_then(Option::as_ref);
+    let mut dependencies: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+    for group in groups {
+        if let Some(reason) = group.find_dependency(node, catalog) {
+            dependencies.entry(reason).or_default().push(group.name());
+        }
+    }
+    let draining = report.filter(|report| report.is_draining);
+    NodeHealth {
+        is_responding: reports.contains_key(&node),
+        is_draining: draining.is_some(),
+        blockers: dependencies.into_iter().map(|(reason, groups)| format!("{}: {reason}", groups.join(", "))).collect(),
+        pending: draining.map(|report| list_pending(node, report, groups, reports)).unwrap_or_default(),
+        clock_offset_ms: report.map(|report| report.clock_offset_ms),
+    }
+}
+
+/// What a drained node is still handing over or finishing.
+fn list_pending(
+    node: NodeId,
+    report: &MemberReport,
+    groups: &[ObservedGroup<'_>],
+    reports: &MemberReports,
+) -> Vec<String> {
+    let names = |is_listed: &dyn Fn(&ObservedGroup<'_>) -> bool| {
+        let names: Vec<_> = groups.iter().filter(|group| is_listed(group)).map(ObservedGroup::name).collect();
+        (!names.is_empty()).then(|| names.join(", "))
+    };
+    let leaderships = names(&|group| group.will_move_leadership(node));
+    // A leader with an older build moves no votes.
+    let votes = names(&|group| group.will_move_vote(node)).filter(|_| reports.values().all(Option::is_some));
+
+    let mut pending = Vec::new();
+    pending.extend(leaderships.map(|groups| format!("handing over the leadership of {groups}")));
+    pending.extend(votes.map(|groups| format!("moving its vote in {groups}")));
+    pending.extend((report.running_calls > 0).then(|| format!("finishing {} calls", report.running_calls)));
+    pending
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,72 @@
+//! What the replicas need from the rest of the node, and where the other replicas are.
+
+use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
+
+use onrush_catalog::{Catalog, CatalogStore};
+use onrush_proto::stores::StoresClient;
+use onrush_raft::{GroupId, GroupRegistry, PeerNetwork, RollbackDetector};
+use onrush_seams::WallClock;
+use onrush_types::{ClusterVersionRange, ClusterView, NodeId};
+use tokio::sync::watch;
+
+use crate::placement::Placement;
+
+/// Number of nodes outside the placement that are asked for a replica: the most that version 7 places a group on.
+const FORMER_REPLICAS: usize = 9;
+
+/// What the replicas need from the rest of the node.
+#[derive(Clone)]
+pub struct HostContext {
+    /// This node.
+    pub me: NodeId,
+    /// Contains a directory for each group.
+    pub dir: PathBuf,
+    /// The versions that this node supports.
+    pub versions: ClusterVersionRange,
+    /// The catalog, which says which groups there are.
+    pub catalog: watch::Receiver<Arc<Catalog>>,
+    /// The catalog's voters after its last complete change of membership.
+    pub voters: watch::Receiver<Arc<BTreeSet<NodeId>>>,
+    /// For new groups.
+    pub commits: Arc<dyn CatalogStore>,
+    /// Which nodes are alive.
+    pub view: watch::Receiver<Arc<ClusterView>>,
+    /// The other members of the groups.
+    pub network: Arc<dyn PeerNetwork>,
+    /// Answers them.
+    pub registry: Arc<GroupRegistry>,
+    /// The nodes with a replica, for requests to groups that this node does not hold.
+    pub peers: StoresClient,
+    /// For expiry.
+    pub clock: Arc<dyn WallClock>,
+    /// Gets the detector of each group that starts, so that peers with a disk that was set back are refused.
+    pub add_detector: Arc<dyn Fn(GroupId, RollbackDetector) + Send + Sync>,
+}
+
+impl HostContext {
+    pub(crate) fn with_placement<T>(&self, read: impl FnOnce(Placement<'_>) -> T) -> T {
+        let catalog = Arc::clone(&self.catalog.borrow());
+        let voters = Arc::clone(&self.voters.borrow());
+        read(Placement { catalog: &catalog, voters: &voters })
+    }
+
+    /// Whether this node should hold a group.
+    pub(crate) fn is_replica(&self, group: GroupId) -> bool {
+        self.with_placement(|placement| placement.replicas(group).contains(&self.me))
+    }
+
+    /// The other nodes to ask for a group, those that are alive first. A group that moves is also on nodes outside its
+    /// placement.
+    pub(crate) fn other_replicas(&self, group: GroupId) -> Vec<NodeId> {
+        let view = Arc::clone(&self.view.borrow());
+        let mut nodes = self.with_placement(|placement| {
+            let replicas = placement.replicas(group);
+            let is_former = |node: &NodeId| !replicas.contains(node) && view.is_alive(*node);
+            let former = placement.ranked_by_hash(group).into_iter().filter(is_former).take(FORMER_REPLICAS);
+            replicas.iter().copied().chain(former).collect::<Vec<_>>()
+        });
+        nodes.retain(|node| *node != self.me);
+        nodes.sort_by_key(|node| !view.is_alive(*node));
+        nodes
+    }
+}

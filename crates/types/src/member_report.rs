@@ -1,0 +1,35 @@
+//! What a node reports about its own part in the cluster, so that any node can tell which nodes may be stopped.
+
+use std::collections::BTreeSet;
+
+use crate::NodeId;
+
+/// What one replica knows about its Raft group.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct ReplicaReport {
+    /// The id of the group; 0 is the catalog.
+    pub group: u64,
+    /// The leader that the replica follows, or its own node.
+    pub leader: Option<NodeId>,
+    /// Whether the replica leads with a quorum, or has recently heard from a leader.
+    pub has_quorum: bool,
+    /// One set of voters, or the old and the new set during a joint change.
+    pub voters: Vec<BTreeSet<NodeId>>,
+    /// The index of the log entry with these voters. The replica with the highest index knows the current voters.
+    pub membership_index: u64,
+    /// The index of the last applied log entry.
+    pub applied_index: u64,
+}
+
+/// What a node knows about itself. Unlike gossip, it is current when it arrives.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct MemberReport {
+    /// The replicas that run on the node.
+    pub replicas: Vec<ReplicaReport>,
+    /// Whether the node is drained or stopping.
+    pub is_draining: bool,
+    /// Calls that run on the node, and asynchronous attempts that it has sent.
+    pub running_calls: u64,
+    /// How far the machine's clock is ahead of the cluster's time; negative if it is behind.
+    pub clock_offset_ms: i64,
+}
