@@ -20,6 +20,40 @@ groups:
             The node reaches no majority of the voters. Calls go on. Start the voters that are down, or restore their
             network.
 
+      - alert: OnrushGroupNoQuorum
+        expr: max by (job, group) (onrush_group_has_quorum) == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: The group {{ $labels.group }} accepts no writes.
+          description: "`onrush cluster status` names its voters. Start those that are down."
+
+      - alert: OnrushGroupLags
+        expr: max by (job, group) (onrush_group_lag_entries) > 5000
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: A voter of the group {{ $labels.group }} lacks {{ $value }} log entries.
+          description: Its connection to the other nodes or its disk is too slow.
+
+      - alert: OnrushMissingCopies
+        expr: min by (job) (onrush_objects_missing_copies) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "Objects and artifacts with too few copies: {{ $value }}."
+          description: Start or remove the nodes that are down. If the number does not fall, check the disks.
+
+      - alert: OnrushMemberNeeded
+        expr: >-
+          max by (job, member) (onrush_member_may_stop) == 0
+          and on (job) max by (job) (onrush_node_members{state="alive"}) >= 3
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: The cluster would lose data or a quorum with {{ $labels.member }}.
+          description: Do not stop this node. `onrush cluster status` says what depends on it.
+
       - alert: OnrushMemberDead
         expr: max by (job) (onrush_node_members{state="dead"}) > 0
         for: 5m

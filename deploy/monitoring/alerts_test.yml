@@ -122,3 +122,45 @@ tests:
             exp_annotations:
               summary: 25% of the calls of cart.shop fail.
               description: "`onrush logs cart -n shop` shows what the function wrote."
+
+  - name: groups and copies cause alerts, whatever a former voter reports
+    interval: 1m
+    input_series:
+      - { series: 'onrush_group_has_quorum{job="onrush", instance="n1", group="catalog"}', values: 1x30 }
+      - { series: 'onrush_group_has_quorum{job="onrush", instance="n1", group="keys"}', values: 0x30 }
+      - { series: 'onrush_group_has_quorum{job="onrush", instance="n2", group="keys"}', values: NaNx30 }
+      - { series: 'onrush_group_lag_entries{job="onrush", instance="n1", group="calls"}', values: 9000x30 }
+      - { series: 'onrush_objects_missing_copies{job="onrush", instance="n1"}', values: 12x30 }
+      - { series: 'onrush_objects_missing_copies{job="onrush", instance="n2"}', values: NaNx30 }
+      - { series: 'onrush_member_may_stop{job="onrush", instance="n1", member="n1"}', values: 1x30 }
+      - { series: 'onrush_member_may_stop{job="onrush", instance="n1", member="n3"}', values: 0x30 }
+      - { series: 'onrush_node_members{job="onrush", instance="n1", state="alive"}', values: 3x30 }
+    alert_rule_test:
+      - alertname: OnrushGroupNoQuorum
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: onrush, group: keys }
+            exp_annotations:
+              summary: The group keys accepts no writes.
+              description: "`onrush cluster status` names its voters. Start those that are down."
+      - alertname: OnrushGroupLags
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: onrush, group: calls }
+            exp_annotations:
+              summary: A voter of the group calls lacks 9000 log entries.
+              description: Its connection to the other nodes or its disk is too slow.
+      - alertname: OnrushMissingCopies
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: onrush }
+            exp_annotations:
+              summary: "Objects and artifacts with too few copies: 12."
+              description: Start or remove the nodes that are down. If the number does not fall, check the disks.
+      - alertname: OnrushMemberNeeded
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: onrush, member: n3 }
+            exp_annotations:
+              summary: The cluster would lose data or a quorum with n3.
+              description: Do not stop this node. `onrush cluster status` says what depends on it.

@@ -431,6 +431,8 @@ def a_node_is_cordoned_by_keyboard_and_the_audit_log_has_it(ui: Dashboard) -> No
     ui.page.get_by_role("link", name="Nodes", exact=True).press("Enter")
     expect(ui.page.get_by_role("heading", name="Nodes", level=1)).to_be_focused()
     expect(ui.page.get_by_role("button", name="Cordon")).to_be_visible()
+    ui.shows("this node is the only voter")
+    expect(ui.page.get_by_role("cell", name="catalog", exact=True)).to_be_visible()
     for key in ["Tab", "Tab", "Enter", "Tab", "Enter"]:
         ui.page.keyboard.press(key)
     ui.page.get_by_role("button", name="Uncordon").press("Enter")

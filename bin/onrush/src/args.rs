@@ -34,8 +34,8 @@ pub(crate) use self::{
     },
     kv::{KvCommand, KvDeleteArgs, KvGetArgs, KvListArgs, KvSetArgs},
     node::{
-        ClusterCommand, ClusterSetting, CompileComponentArgs, DevArgs, NodeArgs, NodeCommand, ServeArgs, StartArgs,
-        UndoableArgs, UpgradeArgs,
+        ClusterCommand, ClusterSetting, CompileComponentArgs, DevArgs, DrainArgs, NodeArgs, NodeCommand,
+        RemoveNodeArgs, ServeArgs, StartArgs, UndoableArgs, UpgradeArgs,
     },
     object::{ObjectCommand, ObjectDeleteArgs, ObjectGetArgs, ObjectListArgs, ObjectPutArgs, ObjectSignArgs},
     release::{AliasCommand, AliasListArgs, AliasRemoveArgs, AliasSetArgs, PublishArgs, RollbackArgs},

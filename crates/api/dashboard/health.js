@@ -5,6 +5,9 @@ import { shortName } from "./format.js";
 /** How long a function counts as failing after its last error, so that rare errors do not make the page flicker. */
 const FAILING_FOR_MS = 30_000;
 
+/** A clock that deviates this much from the cluster's time is a problem. */
+const WRONG_CLOCK_MS = 2_000;
+
 /** @param {FunctionStats} numbers @param {Stats} stats */
 export const isFailing = ({ errors_per_s, last_error_ms }, stats) =>
   Boolean(errors_per_s) || stats.at_ms - (last_error_ms ?? 0) < FAILING_FOR_MS;
@@ -24,10 +27,17 @@ export function findProblems(stats, cluster, before) {
     const known = before?.find((problem) => problem.text === text);
     problems.push(known ?? { text, href, sinceMs: stats.at_ms, isOlder: !before });
   };
-  if (cluster && !cluster.quorum) add("The cluster has had no quorum for changes", "#/nodes");
+  if (cluster && !cluster.quorum) {
+    const groups = cluster.groups.filter(({ name, quorum }) => !quorum && name !== "catalog").map(({ name }) => name);
+    add(`The cluster has had no quorum for changes${groups.length ? ` of ${groups.join(", ")}` : ""}`, "#/nodes");
+  }
   for (const { name, state } of stats.nodes) {
     if (state === "dead") add(`Node ${name} has been down`, "#/nodes");
     else if (stats.missing_nodes.includes(name)) add(`Node ${name} has not answered`, "#/nodes");
+  }
+  if (cluster?.objects_missing_copies) add("Some objects have had too few copies", "#/nodes");
+  for (const { name, clock_offset_ms } of cluster?.nodes ?? []) {
+    if (Math.abs(clock_offset_ms ?? 0) >= WRONG_CLOCK_MS) add(`The clock of node ${name} has been wrong`, "#/nodes");
   }
   if (!stats.nodes.some((node) => node.state === "ready")) add("No node has been ready", "#/nodes");
   for (const numbers of stats.functions) {

@@ -113,7 +113,7 @@ export function watchCluster(signal) {
     statusAtMs = Date.now();
     const before = live.cluster;
     live.cluster = await get("cluster", signal).catch(() => before);
-    if (before && JSON.stringify(before) !== JSON.stringify(live.cluster)) events.dispatchEvent(new Event("changed"));
+    if (before && withoutFigures(before) !== withoutFigures(live.cluster)) events.dispatchEvent(new Event("changed"));
   };
   follow("stats?follow", signal, {
     maxSilenceMs: MAX_SILENCE_MS,
@@ -130,7 +130,10 @@ export function watchCluster(signal) {
       live.stats = stats;
       live.outage = null;
       updateBindings();
-      const isCalm = live.cluster?.quorum && stats.nodes.every(({ state }) => state === "ready");
+      const isCalm =
+        live.cluster?.quorum &&
+        !live.cluster.objects_missing_copies &&
+        stats.nodes.every(({ state }) => state === "ready");
       if (Date.now() - statusAtMs >= STATUS_EVERY_MS[isCalm ? "calm" : "troubled"]) readStatus();
     },
     onError(error) {
@@ -139,4 +142,9 @@ export function watchCluster(signal) {
       updateBindings();
     },
   });
+}
+
+/** A cluster's status as text, without the figures that differ each time. @param {Cluster | null} cluster */
+function withoutFigures(cluster) {
+  return JSON.stringify(cluster, (key, value) => (key === "lag" || key === "clock_offset_ms" ? undefined : value));
 }

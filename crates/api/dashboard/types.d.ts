@@ -62,6 +62,16 @@ interface ClusterNode {
   roles: string[];
   zone: string | null;
   version: string;
+  may_stop: boolean;
+  stop_blockers: string[];
+  clock_offset_ms: number | null;
+}
+interface ClusterGroup {
+  name: string;
+  leader: number | null;
+  voters: number[];
+  quorum: boolean;
+  lag: number;
 }
 interface Cluster {
   revision: number;
@@ -69,6 +79,8 @@ interface Cluster {
   level: number;
   answered_by: number;
   nodes: ClusterNode[];
+  groups: ClusterGroup[];
+  objects_missing_copies: number | null;
 }
 
 /** `sinceMs` is when the page first saw it. It `isOlder` if it was there when the page began to watch. */

@@ -35,6 +35,9 @@ pub struct Config {
     /// How long a linearizable read may wait for a quorum.
     #[serde(with = "humantime_serde")]
     pub fresh_timeout: Duration,
+    /// How long a request to remove a node waits for the node's handover before the client is asked to repeat it.
+    #[serde(with = "humantime_serde")]
+    pub remove_timeout: Duration,
     /// How long fetching, inspecting and compiling an artifact may take.
     #[serde(with = "humantime_serde")]
     pub prepare_timeout: Duration,
@@ -69,6 +72,7 @@ impl Default for Config {
             upload_idle: Duration::from_secs(30),
             commit_timeout: Duration::from_secs(10),
             fresh_timeout: Duration::from_secs(5),
+            remove_timeout: Duration::from_secs(45),
             prepare_timeout: Duration::from_secs(300),
             secure_timeout: Duration::from_secs(30),
             spread_timeout: Duration::from_secs(2),

@@ -10,11 +10,11 @@ mod workflow;
 
 use std::{str::FromStr, time::Duration};
 
-use onrush_catalog::{ClusterStatus, Function, FunctionVersion, NodeStatus};
+use onrush_catalog::{ClusterHealth, ClusterStatus, Function, FunctionVersion, GroupHealth, NodeHealth, NodeStatus};
 use onrush_proto::v1;
 use onrush_types::{
     ArtifactRef, AsyncPolicy, Code, CodedError, DEFAULT_NAMESPACE, FunctionName, FunctionSpec, Label, Limits, LogLine,
-    LogStream, ProcessSpec, RequestId, RuntimeKind,
+    LogStream, NodeId, ProcessSpec, RequestId, RuntimeKind,
 };
 use uuid::Uuid;
 
@@ -169,7 +169,36 @@ pub(crate) fn status_to_wire(status: &ClusterStatus) -> v1::StatusReply {
         level_held: status.level_held,
         next_level: status.next_level.0.into(),
         behind: status.behind.iter().map(ToString::to_string).collect(),
+        groups: Vec::new(),
+        objects_missing_copies: None,
     }
+}
+
+/// Adds what the nodes report.
+pub(crate) fn with_health(mut status: v1::StatusReply, health: &ClusterHealth) -> v1::StatusReply {
+    let group_to_wire = |group: &GroupHealth| v1::Group {
+        name: group.name.to_owned(),
+        leader: group.leader.map_or(0, |id| id.0),
+        voters: group.voters.iter().map(|id| id.0).collect(),
+        quorum: group.has_quorum,
+        lag: group.lag,
+    };
+    status.quorum &= health.has_quorum();
+    status.groups = health.groups.iter().map(group_to_wire).collect();
+    status.objects_missing_copies = health.missing_copies;
+    for node in &mut status.nodes {
+        if let Some(reported) = health.nodes.get(&NodeId(node.id)) {
+            node.may_stop = reported.may_stop();
+            node.stop_blockers.clone_from(&reported.blockers);
+            node.clock_offset_ms = reported.clock_offset_ms;
+        }
+    }
+    status
+}
+
+/// Whether a node may be stopped.
+pub(crate) fn node_check(health: NodeHealth) -> v1::NodeCheck {
+    v1::NodeCheck { may_stop: health.may_stop(), stop_blockers: health.blockers, pending: health.pending }
 }
 
 fn node_to_wire(node: &NodeStatus) -> v1::Node {
@@ -189,6 +218,9 @@ fn node_to_wire(node: &NodeStatus) -> v1::Node {
         zone: node.zone.clone().unwrap_or_default(),
         version: node.version.clone(),
         levels: node.levels.map(|levels| levels.to_string()).unwrap_or_default(),
+        may_stop: false,
+        stop_blockers: Vec::new(),
+        clock_offset_ms: None,
     }
 }
 

@@ -344,10 +344,18 @@ fn schemas() -> Value {
                 "outcome": text(), "revision": number(), "missing": text(),
             }),
         ),
-        "Cluster": object(&["cluster", "leader", "revision", "quorum", "nodes"], cluster()),
-        "Node": object(&["id", "name", "peer", "alive", "voter", "leader", "draining"], node()),
     });
-    merged(&merged(&merged(&functions, &route_schemas()), &alias_schemas()), &secret_schemas())
+    let others = [route_schemas(), alias_schemas(), secret_schemas(), cluster_schemas()];
+    others.iter().fold(functions, |all, schemas| merged(&all, schemas))
+}
+
+fn cluster_schemas() -> Value {
+    json!({
+        "Cluster": object(&["cluster", "leader", "revision", "quorum", "nodes"], cluster()),
+        "Group": object(&["name", "leader", "voters", "quorum", "lag"], group()),
+        "Node": object(&["id", "name", "peer", "alive", "voter", "leader", "draining"], node()),
+        "NodeCheck": object(&["may_stop", "stop_blockers", "pending"], node_check()),
+    })
 }
 
 fn cluster() -> Value {
@@ -355,6 +363,7 @@ fn cluster() -> Value {
         "cluster": nullable_uuid(), "leader": nullable("integer"), "revision": number(), "quorum": flag(),
         "voters": number(), "answered_by": number(), "nodes": { "type": "array", "items": reference("Node") },
         "level": number(), "level_held": flag(), "next_level": number(), "behind": labels(),
+        "groups": { "type": "array", "items": reference("Group") }, "objects_missing_copies": nullable("integer"),
     })
 }
 
@@ -363,6 +372,19 @@ fn node() -> Value {
         "id": number(), "name": label(), "gateway": nullable("string"), "api": nullable("string"), "peer": text(),
         "alive": flag(), "ready": flag(), "voter": flag(), "leader": flag(), "draining": flag(), "cordoned": flag(),
         "roles": { "type": "array", "items": text() }, "zone": nullable("string"), "version": text(),
-        "levels": nullable("string"),
+        "levels": nullable("string"), "may_stop": flag(), "stop_blockers": { "type": "array", "items": text() },
+        "clock_offset_ms": nullable("integer"),
     })
+}
+
+fn group() -> Value {
+    json!({
+        "name": text(), "leader": nullable("integer"), "voters": { "type": "array", "items": number() },
+        "quorum": flag(), "lag": number(),
+    })
+}
+
+fn node_check() -> Value {
+    let texts = json!({ "type": "array", "items": text() });
+    json!({ "may_stop": flag(), "stop_blockers": texts, "pending": texts })
 }

@@ -13,6 +13,7 @@ mod cluster;
 mod deploy;
 mod idle_limit; // ends uploads that stall
 mod logs;
+mod node_removal;
 mod releases;
 mod routes;
 mod secrets;

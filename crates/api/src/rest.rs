@@ -110,6 +110,7 @@ fn handler(endpoint: Endpoint) -> MethodRouter<Arc<Api>> {
         Endpoint::Undrain => routing::post(cluster::undrain),
         Endpoint::Cordon => routing::post(cluster::cordon),
         Endpoint::Uncordon => routing::post(cluster::uncordon),
+        Endpoint::CheckNode => routing::get(cluster::check_node),
         Endpoint::RemoveNode => routing::delete(cluster::remove_node),
         Endpoint::OpenApi => routing::get(node::openapi),
         Endpoint::Metrics => routing::get(node::metrics),

@@ -4,6 +4,7 @@
 
 use std::{
     collections::BTreeMap,
+    collections::VecDeque,
     path::PathBuf,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
@@ -19,9 +20,9 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use http::{HeaderMap, Request, Response, header::AUTHORIZATION};
 use onrush_calls::CallQueue;
 use onrush_catalog::{
-    ArtifactError, ArtifactStore, AuditQuery, AuditStream, ByteStream, CatalogStore as _, ClusterStatus, Command,
-    Grant, KeyRotation, LogLineStream, LogQuery, NodeControl, NodeNotReady, NodeStatus, Proposal, VersionName,
-    fake::FakeStore,
+    ArtifactError, ArtifactStore, AuditQuery, AuditStream, ByteStream, CatalogStore as _, ClusterHealth, ClusterStatus,
+    Command, Grant, HealthAge, KeyRotation, LogLineStream, LogQuery, NodeControl, NodeHealth, NodeNotReady, NodeStatus,
+    Proposal, VersionName, fake::FakeStore,
 };
 use onrush_invoke::{Invocation, Invoke, InvokeError, Reply, fake::FakeInvoke};
 use onrush_kv::fake::FakeKeyValueStore;
@@ -110,6 +111,8 @@ pub struct FakeControl {
     audit: Arc<AuditLog>,
     /// The requests to drain a node, or to end that.
     pub draining: Mutex<Vec<(NodeId, bool)>>,
+    /// The health of every node in the next checks. The last one stays.
+    pub checks: Mutex<VecDeque<NodeHealth>>,
     /// Nodes that have not applied the latest changes.
     pub behind: Mutex<Vec<NodeId>>,
     /// Isolation layers that the node lacks.
@@ -122,6 +125,7 @@ impl FakeControl {
             store: Arc::clone(store),
             audit: Arc::clone(audit),
             draining: Mutex::default(),
+            checks: Mutex::default(),
             behind: Mutex::default(),
             lacks: Mutex::default(),
         })
@@ -163,6 +167,14 @@ impl NodeControl for FakeControl {
             answered_by: NodeId(1),
             nodes: catalog.nodes.values().map(node).collect(),
         }
+    }
+
+    async fn health(&self, age: HealthAge) -> ClusterHealth {
+        let mut checks = locked(&self.checks);
+        let is_consumed = age == HealthAge::Fresh && checks.len() > 1;
+        let health = if is_consumed { checks.pop_front() } else { checks.front().cloned() }.unwrap_or_default();
+        let nodes = self.store.watch().borrow().nodes.keys().map(|id| (*id, health.clone())).collect();
+        ClusterHealth { groups: Vec::new(), missing_copies: Some(0), nodes }
     }
 
     async fn set_draining(&self, node: NodeId, draining: bool) -> Result<(), CodedError> {

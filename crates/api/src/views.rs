@@ -212,7 +212,7 @@ pub struct StatusView {
     pub leader: Option<u64>,
     /// The revision of the node's catalog.
     pub revision: u64,
-    /// Whether writes can succeed.
+    /// Whether every group has a quorum.
     pub quorum: bool,
     /// The configured number of voters.
     pub voters: u32,
@@ -228,6 +228,35 @@ pub struct StatusView {
     pub answered_by: u64,
     /// All nodes, by id.
     pub nodes: Vec<NodeView>,
+    /// The catalog, then the groups of the stores that are in use.
+    pub groups: Vec<GroupView>,
+    /// Objects and artifacts with fewer copies than wanted; none while they cannot be counted.
+    pub objects_missing_copies: Option<u64>,
+}
+
+/// Reasons against stopping a node that last this long with nothing pending need an operator. Shorter ones come from an
+/// election.
+pub const SETTLING_TIME: std::time::Duration = std::time::Duration::from_secs(5);
+
+/// The state of one Raft group.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct GroupView {
+    /// `catalog`, `keys`, `objects` or `calls`.
+    pub name: String,
+    /// The id of the leader, if there is one.
+    pub leader: Option<u64>,
+    /// The ids of the voters.
+    pub voters: Vec<u64>,
+    /// Whether the group accepts writes.
+    pub quorum: bool,
+    /// Number of log entries that the slowest responding voter has not applied yet.
+    pub lag: u64,
+}
+
+impl From<v1::Group> for GroupView {
+    fn from(v1::Group { name, leader, voters, quorum, lag }: v1::Group) -> Self {
+        Self { name, leader: Some(leader).filter(|id| *id != 0), voters, quorum, lag }
+    }
 }
 
 /// The state of one node.
@@ -263,9 +292,22 @@ pub struct NodeView {
     pub version: String,
     /// The cluster versions that the node supports.
     pub levels: Option<String>,
+    /// All groups keep their quorum and all objects a copy without this node.
+    pub may_stop: bool,
+    /// Why it may not be stopped.
+    pub stop_blockers: Vec<String>,
+    /// How far the machine's clock is ahead of the cluster's time; none if the node does not report it.
+    pub clock_offset_ms: Option<i64>,
 }
 
 impl NodeView {
+    /// How the machine's clock deviates from the cluster's time, such as `2h ahead`; none if by less than two seconds.
+    pub fn clock_deviation(&self) -> Option<String> {
+        let offset_ms = self.clock_offset_ms.filter(|offset| offset.unsigned_abs() >= 2_000)?;
+        let deviation = std::time::Duration::from_secs(offset_ms.unsigned_abs().saturating_add(500) / 1_000);
+        Some(format!("{} {}", humantime::format_duration(deviation), if offset_ms > 0 { "ahead" } else { "behind" }))
+    }
+
     /// The most important state of the node, in one word.
     pub const fn state(&self) -> &'static str {
         match (self.alive, self.ready, self.cordoned, self.draining) {
@@ -292,6 +334,8 @@ impl From<v1::StatusReply> for StatusView {
             behind: status.behind,
             answered_by: status.answered_by,
             nodes: status.nodes.into_iter().map(Into::into).collect(),
+            groups: status.groups.into_iter().map(Into::into).collect(),
+            objects_missing_copies: status.objects_missing_copies,
         }
     }
 }
@@ -314,6 +358,9 @@ impl From<v1::Node> for NodeView {
             zone: non_empty(node.zone),
             version: node.version,
             levels: non_empty(node.levels),
+            may_stop: node.may_stop,
+            stop_blockers: node.stop_blockers,
+            clock_offset_ms: node.clock_offset_ms,
         }
     }
 }

@@ -203,6 +203,11 @@ impl CallQueue {
         let _idle = self.running.subscribe().wait_for(|running| *running == 0).await.is_ok();
     }
 
+    /// The number of attempts that run on behalf of this node.
+    pub fn attempts_in_flight(&self) -> usize {
+        *self.running.borrow()
+    }
+
     pub(crate) fn set_running(&self, attempts: usize) {
         self.running.send_if_modified(|running| std::mem::replace(running, attempts) != attempts);
     }

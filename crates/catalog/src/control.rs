@@ -10,6 +10,8 @@ use onrush_types::{
 };
 use serde::Serialize;
 
+use crate::{ClusterHealth, HealthAge};
+
 /// The state of the cluster as one node sees it: membership from its catalog, liveness from gossip. Needs no quorum.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct ClusterStatus {
@@ -19,7 +21,7 @@ pub struct ClusterStatus {
     pub leader: Option<NodeId>,
     /// The revision of this node's catalog.
     pub revision: Revision,
-    /// Whether this node recently heard from a leader with a quorum, so that writes can succeed.
+    /// Whether this node recently heard from the catalog's leader, so that changes can succeed.
     pub quorum: bool,
     /// The configured number of voters.
     pub voters: u8,
@@ -139,6 +141,9 @@ pub struct NodeNotReady {
 pub trait NodeControl: Send + Sync {
     /// The state of the cluster as this node sees it.
     fn status(&self) -> ClusterStatus;
+
+    /// Asks all nodes about their replicas and copies.
+    async fn health(&self, age: HealthAge) -> ClusterHealth;
 
     /// Drains a node, or lets it accept calls again. Returns when the node has confirmed.
     ///

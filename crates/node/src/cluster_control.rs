@@ -5,14 +5,15 @@ use std::{pin::Pin, sync::Arc, time::Duration};
 use async_trait::async_trait;
 use futures::{Stream, StreamExt, future::join_all, stream::SelectAll};
 use onrush_catalog::{
-    AuditQuery, AuditStream, ClusterStatus, KeyRotation, LogLineStream, LogQuery, NodeControl, NodeNotReady,
-    VersionName,
+    AuditQuery, AuditStream, ClusterHealth, ClusterStatus, HealthAge, KeyRotation, LogLineStream, LogQuery,
+    NodeControl, NodeNotReady, VersionName,
 };
 use onrush_proto::control::{ControlClient, LocalNode};
 use onrush_types::{ClusterView, Code, CodedError, NodeId, Revision};
 use tokio::{sync::watch, time::timeout};
 
 use crate::{
+    cluster_health::HealthCollector,
     cluster_status::{ObservedState, cluster_status},
     key_rotation::KeyRotator,
     local_control::LocalControl,
@@ -26,6 +27,7 @@ pub(crate) struct ClusterControl {
     pub(crate) me: NodeId,
     pub(crate) view: watch::Receiver<Arc<ClusterView>>,
     pub(crate) peers: ControlClient,
+    pub(crate) health: Arc<HealthCollector>,
 }
 
 #[async_trait]
@@ -39,6 +41,10 @@ impl NodeControl for ClusterControl {
             has_quorum: self.local.consensus.has_quorum(),
         };
         cluster_status(&catalog, &observed, self.me)
+    }
+
+    async fn health(&self, age: HealthAge) -> ClusterHealth {
+        self.health.collect(age).await
     }
 
     async fn set_draining(&self, node: NodeId, draining: bool) -> Result<(), CodedError> {

@@ -22,13 +22,13 @@ use tracing::info;
 use crate::{
     call_counting::CountedInvoke,
     calls::build_webhooks,
+    cluster_control::ClusterControl,
     cluster_time::start_time_records,
     context::NodeContext,
     data_paths::data_paths,
     function_data::FunctionData,
     health::Health,
     join::{join_gossip, join_raft, prove_node},
-    local_control::LocalControl,
     monitoring::start_monitoring,
     node_base::NodeBase,
     peer_services::serve_peers,
@@ -63,17 +63,17 @@ pub(crate) async fn build_components(
     let cached_router = CachingInvoke::new(base.settings.tune.cache.clone(), router.clone(), SharingScope::Gateway);
     let audit = AuditLog::new(&base.settings.tune.api.audit, data_paths(&base.dir).audit_log);
     let local_control =
-        context.build_local_control(&base, consensus.clone(), worker.clone(), gossip.clone(), audit.clone());
+        context.build_local_control(&base, consensus.clone(), worker.clone(), gossip.clone(), audit.clone(), &data);
     // Shared, so that a client's request rate applies to the gateway and the API together.
     let authenticator = Arc::new(Authenticator::new(base.settings.issuer.clone()));
-    let control = Arc::new(context.build_cluster_control(&local_control));
+    let control = Arc::new(context.build_cluster_control(&local_control, &data, &artifacts));
     let api = ApiDependencies {
         store: consensus.clone(),
         artifacts: artifacts.clone(),
         state: data.state(&context),
         state_backup: StateBackup::new(&base, &context, consensus.clone(), artifacts.clone(), &data),
         control: control.clone(),
-        reports: control,
+        reports: control.clone(),
         runtimes: runtimes.clone(),
         invoke: Arc::new(CountedInvoke { next: cached_router.clone(), calls: base.calls.clone() }),
         calls: data.calls.clone(),
@@ -104,7 +104,7 @@ pub(crate) async fn build_components(
         cached_worker,
     };
     serve_peers(&node, &context, &artifacts, &local_control);
-    start_operator_tasks(&node, &context, &local_control, supervisor);
+    start_operator_tasks(&node, &context, &control, supervisor);
     node.start_tasks(artifacts, supervisor);
     Ok(node)
 }
@@ -114,15 +114,17 @@ pub(crate) async fn build_components(
 fn start_operator_tasks(
     node: &RunningNode,
     context: &NodeContext,
-    local_control: &LocalControl,
+    control: &ClusterControl,
     supervisor: &mut Supervisor,
 ) {
     start_monitoring(node, context, supervisor);
+    let health_metrics = Arc::clone(&control.health).export_metrics(supervisor.stop_of(Stage::Work));
+    supervisor.spawn(Stage::Work, "health metrics", health_metrics);
     start_time_records(&node.base, node.consensus.clone(), supervisor);
     if let Some(renewer) = context.build_certificate_renewer(&node.base) {
         supervisor.spawn(Stage::Work, "certificate renewal", renewer.run(supervisor.stop_of(Stage::Work)));
     }
-    if let Some(resets) = context.build_token_resets(&node.base, local_control) {
+    if let Some(resets) = context.build_token_resets(&node.base, &control.local) {
         supervisor.spawn(Stage::Work, "token resets", resets.run(supervisor.stop_of(Stage::Work)));
     }
 }

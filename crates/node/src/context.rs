@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use onrush_api::AuditLog;
+use onrush_artifacts::LocalArtifactStore;
 use onrush_catalog::Catalog;
 use onrush_consensus::Consensus;
 use onrush_gossip::GossipHandle;
@@ -13,8 +14,15 @@ use onrush_worker::Worker;
 use tokio::sync::watch;
 
 use crate::{
-    address_book::AddressBook, certificate_renewal::CertificateRenewer, cluster_control::ClusterControl,
-    key_sync::KeySync, local_control::LocalControl, node_base::NodeBase, token_reset::TokenResets,
+    address_book::AddressBook,
+    certificate_renewal::CertificateRenewer,
+    cluster_control::ClusterControl,
+    cluster_health::{CopyCounter, HealthCollector},
+    function_data::FunctionData,
+    key_sync::KeySync,
+    local_control::LocalControl,
+    node_base::NodeBase,
+    token_reset::TokenResets,
 };
 
 /// A node's identity and its sources of information about the cluster.
@@ -35,9 +43,16 @@ impl NodeContext {
         PeerChannels::new(self.cluster, Arc::clone(&self.network), self.address_book.clone())
     }
 
-    pub(crate) fn build_cluster_control(&self, local: &Arc<LocalControl>) -> ClusterControl {
+    pub(crate) fn build_cluster_control(
+        &self,
+        local: &Arc<LocalControl>,
+        data: &FunctionData,
+        artifacts: &Arc<LocalArtifactStore>,
+    ) -> ClusterControl {
+        let copies = CopyCounter::new(Arc::clone(&data.objects), Arc::clone(artifacts));
         let peers = ControlClient::new(self.connect_peers());
-        ClusterControl { local: Arc::clone(local), me: self.me, view: self.view.clone(), peers }
+        let health = HealthCollector::new(Arc::clone(local), self.view.clone(), peers.clone(), copies);
+        ClusterControl { local: Arc::clone(local), me: self.me, view: self.view.clone(), peers, health }
     }
 
     /// None with `--insecure`.
@@ -73,12 +88,15 @@ impl NodeContext {
         worker: Arc<Worker>,
         gossip: Arc<GossipHandle>,
         audit: Arc<AuditLog>,
+        data: &FunctionData,
     ) -> Arc<LocalControl> {
         let peers = ControlClient::new(self.connect_peers());
         let key_sync = base.trust.clone().map(|trust| KeySync::new(trust, self.me, self.catalog.clone(), peers));
         Arc::new(LocalControl {
             consensus,
             worker,
+            groups: Arc::clone(&data.group_host),
+            queue: Arc::clone(&data.calls),
             calls: base.calls.clone(),
             audit,
             gossip,
@@ -86,6 +104,7 @@ impl NodeContext {
             drain_notice: base.settings.tune.node.drain_notice,
             catalog: self.catalog.clone(),
             clock: Arc::clone(&self.clock),
+            cluster_clock: Arc::clone(&base.cluster_clock),
             key_sync,
             trust: base.trust.clone(),
         })

@@ -11,6 +11,7 @@ mod calls; // the queue of asynchronous calls
 mod certificate_renewal;
 mod cluster_control; // operations on any node, and on all of them
 mod cluster_events; // what has changed in the cluster
+mod cluster_health; // quorums, copies, and which nodes may stop
 mod cluster_reports; // recent calls of all nodes
 mod cluster_status;
 mod cluster_time; // the clock that the members' majority steers

@@ -4,14 +4,17 @@ use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use onrush_api::AuditLog;
+use onrush_calls::CallQueue;
 use onrush_catalog::{AuditQuery, AuditStream, Catalog, LogLineStream, LogQuery, VersionName};
+use onrush_clock::ClusterClock;
 use onrush_consensus::Consensus;
 use onrush_gossip::GossipHandle;
 use onrush_proto::control::{IssuedCertificate, LocalNode};
 use onrush_seams::WallClock;
 use onrush_stats::{CallStats, NodeReport};
+use onrush_store::GroupHost;
 use onrush_trust::PrivateNetwork;
-use onrush_types::{Code, CodedError, NodeId, Revision};
+use onrush_types::{Code, CodedError, MemberReport, NodeId, Revision};
 use onrush_worker::Worker;
 use tokio::{
     sync::watch,
@@ -26,6 +29,8 @@ use crate::{
 pub(crate) struct LocalControl {
     pub(crate) consensus: Arc<Consensus>,
     pub(crate) worker: Arc<Worker>,
+    pub(crate) groups: Arc<GroupHost>,
+    pub(crate) queue: Arc<CallQueue>,
     /// The calls that this node takes from clients.
     pub(crate) calls: Arc<CallStats>,
     pub(crate) audit: Arc<AuditLog>,
@@ -35,6 +40,7 @@ pub(crate) struct LocalControl {
     pub(crate) drain_notice: Duration,
     pub(crate) catalog: watch::Receiver<Arc<Catalog>>,
     pub(crate) clock: Arc<dyn WallClock>,
+    pub(crate) cluster_clock: Arc<ClusterClock>,
     /// None with `--insecure`, like `trust`.
     pub(crate) key_sync: Option<Arc<KeySync>>,
     pub(crate) trust: Option<Arc<PrivateNetwork>>,
@@ -82,6 +88,18 @@ impl LocalNode for LocalControl {
         let (_, executed) = self.worker.stats().activity(now_ms);
         let load = self.worker.load();
         NodeReport { functions, other, executed, load: f64::from(load.busy) / f64::from(load.slots.max(1)) }
+    }
+
+    fn inspect(&self) -> MemberReport {
+        let mut replicas = self.groups.report();
+        replicas.push(self.consensus.report());
+        MemberReport {
+            replicas,
+            is_draining: self.health.is_in(&Phase::Draining) || self.health.is_in(&Phase::Stopping),
+            // An attempt that this node has sent to its own worker is in both counts.
+            running_calls: self.worker.in_flight().max(self.queue.attempts_in_flight()) as u64,
+            clock_offset_ms: self.cluster_clock.deviation_ms(),
+        }
     }
 
     fn keys(&self) -> Vec<[u8; 32]> {

@@ -38,6 +38,9 @@ use crate::{
 };
 
 const METRICS_UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
+/// How long a stopping node waits for its successors, after the drain notice.
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(3);
+const HANDOVER_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The components of a node that belongs to a cluster.
 pub(crate) struct RunningNode {
@@ -238,6 +241,27 @@ impl RunningNode {
         if !is_alone {
             sleep(self.base.settings.tune.node.drain_notice).await;
             self.worker.drain();
+            if timeout(HANDOVER_TIMEOUT, self.wait_for_handover()).await.is_err() {
+                warn!(
+                    "leadership was not handed over in time; the other voters elect a leader after this node has stopped"
+                );
+            }
+        }
+    }
+
+    /// Waits until this node leads no group that another voter can take over. A draining leader hands over by itself.
+    async fn wait_for_handover(&self) {
+        let mut ticks = interval(HANDOVER_CHECK_INTERVAL);
+        loop {
+            ticks.tick().await;
+            let view = self.gossip.view().borrow().clone();
+            let can_take_over = |node: &NodeId| view.get(*node).is_some_and(|info| info.alive && !info.draining);
+            let mut replicas = self.data.group_host.report().into_iter().chain([self.consensus.report()]);
+            if !replicas
+                .any(|replica| replica.leader == Some(self.me) && replica.voters.iter().flatten().any(can_take_over))
+            {
+                return;
+            }
         }
     }
 

@@ -9,14 +9,15 @@ use futures::{Stream, StreamExt};
 use onrush_catalog::{AuditQuery, AuditStream, LogLineStream, LogQuery, VersionName};
 use onrush_stats::NodeReport;
 use onrush_types::{
-    ClusterId, CodedError, FunctionName, InvocationId, LogLine, LogStream, NodeId, Revision, VersionNumber,
+    ClusterId, CodedError, FunctionName, InvocationId, LogLine, LogStream, MemberReport, NodeId, Revision,
+    VersionNumber,
 };
 use tonic::{Request, Response, Status};
 
 use crate::{
     FormatError, code_status,
     internal::{self as wire, node_control_client::NodeControlClient, node_control_server},
-    node_report::{decode_report, encode_report},
+    node_report::{decode_member_report, decode_report, encode_member_report, encode_report},
     peers::{AuthenticatedPeer, PeerChannels, check_identity},
     status_code,
 };
@@ -56,6 +57,9 @@ pub trait LocalNode: Send + Sync {
 
     /// This node's recent calls.
     fn report(&self) -> NodeReport;
+
+    /// This node's replicas, running calls and clock.
+    fn inspect(&self) -> MemberReport;
 
     /// The keys that all nodes share; empty with `--insecure`.
     fn keys(&self) -> Vec<[u8; 32]>;
@@ -153,6 +157,11 @@ impl node_control_server::NodeControl for ControlService {
         Ok(Response::new(encode_report(self.node.report())))
     }
 
+    async fn inspect(&self, request: Request<wire::ReportRequest>) -> Result<Response<wire::MemberReport>, Status> {
+        check_identity(&request, self.cluster, self.me)?;
+        Ok(Response::new(encode_member_report(self.node.inspect())))
+    }
+
     async fn keys(&self, request: Request<wire::KeysRequest>) -> Result<Response<wire::KeysReply>, Status> {
         check_identity(&request, self.cluster, self.me)?;
         let keys = self.node.keys().iter().map(|key| Bytes::copy_from_slice(key)).collect();
@@ -248,6 +257,23 @@ impl ControlClient {
         request.set_timeout(timeout);
         let answer = self.client(node)?.report(request).await;
         answer.map(|reply| decode_report(reply.into_inner())).map_err(|status| control_error(node, &status))
+    }
+
+    /// See [`LocalNode::inspect`]. None if the node serves with an older build.
+    ///
+    /// # Errors
+    /// The node does not answer in time, or is still starting.
+    pub async fn inspect(&self, node: NodeId, timeout: Duration) -> Result<Option<MemberReport>, CodedError> {
+        let mut request = Request::new(wire::ReportRequest {});
+        request.set_timeout(timeout);
+        match self.client(node)?.inspect(request).await {
+            Ok(reply) => Ok(Some(decode_member_report(reply.into_inner()))),
+            // A node that is still starting lacks the whole service.
+            Err(status) if status.code() == tonic::Code::Unimplemented => {
+                self.await_revision(node, Revision::default(), Duration::ZERO).await.map(|_| None)
+            }
+            Err(status) => Err(control_error(node, &status)),
+        }
     }
 
     /// See [`LocalNode::keys`].

@@ -1,6 +1,7 @@
-//! Reports of nodes about their recent calls.
+//! Reports of nodes about their recent calls and their replicas.
 
 use onrush_stats::{CallActivity, Durations, FunctionActivity, NodeReport};
+use onrush_types::{MemberReport, NodeId, ReplicaReport};
 
 use crate::{
     control::{decode_name, encode_name},
@@ -31,6 +32,47 @@ pub(crate) fn decode_report(report: wire::NodeReport) -> NodeReport {
         other: decode_activity(report.other),
         executed: decode_activity(report.executed),
         load: report.load,
+    }
+}
+
+pub(crate) fn encode_member_report(report: MemberReport) -> wire::MemberReport {
+    let encode_replica = |replica: ReplicaReport| {
+        let voters = |set: usize| replica.voters.get(set).into_iter().flatten().map(|node| node.0).collect();
+        wire::ReplicaReport {
+            group: replica.group,
+            leader: replica.leader.map(|leader| leader.0),
+            has_quorum: replica.has_quorum,
+            voters: voters(0),
+            next_voters: voters(1),
+            membership_index: replica.membership_index,
+            applied_index: replica.applied_index,
+        }
+    };
+    wire::MemberReport {
+        replicas: report.replicas.into_iter().map(encode_replica).collect(),
+        draining: report.is_draining,
+        running_calls: report.running_calls,
+        clock_offset_ms: report.clock_offset_ms,
+    }
+}
+
+pub(crate) fn decode_member_report(report: wire::MemberReport) -> MemberReport {
+    let decode_replica = |replica: wire::ReplicaReport| {
+        let sets = [replica.voters, replica.next_voters].into_iter().filter(|set| !set.is_empty());
+        ReplicaReport {
+            group: replica.group,
+            leader: replica.leader.map(NodeId),
+            has_quorum: replica.has_quorum,
+            voters: sets.map(|set| set.into_iter().map(NodeId).collect()).collect(),
+            membership_index: replica.membership_index,
+            applied_index: replica.applied_index,
+        }
+    };
+    MemberReport {
+        replicas: report.replicas.into_iter().map(decode_replica).collect(),
+        is_draining: report.draining,
+        running_calls: report.running_calls,
+        clock_offset_ms: report.clock_offset_ms,
     }
 }
 

@@ -150,9 +150,15 @@ pub(crate) enum NodeCommand {
     /// List nodes
     #[command(after_help = "Examples:\n  onrush node list\n  onrush node list -o json")]
     List(ClientArgs),
-    /// Drain a node: it finishes running calls and accepts no new ones, until it restarts
-    #[command(after_help = "Examples:\n  onrush node drain node-2")]
-    Drain(UndoableArgs),
+    /// Drain a node, and wait until it may be stopped
+    #[command(after_help = "\
+The node accepts no new calls until it restarts. It finishes its running calls, and hands over its leaderships, its \
+votes and its copies of objects. The command fails, and says why, if the node may not be stopped.
+
+Examples:
+  onrush node drain node-2 && ssh node-2 systemctl stop onrush
+  onrush node drain node-2 --no-wait")]
+    Drain(DrainArgs),
     /// Let a drained node accept calls again
     #[command(after_help = "Examples:\n  onrush node undrain node-2")]
     Undrain(NodeArgs),
@@ -163,10 +169,38 @@ pub(crate) enum NodeCommand {
     #[command(after_help = "Examples:\n  onrush node uncordon node-2")]
     Uncordon(NodeArgs),
     /// Remove a node from the cluster for good
-    #[command(
-        after_help = "Examples:\n  onrush node remove node-2     stop it first; its data directory cannot be used again"
-    )]
-    Remove(NodeArgs),
+    #[command(after_help = "\
+A node that runs is drained first, and stops by itself afterwards. Its data directory cannot be used again. The \
+command refuses, and says why, if data or a quorum would be lost.
+
+Examples:
+  onrush node remove node-2
+  onrush node remove node-2 --force     its disk is lost, and with it the last copies of some objects")]
+    Remove(RemoveNodeArgs),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct DrainArgs {
+    #[command(flatten)]
+    pub(crate) target: UndoableArgs,
+    /// Return as soon as the node accepts no new calls
+    #[arg(long)]
+    pub(crate) no_wait: bool,
+    /// How long to wait for the handover
+    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = humantime::parse_duration)]
+    pub(crate) timeout: std::time::Duration,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct RemoveNodeArgs {
+    #[command(flatten)]
+    pub(crate) node: NodeArgs,
+    /// Remove it immediately, even if data or a quorum is lost
+    #[arg(long)]
+    pub(crate) force: bool,
+    /// How long to wait for the handover
+    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = humantime::parse_duration)]
+    pub(crate) timeout: std::time::Duration,
 }
 
 #[derive(Debug, Args)]
@@ -191,8 +225,10 @@ impl NodeCommand {
     pub(super) const fn client_args(&self) -> &ClientArgs {
         match self {
             Self::List(client) => client,
-            Self::Drain(args) | Self::Cordon(args) => &args.node.client,
-            Self::Undrain(args) | Self::Uncordon(args) | Self::Remove(args) => &args.client,
+            Self::Drain(DrainArgs { target: args, .. }) | Self::Cordon(args) => &args.node.client,
+            Self::Undrain(args) | Self::Uncordon(args) | Self::Remove(RemoveNodeArgs { node: args, .. }) => {
+                &args.client
+            }
         }
     }
 }

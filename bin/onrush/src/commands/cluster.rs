@@ -1,9 +1,9 @@
 //! `cluster status|set|upgrade|rotate-keys` and `node list|drain|undrain|cordon|uncordon|remove`.
 
-use onrush_api::views::{NodeView, StatusView};
-use onrush_proto::v1::{
-    ChangeReply, CordonRequest, DrainRequest, RemoveNodeRequest, RotateKeysRequest, SetVotersRequest, UpgradeRequest,
-};
+mod departure; // waits for a node that leaves
+
+use onrush_api::views::{GroupView, NodeView, StatusView};
+use onrush_proto::v1::{ChangeReply, CordonRequest, DrainRequest, RotateKeysRequest, SetVotersRequest, UpgradeRequest};
 use onrush_types::RequestId;
 use serde_json::json;
 
@@ -61,21 +61,70 @@ async fn status(context: &CommandContext) -> Result<(), CliError> {
     if context.format == OutputFormat::Json {
         return output::print_json(&status);
     }
-    let leader = status.nodes.iter().find(|node| Some(node.id) == status.leader);
-    let leader = leader.map_or_else(|| "unknown".to_owned(), |node| node.name.clone());
-    let quorum = if status.quorum { "yes" } else { "no: deploys fail, calls keep working" };
+    let leader = status.leader.map_or_else(|| "unknown".to_owned(), |id| node_name(&status, id));
+    let has_groups = !status.groups.is_empty();
     for (key, value) in [
         ("cluster", status.cluster.as_deref().unwrap_or("not formed yet").to_owned()),
         ("leader", leader),
-        ("quorum", quorum.to_owned()),
+        ("quorum", describe_quorum(&status)),
         ("voters", status.voters.to_string()),
         ("level", describe_level(&status)),
         ("revision", status.revision.to_string()),
     ] {
         output::print_line(format_args!("{key:<10}{value}"))?;
     }
-    output::print_line("")?;
-    output::print_line(node_table(status.nodes))
+    // An older build reports neither groups nor copies.
+    if has_groups {
+        output::print_line(format_args!("{:<10}{}", "copies", describe_copies(&status)))?;
+        output::print_line(format_args!("\n{}", group_table(&status)))?;
+    }
+    let notes = node_notes(&status);
+    output::print_line(format_args!("\n{}", node_table(status.nodes)))?;
+    if notes.is_empty() { Ok(()) } else { output::print_line(format_args!("\n{}", notes.join("\n"))) }
+}
+
+fn node_name(status: &StatusView, id: u64) -> String {
+    status.nodes.iter().find(|node| node.id == id).map_or_else(|| id.to_string(), |node| node.name.clone())
+}
+
+fn describe_quorum(status: &StatusView) -> String {
+    let lacking: Vec<_> = status.groups.iter().filter(|group| !group.quorum).map(|group| group.name.as_str()).collect();
+    match lacking.as_slice() {
+        _ if status.quorum => "yes".to_owned(),
+        [] | ["catalog"] => "no: deploys fail, calls keep working".to_owned(),
+        groups => format!("no: {} cannot be changed, synchronous calls keep working", groups.join(", ")),
+    }
+}
+
+fn describe_copies(status: &StatusView) -> String {
+    match status.objects_missing_copies {
+        Some(0) => "complete".to_owned(),
+        Some(missing) => format!("{missing} objects or artifacts have too few"),
+        None => "not counted".to_owned(),
+    }
+}
+
+fn group_table(status: &StatusView) -> String {
+    let row = |group: &GroupView| {
+        let voters: Vec<_> = group.voters.iter().map(|id| node_name(status, *id)).collect();
+        let leader = group.leader.map_or_else(|| "-".to_owned(), |id| node_name(status, id));
+        let quorum = if group.quorum { "yes" } else { "no" };
+        [group.name.clone(), leader, quorum.to_owned(), group.lag.to_string(), voters.join(",")]
+    };
+    output::format_table(["GROUP", "LEADER", "QUORUM", "LAG", "VOTERS"], status.groups.iter().map(row))
+}
+
+/// Why nodes may not be stopped, and which clocks deviate.
+fn node_notes(status: &StatusView) -> Vec<String> {
+    let mut notes = Vec::new();
+    for node in &status.nodes {
+        if status.nodes.len() > 1 && !node.stop_blockers.is_empty() {
+            let verb = if node.alive { "stopped" } else { "removed" };
+            notes.push(format!("{} may not be {verb}: {}", node.name, node.stop_blockers.join("; ")));
+        }
+        notes.extend(node.clock_deviation().map(|deviation| format!("the clock of {} is {deviation}", node.name)));
+    }
+    notes
 }
 
 /// The cluster version, and the state of an upgrade.
@@ -92,11 +141,12 @@ fn describe_level(status: &StatusView) -> String {
 }
 
 fn node_table(nodes: Vec<NodeView>) -> String {
-    let head = ["ID", "NAME", "STATE", "VOTER", "LEADER", "VERSION", "LEVELS", "GATEWAY", "API", "PEER", "ROLES"];
+    let head =
+        ["ID", "NAME", "STATE", "VOTER", "LEADER", "VERSION", "LEVELS", "GATEWAY", "API", "PEER", "ROLES", "MAY STOP"];
     output::format_table(head, nodes.into_iter().map(node_row))
 }
 
-fn node_row(node: NodeView) -> [String; 11] {
+fn node_row(node: NodeView) -> [String; 12] {
     let state = node.state().to_owned();
     [
         node.id.to_string(),
@@ -110,12 +160,13 @@ fn node_row(node: NodeView) -> [String; 11] {
         node.api.unwrap_or_default(),
         node.peer,
         node.roles.join(","),
+        output::yes_or_dash(node.may_stop),
     ]
 }
 
 pub(super) async fn node(context: &CommandContext, command: NodeCommand) -> Result<(), CliError> {
     let command = match command {
-        NodeCommand::Drain(args) if args.undo => NodeCommand::Undrain(args.node),
+        NodeCommand::Drain(args) if args.target.undo => NodeCommand::Undrain(args.target.node),
         NodeCommand::Cordon(args) if args.undo => NodeCommand::Uncordon(args.node),
         other => other,
     };
@@ -130,28 +181,28 @@ pub(super) async fn node(context: &CommandContext, command: NodeCommand) -> Resu
                 OutputFormat::Table => output::print_line(node_table(nodes)),
             };
         }
-        NodeCommand::Drain(UndoableArgs { node: NodeArgs { node, .. }, .. }) => {
-            let request = DrainRequest { node: node.clone(), undo: false };
-            (node, cluster.drain(request).await?, "finishes its running calls and accepts no new ones")
+        NodeCommand::Drain(args) => {
+            let (reply, result) = departure::drain(&client, &args).await?;
+            (args.target.node.node, reply, result)
         }
         NodeCommand::Undrain(NodeArgs { node, .. }) => {
             let request = DrainRequest { node: node.clone(), undo: true };
-            (node, cluster.drain(request).await?, "accepts calls again")
+            (node, cluster.drain(request).await?.into_inner(), "accepts calls again")
         }
         NodeCommand::Cordon(UndoableArgs { node: NodeArgs { node, .. }, .. }) => {
             let request = CordonRequest { node: node.clone(), undo: false, request_id };
-            (node, cluster.cordon(request).await?, "gets no calls until it is uncordoned")
+            (node, cluster.cordon(request).await?.into_inner(), "gets no calls until it is uncordoned")
         }
         NodeCommand::Uncordon(NodeArgs { node, .. }) => {
             let request = CordonRequest { node: node.clone(), undo: true, request_id };
-            (node, cluster.cordon(request).await?, "gets calls again")
+            (node, cluster.cordon(request).await?.into_inner(), "gets calls again")
         }
-        NodeCommand::Remove(NodeArgs { node, .. }) => {
-            let request = RemoveNodeRequest { node: node.clone(), request_id };
-            (node, cluster.remove_node(request).await?, "was removed from the cluster")
+        NodeCommand::Remove(args) => {
+            let reply = departure::remove(&client, &args).await?;
+            (args.node.node, reply, "was removed from the cluster")
         }
     };
-    let ChangeReply { revision } = reply.into_inner();
+    let ChangeReply { revision } = reply;
     match context.format {
         OutputFormat::Json => output::print_json(&json!({ "node": node, "revision": revision })),
         OutputFormat::Table => output::print_line(format_args!("{node} {result}")),

@@ -1,17 +1,17 @@
-// The nodes of the cluster: drain, cordon, remove.
+// The nodes and the Raft groups of the cluster: drain, cordon, remove.
 
 import { action } from "../actions.js";
 import { change, get, path } from "../api.js";
 import { h } from "../dom.js";
 import { number, percent } from "../format.js";
 import { liveCell, numbersOfNode } from "../live.js";
-import { badge, facts, heading, hint, loaded, table } from "../widgets.js";
+import { badge, card, facts, heading, hint, loaded, table } from "../widgets.js";
 
 /** @param {PageContext} context */
 export const nodesPage = ({ signal }) => [heading("Nodes"), loaded(signal, () => get("cluster", signal), draw)];
 
 /** @param {Cluster} cluster */
-const draw = ({ quorum, level, nodes }) => [
+const draw = ({ quorum, level, nodes, groups, objects_missing_copies }) => [
   h(
     "div",
     { class: "card" },
@@ -19,6 +19,7 @@ const draw = ({ quorum, level, nodes }) => [
       Quorum: quorum ? badge("yes", "good") : badge("no: calls go on, changes are refused", "bad"),
       Leader: nodes.find((node) => node.leader)?.name ?? "none",
       Voters: nodes.filter((node) => node.voter).length,
+      "Objects with too few copies": objects_missing_copies ?? "not counted",
       "Cluster version": level,
     }),
   ),
@@ -33,6 +34,11 @@ const draw = ({ quorum, level, nodes }) => [
           cell: (node) => [node.name, h("small", { class: "below" }, node.api, node.zone && `, ${node.zone}`)],
         },
         { title: "State", cell: (node) => badge(stateOf(node)) },
+        {
+          title: "May stop",
+          cell: ({ may_stop, stop_blockers }) =>
+            may_stop ? "yes" : ["no", h("small", { class: "below" }, stop_blockers.join("; "))],
+        },
         {
           title: "Roles",
           cell: (node) => [node.roles.join(", "), h("small", { class: "below" }, `onrush ${node.version}`)],
@@ -49,7 +55,25 @@ const draw = ({ quorum, level, nodes }) => [
     ),
     hint("To add a node, run `onrush start --seed HOST:7071` on another machine."),
   ),
+  card("Raft groups", groupTable(groups, nodes)),
 ];
+
+/** @param {ClusterGroup[]} groups @param {ClusterNode[]} nodes */
+function groupTable(groups, nodes) {
+  /** @type {(id: number) => string} */
+  const nameOf = (id) => nodes.find((node) => node.id === id)?.name ?? String(id);
+  return table(
+    groups,
+    [
+      { title: "Group", cell: ({ name }) => name },
+      { title: "Quorum", cell: ({ quorum }) => (quorum ? badge("yes", "good") : badge("no", "bad")) },
+      { title: "Leader", cell: ({ leader }) => (leader ? nameOf(leader) : "none") },
+      { title: "Voters", cell: ({ voters }) => voters.map(nameOf).join(", ") },
+      { title: "Lag", class: "number", cell: ({ lag }) => number(lag) },
+    ],
+    "The cluster is not formed yet.",
+  );
+}
 
 /** @param {ClusterNode} node */
 function stateOf({ alive, cordoned, draining, ready }) {
@@ -72,11 +96,11 @@ function controls({ id, name, alive, draining, cordoned }) {
     alive &&
       (draining
         ? command("Undrain")
-        : command("Drain", "It finishes its calls and takes no new ones until it restarts.")),
+        : command("Drain", "It finishes its calls, hands over its data, and takes no calls until it restarts.")),
     cordoned ? command("Uncordon") : command("Cordon", "Other nodes run the calls, also after it restarts."),
     action("Remove", name, () => change("DELETE", target).then(() => `${name} is removed.`), {
       title: `Remove ${name} for good?`,
-      text: "Drain and stop it first. It can join again only with an empty data directory.",
+      text: "It hands over its data first. It can join again only with an empty data directory.",
       typed: name,
     }),
   ];

@@ -84,7 +84,8 @@ pub(super) fn is_change(method: &Method, path: &str, is_frontend_call: fn(&Metho
         return false;
     }
     if let Some((_, method)) = path.strip_prefix("/onrush.v1.").and_then(|path| path.split_once('/')) {
-        let reads = ["Describe", "DescribeHeld", "Get", "GetResult", "Status", "Logs", "Audit"].contains(&method);
+        let reads =
+            ["CheckNode", "Describe", "DescribeHeld", "Get", "GetResult", "Status", "Logs", "Audit"].contains(&method);
         let calls = ["Invoke", "Start"].contains(&method);
         return !reads && !calls && !method.starts_with("List");
     }

@@ -3,9 +3,9 @@
 use futures::StreamExt as _;
 use onrush_catalog::AuditQuery;
 use onrush_proto::v1::{
-    AuditLine, AuditRequest, BackupPiece, BackupRequest, ChangeReply, CordonRequest, DrainRequest, RemoveNodeRequest,
-    RotateKeysReply, RotateKeysRequest, SetVotersRequest, StatusReply, StatusRequest, UpgradeRequest,
-    cluster_server::Cluster,
+    AuditLine, AuditRequest, BackupPiece, BackupRequest, ChangeReply, CheckNodeRequest, CordonRequest, DrainRequest,
+    NodeCheck, RemoveNodeRequest, RotateKeysReply, RotateKeysRequest, SetVotersRequest, StatusReply, StatusRequest,
+    UpgradeRequest, cluster_server::Cluster,
 };
 use onrush_types::{CodedError, Revision};
 use tonic::{Request, Response, Status};
@@ -28,7 +28,7 @@ fn backup_pieces(chunks: BackupStream) -> Response<ReplyStream<BackupPiece>> {
 #[async_trait::async_trait]
 impl Cluster for GrpcService {
     async fn status(&self, _request: Request<StatusRequest>) -> Result<Response<StatusReply>, Status> {
-        Ok(Response::new(convert::status_to_wire(&self.0.status()?)))
+        Ok(Response::new(self.0.status_with_health().await?))
     }
 
     async fn set_voters(&self, request: Request<SetVotersRequest>) -> Result<Response<ChangeReply>, Status> {
@@ -53,7 +53,16 @@ impl Cluster for GrpcService {
 
     async fn remove_node(&self, request: Request<RemoveNodeRequest>) -> Result<Response<ChangeReply>, Status> {
         let RemoveNodeRequest { node, request_id } = request.into_inner();
-        changed(self.0.remove_node(&node, convert::request_id(&request_id)?).await)
+        changed(self.0.remove_node(&node, false, convert::request_id(&request_id)?).await)
+    }
+
+    async fn force_remove_node(&self, request: Request<RemoveNodeRequest>) -> Result<Response<ChangeReply>, Status> {
+        let RemoveNodeRequest { node, request_id } = request.into_inner();
+        changed(self.0.remove_node(&node, true, convert::request_id(&request_id)?).await)
+    }
+
+    async fn check_node(&self, request: Request<CheckNodeRequest>) -> Result<Response<NodeCheck>, Status> {
+        Ok(Response::new(convert::node_check(self.0.check_node(&request.into_inner().node).await?)))
     }
 
     async fn rotate_keys(&self, _request: Request<RotateKeysRequest>) -> Result<Response<RotateKeysReply>, Status> {

@@ -2,12 +2,14 @@
 
 use std::sync::Arc;
 
-use onrush_catalog::{Catalog, ClusterStatus, Command, KeyRotation, NodeRecord};
+use onrush_catalog::{Catalog, ClusterStatus, Command, HealthAge, KeyRotation, NodeRecord};
+use onrush_proto::v1;
 use onrush_types::{ClusterVersion, Code, Label, NodeId, Permission, RequestId, Revision};
 
 use crate::{
     Api, ApiError,
     audit::{self, AuditedChange},
+    convert,
 };
 
 impl Api {
@@ -15,6 +17,13 @@ impl Api {
     pub fn status(&self) -> Result<ClusterStatus, ApiError> {
         self.allow_known()?;
         Ok(self.parts.control.status())
+    }
+
+    /// The state of the cluster, with what all nodes report of their replicas and copies.
+    pub(crate) async fn status_with_health(&self) -> Result<v1::StatusReply, ApiError> {
+        self.allow_known()?;
+        let health = self.parts.control.health(HealthAge::Recent).await;
+        Ok(convert::with_health(convert::status_to_wire(&self.parts.control.status()), &health))
     }
 
     /// Changes the number of voters.
@@ -73,22 +82,6 @@ impl Api {
         self.change(request, Command::SetCordoned { node, cordoned }).await
     }
 
-    /// Removes a node from the cluster.
-    pub(crate) async fn remove_node(self: &Arc<Self>, node: &str, request: RequestId) -> Result<Revision, ApiError> {
-        self.allow(None, Permission::Admin)?;
-        let catalog = self.catalog(false).await?;
-        // When a request is repeated, its node may be gone already. The commit then returns the first outcome.
-        let node = match find_node(&catalog, node) {
-            Ok(node) => node.id,
-            Err(error) => match (catalog.requests.contains_key(&request), node.parse()) {
-                (true, Ok(id)) => NodeId(id),
-                (true, Err(_)) => NodeId(0),
-                (false, _) => return Err(error),
-            },
-        };
-        self.change(request, Command::RemoveNode { node }).await
-    }
-
     /// Rotates the key for gossip and secrets.
     pub(crate) async fn rotate_keys(self: &Arc<Self>) -> Result<KeyRotation, ApiError> {
         audit::about(AuditedChange::new("rotate keys", "cluster", None));
@@ -109,7 +102,7 @@ impl Api {
 }
 
 /// The node with this name or id. A name that looks like a number takes precedence.
-fn find_node<'a>(catalog: &'a Catalog, wanted: &str) -> Result<&'a Arc<NodeRecord>, ApiError> {
+pub(super) fn find_node<'a>(catalog: &'a Catalog, wanted: &str) -> Result<&'a Arc<NodeRecord>, ApiError> {
     let named = wanted.parse::<Label>().ok().and_then(|name| catalog.node_named(&name));
     let found = named.or_else(|| wanted.parse::<NodeId>().ok().and_then(|id| catalog.nodes.get(&id)));
     found.ok_or_else(|| {

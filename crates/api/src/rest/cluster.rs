@@ -25,7 +25,7 @@ fn revision(outcome: Result<Revision, ApiError>) -> RevisionResult {
 }
 
 pub(super) async fn status(State(api): State<Arc<Api>>) -> Result<Json<StatusView>, ApiError> {
-    Ok(Json(convert::status_to_wire(&api.status()?).into()))
+    Ok(Json(api.status_with_health().await?.into()))
 }
 
 /// Missing lines of a node are an object of their own, and so is the error that ends the stream.
@@ -85,10 +85,18 @@ pub(super) async fn uncordon(
     revision(api.cordon(&node, false, convert::request_id(&query.request_id)?).await)
 }
 
+pub(super) async fn check_node(
+    State(api): State<Arc<Api>>,
+    PathParams(node): PathParams<String>,
+) -> Result<Json<Value>, ApiError> {
+    let health = api.check_node(&node).await?;
+    Ok(Json(json!({ "may_stop": health.may_stop(), "stop_blockers": health.blockers, "pending": health.pending })))
+}
+
 pub(super) async fn remove_node(
     State(api): State<Arc<Api>>,
     PathParams(node): PathParams<String>,
-    QueryParams(query): QueryParams<ChangeQuery>,
+    QueryParams(query): QueryParams<input::RemoveNodeQuery>,
 ) -> RevisionResult {
-    revision(api.remove_node(&node, convert::request_id(&query.request_id)?).await)
+    revision(api.remove_node(&node, query.force, convert::request_id(&query.request_id)?).await)
 }

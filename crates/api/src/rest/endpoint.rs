@@ -85,6 +85,7 @@ pub(crate) enum Endpoint {
     Undrain,
     Cordon,
     Uncordon,
+    CheckNode,
     RemoveNode,
     OpenApi,
     Metrics,
@@ -145,7 +146,7 @@ const FRESH: (&str, &str) = ("fresh", "boolean");
 const REQUEST_ID: (&str, &str) = ("request_id", "string");
 
 impl Endpoint {
-    pub(crate) const ALL: [Self; 79] = [
+    pub(crate) const ALL: [Self; 80] = [
         Self::ListAll,
         Self::List,
         Self::Describe,
@@ -220,6 +221,7 @@ impl Endpoint {
         Self::Undrain,
         Self::Cordon,
         Self::Uncordon,
+        Self::CheckNode,
         Self::RemoveNode,
         Self::OpenApi,
         Self::Metrics,
@@ -275,9 +277,13 @@ impl Endpoint {
             Self::ListTriggers | Self::SetTriggers | Self::RunSchedule | Self::PauseSchedule | Self::ResumeSchedule => {
                 self.trigger_spec()
             }
-            Self::Cluster | Self::Audit | Self::SetVoters | Self::Upgrade | Self::RotateKeys | Self::RemoveNode => {
-                self.cluster_spec()
-            }
+            Self::Cluster
+            | Self::Audit
+            | Self::SetVoters
+            | Self::Upgrade
+            | Self::RotateKeys
+            | Self::CheckNode
+            | Self::RemoveNode => self.cluster_spec(),
             Self::OpenApi | Self::Metrics | Self::Healthz | Self::Readyz => self.monitoring_spec(),
         }
     }

@@ -63,6 +63,13 @@ pub(super) struct ChangeQuery {
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
+pub(super) struct RemoveNodeQuery {
+    pub(super) request_id: String,
+    pub(super) force: bool,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub(super) struct RemoveQuery {
     pub(super) request_id: String,
     pub(super) with_routes: bool,

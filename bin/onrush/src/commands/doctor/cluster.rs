@@ -20,6 +20,9 @@ const NODE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Larger differences of clocks hinder the exchange of certificates.
 const MAX_CLOCK_DIFFERENCE: Duration = Duration::from_secs(60);
 
+/// A voter under load is usually some log entries behind.
+const MAX_LAG: u64 = 5_000;
+
 const MIN_DISK_BYTES: f64 = 1e9;
 
 const MIN_CERTIFICATE_SECONDS: f64 = 7.0 * 86_400.0;
@@ -66,7 +69,12 @@ fn check_status(status: &StatusView) -> Vec<Finding> {
         Finding::ok("quorum", "changes are possible")
     } else {
         let remedy = "Start the voters that are down. If they are lost for good, see docs/reliability.md, Recovery";
-        Finding::wrong("quorum", "no majority of the voters answers: deploys fail, calls go on", remedy)
+        let lacking = status.groups.iter().filter(|group| !group.quorum).map(|group| group.name.clone());
+        let found = match lacking.collect::<Vec<_>>().as_slice() {
+            [] => "no majority of the voters answers: deploys fail, calls go on".to_owned(),
+            groups => format!("no majority of the voters answers for {}: synchronous calls go on", join_names(groups)),
+        };
+        Finding::wrong("quorum", found, remedy)
     };
     let versions: BTreeSet<_> = status.nodes.iter().filter(|node| node.alive).map(|node| &node.version).collect();
     let versions: Vec<_> = versions.into_iter().cloned().collect();
@@ -75,6 +83,7 @@ fn check_status(status: &StatusView) -> Vec<Finding> {
         _ => Finding::ok("versions", join_names(&versions)),
     };
     let mut findings = vec![quorum, version];
+    findings.extend(check_data(status));
     let ready = status.nodes.iter().filter(|node| node.state() == "ready").count();
     if ready == status.nodes.len() {
         findings.push(Finding::ok("nodes", format!("{ready} ready")));
@@ -94,6 +103,47 @@ fn check_status(status: &StatusView) -> Vec<Finding> {
             }
             state => Finding::note(name, state, "Its log and /readyz of its API say what it waits for"),
         });
+    }
+    findings
+}
+
+/// The groups, the copies of objects, and the nodes that they depend on.
+fn check_data(status: &StatusView) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    let name_of = |id: u64| status.nodes.iter().find(|node| node.id == id).map(|node| node.name.clone());
+    for group in status.groups.iter().filter(|group| group.quorum) {
+        let leader = group.leader.and_then(name_of).unwrap_or_else(|| "a node with an older build".to_owned());
+        let found = format!("led by {leader}, {} voters, lag {}", group.voters.len(), group.lag);
+        findings.push(if group.lag > MAX_LAG {
+            Finding::note(&group.name, found, "A voter is catching up, or its disk is slow")
+        } else {
+            Finding::ok(&group.name, found)
+        });
+    }
+    findings.extend(status.objects_missing_copies.map(|missing| match missing {
+        0 => Finding::ok("copies", "complete"),
+        _ => Finding::wrong(
+            "copies",
+            format!("{missing} objects or artifacts have too few"),
+            "Start or remove the nodes that are down. If the number does not fall, check the disks",
+        ),
+    }));
+    for node in status.nodes.iter().filter(|node| node.alive) {
+        if status.nodes.len() > 1 && status.quorum && !node.stop_blockers.is_empty() {
+            let found = format!("may not be stopped: {}", node.stop_blockers.join("; "));
+            findings.push(Finding::note(
+                &node.name,
+                found,
+                format!("Before you stop it: onrush node drain {}", node.name),
+            ));
+        }
+        if let Some(deviation) = node.clock_deviation() {
+            findings.push(Finding::wrong(
+                &node.name,
+                format!("its clock is {deviation}"),
+                "Set it, and keep it by NTP",
+            ));
+        }
     }
     findings
 }
@@ -191,6 +241,26 @@ mod tests {
         assert!(lines[0].starts_with("wrong quorum"), "{lines:?}");
         assert!(lines[1].starts_with("note  versions        0.1.0, 0.2.0"), "{lines:?}");
         assert!(lines[2].starts_with("wrong n3") && lines[2].ends_with("onrush node remove n3"), "{lines:?}");
+    }
+
+    #[test]
+    fn groups_copies_and_needed_nodes_are_found() {
+        let needed =
+            v1::Node { id: 1, stop_blockers: vec!["keys: only voter".to_owned()], ..node("n1", true, "0.1.0") };
+        let ahead = v1::Node { id: 2, clock_offset_ms: Some(7_199_900), ..node("n2", true, "0.1.0") };
+        let keys = v1::Group { name: "keys".to_owned(), leader: 1, voters: vec![1], quorum: true, lag: 0 };
+        let mut status =
+            v1::StatusReply { quorum: true, nodes: vec![needed, ahead], groups: vec![keys], ..Default::default() };
+        status.objects_missing_copies = Some(4);
+        let found = lines(&check_data(&status.clone().into()));
+        assert_eq!(found[0], "ok    keys            led by n1, 1 voters, lag 0");
+        assert!(found[1].starts_with("wrong copies          4 objects"), "{found:?}");
+        assert!(found[2].contains("may not be stopped: keys: only voter"), "{found:?}");
+        assert!(found[3].starts_with("wrong n2              its clock is 2h ahead"), "{found:?}");
+
+        status.quorum = false;
+        status.groups[0].quorum = false;
+        assert!(lines(&check_status(&status.into()))[0].contains("answers for keys"));
     }
 
     #[test]

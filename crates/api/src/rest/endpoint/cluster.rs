@@ -33,9 +33,21 @@ impl Endpoint {
                 response: ResponseBody::Json("KeysRotated"),
                 ..write("POST", "/v1/cluster/keys", "Rotates the key for gossip and secrets on all nodes")
             },
+            Self::CheckNode => EndpointSpec {
+                errors: &[400, 404],
+                ..read(
+                    "/v1/nodes/{node}/check",
+                    "Whether a node may be stopped now, and what it is still handing over",
+                    ResponseBody::Json("NodeCheck"),
+                )
+            },
             _ => EndpointSpec {
-                query: &[REQUEST_ID],
-                ..write("DELETE", "/v1/nodes/{node}", "Removes a node from the cluster")
+                query: &[REQUEST_ID, ("force", "boolean")],
+                ..write(
+                    "DELETE",
+                    "/v1/nodes/{node}",
+                    "Drains and removes a node, unless data or a quorum would be lost",
+                )
             },
         }
     }

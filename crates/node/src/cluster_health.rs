@@ -1,0 +1,94 @@
+//! Collects the health of the cluster: the reports of all nodes, and a count of the copies of objects and code.
+
+mod copies; // which nodes the copies depend on
+mod health_metrics;
+
+use std::{sync::Arc, time::Duration};
+
+use futures::future::join_all;
+use onrush_catalog::{ClusterHealth, HealthAge};
+use onrush_proto::control::{ControlClient, LocalNode as _};
+use onrush_store::MemberReports;
+use onrush_types::{ClusterView, NodeId};
+use tokio::{
+    sync::{Mutex, watch},
+    time::{Instant, timeout},
+};
+
+pub(crate) use self::copies::CopyCounter;
+use self::copies::add_copies;
+use crate::local_control::LocalControl;
+
+/// A node that takes longer to report counts as down.
+const REPORT_TIMEOUT: Duration = Duration::from_millis(1_500);
+
+/// Requests for the status within this time share their reports.
+const RECENT: Duration = Duration::from_millis(200);
+
+/// The usual age of the count of copies in the status.
+const RECENT_COPIES: Duration = Duration::from_secs(1);
+
+pub(crate) struct HealthCollector {
+    local: Arc<LocalControl>,
+    view: watch::Receiver<Arc<ClusterView>>,
+    peers: ControlClient,
+    copies: Arc<CopyCounter>,
+    /// The latest result, and when its collection ended.
+    recent: Mutex<Option<(Instant, ClusterHealth)>>,
+}
+
+impl HealthCollector {
+    pub(crate) fn new(
+        local: Arc<LocalControl>,
+        view: watch::Receiver<Arc<ClusterView>>,
+        peers: ControlClient,
+        copies: Arc<CopyCounter>,
+    ) -> Arc<Self> {
+        Arc::new(Self { local, view, peers, copies, recent: Mutex::default() })
+    }
+
+    pub(crate) async fn collect(&self, age: HealthAge) -> ClusterHealth {
+        if age == HealthAge::Fresh {
+            return self.assess(None).await;
+        }
+        let mut recent = self.recent.lock().await;
+        if let Some((_, health)) = recent.as_ref().filter(|(collected, _)| collected.elapsed() < RECENT) {
+            return health.clone();
+        }
+        let health = self.assess(Some(RECENT_COPIES)).await;
+        *recent = Some((Instant::now(), health.clone()));
+        health
+    }
+
+    /// `copies_age` is how old the count of copies may be; without it, nothing is taken from gossip or earlier counts.
+    async fn assess(&self, copies_age: Option<Duration>) -> ClusterHealth {
+        let reports = self.collect_reports(copies_age.is_none()).await;
+        let mut health = self.local.groups.assess(&reports).await;
+
+        let has_names = health.groups.iter().all(|group| group.has_quorum || group.name != "objects");
+        let copies = match copies_age {
+            _ if !has_names => Err("the names of objects have no quorum".to_owned()),
+            Some(age) => self.copies.recent(age).await,
+            None => self.copies.count().await,
+        };
+        add_copies(&mut health, &copies);
+        health
+    }
+
+    async fn collect_reports(&self, asks_dead_nodes: bool) -> MemberReports {
+        let view = self.view.borrow().clone();
+        let catalog = self.local.catalog.borrow().clone();
+        // Right after a start, gossip knows no other node.
+        let may_respond =
+            |node: NodeId| view.get(node).map_or_else(|| self.local.consensus.is_voter(node), |info| info.alive);
+        let others =
+            catalog.nodes.keys().copied().filter(|node| *node != view.me && (asks_dead_nodes || may_respond(*node)));
+        let reports = others.map(|node| async move {
+            let report = timeout(REPORT_TIMEOUT, self.peers.inspect(node, REPORT_TIMEOUT)).await;
+            Some((node, report.ok()?.ok()?))
+        });
+        let mut reports: MemberReports = join_all(reports).await.into_iter().flatten().collect();
+        reports.insert(view.me, Some(self.local.inspect()));
+        reports
+    }
+}
