@@ -153,7 +153,11 @@ chaos() {
     service) exec "$root/deploy/check-service.sh" "$@" ;;
     upgrade)
       [[ $# == 1 && -x $1 ]] || die "usage: ./x chaos upgrade OLD_BINARY, an executable of an older onrush"
-      ONRUSH_OLD_BINARY=$(realpath "$1") exec cargo test --locked -p onrush --test upgrade -- --nocapture
+      # A build without stores has no groups to move.
+      local only=
+      "$1" kv --help >/dev/null 2>&1 || only=two_versions
+      ONRUSH_OLD_BINARY=$(realpath "$1") exec cargo test --locked -p onrush --test upgrade -- --nocapture \
+        --test-threads 1 ${only:+"$only"}
       ;;
     *) die "usage: ./x chaos [seeds | nodes | compose | service | upgrade]; seeds and nodes have --help" ;;
   esac

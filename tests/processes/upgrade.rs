@@ -6,7 +6,10 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use onrush_tests::{Cluster, Member, balanced_load::BalancedLoad, cluster::TIMEOUT, guests, load::summary, process};
+use onrush_tests::{
+    Cluster, Member, balanced_load::BalancedLoad, cluster::TIMEOUT, guests, load::summary, process, wait,
+};
+use onrush_types::ClusterVersion;
 use rustix::process::Signal;
 use serde_json::Value;
 use tokio::{
@@ -31,9 +34,13 @@ struct OnrushVersion {
 
 impl OnrushVersion {
     fn old() -> Self {
+        Self::limited_to(OLD_LEVEL)
+    }
+
+    fn limited_to(level: u64) -> Self {
         #[allow(clippy::disallowed_methods, reason = "set by `./x chaos upgrade`")]
         let exe = std::env::var_os("ONRUSH_OLD_BINARY").map_or_else(|| EXE.into(), PathBuf::from);
-        Self { exe, settings: format!("{ELECTION_SETTINGS}highest-level = {OLD_LEVEL}\n") }
+        Self { exe, settings: format!("{ELECTION_SETTINGS}highest-level = {level}\n") }
     }
 
     /// Raises the cluster version as soon as all nodes support it.
@@ -50,7 +57,8 @@ impl OnrushVersion {
 
 fn is_complete(status: &Value) -> bool {
     let nodes = status["nodes"].as_array().expect("nodes");
-    nodes.len() == 3 && nodes.iter().all(|node| node["ready"] == true && node["voter"] == true)
+    let voters = nodes.iter().filter(|node| node["voter"] == true).count();
+    voters == 3 && status["quorum"] == true && nodes.iter().all(|node| node["ready"] == true)
 }
 
 /// Restarts a node with another version, and waits until all nodes see it as ready.
@@ -144,13 +152,14 @@ async fn two_versions_work_together_until_the_cluster_version_is_raised() {
     }
 
     // Now the old version is refused, on existing and on new nodes.
+    let refusal = format!("the cluster is at level {}", ClusterVersion::NEWEST);
     let process = cluster.members[third].running();
     process.signal(Signal::TERM);
     process.ended(TIMEOUT).await;
-    check_old_version_refused(&mut cluster, third, &["the cluster is at level 7", "written by a newer onrush"]).await;
+    check_old_version_refused(&mut cluster, third, &[&refusal, "written by a newer onrush"]).await;
     let root = cluster.root().to_owned();
     cluster.members.push(Member::new("late", &root));
-    check_old_version_refused(&mut cluster, 3, &["the cluster is at level 7"]).await;
+    check_old_version_refused(&mut cluster, 3, &[&refusal]).await;
     OnrushVersion::new().install(&mut cluster.members[third]);
     cluster.restart(third).await;
 
@@ -168,4 +177,78 @@ async fn two_versions_work_together_until_the_cluster_version_is_raised() {
     assert!(acknowledged.len() > 10 && calls.len() > 1_000, "too few deploys or calls");
     let failed: Vec<_> = calls.iter().filter(|call| call.status != Some(200)).collect();
     assert!(failed.is_empty(), "{} of {} calls failed, such as {:?}", failed.len(), calls.len(), failed[0]);
+}
+
+/// Sends a request to a node's API, and returns the body of its successful response.
+async fn send(cluster: &Cluster, node: usize, method: reqwest::Method, path: &str, body: &str) -> String {
+    let url = format!("{}/v1/{path}", cluster.members[node].api());
+    let succeeds = async || {
+        let sent = cluster.http.request(method.clone(), &url).body(body.to_owned()).send().await;
+        let reply = sent.map_err(|error| error.to_string())?;
+        let status = reply.status();
+        let text = reply.text().await.map_err(|error| error.to_string())?;
+        if status.is_success() { Ok(text) } else { Err(text) }
+    };
+    wait::until(path, TIMEOUT, succeeds).await.0
+}
+
+/// At version 7, ten nodes have their groups on other nodes than the catalog's voters.
+#[tokio::test(flavor = "multi_thread")]
+async fn groups_move_to_the_voters_of_the_catalog_with_all_their_data() {
+    const NODES: usize = 10;
+    let quick_stop = "[tune.node]\ndrain-notice = '300ms'\n";
+    let [mut old, mut new] = [OnrushVersion::limited_to(7), OnrushVersion::new()];
+    old.settings += quick_stop;
+    new.settings += quick_stop;
+    let mut cluster = Cluster::new(EXE, 3, "");
+    cluster.members.iter_mut().for_each(|member| old.install(member));
+    cluster.start_all().await;
+    cluster.deploy(0, "hello", "hello", &[]).await;
+    for number in 4..=NODES {
+        let mut member = Member::new(&format!("n{number}"), cluster.root());
+        old.install(&mut member);
+        cluster.members.push(member);
+    }
+    cluster.start_all().await;
+    cluster.onrush(0, &["queue", "pause", "hello"]).await.success();
+
+    // Each node takes a key, an object and a call before its upgrade. One returns to the old version in between.
+    let mut calls = Vec::new();
+    for node in 0..NODES {
+        for kind in ["keys", "objects"] {
+            send(&cluster, node, reqwest::Method::PUT, &format!("{kind}/s/{node}"), &format!("value {node}")).await;
+        }
+        let accepted = send(&cluster, node, reqwest::Method::POST, "calls?function=hello", "").await;
+        calls.push(serde_json::from_str::<Value>(&accepted).expect("an accepted call")["id"].clone());
+        restart_with(&mut cluster, node, &new).await;
+        if node == NODES / 2 {
+            assert!(cluster.members[3..].iter().any(|member| member.dir().join("groups/1").is_dir()));
+            restart_with(&mut cluster, node, &old).await;
+            restart_with(&mut cluster, node, &new).await;
+        }
+    }
+
+    let has_moved = |status: &Value| {
+        let groups = status["groups"].as_array().expect("groups");
+        let follows = |group: &Value| group["voters"] == groups[0]["voters"];
+        status["level"] == 8 && is_complete(status) && groups.len() == 4 && groups.iter().all(follows)
+    };
+    cluster.status_until(0, "one membership", TIMEOUT, has_moved).await;
+    let are_deleted = async || {
+        let replicas =
+            cluster.members.iter().flat_map(|member| (1..=3).map(|group| member.dir().join(format!("groups/{group}"))));
+        let replicas: Vec<_> = replicas.filter(|dir| dir.is_dir()).collect();
+        if replicas.len() == 9 { Ok(()) } else { Err(format!("{replicas:?}")) }
+    };
+    wait::until("the former replicas to be deleted", TIMEOUT, are_deleted).await;
+
+    cluster.onrush(0, &["queue", "resume", "hello"]).await.success();
+    for (node, call) in calls.iter().enumerate() {
+        for kind in ["keys", "objects"] {
+            let value = send(&cluster, NODES - 1, reqwest::Method::GET, &format!("{kind}/s/{node}"), "").await;
+            assert_eq!(value, format!("value {node}"));
+        }
+        let result = cluster.onrush(node, &["result", call.as_str().expect("an id"), "--wait", "50s"]).await;
+        assert!(result.success().contains("Hello"));
+    }
 }

@@ -2,13 +2,15 @@
 //!
 //! A scenario is data (`scenario`, `scenarios`). An environment runs the nodes and injects the faults. The runner
 //! plays a scenario between two phases without faults, and compares what clients observed with what the cluster has
-//! stored. Faults in simulated clusters, drawn from a seed, are in `onrush-dst`.
+//! stored. `growth` changes the nodes of a cluster without faults. Faults in simulated clusters, drawn from a seed, are
+//! in `onrush-dst`.
 #![allow(clippy::print_stdout, reason = "a command line")]
 
 mod api_client;
 mod command;
 mod environment;
 mod execution_counter;
+mod growth;
 mod report;
 mod runner;
 mod sandbox;
@@ -30,6 +32,7 @@ use crate::{
         compose::{self, ComposeCluster},
         namespaces::NamespaceCluster,
     },
+    growth::{GROWTH_SCENARIOS, GrowthScenario},
     report::FaultReport,
     runner::ScenarioRunner,
     scenario::Scenario,
@@ -80,10 +83,27 @@ fn main() -> anyhow::Result<ExitCode> {
         for scenario in scenarios::ALL_SCENARIOS {
             println!("{:14} {}", scenario.name, scenario.description);
         }
+        for scenario in GROWTH_SCENARIOS {
+            println!("{:14} {}", scenario.name, scenario.description);
+        }
         return Ok(ExitCode::SUCCESS);
     }
-    let scenarios = scenarios::find_scenarios(&arguments.scenarios)?;
+
+    let is_selected = |scenario: &&GrowthScenario| {
+        (arguments.scenarios == ["all"] && !arguments.compose)
+            || arguments.scenarios.iter().any(|name| name == scenario.name)
+    };
+    let growths: Vec<_> = GROWTH_SCENARIOS.iter().filter(is_selected).collect();
+    let is_fault = |name: &&String| growths.iter().all(|growth| growth.name != *name);
+    let names: Vec<_> = arguments.scenarios.iter().filter(is_fault).cloned().collect();
+    let scenarios = if names.is_empty() { Vec::new() } else { scenarios::find_scenarios(&names)? };
+
     let mut failed = Vec::new();
+    for growth in &growths {
+        if !tokio::runtime::Runtime::new()?.block_on(play_growth(&arguments, growth)) {
+            failed.push(growth.name);
+        }
+    }
     for scenario in &scenarios {
         if arguments.compose && !compose::supports(scenario.steps) {
             println!("{}: skipped, Docker does not support its faults", scenario.name);
@@ -99,8 +119,21 @@ fn main() -> anyhow::Result<ExitCode> {
             failed.push(scenario.name);
         }
     }
-    println!("{} of {} scenarios failed {}", failed.len(), scenarios.len(), failed.join(", "));
+    println!("{} of {} scenarios failed {}", failed.len(), scenarios.len() + growths.len(), failed.join(", "));
     Ok(if failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// Returns whether all guarantees held in each round.
+async fn play_growth(arguments: &ChaosArguments, scenario: &GrowthScenario) -> bool {
+    println!("{}: {}", scenario.name, scenario.description);
+    let logs = arguments.logs.join(scenario.name);
+    for _ in 0..arguments.rounds {
+        if let Err(error) = growth::play(scenario, &arguments.binary, &logs).await {
+            println!("  FAILED: {error:#}\n  logs of the nodes: {}", logs.display());
+            return false;
+        }
+    }
+    true
 }
 
 /// Plays one scenario on a new cluster. Returns whether all guarantees held.
