@@ -44,6 +44,21 @@ groups:
           summary: "Objects and artifacts with too few copies: {{ $value }}."
           description: Start or remove the nodes that are down. If the number does not fall, check the disks.
 
+      - alert: OnrushDamagedCopies
+        expr: increase(onrush_artifacts_damaged_total[1h]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has found damaged files."
+          description: It replaces them from other nodes. Check its disk.
+
+      - alert: OnrushClockWrong
+        expr: abs(onrush_clock_deviation_seconds) > 2
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The clock of {{ $labels.instance }} is off by {{ $value | humanizeDuration }}.
+          description: The node uses the time of the other nodes. Set its clock, and keep it by NTP.
+
       - alert: OnrushMemberNeeded
         expr: >-
           max by (job, member) (onrush_member_may_stop) == 0
