@@ -8,7 +8,7 @@ use bytes::Bytes;
 use onrush_catalog::Catalog;
 use onrush_egress::AddressRules;
 use onrush_invoke::Body;
-use onrush_kv::{StoreError, fake::FakeKeyValueStore};
+use onrush_kv::{Change, StoreError, Write, fake::FakeKeyValueStore};
 use onrush_seams::WallClock;
 use onrush_types::{
     ClusterVersionRange, ClusterView, Digest, FunctionName, Label, NodeAddresses, NodeId, NodeInfo, Qualifier, Roles,
@@ -166,4 +166,35 @@ pub fn view_of_nodes(nodes: &[(u64, u64, bool)]) -> ClusterView {
         lacks: Vec::new(),
     };
     ClusterView { me: NodeId(1), nodes: nodes.iter().map(|node| (NodeId(node.0), Arc::new(info(node)))).collect() }
+}
+
+/// The rows that these writes set, as the lines of a golden file: key, expiry, and the value in hexadecimal.
+pub fn format_rows(writes: &[Write]) -> String {
+    let line = |write: &Write| match &write.change {
+        Change::Set { value, expires_ms } => {
+            let expiry = expires_ms.map_or_else(|| "never".to_owned(), |ms| ms.to_string());
+            let value: String = value.iter().map(|byte| format!("{byte:02x}")).collect();
+            Some(format!("{} {expiry} ={value}\n", write.key))
+        }
+        Change::Add { amount, .. } => Some(format!("{} never {amount:+}\n", write.key)),
+        Change::SetReference { .. } | Change::Delete => None,
+    };
+    writes.iter().filter_map(line).collect()
+}
+
+/// The writes that set the rows of a golden file.
+pub fn parse_rows(lines: &str) -> Vec<Write> {
+    let write = |line: &str| {
+        let [key, expiry, value] = line.split(' ').collect::<Vec<_>>().try_into().unwrap();
+        let expires_ms = expiry.parse().ok();
+        let change = match value.strip_prefix('=') {
+            Some(hex) => {
+                let bytes = (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap());
+                Change::Set { value: bytes.collect(), expires_ms }
+            }
+            None => Change::Add { amount: value.parse().unwrap(), expires_ms },
+        };
+        Write::new(key.parse().unwrap(), change)
+    };
+    lines.lines().map(write).collect()
 }

@@ -24,6 +24,8 @@ mod ending; // the end of a call, with all that follows from it
 #[cfg(any(test, feature = "test-util"))]
 pub mod fake;
 mod follow_up; // callbacks and destinations (pure)
+#[cfg(test)]
+mod golden; // the rows of released builds
 mod metrics;
 mod options; // what clients may ask for
 mod outcome; // what happens after an attempt (pure)

@@ -15,6 +15,8 @@ mod definitions; // workflows as clients define them
 mod encoding;
 #[cfg(any(test, feature = "test-util"))]
 pub mod fake;
+#[cfg(test)]
+mod golden; // the rows of released builds
 mod join; // JSON arrays for steps with several calls (pure)
 mod look; // what a run needs next (pure)
 mod metrics;
