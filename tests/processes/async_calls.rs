@@ -152,3 +152,78 @@ async fn lambda_clients_can_send_events() {
     let (reply, took) = wait::until("the event's result", Duration::from_secs(30), ended).await;
     assert_eq!(reply, "{\"order\":7}", "after {took:?}");
 }
+
+/// Sends an asynchronous call of `work`, with a query that says what it does.
+async fn send_work(cluster: &Cluster, node: usize, target: &str, body: Vec<u8>) -> Response {
+    let url = format!("{}/async-function/{target}", cluster.members[node].gateway());
+    cluster.http.post(url).body(body).send().await.unwrap()
+}
+
+/// Waits until a call has this state, and returns its status.
+async fn wait_for_state(cluster: &Cluster, node: usize, id: &str, state: &str) -> Value {
+    let url = format!("{}/v1/calls/{id}", cluster.members[node].api());
+    let read = async || {
+        let response = cluster.http.get(&url).send().await.map_err(|error| error.to_string())?;
+        let call: Value = serde_json::from_str(&response.text().await.unwrap_or_default()).unwrap_or_default();
+        if call["state"] == state { Ok(call) } else { Err(call.to_string()) }
+    };
+    wait::until(&format!("a call that is {state}"), TIMEOUT, read).await.0
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_long_call_survives_the_stop_of_the_node_that_sent_it() {
+    let mut cluster =
+        Cluster::start_with(EXE, 3, "[tune.node]\ndrain-grace = \"2s\"\n[tune.calls]\nretries = 0\n").await;
+    cluster.deploy(0, "work", "work", &["--timeout", "5m"]).await;
+    cluster.onrush(0, &["queue", "pause", "work"]).await.success();
+    let id = id_of(&send_work(&cluster, 0, "work?sleep=12000", Vec::new()).await);
+    onrush_tests::stores::wait_for_voters(&cluster, "calls").await;
+    let sender = find_dispatcher(&cluster, 1).await;
+    let other = (sender + 1) % 3;
+
+    // Through the sender, so that it knows of the cordon before it starts the call.
+    cluster.onrush(sender, &["node", "cordon", &cluster.members[sender].name]).await.success();
+    cluster.onrush(sender, &["queue", "resume", "work"]).await.success();
+    wait_for_state(&cluster, other, &id, "running").await;
+    cluster.members[sender].running().signal(rustix::process::Signal::TERM);
+    assert_eq!(cluster.members[sender].running().ended(TIMEOUT).await, 0);
+
+    assert_eq!(wait_for_state(&cluster, other, &id, "finished").await["attempts"], 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_call_that_the_stop_of_its_node_cuts_off_uses_up_no_retry() {
+    let mut cluster =
+        Cluster::start_with(EXE, 1, "[tune.node]\ndrain-grace = \"100ms\"\n[tune.calls]\nretries = 1\n").await;
+    cluster.deploy(0, "work", "work", &["--timeout", "10m"]).await;
+    let id = id_of(&send_work(&cluster, 0, "work?sleep=500000", Vec::new()).await);
+    for _ in 0..2 {
+        wait_for_state(&cluster, 0, &id, "running").await;
+        cluster.members[0].running().signal(rustix::process::Signal::TERM);
+        assert_eq!(cluster.members[0].running().ended(TIMEOUT).await, 0);
+        cluster.restart(0).await;
+    }
+    let call = wait_for_state(&cluster, 0, &id, "running").await;
+    assert_eq!(call["attempts"], 1, "{call}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_namespace_that_floods_loses_only_its_own_dead_letters() {
+    let mut cluster =
+        Cluster::start_with(EXE, 1, "[tune.calls]\ntotal-bytes = \"16MiB\"\nnamespace-bytes = \"8MiB\"\n").await;
+    for namespace in ["shop", "lab"] {
+        cluster.deploy(0, "work", "work", &["-n", namespace]).await;
+    }
+    let mut letters = Vec::new();
+    for namespace in std::iter::once("shop").chain(["lab"; 130]) {
+        let target = format!("work.{namespace}?status=400&bytes=60000");
+        letters.push(id_of(&send_work(&cluster, 0, &target, vec![b'x'; 60_000]).await));
+        wait_for_state(&cluster, 0, &letters[letters.len() - 1], "dead").await;
+    }
+
+    wait_for_state(&cluster, 0, &letters[0], "dead").await;
+    let oldest = cluster.http.get(format!("{}/v1/calls/{}", cluster.members[0].api(), letters[1])).send().await;
+    assert_eq!(oldest.unwrap().status(), 404);
+    let log = cluster.members[0].running().log();
+    assert!(log.lines().any(|line| line.contains("out of space") && line.contains("lab")), "{log}");
+}

@@ -1,22 +1,22 @@
 //! Accepts calls: checks them, and stores them on the disks of a majority before the client gets an answer.
 
-use bytes::Bytes;
+use std::time::Duration;
+
 use http::{Request, uri::PathAndQuery};
 use onrush_invoke::{Body, EventCall};
-use onrush_kv::{Change, Conflict, Consistency, StoreError, Write};
-use onrush_types::{Code, CodedError, FunctionName, FunctionRef, InvocationId, Qualifier};
+use onrush_kv::{Change, Conflict, StoreError, Write};
+use onrush_types::{Code, CodedError, Digest, FunctionName, FunctionRef, InvocationId, Qualifier};
 use sha2::{Digest as _, Sha256};
 
 use crate::{
-    CallOptions, CallQueue,
+    CallOptions, CallQueue, IdempotencyKey,
     bodies::{BodyName, BodyPart, store_body},
     changes::{PreparedCall, accept_writes},
     config::to_millis,
-    encoding::{KnownRequest, Stored},
     metrics,
     options::remove_client_headers,
     record::{AT_ONCE, CallPolicy, CallRecord, OrderPosition, StoredBody, StoredRequest, Target, store_headers},
-    rows::{idempotency_key, ticket_key},
+    rows::ticket_key,
 };
 
 /// A call that a client wants to be accepted.
@@ -41,13 +41,22 @@ impl CallQueue {
     /// # Errors
     /// Why the call was not accepted. With `outcome_unknown` it may have been; repeat it with an idempotency key.
     pub async fn accept(&self, new: NewCall) -> Result<InvocationId, CodedError> {
+        self.accept_with_key_time(new, self.config.keep_keys).await
+    }
+
+    /// The same, with the time for which the idempotency key is kept.
+    pub(crate) async fn accept_with_key_time(&self, new: NewCall, keep: Duration) -> Result<InvocationId, CodedError> {
         let NewCall { id, function, request, event, options } = new;
         let policy = self.policy_of(&function, &options, event.is_some())?;
-        self.usage.check(&function.function)?;
+        let FunctionRef { function, qualifier } = function;
+        let to_key =
+            |key: &String| IdempotencyKey::new(&function.namespace, &["idempotency", &function.to_string(), key], keep);
+        let key = options.idempotency_key.as_ref().map(to_key);
+        self.admit_call(&function, key.as_ref()).await?;
         if let Some(url) = &options.callback {
             self.parts.callbacks.check(url).await?;
         }
-        let FunctionRef { function, qualifier } = function;
+
         let accepted_ms = self.parts.clock.now_ms();
         let due_ms = match options.delay.is_zero() {
             true => AT_ONCE,
@@ -66,13 +75,12 @@ impl CallQueue {
             event_arn: event.map(|event| event.arn),
             body: body.map_err(to_coded_error)?,
         };
-        let hash = |kind: &str, text: &str| hash_text(&[kind, &function.to_string(), text]);
+
         let path = head.uri.path_and_query().map_or("/", PathAndQuery::as_str);
-        let digest = || digest_request(&request, path, &qualifier);
-        let idempotency = options.idempotency_key.map(|key| (hash("idempotency", &key), digest()));
+        let keyed = key.map(|key| (key, digest_request(&request, path, &qualifier)));
         let order = match options.order_key {
             Some(key) => Some(OrderPosition {
-                key: hash("order", &key),
+                key: hash_text(&["order", &function.to_string(), &key]),
                 ticket: self.take_ticket().await.map_err(to_coded_error)?,
             }),
             None => None,
@@ -91,8 +99,28 @@ impl CallQueue {
             depth: options.depth,
             history: Vec::new(),
         };
-        let prepared = PreparedCall { idempotency, ..PreparedCall::new(id, call, request) };
-        let accepted = self.write_new(&prepared).await;
+        self.store_new(PreparedCall::new(id, call, request), keyed).await
+    }
+
+    /// Refuses a call for which its function or its namespace has no space, unless its key is in use.
+    pub(crate) async fn admit_call(
+        &self,
+        function: &FunctionName,
+        key: Option<&IdempotencyKey>,
+    ) -> Result<(), CodedError> {
+        self.unless_repeated(self.usage.check(function), key).await?;
+        self.admit(&function.namespace, key).await
+    }
+
+    /// `keyed` is the idempotency key with the digest of the request.
+    async fn store_new(
+        &self,
+        mut prepared: PreparedCall,
+        keyed: Option<(IdempotencyKey, Digest)>,
+    ) -> Result<InvocationId, CodedError> {
+        let id = prepared.id;
+        prepared.key_claim = keyed.as_ref().map(|(key, digest)| self.claim_key(key, id, digest));
+        let accepted = self.write_new(&prepared, keyed.as_ref()).await;
         match &accepted {
             Ok(accepted) if *accepted == id => metrics::count_accepted(),
             // The call may have been accepted. If the client repeats it with its key, it gets this one.
@@ -128,14 +156,19 @@ impl CallQueue {
         Ok(counters.first().and_then(|ticket| u64::try_from(*ticket).ok()).unwrap_or_default())
     }
 
-    async fn write_new(&self, prepared: &PreparedCall) -> Result<InvocationId, CodedError> {
-        match self.writer.write(accept_writes(prepared, &self.config.retention())).await {
+    async fn write_new(
+        &self,
+        prepared: &PreparedCall,
+        keyed: Option<&(IdempotencyKey, Digest)>,
+    ) -> Result<InvocationId, CodedError> {
+        let writes = || accept_writes(prepared, &self.config.retention());
+        match self.write_admitted(&prepared.call.function.namespace, writes).await {
             Ok(counters) => {
                 self.usage.record(&prepared.call.function, &counters);
                 Ok(prepared.id)
             }
-            Err(StoreError::Conflict(Conflict { key, .. })) => match &prepared.idempotency {
-                Some((hash, digest)) if key == idempotency_key(hash) => self.find_first(hash, digest).await,
+            Err(StoreError::Conflict(Conflict { key: row, .. })) => match keyed {
+                Some((key, digest)) if row == key.row => self.find_first(key, digest).await,
                 // A repetition of this write, or of a schedule's.
                 Some(_) | None => Ok(prepared.id),
             },
@@ -147,27 +180,11 @@ impl CallQueue {
         }
     }
 
-    /// The first call with an idempotency key.
-    async fn find_first(&self, hash: &str, digest: &Bytes) -> Result<InvocationId, CodedError> {
-        let keys = [idempotency_key(hash)];
-        let found = self.parts.keys.get(&self.store, &keys, Consistency::Fresh).await.map_err(to_coded_error)?;
-        let gone = || CodedError { code: Code::Unavailable, why: "the idempotency key expired just now".to_owned() };
-        let entry = found.into_iter().next().flatten().ok_or_else(gone)?;
-        let known = KnownRequest::decode(&entry.value).map_err(to_coded_error)?;
-        if known.digest != *digest {
-            let why = "idempotency-key: another request was sent with this key; use a new key for each request";
-            return Err(CodedError { code: Code::Conflict, why: why.to_owned() });
-        }
-        known.id().ok_or_else(gone)
-    }
-
     /// Deletes the large body of a request that is no longer needed. If that fails, it expires.
     pub(crate) async fn delete_request_body(&self, function: &FunctionName, id: InvocationId, body: &StoredBody) {
-        if let (StoredBody::Object(_), Some(bodies)) = (body, &self.parts.bodies) {
-            let name = BodyName { namespace: function.namespace.clone(), id, part: BodyPart::Request };
-            if let Err(error) = bodies.delete(&name).await {
-                tracing::debug!(%id, %error, "body of a call was not deleted and expires later");
-            }
+        if matches!(body, StoredBody::Object(_)) {
+            self.delete_bodies(&[BodyName { namespace: function.namespace.clone(), id, part: BodyPart::Request }])
+                .await;
         }
     }
 }
@@ -193,7 +210,7 @@ pub(crate) fn hash_text(parts: &[&str]) -> String {
 }
 
 /// What makes two requests equal: all but the headers, which proxies change, and the host, which differs between nodes.
-fn digest_request(request: &StoredRequest, path: &str, qualifier: &Qualifier) -> Bytes {
+fn digest_request(request: &StoredRequest, path: &str, qualifier: &Qualifier) -> Digest {
     let mut hash = Sha256::new();
     for part in [request.method.as_str(), path, qualifier.to_string().as_str()] {
         hash.update(part.as_bytes());
@@ -204,6 +221,5 @@ fn digest_request(request: &StoredRequest, path: &str, qualifier: &Qualifier) ->
         StoredBody::Object(large) => hash.update(large.digest.0),
         StoredBody::TooLarge => {}
     }
-    let digest: [u8; 32] = hash.finalize().into();
-    Bytes::copy_from_slice(&digest)
+    Digest(hash.finalize().into())
 }

@@ -6,20 +6,21 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Request};
 use onrush_invoke::{
     Body, CallTarget, Deadline, EVENT_FAILED, EVENT_OUTCOME, EventCall, Invocation, Invoke, InvokeError, LoadReport,
-    Reached,
+    Reached, Reply,
     headers::{INVOCATION, remove_reply_headers},
 };
 use onrush_kv::StoreError;
 use onrush_seams::{Entropy as _, OsEntropy};
-use onrush_types::{Code, InvocationId, Origin, Qualifier};
+use onrush_types::{Code, InvocationId, Label, Origin, Qualifier};
 
 use crate::{
     CallQueue,
-    bodies::{BodyName, BodyPart, load_body, store_body},
+    attempt_host::report::{AttemptReport, LEASE, MAX_REPORT_BYTES, REPORT, SentLease},
+    bodies::{BodyName, BodyPart, load_body},
     config::to_millis,
     options::DEPTH,
     outcome::{AttemptOutcome, Loss},
-    record::{Answer, CallRecord, StoredBody, StoredRequest, Target, restore_headers, store_headers},
+    record::{Answer, CallRecord, Lease, StoredBody, StoredRequest, Target, restore_headers, store_headers},
 };
 
 /// Request header of functions: 1 for the first attempt.
@@ -28,7 +29,7 @@ const ATTEMPT: HeaderName = HeaderName::from_static("x-onrush-attempt");
 const CALL_ID: HeaderName = HeaderName::from_static("x-call-id");
 
 /// How long the reply of a streaming function may take, whose timeout ends with the head of the reply.
-const MAX_STREAM_TIME: Duration = Duration::from_mins(15);
+pub(crate) const MAX_STREAM_TIME: Duration = Duration::from_mins(15);
 
 /// Maximum size of a reply's headers that are stored.
 const MAX_REPLY_HEADERS: usize = 32 << 10;
@@ -53,6 +54,20 @@ impl From<AttemptOutcome> for EndedAttempt {
     }
 }
 
+/// How an attempt ends for its sender.
+#[derive(Debug)]
+pub(crate) enum AttemptEnd {
+    Ended(EndedAttempt),
+    /// It goes on, and this process writes its end.
+    TakenOver(Lease),
+}
+
+impl From<AttemptOutcome> for AttemptEnd {
+    fn from(outcome: AttemptOutcome) -> Self {
+        Self::Ended(outcome.into())
+    }
+}
+
 /// A version of a function, and how long its reply may take.
 struct ResolvedFunction {
     target: CallTarget,
@@ -64,24 +79,26 @@ impl AttemptRunner {
     /// How long an attempt may take.
     pub(crate) fn time_limit(&self, call: &CallRecord) -> Duration {
         match &call.target {
-            Target::Function(qualifier) => self.resolve(call, qualifier).map_or(Duration::ZERO, |found| found.limit),
+            // An attempt goes on although its function was removed or capped meanwhile.
+            Target::Function(qualifier) => self.resolve(call, qualifier).map_or(MAX_STREAM_TIME, |found| found.limit),
             Target::Url(_) => self.queue.config.callback_timeout,
         }
     }
 
-    /// Runs one attempt.
+    /// Runs the attempt that this revision has started.
     pub(crate) async fn run(
         self: Arc<Self>,
         id: InvocationId,
         call: CallRecord,
         request: StoredRequest,
-    ) -> EndedAttempt {
+        revision: u64,
+    ) -> AttemptEnd {
         let body = match load_body(&self.queue.parts.bodies, &request.body).await {
             Ok(body) => body,
             Err(error) => return unreadable_body(&error).into(),
         };
         match &call.target {
-            Target::Function(qualifier) => self.call_function(id, &call, qualifier, &request, body).await,
+            Target::Function(qualifier) => self.call_function(id, &call, qualifier, &request, body, revision).await,
             Target::Url(_) => self.call_url(id, &call, &request, body).await.into(),
         }
     }
@@ -110,14 +127,23 @@ impl AttemptRunner {
         qualifier: &Qualifier,
         request: &StoredRequest,
         body: Body,
-    ) -> EndedAttempt {
+        revision: u64,
+    ) -> AttemptEnd {
         let resolved = match self.resolve(call, qualifier) {
             Ok(resolved) => resolved,
             Err(outcome) => return outcome.into(),
         };
-        let Some(http_request) = build_request(id, call, request, body) else {
+        let Some(mut http_request) = build_request(id, call, request, body) else {
             return AttemptOutcome::Undeliverable { why: "the stored request is not valid".to_owned() }.into();
         };
+        // Below cluster version 8, a worker may have no host in front of it.
+        let lease = call.lease.filter(|_| self.queue.is_at_version_8());
+        let lease = lease.and_then(|lease| SentLease { sender: lease.node, revision }.to_header());
+        let is_hosted = lease.is_some();
+        if let Some(lease) = lease {
+            http_request.headers_mut().insert(&LEASE, lease);
+        }
+
         let invocation = Invocation {
             id,
             target: resolved.target,
@@ -128,15 +154,17 @@ impl AttemptRunner {
             request: http_request,
         };
         let exchange = async {
-            let reply = self.invoke.invoke(invocation).await.map_err(|error| convert_error(&error))?;
-            let outcome = self.store_reply(id, call, reply.response, &reply.node).await;
-            Ok::<_, EndedAttempt>(EndedAttempt { outcome, load: Some(reply.load) })
+            match self.invoke.invoke(invocation).await {
+                Ok(reply) if is_hosted && reply.response.headers().contains_key(&REPORT) => read_report(reply).await,
+                Ok(Reply { response, node, load }) => {
+                    let outcome = self.queue.store_reply(id, &call.function.namespace, response, &node).await;
+                    AttemptEnd::Ended(EndedAttempt { outcome, load: Some(load) })
+                }
+                Err(error) => AttemptEnd::Ended(convert_error(&error)),
+            }
         };
-        let late = || AttemptOutcome::Failed { why: format!("no reply within {:?}", resolved.limit) };
-        match tokio::time::timeout(resolved.limit, exchange).await {
-            Ok(Ok(ended) | Err(ended)) => ended,
-            Err(_) => late().into(),
-        }
+        let late = |_| AttemptOutcome::Failed { why: format!("no reply within {:?}", resolved.limit) }.into();
+        tokio::time::timeout(resolved.limit, exchange).await.unwrap_or_else(late)
     }
 
     /// Chooses the version for this attempt, so that a mended one gets the calls that have failed before.
@@ -157,22 +185,25 @@ impl AttemptRunner {
         let limit = if limits.streaming { MAX_STREAM_TIME.max(limits.timeout) } else { limits.timeout };
         Ok(ResolvedFunction { target, timeout: limits.timeout, limit })
     }
+}
 
-    async fn store_reply(
+impl CallQueue {
+    /// Receives the reply of a function, and stores its body if that is large.
+    pub(crate) async fn store_reply(
         &self,
         id: InvocationId,
-        call: &CallRecord,
+        namespace: &Label,
         response: http::Response<Body>,
         node: &str,
     ) -> AttemptOutcome {
         let (mut head, body) = response.into_parts();
         let is_event_error = head.headers.get(EVENT_OUTCOME).is_some_and(|outcome| *outcome == EVENT_FAILED);
         remove_reply_headers(&mut head.headers);
-        let CallQueue { config, parts, .. } = &*self.queue;
+        let Self { config, parts, .. } = self;
         let keep = if head.status.as_u16() < 400 { config.keep_results } else { config.keep_dead_letters };
         let expires_ms = parts.clock.now_ms().saturating_add(to_millis(keep));
-        let name = BodyName { namespace: call.function.namespace.clone(), id, part: BodyPart::Reply };
-        let body = match store_body(&parts.bodies, &name, body, config.max_reply.0, expires_ms).await {
+        let name = BodyName { namespace: namespace.clone(), id, part: BodyPart::Reply };
+        let body = match self.store_needed_body(&name, body, config.max_reply.0, expires_ms).await {
             Ok(body) => body,
             Err(error) if error.code() == Code::TooLarge => StoredBody::TooLarge,
             Err(error) => return AttemptOutcome::Failed { why: error.to_string() },
@@ -180,6 +211,16 @@ impl AttemptRunner {
         let headers = limit_headers(store_headers(&head.headers));
         let status = head.status.as_u16();
         AttemptOutcome::Answered(Answer { status, headers, body, is_event_error, node: node.to_owned() })
+    }
+}
+
+/// What the host of an attempt reports in the body of its reply.
+async fn read_report(reply: Reply) -> AttemptEnd {
+    let report = reply.response.into_body().collect(MAX_REPORT_BYTES).await;
+    match report.ok().and_then(|bytes| AttemptReport::decode(&bytes)) {
+        Some(AttemptReport::Ended(outcome)) => AttemptEnd::Ended(EndedAttempt { outcome, load: Some(reply.load) }),
+        Some(AttemptReport::TakenOver(holder)) => AttemptEnd::TakenOver(holder),
+        None => AttemptOutcome::Lost(Loss::Worker).into(),
     }
 }
 
@@ -209,7 +250,7 @@ fn build_request(id: InvocationId, call: &CallRecord, stored: &StoredRequest, bo
 }
 
 /// The outcome of a call without a reply.
-fn convert_error(error: &InvokeError) -> EndedAttempt {
+pub(crate) fn convert_error(error: &InvokeError) -> EndedAttempt {
     let why = error.message().to_owned();
     let outcome = match (error.reached, error.origin, error.code) {
         // It would be refused each time.

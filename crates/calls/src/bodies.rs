@@ -11,10 +11,16 @@ use onrush_invoke::{Body, BodyError};
 use onrush_kv::StoreError;
 use onrush_types::{Code, InvocationId, Label};
 
-use crate::record::{LargeBody, StoredBody};
+use crate::{
+    CallQueue, Pressure,
+    record::{EndedCall, LargeBody, StoredBody, StoredRequest},
+};
 
 /// The largest body in a record.
 pub(crate) const MAX_INLINE_BYTES: usize = 64 << 10;
+
+/// The same in a namespace that is far beyond its share.
+const MAX_INLINE_BYTES_IF_OVERFULL: usize = 256;
 
 /// Which body of a call is meant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -91,6 +97,51 @@ pub(crate) async fn load_body(bodies: &Bodies, body: &StoredBody) -> Result<Body
         (StoredBody::Object(large), Some(bodies)) => bodies.read(large).await,
         (StoredBody::Object(_), None) => Err(StoreError::new(Code::Unavailable, "this node has no object store")),
         (StoredBody::TooLarge, _) => Err(StoreError::new(Code::TooLarge, "the body was too large to be stored")),
+    }
+}
+
+/// The large bodies of an ended call that nothing else refers to. A callback or a later step of a workflow may still
+/// need its reply.
+pub(crate) fn unshared_bodies(id: InvocationId, ended: &EndedCall, request: Option<&StoredRequest>) -> Vec<BodyName> {
+    let policy = &ended.call.policy;
+    let reply = ended.answer.as_ref().filter(|_| policy.callback.is_none() && policy.owner.is_none());
+    let parts =
+        [(BodyPart::Request, request.map(|request| &request.body)), (BodyPart::Reply, reply.map(|reply| &reply.body))];
+    let large = parts.into_iter().filter(|(_, body)| matches!(body, Some(StoredBody::Object(_))));
+    large.map(|(part, _)| BodyName { namespace: ended.call.function.namespace.clone(), id, part }).collect()
+}
+
+impl CallQueue {
+    /// Stores a body that accepted work produces or waits for, and that therefore cannot be refused. While its
+    /// namespace is overfull, all but the smallest become objects, so that it stops growing in the store of calls.
+    pub(crate) async fn store_needed_body(
+        &self,
+        name: &BodyName,
+        body: Body,
+        max_bytes: u64,
+        expires_ms: u64,
+    ) -> Result<StoredBody, StoreError> {
+        let stored = store_body(&self.parts.bodies, name, body, max_bytes, expires_ms).await?;
+        if let (StoredBody::Inline(bytes), Some(bodies)) = (&stored, &self.parts.bodies)
+            && bytes.len() > MAX_INLINE_BYTES_IF_OVERFULL
+            && self.check_space(&name.namespace, Pressure::Overfull).await.is_err()
+        {
+            match bodies.put(name, Body::whole(bytes.clone()), max_bytes, expires_ms).await {
+                Err(error) if error.code() != Code::TooLarge => tracing::debug!(%error, "body stays in its row"),
+                object => return object.map(StoredBody::Object),
+            }
+        }
+        Ok(stored)
+    }
+
+    /// Deletes large bodies that are no longer needed. If that fails, they expire.
+    pub(crate) async fn delete_bodies(&self, names: &[BodyName]) {
+        let Some(bodies) = &self.parts.bodies else { return };
+        for name in names {
+            if let Err(error) = bodies.delete(name).await {
+                tracing::debug!(id = %name.id, %error, "body of a call was not deleted and expires later");
+            }
+        }
     }
 }
 

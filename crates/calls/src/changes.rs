@@ -11,11 +11,11 @@ use onrush_kv::{Change, Condition, Key, Write};
 use onrush_types::{FunctionName, InvocationId};
 
 use crate::{
-    encoding::{KnownRequest, Stored},
-    record::{AT_ONCE, CallRecord, EndedCall, StoredRequest},
+    encoding::Stored,
+    record::{AT_ONCE, CallRecord, EndedCall, Lease, StoredRequest},
     rows::{
-        QueueName, call_key, count_key, dead_letter_index, dead_letter_key, ended_key, idempotency_key, order_key,
-        request_key, running_key, size_key,
+        QueueName, call_key, count_key, dead_letter_index, dead_letter_key, ended_key, order_key, request_key,
+        running_key, size_key,
     },
 };
 
@@ -26,8 +26,6 @@ pub struct Retention {
     pub results_ms: u64,
     /// Dead letters.
     pub dead_letters_ms: u64,
-    /// Idempotency keys.
-    pub idempotency_ms: u64,
 }
 
 /// A call that can be accepted.
@@ -39,14 +37,14 @@ pub struct PreparedCall {
     pub call: CallRecord,
     /// Its request.
     pub request: StoredRequest,
-    /// The hash of its idempotency key, and the digest of its request.
-    pub(crate) idempotency: Option<(String, Bytes)>,
+    /// The write that claims its idempotency key.
+    pub(crate) key_claim: Option<Write>,
 }
 
 impl PreparedCall {
     /// A call without an idempotency key.
     pub const fn new(id: InvocationId, call: CallRecord, request: StoredRequest) -> Self {
-        Self { id, call, request, idempotency: None }
+        Self { id, call, request, key_claim: None }
     }
 }
 
@@ -82,7 +80,7 @@ fn count(call: &CallRecord, calls: i64) -> [Write; 2] {
 /// Accepts a call. The counters in the result are the calls of the function and the bytes of the namespace that have
 /// not ended.
 pub fn accept_writes(new: &PreparedCall, retention: &Retention) -> Vec<Write> {
-    let PreparedCall { id, call, request, idempotency } = new;
+    let PreparedCall { id, call, request, key_claim } = new;
     let keep_until_ms = call.expires_ms().saturating_add(retention.dead_letters_ms);
     let mut writes = vec![
         only_if_absent(set(call_key(*id), call.encode(), None)),
@@ -92,11 +90,7 @@ pub fn accept_writes(new: &PreparedCall, retention: &Retention) -> Vec<Write> {
     if let Some(order) = &call.order {
         writes.push(set(order_key(&order.key, order.ticket), id.to_string().into(), None));
     }
-    if let Some((hash, digest)) = idempotency {
-        let known = KnownRequest { id: id.to_string().into(), digest: digest.clone() };
-        let expires_ms = call.accepted_ms.saturating_add(retention.idempotency_ms);
-        writes.push(only_if_absent(set(idempotency_key(hash), known.encode(), Some(expires_ms))));
-    }
+    writes.extend(key_claim.clone());
     writes.extend(count(call, 1));
     writes
 }
@@ -115,7 +109,18 @@ pub(crate) fn begin_writes(id: InvocationId, call: &CallRecord, revision: u64, f
     writes
 }
 
-/// Deletes an outdated waiting row, unless it has been written again since this revision.
+/// Names the process that has taken over the attempt of this revision. The call keeps its revision, so that process
+/// can end it before or after this write.
+pub(crate) fn hand_over_writes(id: InvocationId, holder: Lease, revision: u64) -> Vec<Write> {
+    vec![only_at(revision, set(running_key(id), holder.encode(), None))]
+}
+
+/// Adds a second waiting row for a call.
+pub(crate) fn reminder_writes(id: InvocationId, call: &CallRecord, due_ms: u64) -> Vec<Write> {
+    vec![waiting_row(id, call, due_ms)]
+}
+
+/// Deletes an outdated row, unless it has been written again since this revision.
 pub(crate) fn delete_unchanged_row(row: Key, revision: u64) -> Vec<Write> {
     vec![only_at(revision, delete(row))]
 }

@@ -13,10 +13,10 @@ use crate::{changes::Retention, outcome::Pauses, record::CallPolicy, triggers::M
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Config {
-    /// Memory and disk for all calls, on each node that has them. At three quarters, results are deleted before their
-    /// time, the oldest first. At seven eighths, new calls are refused.
+    /// Memory and disk for all calls and runs, on each node that has them. The last eighth is for the ends of calls.
     pub total_bytes: ByteSize,
-    /// Maximum size of the calls of one namespace that have not ended, without bodies above 64 KiB.
+    /// Maximum size of the calls, runs, results, dead letters and idempotency keys of one namespace, without bodies
+    /// above 64 KiB. A namespace gets less when `total-bytes` is nearly used up.
     pub namespace_bytes: ByteSize,
     /// Maximum number of calls of one function that have not ended.
     pub waiting: u32,
@@ -46,6 +46,9 @@ pub struct Config {
     /// How long an idempotency key stands for its first call.
     #[serde(with = "humantime_serde")]
     pub keep_keys: Duration,
+    /// The same for the id of a broker's message, which is only needed until the broker has the acknowledgement.
+    #[serde(with = "humantime_serde")]
+    pub keep_message_ids: Duration,
     /// Time limit for each request to a callback or another URL.
     #[serde(with = "humantime_serde")]
     pub callback_timeout: Duration,
@@ -76,6 +79,7 @@ impl Default for Config {
             keep_results: Duration::from_hours(24),
             keep_dead_letters: Duration::from_hours(14 * 24),
             keep_keys: Duration::from_hours(24),
+            keep_message_ids: Duration::from_hours(1),
             callback_timeout: Duration::from_secs(30),
             callback_retries: 4,
             waiters: 1_024,
@@ -118,18 +122,9 @@ impl Config {
         Quota { namespace_bytes: self.total_bytes.0, total_bytes: self.total_bytes.0, content_bytes: u64::MAX }
     }
 
-    /// The size above which results are deleted before their time.
-    pub const fn eviction_bytes(&self) -> u64 {
-        self.total_bytes.0 / 4 * 3
-    }
-
     /// How long records are kept.
     pub fn retention(&self) -> Retention {
-        Retention {
-            results_ms: to_millis(self.keep_results),
-            dead_letters_ms: to_millis(self.keep_dead_letters),
-            idempotency_ms: to_millis(self.keep_keys),
-        }
+        Retention { results_ms: to_millis(self.keep_results), dead_letters_ms: to_millis(self.keep_dead_letters) }
     }
 
     pub(crate) fn missed_limits(&self) -> MissedLimits {

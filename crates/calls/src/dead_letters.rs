@@ -6,7 +6,7 @@ use onrush_types::{FunctionName, InvocationId, Label};
 use crate::{
     CallQueue,
     batch_writer::{MAX_BATCH, value_bytes},
-    bodies::{BodyName, BodyPart, load_body, store_body},
+    bodies::{BodyName, BodyPart, load_body, store_body, unshared_bodies},
     changes::{PreparedCall, purge_writes, redrive_writes},
     config::to_millis,
     encoding::Stored,
@@ -177,17 +177,22 @@ impl CallQueue {
         let mut after = None;
         loop {
             let page = self.find_letters(filter, after.as_deref()).await?;
-            let mut writes = Vec::new();
-            for (id, letter, _) in page.letters {
-                if change.changed >= limit {
-                    self.write_all(writes).await?;
-                    return Ok(LetterChange { has_more: true, ..change });
-                }
-                writes.push(purge_writes(id, &letter.call.function));
-                change.changed += 1;
+            let mut letters = page.letters;
+            change.has_more = letters.len() > limit - change.changed;
+            letters.truncate(limit - change.changed);
+            change.changed += letters.len();
+
+            let mut bodies = Vec::new();
+            for (id, letter, _) in &letters {
+                let found = self.parts.keys.get(&self.store, &[request_key(*id)], Consistency::Local).await?;
+                let request = found.iter().flatten().find_map(|entry| StoredRequest::decode(&entry.value).ok());
+                bodies.extend(unshared_bodies(*id, letter, request.as_ref()));
             }
-            self.write_all(writes).await?;
-            let Some(next) = page.next else { return Ok(change) };
+            self.write_all(letters.iter().map(|(id, letter, _)| purge_writes(*id, &letter.call.function)).collect())
+                .await?;
+            self.delete_bodies(&bodies).await;
+
+            let Some(next) = page.next.filter(|_| !change.has_more) else { return Ok(change) };
             after = Some(next);
         }
     }

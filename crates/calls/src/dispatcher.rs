@@ -1,13 +1,16 @@
-//! Runs the calls that are due. Only the leader of the group begins calls, so no call is begun twice; what others have
-//! begun, they end themselves.
+//! Runs the calls that are due. Only the leader of the group starts calls, so no call starts twice. Other nodes
+//! finish the attempts that they started while they led, and those that they have taken over.
 //!
 //! Each round of the loop gathers what has changed into as few batches as possible: attempts that have ended, calls
 //! that begin, and rows that are outdated. An attempt is written before it runs, so that a call that kills its node is
 //! counted.
 
+mod attempts; // those of this node
 mod begin; // chooses calls that are due
 mod commit; // writes the steps of a round
-mod recovery; // calls whose node has ended, and records that need space
+mod recovery; // calls whose node has ended
+mod reminders; // calls whose time a wrong clock has set
+mod settle; // what follows the end of an attempt
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,27 +19,28 @@ use std::{
     time::Duration,
 };
 
+use onrush_catalog::serves;
 use onrush_invoke::Invoke;
 use onrush_kv::{KeySpace, StoreReplica, Write};
-use onrush_seams::{Entropy as _, OsEntropy};
 use onrush_types::{ClusterView, InvocationId, NodeId};
 use tokio::{
-    sync::watch,
-    task::{AbortHandle, JoinError, JoinSet},
-    time::{Instant, MissedTickBehavior, interval, sleep_until, timeout, timeout_at},
+    sync::{mpsc, watch},
+    task::{AbortHandle, JoinSet},
+    time::{Instant, MissedTickBehavior, interval, sleep, sleep_until, timeout},
 };
-use tokio_util::sync::CancellationToken;
+use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use tracing::warn;
 
+use self::reminders::Reminders;
 use crate::{
-    CallQueue,
-    attempt::{AttemptRunner, EndedAttempt},
-    changes::repeat_writes,
-    config::to_millis,
+    CallQueue, ClockStep, StepDetector,
+    attempt::{AttemptEnd, AttemptRunner},
+    local_attempts::Takeover,
     metrics::{self, QueueFigures},
-    outcome::{AttemptOutcome, NextStep, next_step},
-    record::{AT_ONCE, Answer, CallEnd, CallRecord, EndedCall, StoredRequest},
+    outcome::AttemptOutcome,
+    record::{CallRecord, EndedCall, StoredRequest},
     rows::{CallsView, QueueName},
+    upkeep::run_upkeep,
     window::Window,
 };
 
@@ -49,7 +53,7 @@ const MIN_INTERVAL: Duration = Duration::from_millis(5);
 /// How long a lease lasts after the call's own time limit.
 const LEASE_MARGIN: Duration = Duration::from_secs(30);
 
-/// How long a node that stops waits for attempts.
+/// How long a node that stops tries to write the ends of its attempts.
 const STOP_GRACE: Duration = Duration::from_secs(4);
 
 /// Runs asynchronous calls on the node that leads their group.
@@ -63,7 +67,7 @@ pub struct Dispatcher {
 /// What the dispatcher knows beside the stored calls.
 #[derive(Default)]
 struct Work {
-    attempts: JoinSet<(InvocationId, EndedAttempt)>,
+    attempts: JoinSet<(InvocationId, AttemptEnd)>,
     running: BTreeMap<InvocationId, RunningCall>,
     windows: BTreeMap<QueueName, Window>,
     /// Attempts that have ended, and are not written yet.
@@ -81,6 +85,10 @@ struct Work {
     /// Calls whose records cannot be read, so that each is reported once.
     unreadable: BTreeSet<InvocationId>,
     last_recovery: Option<Instant>,
+    reminders: Reminders,
+    step_detector: StepDetector,
+    /// The last jump of the clock.
+    clock_step: Option<ClockStep>,
 }
 
 /// A call whose attempt runs on behalf of this node.
@@ -91,6 +99,7 @@ struct RunningCall {
     /// None if it has expired.
     request: Option<StoredRequest>,
     queue: QueueName,
+    /// None once another node has taken the attempt over.
     abort: Option<AbortHandle>,
 }
 
@@ -126,42 +135,64 @@ impl Dispatcher {
         Self { queue, runner, replica, nodes }
     }
 
-    /// Runs calls until `stop`. Attempts that have not ended then are begun again by the next leader.
+    /// Runs calls until `stop`. Attempts that have not ended then are cut off, and started again by the next leader.
     pub async fn run(self, stop: CancellationToken) {
+        let upkeep =
+            AbortOnDropHandle::new(tokio::spawn(run_upkeep(Arc::clone(&self.queue), Arc::clone(&self.replica))));
+        let mut takeovers = self.queue.attempts.take_receiver();
         let mut work = Work::default();
         let mut ticks = interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut leading_at = None;
         let mut looked_at = Instant::now();
         metrics::set_figures(QueueFigures::default());
-        loop {
+        // The node stops if the upkeep has panicked: without it, the store would fill up.
+        while !upkeep.is_finished() {
             tokio::select! {
                 biased;
                 () = stop.cancelled() => break,
-                Some(ended) = work.attempts.join_next() => work.receive(ended),
+                Some(ended) = work.attempts.join_next_with_id() => work.receive(ended),
+                Some(takeover) = takeovers.recv() => self.adopt(takeover, &mut work),
                 () = self.wait_for_change(leading_at, looked_at) => {}
                 _ = ticks.tick() => {}
             }
             looked_at = Instant::now();
-            while let Some(ended) = work.attempts.try_join_next() {
+
+            // Read first: an attempt that the state has as taken over by this node is in the channel by then.
+            let state = self.replica.leading_state();
+            while let Ok(takeover) = takeovers.try_recv() {
+                self.adopt(takeover, &mut work);
+            }
+            while let Some(ended) = work.attempts.try_join_next_with_id() {
                 work.receive(ended);
             }
-            let state = self.replica.leading_state();
             if state.is_none() && leading_at.is_some() {
                 metrics::set_figures(QueueFigures::default());
                 work.missing.clear();
                 work.observed.clear();
             }
             leading_at = state.as_ref().map(|state| state.revision);
-            let steps = self.next_steps(state.as_deref(), &mut work);
-            drop(state);
-            self.commit(steps, &mut work).await;
-            self.release_unconfirmed(&mut work).await;
-            self.queue.set_running(work.running.len());
+            self.run_round(state, &mut work).await;
         }
-        let finished = timeout(STOP_GRACE * 2, self.finish(&mut work)).await;
-        if finished.is_err() || !work.running.is_empty() {
-            warn!(calls = work.running.len(), "asynchronous calls did not end in time and begin again elsewhere");
+
+        if timeout(STOP_GRACE, self.finish(takeovers, &mut work)).await.is_err() {
+            warn!("ends of asynchronous calls could not be written: their attempts count as lost");
+        }
+        self.queue.attempts.set_count(0);
+    }
+
+    /// `state` is none if this node does not lead.
+    async fn run_round(&self, state: Option<Arc<KeySpace>>, work: &mut Work) {
+        let is_leading = state.is_some();
+        let steps = self.next_steps(state.as_deref(), work);
+        drop(state);
+        self.queue.attempts.set_count(work.in_flight() + steps.len());
+
+        self.commit(steps, work).await;
+        self.release_unconfirmed(work).await;
+        self.queue.attempts.set_count(work.in_flight());
+        if !is_leading {
+            self.abort_cancelled_as_follower(work).await;
         }
     }
 
@@ -172,126 +203,59 @@ impl Dispatcher {
         sleep_until(looked_at + MIN_INTERVAL).await;
     }
 
-    /// Waits for attempts that are nearly done, so that their calls do not run twice.
-    async fn finish(&self, work: &mut Work) {
-        let deadline = Instant::now() + STOP_GRACE;
-        while let Ok(Some(ended)) = timeout_at(deadline, work.attempts.join_next()).await {
+    /// Cuts off the remaining attempts, and writes that.
+    async fn finish(&self, mut takeovers: mpsc::Receiver<Takeover>, work: &mut Work) {
+        self.queue.interrupt_attempts();
+        takeovers.close();
+        while let Some(takeover) = takeovers.recv().await {
+            self.adopt(takeover, work);
+        }
+        while let Some(ended) = work.attempts.join_next_with_id().await {
             work.receive(ended);
         }
-        let steps = self.next_steps(None, work);
-        self.commit(steps, work).await;
-        self.queue.set_running(0);
+        while work.in_flight() > 0 {
+            self.run_round(None, work).await;
+            if work.in_flight() > 0 {
+                sleep(TICK).await;
+            }
+        }
     }
 
     /// The changes of one round.
     fn next_steps(&self, state: Option<&KeySpace>, work: &mut Work) -> Vec<Step> {
+        let now_ms = self.now_ms();
+        work.clock_step = work.step_detector.observe(now_ms);
         let mut steps = std::mem::take(&mut work.unwritten);
         for (id, running, outcome) in std::mem::take(&mut work.ended) {
-            steps.push(self.settle(id, running, outcome));
+            steps.push(self.settle(id, running, outcome, work.clock_step));
         }
+
         let Some(state) = state else { return steps };
-        let view = CallsView { state, store: &self.queue.store, now_ms: self.now_ms() };
+        let view = CallsView { state, store: &self.queue.store, now_ms };
         let changing = steps.iter().map(|step| step.id).collect();
         steps.extend(self.recover(view, work, &changing));
-        steps.extend(self.evict(view));
         if self.may_begin() {
             steps.extend(self.begin_due(view, work));
         }
         steps
     }
 
-    /// The change of a call whose attempt has ended.
-    fn settle(&self, id: InvocationId, running: RunningCall, outcome: AttemptOutcome) -> Step {
-        let RunningCall { mut call, revision, request, .. } = running;
-        call.lease = None;
-        let now_ms = self.now_ms();
-        let step = next_step(&call, &outcome, &self.queue.config.pauses(), OsEntropy.next_u64());
-        if let (AttemptOutcome::Lost(loss), NextStep::Repeat { .. }) = (&outcome, step) {
-            metrics::count_repeated(loss.name());
-        }
-        let (answer, why) = explain(outcome);
-        let end = match step {
-            NextStep::End(end) => end,
-            NextStep::Repeat { pause, is_counted } => {
-                if is_counted {
-                    call.refusals = 0;
-                } else {
-                    call.attempts = call.attempts.saturating_sub(1);
-                    call.refusals += 1;
-                }
-                call.add_note(now_ms, &why, !is_counted);
-                call.due_ms = if pause.is_zero() { AT_ONCE } else { now_ms.saturating_add(to_millis(pause)) };
-                if call.due_ms < call.expires_ms() {
-                    return Step { id, writes: repeat_writes(id, &call, revision), effect: Effect::Nothing };
-                }
-                CallEnd::TooOld
-            }
-        };
-        let why = if end == CallEnd::Finished { String::new() } else { why };
-        let ended = EndedCall { call, end, ended_ms: now_ms, answer, why };
-        self.end(id, ended, revision, request)
-    }
-
-    fn end(&self, id: InvocationId, ended: EndedCall, revision: u64, request: Option<StoredRequest>) -> Step {
-        let writes = self.queue.writes_on_end(id, &ended, revision, request.as_ref());
-        Step { id, writes, effect: Effect::End { ended: Box::new(ended), revision, request } }
-    }
-
     fn now_ms(&self) -> u64 {
         self.queue.parts.clock.now_ms()
     }
 
-    /// A node that is about to stop begins nothing, and neither does one that does not know its own generation.
+    /// A drained leader sends calls to the other nodes. One that stops starts nothing, since the next leader does, and
+    /// neither does one that does not know its own generation.
     fn may_begin(&self) -> bool {
-        let nodes = self.nodes.borrow();
-        nodes.get(nodes.me).is_some_and(|node| !node.draining)
-    }
-}
-
-impl Work {
-    /// Takes note of an attempt that has ended.
-    fn receive(&mut self, ended: Result<(InvocationId, EndedAttempt), JoinError>) {
-        let (id, EndedAttempt { outcome, load }) = match ended {
-            Ok(ended) => ended,
-            // The call was cancelled, and is no longer in `running`.
-            Err(error) if error.is_cancelled() => return,
-            Err(error) => {
-                let is_same = |running: &RunningCall| running.abort.as_ref().is_some_and(|one| one.id() == error.id());
-                let found = self.running.iter().find(|(_, running)| is_same(running)).map(|(id, _)| *id);
-                let Some(id) = found else { return };
-                (id, AttemptOutcome::Failed { why: format!("an attempt has panicked: {error}") }.into())
-            }
+        let nodes = Arc::clone(&self.nodes.borrow());
+        let Some(me) = nodes.get(nodes.me).filter(|_| !self.queue.attempts.interrupt.is_cancelled()) else {
+            return false;
         };
-        let Some(running) = self.running.remove(&id) else { return };
-        metrics::count_attempt(outcome.name());
-        let window = self.windows.entry(running.queue.clone()).or_default();
-        match &outcome {
-            AttemptOutcome::Refused { .. } => window.refused(Instant::now()),
-            AttemptOutcome::Answered(answer) if answer.status == 429 || answer.status == 503 => {
-                window.refused(Instant::now());
-            }
-            AttemptOutcome::Answered(_) => window.answered(load),
-            AttemptOutcome::Failed { .. }
-            | AttemptOutcome::Lost(_)
-            | AttemptOutcome::FunctionGone { .. }
-            | AttemptOutcome::Undeliverable { .. } => window.end(),
-        }
-        self.ended.push((id, running, outcome));
-    }
-}
-
-/// The answer of an attempt, and why it was not a success.
-fn explain(outcome: AttemptOutcome) -> (Option<Answer>, String) {
-    match outcome {
-        AttemptOutcome::Answered(answer) => {
-            let why = format!("the answer has status {}", answer.status);
-            (Some(answer), why)
-        }
-        AttemptOutcome::Failed { why }
-        | AttemptOutcome::Refused { why, .. }
-        | AttemptOutcome::FunctionGone { why }
-        | AttemptOutcome::Undeliverable { why } => (None, why),
-        AttemptOutcome::Lost(loss) => (None, loss.why().to_owned()),
+        let has_workers = || {
+            let catalog = self.queue.parts.catalog.borrow();
+            nodes.nodes.values().any(|node| serves(node, &catalog))
+        };
+        !me.draining || (me.is_drained() && has_workers())
     }
 }
 

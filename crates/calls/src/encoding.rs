@@ -1,11 +1,14 @@
 //! The stored form of calls: a byte with the version of the format, then a protobuf message. Fields may be added; their
 //! numbers never change.
 
+mod owner; // the namespace and size of a call, without the rest
+
 use bytes::Bytes;
 use onrush_kv::StoreError;
 use onrush_types::{Code, Digest, FunctionName, InvocationId, NodeId};
 use prost::Message;
 
+pub(crate) use self::owner::CallOwner;
 use crate::record::{
     Answer, AttemptNote, CallEnd, CallPolicy, CallRecord, EndedCall, LargeBody, Lease, OrderPosition, StoredBody,
     StoredRequest, Target,
@@ -62,7 +65,7 @@ struct CallMessage {
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct LeaseMessage {
+pub(crate) struct LeaseMessage {
     #[prost(uint64, tag = "1")]
     node: u64,
     #[prost(uint64, tag = "2")]
@@ -114,7 +117,7 @@ struct RequestMessage {
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct AnswerMessage {
+pub(crate) struct AnswerMessage {
     #[prost(uint32, tag = "1")]
     status: u32,
     #[prost(message, repeated, tag = "2")]
@@ -142,7 +145,7 @@ struct EndedMessage {
     why: String,
 }
 
-/// What an idempotency key stands for.
+/// What an idempotency key stands for, below cluster version 8.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct KnownRequest {
     #[prost(bytes = "bytes", tag = "1")]
@@ -207,7 +210,7 @@ macro_rules! stored {
     };
 }
 
-stored!(CallRecord => CallMessage, StoredRequest => RequestMessage, EndedCall => EndedMessage);
+stored!(CallRecord => CallMessage, StoredRequest => RequestMessage, EndedCall => EndedMessage, Lease => LeaseMessage);
 
 impl Stored for KnownRequest {
     fn encode(&self) -> Bytes {
@@ -230,7 +233,6 @@ impl From<&CallRecord> for CallMessage {
             Target::Url(url) => (String::new(), url.clone()),
         };
         let CallPolicy { retries, max_age_ms, is_event, callback, on_success, on_failure, owner } = call.policy.clone();
-        let lease = |lease: Lease| LeaseMessage { node: lease.node.0, generation: lease.generation };
         let note = |note: &AttemptNote| NoteMessage { at_ms: note.at_ms, why: note.why.clone() };
         Self {
             namespace: call.function.namespace.to_string(),
@@ -245,7 +247,7 @@ impl From<&CallRecord> for CallMessage {
             on_failure: on_failure.unwrap_or_default(),
             accepted_ms: call.accepted_ms,
             due_ms: call.due_ms,
-            lease: call.lease.map(lease),
+            lease: call.lease.as_ref().map(Into::into),
             attempts: call.attempts,
             refusals: call.refusals,
             order_key: call.order.as_ref().map(|order| order.key.clone()).unwrap_or_default(),
@@ -264,7 +266,6 @@ impl CallMessage {
             true => Target::Function(self.qualifier.parse().ok()?),
             false => Target::Url(self.url),
         };
-        let lease = |lease: LeaseMessage| Lease { node: NodeId(lease.node), generation: lease.generation };
         let note = |note: NoteMessage| AttemptNote { at_ms: note.at_ms, why: note.why };
         let ticket = self.order_ticket;
         Some(CallRecord {
@@ -281,7 +282,7 @@ impl CallMessage {
             },
             accepted_ms: self.accepted_ms,
             due_ms: self.due_ms,
-            lease: self.lease.map(lease),
+            lease: self.lease.and_then(LeaseMessage::read),
             attempts: self.attempts,
             refusals: self.refusals,
             order: non_empty(self.order_key).map(|key| OrderPosition { key, ticket }),
@@ -289,6 +290,18 @@ impl CallMessage {
             bytes: self.bytes,
             history: self.history.into_iter().map(note).collect(),
         })
+    }
+}
+
+impl From<&Lease> for LeaseMessage {
+    fn from(lease: &Lease) -> Self {
+        Self { node: lease.node.0, generation: lease.generation }
+    }
+}
+
+impl LeaseMessage {
+    pub(crate) const fn read(self) -> Option<Lease> {
+        Some(Lease { node: NodeId(self.node), generation: self.generation })
     }
 }
 
@@ -362,7 +375,7 @@ impl From<&Answer> for AnswerMessage {
 }
 
 impl AnswerMessage {
-    fn read(self) -> Option<Answer> {
+    pub(crate) fn read(self) -> Option<Answer> {
         Some(Answer {
             status: u16::try_from(self.status).ok()?,
             headers: read_headers(self.headers),
@@ -403,78 +416,4 @@ impl EndedMessage {
 }
 
 #[cfg(test)]
-mod tests {
-    use onrush_types::Qualifier;
-
-    use super::*;
-
-    fn call(target: Target) -> CallRecord {
-        CallRecord {
-            function: FunctionName::new("shop".parse().unwrap(), "mail".parse().unwrap()),
-            target,
-            policy: CallPolicy {
-                retries: 2,
-                max_age_ms: 9,
-                is_event: true,
-                callback: Some("https://a.example".to_owned()),
-                on_success: None,
-                on_failure: Some("alarm".to_owned()),
-                owner: Some("workflow/1".to_owned()),
-            },
-            accepted_ms: 1,
-            due_ms: 2,
-            lease: Some(Lease { node: NodeId(3), generation: 4 }),
-            attempts: 6,
-            refusals: 7,
-            order: Some(OrderPosition { key: "ab".to_owned(), ticket: 8 }),
-            depth: 1,
-            bytes: 300,
-            history: vec![AttemptNote { at_ms: 1, why: "trap".to_owned() }],
-        }
-    }
-
-    #[test]
-    fn calls_and_their_ends_read_back() {
-        let headers = vec![("a".to_owned(), Bytes::from_static(b"\xff"))];
-        for target in [
-            Target::Function(Qualifier::Latest),
-            Target::Function(Qualifier::Alias("live".parse().unwrap())),
-            Target::Url("https://a.example/x".to_owned()),
-        ] {
-            let call = call(target);
-            assert_eq!(CallRecord::decode(&call.encode()), Ok(call.clone()));
-            for end in CallEnd::ALL {
-                let body = StoredBody::Object(LargeBody { digest: Digest([7; 32]), size: 9 });
-                let answer =
-                    Answer { status: 503, headers: headers.clone(), body, is_event_error: true, node: "n1".to_owned() };
-                let ended =
-                    EndedCall { call: call.clone(), end, ended_ms: 8, answer: Some(answer), why: "why".to_owned() };
-                assert_eq!(EndedCall::decode(&ended.encode()), Ok(ended));
-            }
-        }
-        for body in [StoredBody::Inline("x".into()), StoredBody::Inline(Bytes::new()), StoredBody::TooLarge] {
-            let request = StoredRequest {
-                method: "POST".to_owned(),
-                uri: "http://a/".to_owned(),
-                headers: headers.clone(),
-                event_arn: None,
-                body,
-            };
-            assert_eq!(StoredRequest::decode(&request.encode()), Ok(request));
-        }
-    }
-
-    /// What version 1 has written. Every later build must read it.
-    #[test]
-    fn version_1_reads_back_and_others_are_errors() {
-        let known = KnownRequest { id: "ab".into(), digest: "c".into() };
-        assert_eq!(Stored::encode(&known), &b"\x01\x0a\x02ab\x12\x01c"[..]);
-        let stored = b"\x01\x0a\x04shop\x12\x04mail\x1a\x06latest\x28\x02\x30\x09\x58\x01\x60\x02";
-        let call = CallRecord::decode(&Bytes::from_static(stored)).unwrap();
-        assert_eq!((call.function.to_string(), call.policy.retries), ("mail.shop".to_owned(), 2));
-        assert_eq!((call.policy.max_age_ms, call.accepted_ms, call.due_ms), (9, 1, 2));
-        for damaged in [&b""[..], b"\x02", b"\x01\x0a\xff", b"\x01"] {
-            assert!(CallRecord::decode(&Bytes::copy_from_slice(damaged)).is_err(), "{damaged:?}");
-        }
-    }
-}
+mod tests;

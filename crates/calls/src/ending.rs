@@ -4,7 +4,7 @@ use onrush_kv::Write;
 use onrush_types::{AsyncPolicy, FunctionName, InvocationId};
 
 use crate::{
-    CallQueue,
+    CallQueue, RowAccounting,
     changes::{accept_writes, end_writes},
     follow_up::{FollowUpContext, follow_up_calls},
     record::{CallPolicy, EndedCall, StoredRequest},
@@ -16,6 +16,11 @@ pub trait EndObserver: Send + Sync + 'static {
     /// The writes for the end of this call; none for calls of others. A write on a condition that does not hold makes
     /// the whole batch fail, and the end is tried again later.
     fn writes_on_end(&self, id: InvocationId, ended: &EndedCall) -> Vec<Write>;
+
+    /// How the feature's rows count against their namespaces, if it has any.
+    fn row_accounting(&self) -> Option<&dyn RowAccounting> {
+        None
+    }
 }
 
 impl CallQueue {

@@ -5,13 +5,18 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use onrush_catalog::Catalog;
+use onrush_catalog::{Catalog, CatalogStore as _, Command, fake::FakeStore};
 use onrush_egress::AddressRules;
 use onrush_invoke::Body;
-use onrush_kv::{Change, StoreError, Write, fake::FakeKeyValueStore};
+use onrush_kv::{
+    Change, Consistency, Entry, Key, KeyPage, KeyRange, KeySpace, KeyValueStore, Proposal, Quota, StoreError,
+    StoreUsage, Write, Written,
+    fake::{FakeKeyValueStore, proposal},
+};
 use onrush_seams::WallClock;
 use onrush_types::{
-    ClusterVersionRange, ClusterView, Digest, FunctionName, Label, NodeAddresses, NodeId, NodeInfo, Qualifier, Roles,
+    ArtifactRef, ClusterVersion, ClusterVersionRange, ClusterView, Digest, FunctionName, FunctionSpec, Label,
+    NodeAddresses, NodeId, NodeInfo, Qualifier, RequestId, Roles, RuntimeKind, StoreName,
 };
 use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
@@ -57,16 +62,78 @@ impl BodyStore for FakeBodies {
     }
 }
 
+/// Refuses the writes that need space while the store is full, as the quota of a real one does.
+struct LimitedStore {
+    keys: Arc<FakeKeyValueStore>,
+    quota: Quota,
+}
+
+#[async_trait]
+impl KeyValueStore for LimitedStore {
+    async fn get(&self, store: &StoreName, keys: &[Key], level: Consistency) -> Result<Vec<Option<Entry>>, StoreError> {
+        self.keys.get(store, keys, level).await
+    }
+
+    async fn list(&self, store: &StoreName, range: &KeyRange, level: Consistency) -> Result<KeyPage, StoreError> {
+        self.keys.list(store, range, level).await
+    }
+
+    async fn write(&self, store: &StoreName, writes: Vec<Write>) -> Result<Written, StoreError> {
+        let mut trial = KeySpace::clone(&self.keys.state());
+        // No batch is larger than this.
+        if trial.stored_bytes(None) + (2 << 20) > self.quota.total_bytes {
+            let proposal = Proposal { store: store.clone(), quota: self.quota, ..proposal(0, writes.clone()) };
+            trial.apply(&proposal).into_result()?;
+        }
+        self.keys.write(store, writes).await
+    }
+
+    async fn stores(&self, namespace: Option<&Label>) -> Result<Vec<StoreUsage>, StoreError> {
+        self.keys.stores(namespace).await
+    }
+}
+
+/// A catalog with these functions, such as `mail.shop`, in a cluster of the newest version.
+pub async fn catalog_with(functions: &[&str]) -> Arc<FakeStore> {
+    let catalog = FakeStore::new();
+    commit(&catalog, Command::SetLevel { level: ClusterVersion::NEWEST, held: false }).await;
+    for function in functions {
+        deploy(&catalog, function).await;
+    }
+    catalog
+}
+
+/// Adds a function, such as `mail.shop`.
+pub async fn deploy(catalog: &FakeStore, function: &str) {
+    let (name, namespace) = function.split_once('.').unwrap();
+    let name = FunctionName::new(namespace.parse().unwrap(), name.parse().unwrap());
+    let spec = FunctionSpec::new(RuntimeKind::Wasm, ArtifactRef { digest: Digest([7; 32]), size: 1 });
+    commit(catalog, Command::PutFunction { name, spec, expected: None }).await;
+}
+
+/// Changes a catalog.
+pub async fn commit(catalog: &FakeStore, command: Command) {
+    let proposal = onrush_catalog::Proposal { request: RequestId::new(), at_ms: 0, command };
+    catalog.commit(proposal, Duration::from_secs(1)).await.unwrap().accepted().unwrap();
+}
+
 /// A wall clock that goes with tokio's, so that tests can pause it. It begins at one second after 1970.
+/// Its clones are the same clock.
+#[derive(Clone)]
 pub struct FakeClock {
     started: Instant,
-    ahead: Duration,
+    ahead: Arc<Mutex<Duration>>,
 }
 
 impl FakeClock {
     /// A clock that is wrong by this time.
     pub fn ahead_by(ahead: Duration) -> Self {
-        Self { started: Instant::now(), ahead }
+        Self { started: Instant::now(), ahead: Arc::new(Mutex::new(ahead)) }
+    }
+
+    /// Makes the clock jump, so that it is ahead by this time.
+    pub fn set_ahead(&self, ahead: Duration) {
+        *self.ahead.lock() = ahead;
     }
 }
 
@@ -78,13 +145,13 @@ impl Default for FakeClock {
 
 impl WallClock for FakeClock {
     fn now_ms(&self) -> u64 {
-        1_000 + to_millis(self.started.elapsed() + self.ahead)
+        1_000 + to_millis(self.started.elapsed() + *self.ahead.lock())
     }
 }
 
 /// A queue over these stores, whose callbacks may go to loopback addresses.
 pub fn queue(config: Config, keys: &Arc<FakeKeyValueStore>, catalog: watch::Receiver<Arc<Catalog>>) -> Arc<CallQueue> {
-    build_queue(config, keys, catalog, Vec::new(), FakeClock::default())
+    observed_queue(config, keys, catalog, Vec::new(), FakeClock::default())
 }
 
 /// The same on a node with this clock.
@@ -94,20 +161,11 @@ pub fn queue_with_clock(
     catalog: watch::Receiver<Arc<Catalog>>,
     clock: FakeClock,
 ) -> Arc<CallQueue> {
-    build_queue(config, keys, catalog, Vec::new(), clock)
+    observed_queue(config, keys, catalog, Vec::new(), clock)
 }
 
 /// The same, with other features that go on when a call ends.
 pub fn observed_queue(
-    config: Config,
-    keys: &Arc<FakeKeyValueStore>,
-    catalog: watch::Receiver<Arc<Catalog>>,
-    end_observers: Vec<Arc<dyn EndObserver>>,
-) -> Arc<CallQueue> {
-    build_queue(config, keys, catalog, end_observers, FakeClock::default())
-}
-
-fn build_queue(
     config: Config,
     keys: &Arc<FakeKeyValueStore>,
     catalog: watch::Receiver<Arc<Catalog>>,
@@ -117,8 +175,8 @@ fn build_queue(
     let rules = AddressRules { allow_networks: vec!["127.0.0.1".parse().unwrap()], ..AddressRules::default() };
     let callbacks = CallbackClient::new(rules, None, Arc::new(|_: &Label| vec![[7; 32]])).unwrap();
     let parts = CallQueueParts {
-        keys: keys.clone(),
-        accepts: keys.clone(),
+        keys: Arc::new(LimitedStore { keys: Arc::clone(keys), quota: config.quota() }),
+        accepts: Arc::new(LimitedStore { keys: Arc::clone(keys), quota: config.accept_quota() }),
         bodies: Some(Arc::new(FakeBodies::default())),
         catalog,
         callbacks,

@@ -6,14 +6,17 @@
 //! call it.
 //!
 //! [`CallQueue`] accepts calls and finds them, on every node. [`Dispatcher`] runs them, on the leader of their group.
+//! [`AttemptHost`] is in front of each worker, and takes attempts over from a node that stops.
 //! [`changes`] has the rules as batches of writes, for features that change calls together with rows of their own.
 mod accept; // a request becomes a stored call
 mod attempt; // one attempt
+mod attempt_host; // the side of an attempt that runs its function
 mod backup; // restored calls wait for their release
 mod batch_writer; // joins the writes of many clients
 mod bodies; // large bodies are objects
 mod callback; // signed requests to URLs
 pub mod changes; // each change of a call as one batch (pure)
+mod clock_steps; // jumps of the wall clock
 mod config;
 #[cfg(any(test, feature = "test-util"))]
 pub mod conservation; // what must hold between all rows
@@ -26,32 +29,41 @@ pub mod fake;
 mod follow_up; // callbacks and destinations (pure)
 #[cfg(test)]
 mod golden; // the rows of released builds
+mod idempotency; // keys that stand for the first call
+mod local_attempts; // what a node has to finish before it stops
 mod metrics;
 mod options; // what clients may ask for
 mod outcome; // what happens after an attempt (pure)
+mod pauses; // paused functions
 mod queue;
 pub mod record; // calls
 mod result_response;
 mod rows; // their keys
 mod selection; // which calls begin next (pure)
+mod space; // the share of each namespace
 mod triggers; // schedules and events
-mod usage; // limits for functions and namespaces
+mod upkeep; // what the leader deletes
+mod usage; // limits for the calls that have not ended
 mod window; // how many calls of a function run at once (pure)
 
 pub use self::{
     accept::NewCall,
+    attempt_host::AttemptHost,
     backup::{HeldWork, hold_calls},
     bodies::{BodyName, BodyPart, BodyStore},
     callback::{CallbackClient, SigningKeys},
+    clock_steps::{CLOCK_TOLERANCE_MS, ClockStep, StepDetector, corrected_end_ms, skipped_ms},
     config::Config,
     dead_letters::{LetterChange, LetterFilter, LetterPage},
     dispatcher::Dispatcher,
     encoding::Stored,
     ending::EndObserver,
+    idempotency::IdempotencyKey,
     options::{CallOptions, MAX_WAIT, PREFERENCE_APPLIED, async_preference, parse_duration},
     queue::{CallQueue, CallQueueParts},
     result_response::{CALL_STATE, accepted_response},
     rows::calls_store,
+    space::{Pressure, RowAccounting, RowCharge, RowKind, row_bytes},
     triggers::{
         Announcement, Event, EventFollower, EventSink, EventSource, ReadSecret, Scheduler, TriggerStatus, Webhook,
         Webhooks, check_trigger, restart_schedules,

@@ -54,8 +54,8 @@ pub(crate) fn count_repeated(why: &'static str) {
     counter!(REPEATED, "why" => why).increment(1);
 }
 
-pub(crate) fn count_evicted(records: usize) {
-    counter!(EVICTED).increment(records as u64);
+pub(crate) fn count_evicted() {
+    counter!(EVICTED).increment(1);
 }
 
 pub(crate) fn count_ticks(outcome: &'static str, ticks: u64) {

@@ -7,6 +7,7 @@
 //! | 408, 425, 429, 5xx, a trap, a timeout | yes | again after a pause; `Retry-After` is the least one |
 //! | any error of an event | yes | again, because AWS Lambda has no permanent errors |
 //! | the node failed while the call ran | yes | again at once |
+//! | a planned stop cut it off | no | again at once; with `retries = 0` a dead letter |
 //! | refused before anything ran | no | again after a pause, until the call is too old |
 //! | the function does not exist | no | again for about a minute, then a dead letter |
 
@@ -39,6 +40,8 @@ pub(crate) enum AttemptOutcome {
     Failed { why: String },
     /// Without an answer, and it may still run.
     Lost(Loss),
+    /// A planned stop of a node has cut it off, after the function may have run.
+    Interrupted,
     /// Nothing has run.
     Refused { why: String, retry_after: Option<Duration> },
     /// There is no such function or version.
@@ -55,9 +58,32 @@ impl AttemptOutcome {
             Self::Answered(_) => "error",
             Self::Failed { .. } => "failed",
             Self::Lost(_) => "lost",
+            Self::Interrupted => "interrupted",
             Self::Refused { .. } => "refused",
             Self::FunctionGone { .. } => "function_gone",
             Self::Undeliverable { .. } => "undeliverable",
+        }
+    }
+
+    /// Why it was not a success, for people.
+    pub(crate) fn why(&self) -> String {
+        match self {
+            Self::Answered(answer) => format!("the answer has status {}", answer.status),
+            Self::Failed { why }
+            | Self::Refused { why, .. }
+            | Self::FunctionGone { why }
+            | Self::Undeliverable { why } => why.clone(),
+            Self::Lost(loss) => loss.why().to_owned(),
+            Self::Interrupted => "the node that ran or sent it was stopped before it ended".to_owned(),
+        }
+    }
+
+    /// The name in metrics, if another attempt may run the function a second time through no fault of its own.
+    pub(crate) const fn repetition_reason(&self) -> Option<&'static str> {
+        match self {
+            Self::Lost(loss) => Some(loss.name()),
+            Self::Interrupted => Some("node_stopped"),
+            _ => None,
         }
     }
 }
@@ -128,6 +154,8 @@ pub(crate) fn next_step(call: &CallRecord, outcome: &AttemptOutcome, pauses: &Pa
         AttemptOutcome::Failed { .. } => after_failure(Duration::ZERO),
         AttemptOutcome::Lost(_) if call.attempts > call.policy.retries => NextStep::End(CallEnd::RetriesExhausted),
         AttemptOutcome::Lost(_) => NextStep::Repeat { pause: Duration::ZERO, is_counted: true },
+        AttemptOutcome::Interrupted if call.policy.retries == 0 => NextStep::End(CallEnd::RetriesExhausted),
+        AttemptOutcome::Interrupted => NextStep::Repeat { pause: Duration::ZERO, is_counted: false },
         AttemptOutcome::Refused { retry_after, .. } => {
             let pause = doubled(pauses.refused_first, call.refusals, pauses.refused_longest);
             let pause = retry_after.unwrap_or_default() + jitter(pause, random);

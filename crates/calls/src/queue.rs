@@ -4,9 +4,9 @@ use std::{sync::Arc, time::Duration};
 
 use onrush_catalog::Catalog;
 use onrush_invoke::Body;
-use onrush_kv::{Change, Consistency, Entry, Key, KeyRange, KeyValueStore, StoreError, Write};
+use onrush_kv::{Consistency, Entry, Key, KeyRange, KeyValueStore, StoreError};
 use onrush_seams::WallClock;
-use onrush_types::{Code, FunctionName, InvocationId, Label, StoreName};
+use onrush_types::{ClusterVersion, Code, InvocationId, Label, StoreName};
 use tokio::{
     sync::{Semaphore, watch},
     time::{Instant, sleep},
@@ -15,12 +15,14 @@ use tokio::{
 use crate::{
     CallbackClient, Config,
     batch_writer::BatchWriter,
-    bodies::{BodyName, BodyStore, load_body, store_body},
+    bodies::{BodyName, BodyStore, load_body},
     encoding::Stored,
     ending::EndObserver,
+    local_attempts::LocalAttempts,
     metrics,
     record::{CallEnd, CallRecord, EndedCall, StoredBody, StoredCall},
-    rows::{call_key, calls_store, dead_letter_key, ended_key, pause_key},
+    rows::{call_key, calls_store, dead_letter_key, ended_key},
+    space::{KnownPressures, RowAccounting},
     usage::UsageLimits,
 };
 
@@ -56,8 +58,8 @@ pub struct CallQueue {
     pub(crate) writer: Arc<BatchWriter>,
     pub(crate) usage: UsageLimits,
     waiters: Semaphore,
-    /// Attempts that run on behalf of this node.
-    running: watch::Sender<usize>,
+    pub(crate) pressures: KnownPressures,
+    pub(crate) attempts: LocalAttempts,
 }
 
 impl CallQueue {
@@ -69,7 +71,8 @@ impl CallQueue {
             writer: BatchWriter::new(Arc::clone(&parts.accepts), store.clone()),
             usage: UsageLimits::new(&config),
             waiters: Semaphore::new(config.waiters),
-            running: watch::Sender::new(0),
+            pressures: KnownPressures::default(),
+            attempts: LocalAttempts::new(),
             store,
             config,
             parts,
@@ -137,7 +140,7 @@ impl CallQueue {
     /// # Errors
     /// [`StoreError`]; `too_large` above the limit for requests.
     pub async fn store_body(&self, name: &BodyName, body: Body, expires_ms: u64) -> Result<StoredBody, StoreError> {
-        store_body(&self.parts.bodies, name, body, self.config.max_body.0, expires_ms).await
+        self.store_needed_body(name, body, self.config.max_body.0, expires_ms).await
     }
 
     /// A stored body.
@@ -175,41 +178,14 @@ impl CallQueue {
         Err(StoreError::new(Code::Unavailable, "the call changes all the time; try again"))
     }
 
-    /// Stops the calls of a function from beginning, or lets them begin again. New ones are accepted all the time.
-    ///
-    /// # Errors
-    /// [`StoreError`].
-    pub async fn set_paused(&self, function: &FunctionName, is_paused: bool) -> Result<(), StoreError> {
-        let change = match is_paused {
-            true => Change::Set { value: "1".into(), expires_ms: None },
-            false => Change::Delete,
-        };
-        self.parts.keys.write(&self.store, vec![Write::new(pause_key(function), change)]).await.map(drop)
+    /// Whether the rows, headers and rules of cluster version 8 may be used.
+    pub fn is_at_version_8(&self) -> bool {
+        self.parts.catalog.borrow().level() >= ClusterVersion::ONE_MEMBERSHIP
     }
 
-    /// Whether the calls of a function are stopped from beginning.
-    ///
-    /// # Errors
-    /// [`StoreError`].
-    pub async fn is_paused(&self, function: &FunctionName) -> Result<bool, StoreError> {
-        let keys = [pause_key(function)];
-        let found = self.parts.keys.get(&self.store, &keys, Consistency::Fresh).await?;
-        Ok(found.iter().any(Option::is_some))
-    }
-
-    /// Waits until no attempt runs on behalf of this node, so that it can stop without a repetition.
-    pub async fn wait_until_idle(&self) {
-        // Cannot fail: the sender lives as long as `self`.
-        let _idle = self.running.subscribe().wait_for(|running| *running == 0).await.is_ok();
-    }
-
-    /// The number of attempts that run on behalf of this node.
-    pub fn attempts_in_flight(&self) -> usize {
-        *self.running.borrow()
-    }
-
-    pub(crate) fn set_running(&self, attempts: usize) {
-        self.running.send_if_modified(|running| std::mem::replace(running, attempts) != attempts);
+    /// The other features that have rows in the store of calls.
+    pub(crate) fn row_accountings(&self) -> impl Iterator<Item = &dyn RowAccounting> {
+        self.parts.end_observers.iter().filter_map(|observer| observer.row_accounting())
     }
 
     /// The keys with which receivers check the callbacks of a namespace.

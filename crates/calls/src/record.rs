@@ -1,8 +1,12 @@
 //! Calls as they are stored: those that have not ended, and what remains of the others.
 
+use std::ops::RangeInclusive;
+
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use onrush_types::{Digest, FunctionName, NodeId, Qualifier};
+
+use crate::{CLOCK_TOLERANCE_MS, ClockStep, skipped_ms};
 
 /// Maximum number of attempts that are remembered.
 const MAX_HISTORY: usize = 8;
@@ -10,9 +14,6 @@ const MAX_HISTORY: usize = 8;
 /// Stands for "at once" where a time is expected. With the time itself, a call would wait for as long as the clock of
 /// the node that accepted it is ahead of the leader's.
 pub const AT_ONCE: u64 = 0;
-
-/// How much the clocks of two nodes may differ without a correction, in milliseconds.
-const MAX_CLOCK_ERROR_MS: u64 = 1_000;
 
 /// A call that has not ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -74,7 +75,7 @@ pub struct CallPolicy {
 /// Who runs an attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Lease {
-    /// The node that sends the call.
+    /// The node that sends the call, or that has taken the attempt over.
     pub node: NodeId,
     /// Which of its processes.
     pub generation: u64,
@@ -236,21 +237,32 @@ impl CallRecord {
         }
     }
 
-    /// Corrects the times of a call that would wait for longer than its pause, because the clock that has set them was
-    /// ahead of this one. Returns whether that was necessary.
-    pub(crate) fn correct_times(&mut self, now_ms: u64) -> bool {
-        let is_new = self.attempts == 0 && self.refusals == 0;
-        let paused_at = match self.history.last_mut() {
-            Some(last) if !is_new => &mut last.at_ms,
-            Some(_) | None => &mut self.accepted_ms,
-        };
-        if *paused_at <= now_ms.saturating_add(MAX_CLOCK_ERROR_MS) {
-            return false;
+    /// The call's delay or backoff, from when it was set until the call is due.
+    pub(crate) fn backoff(&self) -> RangeInclusive<u64> {
+        self.history.last().filter(|_| !self.is_new()).map_or(self.accepted_ms, |last| last.at_ms)..=self.due_ms
+    }
+
+    const fn is_new(&self) -> bool {
+        self.attempts == 0 && self.refusals == 0
+    }
+
+    /// Takes a jump of the clock out of the call's backoff and its age.
+    pub(crate) fn discount_step(&mut self, step: Option<ClockStep>) {
+        if let Some(skipped_ms) = skipped_ms(self.backoff(), step) {
+            let is_new = self.is_new();
+            *self.history.last_mut().filter(|_| !is_new).map_or(&mut self.accepted_ms, |last| &mut last.at_ms) +=
+                skipped_ms;
+            self.due_ms += skipped_ms;
         }
-        let pause = self.due_ms.saturating_sub(*paused_at);
-        *paused_at = now_ms;
-        self.due_ms = now_ms.saturating_add(pause);
-        true
+        self.accepted_ms += skipped_ms(self.accepted_ms..=self.expires_ms(), step).unwrap_or_default();
+    }
+
+    /// The same for a call that waits again. If it was accepted in the future, its age counts from now.
+    pub(crate) fn correct_age(&mut self, now_ms: u64, step: Option<ClockStep>) {
+        self.discount_step(step);
+        if self.accepted_ms > now_ms.saturating_add(CLOCK_TOLERANCE_MS) {
+            self.accepted_ms = now_ms;
+        }
     }
 }
 

@@ -5,12 +5,13 @@
 //! | `c/ID` | the call | until it ends |
 //! | `b/ID` | its request | until it ends; for a dead letter until that is deleted |
 //! | `w/NAMESPACE/RECEIVER/DUE/ID` | empty, or an ordering key | until an attempt begins |
-//! | `r/ID` | empty | while an attempt runs |
+//! | `r/ID` | empty, or the process that has taken the attempt over | while an attempt runs |
 //! | `e/ID` | a call that has finished or was cancelled | until it expires |
 //! | `x/ID`, `d/NAMESPACE/FUNCTION/ID` | a dead letter, and an index | until it expires, is deleted or sent again |
 //! | `o/ORDER/TICKET` | the id of a call with an ordering key | until it ends |
 //! | `k/HASH` | what an idempotency key stands for | until it expires |
-//! | `p/NAMESPACE/FUNCTION` | empty | while the function is paused |
+//! | `p/NAMESPACE/FUNCTION` | which function of that name is meant | while the function is paused |
+//! | `f/NAMESPACE` | its pressure | while the namespace is out of space |
 //! | `n/NAMESPACE/FUNCTION`, `s/NAMESPACE` | number and bytes of calls that have not ended | always |
 //! | `t` | the last ticket | always |
 //! | `g/NAMESPACE/SCHEDULE` | the state of a schedule | until it is removed |
@@ -83,6 +84,13 @@ pub(crate) fn size_key(namespace: &Label) -> Key {
     key(format!("s/{namespace}"))
 }
 
+/// The prefix of the pressures of all namespaces.
+pub(crate) const PRESSURES: &str = "f/";
+
+pub(crate) fn pressure_key(namespace: &Label) -> Key {
+    key(format!("{PRESSURES}{namespace}"))
+}
+
 pub(crate) fn ticket_key() -> Key {
     key("t".to_owned())
 }
@@ -133,6 +141,11 @@ impl QueueName {
 
     pub(crate) fn row(&self, due_ms: u64, id: InvocationId) -> Key {
         key(format!("{}{due_ms:012x}/{id}", self.prefix()))
+    }
+
+    /// A key between the rows that are due at this time and the later ones.
+    pub(crate) fn end_of_due_rows(&self, now_ms: u64) -> Key {
+        key(format!("{}{:012x}", self.prefix(), now_ms.saturating_add(1)))
     }
 
     /// The function, unless the queue is that of a host.
@@ -205,9 +218,14 @@ pub(crate) struct CallsView<'a> {
 }
 
 impl<'a> CallsView<'a> {
-    fn entry(self, key: &Key) -> Option<&'a Arc<Entry>> {
+    /// The time by which rows expire. After a jump of the clock, the store moves their expiry only with its next write.
+    fn store_time_ms(self) -> u64 {
+        self.now_ms.min(self.state.time_ms)
+    }
+
+    pub(crate) fn entry(self, key: &Key) -> Option<&'a Arc<Entry>> {
         let state: &'a KeySpace = self.state;
-        state.get(&EntryKey::new(self.store, key), self.now_ms)
+        state.get(&EntryKey::new(self.store, key), self.store_time_ms())
     }
 
     pub(crate) fn revision(self, key: &Key) -> Option<u64> {
@@ -231,8 +249,20 @@ impl<'a> CallsView<'a> {
         self.entries_from(prefix, key(prefix.to_owned()))
     }
 
+    /// The same, after this key.
+    pub(crate) fn entries_after(
+        self,
+        prefix: &str,
+        after: Option<&Key>,
+    ) -> impl Iterator<Item = (&'a Key, &'a Entry)> + use<'a> {
+        let after = after.cloned();
+        let first = after.clone().unwrap_or_else(|| key(prefix.to_owned()));
+        self.entries_from(prefix, first).skip_while(move |(key, _)| Some(*key) == after.as_ref())
+    }
+
     fn entries_from(self, prefix: &str, first: Key) -> impl Iterator<Item = (&'a Key, &'a Entry)> + use<'a> {
-        let Self { state, store, now_ms } = self;
+        let Self { state, store, .. } = self;
+        let now_ms = self.store_time_ms();
         let prefix = prefix.to_owned();
         let range = state.entries.range(EntryKey::new(store, &first)..);
         range
@@ -264,9 +294,9 @@ impl<'a> CallsView<'a> {
         })
     }
 
-    /// The rows of a queue that are not due yet, the next one first.
-    pub(crate) fn later_rows(self, queue: &QueueName) -> impl Iterator<Item = WaitingRow<'a>> + use<'a> {
-        self.rows_from(queue, self.now_ms.saturating_add(1))
+    /// The waiting row after this key, of whichever queue.
+    pub(crate) fn next_waiting_row(self, after: Option<&Key>) -> Option<WaitingRow<'a>> {
+        self.entries_after("w/", after).find_map(|(key, entry)| WaitingRow::parse(key, entry))
     }
 
     /// The first row of the next queue after this one. Costs the same however long the queues are.
@@ -324,6 +354,7 @@ mod tests {
         assert_eq!(found, receivers);
         let due: Vec<_> = view.due_rows(&queue("mail"), Turn::New).map(|row| row.due_ms).collect();
         assert_eq!(due, [AT_ONCE, 1, AT_ONCE, 2, AT_ONCE], "in turns");
-        assert_eq!(view.later_rows(&queue("mail")).map(|row| row.due_ms).collect::<Vec<_>>(), [1_000]);
+        let later = view.next_waiting_row(Some(&queue("mail").end_of_due_rows(10))).unwrap();
+        assert_eq!((later.receiver, later.due_ms), ("mail", 1_000));
     }
 }

@@ -6,7 +6,8 @@ use onrush_kv::StoreError;
 use onrush_types::{ClusterView, InvocationId};
 
 use crate::{
-    record::{CallRecord, Lease},
+    corrected_end_ms,
+    record::{AT_ONCE, CallRecord, Lease},
     rows::{CallsView, QueueName, WaitingRow, call_key},
 };
 
@@ -27,7 +28,10 @@ pub(crate) fn follow_row(view: CallsView<'_>, row: &WaitingRow<'_>) -> Result<Op
     };
     let Some(id) = id else { return Ok(None) };
     let Some((call, revision)) = view.read::<CallRecord>(&call_key(id))? else { return Ok(None) };
-    let is_ready = call.lease.is_none() && call.due_ms <= view.now_ms && !view.is_held(id);
+    // The call's own time is in the wrong future, and this row has replaced it.
+    let is_reminded =
+        || row.id == id && row.due_ms != AT_ONCE && corrected_end_ms(call.backoff(), view.now_ms, None).is_some();
+    let is_ready = call.lease.is_none() && (call.due_ms <= view.now_ms || is_reminded()) && !view.is_held(id);
     Ok(is_ready.then_some(ReadyCall { id, call, revision }))
 }
 

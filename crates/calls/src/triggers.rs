@@ -2,6 +2,7 @@
 //! catalog, as triggers of functions. What they have done is in rows beside the calls.
 
 mod announced; // events that are stored before they happen
+mod clock_errors; // schedules under a clock that was wrong (pure)
 mod event; // what all sources of events have in common
 mod follower; // sources that the leader has to ask
 mod manage; // lists, and paused schedules

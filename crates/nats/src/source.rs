@@ -10,10 +10,10 @@ use async_nats::{
     },
 };
 use async_trait::async_trait;
-use futures::TryStreamExt as _;
+use futures::{StreamExt as _, TryStreamExt as _};
 use onrush_calls::{Event, EventSink, EventSource};
 use onrush_types::{Code, CodedError, InvocationId, TriggerSource};
-use tokio::sync::OnceCell;
+use tokio::sync::{OnceCell, oneshot};
 use tracing::warn;
 
 use crate::{Config, headers::convert_headers};
@@ -56,8 +56,18 @@ impl NatsSource {
         let consumer = broker.create_consumer_on_stream(consumer, stream).await;
         let consumer = consumer.map_err(|error| format!("stream {stream}: {error}"))?;
         let messages = consumer.messages().await.map_err(|error| format!("stream {stream}: {error}"))?;
-        let messages = messages.map_err(|error| format!("stream {stream}: {error}"));
-        messages.try_for_each_concurrent(self.config.concurrent, |message| accept(events, stream, message)).await
+
+        // A task of its own, which finishes the messages in progress when this future is dropped, as it is when the
+        // node hands over its lead. The broker would otherwise hold them back for `accept-within`.
+        let (_guard, dropped) = oneshot::channel::<()>();
+        let events = events.clone();
+        let stream = stream.to_owned();
+        let concurrent = self.config.concurrent;
+        let task = tokio::spawn(async move {
+            let messages = messages.take_until(dropped).map_err(|error| format!("stream {stream}: {error}"));
+            messages.try_for_each_concurrent(concurrent, |message| accept(&events, &stream, message)).await
+        });
+        task.await.map_err(|error| error.to_string())?
     }
 }
 

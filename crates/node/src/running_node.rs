@@ -42,6 +42,9 @@ const METRICS_UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(3);
 const HANDOVER_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
+/// How long a stopping node waits for the ends of the attempts that it has cut off to be written.
+const INTERRUPT_GRACE: Duration = Duration::from_secs(2);
+
 /// The components of a node that belongs to a cluster.
 pub(crate) struct RunningNode {
     pub(crate) base: NodeBase,
@@ -276,10 +279,17 @@ impl RunningNode {
         if timeout_at(deadline, self.worker.wait_until_idle()).await.is_err() {
             warn!(calls = self.worker.in_flight(), "calls did not finish in time and are aborted");
         }
-        // These run on any node.
+        // Other nodes take over the attempts that run there.
         if timeout_at(deadline, self.data.calls.wait_until_idle()).await.is_err() {
-            warn!("asynchronous calls did not finish in time and begin again elsewhere");
+            warn!(
+                calls = self.data.calls.attempts_in_flight(),
+                "asynchronous calls did not finish in time and are cut off"
+            );
         }
+        // Before the peer listener closes: writing their ends can need this node's vote.
+        self.data.calls.interrupt_attempts();
+        let written_by = supervisor.next_deadline().min(Instant::now() + INTERRUPT_GRACE);
+        let _is_written = timeout_at(written_by, self.data.calls.wait_until_idle()).await.is_ok();
     }
 }
 

@@ -35,7 +35,6 @@ pub(crate) fn build_workflows(
     ensure!(problems.is_empty(), "[tune.workflows]: {}", problems.join("; "));
     let parts = WorkflowsParts {
         keys: ReplicatedStore::with_quota(Arc::clone(host), StoreGroup::Calls, rules.calls.quota()),
-        accepts: ReplicatedStore::with_quota(Arc::clone(host), StoreGroup::Calls, rules.calls.accept_quota()),
         calls: Arc::clone(calls),
         clock: Arc::clone(&context.clock),
         rules,

@@ -38,7 +38,7 @@ fn parse_due_rows(marker: &Entry) -> Vec<Key> {
 
 impl RunsView<'_> {
     pub(crate) fn is_held(&self, id: InvocationId) -> bool {
-        !self.first_rows(held_key(id).as_str(), 1).is_empty()
+        self.get(&held_key(id)).is_some()
     }
 }
 

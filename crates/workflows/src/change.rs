@@ -5,8 +5,10 @@
 
 use bytes::Bytes;
 use onrush_calls::{
+    CLOCK_TOLERANCE_MS, ClockStep,
     changes::{PreparedCall, accept_writes},
     record::{AT_ONCE, CallEnd, CallRecord, OrderPosition, Target},
+    skipped_ms,
 };
 use onrush_kv::{Change, Condition, Write};
 use onrush_types::{FunctionName, InvocationId, StepFunction, WorkflowStep};
@@ -74,6 +76,33 @@ impl<'a> RunChange<'a> {
         }
         self.open();
         self.begin_step(input);
+    }
+
+    /// Takes a jump of the clock out of the run's wait and its age. Returns whether it has ended one of them.
+    pub(crate) fn discount_step(&mut self, step: Option<ClockStep>) -> bool {
+        if self.run.state != RunState::Running {
+            return false;
+        }
+        let expires_ms = self.run.expires_ms;
+        if let Some(skipped_ms) = skipped_ms(expires_ms.saturating_sub(self.rules.max_time_ms())..=expires_ms, step) {
+            self.move_deadline(expires_ms + skipped_ms);
+        }
+        if let Some(wait) = self.run.wait()
+            && let Some(skipped_ms) = skipped_ms(wait.clone(), step)
+        {
+            self.run.begun_ms += skipped_ms;
+            self.run.phase = self.wait_until(wait.end() + skipped_ms);
+        }
+
+        let has_changed = !self.writes.is_empty();
+        self.look_at_once();
+        has_changed
+    }
+
+    fn move_deadline(&mut self, expires_ms: u64) {
+        let previous_ms = std::mem::replace(&mut self.run.expires_ms, expires_ms);
+        self.writes
+            .extend([delete(due_key(previous_ms, self.id)), set(due_key(expires_ms, self.id), Bytes::new(), None)]);
     }
 
     /// Lets the leader look at the run as soon as possible.
@@ -147,6 +176,12 @@ impl<'a> RunChange<'a> {
             self.writes.push(set(data_key(self.id), input.encode(), Some(expires_ms)));
             return self.end(RunState::Finished);
         };
+        // The clock that has set the deadline may have been ahead.
+        let latest_ms = self.now_ms.saturating_add(self.rules.max_time_ms());
+        if self.run.expires_ms > latest_ms.saturating_add(CLOCK_TOLERANCE_MS) {
+            self.move_deadline(latest_ms);
+        }
+
         self.run.attempt += 1;
         self.run.begun_ms = self.now_ms;
         self.writes.push(set(data_key(self.id), input.encode(), Some(self.expiry_ms())));
@@ -190,7 +225,7 @@ impl<'a> RunChange<'a> {
     fn expiry_ms(&self) -> u64 {
         let retention = self.rules.retention();
         match self.run.state {
-            RunState::Running => self.run.expires_ms.saturating_add(retention.dead_letters_ms),
+            RunState::Running => self.run.expires_ms.max(self.now_ms).saturating_add(retention.dead_letters_ms),
             RunState::Failed => self.now_ms.saturating_add(retention.dead_letters_ms),
             RunState::Finished | RunState::Cancelled => self.now_ms.saturating_add(retention.results_ms),
         }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use onrush_calls::Pressure;
 use onrush_kv::{Consistency, KeyRange, StoreError};
 use onrush_types::{Code, CodedError, FunctionName, Label, WorkflowName, WorkflowSpec, WorkflowStep};
 
@@ -70,6 +71,7 @@ impl Workflows {
     }
 
     async fn check_count(&self, namespace: &Label) -> Result<(), CodedError> {
+        self.parts.calls.check_space(namespace, Pressure::Overfull).await?;
         if self.list(Some(namespace)).await.map_err(to_coded_error)?.len() < MAX_WORKFLOWS {
             return Ok(());
         }

@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use onrush_calls::{CallQueue, EndObserver, fake::observed_queue};
+use onrush_calls::{
+    CallQueue, EndObserver,
+    fake::{FakeClock, observed_queue},
+};
 use onrush_catalog::Catalog;
 use onrush_kv::fake::FakeKeyValueStore;
 use tokio::sync::watch;
@@ -14,16 +17,19 @@ pub fn workflows(
     keys: &Arc<FakeKeyValueStore>,
     catalog: watch::Receiver<Arc<Catalog>>,
 ) -> (Arc<Workflows>, Arc<CallQueue>) {
-    let calls = onrush_calls::Config::default();
+    workflows_with(onrush_calls::Config::default(), keys, catalog, FakeClock::default())
+}
+
+/// The same with these settings of calls, and this clock.
+pub fn workflows_with(
+    calls: onrush_calls::Config,
+    keys: &Arc<FakeKeyValueStore>,
+    catalog: watch::Receiver<Arc<Catalog>>,
+    clock: FakeClock,
+) -> (Arc<Workflows>, Arc<CallQueue>) {
     let rules = StepRules { config: Config::default(), calls: calls.clone(), catalog: catalog.clone() };
     let observer: Arc<dyn EndObserver> = StepObserver::new(rules.clone(), keys.clone());
-    let queue = observed_queue(calls, keys, catalog, vec![observer]);
-    let parts = WorkflowsParts {
-        rules,
-        keys: keys.clone(),
-        accepts: keys.clone(),
-        calls: Arc::clone(&queue),
-        clock: Arc::new(onrush_calls::fake::FakeClock::default()),
-    };
+    let queue = observed_queue(calls, keys, catalog, vec![observer], clock.clone());
+    let parts = WorkflowsParts { rules, keys: keys.clone(), calls: Arc::clone(&queue), clock: Arc::new(clock) };
     (Workflows::new(parts), queue)
 }

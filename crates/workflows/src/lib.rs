@@ -8,6 +8,7 @@
 //! the last one. What needs time or bodies, such as a step with many calls, is left to the [`Runner`] on the leader.
 //! [`Workflows`] is for clients, on every node.
 mod accept; // the calls of a step that has several
+mod accounting; // whose space the rows take
 mod backup; // restored runs wait for their release
 mod change; // each change of a run as one batch of writes (pure)
 mod config;

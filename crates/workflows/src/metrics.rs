@@ -28,8 +28,8 @@ pub(crate) fn count_end(state: RunState) {
     counter!(ENDED, "state" => state.name()).increment(1);
 }
 
-pub(crate) fn count_evicted(runs: usize) {
-    counter!(EVICTED).increment(runs as u64);
+pub(crate) fn count_evicted() {
+    counter!(EVICTED).increment(1);
 }
 
 #[expect(clippy::cast_precision_loss, reason = "a figure for people")]

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use onrush_calls::{
-    EndObserver,
+    EndObserver, RowAccounting,
     record::{CallEnd, EndedCall, StoredBody},
 };
 use onrush_kv::{KeySpace, StoreReplica, Write};
@@ -12,6 +12,7 @@ use onrush_types::{InvocationId, WorkflowStep};
 
 use crate::{
     StepRules,
+    accounting::RunAccounting,
     change::RunChange,
     encoding::encode,
     part::StepPart,
@@ -49,7 +50,8 @@ impl StepObserver {
             // The run has ended, or gone on without the call. A state that is older than the call says nothing.
             return (stored.run.attempt >= part.attempt).then(Vec::new);
         }
-        if !matches!(stored.run.present_step(), Some(WorkflowStep::Call { .. })) {
+        // Whether the run is too old or the clock has jumped, only the runner knows.
+        if !matches!(stored.run.present_step(), Some(WorkflowStep::Call { .. })) || stored.run.expires_ms <= now_ms {
             return None;
         }
         let mut change = RunChange::new(&self.rules, stored, now_ms);
@@ -81,6 +83,10 @@ impl EndObserver for StepObserver {
         let state = self.replica.leading_state();
         let writes = state.and_then(|state| self.go_on(&state, &part, &result, ended.ended_ms));
         writes.unwrap_or_else(|| self.leave(&part, &result, ended.ended_ms))
+    }
+
+    fn row_accounting(&self) -> Option<&dyn RowAccounting> {
+        Some(&RunAccounting)
     }
 }
 

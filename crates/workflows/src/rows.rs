@@ -15,7 +15,7 @@
 
 use bytes::Bytes;
 use onrush_calls::calls_store;
-use onrush_kv::{Change, Condition, Entry, EntryKey, Key, KeyRange, KeySpace, StoreError, Write};
+use onrush_kv::{Change, Condition, Entry, EntryKey, Key, KeyPage, KeyRange, KeySpace, StoreError, Write};
 use onrush_types::{Code, InvocationId, Label, StoreName, WorkflowName};
 
 use crate::{
@@ -30,6 +30,9 @@ const AT_ONCE: u64 = 0;
 /// The same for a run that has ended. Only its end writes this row, so ends are counted once.
 const AFTER_END: u64 = 1;
 
+/// The earliest time that has no such meaning.
+pub(crate) const FIRST_TIME: u64 = 2;
+
 /// The highest time in a key.
 const MAX_TIME: u64 = (1 << 48) - 1;
 
@@ -38,7 +41,7 @@ const DUE_PAGE: usize = 16;
 
 pub(crate) const DUE: &str = "workflow/due/";
 pub(crate) const LIVE: &str = "workflow/live/";
-pub(crate) const ENDED: &str = "workflow/ended/";
+const ENDED: &str = "workflow/ended/";
 pub(crate) const DEFINITIONS: &str = "workflow/definition/";
 
 /// Names and numbers have a limited length.
@@ -53,6 +56,11 @@ pub(crate) fn definition_key(name: &WorkflowName) -> Key {
 /// The prefix of all rows of a run.
 pub(crate) fn run_prefix(id: InvocationId) -> String {
     format!("workflow/run/{id}/")
+}
+
+/// The run that a row belongs to.
+pub(crate) fn run_in(key: &Key) -> Option<InvocationId> {
+    key.as_str().strip_prefix("workflow/run/")?.split('/').next()?.parse().ok()
 }
 
 pub(crate) fn state_key(id: InvocationId) -> Key {
@@ -150,6 +158,11 @@ impl DueRow {
         self.due_ms == AFTER_END
     }
 
+    /// Whether the row has waited for a time.
+    pub(crate) const fn is_timed(&self) -> bool {
+        self.due_ms >= FIRST_TIME
+    }
+
     /// Deletes the row, unless it was written again.
     pub(crate) fn delete(&self) -> Write {
         Write { condition: Condition::Revision(self.revision), ..delete(self.key.clone()) }
@@ -168,8 +181,13 @@ impl<'a> RunsView<'a> {
         Self { state, store: calls_store(), now_ms }
     }
 
-    fn get(&self, key: &Key) -> Option<Entry> {
-        self.state.get(&EntryKey::new(&self.store, key), self.now_ms).map(|entry| Entry::clone(entry))
+    /// The time by which rows expire. After a jump of the clock, the store moves their expiry only with its next write.
+    fn store_time_ms(&self) -> u64 {
+        self.now_ms.min(self.state.time_ms)
+    }
+
+    pub(crate) fn get(&self, key: &Key) -> Option<Entry> {
+        self.state.get(&EntryKey::new(&self.store, key), self.store_time_ms()).map(|entry| Entry::clone(entry))
     }
 
     /// All rows with this prefix.
@@ -177,7 +195,7 @@ impl<'a> RunsView<'a> {
         let mut rows = Vec::new();
         let mut range = KeyRange { prefix: prefix.to_owned(), after: None, limit: 0 };
         loop {
-            let page = self.state.list(&self.store, &range, self.now_ms);
+            let page = self.state.list(&self.store, &range, self.store_time_ms());
             range.after = page.entries.last().map(|(key, _)| key.clone());
             rows.extend(page.entries);
             if !page.has_more {
@@ -186,10 +204,11 @@ impl<'a> RunsView<'a> {
         }
     }
 
-    /// The first rows with this prefix.
-    pub(crate) fn first_rows(&self, prefix: &str, limit: usize) -> Vec<(Key, Entry)> {
-        let range = KeyRange { prefix: prefix.to_owned(), after: None, limit };
-        self.state.list(&self.store, &range, self.now_ms).entries
+    /// A page of the rows that are not due yet.
+    pub(crate) fn later_rows(&self, after: Option<Key>, limit: usize) -> KeyPage {
+        let first = key(format!("{DUE}{:012x}", self.now_ms.saturating_add(1)));
+        let range = KeyRange { prefix: DUE.to_owned(), after: after.max(Some(first)), limit };
+        self.state.list(&self.store, &range, self.store_time_ms())
     }
 
     /// The first rows that are due. Reads few of the others, of which each run has one.
@@ -198,7 +217,7 @@ impl<'a> RunsView<'a> {
         while due.len() < limit {
             let after = due.last().map(|last| last.key.clone());
             let range = KeyRange { prefix: DUE.to_owned(), after, limit: DUE_PAGE };
-            let rows = self.state.list(&self.store, &range, self.now_ms).entries;
+            let rows = self.state.list(&self.store, &range, self.store_time_ms()).entries;
             let rows = rows.iter().filter_map(DueRow::parse).take_while(|row| row.due_ms <= self.now_ms);
             let before = due.len();
             due.extend(rows);

@@ -1,5 +1,7 @@
 //! Runs of workflows, as they are stored.
 
+use std::ops::RangeInclusive;
+
 use onrush_calls::record::CallEnd;
 use onrush_types::{Digest, InvocationId, WorkflowName, WorkflowSpec, WorkflowStep};
 use serde::{Deserialize, Serialize};
@@ -154,6 +156,12 @@ impl Run {
     /// The step that runs, or in which the run has ended.
     pub(crate) fn present_step(&self) -> Option<&WorkflowStep> {
         self.steps.get(self.position)
+    }
+
+    /// The time for which the current step waits, at most.
+    pub(crate) fn wait(&self) -> Option<RangeInclusive<u64>> {
+        let StepPhase::Waiting { until_ms } = self.phase else { return None };
+        (self.state == RunState::Running).then_some(self.begun_ms..=until_ms)
     }
 
     /// One of the calls of the present step.

@@ -1,9 +1,11 @@
 //! [`Runner`]: does for runs what does not fit into the end of a call. Only the leader of the group of calls does it.
 
+mod reminders; // waits that a wrong clock has set
 mod steps; // steps with several calls, and rows that are no longer needed
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use onrush_calls::{ClockStep, StepDetector};
 use onrush_kv::{KeySpace, StoreError, StoreReplica};
 use onrush_types::InvocationId;
 use tokio::{
@@ -13,6 +15,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, error, warn};
 
+use self::reminders::Reminders;
 use crate::{
     Workflows, metrics,
     rows::{DueRow, LIVE, RunsView},
@@ -33,7 +36,7 @@ const LOOK_TIME: Duration = Duration::from_mins(2);
 /// The pause of a run that could not be changed, and of one that has changed meanwhile.
 const RETRY_PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_millis(20));
 
-/// How often ended runs are deleted for lack of space, and figures reported.
+/// How often waits are checked for a wrong clock, and figures reported.
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Lets runs go on that are due.
@@ -48,6 +51,10 @@ struct Work {
     looks: JoinSet<()>,
     runs: BTreeMap<Id, InvocationId>,
     last_upkeep: Option<Instant>,
+    reminders: Reminders,
+    step_detector: StepDetector,
+    /// The last jump of the clock.
+    clock_step: Option<ClockStep>,
 }
 
 impl Runner {
@@ -70,22 +77,24 @@ impl Runner {
                 () = self.replica.wait_for_change(leading_at.unwrap_or_default()), if leading_at.is_some() => {}
                 _ = ticks.tick() => {}
             }
+            let now_ms = self.workflows.now_ms();
+            work.clock_step = work.step_detector.observe(now_ms);
             let state = self.replica.leading_state();
             if state.is_none() && leading_at.is_some() {
                 metrics::set_live(0);
             }
             leading_at = state.as_ref().map(|state| state.revision);
             if let Some(state) = state {
-                self.begin_looks(&state, &mut work);
-                self.keep_up(&state, &mut work).await;
+                self.begin_looks(&state, now_ms, &mut work);
+                self.keep_up(&state, now_ms, &mut work).await;
             }
         }
     }
 
     /// Looks at the runs that are due, each in a task of its own, because bodies may have to be read.
-    fn begin_looks(&self, state: &Arc<KeySpace>, work: &mut Work) {
+    fn begin_looks(&self, state: &Arc<KeySpace>, now_ms: u64, work: &mut Work) {
         let mut due: BTreeMap<InvocationId, Vec<DueRow>> = BTreeMap::new();
-        for row in RunsView::new(state, self.workflows.now_ms()).due_rows(MAX_DUE) {
+        for row in RunsView::new(state, now_ms).due_rows(MAX_DUE) {
             due.entry(row.run).or_default().push(row);
         }
         for (run, rows) in due {
@@ -93,23 +102,24 @@ impl Runner {
                 return;
             }
             if !work.runs.values().any(|busy| *busy == run) {
-                let look = look_at(Arc::clone(&self.workflows), Arc::clone(state), run, rows);
+                let look = look_at(Arc::clone(&self.workflows), Arc::clone(state), now_ms, work.clock_step, run, rows);
                 work.runs.insert(work.looks.spawn(look).id(), run);
             }
         }
     }
 
-    async fn keep_up(&self, state: &KeySpace, work: &mut Work) {
+    async fn keep_up(&self, state: &KeySpace, now_ms: u64, work: &mut Work) {
         if work.last_upkeep.is_some_and(|last| last.elapsed() < UPKEEP_INTERVAL) {
             return;
         }
         work.last_upkeep = Some(Instant::now());
-        let view = RunsView::new(state, self.workflows.now_ms());
+        let view = RunsView::new(state, now_ms);
         metrics::set_live(view.rows(LIVE).iter().filter_map(|(_, entry)| entry.as_counter()).sum());
-        if state.stored_bytes(None) > self.workflows.parts.rules.calls.eviction_bytes()
-            && let Err(error) = self.workflows.evict(&view).await
+        let reminders = work.reminders.next_page(&view, work.clock_step);
+        if !reminders.is_empty()
+            && let Err(error) = self.workflows.write(reminders).await
         {
-            warn!(%error, "runs that have ended cannot be deleted, although their space is needed");
+            warn!(%error, "waits of runs cannot be corrected for a jump of the clock, trying again");
         }
     }
 }
@@ -128,10 +138,17 @@ impl Work {
 }
 
 /// Does what a run needs, as far as this state tells.
-async fn look_at(workflows: Arc<Workflows>, state: Arc<KeySpace>, run: InvocationId, due: Vec<DueRow>) {
-    let view = RunsView::new(&state, workflows.now_ms());
+async fn look_at(
+    workflows: Arc<Workflows>,
+    state: Arc<KeySpace>,
+    now_ms: u64,
+    clock_step: Option<ClockStep>,
+    run: InvocationId,
+    due: Vec<DueRow>,
+) {
+    let view = RunsView::new(&state, now_ms);
     // After a failure, its rows are still there, so it is looked at again.
-    match timeout(LOOK_TIME, workflows.look(&view, run, &due)).await {
+    match timeout(LOOK_TIME, workflows.look(&view, run, &due, clock_step)).await {
         Ok(Ok(())) => {}
         Ok(Err(StoreError::Conflict(conflict))) => {
             debug!(%run, %conflict, "run has changed meanwhile");

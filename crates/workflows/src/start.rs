@@ -1,6 +1,6 @@
 //! Starts runs.
 
-use onrush_calls::record::StoredBody;
+use onrush_calls::{IdempotencyKey, record::StoredBody};
 use onrush_invoke::Body;
 use onrush_kv::{Consistency, Entry, StoreError};
 use onrush_types::{Code, CodedError, Digest, InvocationId, WorkflowName, WorkflowSpec};
@@ -12,7 +12,7 @@ use crate::{
     change::RunChange,
     encoding::decode,
     metrics,
-    rows::{definition_key, live_key},
+    rows::{definition_key, live_key, state_key},
     run::Run,
     step_data::StepData,
     workflows::{refused, to_coded_error},
@@ -51,17 +51,31 @@ impl Workflows {
             return Err(refused(Code::BadRequest, why));
         }
         let spec = self.find_startable(&workflow).await?;
+        let calls = &self.parts.calls;
+        let namespace = workflow.namespace.clone();
+        let keep = self.parts.rules.calls.keep_keys;
+        let key = idempotency_key
+            .as_ref()
+            .map(|key| IdempotencyKey::new(&namespace, &["run", &workflow.to_string(), key], keep));
+        calls.admit(&namespace, key.as_ref()).await?;
+
         let id = idempotency_key.map_or_else(InvocationId::new, |key| derive_id(&workflow, &key));
-        let input = StepData { content_type, body: self.store_body(&workflow.namespace, body).await? };
+        let input = StepData { content_type, body: self.store_body(&namespace, body).await? };
         let digest = digest_of(&input.body);
         let run = Run::new(workflow, spec, digest, depth, self.now_ms());
-        let writes = RunChange::start(&self.parts.rules, id, run, input).into_parts().1;
-        match self.parts.accepts.write(&self.store, writes).await {
+        let mut writes = RunChange::start(&self.parts.rules, id, run, input).into_parts().1;
+        // The run stands for its key as long as it is stored, and this row even if the run is evicted.
+        writes.extend(key.as_ref().map(|key| calls.claim_key(key, id, &digest)));
+
+        match calls.write_admitted(&namespace, || writes.clone()).await {
             Ok(_) => {
                 metrics::count_started();
                 Ok(id)
             }
-            Err(StoreError::Conflict(_)) => self.check_first(id, digest).await,
+            Err(StoreError::Conflict(conflict)) => match &key {
+                Some(key) if conflict.key != state_key(id) => calls.find_first(key, &digest).await,
+                Some(_) | None => self.check_first(id, digest).await,
+            },
             Err(error) if error.code() == Code::TooLarge => {
                 let why = "the store of asynchronous calls and workflows is full; try again later ([tune.calls] \
                            total-bytes)";

@@ -40,8 +40,6 @@ pub struct WorkflowsParts {
     pub rules: StepRules,
     /// The stores in the group of calls, for all changes but new runs.
     pub keys: Arc<dyn KeyValueStore>,
-    /// The same with the quota for new runs.
-    pub accepts: Arc<dyn KeyValueStore>,
     /// The asynchronous calls. Their end observers include a [`StepObserver`](crate::StepObserver).
     pub calls: Arc<CallQueue>,
     /// For all times in records.
@@ -250,7 +248,7 @@ impl Workflows {
             return Err(gone_on("it has gone on"));
         }
         let data = StepData { content_type, body: self.store_body(&run.workflow.namespace, body).await? };
-        let expires_ms = run.expires_ms.saturating_add(self.parts.rules.retention().dead_letters_ms);
+        let expires_ms = run.expires_ms.max(self.now_ms()).saturating_add(self.parts.rules.retention().dead_letters_ms);
         let stored = set(signal_key(id, &name), data.encode(), Some(expires_ms));
         let first = Write { condition: Condition::Absent, ..stored };
         match self.write(vec![first, set(due_at_once(id), Bytes::new(), None)]).await {

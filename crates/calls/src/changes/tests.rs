@@ -11,7 +11,7 @@ use crate::{
     rows::{CallsView, calls_store},
 };
 
-const RETENTION: Retention = Retention { results_ms: 1_000, dead_letters_ms: 2_000, idempotency_ms: 3_000 };
+const RETENTION: Retention = Retention { results_ms: 1_000, dead_letters_ms: 2_000 };
 
 fn request() -> StoredRequest {
     let body = StoredBody::Inline("x".into());
@@ -177,15 +177,6 @@ fn no_order_of_events_loses_a_call_or_ends_it_twice() {
         }
     }
     assert!(seen.len() > 300 && ends > 1, "{} states with {ends} ends", seen.len());
-}
-
-#[test]
-fn a_call_is_accepted_once_per_idempotency_key() {
-    let mut state = KeySpace::default();
-    let with_key =
-        || PreparedCall { idempotency: Some(("ab".to_owned(), "digest".into())), ..new_call(InvocationId::new()) };
-    assert!(apply(&mut state, accept_writes(&with_key(), &RETENTION)).is_some());
-    assert!(apply(&mut state, accept_writes(&with_key(), &RETENTION)).is_none());
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use onrush_catalog::Catalog;
 use onrush_kv::{Key, StoreError};
 use onrush_types::InvocationId;
 use tokio::time::Instant;
@@ -10,8 +11,9 @@ use tracing::error;
 use super::{BeginningCall, Dispatcher, Effect, RunningCall, Step, Work};
 use crate::{
     changes::{begin_writes, delete_unchanged_row, postpone_writes},
+    pauses,
     record::{CallEnd, CallRecord, EndedCall, Lease, StoredRequest},
-    rows::{CallsView, QueueName, Turn, WaitingRow, call_key, pause_key, request_key},
+    rows::{CallsView, QueueName, Turn, WaitingRow, call_key, request_key},
     selection::{Candidate, ReadyCall, follow_row, share_slots},
 };
 
@@ -33,12 +35,17 @@ impl Dispatcher {
         if slots == 0 {
             return Vec::new();
         }
-        let candidates = find_candidates(view, work, slots);
+        let candidates = find_candidates(view, &self.queue.parts.catalog.borrow().clone(), work, slots);
         let shares = share_slots(&candidates, work.running_by_namespace(), slots);
         let mut steps = Vec::new();
         for (Candidate { queue, .. }, share) in candidates.iter().zip(shares) {
             let calls = find_calls(view, queue, share, work, &mut steps);
-            steps.extend(calls.into_iter().map(|(row, call)| self.begin(view, queue, row, call)));
+            for (row, mut ready) in calls {
+                let due_ms = ready.call.due_ms;
+                ready.call.discount_step(work.clock_step);
+                let is_postponed = ready.call.due_ms != due_ms;
+                steps.push(if is_postponed { postpone(&ready, row) } else { self.begin(view, queue, row, ready) });
+            }
         }
         steps
     }
@@ -94,8 +101,13 @@ impl Work {
     }
 }
 
+/// Lets a call wait for its new time.
+fn postpone(ready: &ReadyCall, row: Key) -> Step {
+    Step { id: ready.id, writes: postpone_writes(ready.id, &ready.call, ready.revision, row), effect: Effect::Nothing }
+}
+
 /// The queues with calls that may begin as far as their windows allow it.
-fn find_candidates(view: CallsView<'_>, work: &mut Work, slots: usize) -> Vec<Candidate> {
+fn find_candidates(view: CallsView<'_>, catalog: &Catalog, work: &mut Work, slots: usize) -> Vec<Candidate> {
     let now = Instant::now();
     let mut found = Vec::new();
     let mut next = view.next_queue(work.cursor.as_ref());
@@ -109,7 +121,7 @@ fn find_candidates(view: CallsView<'_>, work: &mut Work, slots: usize) -> Vec<Ca
         let window = work.windows.get(&queue);
         let running = window.map_or(0, |window| window.running());
         let free = window.cloned().unwrap_or_default().free(now).min(slots);
-        let is_paused = || queue.function().is_some_and(|function| view.has(&pause_key(&function)));
+        let is_paused = || queue.function().is_some_and(|function| pauses::is_paused(view, &function, catalog));
         if free > 0 && row.due_ms <= view.now_ms && !is_paused() {
             let ready = view.due_rows(&queue, Turn::New).take(free).count();
             found.push(Candidate { queue: queue.clone(), running, ready });
@@ -128,7 +140,7 @@ fn drop_outdated_row(view: CallsView<'_>, row: &WaitingRow<'_>) -> Step {
         && call.lease.is_none()
         && call.due_ms > view.now_ms
     {
-        return Step { id, writes: postpone_writes(id, &call, revision, row.key.clone()), effect: Effect::Nothing };
+        return postpone(&ReadyCall { id, call, revision }, row.key.clone());
     }
     let writes = delete_unchanged_row(row.key.clone(), view.revision(row.key).unwrap_or_default());
     Step { id: row.id, writes, effect: Effect::Nothing }

@@ -13,7 +13,7 @@ use crate::{
     encoding::Stored as _,
     metrics,
     record::{CallRecord, EndedCall, StoredBody, StoredRequest},
-    rows::{QueueName, call_key},
+    rows::{QueueName, call_key, running_key},
 };
 
 /// The pause after a write that has failed.
@@ -98,7 +98,7 @@ impl Dispatcher {
     fn handle_conflict(&self, step: Step, key: &Key, work: &mut Work) {
         match step.effect {
             // What goes on after the call has changed, not the call itself.
-            Effect::End { ended, revision, request } if *key != call_key(step.id) => {
+            Effect::End { ended, revision, request } if ![call_key(step.id), running_key(step.id)].contains(key) => {
                 work.unwritten.push(self.end(step.id, *ended, revision, request));
             }
             Effect::Begin(_) | Effect::End { .. } | Effect::Nothing => {
@@ -113,12 +113,9 @@ impl Dispatcher {
         match step.effect {
             Effect::Begin(beginning) => {
                 let BeginningCall { call, request, queue } = *beginning;
-                let attempt = Arc::clone(&self.runner).run(id, call.clone(), request.clone());
-                let abort = work.attempts.spawn(async move { (id, attempt.await) });
-                work.unconfirmed.remove(&id);
-                work.windows.entry(queue.clone()).or_default().begin();
-                let running = RunningCall { call, revision, request: Some(request), queue, abort: Some(abort) };
-                work.running.insert(id, running);
+                let attempt = Arc::clone(&self.runner).run(id, call.clone(), request.clone(), revision);
+                let running = RunningCall { call, revision, request: Some(request), queue, abort: None };
+                self.spawn_attempt(id, running, attempt, work);
             }
             Effect::End { ended, request, .. } => {
                 let EndedCall { call, end, .. } = *ended;

@@ -1,4 +1,4 @@
-//! Finds calls whose node has ended, calls that were cancelled, calls with a wrong time, and records that need space.
+//! Finds calls whose node has ended, and calls that were cancelled.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -6,14 +6,14 @@ use onrush_kv::Key;
 use onrush_types::{ClusterView, InvocationId};
 use tokio::time::Instant;
 
-use super::{Dispatcher, Effect, LEASE_MARGIN, RunningCall, Step, Work};
+use super::{Dispatcher, LEASE_MARGIN, RunningCall, Step, Work};
 use crate::{
-    changes::{delete_row, postpone_writes, purge_writes},
+    changes::delete_unchanged_row,
     encoding::Stored as _,
     metrics::{self, QueueFigures},
     outcome::{AttemptOutcome, Loss},
-    record::{CallRecord, EndedCall, StoredRequest},
-    rows::{CallsView, QueueName, WaitingRow, call_key, request_key},
+    record::{CallRecord, Lease, StoredRequest},
+    rows::{CallsView, QueueName, call_key, request_key},
     selection::{Holder, find_holder},
 };
 
@@ -23,13 +23,10 @@ const INTERVAL: Duration = Duration::from_millis(500);
 /// How long gossip has to miss a node before its calls begin again. A node that has just started knows no others.
 const MISSING_FOR: Duration = Duration::from_secs(3);
 
-/// Records that are deleted or corrected at once.
-const PAGE: usize = 500;
-
 /// Maximum number of queues whose windows are remembered while nothing runs.
 const MAX_WINDOWS: usize = 10_000;
 
-/// Queues in which the oldest waiting call and wrong times are looked for.
+/// Queues in which the oldest waiting call is looked for.
 const REPORTED_QUEUES: usize = 256;
 
 impl Dispatcher {
@@ -44,20 +41,26 @@ impl Dispatcher {
         work.missing.retain(|node, _| !nodes.is_alive(*node));
         let mut steps = Vec::new();
         let observed = std::mem::take(&mut work.observed);
-        for id in view.entries("r/").filter_map(|(key, _)| id_in(key)) {
-            if work.running.contains_key(&id) || changing.contains(&id) {
+        for (key, row) in view.entries("r/") {
+            let Some(id) = id_in(key) else { continue };
+            if work.running.get(&id).is_some_and(|running| running.abort.is_some()) || changing.contains(&id) {
                 continue;
             }
             let Ok(Some((call, revision))) = view.read::<CallRecord>(&call_key(id)) else { continue };
             let known = observed.get(&id).filter(|(seen, _)| *seen == revision);
             let since = known.map_or_else(Instant::now, |(_, since)| *since);
             work.observed.insert(id, (revision, since));
-            let Some(outcome) = self.find_loss(&call, since, &nodes, work) else { continue };
+            let successor = Lease::decode(&row.value).ok();
+            let Some(outcome) = self.find_loss(&call, successor, since, &nodes, work) else { continue };
+
             let request = view.read::<StoredRequest>(&request_key(id)).ok().flatten().map(|(request, _)| request);
-            let queue = QueueName::of(&call);
-            steps.push(self.settle(id, RunningCall { call, revision, request, queue, abort: None }, outcome));
+            let running = RunningCall { queue: QueueName::of(&call), call, revision, request, abort: None };
+            let mut step = self.settle(id, running, outcome, work.clock_step);
+            // The view may lack the takeover of the attempt.
+            step.writes.splice(..0, delete_unchanged_row(key.clone(), row.revision));
+            steps.push(step);
         }
-        steps.extend(correct_times(view));
+        steps.extend(work.reminders.next_page(view, work.clock_step));
         report(view, work);
         if work.windows.len() > MAX_WINDOWS {
             work.windows.retain(|_, window| window.running() > 0);
@@ -66,15 +69,17 @@ impl Dispatcher {
     }
 
     /// Why an attempt of another node has no end, or of this one no beginning; `None` if it may still run. `since` is
-    /// when this node has seen it first: the times of other nodes' clocks say nothing.
+    /// when this node has seen it first: the times of other nodes' clocks say nothing. `successor` has taken the
+    /// attempt over from its sender.
     fn find_loss(
         &self,
         call: &CallRecord,
+        successor: Option<Lease>,
         since: Instant,
         nodes: &ClusterView,
         work: &mut Work,
     ) -> Option<AttemptOutcome> {
-        let lease = call.lease?;
+        let lease = successor.or(call.lease)?;
         let loss = match find_holder(&lease, nodes) {
             Holder::Gone => Loss::SenderRestarted,
             Holder::Missing => {
@@ -85,29 +90,11 @@ impl Dispatcher {
                 Loss::Sender
             }
             // Written without an answer in time, so this process has not begun it.
-            Holder::Alive if lease.node == nodes.me => return Some(not_begun()),
+            Holder::Alive if lease.node == nodes.me && successor.is_none() => return Some(not_begun()),
             Holder::Alive if since.elapsed() < self.runner.time_limit(call) + LEASE_MARGIN => return None,
             Holder::Alive => Loss::Overdue,
         };
-        Some(AttemptOutcome::Lost(loss))
-    }
-
-    /// Deletes the oldest results, and then the oldest dead letters, while calls take too much space.
-    pub(super) fn evict(&self, view: CallsView<'_>) -> Vec<Step> {
-        if view.state.stored_bytes(None) <= self.queue.config.eviction_bytes() {
-            return Vec::new();
-        }
-        let results = view.entries("e/").take(PAGE);
-        let mut evicted: Vec<_> = results.filter_map(|(key, _)| Some((id_in(key)?, delete_row(key.clone())))).collect();
-        if evicted.is_empty() {
-            evicted.extend(view.entries("x/").take(PAGE).filter_map(|(key, entry)| {
-                let id = id_in(key)?;
-                let letter = EndedCall::decode(&entry.value).ok()?;
-                Some((id, purge_writes(id, &letter.call.function)))
-            }));
-        }
-        metrics::count_evicted(evicted.len());
-        evicted.into_iter().map(|(id, writes)| Step { id, writes, effect: Effect::Nothing }).collect()
+        Some(AttemptOutcome::Lost(if successor.is_some() { Loss::Worker } else { loss }))
     }
 }
 
@@ -129,32 +116,7 @@ fn abort_cancelled(view: CallsView<'_>, work: &mut Work) {
     };
     let gone = work.running.iter().filter(|(id, running)| is_gone(**id, running));
     let gone: Vec<_> = gone.map(|(id, _)| *id).collect();
-    for running in gone.iter().filter_map(|id| work.running.remove(id)) {
-        if let Some(abort) = running.abort {
-            abort.abort();
-        }
-        if let Some(window) = work.windows.get_mut(&running.queue) {
-            window.end();
-        }
-    }
-}
-
-/// Corrects calls whose times come from a clock that is ahead of this one. They would wait for too long.
-fn correct_times(view: CallsView<'_>) -> Vec<Step> {
-    let queues = view.queues().take(REPORTED_QUEUES);
-    let steps =
-        queues.flat_map(move |row| view.later_rows(&row.queue()).map_while(move |row| correct_call(view, &row)));
-    steps.take(PAGE).collect()
-}
-
-/// `None` if the times of the call are right.
-fn correct_call(view: CallsView<'_>, row: &WaitingRow<'_>) -> Option<Step> {
-    let (mut call, revision) = view.read::<CallRecord>(&call_key(row.id)).ok()??;
-    if call.lease.is_some() || !call.correct_times(view.now_ms) {
-        return None;
-    }
-    let writes = postpone_writes(row.id, &call, revision, row.key.clone());
-    Some(Step { id: row.id, writes, effect: Effect::Nothing })
+    gone.into_iter().for_each(|id| work.abort(id));
 }
 
 fn report(view: CallsView<'_>, work: &Work) {

@@ -1,5 +1,7 @@
 //! The dispatcher over fake stores and functions. Time is paused, so hours pass at once.
 
+mod clock_errors;
+
 use async_trait::async_trait;
 use http::Response;
 use onrush_catalog::{CatalogStore as _, Command, Proposal, fake::FakeStore};
@@ -13,8 +15,8 @@ use super::*;
 use crate::{
     CallOptions, Config, LetterFilter, NewCall,
     changes::begin_writes,
-    fake::{FakeClock, queue, queue_with_clock, view_of_nodes},
-    record::{Lease, StoredBody, StoredCall},
+    fake::{FakeClock, catalog_with, queue_with_clock, view_of_nodes},
+    record::{CallEnd, Lease, StoredBody, StoredCall},
     rows::call_key,
 };
 
@@ -31,9 +33,13 @@ struct Bench {
 impl Bench {
     /// A queue whose calls run with `invoke`. Only the function `mail` exists.
     async fn start(invoke: Arc<dyn Invoke>) -> Self {
+        Self::start_with_clock(invoke, FakeClock::default()).await
+    }
+
+    async fn start_with_clock(invoke: Arc<dyn Invoke>, clock: FakeClock) -> Self {
         let keys = Arc::new(FakeKeyValueStore::default());
-        let catalog = FakeStore::new();
-        let queue = queue(Config::default(), &keys, catalog.watch());
+        let catalog = catalog_with(&[]).await;
+        let queue = queue_with_clock(Config::default(), &keys, catalog.watch(), clock);
         let nodes = watch::Sender::new(Arc::new(view_of_nodes(&[(1, 1, true)])));
         let dispatcher = Dispatcher::new(Arc::clone(&queue), invoke, keys.clone(), nodes.subscribe());
         tokio::spawn(dispatcher.run(CancellationToken::new()));
@@ -278,6 +284,28 @@ async fn a_removed_function_makes_its_calls_dead_letters_after_a_while() {
     bench.change(Command::RemoveFunction { name: mail(), with_routes: false }).await;
     assert_eq!(bench.end_of(id).await.end, CallEnd::FunctionGone);
     assert!(invoke.seen().await.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn removing_a_function_ends_its_pause() {
+    let bench = Bench::start(FakeInvoke::new()).await;
+    let remove = || bench.change(Command::RemoveFunction { name: mail(), with_routes: false });
+    bench.queue.set_paused(&mail(), true).await.unwrap();
+    let id = bench.accept("a", CallOptions::default()).await;
+    remove().await;
+    assert_eq!(bench.end_of(id).await.end, CallEnd::FunctionGone);
+    assert!(!bench.keys.state().entries.keys().any(|key| key.key.as_str().starts_with("p/")));
+
+    // A pause outlasts a deploy, and not a removal that a deploy follows immediately.
+    bench.deploy(AsyncPolicy::default()).await;
+    bench.queue.set_paused(&mail(), true).await.unwrap();
+    bench.deploy(AsyncPolicy { retries: Some(1), ..AsyncPolicy::default() }).await;
+    sleep(Duration::from_secs(5)).await;
+    assert_eq!(bench.queue.is_paused(&mail()).await, Ok(true));
+    remove().await;
+    bench.deploy(AsyncPolicy::default()).await;
+    assert_eq!(bench.queue.is_paused(&mail()).await, Ok(false));
+    assert_eq!(bench.end_of(bench.accept("b", CallOptions::default()).await).await.end, CallEnd::Finished);
 }
 
 #[tokio::test(start_paused = true)]

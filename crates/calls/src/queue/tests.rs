@@ -1,7 +1,7 @@
 use http::Request;
 use onrush_catalog::{CatalogStore as _, Command, Proposal, fake::FakeStore};
 use onrush_kv::fake::FakeKeyValueStore;
-use onrush_types::{ArtifactRef, Digest, FunctionSpec, RequestId, RuntimeKind};
+use onrush_types::{ArtifactRef, Digest, FunctionName, FunctionSpec, RequestId, RuntimeKind};
 
 use super::*;
 use crate::{CallOptions, NewCall, fake::queue, record::StoredRequest, rows::request_key};

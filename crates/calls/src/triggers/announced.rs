@@ -36,6 +36,9 @@ impl EventSink {
     /// [`StoreError`]. Then the event must not happen, because it could be lost.
     pub async fn announce(&self, details: Bytes) -> Result<Announcement, StoreError> {
         let queue = &self.queue;
+        let admitted = queue.admit(&self.function.namespace, None).await;
+        admitted.map_err(|full| StoreError::new(full.code, full.why))?;
+
         let id = InvocationId::new();
         let key = announced_key(&self.function.namespace, &self.name, id);
         let announced_ms = queue.parts.clock.now_ms();
@@ -43,7 +46,7 @@ impl EventSink {
         // The time first, since a list of announcements has no other one.
         let value = [&announced_ms.to_be_bytes()[..], &details[..]].concat().into();
         let write = Write::new(key.clone(), Change::Set { value, expires_ms });
-        let revision = queue.parts.accepts.write(&queue.store, vec![write]).await?.revision;
+        let revision = queue.parts.keys.write(&queue.store, vec![write]).await?.revision;
         Ok(Announcement { key, revision, announced_ms, details })
     }
 

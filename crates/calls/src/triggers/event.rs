@@ -30,7 +30,7 @@ pub trait EventSource: Send + Sync + 'static {
 #[derive(Debug, Clone, Default)]
 pub struct Event {
     /// Identifies the event among those of its trigger. A second one with the same id starts no call, for as long as
-    /// idempotency keys are kept. None if the source does not tell it.
+    /// idempotency keys or the ids of messages are kept. None if the source does not tell it.
     pub id: Option<String>,
     /// The headers that the function gets.
     pub headers: HeaderMap,
@@ -113,6 +113,9 @@ impl EventSink {
         // Clients of the function have other keys.
         let idempotency_key = event.id.map(|event| format!("trigger {} {event}", self.name));
         let options = CallOptions { idempotency_key, ..CallOptions::default() };
-        self.queue.accept(NewCall { id, function, request, event: None, options }).await
+        let config = &self.queue.config;
+        let is_message = matches!(self.spec.source, TriggerSource::Nats(_));
+        let keep = if is_message { config.keep_message_ids.min(config.keep_keys) } else { config.keep_keys };
+        self.queue.accept_with_key_time(NewCall { id, function, request, event: None, options }, keep).await
     }
 }

@@ -12,8 +12,11 @@ use tracing::warn;
 use super::{EventSink, EventSource};
 use crate::{CallQueue, rows::CallsView};
 
-/// How often the triggers and the lead are looked at.
-const INTERVAL: Duration = Duration::from_secs(1);
+/// How often the leader checks the triggers and its lead.
+const LEADER_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How often another node checks whether it leads now.
+const FOLLOWER_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The pause after a source has failed.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
@@ -37,7 +40,9 @@ impl EventFollower {
     /// Follows sources until `stop`.
     pub async fn run(self, stop: CancellationToken) {
         let mut followed: BTreeMap<TriggerVersion, AbortOnDropHandle<()>> = BTreeMap::new();
-        while stop.run_until_cancelled(sleep(INTERVAL)).await.is_some() {
+        let mut interval = FOLLOWER_INTERVAL;
+        while stop.run_until_cancelled(sleep(interval)).await.is_some() {
+            interval = if self.replica.leading_state().is_some() { LEADER_INTERVAL } else { FOLLOWER_INTERVAL };
             let catalog = self.queue.parts.catalog.borrow().clone();
             let state = self.replica.leading_state();
             let wanted = state.map(|state| self.find_triggers(&catalog, &state)).unwrap_or_default();

@@ -155,7 +155,7 @@ impl CallQueue {
     /// There is no such schedule, or the call was not accepted.
     pub async fn run_schedule(&self, namespace: &Label, name: &Label) -> Result<InvocationId, CodedError> {
         let FoundSchedule { function, trigger, spec } = self.find_schedule(namespace, name)?;
-        self.usage.check(&function)?;
+        self.admit_call(&function, None).await?;
         let request = TriggeredRequest::scheduled(name, &spec, self.parts.clock.now_ms());
         let call = self.prepare_triggered(&function, name, &trigger.spec, request, None);
         self.accept_prepared(&call, Vec::new()).await.map_err(to_coded_error)

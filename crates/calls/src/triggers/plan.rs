@@ -44,7 +44,7 @@ pub(crate) struct Firing {
 }
 
 impl Firing {
-    const fn without_call(state: ScheduleState, missed: u64) -> Self {
+    pub(crate) const fn without_call(state: ScheduleState, missed: u64) -> Self {
         Self { state, tick_ms: None, missed, is_overlapping: false }
     }
 }

@@ -8,18 +8,19 @@ use futures::future::join_all;
 use onrush_catalog::Catalog;
 use onrush_kv::{Change, Condition, KeySpace, StoreError, StoreReplica, Write};
 use onrush_types::{InvocationId, Overlap};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, error, warn};
 
 use super::{
+    clock_errors::{ClockReading, plan_corrected_firing},
     plan::{Firing, Schedule, plan_firing},
     state::ScheduleState,
     timing::Timing,
     triggered_call::TriggeredRequest,
 };
 use crate::{
-    CallQueue,
+    CallQueue, StepDetector,
     accept::hash_text,
     changes::{PreparedCall, delete_row},
     encoding::Stored,
@@ -36,6 +37,9 @@ const LEADER_PAUSE: Duration = Duration::from_secs(1);
 
 /// The pause after a write that has failed.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
+
+/// How often the leader checks whether the clock was set back.
+const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Schedules that fire in one round.
 const MAX_FIRING: usize = 1_000;
@@ -74,7 +78,16 @@ impl Scheduler {
         let mut catalog = self.queue.parts.catalog.clone();
         let mut schedules = read_schedules(&catalog.borrow_and_update().clone());
         let mut was_leading = false;
+        let mut step_detector = StepDetector::default();
+        let mut clock_checked_at = Instant::now();
         loop {
+            let now_ms = self.queue.parts.clock.now_ms();
+            let must_check_next = clock_checked_at.elapsed() >= CLOCK_CHECK_INTERVAL;
+            if must_check_next {
+                clock_checked_at = Instant::now();
+            }
+            let clock = ClockReading { now_ms, step: step_detector.observe(now_ms), must_check_next };
+
             let has_changed = catalog.has_changed().unwrap_or(false);
             if has_changed {
                 schedules = read_schedules(&catalog.borrow_and_update().clone());
@@ -87,7 +100,7 @@ impl Scheduler {
                 Some(state) => {
                     let must_clean = has_changed || !std::mem::replace(&mut was_leading, true);
                     let revision = catalog.borrow().revision.0;
-                    let round = self.plan_round(&schedules, &state, must_clean.then_some(revision));
+                    let round = self.plan_round(&schedules, &state, clock, must_clean.then_some(revision));
                     self.finish_round(round).await
                 }
             };
@@ -98,8 +111,15 @@ impl Scheduler {
     }
 
     /// Decides what to write. With `clean_until`, the revision of the catalog, also looks for outdated rows.
-    fn plan_round<'a>(&self, schedules: &'a [Schedule], state: &KeySpace, clean_until: Option<u64>) -> Round<'a> {
-        let view = CallsView { state, store: &self.queue.store, now_ms: self.queue.parts.clock.now_ms() };
+    fn plan_round<'a>(
+        &self,
+        schedules: &'a [Schedule],
+        state: &KeySpace,
+        clock: ClockReading,
+        clean_until: Option<u64>,
+    ) -> Round<'a> {
+        let view = CallsView { state, store: &self.queue.store, now_ms: clock.now_ms };
+        let corrects_clock = self.queue.is_at_version_8();
         let limits = self.queue.config.missed_limits();
         let mut round = Round::default();
         for schedule in schedules {
@@ -116,7 +136,11 @@ impl Scheduler {
             };
             let last_call = stored.as_ref().and_then(|state| state.last_call.parse::<InvocationId>().ok());
             let is_running = last_call.is_some_and(|id| view.has(&call_key(id)) && !view.is_held(id));
-            match plan_firing(schedule, stored.as_ref(), view.now_ms, limits, is_running) {
+            let firing = match corrects_clock {
+                true => plan_corrected_firing(schedule, stored.as_ref(), clock, limits, is_running),
+                false => plan_firing(schedule, stored.as_ref(), view.now_ms, limits, is_running),
+            };
+            match firing {
                 Some(firing) => round.writes.push(PlannedWrite { schedule, firing, revision }),
                 None => {
                     let next_ms = stored.filter(|state| !state.is_paused).and_then(|state| state.next_ms);
@@ -153,7 +177,7 @@ impl Scheduler {
         let function = &schedule.function;
         let call = tick_ms.map(|tick_ms| self.prepare_call(schedule, tick_ms));
         if call.is_some()
-            && let Err(full) = self.queue.usage.check(function)
+            && let Err(full) = self.queue.admit_call(function, None).await
         {
             warn!(schedule = %schedule.name, %full, "tick waits until the queue of its function has space");
             return false;
@@ -167,7 +191,7 @@ impl Scheduler {
         let new_state = vec![Write { key, condition, change }];
         let written = match &call {
             Some(call) => self.queue.accept_prepared(call, new_state).await.map(drop),
-            None => self.queue.writer.write(new_state).await.map(drop),
+            None => self.queue.write_admitted(&function.namespace, || new_state.clone()).await.map(drop),
         };
         match written {
             Ok(()) => {

@@ -24,6 +24,24 @@ pub(crate) struct ScheduleState {
     pub(crate) last_call: String,
     #[prost(bool, tag = "5")]
     pub(crate) is_paused: bool,
+    /// The times whose ticks must not fire again, sorted and disjoint. Written from cluster version 8.
+    #[prost(message, repeated, tag = "6")]
+    pub(crate) fired: Vec<TickRange>,
+}
+
+/// The ticks from one time to another, both included.
+#[derive(Clone, Copy, PartialEq, Message)]
+pub(crate) struct TickRange {
+    #[prost(uint64, tag = "1")]
+    pub(crate) first_ms: u64,
+    #[prost(uint64, tag = "2")]
+    pub(crate) last_ms: u64,
+}
+
+impl TickRange {
+    pub(crate) fn contains(self, tick_ms: u64) -> bool {
+        (self.first_ms..=self.last_ms).contains(&tick_ms)
+    }
 }
 
 impl Stored for ScheduleState {
@@ -49,6 +67,7 @@ mod tests {
             last_ms: None,
             last_call: "a".to_owned(),
             is_paused: true,
+            fired: Vec::new(),
         };
         let stored = Bytes::from_static(b"\x01\x08\x07\x10\xac\x02\x22\x01a\x28\x01");
         assert_eq!(Stored::encode(&state), stored);

@@ -19,7 +19,7 @@ const MAX_COUNTED: usize = 1_000;
 pub(crate) enum Timing {
     /// What a cron line says, in a time zone.
     Cron { cron: Box<Cron>, zone: Tz },
-    /// Multiples of an interval after a time.
+    /// Multiples of an interval after a time, and before it in case the clock was ahead then. The time itself is no tick.
     Every { start_ms: u64, interval_ms: u64 },
 }
 
@@ -49,6 +49,10 @@ impl Timing {
         match self {
             Self::Cron { cron, zone } => to_ms(&cron.find_next_occurrence(&to_time(*zone, ms)?, false).ok()?),
             Self::Every { start_ms, interval_ms } => {
+                let early = start_ms.saturating_sub(ms.saturating_add(1)) / interval_ms;
+                if early > 0 {
+                    return Some(start_ms - early * interval_ms);
+                }
                 let passed = ms.saturating_sub(*start_ms) / interval_ms;
                 start_ms.checked_add((passed + 1).checked_mul(*interval_ms)?)
             }
@@ -60,8 +64,12 @@ impl Timing {
         match self {
             Self::Cron { cron, zone } => to_ms(&cron.find_previous_occurrence(&to_time(*zone, ms)?, true).ok()?),
             Self::Every { start_ms, interval_ms } => {
-                let passed = ms.checked_sub(*start_ms)? / interval_ms;
-                (passed > 0).then(|| start_ms + passed * interval_ms)
+                let passed = ms.saturating_sub(*start_ms) / interval_ms;
+                if passed > 0 {
+                    return Some(start_ms + passed * interval_ms);
+                }
+                let early = start_ms.saturating_sub(ms).div_ceil(*interval_ms).max(1);
+                start_ms.checked_sub(early.checked_mul(*interval_ms)?)
             }
         }
     }

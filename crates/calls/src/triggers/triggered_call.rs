@@ -98,7 +98,7 @@ impl CallQueue {
         mut writes: Vec<Write>,
     ) -> Result<InvocationId, StoreError> {
         writes.extend(accept_writes(call, &self.config.retention()));
-        let counters = self.writer.write(writes).await?;
+        let counters = self.write_admitted(&call.call.function.namespace, || writes.clone()).await?;
         self.usage.record(&call.call.function, &counters);
         metrics::count_accepted();
         Ok(call.id)

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use onrush_calls::{
-    BodyName, BodyPart,
+    BodyName, BodyPart, ClockStep, Pressure, corrected_end_ms,
     record::{CallEnd, StoredBody},
 };
 use onrush_invoke::Body;
-use onrush_kv::{Condition, Consistency, KeyRange, StoreError, Write};
+use onrush_kv::{Consistency, KeyRange, StoreError};
 use onrush_types::{Code, InvocationId, WorkflowStep};
 
 use crate::{
@@ -18,22 +18,40 @@ use crate::{
     join::JoinedReplies,
     look::{NextAction, next_action},
     metrics,
-    rows::{DueRow, ENDED, RunsView, data_key, delete, index_key, last_id, run_prefix, state_key},
-    run::{Run, RunState, StepFailure, StoredRun},
+    rows::{DueRow, RunsView, data_key, delete, due_key, run_prefix, set, state_key},
+    run::{Run, RunState, StepFailure, StepPhase, StoredRun},
     step_data::StepData,
 };
 
-/// Runs that are deleted at once for lack of space.
-const MAX_EVICTED: usize = 50;
+/// How long a step with several calls waits while its namespace is overfull, in milliseconds.
+const SPACE_BACKOFF_MS: u64 = 2_000;
 
 /// Rows that are deleted in one batch.
 const MAX_DELETED: usize = 900;
 
 impl Workflows {
     /// Does what a run needs, and deletes the rows that have led to it.
-    pub(super) async fn look(&self, view: &RunsView<'_>, id: InvocationId, due: &[DueRow]) -> Result<(), StoreError> {
+    pub(super) async fn look(
+        &self,
+        view: &RunsView<'_>,
+        id: InvocationId,
+        due: &[DueRow],
+        clock_step: Option<ClockStep>,
+    ) -> Result<(), StoreError> {
         // Without a run, it has expired.
-        if let Some(stored) = view.run(id)? {
+        if let Some(mut stored) = view.run(id)? {
+            if clock_step.is_some() {
+                let mut change = RunChange::new(&self.parts.rules, stored.clone(), view.now_ms);
+                if change.discount_step(clock_step) {
+                    return self.write(change.into_parts().1).await.map(drop);
+                }
+            }
+            // The wait is in the wrong future, and a row by the present clock has replaced it.
+            let is_in_future = stored.run.wait().and_then(|wait| corrected_end_ms(wait, view.now_ms, None)).is_some();
+            if is_in_future && due.iter().any(DueRow::is_timed) {
+                stored.run.phase = StepPhase::Waiting { until_ms: view.now_ms };
+            }
+
             match next_action(view, &stored)? {
                 NextAction::Nothing => {}
                 NextAction::CleanUp => {
@@ -68,6 +86,10 @@ impl Workflows {
         input: StepData,
         answered: &BTreeSet<usize>,
     ) -> Result<(), StoreError> {
+        if self.must_wait_for_space(&stored.run).await? {
+            let later = set(due_key(self.now_ms().saturating_add(SPACE_BACKOFF_MS), stored.id), Bytes::new(), None);
+            return self.write(vec![later]).await.map(drop);
+        }
         let parts = match self.split(&stored, &input).await? {
             Ok(parts) if parts.is_empty() => {
                 return self.apply(stored, |change| change.complete_step(StepData::json("[]"))).await;
@@ -86,6 +108,14 @@ impl Workflows {
             }
             stored = StoredRun { id, run, revision };
         }
+    }
+
+    /// A step does not start to add its calls while its namespace is overfull, unless no call is left to free space.
+    async fn must_wait_for_space(&self, run: &Run) -> Result<bool, StoreError> {
+        let namespace = &run.workflow.namespace;
+        let calls = &self.parts.calls;
+        let is_overfull = run.phase.calls() == 0 && calls.check_space(namespace, Pressure::Overfull).await.is_err();
+        Ok(is_overfull && calls.waiting_bytes(namespace).await? > 0)
     }
 
     async fn split(
@@ -132,7 +162,7 @@ impl Workflows {
     }
 
     async fn store_bytes(&self, run: &Run, bytes: Bytes) -> Result<StoredBody, StoreError> {
-        let expires_ms = run.expires_ms.saturating_add(self.parts.rules.retention().results_ms);
+        let expires_ms = run.expires_ms.max(self.now_ms()).saturating_add(self.parts.rules.retention().results_ms);
         let id = InvocationId::new();
         let name = BodyName { namespace: run.workflow.namespace.clone(), id, part: BodyPart::Request };
         self.parts.calls.store_body(&name, Body::whole(bytes), expires_ms).await
@@ -183,26 +213,5 @@ impl Workflows {
                 return Ok(());
             }
         }
-    }
-
-    /// Deletes the runs that have ended first.
-    pub(super) async fn evict(&self, view: &RunsView<'_>) -> Result<(), StoreError> {
-        let ended = view.first_rows(ENDED, MAX_EVICTED);
-        for (key, _) in &ended {
-            let Some(id) = last_id(key) else { continue };
-            let mut writes = Vec::new();
-            if let Ok(Some(stored)) = view.run(id) {
-                // It may have been resumed meanwhile.
-                writes.push(Write { condition: Condition::Revision(stored.revision), ..delete(state_key(id)) });
-                writes.push(delete(index_key(&stored.run.workflow, stored.run.started_ms, id)));
-            }
-            writes.push(delete(key.clone()));
-            writes.extend(view.rows(&run_prefix(id)).into_iter().map(|(key, _)| delete(key)));
-            for writes in writes.chunks(MAX_DELETED) {
-                self.write(writes.to_vec()).await?;
-            }
-        }
-        metrics::count_evicted(ended.len());
-        Ok(())
     }
 }

@@ -1,25 +1,25 @@
 //! Workflows over fake stores, with the dispatcher of calls. Time is paused, so hours pass at once.
 
+mod clock_errors;
+mod space;
+
 use async_trait::async_trait;
 use http::Response;
 use onrush_calls::{
     CallQueue, Dispatcher,
-    fake::view_of_nodes,
+    fake::{FakeClock, catalog_with, view_of_nodes},
     record::{CallEnd, EndedCall, StoredBody, StoredCall},
 };
-use onrush_catalog::{CatalogStore as _, Command, Proposal, fake::FakeStore};
+use onrush_catalog::CatalogStore as _;
 use onrush_invoke::{Body, Invocation, Invoke, InvokeError, LoadReport, Reply};
 use onrush_kv::fake::FakeKeyValueStore;
-use onrush_types::{
-    ArtifactRef, ClusterView, Code, CodedError, Digest, FunctionName, FunctionSpec, RequestId, RuntimeKind,
-    WorkflowName,
-};
+use onrush_types::{ClusterView, Code, CodedError, FunctionName, WorkflowName};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
 use super::*;
-use crate::{NewRun, NewSignal, RunState, fake::workflows};
+use crate::{NewRun, NewSignal, RunState, fake::workflows_with};
 
 /// Longer than any run of these tests takes.
 const LONG: Duration = Duration::from_hours(48);
@@ -80,18 +80,14 @@ struct Bench {
 impl Bench {
     /// Runs a workflow `order` with these steps.
     async fn start(steps: Value) -> Self {
+        Self::start_with(steps, onrush_calls::Config::default(), FakeClock::default()).await
+    }
+
+    async fn start_with(steps: Value, config: onrush_calls::Config, clock: FakeClock) -> Self {
         let functions = Arc::new(Functions::default());
         let keys = Arc::new(FakeKeyValueStore::default());
-        let catalog = FakeStore::new();
-        for name in ["list", "double", "sum", "echo"] {
-            let artifact = ArtifactRef { digest: Digest([7; 32]), size: 1 };
-            let spec = FunctionSpec::new(RuntimeKind::Wasm, artifact);
-            let name = FunctionName::new("default".parse().unwrap(), name.parse().unwrap());
-            let command = Command::PutFunction { name, spec, expected: None };
-            let proposal = Proposal { request: RequestId::new(), at_ms: 0, command };
-            catalog.commit(proposal, LONG).await.unwrap().accepted().unwrap();
-        }
-        let (workflows, queue) = workflows(&keys, catalog.watch());
+        let catalog = catalog_with(&["list.default", "double.default", "sum.default", "echo.default"]).await;
+        let (workflows, queue) = workflows_with(config, &keys, catalog.watch(), clock);
         let nodes = watch::Sender::new(Arc::new(view_of_nodes(&[(1, 1, true)])));
         let dispatcher = Dispatcher::new(queue.clone(), functions.clone(), keys.clone(), nodes.subscribe());
         tokio::spawn(dispatcher.run(CancellationToken::new()));

@@ -1,5 +1,7 @@
 //! Schedules over fake stores, with several nodes that believe to lead. Time is paused, so hours pass at once.
 
+mod clock_errors;
+
 use std::{
     future::pending,
     sync::atomic::{AtomicBool, Ordering::SeqCst},
@@ -13,7 +15,12 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::{Config, fake::queue, record::StoredRequest, rows::request_key};
+use crate::{
+    Config,
+    fake::{FakeClock, catalog_with, queue_with_clock},
+    record::StoredRequest,
+    rows::request_key,
+};
 
 /// The fake clock begins at this time.
 const START_MS: u64 = 1_000;
@@ -54,9 +61,13 @@ fn report() -> FunctionName {
 impl Bench {
     /// A function with one schedule, `nightly`.
     async fn new(schedule: Value) -> Self {
+        Self::with_clock(schedule, FakeClock::default()).await
+    }
+
+    async fn with_clock(schedule: Value, clock: FakeClock) -> Self {
         let keys = Arc::new(FakeKeyValueStore::default());
-        let catalog = FakeStore::new();
-        let queue = queue(Config::default(), &keys, catalog.watch());
+        let catalog = catalog_with(&[]).await;
+        let queue = queue_with_clock(Config::default(), &keys, catalog.watch(), clock);
         let bench = Self { keys, catalog, queue };
         let spec = FunctionSpec::new(RuntimeKind::Wasm, ArtifactRef { digest: Digest([7; 32]), size: 1 });
         bench.commit(Command::PutFunction { name: report(), spec, expected: None }).await;

@@ -1,0 +1,94 @@
+//! What the sender of an attempt and its host tell each other, from cluster version 8. Clients cannot set these
+//! headers, and functions do not see them.
+
+use bytes::Bytes;
+use http::{HeaderName, HeaderValue, StatusCode};
+use onrush_types::NodeId;
+use prost::Message;
+
+use crate::{
+    encoding::{AnswerMessage, LeaseMessage, decode_message, encode_message},
+    outcome::AttemptOutcome,
+    record::Lease,
+};
+
+/// Request header: the call is an attempt with this [`SentLease`].
+pub(crate) static LEASE: HeaderName = HeaderName::from_static("x-onrush-lease");
+
+/// Reply header: the body is an [`AttemptReport`] instead of the function's.
+pub(crate) static REPORT: HeaderName = HeaderName::from_static("x-onrush-report");
+
+/// Maximum size of a report: an inline body and the stored headers.
+pub(crate) const MAX_REPORT_BYTES: usize = 256 << 10;
+
+/// Identifies an attempt towards its host.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct SentLease {
+    pub(crate) sender: NodeId,
+    /// The revision that started the attempt.
+    pub(crate) revision: u64,
+}
+
+impl SentLease {
+    pub(crate) fn parse(value: &HeaderValue) -> Option<Self> {
+        let (sender, revision) = value.to_str().ok()?.split_once(' ')?;
+        Some(Self { sender: NodeId(sender.parse().ok()?), revision: revision.parse().ok()? })
+    }
+
+    pub(crate) fn to_header(self) -> Option<HeaderValue> {
+        HeaderValue::try_from(format!("{} {}", self.sender.0, self.revision)).ok()
+    }
+}
+
+/// What became of an attempt on its host.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum AttemptReport {
+    /// It has ended. A large reply is in the object store already.
+    Ended(AttemptOutcome),
+    /// It goes on, and this process writes its end.
+    TakenOver(Lease),
+}
+
+/// One of the fields is set.
+#[derive(Clone, PartialEq, Message)]
+struct ReportMessage {
+    #[prost(message, optional, tag = "1")]
+    answer: Option<AnswerMessage>,
+    #[prost(message, optional, tag = "2")]
+    taken_over: Option<LeaseMessage>,
+    #[prost(bool, tag = "3")]
+    is_interrupted: bool,
+    #[prost(string, tag = "4")]
+    failure: String,
+}
+
+impl AttemptReport {
+    /// The status of a reply that has no head from the function, for the statistics of calls.
+    pub(crate) const fn status(&self) -> StatusCode {
+        match self {
+            Self::Ended(_) => StatusCode::SERVICE_UNAVAILABLE,
+            Self::TakenOver(_) => StatusCode::ACCEPTED,
+        }
+    }
+
+    pub(crate) fn encode(&self) -> Bytes {
+        let mut message = ReportMessage::default();
+        match self {
+            Self::TakenOver(holder) => message.taken_over = Some(holder.into()),
+            Self::Ended(AttemptOutcome::Answered(answer)) => message.answer = Some(answer.into()),
+            Self::Ended(AttemptOutcome::Interrupted) => message.is_interrupted = true,
+            Self::Ended(failed) => message.failure = failed.why(),
+        }
+        encode_message(&message)
+    }
+
+    pub(crate) fn decode(bytes: &Bytes) -> Option<Self> {
+        let ReportMessage { answer, taken_over, is_interrupted, failure } = decode_message(bytes)?;
+        Some(match (answer, taken_over) {
+            (Some(answer), _) => Self::Ended(AttemptOutcome::Answered(answer.read()?)),
+            (None, Some(holder)) => Self::TakenOver(holder.read()?),
+            (None, None) if is_interrupted => Self::Ended(AttemptOutcome::Interrupted),
+            (None, None) => Self::Ended(AttemptOutcome::Failed { why: failure }),
+        })
+    }
+}

@@ -1,0 +1,59 @@
+//! Waits and lifetimes under a wall clock that jumps. Jumps are noticed by comparison with the monotonic clock. The time
+//! that one skips has not passed, so it ends no wait and ages no call or run. The store moves expiries itself.
+
+use std::ops::RangeInclusive;
+
+use tokio::time::Instant;
+
+use crate::config::to_millis;
+
+/// How far a stored time may be ahead of the clock before one of the two counts as wrong, in milliseconds.
+pub const CLOCK_TOLERANCE_MS: u64 = 1_000;
+
+/// Smaller jumps are ordinary corrections.
+const MIN_STEP_MS: u64 = 5_000;
+
+/// A jump of the wall clock, in either direction.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ClockStep {
+    /// What the clock would show without the jump.
+    pub from_ms: u64,
+    /// What it showed instead.
+    pub to_ms: u64,
+}
+
+/// The time that a jump has skipped, if this period was in progress then and would have ended by it.
+pub fn skipped_ms(period: RangeInclusive<u64>, step: Option<ClockStep>) -> Option<u64> {
+    let step = step.filter(|step| period.contains(&step.from_ms) && *period.end() < step.to_ms)?;
+    Some(step.to_ms - step.from_ms)
+}
+
+/// When a wait ends by the present clock, if it starts in the future. Without a known jump, it starts again.
+pub fn corrected_end_ms(wait: RangeInclusive<u64>, now_ms: u64, step: Option<ClockStep>) -> Option<u64> {
+    let (start_ms, end_ms) = wait.into_inner();
+    if start_ms <= now_ms.saturating_add(CLOCK_TOLERANCE_MS) {
+        return None;
+    }
+    let step = step.filter(|step| (step.to_ms..=step.from_ms).contains(&start_ms));
+    Some(end_ms.saturating_sub(step.map_or(start_ms - now_ms, |step| step.from_ms - step.to_ms)))
+}
+
+/// Remembers the last jump.
+#[derive(Debug, Default)]
+pub struct StepDetector {
+    last_reading: Option<(Instant, u64)>,
+    step: Option<ClockStep>,
+}
+
+impl StepDetector {
+    /// Records a reading of the wall clock, and returns the last jump.
+    pub fn observe(&mut self, now_ms: u64) -> Option<ClockStep> {
+        if let Some((read_at, read_ms)) = self.last_reading.replace((Instant::now(), now_ms)) {
+            let expected_ms = read_ms.saturating_add(to_millis(read_at.elapsed()));
+            if now_ms.abs_diff(expected_ms) > MIN_STEP_MS {
+                self.step = Some(ClockStep { from_ms: expected_ms, to_ms: now_ms });
+            }
+        }
+        self.step
+    }
+}

@@ -1,0 +1,157 @@
+//! The attempts of this node: how they end, change their holder, and are aborted.
+
+use std::{sync::Arc, time::Duration};
+
+use onrush_kv::Consistency;
+use onrush_types::InvocationId;
+use tokio::{
+    task::JoinError,
+    time::{Instant, timeout},
+};
+
+use super::{Dispatcher, Effect, RunningCall, Step, Work};
+use crate::{
+    attempt::{AttemptEnd, EndedAttempt},
+    changes::hand_over_writes,
+    local_attempts::Takeover,
+    metrics,
+    outcome::AttemptOutcome,
+    record::Lease,
+    rows::{QueueName, call_key},
+};
+
+/// How often a node that does not lead checks whether its calls were cancelled, and how long that may take.
+const CANCEL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Calls that are read at once.
+const PAGE: usize = 200;
+
+impl Dispatcher {
+    /// Runs an attempt that the store has as started, until it ends or this node stops.
+    pub(super) fn spawn_attempt(
+        &self,
+        id: InvocationId,
+        mut running: RunningCall,
+        attempt: impl Future<Output = AttemptEnd> + Send + 'static,
+        work: &mut Work,
+    ) {
+        let queue = Arc::clone(&self.queue);
+        running.abort = Some(work.attempts.spawn(async move {
+            tokio::select! {
+                biased;
+                end = attempt => (id, end),
+                () = queue.attempts.interrupt.cancelled() => (id, AttemptOutcome::Interrupted.into()),
+            }
+        }));
+        work.unconfirmed.remove(&id);
+        work.windows.entry(running.queue.clone()).or_default().begin();
+        work.running.insert(id, running);
+    }
+
+    /// Continues an attempt that this node has taken over.
+    pub(super) fn adopt(&self, takeover: Takeover, work: &mut Work) {
+        let Takeover { id, call, revision, request, task } = takeover;
+        if work.running.get(&id).is_some_and(|known| known.revision > revision) {
+            return;
+        }
+        work.abort(id);
+        let attempt = async move { AttemptEnd::Ended(task.await.unwrap_or_else(|error| panicked(&error).into())) };
+        let running = RunningCall { queue: QueueName::of(&call), call, revision, request, abort: None };
+        self.spawn_attempt(id, running, attempt, work);
+    }
+
+    /// Aborts the attempts whose calls have ended without them, on a node that does not lead.
+    pub(super) async fn abort_cancelled_as_follower(&self, work: &mut Work) {
+        // Only a leader needs the windows that they occupy.
+        let handed_over: Vec<_> =
+            work.running.iter().filter(|(_, one)| one.abort.is_none()).map(|(id, _)| *id).collect();
+        handed_over.into_iter().for_each(|id| work.abort(id));
+        if work.running.is_empty() || work.last_recovery.is_some_and(|last| last.elapsed() < CANCEL_CHECK_INTERVAL) {
+            return;
+        }
+
+        let attempts: Vec<_> = work.running.iter().map(|(id, running)| (*id, running.revision)).collect();
+        for page in attempts.chunks(PAGE) {
+            let keys: Vec<_> = page.iter().map(|(id, _)| call_key(*id)).collect();
+            let read = self.queue.parts.keys.get(&self.queue.store, &keys, Consistency::Fresh);
+            let Ok(Ok(entries)) = timeout(CANCEL_CHECK_INTERVAL, read).await else { break };
+            for ((id, revision), entry) in page.iter().zip(entries) {
+                if entry.is_none_or(|entry| entry.revision != *revision) {
+                    work.abort(*id);
+                }
+            }
+        }
+        work.last_recovery = Some(Instant::now());
+    }
+}
+
+impl Work {
+    /// The attempts that run on behalf of this node, or for which it has something to write.
+    pub(super) fn in_flight(&self) -> usize {
+        self.attempts.len() + self.ended.len() + self.unwritten.len() + self.unconfirmed.len()
+    }
+
+    /// Forgets an attempt, and aborts it if it runs on behalf of this node.
+    pub(super) fn abort(&mut self, id: InvocationId) {
+        let Some(running) = self.running.remove(&id) else { return };
+        if let Some(abort) = running.abort {
+            abort.abort();
+        }
+        if let Some(window) = self.windows.get_mut(&running.queue) {
+            window.end();
+        }
+    }
+
+    /// Records the end of an attempt's task.
+    pub(super) fn receive(&mut self, joined: Result<(tokio::task::Id, (InvocationId, AttemptEnd)), JoinError>) {
+        let is_task = |running: &RunningCall, task| running.abort.as_ref().is_some_and(|abort| abort.id() == task);
+        let (id, end) = match joined {
+            Ok((task, (id, end))) if self.running.get(&id).is_some_and(|running| is_task(running, task)) => (id, end),
+            // It was aborted, and the call may have another attempt by now.
+            Ok(_) => return,
+            Err(error) if error.is_cancelled() => return,
+            Err(error) => {
+                let Some((id, _)) = self.running.iter().find(|(_, running)| is_task(running, error.id())) else {
+                    return;
+                };
+                (*id, panicked(&error).into())
+            }
+        };
+        match end {
+            AttemptEnd::Ended(ended) => self.record_end(id, ended),
+            AttemptEnd::TakenOver(holder) => self.hand_over(id, holder),
+        }
+    }
+
+    fn record_end(&mut self, id: InvocationId, ended: EndedAttempt) {
+        let EndedAttempt { outcome, load } = ended;
+        let Some(running) = self.running.remove(&id) else { return };
+        metrics::count_attempt(outcome.name());
+        let window = self.windows.entry(running.queue.clone()).or_default();
+        match &outcome {
+            AttemptOutcome::Refused { .. } => window.refused(Instant::now()),
+            AttemptOutcome::Answered(answer) if answer.status == 429 || answer.status == 503 => {
+                window.refused(Instant::now());
+            }
+            AttemptOutcome::Answered(_) => window.answered(load),
+            AttemptOutcome::Failed { .. }
+            | AttemptOutcome::Lost(_)
+            | AttemptOutcome::Interrupted
+            | AttemptOutcome::FunctionGone { .. }
+            | AttemptOutcome::Undeliverable { .. } => window.end(),
+        }
+        self.ended.push((id, running, outcome));
+    }
+
+    /// Tells the leader which process it has to watch from now on. The attempt keeps its place in its window.
+    fn hand_over(&mut self, id: InvocationId, holder: Lease) {
+        let Some(running) = self.running.get_mut(&id) else { return };
+        running.abort = None;
+        let writes = hand_over_writes(id, holder, running.revision);
+        self.unwritten.push(Step { id, writes, effect: Effect::Nothing });
+    }
+}
+
+fn panicked(error: &JoinError) -> AttemptOutcome {
+    AttemptOutcome::Failed { why: format!("an attempt has panicked: {error}") }
+}

@@ -1,0 +1,62 @@
+//! Calls whose delay or backoff starts in the future, because the clock that set it was ahead of this one. They get a
+//! second waiting row, which is due when the delay has passed by the present clock.
+//!
+//! The call itself stays unchanged. If the present clock is the wrong one, the second row is outdated after its
+//! correction, and the call starts at its time.
+
+use std::collections::BTreeMap;
+
+use onrush_kv::Key;
+use onrush_types::InvocationId;
+
+use super::{Effect, Step};
+use crate::{
+    ClockStep,
+    changes::reminder_writes,
+    corrected_end_ms,
+    record::{AT_ONCE, CallRecord},
+    rows::{CallsView, WaitingRow, call_key},
+};
+
+/// Rows that are checked in one round.
+const PAGE: usize = 1_000;
+
+/// Passes over the waiting rows that are not due, a page at a time.
+#[derive(Default)]
+pub(super) struct Reminders {
+    /// The last row that was checked; none at the start of a pass.
+    cursor: Option<Key>,
+    /// The rows that this leader has added.
+    added: BTreeMap<InvocationId, Key>,
+}
+
+impl Reminders {
+    pub(super) fn next_page(&mut self, view: CallsView<'_>, step: Option<ClockStep>) -> Vec<Step> {
+        if self.cursor.is_none() {
+            self.added.retain(|_, row| view.has(row));
+        }
+        let mut steps = Vec::new();
+        for _ in 0..PAGE {
+            let Some(row) = view.next_waiting_row(self.cursor.take().as_ref()) else { break };
+            if row.due_ms <= view.now_ms {
+                // A backlog is skipped as a whole.
+                self.cursor = Some(row.queue().end_of_due_rows(view.now_ms));
+                continue;
+            }
+            self.cursor = Some(row.key.clone());
+            steps.extend(self.remind(view, &row, step));
+        }
+        steps
+    }
+
+    fn remind(&mut self, view: CallsView<'_>, row: &WaitingRow<'_>, step: Option<ClockStep>) -> Option<Step> {
+        if self.added.contains_key(&row.id) {
+            return None;
+        }
+        let (call, _) =
+            view.read::<CallRecord>(&call_key(row.id)).ok()?.filter(|(call, _)| call.due_ms == row.due_ms)?;
+        let due_ms = corrected_end_ms(call.backoff(), view.now_ms, step)?.max(AT_ONCE + 1);
+        self.added.insert(row.id, row.queue().row(due_ms, row.id));
+        Some(Step { id: row.id, writes: reminder_writes(row.id, &call, due_ms), effect: Effect::Nothing })
+    }
+}

@@ -1,0 +1,100 @@
+//! Idempotency keys: a row that stands for the first call or run with a key, for the promised time.
+//!
+//! From cluster version 8 its value is compact, and names the namespace that it counts against: the byte 2, the id
+//! (16 bytes), the start of the request's digest (8 bytes), and the namespace. Before, it is a [`KnownRequest`].
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use onrush_kv::{Change, Condition, Consistency, Key, StoreError, Write};
+use onrush_types::{Code, CodedError, Digest, InvocationId, Label};
+use uuid::Uuid;
+
+use crate::{
+    CallQueue,
+    accept::{hash_text, to_coded_error},
+    config::to_millis,
+    encoding::{KnownRequest, Stored as _, unreadable},
+    rows::idempotency_key,
+};
+
+const COMPACT_VERSION: u8 = 2;
+
+/// Enough to notice a client that uses a key for two requests.
+const DIGEST_BYTES: usize = 8;
+
+/// A client's key.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct IdempotencyKey {
+    pub(crate) row: Key,
+    namespace: Label,
+    keep: Duration,
+}
+
+impl IdempotencyKey {
+    /// The key with these parts, which include the name of what it starts. It is kept for `keep`.
+    pub fn new(namespace: &Label, parts: &[&str], keep: Duration) -> Self {
+        Self { row: idempotency_key(&hash_text(parts)), namespace: namespace.clone(), keep }
+    }
+}
+
+/// What the row of a key says.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct FirstRequest {
+    pub(crate) id: InvocationId,
+    /// The digest of the request, or its start.
+    digest: Bytes,
+    /// Unknown in rows of cluster version 7.
+    pub(crate) namespace: Option<Label>,
+}
+
+impl FirstRequest {
+    pub(crate) fn decode(value: &Bytes) -> Option<Self> {
+        let Some(compact) = value.strip_prefix(&[COMPACT_VERSION]) else {
+            let known = KnownRequest::decode(value).ok()?;
+            return Some(Self { id: known.id()?, digest: known.digest, namespace: None });
+        };
+        let (id, rest) = compact.split_first_chunk::<16>()?;
+        let (digest, namespace) = rest.split_at_checked(DIGEST_BYTES)?;
+        let namespace = std::str::from_utf8(namespace).ok()?.parse().ok()?;
+        Some(Self {
+            id: InvocationId(Uuid::from_bytes(*id)),
+            digest: value.slice_ref(digest),
+            namespace: Some(namespace),
+        })
+    }
+}
+
+impl CallQueue {
+    /// The write that makes a key stand for this id and request. It conflicts if the key is in use.
+    pub fn claim_key(&self, key: &IdempotencyKey, id: InvocationId, request: &Digest) -> Write {
+        let value = if self.is_at_version_8() {
+            let digest = &request.0[..DIGEST_BYTES];
+            [&[COMPACT_VERSION][..], id.0.as_bytes(), digest, key.namespace.as_str().as_bytes()].concat().into()
+        } else {
+            KnownRequest { id: id.to_string().into(), digest: Bytes::copy_from_slice(&request.0) }.encode()
+        };
+        let expires_ms = Some(self.parts.clock.now_ms().saturating_add(to_millis(key.keep)));
+        Write { key: key.row.clone(), condition: Condition::Absent, change: Change::Set { value, expires_ms } }
+    }
+
+    /// The id that a key stands for.
+    ///
+    /// # Errors
+    /// `conflict` if it was used for another request.
+    pub async fn find_first(&self, key: &IdempotencyKey, request: &Digest) -> Result<InvocationId, CodedError> {
+        let gone = || CodedError { code: Code::Unavailable, why: "the idempotency key expired just now".to_owned() };
+        let first = self.read_key(key).await.map_err(to_coded_error)?.ok_or_else(gone)?;
+        if !request.0.starts_with(&first.digest) {
+            let why = "idempotency-key: another request was sent with this key; use a new key for each request";
+            return Err(CodedError { code: Code::Conflict, why: why.to_owned() });
+        }
+        Ok(first.id)
+    }
+
+    pub(crate) async fn read_key(&self, key: &IdempotencyKey) -> Result<Option<FirstRequest>, StoreError> {
+        let found = self.parts.keys.get(&self.store, std::slice::from_ref(&key.row), Consistency::Fresh).await?;
+        let entry = found.into_iter().next().flatten();
+        entry.map(|entry| FirstRequest::decode(&entry.value).ok_or_else(unreadable)).transpose()
+    }
+}

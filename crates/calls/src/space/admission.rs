@@ -1,0 +1,129 @@
+//! Refuses what a namespace has no space for, on every node, by the pressures that the leader has published.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use onrush_kv::{Consistency, Entry, Key, KeyRange, StoreError, Write};
+use onrush_types::{Code, CodedError, Label};
+use parking_lot::Mutex;
+use tokio::time::{Instant, timeout};
+
+use super::Pressure;
+use crate::{
+    CallQueue, IdempotencyKey,
+    rows::{PRESSURES, size_key},
+};
+
+/// How long the pressures are used before a request reads them again.
+const MAX_AGE: Duration = Duration::from_millis(50);
+
+/// How long that request waits for them. Afterwards it uses the previous ones.
+const READ_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The namespaces that are under pressure, as this node has last read them.
+#[derive(Default)]
+pub(crate) struct KnownPressures(Mutex<(Option<Instant>, BTreeMap<Label, Pressure>)>);
+
+impl KnownPressures {
+    /// Whether the caller has to read them again. Concurrent requests go on with the previous ones.
+    fn claim_refresh(&self) -> bool {
+        let (read_at, _) = &mut *self.0.lock();
+        let is_outdated = read_at.is_none_or(|at| at.elapsed() >= MAX_AGE);
+        if is_outdated {
+            *read_at = Some(Instant::now());
+        }
+        is_outdated
+    }
+}
+
+pub(super) fn read_pressure(key: &Key, entry: &Entry) -> Option<(Label, Pressure)> {
+    Some((key.as_str().strip_prefix(PRESSURES)?.parse().ok()?, Pressure::from_name(&entry.value)))
+}
+
+impl CallQueue {
+    /// Refuses a request if its namespace has at least this pressure.
+    ///
+    /// # Errors
+    /// `rate_limited`.
+    pub async fn check_space(&self, namespace: &Label, refused_from: Pressure) -> Result<(), CodedError> {
+        // Boxed, because it would enlarge the future of all requests.
+        if self.pressures.claim_refresh()
+            && self.is_at_version_8()
+            && let Ok(Ok(pressures)) = Box::pin(timeout(READ_TIMEOUT, self.read_pressures())).await
+        {
+            self.pressures.0.lock().1 = pressures;
+        }
+        let pressure = self.pressures.0.lock().1.get(namespace).copied().unwrap_or_default();
+        let why = match pressure {
+            _ if pressure < refused_from => return Ok(()),
+            Pressure::None => return Ok(()),
+            Pressure::FullOfKeys => format!(
+                "namespace {namespace} has no space for further idempotency keys until older ones expire; requests \
+                 without a key are accepted ([tune.calls] namespace-bytes, keep-keys)"
+            ),
+            Pressure::Full | Pressure::Overfull => format!(
+                "the calls and runs of namespace {namespace} that have not ended take all of its space; try again \
+                 later ([tune.calls] namespace-bytes)"
+            ),
+        };
+        Err(CodedError { code: Code::RateLimited, why })
+    }
+
+    /// Refuses a new call or run that its namespace has no space for. A repeated one needs none.
+    ///
+    /// # Errors
+    /// `rate_limited`.
+    pub async fn admit(&self, namespace: &Label, key: Option<&IdempotencyKey>) -> Result<(), CodedError> {
+        let refused_from = if key.is_some() { Pressure::FullOfKeys } else { Pressure::Full };
+        let checked = self.check_space(namespace, refused_from).await;
+        self.unless_repeated(checked, key).await
+    }
+
+    /// Withdraws the refusal of a request whose key is in use.
+    pub(crate) async fn unless_repeated(
+        &self,
+        checked: Result<(), CodedError>,
+        key: Option<&IdempotencyKey>,
+    ) -> Result<(), CodedError> {
+        let (Err(_), Some(key)) = (&checked, key) else { return checked };
+        if matches!(self.read_key(key).await, Ok(Some(_))) { Ok(()) } else { checked }
+    }
+
+    /// Writes something new for a namespace that was admitted, and returns the new values of its counters. If floods
+    /// have filled the store before they could be refused, namespaces with few calls use the space for ends.
+    ///
+    /// # Errors
+    /// [`StoreError`]; `too_large` if the store is full.
+    pub async fn write_admitted(
+        &self,
+        namespace: &Label,
+        writes: impl Fn() -> Vec<Write>,
+    ) -> Result<Vec<i64>, StoreError> {
+        match self.writer.write(writes()).await {
+            Err(error) if error.code() == Code::TooLarge && self.may_use_reserve(namespace).await => {
+                Ok(self.parts.keys.write(&self.store, writes()).await?.counters)
+            }
+            written => written,
+        }
+    }
+
+    /// Never below cluster version 8, where no pressure would end the namespace's growth.
+    async fn may_use_reserve(&self, namespace: &Label) -> bool {
+        let max_bytes = self.config.total_bytes.0 / 64;
+        self.is_at_version_8() && self.waiting_bytes(namespace).await.is_ok_and(|bytes| bytes < max_bytes)
+    }
+
+    /// The size of the requests of a namespace's calls that have not ended.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    pub async fn waiting_bytes(&self, namespace: &Label) -> Result<u64, StoreError> {
+        let found = self.parts.keys.get(&self.store, &[size_key(namespace)], Consistency::Local).await?;
+        Ok(found.iter().flatten().find_map(Entry::as_counter).unwrap_or_default().unsigned_abs())
+    }
+
+    async fn read_pressures(&self) -> Result<BTreeMap<Label, Pressure>, StoreError> {
+        let range = KeyRange { prefix: PRESSURES.to_owned(), after: None, limit: 0 };
+        let page = self.parts.keys.list(&self.store, &range, Consistency::Local).await?;
+        Ok(page.entries.iter().filter_map(|(key, entry)| read_pressure(key, entry)).collect())
+    }
+}

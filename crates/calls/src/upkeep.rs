@@ -1,0 +1,46 @@
+//! What the leader does for the store beside running calls: it keeps namespaces within their space, and deletes the
+//! pauses of removed functions. A task of its own, so that calls do not wait for it.
+
+mod deletion; // results and dead letters that go before they expire
+
+use std::{sync::Arc, time::Duration};
+
+use onrush_kv::StoreReplica;
+use tokio::time::{Instant, sleep, timeout};
+
+pub(crate) use self::deletion::EarlyDeletion;
+use crate::{CallQueue, pauses::delete_ended_pauses, rows::CallsView, space::SpaceKeeper};
+
+/// The shortest time between two rounds. A flood exceeds its share by what arrives meanwhile.
+const MIN_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The time between two rounds while the store does not change.
+const IDLE_INTERVAL: Duration = Duration::from_millis(500);
+
+/// How long a former leader keeps its accounts, in case it leads again. Building them anew reads all rows.
+const KEEP_ACCOUNTS: Duration = Duration::from_secs(10);
+
+/// Runs whenever this node leads, until it is dropped.
+pub(crate) async fn run_upkeep(queue: Arc<CallQueue>, replica: Arc<dyn StoreReplica>) {
+    let mut space = SpaceKeeper::default();
+    let mut led_at = Instant::now();
+    loop {
+        let Some(state) = replica.leading_state() else {
+            if led_at.elapsed() > KEEP_ACCOUNTS {
+                space = SpaceKeeper::default();
+            }
+            sleep(IDLE_INTERVAL).await;
+            continue;
+        };
+        space.enforce(&queue, &state).await;
+        let catalog = Arc::clone(&queue.parts.catalog.borrow());
+        let view = CallsView { state: &state, store: &queue.store, now_ms: 0 };
+        queue.write_changes(delete_ended_pauses(view, &catalog)).await;
+
+        led_at = Instant::now();
+        let revision = state.revision;
+        drop(state);
+        let _has_changed = timeout(IDLE_INTERVAL, replica.wait_for_change(revision)).await.is_ok();
+        sleep(MIN_INTERVAL).await;
+    }
+}

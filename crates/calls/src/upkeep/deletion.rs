@@ -1,0 +1,88 @@
+//! Deletes results and dead letters before they expire, with their large bodies.
+
+use std::sync::Arc;
+
+use futures::future::join_all;
+use onrush_kv::{Key, Write};
+use onrush_types::InvocationId;
+use tracing::debug;
+
+use crate::{
+    CallQueue,
+    batch_writer::MAX_BATCH,
+    bodies::{BodyName, unshared_bodies},
+    changes::{delete_row, delete_unchanged_row, purge_writes},
+    record::{EndedCall, StoredRequest},
+    rows::{CallsView, request_key},
+};
+
+/// The writes that delete something, and the objects that are not needed afterwards.
+pub(crate) struct EarlyDeletion {
+    writes: Vec<Write>,
+    bodies: Vec<BodyName>,
+}
+
+impl EarlyDeletion {
+    pub(crate) const fn of_rows(writes: Vec<Write>) -> Self {
+        Self { writes, bodies: Vec::new() }
+    }
+
+    /// Deletes the result or dead letter of a call. `None` for other rows.
+    pub(crate) fn of_call(view: CallsView<'_>, key: &Key) -> Option<Self> {
+        let id = key.as_str().strip_prefix("e/").or_else(|| key.as_str().strip_prefix("x/"))?;
+        let id: InvocationId = id.parse().ok()?;
+        let (ended, revision) = view.read::<EndedCall>(key).ok()??;
+        if !ended.end.is_dead_letter() {
+            return Some(Self { writes: delete_row(key.clone()), bodies: unshared_bodies(id, &ended, None) });
+        }
+
+        // On a condition: a dead letter that was sent again needs its request.
+        let writes = [delete_unchanged_row(key.clone(), revision), purge_writes(id, &ended.call.function)].concat();
+        let request = view.read::<StoredRequest>(&request_key(id)).ok().flatten().map(|(request, _)| request);
+        Some(Self { writes, bodies: unshared_bodies(id, &ended, request.as_ref()) })
+    }
+}
+
+impl CallQueue {
+    /// Returns for each deletion whether it has taken effect.
+    pub(crate) async fn delete_early(self: &Arc<Self>, deletions: Vec<EarlyDeletion>) -> Vec<bool> {
+        let (changes, bodies): (Vec<_>, Vec<_>) = deletions.into_iter().map(|one| (one.writes, one.bodies)).unzip();
+        let are_deleted = self.write_changes(changes).await;
+
+        let unused = bodies.into_iter().zip(&are_deleted).filter(|(_, is_deleted)| **is_deleted);
+        let unused: Vec<_> = unused.flat_map(|(bodies, _)| bodies).collect();
+        if !unused.is_empty() {
+            let queue = Arc::clone(self);
+            tokio::spawn(async move { queue.delete_bodies(&unused).await });
+        }
+        are_deleted
+    }
+
+    /// Writes changes with small values in concurrent batches. Returns for each whether it has taken effect.
+    pub(crate) async fn write_changes(&self, changes: Vec<Vec<Write>>) -> Vec<bool> {
+        let mut batches: Vec<(usize, Vec<Write>)> = Vec::new();
+        for change in changes {
+            match batches.last_mut() {
+                Some((count, writes)) if writes.len() + change.len() <= MAX_BATCH.0 => {
+                    *count += 1;
+                    writes.extend(change);
+                }
+                Some(_) | None => batches.push((1, change)),
+            }
+        }
+        let write =
+            |(count, writes): (usize, Vec<Write>)| async move { vec![self.write_in_order(&writes).await; count] };
+        join_all(batches.into_iter().map(write)).await.concat()
+    }
+
+    /// A change that is larger than a batch is written in parts.
+    async fn write_in_order(&self, writes: &[Write]) -> bool {
+        for part in writes.chunks(MAX_BATCH.0) {
+            if let Err(error) = self.parts.keys.write(&self.store, part.to_vec()).await {
+                debug!(%error, "upkeep of calls was not written, trying again");
+                return false;
+            }
+        }
+        true
+    }
+}

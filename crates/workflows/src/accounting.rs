@@ -1,0 +1,82 @@
+//! How the rows of workflows count against their namespaces in the store of calls. A run that has ended is evicted like
+//! a result, and one that has failed like a dead letter.
+
+use onrush_calls::{RowAccounting, RowCharge, RowKind, row_bytes};
+use onrush_kv::{Condition, Entry, Key, KeySpace, Write};
+use onrush_types::{InvocationId, WorkflowName};
+use serde::Deserialize;
+
+use crate::{
+    RunState,
+    encoding::decode,
+    metrics,
+    rows::{DEFINITIONS, RunsView, data_key, delete, ended_key, index_key, run_in, run_prefix, state_key},
+};
+
+/// A run's rows in the indexes by workflow, by due time and by end.
+const INDEX_BYTES: u64 = 300;
+
+/// The accounting of workflows.
+pub(crate) struct RunAccounting;
+
+/// The members of a stored run that its accounting needs.
+#[derive(Deserialize)]
+struct RunOwner {
+    workflow: WorkflowName,
+    state: RunState,
+}
+
+impl RowAccounting for RunAccounting {
+    fn charge(&self, state: &KeySpace, key: &Key, entry: &Entry) -> Option<RowCharge> {
+        let own = row_bytes(key, entry);
+        if let Some(name) = key.as_str().strip_prefix(DEFINITIONS) {
+            return Some(RowCharge {
+                namespace: name.split('/').next()?.parse().ok()?,
+                bytes: own,
+                kind: RowKind::Pinned,
+            });
+        }
+
+        let id = run_in(key)?;
+        let view = RunsView::new(state, 0);
+        let state_key = state_key(id);
+        let run: RunOwner = decode(&view.get(&state_key)?.value).ok()?;
+        let namespace = run.workflow.namespace;
+        if *key != state_key {
+            return Some(RowCharge { namespace, bytes: own, kind: RowKind::Pinned });
+        }
+
+        let kind = match run.state {
+            RunState::Running => RowKind::Pinned,
+            RunState::Finished | RunState::Cancelled => RowKind::Result { frees: kept_bytes(&view, id, run.state) },
+            RunState::Failed => RowKind::DeadLetter { frees: kept_bytes(&view, id, run.state) },
+        };
+        Some(RowCharge { namespace, bytes: own + INDEX_BYTES, kind })
+    }
+
+    fn eviction_writes(&self, state: &KeySpace, key: &Key) -> Vec<Write> {
+        let view = RunsView::new(state, 0);
+        let Some(stored) = run_in(key).and_then(|id| view.run(id).ok()?) else { return Vec::new() };
+        // It may have been resumed meanwhile.
+        let mut writes = vec![Write { condition: Condition::Revision(stored.revision), ..delete(key.clone()) }];
+        writes.push(delete(index_key(&stored.run.workflow, stored.run.started_ms, stored.id)));
+        writes.extend(stored.run.ended_ms.map(|ended_ms| delete(ended_key(ended_ms, stored.id))));
+        writes.extend(view.rows(&run_prefix(stored.id)).into_iter().map(|(key, _)| delete(key)));
+        writes
+    }
+
+    fn count_eviction(&self) {
+        metrics::count_evicted();
+    }
+}
+
+/// The rows that an ended run keeps. The leader is about to delete the others.
+fn kept_bytes(view: &RunsView<'_>, id: InvocationId, state: RunState) -> u64 {
+    let is_kept = |key: &Key| match state {
+        RunState::Running | RunState::Failed => true,
+        RunState::Finished => *key == state_key(id) || *key == data_key(id),
+        RunState::Cancelled => *key == state_key(id),
+    };
+    let rows = view.rows(&run_prefix(id));
+    INDEX_BYTES + rows.iter().filter(|(key, _)| is_kept(key)).map(|(key, entry)| row_bytes(key, entry)).sum::<u64>()
+}
