@@ -6,6 +6,7 @@ use anyhow::Context as _;
 use onrush_api::{Api, ApiDependencies, AuditLog};
 use onrush_artifacts::LocalArtifactStore;
 use onrush_cache::CachingInvoke;
+use onrush_calls::AttemptHost;
 use onrush_consensus::{Consensus, NodeIdentity};
 use onrush_gateway::{Gateway, GatewayDependencies};
 use onrush_invoke::{LoadSource, SharingScope};
@@ -58,7 +59,7 @@ pub(crate) async fn build_components(
     let runtimes = start_runtimes(&base, confinement, &data.state(&context))?;
     let worker = build_worker(&base, &context, runtimes.clone(), artifacts.clone());
     // Replies that the whole cluster shares are cached in front of one worker, all others at each gateway.
-    let cached_worker = build_worker_cache(&base, &worker);
+    let cached_worker = build_worker_cache(&base, &context, &worker, &data);
     let router = build_router(&base, &context, &worker, &cached_worker);
     let cached_router = CachingInvoke::new(base.settings.tune.cache.clone(), router.clone(), SharingScope::Gateway);
     let audit = AuditLog::new(&base.settings.tune.api.audit, data_paths(&base.dir).audit_log);
@@ -170,10 +171,16 @@ pub(crate) fn load_source(worker: &Arc<Worker>) -> LoadSource {
     Arc::new(move || worker.load())
 }
 
-fn build_worker_cache(base: &NodeBase, worker: &Arc<Worker>) -> Arc<CachingInvoke> {
+fn build_worker_cache(
+    base: &NodeBase,
+    context: &NodeContext,
+    worker: &Arc<Worker>,
+    data: &FunctionData,
+) -> Arc<CachingInvoke> {
     let load = load_source(worker);
     let config = base.settings.tune.cache.clone();
-    CachingInvoke::with_load(config, worker.clone(), SharingScope::Cluster, move || load())
+    let host = AttemptHost::new(data.calls.clone(), worker.clone(), context.view.clone());
+    CachingInvoke::with_load(config, host, SharingScope::Cluster, move || load())
 }
 
 fn build_router(
