@@ -12,8 +12,8 @@ use onrush_types::{Code, StoreName};
 use parking_lot::Mutex;
 use tokio::{sync::oneshot, time::Instant};
 
-/// Maximum number of clients that wait, and of bytes in their values.
-const MAX_PENDING: (usize, usize) = (16_384, 64 << 20);
+/// Maximum number of clients that wait, and of bytes in their values. One namespace gets two thirds of it.
+pub(crate) const MAX_PENDING: (usize, usize) = (24_576, 96 << 20);
 
 /// How long a client waits for its batch. Without a majority, each batch before it takes seconds to fail.
 const MAX_WAIT: Duration = Duration::from_secs(10);

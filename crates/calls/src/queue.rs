@@ -22,7 +22,7 @@ use crate::{
     metrics,
     record::{CallEnd, CallRecord, EndedCall, StoredBody, StoredCall},
     rows::{call_key, calls_store, dead_letter_key, ended_key},
-    space::{KnownPressures, RowAccounting},
+    space::{KnownPressures, RowAccounting, WritesInFlight},
     usage::UsageLimits,
 };
 
@@ -59,6 +59,7 @@ pub struct CallQueue {
     pub(crate) usage: UsageLimits,
     waiters: Semaphore,
     pub(crate) pressures: KnownPressures,
+    pub(crate) writes_in_flight: WritesInFlight,
     pub(crate) attempts: LocalAttempts,
 }
 
@@ -72,6 +73,7 @@ impl CallQueue {
             usage: UsageLimits::new(&config),
             waiters: Semaphore::new(config.waiters),
             pressures: KnownPressures::default(),
+            writes_in_flight: WritesInFlight::default(),
             attempts: LocalAttempts::new(),
             store,
             config,

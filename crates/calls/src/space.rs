@@ -7,12 +7,13 @@
 
 mod admission; // refuses what a namespace has no space for
 mod charge; // which namespace a row counts against
+mod in_flight; // the same for the writes that wait on a node
 mod keeper; // enforces the shares, on the leader
 mod ledger; // the usage of each namespace
 mod log; // tells operators
 mod share; // how much a namespace may have (pure)
 
-pub(crate) use self::{admission::KnownPressures, keeper::SpaceKeeper};
+pub(crate) use self::{admission::KnownPressures, in_flight::WritesInFlight, keeper::SpaceKeeper};
 pub use self::{
     charge::{RowAccounting, RowCharge, RowKind, row_bytes},
     share::Pressure,

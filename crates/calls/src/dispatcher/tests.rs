@@ -64,7 +64,11 @@ impl Bench {
     }
 
     async fn end_of(&self, id: InvocationId) -> EndedCall {
-        match self.queue.wait_for_end(id, LONG).await.unwrap() {
+        self.end_within(id, Duration::from_mins(30)).await
+    }
+
+    async fn end_within(&self, id: InvocationId, limit: Duration) -> EndedCall {
+        match self.queue.wait_for_end(id, limit).await.unwrap() {
             Some(StoredCall::Ended(ended)) => *ended,
             other => panic!("{other:?}"),
         }
@@ -137,7 +141,7 @@ async fn refusals_are_no_attempts_and_end_with_the_maximum_age() {
     }
     let bench = Bench::start(Arc::new(Refusing)).await;
     let id = bench.accept("a", CallOptions::default()).await;
-    let ended = bench.end_of(id).await;
+    let ended = bench.end_within(id, LONG).await;
     assert_eq!((ended.end, ended.call.attempts), (CallEnd::TooOld, 0));
     assert!(ended.call.refusals > 10 && ended.ended_ms > 5 * 3_600_000, "{ended:?}");
 }

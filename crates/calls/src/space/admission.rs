@@ -10,6 +10,7 @@ use tokio::time::{Instant, timeout};
 use super::Pressure;
 use crate::{
     CallQueue, IdempotencyKey,
+    batch_writer::value_bytes,
     rows::{PRESSURES, size_key},
 };
 
@@ -92,13 +93,18 @@ impl CallQueue {
     /// have filled the store before they could be refused, namespaces with few calls use the space for ends.
     ///
     /// # Errors
-    /// [`StoreError`]; `too_large` if the store is full.
+    /// [`StoreError`]; `too_large` if the store is full, `overloaded` if too many writes of the namespace wait.
     pub async fn write_admitted(
         &self,
         namespace: &Label,
         writes: impl Fn() -> Vec<Write>,
     ) -> Result<Vec<i64>, StoreError> {
-        match self.writer.write(writes()).await {
+        let first_try = writes();
+        let Some(_permit) = self.writes_in_flight.try_acquire(namespace, value_bytes(&first_try)) else {
+            let why = format!("too many calls of namespace {namespace} are being accepted; try again");
+            return Err(StoreError::new(Code::Overloaded, why));
+        };
+        match self.writer.write(first_try).await {
             Err(error) if error.code() == Code::TooLarge && self.may_use_reserve(namespace).await => {
                 Ok(self.parts.keys.write(&self.store, writes()).await?.counters)
             }

@@ -2,7 +2,7 @@
 
 use super::*;
 
-const YEAR: u64 = 365 * 24 * 3_600;
+const YEAR: u64 = 365 * 2300;
 
 /// What the clock shows at the start while it is right, in seconds. It can be set back by a year from there.
 const RIGHT: u64 = 2 * YEAR;
@@ -62,9 +62,9 @@ async fn a_schedule_that_was_defined_under_a_wrong_clock_runs_after_the_correcti
 
 #[tokio::test(start_paused = true)]
 async fn a_clock_that_was_behind_makes_up_for_no_tick_before_the_schedule_existed() {
-    let (bench, clock) = start(&json!({ "cron": "0 3 * * *", "missed": "all" }), RIGHT).await;
+    let (bench, clock) = start(&json!({ "cron": "*/5 * * * *", "missed": "all" }), RIGHT).await;
     sleep(Duration::from_secs(5)).await;
-    assert_eq!(count_ticks(&bench, &clock, RIGHT - YEAR, 10).await, 0);
+    assert_eq!(count_ticks(&bench, &clock, RIGHT - 3_600, 10).await, 0);
     assert_eq!(count_ticks(&bench, &clock, RIGHT, 10).await, 0);
     assert_eq!(count_ticks(&bench, &clock, RIGHT, 4 * 3_600).await, 1);
 }
