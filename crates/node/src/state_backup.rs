@@ -173,12 +173,11 @@ impl BackupSource for StateBackup {
 
 impl RunningBackup {
     async fn write_files(&mut self, snapshot: &ClusterSnapshot) -> Result<(), StoreError> {
-        let now_ms = self.manifest.created_ms;
         self.writer.write(CATALOG, encode_catalog(&snapshot.catalog).into()).await?;
         self.write_code(&snapshot.catalog).await?;
-        self.write_parts(KEYS, &snapshot.keys, live_entries(&snapshot.keys, now_ms)).await?;
+        self.write_parts(KEYS, &snapshot.keys, live_entries(&snapshot.keys)).await?;
         if let Some(calls) = &snapshot.calls {
-            self.write_parts(CALLS, calls, live_entries(calls, now_ms)).await?;
+            self.write_parts(CALLS, calls, live_entries(calls)).await?;
         }
         self.write_objects(&snapshot.object_names).await?;
 
@@ -209,7 +208,7 @@ impl RunningBackup {
         state: &KeySpace,
         entries: impl Iterator<Item = (EntryKey, Entry)>,
     ) -> Result<(), StoreError> {
-        for (index, part) in encode_backup_parts(state.revision, self.manifest.created_ms, entries).enumerate() {
+        for (index, part) in encode_backup_parts(state.revision, state.time_ms, entries).enumerate() {
             self.writer.write(&format!("{folder}{:08}", index + 1), part.into()).await?;
         }
         Ok(())
@@ -217,19 +216,20 @@ impl RunningBackup {
 
     async fn write_objects(&mut self, names: &KeySpace) -> Result<(), StoreError> {
         let mut included = Vec::new();
-        for (name, entry) in live_entries(names, self.manifest.created_ms) {
+        for (name, entry) in live_entries(names) {
             // The large bodies of calls belong to their rows, and a bucket keeps them only until the calls expire.
             let is_body = name.store.name.as_str() == BODIES;
-            if !is_body {
-                self.manifest.objects += 1;
-                self.manifest.object_bytes += entry.content_bytes;
-            }
-            let entry = match if is_body { ObjectCoverage::Content } else { self.manifest.coverage } {
+            let coverage = if is_body { ObjectCoverage::Content } else { self.manifest.coverage };
+            let entry = match coverage {
                 ObjectCoverage::Content => self.write_object(&name, entry).await?,
-                ObjectCoverage::Names => Some(entry),
-                ObjectCoverage::Nothing => None,
+                ObjectCoverage::Names | ObjectCoverage::Nothing => Some(entry),
             };
-            included.extend(entry.map(|entry| (name, entry)));
+            let Some(entry) = entry else { continue };
+
+            self.manifest.objects += u64::from(!is_body);
+            if coverage != ObjectCoverage::Nothing {
+                included.push((name, entry));
+            }
         }
         self.write_parts(OBJECT_NAMES, names, included.into_iter()).await
     }
@@ -278,8 +278,9 @@ impl RunningBackup {
     }
 }
 
-fn live_entries(state: &KeySpace, now_ms: u64) -> impl Iterator<Item = (EntryKey, Entry)> {
-    let live = state.entries.iter().filter(move |(_, entry)| !entry.is_expired(now_ms));
+/// By the group's time, so that a wrong clock on this node drops nothing.
+fn live_entries(state: &KeySpace) -> impl Iterator<Item = (EntryKey, Entry)> {
+    let live = state.entries.iter().filter(|(_, entry)| !entry.is_expired(state.time_ms));
     live.map(|(key, entry)| (key.clone(), Entry::clone(entry)))
 }
 

@@ -80,8 +80,8 @@ fn internal_error(error: impl ToString) -> StoreError {
     StoreError::new(Code::Internal, error.to_string())
 }
 
-/// Encodes entries as parts of a backup, in the format that every build with stores reads. `revision` is the group's,
-/// and `time_ms` the time of the backup.
+/// Encodes entries as parts of a backup, in the format that every build with stores reads. `revision` and `time_ms` are
+/// the group's.
 pub fn encode_backup_parts(
     revision: u64,
     time_ms: u64,

@@ -140,6 +140,7 @@ fn describe(
         parts.push("all asynchronous calls and workflows".to_owned());
     }
     match manifest.coverage {
+        ObjectCoverage::Content if summary.manifest.is_some() => parts.push(format!("{} objects", manifest.objects)),
         ObjectCoverage::Content => parts.push(format!("{objects} objects")),
         ObjectCoverage::Names => parts.push(format!("the names of {} objects", manifest.objects)),
         ObjectCoverage::Nothing => {}

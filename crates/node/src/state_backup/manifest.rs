@@ -16,10 +16,8 @@ pub struct BackupManifest {
     pub has_s3: bool,
     /// What the backup has of objects.
     pub coverage: ObjectCoverage,
-    /// How many objects the cluster had, without the bodies of calls.
+    /// How many objects the cluster had, without the bodies of calls and the unreadable objects.
     pub objects: u64,
-    /// Their size.
-    pub object_bytes: u64,
     /// Objects and code that could not be read, described for people.
     pub unreadable: Vec<String>,
 }
