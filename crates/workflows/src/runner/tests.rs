@@ -196,11 +196,11 @@ async fn a_run_waits_for_a_time_and_for_a_signal_that_may_come_early() {
 
 #[tokio::test(start_paused = true)]
 async fn a_restored_run_takes_signals_and_starts_no_step_before_its_release() {
-    let bench = Bench::start(json!([{ "signal": "paid" }, "echo", { "wait": "3h" }, "echo"])).await;
+    let bench = Bench::start(json!([{ "signal": "paid" }, "echo", { "wait": "3m" }, "echo"])).await;
     let signalled = bench.run("1").await;
     let sleeping = bench.run("2").await;
     bench.signal(sleeping, "").await.unwrap();
-    sleep(Duration::from_mins(1)).await;
+    sleep(Duration::from_secs(10)).await;
     // Twice, as for a backup of a restored cluster.
     for _ in 0..2 {
         let (writes, runs) = crate::hold_runs(&bench.keys.state());
@@ -209,14 +209,14 @@ async fn a_restored_run_takes_signals_and_starts_no_step_before_its_release() {
     }
 
     bench.signal(signalled, "7").await.unwrap();
-    sleep(Duration::from_hours(1)).await;
+    sleep(Duration::from_mins(1)).await;
     assert_eq!(bench.times("echo 7"), 0);
     assert_eq!(bench.workflows.count_held(9).await.unwrap().runs, 2);
 
     assert_eq!(bench.workflows.release_held(9).await.unwrap().runs, 2);
     let released = Instant::now();
     assert_eq!(bench.result_of(sleeping).await, "2");
-    assert!((7_100..7_200).contains(&released.elapsed().as_secs()), "its wait is kept: {:?}", released.elapsed());
+    assert!((110..120).contains(&released.elapsed().as_secs()), "its wait is kept: {:?}", released.elapsed());
     assert_eq!(bench.result_of(signalled).await, "7");
     assert!(bench.workflows.count_held(9).await.unwrap().is_empty());
 }
