@@ -60,7 +60,6 @@ pub(crate) struct StateBackup {
     peers: GroupSnapshotsClient,
     artifacts: Arc<dyn ArtifactStore>,
     objects: Arc<EmbeddedObjects>,
-    has_s3: bool,
     trust: Option<Arc<PrivateNetwork>>,
     clock: Arc<dyn WallClock>,
 }
@@ -99,7 +98,6 @@ impl StateBackup {
             peers: GroupSnapshotsClient::new(context.connect_peers()),
             artifacts,
             objects: Arc::clone(&data.objects),
-            has_s3: base.settings.tune.objects.s3.is_some(),
             trust: base.trust.clone(),
             clock: Arc::clone(&context.clock),
         })
@@ -146,12 +144,13 @@ impl BackupSource for StateBackup {
     async fn start(self: Arc<Self>, options: BackupOptions) -> Result<BackupStream, StoreError> {
         let snapshot = self.take_snapshot().await?;
         let shared_keys = self.trust.as_ref().and_then(|trust| trust.shared_keys());
+        let has_s3 = self.objects.is_in_service();
         let manifest = BackupManifest {
             created_ms: self.clock.now_ms(),
             key_id: shared_keys.map(|keys| keys.current().id().to_string()),
             has_calls: snapshot.calls.is_some(),
-            has_s3: self.has_s3,
-            coverage: match (options.with_objects, self.has_s3) {
+            has_s3,
+            coverage: match (options.with_objects, has_s3) {
                 (true, _) => ObjectCoverage::Content,
                 (false, true) => ObjectCoverage::Names,
                 (false, false) => ObjectCoverage::Nothing,
@@ -260,7 +259,7 @@ impl RunningBackup {
     async fn write_object_content(&mut self, content: ArtifactRef) -> Result<(), ContentError> {
         if !self.sent.contains(&content.digest) {
             // A bucket has no second copy to fall back to, and each download from it has a price.
-            let verifies_first = !self.source.has_s3 || self.options.skips_unreadable;
+            let verifies_first = !self.manifest.has_s3 || self.options.skips_unreadable;
             write_content(&self.writer, ContentSource::Objects(&self.source.objects), content, verifies_first).await?;
             self.sent.insert(content.digest);
         }

@@ -36,17 +36,14 @@ pub(super) enum ContentError {
 }
 
 impl ContentSource<'_> {
-    async fn open(self, content: ArtifactRef) -> Result<ByteStream, ArtifactError> {
+    async fn open(self, content: ArtifactRef) -> Result<ByteStream, StoreError> {
+        let failed = |error: ArtifactError| StoreError::new(error.code(), error.to_string());
         match self {
             Self::Code(store) => {
-                store.open(content).await?;
-                Ok(store.read(content.digest).await?.1)
+                store.open(content).await.map_err(failed)?;
+                Ok(store.read(content.digest).await.map_err(failed)?.1)
             }
-            Self::Objects(objects) => {
-                let store = objects.content();
-                store.open(content).await?;
-                Ok(store.read(content.digest).await?.1)
-            }
+            Self::Objects(objects) => objects.stream_content(content).await,
         }
     }
 
@@ -112,7 +109,7 @@ struct Reader {
 
 impl Reader {
     async fn open(source: ContentSource<'_>, expected: ArtifactRef) -> Result<Self, StoreError> {
-        let chunks = source.open(expected).await.map_err(|error| StoreError::new(error.code(), error.to_string()))?;
+        let chunks = source.open(expected).await?;
         Ok(Self { chunks, expected, hasher: Some(Sha256::new()), bytes: 0 })
     }
 
