@@ -16,7 +16,7 @@ use onrush_objects::content_of;
 use onrush_seams::{SystemClock, TokioNetwork, WallClock as _};
 use onrush_store::{GroupBackup, StoreGroup, apply_writes, install_group};
 use onrush_trust::{PrivateNetwork, SharedKeys};
-use onrush_types::{ClusterId, Digest, Label, Revision};
+use onrush_types::{ClusterId, ClusterVersion, Digest, Label, Revision};
 use onrush_workflows::hold_runs;
 
 use super::{
@@ -159,6 +159,10 @@ impl BackupRestore {
         // Before the node has its identity, so that an interrupted restore can be repeated.
         for (group, mut state) in states {
             state.revision = continued_revision(state.revision, now_ms);
+            if catalog.level() < ClusterVersion::ONE_MEMBERSHIP {
+                // Such a cluster cannot set a group's time back, so it must not inherit a time that is ahead.
+                state.time_ms = state.time_ms.min(now_ms);
+            }
             install_group(&data_paths(&dir).groups, &config, catalog.last_node.next(), group, state, &mut catalog)?;
         }
 
