@@ -66,7 +66,7 @@ async fn a_clock_that_was_behind_makes_up_for_no_tick_before_the_schedule_existe
     sleep(Duration::from_secs(5)).await;
     assert_eq!(count_ticks(&bench, &clock, RIGHT - 3_600, 10).await, 0);
     assert_eq!(count_ticks(&bench, &clock, RIGHT, 10).await, 0);
-    assert_eq!(count_ticks(&bench, &clock, RIGHT, 4 * 3_600).await, 1);
+    assert_eq!(count_ticks(&bench, &clock, RIGHT, 300).await, 1);
 }
 
 #[tokio::test(start_paused = true)]
