@@ -178,6 +178,21 @@ async fn damaged_objects_fail_a_backup_and_a_restore_unless_they_are_skipped() {
     );
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_truncated_backup_is_refused_even_if_it_ends_with_an_older_backup() {
+    let original = Cluster::start(EXE, 1).await;
+    let [older, file] = ["older", "backup"].map(|name| original.root().join(name));
+    original.onrush(0, &["backup", text(&older)]).await.success();
+    original.onrush(0, &["object", "put", "older", text(&older)]).await.success();
+    original.onrush(0, &["backup", text(&file), "--objects"]).await.success();
+
+    let [older, bytes] = [&older, &file].map(|path| fs::read(path).unwrap());
+    let start = bytes.windows(older.len()).position(|window| window == older).unwrap();
+    fs::write(&file, &bytes[..start + older.len()]).unwrap();
+    let refused = restore(&file, &Member::new("restored", original.root()), &["--insecure"]).await;
+    assert!(refused.code == 1 && refused.stderr.contains("is incomplete"), "{refused:?}");
+}
+
 /// Starts the only node of a private cluster. Returns the administrator's token.
 async fn start_private(node: &mut Member) -> String {
     let seeds = [node.peer()];
@@ -208,8 +223,11 @@ async fn signed_urls_and_the_keys_of_callbacks_stay_valid_with_the_old_keys() {
         assert!(said.code == 0 && said.stderr.contains("tokens are not restored"), "{said:?}");
         assert_eq!(said.stderr.contains("signed URLs of the old cluster are not valid"), !is_valid, "{said:?}");
         let admin = start_private(node).await;
-        let response = reqwest::get(format!("{}{}", node.gateway(), signed["path"].as_str().unwrap())).await.unwrap();
-        assert_eq!(response.status(), if is_valid { 200 } else { 403 });
+        let url = format!("{}{}", node.gateway().replace("http:", "https:"), signed["path"].as_str().unwrap());
+        let authority = node.dir().join("ca.pem");
+        let curl = ["-sS", "--noproxy", "*", "--cacert", text(&authority), "-w", " %{http_code}", &url];
+        let response = process::run("curl".as_ref(), &curl).await.success();
+        assert!(response.ends_with(if is_valid { "many bytes 200" } else { " 403" }), "{response}");
         let callback_keys = private::onrush(node, &admin, &["queue", "keys"]).await.success();
         assert_eq!(callback_keys.contains(callback_key.trim()), is_valid);
     }

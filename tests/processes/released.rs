@@ -79,7 +79,7 @@ impl Node {
 
     async fn check_catalog_of_1c3e1bf(&self) {
         self.assert_lists(&["list"], &["hello", "echo"]).await;
-        self.assert_lists(&["describe", "hello"], &["live"]).await;
+        self.assert_lists(&["alias", "list", "hello"], &["live"]).await;
         self.assert_lists(&["route", "list"], &["home"]).await;
         self.assert_lists(&["secret", "list"], &["api-key"]).await;
         assert_eq!(self.run(&["invoke", "echo", "-d", "text"]).await, "text");

@@ -75,9 +75,9 @@ Examples:
 Use this only if a majority of the voters is lost for good. While there is a majority, the cluster replaces lost nodes \
 itself, and `onrush node remove` is all you need.
 
-First, stop all nodes, and copy the data directories of the other survivors to this machine. Without --yes, the command \
-changes nothing, and shows what each node has of each group. With --yes, it takes each group from the node whose log \
-ends at the highest position, and code and objects from all of them.
+First, stop all nodes, and copy the data directories of the other survivors to this machine. Without --yes, the \
+command changes nothing, and shows what each node has of each group. With --yes, it takes each group from the node \
+whose log ends at the highest position, and code and objects from all of them.
 
 After that, start this node. Empty the data directories of the others, and start them to join the new cluster.")]
 pub(crate) struct RecoverArgs {

@@ -13,6 +13,7 @@ use serde_json::json;
 
 use super::{
     CommandContext,
+    backup::explain_unsupported,
     invoke::{copy_body, write_to_file},
 };
 use crate::{
@@ -109,7 +110,8 @@ async fn list(context: &CommandContext) -> Result<(), CliError> {
 }
 
 async fn print_held(context: &CommandContext) -> Result<(), CliError> {
-    let held = context.connect().await?.calls().describe_held(DescribeHeldRequest {}).await?.into_inner();
+    let held = context.connect().await?.calls().describe_held(DescribeHeldRequest {}).await;
+    let held = held.map_err(|status| explain_unsupported("`queue release`", status))?.into_inner();
     match context.format {
         OutputFormat::Json => output::print_json(&HeldWorkView::from(held)),
         OutputFormat::Table => output::print_line(format_args!("would release {}", describe_held(&held))),
@@ -120,7 +122,8 @@ async fn release(context: &CommandContext) -> Result<(), CliError> {
     let client = context.connect().await?;
     let mut total = HeldWork::default();
     loop {
-        let released = client.calls().release(ReleaseRequest {}).await?.into_inner();
+        let released = client.calls().release(ReleaseRequest {}).await;
+        let released = released.map_err(|status| explain_unsupported("`queue release`", status))?.into_inner();
         total.calls += released.calls;
         total.runs += released.runs;
         total.triggers += released.triggers;

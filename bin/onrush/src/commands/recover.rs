@@ -200,7 +200,7 @@ pub(super) fn describe_new_cluster(node: &RecoveredNode, data_dir: &Path) -> Str
 /// What a new cluster does about the S3 folder of its predecessor.
 pub(super) fn describe_takeover(original: ClusterId) -> String {
     format!(
-        "If objects are in an S3 bucket, the new cluster only reads them. Once the old cluster has stopped, let the new \
-         one write there: set take-over = \"{original}\" in [tune.objects.s3]"
+        "If objects are in an S3 bucket, the new cluster only reads them. Once the old cluster has stopped, let the \
+         new one write there: set take-over = \"{original}\" in [tune.objects.s3]"
     )
 }

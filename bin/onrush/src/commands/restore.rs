@@ -40,6 +40,10 @@ pub(super) fn run(args: &RestoreArgs, format: OutputFormat) -> Result<(), CliErr
     let zip = ZipArchive::new(file);
     let mut zip =
         zip.map_err(|error| invalid(&format_args!("is not a backup of Onrush, or is incomplete: {error}")))?;
+    // In a truncated backup, the reader can find the directory of a zip file that is stored as an object.
+    if zip.offset() != 0 {
+        return Err(invalid(&"is not a backup of Onrush, or is incomplete"));
+    }
 
     let catalog = read_file(&mut zip, CATALOG).map_err(|error| invalid(&error))?;
     let catalog = catalog.ok_or_else(|| invalid(&"is not a backup of Onrush: it has no catalog"))?;
