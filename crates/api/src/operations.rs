@@ -128,7 +128,12 @@ impl Api {
     }
 
     async fn commit(&self, request: RequestId, command: Command) -> Result<(Revision, Outcome), ApiError> {
-        let proposal = Proposal { request, at_ms: self.parts.clock.now_ms(), command };
+        let is_time_confirmed = self.parts.clock.is_confirmed();
+        let mut proposal = Proposal { request, at_ms: self.parts.clock.now_ms(), command };
+        if !is_time_confirmed {
+            tokens::spare_other_tokens(&mut proposal, &self.parts.store.watch().borrow());
+        }
+
         let (revision, outcome) = self.parts.store.commit(proposal, self.config.commit_timeout).await?.accepted()?;
         audit::set_revision(revision);
         Ok((revision, outcome))

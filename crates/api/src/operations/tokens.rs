@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use onrush_catalog::{Command, Grant, TokenRecord};
+use onrush_catalog::{Catalog, Command, Grant, Proposal, TokenRecord};
 use onrush_trust::{Secret, Token, TokenKind};
 use onrush_types::{ClusterVersion, Code, Label, Permission, Rate, RequestId, Revision};
 use tokio::time::{Instant, sleep};
@@ -14,9 +14,9 @@ const CLIENT_LIFETIME: Duration = Duration::from_secs(90 * 24 * 3_600);
 const NODE_LIFETIME: Duration = Duration::from_secs(24 * 3_600);
 const MAX_LIFETIME: Duration = Duration::from_secs(10 * 366 * 24 * 3_600);
 
-/// How long the creation of a token waits for the cluster's time, and how often it checks.
-const CLOCK_TIMEOUT: Duration = Duration::from_secs(5);
-const CLOCK_POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// How long the creation of a token waits for a new era, and how often it checks.
+const ERA_TIMEOUT: Duration = Duration::from_secs(5);
+const ERA_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The time of a node may go back by this much without ending an era.
 const CLOCK_TOLERANCE_MS: u64 = 1_000;
 
@@ -50,18 +50,14 @@ impl Api {
         if life > MAX_LIFETIME {
             return Err(ApiError::bad_request("life: at most ten years"));
         }
-        let catalog = self.catalog(false).await?;
-        if catalog.requests.contains_key(&request) {
+        if self.catalog(false).await?.requests.contains_key(&request) {
             let why = format!(
                 "this request created the token {name} before, and its text is shown only once; revoke it and create \
                  another"
             );
             return Err(ApiError::new(Code::Conflict, why));
         }
-        // Older builds do not report their time, so it may never be confirmed before this version.
-        if catalog.level() >= ClusterVersion::ONE_MEMBERSHIP {
-            self.wait_for_settled_time().await?;
-        }
+        self.wait_for_new_era().await;
 
         let secret = Secret::random().map_err(|error| ApiError::new(Code::Internal, error.to_string()))?;
         let token = Token { kind, name: name.clone(), secret, authority };
@@ -72,20 +68,14 @@ impl Api {
         Ok((token.to_text(), expires_ms))
     }
 
-    /// Waits until the time is confirmed, and a step back is recorded. A new token deletes the expired ones, so a wrong
-    /// time would delete valid tokens; and the end of an era would include the new token.
-    async fn wait_for_settled_time(&self) -> Result<(), ApiError> {
+    /// Waits a moment if the time has gone back and the catalog has not recorded that yet. A token from before the end
+    /// of the era may count as expired.
+    async fn wait_for_new_era(&self) {
         let clock = &self.parts.clock;
-        let deadline = Instant::now() + CLOCK_TIMEOUT;
-        while !clock.is_confirmed() || clock.latest_ms() > clock.now_ms().saturating_add(CLOCK_TOLERANCE_MS) {
-            if Instant::now() >= deadline {
-                let why = "no majority of the nodes' clocks agrees on the time; check the clocks, start or remove the \
-                           nodes that are down, and try again";
-                return Err(ApiError::new(Code::Unavailable, why));
-            }
-            sleep(CLOCK_POLL_INTERVAL).await;
+        let deadline = Instant::now() + ERA_TIMEOUT;
+        while clock.latest_ms() > clock.now_ms().saturating_add(CLOCK_TOLERANCE_MS) && Instant::now() < deadline {
+            sleep(ERA_POLL_INTERVAL).await;
         }
-        Ok(())
     }
 
     /// All tokens, by name.
@@ -112,5 +102,47 @@ impl Api {
             return Err(ApiError::new(Code::Conflict, why));
         }
         self.change(request, Command::RemoveToken { name }).await
+    }
+}
+
+/// A new token deletes those that have expired by its proposal's time, and an unconfirmed time may be far ahead. So the
+/// proposal is dated before the first expiry, and its token lives longer by the difference.
+pub(super) fn spare_other_tokens(proposal: &mut Proposal, catalog: &Catalog) {
+    let Command::AddToken { life_ms, .. } = &mut proposal.command else { return };
+    // Older builds do not report their clocks, so the time is rarely confirmed during an upgrade.
+    if catalog.level() < ClusterVersion::ONE_MEMBERSHIP {
+        return;
+    }
+
+    let last_valid_ms = catalog.tokens.values().filter_map(|token| token.expires_ms.checked_sub(1));
+    let at_ms = last_valid_ms.fold(proposal.at_ms, u64::min);
+    *life_ms = life_ms.saturating_add(proposal.at_ms - at_ms);
+    proposal.at_ms = at_ms;
+}
+
+#[cfg(test)]
+mod tests {
+    use onrush_catalog::{CatalogStore as _, fake::FakeStore};
+    use onrush_types::Digest;
+
+    use super::*;
+
+    #[test]
+    fn a_token_from_an_unconfirmed_time_deletes_no_other_and_keeps_its_expiry() {
+        let propose = |at_ms, command| Proposal { request: RequestId::new(), at_ms, command };
+        let add = |name: &str| {
+            let name = name.parse().unwrap();
+            Command::AddToken { name, hash: Digest([7; 32]), grant: Grant::Join(1), life_ms: 100, rate: None }
+        };
+        let mut catalog = Catalog::clone(&FakeStore::new().watch().borrow());
+        let upgrade = Command::SetLevel { level: ClusterVersion::ONE_MEMBERSHIP, held: false };
+        for command in [upgrade, add("earlier")] {
+            catalog.apply(&propose(1_000, command)).accepted().unwrap();
+        }
+
+        let mut ahead = propose(9_000, add("later"));
+        spare_other_tokens(&mut ahead, &catalog);
+        catalog.apply(&ahead).accepted().unwrap();
+        assert_eq!(catalog.tokens.values().map(|token| token.expires_ms).collect::<Vec<_>>(), [1_100, 9_100]);
     }
 }
