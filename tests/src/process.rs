@@ -72,10 +72,19 @@ impl NodeProcess {
     /// # Panics
     /// If it cannot be started.
     pub fn start(exe: &Path, arguments: &[String], log: &Path) -> Self {
+        Self::start_with_environment(exe, arguments, &[], log)
+    }
+
+    /// The same, with further environment variables.
+    ///
+    /// # Panics
+    /// If it cannot be started.
+    pub fn start_with_environment(exe: &Path, arguments: &[String], variables: &[(&str, &Path)], log: &Path) -> Self {
         let file = std::fs::File::options().create(true).append(true).open(log).expect("a log file");
         let mut child = Command::new(exe)
             .arg("start")
             .args(arguments)
+            .envs(variables.iter().copied())
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(file)
