@@ -133,3 +133,15 @@ async fn a_key_that_is_overwritten_again_and_again_takes_bounded_space() {
     };
     wait::until("the log to be cut", TIMEOUT, is_small).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_first_key_of_a_cluster_with_a_dead_voter_is_on_two_disks() {
+    let mut cluster = Cluster::start_with(EXE, 3, SETTINGS).await;
+    cluster.status_until(0, "three voters", TIMEOUT, |status| has_voters(status, 3)).await;
+    cluster.members[2].kill().await;
+    cluster.status_until(0, "a dead voter", TIMEOUT, |status| node(status, "n3")["alive"] == false).await;
+
+    put(&cluster, 0, "keys/s/a", "1").await;
+    let has_two = |status: &Value| status["groups"][1]["voters"].as_array().is_some_and(|voters| voters.len() == 2);
+    cluster.status_until(0, "two voters of the keys", TIMEOUT, has_two).await;
+}

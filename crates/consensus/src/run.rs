@@ -70,6 +70,7 @@ fn membership_target(catalog: &Catalog, view: &ClusterView, members: &BTreeSet<N
         nodes: catalog.nodes.keys().copied().collect(),
         eligible: eligible.collect(),
         voters: usize::from(cluster.voters),
+        follows_other_group: false,
         removed: members.iter().copied().filter(|node| catalog.was_removed(*node)).collect(),
         drained: view.alive().filter(|node| node.is_drained()).map(|node| node.id).collect(),
     })

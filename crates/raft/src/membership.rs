@@ -28,6 +28,9 @@ pub struct MembershipTarget {
     pub eligible: BTreeSet<NodeId>,
     /// The wanted number of voters.
     pub voters: usize,
+    /// Whether the eligible nodes are the voters of another group. While one of them is dead, that group needs all
+    /// others anyway, so an even number of voters costs no availability and puts each write on a further disk.
+    pub follows_other_group: bool,
     /// Members that were removed from the cluster. They lose their vote even without a replacement.
     pub removed: BTreeSet<NodeId>,
     /// Nodes that may leave for good, and so should not vote.
@@ -148,7 +151,12 @@ fn best_voters(
         target.eligible.difference(voters).copied().filter(|node| now.can_take_over(*node)).collect();
 
     let available = fit.len() + candidates.len();
-    let count = if available >= target.voters { target.voters } else { voters.len().max(odd_voter_count(available)) };
+    let is_settled = |node: &NodeId| fit.contains(node) || candidates.contains(node) || !now.is_alive(*node);
+    let grown = match target.follows_other_group && target.eligible.iter().all(is_settled) {
+        true => available,
+        false => odd_voter_count(available),
+    };
+    let count = if available >= target.voters { target.voters } else { voters.len().max(grown) };
     let mut best: BTreeSet<_> = fit.into_iter().chain(candidates).chain(unfit).take(count).collect();
 
     let staying: BTreeSet<_> = best.difference(&target.drained).copied().collect();

@@ -11,7 +11,7 @@ use onrush_raft::{Departure, Liveness, RaftGroup};
 use onrush_types::{Code, NodeId};
 use tokio::{
     sync::watch,
-    time::{Instant, sleep, timeout},
+    time::{Instant, sleep, timeout, timeout_at},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -19,6 +19,9 @@ use crate::{Config, HostContext, HostError, StoreGroup, formation, key_space_sta
 
 /// How often a leader deletes expired entries that no write has deleted, and figures are updated.
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long after its start a replica delays writes for the group's further voters.
+const GROWTH_WAIT: Duration = Duration::from_secs(2);
 
 /// A replica on this node.
 pub(crate) struct HostedGroup {
@@ -32,6 +35,7 @@ pub(crate) struct HostedGroup {
     is_current: watch::Sender<bool>,
     /// Cancelled when the replica has left its group.
     retired: CancellationToken,
+    started: Instant,
 }
 
 impl HostedGroup {
@@ -44,6 +48,7 @@ impl HostedGroup {
             stamps,
             is_current: watch::Sender::new(false),
             retired: CancellationToken::new(),
+            started: Instant::now(),
         }
     }
 
@@ -124,6 +129,16 @@ impl HostedGroup {
             metrics::record_usage(name, &self.group.view().borrow(), voter_count);
             // Cannot fail before the time is over: the sender lives as long as `self`.
             drop(timeout(UPKEEP_INTERVAL, voters.changed()).await);
+        }
+    }
+
+    /// A new group has only its founder as a voter. Its first writes wait for the others, so that they are not
+    /// acknowledged from a single disk.
+    async fn wait_for_further_voters(&self, deadline: Instant) {
+        let until = deadline.min(self.started + GROWTH_WAIT);
+        if Instant::now() < until && self.context.voters.borrow().len() > 1 {
+            let mut voters = self.group.voters();
+            let _has_grown = timeout_at(until, voters.wait_for(|voters| voters.len() > 1)).await.is_ok();
         }
     }
 

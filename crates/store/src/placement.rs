@@ -63,6 +63,7 @@ impl Placement<'_> {
             nodes: self.replicas(group).into_iter().collect(),
             voters: eligible.len(),
             eligible,
+            follows_other_group: self.follows_catalog(),
             removed: members.iter().copied().filter(|node| self.catalog.was_removed(*node)).collect(),
             // The catalog moves the votes of drained nodes, and the group follows.
             drained: BTreeSet::new(),

@@ -119,7 +119,13 @@ fn hand_over(successors: &[u64]) -> Option<MembershipChange> {
 
 /// The target of a group that follows these voters.
 fn following(voters: &[u64]) -> MembershipTarget {
-    MembershipTarget { nodes: ids(voters), eligible: ids(voters), voters: voters.len(), ..MembershipTarget::default() }
+    MembershipTarget {
+        nodes: ids(voters),
+        eligible: ids(voters),
+        voters: voters.len(),
+        follows_other_group: true,
+        ..MembershipTarget::default()
+    }
 }
 
 #[test]
@@ -229,6 +235,13 @@ fn a_voter_that_is_no_longer_wanted_stays_until_its_replacement_has_caught_up() 
     assert_eq!(group().with_late(&[5, 6]).next(), set_voters(&[1, 2, 4]));
     let to_one = TestGroup::new(following(&[4]), &[1, 2, 3], &[1, 2, 3, 4]);
     assert_eq!(to_one.with_late(&[4]).next(), None, "it does not shrink first");
+}
+
+#[test]
+fn a_group_that_is_formed_while_a_voter_is_dead_gets_the_other_ones() {
+    let group = || TestGroup::new(following(&[1, 2, 3]), &[1], &[1, 2, 3]);
+    assert_eq!(group().with_dead(&[3]).next(), set_voters(&[1, 2]));
+    assert_eq!(group().with_late(&[3]).next(), None, "three are available in a moment");
 }
 
 #[test]

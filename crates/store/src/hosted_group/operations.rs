@@ -112,6 +112,7 @@ impl HostedGroup {
     }
 
     async fn write(&self, proposal: Proposal, deadline: Instant) -> Result<Outcome, StoreError> {
+        self.wait_for_further_voters(deadline).await;
         let committed = self.group.propose(vec![proposal], deadline).await;
         let committed = committed.map_err(|failure| to_store_error(&failure.error))?;
         let outcome = committed.outcomes.into_iter().next();
