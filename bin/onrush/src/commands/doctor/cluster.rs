@@ -8,6 +8,7 @@ use std::{
 use futures::future::join_all;
 use http::{Request, header::DATE};
 use onrush_api::views::{NodeView, StatusView};
+use onrush_proto::v1::{DescribeHeldRequest, HeldWork};
 use reqwest::Body;
 use tokio::time::timeout;
 
@@ -49,6 +50,9 @@ pub(super) async fn check(connection: &ConnectionOptions) -> Vec<Finding> {
         Err(error) => return vec![Finding::wrong("cluster", "no answer", error.message())],
     };
     let mut findings = check_status(&status);
+    if status.groups.iter().any(|group| group.name == "calls" && group.quorum) {
+        findings.extend(check_held_work(connection).await);
+    }
     let reports = status.nodes.iter().filter(|node| node.alive).map(|node| read_report(connection, node));
     let mut reached = Vec::new();
     for (node, report) in status.nodes.iter().filter(|node| node.alive).zip(join_all(reports).await) {
@@ -105,6 +109,16 @@ fn check_status(status: &StatusView) -> Vec<Finding> {
         });
     }
     findings
+}
+
+/// Work from a backup that was never released. Nothing is reported if the token may not ask.
+async fn check_held_work(connection: &ConnectionOptions) -> Option<Finding> {
+    let held = connection.connect().await.ok()?.calls().describe_held(DescribeHeldRequest {}).await.ok()?;
+    let HeldWork { calls, runs, triggers, .. } = held.into_inner();
+    (calls + runs + triggers > 0).then(|| {
+        let found = format!("{calls} calls, {runs} runs and {triggers} triggers from a backup are held");
+        Finding::note("restore", found, "Once the old cluster has stopped: onrush queue release")
+    })
 }
 
 /// The groups, the copies of objects, and the nodes that they depend on.
