@@ -115,6 +115,7 @@ make_python() {
 }
 
 run_tests() {
+  need_packages "to give nodes wrong clocks" libfaketime
   if cargo nextest --version >/dev/null 2>&1; then
     cargo nextest run --workspace --locked --no-fail-fast
   else

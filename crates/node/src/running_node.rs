@@ -245,9 +245,7 @@ impl RunningNode {
             sleep(self.base.settings.tune.node.drain_notice).await;
             self.worker.drain();
             if timeout(HANDOVER_TIMEOUT, self.wait_for_handover()).await.is_err() {
-                warn!(
-                    "leadership was not handed over in time; the other voters elect a leader after this node has stopped"
-                );
+                warn!("leadership was not handed over in time; an election follows the stop");
             }
         }
     }
