@@ -2,7 +2,7 @@
 
 use super::*;
 
-const YEAR: u64 = 365 * 2300;
+const YEAR: u64 = 365 * 24 * 3_600;
 
 /// What the clock shows at the start while it is right, in seconds. It can be set back by a year from there.
 const RIGHT: u64 = 2 * YEAR;
