@@ -268,6 +268,17 @@ async fn is_expired(node: &Member, token: &str) -> bool {
     private::onrush(node, token, &["kv", "stores"]).await.stderr.contains("has expired")
 }
 
+/// Waits until the catalog has recorded a step back, which sets the expiry of an expired token to 0.
+async fn wait_until_marked_as_expired(node: &Member, admin: &str, name: &str) {
+    wait::until("the end of the era", TIMEOUT, async || {
+        let list = until_success(node, admin, &["token", "list", "-o", "json"]).await;
+        let tokens: Value = serde_json::from_str(&list).unwrap();
+        let is_marked = |token: &Value| token["name"] == name && token["expires_ms"] == 0;
+        tokens.as_array().unwrap().iter().any(is_marked).then_some(()).ok_or(list)
+    })
+    .await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_private_cluster_outlasts_one_wrong_clock_and_then_three() {
     let (mut cluster, admin) = start_private_cluster(3, 0).await;
@@ -294,10 +305,14 @@ async fn a_private_cluster_outlasts_one_wrong_clock_and_then_three() {
     step_clocks(&cluster.members, 0, "cluster time stepped").await;
     restart_private(&mut cluster, 2, 0).await;
     all_alive(&cluster.members[2], &admin, 3).await;
+    wait_until_marked_as_expired(&cluster.members[0], &admin, "site").await;
+    for node in &cluster.members {
+        assert!(is_expired(node, &site).await, "through {}", node.name);
+    }
+
     let created = create_token(&cluster.members[2], &admin, "corrected", "1h").await;
     for node in &cluster.members {
         until_success(node, &created, &["kv", "stores"]).await;
-        assert!(is_expired(node, &site).await, "through {}", node.name);
     }
 }
 
@@ -338,7 +353,9 @@ async fn the_admin_token_of_a_cluster_from_1970_works_once_the_clock_is_set() {
 
     step_clocks(&cluster.members, -HOUR, "cluster time stepped").await;
     assert!(is_expired(node, &short).await);
+    wait_until_marked_as_expired(node, &admin, "short").await;
+    assert!(is_expired(node, &short).await);
+
     let created = create_token(node, &admin, "behind", "10m").await;
     until_success(node, &created, &["kv", "stores"]).await;
-    assert!(is_expired(node, &short).await);
 }
