@@ -63,6 +63,15 @@ impl S3Folder {
         Ok(stored)
     }
 
+    async fn look_up(&self, artifact: ArtifactRef) -> Result<bool, ArtifactError> {
+        let size = self.service.find(artifact.digest).await?.map(|content| content.size);
+        match size {
+            Some(size) => self.known.lock().insert(artifact.digest, size),
+            None => self.known.lock().remove(&artifact.digest),
+        };
+        Ok(size == Some(artifact.size))
+    }
+
     pub(super) async fn delete(&self, digest: Digest) -> Result<(), ArtifactError> {
         self.known.lock().remove(&digest);
         self.service.delete(digest).await
@@ -79,21 +88,14 @@ impl BackingStore for S3Folder {
         self.first_list.get_or_init(async || drop(self.list().await)).await;
         blobs.retain(|blob| self.known.lock().get(&blob.digest) != Some(&blob.size));
 
-        let look_up = |blob| async move { self.contains(blob).await.map(|is_stored| (!is_stored).then_some(blob)) };
+        let look_up = |blob| async move { self.look_up(blob).await.map(|is_stored| (!is_stored).then_some(blob)) };
         let lookups = stream::iter(blobs).map(look_up).buffer_unordered(CONCURRENT_LOOKUPS);
         lookups.try_filter_map(|missing| ready(Ok(missing))).try_collect().await
     }
 
     async fn contains(&self, artifact: ArtifactRef) -> Result<bool, ArtifactError> {
-        if self.is_read_only {
-            return Ok(false);
-        }
-        let size = self.service.find(artifact.digest).await?.map(|content| content.size);
-        match size {
-            Some(size) => self.known.lock().insert(artifact.digest, size),
-            None => self.known.lock().remove(&artifact.digest),
-        };
-        Ok(size == Some(artifact.size))
+        // Another owner may delete the content, and this node's copy may be from a backup.
+        Ok(self.is_writable().await? && self.look_up(artifact).await?)
     }
 
     async fn is_writable(&self) -> Result<bool, ArtifactError> {

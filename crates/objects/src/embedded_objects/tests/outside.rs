@@ -186,6 +186,9 @@ async fn a_second_cluster_only_reads_the_folder_until_it_takes_it_over() {
     restored.s3().take_over = Some("an earlier owner".to_owned());
     let trial = restored.open_node().await;
     assert_eq!(trial.store.read(&stored, None).await.unwrap().collect(9).await.unwrap(), "hello");
+    let folder = &trial.store.service.as_ref().unwrap().folder;
+    let may_evict = folder.contains(ArtifactRef { digest: stored.digest, size: stored.size }).await;
+    assert_eq!(may_evict, Ok(false), "the owner may delete it");
     let error = trial.put("b", "other").await.unwrap_err();
     assert!(error.code() == Code::Conflict && error.to_string().contains("take-over"), "{error}");
     let mut unused = UnusedContent::default();
