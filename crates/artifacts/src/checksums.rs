@@ -1,5 +1,5 @@
-//! CRC-32 checksums of the blocks of a blob. The sha256 covers only the whole content; with these, each range is checked
-//! as it is read. They are derived from content with the right sha256, which also decides after a mismatch.
+//! CRC-32 checksums of the blocks of a blob. The sha256 covers only the whole content; with these, each range is
+//! checked as it is read. They are derived from content with the right sha256, which also decides after a mismatch.
 //!
 //! Those of large blobs are saved as `SHA256.crc32`, little-endian numbers, so that the first range after a restart
 //! does not read the whole blob.

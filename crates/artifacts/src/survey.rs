@@ -227,7 +227,7 @@ impl Survey {
         let ranking = placement.rank(digest);
         let lacks_copy = |member: &&&Member| member.is_alive && !nodes.contains(&member.id);
         let with_copy: Vec<_> = ranking.iter().filter(|member| nodes.contains(&member.id)).collect();
-        // The next members stand in for holders that are down, so that a drain neither waits for those nor loses a copy.
+        // The next members stand in for holders that are down, so that a drain neither waits nor loses a copy.
         let successors = ranking.iter().filter(|member| member.is_alive && member.is_staying()).take(placement.copies);
         let waiting_successors: Vec<_> = successors.filter(lacks_copy).map(|member| member.id).collect();
 

@@ -178,7 +178,7 @@ impl S3Content {
                 Ok(found.into_stream().map_err(broke_off).boxed())
             }
             Ok(found) => {
-                warn!(path = %found.meta.location, size = found.meta.size, "content in the S3 service has a wrong size");
+                warn!(path = %found.meta.location, size = found.meta.size, "file in the S3 bucket has a wrong size");
                 Err(ArtifactError::Missing(artifact.digest))
             }
             Err(Error::NotFound { .. }) => Err(ArtifactError::Missing(artifact.digest)),

@@ -45,7 +45,7 @@ impl FolderOwner {
         if !is_owner && previous.is_none_or(|check| check.owner != owner) {
             warn!(
                 owner,
-                "the folder in the S3 bucket belongs to another cluster, so this one only reads it and refuses uploads: \
+                "the folder in the S3 bucket belongs to another cluster, so uploads are refused: \
                  set another `folder` in [tune.objects.s3], or, once that cluster has stopped for good, \
                  take-over = {owner:?}"
             );
