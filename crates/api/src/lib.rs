@@ -16,6 +16,7 @@ mod openapi;
 pub mod operations;
 mod rest;
 mod router;
+mod stall_detector; // when waiting for a node's handover is in vain
 #[cfg(any(test, feature = "test-util"))]
 pub mod testing;
 pub mod views;
@@ -26,4 +27,5 @@ pub use self::{
     config::{AuditConfig, Config},
     error::ApiError,
     operations::{BackupOptions, BackupSource, BackupStream},
+    stall_detector::StallDetector,
 };

@@ -234,10 +234,6 @@ pub struct StatusView {
     pub objects_missing_copies: Option<u64>,
 }
 
-/// Reasons against stopping a node that last this long with nothing pending need an operator. Shorter ones come from an
-/// election.
-pub const SETTLING_TIME: std::time::Duration = std::time::Duration::from_secs(5);
-
 /// The state of one Raft group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct GroupView {

@@ -87,8 +87,10 @@ impl HealthCollector {
             let report = timeout(REPORT_TIMEOUT, self.peers.inspect(node, REPORT_TIMEOUT)).await;
             Some((node, report.ok()?.ok()?))
         });
+        // At the same moment as the other nodes, not after the slowest one.
+        let own_report = self.local.inspect();
         let mut reports: MemberReports = join_all(reports).await.into_iter().flatten().collect();
-        reports.insert(view.me, Some(self.local.inspect()));
+        reports.insert(view.me, Some(own_report));
         reports
     }
 }

@@ -91,6 +91,7 @@ fn describe_quorum(status: &StatusView) -> String {
     let lacking: Vec<_> = status.groups.iter().filter(|group| !group.quorum).map(|group| group.name.as_str()).collect();
     match lacking.as_slice() {
         _ if status.quorum => "yes".to_owned(),
+        [] if !status.groups.is_empty() => "no: this node has no contact to the catalog's leader".to_owned(),
         [] | ["catalog"] => "no: deploys fail, calls keep working".to_owned(),
         groups => format!("no: {} cannot be changed, synchronous calls keep working", groups.join(", ")),
     }

@@ -21,9 +21,8 @@ impl Api {
 
     /// The state of the cluster, with what all nodes report of their replicas and copies.
     pub(crate) async fn status_with_health(&self) -> Result<v1::StatusReply, ApiError> {
-        self.allow_known()?;
-        let health = self.parts.control.health(HealthAge::Recent).await;
-        Ok(convert::with_health(convert::status_to_wire(&self.parts.control.status()), &health))
+        let status = convert::status_to_wire(&self.status()?);
+        Ok(convert::with_health(status, &self.parts.control.health(HealthAge::Recent).await))
     }
 
     /// Changes the number of voters.

@@ -8,9 +8,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::cluster::find_node;
 use crate::{
-    Api, ApiError,
+    Api, ApiError, StallDetector,
     audit::{self, AuditedChange},
-    views::SETTLING_TIME,
 };
 
 /// The pause between two checks of a node.
@@ -63,7 +62,7 @@ impl Api {
     async fn release_node(&self, node: &NodeRecord) -> Result<(), ApiError> {
         let NodeRecord { id, name, .. } = node;
         let started = Instant::now();
-        let mut last_progress = started;
+        let mut stall = StallDetector::default();
         let mut has_drained = false;
         loop {
             let mut health = self.node_health(*id).await.unwrap_or_default();
@@ -76,13 +75,12 @@ impl Api {
                 return Ok(());
             }
 
-            if !health.pending.is_empty() {
-                last_progress = Instant::now();
-                if started.elapsed() >= self.config.remove_timeout {
-                    let why = format!("{name} is still {}; try again", health.pending.join(", and "));
-                    return Err(ApiError::new(Code::Unavailable, why));
-                }
-            } else if last_progress.elapsed() >= SETTLING_TIME {
+            let is_handing_over = !health.pending.is_empty();
+            if is_handing_over && started.elapsed() >= self.config.remove_timeout {
+                let why = format!("{name} is still {}; try again", health.pending.join(", and "));
+                return Err(ApiError::new(Code::Unavailable, why));
+            }
+            if stall.has_stalled(is_handing_over) {
                 if has_drained {
                     // The node's log shows whether it accepts calls again.
                     let _undrained = self.parts.control.set_draining(*id, false).await.is_ok();
@@ -104,7 +102,7 @@ impl Api {
 fn refuse_removal(node: &NodeRecord, health: &NodeHealth) -> ApiError {
     let name = &node.name;
     let remedy = if health.is_responding {
-        "Start or remove the nodes that are down, or add a node".to_owned()
+        "Add or undrain a node, or start or remove those that are down".to_owned()
     } else {
         format!("Start {name} and the other nodes that are down, then try again")
     };

@@ -2,7 +2,7 @@
 
 use std::{convert::Infallible, time::Duration};
 
-use onrush_api::views::SETTLING_TIME;
+use onrush_api::StallDetector;
 use onrush_proto::v1::{ChangeReply, CheckNodeRequest, DrainRequest, NodeCheck, RemoveNodeRequest};
 use onrush_types::{Code, RequestId};
 use tokio::time::{Instant, sleep};
@@ -31,7 +31,7 @@ pub(super) async fn drain(client: &ApiClient, args: &DrainArgs) -> Result<(Chang
 
     let mut progress = Progress::new(node);
     let started = Instant::now();
-    let mut last_progress = started;
+    let mut stall = StallDetector::default();
     loop {
         let Some(NodeCheck { may_stop, stop_blockers, pending }) = check(client, node).await? else {
             return Ok((reply, draining));
@@ -39,18 +39,19 @@ pub(super) async fn drain(client: &ApiClient, args: &DrainArgs) -> Result<(Chang
         if pending.is_empty() && may_stop {
             return Ok((reply, "is drained and may be stopped"));
         }
+
+        let has_stalled = stall.has_stalled(!pending.is_empty());
         if !pending.is_empty() {
-            last_progress = Instant::now();
             progress.show(&pending);
             if started.elapsed() >= args.timeout {
                 return Err(timed_out(node, &pending));
             }
         } else if client.status().await?.nodes.len() == 1 {
             return Ok((reply, "is drained. It is the only node, so the cluster is down while it is stopped"));
-        } else if last_progress.elapsed() >= SETTLING_TIME {
+        } else if has_stalled {
             let why = format!(
-                "{node} is drained, but may not be stopped: {}. Start or remove the nodes that are down, or add a \
-                 node. `onrush node undrain {node}` lets it accept calls again",
+                "{node} is drained, but may not be stopped: {}. Add or undrain another node, or start or remove those \
+                 that are down. `onrush node undrain {node}` lets it accept calls again",
                 stop_blockers.join("; ")
             );
             return Err(CliError::new(Code::Conflict, why));
