@@ -7,6 +7,7 @@ use tracing::warn;
 use crate::{Settings, settings::ComponentSettings};
 
 /// The memory of a group as a multiple of its quota: small entries with their indexes, and a snapshot of them.
+/// Large values need less, and tiny ones that expire more.
 const MEMORY_FACTOR: u64 = 4;
 
 const MIB: u64 = 1 << 20;
