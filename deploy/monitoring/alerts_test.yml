@@ -124,17 +124,17 @@ tests:
               description: "`onrush logs cart -n shop` shows what the function wrote."
 
   - name: groups and copies cause alerts, whatever a former voter reports
-    interval: 1m
+    interval: 4m
     input_series:
-      - { series: 'onrush_group_has_quorum{job="onrush", instance="n1", group="catalog"}', values: 1x30 }
-      - { series: 'onrush_group_has_quorum{job="onrush", instance="n1", group="keys"}', values: 0x30 }
-      - { series: 'onrush_group_has_quorum{job="onrush", instance="n2", group="keys"}', values: NaNx30 }
-      - { series: 'onrush_group_lag_entries{job="onrush", instance="n1", group="calls"}', values: 9000x30 }
-      - { series: 'onrush_objects_missing_copies{job="onrush", instance="n1"}', values: 12x30 }
-      - { series: 'onrush_objects_missing_copies{job="onrush", instance="n2"}', values: NaNx30 }
-      - { series: 'onrush_member_may_stop{job="onrush", instance="n1", member="n1"}', values: 1x30 }
-      - { series: 'onrush_member_may_stop{job="onrush", instance="n1", member="n3"}', values: 0x30 }
-      - { series: 'onrush_node_members{job="onrush", instance="n1", state="alive"}', values: 3x30 }
+      - { series: 'onrush_group_has_quorum{job="onrush", instance="n1", group="catalog"}', values: 1x6 }
+      - { series: 'onrush_group_has_quorum{job="onrush", instance="n1", group="keys"}', values: 0x6 }
+      - { series: 'onrush_group_has_quorum{job="onrush", instance="n2", group="keys"}', values: NaN NaN NaN NaN NaN NaN NaN }
+      - { series: 'onrush_group_lag_entries{job="onrush", instance="n1", group="calls"}', values: 9000x6 }
+      - { series: 'onrush_objects_missing_copies{job="onrush", instance="n1"}', values: 12x6 }
+      - { series: 'onrush_objects_missing_copies{job="onrush", instance="n2"}', values: NaN NaN NaN NaN NaN NaN NaN }
+      - { series: 'onrush_member_may_stop{job="onrush", instance="n1", member="n1"}', values: 1x6 }
+      - { series: 'onrush_member_may_stop{job="onrush", instance="n1", member="n3"}', values: 0x6 }
+      - { series: 'onrush_node_members{job="onrush", instance="n1", state="alive"}', values: 3x6 }
     alert_rule_test:
       - alertname: OnrushGroupNoQuorum
         eval_time: 20m
