@@ -61,6 +61,7 @@ pub fn node_info(id: u64) -> NodeInfo {
         draining: false,
         ready: true,
         alive: true,
+        disk_full: false,
         version: String::new(),
         levels: ClusterVersionRange::SUPPORTED,
         lacks: Vec::new(),

@@ -219,6 +219,7 @@ pub fn view_of_nodes(nodes: &[(u64, u64, bool)]) -> ClusterView {
         draining: false,
         ready: true,
         alive: *alive,
+        disk_full: false,
         version: String::new(),
         levels: ClusterVersionRange::SUPPORTED,
         lacks: Vec::new(),

@@ -194,6 +194,7 @@ pub(crate) mod tests {
             draining: false,
             ready: true,
             alive: newest > 0,
+            disk_full: false,
             version: String::new(),
             levels: ClusterVersionRange { oldest: ClusterVersion(1), newest: ClusterVersion(newest) },
             lacks: Vec::new(),

@@ -135,6 +135,7 @@ mod tests {
                 draining: false,
                 ready: true,
                 alive,
+                disk_full: false,
                 version: String::new(),
                 levels: onrush_types::ClusterVersionRange::SUPPORTED,
                 lacks: Vec::new(),

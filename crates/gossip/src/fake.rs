@@ -70,6 +70,7 @@ pub fn node(id: u64) -> NodeInfo {
         draining: false,
         ready: true,
         alive: true,
+        disk_full: false,
         version: "0.0.0".to_owned(),
         levels: onrush_types::ClusterVersionRange::SUPPORTED,
         lacks: Vec::new(),

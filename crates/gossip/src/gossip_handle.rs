@@ -149,6 +149,11 @@ impl GossipHandle {
         self.inner.update_own(|own| own.ready = ready);
     }
 
+    /// Tells the other nodes whether this one's disk is full.
+    pub fn set_disk_full(&self, disk_full: bool) {
+        self.inner.update_own(|own| own.disk_full = disk_full);
+    }
+
     /// Tells the other nodes that this one has new addresses.
     pub fn set_addresses(&self, addresses: NodeAddresses) {
         self.inner.update_own(|own| own.addresses = addresses);

@@ -45,6 +45,9 @@ const VERSION: &str = "version";
 const LEVELS: &str = "levels";
 /// Names separated by commas; missing if there are none.
 const LACKS: &str = "lacks";
+/// [`DISK_FULL`] or `ok`. Missing in older builds.
+const DISK: &str = "disk";
+const DISK_FULL: &str = "full";
 /// Three digits, each `0` or `1`: ready, draining, left.
 pub(crate) const STATE: &str = "state";
 
@@ -97,6 +100,7 @@ impl NodeMetadata {
             draining: false,
             ready: false,
             alive: true,
+            disk_full: false,
             version: self.version.clone(),
             levels: self.levels,
             lacks: self.lacks.clone(),
@@ -115,7 +119,7 @@ fn parse_gossip_name(name: &str) -> Option<NodeId> {
     (id.0 > 0 && gossip_name(id) == name).then_some(id)
 }
 
-/// All key-value pairs of a node. [`STATE`] and the addresses may change later.
+/// All key-value pairs of a node. [`STATE`], [`DISK`] and the addresses may change later.
 pub(crate) fn encode_metadata(info: &NodeInfo, left: bool) -> Vec<(String, String)> {
     let mut pairs = vec![
         (NAME, info.name.to_string()),
@@ -127,6 +131,7 @@ pub(crate) fn encode_metadata(info: &NodeInfo, left: bool) -> Vec<(String, Strin
         (SPEED, info.speed.to_string()),
         (VERSION, info.version.clone()),
         (LEVELS, info.levels.to_string()),
+        (DISK, if info.disk_full { DISK_FULL } else { "ok" }.to_owned()),
     ];
     pairs.extend(info.zone.clone().map(|zone| (ZONE, zone)));
     let lacks: Vec<_> = info.lacks.iter().map(|layer| layer.name()).collect();
@@ -181,6 +186,7 @@ pub(crate) fn parse_metadata(
         draining: draining || left,
         ready: ready && !left,
         alive: alive && !left,
+        disk_full: metadata.value(DISK) == Some(DISK_FULL),
         version: text(VERSION)?.to_owned(),
         levels: match metadata.value(LEVELS) {
             Some(levels) => levels.parse().map_err(|_| invalid(LEVELS, levels))?,
@@ -243,7 +249,7 @@ pub(crate) mod tests {
             let info = NodeInfo { ready, draining, ..node_info(7) };
             assert_eq!(parse_metadata("n7", 1, true, &metadata(&info)), Ok(info));
         }
-        let info = NodeInfo { zone: None, lacks: Vec::new(), ..node_info(7) };
+        let info = NodeInfo { zone: None, lacks: Vec::new(), disk_full: true, ..node_info(7) };
         assert_eq!(parse_metadata("n7", 1, true, &metadata(&info)), Ok(info));
         let mut newer = metadata(&node_info(7));
         newer.insert(LACKS.into(), "landlock,unknown layer".into());

@@ -1,5 +1,5 @@
 //! A full disk stops Raft on this node, but not calls. The node keeps serving them, and exits once a restart can
-//! succeed.
+//! succeed. The other nodes learn of it early, and stop counting on its vote.
 
 use std::{
     fs::{self, File},
@@ -49,6 +49,29 @@ pub(crate) async fn wait_for_space<F: Future<Output = bool>>(
         }
     }
     info!("disk has space again, exiting for a restart");
+}
+
+/// Calls `announce` whenever the disk of `dir` has become full, or has space again, until `stop` is cancelled. Raft
+/// fails only later, when the space that its database has reserved is used up.
+pub(crate) async fn watch_disk(dir: PathBuf, announce: impl Fn(bool), stop: CancellationToken) {
+    let mut was_full = false;
+    loop {
+        let checked = dir.clone();
+        // A disk that hangs must not occupy a thread that serves sockets.
+        let Some(free) = stop.run_until_cancelled(spawn_blocking(move || free_bytes(&checked))).await else { return };
+        let needed = if was_full { 2 * FULL_BELOW } else { FULL_BELOW };
+        let is_full = free.ok().flatten().map_or(was_full, |free| free < needed);
+        if std::mem::replace(&mut was_full, is_full) != is_full {
+            match is_full {
+                true => error!("disk full: this node hands over its leaderships, and no quorum counts on it"),
+                false => info!("disk has space again"),
+            }
+            announce(is_full);
+        }
+        if stop.run_until_cancelled(sleep(CHECK_INTERVAL)).await.is_none() {
+            return;
+        }
+    }
 }
 
 /// Whether a file of this size fits into the directory. Free bytes alone do not say so: a quota, the number of files or

@@ -26,7 +26,7 @@ use crate::{
     advertise::AdvertisedAddresses,
     bootstrap_tokens::register_bootstrap_tokens,
     call_counting::CountedInvoke,
-    disk_full::{fits_on_disk, restart_bytes, wait_for_space},
+    disk_full::{fits_on_disk, restart_bytes, wait_for_space, watch_disk},
     formation::wait_until_formed,
     function_data::FunctionData,
     health::Phase,
@@ -72,8 +72,7 @@ impl RunningNode {
         let gossip = GossipHandle::clone(&self.gossip).run(supervisor.stop_of(Stage::Membership));
         supervisor.spawn(Stage::Membership, "gossip", async { Ok(gossip.await?) });
         self.start_consensus(supervisor);
-        let groups = self.data.group_host.clone().run(supervisor.stop_of(Stage::Consensus));
-        supervisor.spawn(Stage::Consensus, "key-value stores", async { Ok(groups.await?) });
+        self.start_stores(supervisor);
         self.start_address_updates(supervisor);
         let repair = artifacts.run(supervisor.stop_of(Stage::Work));
         supervisor.spawn(Stage::Work, "artifacts", succeed(repair));
@@ -125,6 +124,26 @@ impl RunningNode {
         supervisor.spawn(Stage::Consensus, "consensus", async move {
             let ended = consensus.clone().run(stop.clone()).await;
             if matches!(ended, Err(RunError::Stopped(_))) {
+                let needed = restart_bytes(consensus.snapshot_bytes());
+                wait_for_space(|bytes| fits_on_disk(dir.clone(), bytes), needed, &stop).await;
+            }
+            Ok(ended?)
+        });
+    }
+
+    /// Runs the replicas of the stores. Like the catalog, they stop on a full disk, while the node serves on.
+    fn start_stores(&self, supervisor: &mut Supervisor) {
+        let stop = supervisor.stop_of(Stage::Consensus);
+        let dir = self.base.dir.path().to_owned();
+        let gossip = self.gossip.clone();
+        let watch = watch_disk(dir.clone(), move |is_full| gossip.set_disk_full(is_full), stop.clone());
+        supervisor.spawn(Stage::Consensus, "free disk space", succeed(watch));
+
+        let groups = self.data.group_host.clone();
+        let consensus = self.consensus.clone();
+        supervisor.spawn(Stage::Consensus, "key-value stores", async move {
+            let ended = groups.run(stop.clone()).await;
+            if ended.is_err() {
                 let needed = restart_bytes(consensus.snapshot_bytes());
                 wait_for_space(|bytes| fits_on_disk(dir.clone(), bytes), needed, &stop).await;
             }

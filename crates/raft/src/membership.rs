@@ -40,17 +40,19 @@ pub struct MembershipTarget {
 /// What the failure detector knows.
 #[derive(Debug, Clone, Default)]
 pub struct Liveness {
-    /// The nodes that are alive.
+    /// The nodes that are alive and can append to their logs.
     pub alive: BTreeSet<NodeId>,
-    /// Those of them that are about to stop, for a moment or for good. They should not lead.
+    /// The nodes whose replicas are about to stop, for a moment or for good. They should not lead.
     pub draining: BTreeSet<NodeId>,
 }
 
 impl Liveness {
-    /// What gossip knows.
+    /// What gossip knows. A node with a full disk counts as dead, although it still serves calls.
     pub fn of(view: &ClusterView) -> Self {
-        let draining = view.alive().filter(|node| node.draining).map(|node| node.id).collect();
-        Self { alive: view.alive().map(|node| node.id).collect(), draining }
+        Self {
+            alive: view.alive().filter(|node| !node.disk_full).map(|node| node.id).collect(),
+            draining: view.alive().filter(|node| node.draining || node.disk_full).map(|node| node.id).collect(),
+        }
     }
 }
 

@@ -103,6 +103,7 @@ mod tests {
             draining: false,
             ready: true,
             alive: true,
+            disk_full: false,
             version: String::new(),
             levels: onrush_types::ClusterVersionRange::SUPPORTED,
             lacks: Vec::new(),

@@ -33,7 +33,8 @@ impl GroupHost {
                 }
             }
         }
-        assess(Placement { catalog: &catalog, voters: &voters }, reports, &probed)
+        let full_disks = self.context.view.borrow().alive().filter(|node| node.disk_full).map(|node| node.id).collect();
+        assess(Placement { catalog: &catalog, voters: &voters }, reports, &probed, &full_disks)
     }
 
     async fn probe(&self, group: GroupId) -> bool {
@@ -62,6 +63,8 @@ fn is_draining(node: NodeId, reports: &MemberReports) -> bool {
 struct ObservedGroup<'a> {
     id: GroupId,
     reports: &'a MemberReports,
+    /// The nodes whose disks are full. Their replicas go on only until the space that they have reserved is used up.
+    full_disks: &'a BTreeSet<NodeId>,
     leader: Option<NodeId>,
     /// One set, or two during a joint change.
     voter_sets: Vec<BTreeSet<NodeId>>,
@@ -74,7 +77,13 @@ struct ObservedGroup<'a> {
 }
 
 impl<'a> ObservedGroup<'a> {
-    fn new(id: GroupId, eligible: BTreeSet<NodeId>, reports: &'a MemberReports, is_unreported: bool) -> Self {
+    fn new(
+        id: GroupId,
+        eligible: BTreeSet<NodeId>,
+        reports: &'a MemberReports,
+        full_disks: &'a BTreeSet<NodeId>,
+        is_unreported: bool,
+    ) -> Self {
         let replicas = || replicas_of(id, reports).filter(|_| !is_unreported);
         let rank = |(node, replica): &(NodeId, &ReplicaReport)| {
             (replica.has_quorum, replica.membership_index, replica.leader == Some(*node))
@@ -85,6 +94,7 @@ impl<'a> ObservedGroup<'a> {
         Self {
             id,
             reports,
+            full_disks,
             leader: current.filter(|replica| replica.has_quorum).and_then(|replica| replica.leader),
             voter_sets: current.map(|replica| replica.voters.clone()).unwrap_or_default(),
             eligible,
@@ -123,8 +133,8 @@ impl<'a> ObservedGroup<'a> {
         GroupHealth { name: self.name(), leader, voters: voters.into_iter().collect(), has_quorum, lag }
     }
 
-    /// Why the group depends on a node; none if it does not. Other draining nodes may stop at any time, unless the node
-    /// is down already: then its removal takes nothing from the group.
+    /// Why the group depends on a node; none if it does not. Nodes that drain or have a full disk are not counted
+    /// on, unless the node is down already: then its removal takes nothing from the group.
     fn find_dependency(&self, node: NodeId, catalog: &Catalog) -> Option<String> {
         let is_up = self.reports.contains_key(&node);
         if !self.has_quorum() {
@@ -132,7 +142,7 @@ impl<'a> ObservedGroup<'a> {
             return may_have_data.then(|| "there is no quorum, and this node may have the latest data".to_owned());
         }
 
-        let is_leaving = |other: NodeId| is_up && is_draining(other, self.reports);
+        let is_leaving = |other: NodeId| is_up && !self.is_staying(other);
         let stays = |other: NodeId| other != node && self.in_contact.contains(&other) && !is_leaving(other);
         let voters = if self.is_unreported { self.eligible.clone() } else { self.voters() };
         let absent: Vec<_> = voters.iter().copied().filter(|other| *other != node && !stays(*other)).collect();
@@ -146,6 +156,7 @@ impl<'a> ObservedGroup<'a> {
                 catalog.nodes.get(other).map_or_else(|| format!("node {other}"), |record| record.name.to_string());
             match self.reports.get(other) {
                 None => format!("{name} is down"),
+                Some(_) if self.full_disks.contains(other) => format!("the disk of {name} is full"),
                 Some(_) if is_leaving(*other) => format!("{name} is draining"),
                 Some(_) => format!("{name} has no contact to the leader"),
             }
@@ -161,7 +172,7 @@ impl<'a> ObservedGroup<'a> {
     }
 
     fn is_staying(&self, node: NodeId) -> bool {
-        self.reports.contains_key(&node) && !is_draining(node, self.reports)
+        self.reports.contains_key(&node) && !is_draining(node, self.reports) && !self.full_disks.contains(&node)
     }
 
     /// Whether a draining node leads, and another voter can take over.
@@ -182,11 +193,17 @@ impl<'a> ObservedGroup<'a> {
 }
 
 /// `probed` are the groups that only nodes with an older build hold, and that have answered a read.
-fn assess(placement: Placement<'_>, reports: &MemberReports, probed: &BTreeSet<GroupId>) -> ClusterHealth {
+fn assess(
+    placement: Placement<'_>,
+    reports: &MemberReports,
+    probed: &BTreeSet<GroupId>,
+    full_disks: &BTreeSet<NodeId>,
+) -> ClusterHealth {
     let catalog = placement.catalog;
-    let mut groups = vec![ObservedGroup::new(GroupId::DEFAULT, placement.control_nodes().collect(), reports, false)];
+    let mut groups =
+        vec![ObservedGroup::new(GroupId::DEFAULT, placement.control_nodes().collect(), reports, full_disks, false)];
     for group in used_groups(catalog, reports) {
-        groups.push(ObservedGroup::new(group, placement.eligible(group), reports, probed.contains(&group)));
+        groups.push(ObservedGroup::new(group, placement.eligible(group), reports, full_disks, probed.contains(&group)));
     }
     ClusterHealth {
         groups: groups.iter().map(ObservedGroup::health).collect(),

@@ -111,6 +111,8 @@ pub struct NodeInfo {
     pub ready: bool,
     /// The failure detector considers the node alive.
     pub alive: bool,
+    /// The node still serves calls, but its replicas are about to stop or have stopped.
+    pub disk_full: bool,
     /// The version of its onrush build.
     pub version: String,
     /// The cluster versions that it supports.

@@ -237,6 +237,7 @@ fn node_info(id: NodeId, me: &NodeRegistration, generation: u64) -> NodeInfo {
         draining: false,
         ready: true,
         alive: true,
+        disk_full: false,
         version: "0".to_owned(),
         levels: onrush_types::ClusterVersionRange::SUPPORTED,
         lacks: Vec::new(),

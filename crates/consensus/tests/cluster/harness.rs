@@ -246,6 +246,7 @@ fn info(id: NodeId, alive: bool) -> NodeInfo {
         draining: false,
         ready: true,
         alive,
+        disk_full: false,
         version: "0".to_owned(),
         levels: onrush_types::ClusterVersionRange::SUPPORTED,
         lacks: Vec::new(),

@@ -347,6 +347,7 @@ impl TestGateway {
                 draining: false,
                 ready: true,
                 alive: true,
+                disk_full: false,
                 version: String::new(),
                 levels: onrush_types::ClusterVersionRange::SUPPORTED,
                 lacks: Vec::new(),

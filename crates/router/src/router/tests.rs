@@ -137,6 +137,7 @@ fn info(id: u64) -> Arc<NodeInfo> {
         draining: false,
         ready: true,
         alive: true,
+        disk_full: false,
         version: String::new(),
         levels: onrush_types::ClusterVersionRange::SUPPORTED,
         lacks: Vec::new(),

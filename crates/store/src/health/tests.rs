@@ -10,6 +10,7 @@ struct TestCluster {
     catalog: Catalog,
     voters: BTreeSet<NodeId>,
     reports: MemberReports,
+    full_disks: BTreeSet<NodeId>,
 }
 
 impl TestCluster {
@@ -30,7 +31,12 @@ impl TestCluster {
             replicas.extend(keys_voters.contains(&node).then(|| replica(KEYS, keys_voters)));
             (NodeId(node), Some(MemberReport { replicas, ..MemberReport::default() }))
         };
-        Self { catalog, voters: ids(catalog_voters), reports: (1..=nodes).map(report).collect() }
+        Self {
+            catalog,
+            voters: ids(catalog_voters),
+            reports: (1..=nodes).map(report).collect(),
+            full_disks: BTreeSet::new(),
+        }
     }
 
     fn report(&mut self, node: u64) -> &mut MemberReport {
@@ -48,7 +54,12 @@ impl TestCluster {
     }
 
     fn health(&self) -> ClusterHealth {
-        assess(Placement { catalog: &self.catalog, voters: &self.voters }, &self.reports, &BTreeSet::new())
+        assess(
+            Placement { catalog: &self.catalog, voters: &self.voters },
+            &self.reports,
+            &BTreeSet::new(),
+            &self.full_disks,
+        )
     }
 
     fn node(&self, node: u64) -> NodeHealth {
@@ -72,6 +83,14 @@ fn any_one_node_may_stop_until_a_voter_is_down_or_draining() {
         ["catalog, keys: the quorum needs this node, since n2 is down"]
     );
     assert_eq!(four().with_down(&[2]).with_draining(&[3]).stoppable(), [2, 4], "a dead node can still be removed");
+}
+
+#[test]
+fn no_quorum_is_left_to_a_voter_whose_disk_is_full() {
+    let cluster = TestCluster { full_disks: ids(&[3]), ..TestCluster::new(3, &[1, 2, 3], &[1, 2, 3]) };
+    assert_eq!(cluster.stoppable(), [3]);
+    assert_eq!(cluster.node(2).blockers, ["catalog, keys: the quorum needs this node, since the disk of n3 is full"]);
+    assert_eq!(cluster.with_draining(&[1, 2]).node(2).pending, Vec::<String>::new(), "no vote moves to it");
 }
 
 #[test]
@@ -136,7 +155,7 @@ fn a_group_on_older_builds_has_a_quorum_if_it_answers_and_spares_one_node() {
     let mut cluster = TestCluster::new(5, &[1, 2, 3], &[4, 5]);
     cluster.reports.extend([(NodeId(4), None), (NodeId(5), None)]);
     let placement = Placement { catalog: &cluster.catalog, voters: &ids(&[4, 5]) };
-    let assess = |reports: &MemberReports| assess(placement, reports, &[GroupId(KEYS)].into());
+    let assess = |reports: &MemberReports| assess(placement, reports, &[GroupId(KEYS)].into(), &BTreeSet::new());
     assert!(assess(&cluster.reports).has_quorum() && assess(&cluster.reports).nodes[&NodeId(4)].may_stop());
     cluster.reports.remove(&NodeId(5));
     assert!(!assess(&cluster.reports).nodes[&NodeId(4)].may_stop());
