@@ -1,5 +1,5 @@
-//! Waits and lifetimes under a wall clock that jumps. Jumps are noticed by comparison with the monotonic clock. The time
-//! that one skips has not passed, so it ends no wait and ages no call or run. The store moves expiries itself.
+//! Waits and lifetimes under a wall clock that jumps. Jumps are noticed by comparison with the monotonic clock. The
+//! time that one skips has not passed, so it ends no wait and ages no call or run. The store moves expiries itself.
 
 use std::ops::RangeInclusive;
 

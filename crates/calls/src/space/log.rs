@@ -43,7 +43,10 @@ impl SpaceLog {
             if pressure != Pressure::None {
                 let refused =
                     if pressure == Pressure::FullOfKeys { "new idempotency keys" } else { "new calls and runs" };
-                warn!(%namespace, refused, "namespace is out of space: refusing requests ([tune.calls] namespace-bytes)");
+                warn!(
+                    %namespace, refused,
+                    "namespace is out of space: refusing requests ([tune.calls] namespace-bytes)"
+                );
             }
         }
     }

@@ -1,7 +1,7 @@
 //! Schedules under a clock that was wrong, from cluster version 8. Pure.
 //!
-//! A schedule remembers the ranges of time whose ticks have fired. So it can follow a clock that is set back, instead of
-//! waiting for its last run, and still fires no tick twice.
+//! A schedule remembers the ranges of time whose ticks have fired. So it can follow a clock that is set back, instead
+//! of waiting for its last run, and still fires no tick twice.
 
 use onrush_types::MissedTicks;
 

@@ -19,7 +19,8 @@ const MAX_COUNTED: usize = 1_000;
 pub(crate) enum Timing {
     /// What a cron line says, in a time zone.
     Cron { cron: Box<Cron>, zone: Tz },
-    /// Multiples of an interval after a time, and before it in case the clock was ahead then. The time itself is no tick.
+    /// Multiples of an interval after a time, and before it in case the clock was ahead then. The time itself is not
+    /// a tick.
     Every { start_ms: u64, interval_ms: u64 },
 }
 
