@@ -86,9 +86,11 @@ async fn calls_and_runs_are_restored_and_wait_for_their_release() {
     assert_eq!(result(&restored, new_run.trim()).await, "8");
     for id in [&waiting, &run] {
         let early = restored.onrush(0, &["result", id]).await;
-        assert!(early.code == 1 && early.stderr.contains("is still"), "{early:?}");
+        assert!(early.code == 1 && early.stderr.contains("onrush queue release"), "{early:?}");
     }
-    assert!(restored.onrush(0, &["queue", "list"]).await.stderr.contains("onrush queue release"));
+    for command in [&["queue", "list"][..], &["workflow", "status", &run]] {
+        assert!(restored.onrush(0, command).await.stderr.contains("onrush queue release"), "{command:?}");
+    }
 
     let released = read_json(&restored, &["queue", "release"]).await;
     assert_eq!(released, json!({ "calls": 1, "runs": 1, "triggers": 0, "more": false }));

@@ -166,7 +166,7 @@ async fn each_group_is_recovered_from_the_survivor_that_has_most_of_it() {
     wait::until("a write without the third node", TIMEOUT, write).await;
     let picture = cluster.root().join("picture").display().to_string();
     std::fs::write(&picture, "many bytes").unwrap();
-    cluster.deploy(0, "late", "hello-p3", &[]).await;
+    cluster.deploy(0, "late", "hello-lean", &[]).await;
     cluster.onrush(0, &["object", "put", "a", &picture]).await.success();
     for member in &mut cluster.members {
         member.kill().await;

@@ -49,7 +49,7 @@ pub(crate) struct RestoreArgs {
     /// Data directory of the new cluster's first node; must be empty or not exist
     #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: PathBuf,
-    /// Name of the node [default: the host name]
+    /// Name of the node, which `start --name` does not change later [default: the host name]
     #[arg(long, value_name = "NAME")]
     pub(crate) name: Option<String>,
     /// The trust.json of a node of the old cluster, for secrets, signed URLs and the keys of callbacks

@@ -47,6 +47,9 @@ pub(super) async fn result(context: &CommandContext, args: &ResultArgs) -> Resul
             None => copy_body(response, tokio::io::stdout()).await.map(drop)?,
         }
     }
+    if matches!(call.state.as_str(), "waiting" | "running") {
+        print_held_hint(context).await;
+    }
     if has_finished { Ok(()) } else { Err(explain_state(&call)) }
 }
 
@@ -95,18 +98,32 @@ async fn list(context: &CommandContext) -> Result<(), CliError> {
         }
     }
     print_calls(context, calls, !request.after.is_empty(), "no asynchronous calls wait or run")?;
-
-    // Only a hint: older nodes do not know the request, and a token for one namespace may not make it.
-    if context.format == OutputFormat::Table
-        && let Ok(held) = client.calls().describe_held(DescribeHeldRequest {}).await
-        && *held.get_ref() != HeldWork::default()
-    {
-        output::print_note(format_args!(
-            "{} from a backup wait for `onrush queue release`",
-            describe_held(held.get_ref())
-        ));
-    }
+    print_held_hint(context).await;
     Ok(())
+}
+
+/// Says that a restored cluster holds work, which would otherwise seem to wait without a reason.
+pub(super) async fn print_held_hint(context: &CommandContext) {
+    #[derive(Deserialize)]
+    struct Held {
+        calls: u64,
+        runs: u64,
+        triggers: u64,
+        more: bool,
+    }
+
+    // Over REST, because older nodes would write an unknown gRPC method to their audit log.
+    let read = async {
+        let request = http::Request::get("/v1/held").body(Body::default()).ok()?;
+        context.connect().await.ok()?.send(request).await.ok()?.json::<Held>().await.ok()
+    };
+    if context.format == OutputFormat::Table
+        && let Some(Held { calls, runs, triggers, more }) = read.await
+        && calls + runs + triggers > 0
+    {
+        let held = describe_held(&HeldWork { calls, runs, triggers, more });
+        output::print_note(format_args!("{held} from a backup wait for `onrush queue release`"));
+    }
 }
 
 async fn print_held(context: &CommandContext) -> Result<(), CliError> {
@@ -176,6 +193,9 @@ async fn set_paused(context: &CommandContext, name: &str, paused: bool) -> Resul
     let name = parse_function_name(name, context.namespace.as_deref())?;
     let request = SetPausedRequest { namespace: name.namespace.to_string(), function: name.name.to_string(), paused };
     context.connect().await?.calls().set_paused(request).await?;
+    if !paused {
+        print_held_hint(context).await;
+    }
     match context.format {
         OutputFormat::Json => output::print_json(&json!({ "paused": paused })),
         OutputFormat::Table if paused => output::print_line(format_args!("paused the asynchronous calls of {name}")),

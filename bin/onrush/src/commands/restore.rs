@@ -4,7 +4,7 @@ use std::{
     fmt::Display,
     fs::File,
     io::{self, IsTerminal as _, Read as _, Seek as _},
-    os::fd::AsFd as _,
+    os::{fd::AsFd as _, unix::fs::FileExt as _},
     path::Path,
 };
 
@@ -37,6 +37,9 @@ pub(super) fn run(args: &RestoreArgs, format: OutputFormat) -> Result<(), CliErr
     let invalid = |error: &dyn Display| CliError::bad_request(format!("{source}: {error}"));
     let options = read_options(args)?;
     let file = open_seekable(args).map_err(|error| invalid(&error))?;
+    if is_gzip(&file) {
+        return Err(invalid(&"is compressed with gzip; use `gunzip -c FILE | onrush restore - ...`"));
+    }
     let zip = ZipArchive::new(file);
     let mut zip =
         zip.map_err(|error| invalid(&format_args!("is not a backup of Onrush, or is incomplete: {error}")))?;
@@ -85,7 +88,8 @@ fn read_options(args: &RestoreArgs) -> Result<RestoreOptions, CliError> {
     Ok(RestoreOptions {
         name: name.map_err(|error| CliError::Usage(format!("--name: {error}")))?,
         is_insecure: args.insecure,
-        old_keys: old_keys.map_err(|error| CliError::bad_request(format!("--keys: {error}")))?,
+        old_keys: old_keys
+            .map_err(|error| CliError::bad_request(format!("--keys: expected a node's trust.json: {error}")))?,
         skips_unreadable: args.skip_unreadable,
     })
 }
@@ -104,6 +108,11 @@ fn open_seekable(args: &RestoreArgs) -> io::Result<File> {
     io::copy(&mut source, &mut copy)?;
     copy.rewind()?;
     Ok(copy)
+}
+
+fn is_gzip(file: &File) -> bool {
+    let mut magic = [0; 2];
+    file.read_exact_at(&mut magic, 0).is_ok() && magic == [0x1f, 0x8b]
 }
 
 fn read_file(zip: &mut ZipArchive<File>, name: &str) -> Result<Option<Vec<u8>>, ZipError> {

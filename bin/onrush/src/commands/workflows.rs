@@ -9,7 +9,7 @@ use onrush_proto::v1::{
 use onrush_types::{Code, FunctionRef, InvocationId, Label, Qualifier, WorkflowName, WorkflowSpec, WorkflowStep};
 use serde_json::{Value, json};
 
-use super::{CommandContext, invoke::read_data};
+use super::{CommandContext, async_calls::print_held_hint, invoke::read_data};
 use crate::{
     args::{OutputFormat, WorkflowCommand, WorkflowSignalArgs, WorkflowStartArgs},
     client::{ApiClient, parse_function_ref},
@@ -72,6 +72,9 @@ async fn start(context: &CommandContext, args: &WorkflowStartArgs) -> Result<(),
 async fn show_run(context: &CommandContext, id: InvocationId) -> Result<(), CliError> {
     let request = DescribeRunRequest { id: id.to_string() };
     let run = context.connect().await?.workflows().describe(request).await?.into_inner();
+    if run.state == "running" {
+        print_held_hint(context).await;
+    }
     match context.format {
         OutputFormat::Json => output::print_json(&WorkflowRunView::from(run)),
         OutputFormat::Table => output::print_line(describe_run(run)),

@@ -9,14 +9,14 @@ use std::{
 
 use anyhow::bail;
 use onrush_calls::{HeldWork, calls_store, hold_calls, restart_schedules};
-use onrush_catalog::Catalog;
+use onrush_catalog::{Catalog, Command, Proposal};
 use onrush_consensus::{DataDir, RecoveredNode, RecoveryError, StorageConfig};
 use onrush_kv::KeySpace;
 use onrush_objects::content_of;
 use onrush_seams::{SystemClock, TokioNetwork, WallClock as _};
 use onrush_store::{GroupBackup, StoreGroup, apply_writes, install_group};
 use onrush_trust::{PrivateNetwork, SharedKeys};
-use onrush_types::{ClusterId, ClusterVersion, Digest, Label, Revision};
+use onrush_types::{ClusterId, ClusterVersion, Digest, Label, RequestId, Revision};
 use onrush_workflows::hold_runs;
 
 use super::{
@@ -166,6 +166,7 @@ impl BackupRestore {
             install_group(&data_paths(&dir).groups, &config, catalog.last_node.next(), group, state, &mut catalog)?;
         }
 
+        keep_urls_expired(&mut catalog, manifest.created_ms, now_ms);
         let original = catalog.cluster.as_ref().map(|cluster| cluster.id);
         let dropped_tokens = catalog.tokens.keys().cloned().collect();
         let missing = MissingArtifacts::find(&catalog, &[data_paths(&dir).artifacts]);
@@ -193,6 +194,15 @@ impl BackupRestore {
     }
 }
 
+/// If the time of the backup is ahead, the restore sets the cluster's time back. Signed URLs that had expired by then
+/// must stay expired, as after a step in a running cluster.
+fn keep_urls_expired(catalog: &mut Catalog, backup_ms: u64, now_ms: u64) {
+    if backup_ms > now_ms && catalog.level() >= ClusterVersion::ONE_MEMBERSHIP {
+        let command = Command::EndEra { era: catalog.eras.current, latest_ms: backup_ms };
+        catalog.apply(&Proposal { request: RequestId::new(), at_ms: now_ms, command });
+    }
+}
+
 /// Holds what the original cluster may be running too, and lets schedules continue without repeating a tick.
 fn hold_work(states: &mut BTreeMap<StoreGroup, KeySpace>, catalog: &Catalog, now_ms: u64) -> HeldWork {
     let state = states.remove(&StoreGroup::Calls).unwrap_or_default();
@@ -211,6 +221,16 @@ fn hold_work(states: &mut BTreeMap<StoreGroup, KeySpace>, catalog: &Catalog, now
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn what_had_expired_at_the_time_of_the_backup_stays_expired_on_an_earlier_clock() {
+        for (backup_ms, expired_until_ms) in [(900, 900), (100, 0)] {
+            let mut catalog = crate::formation::tests::catalog(1);
+            catalog.cluster.as_mut().unwrap().level = Some(ClusterVersion::ONE_MEMBERSHIP);
+            keep_urls_expired(&mut catalog, backup_ms, 500);
+            assert_eq!(catalog.eras.latest_ms_since(0), expired_until_ms);
+        }
+    }
 
     #[test]
     fn a_backup_is_not_restored_into_the_directory_of_a_node() {
