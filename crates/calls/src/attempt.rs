@@ -206,6 +206,9 @@ impl CallQueue {
         let body = match self.store_needed_body(&name, body, config.max_reply.0, expires_ms).await {
             Ok(body) => body,
             Err(error) if error.code() == Code::TooLarge => StoredBody::TooLarge,
+            Err(error) if matches!(error.code(), Code::Unavailable | Code::Overloaded) => {
+                return AttemptOutcome::Unstored { why: format!("the reply of node {node} cannot be stored: {error}") };
+            }
             Err(error) => return AttemptOutcome::Failed { why: error.to_string() },
         };
         let headers = limit_headers(store_headers(&head.headers));

@@ -23,6 +23,7 @@ use self::report::{AttemptReport, LEASE, REPORT, SentLease};
 use crate::{
     CallQueue,
     attempt::{EndedAttempt, MAX_STREAM_TIME, convert_error},
+    bodies::MAX_INLINE_BYTES,
     encoding::Stored as _,
     local_attempts::Takeover,
     outcome::AttemptOutcome,
@@ -114,13 +115,13 @@ impl HostedAttempt {
             }
         };
 
-        if reply.response.body().whole_len().is_some() {
+        if reply.response.body().whole_len().is_some_and(|bytes| bytes <= MAX_INLINE_BYTES) {
             // Functions must not be able to forge a report.
             reply.response.headers_mut().remove(&REPORT);
             return Ok(reply);
         }
 
-        // The function still runs. Its reply is stored from here, so that the sender may leave meanwhile.
+        // The reply is stored from here, so that the sender may leave meanwhile and needs no space on its disk.
         let status = reply.response.status();
         let node = Arc::clone(&reply.node);
         let load = reply.load;

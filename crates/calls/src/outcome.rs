@@ -8,6 +8,7 @@
 //! | any error of an event | yes | again, because AWS Lambda has no permanent errors |
 //! | the node failed while the call ran | yes | again at once |
 //! | a planned stop cut it off | no | again at once; with `retries = 0` a dead letter |
+//! | its reply could not be stored | at first not | again after a pause; with `retries = 0` a dead letter |
 //! | refused before anything ran | no | again after a pause, until the call is too old |
 //! | the function does not exist | no | again for about a minute, then a dead letter |
 
@@ -17,6 +18,9 @@ use crate::record::{Answer, CallEnd, CallRecord, Target};
 
 /// After this many refusals in a row, with their pauses about a minute, a missing function stays missing.
 const GONE_AFTER: u32 = 6;
+
+/// After this many replies in a row that could not be stored, further ones count, since the function runs each time.
+const MAX_UNSTORED: u32 = 8;
 
 /// The pauses between attempts.
 #[derive(Debug, Clone, Copy)]
@@ -42,6 +46,8 @@ pub(crate) enum AttemptOutcome {
     Lost(Loss),
     /// A planned stop of a node has cut it off, after the function may have run.
     Interrupted,
+    /// The function has answered, and its node could not store the reply.
+    Unstored { why: String },
     /// Nothing has run.
     Refused { why: String, retry_after: Option<Duration> },
     /// There is no such function or version.
@@ -59,6 +65,7 @@ impl AttemptOutcome {
             Self::Failed { .. } => "failed",
             Self::Lost(_) => "lost",
             Self::Interrupted => "interrupted",
+            Self::Unstored { .. } => "unstored",
             Self::Refused { .. } => "refused",
             Self::FunctionGone { .. } => "function_gone",
             Self::Undeliverable { .. } => "undeliverable",
@@ -70,6 +77,7 @@ impl AttemptOutcome {
         match self {
             Self::Answered(answer) => format!("the answer has status {}", answer.status),
             Self::Failed { why }
+            | Self::Unstored { why }
             | Self::Refused { why, .. }
             | Self::FunctionGone { why }
             | Self::Undeliverable { why } => why.clone(),
@@ -151,7 +159,11 @@ pub(crate) fn next_step(call: &CallRecord, outcome: &AttemptOutcome, pauses: &Pa
             Rating::Permanent => NextStep::End(CallEnd::Permanent),
             Rating::Temporary => after_failure(retry_after(answer)),
         },
-        AttemptOutcome::Failed { .. } => after_failure(Duration::ZERO),
+        AttemptOutcome::Unstored { .. } if call.policy.retries > 0 && call.refusals < MAX_UNSTORED => {
+            let pause = doubled(pauses.refused_first, call.refusals, pauses.refused_longest);
+            NextStep::Repeat { pause, is_counted: false }
+        }
+        AttemptOutcome::Failed { .. } | AttemptOutcome::Unstored { .. } => after_failure(Duration::ZERO),
         AttemptOutcome::Lost(_) if call.attempts > call.policy.retries => NextStep::End(CallEnd::RetriesExhausted),
         AttemptOutcome::Lost(_) => NextStep::Repeat { pause: Duration::ZERO, is_counted: true },
         AttemptOutcome::Interrupted if call.policy.retries == 0 => NextStep::End(CallEnd::RetriesExhausted),
@@ -271,6 +283,15 @@ mod tests {
             assert_eq!(after(1, &answer(status), as_delivery), NextStep::End(CallEnd::Permanent), "{status}");
         }
         assert!(matches!(after(1, &answer(404), as_delivery), NextStep::Repeat { .. }));
+    }
+
+    #[test]
+    fn a_reply_that_cannot_be_stored_uses_up_no_retry_at_first() {
+        let unstored = AttemptOutcome::Unstored { why: String::new() };
+        assert!(matches!(after(3, &unstored, |_| {}), NextStep::Repeat { is_counted: false, .. }));
+        let exhausted = NextStep::End(CallEnd::RetriesExhausted);
+        assert_eq!(after(3, &unstored, |call| call.refusals = MAX_UNSTORED), exhausted);
+        assert_eq!(after(1, &unstored, |call| call.policy.retries = 0), exhausted);
     }
 
     #[test]

@@ -60,6 +60,8 @@ struct ReportMessage {
     is_interrupted: bool,
     #[prost(string, tag = "4")]
     failure: String,
+    #[prost(string, optional, tag = "5")]
+    unstored: Option<String>,
 }
 
 impl AttemptReport {
@@ -77,13 +79,17 @@ impl AttemptReport {
             Self::TakenOver(holder) => message.taken_over = Some(holder.into()),
             Self::Ended(AttemptOutcome::Answered(answer)) => message.answer = Some(answer.into()),
             Self::Ended(AttemptOutcome::Interrupted) => message.is_interrupted = true,
+            Self::Ended(AttemptOutcome::Unstored { why }) => message.unstored = Some(why.clone()),
             Self::Ended(failed) => message.failure = failed.why(),
         }
         encode_message(&message)
     }
 
     pub(crate) fn decode(bytes: &Bytes) -> Option<Self> {
-        let ReportMessage { answer, taken_over, is_interrupted, failure } = decode_message(bytes)?;
+        let ReportMessage { answer, taken_over, is_interrupted, failure, unstored } = decode_message(bytes)?;
+        if let Some(why) = unstored {
+            return Some(Self::Ended(AttemptOutcome::Unstored { why }));
+        }
         Some(match (answer, taken_over) {
             (Some(answer), _) => Self::Ended(AttemptOutcome::Answered(answer.read()?)),
             (None, Some(holder)) => Self::TakenOver(holder.read()?),

@@ -137,6 +137,7 @@ impl Work {
             AttemptOutcome::Failed { .. }
             | AttemptOutcome::Lost(_)
             | AttemptOutcome::Interrupted
+            | AttemptOutcome::Unstored { .. }
             | AttemptOutcome::FunctionGone { .. }
             | AttemptOutcome::Undeliverable { .. } => window.end(),
         }
