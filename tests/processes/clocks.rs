@@ -260,6 +260,15 @@ async fn until_success(node: &Member, token: &str, arguments: &[&str]) -> String
     wait::until(&arguments.join(" "), TIMEOUT, attempt).await.0
 }
 
+async fn wait_for_three_voters(cluster: &Cluster, admin: &str) {
+    wait::until("three voters", TIMEOUT, async || {
+        let status = until_success(&cluster.members[0], admin, &["cluster", "status", "-o", "json"]).await;
+        let nodes = serde_json::from_str::<Value>(&status).unwrap()["nodes"].as_array().cloned().unwrap();
+        nodes.iter().all(|node| node["voter"] == true).then_some(()).ok_or(status)
+    })
+    .await;
+}
+
 async fn create_token(node: &Member, admin: &str, name: &str, life: &str) -> String {
     until_success(node, admin, &["token", "create", name, "--allow", "*:read", "--expires", life]).await
 }
@@ -319,12 +328,7 @@ async fn a_private_cluster_outlasts_one_wrong_clock_and_then_three() {
 #[tokio::test(flavor = "multi_thread")]
 async fn two_voters_that_restart_without_most_members_create_tokens_and_delete_none() {
     let (mut cluster, admin) = start_private_cluster(3, 0).await;
-    wait::until("three voters", TIMEOUT, async || {
-        let status = until_success(&cluster.members[0], &admin, &["cluster", "status", "-o", "json"]).await;
-        let nodes = serde_json::from_str::<Value>(&status).unwrap()["nodes"].as_array().cloned().unwrap();
-        nodes.iter().all(|node| node["voter"] == true).then_some(()).ok_or(status)
-    })
-    .await;
+    wait_for_three_voters(&cluster, &admin).await;
     cluster.members.push(private::member(EXE, "n4", cluster.root()));
     restart_private(&mut cluster, 3, 0).await;
     let site = create_token(&cluster.members[1], &admin, "site", "1h").await;
@@ -340,6 +344,23 @@ async fn two_voters_that_restart_without_most_members_create_tokens_and_delete_n
 
     cluster.members.iter().for_each(|node| set_clock(node, 0));
     until_success(&cluster.members[0], &site, &["cluster", "status"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_of_three_that_restart_with_different_clocks_use_the_earlier_one() {
+    let (mut cluster, admin) = start_private_cluster(3, 0).await;
+    wait_for_three_voters(&cluster, &admin).await;
+    let site = create_token(&cluster.members[0], &admin, "site", "1h").await;
+    let mark = cluster.members[0].dir().join("time");
+    wait::until("the latest time on disk", TIMEOUT, async || fs::metadata(&mark).map_err(|error| error.to_string()))
+        .await;
+
+    for node in &mut cluster.members {
+        node.kill().await;
+    }
+    restart_private(&mut cluster, 0, 2 * HOUR).await;
+    restart_private(&mut cluster, 1, 0).await;
+    until_success(&cluster.members[0], &site, &["kv", "stores"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -48,6 +48,8 @@ pub(crate) struct Readings<'a> {
     pub(crate) peers: &'a [PeerReading],
     /// The number of members that were asked, including this node. None while it does not know the members.
     pub(crate) members: Option<usize>,
+    /// The latest confirmed time that it or one of the peers remembers.
+    pub(crate) remembered: Option<i64>,
 }
 
 /// A node's time of the cluster.
@@ -59,7 +61,7 @@ pub(crate) struct Estimate {
 
 /// The time after a round of requests.
 pub(crate) fn steer(readings: Readings<'_>) -> Estimate {
-    let Readings { confirmed, system, peers, members } = readings;
+    let Readings { confirmed, system, peers, members, remembered } = readings;
     let clocks: Vec<_> = peers.iter().map(|peer| peer.system).chain([OffsetRange::exact(system)]).collect();
     let agreed = members.and_then(|members| majority_range(&clocks, members));
     let known = confirmed.or_else(|| adopt_confirmed(peers, system));
@@ -68,8 +70,7 @@ pub(crate) fn steer(readings: Readings<'_>) -> Estimate {
         (Some(known), Some(agreed)) => (agreed.nearest_to(known), true),
         (Some(known), None) => (known, true),
         (None, Some(agreed)) if agreed.max.abs_diff(agreed.min) <= MAX_SPREAD_MS => (agreed.nearest_to(system), true),
-        // The best guess is the majority of the replies.
-        (None, _) => (majority_range(&clocks, clocks.len()).map_or(system, |range| range.nearest_to(system)), false),
+        (None, _) => (guess(&clocks, remembered).map_or(system, |range| range.nearest_to(system)), false),
     };
 
     // A right system clock is more exact than any reply.
@@ -89,6 +90,16 @@ fn majority_range(clocks: &[OffsetRange], members: usize) -> Option<OffsetRange>
     let min = reached_by_majority(clocks.iter().map(|clock| clock.min), members)?;
     let max = reached_by_majority(clocks.iter().map(|clock| std::cmp::Reverse(clock.max)), members)?.0;
     Some(OffsetRange { min, max })
+}
+
+/// The earliest clock that is not before the `remembered` time, or else the median. A time that is too early only
+/// delays work, while one that is too late expires it for good.
+fn guess(clocks: &[OffsetRange], remembered: Option<i64>) -> Option<OffsetRange> {
+    let is_possible = |clock: &&OffsetRange| {
+        remembered.is_some_and(|remembered| clock.max.saturating_add_unsigned(MAX_SPREAD_MS) >= remembered)
+    };
+    let earliest = clocks.iter().filter(is_possible).min_by_key(|clock| clock.max).copied();
+    earliest.or_else(|| majority_range(clocks, clocks.len()))
 }
 
 /// The median time of the members whose time is confirmed.
@@ -111,9 +122,33 @@ mod tests {
 
     /// The first clock is this node's.
     fn steer_by(confirmed: Option<i64>, clocks: &[i64], members: usize) -> (i64, bool) {
+        steer_remembering(None, confirmed, clocks, members)
+    }
+
+    fn steer_remembering(
+        remembered: Option<i64>,
+        confirmed: Option<i64>,
+        clocks: &[i64],
+        members: usize,
+    ) -> (i64, bool) {
         let peers: Vec<_> = clocks[1..].iter().copied().map(unconfirmed_peer).collect();
-        let estimate = steer(Readings { confirmed, system: clocks[0], peers: &peers, members: Some(members) });
+        let estimate =
+            steer(Readings { confirmed, system: clocks[0], peers: &peers, members: Some(members), remembered });
         (estimate.offset, estimate.is_confirmed)
+    }
+
+    #[test]
+    fn an_unconfirmed_time_is_the_earliest_that_is_possible() {
+        for (clocks, members, expected) in [
+            (&[YEAR, 0][..], 3, 0),
+            (&[0, YEAR], 3, 0),
+            (&[YEAR, YEAR, 0], 5, 0),
+            (&[-YEAR, 0], 3, 0),
+            (&[YEAR, -YEAR, 0], 7, 0),
+            (&[-YEAR], 3, -YEAR),
+        ] {
+            assert_eq!(steer_remembering(Some(-60_000), None, clocks, members), (expected, false), "{clocks:?}");
+        }
     }
 
     #[test]
@@ -150,7 +185,8 @@ mod tests {
     fn a_node_that_starts_adopts_the_confirmed_time_of_a_member() {
         let peer = PeerReading { system: OffsetRange::exact(YEAR), confirmed: Some(OffsetRange::exact(0)) };
         for members in [None, Some(2), Some(12)] {
-            let estimate = steer(Readings { confirmed: None, system: -YEAR, peers: &[peer], members });
+            let estimate =
+                steer(Readings { confirmed: None, system: -YEAR, peers: &[peer], members, remembered: None });
             assert_eq!(estimate, Estimate { offset: 0, is_confirmed: true }, "{members:?}");
         }
     }
@@ -158,7 +194,8 @@ mod tests {
     #[test]
     fn slow_replies_and_small_differences_leave_a_node_on_its_system_clock() {
         let slow = PeerReading { system: OffsetRange { min: -900, max: 10 }, confirmed: None };
-        let estimate = steer(Readings { confirmed: Some(0), system: 0, peers: &[slow, slow], members: Some(3) });
+        let estimate =
+            steer(Readings { confirmed: Some(0), system: 0, peers: &[slow, slow], members: Some(3), remembered: None });
         assert_eq!(estimate.offset, 0);
         assert_eq!(steer_by(Some(0), &[400, 0, 0], 3), (400, true));
     }

@@ -64,7 +64,8 @@ impl ClockSync {
         let system = self.clock.system_offset();
         let current = self.clock.estimate(system);
         let confirmed = current.is_confirmed.then_some(current.offset);
-        let readings = Readings { confirmed, system, peers: &peers, members: member_count };
+        let remembered = self.remembered_offset(&reports);
+        let readings = Readings { confirmed, system, peers: &peers, members: member_count, remembered };
         let estimate = steer(readings);
         let has_only_own_clock = member_count == Some(1) || (!estimate.is_confirmed && estimate.offset == system);
         self.clock.set(estimate, has_only_own_clock);
@@ -73,6 +74,13 @@ impl ClockSync {
         if let Some(members) = member_count {
             check_rewind(&self.clock, &reports, members);
         }
+    }
+
+    /// The latest confirmed time of the last era that this node or one of `reports` knows, minus the monotonic clock.
+    fn remembered_offset(&self, reports: &[ClockReport]) -> Option<i64> {
+        let marks = reports.iter().map(|report| report.mark).chain(self.clock.mark());
+        let (_, latest_ms) = marks.map(|mark| (mark.era, mark.latest_ms)).max()?;
+        (latest_ms > 0).then(|| to_signed(latest_ms) - self.clock.monotonic_ms())
     }
 
     /// Keeps asking the members, and follows the catalog.
