@@ -107,7 +107,8 @@ fn refuse_removal(node: &NodeRecord, health: &NodeHealth) -> ApiError {
         format!("Start {name} and the other nodes that are down, then try again")
     };
     let why = format!(
-        "{name} was not removed: {}. {remedy}. `onrush node remove {name} --force` accepts the loss",
+        "{name} was not removed: {}. {remedy}. `onrush node remove {name} --force` accepts the loss; \
+         if most voters are gone for good, use `onrush recover`",
         health.blockers.join("; ")
     );
     ApiError::new(Code::Conflict, why)
