@@ -66,6 +66,6 @@ pub use self::{
     space::{Pressure, RowAccounting, RowCharge, RowKind, row_bytes},
     triggers::{
         Announcement, Event, EventFollower, EventSink, EventSource, ReadSecret, Scheduler, TriggerStatus, Webhook,
-        Webhooks, check_trigger, restart_schedules,
+        Webhooks, check_trigger, pause_schedules, restart_schedules,
     },
 };

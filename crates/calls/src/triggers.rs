@@ -19,7 +19,7 @@ pub use self::{
     event::{Event, EventSink, EventSource},
     follower::EventFollower,
     manage::{TriggerStatus, check_trigger},
-    restored::restart_schedules,
+    restored::{pause_schedules, restart_schedules},
     scheduler::Scheduler,
     webhook::{ReadSecret, Webhook, Webhooks},
 };

@@ -42,7 +42,8 @@ The node starts a new cluster with the content of the backup. Other nodes join i
 need new tokens: the first one is in DIR/admin-token once the node is ready. With --keys, secrets keep their values, \
 and signed URLs and the keys of callbacks stay valid.
 
-Calls and runs from the backup wait until you run `onrush queue release`. New calls and schedules run immediately.")]
+Calls and runs from the backup wait until you run `onrush queue release`. New calls and schedules run immediately, \
+including ticks that were missed since the backup. For a trial, use --pause-schedules.")]
 pub(crate) struct RestoreArgs {
     /// A file written by `onrush backup`, or - for standard input
     pub(crate) file: PathBuf,
@@ -58,6 +59,9 @@ pub(crate) struct RestoreArgs {
     /// Create a cluster without encryption and authentication
     #[arg(long)]
     pub(crate) insecure: bool,
+    /// Pause all schedules, so that a trial repeats no tick of the running cluster
+    #[arg(long)]
+    pub(crate) pause_schedules: bool,
     /// Leave out and list objects and code that are damaged in the backup, instead of failing
     #[arg(long)]
     pub(crate) skip_unreadable: bool,

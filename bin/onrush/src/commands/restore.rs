@@ -91,6 +91,7 @@ fn read_options(args: &RestoreArgs) -> Result<RestoreOptions, CliError> {
         old_keys: old_keys
             .map_err(|error| CliError::bad_request(format!("--keys: expected a node's trust.json: {error}")))?,
         skips_unreadable: args.skip_unreadable,
+        pauses_schedules: args.pause_schedules,
     })
 }
 

@@ -37,6 +37,19 @@ pub fn restart_schedules(state: &KeySpace, catalog: &Catalog, now_ms: u64) -> Ve
     writes
 }
 
+/// The writes that pause every schedule that has a state.
+pub fn pause_schedules(state: &KeySpace) -> Vec<Write> {
+    let store = calls_store();
+    let view = CallsView { state, store: &store, now_ms: 0 };
+    let mut writes = Vec::new();
+    for (key, entry) in view.entries(&schedule_prefix(None)) {
+        let Ok(known) = <ScheduleState as Stored>::decode(&entry.value) else { continue };
+        let value = Stored::encode(&ScheduleState { is_paused: true, ..known });
+        writes.push(Write::new(key.clone(), Change::Set { value, expires_ms: None }));
+    }
+    writes
+}
+
 /// The ordering keys of the schedules whose ticks queue behind a call that has not ended.
 pub(crate) fn schedule_orders(view: CallsView<'_>) -> impl Iterator<Item = String> {
     view.entries(&schedule_prefix(None)).filter_map(move |(_, entry)| {

@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::bail;
-use onrush_calls::{HeldWork, calls_store, hold_calls, restart_schedules};
+use onrush_calls::{HeldWork, calls_store, hold_calls, pause_schedules, restart_schedules};
 use onrush_catalog::{Catalog, Command, Proposal};
 use onrush_consensus::{DataDir, RecoveredNode, RecoveryError, StorageConfig};
 use onrush_kv::KeySpace;
@@ -49,6 +49,8 @@ pub struct RestoreOptions {
     pub old_keys: Option<SharedKeys>,
     /// Damaged objects and code are listed, and do not fail the restore.
     pub skips_unreadable: bool,
+    /// All schedules are paused.
+    pub pauses_schedules: bool,
 }
 
 /// How a restored cluster differs from the original, beside the omissions of its backup.
@@ -141,7 +143,8 @@ impl BackupRestore {
     /// The directory was used before, the keys are from another cluster, or the disk fails.
     pub fn finish(mut self, mut catalog: Catalog, manifest: &BackupManifest) -> anyhow::Result<RestoreReport> {
         let damaged_objects = self.drop_damaged_objects(manifest);
-        let Self { dir, options: RestoreOptions { name, is_insecure, old_keys, .. }, groups, .. } = self;
+        let Self { dir, options: RestoreOptions { name, is_insecure, old_keys, pauses_schedules, .. }, groups, .. } =
+            self;
         let name = name.map_or_else(|| default_name(DEFAULT_PEER_PORT), Ok)?;
         let now_ms = SystemClock.now_ms();
 
@@ -158,6 +161,10 @@ impl BackupRestore {
         let config = StorageConfig::default();
         // Before the node has its identity, so that an interrupted restore can be repeated.
         for (group, mut state) in states {
+            if group == StoreGroup::Calls && pauses_schedules {
+                let writes = pause_schedules(&state);
+                state = apply_writes(state, &calls_store(), writes);
+            }
             state.revision = continued_revision(state.revision, now_ms);
             if catalog.level() < ClusterVersion::ONE_MEMBERSHIP {
                 // Such a cluster cannot set a group's time back, so it must not inherit a time that is ahead.
