@@ -120,6 +120,19 @@ async fn a_schedule_keeps_its_pause_and_its_last_run() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_trial_restore_can_pause_all_schedules() {
+    let original = Cluster::start(EXE, 1).await;
+    deploy_manifest(&original, "[[schedule]]\nname = 'tick'\nfunction = 'echo'\nevery = '1s'\n").await;
+    let file = original.root().join("backup");
+    original.onrush(0, &["backup", text(&file)]).await.success();
+
+    let mut restored = Cluster::new(EXE, 1, "");
+    restore(&file, &restored.members[0], &["--insecure", "--pause-schedules"]).await.success();
+    restored.start_all().await;
+    assert_eq!(read_json(&restored, &["schedule", "list"]).await[0]["paused"], true);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_revision_of_the_lost_cluster_matches_no_later_write() {
     let original = Cluster::start(EXE, 1).await;
     let file = original.root().join("backup");
