@@ -37,7 +37,8 @@ help() {
   setup             install missing tools and packages
   chaos [seeds | nodes | compose | service | upgrade]
                     fault injection:
-                      seeds               deterministic simulation of whole clusters, from seeds
+                      seeds [--kind faults | operator]
+                                          deterministic simulation of whole clusters, from seeds
                       nodes [SCENARIO... | list | all] [--rounds N] [--calls N] [--call-rate N]
                                           real nodes with process, network, disk and clock faults; needs root
                       compose             a Docker Compose cluster that loses a node

@@ -178,7 +178,7 @@ async fn open_storage(_: &Path, _: GroupId, _: &StorageConfig) -> Result<Storage
 pub struct GroupHost {
     pub(crate) config: Config,
     pub(crate) context: HostContext,
-    stored: Mutex<StoredGroups>,
+    pub(crate) stored: Mutex<StoredGroups>,
     running: watch::Sender<BTreeMap<GroupId, Arc<HostedGroup>>>,
 }
 

@@ -6,8 +6,9 @@ use std::{
 };
 
 use onrush_kv::KeySpace;
+pub use onrush_raft::Departure;
 use onrush_raft::{
-    Departure, GroupId,
+    GroupId,
     storage::{
         Storage, StorageConfig, Table,
         memory_disk::{self, MemoryDisk, WriteDelay},
@@ -51,7 +52,8 @@ impl SimulatedDisk {
     }
 }
 
-fn is_empty(disk: &MemoryDisk) -> bool {
+/// Whether a part has no replica. It may have a departure.
+pub fn is_empty(disk: &MemoryDisk) -> bool {
     let mut rows = [Table::Log, Table::Meta, Table::State].into_iter().flat_map(|table| disk.rows(table));
     disk.snapshot().is_none() && rows.all(|(key, _)| key == DEPARTURE_KEY)
 }
@@ -88,6 +90,15 @@ pub struct ReplicaState {
     pub applied_index: u64,
     /// The keys after it.
     pub keys: Arc<KeySpace>,
+    /// When the node last left the group, and deleted its former replica.
+    pub departure: Option<Departure>,
+}
+
+impl StoreGroup {
+    /// The id in the reports of replicas.
+    pub const fn report_id(self) -> u64 {
+        self.id().0
+    }
 }
 
 impl GroupHost {
@@ -96,7 +107,8 @@ impl GroupHost {
         let hosted = self.hosted(group.id())?;
         let voters = Arc::clone(&hosted.group.voters().borrow());
         let keys = Arc::clone(&hosted.group.view().borrow());
+        let departure = self.stored.lock().departures.get(&group.id()).copied();
         let applied_index = hosted.group.applied_index();
-        Some(ReplicaState { voters, leader: hosted.group.leader(), applied_index, keys })
+        Some(ReplicaState { voters, leader: hosted.group.leader(), applied_index, keys, departure })
     }
 }

@@ -100,6 +100,11 @@ impl CallLedger {
         open.map(|(id, _)| *id).collect()
     }
 
+    /// All accepted calls.
+    pub(crate) fn accepted_calls(&self) -> Vec<InvocationId> {
+        self.calls.iter().filter(|(_, call)| call.accepted_at.is_some()).map(|(id, _)| *id).collect()
+    }
+
     /// Calls that are accepted from now on show whether clients are served.
     pub(crate) fn begin_window(&mut self) {
         self.window_start = self.now;
@@ -109,8 +114,12 @@ impl CallLedger {
     pub(crate) fn is_served(&self, machines: usize) -> bool {
         let accepted = |call: &ObservedCall| call.accepted_at.is_some_and(|at| at > self.window_start);
         let served: BTreeSet<_> = self.calls.values().filter(|call| accepted(call)).map(|call| call.machine).collect();
-        served.len() == machines
-            && self.calls.values().all(|call| call.accepted_at.is_none() || accepted(call) || call.end.is_some())
+        served.len() == machines && self.have_earlier_calls_ended()
+    }
+
+    /// Whether all calls that were accepted before the window have ended.
+    pub(crate) fn have_earlier_calls_ended(&self) -> bool {
+        self.calls.values().all(|call| call.accepted_at.is_none_or(|at| at > self.window_start) || call.end.is_some())
     }
 
     pub(crate) fn counts(&self) -> CallCounts {

@@ -1,22 +1,21 @@
 //! The workload of a run. At every node, clients write and read registers, and call functions. A register is an
 //! annotation of a function.
 
-use std::{
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
+use futures::future::join_all;
 use onrush_catalog::{Catalog, CatalogStore as _, Command, CommitError, Outcome, Proposal};
 use onrush_consensus::Consensus;
 use onrush_invoke::{Body, CallTarget, Deadline, Invocation, Invoke as _, Reached};
 use onrush_linearizability::{OperationOutcome, RegisterRequest};
 use onrush_router::Router;
 use onrush_types::{ArtifactRef, Digest, FunctionName, FunctionSpec, InvocationId, Limits, RequestId, RuntimeKind};
-use rand::{RngExt as _, SeedableRng as _, rngs::SmallRng};
+use rand::{RngExt as _, rngs::SmallRng};
 use tokio::time::sleep;
 
 use crate::{
     operator,
+    running_node::RunningNode,
     simulated_cluster::{CallOutcome, CallRecord, SimulatedCluster},
 };
 
@@ -26,8 +25,6 @@ pub(crate) const REGISTERS: usize = 4;
 const VALUE_ANNOTATION: &str = "value";
 /// How long a client waits for a write or a read.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
-/// Clients of each kind at every node.
-const CLIENTS_PER_NODE: u64 = 2;
 
 /// The name of the function that a register belongs to.
 fn function_name(register: usize) -> FunctionName {
@@ -44,42 +41,38 @@ fn register_value(catalog: &Catalog, register: usize) -> Option<u64> {
     catalog.functions.get(&function_name(register))?.annotations.get(VALUE_ANNOTATION)?.parse().ok()
 }
 
-/// Runs all clients of one node, for as long as the node runs.
-pub(crate) async fn run_clients(
-    index: usize,
-    cluster: &Arc<SimulatedCluster>,
-    consensus: &Arc<Consensus>,
-    router: &Arc<Router>,
-) {
-    let start = u64::from(cluster.machines[index].client_starts.fetch_add(1, Ordering::Relaxed));
-    deploy_functions(consensus).await;
-    let new_client = |number: u64| ClusterClient {
-        machine: index,
-        cluster: Arc::clone(cluster),
-        consensus: Arc::clone(consensus),
-        router: Arc::clone(router),
-        random: SmallRng::seed_from_u64(cluster.seed ^ ((index as u64) << 48 | start << 32 | number)),
-    };
-    let clients = (0..CLIENTS_PER_NODE).map(|number| async move {
-        let mut register_client = new_client(number * 2);
-        let mut function_client = new_client(number * 2 + 1);
+/// Runs all clients of one node, for as long as the node serves.
+pub(crate) async fn run_clients(node: &RunningNode) {
+    for register in 0..REGISTERS {
+        deploy_function(&node.consensus, function_name(register), is_idempotent(register)).await;
+    }
+    let clients = (0..node.cluster.settings.kind.clients_per_node()).map(|_| async move {
+        let mut register_client = ClusterClient::new(node);
+        let mut function_client = ClusterClient::new(node);
         tokio::join!(register_client.use_registers(), function_client.call_functions())
     });
-    tokio::join!(futures::future::join_all(clients), operator::submit_commands(cluster, consensus));
+    tokio::join!(join_all(clients), operator::submit_commands(&node.cluster, &node.consensus));
 }
 
-/// Deploys all functions. To repeat it changes nothing.
-async fn deploy_functions(consensus: &Consensus) {
-    for register in 0..REGISTERS {
-        let artifact = ArtifactRef { digest: Digest([7; 32]), size: 1 };
-        let idempotent = is_idempotent(register);
-        // An asynchronous call that hangs is repeated after this time.
-        let limits = Limits { timeout: Duration::from_secs(3), ..Limits::default() };
-        let spec = FunctionSpec { idempotent, limits, ..FunctionSpec::new(RuntimeKind::Wasm, artifact) };
-        let deploy = proposal(Command::PutFunction { name: function_name(register), spec, expected: None });
-        while consensus.commit(deploy.clone(), REQUEST_TIMEOUT).await.is_err() {
-            sleep(Duration::from_millis(100)).await;
-        }
+/// Reads every register and writes one. Returns whether all of that succeeded.
+pub(crate) async fn probe(node: &RunningNode) -> bool {
+    let mut client = ClusterClient::new(node);
+    let reads = join_all((0..REGISTERS).map(|register| client.read(register))).await;
+    !reads.contains(&false) && client.write(node.machine % REGISTERS).await
+}
+
+/// Deploys a function unless this node knows it. To repeat a deploy changes nothing.
+pub(crate) async fn deploy_function(consensus: &Consensus, name: FunctionName, idempotent: bool) {
+    if consensus.watch().borrow().functions.contains_key(&name) {
+        return;
+    }
+    let artifact = ArtifactRef { digest: Digest([7; 32]), size: 1 };
+    // An asynchronous call that hangs is repeated after this time.
+    let limits = Limits { timeout: Duration::from_secs(3), ..Limits::default() };
+    let spec = FunctionSpec { idempotent, limits, ..FunctionSpec::new(RuntimeKind::Wasm, artifact) };
+    let deploy = proposal(Command::PutFunction { name, spec, expected: None });
+    while consensus.commit(deploy.clone(), REQUEST_TIMEOUT).await.is_err() {
+        sleep(Duration::from_millis(100)).await;
     }
 }
 
@@ -96,19 +89,34 @@ struct ClusterClient {
 }
 
 impl ClusterClient {
+    fn new(node: &RunningNode) -> Self {
+        Self {
+            machine: node.machine,
+            cluster: Arc::clone(&node.cluster),
+            consensus: Arc::clone(&node.consensus),
+            router: Arc::clone(&node.router),
+            random: RunningNode::new_random(),
+        }
+    }
+
     async fn pause(&mut self, max_ms: u64) {
-        sleep(Duration::from_millis(self.random.random_range(1..max_ms))).await;
+        self.cluster.pace.pause(&mut self.random, max_ms).await;
     }
 
     async fn use_registers(&mut self) {
         loop {
             self.pause(150).await;
             let register = self.random.random_range(0..REGISTERS);
-            if self.random.random_bool(0.5) { self.write(register).await } else { self.read(register).await }
+            if self.random.random_bool(0.5) {
+                self.write(register).await
+            } else {
+                self.read(register).await
+            };
         }
     }
 
-    async fn write(&mut self, register: usize) {
+    /// Returns whether the write was acknowledged.
+    async fn write(&mut self, register: usize) -> bool {
         // The linearizability checker needs unique values. A collision of random ones is practically impossible.
         let value = self.random.random::<u64>() >> 1;
         let changes = [(VALUE_ANNOTATION.to_owned(), Some(value.to_string()))].into();
@@ -118,7 +126,7 @@ impl ClusterClient {
         // Retries have the same request id, so the write takes effect once at most.
         for _ in 0..2 {
             if outcome == OperationOutcome::Unknown {
-                self.pause(500).await;
+                sleep(Duration::from_millis(self.random.random_range(1..500))).await;
                 outcome = match self.commit(&write).await {
                     // The first attempt may still take effect.
                     OperationOutcome::Refused => OperationOutcome::Unknown,
@@ -127,6 +135,7 @@ impl ClusterClient {
             }
         }
         self.cluster.history().end(operation, outcome);
+        outcome == OperationOutcome::Written
     }
 
     async fn commit(&self, write: &Proposal) -> OperationOutcome {
@@ -140,13 +149,15 @@ impl ClusterClient {
         }
     }
 
-    async fn read(&mut self, register: usize) {
+    /// Returns whether the read was answered.
+    async fn read(&self, register: usize) -> bool {
         let operation = self.cluster.history().begin(self.machine, register, RegisterRequest::Read);
         let outcome = match self.consensus.fresh(REQUEST_TIMEOUT).await {
             Ok(catalog) => OperationOutcome::Found(register_value(&catalog, register)),
             Err(_) => OperationOutcome::Unknown,
         };
         self.cluster.history().end(operation, outcome);
+        outcome != OperationOutcome::Unknown
     }
 
     async fn call_functions(&mut self) {

@@ -4,9 +4,11 @@ use std::{collections::BTreeMap, fmt, str::FromStr};
 
 use anyhow::Context as _;
 
-/// The events that a large batch must have seen, each at least once. A missing one means that the simulation does not
+use crate::RunKind;
+
+/// The events that a large batch with faults must have seen. A missing one means that the simulation does not
 /// inject this fault any more, or that the event has another name.
-const EXPECTED_EVENTS: &[&str] = &[
+const FAULT_EVENTS: &[&str] = &[
     "power cuts",
     "partitions",
     "flapping links",
@@ -43,6 +45,47 @@ const EXPECTED_EVENTS: &[&str] = &[
     "dead letters",
 ];
 
+/// The same for a batch with an operator.
+const OPERATOR_EVENTS: &[&str] = &[
+    "joins",
+    "joins of many nodes at once",
+    "joins with a wrong clock",
+    "joins whose node died",
+    "drains",
+    "drains refused",
+    "undrains",
+    "graceful stops",
+    "stops refused",
+    "restarts",
+    "removals of running nodes",
+    "removals of stopped nodes",
+    "removals of two nodes at once",
+    "removals refused",
+    "replaced machines",
+    "clusters that shrank to one node",
+    "clusters that grew to twelve nodes",
+    "voter count changes",
+    "moved votes",
+    "deleted replicas",
+    "version raises",
+    "clock steps of a minority",
+    "clock steps of a majority",
+    "clock steps forward",
+    "clock steps back",
+    "clock corrections",
+    "keys that expired",
+    "locks acquired",
+    "credentials that expired by a clock step",
+    "floods",
+    "flooding calls refused",
+    "floods that lost their oldest result",
+    "power cuts",
+    "partitions",
+    "asynchronous calls",
+    "workflow runs",
+    "snapshots installed",
+];
+
 /// The number of occurrences of each event.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Coverage(BTreeMap<String, u64>);
@@ -67,8 +110,12 @@ impl Coverage {
     }
 
     /// The expected events that have not occurred.
-    pub fn missing_events(&self) -> Vec<&'static str> {
-        EXPECTED_EVENTS.iter().copied().filter(|event| self.get(event) == 0).collect()
+    pub fn missing_events(&self, kind: RunKind) -> Vec<&'static str> {
+        let expected = match kind {
+            RunKind::Faults => FAULT_EVENTS,
+            RunKind::Operator => OPERATOR_EVENTS,
+        };
+        expected.iter().copied().filter(|event| self.get(event) == 0).collect()
     }
 
     /// One line per event.

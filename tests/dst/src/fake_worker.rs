@@ -3,17 +3,21 @@
 use std::{
     sync::{
         Arc,
-        atomic::{AtomicU32, Ordering},
+        atomic::{AtomicBool, AtomicU32, Ordering},
     },
     time::Duration,
 };
 
 use async_trait::async_trait;
 use onrush_invoke::{Body, Invocation, Invoke, InvokeError, LoadReport, LoadSource, Reached, Reply};
-use onrush_types::{Code, NodeId};
+use onrush_types::{Code, InvocationId, NodeId};
 use rand::RngExt as _;
 
-use crate::simulated_cluster::SimulatedCluster;
+use crate::{
+    flood::{FLOOD_BODY, FLOODING_NAMESPACE},
+    run_kind::RunKind,
+    simulated_cluster::SimulatedCluster,
+};
 
 /// Calls that a node executes without delay.
 pub(crate) const SLOTS: u32 = 1;
@@ -23,17 +27,30 @@ const MAX_CALLS: u32 = 2;
 const MAX_CALLS_FOR_RETRIES: u32 = 4;
 /// Request header of asynchronous calls: the number of the attempt.
 const ASYNC_ATTEMPT: &str = "x-onrush-attempt";
+/// Request header of the steps of workflows: the id of the run.
+const RUN: &str = "x-onrush-run";
 
 pub(crate) struct FakeWorker {
     machine: usize,
     node: NodeId,
     cluster: Arc<SimulatedCluster>,
     in_flight: Arc<AtomicU32>,
+    is_draining: AtomicBool,
 }
 
 impl FakeWorker {
     pub(crate) fn new(machine: usize, node: NodeId, cluster: &Arc<SimulatedCluster>) -> Arc<Self> {
-        Arc::new(Self { machine, node, cluster: Arc::clone(cluster), in_flight: Arc::default() })
+        let is_draining = AtomicBool::new(false);
+        Arc::new(Self { machine, node, cluster: Arc::clone(cluster), in_flight: Arc::default(), is_draining })
+    }
+
+    /// A draining worker finishes its calls and accepts no others.
+    pub(crate) fn set_draining(&self, is_draining: bool) {
+        self.is_draining.store(is_draining, Ordering::Relaxed);
+    }
+
+    pub(crate) fn in_flight(&self) -> u32 {
+        self.in_flight.load(Ordering::Relaxed)
     }
 
     /// Reports the present load whenever it is called.
@@ -42,9 +59,29 @@ impl FakeWorker {
         Arc::new(move || load_report(in_flight.load(Ordering::Relaxed)))
     }
 
+    /// Some calls take longer, so that faults and stops hit calls in flight.
+    fn draw_duration(&self, call: &Invocation) -> Duration {
+        let mut random = rand::rng();
+        // Only attempts that are older than a second are taken over from a draining node.
+        let may_outlast_sender = self.cluster.settings.kind == RunKind::Operator && async_attempt(call).is_some();
+        Duration::from_millis(match random.random_range(0..20) {
+            0 if may_outlast_sender => random.random_range(1_000..2_500),
+            0 | 1 => random.random_range(1..500),
+            _ => random.random_range(1..30),
+        })
+    }
+
+    fn reply(&self, response: http::Response<Body>) -> Reply {
+        Reply { response, node: self.node.to_string().into(), load: load_report(self.in_flight()) }
+    }
+
     fn record_execution(&self, call: &Invocation) {
         if let Some(attempt) = async_attempt(call) {
-            self.cluster.call_ledger().execute(call.id, attempt);
+            self.cluster.count_event("asynchronous attempts");
+            match workflow_run(call) {
+                Some(run) => self.cluster.run_ledger().execute(run, call.id),
+                None => self.cluster.call_ledger().execute(call.id, attempt),
+            }
             return;
         }
         let mut calls = self.cluster.calls();
@@ -64,6 +101,10 @@ impl FakeWorker {
 /// The number of the attempt; none for a synchronous call.
 fn async_attempt(call: &Invocation) -> Option<u32> {
     call.request.headers().get(ASYNC_ATTEMPT)?.to_str().ok()?.parse().ok()
+}
+
+fn workflow_run(call: &Invocation) -> Option<InvocationId> {
+    call.request.headers().get(RUN)?.to_str().ok()?.parse().ok()
 }
 
 fn load_report(in_flight: u32) -> LoadReport {
@@ -94,22 +135,24 @@ impl Invoke for FakeWorker {
         if call.deadline.has_passed() {
             return Err(InvokeError::deadline(Reached::NotSent, "the deadline passed before the call began"));
         }
-        let in_flight = self.in_flight.load(Ordering::Relaxed);
+        if self.is_draining.load(Ordering::Relaxed) {
+            return Err(InvokeError::refused(Code::Unavailable, "this node is draining"));
+        }
+        if call.target.function.namespace.as_str() == FLOODING_NAMESPACE {
+            return Ok(self.reply(http::Response::new(Body::whole(FLOOD_BODY))));
+        }
+        let in_flight = self.in_flight();
         if in_flight >= if call.attempt > 1 { MAX_CALLS_FOR_RETRIES } else { MAX_CALLS } {
             let error = InvokeError::refused(Code::Overloaded, "this node is at its limit of calls");
             return Err(error.with_load(load_report(in_flight)));
         }
         let _guard = InFlightGuard::new(&self.in_flight);
         self.record_execution(&call);
-        // A tenth of the calls takes longer, so that faults hit calls in flight.
-        let max_ms = if rand::rng().random_bool(0.1) { 500 } else { 30 };
-        let duration = Duration::from_millis(rand::rng().random_range(1..max_ms));
-        tokio::time::sleep(duration).await;
+        tokio::time::sleep(self.draw_duration(&call)).await;
         let mut response = http::Response::new(Body::whole(call.id.to_string()));
         if async_attempt(&call).is_some() && rand::rng().random_bool(0.1) {
             *response.status_mut() = http::StatusCode::INTERNAL_SERVER_ERROR;
         }
-        let load = load_report(self.in_flight.load(Ordering::Relaxed));
-        Ok(Reply { response, node: self.node.to_string().into(), load })
+        Ok(self.reply(response))
     }
 }

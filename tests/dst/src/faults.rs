@@ -87,6 +87,20 @@ impl InjectedFault {
         }
     }
 
+    /// Draws a crash or a partition among these machines, of which `machine` is affected in any case.
+    pub(crate) fn draw_accident(random: &mut SmallRng, machines: &[usize], machine: usize) -> Self {
+        let position = machines.iter().position(|other| *other == machine).unwrap_or_default();
+        match random.random_range(0..10) {
+            0 => Self::PowerCut(machines.to_vec()),
+            1..=5 if machines.len() > 1 => {
+                let links = draw_links(random, machines.len(), position);
+                let links = links.into_iter().map(|(from, to)| (machines[from], machines[to])).collect();
+                Self::Partition { links, resets_connections: true }
+            }
+            _ => Self::PowerCut(vec![machine]),
+        }
+    }
+
     /// Draws how long the fault lasts.
     pub(crate) fn draw_duration(&self, random: &mut SmallRng) -> Duration {
         Duration::from_millis(match self {

@@ -7,12 +7,12 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
-use anyhow::{anyhow, ensure};
+use anyhow::{anyhow, bail, ensure};
 use onrush_calls::conservation::check_rows;
 use onrush_catalog::Catalog;
 use onrush_consensus::Consensus;
 use onrush_kv::KeySpace;
-use onrush_store::StoreGroup;
+use onrush_store::{StoreGroup, simulation::Departure};
 use onrush_types::NodeId;
 
 use crate::{
@@ -40,6 +40,7 @@ struct StoreObservations {
     /// The keys after each log entry.
     keys: BTreeMap<u64, Arc<KeySpace>>,
     applied: BTreeMap<usize, AppliedEntry>,
+    departures: BTreeMap<usize, Option<Departure>>,
 }
 
 /// The last entry that the node of a machine has applied.
@@ -55,6 +56,9 @@ impl InvariantChecker {
     /// # Errors
     /// If an invariant is violated.
     pub(crate) fn check(&mut self, cluster: &SimulatedCluster) -> anyhow::Result<()> {
+        if let Some(violation) = cluster.take_violation() {
+            bail!(violation);
+        }
         for (index, machine) in cluster.machines.iter().enumerate() {
             let Some(node) = machine.running_node() else { continue };
             self.check_vote(&node)?;
@@ -69,6 +73,10 @@ impl InvariantChecker {
     fn check_store(&mut self, group: StoreGroup, index: usize, machine: &SimulatedMachine) -> anyhow::Result<()> {
         let Some((id, replica)) = machine.replica(group) else { return Ok(()) };
         let observations = self.stores.entry(group).or_default();
+        if observations.departures.insert(index, replica.departure) != Some(replica.departure) {
+            // The node has deleted its replica, and has been given a new one.
+            observations.applied.remove(&index);
+        }
         let entry =
             AppliedEntry { machine_epoch: machine.epoch.load(Ordering::Relaxed), log_index: replica.applied_index };
         let previous = observations.applied.insert(index, entry);

@@ -4,6 +4,7 @@
 use std::process::ExitCode;
 
 use clap::Parser;
+use onrush_dst::RunKind;
 
 mod seed_batch;
 
@@ -11,7 +12,7 @@ mod seed_batch;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Simulates a cluster in one thread, with faults drawn from a seed, and checks what the cluster guarantees.
+/// Simulates a cluster in one thread, with faults or an operator drawn from a seed, and checks its guarantees.
 #[derive(Parser)]
 #[command(version, about)]
 enum DstArguments {
@@ -21,10 +22,13 @@ enum DstArguments {
     Replay {
         /// The seed.
         seed: u64,
+        /// What the seed draws.
+        #[arg(long, default_value_t = RunKind::Faults)]
+        kind: RunKind,
         /// Print every event.
         #[arg(long)]
         trace: bool,
-        /// Nodes of the cluster, instead of the number drawn from the seed. Three vote at first.
+        /// Nodes of the cluster at its start, instead of the number drawn from the seed. Three vote at first.
         #[arg(long)]
         nodes: Option<usize>,
     },
@@ -33,10 +37,10 @@ enum DstArguments {
 fn main() -> anyhow::Result<ExitCode> {
     match DstArguments::parse() {
         DstArguments::Seeds(batch) => batch.run(),
-        DstArguments::Replay { seed, trace, nodes } => {
+        DstArguments::Replay { seed, kind, trace, nodes } => {
             let filter = tracing_subscriber::EnvFilter::try_from_default_env().unwrap_or_else(|_| "off".into());
             tracing_subscriber::fmt().with_env_filter(filter).without_time().with_writer(std::io::stderr).init();
-            let report = match onrush_dst::run_seed(seed, nodes, trace) {
+            let report = match onrush_dst::run_seed(seed, kind, nodes, trace) {
                 Ok(report) => report,
                 Err(error) => {
                     eprintln!("{}", error.chain().map(ToString::to_string).collect::<Vec<_>>().join("\n"));

@@ -1,23 +1,27 @@
-//! Asynchronous calls: the real queue and dispatcher of a node, and clients that send calls and look what became of
+//! Asynchronous calls: the real queue and workflows of a node, and clients that send calls and look what became of
 //! them.
 
-use std::{
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
-use onrush_calls::{CallOptions, CallQueue, CallQueueParts, CallbackClient, Config, Dispatcher, NewCall};
+use bytesize::ByteSize;
+use onrush_calls::{CallOptions, CallQueue, CallQueueParts, CallbackClient, Config, NewCall};
 use onrush_catalog::CatalogStore as _;
+use onrush_clock::ClusterClock;
 use onrush_consensus::Consensus;
 use onrush_egress::AddressRules;
-use onrush_invoke::{Body, Invoke};
+use onrush_invoke::Body;
 use onrush_store::{GroupHost, LocalReplica, ReplicatedStore, StoreGroup};
-use onrush_types::{AsyncPolicy, ClusterView, Code, InvocationId, Label};
-use rand::{RngExt as _, SeedableRng as _, rngs::SmallRng};
-use tokio::{sync::watch, time::sleep};
-use tokio_util::sync::CancellationToken;
+use onrush_types::{AsyncPolicy, Code, InvocationId, Label};
+use onrush_workflows::{StepObserver, StepRules, Workflows, WorkflowsParts};
+use rand::{RngExt as _, rngs::SmallRng, seq::IndexedRandom as _};
+use tokio::time::sleep;
 
-use crate::simulated_cluster::{SimulatedCluster, SkewedClock};
+use crate::{
+    flood::check_not_refused_for_space,
+    run_kind::{RunKind, RunSettings},
+    running_node::RunningNode,
+    simulated_cluster::SimulatedCluster,
+};
 
 /// Functions that are not idempotent, so that the router never repeats their calls.
 const FUNCTIONS: [&str; 2] = ["r0", "r2"];
@@ -26,58 +30,86 @@ const ORDERS: u32 = 3;
 /// How often a client repeats a call whose acceptance is unknown.
 const MAX_TRIES: usize = 3;
 
-/// Runs last seconds. With the defaults, no call would be repeated after a failure.
-fn config() -> Config {
+/// Runs last seconds. With the defaults, no call would be repeated after a failure, and no flood would fill the store.
+fn config(settings: RunSettings) -> Config {
+    let RunSettings { kind, retention } = settings;
+    let total_bytes = if kind == RunKind::Operator { ByteSize::mib(1) } else { Config::default().total_bytes };
     Config {
         retry_pause: Duration::from_millis(50),
         longest_pause: Duration::from_millis(400),
-        max_age: Duration::from_hours(14 * 24),
+        max_age: retention,
+        keep_results: retention,
+        keep_dead_letters: retention,
+        keep_keys: retention,
+        total_bytes,
+        namespace_bytes: total_bytes,
         ..Config::default()
     }
 }
 
-/// What the calls need from the rest of the node.
-pub(crate) struct CallsContext {
-    pub(crate) stores: Arc<GroupHost>,
-    pub(crate) invoke: Arc<dyn Invoke>,
-    pub(crate) view: watch::Receiver<Arc<ClusterView>>,
-    pub(crate) clock: Arc<SkewedClock>,
-}
-
-/// Runs the dispatcher and the clients of one node, for as long as the node runs.
-pub(crate) async fn run(
-    index: usize,
-    cluster: &Arc<SimulatedCluster>,
+/// Builds a node's part of the asynchronous calls and of the workflows.
+pub(crate) fn build(
+    settings: RunSettings,
     consensus: &Consensus,
-    context: CallsContext,
-) -> anyhow::Result<()> {
-    let CallsContext { stores, invoke, view, clock } = context;
-    let config = config();
+    stores: &Arc<GroupHost>,
+    clock: &Arc<ClusterClock>,
+) -> anyhow::Result<(Arc<CallQueue>, Arc<Workflows>)> {
+    let config = config(settings);
+    let with_quota = |quota| ReplicatedStore::with_quota(Arc::clone(stores), StoreGroup::Calls, quota);
+    let rules = || StepRules {
+        config: onrush_workflows::Config { max_time: settings.retention, ..onrush_workflows::Config::default() },
+        calls: config.clone(),
+        catalog: consensus.watch(),
+    };
+
     let signing_keys = Arc::new(|_: &Label| Vec::<[u8; 32]>::new());
-    let callbacks = CallbackClient::new(AddressRules::default(), None, signing_keys).map_err(anyhow::Error::msg)?;
     let parts = CallQueueParts {
-        keys: ReplicatedStore::with_quota(Arc::clone(&stores), StoreGroup::Calls, config.quota()),
-        accepts: ReplicatedStore::with_quota(Arc::clone(&stores), StoreGroup::Calls, config.accept_quota()),
+        keys: with_quota(config.quota()),
+        accepts: with_quota(config.accept_quota()),
         bodies: None,
         catalog: consensus.watch(),
-        callbacks,
-        clock,
-        end_observers: Vec::new(),
+        callbacks: CallbackClient::new(AddressRules::default(), None, signing_keys).map_err(anyhow::Error::msg)?,
+        clock: clock.clone(),
+        end_observers: vec![StepObserver::new(rules(), LocalReplica::new(Arc::clone(stores), StoreGroup::Calls))],
     };
-    let queue = CallQueue::new(config, parts);
-    let replica = LocalReplica::new(stores, StoreGroup::Calls);
-    let dispatcher = Dispatcher::new(Arc::clone(&queue), invoke, replica, view);
-    let epoch = u64::from(cluster.machines[index].epoch.load(Ordering::Relaxed));
-    let new_client = |number: u64| CallClient {
-        machine: index,
-        cluster: Arc::clone(cluster),
-        queue: Arc::clone(&queue),
-        random: SmallRng::seed_from_u64(cluster.seed.rotate_left(32) ^ ((index as u64) << 48 | epoch << 32 | number)),
-        sent: 0,
-    };
-    let (mut sender, mut reader) = (new_client(0), new_client(1));
-    tokio::join!(Box::pin(dispatcher.run(CancellationToken::new())), sender.send_calls(), reader.read_calls());
-    Ok(())
+    let queue = CallQueue::new(config.clone(), parts);
+
+    let keys = with_quota(config.quota());
+    let parts = WorkflowsParts { keys, calls: Arc::clone(&queue), clock: clock.clone(), rules: rules() };
+    Ok((queue, Workflows::new(parts)))
+}
+
+/// Runs the clients of one node, for as long as the node serves.
+pub(crate) async fn run_clients(node: &RunningNode) {
+    let mut sender = CallClient::new(node);
+    tokio::join!(sender.send_calls(), read_calls(node));
+}
+
+/// Sends a call. Returns whether it was accepted.
+pub(crate) async fn probe(node: &RunningNode) -> bool {
+    CallClient::new(node).send_random_call().await
+}
+
+/// Reads accepted calls until they have ended.
+async fn read_calls(node: &RunningNode) {
+    let mut random = RunningNode::new_random();
+    loop {
+        node.cluster.pace.pause(&mut random, 60).await;
+        let open = node.cluster.call_ledger().open_calls();
+        if let Some(id) = open.choose(&mut random) {
+            read_call(node, *id).await;
+        }
+    }
+}
+
+/// Returns whether the cluster has answered.
+pub(crate) async fn read_call(node: &RunningNode, id: InvocationId) -> bool {
+    let Ok(found) = node.queue.find(id).await else { return false };
+    let ended = found.as_ref().and_then(|call| call.ended());
+    if found.is_none() || ended.is_some() {
+        node.cluster.call_ledger().observe(id, ended);
+    }
+    true
 }
 
 struct CallClient {
@@ -85,43 +117,45 @@ struct CallClient {
     cluster: Arc<SimulatedCluster>,
     queue: Arc<CallQueue>,
     random: SmallRng,
-    /// The number of calls so far.
-    sent: u32,
 }
 
 impl CallClient {
-    async fn pause(&mut self, max_ms: u64) {
-        sleep(Duration::from_millis(self.random.random_range(1..max_ms))).await;
+    fn new(node: &RunningNode) -> Self {
+        let RunningNode { machine, cluster, queue, .. } = node;
+        Self { machine: *machine, cluster: cluster.clone(), queue: queue.clone(), random: RunningNode::new_random() }
     }
 
     async fn send_calls(&mut self) {
         loop {
-            self.pause(300).await;
-            let retries = [0, 2, 2, 9][self.random.random_range(0..4)];
-            let order = self.random.random_bool(0.3).then(|| self.random.random_range(0..ORDERS));
-            self.sent += 1;
-            let options = CallOptions {
-                // Unique, since the random numbers of each client are.
-                idempotency_key: Some(format!("{}-{}-{:016x}", self.machine, self.sent, self.random.random::<u64>())),
-                order_key: order.map(|order| order.to_string()),
-                delay: Duration::from_millis(if self.random.random_bool(0.1) { 500 } else { 0 }),
-                policy: AsyncPolicy { retries: Some(retries), ..AsyncPolicy::default() },
-                ..CallOptions::default()
-            };
-            // An order is that of one function.
-            let function = order.map_or_else(|| FUNCTIONS[self.random.random_range(0..2)], |_| FUNCTIONS[0]);
-            self.send_call(function, retries, order, &options).await;
+            self.cluster.pace.pause(&mut self.random, 300).await;
+            self.send_random_call().await;
         }
     }
 
+    async fn send_random_call(&mut self) -> bool {
+        let retries = [0, 2, 2, 9][self.random.random_range(0..4)];
+        let order = self.random.random_bool(0.3).then(|| self.random.random_range(0..ORDERS));
+        let options = CallOptions {
+            // Unique, since the random numbers of each client are.
+            idempotency_key: Some(format!("{:016x}", self.random.random::<u64>())),
+            order_key: order.map(|order| order.to_string()),
+            delay: Duration::from_millis(if self.random.random_bool(0.1) { 500 } else { 0 }),
+            policy: AsyncPolicy { retries: Some(retries), ..AsyncPolicy::default() },
+            ..CallOptions::default()
+        };
+        // An order is that of one function.
+        let function = order.map_or_else(|| FUNCTIONS[self.random.random_range(0..2)], |_| FUNCTIONS[0]);
+        self.send_call(function, retries, order, &options).await
+    }
+
     /// Sends a call, and repeats it with its key until it is known whether it was accepted.
-    async fn send_call(&mut self, function: &str, retries: u32, order: Option<u32>, options: &CallOptions) {
+    async fn send_call(&mut self, function: &str, retries: u32, order: Option<u32>, options: &CallOptions) -> bool {
         let mut unknown = Vec::new();
         for _ in 0..MAX_TRIES {
             let id = InvocationId::new();
             self.cluster.call_ledger().send(id, self.machine, retries, order);
             let request = http::Request::post("http://function.example/").body(Body::whole("x"));
-            let (Ok(function), Ok(request)) = (function.parse(), request) else { return };
+            let (Ok(function), Ok(request)) = (function.parse(), request) else { return false };
             let new = NewCall { id, function, request, event: None, options: options.clone() };
             let accepted = self.queue.accept(new).await;
             self.cluster.history().log(&format!("{id} accepted: {:?}", accepted.as_ref().map_err(|error| error.code)));
@@ -132,31 +166,19 @@ impl CallClient {
                     // The key stands for one call only.
                     unknown.push(id);
                     unknown.into_iter().filter(|id| *id != accepted).for_each(|id| ledger.refuse(id));
-                    return;
+                    return true;
                 }
                 Err(error) if matches!(error.code, Code::OutcomeUnknown | Code::DeadlineExceeded | Code::Internal) => {
                     unknown.push(id);
-                    self.pause(500).await;
+                    sleep(Duration::from_millis(self.random.random_range(1..500))).await;
                 }
-                Err(_) => return self.cluster.call_ledger().refuse(id),
+                Err(error) => {
+                    check_not_refused_for_space(&self.cluster, &error);
+                    self.cluster.call_ledger().refuse(id);
+                    return false;
+                }
             }
         }
-    }
-
-    /// Reads accepted calls until they have ended.
-    async fn read_calls(&mut self) {
-        loop {
-            self.pause(40).await;
-            let open = self.cluster.call_ledger().open_calls();
-            if open.is_empty() {
-                continue;
-            }
-            let id = open[self.random.random_range(0..open.len())];
-            let Ok(found) = self.queue.find(id).await else { continue };
-            let ended = found.as_ref().and_then(|call| call.ended());
-            if found.is_none() || ended.is_some() {
-                self.cluster.call_ledger().observe(id, ended);
-            }
-        }
+        false
     }
 }

@@ -12,11 +12,12 @@ use std::{
 };
 
 use onrush_catalog::Proposal;
+use onrush_clock::TimeMark;
 use onrush_consensus::{Consensus, memory_disk::WriteDelay};
 use onrush_linearizability::History;
 use onrush_seams::WallClock;
-use onrush_store::{GroupHost, StoreGroup, simulation::ReplicaState};
-use onrush_types::{InvocationId, NodeId};
+use onrush_store::{StoreGroup, simulation::ReplicaState};
+use onrush_types::{ClusterVersion, InvocationId, NodeId};
 use parking_lot::{Mutex, MutexGuard};
 use rand::RngExt as _;
 
@@ -24,17 +25,15 @@ use crate::{
     call_ledger::CallLedger,
     coverage::Coverage,
     disk_snapshot::DiskSnapshot,
+    expiry_ledger::ExpiryLedger,
     machine_disk::MachineDisk,
+    pace::ClientPace,
+    run_kind::RunSettings,
+    running_node::RunningNode,
     simulated_network::{PEER_PORT, SimulatedNetwork},
+    time_ledger::TimeLedger,
+    workflow_clients::RunLedger,
 };
-
-/// The components of a node that the simulation observes.
-#[derive(Clone)]
-pub(crate) struct RunningNode {
-    pub(crate) consensus: Arc<Consensus>,
-    /// Its replica of the key-value stores.
-    pub(crate) stores: Arc<GroupHost>,
-}
 
 /// A machine. The node on it may crash and be restarted.
 pub(crate) struct SimulatedMachine {
@@ -49,15 +48,19 @@ pub(crate) struct SimulatedMachine {
     pub(crate) needs_wipe: AtomicBool,
     /// The error of the wall clock, in milliseconds.
     pub(crate) clock_skew_ms: Arc<AtomicI64>,
-    /// How often the clients of this node were started.
-    pub(crate) client_starts: AtomicU32,
+    /// The latest time of the cluster, for the next process.
+    pub(crate) time_mark: Mutex<Option<TimeMark>>,
+    /// The addresses through which its node finds the cluster; none while the machine is not in use.
+    pub(crate) seed_nodes: Mutex<Vec<String>>,
+    /// The highest cluster version that the next process supports.
+    pub(crate) highest_version: Mutex<ClusterVersion>,
     /// Changes whenever a node starts or ends, which tells a node from its predecessor.
     pub(crate) epoch: AtomicU32,
     /// The id of the latest node.
     pub(crate) last_node_id: AtomicU64,
     /// The latest snapshot of the disk.
     pub(crate) snapshot: Mutex<Option<DiskSnapshot>>,
-    running_node: Mutex<Option<RunningNode>>,
+    running_node: Mutex<Option<Arc<RunningNode>>>,
 }
 
 impl SimulatedMachine {
@@ -69,7 +72,9 @@ impl SimulatedMachine {
             dir,
             needs_wipe: AtomicBool::new(false),
             clock_skew_ms: Arc::default(),
-            client_starts: AtomicU32::new(0),
+            time_mark: Mutex::default(),
+            seed_nodes: Mutex::default(),
+            highest_version: Mutex::new(ClusterVersion::NEWEST),
             epoch: AtomicU32::new(0),
             last_node_id: AtomicU64::new(0),
             snapshot: Mutex::default(),
@@ -77,22 +82,35 @@ impl SimulatedMachine {
         }
     }
 
+    pub(crate) fn address(&self) -> String {
+        format!("{}:{PEER_PORT}", self.name)
+    }
+
+    pub(crate) fn is_in_use(&self) -> bool {
+        !self.seed_nodes.lock().is_empty()
+    }
+
     /// The node that runs on this machine, once it has joined the cluster.
+    pub(crate) fn node(&self) -> Option<Arc<RunningNode>> {
+        self.running_node.lock().clone()
+    }
+
+    /// That node's part of the catalog.
     pub(crate) fn running_node(&self) -> Option<Arc<Consensus>> {
         self.running_node.lock().as_ref().map(|node| Arc::clone(&node.consensus))
     }
 
     /// What that node's replica of a group of stores knows, if it has one.
     pub(crate) fn replica(&self, group: StoreGroup) -> Option<(NodeId, ReplicaState)> {
-        let RunningNode { consensus, stores } = self.running_node.lock().clone()?;
-        Some((consensus.identity().node, stores.replica(group)?))
+        let node = self.node()?;
+        Some((node.id(), node.stores.replica(group)?))
     }
 
     /// Records that a node has joined, or with `None` that it has ended.
-    pub(crate) fn set_running_node(&self, node: Option<RunningNode>) {
+    pub(crate) fn set_running_node(&self, node: Option<Arc<RunningNode>>) {
         self.epoch.fetch_add(1, Ordering::Relaxed);
         if let Some(node) = &node {
-            self.last_node_id.store(node.consensus.identity().node.0, Ordering::Relaxed);
+            self.last_node_id.store(node.id().0, Ordering::Relaxed);
         }
         *self.running_node.lock() = node;
     }
@@ -121,6 +139,7 @@ impl SimulatedMachine {
     /// removed from the cluster. The node must not run.
     pub(crate) fn wipe(&self) -> io::Result<()> {
         self.disk.replace();
+        *self.time_mark.lock() = None;
         match fs::remove_dir_all(&self.dir) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             Ok(()) | Err(_) => Ok(()),
@@ -159,10 +178,9 @@ pub(crate) struct CallRecord {
 
 /// The state that the simulation shares with all nodes. Nodes learn nothing about each other from it.
 pub(crate) struct SimulatedCluster {
-    pub(crate) seed: u64,
+    pub(crate) settings: RunSettings,
     pub(crate) machines: Vec<SimulatedMachine>,
-    /// The addresses through which nodes find the cluster.
-    pub(crate) seed_nodes: Vec<String>,
+    pub(crate) pace: ClientPace,
     pub(crate) network: SimulatedNetwork,
     /// Whether some messages are delivered twice now.
     pub(crate) duplicates_messages: AtomicBool,
@@ -171,24 +189,34 @@ pub(crate) struct SimulatedCluster {
     history: Mutex<History>,
     calls: Mutex<BTreeMap<InvocationId, CallRecord>>,
     call_ledger: Mutex<CallLedger>,
+    run_ledger: Mutex<RunLedger>,
+    expiry_ledger: Mutex<ExpiryLedger>,
+    time_ledger: Mutex<TimeLedger>,
+    /// The first violation that a client has noticed.
+    violation: Mutex<Option<String>>,
     /// The operator's commands that are not acknowledged yet.
     operator_commands: Mutex<VecDeque<Proposal>>,
     coverage: Mutex<Coverage>,
 }
 
 impl SimulatedCluster {
-    pub(crate) fn new(seed: u64, nodes: usize, dir: &Path) -> Arc<Self> {
-        let names: Vec<_> = (1..=nodes).map(|number| format!("n{number}")).collect();
+    /// None of the machines is in use yet.
+    pub(crate) fn new(settings: RunSettings, machines: usize, dir: &Path) -> Arc<Self> {
+        let names: Vec<_> = (1..=machines).map(|number| format!("n{number}")).collect();
         Arc::new(Self {
-            seed,
+            settings,
             machines: names.iter().map(|name| SimulatedMachine::new(name, dir.join(name))).collect(),
-            seed_nodes: names.iter().map(|name| format!("{name}:{PEER_PORT}")).collect(),
+            pace: ClientPace::default(),
             network: SimulatedNetwork::default(),
             duplicates_messages: AtomicBool::new(false),
             has_fault: AtomicBool::new(false),
             history: Mutex::default(),
             calls: Mutex::default(),
             call_ledger: Mutex::default(),
+            run_ledger: Mutex::default(),
+            expiry_ledger: Mutex::default(),
+            time_ledger: Mutex::default(),
+            violation: Mutex::default(),
             operator_commands: Mutex::default(),
             coverage: Mutex::default(),
         })
@@ -212,6 +240,32 @@ impl SimulatedCluster {
         self.call_ledger.lock()
     }
 
+    pub(crate) fn run_ledger(&self) -> MutexGuard<'_, RunLedger> {
+        self.run_ledger.lock()
+    }
+
+    pub(crate) fn expiry_ledger(&self) -> MutexGuard<'_, ExpiryLedger> {
+        self.expiry_ledger.lock()
+    }
+
+    pub(crate) fn time_ledger(&self) -> MutexGuard<'_, TimeLedger> {
+        self.time_ledger.lock()
+    }
+
+    /// Ends the run after the current step.
+    pub(crate) fn report_violation(&self, violation: String) {
+        self.violation.lock().get_or_insert(violation);
+    }
+
+    pub(crate) fn take_violation(&self) -> Option<String> {
+        self.violation.lock().take()
+    }
+
+    /// Adds an event of a node to the history.
+    pub(crate) fn log(&self, event: &str) {
+        self.history().log(&format!("{:?}: {event}", elapsed()));
+    }
+
     pub(crate) fn operator_commands(&self) -> MutexGuard<'_, VecDeque<Proposal>> {
         self.operator_commands.lock()
     }
@@ -226,12 +280,21 @@ impl SimulatedCluster {
     }
 }
 
-/// The wall clock of a node: the simulated time plus the machine's skew, in milliseconds.
+/// The time since the start of the run, for code that runs on a machine.
+pub(crate) fn elapsed() -> Duration {
+    turmoil::sim_elapsed().unwrap_or_default()
+}
+
+/// What a right clock shows.
+pub(crate) fn true_time_ms() -> u64 {
+    u64::try_from(turmoil::since_epoch().unwrap_or_default().as_millis()).unwrap_or(u64::MAX)
+}
+
+/// The system clock of a machine: the simulated time plus the machine's skew, in milliseconds.
 pub(crate) struct SkewedClock(pub(crate) Arc<AtomicI64>);
 
 impl WallClock for SkewedClock {
     fn now_ms(&self) -> u64 {
-        let now = turmoil::since_epoch().unwrap_or_default().as_millis();
-        u64::try_from(now).unwrap_or(u64::MAX).saturating_add_signed(self.0.load(Ordering::Relaxed))
+        true_time_ms().saturating_add_signed(self.0.load(Ordering::Relaxed))
     }
 }

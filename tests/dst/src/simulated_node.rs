@@ -12,14 +12,18 @@ use hyper_util::{
     server::conn::auto,
     service::TowerToHyperService,
 };
+use onrush_calls::AttemptHost;
 use onrush_catalog::{Catalog, CatalogStore};
+use onrush_clock::{ClockSync, ClusterClock, HelloTimeSource, record_rewinds};
 use onrush_consensus::{
     BootstrapError, BootstrapOptions, CatalogStorage, Config, Consensus, ConsensusDependencies, DataDir, Handshakes,
     IdentityClaim, JoinContext, NodeIdentity, NodeRegistration, RunError, find_identity, join_service, member_service,
     memory_disk::{self, WriteDelay},
     prove_identity,
 };
+use onrush_invoke::{Invoke, LoadSource};
 use onrush_proto::{
+    control::{ControlClient, ControlService},
     peers::PeerChannels,
     stores::StoresService,
     worker::{MULTIPLEX_PATH, RemoteNode, StreamPolicy, WorkerService},
@@ -29,25 +33,33 @@ use onrush_seams::{Listener, Network, OsEntropy, WallClock as _};
 use onrush_store::StoredGroups;
 use onrush_types::{ClusterView, NodeAddresses, NodeId, NodeInfo, Roles};
 use parking_lot::Mutex;
-use tokio::{sync::watch, task::JoinSet};
+use tokio::{
+    sync::{mpsc, watch},
+    task::JoinSet,
+};
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 
 use crate::{
-    clients, duplicate_delivery,
+    duplicate_delivery,
     fake_worker::{FakeWorker, SLOTS},
     heartbeats,
     machine_disk::MachineDisk,
-    simulated_calls::{self, CallsContext},
-    simulated_cluster::{RunningNode, SimulatedCluster, SkewedClock},
+    node_tasks,
+    running_node::RunningNode,
+    simulated_calls,
+    simulated_cluster::{SimulatedCluster, SimulatedMachine, SkewedClock},
     simulated_network::PEER_PORT,
     simulated_stores::{self, StoresContext},
-    store_clients,
 };
 
+/// More than an operator sends to one node at the same time.
+const MAX_WAITING_REQUESTS: usize = 16;
+
 /// Takes a snapshot every few dozen entries. With the defaults, no run would send or install one, or purge the log.
-fn consensus_config() -> Config {
+fn consensus_config(machine: &SimulatedMachine) -> Config {
     Config {
+        highest_level: *machine.highest_version.lock(),
         snapshot_every: 25,
         keep_behind_snapshot: 10,
         lag_threshold: 30,
@@ -74,6 +86,15 @@ pub(crate) struct NodeResources<'a> {
     pub(crate) dir: &'a Path,
     pub(crate) disk: &'a MachineDisk,
     pub(crate) write_latency: WriteDelay,
+    /// Has the settings and the clock.
+    pub(crate) machine: &'a SimulatedMachine,
+}
+
+impl<'a> NodeResources<'a> {
+    fn of(machine: &'a SimulatedMachine) -> Self {
+        let SimulatedMachine { name, dir, disk, .. } = machine;
+        Self { name, dir, disk, write_latency: machine.write_latency(), machine }
+    }
 }
 
 /// A process that the cluster has accepted as the node whose identity is on its disk.
@@ -87,6 +108,7 @@ pub(crate) struct JoinedNode {
     handshakes: Arc<Handshakes>,
     routes: Arc<Mutex<Routes>>,
     network: Arc<dyn Network>,
+    clock: Arc<ClusterClock>,
 }
 
 /// Whether a process ended because the cluster does not accept it as the node whose identity is on its disk.
@@ -103,7 +125,12 @@ pub(crate) async fn join_cluster(
     let network: Arc<dyn Network> = Arc::new(cluster.network.clone());
     let listener = network.listen(SocketAddr::from((Ipv4Addr::UNSPECIFIED, PEER_PORT))).await?;
     let dir = DataDir::open(resources.dir)?;
-    let introduction = JoinContext::new(&dir, &cluster.seed_nodes, &OsEntropy)?;
+    let machine = resources.machine;
+    let seeds = machine.seed_nodes.lock().clone();
+    let introduction = JoinContext::new(&dir, &seeds, &OsEntropy)?;
+    let system_clock = Arc::new(SkewedClock(Arc::clone(&machine.clock_skew_ms)));
+    let clock = ClusterClock::new(system_clock, *machine.time_mark.lock());
+    introduction.report_time(clock.time_reporter());
     let bootstrap_routes =
         Routes::new(join_service(Arc::clone(&introduction))).add_service(member_service(Arc::clone(&introduction)));
     let routes = Arc::new(Mutex::new(bootstrap_routes));
@@ -111,9 +138,8 @@ pub(crate) async fn join_cluster(
 
     let peer = format!("{}:{PEER_PORT}", resources.name);
     let me = NodeRegistration { name: resources.name.parse()?, peer, roles: Roles::default() };
-    let applicant =
-        BootstrapOptions { registration: me.clone(), seeds: cluster.seed_nodes.clone(), voters: 3, trust: None };
-    let config = consensus_config();
+    let applicant = BootstrapOptions { registration: me.clone(), seeds, voters: 3, trust: None };
+    let config = consensus_config(machine);
     let identity = find_identity(&config, &dir, &introduction, &network, applicant).await?;
     let mut storage = open_storage(resources, &config, cluster)?;
     let mut stored_groups = simulated_stores::open_groups(resources)?;
@@ -127,25 +153,26 @@ pub(crate) async fn join_cluster(
         other_groups: positions.into_iter().collect(),
     };
     let handshakes = prove_identity(claim, &dir, &mut storage).await?;
-    Ok(JoinedNode { dir, identity, me, storage, stored_groups, introduction, handshakes, routes, network })
+    Ok(JoinedNode { dir, identity, me, storage, stored_groups, introduction, handshakes, routes, network, clock })
 }
 
-/// Runs the node of a machine until one of its components ends. On a crash, the simulation drops this future.
+/// Runs the node of a machine until it is stopped or a component ends. On a crash, the simulation drops this future.
 pub(crate) async fn run_node(index: usize, cluster: Arc<SimulatedCluster>) -> anyhow::Result<()> {
     let machine = &cluster.machines[index];
-    let write_latency = machine.write_latency();
-    let resources = NodeResources { name: &machine.name, dir: &machine.dir, disk: &machine.disk, write_latency };
-    let joined = join_cluster(&resources, &cluster).await?;
-    let JoinedNode { dir, identity, me, storage, stored_groups, introduction, handshakes, routes, network } = joined;
-    let cluster_id = identity.cluster;
-    let node_id = identity.node;
-    let datagrams = network.datagrams(SocketAddr::from((Ipv4Addr::UNSPECIFIED, PEER_PORT))).await?;
+    let JoinedNode { dir, identity, me, storage, stored_groups, introduction, handshakes, routes, network, clock } =
+        join_cluster(&NodeResources::of(machine), &cluster).await?;
+    let NodeIdentity { cluster: cluster_id, node: node_id, .. } = identity;
+    let config = consensus_config(machine);
+    let versions = config.supported_versions();
 
-    let clock = Arc::new(SkewedClock(Arc::clone(&machine.clock_skew_ms)));
-    let own_info = node_info(node_id, &me, dir.next_generation(clock.now_ms())?);
+    let source = HelloTimeSource::new(cluster_id, Arc::clone(&network), machine.seed_nodes.lock().clone());
+    let sync = ClockSync::new(onrush_clock::Config::default(), clock.clone(), storage.view.clone(), node_id, source);
+    sync.synchronize().await;
+
+    let datagrams = network.datagrams(SocketAddr::from((Ipv4Addr::UNSPECIFIED, PEER_PORT))).await?;
+    let own_info = watch::Sender::new(node_info(node_id, &me, dir.next_generation(clock.now_ms())?, &config));
     let (view_sender, view) = watch::channel(Arc::new(ClusterView::empty(node_id)));
-    let heartbeats =
-        heartbeats::run(Arc::clone(&network), datagrams, own_info, cluster.seed_nodes.clone(), view_sender);
+    let heartbeats = heartbeats::run(&cluster, datagrams, own_info.subscribe(), view_sender);
     let parts = ConsensusDependencies {
         network: Arc::clone(&network),
         find: Arc::new(address_in_view(view.clone())),
@@ -154,44 +181,62 @@ pub(crate) async fn run_node(index: usize, cluster: Arc<SimulatedCluster>) -> an
         registration: me,
         handshakes,
     };
-    let consensus = Consensus::start(consensus_config(), identity, parts, storage).await?;
+    let consensus = Consensus::start(config, identity, parts, storage).await?;
 
     let peers = || {
         let find = known_address(view.clone(), consensus.watch());
         PeerChannels::new(cluster_id, Arc::clone(&network), Arc::new(find))
     };
-    let stores_context = StoresContext { view: view.clone(), clock: clock.clone(), stored: stored_groups };
+    let stores_context = StoresContext { view: view.clone(), clock: clock.clone(), stored: stored_groups, versions };
     let stores = simulated_stores::build_group_host(&consensus, stores_context, &peers);
+    let (queue, workflows) = simulated_calls::build(cluster.settings, &consensus, &stores, &clock)?;
     let worker = FakeWorker::new(index, node_id, &cluster);
-    let (raft, catalog) = consensus.services();
-    let calls = WorkerService::new(worker.clone(), worker.load_source(), cluster_id, node_id).into_server();
-    let all_routes = Routes::new(join_service(Arc::clone(&introduction)))
-        .add_service(member_service(Arc::clone(&introduction)))
+    let attempt_host: Arc<dyn Invoke> = AttemptHost::new(Arc::clone(&queue), worker.clone(), view.clone());
+    let (requests, received_requests) = mpsc::channel(MAX_WAITING_REQUESTS);
+    let node = Arc::new(RunningNode {
+        machine: index,
+        cluster: Arc::clone(&cluster),
+        router: build_router(&consensus, Arc::clone(&attempt_host), worker.load_source(), peers(), view.clone()),
+        control: ControlClient::new(peers()),
+        consensus,
+        stores,
+        queue,
+        workflows,
+        worker,
+        clock,
+        view,
+        own_info,
+        requests,
+        terminate: CancellationToken::new(),
+    });
+
+    *routes.lock() = all_routes(&node, &introduction, attempt_host);
+    introduction.enable_admission(node.consensus.clone(), node.clock.clone(), None);
+    machine.set_running_node(Some(Arc::clone(&node)));
+    tokio::select! {
+        result = node_tasks::run(&node, received_requests) => result,
+        result = heartbeats => Ok(result?),
+        never = sync.run() => match never {},
+        never = record_rewinds(node.clock.clone(), node.consensus.clone()) => match never {},
+    }
+}
+
+fn all_routes(node: &Arc<RunningNode>, introduction: &Arc<JoinContext>, worker: Arc<dyn Invoke>) -> Routes {
+    let cluster = node.consensus.identity().cluster;
+    let (raft, catalog) = node.consensus.services();
+    Routes::new(join_service(Arc::clone(introduction)))
+        .add_service(member_service(Arc::clone(introduction)))
         .add_service(raft)
         .add_service(catalog)
-        .add_service(StoresService::server(stores.clone(), cluster_id, node_id))
-        .add_service(calls);
-    *routes.lock() = all_routes;
-    introduction.enable_admission(Arc::clone(&consensus) as Arc<dyn CatalogStore>, clock.clone(), None);
-
-    let router = build_router(&consensus, worker, peers(), view.clone());
-    let calls = CallsContext { stores: Arc::clone(&stores), invoke: router.clone(), view, clock };
-    machine.set_running_node(Some(RunningNode { consensus: Arc::clone(&consensus), stores: Arc::clone(&stores) }));
-    let stop = CancellationToken::new();
-    tokio::select! {
-        result = Arc::clone(&consensus).run(stop.clone()) => Ok(result?),
-        result = Box::pin(Arc::clone(&stores).run(stop.clone())) => Ok(result?),
-        result = heartbeats => Ok(result?),
-        () = Arc::clone(&router).run(stop.clone()) => anyhow::bail!("the router ended"),
-        () = clients::run_clients(index, &cluster, &consensus, &router) => anyhow::bail!("the clients ended"),
-        () = store_clients::run_clients(index, &cluster, &stores) => anyhow::bail!("the clients of the stores ended"),
-        result = simulated_calls::run(index, &cluster, &consensus, calls) => result,
-    }
+        .add_service(StoresService::server(node.stores.clone(), cluster, node.id()))
+        .add_service(ControlService::server(node.clone(), cluster, node.id()))
+        .add_service(WorkerService::new(worker, node.worker.load_source(), cluster, node.id()).into_server())
 }
 
 fn build_router(
     consensus: &Consensus,
-    worker: Arc<FakeWorker>,
+    worker: Arc<dyn Invoke>,
+    load: LoadSource,
     peers: PeerChannels,
     view: watch::Receiver<Arc<ClusterView>>,
 ) -> Arc<Router> {
@@ -199,7 +244,6 @@ fn build_router(
         let node = Arc::new(RemoteNode::new(id, peers.clone()));
         PeerClient { invoke: node.clone(), probe: node }
     };
-    let load = worker.load_source();
     let parts = RouterParts {
         me: consensus.identity().node,
         local: Some(LocalWorker { invoke: worker, load }),
@@ -223,7 +267,7 @@ fn open_storage(
     Ok(storage)
 }
 
-fn node_info(id: NodeId, me: &NodeRegistration, generation: u64) -> NodeInfo {
+fn node_info(id: NodeId, me: &NodeRegistration, generation: u64, config: &Config) -> NodeInfo {
     let address = SocketAddr::new(turmoil::lookup(me.name.as_str()), PEER_PORT);
     NodeInfo {
         id,
@@ -235,11 +279,11 @@ fn node_info(id: NodeId, me: &NodeRegistration, generation: u64) -> NodeInfo {
         zone: None,
         generation,
         draining: false,
-        ready: true,
+        ready: false,
         alive: true,
         disk_full: false,
         version: "0".to_owned(),
-        levels: onrush_types::ClusterVersionRange::SUPPORTED,
+        levels: config.supported_versions(),
         lacks: Vec::new(),
     }
 }

@@ -3,13 +3,14 @@
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use onrush_catalog::CatalogStore as _;
-use onrush_consensus::Consensus;
+use onrush_clock::ClusterClock;
+use onrush_consensus::{Consensus, memory_disk::WriteDelay};
 use onrush_proto::{peers::PeerChannels, stores::StoresClient};
 use onrush_store::{Config, GroupHost, HostContext, HostError, StoreGroup, StoredGroups, simulation::SimulatedDisk};
 use onrush_types::{ClusterVersionRange, ClusterView};
 use tokio::sync::watch;
 
-use crate::{simulated_cluster::SkewedClock, simulated_node::NodeResources};
+use crate::{machine_disk::MachineDisk, simulated_node::NodeResources};
 
 /// The groups that are simulated.
 pub(crate) const STORE_GROUPS: [StoreGroup; 2] = [StoreGroup::Keys, StoreGroup::Calls];
@@ -19,20 +20,22 @@ fn config() -> Config {
     Config { snapshot_every: 25, timeout: Duration::from_secs(3), ..Config::default() }
 }
 
+/// The parts of a machine's disk that hold the groups.
+pub(crate) fn simulated_disk(disk: &MachineDisk, write_delay: WriteDelay) -> SimulatedDisk {
+    let parts = [(StoreGroup::Keys, disk.keys.clone()), (StoreGroup::Calls, disk.calls.clone())].into();
+    SimulatedDisk { parts, write_delay, config: config().storage }
+}
+
 /// Opens the groups on the machine's disk.
 pub(crate) fn open_groups(resources: &NodeResources<'_>) -> Result<StoredGroups, HostError> {
-    StoredGroups::open_simulated(SimulatedDisk {
-        parts: [(StoreGroup::Keys, resources.disk.keys.clone()), (StoreGroup::Calls, resources.disk.calls.clone())]
-            .into(),
-        write_delay: resources.write_latency.clone(),
-        config: config().storage,
-    })
+    StoredGroups::open_simulated(simulated_disk(resources.disk, resources.write_latency.clone()))
 }
 
 /// What the stores need from the rest of the node.
 pub(crate) struct StoresContext {
     pub(crate) view: watch::Receiver<Arc<ClusterView>>,
-    pub(crate) clock: Arc<SkewedClock>,
+    pub(crate) clock: Arc<ClusterClock>,
+    pub(crate) versions: ClusterVersionRange,
     pub(crate) stored: StoredGroups,
 }
 
@@ -47,7 +50,7 @@ pub(crate) fn build_group_host(
         me: consensus.identity().node,
         // Unused, because the groups are on the simulated disk.
         dir: PathBuf::new(),
-        versions: ClusterVersionRange::SUPPORTED,
+        versions: context.versions,
         catalog: consensus.watch(),
         voters: consensus.settled_voters(),
         commits: consensus.clone(),

@@ -1,6 +1,7 @@
-//! One run: forms a cluster, injects faults for a while, lets it recover, and checks what clients have observed.
+//! One run, from the seed to the report. A run with faults forms a cluster, injects faults for a while, lets it
+//! recover, and checks what clients have observed.
 
-mod final_checks; // what must hold for the whole run
+pub(crate) mod final_checks; // what must hold for the whole run
 mod operator_actions; // performs an operator's actions
 
 use std::{
@@ -24,7 +25,9 @@ use crate::{
     faults::{InjectedFault, MAX_MESSAGE_LATENCY},
     invariants::{self, InvariantChecker},
     operator::{self, OperatorAction},
-    simulated_cluster::SimulatedCluster,
+    operator_run,
+    run_kind::{RunKind, RunSettings},
+    simulated_cluster::{SimulatedCluster, SimulatedMachine},
     simulated_node,
     store_clients::KEYS,
 };
@@ -41,7 +44,7 @@ const RESTART_INTERVAL: Duration = Duration::from_millis(500);
 pub struct RunReport {
     /// The seed.
     pub seed: u64,
-    /// The number of nodes.
+    /// The number of nodes at the start.
     pub nodes: usize,
     /// A digest of all events, in their order.
     pub fingerprint: String,
@@ -51,6 +54,23 @@ pub struct RunReport {
     pub coverage: Coverage,
     /// All events, if they were kept.
     pub trace: Vec<String>,
+}
+
+impl RunReport {
+    /// Checks what the clients of a run have observed, unless the run has failed already.
+    pub(crate) fn new(
+        seed: u64,
+        nodes: usize,
+        cluster: &SimulatedCluster,
+        simulated_time: Duration,
+        result: anyhow::Result<()>,
+    ) -> anyhow::Result<Self> {
+        let result = result.and_then(|()| final_checks::check_observations(cluster));
+        let trace = cluster.history().lines.take().unwrap_or_default();
+        result.with_context(|| trace.join("\n"))?;
+        let fingerprint = cluster.history().fingerprint();
+        Ok(Self { seed, nodes, fingerprint, simulated_time, coverage: cluster.coverage().clone(), trace })
+    }
 }
 
 impl fmt::Display for RunReport {
@@ -66,14 +86,17 @@ impl fmt::Display for RunReport {
 /// # Errors
 /// If the cluster violated a guarantee, or if too few operations succeeded to prove anything. With `keep_trace`, the
 /// error has all events.
-pub fn run_seed(seed: u64, nodes: Option<usize>, keep_trace: bool) -> anyhow::Result<RunReport> {
+pub fn run_seed(seed: u64, kind: RunKind, nodes: Option<usize>, keep_trace: bool) -> anyhow::Result<RunReport> {
     // Before the seed is set: if a random name is taken already, another one is drawn.
     let dir = create_directory()?;
     mad_turmoil::rand::set_rng(StdRng::seed_from_u64(seed));
     // In a new thread, because hash maps and random number generators are seeded once per thread.
     let thread = std::thread::spawn(move || {
         let _clocks = mad_turmoil::time::SimClocksGuard::init();
-        run_simulation(seed, nodes, keep_trace, dir.path())
+        match kind {
+            RunKind::Faults => run_with_faults(seed, nodes, keep_trace, dir.path()),
+            RunKind::Operator => operator_run::run(seed, nodes, keep_trace, dir.path()),
+        }
     });
     thread.join().unwrap_or_else(|_| bail!("the simulation panicked: see the message above"))
 }
@@ -84,36 +107,34 @@ fn create_directory() -> std::io::Result<tempfile::TempDir> {
     tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir())
 }
 
-fn run_simulation(seed: u64, nodes: Option<usize>, keep_trace: bool, dir: &Path) -> anyhow::Result<RunReport> {
+fn run_with_faults(seed: u64, nodes: Option<usize>, keep_trace: bool, dir: &Path) -> anyhow::Result<RunReport> {
     let mut random = SmallRng::seed_from_u64(seed);
     // Drawn in any case, so that the faults do not depend on the `nodes` argument.
     let drawn_nodes = [3, 3, 3, 3, 3, 3, 5, 5, 5, 7][random.random_range(0..10)];
     let nodes = nodes.unwrap_or(drawn_nodes);
-    let cluster = SimulatedCluster::new(seed, nodes, dir);
+    // Longer than all jumps of the clocks together.
+    let settings = RunSettings { kind: RunKind::Faults, retention: Duration::from_hours(14 * 24) };
+    let cluster = SimulatedCluster::new(settings, nodes, dir);
     cluster.history().lines = keep_trace.then(Vec::new);
     let mut simulation = Simulation {
-        sim: build_sim(seed),
+        sim: build_sim(seed, Duration::from_millis(1)),
         cluster: Arc::clone(&cluster),
         invariants: InvariantChecker::default(),
         has_lost_disk: false,
         clones: 0,
     };
     simulation.add_machines();
-    let result = simulation.run_phases(&mut random).and_then(|()| final_checks::check_observations(&cluster));
-    let trace = cluster.history().lines.take().unwrap_or_default();
-    result.with_context(|| trace.join("\n"))?;
-    simulation.count_final_events();
-    let fingerprint = cluster.history().fingerprint();
-    let coverage = cluster.coverage().clone();
-    Ok(RunReport { seed, nodes, fingerprint, simulated_time: simulation.sim.elapsed(), coverage, trace })
+    let result = simulation.run_phases(&mut random);
+    final_checks::count_final_events(&cluster, &simulation.invariants);
+    RunReport::new(seed, nodes, &cluster, simulation.sim.elapsed(), result)
 }
 
-fn build_sim(seed: u64) -> Sim<'static> {
+pub(crate) fn build_sim(seed: u64, tick: Duration) -> Sim<'static> {
     turmoil::Builder::new()
         .rng_seed(seed)
         .epoch(SystemTime::UNIX_EPOCH + Duration::from_secs(1_800_000_000))
         .simulation_duration(Duration::from_secs(3_600))
-        .tick_duration(Duration::from_millis(1))
+        .tick_duration(tick)
         .min_message_latency(Duration::from_millis(1))
         .max_message_latency(MAX_MESSAGE_LATENCY)
         .tcp_capacity(1 << 16)
@@ -135,6 +156,7 @@ struct Simulation {
 impl Simulation {
     fn add_machines(&mut self) {
         for (index, machine) in self.cluster.machines.iter().enumerate() {
+            *machine.seed_nodes.lock() = self.cluster.machines.iter().map(SimulatedMachine::address).collect();
             let cluster = Arc::clone(&self.cluster);
             self.sim.host(machine.name.as_str(), move || {
                 let cluster = Arc::clone(&cluster);
@@ -247,7 +269,7 @@ impl Simulation {
             ensure!(
                 self.sim.elapsed() < end,
                 "after {RECOVERY_TIMEOUT:?} without faults, some clients are not served. The oldest calls:\n{}",
-                self.describe_oldest_calls()
+                final_checks::describe_oldest_calls(&self.cluster)
             );
             self.advance(RESTART_INTERVAL / 10)?;
             if self.sim.elapsed() >= next_restart {

@@ -4,43 +4,37 @@
 use std::{
     ops::Range,
     sync::{Arc, atomic::Ordering},
-    time::Duration,
 };
 
+use futures::future::join_all;
 use onrush_kv::{Change, Condition, Consistency, Entry, Key, KeyValueStore as _, StoreError, Write};
 use onrush_linearizability::{OperationOutcome, RegisterRequest};
 use onrush_store::{GroupHost, ReplicatedStore, StoreGroup};
 use onrush_types::{Code, StoreName};
-use rand::{RngExt as _, SeedableRng as _, rngs::SmallRng};
-use tokio::time::sleep;
+use rand::{RngExt as _, rngs::SmallRng};
 
-use crate::{clients::REGISTERS, simulated_cluster::SimulatedCluster};
+use crate::{clients::REGISTERS, running_node::RunningNode, simulated_cluster::SimulatedCluster};
 
 /// The keys, as registers of the history. They follow those of the catalog.
 pub(crate) const KEYS: Range<usize> = REGISTERS..COUNTER + 1;
 /// The last key is a counter.
 const COUNTER: usize = REGISTERS + 3;
-const CLIENTS_PER_NODE: u64 = 2;
 
-/// Runs the clients of one node, for as long as the node runs.
-pub(crate) async fn run_clients(index: usize, cluster: &Arc<SimulatedCluster>, host: &Arc<GroupHost>) {
-    let epoch = u64::from(cluster.machines[index].epoch.load(Ordering::Relaxed));
-    let store = ReplicatedStore::new(Arc::clone(host), StoreGroup::Keys);
-    let clients = (0..CLIENTS_PER_NODE).map(|number| {
-        let seed = !cluster.seed ^ ((index as u64) << 48 | epoch << 32 | number);
-        let mut client = StoreClient {
-            machine: index,
-            cluster: Arc::clone(cluster),
-            host: Arc::clone(host),
-            store: Arc::clone(&store),
-            random: SmallRng::seed_from_u64(seed),
-        };
-        async move { client.use_keys().await }
-    });
-    futures::future::join_all(clients).await;
+/// Runs the clients of one node, for as long as the node serves.
+pub(crate) async fn run_clients(node: &RunningNode) {
+    let clients = 0..node.cluster.settings.kind.clients_per_node();
+    join_all(clients.map(|_| async { StoreClient::new(node).use_keys().await })).await;
 }
 
-fn store_name() -> StoreName {
+/// Reads every key and writes one. Returns whether all of that succeeded.
+pub(crate) async fn probe(node: &RunningNode) -> bool {
+    let mut client = StoreClient::new(node);
+    let reads = join_all(KEYS.map(|key| client.read(key))).await;
+    let key = client.random.random_range(KEYS.start..COUNTER);
+    !reads.contains(&None) && client.set(key).await == OperationOutcome::Written
+}
+
+pub(crate) fn store_name() -> StoreName {
     StoreName::new("default".parse().expect("a label"), "simulated".parse().expect("a label"))
 }
 
@@ -66,14 +60,24 @@ struct StoreClient {
 }
 
 impl StoreClient {
+    fn new(node: &RunningNode) -> Self {
+        Self {
+            machine: node.machine,
+            cluster: Arc::clone(&node.cluster),
+            host: Arc::clone(&node.stores),
+            store: ReplicatedStore::new(Arc::clone(&node.stores), StoreGroup::Keys),
+            random: RunningNode::new_random(),
+        }
+    }
+
     async fn use_keys(&mut self) {
         loop {
-            sleep(Duration::from_millis(self.random.random_range(1..150))).await;
+            self.cluster.pace.pause(&mut self.random, 150).await;
             let key = self.random.random_range(KEYS);
             match self.random.random_range(0..4) {
                 0 | 1 => drop(self.read(key).await),
                 _ if key == COUNTER => self.increment().await,
-                2 => self.set(key).await,
+                2 => drop(self.set(key).await),
                 _ => self.swap(key).await,
             }
         }
@@ -85,7 +89,7 @@ impl StoreClient {
     }
 
     /// Returns the entry, or `None` if there is no answer.
-    async fn read(&mut self, key: usize) -> Option<Option<Entry>> {
+    async fn read(&self, key: usize) -> Option<Option<Entry>> {
         let operation = self.cluster.history().begin(self.machine, key, RegisterRequest::Read);
         let found = self.store.get(&store_name(), &[key_name(key)], Consistency::Fresh).await;
         let entry = found.ok().and_then(|entries| entries.into_iter().next());
@@ -97,12 +101,12 @@ impl StoreClient {
         entry
     }
 
-    async fn set(&mut self, key: usize) {
+    async fn set(&mut self, key: usize) -> OperationOutcome {
         let value = self.new_value();
-        self.write(key, RegisterRequest::Write(value), Condition::None, set_to(value)).await;
+        self.write(key, RegisterRequest::Write(value), Condition::None, set_to(value)).await
     }
 
-    async fn increment(&mut self) {
+    async fn increment(&self) {
         let change = Change::Add { amount: 1, expires_ms: None };
         self.write(COUNTER, RegisterRequest::Increment, Condition::None, change).await;
     }
@@ -116,7 +120,13 @@ impl StoreClient {
         self.write(key, request, condition, set_to(value)).await;
     }
 
-    async fn write(&mut self, key: usize, request: RegisterRequest, condition: Condition, change: Change) {
+    async fn write(
+        &self,
+        key: usize,
+        request: RegisterRequest,
+        condition: Condition,
+        change: Change,
+    ) -> OperationOutcome {
         let operation = self.cluster.history().begin(self.machine, key, request);
         let write = Write { key: key_name(key), condition, change };
         let outcome = match self.store.write(&store_name(), vec![write]).await {
@@ -132,6 +142,7 @@ impl StoreClient {
             Err(_) => OperationOutcome::Unknown,
         };
         self.end(operation, outcome);
+        outcome
     }
 
     fn end(&self, operation: usize, outcome: OperationOutcome) {

@@ -2,7 +2,7 @@
 //! system's clocks stand still.
 #![allow(missing_docs, clippy::unwrap_used, reason = "tests; clippy exempts only the bodies of test functions")]
 
-use onrush_dst::Coverage;
+use onrush_dst::{Coverage, RunKind};
 
 #[test]
 fn coverage_adds_up_and_missing_events_are_listed() {
@@ -13,7 +13,8 @@ fn coverage_adds_up_and_missing_events_are_listed() {
     assert_eq!(parsed, one);
     one.merge(&parsed);
     assert_eq!((one.get("partitions"), one.get("calls refused")), (4, 2));
-    let missing = one.missing_events();
+    let missing = one.missing_events(RunKind::Faults);
     assert!(missing.contains(&"power cuts") && !missing.contains(&"partitions"), "{missing:?}");
+    assert!(one.missing_events(RunKind::Operator).contains(&"drains") && !missing.contains(&"drains"));
     assert!("seed 1".parse::<Coverage>().is_err());
 }

@@ -10,14 +10,29 @@ fn run_dst(arguments: &[&str]) -> Output {
 #[test]
 fn a_cluster_keeps_its_guarantees_under_faults() {
     // Three nodes take a third of the time of five.
-    let output = run_dst(&["seeds", "--count", "8", "--nodes", "3"]);
+    let output = run_dst(&["seeds", "--kind", "faults", "--count", "8", "--nodes", "3"]);
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
 }
 
 #[test]
-fn two_runs_of_a_seed_are_equal() {
+fn a_cluster_keeps_its_guarantees_under_an_operator() {
+    let output = run_dst(&["seeds", "--kind", "operator", "--count", "6"]);
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
+}
+
+#[test]
+fn two_runs_of_a_seed_with_faults_are_equal() {
+    assert_runs_are_equal("faults", "7");
+}
+
+#[test]
+fn two_runs_of_a_seed_with_an_operator_are_equal() {
+    assert_runs_are_equal("operator", "1");
+}
+
+fn assert_runs_are_equal(kind: &str, seed: &str) {
     let trace = || {
-        let output = run_dst(&["replay", "7", "--trace"]);
+        let output = run_dst(&["replay", seed, "--kind", kind, "--trace"]);
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         String::from_utf8(output.stdout).unwrap()
     };

@@ -6,10 +6,10 @@ use onrush_calls::{Stored as _, calls_store, record::CallRecord};
 use onrush_kv::KeyRange;
 use onrush_store::StoreGroup;
 
-use super::Simulation;
 use crate::{
     call_ledger::CallCounts,
     clients::REGISTERS,
+    invariants::InvariantChecker,
     simulated_cluster::{CallOutcome, SimulatedCluster},
     store_clients::KEYS,
 };
@@ -33,7 +33,8 @@ pub(super) fn check_observations(cluster: &SimulatedCluster) -> anyhow::Result<(
             "call {id} ran, although its client was told that it did not"
         );
     }
-    if let Some(violation) = cluster.call_ledger().find_violation() {
+    if let Some(violation) = cluster.call_ledger().find_violation().or_else(|| cluster.expiry_ledger().find_violation())
+    {
         bail!(violation);
     }
     for (target, registers) in [("the catalog", 0..REGISTERS), ("keys", KEYS)] {
@@ -46,38 +47,36 @@ pub(super) fn check_observations(cluster: &SimulatedCluster) -> anyhow::Result<(
     Ok(())
 }
 
-impl Simulation {
-    /// The oldest asynchronous calls that have not ended, as a node has stored them.
-    pub(super) fn describe_oldest_calls(&self) -> String {
-        let replica = self.cluster.machines.iter().find_map(|machine| machine.replica(StoreGroup::Calls));
-        let Some((_, replica)) = replica else { return String::new() };
-        let range = KeyRange { prefix: "c/".to_owned(), after: None, limit: 3 };
-        let calls = replica.keys.list(&calls_store(), &range, 0).entries;
-        let lines = calls.iter().map(|(key, entry)| format!("{key}: {:?}", CallRecord::decode(&entry.value)));
-        lines.collect::<Vec<_>>().join("\n")
-    }
+/// The oldest asynchronous calls that have not ended, as a node has stored them.
+pub(crate) fn describe_oldest_calls(cluster: &SimulatedCluster) -> String {
+    let replica = cluster.machines.iter().find_map(|machine| machine.replica(StoreGroup::Calls));
+    let Some((_, replica)) = replica else { return String::new() };
+    let range = KeyRange { prefix: "c/".to_owned(), after: None, limit: 3 };
+    let calls = replica.keys.list(&calls_store(), &range, 0).entries;
+    let lines = calls.iter().map(|(key, entry)| format!("{key}: {:?}", CallRecord::decode(&entry.value)));
+    lines.collect::<Vec<_>>().join("\n")
+}
 
-    /// Counts the events that are known only at the end.
-    pub(super) fn count_final_events(&self) {
-        let calls = self.cluster.calls();
-        let calls_with =
-            |outcome: Option<CallOutcome>| calls.values().filter(|call| call.outcome == outcome).count() as u64;
-        let disk_tallies = || self.cluster.machines.iter().map(|machine| machine.disk.counters());
-        let CallCounts { accepted, repeated, lost_attempts, dead_letters } = self.cluster.call_ledger().counts();
-        let mut coverage = self.cluster.coverage();
-        coverage.add("asynchronous calls", accepted);
-        coverage.add("asynchronous calls that ran again", repeated);
-        coverage.add("attempts lost with their node", lost_attempts);
-        coverage.add("dead letters", dead_letters);
-        coverage.add("calls answered", calls_with(Some(CallOutcome::Answered)));
-        coverage.add("calls refused", calls_with(Some(CallOutcome::Refused)));
-        coverage.add("calls with an unknown outcome", calls_with(Some(CallOutcome::Unknown)));
-        coverage.add("calls of clients that died", calls_with(None));
-        coverage.add("writes and reads", self.cluster.history().success_count(0..REGISTERS) as u64);
-        coverage.add("writes and reads of keys", self.cluster.history().success_count(KEYS) as u64);
-        coverage.add("terms with a leader", self.invariants.term_count() as u64);
-        coverage.add("voter sets", self.invariants.voter_set_count() as u64);
-        coverage.add("log truncations", disk_tallies().map(|tally| tally.truncations).sum());
-        coverage.add("snapshots installed", disk_tallies().map(|tally| tally.installs).sum());
-    }
+/// Counts the events that are known only at the end.
+pub(crate) fn count_final_events(cluster: &SimulatedCluster, invariants: &InvariantChecker) {
+    let calls = cluster.calls();
+    let calls_with =
+        |outcome: Option<CallOutcome>| calls.values().filter(|call| call.outcome == outcome).count() as u64;
+    let disk_tallies = || cluster.machines.iter().map(|machine| machine.disk.counters());
+    let CallCounts { accepted, repeated, lost_attempts, dead_letters } = cluster.call_ledger().counts();
+    let mut coverage = cluster.coverage();
+    coverage.add("asynchronous calls", accepted);
+    coverage.add("asynchronous calls that ran again", repeated);
+    coverage.add("attempts lost with their node", lost_attempts);
+    coverage.add("dead letters", dead_letters);
+    coverage.add("calls answered", calls_with(Some(CallOutcome::Answered)));
+    coverage.add("calls refused", calls_with(Some(CallOutcome::Refused)));
+    coverage.add("calls with an unknown outcome", calls_with(Some(CallOutcome::Unknown)));
+    coverage.add("calls of clients that died", calls_with(None));
+    coverage.add("writes and reads", cluster.history().success_count(0..REGISTERS) as u64);
+    coverage.add("writes and reads of keys", cluster.history().success_count(KEYS) as u64);
+    coverage.add("terms with a leader", invariants.term_count() as u64);
+    coverage.add("voter sets", invariants.voter_set_count() as u64);
+    coverage.add("log truncations", disk_tallies().map(|tally| tally.truncations).sum());
+    coverage.add("snapshots installed", disk_tallies().map(|tally| tally.installs).sum());
 }

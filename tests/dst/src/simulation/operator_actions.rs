@@ -108,8 +108,9 @@ async fn join_as_clone(
     snapshot: &DiskSnapshot,
     cluster: &Arc<SimulatedCluster>,
 ) -> anyhow::Result<bool> {
-    let write_latency = cluster.machines[index].write_latency();
-    let resources = NodeResources { name, dir: snapshot.dir(), disk: &snapshot.disk, write_latency };
+    let machine = &cluster.machines[index];
+    let write_latency = machine.write_latency();
+    let resources = NodeResources { name, dir: snapshot.dir(), disk: &snapshot.disk, write_latency, machine };
     match simulated_node::join_cluster(&resources, cluster).await {
         Ok(_) => Ok(true),
         Err(error) if simulated_node::is_identity_refused(&error) => Ok(false),
