@@ -16,7 +16,7 @@ fn a_cluster_keeps_its_guarantees_under_faults() {
 
 #[test]
 fn a_cluster_keeps_its_guarantees_under_an_operator() {
-    let output = run_dst(&["seeds", "--kind", "operator", "--count", "6"]);
+    let output = run_dst(&["seeds", "--kind", "operator", "--count", "8"]);
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
 }
 
