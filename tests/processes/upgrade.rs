@@ -208,8 +208,11 @@ async fn groups_move_to_the_voters_of_the_catalog_with_all_their_data() {
         let mut member = Member::new(&format!("n{number}"), cluster.root());
         old.install(&mut member);
         cluster.members.push(member);
+        cluster.launch(number - 1);
     }
-    cluster.start_all().await;
+    for member in &mut cluster.members[3..] {
+        member.running().ready(TIMEOUT).await;
+    }
     cluster.onrush(0, &["queue", "pause", "hello"]).await.success();
 
     // Each node takes a key, an object and a call before its upgrade. One returns to the old version in between.
