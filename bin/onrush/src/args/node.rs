@@ -175,7 +175,7 @@ command refuses, and says why, if data or a quorum would be lost.
 
 Examples:
   onrush node remove node-2
-  onrush node remove node-2 --force     its disk is lost, and with it the last copies of some objects")]
+  onrush node remove node-2 --force     its disk is lost, and with it the last copies of objects")]
     Remove(RemoveNodeArgs),
 }
 
