@@ -90,9 +90,31 @@ impl DataDir {
     pub fn restore(
         &self,
         config: &StorageConfig,
-        mut backup: Catalog,
+        backup: Catalog,
         name: Label,
     ) -> Result<RecoveredNode, RecoveryError> {
+        let (identity, catalog) = self.prepare_restore(backup, name)?;
+        self.install_catalog(config, identity, catalog)
+    }
+
+    /// As [`restore`](Self::restore), with the catalog on a disk in memory.
+    ///
+    /// # Errors
+    /// [`RecoveryError`].
+    #[cfg(feature = "test-util")]
+    pub fn restore_in_memory(
+        &self,
+        disk: &storage::memory_disk::MemoryDisk,
+        backup: Catalog,
+        name: Label,
+    ) -> Result<(), RecoveryError> {
+        let (identity, catalog) = self.prepare_restore(backup, name)?;
+        storage::memory_disk::reset_to_single_voter(disk, identity.node, |state| *state = CatalogState::new(catalog))?;
+        Ok(self.write_identity(&identity)?)
+    }
+
+    /// The identity and the catalog of the first node of a restored cluster.
+    fn prepare_restore(&self, mut backup: Catalog, name: Label) -> Result<(NodeIdentity, Catalog), RecoveryError> {
         if let Some(identity) = self.identity()? {
             return Err(RecoveryError::NotEmpty { path: self.path().to_owned(), cluster: identity.cluster });
         }
@@ -103,7 +125,7 @@ impl DataDir {
         let node = backup.last_node.next();
         backup.tokens.clear();
         backup.reset_cluster(cluster, new_record(node, &name));
-        self.install_catalog(config, NodeIdentity { cluster, node, name, formation: None }, backup)
+        Ok((NodeIdentity { cluster, node, name, formation: None }, backup))
     }
 
     /// Replaces the catalog on disk and makes this node its only voter.

@@ -5,6 +5,7 @@ use std::{
     sync::Arc,
 };
 
+use onrush_catalog::{Catalog, GroupRecord};
 use onrush_kv::KeySpace;
 pub use onrush_raft::Departure;
 use onrush_raft::{
@@ -41,6 +42,25 @@ impl SimulatedDisk {
     pub(crate) fn open(&self, group: GroupId) -> Result<Option<Storage<KeySpaceState>>, HostError> {
         let Some(part) = self.part(group) else { return Ok(None) };
         Ok(Some(memory_disk::open_delayed(part, &self.config, self.write_delay.clone())?))
+    }
+
+    /// Makes `node` the only member of a group with this state, as [`install_group`](crate::install_group) does with a
+    /// directory.
+    ///
+    /// # Errors
+    /// [`HostError::Storage`] if the disk fails.
+    pub fn install_group(
+        &self,
+        node: NodeId,
+        group: StoreGroup,
+        state: KeySpace,
+        catalog: &mut Catalog,
+    ) -> Result<(), HostError> {
+        if let Some(part) = self.part(group.id()) {
+            memory_disk::reset_to_single_voter(part, node, |old| *old = KeySpaceState::new(state))?;
+            catalog.groups.insert(group.id().0, GroupRecord { founder: node, is_formed: false });
+        }
+        Ok(())
     }
 
     /// Replaces a replica with its departure.

@@ -122,6 +122,14 @@ impl CallLedger {
         self.calls.values().all(|call| call.accepted_at.is_none_or(|at| at > self.window_start) || call.end.is_some())
     }
 
+    /// The call is restored from a backup in which it had not ended.
+    pub(crate) fn forget_attempts(&mut self, id: InvocationId) {
+        if let Some(call) = self.calls.get_mut(&id) {
+            call.executions.clear();
+            call.end = None;
+        }
+    }
+
     pub(crate) fn counts(&self) -> CallCounts {
         let count =
             |is_counted: fn(&ObservedCall) -> bool| self.calls.values().filter(|call| is_counted(call)).count() as u64;

@@ -79,6 +79,7 @@ const OPERATOR_EVENTS: &[&str] = &[
     "floods",
     "flooding calls refused",
     "floods that lost their oldest result",
+    "restores",
     "power cuts",
     "partitions",
     "asynchronous calls",

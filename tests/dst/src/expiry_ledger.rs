@@ -103,6 +103,10 @@ impl ExpiryLedger {
         self.keys.values().filter(|key| key.first_missed_at.is_some()).count() as u64
     }
 
+    pub(crate) fn write_count(&self) -> usize {
+        self.keys.len() + self.locks.len()
+    }
+
     pub(crate) fn lock_count(&self) -> u64 {
         self.locks.len() as u64
     }

@@ -9,6 +9,7 @@ mod execution; // joins, and the dispatch of all commands
 mod machines; // starts and stops of processes
 mod membership; // what must hold for the voters of all groups
 mod requests; // requests to the nodes
+mod restore; // a new cluster from a backup
 mod settling; // the end of a run
 
 use std::{collections::BTreeSet, path::Path, sync::Arc, time::Duration};
@@ -51,10 +52,11 @@ struct RunPlan {
     /// Whether most clocks may be wrong for a while.
     has_wrong_majority: bool,
     has_flood: bool,
+    has_restore: bool,
 }
 
 impl RunPlan {
-    fn draw(random: &mut SmallRng, nodes: Option<usize>) -> Self {
+    fn draw(seed: u64, random: &mut SmallRng, nodes: Option<usize>) -> Self {
         let starts_at_version_7 = random.random_bool(0.2);
         // Version 7 places a group on five nodes, and so on other nodes than the catalog's voters in a larger cluster.
         let sizes: &[usize] = if starts_at_version_7 { &[1, 3, 4, 6, 7] } else { &[1, 1, 2, 3, 3, 3, 4, 5] };
@@ -65,6 +67,7 @@ impl RunPlan {
             has_accidents: random.random_bool(0.5),
             has_wrong_majority: random.random_bool(0.4),
             has_flood: random.random_bool(0.3),
+            has_restore: seed % 4 == 3,
         }
     }
 
@@ -99,7 +102,7 @@ struct OperatorRun {
 /// Runs a seed, with `nodes` at the start instead of the number that it draws.
 pub(crate) fn run(seed: u64, nodes: Option<usize>, keep_trace: bool, dir: &Path) -> anyhow::Result<RunReport> {
     let mut random = SmallRng::seed_from_u64(seed);
-    let plan = RunPlan::draw(&mut random, nodes);
+    let plan = RunPlan::draw(seed, &mut random, nodes);
     ensure!(
         (1..=MAX_MACHINES).contains(&plan.nodes),
         "--nodes: expected 1 to {MAX_MACHINES} in a run with an operator"

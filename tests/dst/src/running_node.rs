@@ -8,7 +8,10 @@ use onrush_calls::CallQueue;
 use onrush_catalog::{AuditQuery, AuditStream, CatalogStore as _, LogLineStream, LogQuery, VersionName};
 use onrush_clock::ClusterClock;
 use onrush_consensus::Consensus;
-use onrush_proto::control::{ControlClient, IssuedCertificate, LocalNode};
+use onrush_proto::{
+    control::{ControlClient, IssuedCertificate, LocalNode},
+    group_snapshots::GroupSnapshotsClient,
+};
 use onrush_router::Router;
 use onrush_stats::NodeReport;
 use onrush_store::GroupHost;
@@ -48,6 +51,7 @@ pub(crate) struct RunningNode {
     pub(crate) worker: Arc<FakeWorker>,
     pub(crate) clock: Arc<ClusterClock>,
     pub(crate) control: ControlClient,
+    pub(crate) snapshots: GroupSnapshotsClient,
     pub(crate) view: watch::Receiver<Arc<ClusterView>>,
     /// What its heartbeats announce.
     pub(crate) own_info: watch::Sender<NodeInfo>,

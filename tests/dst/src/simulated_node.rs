@@ -24,6 +24,7 @@ use onrush_consensus::{
 use onrush_invoke::{Invoke, LoadSource};
 use onrush_proto::{
     control::{ControlClient, ControlService},
+    group_snapshots::{GroupSnapshotsClient, GroupSnapshotsService},
     peers::PeerChannels,
     stores::StoresService,
     worker::{MULTIPLEX_PATH, RemoteNode, StreamPolicy, WorkerService},
@@ -198,6 +199,7 @@ pub(crate) async fn run_node(index: usize, cluster: Arc<SimulatedCluster>) -> an
         cluster: Arc::clone(&cluster),
         router: build_router(&consensus, Arc::clone(&attempt_host), worker.load_source(), peers(), view.clone()),
         control: ControlClient::new(peers()),
+        snapshots: GroupSnapshotsClient::new(peers()),
         consensus,
         stores,
         queue,
@@ -229,6 +231,7 @@ fn all_routes(node: &Arc<RunningNode>, introduction: &Arc<JoinContext>, worker: 
         .add_service(raft)
         .add_service(catalog)
         .add_service(StoresService::server(node.stores.clone(), cluster, node.id()))
+        .add_service(GroupSnapshotsService::server(node.stores.clone(), cluster, node.id()))
         .add_service(ControlService::server(node.clone(), cluster, node.id()))
         .add_service(WorkerService::new(worker, node.worker.load_source(), cluster, node.id()).into_server())
 }

@@ -25,6 +25,8 @@ struct ObservedRun {
     /// The calls for which a function has run.
     calls: BTreeSet<InvocationId>,
     is_finished: bool,
+    /// It may have been in progress during a backup, so the restored cluster may repeat its calls under other ids.
+    is_restored: bool,
 }
 
 /// All workflow runs of a simulation.
@@ -35,6 +37,14 @@ impl RunLedger {
     /// A function begins to run for a call of this run.
     pub(crate) fn execute(&mut self, run: InvocationId, call: InvocationId) {
         self.0.entry(run).or_default().calls.insert(call);
+    }
+
+    /// Every run has to be found finished again.
+    pub(crate) fn record_restore(&mut self) {
+        for run in self.0.values_mut() {
+            run.is_restored = true;
+            run.is_finished = false;
+        }
     }
 
     /// The runs that were started before this time, and are not known to have finished.
@@ -51,7 +61,7 @@ impl RunLedger {
         let run = self.0.entry(id).or_default();
         run.is_finished = true;
         let calls = run.calls.len();
-        if calls == CALLS_PER_RUN {
+        if calls == CALLS_PER_RUN || (run.is_restored && calls > CALLS_PER_RUN) {
             return Ok(());
         }
         Err(format!("run {id} has finished after {calls} calls, expected {CALLS_PER_RUN}"))

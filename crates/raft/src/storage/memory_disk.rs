@@ -217,6 +217,20 @@ pub fn open_delayed<S: StateMachine>(
     open_with(disk, config, &IoWorker::Delayed(delay))
 }
 
+/// As [`reset_to_single_voter`](super::reset_to_single_voter), on a disk in memory.
+///
+/// # Errors
+/// As for [`open`].
+#[cfg(feature = "rocksdb")]
+pub fn reset_to_single_voter<S: StateMachine>(
+    disk: &MemoryDisk,
+    node: onrush_types::NodeId,
+    change: impl FnOnce(&mut S),
+) -> Result<S, StorageOpenError> {
+    let disk = Disk { rows: Arc::new(disk.clone()), files: Arc::new(disk.clone()) };
+    super::single_voter::reset(&disk, node, change).map_err(|fault| fault.at("memory".into()))
+}
+
 fn open_with<S: StateMachine>(
     disk: &MemoryDisk,
     config: &StorageConfig,

@@ -40,6 +40,8 @@ pub(super) enum OperatorCommand {
     Flood {
         delayed_percent: u8,
     },
+    /// Takes a backup, destroys all machines, and restores the backup on a new one.
+    Restore,
 }
 
 /// What happens to a node whose drain has succeeded.
@@ -98,10 +100,12 @@ impl OperatorRun {
     fn draw_planned(&mut self) -> Option<OperatorCommand> {
         let is_due = |event| self.version_8_since.is_some() && self.cluster.coverage().get(event) == 0;
         let is_flood_due = self.plan.has_flood && is_due("floods");
+        let is_restore_due = self.plan.has_restore && is_due("restores");
         match self.random.random_range(0..5) {
             0 | 1 if is_flood_due => {
                 Some(OperatorCommand::Flood { delayed_percent: *[0, 30, 70].choose(&mut self.random)? })
             }
+            2 if is_restore_due => Some(OperatorCommand::Restore),
             3 | 4 if !self.has_had_wrong_majority => self.draw_majority_step(),
             _ => None,
         }

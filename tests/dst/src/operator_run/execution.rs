@@ -41,6 +41,7 @@ impl OperatorRun {
             OperatorCommand::StepClocks { machines, error_ms } => self.step_clocks(machines, *error_ms),
             OperatorCommand::CorrectClocks => self.correct_clocks(),
             OperatorCommand::Flood { delayed_percent } => self.start_flood(*delayed_percent),
+            OperatorCommand::Restore => self.restore()?,
         }
         Ok(())
     }

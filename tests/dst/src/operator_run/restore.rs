@@ -1,0 +1,149 @@
+//! Restores a backup of the catalog, the keys and the calls as a new cluster of one node, with the steps of
+//! `onrush backup` and `onrush restore`. The clients' history goes on, so the new cluster must answer as the old one.
+
+use std::{sync::Arc, time::Duration};
+
+use anyhow::{Context as _, ensure};
+use onrush_calls::{calls_store, hold_calls};
+use onrush_catalog::{Catalog, CatalogStore as _};
+use onrush_consensus::DataDir;
+use onrush_kv::{Entry, KeyRange, KeySpace};
+use onrush_store::{GroupBackup, StoreGroup, apply_writes, encode_backup_parts};
+use onrush_workflows::hold_runs;
+use parking_lot::Mutex;
+
+use super::{MachineState, OperatorRun, membership::MembershipChecker};
+use crate::{
+    invariants::InvariantChecker, running_node::RunningNode, simulated_cluster::SimulatedMachine,
+    simulated_stores::simulated_disk, store_clients::KEYS,
+};
+
+const READ_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long the restored cluster is watched before its calls are released.
+const HOLD_TIME: Duration = Duration::from_millis(1_500);
+/// The revisions of the new cluster start this far above those of the backup.
+const REVISION_GAP: u64 = 1 << 32;
+
+struct Backup {
+    catalog: Arc<Catalog>,
+    keys: Vec<Vec<u8>>,
+    calls: Vec<Vec<u8>>,
+}
+
+async fn take_backup(node: &RunningNode) -> Option<Backup> {
+    let encode = async |group| {
+        let state = node.stores.snapshot(group, &node.snapshots).await.ok()??;
+        let live = state.entries.iter().filter(|(_, entry)| !entry.is_expired(state.time_ms));
+        let entries = live.map(|(key, entry)| (key.clone(), Entry::clone(entry)));
+        Some(encode_backup_parts(state.revision, state.time_ms, entries).collect())
+    };
+    let catalog = node.consensus.fresh(READ_TIMEOUT).await.ok()?;
+    Some(Backup { catalog, calls: encode(StoreGroup::Calls).await?, keys: encode(StoreGroup::Keys).await? })
+}
+
+fn decode_group(parts: &[Vec<u8>]) -> anyhow::Result<KeySpace> {
+    let mut group = GroupBackup::default();
+    parts.iter().try_for_each(|part| group.add_part(part))?;
+    Ok(group.into_state())
+}
+
+/// Writes the first node of the new cluster to an unused machine.
+fn install_backup(machine: &SimulatedMachine, backup: &Backup, calls: KeySpace) -> anyhow::Result<()> {
+    let mut catalog = Catalog::clone(&backup.catalog);
+    let (mut writes, _) = hold_calls(&calls, &catalog);
+    writes.extend(hold_runs(&calls).0);
+    let calls = apply_writes(calls, &calls_store(), writes);
+
+    let disk = simulated_disk(&machine.disk, machine.write_latency());
+    for (group, mut state) in [(StoreGroup::Keys, decode_group(&backup.keys)?), (StoreGroup::Calls, calls)] {
+        state.revision += REVISION_GAP;
+        disk.install_group(catalog.last_node.next(), group, state, &mut catalog)?;
+    }
+    Ok(DataDir::open(&machine.dir)?.restore_in_memory(&machine.disk.catalog, catalog, machine.name.parse()?)?)
+}
+
+impl OperatorRun {
+    pub(super) fn restore(&mut self) -> anyhow::Result<()> {
+        self.wait_for_end_of_accident()?;
+        self.correct_clocks();
+        if !self.cluster.time_ledger().is_time_right {
+            self.start_stopped_nodes()?;
+            self.wait_for("the true time", |run| run.cluster.time_ledger().is_time_right)?;
+        }
+        self.cluster.pace.set_suspended(true);
+        let backup = self.take_complete_backup()?;
+        self.destroy_cluster()?;
+
+        let calls = decode_group(&backup.calls)?;
+        self.forget_attempts_after(&calls);
+        install_backup(&self.cluster.machines[0], &backup, calls)?;
+        self.install(0, &[0]);
+        self.check_held()?;
+
+        self.repeat_until_done("the release of held calls", |node| async move {
+            node.workflows.release_held(u64::MAX).await.is_ok()
+        })?;
+        self.cluster.pace.set_suspended(false);
+        self.cluster.count_event("restores");
+        self.probe_any_node()
+    }
+
+    /// A backup may lack what was acknowledged after its start. So it is repeated until there was nothing.
+    fn take_complete_backup(&mut self) -> anyhow::Result<Backup> {
+        let latest = Arc::new(Mutex::new(None));
+        loop {
+            let acknowledged = self.count_acknowledged();
+            let result = Arc::clone(&latest);
+            self.repeat_until_done("a backup", |node| async move {
+                let backup = take_backup(&node).await;
+                *result.lock() = backup;
+                result.lock().is_some()
+            })?;
+            if self.count_acknowledged() == acknowledged {
+                return latest.lock().take().context("there is no backup");
+            }
+        }
+    }
+
+    fn count_acknowledged(&self) -> usize {
+        let expiring = self.cluster.expiry_ledger().write_count();
+        let operations = self.cluster.history().success_count(0..KEYS.end);
+        operations
+            + expiring
+            + self.cluster.call_ledger().accepted_calls().len()
+            + self.cluster.run_ledger().started_runs().len()
+    }
+
+    fn destroy_cluster(&mut self) -> anyhow::Result<()> {
+        for machine in self.members().into_iter().chain(self.machines_in(&[MachineState::Removed])) {
+            self.destroy(machine)?;
+        }
+        // Attempts that ran during the backup are lost with their nodes.
+        self.accidents.record(self.now());
+        self.invariants = InvariantChecker::default();
+        self.membership = MembershipChecker::default();
+        self.cluster.time_ledger().forget_credentials();
+        self.cluster.expiry_ledger().record_leader_change(self.now());
+        Ok(())
+    }
+
+    /// The old cluster went on after the backup, and the new one does not know what it did.
+    fn forget_attempts_after(&self, calls: &KeySpace) {
+        let range = KeyRange { prefix: "c/".to_owned(), after: None, limit: 0 };
+        for (key, _) in calls.list(&calls_store(), &range, 0).entries {
+            if let Some(id) = key.as_str().strip_prefix("c/").and_then(|id| id.parse().ok()) {
+                self.cluster.call_ledger().forget_attempts(id);
+            }
+        }
+        self.cluster.run_ledger().record_restore();
+    }
+
+    fn check_held(&mut self) -> anyhow::Result<()> {
+        let count_executions = |run: &Self| run.cluster.coverage().get("asynchronous attempts");
+        let before = count_executions(self);
+        self.wait_until_ready(&[0])?;
+        self.advance(HOLD_TIME)?;
+        ensure!(count_executions(self) == before, "a restored cluster ran calls before they were released");
+        Ok(())
+    }
+}
