@@ -147,7 +147,8 @@ fn best_voters(
     let is_drained = |node: &NodeId| target.drained.contains(node);
     let is_fit = |node: &NodeId| target.eligible.contains(node) && !now.long_dead.contains(node) && !is_drained(node);
     let mut current: Vec<_> = voters.difference(&target.removed).copied().collect();
-    current.sort_by_key(|node| (!now.is_alive(*node), is_drained(node), *node != now.leader, *node));
+    let is_stopping = |node: &NodeId| now.liveness.draining.contains(node);
+    current.sort_by_key(|node| (!now.is_alive(*node), is_drained(node), is_stopping(node), *node != now.leader, *node));
     let (fit, unfit): (Vec<_>, Vec<_>) = current.into_iter().partition(is_fit);
     let candidates: Vec<_> =
         target.eligible.difference(voters).copied().filter(|node| now.can_take_over(*node)).collect();

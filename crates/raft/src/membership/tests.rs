@@ -273,6 +273,13 @@ fn with_fewer_wanted_voters_dead_ones_are_demoted_first() {
 }
 
 #[test]
+fn with_fewer_wanted_voters_stopping_ones_are_demoted_before_healthy_ones() {
+    let all = [1, 2, 3, 4, 5];
+    let group = TestGroup::new(target(5, 3), &all, &all).with_stopping(&[2, 3]);
+    assert_eq!(group.next(), set_voters(&[1, 4, 5]));
+}
+
+#[test]
 fn an_interrupted_joint_change_is_completed_first() {
     let mut group = TestGroup::new(target(4, 3), &[1, 2, 3], &[1, 2, 3]);
     group.voters.push(ids(&[1, 2]));
