@@ -41,7 +41,7 @@ impl LocalArtifactStore {
         let state = Arc::clone(&self.state);
         let is_whole = range == (0..artifact.size);
         let is_small = artifact.size <= BLOCK_BYTES as u64;
-        // A failing disk is no reason to refuse the read.
+        // If this disk fails, the read continues elsewhere.
         if let Ok(Some(local)) = state.open_range(artifact, range.clone()).await {
             let reopen = move |offset: u64| async move {
                 if is_whole {

@@ -97,7 +97,7 @@ impl<'a> BlobCopies<'a> {
     }
 
     /// To be called once the blob has a reference. A node that was drained before did not know that the blob is in use
-    /// and may be stopped now, so its copy is made up for. The remaining copies continue in the background.
+    /// and may be stopped now, so another copy replaces its own. The remaining copies follow in the background.
     ///
     /// # Errors
     /// [`ArtifactError::Unavailable`] if the blob is no longer secure.

@@ -95,8 +95,8 @@ impl PrivateNetwork {
 
     /// Renews this node's certificate if two thirds of its lifetime have passed or if it is not for the address
     /// `peer`. A node with the role `control` that lacks the authority's key, because it joined without the role, asks
-    /// for it in the same way. A time that has gone back is no reason: it may be wrong, and the new certificate would
-    /// then have expired.
+    /// for it in the same way. A time that has gone back causes no renewal: it may be wrong, and the new certificate
+    /// would then have expired.
     ///
     /// # Errors
     /// Signing failed, or the keys cannot be written.
