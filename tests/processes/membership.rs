@@ -145,3 +145,17 @@ async fn the_first_key_of_a_cluster_with_a_dead_voter_is_on_two_disks() {
     let has_two = |status: &Value| status["groups"][1]["voters"].as_array().is_some_and(|voters| voters.len() == 2);
     cluster.status_until(0, "two voters of the keys", TIMEOUT, has_two).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_first_key_is_written_although_the_oldest_voter_has_just_died() {
+    let mut cluster = Cluster::start_with(EXE, 3, SETTINGS).await;
+    let (status, _) = cluster.status_until(0, "three voters", TIMEOUT, |status| has_voters(status, 3)).await;
+    let oldest = cluster.members.iter().position(|member| node(&status, &member.name)["id"] == 1).unwrap();
+    cluster.members[oldest].kill().await;
+
+    wait::until("the first key", TIMEOUT, async || {
+        let written = cluster.onrush((oldest + 1) % 3, &["kv", "set", "a", "1"]).await;
+        if written.code == 0 { Ok(()) } else { Err(written.stderr) }
+    })
+    .await;
+}

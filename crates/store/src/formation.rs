@@ -28,7 +28,8 @@ impl GroupHost {
                 Some(_) | None => self.request_formation(group, deadline).await?,
             }
             if !matches!(timeout_at(deadline, catalog.changed()).await, Ok(Ok(()))) {
-                let why = "the key-value stores are not available yet: their first node does not answer. Try again";
+                let why = "the key-value stores are not available yet: their first node does not answer. Try again; \
+                           if a node is down for good, remove it";
                 return Err(StoreError::new(Code::Unavailable, why));
             }
         }
@@ -37,9 +38,10 @@ impl GroupHost {
     async fn request_formation(&self, group: GroupId, deadline: Instant) -> Result<(), StoreError> {
         let view = self.context.view.borrow().clone();
         let members = self.context.with_placement(|placement| placement.replicas(group));
-        let founder = members
-            .into_iter()
-            .min_by_key(|node| view.get(*node).map_or((true, true), |info| (!info.alive, info.draining)));
+        // The group waits for its founder, and gossip may not have noticed yet that another node is dead.
+        let founder = members.into_iter().min_by_key(|node| {
+            (view.get(*node).map_or((true, true), |info| (!info.alive, info.draining)), *node != self.context.me)
+        });
         let founder = founder.ok_or_else(|| StoreError::new(Code::Unavailable, "no node has the role control"))?;
         let command = Command::FormGroup { group: group.0, founder };
         let commit = commit(&self.context, command, deadline.saturating_duration_since(Instant::now())).await;
