@@ -38,9 +38,10 @@ impl GroupHost {
     async fn request_formation(&self, group: GroupId, deadline: Instant) -> Result<(), StoreError> {
         let view = self.context.view.borrow().clone();
         let members = self.context.with_placement(|placement| placement.replicas(group));
-        // The group waits for its founder, and gossip may not have noticed yet that another node is dead.
+        // The group waits for its founder, and gossip may not have noticed yet that another voter is dead.
+        let own_vote = self.context.voters.borrow().get(&self.context.me).copied();
         let founder = members.into_iter().min_by_key(|node| {
-            (view.get(*node).map_or((true, true), |info| (!info.alive, info.draining)), *node != self.context.me)
+            (view.get(*node).map_or((true, true), |info| (!info.alive, info.draining)), Some(*node) != own_vote)
         });
         let founder = founder.ok_or_else(|| StoreError::new(Code::Unavailable, "no node has the role control"))?;
         let command = Command::FormGroup { group: group.0, founder };
