@@ -24,7 +24,8 @@ use crate::{
 const FOLLOWS_SYSTEM: i64 = i64::MIN;
 
 /// The latest time that the cluster had in an era. A node stores it to notice a step back across a restart.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// Marks are ordered by era first.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TimeMark {
     /// The era.
     pub era: u64,
@@ -45,6 +46,9 @@ pub struct ClusterClock {
     era: AtomicU64,
     /// The latest confirmed time in `era`.
     latest_ms: AtomicU64,
+    /// The latest time that a majority of the members has seen. Nodes pass it on, so it outlasts those members. Its
+    /// era may be one that this node's catalog does not have yet.
+    agreed: Mutex<TimeMark>,
     eras: Mutex<Eras>,
     /// Notified when a member asks for the time while it is unconfirmed: that member may confirm it.
     pub(crate) asked: Notify,
@@ -63,6 +67,7 @@ impl ClusterClock {
             has_eras: mark.is_some().into(),
             era: mark.map_or(0, |mark| mark.era).into(),
             latest_ms: mark.map_or(0, |mark| mark.latest_ms).into(),
+            agreed: Mutex::default(),
             eras: Mutex::default(),
             asked: Notify::new(),
             rewind: watch::Sender::default(),
@@ -98,7 +103,8 @@ impl ClusterClock {
     pub(crate) fn report(&self) -> ClockReport {
         let is_confirmed = self.is_confirmed();
         let mark = TimeMark { era: self.era(), latest_ms: self.raise_latest() };
-        ClockReport { system_ms: self.system.now_ms(), cluster_ms: self.now_ms(), is_confirmed, mark }
+        let agreed = *self.agreed.lock();
+        ClockReport { system_ms: self.system.now_ms(), cluster_ms: self.now_ms(), is_confirmed, mark, agreed }
     }
 
     pub(crate) fn monotonic_ms(&self) -> i64 {
@@ -136,13 +142,27 @@ impl ClusterClock {
         self.has_eras.store(catalog.level() >= ClusterVersion::ONE_MEMBERSHIP, SeqCst);
         self.eras.lock().clone_from(&catalog.eras);
         if self.era.swap(catalog.eras.current, SeqCst) != catalog.eras.current {
-            self.latest_ms.store(0, SeqCst);
+            self.latest_ms.store(self.agreed_ms(), SeqCst);
         }
     }
 
-    /// Forgets that this node has seen a later time.
-    pub(crate) fn limit_latest(&self, limit_ms: u64) {
-        self.latest_ms.fetch_min(limit_ms, SeqCst);
+    /// Adopts a time that a majority has seen, whether or not this node has seen it.
+    pub(crate) fn raise_agreed(&self, mark: TimeMark) {
+        let mut agreed = self.agreed.lock();
+        *agreed = mark.max(*agreed);
+        drop(agreed);
+        self.latest_ms.fetch_max(self.agreed_ms(), SeqCst);
+    }
+
+    /// Forgets that this node has seen a later time than the majority.
+    pub(crate) fn limit_latest_to_agreed(&self) {
+        self.latest_ms.fetch_min(self.agreed_ms(), SeqCst);
+    }
+
+    /// The latest time that a majority has seen in the current era; 0 if none is known.
+    fn agreed_ms(&self) -> u64 {
+        let agreed = *self.agreed.lock();
+        if agreed.era == self.era() { agreed.latest_ms } else { 0 }
     }
 
     /// Records the current time if it is confirmed. Returns the latest recorded one.

@@ -28,6 +28,8 @@ pub struct ClockReport {
     pub is_confirmed: bool,
     /// The latest confirmed time that it has seen.
     pub mark: TimeMark,
+    /// The latest time that it knows a majority of the members to have seen.
+    pub agreed: TimeMark,
 }
 
 /// A node that is asked for the time.
@@ -95,14 +97,24 @@ impl TimeSource for HelloTimeSource {
 
 impl From<ClockReport> for TimeReport {
     fn from(report: ClockReport) -> Self {
-        let ClockReport { system_ms, cluster_ms, is_confirmed, mark } = report;
-        Self { system_ms, cluster_ms, confirmed: is_confirmed, latest_ms: mark.latest_ms, era: mark.era }
+        let ClockReport { system_ms, cluster_ms, is_confirmed, mark, agreed } = report;
+        Self {
+            system_ms,
+            cluster_ms,
+            confirmed: is_confirmed,
+            latest_ms: mark.latest_ms,
+            era: mark.era,
+            agreed_ms: agreed.latest_ms,
+            agreed_era: agreed.era,
+        }
     }
 }
 
 impl From<TimeReport> for ClockReport {
     fn from(report: TimeReport) -> Self {
-        let TimeReport { system_ms, cluster_ms, confirmed, latest_ms, era } = report;
-        Self { system_ms, cluster_ms, is_confirmed: confirmed, mark: TimeMark { era, latest_ms } }
+        let TimeReport { system_ms, cluster_ms, confirmed, latest_ms, era, agreed_ms, agreed_era } = report;
+        let mark = TimeMark { era, latest_ms };
+        let agreed = TimeMark { era: agreed_era, latest_ms: agreed_ms };
+        Self { system_ms, cluster_ms, is_confirmed: confirmed, mark, agreed }
     }
 }

@@ -18,23 +18,26 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The times of two right nodes differ by up to this.
 const MIN_REWIND_MS: u64 = 2 * TOLERANCE_MS;
 
-/// Compares this node's latest time with that of the other members, if it is in the future. An era ends only if a
-/// majority has gone back; a time that only a minority has seen is forgotten.
-pub(crate) fn check_rewind(clock: &ClusterClock, peers: &[ClockReport], members: usize) {
+/// Compares this node's latest time with that of the other members. A time that a majority has seen is kept by all,
+/// also by nodes that join later; one that only a minority has seen is forgotten. An era ends when a majority has gone
+/// back. `members` is none while this node does not know them.
+pub(crate) fn compare_latest_times(clock: &ClusterClock, peers: &[ClockReport], members: Option<usize>) {
+    peers.iter().for_each(|peer| clock.raise_agreed(peer.agreed));
+    let Some(members) = members else { return };
+
     let own = clock.report();
-    if !has_gone_back(&own) {
-        return;
-    }
     let era = own.mark.era;
     let reports = || peers.iter().chain([&own]).filter(|report| report.mark.era == era);
+    let Some(latest_ms) = reached_by_majority(reports().map(|report| report.mark.latest_ms), members) else { return };
+    clock.raise_agreed(TimeMark { era, latest_ms });
 
-    if let Some(reached_ms) = reached_by_majority(reports().map(|report| report.mark.latest_ms), members) {
-        clock.limit_latest(reached_ms);
+    // The catalog is about to bring the end of an era that other members have already left.
+    if !has_gone_back(&own) || own.agreed.era > era {
+        return;
     }
-
-    let ends_ms = reports().filter(|report| has_gone_back(report)).map(|report| report.mark.latest_ms);
-    if let Some(latest_ms) = reached_by_majority(ends_ms, members) {
-        clock.rewind.send_replace(Some(TimeMark { era, latest_ms }));
+    clock.limit_latest_to_agreed();
+    if reports().filter(|report| has_gone_back(report)).count() > members / 2 {
+        clock.rewind.send_replace(Some(clock.report().agreed));
     }
 }
 

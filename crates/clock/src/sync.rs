@@ -17,7 +17,7 @@ use crate::{
     clock_log::ClockLog,
     cluster_clock::to_signed,
     metrics,
-    rewinds::check_rewind,
+    rewinds::compare_latest_times,
     steering::{OffsetRange, PeerReading, Readings, steer},
 };
 
@@ -71,9 +71,7 @@ impl ClockSync {
         self.clock.set(estimate, has_only_own_clock);
 
         self.log.lock().record(readings, estimate);
-        if let Some(members) = member_count {
-            check_rewind(&self.clock, &reports, members);
-        }
+        compare_latest_times(&self.clock, &reports, member_count);
     }
 
     /// The latest confirmed time of the last era that this node or one of `reports` knows, minus the monotonic clock.

@@ -56,6 +56,16 @@ fn address(index: usize) -> String {
     format!("127.0.0.{}:7071", index + 1)
 }
 
+fn join(index: usize) -> Command {
+    let name = format!("n{index}").parse().unwrap();
+    Command::AllocateNode { name, peer: address(index), roles: Roles::default(), token: None }
+}
+
+async fn commit(store: &FakeStore, command: Command) {
+    let proposal = Proposal { request: RequestId::new(), at_ms: 0, command };
+    store.commit(proposal, Duration::ZERO).await.unwrap().accepted().unwrap();
+}
+
 struct Cluster {
     store: Arc<FakeStore>,
     source: FakeTimeSource,
@@ -71,15 +81,8 @@ impl Cluster {
 
     async fn start_at(size: usize, level: ClusterVersion) -> Self {
         let store = FakeStore::new();
-        let join = |index| Command::AllocateNode {
-            name: format!("n{index}").parse().unwrap(),
-            peer: address(index),
-            roles: Roles::default(),
-            token: None,
-        };
         for command in (1..size).map(join).chain([Command::SetLevel { level, held: false }]) {
-            let proposal = Proposal { request: RequestId::new(), at_ms: 0, command };
-            store.commit(proposal, Duration::ZERO).await.unwrap().accepted().unwrap();
+            commit(&store, command).await;
         }
 
         let started = Instant::now();
@@ -243,6 +246,31 @@ async fn a_step_back_during_a_restart_of_all_nodes_ends_the_era() {
         }
         settle().await;
         assert_eq!((cluster.era(), cluster.clock(0).latest_ms_since(0)), (1, before_ms));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn nodes_that_join_and_outvote_wrong_clocks_learn_the_time_that_those_had_reached() {
+    for size in [1, 3] {
+        let mut cluster = Cluster::start(size).await;
+        cluster.set_clocks(0..size, YEAR);
+        settle().await;
+        let reached_ms = cluster.clock(0).now_ms();
+
+        let joining = size..3 * size + 1;
+        for index in joining.clone() {
+            commit(&cluster.store, join(index)).await;
+            cluster.machines.push(Arc::new(MachineClock { started: cluster.machines[0].started, error_ms: 0.into() }));
+        }
+        cluster.set_clocks(0..size, 0);
+        for index in joining.clone() {
+            cluster.start_node(index).await;
+        }
+        settle().await;
+
+        cluster.assert_all_at(0);
+        assert_eq!(cluster.era(), 1);
+        assert!((0..joining.end).all(|index| cluster.clock(index).latest_ms_since(0) + 2_000 >= reached_ms));
     }
 }
 
