@@ -109,6 +109,7 @@ pub struct Consensus {
     pub(crate) catalog: watch::Receiver<Arc<Catalog>>,
     pub(crate) clock: Arc<dyn WallClock>,
     pub(crate) view: watch::Receiver<Arc<ClusterView>>,
+    pub(crate) network: Arc<dyn Network>,
     pub(crate) handshakes: Arc<Handshakes>,
     pub(crate) tasks: TaskTracker,
     groups: Arc<GroupRegistry>,
@@ -135,7 +136,7 @@ impl Consensus {
         let find_peer = find_with_catalog(find, catalog.clone());
         let members = MemberNetwork {
             cluster: identity.cluster,
-            channels: PeerChannels::new(identity.cluster, network, Arc::new(find_peer)),
+            channels: PeerChannels::new(identity.cluster, Arc::clone(&network), Arc::new(find_peer)),
             handshakes: Arc::clone(&handshakes),
             catalog: catalog.clone(),
         };
@@ -149,7 +150,19 @@ impl Consensus {
         groups.add(&group);
         let tasks = TaskTracker::new();
         let registration = watch::Sender::new(registration);
-        Ok(Arc::new(Self { config, identity, registration, group, catalog, clock, view, groups, handshakes, tasks }))
+        Ok(Arc::new(Self {
+            config,
+            identity,
+            registration,
+            group,
+            catalog,
+            clock,
+            view,
+            network,
+            groups,
+            handshakes,
+            tasks,
+        }))
     }
 
     /// Stops Raft and all tasks. Afterwards the data directory can be closed.

@@ -154,7 +154,12 @@ impl JoinContext {
     }
 
     pub(crate) fn hello_request(&self) -> HelloRequest {
-        HelloRequest { nonce: self.nonce.to_vec().into(), seeds_hash: self.seeds_hash.to_vec().into() }
+        HelloRequest { nonce: self.nonce.to_vec().into(), seeds_hash: self.seeds_hash.to_vec().into(), node: 0 }
+    }
+
+    /// False for the id 0, which no node has, and while this node has no catalog.
+    fn was_removed(&self, node: NodeId) -> bool {
+        node.0 != 0 && self.admission.get().is_some_and(|admission| admission.store.watch().borrow().was_removed(node))
     }
 
     pub(crate) fn is_own_nonce(&self, nonce: &[u8]) -> bool {
@@ -178,7 +183,7 @@ pub struct JoinService {
 
 #[tonic::async_trait]
 impl Join for JoinService {
-    async fn hello(&self, _request: Request<HelloRequest>) -> Result<Response<HelloReply>, Status> {
+    async fn hello(&self, request: Request<HelloRequest>) -> Result<Response<HelloReply>, Status> {
         let identity = self.context.identity.lock().clone();
         Ok(Response::new(HelloReply {
             nonce: self.context.nonce.to_vec().into(),
@@ -187,6 +192,7 @@ impl Join for JoinService {
             node: identity.node.0,
             name: identity.name,
             time: self.context.time_reporter.get().map(|report| report()),
+            sender_removed: self.context.was_removed(NodeId(request.get_ref().node)),
         }))
     }
 

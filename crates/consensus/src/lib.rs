@@ -28,6 +28,7 @@ mod peer_network; // other members, as Raft reaches them
 #[cfg(feature = "rocksdb")]
 mod recovery; // a new cluster from the remains of an old one
 mod registration; // a node's own record in the catalog
+mod removal_check; // a node without a quorum asks whether it was removed
 mod run; // the tasks of the group
 mod seeds; // join, form a cluster, or wait (pure)
 mod size_limit; // how large the catalog may become

@@ -19,6 +19,7 @@ pub(crate) async fn run(consensus: &Consensus) -> RunError {
     tokio::select! {
         biased;
         why = consensus.wait_until_removed() => why,
+        () = consensus.wait_until_listed_as_removed() => consensus.leave().await,
         ended = consensus.stay_registered() => match ended {
             Err(why) => why,
             Ok(never) => match never {},

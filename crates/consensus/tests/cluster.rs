@@ -250,6 +250,17 @@ async fn a_removed_node_ends_at_once_or_after_its_next_start() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_is_removed_before_it_has_a_log_ends() {
+    let mut cluster = TestCluster::new(2, 1).await;
+    let first = cluster.start(0).await.unwrap();
+    let second = cluster.start_unreachable(1).await;
+    let id = second.id();
+    first.commit(Command::RemoveNode { node: id }).await.unwrap();
+    let ended = timeout(TIMEOUT, second.run).await.expect("the node ends").unwrap();
+    assert_eq!((ended, second.consensus.applied_index()), (Err(RunError::Removed(id)), 0));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_removed_voter_stops_campaigning_when_it_learns_of_its_removal() {
     let mut cluster = TestCluster::new(3, 3).await;
     let mut nodes = start_three(&mut cluster).await;

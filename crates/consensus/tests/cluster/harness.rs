@@ -42,7 +42,7 @@ pub(crate) struct TestCluster {
     pub(crate) config: Config,
     listeners: Vec<Option<TcpListener>>,
     addresses: Vec<SocketAddr>,
-    alive: watch::Sender<BTreeMap<NodeId, bool>>,
+    alive: watch::Sender<BTreeMap<NodeId, Arc<NodeInfo>>>,
 }
 
 /// A running node.
@@ -108,6 +108,13 @@ impl TestCluster {
         self.prepare(machine).await.start().await
     }
 
+    /// Starts a node that reaches the others, but accepts no connections.
+    pub(crate) async fn start_unreachable(&mut self, machine: usize) -> TestNode {
+        let node = self.prepare(machine).await;
+        node.server.abort();
+        node.start().await.unwrap()
+    }
+
     async fn prepare(&mut self, machine: usize) -> StartingNode {
         let address = self.addresses[machine];
         let listener = match self.listeners[machine].take() {
@@ -129,7 +136,7 @@ impl TestCluster {
     /// Sets what the failure detector reports.
     pub(crate) fn set_alive(&self, node: NodeId, alive: bool) {
         self.alive.send_modify(|nodes| {
-            nodes.insert(node, alive);
+            nodes.entry(node).and_modify(|info| Arc::make_mut(info).alive = alive);
         });
     }
 
@@ -164,7 +171,7 @@ struct StartingNode {
     routes: Arc<Mutex<Routes>>,
     server: JoinHandle<()>,
     options: BootstrapOptions,
-    alive: watch::Sender<BTreeMap<NodeId, bool>>,
+    alive: watch::Sender<BTreeMap<NodeId, Arc<NodeInfo>>>,
 }
 
 impl StartingNode {
@@ -173,6 +180,7 @@ impl StartingNode {
         let config = &self.config;
         let join_context = &self.join_context;
         let registration = self.options.registration.clone();
+        let address = registration.peer.parse().unwrap();
         let found = find_identity(config, &self.dir, join_context, &network, self.options);
         let identity = match timeout(TIMEOUT, found).await.expect("an identity in time") {
             Ok(identity) => identity,
@@ -209,7 +217,7 @@ impl StartingNode {
         let store = Arc::clone(&consensus) as Arc<dyn CatalogStore>;
         self.join_context.enable_admission(store, Arc::new(SystemClock), None);
         self.alive.send_modify(|nodes| {
-            nodes.insert(identity.node, true);
+            nodes.insert(identity.node, Arc::new(info(identity.node, address)));
         });
         let stop = CancellationToken::new();
         let run = tokio::spawn(Arc::clone(&consensus).run(stop.clone()));
@@ -218,13 +226,13 @@ impl StartingNode {
 }
 
 async fn publish_views(
-    alive: watch::Sender<BTreeMap<NodeId, bool>>,
+    alive: watch::Sender<BTreeMap<NodeId, Arc<NodeInfo>>>,
     me: NodeId,
     view: watch::Sender<Arc<ClusterView>>,
 ) {
     let mut alive = alive.subscribe();
     loop {
-        let infos = alive.borrow_and_update().iter().map(|(id, alive)| (*id, Arc::new(info(*id, *alive)))).collect();
+        let infos = alive.borrow_and_update().iter().map(|(id, info)| (*id, Arc::clone(info))).collect();
         view.send_replace(Arc::new(ClusterView { me, nodes: infos }));
         if alive.changed().await.is_err() {
             return;
@@ -232,12 +240,11 @@ async fn publish_views(
     }
 }
 
-fn info(id: NodeId, alive: bool) -> NodeInfo {
-    let unused: SocketAddr = "127.0.0.1:1".parse().unwrap();
+fn info(id: NodeId, peer: SocketAddr) -> NodeInfo {
     NodeInfo {
         id,
         name: format!("n{id}").parse().unwrap(),
-        addresses: NodeAddresses { gateway: unused, api: unused, peer: unused },
+        addresses: NodeAddresses { gateway: peer, api: peer, peer },
         roles: Roles::default(),
         slots: 1,
         speed: 100,
@@ -245,7 +252,7 @@ fn info(id: NodeId, alive: bool) -> NodeInfo {
         generation: 1,
         draining: false,
         ready: true,
-        alive,
+        alive: true,
         disk_full: false,
         version: "0".to_owned(),
         levels: onrush_types::ClusterVersionRange::SUPPORTED,

@@ -115,10 +115,9 @@ impl OperatorRun {
         Ok(are_removed)
     }
 
-    /// Half of the removed machines are destroyed immediately. The others run until their node exits, unless it is
-    /// still starting: without a log it has no member to learn of its removal from.
+    /// Half of the removed machines are destroyed immediately. The others run until their node exits.
     fn dispose(&mut self, machine: usize, state_before: MachineState) -> anyhow::Result<()> {
-        if self.ready_node(machine).is_some() && self.random.random_bool(0.5) {
+        if self.states[machine] == MachineState::Running && self.random.random_bool(0.5) {
             self.states[machine] = MachineState::Removed;
         } else {
             self.destroy(machine)?;
