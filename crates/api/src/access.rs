@@ -7,6 +7,7 @@
 mod anonymous; // requests without a token: short responses, few at once
 mod authorized_stream; // streams that end when the token does
 mod challenge; // how a client can authenticate
+mod operation; // the permission of each operation
 
 use std::sync::Arc;
 
@@ -19,10 +20,11 @@ use http::{HeaderMap, Uri, header};
 use onrush_catalog::Command;
 use onrush_server::Unauthenticated;
 use onrush_trust::{Principal, extract_token};
-use onrush_types::{Code, DEFAULT_NAMESPACE, Label, Permission};
+use onrush_types::{Code, DEFAULT_NAMESPACE, Label};
 
-pub(crate) use self::anonymous::AnonymousRequests;
 use self::challenge::Challenge;
+pub use self::operation::Operation;
+pub(crate) use self::{anonymous::AnonymousRequests, operation::Requirement};
 use crate::{Api, ApiError, audit, dashboard, rest::endpoint::Endpoint};
 
 tokio::task_local! {
@@ -43,7 +45,13 @@ pub(crate) enum Caller {
 }
 
 impl Caller {
-    fn may(&self, namespace: Option<&Label>, permission: Permission) -> bool {
+    fn may(&self, namespace: Option<&Label>, operation: Operation) -> bool {
+        let (namespace, permission) = match operation.requirement() {
+            Requirement::Public => return true,
+            Requirement::AnyToken => return !matches!(self, Self::Anonymous),
+            Requirement::InNamespace(permission) => (namespace, permission),
+            Requirement::InCluster(permission) => (None, permission),
+        };
         match self {
             Self::Platform => true,
             Self::Client { principal, .. } => principal.may(namespace, permission),
@@ -61,7 +69,7 @@ pub(crate) struct ReadAccess {
 
 impl ReadAccess {
     pub(crate) fn includes(&self, namespace: &Label) -> bool {
-        self.caller.as_ref().is_none_or(|caller| caller.may(Some(namespace), Permission::Read))
+        self.caller.as_ref().is_none_or(|caller| caller.may(Some(namespace), Operation::ReadFunctions))
     }
 }
 
@@ -114,7 +122,7 @@ impl Api {
         let caller = self.find_caller(request.headers(), request.uri())?;
         match caller {
             // Refused before the body is read.
-            Caller::Anonymous if !is_public(request.uri().path()) => Err(refused(None, Permission::Read)),
+            Caller::Anonymous if !is_public(request.uri().path()) => Err(token_required()),
             Caller::Anonymous => self.anonymous_requests.run(CALLER.scope(Caller::Anonymous, next.run(request))).await,
             caller => Ok(CALLER.scope(caller, next.run(request)).await),
         }
@@ -144,21 +152,29 @@ impl Api {
         Ok(Caller::Client { principal, credentials: text.into() })
     }
 
-    /// Refuses if the caller lacks a permission in a namespace; none stands for the cluster, and for all namespaces.
-    pub fn allow(&self, namespace: Option<&Label>, permission: Permission) -> Result<(), ApiError> {
-        if self.may(namespace, permission) {
+    /// Refuses if the caller may not perform an operation in a namespace; none stands for the cluster, and for all
+    /// namespaces.
+    pub fn allow(&self, namespace: Option<&Label>, operation: Operation) -> Result<(), ApiError> {
+        if self.may(namespace, operation) {
             return Ok(());
         }
-        Err(refused(namespace, permission))
+        let (namespace, permission) = match operation.requirement() {
+            Requirement::InNamespace(permission) if !is_anonymous() => (namespace, permission),
+            Requirement::InCluster(permission) if !is_anonymous() => (None, permission),
+            _ => return Err(token_required()),
+        };
+        let rule = format!("{}:{}", namespace.map_or("*", Label::as_str), permission.name());
+        Err(ApiError::new(Code::Forbidden, format!("the token does not allow {rule}")))
     }
 
-    /// Whether the caller has a permission; see [`Api::allow`].
-    pub(crate) fn may(&self, namespace: Option<&Label>, permission: Permission) -> bool {
-        self.parts.authority.is_none() || CALLER.try_with(|caller| caller.may(namespace, permission)).unwrap_or(false)
+    /// Whether the caller may perform an operation; see [`Api::allow`].
+    pub(crate) fn may(&self, namespace: Option<&Label>, operation: Operation) -> bool {
+        self.parts.authority.is_none() || CALLER.try_with(|caller| caller.may(namespace, operation)).unwrap_or(false)
     }
 
-    /// Refuses if the caller lacks a permission in every namespace: for objects without one, such as uploads.
-    pub(crate) fn allow_somewhere(&self, permission: Permission) -> Result<(), ApiError> {
+    /// Refuses if the caller may perform an operation in no namespace: for objects without one, such as uploads.
+    pub(crate) fn allow_somewhere(&self, operation: Operation) -> Result<(), ApiError> {
+        let Requirement::InNamespace(permission) = operation.requirement() else { return self.allow(None, operation) };
         let somewhere = CALLER.try_with(|caller| match caller {
             Caller::Client { principal, .. } => principal.may_somewhere(permission),
             Caller::Platform | Caller::Signed => true,
@@ -168,9 +184,14 @@ impl Api {
             return Ok(());
         }
         if is_anonymous() {
-            return Err(refused(None, permission));
+            return Err(token_required());
         }
         Err(ApiError::new(Code::Forbidden, format!("the token allows {} in no namespace", permission.name())))
+    }
+
+    /// Refuses a list of one namespace or, without one, of all namespaces in which the caller may see something.
+    pub(crate) fn allow_list(&self, namespace: Option<&Label>, operation: Operation) -> Result<(), ApiError> {
+        if namespace.is_some() { self.allow(namespace, operation) } else { self.allow_somewhere(operation) }
     }
 
     /// What the present caller may read.
@@ -179,47 +200,10 @@ impl Api {
         ReadAccess { caller: self.parts.authority.is_some().then(caller) }
     }
 
-    /// Refuses anonymous callers.
-    pub fn allow_known(&self) -> Result<(), ApiError> {
-        let is_known = CALLER.try_with(|caller| !matches!(caller, Caller::Anonymous)).unwrap_or(false);
-        if self.parts.authority.is_none() || is_known { Ok(()) } else { Err(refused(None, Permission::Read)) }
-    }
-
     /// Refuses if the caller may not execute a command.
     pub(crate) fn allow_change(&self, command: &Command) -> Result<(), ApiError> {
-        match command {
-            Command::PutFunction { name, .. }
-            | Command::RemoveFunction { name, .. }
-            | Command::Publish { name, .. }
-            | Command::RemoveRelease { name, .. }
-            | Command::SetAlias { name, .. }
-            | Command::RemoveAlias { name, .. }
-            | Command::SetCap { name, .. }
-            | Command::SetTriggers { name, .. }
-            | Command::Annotate { name, .. } => self.allow(Some(&name.namespace), Permission::Deploy),
-            Command::SetSecret { name, .. } | Command::RemoveSecret { name } => {
-                self.allow(Some(&name.namespace), Permission::Deploy)
-            }
-            Command::RemoveRoute { name } => self.allow(Some(&name.namespace), Permission::Deploy),
-            // Hosts and paths belong to the whole cluster: a route can take over another namespace's requests.
-            Command::SetRoute { .. } => self.allow(None, Permission::Deploy),
-            Command::FormCluster { .. }
-            | Command::AllocateNode { .. }
-            | Command::UpdateNode { .. }
-            | Command::SetCordoned { .. }
-            | Command::RemoveNode { .. }
-            | Command::SetVoters { .. }
-            | Command::SetLevel { .. }
-            | Command::FormGroup { .. }
-            | Command::ConfirmGroup { .. }
-            | Command::EndEra { .. }
-            | Command::AddToken { .. }
-            | Command::RemoveToken { .. }
-            | Command::AnnounceKey { .. }
-            | Command::ActivateKey { .. }
-            | Command::ReencryptSecret { .. }
-            | Command::RetireKey { .. } => self.allow(None, Permission::Admin),
-        }
+        let (operation, namespace) = Operation::of_command(command);
+        self.allow(namespace, operation)
     }
 }
 
@@ -242,15 +226,11 @@ fn is_anonymous() -> bool {
     CALLER.try_with(|caller| matches!(caller, Caller::Anonymous)).unwrap_or(true)
 }
 
-fn refused(namespace: Option<&Label>, permission: Permission) -> ApiError {
-    if is_anonymous() {
-        let why = "this cluster requires a token: --token or ONRUSH_TOKEN for `onrush`, `Authorization: Bearer TOKEN` \
-               for other clients. The first token is in the file admin-token in the data directory of the first node, \
-               and `onrush token reset` makes another on a node itself";
-        return ApiError::new(Code::Unauthenticated, why);
-    }
-    let rule = format!("{}:{}", namespace.map_or("*", Label::as_str), permission.name());
-    ApiError::new(Code::Forbidden, format!("the token does not allow {rule}"))
+fn token_required() -> ApiError {
+    let why = "this cluster requires a token: --token or ONRUSH_TOKEN for `onrush`, `Authorization: Bearer TOKEN` for \
+               other clients. The first token is in the file admin-token in the data directory of the first node, and \
+               `onrush token reset` makes another on a node itself";
+    ApiError::new(Code::Unauthenticated, why)
 }
 
 #[cfg(test)]

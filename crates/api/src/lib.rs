@@ -22,6 +22,7 @@ pub mod testing;
 pub mod views;
 
 pub use self::{
+    access::Operation,
     api::{Api, ApiDependencies},
     audit::{AuditLog, LocalChange},
     config::{AuditConfig, Config},

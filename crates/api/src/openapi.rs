@@ -35,6 +35,7 @@ pub(crate) fn document() -> Value {
 fn operation(endpoint: Endpoint, spec: &EndpointSpec) -> Value {
     let mut operation = json!({
         "summary": spec.summary,
+        "description": format!("Needs in a private cluster: {}", endpoint.operation().requirement()),
         "operationId": operation_id(spec),
         "responses": responses(endpoint, spec),
     });

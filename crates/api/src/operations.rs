@@ -26,7 +26,7 @@ mod workflows;
 use std::sync::Arc;
 
 use onrush_catalog::{Catalog, Command, Function, Outcome, Proposal};
-use onrush_types::{Code, FunctionName, Label, Permission, RequestId, Revision};
+use onrush_types::{Code, FunctionName, Label, RequestId, Revision};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 pub use self::{
@@ -48,7 +48,7 @@ pub(crate) use self::{
     triggers::TriggersRequest,
 };
 use crate::{
-    Api, ApiError,
+    Api, ApiError, Operation,
     access::as_platform,
     audit::{self, AuditedChange},
 };
@@ -58,17 +58,18 @@ impl Api {
     pub async fn list(&self, namespace: Option<Label>, fresh: bool) -> Result<Vec<Arc<Function>>, ApiError> {
         let catalog = self.catalog(fresh).await?;
         let Some(namespace) = &namespace else {
-            let visible = |function: &&Arc<Function>| self.may(Some(&function.name.namespace), Permission::Read);
-            self.allow_somewhere(Permission::Read)?;
+            let visible =
+                |function: &&Arc<Function>| self.may(Some(&function.name.namespace), Operation::ReadFunctions);
+            self.allow_somewhere(Operation::ReadFunctions)?;
             return Ok(catalog.functions.values().filter(visible).cloned().collect());
         };
-        self.allow(Some(namespace), Permission::Read)?;
+        self.allow(Some(namespace), Operation::ReadFunctions)?;
         Ok(catalog.functions_in(namespace).cloned().collect())
     }
 
     /// One function with its versions.
     pub async fn describe(&self, name: &FunctionName, fresh: bool) -> Result<Arc<Function>, ApiError> {
-        self.allow(Some(&name.namespace), Permission::Read)?;
+        self.allow(Some(&name.namespace), Operation::ReadFunctions)?;
         self.find(name, fresh).await
     }
 

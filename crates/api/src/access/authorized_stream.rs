@@ -3,25 +3,18 @@
 use std::{sync::Arc, time::Duration};
 
 use futures::{Stream, StreamExt as _, stream};
-use onrush_trust::Principal;
-use onrush_types::{Code, Label, Permission};
+use onrush_types::{Code, Label};
 use tokio::time::timeout;
 
-use super::{CALLER, Caller};
+use super::{CALLER, Caller, Operation};
 use crate::{Api, ApiError};
 
 /// How often the expiry of a token is checked. A revocation changes the catalog and is noticed at once.
 const EXPIRY_CHECK: Duration = Duration::from_secs(10);
 
-struct RequiredPermission {
+struct StreamedOperation {
     namespace: Option<Label>,
-    permission: Permission,
-}
-
-impl RequiredPermission {
-    fn is_granted_to(&self, principal: &Principal) -> bool {
-        principal.may(self.namespace.as_ref(), self.permission)
-    }
+    operation: Operation,
 }
 
 /// Passes items on until `lost` completes with the reason, which becomes the last item.
@@ -49,13 +42,12 @@ impl Api {
         &self,
         lines: S,
         namespace: Option<&Label>,
-        permission: Permission,
+        operation: Operation,
     ) -> impl Stream<Item = Result<S::Item, ApiError>> + Send + use<S>
     where
         S: Stream<Item: Send> + Send,
     {
-        let required = RequiredPermission { namespace: namespace.cloned(), permission };
-        stream_until(lines, self.permission_lost(Some(required)))
+        stream_until(lines, self.permission_lost(StreamedOperation { namespace: namespace.cloned(), operation }))
     }
 
     /// Passes items on while the caller's token is valid, whatever it allows.
@@ -66,11 +58,11 @@ impl Api {
     where
         S: Stream<Item: Send> + Send,
     {
-        stream_until(items, self.permission_lost(None))
+        self.stream_while_allowed(items, None, Operation::ReadCluster)
     }
 
     /// Completes when the caller no longer has the permission, or no longer a valid token.
-    fn permission_lost(&self, required: Option<RequiredPermission>) -> impl Future<Output = ApiError> + Send + use<> {
+    fn permission_lost(&self, streamed: StreamedOperation) -> impl Future<Output = ApiError> + Send + use<> {
         let caller = CALLER.try_with(Clone::clone);
         let authenticator = Arc::clone(&self.parts.authenticator);
         let clock = Arc::clone(&self.parts.clock);
@@ -83,9 +75,9 @@ impl Api {
                 let current = catalog.borrow_and_update().clone();
                 match authenticator.authenticate(&current, &credentials, clock.latest_ms()) {
                     Ok(principal) => {
-                        let missing = required.as_ref().filter(|required| !required.is_granted_to(&principal));
-                        if let Some(RequiredPermission { permission, .. }) = missing {
-                            let why = format!("the token no longer allows {} here", permission.name());
+                        let caller = Caller::Client { principal, credentials: Arc::clone(&credentials) };
+                        if !caller.may(streamed.namespace.as_ref(), streamed.operation) {
+                            let why = format!("the token no longer allows {} here", streamed.operation.requirement());
                             return ApiError::new(Code::Forbidden, why);
                         }
                     }

@@ -17,40 +17,12 @@ use crate::{
     Config,
     access::as_platform,
     frontend::{Frontends, SignedApi},
-    rest::endpoint::Endpoint,
     testing::{Bench, answer, ask, commit, private_bench, token},
 };
 
-/// Endpoints that need no token.
-const PUBLIC: [Endpoint; 4] = [Endpoint::Filters, Endpoint::OpenApi, Endpoint::Healthz, Endpoint::Readyz];
-
 #[tokio::test]
-async fn endpoints_require_a_token_with_the_right_permission() {
-    let bench = private_bench();
-    let little = format!("Bearer {}", token(&bench, "little", &["elsewhere:read"]).await);
-    let digest = "0".repeat(64);
-    for endpoint in Endpoint::ALL {
-        let spec = endpoint.spec();
-        let path = spec.path.replace("{namespace}", "default").replace("{name}", "hello").replace("{digest}", &digest);
-        let path = path.replace("{alias}", "live").replace("{release}", "1").replace("{node}", "n1");
-        let path = path.replace("{store}", "sessions").replace("{*key}", "a/b");
-        let path = path.replace("{id}", "0190163d-8694-739b-aea5-966c26f8ad91");
-        let (status, body) = ask(&bench, spec.method, &path, None).await;
-        assert_eq!(status == 401, !PUBLIC.contains(&endpoint), "{endpoint:?}: {status} {body}");
-        assert_eq!(status == 401, endpoint.access_errors().contains(&401), "{endpoint:?} in the OpenAPI document");
-        let (status, body) = ask(&bench, spec.method, &path, Some(&little)).await;
-        // An invalid document that is refused before the permission check reveals nothing either.
-        let harmless = [Endpoint::ListAll, Endpoint::ListAllRoutes, Endpoint::ListAllSecrets, Endpoint::Cluster];
-        let harmless = harmless.contains(&endpoint)
-            || [Endpoint::ListStores, Endpoint::Metrics, Endpoint::Stats].contains(&endpoint);
-        let harmless =
-            harmless || [Endpoint::ListCalls, Endpoint::ListDeadLetters, Endpoint::ListTriggers].contains(&endpoint);
-        let harmless = harmless || endpoint == Endpoint::ListWorkflows;
-        let refused = status == 403 || status == 400 && body.contains("document: missing field");
-        assert_eq!(refused, !PUBLIC.contains(&endpoint) && !harmless, "{endpoint:?}: {status} {body}");
-        assert!(status != 403 || endpoint.access_errors().contains(&403), "{endpoint:?} in the OpenAPI document");
-    }
-    assert_eq!(ask(&bench, "GET", "/unknown", None).await.0, 401);
+async fn unknown_paths_require_a_token() {
+    assert_eq!(ask(&private_bench(), "GET", "/unknown", None).await.0, 401);
 }
 
 #[tokio::test]

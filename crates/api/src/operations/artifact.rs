@@ -10,11 +10,11 @@ use std::{
 
 use futures::{StreamExt as _, stream};
 use onrush_catalog::{ArtifactError, ByteStream, Function};
-use onrush_types::{ArtifactRef, Code, Digest, Permission};
+use onrush_types::{ArtifactRef, Code, Digest};
 use tokio::sync::{Mutex, OwnedSemaphorePermit};
 
 use super::acquire_permit;
-use crate::{Api, ApiError};
+use crate::{Api, ApiError, Operation};
 
 /// What the sender announces before the bytes.
 #[derive(Debug, Clone, Copy, Default)]
@@ -32,14 +32,14 @@ impl Api {
     /// An artifact on this node, for callers that may deploy one of the functions that use it. Others get the same
     /// error as for a missing artifact, because digests are not secret.
     pub async fn download(&self, digest: Digest) -> Result<(ArtifactRef, ByteStream), ApiError> {
-        self.allow_somewhere(Permission::Deploy)?;
+        self.allow_somewhere(Operation::TransferCode)?;
         let catalog = self.catalog(false).await?;
         let uses_it = |function: &Function| {
             function.versions.values().any(|version| version.spec.artifact.digest == digest)
-                && self.may(Some(&function.name.namespace), Permission::Deploy)
+                && self.may(Some(&function.name.namespace), Operation::TransferCode)
         };
         // An artifact that no function uses is for callers that may deploy in all namespaces.
-        if !self.may(None, Permission::Deploy) && !catalog.functions.values().any(|function| uses_it(function)) {
+        if !self.may(None, Operation::TransferCode) && !catalog.functions.values().any(|function| uses_it(function)) {
             return Err(ArtifactError::Missing(digest).into());
         }
         self.read_artifact(digest).await
@@ -61,7 +61,7 @@ impl Api {
         announced: AnnouncedArtifact,
         bytes: ByteStream,
     ) -> Result<ArtifactRef, ApiError> {
-        self.allow_somewhere(Permission::Deploy)?;
+        self.allow_somewhere(Operation::TransferCode)?;
         let _permit = self.acquire_upload_permit()?;
         self.store_artifact(announced, bytes).await
     }

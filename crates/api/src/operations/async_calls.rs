@@ -7,11 +7,11 @@ use onrush_calls::{
     CallOptions, LetterChange, LetterFilter, NewCall,
     record::{CallEnd, StoredCall},
 };
-use onrush_types::{Code, FunctionName, FunctionRef, InvocationId, Label, Permission};
+use onrush_types::{Code, FunctionName, FunctionRef, InvocationId, Label};
 
 use super::{CallRequest, call::build_request, idle_limit::limit_idle};
 use crate::{
-    Api, ApiError,
+    Api, ApiError, Operation,
     audit::{self, AuditedChange},
 };
 
@@ -39,7 +39,7 @@ impl Api {
         mut call: CallRequest,
         options: CallOptions,
     ) -> Result<InvocationId, ApiError> {
-        self.allow(Some(&function.function.namespace), Permission::Invoke)?;
+        self.allow(Some(&function.function.namespace), Operation::CallFunction)?;
         let event = call.event.take();
         if call.body.as_whole().is_none() {
             call.body = limit_idle(call.body, self.config.upload_idle);
@@ -52,12 +52,12 @@ impl Api {
 
     /// A call by its id, after waiting for its end for up to `wait`.
     pub async fn find_call(&self, id: InvocationId, wait: Duration) -> Result<StoredCall, ApiError> {
-        self.allow_somewhere(Permission::Invoke)?;
+        self.allow_somewhere(Operation::AccessCall)?;
         let Some(call) = self.parts.calls.find(id).await? else {
             return self.find_run_result(id, wait).await?.ok_or_else(|| unknown_call(id));
         };
         // Others do not learn whether the call exists.
-        if !self.may(Some(&call.record().function.namespace), Permission::Invoke) {
+        if !self.may(Some(&call.record().function.namespace), Operation::AccessCall) {
             return Err(unknown_call(id));
         }
         if wait.is_zero() || call.ended().is_some() {
@@ -89,7 +89,7 @@ impl Api {
         after: Option<InvocationId>,
         limit: usize,
     ) -> Result<CallPage, ApiError> {
-        self.allow_list(namespace)?;
+        self.allow_list(namespace, Operation::ListCalls)?;
         let limit = if limit == 0 { MAX_PAGE } else { limit.min(MAX_PAGE) };
         let (calls, has_more) = self.parts.calls.list(after, limit).await?;
         let next = calls.last().map(|(id, _)| id.to_string()).filter(|_| has_more);
@@ -99,7 +99,7 @@ impl Api {
 
     /// Dead letters, in the same way.
     pub(crate) async fn dead_letters(&self, filter: &LetterFilter, after: &str) -> Result<CallPage, ApiError> {
-        self.allow_list(filter.namespace.as_ref())?;
+        self.allow_list(filter.namespace.as_ref(), Operation::ListCalls)?;
         let page = self.parts.calls.dead_letters(filter, Some(after).filter(|after| !after.is_empty())).await?;
         let letters = page.letters.into_iter().map(|(id, letter)| (id, StoredCall::Ended(Box::new(letter)))).collect();
         Ok(CallPage { calls: self.readable(letters, filter.namespace.as_ref()), next: page.next })
@@ -134,7 +134,7 @@ impl Api {
         let change = if is_paused { "calls pause" } else { "calls resume" };
         let FunctionName { namespace, name } = &function;
         audit::about(AuditedChange::new(change, format_args!("{namespace}/{name}"), None));
-        self.allow(Some(namespace), Permission::Deploy)?;
+        self.allow(Some(namespace), Operation::ChangeQueue)?;
         self.find(&function, false).await?;
         let calls = Arc::clone(&self.parts.calls);
         self.owned(async move { Ok(calls.set_paused(&function, is_paused).await?) }).await
@@ -142,22 +142,15 @@ impl Api {
 
     /// Whether the asynchronous calls of a function are paused.
     pub(crate) async fn are_calls_paused(&self, function: &FunctionName) -> Result<bool, ApiError> {
-        self.allow(Some(&function.namespace), Permission::Read)?;
+        self.allow(Some(&function.namespace), Operation::ListCalls)?;
         self.find(function, false).await?;
         Ok(self.parts.calls.is_paused(function).await?)
     }
 
     /// The keys with which receivers check the callbacks of a namespace.
     pub(crate) fn callback_keys(&self, namespace: &Label) -> Result<Vec<String>, ApiError> {
-        self.allow(Some(namespace), Permission::Deploy)?;
+        self.allow(Some(namespace), Operation::ReadCallbackKeys)?;
         Ok(self.parts.calls.verification_keys(namespace))
-    }
-
-    fn allow_list(&self, namespace: Option<&Label>) -> Result<(), ApiError> {
-        match namespace {
-            Some(namespace) => self.allow(Some(namespace), Permission::Read),
-            None => self.allow_somewhere(Permission::Read),
-        }
     }
 
     fn readable(
@@ -167,14 +160,14 @@ impl Api {
     ) -> Vec<(InvocationId, StoredCall)> {
         calls.retain(|(_, call)| {
             let owner = &call.record().function.namespace;
-            namespace.is_none_or(|wanted| wanted == owner) && self.may(Some(owner), Permission::Read)
+            namespace.is_none_or(|wanted| wanted == owner) && self.may(Some(owner), Operation::ListCalls)
         });
         calls
     }
 
     /// Adds the function of a single dead letter, so that the permission for its namespace is enough.
     async fn find_owner(&self, filter: LetterFilter) -> Result<LetterFilter, ApiError> {
-        self.allow_somewhere(Permission::Deploy)?;
+        self.allow_somewhere(Operation::ChangeQueue)?;
         let Some(id) = filter.id.filter(|_| filter.namespace.is_none()) else { return Ok(filter) };
         let call = self.parts.calls.find(id).await?.ok_or_else(|| unknown_call(id))?;
         let FunctionName { namespace, name } = call.record().function.clone();
@@ -186,7 +179,7 @@ impl Api {
         let text = |label: &Option<Label>| label.as_ref().map_or("*", Label::as_str).to_owned();
         let on = format!("{}/{}", text(&filter.namespace), text(&filter.function));
         audit::about(AuditedChange::new(change, on, None));
-        self.allow(filter.namespace.as_ref(), Permission::Deploy)
+        self.allow(filter.namespace.as_ref(), Operation::ChangeQueue)
     }
 }
 

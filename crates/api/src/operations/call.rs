@@ -10,10 +10,10 @@ use onrush_invoke::{
     to_micros_u32,
 };
 use onrush_seams::{Entropy as _, OsEntropy};
-use onrush_types::{Code, FunctionName, FunctionRef, InvocationId, Permission};
+use onrush_types::{Code, FunctionName, FunctionRef, InvocationId};
 use tokio::time::Instant;
 
-use crate::{Api, audit};
+use crate::{Api, Operation, audit};
 
 /// A call, before its target is resolved.
 pub struct CallRequest {
@@ -67,7 +67,7 @@ impl Api {
     /// Chooses the version for one call.
     pub fn resolve(&self, target: &FunctionRef) -> Result<ResolvedVersion, InvokeError> {
         let FunctionRef { function, qualifier } = target;
-        self.allow(Some(&function.namespace), Permission::Invoke)
+        self.allow(Some(&function.namespace), Operation::CallFunction)
             .map_err(|error| InvokeError::refused(error.code, error.message))?;
         let catalog = self.parts.store.watch().borrow().clone();
         let known = catalog.functions.get(function);

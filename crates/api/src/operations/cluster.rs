@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use onrush_catalog::{Catalog, ClusterStatus, Command, HealthAge, KeyRotation, NodeRecord};
 use onrush_proto::v1;
-use onrush_types::{ClusterVersion, Code, Label, NodeId, Permission, RequestId, Revision};
+use onrush_types::{ClusterVersion, Code, Label, NodeId, RequestId, Revision};
 
 use crate::{
-    Api, ApiError,
+    Api, ApiError, Operation,
     audit::{self, AuditedChange},
     convert,
 };
@@ -15,7 +15,7 @@ use crate::{
 impl Api {
     /// The state of the cluster as this node sees it.
     pub fn status(&self) -> Result<ClusterStatus, ApiError> {
-        self.allow_known()?;
+        self.allow(None, Operation::ReadCluster)?;
         Ok(self.parts.control.status())
     }
 
@@ -34,7 +34,7 @@ impl Api {
 
     /// Raises the cluster version now, which cannot be undone, or suspends upgrades until this is called again.
     pub(crate) async fn upgrade(self: &Arc<Self>, hold: bool, request: RequestId) -> Result<Revision, ApiError> {
-        self.allow(None, Permission::Admin)?;
+        self.allow(None, Operation::ChangeCluster)?;
         let ClusterStatus { level, level_held, next_level, behind, revision, .. } = self.parts.control.status();
         if !hold && !behind.is_empty() {
             let names: Vec<_> = behind.iter().map(ToString::to_string).collect();
@@ -61,7 +61,7 @@ impl Api {
     /// Drains a node, or lets it accept calls again.
     pub(crate) async fn drain(self: &Arc<Self>, node: &str, draining: bool) -> Result<Revision, ApiError> {
         audit::about(AuditedChange::new(if draining { "drain" } else { "undrain" }, format_args!("node {node}"), None));
-        self.allow(None, Permission::Admin)?;
+        self.allow(None, Operation::ManageNodes)?;
         let catalog = self.catalog(false).await?;
         let node = find_node(&catalog, node)?.id;
         let api = Arc::clone(self);
@@ -76,7 +76,7 @@ impl Api {
         cordoned: bool,
         request: RequestId,
     ) -> Result<Revision, ApiError> {
-        self.allow(None, Permission::Admin)?;
+        self.allow(None, Operation::ManageNodes)?;
         let node = find_node(&*self.catalog(false).await?, node)?.id;
         self.change(request, Command::SetCordoned { node, cordoned }).await
     }
@@ -84,7 +84,7 @@ impl Api {
     /// Rotates the key for gossip and secrets.
     pub(crate) async fn rotate_keys(self: &Arc<Self>) -> Result<KeyRotation, ApiError> {
         audit::about(AuditedChange::new("rotate keys", "cluster", None));
-        self.allow(None, Permission::Admin)?;
+        self.allow(None, Operation::ChangeCluster)?;
         let api = Arc::clone(self);
         self.owned(async move { Ok(api.parts.control.rotate_keys().await?) }).await
     }

@@ -16,13 +16,13 @@ use onrush_catalog::{Command, Function, FunctionVersion, Outcome, Proposal, Vers
 use onrush_runtime::{Artifact, GuestLog, PrepareError, Runtime};
 use onrush_trust::open_function_secrets;
 use onrush_types::{
-    Code, FunctionName, FunctionSpec, InvocationId, IsolationLayer, LogStream, Permission, RequestId, Revision,
-    RuntimeKind, VersionNumber,
+    Code, FunctionName, FunctionSpec, InvocationId, IsolationLayer, LogStream, RequestId, Revision, RuntimeKind,
+    VersionNumber,
 };
 use tokio::sync::mpsc;
 
 use crate::{
-    Api, ApiError,
+    Api, ApiError, Operation,
     audit::{self, AuditedChange},
 };
 
@@ -86,7 +86,7 @@ impl Api {
     pub async fn deploy(self: &Arc<Self>, deploy: DeployRequest, progress: Progress) -> Result<Deployed, ApiError> {
         let FunctionName { namespace, name } = &deploy.name;
         audit::about(AuditedChange::new("deploy", format_args!("{namespace}/{name}"), Some(deploy.request)));
-        self.allow(Some(namespace), Permission::Deploy)?;
+        self.allow(Some(namespace), Operation::ChangeFunction)?;
         let name = deploy.name.clone();
         let expected = deploy.expected;
         let api = Arc::clone(self);

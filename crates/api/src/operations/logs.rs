@@ -2,10 +2,10 @@
 
 use futures::{Stream, StreamExt as _};
 use onrush_catalog::{LogLineStream, LogQuery};
-use onrush_types::{CodedError, FunctionName, InvocationId, LogLine, Permission};
+use onrush_types::{CodedError, FunctionName, InvocationId, LogLine};
 
 use super::{acquire_permit, no_function};
-use crate::{Api, ApiError};
+use crate::{Api, ApiError, Operation};
 
 /// Number of existing lines per node, unless the request says otherwise.
 pub const DEFAULT_TAIL: u32 = 100;
@@ -19,7 +19,7 @@ impl Api {
         tail: u32,
         follow: bool,
     ) -> Result<impl Stream<Item = Result<Result<LogLine, CodedError>, ApiError>> + Send + use<>, ApiError> {
-        self.allow(Some(&function.namespace), Permission::Logs)?;
+        self.allow(Some(&function.namespace), Operation::ReadLogs)?;
         if !self.catalog(false).await?.functions.contains_key(&function) {
             return Err(no_function(&function));
         }
@@ -31,7 +31,7 @@ impl Api {
             let _held = &permit;
             line
         });
-        Ok(self.stream_while_allowed(lines, Some(&namespace), Permission::Logs))
+        Ok(self.stream_while_allowed(lines, Some(&namespace), Operation::ReadLogs))
     }
 
     /// Existing log lines of one call from all nodes, at most `tail` per node. Without a permission check.

@@ -3,12 +3,12 @@
 use std::{sync::Arc, time::Duration};
 
 use onrush_catalog::{Command, HealthAge, NodeHealth, NodeRecord};
-use onrush_types::{Code, NodeId, Permission, RequestId, Revision};
+use onrush_types::{Code, NodeId, RequestId, Revision};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::cluster::find_node;
 use crate::{
-    Api, ApiError, StallDetector,
+    Api, ApiError, Operation, StallDetector,
     audit::{self, AuditedChange},
 };
 
@@ -18,7 +18,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 impl Api {
     /// What depends on a node now.
     pub(crate) async fn check_node(&self, node: &str) -> Result<NodeHealth, ApiError> {
-        self.allow(None, Permission::Admin)?;
+        self.allow(None, Operation::ManageNodes)?;
         let node = find_node(&*self.catalog(false).await?, node)?.id;
         self.node_health(node).await.ok_or_else(|| ApiError::new(Code::NotFound, format!("node {node} was removed")))
     }
@@ -35,7 +35,7 @@ impl Api {
         request: RequestId,
     ) -> Result<Revision, ApiError> {
         audit::about(AuditedChange::new("node remove", format_args!("node {node}"), None));
-        self.allow(None, Permission::Admin)?;
+        self.allow(None, Operation::ManageNodes)?;
         let catalog = self.catalog(false).await?;
         if catalog.requests.contains_key(&request) {
             // The request is repeated, and its node may be gone already. The commit returns the first outcome.

@@ -8,7 +8,7 @@ use onrush_types::{
 };
 
 use super::is_expected;
-use crate::{Api, ApiError};
+use crate::{Api, ApiError, Operation};
 
 /// A request to publish the newest version of a function.
 #[derive(Debug, Clone)]
@@ -125,6 +125,7 @@ impl Api {
         name: AliasName,
         request: RequestId,
     ) -> Result<SetAliasOutcome, ApiError> {
+        self.allow(Some(&name.function.namespace), Operation::ChangeFunction)?;
         // Read fresh, because another node may have just set the alias, and the result depends on it.
         let alias = self.alias(&name, true).await?;
         let is_repeated = self.catalog(false).await?.requests.contains_key(&request);

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use onrush_catalog::{Catalog, Command, Function, Outcome, Route};
 use onrush_filters::check_route;
-use onrush_types::{Code, FunctionName, Label, Permission, Qualifier, RequestId, Revision, RouteName, RouteSpec};
+use onrush_types::{Code, FunctionName, Label, Qualifier, RequestId, Revision, RouteName, RouteSpec};
 
 use super::is_expected;
 use crate::{
-    Api, ApiError,
+    Api, ApiError, Operation,
     audit::{self, AuditedChange},
 };
 
@@ -35,7 +35,7 @@ impl Api {
         let RouteName { namespace, name } = &request.name;
         audit::about(AuditedChange::new("route set", format_args!("{namespace}/{name}"), Some(request.request)));
         // Hosts and paths belong to the whole cluster: a route can take over another namespace's requests.
-        self.allow(None, Permission::Deploy)?;
+        self.allow(None, Operation::SetRoute)?;
         let route = request.name.clone();
         let expected = request.expected;
         let api = Arc::clone(self);
@@ -69,17 +69,17 @@ impl Api {
     pub(crate) async fn routes(&self, namespace: Option<Label>, fresh: bool) -> Result<Vec<Arc<Route>>, ApiError> {
         let catalog = self.catalog(fresh).await?;
         let Some(namespace) = &namespace else {
-            let visible = |route: &&Arc<Route>| self.may(Some(&route.name.namespace), Permission::Read);
-            self.allow_somewhere(Permission::Read)?;
+            let visible = |route: &&Arc<Route>| self.may(Some(&route.name.namespace), Operation::ReadRoutes);
+            self.allow_somewhere(Operation::ReadRoutes)?;
             return Ok(catalog.routes.values().filter(visible).cloned().collect());
         };
-        self.allow(Some(namespace), Permission::Read)?;
+        self.allow(Some(namespace), Operation::ReadRoutes)?;
         Ok(catalog.routes_in(namespace).cloned().collect())
     }
 
     /// One route.
     pub(crate) async fn describe_route(&self, name: &RouteName, fresh: bool) -> Result<Arc<Route>, ApiError> {
-        self.allow(Some(&name.namespace), Permission::Read)?;
+        self.allow(Some(&name.namespace), Operation::ReadRoutes)?;
         self.catalog(fresh).await?.routes.get(name).cloned().ok_or_else(|| {
             let why = format!("there is no route {name}; `onrush route list` shows those there are");
             ApiError::new(Code::NotFound, why)

@@ -3,10 +3,10 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use onrush_catalog::{Catalog, Command, SecretRecord};
-use onrush_types::{Label, Permission, RequestId, Revision, SecretName, SecretValue};
+use onrush_types::{Label, RequestId, Revision, SecretName, SecretValue};
 
 use crate::{
-    Api, ApiError,
+    Api, ApiError, Operation,
     audit::{self, AuditedChange},
 };
 
@@ -35,7 +35,7 @@ impl Api {
     pub async fn set_secret(self: &Arc<Self>, request: SecretRequest) -> Result<(Revision, Vec<String>), ApiError> {
         let SecretRequest { name, value, request } = request;
         audit::about(AuditedChange::new("secret set", format_args!("{}/{}", name.namespace, name.name), Some(request)));
-        self.allow(Some(&name.namespace), Permission::Deploy)?;
+        self.allow(Some(&name.namespace), Operation::ChangeSecret)?;
         // Read fresh, because the catalog only accepts values that are encrypted with the current key.
         let key = self.catalog(true).await?.keys.current;
         let value = self.parts.vault.seal(&name, &value, key);
@@ -49,15 +49,12 @@ impl Api {
 
     /// Secrets of one namespace, or of all that the caller may read, by name.
     pub async fn secrets(&self, namespace: Option<Label>, fresh: bool) -> Result<Vec<SecretWithUsers>, ApiError> {
-        match &namespace {
-            Some(namespace) => self.allow(Some(namespace), Permission::Read)?,
-            None => self.allow_somewhere(Permission::Read)?,
-        }
+        self.allow_list(namespace.as_ref(), Operation::ListSecrets)?;
         let catalog = self.catalog(fresh).await?;
         let mut by_namespace = BTreeMap::<&Label, Vec<&Arc<SecretRecord>>>::new();
         for secret in catalog.secrets.values() {
             let own = &secret.name.namespace;
-            if namespace.as_ref().map_or_else(|| self.may(Some(own), Permission::Read), |wanted| wanted == own) {
+            if namespace.as_ref().map_or_else(|| self.may(Some(own), Operation::ListSecrets), |wanted| wanted == own) {
                 by_namespace.entry(own).or_default().push(secret);
             }
         }

@@ -16,7 +16,7 @@ use tokio::{
 
 use super::acquire_permit;
 use crate::{
-    Api, ApiError,
+    Api, ApiError, Operation,
     access::ReadAccess,
     convert,
     views::{CallNumbers, ClusterStatsView, FunctionStatsView, NodeStatsView, NodeView, StatsView, round},
@@ -104,7 +104,7 @@ impl Api {
     }
 
     fn stats_reader(self: &Arc<Self>, selected: BTreeSet<FunctionName>) -> Result<StatsReader, ApiError> {
-        self.allow_known()?;
+        self.allow(None, Operation::ReadCluster)?;
         if selected.len() > MAX_SELECTED {
             let why = format!("functions: {} are too many; expected up to {MAX_SELECTED}", selected.len());
             return Err(ApiError::bad_request(why));

@@ -7,22 +7,15 @@ use http::{Method, Request, Response};
 use onrush_invoke::Body;
 use onrush_kv::{Change, Consistency, Entry, Key, KeyPage, KeyRange, StoreUsage, Write, Written};
 use onrush_state::{StateAccess, StoreScope, answer, read_value};
-use onrush_types::{Code, DEFAULT_NAMESPACE, Label, Permission, StoreName};
+use onrush_types::{Code, DEFAULT_NAMESPACE, Label, StoreName};
 use tokio::time::timeout;
 
 use super::{acquire_permit, idle_limit::limit_idle};
 use crate::{
-    Api, ApiError,
+    Api, ApiError, Operation,
     audit::{self, AuditedChange},
     convert,
 };
-
-/// The permission to read keys and objects.
-const READ: Permission = Permission::Read;
-
-/// The permission to change them. A token with `deploy` could also deploy a function that does it. `invoke` is for
-/// clients of functions, and the functions decide what each client may change.
-const WRITE: Permission = Permission::Deploy;
 
 /// How long a client may take to send a value.
 const VALUE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -70,7 +63,7 @@ impl Api {
         let access = StateAccess { state: self.parts.state.clone(), namespace, scope: StoreScope::All };
         let store = access.store(&target.store)?;
         let Some(change) = target.kind.change(request.method()) else {
-            self.allow(Some(&store.namespace), READ)?;
+            self.allow(Some(&store.namespace), Operation::ReadStores)?;
             return Ok(answer(&access, request).await);
         };
         self.allow_write(change, &store, &target.key)?;
@@ -98,7 +91,7 @@ impl Api {
         key: &Key,
         consistency: Consistency,
     ) -> Result<Entry, ApiError> {
-        self.allow(Some(&store.namespace), READ)?;
+        self.allow(Some(&store.namespace), Operation::ReadStores)?;
         let found = self.parts.state.keys.get(store, std::slice::from_ref(key), consistency).await?;
         found.into_iter().next().flatten().ok_or_else(|| {
             let why = format!("store {store} has no key {key:?}; `onrush kv list` shows those there are");
@@ -113,7 +106,7 @@ impl Api {
         range: &KeyRange,
         consistency: Consistency,
     ) -> Result<KeyPage, ApiError> {
-        self.allow(Some(&store.namespace), READ)?;
+        self.allow(Some(&store.namespace), Operation::ReadStores)?;
         Ok(self.parts.state.keys.list(store, range, consistency).await?)
     }
 
@@ -132,12 +125,9 @@ impl Api {
 
     /// Key-value stores of one namespace, or of all that the caller may read, by name.
     pub(crate) async fn stores(&self, namespace: Option<&Label>) -> Result<Vec<StoreUsage>, ApiError> {
-        match namespace {
-            Some(namespace) => self.allow(Some(namespace), READ)?,
-            None => self.allow_somewhere(READ)?,
-        }
+        self.allow_list(namespace, Operation::ReadStores)?;
         let mut stores = self.parts.state.keys.stores(namespace).await?;
-        stores.retain(|store| self.may(Some(&store.name.namespace), READ));
+        stores.retain(|store| self.may(Some(&store.name.namespace), Operation::ReadStores));
         stores.sort_unstable_by(|one, other| one.name.cmp(&other.name));
         Ok(stores)
     }
@@ -146,7 +136,7 @@ impl Api {
     fn allow_write(&self, change: &'static str, store: &StoreName, key: &str) -> Result<(), ApiError> {
         let StoreName { namespace, name } = store;
         audit::about(AuditedChange::new(change, format_args!("{namespace}/{name}/{key}"), None));
-        self.allow(Some(namespace), WRITE)
+        self.allow(Some(namespace), Operation::ChangeStore)
     }
 }
 

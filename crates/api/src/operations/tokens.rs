@@ -7,7 +7,7 @@ use onrush_trust::{Secret, Token, TokenKind};
 use onrush_types::{ClusterVersion, Code, Label, Permission, Rate, RequestId, Revision};
 use tokio::time::{Instant, sleep};
 
-use crate::{Api, ApiError, access::is_oidc_user};
+use crate::{Api, ApiError, Operation, access::is_oidc_user};
 
 /// Default and maximum lifetimes.
 const CLIENT_LIFETIME: Duration = Duration::from_secs(90 * 24 * 3_600);
@@ -80,13 +80,13 @@ impl Api {
 
     /// All tokens, by name.
     pub(crate) async fn tokens(&self) -> Result<Vec<Arc<TokenRecord>>, ApiError> {
-        self.allow(None, Permission::Admin)?;
+        self.allow(None, Operation::ManageTokens)?;
         Ok(self.catalog(false).await?.tokens.values().cloned().collect())
     }
 
     /// Revokes a token, unless no client could create another one afterwards.
     pub(crate) async fn revoke_token(self: &Arc<Self>, name: Label, request: RequestId) -> Result<Revision, ApiError> {
-        self.allow(None, Permission::Admin)?;
+        self.allow(None, Operation::ManageTokens)?;
         let catalog = self.catalog(false).await?;
         let now = self.parts.clock.latest_ms();
         let is_administrator =

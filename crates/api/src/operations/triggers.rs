@@ -4,10 +4,10 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use onrush_calls::{TriggerStatus, check_trigger};
 use onrush_catalog::Command;
-use onrush_types::{Code, FunctionName, InvocationId, Label, Permission, RequestId, Revision, TriggerSpec};
+use onrush_types::{Code, FunctionName, InvocationId, Label, RequestId, Revision, TriggerSpec};
 
 use crate::{
-    Api, ApiError,
+    Api, ApiError, Operation,
     audit::{self, AuditedChange},
 };
 
@@ -25,7 +25,7 @@ impl Api {
         let TriggersRequest { function, triggers, request } = request;
         let FunctionName { namespace, name } = &function;
         audit::about(AuditedChange::new("triggers set", format_args!("{namespace}/{name}"), Some(request)));
-        self.allow(Some(namespace), Permission::Deploy)?;
+        self.allow(Some(namespace), Operation::ChangeTriggers)?;
         let now_ms = self.now_ms();
         // Finding out that a cron line never fires takes some milliseconds.
         let checked = tokio::task::spawn_blocking(move || check_triggers(&triggers, now_ms).map(|()| triggers)).await;
@@ -38,12 +38,9 @@ impl Api {
 
     /// The triggers of one namespace, or of all that the caller may read, by function and name.
     pub(crate) async fn triggers(&self, namespace: Option<&Label>) -> Result<Vec<TriggerStatus>, ApiError> {
-        match namespace {
-            Some(namespace) => self.allow(Some(namespace), Permission::Read)?,
-            None => self.allow_somewhere(Permission::Read)?,
-        }
+        self.allow_list(namespace, Operation::ListTriggers)?;
         let mut triggers = self.parts.calls.triggers(namespace).await?;
-        triggers.retain(|trigger| self.may(Some(&trigger.function.namespace), Permission::Read));
+        triggers.retain(|trigger| self.may(Some(&trigger.function.namespace), Operation::ListTriggers));
         Ok(triggers)
     }
 
@@ -54,7 +51,7 @@ impl Api {
         name: Label,
     ) -> Result<InvocationId, ApiError> {
         audit::about(AuditedChange::new("schedule run", format_args!("{namespace}/{name}"), None));
-        self.allow(Some(&namespace), Permission::Invoke)?;
+        self.allow(Some(&namespace), Operation::RunSchedule)?;
         let calls = Arc::clone(&self.parts.calls);
         self.owned(async move { Ok(calls.run_schedule(&namespace, &name).await?) }).await
     }
@@ -68,7 +65,7 @@ impl Api {
     ) -> Result<(), ApiError> {
         let change = if is_paused { "schedule pause" } else { "schedule resume" };
         audit::about(AuditedChange::new(change, format_args!("{namespace}/{name}"), None));
-        self.allow(Some(&namespace), Permission::Deploy)?;
+        self.allow(Some(&namespace), Operation::ChangeTriggers)?;
         let calls = Arc::clone(&self.parts.calls);
         self.owned(async move { Ok(calls.set_schedule_paused(&namespace, &name, is_paused).await?) }).await
     }

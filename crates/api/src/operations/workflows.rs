@@ -5,12 +5,12 @@ use std::{sync::Arc, time::Duration};
 
 use onrush_calls::record::StoredCall;
 use onrush_invoke::Body;
-use onrush_types::{Code, InvocationId, Label, Permission, WorkflowName, WorkflowSpec};
+use onrush_types::{Code, InvocationId, Label, WorkflowName, WorkflowSpec};
 use onrush_workflows::{NewRun, NewSignal, Run, RunPage};
 
 use super::idle_limit::limit_idle;
 use crate::{
-    Api, ApiError,
+    Api, ApiError, Operation,
     audit::{self, AuditedChange},
 };
 
@@ -35,7 +35,7 @@ impl Api {
 
     fn allow_workflow_change(&self, change: &'static str, name: &WorkflowName) -> Result<(), ApiError> {
         audit::about(AuditedChange::new(change, format_args!("{}/{}", name.namespace, name.name), None));
-        self.allow(Some(&name.namespace), Permission::Deploy)
+        self.allow(Some(&name.namespace), Operation::ChangeWorkflow)
     }
 
     /// The workflows of one namespace, or of all that the caller may read.
@@ -43,18 +43,15 @@ impl Api {
         &self,
         namespace: Option<&Label>,
     ) -> Result<Vec<(WorkflowName, WorkflowSpec)>, ApiError> {
-        match namespace {
-            Some(namespace) => self.allow(Some(namespace), Permission::Read)?,
-            None => self.allow_somewhere(Permission::Read)?,
-        }
+        self.allow_list(namespace, Operation::ListWorkflows)?;
         let mut workflows = self.parts.workflows.list(namespace).await?;
-        workflows.retain(|(name, _)| self.may(Some(&name.namespace), Permission::Read));
+        workflows.retain(|(name, _)| self.may(Some(&name.namespace), Operation::ListWorkflows));
         Ok(workflows)
     }
 
     /// Starts a run.
     pub(crate) async fn start_run(&self, new: NewRun) -> Result<InvocationId, ApiError> {
-        self.allow(Some(&new.workflow.namespace), Permission::Invoke)?;
+        self.allow(Some(&new.workflow.namespace), Operation::AccessRun)?;
         let body = self.bound_body(new.body);
         Ok(self.parts.workflows.start(NewRun { body, ..new }).await?)
     }
@@ -71,16 +68,16 @@ impl Api {
         after: &str,
         limit: usize,
     ) -> Result<RunPage, ApiError> {
-        self.allow(Some(&workflow.namespace), Permission::Read)?;
+        self.allow(Some(&workflow.namespace), Operation::ListWorkflows)?;
         Ok(self.parts.workflows.runs(workflow, after, limit).await?)
     }
 
     /// One run.
     pub(crate) async fn find_run(&self, id: InvocationId) -> Result<Run, ApiError> {
-        self.allow_somewhere(Permission::Invoke)?;
+        self.allow_somewhere(Operation::AccessRun)?;
         let run = self.parts.workflows.find(id).await?;
         // Others do not learn whether the run exists.
-        if self.may(Some(&run.workflow.namespace), Permission::Invoke) {
+        if self.may(Some(&run.workflow.namespace), Operation::AccessRun) {
             return Ok(run);
         }
         Err(ApiError::new(Code::NotFound, format!("there is no run {id}, or it ended too long ago")))
@@ -92,7 +89,7 @@ impl Api {
         id: InvocationId,
         wait: Duration,
     ) -> Result<Option<StoredCall>, ApiError> {
-        let is_visible = |call: &StoredCall| self.may(Some(&call.record().function.namespace), Permission::Invoke);
+        let is_visible = |call: &StoredCall| self.may(Some(&call.record().function.namespace), Operation::AccessCall);
         let found = self.parts.workflows.find_as_call(id, Duration::ZERO).await?.filter(is_visible);
         match found {
             Some(StoredCall::Live(_)) if !wait.is_zero() => Ok(self.parts.workflows.find_as_call(id, wait).await?),

@@ -12,7 +12,7 @@ use http::header;
 use onrush_calls::{CallOptions, MAX_WAIT, accepted_response, parse_duration};
 use onrush_invoke::headers::append_via;
 use onrush_proto::v1::DeadLetterFilter;
-use onrush_types::{DEFAULT_NAMESPACE, FunctionRef, InvocationId, Permission};
+use onrush_types::{DEFAULT_NAMESPACE, FunctionRef, InvocationId};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -21,7 +21,7 @@ use super::{
     input::{PathParams, QueryParams},
 };
 use crate::{
-    Api, ApiError, convert,
+    Api, ApiError, Operation, convert,
     operations::CallRequest,
     views::{AsyncCallPageView, AsyncCallView, DeadLettersView, HeldWorkView},
 };
@@ -73,7 +73,7 @@ pub(super) async fn start(
     QueryParams(query): QueryParams<StartQuery>,
     request: Request,
 ) -> Result<Response, ApiError> {
-    api.allow_somewhere(Permission::Invoke)?;
+    api.allow_somewhere(Operation::CallFunction)?;
     let (head, body) = request.into_parts();
     let function = FunctionRef::parse_in(&query.function, &convert::namespace(DEFAULT_NAMESPACE)?);
     let function = function.map_err(|error| ApiError::bad_request(format!("function: {error}")))?;

@@ -1,5 +1,6 @@
 //! The table of all REST endpoints, from which the router and `/openapi.json` are generated.
 
+mod access;
 mod async_calls;
 mod cluster;
 mod secrets;
@@ -228,21 +229,6 @@ impl Endpoint {
         Self::Healthz,
         Self::Readyz,
     ];
-
-    /// Whether the endpoint needs no token: health and the description of the API.
-    pub(crate) const fn is_public(self) -> bool {
-        matches!(self, Self::Filters | Self::OpenApi | Self::Healthz | Self::Readyz)
-    }
-
-    /// The error statuses for requests without a token that allows them.
-    pub(crate) const fn access_errors(self) -> &'static [u16] {
-        match self {
-            _ if self.is_public() => &[],
-            // Any valid token is enough.
-            Self::Cluster | Self::Stats | Self::Metrics => &[401],
-            _ => &[401, 403],
-        }
-    }
 
     /// The description of this endpoint.
     pub(crate) const fn spec(self) -> EndpointSpec {

@@ -4,19 +4,19 @@ use std::sync::Arc;
 
 use axum::{Json, extract::State, response::IntoResponse};
 use http::header;
-use onrush_types::{Code, Permission};
+use onrush_types::Code;
 use serde_json::Value;
 
-use crate::{Api, ApiError};
+use crate::{Api, ApiError, Operation};
 
 pub(super) async fn openapi() -> Json<Value> {
     Json(crate::openapi::document())
 }
 
 pub(super) async fn metrics(State(api): State<Arc<Api>>) -> Result<impl IntoResponse, ApiError> {
-    api.allow_known()?;
+    api.allow(None, Operation::ReadCluster)?;
     let mut text = (api.parts.metrics)();
-    text.push_str(&api.parts.reports.render_metrics(&|namespace| api.may(namespace, Permission::Read)));
+    text.push_str(&api.parts.reports.render_metrics(&|namespace| api.may(namespace, Operation::ReadFunctions)));
     Ok(([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text))
 }
 

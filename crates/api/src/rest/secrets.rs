@@ -7,13 +7,13 @@ use axum::{
     extract::{Request, State},
 };
 use onrush_proto::v1;
-use onrush_types::{Label, Permission};
+use onrush_types::Label;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::input::{ChangeQuery, PathParams, QueryParams, ReadQuery};
 use crate::{
-    Api, ApiError, convert,
+    Api, ApiError, Operation, convert,
     views::{SecretSetView, SecretView},
 };
 
@@ -49,7 +49,7 @@ pub(super) async fn set(
     PathParams((namespace, name)): PathParams<(String, String)>,
     request: Request,
 ) -> Result<Json<SecretSetView>, ApiError> {
-    api.allow(Some(&convert::namespace(&namespace)?), Permission::Deploy)?;
+    api.allow(Some(&convert::namespace(&namespace)?), Operation::ChangeSecret)?;
     let form = r#"{"value": TEXT}, optionally with "request_id""#;
     let SecretDocument { value, request_id } = api.read_secret_document(request, form).await?;
     let request = convert::secret_request(&v1::SetSecretRequest { namespace, name, value, request_id })?;

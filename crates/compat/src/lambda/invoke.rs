@@ -15,11 +15,11 @@ use futures::{
 };
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use http_body_util::BodyExt as _;
-use onrush_api::{Api, operations::CallRequest};
+use onrush_api::{Api, Operation, operations::CallRequest};
 use onrush_calls::CallOptions;
 use onrush_invoke::{Body, EVENT_FAILED, EVENT_OUTCOME, EventCall, InvokeError, Reached};
 use onrush_lambda::{ErrorKind, LambdaError, LambdaOperation, invoke_complete, payload_chunk};
-use onrush_types::{AsyncPolicy, Code, FunctionRef, Origin, Permission};
+use onrush_types::{AsyncPolicy, Code, FunctionRef, Origin};
 use serde::de::IgnoredAny;
 use serde_json::json;
 
@@ -94,7 +94,7 @@ pub(super) async fn invoke(api: &Arc<Api>, request: LambdaRequest) -> LambdaResu
     let kind = InvocationType::of(&request)?;
     let named = request.function_name()?;
     let namespace = default_namespace()?;
-    api.allow(Some(&namespace), Permission::Invoke).map_err(to_lambda_error)?;
+    api.allow(Some(&namespace), Operation::CallFunction).map_err(to_lambda_error)?;
     let function = request.callable_function(api, &named).await?;
     let arn = request.region.arn(&lambda_name(&function), named.qualifier.as_deref());
     let missing = || LambdaError::function_not_found(&arn);
@@ -119,7 +119,7 @@ pub(super) async fn invoke(api: &Arc<Api>, request: LambdaRequest) -> LambdaResu
     let executed = release.map_or_else(|| LATEST.to_owned(), |release| release.to_string());
     let wants_log = request.header("x-amz-log-type") == Some("Tail");
     if wants_log {
-        api.allow(Some(&namespace), Permission::Logs).map_err(to_lambda_error)?;
+        api.allow(Some(&namespace), Operation::ReadLogs).map_err(to_lambda_error)?;
     }
     let tail = wants_log.then(|| LogTail::start(api, request.id, version, &executed));
     let outcome = match api.run(request.id, &resolved, call).await {

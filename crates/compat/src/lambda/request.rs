@@ -10,7 +10,7 @@ use http::{
     uri::{Authority, PathAndQuery},
 };
 use onrush_api::{
-    Api,
+    Api, Operation,
     frontend::{parse_document, parse_namespace, set_principal},
 };
 use onrush_catalog::Function;
@@ -18,7 +18,7 @@ use onrush_lambda::{
     AccessKey, ClientRegion, ErrorKind, KeyRing, LambdaError, LambdaOperation, QualifiedName, ResourcePath,
     SignedRequest, function_label, presign, verify, verify_head,
 };
-use onrush_types::{DEFAULT_NAMESPACE, FunctionName, InvocationId, Label, Permission, RequestId};
+use onrush_types::{DEFAULT_NAMESPACE, FunctionName, InvocationId, Label, RequestId};
 use serde::de::{Deserialize, DeserializeOwned};
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -66,13 +66,13 @@ impl LambdaRequest {
             LambdaError::new(ErrorKind::UnknownOperation, why)
         })?;
         let has_code = matches!(path.operation, LambdaOperation::CreateFunction | LambdaOperation::UpdateFunctionCode);
-        api.allow_known().map_err(to_lambda_error)?;
+        api.allow(None, Operation::ReadCluster).map_err(to_lambda_error)?;
         // Unauthenticated requests are refused before their body is read, and take no upload permit.
         if let Some(keys) = keys {
             verify_head(keys, &signed_parts(&head, &[]), api.now_ms() / 1_000)?;
         }
         if has_code {
-            api.allow(Some(&default_namespace()?), Permission::Deploy).map_err(to_lambda_error)?;
+            api.allow(Some(&default_namespace()?), Operation::TransferCode).map_err(to_lambda_error)?;
         }
         let permit = has_code.then(|| api.acquire_upload_permit()).transpose().map_err(to_lambda_error)?;
         let body = read_body(api, path.operation, body).await?;
@@ -152,7 +152,7 @@ impl LambdaRequest {
         named: &QualifiedName,
     ) -> Result<Arc<Function>, LambdaError> {
         let name = onrush_name(&named.name)?;
-        api.allow(Some(&name.namespace), Permission::Read).map_err(to_lambda_error)?;
+        api.allow(Some(&name.namespace), Operation::ReadFunctions).map_err(to_lambda_error)?;
         self.callable_function(api, named).await
     }
 

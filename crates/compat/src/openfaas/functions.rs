@@ -8,12 +8,12 @@ use axum::{
 };
 use http::StatusCode;
 use onrush_api::{
-    Api, ApiError,
+    Api, ApiError, Operation,
     frontend::{PathParams, QueryParams, parse_field},
     operations::{DeployRequest, Progress},
 };
 use onrush_catalog::Function;
-use onrush_types::{FunctionName, Permission, RequestId, RuntimeKind};
+use onrush_types::{FunctionName, RequestId, RuntimeKind};
 use serde::Deserialize;
 
 use super::{
@@ -61,7 +61,7 @@ pub(super) async fn update(State(api): State<Arc<Api>>, request: Request) -> Res
 }
 
 async fn deploy_function(api: &Arc<Api>, name: FunctionName, deployment: &Deployment) -> Result<(), ApiError> {
-    api.allow(Some(&name.namespace), Permission::Deploy)?;
+    api.allow(Some(&name.namespace), Operation::ChangeFunction)?;
     let spec = deployment.spec(api).await?;
     let request = DeployRequest { name, spec, expected: None, request: RequestId::new() };
     api.deploy(request, Progress::default()).await.map(drop)

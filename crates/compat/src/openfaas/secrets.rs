@@ -9,11 +9,11 @@ use axum::{
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use http::StatusCode;
 use onrush_api::{
-    Api, ApiError,
+    Api, ApiError, Operation,
     frontend::{QueryParams, parse_request_id},
     operations::SecretRequest,
 };
-use onrush_types::{Code, Permission, SecretName, SecretValue};
+use onrush_types::{Code, SecretName, SecretValue};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -78,7 +78,7 @@ pub(super) async fn list(
 
 /// Whether a secret exists, for callers that may set it.
 async fn exists(api: &Api, name: &SecretName) -> Result<bool, ApiError> {
-    api.allow(Some(&name.namespace), Permission::Deploy)?;
+    api.allow(Some(&name.namespace), Operation::ChangeSecret)?;
     Ok(api.catalog(true).await?.secrets.contains_key(name))
 }
 
