@@ -4,6 +4,8 @@ use std::{num::NonZeroUsize, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
+use crate::PageOrigin;
+
 /// Limits and timeouts of the API.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
@@ -50,9 +52,11 @@ pub struct Config {
     /// How long a deploy waits until all live nodes can run the new version before it names those that cannot.
     #[serde(with = "humantime_serde")]
     pub ready_timeout: Duration,
-    /// The hosts that requests may name in `Host`; empty for any. It protects a node on loopback without tokens from
-    /// pages whose name leads to 127.0.0.1 (DNS rebinding).
+    /// The hosts that requests may name in `Host`; empty for any. Without tokens, it keeps pages whose name leads to
+    /// the node (DNS rebinding) from reading the cluster.
     pub allowed_hosts: Vec<String>,
+    /// Further origins whose pages may change the cluster: the dashboard under a name that the nodes do not know.
+    pub allowed_origins: Vec<PageOrigin>,
     /// The audit log.
     pub audit: AuditConfig,
 }
@@ -78,6 +82,7 @@ impl Default for Config {
             spread_timeout: Duration::from_secs(2),
             ready_timeout: Duration::from_secs(300),
             allowed_hosts: Vec::new(),
+            allowed_origins: Vec::new(),
             audit: AuditConfig::default(),
         }
     }

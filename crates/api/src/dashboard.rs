@@ -115,7 +115,8 @@ impl StaticFile {
             (header::VARY, "accept-encoding"),
             (header::CONTENT_SECURITY_POLICY, CONTENT_SECURITY_POLICY),
             (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
-            (header::REFERRER_POLICY, "no-referrer"),
+            // With `no-referrer`, some browsers send `Origin: null`, and the API would refuse changes.
+            (header::REFERRER_POLICY, "same-origin"),
         ];
         if is_unchanged {
             return (StatusCode::NOT_MODIFIED, headers, ()).into_response();

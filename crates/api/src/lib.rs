@@ -8,6 +8,7 @@ mod api;
 mod audit;
 mod config;
 mod convert;
+mod cross_site; // requests that pages of other sites make a browser send
 mod dashboard;
 mod error;
 pub mod frontend; // what frontends in other crates provide and use
@@ -26,6 +27,7 @@ pub use self::{
     api::{Api, ApiDependencies},
     audit::{AuditLog, LocalChange},
     config::{AuditConfig, Config},
+    cross_site::PageOrigin,
     error::ApiError,
     operations::{BackupOptions, BackupSource, BackupStream},
     stall_detector::StallDetector,

@@ -4,17 +4,17 @@ use std::sync::Arc;
 
 use axum::{
     Router,
-    extract::{DefaultBodyLimit, Request, State},
-    middleware::{self, Next},
+    extract::{DefaultBodyLimit, Request},
+    middleware,
     response::{IntoResponse as _, Response},
     routing::MethodRouter,
 };
-use http::{Method, StatusCode, header, uri::Authority};
+use http::{StatusCode, header};
 use onrush_types::Code;
 use tonic::service::Routes;
 use tower::ServiceExt as _;
 
-use crate::{Api, ApiError, access, api::SignedApi, audit, dashboard, grpc, rest};
+use crate::{Api, ApiError, access, api::SignedApi, audit, cross_site, dashboard, grpc, rest};
 
 impl Api {
     /// The router for the API's listener, over HTTP/1 and HTTP/2.
@@ -55,8 +55,7 @@ fn build_router(api: Arc<Api>, grpc: Routes) -> Router {
         .fallback(fallback)
         // Handlers limit their bodies themselves, because an artifact may be larger than a document.
         .layer(DefaultBodyLimit::disable())
-        .layer(middleware::from_fn(refuse_cross_site))
-        .layer(middleware::from_fn_with_state(Arc::clone(&api), refuse_foreign_host))
+        .layer(middleware::from_fn_with_state(Arc::clone(&api), cross_site::refuse_other_sites))
         .layer(middleware::from_fn_with_state(Arc::clone(&api), access::authenticate))
         .layer(middleware::from_fn_with_state(Arc::clone(&api), audit::record_refusals))
         .with_state(api)
@@ -66,31 +65,4 @@ fn build_router(api: Arc<Api>, grpc: Routes) -> Router {
 async fn method_not_allowed(request: Request) -> Response {
     let why = format!("{} does not support {}; see the Allow header", request.uri().path(), request.method());
     (StatusCode::METHOD_NOT_ALLOWED, axum::Json(ApiError::bad_request(why).document())).into_response()
-}
-
-/// CSRF protection: refuses changes that another site's page makes a browser send. It matters if the cluster uses no
-/// tokens.
-async fn refuse_cross_site(request: Request, next: Next) -> Response {
-    let is_read = [Method::GET, Method::HEAD, Method::OPTIONS].contains(request.method());
-    let site = request.headers().get("sec-fetch-site").map(|site| site.as_bytes());
-    let is_same_site = site.is_none_or(|site| site == b"same-origin" || site == b"none");
-    if is_read || is_same_site {
-        return next.run(request).await;
-    }
-    ApiError::new(Code::Forbidden, "a page of another site must not change the cluster").into_response()
-}
-
-/// Refuses requests for a host that is not among the allowed ones.
-async fn refuse_foreign_host(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
-    let allowed = &api.config.allowed_hosts;
-    let authority = match request.uri().authority() {
-        Some(authority) => Some(authority.clone()),
-        None => request.headers().get(header::HOST).and_then(|host| Authority::try_from(host.as_bytes()).ok()),
-    };
-    let host = authority.as_ref().map_or("", Authority::host);
-    if allowed.is_empty() || allowed.iter().any(|known| known.eq_ignore_ascii_case(host)) {
-        return next.run(request).await;
-    }
-    let why = format!("this node does not answer for the host {host:?}: expected {}", allowed.join(", "));
-    ApiError::new(Code::Forbidden, why).into_response()
 }

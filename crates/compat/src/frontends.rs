@@ -45,4 +45,20 @@ mod tests {
             assert_eq!(is_call(&method.parse().unwrap(), path), expected, "{line}");
         }
     }
+
+    #[tokio::test]
+    async fn pages_of_other_sites_change_nothing_through_these_apis() {
+        use tower::ServiceExt as _;
+
+        let bench = crate::testing::bench();
+        for path in ["/2015-03-31/functions", "/2015-03-31/functions/hello/versions", "/system/secrets"] {
+            // The second host is a name of the other site that leads to the node.
+            for (host, origin) in [("node1:7070", "http://other.test"), ("other.test:7070", "http://other.test:7070")] {
+                let request = http::Request::post(path).header("host", host).header("origin", origin);
+                let request = request.body(axum::body::Body::from(r#"{"name": "key", "value": "1"}"#)).unwrap();
+                let response = bench.api.router().unwrap().oneshot(request).await.unwrap();
+                assert_eq!(response.status(), 403, "{path} at {host}");
+            }
+        }
+    }
 }

@@ -1,0 +1,138 @@
+//! Refuses changes that a page of another site makes a browser send (CSRF), for all APIs of the listener.
+//!
+//! Browsers send `Origin` with every change, and `Sec-Fetch-Site` to HTTPS and loopback URLs. Other clients send
+//! neither, so they can use any name for the node.
+
+use std::{net::IpAddr, sync::Arc};
+
+use axum::{
+    extract::{Request, State},
+    middleware::Next,
+    response::{IntoResponse as _, Response},
+};
+use http::{Method, Uri, header, uri::Authority};
+use onrush_types::Code;
+use serde::{Deserialize, Serialize};
+
+use crate::{Api, ApiError};
+
+/// The scheme, host and port of a page, such as `http://onrush.example.com:7070`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct PageOrigin {
+    is_https: bool,
+    /// In lower case.
+    host: String,
+    port: u16,
+}
+
+impl PageOrigin {
+    /// Whether the value of a `Host` header names this origin. It has no scheme, because a proxy may have ended TLS.
+    fn is_at(&self, authority: &Authority) -> bool {
+        authority.host().eq_ignore_ascii_case(&self.host)
+            && authority.port_u16().unwrap_or(default_port(self.is_https)) == self.port
+    }
+}
+
+impl TryFrom<String> for PageOrigin {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        let parse = || {
+            let uri = text.parse::<Uri>().ok().filter(|uri| uri.path() == "/" && uri.query().is_none())?;
+            let is_https = uri.scheme_str().filter(|scheme| matches!(*scheme, "http" | "https"))? == "https";
+            let host = uri.host().filter(|host| !host.contains('*'))?.to_ascii_lowercase();
+            Some(Self { is_https, host, port: uri.port_u16().unwrap_or(default_port(is_https)) })
+        };
+        parse().ok_or_else(|| format!("invalid origin {text:?}: expected one such as http://onrush.example.com:7070"))
+    }
+}
+
+impl From<PageOrigin> for String {
+    fn from(PageOrigin { is_https, host, port }: PageOrigin) -> Self {
+        format!("{}://{host}:{port}", if is_https { "https" } else { "http" })
+    }
+}
+
+const fn default_port(is_https: bool) -> u16 {
+    if is_https { 443 } else { 80 }
+}
+
+/// Middleware: refuses requests for hosts that are not allowed, and changes from pages of other sites.
+pub(crate) async fn refuse_other_sites(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
+    match api.check_host(&request).and_then(|()| api.check_page(&request)) {
+        Ok(()) => next.run(request).await,
+        Err(why) => ApiError::new(Code::Forbidden, why).into_response(),
+    }
+}
+
+impl Api {
+    fn check_host(&self, request: &Request) -> Result<(), String> {
+        let allowed = &self.config.allowed_hosts;
+        let authority = requested_authority(request);
+        let host = authority.as_ref().map_or("", Authority::host);
+        if allowed.is_empty() || self.is_allowed_host(host) {
+            return Ok(());
+        }
+        Err(format!("this node does not answer for the host {host:?}: expected {}", allowed.join(", ")))
+    }
+
+    fn check_page(&self, request: &Request) -> Result<(), String> {
+        const REFUSAL: &str = "a page of another site must not change the cluster";
+        if [Method::GET, Method::HEAD, Method::OPTIONS].contains(request.method()) {
+            return Ok(());
+        }
+        let site = request.headers().get("sec-fetch-site");
+        let is_same_origin = site.map(|site| site == "same-origin" || site == "none");
+        let Some(origin) = request.headers().get(header::ORIGIN) else {
+            return if is_same_origin == Some(false) { Err(REFUSAL.to_owned()) } else { Ok(()) };
+        };
+        // Sandboxed pages, files and redirects have the origin `null`.
+        let origin = origin.to_str().ok().and_then(|text| PageOrigin::try_from(text.to_owned()).ok());
+        let origin = origin.ok_or(REFUSAL)?;
+        if self.config.allowed_origins.contains(&origin) {
+            return Ok(());
+        }
+
+        let mut authorities = requested_authority(request).into_iter().chain(forwarded_authority(request));
+        let is_own_page = is_same_origin.unwrap_or_else(|| authorities.any(|authority| origin.is_at(&authority)));
+        // With DNS rebinding, another site points its own name at this node, so its page has the API's origin. That
+        // gives it neither a token nor a certificate for its name.
+        let needs_token = self.parts.authority.is_some();
+        let has_certificate = origin.is_https && is_same_origin == Some(true);
+        if is_own_page && (needs_token || has_certificate || self.is_own_host(&origin.host)) {
+            return Ok(());
+        }
+        let origin = String::from(origin);
+        Err(format!("{REFUSAL}. If {origin} is this cluster's dashboard, add it to [tune.api] allowed-origins"))
+    }
+
+    fn is_allowed_host(&self, host: &str) -> bool {
+        self.config.allowed_hosts.iter().any(|allowed| allowed.eq_ignore_ascii_case(host))
+    }
+
+    /// Whether no other site can control the host's DNS records: an address, a name without a domain, or a name that
+    /// the operator has given to the cluster.
+    fn is_own_host(&self, host: &str) -> bool {
+        let is_address = host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
+        if is_address || !host.contains('.') || host.ends_with(".localhost") || self.is_allowed_host(host) {
+            return true;
+        }
+        let catalog = self.parts.store.watch().borrow().clone();
+        let mut peers = catalog.nodes.values().filter_map(|node| node.peer.rsplit_once(':'));
+        peers.any(|(peer_host, _)| peer_host.eq_ignore_ascii_case(host))
+    }
+}
+
+fn requested_authority(request: &Request) -> Option<Authority> {
+    let host = || Authority::try_from(request.headers().get(header::HOST)?.as_bytes()).ok();
+    request.uri().authority().cloned().or_else(host)
+}
+
+/// The host that the browser has sent to a proxy. A page cannot add this header to a request for another origin.
+fn forwarded_authority(request: &Request) -> Option<Authority> {
+    request.headers().get("x-forwarded-host")?.to_str().ok()?.split(',').next()?.trim().parse().ok()
+}
+
+#[cfg(test)]
+mod tests;
