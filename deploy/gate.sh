@@ -78,7 +78,7 @@ build_guests() {
   if [[ ! -d $(rustc --print sysroot)/lib/rustlib/wasm32-wasip2/lib ]]; then
     need_packages "to compile guests" rustc-web cargo-web rust-web-src wasi-libc lld
   fi
-  need_packages "to compile a guest in C" clang lld
+  need_packages "to compile guests with C" clang lld wasi-libc
   rm -rf "$part"
   mkdir -p "$part"
   examples/build.sh --out "$part"
@@ -94,6 +94,11 @@ build_programs() {
   for program in lambda client; do
     cargo build --locked --manifest-path "tests/programs/$program/Cargo.toml" --target-dir "$target/tmp/programs"
   done
+}
+
+# On the host, without optimisation. The example is a workspace of its own, so `--workspace` misses it.
+test_image_service() {
+  cargo test --locked --lib --manifest-path examples/image-service/Cargo.toml --target-dir "$target/tmp/image-service"
 }
 
 # A virtual environment with AWS's Python runtime and SDK, and compilers for Python functions.
@@ -139,6 +144,7 @@ if [[ -f $python_dir/complete ]]; then export ONRUSH_PYTHON=$python_dir/bin/pyth
 step "build" cargo build --workspace --all-targets --locked
 step "tests" run_tests
 step "doc tests" cargo test --workspace --doc --locked --no-fail-fast
+step "unit tests of the image service" test_image_service
 step "documentation" document
 step "systemd unit" deploy/check-unit.sh
 step "monitoring files" deploy/monitoring/check.sh "$target/debug/onrush"

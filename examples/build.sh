@@ -8,7 +8,7 @@
 #   1. a Rust whose wasm32-wasip2 target is installed (`rustup target add wasm32-wasip2`);
 #   2. Debian's own Rust, which compiles the standard library from its source:
 #      apt-get install -y --no-install-recommends rustc-web cargo-web rust-web-src wasi-libc lld
-# Guests in C take clang and lld.
+# Guests in C take clang and lld. The image service has a library in C, which takes clang and wasi-libc.
 set -euo pipefail
 
 here=$(cd "$(dirname "$0")" && pwd)
