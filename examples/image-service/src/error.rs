@@ -10,8 +10,11 @@ pub enum Error {
     #[error("{0}")]
     NotFound(String),
     /// The file is in none of the formats that can be read.
-    #[error("the file is not a picture that can be read: expected JPEG, PNG, WebP, GIF or BMP")]
+    #[error("the file is not a picture that can be read: expected JPEG, PNG, WebP, HEIC, AVIF, GIF or BMP")]
     NotAPicture,
+    /// The file is valid, but uses a part of its format that the decoder lacks.
+    #[error("this kind of picture cannot be read ({0}): open it in a photo app and export it as JPEG or PNG")]
+    Unsupported(String),
     /// The file begins like a picture, but cannot be decoded.
     #[error("the picture is incomplete or damaged ({0}): upload it again")]
     Damaged(String),
@@ -50,7 +53,7 @@ impl Error {
             Self::NotFound(_) => (404, "not_found"),
             Self::TooLarge(_) => (413, "too_large"),
             Self::QuotaExceeded(_) => (413, "quota_exceeded"),
-            Self::NotAPicture => (415, "not_a_picture"),
+            Self::NotAPicture | Self::Unsupported(_) => (415, "not_a_picture"),
             Self::Animation => (415, "animation"),
             Self::Damaged(_) => (422, "damaged"),
             Self::TooSmall(_) => (422, "too_small"),

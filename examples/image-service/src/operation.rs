@@ -13,7 +13,7 @@ pub use self::{corners::Radius, overlay::Position, slices::Direction, text::Text
 use crate::{
     error::{Error, Result},
     file_name::FileName,
-    picture::{Format, MAX_PIXELS, Picture, Size, count_pixels, decode, encode},
+    picture::{Compression, Format, MAX_PIXELS, Picture, Size, count_pixels, decode, encode},
 };
 
 /// An operation with its parameters. Angles are counter-clockwise, from 0 to 360 degrees; opacities are from 0 to 1.
@@ -33,8 +33,8 @@ pub enum Operation {
     ImageWatermark { patch: FileName, opacity: f64, position: Position },
     /// Cuts the picture into strips.
     Slices { count: u32, direction: Direction },
-    /// Changes the format, which all other operations keep.
-    Convert { format: Format },
+    /// Changes the format, which all other operations keep. Without `compression`, WebP is lossy if the source is.
+    Convert { format: Format, compression: Option<Compression> },
 }
 
 /// An encoded picture.
@@ -60,9 +60,13 @@ impl Operation {
     pub fn run(&self, source: &FileName, load: impl Fn(&FileName) -> Result<Vec<u8>>) -> Result<Vec<OutputFile>> {
         let picture = decode(load(source)?, MAX_PIXELS)?;
         let profile = picture.profile.clone();
-        let format = if let Self::Convert { format } = self { *format } else { picture.format };
+        let (format, compression) = match self {
+            Self::Convert { format, compression } => (*format, compression.unwrap_or(picture.compression)),
+            _ => (picture.format, picture.compression),
+        };
         let parts = self.apply(picture, load)?;
-        parts.into_iter().map(|pixels| Ok(OutputFile { bytes: encode(pixels, &profile, format)?, format })).collect()
+        let write = |pixels| Ok(OutputFile { bytes: encode(pixels, &profile, format, compression)?, format });
+        parts.into_iter().map(write).collect()
     }
 
     fn apply(&self, picture: Picture, load: impl Fn(&FileName) -> Result<Vec<u8>>) -> Result<Vec<RgbaImage>> {
@@ -87,5 +91,39 @@ impl Operation {
             Self::Convert { .. } => {}
         }
         Ok(vec![pixels])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::picture::{
+        Compression::{Lossless, Lossy},
+        Profile,
+        test_files::pattern,
+    };
+
+    fn compression_of_result(operation: &Operation, format: Format, compression: Compression) -> Compression {
+        let load = |_: &FileName| encode(pattern(), &Profile::default(), format, compression);
+        let result = operation.run(&FileName::for_upload(0, "a"), load).unwrap().remove(0);
+        assert_eq!(result.format, Format::WebP);
+        decode(result.bytes, MAX_PIXELS).unwrap().compression
+    }
+
+    #[test]
+    fn webp_is_lossy_if_its_source_is() {
+        let thumbnail = Operation::Thumbnail { bounds: (20, 20) };
+        let convert = Operation::Convert { format: Format::WebP, compression: None };
+        assert_eq!(compression_of_result(&thumbnail, Format::WebP, Lossy), Lossy);
+        assert_eq!(compression_of_result(&thumbnail, Format::WebP, Lossless), Lossless);
+        assert_eq!(compression_of_result(&convert, Format::Jpeg, Lossy), Lossy);
+        assert_eq!(compression_of_result(&convert, Format::Png, Lossless), Lossless);
+    }
+
+    #[test]
+    fn a_conversion_can_choose_the_compression() {
+        let convert = |compression| Operation::Convert { format: Format::WebP, compression: Some(compression) };
+        assert_eq!(compression_of_result(&convert(Lossless), Format::Jpeg, Lossy), Lossless);
+        assert_eq!(compression_of_result(&convert(Lossy), Format::Png, Lossless), Lossy);
     }
 }

@@ -6,7 +6,7 @@ use crate::{
     error::{Error, Result},
     file_name::FileName,
     operation::{Direction, Operation, Position, Radius, TextStyle},
-    picture::{Format, MAX_SIDE},
+    picture::{Compression, Format, MAX_SIDE},
 };
 
 const MAX_NAME_CHARACTERS: usize = 1_024;
@@ -69,7 +69,7 @@ fn read_operation(op: u32, fields: &Fields) -> Result<Operation> {
             count: fields.integer("num", 1..=MAX_SLICES, None)?,
             direction: if fields.flag("direction")? { Direction::Vertical } else { Direction::Horizontal },
         },
-        _ => Operation::Convert { format: read_format(fields)? },
+        _ => read_conversion(fields)?,
     })
 }
 
@@ -116,8 +116,15 @@ fn read_opacity(fields: &Fields) -> Result<f64> {
     fields.number("clear_ratio", 0.0..=1.0, Some(0.5))
 }
 
-fn read_format(fields: &Fields) -> Result<Format> {
-    fields.read("postfix", "jpg, png, webp, gif or bmp", None, |value| Format::from_extension(value.as_str()?))
+fn read_conversion(fields: &Fields) -> Result<Operation> {
+    let format =
+        fields.read("postfix", "jpg, png, webp, gif or bmp", None, |value| Format::from_extension(value.as_str()?))?;
+    let compression = match (fields.has("lossless"), format) {
+        (false, _) => None,
+        (true, Format::WebP) => Some(if fields.flag("lossless")? { Compression::Lossless } else { Compression::Lossy }),
+        (true, _) => return Err(Error::BadRequest("invalid lossless: expected it only with postfix webp".to_owned())),
+    };
+    Ok(Operation::Convert { format, compression })
 }
 
 #[cfg(test)]
@@ -137,6 +144,7 @@ mod tests {
             ("1", r#"{"content": "7"}"#, r#"{"content": 7, "position": "5", "fixed": null}"#),
             ("4", r#"{"content": "a"}"#, r#"{"content": "a", "size_ratio": 0.1, "clear_ratio": ".5"}"#),
             ("7", r#"{"postfix": "jpg"}"#, r#"{"postfix": ".JPEG"}"#),
+            ("7", r#"{"postfix": "webp", "lossless": true}"#, r#"{"postfix": "webp", "lossless": "1"}"#),
         ] {
             let quoted_op = format!("\"{op}\"");
             assert_eq!(format!("{:?}", parse(op, one).unwrap()), format!("{:?}", parse(&quoted_op, other).unwrap()));
@@ -157,6 +165,8 @@ mod tests {
             ("3", r#"{"height": 1.5}"#, "invalid height:"),
             ("6", r#"{"num": 101}"#, "invalid num:"),
             ("7", r#"{"postfix": "exe"}"#, "invalid postfix:"),
+            ("7", r#"{"postfix": "webp", "lossless": 2}"#, "invalid lossless:"),
+            ("7", r#"{"postfix": "jpg", "lossless": 1}"#, "invalid lossless:"),
         ] {
             let error = parse(op, parameters).unwrap_err().to_string();
             assert!(error.starts_with(message), "{error}");

@@ -8,11 +8,18 @@ use image::{
     metadata::Orientation,
 };
 
-use super::{Format, MAX_SIDE, Picture, Profile, Size, count_pixels, jpeg, orientation, samples::Samples};
+use super::{
+    Compression, Format, MAX_SIDE, Picture, Profile, Size, chunks, count_pixels, heif, is_opaque, jpeg,
+    metadata::{find_orientation, png_blocks, webp_blocks},
+    orientation,
+    samples::Samples,
+};
 use crate::error::{Error, Result};
 
 /// What a decoder may allocate beside its output.
 const MAX_DECODER_BYTES: u64 = 256 << 20;
+
+const WEBP_METADATA_FLAGS: u8 = 0b1100;
 
 /// Pixels as a file stores them, and what it says about them.
 pub(super) struct Decoded {
@@ -23,17 +30,36 @@ pub(super) struct Decoded {
 
 /// Decodes a still picture with up to `max_pixels`, and turns it as its camera says.
 pub fn decode(file: Vec<u8>, max_pixels: u64) -> Result<Picture> {
-    let format = Format::recognize(&file).ok_or(Error::NotAPicture)?;
-    let decoded = match format {
-        Format::Jpeg => jpeg::decode(&file, max_pixels)?,
-        Format::Png => read(open_png(&file, max_pixels)?, max_pixels)?,
-        Format::WebP => read(open_webp(&file)?, max_pixels)?,
-        Format::Gif => read(open_gif(&file)?, max_pixels)?,
-        Format::Bmp => read(BmpDecoder::new(Cursor::new(&file))?, max_pixels)?,
-    };
-    drop(file);
+    let format = Format::recognize(&file);
+    let compression = find_compression(&file, format);
+    let decoded = decode_as(format, file, max_pixels)?;
     let pixels = orientation::apply(decoded.pixels, decoded.orientation);
-    Ok(Picture { pixels, profile: Profile::from_icc(decoded.icc), format })
+    // HEIC and AVIF are only read.
+    let format = format.unwrap_or_else(|| if is_opaque(&pixels) { Format::Jpeg } else { Format::Png });
+    Ok(Picture { pixels, profile: Profile::from_icc(decoded.icc), format, compression })
+}
+
+fn decode_as(format: Option<Format>, mut file: Vec<u8>, max_pixels: u64) -> Result<Decoded> {
+    match format {
+        Some(Format::Jpeg) => jpeg::decode(&file, max_pixels),
+        Some(Format::Png) => read(open_png(&file, max_pixels)?, find_orientation(png_blocks(&file)), max_pixels),
+        Some(Format::WebP) => {
+            let orientation = find_orientation(webp_blocks(&file));
+            read(open_webp(&mut file)?, orientation, max_pixels)
+        }
+        Some(Format::Gif) => read(open_gif(&file)?, Orientation::NoTransforms, max_pixels),
+        Some(Format::Bmp) => read(BmpDecoder::new(Cursor::new(&file))?, Orientation::NoTransforms, max_pixels),
+        None if heif::recognize(&file) => heif::decode(&file, max_pixels),
+        None => Err(Error::NotAPicture),
+    }
+}
+
+fn find_compression(file: &[u8], format: Option<Format>) -> Compression {
+    match format {
+        Some(Format::WebP) if chunks::of_webp(file).any(|chunk| chunk.kind == b"VP8 ") => Compression::Lossy,
+        Some(Format::WebP | Format::Png | Format::Gif | Format::Bmp) => Compression::Lossless,
+        Some(Format::Jpeg) | None => Compression::Lossy,
+    }
 }
 
 pub(super) fn check_size(size: Size, max_pixels: u64) -> Result<()> {
@@ -48,11 +74,10 @@ pub(super) fn check_size(size: Size, max_pixels: u64) -> Result<()> {
     Ok(())
 }
 
-fn read(mut decoder: impl ImageDecoder, max_pixels: u64) -> Result<Decoded> {
+fn read(mut decoder: impl ImageDecoder, orientation: Orientation, max_pixels: u64) -> Result<Decoded> {
     check_size(decoder.dimensions(), max_pixels)?;
     decoder.set_limits(limits())?;
-    // The pixels are used even if the metadata is invalid.
-    let orientation = decoder.orientation().unwrap_or(Orientation::NoTransforms);
+    // The pixels are used even if the profile is invalid.
     let icc = decoder.icc_profile().unwrap_or_default();
     let mut samples = Samples::new(decoder.dimensions(), decoder.color_type());
     decoder.read_image(samples.as_mut_bytes())?;
@@ -68,7 +93,11 @@ fn open_png(file: &[u8], max_pixels: u64) -> Result<impl ImageDecoder> {
     if decoder.is_apng()? { Err(Error::Animation) } else { Ok(decoder) }
 }
 
-fn open_webp(file: &[u8]) -> Result<impl ImageDecoder> {
+fn open_webp(file: &mut [u8]) -> Result<impl ImageDecoder> {
+    // The decoder refuses a file that announces EXIF or XMP without having it, as some do after it was removed.
+    if let [_, _, _, [b'V', b'P', b'8', b'X'], _, [flags, ..], ..] = file.as_chunks_mut().0 {
+        *flags &= !WEBP_METADATA_FLAGS;
+    }
     let decoder = WebPDecoder::new(Cursor::new(file))?;
     if decoder.has_animation() { Err(Error::Animation) } else { Ok(decoder) }
 }
@@ -112,7 +141,7 @@ mod tests {
 
     fn file(format: Format) -> Vec<u8> {
         let pixels = RgbaImage::from_fn(64, 48, |x, y| Rgba([(x * y) as u8, (x * 37) as u8, (y * y) as u8, 255]));
-        encode(pixels, &Profile::default(), format).unwrap()
+        encode(pixels, &Profile::default(), format, Compression::Lossless).unwrap()
     }
 
     #[test]

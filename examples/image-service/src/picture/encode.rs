@@ -10,7 +10,7 @@ use image::{
 };
 use jpeg_encoder::SamplingFactor;
 
-use super::{Format, Profile, count_pixels};
+use super::{Compression, Format, Profile, count_pixels, is_opaque, webp};
 use crate::error::{Error, Result};
 
 const JPEG_QUALITY: u8 = 90;
@@ -24,7 +24,7 @@ const PALETTE_SAMPLES: u64 = 100_000;
 const MAX_WEBP_SIDE: u32 = 16_383;
 
 /// Encodes pixels that are in the colour space of `profile`. Without transparency in the format, they stand on white.
-pub fn encode(mut pixels: RgbaImage, profile: &Profile, format: Format) -> Result<Vec<u8>> {
+pub fn encode(mut pixels: RgbaImage, profile: &Profile, format: Format, compression: Compression) -> Result<Vec<u8>> {
     if matches!(format, Format::Gif | Format::Bmp) {
         profile.convert(&mut pixels, &Profile::default())?;
     }
@@ -35,7 +35,7 @@ pub fn encode(mut pixels: RgbaImage, profile: &Profile, format: Format) -> Resul
     match format {
         Format::Jpeg => write_jpeg(&mut file, &pixels, profile.icc()).map_err(Error::internal),
         Format::Png => write_png(&mut file, pixels, profile.icc()),
-        Format::WebP => write_webp(&mut file, pixels, profile.icc()),
+        Format::WebP => write_webp(&mut file, pixels, profile.icc(), compression),
         Format::Gif => write_gif(&mut file, pixels).map_err(Error::internal),
         Format::Bmp => write(BmpEncoder::new(&mut file), pixels, None),
     }?;
@@ -56,13 +56,18 @@ fn write_png(file: &mut Vec<u8>, pixels: RgbaImage, icc: Option<&[u8]>) -> Resul
     write(PngEncoder::new_with_quality(file, compression, FilterType::Adaptive), pixels, icc)
 }
 
-fn write_webp(file: &mut Vec<u8>, pixels: RgbaImage, icc: Option<&[u8]>) -> Result<()> {
+fn write_webp(file: &mut Vec<u8>, pixels: RgbaImage, icc: Option<&[u8]>, compression: Compression) -> Result<()> {
     if pixels.width().max(pixels.height()) > MAX_WEBP_SIDE {
         return Err(Error::TooLarge(format!(
             "WebP has at most {MAX_WEBP_SIDE} pixels per side: choose another format"
         )));
     }
-    write(WebPEncoder::new_lossless(file), pixels, icc)
+    if compression == Compression::Lossless {
+        return write(WebPEncoder::new_lossless(file), pixels, icc);
+    }
+    let prefers_speed = is_large(&pixels);
+    *file = webp::encode_lossy(pixels, icc, prefers_speed)?;
+    Ok(())
 }
 
 fn write_gif(file: &mut Vec<u8>, mut pixels: RgbaImage) -> Result<(), gif::EncodingError> {
@@ -80,7 +85,7 @@ fn write(mut encoder: impl ImageEncoder, pixels: RgbaImage, icc: Option<&[u8]>) 
         encoder.set_icc_profile(icc.to_vec()).map_err(Error::internal)?;
     }
     let (width, height) = pixels.dimensions();
-    let (samples, color) = if pixels.pixels().all(|pixel| pixel[3] == u8::MAX) {
+    let (samples, color) = if is_opaque(&pixels) {
         (remove_alpha(pixels.into_raw()), ExtendedColorType::Rgb8)
     } else {
         (pixels.into_raw(), ExtendedColorType::Rgba8)

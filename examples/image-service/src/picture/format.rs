@@ -7,12 +7,21 @@ pub enum Format {
     Jpeg,
     /// Lossless.
     Png,
-    /// Written lossless.
+    /// Lossy or lossless.
     WebP,
     /// 256 colours, each pixel transparent or opaque.
     Gif,
     /// Written without compression and transparency.
     Bmp,
+}
+
+/// Whether a file keeps its pixels exactly. Only WebP has the choice.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Compression {
+    /// Small files of photos.
+    Lossy,
+    /// Exact pixels.
+    Lossless,
 }
 
 impl Format {

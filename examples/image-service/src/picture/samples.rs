@@ -18,6 +18,16 @@ impl Samples {
         Self { buffer: vec![0; bytes], size, color }
     }
 
+    /// Takes the output of a decoder that allocates it. Returns `None` if the length does not match.
+    pub fn from_bytes(mut buffer: Vec<u8>, size: Size, color: ColorType) -> Option<Self> {
+        let pixels = count_pixels(size) as usize;
+        (buffer.len() == pixels * usize::from(color.bytes_per_pixel())).then(|| {
+            buffer.reserve_exact((pixels * 4).saturating_sub(buffer.len()));
+            buffer.resize(buffer.len().max(pixels * 4), 0);
+            Self { buffer, size, color }
+        })
+    }
+
     /// Where the decoder writes.
     pub fn as_mut_bytes(&mut self) -> &mut [u8] {
         &mut self.buffer[..count_pixels(self.size) as usize * usize::from(self.color.bytes_per_pixel())]
