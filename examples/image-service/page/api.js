@@ -1,4 +1,4 @@
-// The service's HTTP interface. Each failure is an Error with a message for people.
+// The service's HTTP interface. Each failure is an Error with a message for people; a refusal also has a `code`.
 
 const MAX_UPLOAD_BYTES = 20 * 2 ** 20;
 const OFFLINE = "the service cannot be reached: check the connection and try again";
@@ -44,7 +44,8 @@ async function send(url, options) {
 
 function refusal(status, body) {
   try {
-    return new Error(JSON.parse(body).message);
+    const { code, message } = JSON.parse(body);
+    return Object.assign(new Error(message), { code });
   } catch {
     // A proxy in front of the gateway may answer without JSON.
     return new Error(`the service answered with status ${status}: try again`);

@@ -56,6 +56,22 @@ async function store(file) {
   return storedNames.get(file);
 }
 
+/** `patch` is the file of a watermark, if there is one. Uploads expire, so the files may have to be sent again. */
+async function processFile(file, op, { patch, ...parameters }, text) {
+  const attempt = async () => {
+    const name = await store(file);
+    const patchName = patch && (await store(patch));
+    showProgress(text);
+    return process(name, op, { ...parameters, patch: patchName });
+  };
+  return attempt().catch((error) => {
+    if (error.code !== "not_found") throw error;
+    storedNames.delete(file);
+    storedNames.delete(patch);
+    return attempt();
+  });
+}
+
 function showChoice(name, note, previewLink) {
   byId("picture-name").textContent = name;
   byId("picture-note").textContent = note;
@@ -68,9 +84,7 @@ async function choose(file) {
   picture = null;
   showChoice(...invitation);
   byId("results").replaceChildren();
-  const name = await store(file);
-  showProgress("Reading the picture…");
-  const [preview] = await process(name, THUMBNAIL, PREVIEW);
+  const [preview] = await processFile(file, THUMBNAIL, PREVIEW, "Reading the picture…");
   showChoice(file.name, `${formatBytes(file.size)}. Drop or choose another to replace it.`, preview.link);
   picture = file;
   return "";
@@ -79,9 +93,7 @@ async function choose(file) {
 async function apply({ op, ...parameters }) {
   if (!picture) throw refusal;
   byId("results").replaceChildren();
-  if (parameters.patch) parameters.patch = await store(parameters.patch);
-  showProgress("Processing…");
-  const files = await process(await store(picture), op, parameters);
+  const files = await processFile(picture, op, parameters, "Processing…");
   showProgress("Loading the result…");
   const figures = await Promise.all(files.map((file, index) => createFigure(file, files.length > 1 ? index + 1 : 0)));
   byId("results").replaceChildren(...figures);
@@ -138,6 +150,7 @@ form.addEventListener("submit", async (event) => {
   event.preventDefault();
   if (isApplying) return;
   const fields = Object.fromEntries(new FormData(form));
+  if (fields.postfix) fields.lossless = form.elements.postfix.selectedOptions[0].dataset.lossless;
   byId("apply").ariaDisabled = isApplying = true;
   await enqueue(() => apply(fields));
   byId("apply").ariaDisabled = isApplying = false;

@@ -7,3 +7,4 @@ pub mod operation;
 pub mod picture;
 pub mod request;
 pub mod service;
+pub mod upload_ttl;

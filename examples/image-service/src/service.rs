@@ -7,6 +7,7 @@ mod store; // the cluster's objects and keys
 
 use serde_json::json;
 use wasip2::{
+    cli::environment::get_environment,
     exports::http::incoming_handler::Guest,
     http::types::{IncomingRequest, Method, ResponseOutparam},
     random::random::get_random_u64,
@@ -17,6 +18,7 @@ use crate::{
     error::{Error, Result},
     file_name::FileName,
     request::{ProcessRequest, UploadRequest},
+    upload_ttl::{self, UploadTtl},
 };
 
 /// The beginning of all routes. Calls of `/function/image-service/...` arrive without it.
@@ -53,10 +55,15 @@ fn read_body(request: &IncomingRequest) -> Result<Vec<u8>> {
     body::read(&body, MAX_REQUEST_BYTES).map_err(|error| Error::BadRequest(format!("invalid body: {error}")))
 }
 
+fn read_variable(name: &str) -> Option<String> {
+    get_environment().into_iter().find(|(found, _)| found == name).map(|(_, value)| value)
+}
+
 fn sign_upload(request: &UploadRequest) -> Result<Reply> {
     let random = u128::from(get_random_u64()) << 64 | u128::from(get_random_u64());
     let name = FileName::for_upload(random, &request.file_name);
-    let url = Store::open()?.sign_upload(&name)?;
+    let ttl = UploadTtl::parse(read_variable(upload_ttl::VARIABLE).as_deref())?;
+    let url = Store::open()?.sign_upload(&name, &ttl)?;
     let reply = Reply::json(&json!({ "file_name": name.to_string(), "method": "PUT", "url": url }));
     Ok(reply.with_header("cache-control", "no-store"))
 }

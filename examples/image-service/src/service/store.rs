@@ -3,19 +3,17 @@
 use std::time::Duration;
 
 use serde_json::Value;
-use wasip2::{
-    cli::environment::get_environment,
-    http::{
-        outgoing_handler,
-        types::{Fields, IncomingResponse, Method, OutgoingRequest, Scheme},
-    },
+use wasip2::http::{
+    outgoing_handler,
+    types::{Fields, IncomingResponse, Method, OutgoingRequest, Scheme},
 };
 
-use super::body;
+use super::{body, read_variable};
 use crate::{
     error::{Error, Result},
     file_name::{FileName, ResultId},
     operation::OutputFile,
+    upload_ttl::{self, UploadTtl},
 };
 
 /// The store in the manifest.
@@ -42,15 +40,30 @@ pub struct StoredFile {
 
 impl Store {
     pub fn open() -> Result<Self> {
-        let url = get_environment().into_iter().find(|(name, _)| name == "ONRUSH_STATE_URL").unwrap_or_default().1;
+        let url = read_variable("ONRUSH_STATE_URL").unwrap_or_default();
         let missing = || Error::Internal(format!("the manifest needs stores = [{STORE:?}]"));
         let (authority, path) =
             url.strip_prefix("http://").and_then(|rest| rest.split_once('/')).ok_or_else(missing)?;
         Ok(Self { authority: authority.to_owned(), base_path: format!("/{path}") })
     }
 
-    pub fn sign_upload(&self, name: &FileName) -> Result<String> {
-        self.sign(name, &format!("sign=PUT&{UPLOAD_LIMITS}"))
+    /// A cluster below level 8 refuses a `ttl`. That is an error only if the manifest has asked for one.
+    pub fn sign_upload(&self, name: &FileName, ttl: &UploadTtl) -> Result<String> {
+        let sign_permanent = || self.sign(name, &format!("sign=PUT&{UPLOAD_LIMITS}"));
+        let duration = match ttl {
+            UploadTtl::Never => return sign_permanent(),
+            UploadTtl::Default => upload_ttl::DEFAULT,
+            UploadTtl::After(duration) => duration,
+        };
+        match self.sign(name, &format!("sign=PUT&{UPLOAD_LIMITS}&ttl={duration}")) {
+            Err(Error::Internal(refusal)) if *ttl == UploadTtl::Default => {
+                sign_permanent().inspect(|_| eprintln!("an upload will not expire: {refusal}"))
+            }
+            Err(Error::Internal(refusal)) => {
+                Err(Error::Internal(format!("the cluster refuses {} {duration:?}: {refusal}", upload_ttl::VARIABLE)))
+            }
+            signed => signed,
+        }
     }
 
     pub fn sign_download(&self, name: &FileName, validity: Duration) -> Result<String> {
@@ -111,7 +124,7 @@ impl Store {
     fn find(&self, method: &Method, name: &FileName) -> Result<IncomingResponse> {
         let response = self.send(method, &format!("objects/{STORE}/{name}"), &[], b"")?;
         if response.status() == 404 {
-            return Err(Error::NotFound(format!("there is no file \"{name}\": upload it first")));
+            return Err(Error::NotFound(format!("there is no file \"{name}\", or it has expired: upload it first")));
         }
         check(response)
     }
