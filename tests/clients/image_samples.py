@@ -6,10 +6,12 @@ import zlib
 from pathlib import Path
 from typing import Any
 
-from PIL import ExifTags, Image
+from PIL import ExifTags, Image, PngImagePlugin
 
 ROOT = Path(__file__).resolve().parents[2]
 PHOTO = ROOT / "examples/image/sample.jpg"
+# Files that Pillow cannot write. All show one pattern.
+PATTERNS = ROOT / "examples/image-service/samples"
 
 
 def save(picture: Image.Image, kind: str, **options: Any) -> bytes:
@@ -99,6 +101,36 @@ def pictures() -> dict[str, bytes]:
     }
 
 
+def webp_with_exif_prefix(picture: Image.Image) -> bytes:
+    """Pillow removes one prefix when it writes the chunk."""
+    file = save(picture, "WEBP", lossless=True, exif=b"Exif\0\0" + exif(6).tobytes())
+    assert b"Exif\0\0" in file
+    return file
+
+
+def png_with_text(picture: Image.Image, keyword: str, text: str) -> bytes:
+    info = PngImagePlugin.PngInfo()
+    info.add_text(keyword, text, zip=True)
+    return save(picture, "PNG", pnginfo=info)
+
+
+def unusual_pictures() -> dict[str, bytes]:
+    """Files that only have to be read as Pillow reads them."""
+    picture = photo()
+    xmp, tags = '<rdf:Description tiff:Orientation="8"/>', exif(6).tobytes()
+    files = {path.name: path.read_bytes() for path in PATTERNS.glob("sampling-*.jpg") if "2-and-4" not in path.name}
+    return files | {
+        "prefix.webp": webp_with_exif_prefix(picture),
+        "xmp.webp": save(picture, "WEBP", lossless=True, xmp=xmp.encode()),
+        "xmp.jpg": save(picture, "JPEG", quality=95, xmp=xmp.encode()),
+        "xmp.png": png_with_text(picture, "XML:com.adobe.xmp", xmp),
+        "raw-profile.png": png_with_text(picture, "Raw profile type exif", f"\nexif\n{len(tags)}\n{tags.hex()}\n"),
+        "orientation-7.avif": save(picture, "AVIF", exif=exif(7), icc_profile=display_p3()),
+        "alpha.avif": save(with_alpha(picture), "AVIF", subsampling="4:4:4"),
+        "gray.avif": save(picture.convert("L"), "AVIF", subsampling="4:0:0"),
+    }
+
+
 def animation(kind: str, count: int) -> bytes:
     first, *others = (Image.new("L", (8, 8), number % 2 * 255) for number in range(count))
     return save(first, kind, save_all=True, append_images=others)
@@ -112,7 +144,7 @@ def jpeg_bomb() -> bytes:
 
 def bad_files() -> dict[str, tuple[bytes, str]]:
     """Files that must be refused, each with the code of its error."""
-    whole = {kind: save(photo(), kind) for kind in ("JPEG", "PNG", "WEBP", "GIF", "BMP")}
+    whole = {kind: save(photo(), kind) for kind in ("JPEG", "PNG", "WEBP", "GIF", "BMP", "AVIF")}
     gif_bomb = whole["GIF"][:6] + struct.pack("<HH", 50_000, 50_000) + whole["GIF"][10:]
     return {f"truncated.{kind}": (file[: len(file) * 2 // 3], "damaged") for kind, file in whole.items()} | {
         "text.jpg": (b"This is not a picture.\n", "not_a_picture"),
@@ -123,4 +155,5 @@ def bad_files() -> dict[str, tuple[bytes, str]]:
         "animation.gif": (animation("GIF", 1_000), "animation"),
         "animation.png": (animation("PNG", 3), "animation"),
         "animation.webp": (animation("WEBP", 3), "animation"),
+        "animation.avif": (animation("AVIF", 3), "animation"),
     }

@@ -180,7 +180,7 @@ def check_slices(service: Service, source: Source) -> None:
 
 def check_conversion(service: Service, source: Source) -> None:
     for postfix, kind in {"jpg": "JPEG", "png": "PNG", "webp": "WEBP", "gif": "GIF", "bmp": "BMP"}.items():
-        found = service.picture(source.name, CONVERT, postfix=postfix)
+        found = service.picture(source.name, CONVERT, postfix=postfix, lossless=1 if kind == "WEBP" else None)
         assert found.format == kind, (postfix, found.format)
         source.compare("convert", found, source.pixels, EXACT)
 
@@ -202,6 +202,39 @@ def check_operations(service: Service, files: dict[str, bytes]) -> None:
 
     with ThreadPoolExecutor(4) as pool:
         list(pool.map(check_file, files))
+
+
+def check_unusual_pictures(service: Service) -> None:
+    def check(name: str, file: bytes, reference: bytes) -> None:
+        expected = ImageOps.exif_transpose(Image.open(io.BytesIO(reference)))
+        found = service.picture(service.upload(name, file), CONVERT, postfix="png")
+        assert found.size == expected.size, (name, found.size)
+        assert found.info.get("icc_profile") == expected.info.get("icc_profile"), f"{name} lost its profile"
+        assert (value := psnr(found, expected, "black")) >= 38, f"{name}: {value:.1f} dB"
+
+    for name, file in samples.unusual_pictures().items():
+        check(name, file, file)
+    for is_progressive in (False, True):
+        file = samples.save(samples.photo(), "JPEG", progressive=is_progressive)
+        check("no-end-marker.jpg", file[:-2], file)
+    heic = (samples.PATTERNS / "tiles.heic").read_bytes()
+    check("tiles.heic", heic, (samples.PATTERNS / "baseline.jpg").read_bytes())
+    assert service.picture(service.upload("tiles.heic", heic), THUMBNAIL, width=30).format == "JPEG"
+
+
+def check_lossy_webp(service: Service) -> None:
+    def count_bytes(name: str, op: int, **parameters: object) -> int:
+        [link] = service.process(name, op, **parameters).json()["links"]
+        return len(service.send("GET", link).body)
+
+    jpeg = samples.PHOTO.read_bytes()
+    assert count_bytes(service.upload("photo.jpg", jpeg), CONVERT, postfix="webp") < len(jpeg)
+    webp = samples.save(samples.with_alpha(samples.photo((641, 427))), "WEBP", icc_profile=samples.display_p3())
+    source = Source.upload(service, "photo.webp", webp)
+    assert count_bytes(source.name, THUMBNAIL, width=320) < len(webp)
+    found = service.picture(source.name, ROTATE, angle=180)
+    assert found.info["icc_profile"] == source.profile
+    assert (value := psnr(found, source.pixels.rotate(180), "black")) >= 35, f"lossy WebP: {value:.1f} dB"
 
 
 def check_positions(service: Service) -> None:
@@ -304,6 +337,8 @@ def main() -> None:
         files |= {path.name: path.read_bytes() for path in photos}
 
     check_operations(service, files)
+    check_unusual_pictures(service)
+    check_lossy_webp(service)
     for check in (check_positions, check_unusual_sizes, check_made_once, check_bad_input, check_page):
         check(service)
     if arguments.fill_quota:

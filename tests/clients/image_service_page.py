@@ -8,6 +8,7 @@ from axe_playwright_python.sync_playwright import Axe  # type: ignore[import-unt
 from playwright.sync_api import Browser, FilePayload, Page, ViewportSize, expect, sync_playwright
 
 PHOTO = Path(__file__).resolve().parents[2] / "examples" / "image" / "sample.jpg"
+HEIC = PHOTO.parents[1] / "image-service" / "samples" / "orientation-6.heic"
 SCREENS: dict[str, ViewportSize] = {"desktop": {"width": 1280, "height": 800}, "phone": {"width": 390, "height": 844}}
 
 Size = tuple[int, int]
@@ -80,6 +81,25 @@ def check_screens(page: Page, name: str, screenshots: Path | None) -> None:
                 page.screenshot(path=screenshots / f"image-service-{name}-{screen}-{scheme}.png", full_page=True)
 
 
+def check_photo_of_a_phone(page: Page) -> None:
+    page.locator("#picture").set_input_files(HEIC)
+    expect(page.locator("#picture-name")).to_have_text(HEIC.name)
+    for label, chunk in [("WebP", b"VP8 "), ("WebP, lossless", b"VP8L")]:
+        page.locator("#operations").get_by_text("Convert").click()
+        page.locator("[name=postfix]").select_option(label=label)
+        apply(page, "Convert")
+        assert result_sizes(page) == [(75, 67)]
+        assert page.request.get(page.get_by_label("Link to share").input_value()).body()[12:16] == chunk, label
+
+
+def check_expired_upload(page: Page) -> None:
+    expired = {"code": "not_found", "message": "it has expired"}
+    page.route("**/process", lambda route: route.fulfill(status=404, json=expired), times=1)
+    with page.expect_request("**/uploads"):
+        apply(page, "Rotate")
+    assert result_sizes(page) == [(67, 75)]
+
+
 def check_errors(page: Page) -> None:
     apply(page, "Text watermark", {"content": "ᚠ"})
     expect(page.get_by_role("alert")).to_contain_text("font")
@@ -104,6 +124,8 @@ def main() -> None:
         check_operations(page)
         check_shared_link(page, browser)
         check_screens(page, "result", args.screenshots)
+        check_photo_of_a_phone(page)
+        check_expired_upload(page)
         check_errors(page)
         check_screens(page, "error", args.screenshots)
         assert not faults, faults
