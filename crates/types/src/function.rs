@@ -151,7 +151,11 @@ impl FunctionSpec {
         };
         let Limits { timeout, memory, concurrency, .. } = &self.limits;
         let in_range = (Duration::from_millis(1)..=Duration::from_secs(900)).contains(timeout);
-        check(in_range, "timeout", format!("must be between 1ms and 15m, not {timeout:?}"));
+        check(
+            in_range,
+            "timeout",
+            format!("must be between 1ms and 15m, not {}", humantime::format_duration(*timeout)),
+        );
         let in_range = (64 << 10..=4 << 30).contains(memory);
         check(in_range, "memory", format!("must be between 64KiB and 4GiB, not {memory} bytes"));
         let positive = concurrency.is_none_or(|calls| calls > 0);
@@ -202,7 +206,7 @@ impl FunctionSpec {
         let problem = |(at, name): (usize, &String)| {
             let label = match name.parse::<Label>() {
                 Ok(label) => label,
-                Err(error) => return Some(error.to_string()),
+                Err(error) => return Some(format!("{error}{}", secret::suggest_name(name).unwrap_or_default())),
             };
             let variable = secret::variable(name);
             if self.secrets[..at].contains(name) {

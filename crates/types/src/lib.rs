@@ -23,8 +23,10 @@ mod node;
 mod rate;
 mod route;
 mod secret;
+mod size;
 mod stable_hash;
 mod store;
+mod text_file;
 mod trigger;
 mod workflow;
 
@@ -55,8 +57,10 @@ pub use self::{
         segments,
     },
     secret::{EncryptedValue, KeyId, SECRET_BYTES, SECRETS_PER_FUNCTION, SecretName, SecretValue},
+    size::{deserialize_optional_size, deserialize_size},
     stable_hash::{mix_bits, stable_hash},
     store::{STORES_PER_FUNCTION, StoreName},
+    text_file::{decode_text, has_byte_order_mark, trim_token},
     trigger::{
         MissedTicks, NatsSpec, ObjectChange, ObjectsSpec, Overlap, ScheduleSpec, TRIGGERS_PER_FUNCTION, TriggerSource,
         TriggerSpec, WebhookFormat, WebhookSpec,

@@ -50,6 +50,12 @@ impl SecretName {
         Self { namespace, name }
     }
 
+    /// The name of the secret whose variable is `text`: `S3_KEY` is `s3-key`. None for other texts.
+    pub fn of_variable(text: &str) -> Option<Label> {
+        let name: Label = text.to_ascii_lowercase().replace('_', "-").parse().ok()?;
+        (variable(name.as_str()) == text).then_some(name)
+    }
+
     /// The environment variable of the secret: `s3-key` is `S3_KEY`.
     pub fn variable(&self) -> String {
         variable(self.name.as_str())
@@ -149,6 +155,11 @@ impl fmt::Debug for EncryptedValue {
     }
 }
 
+/// What to add to the problem of a list of secrets that has a variable in place of a name.
+pub(crate) fn suggest_name(text: &str) -> Option<String> {
+    SecretName::of_variable(text).map(|name| format!("; write {:?}, which the function gets as {text}", name.as_str()))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -176,6 +187,14 @@ mod tests {
         for bad in [String::new(), "hunter2\0".to_owned(), "hunter2".repeat(SECRET_BYTES)] {
             let why = SecretValue::new(&bad).unwrap_err();
             assert!(why.starts_with("value: ") && !why.contains("hunter2"), "{why}");
+        }
+    }
+
+    #[test]
+    fn a_variable_leads_to_the_name_of_its_secret() {
+        assert_eq!(suggest_name("API_KEY").unwrap(), "; write \"api-key\", which the function gets as API_KEY");
+        for other in ["api_key", "Api-Key", "_KEY", "API KEY"] {
+            assert_eq!(SecretName::of_variable(other), None, "{other}");
         }
     }
 }

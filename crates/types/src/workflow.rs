@@ -189,7 +189,9 @@ impl WorkflowStep {
         };
         let check_time = |key: &str, time: Duration| {
             let is_valid = !time.is_zero() && time <= MAX_WAIT;
-            check(is_valid, &|| format!("{key}: must be above 0 and at most 14 days, not {time:?}"))
+            check(is_valid, &|| {
+                format!("{key}: must be above 0 and at most 14 days, not {}", humantime::format_duration(time))
+            })
         };
         match self {
             Self::Call { retries, .. } => check_retries(*retries),

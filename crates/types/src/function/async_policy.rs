@@ -47,7 +47,8 @@ impl AsyncPolicy {
             problems.push(("retries", format!("at most {MAX_RETRIES}, not {retries}")));
         }
         if let Some(age) = self.max_age.filter(|age| !AGES.contains(age)) {
-            problems.push(("max-age", format!("must be between 1m and 14days, not {age:?}")));
+            problems
+                .push(("max-age", format!("must be between 1m and 14days, not {}", humantime::format_duration(age))));
         }
         for (field, destination) in [("on-success", &self.on_success), ("on-failure", &self.on_failure)] {
             if let Some(Err(why)) = destination.as_ref().map(|text| text.parse::<CallDestination>()) {
