@@ -11,10 +11,13 @@ use crate::PageOrigin;
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Config {
     /// Maximum size of an artifact, in bytes.
+    #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub max_artifact: u64,
     /// Maximum size of a JSON document, in bytes.
+    #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub max_json: usize,
     /// Maximum size of a buffered call or reply body, in bytes.
+    #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub max_call_body: usize,
     /// Maximum concurrent uploads; one more is refused as overloaded.
     pub max_uploads: usize,
@@ -59,6 +62,9 @@ pub struct Config {
     pub allowed_origins: Vec<PageOrigin>,
     /// The audit log.
     pub audit: AuditConfig,
+    /// Whether this node runs programs without isolation. Set by the node.
+    #[serde(skip)]
+    pub lacks_isolation: bool,
 }
 
 impl Default for Config {
@@ -84,6 +90,7 @@ impl Default for Config {
             allowed_hosts: Vec::new(),
             allowed_origins: Vec::new(),
             audit: AuditConfig::default(),
+            lacks_isolation: false,
         }
     }
 }
@@ -95,6 +102,7 @@ pub struct AuditConfig {
     /// Whether this node refuses changes while it cannot write the log. Otherwise they are then unlogged.
     pub required: bool,
     /// Maximum size of one file of the log, in bytes.
+    #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub file_bytes: u64,
     /// Number of files that are kept of changes, and of refused requests.
     pub files: NonZeroUsize,

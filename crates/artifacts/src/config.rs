@@ -86,20 +86,28 @@ impl Default for Config {
 }
 
 impl Config {
-    /// What is wrong with the settings, if anything.
+    /// All violated rules, as messages that begin with the name of the setting.
+    pub fn problems(&self) -> Vec<&'static str> {
+        let rules = [
+            (self.max_uploads > 0, "max-uploads: must be above 0"),
+            (self.max_pulls > 0, "max-pulls: must be above 0"),
+            (self.max_pushes > 0, "max-pushes: must be above 0"),
+            (self.max_reads > 0, "max-reads: must be above 0"),
+            (self.pull_attempts > 0, "pull-attempts: must be above 0"),
+            (self.copies > 0, "copies: must be above 0"),
+            (self.max_artifact.0 > 0, "max-artifact: must be above 0"),
+            (self.max_artifact <= self.max_total, "max-artifact: must not be above max-total"),
+            ((1 << 10..=2 << 20).contains(&self.chunk.0), "chunk: must be between 1KiB and 2MiB"),
+            (!self.idle.is_zero(), "idle: must be above 0"),
+            (!self.pull_timeout.is_zero(), "pull-timeout: must be above 0"),
+            (!self.repair_interval.is_zero(), "repair-interval: must be above 0"),
+        ];
+        rules.into_iter().filter(|(holds, _)| !holds).map(|(_, problem)| problem).collect()
+    }
+
+    /// The first violated rule.
     pub(crate) fn find_error(&self) -> Option<&'static str> {
-        let counts = [self.max_uploads, self.max_pulls, self.max_pushes, self.max_reads, self.pull_attempts];
-        if counts.contains(&0) || self.copies == 0 {
-            return Some("max-uploads, max-pulls, max-pushes, max-reads, pull-attempts and copies must be at least 1");
-        }
-        if self.max_artifact.0 == 0 || self.max_artifact > self.max_total {
-            return Some("max-artifact must be at least 1 byte and at most max-total");
-        }
-        if !(1 << 10..=2 << 20).contains(&self.chunk.0) {
-            return Some("chunk must be between 1KiB and 2MiB");
-        }
-        let times = [self.idle, self.pull_timeout, self.repair_interval];
-        times.contains(&Duration::ZERO).then_some("idle, pull-timeout and repair-interval must not be 0")
+        self.problems().first().copied()
     }
 }
 

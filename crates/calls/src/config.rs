@@ -100,7 +100,8 @@ impl Config {
                 "total-bytes: must be at most half of [tune.stores] storage.max-snapshot",
             ),
             (self.total_bytes >= ByteSize::mib(16), "total-bytes: must be at least 16MiB"),
-            (self.running > 0 && self.waiting > 0, "running, waiting: must be above 0"),
+            (self.running > 0, "running: must be above 0"),
+            (self.waiting > 0, "waiting: must be above 0"),
             (!self.retry_pause.is_zero(), "retry-pause: must be above 0"),
             (
                 self.missed_after >= Duration::from_secs(10),

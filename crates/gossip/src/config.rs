@@ -46,21 +46,22 @@ impl Config {
         Self { interval: Duration::from_millis(200), ..Self::default() }
     }
 
+    /// All violated rules, as messages that begin with the name of the setting.
+    pub fn problems(&self) -> Vec<&'static str> {
+        let intervals = Duration::from_millis(10)..=Duration::from_secs(60);
+        let rules = [
+            (intervals.contains(&self.interval), "interval: must be between 10ms and 60s"),
+            ((1.0..=100.0).contains(&self.phi), "phi: must be between 1 and 100"),
+            (self.dead_grace >= self.interval.saturating_mul(20), "dead-grace: must be at least 20 intervals"),
+            (self.seed_refresh >= Duration::from_secs(1), "seed-refresh: must be at least 1s"),
+            (self.max_nodes > 0, "max-nodes: must be above 0"),
+        ];
+        rules.into_iter().filter(|(holds, _)| !holds).map(|(_, problem)| problem).collect()
+    }
+
     /// The first invalid setting.
     pub(crate) fn problem(&self) -> Option<&'static str> {
-        if self.interval < Duration::from_millis(10) || self.interval > Duration::from_secs(60) {
-            return Some("interval must be between 10ms and 60s");
-        }
-        if !(1.0..=100.0).contains(&self.phi) {
-            return Some("phi must be between 1 and 100");
-        }
-        if self.dead_grace < self.interval * 20 {
-            return Some("dead-grace must be at least 20 intervals");
-        }
-        if self.seed_refresh < Duration::from_secs(1) {
-            return Some("seed-refresh must be at least 1s");
-        }
-        (self.max_nodes == 0).then_some("max-nodes must be at least 1")
+        self.problems().first().copied()
     }
 }
 

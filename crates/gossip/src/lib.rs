@@ -22,5 +22,5 @@ pub use self::{
     config::Config,
     error::GossipError,
     gossip_handle::{GossipHandle, GossipSocket},
-    node_metadata::NodeMetadata,
+    node_metadata::{NodeMetadata, check_zone},
 };

@@ -202,6 +202,17 @@ pub(crate) fn parse_metadata(
     })
 }
 
+/// Checks that other nodes would accept a node's zone.
+///
+/// # Errors
+/// What is expected.
+pub fn check_zone(zone: &str) -> Result<(), String> {
+    if is_printable(zone) {
+        return Ok(());
+    }
+    Err(format!("invalid value {zone:?}: expected 1 to 64 printable ASCII characters"))
+}
+
 fn is_reachable(address: SocketAddr) -> bool {
     address.port() != 0 && !address.ip().is_unspecified()
 }

@@ -35,6 +35,12 @@ impl fmt::Debug for AccessKey {
     }
 }
 
+impl fmt::Debug for KeyRing {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("KeyRing(..)")
+    }
+}
+
 impl KeyRing {
     /// Reads the shared key from a file's bytes; trailing white space is ignored.
     ///

@@ -74,22 +74,27 @@ pub(crate) fn copy_timeout(size: u64) -> Duration {
 }
 
 impl Config {
-    /// What is wrong with the settings, if anything.
+    /// All violated rules, as messages that begin with the name of the setting. [`S3Config`] has its own.
+    pub fn problems(&self) -> Vec<&'static str> {
+        let rules = [
+            (self.max_uploads > 0, "max-uploads: must be above 0"),
+            (self.copies > 0, "copies: must be above 0"),
+            (self.max_object.0 > 0, "max-object: must be above 0"),
+            (self.max_object <= self.max_total, "max-object: must not be above max-total"),
+            (!self.repair_interval.is_zero(), "repair-interval: must be above 0"),
+            // Content is without an object until all of its copies are made.
+            (
+                self.collect_after >= 2 * copy_timeout(self.max_object.0),
+                "collect-after: must be at least 1m, and 1m more for each 120MiB of max-object, or uploads could be \
+                 deleted before they are complete",
+            ),
+        ];
+        rules.into_iter().filter(|(holds, _)| !holds).map(|(_, problem)| problem).collect()
+    }
+
+    /// The first violated rule.
     pub(crate) fn find_error(&self) -> Option<&'static str> {
-        if self.max_uploads == 0 || self.copies == 0 {
-            return Some("max-uploads and copies must be at least 1");
-        }
-        if self.max_object.0 == 0 || self.max_object > self.max_total {
-            return Some("max-object must be at least 1 byte and at most max-total");
-        }
-        if self.repair_interval.is_zero() {
-            return Some("repair-interval must not be 0");
-        }
-        // Content is without an object until all of its copies are made.
-        (self.collect_after < 2 * copy_timeout(self.max_object.0)).then_some(
-            "collect-after must be at least 1m, and 1m more for each 120MiB of max-object, or uploads could be deleted \
-             before they are complete",
-        )
+        self.problems().first().copied()
     }
 
     /// The settings of the store for the content.

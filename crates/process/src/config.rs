@@ -37,12 +37,15 @@ pub struct Config {
     #[serde(with = "humantime_serde")]
     pub housekeeping: Duration,
     /// Maximum size of a call's body and of its reply, in bytes. The default is Lambda's limit.
+    #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub payload_bytes: usize,
     /// Maximum size of an unpacked package, in bytes.
+    #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub unpacked_bytes: u64,
     /// Maximum number of files and folders in a package.
     pub unpacked_files: usize,
     /// Maximum length of a line of output, in bytes; longer ones are cut.
+    #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub line: usize,
     /// Maximum number of concurrent connections of a version's isolated programs to other hosts.
     pub egress_connections: usize,

@@ -102,7 +102,7 @@ impl GroupConfig {
         let slice = self.election_max.saturating_sub(self.election_min).as_millis() / u128::from(ELECTION_SLICES);
         let rules = [
             (self.heartbeat.as_millis() >= 10, "heartbeat: must be at least 10ms"),
-            (self.heartbeat * 3 <= self.election_min, "election-min: must be at least three heartbeats"),
+            (self.heartbeat.saturating_mul(3) <= self.election_min, "election-min: must be at least three heartbeats"),
             (slice >= 1, "election-max: must be at least 8ms above election-min"),
             (self.snapshot_every > 0, "snapshot-every: must be above 0"),
             (self.lag_threshold > self.snapshot_every, "lag-threshold: must be above snapshot-every"),
@@ -110,10 +110,13 @@ impl GroupConfig {
             (self.batch_bytes.0 <= self.largest_message.0 / 2, "largest-message: must be at least twice batch-bytes"),
             (self.batch_bytes <= self.queue_bytes, "queue-bytes: must not be below batch-bytes"),
             (self.queue_bytes.0 <= u64::from(u32::MAX >> 3), "queue-bytes: must be below 512MiB"),
-            (self.queue > 0 && self.batch > 0, "queue, batch: must be above 0"),
+            (self.queue > 0, "queue: must be above 0"),
+            (self.batch > 0, "batch: must be above 0"),
             (self.batches_in_flight > 0, "batches-in-flight: must be above 0"),
             (self.reads_in_flight > 0, "reads-in-flight: must be above 0"),
+            (!self.longest_wait.is_zero(), "longest-wait: must be above 0"),
             (self.longest_wait < Duration::from_secs(10), "longest-wait: must be below 10s"),
+            (!self.membership_interval.is_zero(), "membership-interval: must be above 0"),
         ];
         rules.into_iter().filter(|(holds, _)| !holds).map(|(_, problem)| problem.to_owned()).collect()
     }

@@ -65,10 +65,16 @@ impl Config {
         let rules = [
             (self.namespace_bytes <= self.total_bytes, "total-bytes: must not be below namespace-bytes"),
             // Encoding adds to a state, and a member that joins gets all of it in one snapshot.
-            (self.total_bytes.0 <= self.storage.max_snapshot.0 / 2, "storage.max-snapshot: must be twice total-bytes"),
+            (
+                self.total_bytes.0 <= self.storage.max_snapshot.0 / 2,
+                "storage.max-snapshot: must be at least twice total-bytes",
+            ),
         ];
         let own_problems = rules.into_iter().filter(|(holds, _)| !holds).map(|(_, problem)| problem.to_owned());
-        self.group_config(ClusterVersionRange::SUPPORTED).problems().into_iter().chain(own_problems).collect()
+        // The group's `lag-threshold` follows from `snapshot-every`, and its `longest-wait` is `timeout` here.
+        let group = GroupConfig { lag_threshold: u64::MAX, ..self.group_config(ClusterVersionRange::SUPPORTED) };
+        let group_problems = group.problems().into_iter().map(|problem| problem.replace("longest-wait:", "timeout:"));
+        group_problems.chain(own_problems).collect()
     }
 
     /// The settings of a Raft group.

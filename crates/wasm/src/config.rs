@@ -39,6 +39,7 @@ pub struct Config {
     pub max_uninterrupted: Duration,
     /// Maximum linear memory of all instances together, in bytes. 0: half of the memory that this process may use,
     /// which is read again periodically.
+    #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub memory_total: u64,
     /// Maximum number of elements in one table.
     pub table_elements: usize,
@@ -47,16 +48,22 @@ pub struct Config {
     /// Maximum number of handles that a guest may hold.
     pub handles: usize,
     /// Maximum number of bytes that a guest may pass in one call of the host.
+    #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub host_call_bytes: usize,
     /// Maximum number of random bytes that a guest may request at once.
+    #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub random_bytes: u64,
     /// Maximum size of a header list in the host's memory, which is about twice its size on the wire.
+    #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub header_bytes: usize,
     /// Maximum size of one part of a reply's body, in bytes. Two of them are buffered per call.
+    #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub reply_chunk: usize,
     /// Replies of at most this many bytes that are complete at once are sent in one piece.
+    #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub whole_reply: usize,
     /// Maximum length of a line of a guest's output, in bytes; longer ones are truncated.
+    #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub log_line: usize,
     /// A quick function that is called again within this time has its next instances prewarmed, when its thread is
     /// idle. Zero: never.
@@ -77,20 +84,25 @@ pub struct Config {
     /// previous instance wrote costs a fifth of returning the memory to the system and faulting it in again. Applies
     /// only with a reliable `PAGEMAP_SCAN`; otherwise little is kept. Less where all slots of an engine would keep more
     /// than an eighth of the node's memory.
+    #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub keep_resident: u64,
     /// The memory of unused slots, per engine and in bytes, from which on a function gets the slot of another function
     /// instead of a new one. Not a limit: after a burst of calls, each slot that it needed keeps its memory.
+    #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub keep_resident_total: u64,
     /// Maximum size of a component in bytes.
+    #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub component_bytes: u64,
     /// Maximum time to compile one component.
     #[serde(with = "humantime_serde")]
     pub compile_time: Duration,
     /// Maximum address space of the compiler process, in bytes.
+    #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub compile_memory: u64,
     /// Maximum number of components that wait to be compiled.
     pub compile_queue: usize,
     /// Maximum size of the compiled code on disk, in bytes. The least recently used code is removed first.
+    #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub compiled_bytes: u64,
     /// Outgoing requests of functions.
     pub egress: EgressConfig,

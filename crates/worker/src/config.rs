@@ -125,6 +125,7 @@ pub struct LogConfig {
     /// Functions with log lines.
     pub functions: usize,
     /// Maximum length of a line in bytes; the rest is cut off.
+    #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub line: usize,
     /// Lines that a following reader may be behind before it misses some.
     pub backlog: usize,

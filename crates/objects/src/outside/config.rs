@@ -2,7 +2,10 @@
 
 use std::path::PathBuf;
 
+use onrush_trust::public_tls;
 use serde::{Deserialize, Serialize};
+
+use super::credentials::CredentialsFile;
 
 /// An S3 service, which then has the content of all objects.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,6 +35,30 @@ pub struct S3Config {
     /// the service. Default `false`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub read_only: bool,
+}
+
+impl S3Config {
+    /// All violated rules, as messages that begin with the name of the setting. Reads the files, and sends no request.
+    pub fn problems(&self) -> Vec<String> {
+        let is_url = |text: &String| {
+            let scheme = text.split_once("://").map_or("", |(scheme, _)| scheme);
+            ["http", "https"].iter().any(|known| scheme.eq_ignore_ascii_case(known))
+        };
+        let rules = [
+            (!self.bucket.is_empty() && !self.bucket.contains(['/', ' ']), "bucket: expected a name, such as uploads"),
+            (
+                self.endpoint.as_ref().is_none_or(is_url),
+                "endpoint: expected a URL, such as https://minio.internal:9000",
+            ),
+            (
+                !self.read_only || self.take_over.is_none(),
+                "take-over: writes to the folder, which read-only forbids: remove one of them",
+            ),
+        ];
+        let problems = rules.into_iter().filter(|(holds, _)| !holds).map(|(_, problem)| problem.to_owned());
+        let authorities = public_tls(self.authorities.as_deref()).err().map(|why| format!("authorities: {why}"));
+        problems.chain(CredentialsFile::open(&self.credentials).err()).chain(authorities).collect()
+    }
 }
 
 fn default_region() -> String {

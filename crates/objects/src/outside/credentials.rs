@@ -9,6 +9,7 @@ use std::{
 
 use async_trait::async_trait;
 use object_store::{CredentialProvider, aws::AwsCredential};
+use onrush_types::decode_text;
 use tokio::{sync::Mutex, time::Instant};
 use tracing::warn;
 
@@ -30,7 +31,7 @@ struct LoadedKeys {
 
 impl CredentialsFile {
     pub(super) fn open(path: &Path) -> Result<Self, String> {
-        let keys = decode_file(path, std::fs::read_to_string(path))?;
+        let keys = decode_file(path, std::fs::read(path))?;
         Ok(Self { path: path.to_owned(), loaded: Mutex::new(LoadedKeys { keys, read_at: Instant::now() }) })
     }
 }
@@ -42,7 +43,7 @@ impl CredentialProvider for CredentialsFile {
     async fn get_credential(&self) -> object_store::Result<Arc<AwsCredential>> {
         let mut loaded = self.loaded.lock().await;
         if loaded.read_at.elapsed() >= RELOAD_INTERVAL {
-            match decode_file(&self.path, tokio::fs::read_to_string(&self.path).await) {
+            match decode_file(&self.path, tokio::fs::read(&self.path).await) {
                 Ok(keys) => loaded.keys = keys,
                 Err(error) => warn!(error, "failed to reload the S3 credentials, keeping the previous ones"),
             }
@@ -52,9 +53,9 @@ impl CredentialProvider for CredentialsFile {
     }
 }
 
-fn decode_file(path: &Path, text: std::io::Result<String>) -> Result<Arc<AwsCredential>, String> {
-    let text = text.map_err(|error| format!("credentials {}: {error}", path.display()))?;
-    let keys = parse(&text).map_err(|key| format!("credentials {}: there is no line {key} = ...", path.display()))?;
+fn decode_file(path: &Path, bytes: std::io::Result<Vec<u8>>) -> Result<Arc<AwsCredential>, String> {
+    let text = bytes.and_then(decode_text).map_err(|error| format!("credentials: {}: {error}", path.display()))?;
+    let keys = parse(&text).map_err(|key| format!("credentials: {}: there is no line {key} = ...", path.display()))?;
     Ok(Arc::new(keys))
 }
 
@@ -108,5 +109,12 @@ mod tests {
             let keys = file.get_credential().await.unwrap();
             assert_eq!((keys.key_id.as_str(), keys.token.as_deref()), ("B", Some("t")));
         }
+    }
+
+    #[test]
+    fn a_byte_order_mark_is_not_part_of_the_first_line() {
+        let text = "\u{feff}aws_access_key_id = id \r\naws_secret_access_key = secret \r\n";
+        let keys = decode_file(Path::new("credentials"), Ok(text.into())).unwrap();
+        assert_eq!((keys.key_id.as_str(), keys.secret_key.as_str()), ("id", "secret"));
     }
 }

@@ -14,6 +14,7 @@ pub struct Config {
     /// Files and folders of the host that programs may read. Missing ones are skipped.
     pub readable: Vec<PathBuf>,
     /// Maximum size of `/tmp`, which counts as memory, and of one file, in bytes.
+    #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub tmp_bytes: u64,
     /// Maximum number of processes and threads.
     pub processes: u32,

@@ -27,8 +27,10 @@ pub struct EgressConfig {
     #[serde(rename = "silence", with = "humantime_serde")]
     pub read_timeout: Duration,
     /// Maximum size of a reply's head in bytes; at least 8192.
+    #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub head_bytes: usize,
     /// Maximum size of a reply's body in bytes.
+    #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub body_bytes: u64,
 }
 
