@@ -77,6 +77,14 @@ impl Engines {
         }
     }
 
+    /// Loads a function that does nothing, which fails if the process may not make memory executable.
+    pub(crate) fn probe_executable_memory(&self) -> wasmtime::Result<()> {
+        /// `(module (func (export "f")))`
+        const MODULE: &[u8] =
+            b"\0asm\x01\0\0\0\x01\x04\x01\x60\0\0\x03\x02\x01\0\x07\x05\x01\x01f\0\0\x0a\x04\x01\x02\0\x0b";
+        wasmtime::Module::new(&self.p2, MODULE).map(drop)
+    }
+
     pub(crate) fn downgrade(&self) -> [EngineWeak; 3] {
         [self.p2.weak(), self.p3.weak(), self.optimized.weak()]
     }

@@ -131,6 +131,7 @@ impl WasmRuntime {
         let dirty_scan = config.pagemap_scan.then(DirtyScan::detect).flatten();
         let config = Config { keep_resident: config.slot_resident(MemoryLimit::new().bytes()), ..config };
         let engines = build_engines(&config, dirty_scan.is_some())?;
+        warn_without_executable_memory(&engines);
         // Each call needs the size of the pools.
         let config = Arc::new(Config { instances: engines.instances(), ..config });
         let p2_linker = component_linker(engines.for_world(World::P2), World::P2).map_err(engine_error)?;
@@ -291,6 +292,17 @@ impl Runtime for WasmRuntime {
 
 fn engine_error(error: wasmtime::Error) -> WasmStartError {
     WasmStartError::Engine(format!("{error:#}"))
+}
+
+/// The node still starts, because it can be a gateway, vote and run programs.
+fn warn_without_executable_memory(engines: &Engines) {
+    if let Err(error) = engines.probe_executable_memory() {
+        tracing::error!(
+            error = %format_args!("{error:#}"),
+            "no WebAssembly function can run or be deployed on this node, which may not make memory executable; remove \
+             MemoryDenyWriteExecute=yes from its unit, or allow execmem in SELinux"
+        );
+    }
 }
 
 fn new_memory_budget(config: &Config) -> Arc<LinearMemoryBudget> {
