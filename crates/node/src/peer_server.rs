@@ -71,7 +71,7 @@ impl PeerRoutes {
 
     /// Authenticates a request and adds its [`Sender`]. The certificate of a removed node is not accepted any more.
     fn authenticate<B>(&self, request: &mut Request<B>) -> Result<(), Status> {
-        let Some(trust) = &self.trust else { return Ok(()) };
+        let Some(trust) = &self.trust else { return refuse_browser(request) };
         let path = request.uri().path();
         if path.starts_with(JOIN_SERVICE) {
             return Ok(());
@@ -105,6 +105,15 @@ impl PeerRoutes {
         let authorize = move || peer.map_or(Ok(()), |peer| routes.refuse_removed(peer.0, MULTIPLEX_PATH));
         StreamPolicy::new(authorize, CancellationToken::clone(&self.drain).cancelled_owned())
     }
+}
+
+/// tonic accepts any content type over HTTP/1, so a page could make a browser send it a message. Browsers add `Origin`
+/// to every request with a body.
+fn refuse_browser<B>(request: &Request<B>) -> Result<(), Status> {
+    if request.headers().contains_key(http::header::ORIGIN) {
+        return Err(Status::permission_denied("this port is for other nodes, not for pages"));
+    }
+    Ok(())
 }
 
 impl Service<Request<hyper::body::Incoming>> for PeerRoutes {
@@ -148,4 +157,17 @@ pub(crate) async fn serve<A: Accept>(
     let summary = listener.serve(adapt_tower(routes), drain, CancellationToken::new()).await;
     info!(?summary, "peer listener closed");
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_page_cannot_act_as_a_node_of_an_insecure_cluster() {
+        let routes = PeerRoutes::new(Routes::default(), None);
+        let request = || Request::post(format!("{JOIN_SERVICE}Admit"));
+        assert!(routes.authenticate(&mut request().body(()).unwrap()).is_ok());
+        assert!(routes.authenticate(&mut request().header("origin", "null").body(()).unwrap()).is_err());
+    }
 }
