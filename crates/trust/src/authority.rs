@@ -1,5 +1,7 @@
 //! The cluster's certificate authority, which signs the nodes' certificates (RFC 5280).
 
+mod scope; // the names that an authority may sign for
+
 use onrush_types::{ClusterId, NodeId};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
@@ -8,7 +10,8 @@ use rcgen::{
 use rustls::pki_types::CertificateDer;
 use time::{Duration, OffsetDateTime};
 
-use crate::TrustError;
+pub use self::scope::AuthorityScope;
+use crate::{TrustError, verify::is_accepted};
 
 /// How long a node's certificate is valid. It is renewed after two thirds of that.
 pub(crate) const CERTIFICATE_LIFETIME: Duration = Duration::days(30);
@@ -26,9 +29,15 @@ pub(crate) fn parse_node_hostname(name: &str) -> Option<NodeId> {
     name.strip_suffix(NODE_DOMAIN)?.strip_prefix("node-")?.parse().ok().map(NodeId)
 }
 
+/// The host of `host:port`, without the brackets of an IPv6 address.
+pub(crate) fn host_of(peer: &str) -> &str {
+    peer.rsplit_once(':').map_or(peer, |(host, _)| host).trim_start_matches('[').trim_end_matches(']')
+}
+
 /// Signs certificates.
 pub(crate) struct Authority {
     issuer: Issuer<'static, KeyPair>,
+    certificate: CertificateDer<'static>,
 }
 
 /// A new authority, as it is stored.
@@ -39,10 +48,12 @@ pub(crate) struct NewAuthority {
 }
 
 impl Authority {
-    pub(crate) fn generate(cluster: ClusterId) -> Result<NewAuthority, TrustError> {
+    /// `peer` is the address of the cluster's first node.
+    pub(crate) fn generate(cluster: ClusterId, scope: &AuthorityScope, peer: &str) -> Result<NewAuthority, TrustError> {
         let key = generate_key()?;
-        let certificate =
-            authority_params(cluster).self_signed(&key).map_err(TrustError::at("the authority's certificate"))?;
+        let mut params = authority_params(cluster);
+        params.name_constraints = scope.constraints(peer);
+        let certificate = params.self_signed(&key).map_err(TrustError::at("the authority's certificate"))?;
         Ok(NewAuthority { certificate: certificate.der().clone(), key: key.serialize_pem() })
     }
 
@@ -51,11 +62,13 @@ impl Authority {
     pub(crate) fn open(certificate: &CertificateDer<'_>, key: &str) -> Result<Self, TrustError> {
         let key = KeyPair::from_pem(key).map_err(TrustError::at("the authority's key"))?;
         let issuer = Issuer::from_ca_cert_der(certificate, key);
-        Ok(Self { issuer: issuer.map_err(TrustError::at("the authority's certificate"))? })
+        let issuer = issuer.map_err(TrustError::at("the authority's certificate"))?;
+        Ok(Self { issuer, certificate: certificate.clone().into_owned() })
     }
 
     /// Signs a node's certificate. The node proves with every handshake that it has the private key, so no proof is
-    /// needed here. `peer` is the node's address, `host:port`.
+    /// needed here. `peer` is the node's address, `host:port`. Its host is left out if the authority may not sign for
+    /// it. Nodes and `onrush` do not need it: they know a node by its id, and the cluster by its authority.
     pub(crate) fn sign(
         &self,
         node: NodeId,
@@ -63,17 +76,32 @@ impl Authority {
         public_key: &[u8],
         now_ms: u64,
     ) -> Result<CertificateDer<'static>, TrustError> {
-        let what = "a node's certificate";
-        let host = peer.rsplit_once(':').map_or(peer, |(host, _)| host);
-        let host = host.trim_start_matches('[').trim_end_matches(']');
+        let host = host_of(peer);
         // Otherwise a node could get a certificate for another node's name. Names are compared without regard to case
         // (RFC 5280, 7.2).
         if host.trim_end_matches('.').to_ascii_lowercase().ends_with(NODE_DOMAIN) {
-            return Err(TrustError { what, why: format!("{host} is reserved for node ids: expected a host's name") });
+            let why = format!("{host} is reserved for node ids: expected a host's name");
+            return Err(TrustError { what: "a node's certificate", why });
         }
-        let names =
-            [node_hostname(node.0), host.to_owned(), "localhost".to_owned(), "127.0.0.1".to_owned(), "::1".to_owned()];
-        let mut params = CertificateParams::new(names.to_vec()).map_err(TrustError::at(what))?;
+
+        let certificate = self.sign_for_host(node, Some(host), public_key, now_ms)?;
+        if is_accepted(&certificate, &self.certificate, now_ms) {
+            return Ok(certificate);
+        }
+        self.sign_for_host(node, None, public_key, now_ms)
+    }
+
+    fn sign_for_host(
+        &self,
+        node: NodeId,
+        host: Option<&str>,
+        public_key: &[u8],
+        now_ms: u64,
+    ) -> Result<CertificateDer<'static>, TrustError> {
+        let what = "a node's certificate";
+        let mut names = vec![node_hostname(node.0)];
+        names.extend(host.into_iter().chain(["localhost", "127.0.0.1", "::1"]).map(str::to_owned));
+        let mut params = CertificateParams::new(names).map_err(TrustError::at(what))?;
         let now = OffsetDateTime::from_unix_timestamp(i64::try_from(now_ms / 1_000).unwrap_or(i64::MAX));
         let now = now.map_err(TrustError::at(what))?;
         // A later start would protect nothing, and would shut the node out when the time is set back.
@@ -129,6 +157,42 @@ impl PublicKeyData for RawPublicKey<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::verify::names_host;
+
+    const NOW_MS: u64 = 1_800_000_000_000;
+
+    fn generate(scope: &AuthorityScope, peer: &str) -> Authority {
+        let NewAuthority { certificate, key } = Authority::generate(ClusterId::new(), scope, peer).unwrap();
+        Authority::open(&certificate, &key).unwrap()
+    }
+
+    /// Whether clients accept a certificate for this host. A node under it gets a valid certificate in any case.
+    fn may_sign_for(authority: &Authority, host: &str) -> bool {
+        let public_key = public_key_of(&generate_key().unwrap().serialize_pem()).unwrap();
+        let forged = authority.sign_for_host(NodeId(2), Some(host), &public_key, NOW_MS).unwrap();
+        let is_permitted = is_accepted(&forged, &authority.certificate, NOW_MS);
+        let issued = authority.sign(NodeId(2), &format!("{host}:7071"), &public_key, NOW_MS).unwrap();
+        assert!(is_accepted(&issued, &authority.certificate, NOW_MS), "{host}");
+        assert_eq!(names_host(&issued, host), is_permitted, "{host}");
+        is_permitted
+    }
+
+    #[test]
+    fn a_new_authority_signs_only_for_names_of_its_cluster() {
+        let peers = ["App:7071", "a.ops.internal:7071", "[fd00::1]:7071", "in valid:7071"].map(str::to_owned).into();
+        let domains = vec![AuthorityScope::parse_domain("*.Nodes.example.org").unwrap()];
+        let authority = generate(&AuthorityScope::Limited { peers, domains }, "web-01.example.com:7071");
+        let own = "web-01.example.com web-17.example.com app b.ops.internal c.nodes.example.org 203.0.113.9 fd00::9";
+        for host in own.split(' ') {
+            assert!(may_sign_for(&authority, host), "{host}");
+        }
+        for host in ["www.example.com", "example.com", "example.org", "bank.app", "wiki.internal", "other"] {
+            assert!(!may_sign_for(&authority, host), "{host}");
+        }
+        assert!(may_sign_for(&generate(&AuthorityScope::default(), "node1:7071"), "node12"));
+        assert!(may_sign_for(&generate(&AuthorityScope::default(), "internal:7071"), "internal"));
+        assert!(may_sign_for(&generate(&AuthorityScope::Unlimited, "node1:7071"), "www.example.com"));
+    }
 
     #[test]
     fn certificates_name_nodes_by_id() {
@@ -140,10 +204,9 @@ mod tests {
 
     #[test]
     fn a_node_cannot_use_another_nodes_name_as_its_host() {
-        let NewAuthority { certificate, key } = Authority::generate(ClusterId::new()).unwrap();
-        let authority = Authority::open(&certificate, &key).unwrap();
+        let authority = generate(&AuthorityScope::default(), "127.0.0.1:7071");
         let public_key = public_key_of(&generate_key().unwrap().serialize_pem()).unwrap();
-        let sign = |peer: &str| authority.sign(NodeId(2), peer, &public_key, 1_800_000_000_000);
+        let sign = |peer: &str| authority.sign(NodeId(2), peer, &public_key, NOW_MS);
         assert!(sign("host.example:7071").is_ok() && sign("[::1]:7071").is_ok());
         for peer in ["node-1.nodes.onrush.internal:7071", "node-1.NODES.Onrush.internal:7071"] {
             assert!(sign(peer).is_err(), "{peer}");

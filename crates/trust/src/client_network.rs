@@ -9,6 +9,9 @@ use tokio_rustls::TlsConnector;
 
 use crate::{Fingerprint, TrustError, tls, verify::ServerCheck};
 
+/// What these clients ask for (SNI), whatever the address is. They offer no protocol (ALPN).
+pub(crate) const CLIENT_SERVER_NAME: &str = "onrush";
+
 struct ClientNetwork(Arc<ClientConfig>);
 
 /// Builds a network that connects only to nodes whose certificates this authority has signed.
@@ -28,7 +31,7 @@ impl Network for ClientNetwork {
     }
 
     async fn connect(&self, address: SocketAddr) -> io::Result<Connection> {
-        connect_tls(&self.0, "onrush".to_owned(), TokioNetwork.connect(address).await?).await
+        connect_tls(&self.0, CLIENT_SERVER_NAME.to_owned(), TokioNetwork.connect(address).await?).await
     }
 
     async fn datagrams(&self, address: SocketAddr) -> io::Result<Arc<dyn DatagramSocket>> {

@@ -1,4 +1,4 @@
-//! The operator's own certificate for the gateway: which connections get it, and its renewal.
+//! The operator's own certificate for the gateway and the API: which connections get it, and its renewal.
 
 mod pem_files; // reads and checks the chain and the key
 
@@ -7,7 +7,6 @@ use std::{fmt, path::PathBuf, sync::Arc, time::Duration};
 use arc_swap::ArcSwap;
 use rustls::{
     ServerConfig,
-    pki_types::ServerName,
     server::{ClientHello, ResolvesServerCert},
     sign::CertifiedKey,
 };
@@ -17,7 +16,10 @@ use tracing::{info, warn};
 use webpki::EndEntityCert;
 
 use self::pem_files::PemFiles;
-use crate::{OptionalTlsListener, TlsListener, TrustError, tls, tls_listener::ConfigSource};
+use crate::{
+    OptionalTlsListener, TlsListener, TrustError, client_network::CLIENT_SERVER_NAME, tls, tls_listener::ConfigSource,
+    verify::names_host,
+};
 
 /// The files are polled, because certbot and Kubernetes replace symbolic links, which a watch on a file would miss.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
@@ -109,7 +111,9 @@ impl ResolvesServerCert for GatewayCertResolver {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let current = self.current.load_full();
         let Some(node_config) = &self.node_config else { return Some(current) };
-        if hello.server_name().is_some_and(|name| is_valid_for(&current, name)) {
+        // `onrush` accepts only the node's certificate, also if the operator's has the name that it asks for.
+        let name = hello.server_name().filter(|name| *name != CLIENT_SERVER_NAME || hello.alpn().is_some());
+        if name.zip(current.cert.first()).is_some_and(|(name, leaf)| names_host(leaf, name)) {
             return Some(current);
         }
         node_config().cert_resolver.resolve(hello)
@@ -120,11 +124,6 @@ impl fmt::Debug for GatewayCertResolver {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("GatewayCertResolver").finish_non_exhaustive()
     }
-}
-
-fn is_valid_for(certificate: &CertifiedKey, name: &str) -> bool {
-    let Ok(name) = ServerName::try_from(name) else { return false };
-    parse_leaf(certificate).is_some_and(|leaf| leaf.verify_is_valid_for_subject_name(&name).is_ok())
 }
 
 fn parse_leaf(certificate: &CertifiedKey) -> Option<EndEntityCert<'_>> {

@@ -21,6 +21,7 @@ mod member_keys; // a node's certificates and keys on disk
 mod network; // the network of a node in a private cluster
 mod oidc; // tokens of an identity provider
 mod optional_tls; // TLS and plain text on one port
+mod pem_text; // byte order marks in PEM files
 mod private_file; // files that only their owner can read
 mod public_tls; // servers that do not belong to the cluster
 mod rate_limit; // of clients
@@ -36,6 +37,7 @@ mod verify; // servers known by their authority's fingerprint
 pub use self::{
     auth_error::AuthError,
     authenticator::{Authenticator, Principal, extract_token},
+    authority::AuthorityScope,
     client_network::build_client_network,
     code_seal::CodeSeal,
     function_secrets::{open_function_secrets, open_secret},

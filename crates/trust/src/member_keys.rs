@@ -54,12 +54,12 @@ impl MemberKeys {
     /// Reads the file; none if there is none, which means that the node does not belong to a cluster yet.
     pub(crate) fn read(file: &Path) -> Result<Option<Self>, TrustError> {
         let invalid = |why: String| TrustError { what: "the node's keys", why: format!("{}: {why}", file.display()) };
-        let bytes = match fs::read(file) {
-            Ok(bytes) => bytes,
+        let text = match fs::read(file).and_then(onrush_types::decode_text) {
+            Ok(text) => text,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(invalid(error.to_string())),
         };
-        let keys: Self = serde_json::from_slice(&bytes).map_err(|error| invalid(error.to_string()))?;
+        let keys: Self = serde_json::from_str(&text).map_err(|error| invalid(error.to_string()))?;
         if keys.format > Self::FORMAT {
             let why = format!("written by a newer onrush (format {}): start that version or a later one", keys.format);
             return Err(invalid(why));

@@ -23,7 +23,7 @@ use tokio::sync::watch;
 pub use self::{bootstrap::BootstrapTokens, certificates::CertificateRenewal};
 use crate::{
     Fingerprint, SharedKeys, Token, TokenKind, TrustError, Vault,
-    authority::{Authority, node_hostname},
+    authority::{Authority, AuthorityScope, node_hostname},
     client_network::connect_tls,
     gossip::SealedSocket,
     join::JoinKey,
@@ -41,6 +41,8 @@ pub struct PrivateNetwork {
     dir: PathBuf,
     join_token: Option<Token>,
     join_key: JoinKey,
+    /// For the authority that this node creates if it forms a cluster.
+    authority_scope: Mutex<AuthorityScope>,
     membership: Arc<ArcSwap<Membership>>,
     /// Held from reading the keys to storing changed ones.
     update: Mutex<()>,
@@ -85,7 +87,7 @@ impl Membership {
         expected_node: watch::Sender<Option<NodeId>>,
         clock: &Arc<dyn WallClock>,
     ) -> Result<Self, TrustError> {
-        let own = Authority::generate(ClusterId::new())?;
+        let own = Authority::generate(ClusterId::new(), &AuthorityScope::Unlimited, "")?;
         Ok(Self {
             keys: None,
             peer_server: Arc::new(tls::pristine_server(own, expected_node)?),
@@ -147,6 +149,7 @@ impl PrivateNetwork {
             dir: dir.to_owned(),
             join_token,
             join_key,
+            authority_scope: Mutex::default(),
             membership: Arc::new(ArcSwap::from_pointee(membership)),
             update: Mutex::default(),
             peers: Arc::default(),

@@ -7,7 +7,7 @@ use rustls::{
     pki_types::{CertificateDer, pem::PemObject as _},
 };
 
-use crate::crypto_provider::provider;
+use crate::{crypto_provider::provider, pem_text::remove_byte_order_marks};
 
 /// A client that trusts the public certificate authorities, and those in the operator's file.
 ///
@@ -17,7 +17,15 @@ pub fn public_tls(authorities: Option<&Path>) -> Result<ClientConfig, String> {
     let mut roots = RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() };
     if let Some(file) = authorities {
         let failed = |error: &dyn Display| format!("{}: {error}", file.display());
-        for authority in CertificateDer::pem_file_iter(file).map_err(|error| failed(&error))? {
+        let text = std::fs::read(file).map_err(|error| failed(&error))?;
+        // Refused and not cleaned, because libraries read the same files.
+        if remove_byte_order_marks(&text) != text {
+            return Err(failed(&"has a byte order mark, which hides a certificate: save it as UTF-8 without one"));
+        }
+        if CertificateDer::pem_slice_iter(&text).next().is_none() {
+            return Err(failed(&"contains no certificate in PEM: expected -----BEGIN CERTIFICATE-----"));
+        }
+        for authority in CertificateDer::pem_slice_iter(&text) {
             roots.add(authority.map_err(|error| failed(&error))?).map_err(|error| failed(&error))?;
         }
     }

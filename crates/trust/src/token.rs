@@ -6,12 +6,12 @@
 use std::{fmt, str::FromStr};
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
-use onrush_types::Label;
+use onrush_types::{Label, trim_token};
 use rustls::pki_types::{CertificateDer, pem::PemObject as _};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-use crate::{Secret, TrustError};
+use crate::{Secret, TrustError, pem_text::remove_byte_order_marks};
 
 /// The sha256 of an authority's certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,8 +28,9 @@ impl Fingerprint {
     /// # Errors
     /// The file contains no certificate.
     pub fn of_pem(text: &[u8]) -> Result<Self, TrustError> {
+        let text = remove_byte_order_marks(text);
         let certificate =
-            CertificateDer::from_pem_slice(text).map_err(TrustError::at("the authority's certificate"))?;
+            CertificateDer::from_pem_slice(&text).map_err(TrustError::at("the authority's certificate"))?;
         Ok(Self::of(&certificate))
     }
 }
@@ -96,7 +97,7 @@ impl Token {
     /// # Errors
     /// The text does not have the form of a token, or is a token of the other kind.
     pub fn parse(text: &str, kind: TokenKind) -> Result<Self, TokenError> {
-        let token: Self = text.trim().parse()?;
+        let token: Self = trim_token(text).parse()?;
         match (kind, token.kind) {
             (TokenKind::Access, TokenKind::Join) => Err(TokenError::ForNodes),
             (TokenKind::Join, TokenKind::Access) => Err(TokenError::ForClients),

@@ -1,6 +1,6 @@
 //! Verifies servers by their authority's fingerprint, without its certificate at hand.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use rustls::{
     CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
@@ -33,6 +33,22 @@ pub(crate) enum ServerCheck {
     /// It names the expected member, and may have expired: a node that asks for the time does not know it yet. A member
     /// keeps its key when it renews, so its old certificates are of no use to others.
     NamesMember,
+}
+
+/// Whether clients that trust `authority` accept a certificate at this time, whatever name they expect.
+pub(crate) fn is_accepted(certificate: &CertificateDer<'_>, authority: &CertificateDer<'_>, now_ms: u64) -> bool {
+    let mut roots = RootCertStore::empty();
+    let Ok(certificate) = ParsedCertificate::try_from(certificate) else { return false };
+    let now = UnixTime::since_unix_epoch(Duration::from_millis(now_ms));
+    let algorithms = provider().signature_verification_algorithms.all;
+    roots.add(authority.clone()).is_ok()
+        && verify_server_cert_signed_by_trust_anchor(&certificate, &roots, &[], now, algorithms).is_ok()
+}
+
+/// Whether a certificate is for a DNS name or an IP address.
+pub(crate) fn names_host(certificate: &CertificateDer<'_>, host: &str) -> bool {
+    let Ok(name) = ServerName::try_from(host) else { return false };
+    ParsedCertificate::try_from(certificate).is_ok_and(|parsed| verify_server_name(&parsed, &name).is_ok())
 }
 
 /// When a certificate expired, in seconds since the epoch; none if it is valid, or invalid for another reason.

@@ -15,16 +15,13 @@ use rustls::{
     sign::CertifiedKey,
 };
 
-use crate::{TrustError, crypto_provider::provider};
+use crate::{TrustError, crypto_provider::provider, pem_text::remove_byte_order_marks};
 
 const CHAIN_FLAG: &str = "--tls-cert";
 const KEY_FLAG: &str = "--tls-key";
 
 /// A chain has a few kilobytes.
 const MAX_FILE_BYTES: u64 = 1 << 20;
-
-/// Some editors on Windows begin a file with it. The parser would skip the first section.
-const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 const DAMAGED_PEM: &str = "invalid PEM: a section is incomplete or damaged";
 
@@ -69,10 +66,7 @@ fn read_file(path: &Path) -> Result<Vec<u8>, String> {
     if length as u64 > MAX_FILE_BYTES {
         return Err("is larger than 1 MiB: expected a PEM file".to_owned());
     }
-    if bytes.starts_with(BYTE_ORDER_MARK) {
-        return Ok(bytes.split_off(BYTE_ORDER_MARK.len()));
-    }
-    Ok(bytes)
+    Ok(remove_byte_order_marks(&bytes))
 }
 
 fn parse_chain(text: &[u8]) -> Result<Vec<CertificateDer<'static>>, &'static str> {

@@ -4,7 +4,7 @@ use onrush_seams::{SystemClock, TokioNetwork, WallClock as _};
 use onrush_server::Accept;
 use onrush_types::{ClusterId, NodeId};
 use rcgen::{CertificateParams, KeyPair};
-use rustls::pki_types::CertificateDer;
+use rustls::pki_types::{CertificateDer, ServerName};
 use tempfile::TempDir;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -115,6 +115,37 @@ async fn a_private_listener_keeps_the_certificate_of_the_node_for_other_names() 
     for name in ["onrush", "localhost", "127.0.0.1", "example.com"] {
         assert_ne!(handshake(&listener, name, network.fingerprint()).await[0], own.der, "{name}");
     }
+}
+
+#[tokio::test]
+async fn the_command_line_gets_the_certificate_of_the_node_whatever_names_the_other_has() {
+    let dir = tempfile::tempdir().unwrap();
+    let key = generate_key().unwrap();
+    let own = CertificateParams::new(vec![CLIENT_SERVER_NAME.to_owned()]).unwrap().self_signed(&key).unwrap();
+    write_files(&dir, &own.pem(), &key.serialize_pem());
+    let network = PrivateNetwork::open(dir.path(), Arc::new(TokioNetwork), false, None).unwrap();
+    network.form_cluster(ClusterId::new(), NodeId(1), "127.0.0.1:1", SystemClock.now_ms()).unwrap();
+    let listener = open(&dir).unwrap().wrap_private_listener(network.wrap_client_listener(bind().await));
+    assert_eq!(handshake(&listener, CLIENT_SERVER_NAME, None).await[0], *own.der(), "a browser");
+
+    let client = crate::build_client_network(network.fingerprint().unwrap()).unwrap();
+    let send = async { client.connect(listener.local_addr()?).await?.write_u8(7).await };
+    let receive = async { listener.accept().await?.0.read_u8().await };
+    let (sent, _) = tokio::join!(send, receive);
+    sent.unwrap();
+}
+
+#[test]
+fn files_from_windows_give_the_same_chain() {
+    let dir = tempfile::tempdir().unwrap();
+    let own = TestCertificate::generate();
+    let from_windows = |text: &str| format!("\u{feff}{}", text.replace('\n', " \r\n"));
+    let chain = from_windows(&own.chain) + &from_windows(&TestCertificate::generate().chain);
+    write_files(&dir, &chain, &from_windows(&own.key));
+    assert_eq!(open(&dir).unwrap().current.load().cert.len(), 2);
+    assert_eq!(Fingerprint::of_pem(chain.as_bytes()).unwrap(), Fingerprint::of(&own.der));
+    let refusal = crate::public_tls(Some(&dir.path().join("fullchain.pem"))).unwrap_err();
+    assert!(refusal.contains("byte order mark"), "{refusal}");
 }
 
 #[tokio::test]

@@ -8,7 +8,7 @@ use onrush_types::{ClusterId, NodeId};
 use super::PrivateNetwork;
 use crate::{
     Fingerprint, IssuedIdentity, Secret, SharedKeys, Token, TokenKind, TokenReset, TrustError,
-    authority::{Authority, NewAuthority},
+    authority::{Authority, AuthorityScope, NewAuthority},
     private_file::write_private_file,
 };
 
@@ -35,6 +35,11 @@ impl BootstrapTokens {
 }
 
 impl PrivateNetwork {
+    /// Sets the names that the authority may sign for, in case this node forms a cluster.
+    pub fn set_authority_scope(&self, scope: AuthorityScope) {
+        *self.authority_scope.lock() = scope;
+    }
+
     /// Creates the authority and the keys of a new cluster, with this node as the first member. Does nothing if that
     /// has happened already.
     ///
@@ -59,7 +64,8 @@ impl PrivateNetwork {
         if self.is_member() {
             return Ok(());
         }
-        let NewAuthority { certificate: authority, key: authority_key } = Authority::generate(cluster)?;
+        let scope = self.authority_scope.lock().clone();
+        let NewAuthority { certificate: authority, key: authority_key } = Authority::generate(cluster, &scope, peer)?;
         let signer = Authority::open(&authority, &authority_key)?;
         let certificate = signer.sign(node, peer, &self.join_key.public_key, now_ms)?;
         let fingerprint = Fingerprint::of(&authority);

@@ -5,14 +5,15 @@ use std::time::Duration;
 
 use onrush_types::{ClusterId, NodeId};
 use rustls::pki_types::UnixTime;
+use tracing::warn;
 
 use super::PrivateNetwork;
 use crate::{
     IssuedIdentity, JoinCredentials, TrustError,
-    authority::{Authority, CERTIFICATE_LIFETIME, public_key_of},
+    authority::{Authority, CERTIFICATE_LIFETIME, host_of, public_key_of},
     member_keys::{MemberKeys, encode_certificate},
     tls,
-    verify::{expired_at, is_not_valid_yet},
+    verify::{expired_at, is_not_valid_yet, names_host},
 };
 
 /// The outcome of [`renew_certificate`](PrivateNetwork::renew_certificate).
@@ -168,6 +169,15 @@ impl PrivateNetwork {
         if expired_at(&certificate.into(), &tls::root_store(&keys)?, to_unix_time(now_ms)).is_some() {
             let why = "it has expired already; check the clock of the node that signed it".to_owned();
             return Err(TrustError { what: "the new certificate", why });
+        }
+
+        let host = host_of(peer);
+        if !names_host(&certificate.into(), host) {
+            warn!(
+                host,
+                "the cluster's authority may not sign for this node's host. Nodes and `onrush` reach it, but clients \
+                 with ca.pem refuse it; for them, use --advertise with an IP address, or --tls-cert with --tls-api"
+            );
         }
 
         let certificate = encode_certificate(certificate);
