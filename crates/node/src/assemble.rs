@@ -52,7 +52,7 @@ impl Node {
         let data_dir = settings.data_dir.clone();
         let dir = tokio::task::spawn_blocking(move || DataDir::open(&data_dir)).await??;
         warn_of_quotas_beyond_memory(&settings);
-        let cluster_clock = open_clock(&settings, &dir)?;
+        let cluster_clock = open_clock(&dir);
         let trust = open_private_network(&settings, &dir, cluster_clock.clone())?;
         if trust.is_some()
             && let Err(error) = dir.close_to_others()

@@ -9,7 +9,6 @@ use std::{
     time::Duration,
 };
 
-use anyhow::ensure;
 use onrush_catalog::{Catalog, CatalogStore};
 use onrush_clock::{ClockSync, ClusterClock, HelloTimeSource, TimeMark, record_rewinds};
 use onrush_consensus::{DataDir, NodeIdentity};
@@ -19,7 +18,6 @@ use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
 use crate::{
-    Settings,
     node_base::NodeBase,
     supervisor::{Stage, Supervisor},
 };
@@ -30,13 +28,10 @@ const MARK_INTERVAL: Duration = Duration::from_millis(500);
 const MARK_LAG_MS: u64 = 750;
 
 /// The clock of all components. It shows the system's time until [`synchronize_clock`].
-pub(crate) fn open_clock(settings: &Settings, dir: &DataDir) -> anyhow::Result<Arc<ClusterClock>> {
-    let problems = settings.tune.clock.problems();
-    ensure!(problems.is_empty(), "[tune.clock]: {}", problems.join("; "));
-
+pub(crate) fn open_clock(dir: &DataDir) -> Arc<ClusterClock> {
     let mark = read_mark(&dir.path().join(MARK_FILE));
     let mark = mark.map(|mark| TimeMark { latest_ms: mark.latest_ms.saturating_add(MARK_LAG_MS), ..mark });
-    Ok(ClusterClock::new(Arc::new(SystemClock), mark))
+    ClusterClock::new(Arc::new(SystemClock), mark)
 }
 
 /// Takes the time from the members in `catalog`, and keeps doing so in the background.

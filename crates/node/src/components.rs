@@ -1,8 +1,7 @@
 //! Builds the components of a node that belongs to a cluster. Read `build_components` from top to bottom.
 
-use std::{path::Path, sync::Arc};
+use std::sync::Arc;
 
-use anyhow::Context as _;
 use onrush_api::{Api, ApiDependencies, AuditLog};
 use onrush_artifacts::LocalArtifactStore;
 use onrush_cache::CachingInvoke;
@@ -10,7 +9,7 @@ use onrush_calls::AttemptHost;
 use onrush_consensus::{Consensus, NodeIdentity};
 use onrush_gateway::{Gateway, GatewayDependencies};
 use onrush_invoke::{LoadSource, SharingScope};
-use onrush_lambda::KeyRing;
+use onrush_process::confine::Isolation;
 use onrush_proto::{artifacts::ArtifactClient, worker::RemoteNode};
 use onrush_router::{LocalWorker, PeerClient, Router, RouterParts};
 use onrush_runtime::Runtime;
@@ -21,6 +20,7 @@ use onrush_worker::{Worker, WorkerParts};
 use tracing::info;
 
 use crate::{
+    Settings,
     call_counting::CountedInvoke,
     calls::build_webhooks,
     cluster_control::ClusterControl,
@@ -83,7 +83,7 @@ pub(crate) async fn build_components(
         ready: readiness_check(&base.health),
         clock: Arc::clone(&context.clock),
         node: context.name.clone(),
-        frontends: onrush_compat::build_frontends(read_aws_keys(base.settings.aws_keys.as_deref())?),
+        frontends: onrush_compat::build_frontends(base.settings.aws_keys.clone()),
         audit,
         authenticator: authenticator.clone(),
         vault: base.vault(),
@@ -91,7 +91,7 @@ pub(crate) async fn build_components(
     };
     let node = RunningNode {
         me: context.me,
-        api: Api::new(base.settings.tune.api.clone(), api),
+        api: Api::new(api_config(&base.settings), api),
         gateway: Some(build_gateway(&base, &context, &cached_router, authenticator, &data)),
         key_sync: local_control.key_sync.clone(),
         base,
@@ -140,11 +140,8 @@ async fn open_artifact_store(
     Ok(LocalArtifactStore::open(config, data_paths(&base.dir).artifacts, store_context).await?)
 }
 
-fn read_aws_keys(file: Option<&Path>) -> anyhow::Result<Option<Arc<KeyRing>>> {
-    let Some(file) = file else { return Ok(None) };
-    let bytes = std::fs::read(file).with_context(|| format!("--aws-keys {}", file.display()))?;
-    let ring = KeyRing::new(&bytes).map_err(|why| anyhow::anyhow!("--aws-keys {}: {why}", file.display()))?;
-    Ok(Some(Arc::new(ring)))
+fn api_config(settings: &Settings) -> onrush_api::Config {
+    onrush_api::Config { lacks_isolation: settings.process_isolation == Isolation::None, ..settings.tune.api.clone() }
 }
 
 fn build_worker(

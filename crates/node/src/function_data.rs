@@ -34,10 +34,10 @@ impl FunctionData {
         consensus: &Arc<Consensus>,
         stored: StoredGroups,
     ) -> anyhow::Result<Self> {
-        let group_host = build_group_host(base, context, consensus, stored)?;
+        let group_host = build_group_host(base, context, consensus, stored);
         let objects = open_object_store(base, context, consensus, &group_host).await?;
         let calls = build_call_queue(base, context, &group_host, &objects)?;
-        let workflows = build_workflows(base, context, &group_host, &calls)?;
+        let workflows = build_workflows(base, context, &group_host, &calls);
         let observed_objects =
             ObservedObjects::new(objects.clone(), calls.clone(), context.catalog.clone(), Arc::clone(&context.clock));
         Ok(Self { group_host, objects, observed_objects, calls, workflows })

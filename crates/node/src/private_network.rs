@@ -5,7 +5,8 @@ use std::{fs, io, sync::Arc};
 use anyhow::{Context as _, bail};
 use onrush_consensus::DataDir;
 use onrush_seams::{TokioNetwork, WallClock};
-use onrush_trust::PrivateNetwork;
+use onrush_trust::{PrivateNetwork, Token};
+use onrush_types::decode_text;
 
 use crate::Settings;
 
@@ -16,9 +17,13 @@ pub(crate) fn open_private_network(
     clock: Arc<dyn WallClock>,
 ) -> anyhow::Result<Option<Arc<PrivateNetwork>>> {
     let has_identity = dir.identity()?.is_some();
-    let token = if has_identity { None } else { read_join_token(settings, dir)? };
+    let token = match settings.join_token.as_ref().map(Token::to_text) {
+        None if !has_identity && !settings.insecure => read_token_file(dir)?,
+        token => token,
+    };
     let network =
         PrivateNetwork::open_with_clock(dir.path(), Arc::new(TokioNetwork), clock, has_identity, token.as_deref())?;
+    network.set_authority_scope(settings.authority_scope.clone());
     match (settings.insecure, network.is_member()) {
         (true, true) => bail!(
             "--insecure: this data directory belongs to a private cluster; start the node without --insecure, or with \
@@ -33,20 +38,12 @@ pub(crate) fn open_private_network(
     }
 }
 
-/// The token from `--join-token` or, without it, from the file `join-token` in the data directory.
-fn read_join_token(settings: &Settings, dir: &DataDir) -> anyhow::Result<Option<String>> {
-    match settings.join_token.as_deref().map(|token| token.strip_prefix('@').ok_or(token)) {
-        Some(Ok(file)) => fs::read_to_string(file).map(Some).with_context(|| format!("--join-token @{file}")),
-        Some(Err(token)) => Ok(Some(token.to_owned())),
-        None if settings.insecure => Ok(None),
-        None => read_token_file(dir),
-    }
-}
-
+/// The file `join-token` in the data directory, which replaces `--join-token`.
 fn read_token_file(dir: &DataDir) -> anyhow::Result<Option<String>> {
     let file = dir.path().join("join-token");
-    match fs::read_to_string(&file) {
+    match fs::read(&file) {
+        Ok(bytes) => decode_text(bytes).map(Some).with_context(|| file.display().to_string()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        read => read.map(Some).with_context(|| format!("{}: the user of the node has to read it", file.display())),
+        Err(error) => Err(error).with_context(|| format!("{}: the user of the node has to read it", file.display())),
     }
 }

@@ -12,7 +12,7 @@ pub use onrush_catalog::Catalog;
 pub use onrush_consensus::{NodeIdentity, RecoveredNode};
 use onrush_kv::KeySpace;
 use onrush_store::StoreGroup;
-pub use onrush_trust::SharedKeys;
+pub use onrush_trust::{AuthorityScope, SharedKeys};
 use onrush_types::ClusterVersion;
 
 pub use self::{

@@ -1,18 +1,23 @@
 //! The settings of a node. [`RawSettings`] are read from defaults, a file, the environment and flags, the later ones
-//! winning. [`RawSettings::resolve`] checks them before a port is bound, and reports all problems at once.
+//! winning. [`RawSettings::resolve`] checks them before anything is bound or written, and reports all problems at once.
 
+mod component_rules; // the rules of `[tune.*]`
+mod credentials; // keys, tokens and certificates
+mod file; // the settings file
+mod problems; // collects what is wrong
 mod resolve; // raw settings -> checked ones
-mod sources; // file, environment, and how they are merged
+mod sources; // the environment, and how sources are merged
 mod variables; // names of environment variables
 
 use std::{net::SocketAddr, num::NonZeroUsize, path::PathBuf, sync::Arc, time::Duration};
 
+use onrush_lambda::KeyRing;
 use onrush_process::confine::Isolation;
-use onrush_trust::{GatewayCertificate, OidcConfig, OidcIssuer};
+use onrush_trust::{AuthorityScope, GatewayCertificate, OidcConfig, OidcIssuer, Token};
 use onrush_types::{Label, Roles};
 use serde::Deserialize;
 
-pub use self::variables::warn_of_misspelt_variables;
+pub use self::{sources::SettingSources, variables::warn_of_misspelt_variables};
 use crate::telemetry::LogFormat;
 
 /// Settings as written, each of which may be missing.
@@ -32,6 +37,10 @@ pub struct RawSettings {
     pub tls_cert: Option<PathBuf>,
     /// A file with the private key of `tls_cert` in PEM.
     pub tls_key: Option<PathBuf>,
+    /// The API and the dashboard present `tls_cert` too.
+    pub tls_api: Option<bool>,
+    /// Hosts and domains of later nodes, for the authority of a new private cluster.
+    pub authority_names: Option<Vec<String>>,
     /// The address for gRPC, REST and metrics. Default `0.0.0.0:7070`.
     pub api: Option<String>,
     /// The address for peers, TCP and UDP. Default `0.0.0.0:7071`.
@@ -64,6 +73,9 @@ pub struct RawSettings {
     pub log_format: Option<LogFormat>,
     /// Limits and intervals of the components.
     pub tune: Option<ComponentSettings>,
+    /// Where the values come from.
+    #[serde(skip)]
+    pub sources: SettingSources,
 }
 
 /// How clients are authenticated.
@@ -179,8 +191,8 @@ impl Default for NodeConfig {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{setting}: {why}")]
 pub struct SettingsProblem {
-    /// The setting, as a flag or a variable spells it.
-    pub setting: &'static str,
+    /// The setting, as its source spells it: `--name`, `ONRUSH_NAME` or `node.toml:3: name`.
+    pub setting: String,
     /// What is wrong and what is expected.
     pub why: String,
 }
@@ -198,6 +210,8 @@ pub struct Settings {
     pub gateway: SocketAddr,
     /// The operator's own certificate for the gateway.
     pub gateway_certificate: Option<Arc<GatewayCertificate>>,
+    /// Whether the API presents that certificate too.
+    pub tls_api: bool,
     /// The address for gRPC, REST and metrics.
     pub api: SocketAddr,
     /// The address for peers.
@@ -212,12 +226,14 @@ pub struct Settings {
     pub zone: Option<String>,
     /// The isolation of functions that are programs.
     pub process_isolation: Isolation,
-    /// The file with the key for access keys of the Lambda API.
-    pub aws_keys: Option<PathBuf>,
+    /// The key from which access keys of the Lambda API are derived.
+    pub aws_keys: Option<Arc<KeyRing>>,
     /// Whether the cluster uses no encryption and no authentication.
     pub insecure: bool,
-    /// The token for joining a cluster, or `@FILE`.
-    pub join_token: Option<String>,
+    /// The token for joining a cluster; none if the node belongs to one.
+    pub join_token: Option<Token>,
+    /// The names for the authority of a cluster that this node forms.
+    pub authority_scope: AuthorityScope,
     /// The identity provider whose tokens are accepted besides the cluster's own.
     pub issuer: Option<Arc<OidcIssuer>>,
     /// The components' own settings.

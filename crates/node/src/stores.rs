@@ -2,7 +2,6 @@
 
 use std::{sync::Arc, time::Duration};
 
-use anyhow::ensure;
 use futures::FutureExt as _;
 use onrush_artifacts::StoreContext;
 use onrush_catalog::{ArtifactError, CatalogStore as _};
@@ -25,10 +24,7 @@ pub(crate) fn build_group_host(
     context: &NodeContext,
     consensus: &Arc<Consensus>,
     stored: StoredGroups,
-) -> anyhow::Result<Arc<GroupHost>> {
-    let config = base.settings.tune.stores.clone();
-    let problems = config.problems();
-    ensure!(problems.is_empty(), "[tune.stores]: {}", problems.join("; "));
+) -> Arc<GroupHost> {
     let detectors = Arc::clone(consensus);
     let host_context = HostContext {
         me: context.me,
@@ -44,7 +40,7 @@ pub(crate) fn build_group_host(
         clock: Arc::clone(&context.clock),
         add_detector: Arc::new(move |group, detector| detectors.add_rollback_detector(group, detector)),
     };
-    Ok(GroupHost::new(config, host_context, stored))
+    GroupHost::new(base.settings.tune.stores.clone(), host_context, stored)
 }
 
 /// The object stores, whose metadata is in a group of `host`.

@@ -63,7 +63,7 @@ const LIBRARIES: [&str; 12] = [
 
 /// Parses a filter, and refuses unknown levels. [`EnvFilter`] would take `verbose` for the name of a module and log
 /// nothing else.
-fn parse_filter(text: &str) -> anyhow::Result<EnvFilter> {
+pub(crate) fn parse_filter(text: &str) -> anyhow::Result<EnvFilter> {
     let directives: Vec<_> = text.split(',').map(rename_moved_target).collect();
     // Commas in braces separate fields, not directives.
     if text.contains('{') {

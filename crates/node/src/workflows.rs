@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use anyhow::ensure;
 use onrush_calls::{CallQueue, EndObserver};
 use onrush_store::{GroupHost, LocalReplica, ReplicatedStore, StoreGroup};
 use onrush_workflows::{StepObserver, StepRules, Workflows, WorkflowsParts};
@@ -29,15 +28,13 @@ pub(crate) fn build_workflows(
     context: &NodeContext,
     host: &Arc<GroupHost>,
     calls: &Arc<CallQueue>,
-) -> anyhow::Result<Arc<Workflows>> {
+) -> Arc<Workflows> {
     let rules = step_rules(base, context);
-    let problems = rules.config.problems(&rules.calls);
-    ensure!(problems.is_empty(), "[tune.workflows]: {}", problems.join("; "));
     let parts = WorkflowsParts {
         keys: ReplicatedStore::with_quota(Arc::clone(host), StoreGroup::Calls, rules.calls.quota()),
         calls: Arc::clone(calls),
         clock: Arc::clone(&context.clock),
         rules,
     };
-    Ok(Workflows::new(parts))
+    Workflows::new(parts)
 }

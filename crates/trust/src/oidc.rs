@@ -132,27 +132,32 @@ impl OidcIssuer {
     ///
     /// # Errors
     /// The invalid setting and what is expected.
-    pub fn new(config: OidcConfig) -> Result<Arc<Self>, TrustError> {
-        let invalid = |what: &'static str| move |why: String| TrustError { what, why };
+    pub fn new(config: OidcConfig) -> Result<Arc<Self>, Vec<TrustError>> {
+        let mut problems = Vec::new();
+        let mut invalid = |what: &'static str, why: &str| problems.push(TrustError { what, why: why.to_owned() });
         let discovery_url = format!("{}/.well-known/openid-configuration", config.issuer.trim_end_matches('/'));
-        let discovery_url = DocumentUrl::parse(&discovery_url).map_err(invalid("access.oidc.issuer"))?;
+        let discovery_url = DocumentUrl::parse(&discovery_url).map_err(|why| invalid("access.oidc.issuer", &why));
         let keys_url = config.jwks_url.as_deref().map(DocumentUrl::parse).transpose();
-        let keys_url = keys_url.map_err(invalid("access.oidc.jwks-url"))?;
+        let keys_url = keys_url.map_err(|why| invalid("access.oidc.jwks-url", &why));
+        let fetcher = JsonFetcher::new(config.authorities.as_deref()).map_err(|error| invalid(error.what, &error.why));
         if config.audience.is_empty() {
-            let why = "is required: without it, tokens for other services would be accepted".to_owned();
-            return Err(invalid("access.oidc.audience")(why));
+            invalid("access.oidc.audience", "is required: without it, tokens for other services would be accepted");
         }
         if config.rules.is_empty() {
-            let why = "needs at least one rule: without rules, users have no permissions".to_owned();
-            return Err(invalid("access.oidc.rules")(why));
+            invalid("access.oidc.rules", "needs at least one rule: without rules, users have no permissions");
         }
+        let (Ok(discovery_url), Ok(keys_url), Ok(fetcher), []) = (discovery_url, keys_url, fetcher, &problems[..])
+        else {
+            return Err(problems);
+        };
+
         let now = Instant::now();
         let problem = "they were not fetched yet".to_owned();
         let keys = ProviderKeys { verifier: None, fetched_at: now, tried_at: now, problem };
         Ok(Arc::new(Self {
             keys_url,
             discovery_url,
-            fetcher: JsonFetcher::new(config.authorities.as_deref())?,
+            fetcher,
             keys: ArcSwap::from_pointee(keys),
             fetch_wanted: Notify::new(),
             unknown_keys: Mutex::default(),

@@ -56,6 +56,10 @@ pub(crate) struct RestoreArgs {
     /// The trust.json of a node of the old cluster, for secrets, signed URLs and the keys of callbacks
     #[arg(long, value_name = "FILE")]
     pub(crate) keys: Option<PathBuf>,
+    /// Host or domain of new nodes that the new authority may sign for, beside those of the old nodes (repeatable)
+    #[arg(long = "authority-name", value_name = "NAME", conflicts_with = "insecure")]
+    #[arg(value_parser = onrush_node::recovery::AuthorityScope::parse_domain)]
+    pub(crate) authority_names: Vec<String>,
     /// Create a cluster without encryption and authentication
     #[arg(long)]
     pub(crate) insecure: bool,

@@ -27,7 +27,8 @@ pub(crate) struct DevArgs {
     #[arg(long, default_value_t = 0, value_name = "N", value_parser = clap::value_parser!(u16).range(..=40_000))]
     pub(crate) port_offset: u16,
     /// Isolation of programs from this machine: full, available or none, see `onrush start --help`
-    #[arg(long, default_value = "none", value_name = "LEVEL")]
+    #[arg(long, default_value = "none", value_name = "LEVEL", value_parser = ["full", "available", "none"])]
+    #[arg(hide_possible_values = true)]
     pub(crate) process_isolation: String,
     #[command(flatten)]
     pub(crate) output: OutputArgs,
@@ -70,6 +71,13 @@ pub(crate) struct StartArgs {
     /// Private key of --tls-cert in PEM, such as certbot's privkey.pem
     #[arg(long, value_name = "FILE")]
     pub(crate) tls_key: Option<PathBuf>,
+    /// Present --tls-cert at the API and the dashboard too, to clients that ask for one of its names
+    #[arg(long)]
+    pub(crate) tls_api: bool,
+    /// Host or domain of later nodes that the authority of a new cluster may sign for, beside those of the seeds and of
+    /// --advertise (repeatable)
+    #[arg(long = "authority-name", value_name = "NAME")]
+    pub(crate) authority_names: Vec<String>,
     /// Address of the API: gRPC, REST and metrics [default: 0.0.0.0:7070]
     #[arg(long, value_name = "ADDR")]
     pub(crate) api: Option<String>,

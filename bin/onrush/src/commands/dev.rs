@@ -207,7 +207,8 @@ mod tests {
         for isolation in ["none", "full"] {
             let file = tempfile::NamedTempFile::new().unwrap();
             std::fs::write(file.path(), node_settings(isolation)).unwrap();
-            let settings = RawSettings::from_file(file.path()).unwrap();
+            let settings = RawSettings::from_file(file.path());
+            RawSettings { data_dir: Some("/data".into()), ..settings.clone() }.resolve().unwrap();
             let allowed = settings.tune.unwrap().wasm.egress.allow_networks;
             assert_eq!(allowed, ["127.0.0.0/8", "::1"].map(|network| network.parse::<IpNetwork>().unwrap()));
             assert_eq!(settings.log.is_some(), isolation == "none");

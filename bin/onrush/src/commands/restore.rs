@@ -55,6 +55,12 @@ pub(super) fn run(args: &RestoreArgs, format: OutputFormat) -> Result<(), CliErr
     let manifest = manifest.map(|bytes| serde_json::from_slice::<BackupManifest>(&bytes)).transpose();
     let manifest = manifest.map_err(|error| invalid(&format_args!("{MANIFEST}: {error}")))?;
 
+    if !args.authority_names.is_empty() && catalog.level() < onrush_types::ClusterVersion::ONE_MEMBERSHIP {
+        let why =
+            "--authority-name: needs a backup of cluster version 8; with an older one, the authority has no limits";
+        return Err(CliError::Usage(why.to_owned()));
+    }
+
     let mut restore = BackupRestore::open(&args.data_dir, options)?;
     let progress = ProgressReporter::new(format);
     let mut has_objects = false;
@@ -92,6 +98,7 @@ fn read_options(args: &RestoreArgs) -> Result<RestoreOptions, CliError> {
             .map_err(|error| CliError::bad_request(format!("--keys: expected a node's trust.json: {error}")))?,
         skips_unreadable: args.skip_unreadable,
         pauses_schedules: args.pause_schedules,
+        authority_names: args.authority_names.clone(),
     })
 }
 

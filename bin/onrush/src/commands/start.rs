@@ -1,7 +1,5 @@
 //! `start`: runs a node.
 
-use std::path::Path;
-
 use onrush_node::{
     Node, RawSettings, Settings,
     settings::warn_of_misspelt_variables,
@@ -24,10 +22,11 @@ pub(super) fn run(args: StartArgs) -> Result<(), CliError> {
     }
     // `onrush dev` needs no warning, because its nodes listen on loopback only.
     let is_dev_node = args.die_with_parent;
-    let raw = merge_settings(args)?;
+    let raw = merge_settings(args);
     let log_format = raw.log_format.unwrap_or_default();
+    // An invalid filter is reported together with the other problems.
     telemetry::init_logs(raw.log.as_deref().unwrap_or(telemetry::DEFAULT_FILTER), log_format)
-        .map_err(|error| CliError::Usage(format!("{error:#}")))?;
+        .or_else(|_| telemetry::init_logs(telemetry::DEFAULT_FILTER, log_format))?;
     warn_of_misspelt_variables();
     let settings = raw.resolve().map_err(|problems| {
         let problems: Vec<_> = problems.iter().map(ToString::to_string).collect();
@@ -62,13 +61,9 @@ fn warn_of_insecure(log_format: LogFormat) {
 }
 
 /// Merges the settings file, environment variables and flags. Later ones override earlier ones.
-fn merge_settings(args: StartArgs) -> Result<RawSettings, CliError> {
-    let file = match args.config.as_deref().map(Path::new) {
-        Some(path) => RawSettings::from_file(path).map_err(|error| CliError::Usage(format!("{error:#}")))?,
-        None => RawSettings::default(),
-    };
-    let environment = RawSettings::from_environment().map_err(|problem| CliError::Usage(problem.to_string()))?;
-    Ok(file.merge(environment).merge(settings_from_flags(args)))
+fn merge_settings(args: StartArgs) -> RawSettings {
+    let file = args.config.as_ref().map(|path| RawSettings::from_file(path.as_ref())).unwrap_or_default();
+    file.merge(RawSettings::from_environment()).merge(settings_from_flags(args))
 }
 
 fn settings_from_flags(args: StartArgs) -> RawSettings {
@@ -79,6 +74,8 @@ fn settings_from_flags(args: StartArgs) -> RawSettings {
         gateway: args.gateway,
         tls_cert: args.tls_cert,
         tls_key: args.tls_key,
+        tls_api: args.tls_api.then_some(true),
+        authority_names: Some(args.authority_names).filter(|names| !names.is_empty()),
         api: args.api,
         peer: args.peer,
         advertise: args.advertise,
@@ -97,13 +94,14 @@ async fn serve(settings: Settings, log_format: LogFormat) -> Result<(), CliError
     let mut signals = SignalHandlers::install()?;
     let scheme = if settings.insecure { "http" } else { "https" };
     let gateway_scheme = if settings.gateway_certificate.is_some() { "https" } else { scheme };
+    let api_scheme = if settings.tls_api { "https" } else { scheme };
     let node = tokio::select! {
         node = Node::start(settings) => node?,
         () = signals.wait_for_stop() => return Ok(()),
     };
     let addresses = node.addresses();
     print_state(format_args!("gateway {gateway_scheme}://{}", addresses.gateway));
-    print_state(format_args!("api {scheme}://{}", addresses.api));
+    print_state(format_args!("api {api_scheme}://{}", addresses.api));
     print_state(format_args!("peer {}", addresses.peer));
     let stop = CancellationToken::new();
     let ready = node.ready();

@@ -15,7 +15,7 @@ use onrush_kv::KeySpace;
 use onrush_objects::content_of;
 use onrush_seams::{SystemClock, TokioNetwork, WallClock as _};
 use onrush_store::{GroupBackup, StoreGroup, apply_writes, install_group};
-use onrush_trust::{PrivateNetwork, SharedKeys};
+use onrush_trust::{AuthorityScope, PrivateNetwork, SharedKeys};
 use onrush_types::{ClusterId, ClusterVersion, Digest, Label, RequestId, Revision};
 use onrush_workflows::hold_runs;
 
@@ -35,6 +35,9 @@ use crate::{
 /// The peer address in the first certificate. It is replaced when the node starts.
 const PLACEHOLDER_PEER: &str = "localhost:7071";
 
+/// Bounds the size of the new authority, which is part of every handshake.
+const MAX_AUTHORITY_PEERS: usize = 64;
+
 /// Bounds what is read of a file with entries. `onrush backup` writes about 1 MiB.
 const MAX_PART_BYTES: u64 = 64 << 20;
 
@@ -51,6 +54,8 @@ pub struct RestoreOptions {
     pub skips_unreadable: bool,
     /// All schedules are paused.
     pub pauses_schedules: bool,
+    /// Hosts and domains of the new nodes, for the new authority.
+    pub authority_names: Vec<String>,
 }
 
 /// How a restored cluster differs from the original, beside the omissions of its backup.
@@ -143,6 +148,7 @@ impl BackupRestore {
     /// The directory was used before, the keys are from another cluster, or the disk fails.
     pub fn finish(mut self, mut catalog: Catalog, manifest: &BackupManifest) -> anyhow::Result<RestoreReport> {
         let damaged_objects = self.drop_damaged_objects(manifest);
+        let scope = authority_scope(&catalog, &self.options.authority_names);
         let Self { dir, options: RestoreOptions { name, is_insecure, old_keys, pauses_schedules, .. }, groups, .. } =
             self;
         let name = name.map_or_else(|| default_name(DEFAULT_PEER_PORT), Ok)?;
@@ -181,6 +187,7 @@ impl BackupRestore {
         let node = dir.restore(&config, catalog, name)?;
         if let Some(keys) = keys {
             let trust = PrivateNetwork::open(dir.path(), Arc::new(TokioNetwork), false, None)?;
+            trust.set_authority_scope(scope);
             trust.form_cluster_with_keys(keys, node.identity.cluster, node.identity.node, PLACEHOLDER_PEER, now_ms)?;
         }
         Ok(RestoreReport { node, original, held, dropped_tokens, has_lost_key, damaged_objects, missing })
@@ -199,6 +206,16 @@ impl BackupRestore {
         });
         damaged_objects
     }
+}
+
+/// The addresses of the new nodes are not known yet. They are likely those of the old ones, or this machine's name.
+fn authority_scope(catalog: &Catalog, domains: &[String]) -> AuthorityScope {
+    if catalog.level() < ClusterVersion::ONE_MEMBERSHIP {
+        return AuthorityScope::Unlimited;
+    }
+    let mut peers: Vec<_> = catalog.nodes.values().take(MAX_AUTHORITY_PEERS).map(|node| node.peer.clone()).collect();
+    peers.push(format!("{}:{DEFAULT_PEER_PORT}", rustix::system::uname().nodename().to_string_lossy()));
+    AuthorityScope::Limited { peers, domains: domains.to_vec() }
 }
 
 /// If the time of the backup is ahead, the restore sets the cluster's time back. Signed URLs that had expired by then

@@ -1,121 +1,128 @@
 //! Checks raw settings and collects every problem.
 
-use std::{
-    fmt::Display,
-    net::{IpAddr, SocketAddr},
-    path::PathBuf,
-    sync::Arc,
-};
+use std::net::{IpAddr, SocketAddr};
 
+use onrush_gossip::check_zone;
 use onrush_process::confine::Isolation;
-use onrush_trust::{GatewayCertificate, OidcIssuer, TrustError};
 use onrush_types::{Label, Roles};
 
-use super::{AccessSettings, RawSettings, Settings, SettingsProblem};
-
-#[derive(Default)]
-struct Problems(Vec<SettingsProblem>);
-
-impl Problems {
-    fn add(&mut self, setting: &'static str, why: impl Display) {
-        self.0.push(SettingsProblem { setting, why: why.to_string() });
-    }
-
-    /// Unwraps a value, or adds its error.
-    fn check<T, E: Display>(&mut self, setting: &'static str, value: Result<T, E>) -> Option<T> {
-        value.map_err(|error| self.add(setting, error)).ok()
-    }
-}
+use super::{
+    RawSettings, Settings, SettingsProblem,
+    component_rules::check_components,
+    credentials::{read_aws_keys, read_join_token, resolve_authority_scope, resolve_certificate, resolve_issuer},
+    problems::Problems,
+};
+use crate::{ListenAddresses, telemetry};
 
 impl RawSettings {
-    /// Checks all settings and adds the defaults.
+    /// Checks all settings, reads the files that they name, and adds the defaults. Binds and writes nothing.
     ///
     /// # Errors
     /// Every problem, not only the first one.
-    pub fn resolve(self) -> Result<Settings, Vec<SettingsProblem>> {
-        let mut problems = Problems::default();
-        let name = self.name.map(|name| name.parse::<Label>()).transpose();
-        let name = problems.check("--name", name).flatten();
-        let roles = self.roles.map(|roles| roles.parse::<Roles>()).transpose();
-        let roles = problems.check("--roles", roles).flatten();
+    pub fn resolve(mut self) -> Result<Settings, Vec<SettingsProblem>> {
+        let mut problems = Problems::new(std::mem::take(&mut self.sources));
+        self.check_plain_values(&mut problems);
+        self.check_combinations(&mut problems);
+        let addresses = self.resolve_addresses(&mut problems);
+        let name = problems.check("name", self.name.map(|name| name.parse::<Label>()).transpose());
+        let roles = problems.check("roles", self.roles.map(|roles| roles.parse::<Roles>()).transpose());
         let isolation = self.process_isolation.map(|level| level.parse::<Isolation>()).transpose();
-        let isolation = problems.check("--process-isolation", isolation).flatten();
-        let gateway = parse_address(self.gateway.as_deref().unwrap_or("0.0.0.0:8080"));
-        let gateway = problems.check("--gateway", gateway);
-        let api = parse_address(self.api.as_deref().unwrap_or("0.0.0.0:7070"));
-        let api = problems.check("--api", api);
-        let peer = parse_address(self.peer.as_deref().unwrap_or("0.0.0.0:7071"));
-        let peer = problems.check("--peer", peer);
+        let isolation = problems.check("process-isolation", isolation);
+
         let insecure = self.insecure == Some(true);
         let issuer = resolve_issuer(&mut problems, self.access, insecure);
         let gateway_certificate = resolve_certificate(&mut problems, self.tls_cert, self.tls_key, insecure);
-        if self.data_dir.is_none() {
-            problems.add("--data-dir", "is required: the directory for all data of this node");
-        }
-        let voters = self.voters.unwrap_or(3);
-        if !matches!(voters, 1 | 3 | 5 | 7) {
-            problems.add("--voters", format_args!("invalid value {voters}: expected 1, 3, 5 or 7"));
-        }
-        if insecure && self.join_token.is_some() {
-            problems.add("--join-token", "a node with --insecure uses no tokens: omit one of the two");
-        }
-        for seed in self.seeds.iter().flatten().filter(|seed| !is_host_and_port(seed)) {
-            problems.add("--seed", format_args!("invalid seed {seed:?}: expected HOST:PORT, such as 10.0.0.1:7071"));
-        }
-        problems.check("--advertise", self.advertise.as_deref().map_or(Ok(()), check_advertised_host));
-        match (gateway, api, peer, self.data_dir) {
-            (Some(gateway), Some(api), Some(peer), Some(data_dir)) if problems.0.is_empty() => Ok(Settings {
-                name,
+        let aws_keys = problems.check("aws-keys", self.aws_keys.as_deref().map(read_aws_keys).transpose());
+        let join_token = self.join_token.filter(|_| !insecure);
+        let join_token = join_token.map_or(Ok(None), |token| read_join_token(&token, self.data_dir.as_deref()));
+        let join_token = problems.check("join-token", join_token);
+
+        let tune = self.tune.unwrap_or_default();
+        check_components(&mut problems, &tune);
+        let seeds = self.seeds.unwrap_or_default();
+        let authority_names = self.authority_names.unwrap_or_default();
+        let authority_scope = resolve_authority_scope(&mut problems, &authority_names, &seeds, &tune);
+        let problems = problems.into_list();
+        match (addresses, self.data_dir) {
+            (Some(ListenAddresses { gateway, api, peer }), Some(data_dir)) if problems.is_empty() => Ok(Settings {
+                name: name.flatten(),
                 data_dir,
-                seeds: self.seeds.unwrap_or_default(),
+                seeds,
                 gateway,
                 gateway_certificate,
+                tls_api: self.tls_api == Some(true),
                 api,
                 peer,
                 advertise: self.advertise,
-                voters,
-                roles: roles.unwrap_or_default(),
+                voters: self.voters.unwrap_or(3),
+                roles: roles.flatten().unwrap_or_default(),
                 zone: self.zone,
-                process_isolation: isolation.unwrap_or_default(),
-                aws_keys: self.aws_keys,
+                process_isolation: isolation.flatten().unwrap_or_default(),
+                aws_keys: aws_keys.flatten(),
                 insecure,
-                join_token: self.join_token,
+                join_token: join_token.flatten(),
+                authority_scope,
                 issuer,
-                tune: self.tune.unwrap_or_default(),
+                tune,
             }),
-            _ => Err(problems.0),
+            _ => Err(problems),
         }
     }
+
+    /// Checks the settings that are used as they are written.
+    fn check_plain_values(&self, problems: &mut Problems) {
+        match &self.data_dir {
+            None => problems.add_missing("data-dir", "is required: the directory for all data of this node"),
+            Some(dir) if dir.as_os_str().is_empty() || dir.is_file() => {
+                problems.add("data-dir", format_args!("invalid value {dir:?}: expected a directory"));
+            }
+            Some(_) => {}
+        }
+        if let Some(voters) = self.voters.filter(|voters| !matches!(voters, 1 | 3 | 5 | 7)) {
+            problems.add("voters", format_args!("invalid value {voters}: expected 1, 3, 5 or 7"));
+        }
+        for seed in self.seeds.iter().flatten().filter(|seed| !is_host_and_port(seed)) {
+            problems.add("seeds", format_args!("invalid seed {seed:?}: expected HOST:PORT, such as 10.0.0.1:7071"));
+        }
+        problems.check("advertise", self.advertise.as_deref().map_or(Ok(()), check_advertised_host));
+        problems.check("zone", self.zone.as_deref().map_or(Ok(()), check_zone));
+        problems.check("log", self.log.as_deref().map(telemetry::parse_filter).transpose());
+    }
+
+    /// Refuses settings that another one would make meaningless.
+    fn check_combinations(&self, problems: &mut Problems) {
+        if self.insecure == Some(true) && self.join_token.is_some() {
+            problems.add("join-token", "a node with --insecure uses no tokens: omit one of the two");
+        }
+        if self.insecure == Some(true) && self.authority_names.is_some() {
+            problems.add("authority-names", "a node with --insecure has no authority: omit one of the two");
+        }
+        if self.tls_api == Some(true) && self.tls_cert.is_none() && self.tls_key.is_none() {
+            problems.add_missing("tls-cert", "is required with --tls-api, as is --tls-key");
+        }
+    }
+
+    fn resolve_addresses(&self, problems: &mut Problems) -> Option<ListenAddresses> {
+        let mut taken: Vec<(&str, SocketAddr)> = Vec::new();
+        let mut resolve = |key: &'static str, text: Option<&str>, default: &str| {
+            let address = problems.check(key, parse_address(text.unwrap_or(default)))?;
+            if let Some((other, _)) = taken.iter().find(|(_, other)| is_same_socket(address, *other)) {
+                problems.add(key, format_args!("--{other} has the port of {address} too: each listener needs its own"));
+            }
+            taken.push((key, address));
+            Some(address)
+        };
+        let gateway = resolve("gateway", self.gateway.as_deref(), "0.0.0.0:8080");
+        let api = resolve("api", self.api.as_deref(), "0.0.0.0:7070");
+        let peer = resolve("peer", self.peer.as_deref(), "0.0.0.0:7071");
+        Some(ListenAddresses { gateway: gateway?, api: api?, peer: peer? })
+    }
 }
 
-fn resolve_issuer(problems: &mut Problems, access: Option<AccessSettings>, insecure: bool) -> Option<Arc<OidcIssuer>> {
-    let config = access?.oidc?;
-    if insecure {
-        problems.add("access.oidc", "a node with --insecure does not authenticate clients: omit one of the two");
-    }
-    let issuer = OidcIssuer::new(config);
-    issuer.map_err(|TrustError { what, why }| problems.add(what, why)).ok()
-}
-
-fn resolve_certificate(
-    problems: &mut Problems,
-    chain: Option<PathBuf>,
-    key: Option<PathBuf>,
-    insecure: bool,
-) -> Option<Arc<GatewayCertificate>> {
-    match (&chain, &key) {
-        (Some(_), None) => problems.add("--tls-key", "is required with --tls-cert: a file such as privkey.pem"),
-        (None, Some(_)) => problems.add("--tls-cert", "is required with --tls-key: a file such as fullchain.pem"),
-        (Some(_), Some(_)) | (None, None) => {}
-    }
-    let chain = chain?;
-    let certificate = GatewayCertificate::open(chain.clone(), key?);
-    let certificate = certificate.map_err(|TrustError { what, why }| problems.add(what, why)).ok()?;
-    if !insecure && certificate.names().is_empty() {
-        let why = "the certificate has no DNS name (subjectAltName), by which a private cluster would choose it";
-        problems.add("--tls-cert", format_args!("{}: {why}", chain.display()));
-    }
-    Some(certificate)
+/// Whether only one of two addresses can be bound.
+fn is_same_socket(one: SocketAddr, other: SocketAddr) -> bool {
+    let has_wildcard = one.is_ipv4() == other.is_ipv4() && (one.ip().is_unspecified() || other.ip().is_unspecified());
+    one.port() != 0 && one.port() == other.port() && (one.ip() == other.ip() || has_wildcard)
 }
 
 /// Parses `IP:PORT`, `:PORT` for all addresses, or `localhost:PORT`.
@@ -137,7 +144,7 @@ fn check_advertised_host(host: &str) -> Result<(), String> {
         Some((host, port)) if !host.is_empty() && port.parse::<u16>().is_ok() => {
             Err(format!("expected a host name or an IP address without a port, here {host:?}: --peer sets the port"))
         }
-        None if !host.is_empty() && !host.contains('/') => Ok(()),
+        None if !host.is_empty() && host.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'/') => Ok(()),
         Some(_) | None => Err(format!("invalid value {host:?}: expected a host name or an IP address")),
     }
 }

@@ -1,13 +1,20 @@
 use super::{resolve::parse_address, *};
 
 mod documented;
+mod problems;
 
 fn valid() -> RawSettings {
     RawSettings { data_dir: Some("/data".into()), insecure: Some(true), ..RawSettings::default() }
 }
 
-fn invalid_settings(raw: RawSettings) -> Vec<&'static str> {
-    raw.resolve().unwrap_err().iter().map(|problem| problem.setting).collect()
+fn environment(variables: &[(&str, &str)]) -> RawSettings {
+    RawSettings::from_variables(|wanted| {
+        variables.iter().find(|(name, _)| *name == wanted).map(|(_, text)| text.into())
+    })
+}
+
+fn invalid_settings(raw: RawSettings) -> Vec<String> {
+    raw.resolve().unwrap_err().into_iter().map(|problem| problem.setting).collect()
 }
 
 #[test]
@@ -32,7 +39,7 @@ fn all_problems_are_reported_at_once() {
     };
     let reported = invalid_settings(raw);
     for setting in ["--name", "--gateway", "--voters", "--roles", "--seed", "--data-dir"] {
-        assert!(reported.contains(&setting), "{setting} is missing in {reported:?}");
+        assert!(reported.contains(&setting.to_owned()), "{setting} is missing in {reported:?}");
     }
 }
 
@@ -40,8 +47,7 @@ fn all_problems_are_reported_at_once() {
 fn flags_override_the_environment_and_that_overrides_the_file() {
     let file: RawSettings = toml::from_str("name = 'file'\nzone = 'file'\nvoters = 5").unwrap();
     let variables = [("ONRUSH_NAME", "env"), ("ONRUSH_ZONE", "env"), ("ONRUSH_SEEDS", "a:1, b:2")];
-    let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
-    let environment = RawSettings::from_variables(&variables).unwrap();
+    let environment = environment(&variables);
     let flags = RawSettings { name: Some("flag".into()), ..valid() };
     let settings = file.merge(environment).merge(flags).resolve().unwrap();
     assert_eq!(settings.name.unwrap().as_str(), "flag");
@@ -76,9 +82,9 @@ fn the_identity_provider_is_checked() {
     let raw: RawSettings = toml::from_str(text).unwrap();
     assert!(raw.clone().resolve().unwrap().issuer.is_some());
     let insecure = RawSettings { insecure: Some(true), ..raw };
-    assert_eq!(invalid_settings(insecure), ["access.oidc"]);
+    assert_eq!(invalid_settings(insecure), ["[access] oidc"]);
     let plain_http: RawSettings = toml::from_str(&text.replace("https", "http")).unwrap();
-    assert_eq!(invalid_settings(plain_http), ["access.oidc.issuer"]);
+    assert_eq!(invalid_settings(plain_http), ["[access.oidc] issuer"]);
     let unknown_permission = toml::from_str::<RawSettings>(&text.replace("*:admin", "king")).unwrap_err().to_string();
     assert!(unknown_permission.contains("king"), "{unknown_permission}");
 }
@@ -86,8 +92,7 @@ fn the_identity_provider_is_checked() {
 #[test]
 fn a_certificate_needs_its_key_and_readable_files() {
     let chain: RawSettings = toml::from_str("tls-cert = '/missing/fullchain.pem'").unwrap();
-    let variables = [("ONRUSH_TLS_KEY".to_owned(), "/missing/privkey.pem".to_owned())].into();
-    let key = RawSettings::from_variables(&variables).unwrap();
+    let key = environment(&[("ONRUSH_TLS_KEY", "/missing/privkey.pem")]);
     assert_eq!(invalid_settings(valid().merge(chain.clone())), ["--tls-key"]);
     assert_eq!(invalid_settings(valid().merge(key.clone())), ["--tls-cert"]);
     let problems = valid().merge(chain).merge(key).resolve().unwrap_err();

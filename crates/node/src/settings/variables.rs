@@ -5,7 +5,7 @@ use tracing::warn;
 const PREFIX: &str = "ONRUSH_";
 
 /// The variables that `onrush start` reads.
-pub(super) const NODE_VARIABLES: [&str; 17] = [
+pub(super) const NODE_VARIABLES: [&str; 19] = [
     "ONRUSH_NAME",
     "ONRUSH_DATA_DIR",
     "ONRUSH_SEEDS",
@@ -20,6 +20,8 @@ pub(super) const NODE_VARIABLES: [&str; 17] = [
     "ONRUSH_AWS_KEYS",
     "ONRUSH_TLS_CERT",
     "ONRUSH_TLS_KEY",
+    "ONRUSH_TLS_API",
+    "ONRUSH_AUTHORITY_NAMES",
     "ONRUSH_JOIN_TOKEN",
     "ONRUSH_LOG",
     "ONRUSH_LOG_FORMAT",

@@ -246,7 +246,7 @@ async fn insecure_settings_and_foreign_documents_are_refused() {
         ("audience", json!("")),
         ("rules", json!([])),
     ] {
-        assert!(issuer_with(field, value).unwrap_err().what.ends_with(field), "{field}");
+        assert!(issuer_with(field, value).unwrap_err()[0].what.ends_with(field), "{field}");
     }
     let other = issuer_with("issuer", json!(provider.url.replace("/realm", "/other"))).unwrap();
     let why = other.fetch_keys().await.unwrap_err();
