@@ -1,12 +1,21 @@
-//! Results on standard output, as tables or JSON; everything else on standard error.
+//! Results on standard output, as tables or JSON; everything else on standard error. All text passes through
+//! here, so that none of it controls the terminal.
+
+mod body_output;
+mod terminal_text;
 
 use std::{
-    io::{self, Write as _},
+    io::{self, Write},
     time::{Duration, SystemTime},
 };
 
 use serde::Serialize;
 
+use self::terminal_text::escape_control_characters;
+pub(crate) use self::{
+    body_output::BodyOutput,
+    terminal_text::{BodyFilter, replace_control_characters},
+};
 use crate::error::CliError;
 
 /// Prints a line. If standard output is closed (`onrush up | grep -q deployed`), the command still completes, and its
@@ -20,15 +29,18 @@ pub(crate) fn print_line(text: impl std::fmt::Display) -> Result<(), CliError> {
 
 /// Prints a line of an endless stream. If standard output is closed (`onrush logs -f | head -1`), the command ends.
 pub(crate) fn stream_line(text: impl std::fmt::Display) -> Result<(), CliError> {
-    let mut out = io::stdout().lock();
-    writeln!(out, "{text}")?;
-    Ok(out.flush()?)
+    Ok(write_line(io::stdout().lock(), text)?)
+}
+
+fn write_line(mut out: impl Write, text: impl std::fmt::Display) -> io::Result<()> {
+    writeln!(out, "{}", escape_control_characters(&text.to_string()))?;
+    out.flush()
 }
 
 /// Prints a line to standard error: progress, warnings and errors. Unlike `eprintln!`, it does not panic if standard
 /// error is closed.
 pub(crate) fn print_note(text: impl std::fmt::Display) {
-    let _closed = writeln!(io::stderr().lock(), "{text}").is_err();
+    let _closed = write_line(io::stderr().lock(), text).is_err();
 }
 
 /// Joins names for a sentence. Of a long list, it names the first ones and counts the rest.
@@ -53,9 +65,12 @@ pub(crate) fn to_json_line(value: &impl Serialize) -> Result<String, CliError> {
 /// A table with aligned columns. Empty cells are shown as `-`, so that `awk` finds the same number of columns in each
 /// row.
 pub(crate) fn format_table<const N: usize>(head: [&str; N], rows: impl IntoIterator<Item = [String; N]>) -> String {
-    let or_dash = |cell: String| if cell.is_empty() { "-".to_owned() } else { cell };
+    let to_text = |cell: String| match replace_control_characters(&cell).replace('\t', " ") {
+        cell if cell.is_empty() => "-".to_owned(),
+        cell => cell,
+    };
     let mut lines = vec![head.map(str::to_owned)];
-    lines.extend(rows.into_iter().map(|row| row.map(or_dash)));
+    lines.extend(rows.into_iter().map(|row| row.map(to_text)));
     let width = |column: usize| lines.iter().map(|line| line[column].chars().count()).max().unwrap_or(0);
     let widths: [usize; N] = std::array::from_fn(width);
     let padded = lines.iter().map(|line| {
@@ -63,28 +78,6 @@ pub(crate) fn format_table<const N: usize>(head: [&str; N], rows: impl IntoItera
         cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
     });
     padded.collect::<Vec<_>>().join("\n")
-}
-
-/// Replaces control characters in text from functions and clients, which could otherwise control the terminal. Colours
-/// are removed.
-pub(crate) fn replace_control_characters(text: &str) -> String {
-    let replace = |char: char| if char.is_control() && char != '\t' { '\u{fffd}' } else { char };
-    remove_colours(text).chars().map(replace).collect()
-}
-
-fn remove_colours(text: &str) -> String {
-    const START: &str = "\u{1b}[";
-    let mut parts = text.split(START);
-    let mut plain = parts.next().unwrap_or_default().to_owned();
-    for part in parts {
-        match part.split_once('m') {
-            Some((code, rest)) if code.bytes().all(|byte| byte.is_ascii_digit() || byte == b';') => {
-                plain.push_str(rest);
-            }
-            _ => plain.extend([START, part]),
-        }
-    }
-    plain
 }
 
 /// A flag in a table.
@@ -126,9 +119,12 @@ mod tests {
     }
 
     #[test]
-    fn colours_are_removed_and_other_control_characters_shown() {
-        let log = "\u{1b}[31m\u{1b}[1;4merror\u{1b}[0m\tat m \u{1b}[2Jx\u{7}";
-        assert_eq!(replace_control_characters(log), "error\tat m \u{fffd}[2Jx\u{fffd}");
+    fn no_text_controls_the_terminal_or_adds_a_row() {
+        let table = format_table(["A"], [["x\ny\tz\u{1b}[2J".to_owned()]]);
+        assert_eq!(table, "A\nx\u{fffd}y z\u{fffd}[2J");
+        let mut printed = Vec::new();
+        write_line(&mut printed, "one\n\u{9b}2Jtwo").unwrap();
+        assert_eq!(printed, b"one\n\\u009b2Jtwo\n");
     }
 
     #[test]

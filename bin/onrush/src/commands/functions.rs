@@ -66,7 +66,8 @@ pub(super) async fn describe(context: &CommandContext, args: &DescribeArgs) -> R
 /// A line for each setting, with aligned values. Those of wasm functions begin at column 14.
 fn format_settings(settings: &[(&str, String)]) -> String {
     let width = settings.iter().map(|(key, _)| key.len() + 2).fold(14, usize::max);
-    settings.iter().map(|(key, value)| format!("{key:<width$}{value}")).collect::<Vec<_>>().join("\n")
+    let line = |(key, value): &(&str, String)| format!("{key:<width$}{}", output::replace_control_characters(value));
+    settings.iter().map(line).collect::<Vec<_>>().join("\n")
 }
 
 /// The settings of the newest version, by key of the manifest.
@@ -141,6 +142,7 @@ mod tests {
         let settings = [("http", "true".to_owned()), ("instance-concurrency", "default".to_owned())];
         assert_eq!(format_settings(&settings), "http                  true\ninstance-concurrency  default");
         assert_eq!(format_settings(&settings[..1]), "http          true");
+        assert_eq!(format_settings(&[("annotation", "a=\r\nb".to_owned())]), "annotation    a=\u{fffd}\u{fffd}b");
     }
 
     #[test]

@@ -15,7 +15,7 @@ use onrush_proto::v1::{HttpHeader, InvokeRequest};
 use onrush_types::{Code, FunctionRef, Qualifier};
 use reqwest::{Body, Method, Response, StatusCode, redirect};
 use serde::Deserialize;
-use tokio::io::{AsyncWrite, AsyncWriteExt as _};
+use tokio::io::AsyncWriteExt as _;
 use tokio_util::io::ReaderStream;
 
 use super::{CommandContext, async_calls, deploy::gateway_name};
@@ -23,7 +23,7 @@ use crate::{
     args::{InvokeArgs, OutputFormat},
     client::parse_function_ref,
     error::CliError,
-    output,
+    output::{self, BodyFilter, BodyOutput},
     temporary_file::create_beside,
 };
 
@@ -302,16 +302,18 @@ impl FailedResponse {
 }
 
 /// Copies the body, and returns its beginning.
-pub(super) async fn copy_body(response: Response, mut output: impl AsyncWrite + Unpin) -> Result<Vec<u8>, CliError> {
+pub(super) async fn copy_body(response: Response, mut output: impl BodyOutput) -> Result<Vec<u8>, CliError> {
+    let mut filter = BodyFilter::new(output.shows_text());
     let mut beginning = Vec::new();
     let mut chunks = response.bytes_stream();
     while let Some(chunk) = chunks.next().await {
         let chunk =
             chunk.map_err(|error| CliError::new(Code::OutcomeUnknown, format!("the response broke off: {error}")))?;
-        output.write_all(&chunk).await?;
+        output.write_all(&filter.push(&chunk)).await?;
         output.flush().await?;
         beginning.extend(chunk.iter().take(ERROR_BYTES - beginning.len()));
     }
+    output.write_all(&filter.finish()).await?;
     output.flush().await?;
     Ok(beginning)
 }

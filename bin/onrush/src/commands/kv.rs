@@ -18,7 +18,7 @@ use super::CommandContext;
 use crate::{
     args::{KvCommand, KvDeleteArgs, KvGetArgs, KvListArgs, KvSetArgs, OutputFormat},
     error::CliError,
-    output::{self, replace_control_characters},
+    output::{self, BodyFilter, replace_control_characters},
 };
 
 /// One byte more than a value may have, so that the cluster refuses a larger one.
@@ -122,7 +122,9 @@ async fn get(context: &CommandContext, args: &KvGetArgs) -> Result<(), CliError>
     };
     let value = context.connect().await?.stores().get(request).await?.into_inner().value;
     let mut out = io::stdout().lock();
-    out.write_all(&value)?;
+    let mut filter = BodyFilter::new(out.is_terminal());
+    out.write_all(&filter.push(&value))?;
+    out.write_all(&filter.finish())?;
     Ok(out.flush()?)
 }
 
