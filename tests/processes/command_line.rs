@@ -53,6 +53,30 @@ async fn a_node_serves_although_its_log_is_closed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn invalid_settings_are_all_reported_before_anything_is_written() {
+    let root = tempfile::tempdir().unwrap();
+    let file = root.path().join("node.toml");
+    std::fs::write(&file, "[tune.stores]\ntimeout = '20s'\n[tune.workflows]\nmax-time = '48h'\nrun = 1\n").unwrap();
+    let member = Member::new("a", root.path());
+    let mut node = Command::new(EXE);
+    node.arg("start").args(member.arguments(&[])).arg("--config").arg(&file).kill_on_drop(true);
+    let ended = timeout(TIMEOUT, node.output()).await.unwrap().unwrap();
+    let log = String::from_utf8_lossy(&ended.stderr);
+    let keys = ["2: [tune.stores] timeout", "4: [tune.workflows] max-time", "5: [tune.workflows] run"];
+    assert!(ended.status.code() == Some(2) && keys.iter().all(|key| log.contains(key)), "{ended:?}");
+    assert!(!member.dir().try_exists().unwrap());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn empty_variables_of_the_client_count_as_not_set() {
+    let variables = ["ONRUSH_API", "ONRUSH_TOKEN", "ONRUSH_CA", "ONRUSH_NAMESPACE", "ONRUSH_GATEWAY"];
+    let mut invoke = Command::new(EXE);
+    invoke.args(["invoke", "hello", "--api", "127.0.0.1:1"]).envs(variables.map(|variable| (variable, "")));
+    let ended = timeout(TIMEOUT, invoke.output()).await.unwrap().unwrap();
+    assert!(String::from_utf8_lossy(&ended.stderr).contains("no node answers at"), "{ended:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_node_minds_its_own_variables_only_and_names_those_that_are_wrong() {
     let root = tempfile::tempdir().unwrap();
     let member = Member::new("a", root.path());

@@ -4,7 +4,9 @@ use std::path::{Path, PathBuf};
 
 pub(crate) use onrush_client::ApiClient;
 use onrush_client::{ClientError, ClientOptions};
-use onrush_types::{Code, DEFAULT_NAMESPACE, FunctionName, FunctionRef, Label, Qualifier, RouteName};
+use onrush_types::{
+    Code, DEFAULT_NAMESPACE, FunctionName, FunctionRef, Label, Qualifier, RouteName, decode_text, trim_token,
+};
 
 use crate::{
     args::{Cli, DEFAULT_API},
@@ -39,6 +41,9 @@ impl ConnectionOptions {
     /// # Errors
     /// An option is invalid, or no node answers.
     pub(crate) async fn connect(&self) -> Result<ApiClient, CliError> {
+        if self.api.trim().is_empty() {
+            return Err(CliError::Usage("--api: is empty: expected HOST[:PORT] or a URL".to_owned()));
+        }
         let token = self.token.as_deref().map(read_token).transpose()?;
         let options = ClientOptions { api: self.api.clone(), token, ca: self.ca.clone() };
         Ok(ApiClient::connect(&options).await?)
@@ -69,10 +74,11 @@ fn read_token(argument: &str) -> Result<String, CliError> {
             let why = format!("--token: {argument} is a file; write @{argument} to use the token in it");
             return Err(CliError::Usage(why));
         }
-        return Ok(argument.trim().to_owned());
+        return Ok(trim_token(argument).to_owned());
     };
-    let text = std::fs::read_to_string(file);
-    text.map(|text| text.trim().to_owned()).map_err(|error| CliError::Usage(format!("--token: {file}: {error}")))
+    let text = std::fs::read(file).and_then(decode_text);
+    let text = text.map_err(|error| CliError::Usage(format!("--token: {file}: {error}")))?;
+    Ok(trim_token(&text).to_owned())
 }
 
 /// Words the errors of the client in terms of flags.
@@ -163,6 +169,17 @@ mod tests {
         assert_eq!(parse_function_name("a.shop", Some("other")).unwrap().to_string(), "a.shop");
         for invalid in ["a@1", "a.shop@live", "A_b", "a.b.c"] {
             assert!(matches!(parse_function_name(invalid, None), Err(CliError::Usage(_))), "{invalid}");
+        }
+    }
+
+    #[test]
+    fn a_token_from_windows_is_the_same_token() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let text = "\u{feff}onrush-token.a \r\n\r\n";
+        assert_eq!(read_token(text).unwrap(), "onrush-token.a");
+        for bytes in [text.as_bytes().to_vec(), text.encode_utf16().flat_map(u16::to_le_bytes).collect()] {
+            std::fs::write(&file, bytes).unwrap();
+            assert_eq!(read_token(&format!("@{}", file.path().display())).unwrap(), "onrush-token.a");
         }
     }
 

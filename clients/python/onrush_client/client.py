@@ -1,5 +1,6 @@
 """Functions, their calls and their logs."""
 
+import codecs
 import hashlib
 import json
 import math
@@ -51,9 +52,9 @@ class Client:
         timeout: float = 60,
     ) -> None:
         if token and token.startswith("@"):
-            token = Path(token[1:]).read_text()
+            token = _read_token(Path(token[1:]))
         self.namespace = namespace
-        self._transport = Transport(api, token and token.strip(), ca, timeout)
+        self._transport = Transport(api, token and token.strip().removeprefix("\ufeff"), ca, timeout)
 
     @classmethod
     def from_env(cls, *, timeout: float = 60) -> Self:
@@ -220,3 +221,9 @@ def _function_reply(reply: Reply) -> Reply:
     if "x-onrush-node" not in reply.headers:
         raise parse_error(reply.body, reply.status, reply.headers)
     return reply
+
+
+def _read_token(file: Path) -> str:
+    """Also reads UTF-16, which `>` in Windows PowerShell writes."""
+    data = file.read_bytes()
+    return data.decode("utf-16" if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig")

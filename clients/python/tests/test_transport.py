@@ -2,6 +2,7 @@
 
 import pickle
 import socket
+import tempfile
 import threading
 import unittest
 
@@ -65,6 +66,14 @@ class Transport(unittest.TestCase):
         lines = client.logs("hello", follow=True)
         self.assertEqual(next(lines).text, "a")
         self.assertRaises(onrush.Unauthenticated, next, lines)
+
+    def test_a_token_file_from_windows_has_the_same_token(self) -> None:
+        for encoding in ("utf-8-sig", "utf-16"):
+            with tempfile.NamedTemporaryFile() as file:
+                file.write("secret \r\n".encode(encoding))
+                file.flush()
+                with onrush.Client("127.0.0.1:7070", token=f"@{file.name}") as client:
+                    self.assertIn("'Bearer secret'", repr(vars(client._transport)))
 
     def test_a_token_is_neither_sent_in_plain_text_nor_quoted(self) -> None:
         for api, token in [("http://127.0.0.1:7070", "secret"), ("127.0.0.1:7070", "secret\nmore")]:

@@ -25,9 +25,9 @@ impl ClientOptions {
         Self { api: api.into(), token: None, ca: None }
     }
 
-    /// The token without the line break of the file that it was read from.
+    /// The token without the byte order mark and the line break of the file that it was read from.
     pub(crate) fn trimmed_token(&self) -> Option<&str> {
-        self.token.as_deref().map(str::trim)
+        self.token.as_deref().map(onrush_types::trim_token)
     }
 
     /// The certificate authority of the cluster; `None` for a cluster with `--insecure`.

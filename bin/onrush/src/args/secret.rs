@@ -25,10 +25,10 @@ Examples:
   onrush secret set s3-key --value hunter2      visible in the shell's history and in `ps`
 
 Functions whose manifest has secrets = [\"s3-key\"] get the value as the environment variable S3_KEY. A changed value \
-is used by new instances, without a deploy. A value is text of up to 16 KiB. One line break at the end of a file or \
-of standard input is removed.")]
+is used by new instances, without a deploy. A value is text of up to 16 KiB. A byte order mark and one line break at \
+the end of a file or of standard input are removed.")]
 pub(crate) struct SecretSetArgs {
-    /// NAME[.NAMESPACE]
+    /// NAME[.NAMESPACE], or its variable, such as S3_KEY
     pub(crate) name: String,
     /// @FILE, or - for standard input
     #[arg(value_name = "@FILE|-", required_unless_present = "value", conflicts_with = "value")]

@@ -1,7 +1,9 @@
 //! Tips for unknown commands and flags, where those of clap are missing or misleading.
 
+use std::ffi::OsStr;
+
 use clap::{
-    Command, CommandFactory as _, Parser as _,
+    Command, CommandFactory as _, FromArgMatches as _,
     builder::StyledStr,
     error::{ContextKind, ContextValue, ErrorKind},
 };
@@ -38,7 +40,17 @@ const SYNONYMS: [&[&str]; 3] = [
 /// Parses the command line. Exits if it is wrong, or asks for help.
 pub(crate) fn parse_command_line() -> Cli {
     let arguments: Vec<_> = std::env::args_os().map(|argument| argument.to_string_lossy().into_owned()).collect();
-    Cli::try_parse().unwrap_or_else(|error| improve_tips(error, &arguments).exit())
+    let is_empty = |variable: &OsStr| std::env::var_os(variable).is_some_and(|value| value.is_empty());
+    let mut command = ignore_variables(Cli::command(), &is_empty);
+    let matches = command.try_get_matches_from_mut(std::env::args_os());
+    let cli = matches.and_then(|matches| Cli::from_arg_matches(&matches).map_err(|error| error.format(&mut command)));
+    cli.unwrap_or_else(|error| improve_tips(error, &arguments).exit())
+}
+
+/// CI systems set undefined variables to nothing, which clap would take for a value.
+fn ignore_variables(command: Command, is_ignored: &impl Fn(&OsStr) -> bool) -> Command {
+    let command = command.mut_args(|arg| if arg.get_env().is_some_and(is_ignored) { arg.env(None) } else { arg });
+    command.mut_subcommands(|subcommand| ignore_variables(subcommand, is_ignored))
 }
 
 /// Corrects the tips of an error.
@@ -91,6 +103,8 @@ fn find_equivalent(root: &Command, group: &Command, unknown: &str) -> Option<Str
 
 #[cfg(test)]
 mod tests {
+    use clap::Parser as _;
+
     use super::*;
 
     fn message(line: &str) -> String {

@@ -4,7 +4,7 @@ use std::io::Read;
 
 use onrush_api::views::{SecretSetView, SecretView};
 use onrush_proto::v1::{ListSecretsRequest, RemoveSecretRequest, SetSecretRequest};
-use onrush_types::{RequestId, SECRET_BYTES, SecretName, SecretValue};
+use onrush_types::{RequestId, SECRET_BYTES, SecretName, SecretValue, decode_text, has_byte_order_mark};
 use serde_json::json;
 
 use super::CommandContext;
@@ -27,7 +27,16 @@ fn secret_name(context: &CommandContext, text: &str) -> Result<SecretName, CliEr
     if text.contains('@') {
         return Err(CliError::Usage(format!("invalid secret {text:?}: secrets have no versions")));
     }
-    let name = parse_function_ref(text, context.namespace.as_deref())?.function;
+    let (name, namespace) = text.split_at(text.find('.').unwrap_or(text.len()));
+    let text = match SecretName::of_variable(name) {
+        Some(name) => format!("{name}{namespace}"),
+        None if name.contains('_') || name.contains(char::is_uppercase) => {
+            let meant = name.to_lowercase().replace('_', "-");
+            return Err(CliError::Usage(format!("invalid secret {text:?}: use a-z, 0-9 and '-', such as {meant:?}")));
+        }
+        None => text.to_owned(),
+    };
+    let name = parse_function_ref(&text, context.namespace.as_deref())?.function;
     Ok(SecretName::new(name.namespace, name.name))
 }
 
@@ -41,6 +50,9 @@ async fn set(context: &CommandContext, args: &SecretSetArgs) -> Result<(), CliEr
         (None, Some(SecretText(from))) => read_value(from)?,
         (None, None) => String::new(),
     };
+    for oddity in find_oddities(&value) {
+        output::print_note(format_args!("warning: the value {oddity}; it is stored like that"));
+    }
     let value = SecretValue::new(&value).map_err(CliError::bad_request)?;
     let client = context.connect().await?;
     let request = SetSecretRequest {
@@ -79,8 +91,8 @@ async fn set(context: &CommandContext, args: &SecretSetArgs) -> Result<(), CliEr
 /// Reads a value from `@FILE`, or from standard input for `-`, without the line break that editors and `echo` add.
 fn read_value(from: &str) -> Result<String, CliError> {
     let mut bytes = Vec::new();
-    // One byte more than allowed, to detect values that are too large, and two for a line break.
-    let limit = SECRET_BYTES as u64 + 3;
+    // UTF-16 has up to twice the size. The rest is for a byte order mark, a line break, and to detect larger values.
+    let limit = 2 * (SECRET_BYTES as u64 + 4);
     let (source, result) = match (from, from.strip_prefix('@')) {
         ("-", _) => ("standard input", std::io::stdin().lock().take(limit).read_to_end(&mut bytes)),
         (_, Some(file)) => (file, std::fs::File::open(file).and_then(|file| file.take(limit).read_to_end(&mut bytes))),
@@ -90,13 +102,35 @@ fn read_value(from: &str) -> Result<String, CliError> {
         }
     };
     result.map_err(|error| CliError::bad_request(format!("{source}: {error}")))?;
-    let mut text = String::from_utf8(bytes).map_err(|_| {
+    if bytes.len() as u64 == limit {
+        return Err(CliError::bad_request(format!("{source}: too large: a secret has at most {SECRET_BYTES} bytes")));
+    }
+
+    let is_marked = has_byte_order_mark(&bytes);
+    let mut text = decode_text(bytes).map_err(|_| {
         CliError::bad_request(format!("{source}: not UTF-8; encode binary secrets, for example with base64"))
     })?;
+    if is_marked {
+        output::print_note(format_args!(
+            "note: {source} begins with a byte order mark, which is not part of the value"
+        ));
+    }
     if text.ends_with('\n') {
         text.truncate(text.len() - if text.ends_with("\r\n") { 2 } else { 1 });
     }
     Ok(text)
+}
+
+/// What is invisible in an editor and rarely meant. It is kept, because it may belong to a password.
+fn find_oddities(value: &str) -> Vec<&'static str> {
+    let checks = [
+        (value.is_empty(), "is empty"),
+        (value.contains('\u{feff}'), "contains a byte order mark"),
+        (value.starts_with(char::is_whitespace), "begins with white space"),
+        (value.ends_with(char::is_whitespace), "ends with white space, such as a space or an empty line"),
+        (value.trim().contains('\r'), "has Windows line ends (CR)"),
+    ];
+    checks.into_iter().filter(|(is_found, _)| *is_found).map(|(_, oddity)| oddity).collect()
 }
 
 async fn list(context: &CommandContext, fresh: bool) -> Result<(), CliError> {
@@ -151,11 +185,33 @@ mod tests {
         for (content, value) in [("a\n", "a"), ("a\r\n", "a"), ("a\n\n", "a\n"), (" a ", " a "), ("", "")] {
             assert_eq!(read(content.as_bytes()).unwrap(), value, "{content:?}");
         }
+        for marked in [&b"\xef\xbb\xbfa\r\n"[..], b"\xff\xfea\0\r\0\n\0"] {
+            assert_eq!(read(marked).unwrap(), "a");
+        }
         assert!(read(b"\xff").is_err());
         let longest = "x".repeat(SECRET_BYTES) + "\r\n";
         assert!(SecretValue::new(&read(longest.as_bytes()).unwrap()).is_ok());
         assert!(SecretValue::new(&read(format!("x{longest}").as_bytes()).unwrap()).is_err());
         let Err(CliError::Usage(why)) = read_value("hunter2") else { panic!() };
         assert!(!why.contains("hunter2"), "{why}");
+    }
+
+    #[test]
+    fn white_space_at_the_ends_is_named() {
+        for value in ["a ", "a\n", "a\r", "\ta", "a\u{a0}", "\u{feff}a", "a\r\nb", ""] {
+            assert_eq!(find_oddities(value).len(), 1, "{value:?}");
+        }
+        assert!(find_oddities("two words\nand lines").is_empty());
+    }
+
+    #[test]
+    fn a_secret_can_be_named_by_its_variable() {
+        use clap::Parser as _;
+
+        let cli = crate::args::Cli::try_parse_from(["onrush", "list"]).unwrap();
+        let connection = crate::client::ConnectionOptions::new(&cli);
+        let context = CommandContext { connection, format: OutputFormat::Table, namespace: None };
+        assert_eq!(secret_name(&context, "API_KEY.shop").unwrap().to_string(), "api-key.shop");
+        assert!(secret_name(&context, "api_key").unwrap_err().message().contains("\"api-key\""));
     }
 }

@@ -133,6 +133,9 @@ fn explain_delay(problem: Option<&str>, file: &dyn std::fmt::Display) -> String 
 fn create_access_key(keys: &Path, format: OutputFormat) -> Result<(), CliError> {
     let invalid = |why: String| CliError::bad_request(format!("--keys {}: {why}", keys.display()));
     let bytes = std::fs::read(keys).map_err(|error| invalid(error.to_string()))?;
+    if onrush_types::has_byte_order_mark(&bytes) {
+        output::print_note("warning: --keys: the byte order mark is part of the key, so the nodes' files need it too");
+    }
     let ring = KeyRing::new(&bytes).map_err(invalid)?;
     // A UUID of version 4 has six bits that are not random. Combining both halves covers them.
     let (high, low) = RequestId::new().0.as_u64_pair();
