@@ -85,8 +85,10 @@ impl ManifestFunction {
 const DEFAULT_NAME: &str = "onrush.toml";
 
 /// What to do without a manifest.
-const CREATE_MANIFEST: &str = "Create a project with `onrush new NAME`, or deploy a component without a manifest: \
-                               `onrush deploy NAME --wasm FILE`";
+const CREATE_MANIFEST: &str = "Create a project with `onrush new NAME`, or deploy without a manifest: a component with \
+                               `onrush deploy NAME --wasm FILE`, an existing web application with `onrush deploy NAME \
+                               --process . --http`. The latter needs an executable file `bootstrap` that starts its \
+                               server on $PORT; `onrush new NAME --template flask` (or node, go) has an example";
 
 /// Finds the nearest directory above `directory` that has a manifest. A manifest of another user is ignored, because
 /// `onrush up` runs its build commands.
@@ -139,13 +141,13 @@ impl Manifest {
         let is_spin_project = path.ends_with(DEFAULT_NAME) && !path.is_file() && spin_manifest.is_file();
         let path: &Path = if is_spin_project { &spin_manifest } else { path };
         let shown = path.display();
-        let text = std::fs::read_to_string(path).map_err(|error| match error.kind() {
+        let text = std::fs::read(path).and_then(onrush_types::decode_text).map_err(|error| match error.kind() {
             std::io::ErrorKind::NotFound => {
                 CliError::bad_request(format!("the manifest {shown} does not exist. {CREATE_MANIFEST}"))
             }
             std::io::ErrorKind::InvalidData => CliError::bad_request(format!(
-                "{shown} is not a manifest, because it is not text. If it is a component, deploy it with `onrush \
-                 deploy NAME --wasm {shown}`"
+                "{shown} is not a manifest, because it is not text in UTF-8. Save it in that encoding or, if it is a \
+                 component, deploy it with `onrush deploy NAME --wasm {shown}`"
             )),
             _ => CliError::internal(format!("{shown}: {error}")),
         })?;
@@ -290,6 +292,14 @@ mod tests {
     #[test]
     fn the_error_for_a_missing_manifest_says_what_to_do() {
         let Err(CliError::Failed { message, .. }) = Manifest::read(Path::new("/no/onrush.toml")) else { panic!() };
-        assert!(message.contains("onrush new"), "{message}");
+        assert!(message.contains("onrush new") && message.contains("--process . --http"), "{message}");
+    }
+
+    #[test]
+    fn a_manifest_in_utf_16_is_read() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let text = "\u{feff}[function.a]\r\nsource = 'a.wasm'\r\n";
+        std::fs::write(&file, text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>()).unwrap();
+        assert_eq!(Manifest::read(file.path()).unwrap().select(None).unwrap().len(), 1);
     }
 }

@@ -87,8 +87,11 @@ impl Workflows {
         let waits = waits.fold(Duration::ZERO, Duration::saturating_add);
         let max_time = self.parts.rules.config.max_time;
         if waits >= max_time {
-            problems
-                .push(format!("steps: a run may take {max_time:?}, and the steps with `wait` alone take {waits:?}"));
+            let [max_time, waits] = [max_time, waits].map(humantime_serde::re::humantime::format_duration);
+            problems.push(format!(
+                "steps: a run may take {max_time} ([tune.workflows] max-time), and the steps with `wait` alone take \
+                 {waits}"
+            ));
         }
         if !problems.is_empty() {
             let why = format!("workflow {name}: {}", problems.join("; "));

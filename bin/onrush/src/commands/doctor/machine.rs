@@ -28,6 +28,10 @@ const MIN_ADDRESSES: u64 = 32 << 30;
 /// A node with less free space soon stores no more artifacts.
 const MIN_DISK: u64 = 1 << 30;
 
+/// What follows from a missing layer depends on the node's `--process-isolation`, which this machine does not tell.
+const WITHOUT_ISOLATION: &str =
+    "`onrush dev` runs programs without it, and `onrush start` needs it for them by default. To isolate programs";
+
 pub(super) async fn check(data_dir: &Path) -> Vec<Finding> {
     let mut findings = vec![
         check_open_files(getrlimit(Resource::Nofile).maximum),
@@ -138,7 +142,7 @@ async fn check_isolation() -> Vec<Finding> {
         return vec![Finding::ok("isolation", "programs can run in sandboxes")];
     }
     let findings = missing.into_iter().map(|missing| {
-        let remedy = format!("Functions that are programs are refused: {}", missing.layer.how_to_enable());
+        let remedy = format!("{WITHOUT_ISOLATION}: {}", missing.layer.how_to_enable());
         Finding::wrong(missing.layer.name(), missing.why, remedy)
     });
     findings.collect()
@@ -153,8 +157,9 @@ fn check_control_groups(controllers: &str) -> Finding {
     if missing.is_empty() {
         return Finding::ok("cgroups", "version 2, with all controllers");
     }
-    let remedy = "Functions that are programs are refused: boot with systemd.unified_cgroup_hierarchy=1, and give \
-                  containers a delegated group";
+    let remedy = format!(
+        "{WITHOUT_ISOLATION}: boot with systemd.unified_cgroup_hierarchy=1, and give containers a delegated group"
+    );
     Finding::wrong("cgroups", format!("version 2 lacks the controllers {}", missing.join(", ")), remedy)
 }
 
