@@ -9,6 +9,7 @@ mod contract; // the traits
 mod deadline;
 mod error;
 mod event;
+mod exact_length; // holds a body to its announced length
 #[cfg(feature = "test-util")]
 pub mod fake;
 pub mod headers; // which headers pass between clients and functions
@@ -26,6 +27,7 @@ pub use self::{
     deadline::{Deadline, DeadlineExceeded},
     error::{InvokeError, Reached},
     event::{EVENT_ANSWERED, EVENT_FAILED, EVENT_OUTCOME, EventCall},
+    exact_length::announced_length,
     invocation::{CallTarget, Fallback, Invocation, UPGRADE},
     path::FunctionPath,
     reply::{EarlierVersion, LoadReport, Reply},

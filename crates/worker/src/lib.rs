@@ -33,6 +33,7 @@ mod config;
 mod logs; // what functions print
 mod memory_pressure;
 mod metrics;
+mod reply_length; // holds replies to their content-length
 
 pub use self::{
     config::{Config, LogConfig},

@@ -24,6 +24,7 @@ use crate::{
     logs::LogRing,
     metrics::WorkerMetrics,
     refusal::deadline_error,
+    reply_length::check_reply_length,
     secrets::SecretSource,
     ticket::Ticket,
     version_cache::{CachedVersion, PrepareResources, VersionCache},
@@ -216,7 +217,8 @@ impl Worker {
         progress.set_admitted(permit.ticket());
         // A queued call waits for its permit inside the runtime, so that a slot goes from one guest to the next
         // without a detour over the threads that serve sockets.
-        let mut response = prepared.call(call, Box::new(permit)).await?;
+        let is_head = call.request.method() == http::Method::HEAD;
+        let mut response = check_reply_length(prepared.call(call, Box::new(permit)).await?, is_head)?;
         if let Some(earlier_version) = earlier_version {
             response.extensions_mut().insert(earlier_version);
         }
