@@ -6,7 +6,7 @@ use crate::Key;
 
 /// A condition that did not hold. Nothing was written.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{key:?} was changed meanwhile: {}", describe_revision(*.revision))]
+#[error("the condition does not hold: {key:?} {}", describe_revision(*.revision))]
 pub struct Conflict {
     /// The key.
     pub key: Key,
@@ -15,7 +15,7 @@ pub struct Conflict {
 }
 
 fn describe_revision(revision: Option<u64>) -> String {
-    revision.map_or_else(|| "it does not exist".to_owned(), |revision| format!("it has revision {revision}"))
+    revision.map_or_else(|| "does not exist".to_owned(), |revision| format!("already exists, with revision {revision}"))
 }
 
 /// Why an operation on a store failed.
