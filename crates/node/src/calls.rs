@@ -10,15 +10,12 @@ use onrush_calls::{
 use onrush_invoke::Body;
 use onrush_kv::{Key, StoreError};
 use onrush_objects::EmbeddedObjects;
-use onrush_state::{NewObject, ObjectInfo, ObjectName, ObjectStore};
+use onrush_state::{CALL_BODIES_STORE, NewObject, ObjectHeaders, ObjectInfo, ObjectName, ObjectStore};
 use onrush_store::{GroupHost, ReplicatedStore, StoreGroup};
 use onrush_trust::open_secret;
 use onrush_types::{Code, Label, SecretName, StoreName};
 
 use crate::{context::NodeContext, node_base::NodeBase, workflows::build_step_observer};
-
-/// The store in each namespace with the large bodies of its calls.
-pub(crate) const BODIES: &str = "onrush-calls";
 
 /// The purpose of the derived keys that sign callbacks.
 const CALLBACK_KEYS: &str = "callbacks";
@@ -69,12 +66,8 @@ struct ObjectBodies(Arc<dyn ObjectStore>);
 #[async_trait]
 impl BodyStore for ObjectBodies {
     async fn put(&self, name: &BodyName, body: Body, max_bytes: u64, expires_ms: u64) -> Result<LargeBody, StoreError> {
-        let object = NewObject {
-            content_type: "application/octet-stream".to_owned(),
-            body,
-            max_bytes: Some(max_bytes),
-            expires_ms: Some(expires_ms),
-        };
+        let object = NewObject::new("application/octet-stream", body);
+        let object = NewObject { max_bytes: Some(max_bytes), expires_ms: Some(expires_ms), ..object };
         let stored = self.0.put(&object_name(name)?, object).await?;
         Ok(LargeBody { digest: stored.digest, size: stored.size })
     }
@@ -85,6 +78,7 @@ impl BodyStore for ObjectBodies {
             digest: body.digest,
             size: body.size,
             content_type: String::new(),
+            headers: ObjectHeaders::default(),
             modified_ms: 0,
             expires_ms: None,
         };
@@ -101,7 +95,8 @@ fn object_name(name: &BodyName) -> Result<ObjectName, StoreError> {
         BodyPart::Request => "request",
         BodyPart::Reply => "reply",
     };
-    let store = BODIES.parse::<Label>().map_err(|error| StoreError::new(Code::Internal, error.to_string()))?;
+    let store =
+        CALL_BODIES_STORE.parse::<Label>().map_err(|error| StoreError::new(Code::Internal, error.to_string()))?;
     let key = format!("{}/{part}", name.id).parse::<Key>();
     let key = key.map_err(|error| StoreError::new(Code::Internal, error.to_string()))?;
     Ok(ObjectName { store: StoreName::new(name.namespace.clone(), store), key })

@@ -78,8 +78,7 @@ mod tests {
         let objects = state.objects.unwrap();
         let store = StoreName::new("default".parse().unwrap(), "photos".parse().unwrap());
         let name = ObjectName { store, key: "a".parse().unwrap() };
-        let content_type = "text/plain".to_owned();
-        let object = NewObject { content_type, body: Body::from("hello"), max_bytes: None, expires_ms: None };
+        let object = NewObject::new("text/plain", Body::from("hello"));
         let stored = objects.put(&name, object).await.unwrap();
         assert_eq!(objects.head(&name, Consistency::Fresh).await.unwrap(), Some(stored.clone()));
         assert_eq!(objects.read(&stored, None).await.unwrap().collect(9).await.unwrap(), "hello");

@@ -29,6 +29,7 @@ use onrush_kv::{AllEntries, Consistency, Entry, EntryKey, KeySpace, KeyValueStor
 use onrush_objects::{EmbeddedObjects, content_of};
 use onrush_proto::{catalog::encode_catalog, group_snapshots::GroupSnapshotsClient};
 use onrush_seams::WallClock;
+use onrush_state::CALL_BODIES_STORE;
 use onrush_store::{GroupHost, ReplicatedStore, StoreGroup, encode_backup_parts};
 use onrush_trust::PrivateNetwork;
 use onrush_types::{ArtifactRef, Code, Digest};
@@ -38,7 +39,7 @@ use self::{
     content::{ContentError, ContentSource, write_content},
     writer::BackupWriter,
 };
-use crate::{calls::BODIES, context::NodeContext, function_data::FunctionData, node_base::NodeBase};
+use crate::{context::NodeContext, function_data::FunctionData, node_base::NodeBase};
 
 /// The file with the catalog.
 pub const CATALOG: &str = "catalog";
@@ -217,7 +218,7 @@ impl RunningBackup {
         let mut included = Vec::new();
         for (name, entry) in live_entries(names) {
             // The large bodies of calls belong to their rows, and a bucket keeps them only until the calls expire.
-            let is_body = name.store.name.as_str() == BODIES;
+            let is_body = name.store.name.as_str() == CALL_BODIES_STORE;
             let coverage = if is_body { ObjectCoverage::Content } else { self.manifest.coverage };
             let entry = match coverage {
                 ObjectCoverage::Content => self.write_object(&name, entry).await?,

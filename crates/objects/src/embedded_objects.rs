@@ -9,14 +9,11 @@ use onrush_artifacts::{
 };
 use onrush_catalog::{ArtifactError, ArtifactStore, ByteStream, Catalog, Command};
 use onrush_invoke::Body;
-use onrush_kv::{
-    Change, Condition, Conflict, Consistency, KeyPage, KeyRange, KeyValueStore, StoreError, Write,
-    exceeded_content_quota,
-};
+use onrush_kv::{Change, Consistency, KeyPage, KeyRange, KeyValueStore, StoreError, exceeded_content_quota};
 use onrush_seams::WallClock;
-use onrush_state::{NewObject, ObjectCondition, ObjectInfo, ObjectName, ObjectPage, ObjectStore, UrlKey};
+use onrush_state::{NewObject, ObjectHeaders, ObjectInfo, ObjectName, ObjectPage, ObjectStore, Preconditions, UrlKey};
 use onrush_trust::Vault;
-use onrush_types::{ArtifactRef, Code, NodeId, StoreName};
+use onrush_types::{ArtifactRef, ClusterVersion, Code, NodeId, StoreName};
 use tokio::{
     sync::{Notify, watch},
     time::timeout,
@@ -200,20 +197,13 @@ impl EmbeddedObjects {
         Err(StoreError::new(Code::TooLarge, exceeded_content_quota(namespace, needed, self.max_namespace)))
     }
 
-    /// The condition for the metadata of an object.
-    async fn convert_condition(&self, name: &ObjectName, condition: ObjectCondition) -> Result<Condition, StoreError> {
-        let expected = match condition {
-            ObjectCondition::None => return Ok(Condition::None),
-            ObjectCondition::Absent => return Ok(Condition::Absent),
-            ObjectCondition::Unchanged(digest) => digest,
-        };
-        let keys = std::slice::from_ref(&name.key);
-        let found = self.metadata.get(&name.store, keys, Consistency::Fresh).await?.into_iter().next().flatten();
-        let revision = found.as_ref().map(|entry| entry.revision);
-        let present = found.as_ref().map(decode).transpose()?.map(|object| object.digest);
-        match revision {
-            Some(revision) if present == Some(expected) => Ok(Condition::Revision(revision)),
-            Some(_) | None => Err(Conflict { key: name.key.clone(), revision }.into()),
+    /// The headers that are stored. Older builds cannot read metadata with any.
+    fn admit_headers(&self, headers: ObjectHeaders) -> Result<ObjectHeaders, StoreError> {
+        let feature = "an object with content-disposition, content-encoding or cache-control";
+        match self.require_version(ClusterVersion::ONE_MEMBERSHIP, feature) {
+            Ok(()) => Ok(headers),
+            Err(_) if headers.is_incidental() => Ok(ObjectHeaders::default()),
+            Err(error) => Err(error),
         }
     }
 
@@ -243,16 +233,14 @@ impl EmbeddedObjects {
         Ok(artifact)
     }
 
-    async fn write_metadata(
+    async fn change_metadata(
         &self,
         name: &ObjectName,
-        object: &ObjectInfo,
-        condition: ObjectCondition,
+        change: Change,
+        conditions: &Preconditions,
     ) -> Result<(), StoreError> {
-        let change =
-            Change::SetReference { value: encode(object), expires_ms: object.expires_ms, content_bytes: object.size };
-        let condition = self.convert_condition(name, condition).await?;
-        self.metadata.write(&name.store, vec![Write { key: name.key.clone(), condition, change }]).await.map(drop)
+        let ObjectName { store, key } = name;
+        conditions.write(&*self.metadata, store, key, change, |entry| Ok(decode(entry)?.validators())).await.map(drop)
     }
 }
 
@@ -262,10 +250,11 @@ impl ObjectStore for EmbeddedObjects {
         &self,
         name: &ObjectName,
         object: NewObject,
-        condition: ObjectCondition,
+        conditions: &Preconditions,
     ) -> Result<ObjectInfo, StoreError> {
         self.check_level()?;
-        let NewObject { content_type, body, max_bytes, expires_ms } = object;
+        let NewObject { content_type, headers, body, max_bytes, expires_ms } = object;
+        let headers = self.admit_headers(headers)?;
         let announced = body.size_hint().lower();
         let limit = max_bytes.map_or(self.max_object, |max_bytes| max_bytes.min(self.max_object));
         let upload = read_body(body, limit)?;
@@ -276,10 +265,11 @@ impl ObjectStore for EmbeddedObjects {
             stored = self.store_content(upload) => stored?,
         };
         let ArtifactRef { digest, size } = artifact;
-        let object = ObjectInfo { digest, size, content_type, modified_ms: self.clock.now_ms(), expires_ms };
+        let object = ObjectInfo { digest, size, content_type, headers, modified_ms: self.clock.now_ms(), expires_ms };
         // Last, so that the object's name never leads to content that is not there. Of two concurrent uploads the later
         // write wins as a whole.
-        let write = self.write_metadata(name, &object, condition);
+        let change = Change::SetReference { value: encode(&object), expires_ms, content_bytes: size };
+        let write = self.change_metadata(name, change, conditions);
         if let Some(mut copies) = copies {
             copies.continue_during(write).await?;
             let unconfirmed =
@@ -309,12 +299,12 @@ impl ObjectStore for EmbeddedObjects {
         Ok(body)
     }
 
-    async fn delete(&self, name: &ObjectName) -> Result<bool, StoreError> {
+    async fn delete_if(&self, name: &ObjectName, conditions: &Preconditions) -> Result<bool, StoreError> {
         if self.head(name, Consistency::Fresh).await?.is_none() {
             return Ok(false);
         }
         // The content stays until the next repair finds that no object has it.
-        self.metadata.write(&name.store, vec![Write::new(name.key.clone(), Change::Delete)]).await?;
+        self.change_metadata(name, Change::Delete, conditions).await?;
         Ok(true)
     }
 
@@ -333,6 +323,19 @@ impl ObjectStore for EmbeddedObjects {
     fn url_keys(&self, store: &StoreName) -> Vec<UrlKey> {
         let keys = self.vault.derive_keys(URL_KEYS, &store.to_string());
         keys.iter().map(|key| UrlKey(*key.expose())).collect()
+    }
+
+    fn require_version(&self, needed: ClusterVersion, feature: &str) -> Result<(), StoreError> {
+        let catalog = self.catalog.borrow();
+        let current = catalog.level();
+        if current >= needed || catalog.cluster.is_none() {
+            return Ok(());
+        }
+        let message = format!(
+            "{feature} needs level {needed}, and the cluster is at {current}. The level is raised when every node runs \
+             an onrush that supports it: `onrush cluster status` shows which do not"
+        );
+        Err(StoreError::new(Code::Conflict, message))
     }
 }
 

@@ -10,8 +10,8 @@ use onrush_catalog::Catalog;
 use onrush_invoke::Body;
 use onrush_kv::{Consistency, Key, KeyRange, StoreError};
 use onrush_seams::WallClock;
-use onrush_state::{NewObject, ObjectCondition, ObjectInfo, ObjectName, ObjectPage, ObjectStore, UrlKey};
-use onrush_types::{Code, CodedError, ObjectChange, StoreName, TriggerSource};
+use onrush_state::{NewObject, ObjectInfo, ObjectName, ObjectPage, ObjectStore, Preconditions, UrlKey};
+use onrush_types::{ClusterVersion, Code, CodedError, ObjectChange, StoreName, TriggerSource};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::{sync::watch, time::sleep};
@@ -162,7 +162,7 @@ fn describe(name: &ObjectName, change: ObjectChange, object: Option<&ObjectInfo>
     document
 }
 
-/// Whether an upload that has failed with this error has certainly stored nothing.
+/// Whether a change that has failed with this error has certainly not happened.
 fn is_refusal(error: &StoreError) -> bool {
     matches!(error.code(), Code::Conflict | Code::TooLarge | Code::BadRequest)
 }
@@ -173,10 +173,10 @@ impl ObjectStore for ObservedObjects {
         &self,
         name: &ObjectName,
         object: NewObject,
-        condition: ObjectCondition,
+        conditions: &Preconditions,
     ) -> Result<ObjectInfo, StoreError> {
         let announced = self.announce(name, ObjectChange::Put).await?;
-        let stored = self.objects.put_if(name, object, condition).await;
+        let stored = self.objects.put_if(name, object, conditions).await;
         if !announced.is_empty() {
             let outcome = match &stored {
                 Ok(object) => ChangeOutcome::Done(Some(object)),
@@ -196,13 +196,14 @@ impl ObjectStore for ObservedObjects {
         self.objects.read(object, range).await
     }
 
-    async fn delete(&self, name: &ObjectName) -> Result<bool, StoreError> {
+    async fn delete_if(&self, name: &ObjectName, conditions: &Preconditions) -> Result<bool, StoreError> {
         let announced = self.announce(name, ObjectChange::Delete).await?;
-        let deleted = self.objects.delete(name).await;
+        let deleted = self.objects.delete_if(name, conditions).await;
         if !announced.is_empty() {
             let outcome = match &deleted {
                 Ok(true) => ChangeOutcome::Done(None),
                 Ok(false) => ChangeOutcome::NotDone,
+                Err(error) if is_refusal(error) => ChangeOutcome::NotDone,
                 Err(_) => ChangeOutcome::Unknown,
             };
             self.finish(name, ObjectChange::Delete, announced, outcome).await;
@@ -221,6 +222,10 @@ impl ObjectStore for ObservedObjects {
 
     fn url_keys(&self, store: &StoreName) -> Vec<UrlKey> {
         self.objects.url_keys(store)
+    }
+
+    fn require_version(&self, needed: ClusterVersion, feature: &str) -> Result<(), StoreError> {
+        self.objects.require_version(needed, feature)
     }
 }
 
@@ -291,7 +296,7 @@ mod tests {
     }
 
     fn photo() -> NewObject {
-        NewObject { content_type: "image/png".to_owned(), body: Body::from("x"), max_bytes: None, expires_ms: None }
+        NewObject::new("image/png", Body::from("x"))
     }
 
     async fn calls(bench: &Bench) -> Vec<(InvocationId, CallRecord)> {
@@ -304,7 +309,8 @@ mod tests {
         bench.observed.put(&name("out/a"), photo()).await.unwrap();
         assert!(calls(&bench).await.is_empty());
         bench.observed.put(&name("in/a"), photo()).await.unwrap();
-        assert!(bench.observed.put_if(&name("in/a"), photo(), ObjectCondition::Absent).await.is_err());
+        assert!(bench.observed.put_if(&name("in/a"), photo(), &Preconditions::absent()).await.is_err());
+        assert!(bench.observed.delete_if(&name("in/a"), &Preconditions::absent()).await.is_err());
         assert_eq!(calls(&bench).await.len(), 1, "a refused upload is not an event");
         assert_eq!(bench.observed.delete(&name("in/a")).await, Ok(true));
         assert_eq!(bench.observed.delete(&name("in/a")).await, Ok(false));

@@ -8,6 +8,21 @@ use onrush_types::{Code, Label, StoreName};
 
 use crate::ObjectStore;
 
+/// The object store in each namespace with the large bodies of its asynchronous calls and workflows.
+pub const CALL_BODIES_STORE: &str = "onrush-calls";
+
+/// Refuses the name of a store that only nodes may use. Its content has permissions of its own.
+///
+/// # Errors
+/// `forbidden`.
+pub fn refuse_internal_store(name: &str) -> Result<(), StoreError> {
+    if name != CALL_BODIES_STORE {
+        return Ok(());
+    }
+    let message = format!("the store {name} is internal: use another name, or `onrush result ID` for a call's reply");
+    Err(StoreError::new(Code::Forbidden, message))
+}
+
 /// The cluster's state, as all callers on a node share it.
 #[derive(Clone)]
 pub struct ClusterState {
@@ -43,10 +58,11 @@ impl StateAccess {
     /// The store that `name` stands for, if the caller may use it.
     ///
     /// # Errors
-    /// An invalid name, or a store that the function does not name.
+    /// An invalid name, an internal store, or a store that the function does not name.
     pub fn store(&self, name: &str) -> Result<StoreName, StoreError> {
         let store = StoreName::parse_in(name, &self.namespace);
         let store = store.map_err(|error| StoreError::new(Code::BadRequest, format!("invalid store: {error}")))?;
+        refuse_internal_store(store.name.as_str())?;
         match &self.scope {
             StoreScope::All => Ok(store),
             StoreScope::Listed(stores) if store.namespace == self.namespace && stores.contains(&store.name) => {

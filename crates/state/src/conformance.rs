@@ -4,13 +4,14 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use futures::{future::join_all, stream};
+use http::HeaderValue;
 use http_body::Frame;
 use http_body_util::StreamBody;
 use onrush_invoke::{Body, BodyError};
 use onrush_kv::{Consistency, KeyRange, StoreError};
 use onrush_types::{Code, StoreName};
 
-use crate::{NewObject, ObjectCondition, ObjectInfo, ObjectName, ObjectStore};
+use crate::{NewObject, ObjectHeaders, ObjectInfo, ObjectName, ObjectStore, Preconditions};
 
 /// Uploads that race for one name.
 const RACING_UPLOADS: usize = 20;
@@ -23,6 +24,8 @@ pub async fn check_object_store(objects: &dyn ObjectStore) {
     check_reads(objects).await;
     check_lists(objects).await;
     check_limits(objects).await;
+    check_headers(objects).await;
+    check_broken_uploads(objects).await;
     check_conditions(objects).await;
     check_races(objects).await;
 }
@@ -33,7 +36,7 @@ fn name(key: &str) -> ObjectName {
 }
 
 fn new_object(body: Body) -> NewObject {
-    NewObject { content_type: "image/png".to_owned(), body, max_bytes: None, expires_ms: None }
+    NewObject::new("image/png", body)
 }
 
 /// A body that does not say how large it is.
@@ -94,30 +97,59 @@ async fn check_limits(objects: &dyn ObjectStore) {
     assert_eq!(find(objects, "limited").await, None);
 }
 
+async fn check_headers(objects: &dyn ObjectStore) {
+    let headers = ObjectHeaders {
+        content_disposition: HeaderValue::from_bytes("attachment; filename=\"ü.json\"".as_bytes()).ok(),
+        content_encoding: Some(HeaderValue::from_static("gzip")),
+        cache_control: Some(HeaderValue::from_static("max-age=60")),
+    };
+    let object = NewObject { headers: headers.clone(), ..new_object(Body::from("x")) };
+    objects.put(&name("headers"), object).await.expect("the object is stored");
+    assert_eq!(find(objects, "headers").await.map(|object| object.headers), Some(headers));
+}
+
+/// An error after the last byte, as for a wrong checksum, leaves the old object.
+async fn check_broken_uploads(objects: &dyn ObjectStore) {
+    let old = put(objects, "broken", &Bytes::from_static(b"old")).await;
+    for length in [10, 600_000] {
+        let frames = [Ok(Frame::data(Bytes::from(vec![1; length]))), Err(BodyError::new(Code::BadRequest, "broken"))];
+        let refused =
+            objects.put(&name("broken"), new_object(Body::stream(StreamBody::new(stream::iter(frames))))).await;
+        assert_eq!(refused, Err(StoreError::new(Code::BadRequest, "broken")));
+        assert_eq!(find(objects, "broken").await.as_ref(), Some(&old));
+    }
+}
+
 async fn check_conditions(objects: &dyn ObjectStore) {
-    let put_if = async |text: &'static str, condition| {
-        objects.put_if(&name("condition"), new_object(Body::from(text)), condition).await
+    let put_if = async |text: &'static str, condition: Preconditions| {
+        objects.put_if(&name("condition"), new_object(Body::from(text)), &condition).await
     };
     let is_conflict = |outcome: Result<ObjectInfo, StoreError>| matches!(outcome, Err(StoreError::Conflict(_)));
-    let first = put_if("one", ObjectCondition::Absent).await.expect("there is no such object");
-    assert!(is_conflict(put_if("two", ObjectCondition::Absent).await));
-    let second = put_if("two", ObjectCondition::Unchanged(first.digest)).await.expect("nothing has changed");
-    assert!(is_conflict(put_if("three", ObjectCondition::Unchanged(first.digest)).await));
-    assert_eq!(find(objects, "condition").await, Some(second));
+    let first = put_if("one", Preconditions::absent()).await.expect("there is no such object");
+    assert!(is_conflict(put_if("two", Preconditions::absent()).await));
+    let second = put_if("two", Preconditions::matching(first.digest)).await.expect("nothing has changed");
+    assert!(is_conflict(put_if("three", Preconditions::matching(first.digest)).await));
+
+    let delete_if = async |digest| objects.delete_if(&name("condition"), &Preconditions::matching(digest)).await;
+    assert!(matches!(delete_if(first.digest).await, Err(StoreError::Conflict(_))));
+    assert_eq!(find(objects, "condition").await.as_ref(), Some(&second));
+    assert_eq!(delete_if(second.digest).await, Ok(true));
+    assert_eq!(delete_if(second.digest).await, Ok(false));
 }
 
 /// Of concurrent uploads with a condition, exactly one takes effect.
 async fn check_races(objects: &dyn ObjectStore) {
-    let mut condition = ObjectCondition::Absent;
+    let mut condition = Preconditions::absent();
     for round in 0..3 {
         let uploads = (0..RACING_UPLOADS).map(|number| {
             let body = Body::from(format!("{round} {number}"));
+            let condition = &condition;
             async move { objects.put_if(&name("race"), new_object(body), condition).await }
         });
         let winners: Vec<_> = join_all(uploads).await.into_iter().flatten().collect();
         assert_eq!(winners.len(), 1, "uploads with {condition:?} that took effect");
         assert_eq!(find(objects, "race").await.as_ref(), winners.first());
-        condition = winners.first().map_or(ObjectCondition::Absent, |winner| ObjectCondition::Unchanged(winner.digest));
+        condition = Preconditions::matching(winners[0].digest);
     }
 }
 

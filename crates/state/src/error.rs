@@ -3,6 +3,7 @@
 use http::{Response, StatusCode, header};
 use onrush_invoke::Body;
 use onrush_kv::StoreError;
+use onrush_types::Code;
 use serde_json::json;
 
 /// The response for an error, in the form of all errors of the API. A condition that does not hold is 412, with the
@@ -31,5 +32,13 @@ pub(crate) fn error_response(error: &StoreError) -> Response<Body> {
     {
         headers.insert(header::ETAG, tag);
     }
+    response
+}
+
+/// 412, without a revision.
+pub(crate) fn precondition_failed(reason: &str) -> Response<Body> {
+    let mut response =
+        error_response(&StoreError::new(Code::Conflict, format!("the condition does not hold: {reason}")));
+    *response.status_mut() = StatusCode::PRECONDITION_FAILED;
     response
 }

@@ -14,10 +14,10 @@ use bytes::Bytes;
 use onrush_invoke::Body;
 use onrush_kv::{Conflict, Consistency, KeyRange, MAX_PAGE_KEYS, StoreError};
 use onrush_seams::WallClock;
-use onrush_types::{Digest, StoreName};
+use onrush_types::{ClusterVersion, Digest, StoreName};
 use sha2::{Digest as _, Sha256};
 
-use crate::{NewObject, ObjectCondition, ObjectInfo, ObjectName, ObjectPage, ObjectStore, UrlKey};
+use crate::{NewObject, ObjectInfo, ObjectName, ObjectPage, ObjectStore, Preconditions, UrlKey};
 
 /// A clock that stands still until a test sets it, in milliseconds since 1970.
 #[derive(Default)]
@@ -52,7 +52,7 @@ impl ObjectStore for FakeObjectStore {
         &self,
         name: &ObjectName,
         object: NewObject,
-        condition: ObjectCondition,
+        conditions: &Preconditions,
     ) -> Result<ObjectInfo, StoreError> {
         let limit = object.max_bytes.map_or(usize::MAX, |max| usize::try_from(max).unwrap_or(usize::MAX));
         let bytes = object.body.collect(limit).await;
@@ -61,17 +61,12 @@ impl ObjectStore for FakeObjectStore {
             digest: Digest(Sha256::digest(&bytes).into()),
             size: bytes.len() as u64,
             content_type: object.content_type,
+            headers: object.headers,
             modified_ms: 0,
             expires_ms: object.expires_ms,
         };
         let mut objects = self.lock();
-        let present = objects.get(name).map(|(present, _)| present.digest);
-        let holds = match condition {
-            ObjectCondition::None => true,
-            ObjectCondition::Absent => present.is_none(),
-            ObjectCondition::Unchanged(expected) => present == Some(expected),
-        };
-        if !holds {
+        if !conditions.permit_write(objects.get(name).map(|(current, _)| current.validators()).as_ref()) {
             return Err(Conflict { key: name.key.clone(), revision: None }.into());
         }
         objects.insert(name.clone(), (info.clone(), bytes));
@@ -92,8 +87,12 @@ impl ObjectStore for FakeObjectStore {
         ))
     }
 
-    async fn delete(&self, name: &ObjectName) -> Result<bool, StoreError> {
-        Ok(self.lock().remove(name).is_some())
+    async fn delete_if(&self, name: &ObjectName, conditions: &Preconditions) -> Result<bool, StoreError> {
+        let mut objects = self.lock();
+        if objects.get(name).is_some_and(|(current, _)| !conditions.permit_write(Some(&current.validators()))) {
+            return Err(Conflict { key: name.key.clone(), revision: None }.into());
+        }
+        Ok(objects.remove(name).is_some())
     }
 
     async fn list(&self, store: &StoreName, range: &KeyRange, _: Consistency) -> Result<ObjectPage, StoreError> {
@@ -112,5 +111,9 @@ impl ObjectStore for FakeObjectStore {
 
     fn url_keys(&self, _: &StoreName) -> Vec<UrlKey> {
         vec![UrlKey([7; 32])]
+    }
+
+    fn require_version(&self, _: ClusterVersion, _: &str) -> Result<(), StoreError> {
+        Ok(())
     }
 }

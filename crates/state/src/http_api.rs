@@ -3,19 +3,19 @@
 //! | request | |
 //! |---|---|
 //! | `GET keys/STORE/KEY` | the value, with its revision as `etag` |
-//! | `PUT keys/STORE/KEY?ttl=30s` | stores the body; `if-match: "REVISION"` or `if-none-match: *` make it conditional |
+//! | `PUT keys/STORE/KEY?ttl=30s` | stores the body |
 //! | `POST keys/STORE/KEY?add=1` | adds to a counter and returns its new value |
-//! | `DELETE keys/STORE/KEY` | deletes the key; `if-match` makes it conditional |
+//! | `DELETE keys/STORE/KEY` | deletes the key |
 //! | `GET keys/STORE?prefix=P&after=KEY&limit=N` | keys in order, as JSON |
-//! | `GET objects/STORE/KEY` | the object, with its sha256 as `etag`; also ranges and `if-none-match` |
-//! | `PUT objects/STORE/KEY?ttl=30d` | stores the body with its `content-type`; conditions as for keys |
+//! | `GET objects/STORE/KEY` | the object, with its sha256 as `etag` |
+//! | `PUT objects/STORE/KEY?ttl=30d` | stores the body with its `content-type` and some other headers |
 //! | `POST objects/STORE/KEY?sign=GET&for=24h` | a URL that permits the method without a token |
 //! | `DELETE objects/STORE/KEY` | deletes the object |
 //! | `GET objects/STORE?prefix=P&after=KEY&limit=N` | objects in order, as JSON |
 //!
-//! Reads are linearizable unless they say `consistency=local`.
+//! Reads are linearizable unless they say `consistency=local`. Conditions and ranges are those of RFC 9110.
 
-use http::{Method, Request, Response, StatusCode, header};
+use http::{HeaderMap, Method, Request, Response, StatusCode, header};
 use onrush_invoke::Body;
 use onrush_kv::StoreError;
 use onrush_types::Code;
@@ -24,7 +24,7 @@ use crate::{
     StateAccess,
     error::error_response,
     keys, objects,
-    query::{Parameters, StateKind, StatePath},
+    query::{Parameters, StateKind, StatePath, bad_request},
 };
 
 /// Answers a request of this caller.
@@ -57,4 +57,12 @@ pub(crate) fn method_not_allowed(allowed: &'static str) -> Response<Body> {
 /// Whether a request only reads.
 pub(crate) fn is_read(method: &Method) -> bool {
     matches!(*method, Method::GET | Method::HEAD)
+}
+
+/// Refuses a `PUT` whose body is not the whole new content. Storing that body would destroy the old content.
+pub(crate) fn refuse_partial_put(headers: &HeaderMap) -> Result<(), StoreError> {
+    match ["content-range", "x-amz-copy-source"].into_iter().find(|name| headers.contains_key(*name)) {
+        Some(name) => Err(bad_request(format!("{name} is not supported: send the whole content in one request"))),
+        None => Ok(()),
+    }
 }

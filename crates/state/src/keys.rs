@@ -1,16 +1,19 @@
 //! Requests for keys.
 
 use bytes::Bytes;
-use http::{HeaderMap, HeaderName, Method, Request, Response, StatusCode, header};
+use http::{HeaderMap, HeaderName, Method, Request, Response, StatusCode, header, request::Parts};
 use onrush_invoke::Body;
 use onrush_kv::{Change, Condition, Consistency, Entry, Key, KeyPage, KeyRange, StoreError, Write, Written};
 use onrush_types::{Code, StoreName};
 use serde::Serialize;
 
 use crate::{
-    StateAccess,
-    http_api::{is_read, method_not_allowed},
+    Preconditions, StateAccess, Validators,
+    http_api::{is_read, method_not_allowed, refuse_partial_put},
+    object_headers::read_content_encoding,
     query::{Parameters, bad_request},
+    selection::{Selection, check_list_conditions},
+    verify_body,
 };
 
 /// Maximum size of a value in bytes. Values are read into memory; larger ones belong into objects.
@@ -44,16 +47,16 @@ pub(crate) async fn answer(
         if !is_read(request.method()) {
             return Ok(method_not_allowed("GET, HEAD"));
         }
-        return list(access, &store, parameters).await;
+        let listed = list(access, &store, parameters).await?;
+        return Ok(check_list_conditions(request.headers())?.unwrap_or(listed));
     };
     let key: Key = key.parse().map_err(|error| bad_request(format!("invalid key: {error}")))?;
     let (parts, body) = request.into_parts();
-    let condition = read_condition(&parts.headers)?;
     let change = match parts.method {
-        Method::GET | Method::HEAD => return read(access, &store, key, parameters).await,
+        Method::GET | Method::HEAD => return read(access, &store, key, parameters, &parts).await,
         Method::PUT => {
             let expires_ms = expiry(access, &mut parameters)?;
-            Change::Set { value: read_value(body).await?, expires_ms }
+            Change::Set { value: receive_value(&parts.headers, body).await?, expires_ms }
         }
         Method::POST => {
             let amount = parameters.take_number("add")?;
@@ -64,8 +67,39 @@ pub(crate) async fn answer(
         _ => return Ok(method_not_allowed("GET, HEAD, PUT, POST, DELETE")),
     };
     parameters.finish("ttl and add")?;
-    let written = access.state.keys.write(&store, vec![Write { key, condition, change }]).await?;
+    let written = write(access, &store, key, change, &parts.headers).await?;
     Ok(written_response(&written))
+}
+
+async fn receive_value(headers: &HeaderMap, body: Body) -> Result<Bytes, StoreError> {
+    refuse_partial_put(headers)?;
+    if read_content_encoding(headers)?.is_some() {
+        return Err(bad_request(
+            "a key cannot keep its content-encoding: send the value without it, or store an object",
+        ));
+    }
+    read_value(verify_body(headers, body)?).await
+}
+
+async fn write(
+    access: &StateAccess,
+    store: &StoreName,
+    key: Key,
+    change: Change,
+    headers: &HeaderMap,
+) -> Result<Written, StoreError> {
+    let conditions = Preconditions::for_write(headers)?;
+    if conditions.has_date() {
+        return Err(bad_request("keys have no time for if-unmodified-since: use if-match with the etag"));
+    }
+    let keys = &*access.state.keys;
+    match conditions.only_revision() {
+        // The store checks this itself, which saves a read.
+        Some(revision) => {
+            keys.write(store, vec![Write { key, condition: Condition::Revision(revision), change }]).await
+        }
+        None => conditions.write(keys, store, &key, change, |entry| Ok(Validators::new(entry.revision, None))).await,
+    }
 }
 
 async fn read(
@@ -73,13 +107,14 @@ async fn read(
     store: &StoreName,
     key: Key,
     mut parameters: Parameters,
+    request: &Parts,
 ) -> Result<Response<Body>, StoreError> {
     let consistency = take_consistency(&mut parameters)?;
     parameters.finish("consistency")?;
     let entries = access.state.keys.get(store, std::slice::from_ref(&key), consistency).await?;
     let missing = || StoreError::new(Code::NotFound, format!("store {store} has no key {key:?}"));
     let entry = entries.into_iter().next().flatten().ok_or_else(missing)?;
-    Ok(entry_response(entry))
+    entry_response(&entry, request)
 }
 
 async fn list(
@@ -137,28 +172,18 @@ pub async fn read_value(body: Body) -> Result<Bytes, StoreError> {
     })
 }
 
-/// The condition of `if-match: "REVISION"` or `if-none-match: *`.
-fn read_condition(headers: &HeaderMap) -> Result<Condition, StoreError> {
-    let text = |name: HeaderName| headers.get(name).map(|value| value.to_str().unwrap_or_default().trim().to_owned());
-    match (text(header::IF_MATCH), text(header::IF_NONE_MATCH)) {
-        (None, None) => Ok(Condition::None),
-        (None, Some(tag)) if tag == "*" => Ok(Condition::Absent),
-        (Some(tag), None) => {
-            let revision = tag.trim_start_matches("W/").trim_matches('"').parse();
-            let invalid =
-                |_| bad_request(format!("invalid if-match {tag:?}: expected the etag of an earlier response"));
-            revision.map(Condition::Revision).map_err(invalid)
-        }
-        (_, Some(_)) => Err(bad_request("expected either if-match: \"REVISION\" or if-none-match: *")),
+fn entry_response(entry: &Entry, request: &Parts) -> Result<Response<Body>, StoreError> {
+    let validators = Validators::new(entry.revision, None);
+    let size = entry.value.len() as u64;
+    let selection = Selection::new(request, &validators, size)?;
+    let mut response = selection.response(&validators, size);
+    if selection.has_content() {
+        let part = if let Selection::Part(part) = selection { part } else { 0..size };
+        let index = |position: u64| usize::try_from(position).unwrap_or(entry.value.len());
+        *response.body_mut() = Body::whole(entry.value.slice(index(part.start)..index(part.end)));
+        set_header(&mut response, header::CONTENT_TYPE, "application/octet-stream");
     }
-}
-
-fn entry_response(entry: Entry) -> Response<Body> {
-    let revision = entry.revision;
-    let mut response = Response::new(Body::whole(entry.value));
-    set_header(&mut response, header::CONTENT_TYPE, "application/octet-stream");
-    set_header(&mut response, header::ETAG, &format!("\"{revision}\""));
-    response
+    Ok(response)
 }
 
 /// Counters are returned as text; other writes have no body.

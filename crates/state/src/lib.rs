@@ -3,6 +3,8 @@
 //! Knows: which stores a caller may use, and the HTTP interface that functions of every language, scripts and the API
 //! share. Does not know: where anything is stored ([`KeyValueStore`](onrush_kv::KeyValueStore), [`ObjectStore`]).
 mod access; // what one caller may use
+mod body_checks; // the announced length and checksums of a body
+mod checksum; // their algorithms
 #[cfg(any(test, feature = "test-util"))]
 pub mod conformance; // what every object store must do
 mod error; // errors as HTTP responses
@@ -10,22 +12,31 @@ mod error; // errors as HTTP responses
 pub mod fake; // objects in memory
 mod http_api; // the HTTP interface
 mod keys; // requests for keys
+mod media_type; // which types need no sandbox
+mod object_headers; // the headers that are stored with an object
 mod object_response; // objects as HTTP responses
-mod object_selection; // conditions and ranges
 mod object_store; // the interface of object stores
 mod objects; // requests for objects
 mod peeked_body; // the beginning of a body
+mod preconditions; // conditions of reads and writes
 mod query; // paths and parameters of requests
+mod selection; // what a read returns, by its conditions and its range
+mod sign_request; // requests for signed URLs
 mod signed_objects; // requests with signed URLs
 mod signed_url; // what a signed URL permits
+#[cfg(test)]
+mod test_client;
 mod timestamp;
 mod upload_type; // the media type of an upload
 
 pub use self::{
-    access::{ClusterState, StateAccess, StoreScope},
+    access::{CALL_BODIES_STORE, ClusterState, StateAccess, StoreScope, refuse_internal_store},
+    body_checks::{BodyChecks, verify_body},
     http_api::answer,
     keys::{MAX_VALUE_BYTES, read_value},
-    object_store::{NewObject, ObjectCondition, ObjectInfo, ObjectName, ObjectPage, ObjectStore, UrlKey},
+    object_headers::ObjectHeaders,
+    object_store::{NewObject, ObjectInfo, ObjectName, ObjectPage, ObjectStore, UrlKey},
+    preconditions::{Preconditions, Validators},
     signed_objects::SignedObjects,
     signed_url::UrlGrant,
     upload_type::recognize_type,

@@ -3,7 +3,7 @@
 use http::{
     HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode,
     header::{
-        ACCEPT_RANGES, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, LAST_MODIFIED,
+        CONTENT_DISPOSITION, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG,
         X_CONTENT_TYPE_OPTIONS,
     },
     request::Parts,
@@ -11,10 +11,7 @@ use http::{
 use onrush_invoke::Body;
 use onrush_kv::StoreError;
 
-use crate::{
-    ObjectInfo, ObjectStore,
-    object_selection::{ObjectSelection, entity_tag, is_unchanged, last_modified, select},
-};
+use crate::{ObjectInfo, ObjectStore, media_type::is_harmless, selection::Selection, signed_url::forbidden};
 
 /// The media type of objects that were stored without one.
 pub(crate) const DEFAULT_TYPE: &str = "application/octet-stream";
@@ -25,87 +22,62 @@ pub(crate) async fn object_response(
     object: &ObjectInfo,
     request: &Parts,
 ) -> Result<Response<Body>, StoreError> {
-    if request.method == Method::HEAD {
-        return Ok(head_response(object, &request.headers));
+    // A service worker could answer requests for the objects beside it with pages that have no sandbox.
+    if request.headers.contains_key("service-worker") {
+        return Err(forbidden("an object cannot be a service worker: let a function serve the script"));
     }
-    let (status, body, content_range) = match select(object, &request.headers) {
-        ObjectSelection::NotModified => (StatusCode::NOT_MODIFIED, Body::empty(), None),
-        ObjectSelection::Whole => (StatusCode::OK, store.read(object, None).await?, None),
-        ObjectSelection::Part(part) => {
-            let content_range = format!("bytes {}-{}/{}", part.start, part.end - 1, object.size);
-            (StatusCode::PARTIAL_CONTENT, store.read(object, Some(part)).await?, Some(content_range))
-        }
-        ObjectSelection::Unsatisfiable => {
-            let content_range = format!("bytes */{}", object.size);
-            (StatusCode::RANGE_NOT_SATISFIABLE, Body::empty(), Some(content_range))
-        }
-    };
-    let mut response = Response::new(body);
-    *response.status_mut() = status;
+    let validators = object.validators();
+    let selection = Selection::new(request, &validators, object.size)?;
+    let mut response = selection.response(&validators, object.size);
+    // Also with 304, which updates a cached copy of equal bytes whose type may have been another.
+    restrict_browsers(object, response.headers_mut());
+    if !selection.has_content() {
+        return Ok(response);
+    }
+
     describe(object, response.headers_mut());
-    if let Some(content_range) = content_range {
-        set_header(response.headers_mut(), CONTENT_RANGE, &content_range);
+    if request.method == Method::HEAD {
+        response.headers_mut().insert(CONTENT_LENGTH, object.size.into());
+    } else {
+        let part = if let Selection::Part(part) = selection { Some(part) } else { None };
+        *response.body_mut() = store.read(object, part).await?;
     }
     Ok(response)
 }
 
-fn head_response(object: &ObjectInfo, headers: &HeaderMap) -> Response<Body> {
-    let mut response = Response::new(Body::empty());
-    describe(object, response.headers_mut());
-    if is_unchanged(object, headers) {
-        *response.status_mut() = StatusCode::NOT_MODIFIED;
-    } else {
-        response.headers_mut().insert(CONTENT_LENGTH, object.size.into());
-    }
-    response
+/// Whether a response has the object, or confirms the client's copy.
+pub(crate) fn is_cacheable(response: &Response<Body>) -> bool {
+    response.status().is_success() || response.status() == StatusCode::NOT_MODIFIED
 }
 
 /// The response to a stored object.
 pub(crate) fn stored_response(object: &ObjectInfo) -> Response<Body> {
     let mut response = Response::new(Body::empty());
     *response.status_mut() = StatusCode::NO_CONTENT;
-    set_header(response.headers_mut(), ETAG, &entity_tag(object));
+    set_header(response.headers_mut(), ETAG, &format!("\"{}\"", object.digest));
     response
+}
+
+fn describe(object: &ObjectInfo, headers: &mut HeaderMap) {
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static(DEFAULT_TYPE));
+    set_header(headers, CONTENT_TYPE, &object.content_type);
+    let stored = &object.headers;
+    headers.extend(stored.content_disposition.clone().map(|value| (CONTENT_DISPOSITION, value)));
+    headers.extend(stored.content_encoding.clone().map(|value| (CONTENT_ENCODING, value)));
 }
 
 /// Users may store any file, and a browser shows it under the cluster's own address. So it must neither guess the type
 /// nor run scripts with access to that address.
-fn describe(object: &ObjectInfo, headers: &mut HeaderMap) {
-    set_header(headers, ETAG, &entity_tag(object));
-    set_header(headers, LAST_MODIFIED, &last_modified(object));
-    headers.insert(CONTENT_TYPE, HeaderValue::from_static(DEFAULT_TYPE));
-    set_header(headers, CONTENT_TYPE, &object.content_type);
-    headers.insert(ACCEPT_RANGES, HeaderValue::from_static("bytes"));
+fn restrict_browsers(object: &ObjectInfo, headers: &mut HeaderMap) {
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
-    if can_run_scripts(&object.content_type) {
+    if !is_harmless(&object.content_type) {
         headers.insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static("sandbox"));
     }
-}
-
-/// Whether a browser shows this type as a document with scripts: HTML, XHTML, SVG and other XML, or parts of any type.
-fn can_run_scripts(content_type: &str) -> bool {
-    let essence = content_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
-    essence.ends_with("html") || essence.ends_with("xml") || essence.starts_with("multipart/")
 }
 
 /// Leaves out a value that is not valid in a header.
 pub(crate) fn set_header(headers: &mut HeaderMap, name: HeaderName, value: &str) {
     if let Ok(value) = value.parse() {
         headers.insert(name, value);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn documents_with_scripts_are_recognized() {
-        for scripted in ["text/html; charset=utf-8", "IMAGE/SVG+XML", "application/xhtml+xml", "text/xml"] {
-            assert!(can_run_scripts(scripted), "{scripted}");
-        }
-        for other in ["image/png", "text/plain", "application/pdf", "", "application/json; note=html"] {
-            assert!(!can_run_scripts(other), "{other}");
-        }
     }
 }

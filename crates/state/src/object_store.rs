@@ -5,7 +5,9 @@ use std::{fmt, ops::Range};
 use async_trait::async_trait;
 use onrush_invoke::Body;
 use onrush_kv::{Consistency, Key, KeyRange, StoreError};
-use onrush_types::{Digest, StoreName};
+use onrush_types::{ClusterVersion, Digest, StoreName};
+
+use crate::{ObjectHeaders, Preconditions, Validators};
 
 /// An object's full name.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -25,10 +27,19 @@ pub struct ObjectInfo {
     pub size: u64,
     /// The media type.
     pub content_type: String,
+    /// The other headers of its downloads.
+    pub headers: ObjectHeaders,
     /// When it was stored, in milliseconds since 1970.
     pub modified_ms: u64,
     /// When it expires, in milliseconds since 1970.
     pub expires_ms: Option<u64>,
+}
+
+impl ObjectInfo {
+    /// What conditions are compared with.
+    pub fn validators(&self) -> Validators {
+        Validators::new(self.digest, Some(self.modified_ms))
+    }
 }
 
 /// An object that is to be stored.
@@ -36,6 +47,8 @@ pub struct ObjectInfo {
 pub struct NewObject {
     /// The media type.
     pub content_type: String,
+    /// The other headers of its downloads.
+    pub headers: ObjectHeaders,
     /// The bytes.
     pub body: Body,
     /// The largest size that is accepted, beside the store's own limit.
@@ -44,16 +57,12 @@ pub struct NewObject {
     pub expires_ms: Option<u64>,
 }
 
-/// What must hold for an upload to take effect.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum ObjectCondition {
-    /// Nothing.
-    #[default]
-    None,
-    /// There is no object with this name.
-    Absent,
-    /// The object with this name has this content.
-    Unchanged(Digest),
+impl NewObject {
+    /// A permanent object without further headers, and without a size limit of its own.
+    pub fn new(content_type: impl Into<String>, body: Body) -> Self {
+        let content_type = content_type.into();
+        Self { content_type, headers: ObjectHeaders::default(), body, max_bytes: None, expires_ms: None }
+    }
 }
 
 /// Some objects of a store, in the order of their keys.
@@ -83,18 +92,18 @@ pub trait ObjectStore: Send + Sync + 'static {
     /// # Errors
     /// [`StoreError`]; with `too_large`, nothing was stored.
     async fn put(&self, name: &ObjectName, object: NewObject) -> Result<ObjectInfo, StoreError> {
-        self.put_if(name, object, ObjectCondition::None).await
+        self.put_if(name, object, &Preconditions::default()).await
     }
 
-    /// Like [`put`](Self::put), if the condition holds once all bytes have arrived.
+    /// Like [`put`](Self::put), if the conditions hold once all bytes have arrived.
     ///
     /// # Errors
-    /// [`StoreError::Conflict`] if it does not hold; nothing was stored then.
+    /// [`StoreError::Conflict`] if they do not hold; nothing was stored then.
     async fn put_if(
         &self,
         name: &ObjectName,
         object: NewObject,
-        condition: ObjectCondition,
+        conditions: &Preconditions,
     ) -> Result<ObjectInfo, StoreError>;
 
     /// What is known about an object; none if it does not exist or has expired.
@@ -113,7 +122,15 @@ pub trait ObjectStore: Send + Sync + 'static {
     ///
     /// # Errors
     /// [`StoreError`].
-    async fn delete(&self, name: &ObjectName) -> Result<bool, StoreError>;
+    async fn delete(&self, name: &ObjectName) -> Result<bool, StoreError> {
+        self.delete_if(name, &Preconditions::default()).await
+    }
+
+    /// Like [`delete`](Self::delete), if the conditions hold. They do not count if there is no such object.
+    ///
+    /// # Errors
+    /// [`StoreError::Conflict`] if they do not hold; nothing was deleted then.
+    async fn delete_if(&self, name: &ObjectName, conditions: &Preconditions) -> Result<bool, StoreError>;
 
     /// Some objects of a store, in the order of their keys.
     ///
@@ -131,4 +148,10 @@ pub trait ObjectStore: Send + Sync + 'static {
     fn url_keys(&self, _store: &StoreName) -> Vec<UrlKey> {
         Vec::new()
     }
+
+    /// Refuses a feature while the cluster may have nodes that lack it.
+    ///
+    /// # Errors
+    /// `conflict`, which names the feature: the cluster is below the needed version.
+    fn require_version(&self, needed: ClusterVersion, feature: &str) -> Result<(), StoreError>;
 }

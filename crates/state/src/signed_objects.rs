@@ -2,17 +2,23 @@
 
 use std::sync::Arc;
 
-use http::{HeaderMap, Method, Request, Response, StatusCode, Uri, header::CACHE_CONTROL, request::Parts};
+use http::{
+    HeaderMap, Method, Request, Response, StatusCode, Uri,
+    header::{CACHE_CONTROL, CONTENT_DISPOSITION},
+    request::Parts,
+};
 use onrush_invoke::Body;
 use onrush_kv::{Consistency, StoreError};
 use onrush_seams::WallClock;
 
 use crate::{
-    NewObject, ObjectInfo, ObjectStore,
-    object_response::{object_response, set_header, stored_response},
-    objects::{not_found, read_content_type},
+    ObjectInfo, ObjectStore,
+    object_headers::attachment,
+    object_response::{is_cacheable, object_response, set_header},
+    objects::{UploadTerms, not_found, upload},
+    refuse_internal_store,
+    selection::Selection,
     signed_url::{UrlAction, UrlGrant, is_signed},
-    upload_type::choose_type,
 };
 
 /// Serves the objects of a cluster to requests with signed URLs.
@@ -36,10 +42,13 @@ impl SignedObjects {
     /// What a request with a signed URL may do. Needs neither its body nor I/O.
     ///
     /// # Errors
-    /// `forbidden`, with the reason: the URL has unknown parameters, was altered, or has expired.
+    /// `forbidden`, with the reason: the URL was altered, has expired, or is for an internal store.
     pub fn authorize(&self, method: &Method, uri: &Uri) -> Result<UrlGrant, StoreError> {
         let latest_seconds = |era| self.clock.latest_ms_since(era) / 1_000;
-        UrlGrant::verify(method, uri, latest_seconds, |store| self.objects.url_keys(store))
+        let grant = UrlGrant::verify(method, uri, latest_seconds, |store| self.objects.url_keys(store))?;
+        // Older builds sign such URLs.
+        refuse_internal_store(grant.name.store.name.as_str())?;
+        Ok(grant)
     }
 
     /// Does what the URL permits.
@@ -55,32 +64,42 @@ impl SignedObjects {
     }
 
     async fn download(&self, grant: &UrlGrant, request: &Parts) -> Result<Response<Body>, StoreError> {
-        let object = self.find(grant).await?;
+        let object = self.find(grant, request).await?;
         let mut response = object_response(&*self.objects, &object, request).await?;
-        if response.status().is_success() || response.status() == StatusCode::NOT_MODIFIED {
+        if is_cacheable(&response) {
             let end = object.expires_ms.map_or(grant.until, |expires_ms| grant.until.min(expires_ms / 1_000));
-            let max_age = end.saturating_sub(self.now_seconds());
-            set_header(response.headers_mut(), CACHE_CONTROL, &format!("public, max-age={max_age}, immutable"));
+            let cache_control = object.headers.limit_caching(end.saturating_sub(self.now_seconds()));
+            set_header(response.headers_mut(), CACHE_CONTROL, &cache_control);
+            if let Some(filename) = &grant.filename {
+                set_header(response.headers_mut(), CONTENT_DISPOSITION, &attachment(filename));
+            }
         }
         Ok(response)
     }
 
     /// Reads this node's copy of the metadata, which costs no message. It may miss the latest writes, so an object that
-    /// is not there is looked up again. One that was replaced a moment ago may be read: clients and caches keep their
-    /// copies for as long as the URL is valid.
-    async fn find(&self, grant: &UrlGrant) -> Result<ObjectInfo, StoreError> {
-        if let Ok(Some(object)) = self.objects.head(&grant.name, Consistency::Local).await {
+    /// is not there, or fails the request's conditions, is looked up again. One that was replaced a moment ago may be
+    /// read: clients and caches keep their copies for as long as the URL is valid.
+    async fn find(&self, grant: &UrlGrant, request: &Parts) -> Result<ObjectInfo, StoreError> {
+        if let Ok(Some(object)) = self.objects.head(&grant.name, Consistency::Local).await
+            && Selection::new(request, &object.validators(), object.size)? != Selection::Failed
+        {
             return Ok(object);
         }
         self.objects.head(&grant.name, Consistency::Fresh).await?.ok_or_else(|| not_found(&grant.name))
     }
 
     async fn upload(&self, grant: &UrlGrant, headers: &HeaderMap, body: Body) -> Result<Response<Body>, StoreError> {
-        let (content_type, body) = choose_type(grant.media_type.as_deref(), read_content_type(headers)?, body).await?;
-        let object = NewObject { content_type, body, max_bytes: grant.max_bytes, expires_ms: None };
-        let mut response = stored_response(&self.objects.put(&grant.name, object).await?);
-        // Clients that were written for the presigned URLs of S3 expect 200, not 204.
-        *response.status_mut() = StatusCode::OK;
+        let terms = UploadTerms {
+            media_type: grant.media_type.as_deref(),
+            max_bytes: grant.max_bytes,
+            expires_ms: grant.ttl_seconds.map(|ttl| self.clock.now_ms().saturating_add(ttl.saturating_mul(1_000))),
+        };
+        let mut response = upload(&*self.objects, &grant.name, terms, headers, body).await?;
+        if response.status() == StatusCode::NO_CONTENT {
+            // Clients that were written for the presigned URLs of S3 expect 200.
+            *response.status_mut() = StatusCode::OK;
+        }
         Ok(response)
     }
 

@@ -1,7 +1,8 @@
 //! Signed URLs, each of which permits to read or to write one object without a token:
 //!
 //! ```text
-//! /objects/STORE.NAMESPACE/KEY?until=SECONDS[&era=NUMBER][&type=TYPE][&max=BYTES]&sig=SIGNATURE
+//! /objects/STORE.NAMESPACE/KEY?until=SECONDS[&era=NUMBER][&filename=NAME]&sig=SIGNATURE
+//! /objects/STORE.NAMESPACE/KEY?until=SECONDS[&era=NUMBER][&type=TYPE][&max=BYTES][&ttl=SECONDS]&sig=SIGNATURE
 //! ```
 //!
 //! The signature is the HMAC-SHA256 of the method, a space, and the URL before `&sig=`, in base64url. Pure.
@@ -61,6 +62,10 @@ pub struct UrlGrant {
     pub(crate) media_type: Option<String>,
     /// The maximum size of an upload.
     pub(crate) max_bytes: Option<u64>,
+    /// How long an upload is kept.
+    pub(crate) ttl_seconds: Option<u64>,
+    /// The name under which browsers save a download.
+    pub(crate) filename: Option<String>,
 }
 
 impl UrlGrant {
@@ -74,18 +79,25 @@ impl UrlGrant {
     /// store.
     ///
     /// # Errors
-    /// `forbidden`: the URL has unknown parameters, was altered, or has expired.
+    /// `forbidden`: the URL was altered, has expired, or is for an upload and has unknown parameters.
     pub(crate) fn verify(
         method: &Method,
         uri: &Uri,
         latest_seconds: impl FnOnce(u64) -> u64,
         find_keys: impl FnOnce(&StoreName) -> Vec<UrlKey>,
     ) -> Result<Self, StoreError> {
-        let mut parameters = Parameters::parse(uri.query());
+        // Some services append their parameters with a second `?`. In signed values it is percent-encoded.
+        let mut parameters = Parameters::parse(uri.query().map(|query| query.replace('?', "&")).as_deref());
         let signature = parameters.take("sig").and_then(|text| URL_SAFE_NO_PAD.decode(text).ok());
         let grant = Self::parse(method, uri.path(), &mut parameters);
-        parameters.finish("until, type, max and sig").map_err(|unknown| forbidden(unknown.to_string()))?;
         let (Some(signature), Some(grant)) = (signature, grant) else { return Err(altered()) };
+        if ["until", "era", "filename", "sig"].iter().any(|repeated| parameters.take(repeated).is_some()) {
+            return Err(altered());
+        }
+        // Shared links get tracking parameters, which have no effect. Those of an upload may be meant to have one.
+        if grant.action == UrlAction::Put {
+            parameters.finish("until, type, max, ttl and sig").map_err(|unknown| forbidden(unknown.to_string()))?;
+        }
         // `verify_slice` takes the same time whatever the signature is.
         let is_valid = |key| grant.authenticate(key).verify_slice(&signature).is_ok();
         if !find_keys(&grant.name.store).iter().any(is_valid) {
@@ -99,17 +111,20 @@ impl UrlGrant {
     }
 
     fn parse(method: &Method, path: &str, parameters: &mut Parameters) -> Option<Self> {
-        // All of them first: what is left is reported as unknown.
-        let [until, era, media_type, max_bytes] = ["until", "era", "type", "max"].map(|name| parameters.take(name));
-        let until = until?.parse().ok()?;
-        let era = era.map_or(Some(0), |text| text.parse().ok().filter(|era| *era > 0))?;
-        let max_bytes = max_bytes.map(|text| text.parse()).transpose().ok()?;
         let action = if method == Method::HEAD { UrlAction::Get } else { UrlAction::from_name(method.as_str())? };
+        let until = parameters.take("until")?.parse().ok()?;
+        let era = parameters.take("era").map_or(Some(0), |text| text.parse().ok().filter(|era| *era > 0))?;
+        let mut take_for = |wanted, name| if action == wanted { parameters.take(name) } else { None };
+        let media_type = take_for(UrlAction::Put, "type");
+        let max_bytes = take_for(UrlAction::Put, "max").map(|text| text.parse()).transpose().ok()?;
+        let ttl_seconds = take_for(UrlAction::Put, "ttl").map(|text| text.parse()).transpose().ok()?;
+        let filename = take_for(UrlAction::Get, "filename");
+
         let StatePath { store, key, .. } = StatePath::parse(path).ok()??;
         let (name, namespace) = store.split_once('.')?;
         let store = StoreName::new(namespace.parse().ok()?, name.parse().ok()?);
         let name = ObjectName { store, key: key?.parse().ok()? };
-        Some(Self { action, name, until, era, media_type, max_bytes })
+        Some(Self { action, name, until, era, media_type, max_bytes, ttl_seconds, filename })
     }
 
     /// The URL up to its signature. The same for all spellings of a path that mean the same key.
@@ -125,6 +140,12 @@ impl UrlGrant {
         }
         if let Some(max_bytes) = self.max_bytes {
             query.append_pair("max", &max_bytes.to_string());
+        }
+        if let Some(ttl_seconds) = self.ttl_seconds {
+            query.append_pair("ttl", &ttl_seconds.to_string());
+        }
+        if let Some(filename) = &self.filename {
+            query.append_pair("filename", filename);
         }
         format!("{PREFIX}{store}/{}?{}", utf8_percent_encode(key.as_str(), PATH_ENCODE_SET), query.finish())
     }

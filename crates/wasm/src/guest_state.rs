@@ -7,15 +7,16 @@ mod incoming_value; // objects that are read
 mod interface; // links functions to open stores
 mod list_cursors; // cursors that are numbers
 mod outgoing_value; // objects that are written
+mod request_body; // bodies of requests to the HTTP interface
 mod spin_key_value; // fermyon:spin/key-value and spin:key-value
 mod wasi_blobstore; // a draft of wasi:blobstore
 mod wasi_keyvalue; // two drafts of wasi:keyvalue
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use http::{Request, Response, Uri};
 use http_body_util::BodyExt;
-use onrush_invoke::{Body, BodyError};
+use onrush_invoke::Body;
 use onrush_kv::StoreError;
 use onrush_runtime::Artifact;
 use onrush_state::{ClusterState, StateAccess, StoreScope};
@@ -23,6 +24,7 @@ use onrush_types::{Code, Label};
 use wasmtime::component::Linker;
 use wasmtime_wasi_http::{Error as HttpError, WasiBody};
 
+use self::request_body::GuestRequestBody;
 pub(crate) use self::{bucket::Bucket, container::Container};
 use crate::{egress::EgressError, engines::World, host::Host};
 
@@ -71,13 +73,14 @@ impl GuestState {
         Ok(Container::new(access.state.objects.clone().ok_or_else(missing)?, store))
     }
 
-    /// Answers an outgoing request to the HTTP interface, without a connection.
-    pub(crate) async fn answer(&self, request: Request<WasiBody>) -> Result<Response<WasiBody>, EgressError> {
+    /// Answers an outgoing request to the HTTP interface, without a connection. `instance` lives as long as the guest.
+    pub(crate) async fn answer(
+        &self,
+        request: Request<WasiBody>,
+        instance: Weak<()>,
+    ) -> Result<Response<WasiBody>, EgressError> {
         let access = self.0.as_ref().map_err(|error| EgressError::denied(error.to_string()))?;
-        let request = request.map(|body| {
-            // The guest has not finished the body, or has aborted it.
-            Body::stream(body.map_err(|error| BodyError::new(Code::BadRequest, error.to_string())))
-        });
+        let request = request.map(|inner| Body::stream(GuestRequestBody { inner, instance }));
         let response = onrush_state::answer(access, request).await;
         Ok(response.map(|body| body.map_err(|error| HttpError::InternalError(Some(error.message))).boxed_unsync()))
     }

@@ -1,7 +1,10 @@
 //! What a guest can use of the host: environment, output, clocks, random numbers, the cluster's state, and HTTP to the
 //! hosts in its `egress`. There are no files and no sockets.
 
-use std::{future::ready, sync::Arc};
+use std::{
+    future::ready,
+    sync::{Arc, Weak},
+};
 
 use http::HeaderName;
 use onrush_kv::StoreError;
@@ -124,6 +127,7 @@ impl StoreTemplate {
             egress: self.egress.clone(),
             state: self.state.clone(),
             sent_requests: 0,
+            liveness: None,
         };
         let limits = InstanceLimits::new(self.memory_limit, config, self.memory_budget.clone());
         Host { wasi, http, hooks, limits, stdout, stderr, outgoing_values: None }
@@ -204,6 +208,8 @@ impl Host {
 impl Drop for Host {
     /// A call that was aborted may have an unfinished line too.
     fn drop(&mut self) {
+        // Before the resources are dropped, which ends the bodies of unfinished requests.
+        self.hooks.liveness = None;
         self.end_call();
     }
 }
@@ -229,6 +235,8 @@ struct HttpHooks {
     state: Arc<GuestState>,
     /// Requests of the current call to other hosts.
     sent_requests: u32,
+    /// Tells requests to the cluster's state that the guest still exists. `None` until the first one.
+    liveness: Option<Arc<()>>,
 }
 
 /// A reply, and the work that drives its connection.
@@ -252,6 +260,7 @@ impl WasiHttpHooks for HttpHooks {
         let egress = self.egress.clone();
         let state = self.state.clone();
         let is_for_state = is_state_request(request.uri());
+        let instance = if is_for_state { Arc::downgrade(self.liveness.get_or_insert_default()) } else { Weak::new() };
         let sent_before = self.sent_requests;
         if !is_for_state {
             self.sent_requests = sent_before.saturating_add(1);
@@ -259,7 +268,7 @@ impl WasiHttpHooks for HttpHooks {
         Box::new(async move {
             let host = request.uri().authority().map(ToString::to_string).unwrap_or_default();
             let sent = match egress {
-                _ if is_for_state => state.answer(request).await,
+                _ if is_for_state => state.answer(request, instance).await,
                 Some(egress) => egress.send(request, options.unwrap_or_default(), sent_before).await,
                 None => {
                     Err(EgressError::denied("the function has no 'egress', which lists the hosts that it may call"))

@@ -80,7 +80,7 @@ async fn an_altered_url_is_refused_with_the_reason() {
     let url = sign("sign=GET").await;
     for (changed, word) in [
         (url.replace("cat.png", "dog.png"), "altered"),
-        (format!("{url}&fbclid=1"), "fbclid"),
+        (format!("{url}&filename=a.exe"), "altered"),
         // The fake has one key for all stores, but a signature is for one of them.
         (url.replace("photos.shop", "photos.blog"), "altered"),
     ] {
@@ -89,7 +89,7 @@ async fn an_altered_url_is_refused_with_the_reason() {
         assert!(refused.json()["message"].as_str().unwrap().contains(word), "{changed}");
     }
     assert_eq!(put(&gateway, &url, vec![1]).await.status, 403, "a URL for reading");
-    assert_eq!(gateway.get(&url).await.status, 404);
+    assert_eq!(gateway.get(&format!("{url}&fbclid=1")).await.status, 404, "valid, but without an object");
 }
 
 #[tokio::test]

@@ -10,7 +10,7 @@ use onrush_artifacts::{
     fake::{FakeArtifacts, FakePeers, always_fresh, catalog_of, node_info},
 };
 use onrush_invoke::BodyError;
-use onrush_kv::fake::FakeKeyValueStore;
+use onrush_kv::{Write, fake::FakeKeyValueStore};
 use onrush_state::{conformance::check_object_store, fake::FakeClock};
 use onrush_types::{ClusterVersion, ClusterView, Digest};
 
@@ -91,7 +91,7 @@ fn name(key: &str) -> ObjectName {
 }
 
 fn new_object(body: impl Into<Body>) -> NewObject {
-    NewObject { content_type: "text/plain".to_owned(), body: body.into(), max_bytes: None, expires_ms: None }
+    NewObject::new("text/plain", body.into())
 }
 
 /// A body that does not say how large it is.
@@ -169,6 +169,23 @@ async fn an_upload_is_refused_before_its_body_while_the_cluster_version_has_no_o
     let error = fixture.put("a", "hello").await.unwrap_err();
     assert!(error.code() == Code::Conflict && error.to_string().contains("objects cannot be used"), "{error}");
     assert_eq!((fixture.store.content.usage().blobs, fixture.peers.pushes().len()), (0, 0));
+}
+
+#[tokio::test]
+async fn headers_are_refused_while_older_builds_could_not_read_them() {
+    let mut catalog = catalog_of(&[1, 2, 3]);
+    catalog.cluster.as_mut().unwrap().level = Some(ClusterVersion(7));
+    let fixture = Fixture::open(Config::default(), &Arc::default(), catalog).await;
+    let put = async |cache_control: &str| {
+        let headers = ObjectHeaders { cache_control: cache_control.parse().ok(), ..ObjectHeaders::default() };
+        fixture.store.put(&name("a"), NewObject { headers, ..new_object("hello") }).await
+    };
+    let error = put("max-age=60").await.unwrap_err();
+    assert!(error.code() == Code::Conflict && error.to_string().contains("needs level 8"), "{error}");
+    assert_eq!(fixture.find("a").await, None);
+
+    put("no-cache").await.unwrap();
+    assert!(fixture.find("a").await.unwrap().headers.is_empty(), "clients add it on their own");
 }
 
 #[tokio::test]

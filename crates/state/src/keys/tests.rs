@@ -4,7 +4,7 @@ use onrush_kv::fake::FakeKeyValueStore;
 use onrush_seams::WallClock;
 
 use super::*;
-use crate::{ClusterState, StoreScope, answer};
+use crate::{ClusterState, StoreScope, answer, test_client::request};
 
 struct StoppedClock;
 
@@ -27,14 +27,9 @@ impl Caller {
         Self { store, access: StateAccess { state, namespace: "shop".parse().unwrap(), scope } }
     }
 
-    /// Sends `METHOD PATH`, with a header in the form `name: value` if it is not empty.
-    async fn send(&self, line: &str, header: &str, body: &str) -> (u16, String, String) {
-        let (method, path) = line.split_once(' ').unwrap();
-        let mut request = Request::builder().method(method).uri(path);
-        if let Some((name, value)) = header.split_once(": ") {
-            request = request.header(name, value);
-        }
-        let response = answer(&self.access, request.body(Body::whole(body.to_owned())).unwrap()).await;
+    /// Sends `METHOD PATH`, with a header in each line of `fields`.
+    async fn send(&self, line: &str, fields: &str, body: &str) -> (u16, String, String) {
+        let response = answer(&self.access, request(line, fields, body)).await;
         let tag = response.headers().get(header::ETAG).map_or("", |tag| tag.to_str().unwrap()).to_owned();
         let status = response.status().as_u16();
         let body = response.into_body().collect(1 << 20).await.unwrap();
@@ -59,8 +54,9 @@ async fn a_value_is_stored_read_listed_and_deleted() {
 async fn conditions_are_those_of_http() {
     let caller = Caller::new(&["links"]);
     assert_eq!(caller.send("PUT /keys/links/a", "if-none-match: *", "1").await.0, 204);
-    let (status, tag, _) = caller.send("PUT /keys/links/a", "if-none-match: *", "2").await;
+    let (status, tag, message) = caller.send("PUT /keys/links/a", "if-none-match: *", "2").await;
     assert_eq!((status, tag.as_str()), (412, "\"1\""), "the present revision is in the reply");
+    assert!(message.contains("already exists"), "{message}");
     assert_eq!(caller.send("PUT /keys/links/a", "if-match: \"7\"", "2").await.0, 412);
     assert_eq!(caller.send("PUT /keys/links/a", "if-match: \"1\"", "2").await.0, 204);
     assert_eq!(caller.send("PUT /keys/links/a", "if-match: yesterday", "2").await.0, 400);
@@ -105,4 +101,49 @@ async fn a_local_read_needs_no_majority() {
     caller.store.set_down(true);
     assert_eq!(caller.send("GET /keys/links/a", "", "").await.0, 503);
     assert_eq!(caller.send("GET /keys/links/a?consistency=local", "", "").await.0, 200);
+}
+
+#[tokio::test]
+async fn a_read_has_conditions_and_ranges() {
+    let caller = Caller::new(&["links"]);
+    caller.send("PUT /keys/links/a", "", "0123456789").await;
+    for (fields, status, body) in [
+        ("if-none-match: \"1\"", 304, Some("")),
+        ("if-none-match: \"2\"", 200, Some("0123456789")),
+        ("if-match: \"2\"", 412, None),
+        ("if-match: \"1\"\nrange: bytes=2-3", 206, Some("23")),
+        ("if-range: \"2\"\nrange: bytes=2-3", 200, Some("0123456789")),
+        ("range: bytes=10-", 416, Some("")),
+    ] {
+        let (found, tag, text) = caller.send("GET /keys/links/a", fields, "").await;
+        assert!(found == status && tag == "\"1\"" && body.is_none_or(|body| body == text), "{fields}: {found} {text}");
+    }
+    assert_eq!(caller.send("GET /keys/links/b", "if-match: \"1\"", "").await.0, 404);
+    assert_eq!(caller.send("GET /keys/links", "if-match: \"1\"", "").await.0, 412);
+}
+
+#[tokio::test]
+async fn a_refused_write_leaves_the_value() {
+    let caller = Caller::new(&["links"]);
+    caller.send("PUT /keys/links/a", "", "1").await;
+    for (line, fields, status) in [
+        ("PUT /keys/links/a", "if-match: W/\"1\"", 412),
+        ("PUT /keys/links/a", "if-match: \"01\"", 412),
+        ("PUT /keys/links/a", "if-none-match: \"1\"", 412),
+        ("PUT /keys/links/a", "if-match: \"1\"\nif-none-match: *", 412),
+        ("PUT /keys/links/b", "if-match: *", 412),
+        ("POST /keys/links/a?add=1", "if-match: \"7\", \"8\"", 412),
+        ("DELETE /keys/links/a", "if-none-match: *", 412),
+        ("DELETE /keys/links/a", "if-unmodified-since: Sun, 06 Nov 1994 08:49:37 GMT", 400),
+        ("PUT /keys/links/a", "content-range: bytes 1-1/2", 400),
+        ("PUT /keys/links/a", "content-encoding: gzip", 400),
+        ("PUT /keys/links/a", "content-length: 2", 400),
+        ("PUT /keys/links/a", "x-amz-checksum-crc32: AAAAAA==", 400),
+    ] {
+        assert_eq!(caller.send(line, fields, "2").await.0, status, "{line} {fields}");
+        assert_eq!(caller.send("GET /keys/links/a", "", "").await.1, "\"1\"", "{line} {fields}");
+    }
+    for fields in ["if-match: \"7\", \"1\"", "if-match: 2", "if-match: *", "if-none-match: \"1\""] {
+        assert_eq!(caller.send("PUT /keys/links/a", fields, "2").await.0, 204, "{fields}");
+    }
 }

@@ -2,11 +2,13 @@ use std::sync::Arc;
 
 use http::{HeaderName, header};
 use onrush_kv::fake::FakeKeyValueStore;
+use serde_json::json;
 
 use super::*;
 use crate::{
     ClusterState, StoreScope, answer,
     fake::{FakeClock, FakeObjectStore},
+    test_client::request,
 };
 
 const NO_HEADERS: &[&str] = &[];
@@ -41,13 +43,7 @@ fn operator() -> StateAccess {
 
 /// Sends `METHOD PATH`, with headers in the form `name: value`.
 async fn send(access: &StateAccess, line: &str, headers: &[&str], body: &str) -> Reply {
-    let (method, path) = line.split_once(' ').unwrap();
-    let mut request = Request::builder().method(method).uri(path);
-    for header in headers {
-        let (name, value) = header.split_once(": ").unwrap();
-        request = request.header(name, value);
-    }
-    let response = answer(access, request.body(Body::whole(body.to_owned())).unwrap()).await;
+    let response = answer(access, request(line, &headers.join("\n"), body)).await;
     let (parts, body) = response.into_parts();
     let body = String::from_utf8(body.collect(1 << 20).await.unwrap().into()).unwrap();
     Reply { status: parts.status.as_u16(), headers: parts.headers, body }
@@ -97,7 +93,7 @@ async fn a_condition_protects_the_changes_of_others() {
     let first = send(&access, path, &["if-none-match: *"], "one").await;
     assert_eq!(first.status, 204);
     let refused = send(&access, path, &["if-none-match: *"], "two").await;
-    assert!(refused.status == 412 && refused.body.contains("meanwhile"), "{}", refused.body);
+    assert!(refused.status == 412 && refused.body.contains("already exists"), "{}", refused.body);
     let condition = format!("if-match: {}", first.header(header::ETAG));
     assert_eq!(send(&access, path, &[&condition], "two").await.status, 204);
     assert_eq!(send(&access, path, &[&condition], "three").await.status, 412);
@@ -141,8 +137,15 @@ async fn invalid_requests_are_refused_with_a_reason() {
         ("POST /objects/photos/a?sign=PUT&type=image", NO_HEADERS, 400, "image/*"),
         ("POST /objects/photos/a?sign=GET&for=9999d", NO_HEADERS, 400, "366 days"),
         ("POST /objects/photos/a/../b?sign=GET", NO_HEADERS, 400, "segments"),
-        ("PUT /objects/photos/a", &["if-none-match: \"a\""], 400, "if-none-match: *"),
-        ("PUT /objects/photos/a", &["if-match: 12"], 400, "etag"),
+        ("POST /objects/photos/a?sign=GET&ttl=5s", NO_HEADERS, 400, "sign=PUT"),
+        ("POST /objects/photos/a?sign=PUT&filename=a", NO_HEADERS, 400, "sign=GET"),
+        ("POST /objects/photos/a?sign=GET&filename=a%0D%0Ab", NO_HEADERS, 400, "control characters"),
+        ("POST /objects/photos/a?sign=PUT&type=image/png,text/html", NO_HEADERS, 400, "image/*"),
+        ("POST /objects/photos/a?sign=PUT", &["if-none-match: *"], 400, "cannot be signed"),
+        ("PUT /objects/photos/a", &["if-match: latest"], 400, "etag"),
+        ("PUT /objects/photos/a", &["content-type: image/png;a=b,text/html"], 400, "one media type"),
+        ("PUT /objects/photos/a", &["content-type: image/png", "content-type: text/html"], 400, "one media type"),
+        ("PUT /objects/photos/a", &[&format!("cache-control: {}", "a".repeat(1_025))], 400, "1024 bytes"),
         ("PUT /objects/photos/a?tll=5s", NO_HEADERS, 400, "tll"),
         ("PATCH /objects/photos/a", NO_HEADERS, 405, ""),
         ("PUT /objects/photos", NO_HEADERS, 405, ""),
@@ -152,4 +155,78 @@ async fn invalid_requests_are_refused_with_a_reason() {
     }
     let without = StateAccess { state: ClusterState { objects: None, ..access.state.clone() }, ..access };
     assert_eq!(send(&without, "GET /objects/photos/a", &[], "").await.status, 503);
+}
+
+#[tokio::test]
+async fn a_short_url_is_extended_by_a_tenth_at_most() {
+    let state = ClusterState { clock: Arc::new(FakeClock::at((NOW + 1) * 1_000)), ..operator().state };
+    let access = StateAccess { state, ..operator() };
+    for (validity, end) in [("5s", "00:10:06"), ("10m", "00:21:00")] {
+        let signed = send(&access, &format!("POST /objects/photos/a?sign=GET&for={validity}"), &[], "").await;
+        assert_eq!(signed.json()["expires"], format!("2026-01-01T{end}Z"));
+    }
+}
+
+#[tokio::test]
+async fn a_refused_request_leaves_the_object() {
+    let access = operator();
+    send(&access, "PUT /objects/photos/a", &[], "old").await;
+    for (method, headers, status) in [
+        ("GET", &["if-match: \"a\"", "range: bytes=1-"][..], 412),
+        ("HEAD", &["if-match: \"a\""], 412),
+        ("DELETE", &["if-match: \"a\""], 412),
+        ("DELETE", &["if-none-match: *"], 412),
+        ("PUT", &["content-range: bytes 3-5/6"], 400),
+        ("PUT", &["x-amz-copy-source: photos/b"], 400),
+        ("PUT", &["content-length: 4"], 400),
+        ("PUT", &["content-md5: AAAAAAAAAAAAAAAAAAAAAA=="], 400),
+    ] {
+        assert_eq!(send(&access, &format!("{method} /objects/photos/a"), headers, "new").await.status, status);
+        assert_eq!(send(&access, "GET /objects/photos/a", &[], "").await.body, "old", "{method} {headers:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_download_has_the_headers_of_its_upload() {
+    let access = operator();
+    let fields = ["content-disposition: attachment", "content-encoding: gzip", "cache-control: max-age=60"];
+    send(&access, "PUT /objects/photos/a", &fields, "x").await;
+    for method in ["GET", "HEAD"] {
+        let read = send(&access, &format!("{method} /objects/photos/a"), &[], "").await;
+        for (name, value) in fields.iter().filter_map(|field| field.split_once(": ")) {
+            assert_eq!(read.headers[name], value);
+        }
+    }
+    let refused = send(&access, "GET /objects/photos/a", &["if-match: \"a\""], "").await;
+    assert_eq!((refused.header(header::CONTENT_ENCODING), refused.header(header::CACHE_CONTROL)), ("", "no-cache"));
+}
+
+#[tokio::test]
+async fn objects_that_are_stored_already_get_the_sandbox_unless_they_are_harmless() {
+    let access = operator();
+    let name = ObjectName { store: access.store("photos").unwrap(), key: "a".parse().unwrap() };
+    for (media_type, policy) in [("image/png;a=b,text/html", "sandbox"), ("text/xsl", "sandbox"), ("image/png", "")] {
+        access.state.objects.as_ref().unwrap().put(&name, NewObject::new(media_type, "x".into())).await.unwrap();
+        let read = send(&access, "GET /objects/photos/a", &[], "").await;
+        assert_eq!(read.header(header::CONTENT_SECURITY_POLICY), policy, "{media_type}");
+    }
+    assert_eq!(send(&access, "GET /objects/photos/a", &["service-worker: script"], "").await.status, 403);
+}
+
+#[tokio::test]
+async fn an_internal_store_is_closed_to_operators_and_functions() {
+    let function = StateAccess { scope: StoreScope::Listed(vec!["onrush-calls".parse().unwrap()]), ..operator() };
+    for access in [operator(), function] {
+        for line in [
+            "GET /objects/onrush-calls",
+            "GET /objects/onrush%2Dcalls.shop/a",
+            "PUT /objects/onrush-calls/a",
+            "DELETE /objects/onrush-calls/a",
+            "POST /objects/onrush-calls/a?sign=GET",
+            "PUT /keys/onrush-calls/a",
+        ] {
+            let refused = send(&access, line, &[], "").await;
+            assert!(refused.status == 403 && refused.body.contains("internal"), "{line}: {}", refused.body);
+        }
+    }
 }

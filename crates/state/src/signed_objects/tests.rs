@@ -26,11 +26,11 @@ impl Fixture {
 
     /// A URL that is valid until second 4,600.
     fn sign(&self, action: UrlAction, media_type: Option<&str>, max_bytes: Option<u64>) -> String {
-        let store = StoreName::new("shop".parse().unwrap(), "photos".parse().unwrap());
-        let key = &self.objects.url_keys(&store)[0];
-        let name = ObjectName { store, key: "a".parse().unwrap() };
-        let media_type = media_type.map(ToOwned::to_owned);
-        UrlGrant { action, name, until: 4_600, era: 0, media_type, max_bytes }.sign(key)
+        self.sign_grant(&UrlGrant { media_type: media_type.map(ToOwned::to_owned), max_bytes, ..grant(action) })
+    }
+
+    fn sign_grant(&self, grant: &UrlGrant) -> String {
+        grant.sign(&self.objects.url_keys(&grant.name.store)[0])
     }
 
     async fn send(
@@ -48,6 +48,21 @@ impl Fixture {
         }
         let grant = self.signed.authorize(request.method(), request.uri())?;
         self.signed.answer(&grant, request).await
+    }
+}
+
+fn grant(action: UrlAction) -> UrlGrant {
+    let store = StoreName::new("shop".parse().unwrap(), "photos".parse().unwrap());
+    let name = ObjectName { store, key: "a".parse().unwrap() };
+    UrlGrant {
+        action,
+        name,
+        until: 4_600,
+        era: 0,
+        media_type: None,
+        max_bytes: None,
+        ttl_seconds: None,
+        filename: None,
     }
 }
 
@@ -94,4 +109,46 @@ async fn a_download_is_cached_until_the_url_expires() {
     assert_eq!(header_of(&last, header::CACHE_CONTROL), "public, max-age=1, immutable");
     fixture.clock.0.store(4_600_000, SeqCst);
     assert_eq!(fixture.send(Method::GET, &get, None, "").await.unwrap_err().code(), Code::Forbidden);
+}
+
+#[tokio::test]
+async fn a_signed_request_has_conditions() {
+    let fixture = Fixture::new();
+    let put = fixture.sign(UrlAction::Put, None, None);
+    for (body, status) in [("first", 200), ("second", 412)] {
+        let response = fixture.send(Method::PUT, &put, Some((header::IF_NONE_MATCH, "*")), body).await.unwrap();
+        assert_eq!(response.status(), status);
+    }
+    let resumed = fixture.send(Method::PUT, &put, Some((header::CONTENT_RANGE, "bytes 5-8/9")), "rest").await;
+    assert_eq!(resumed.unwrap_err().code(), Code::BadRequest);
+
+    let get = fixture.sign(UrlAction::Get, None, None);
+    let refused = fixture.send(Method::GET, &get, Some((header::IF_MATCH, "\"a\"")), "").await.unwrap();
+    assert_eq!((refused.status().as_u16(), header_of(&refused, header::CACHE_CONTROL).as_str()), (412, ""));
+    let read = fixture.send(Method::GET, &get, None, "").await.unwrap();
+    assert_eq!(read.into_body().collect(9).await.unwrap(), "first");
+}
+
+#[tokio::test]
+async fn an_upload_has_the_signed_ttl_and_a_download_the_signed_file_name() {
+    let fixture = Fixture::new();
+    let put = fixture.sign_grant(&UrlGrant { ttl_seconds: Some(60), ..grant(UrlAction::Put) });
+    fixture.send(Method::PUT, &put, Some((header::CONTENT_DISPOSITION, "inline")), "x").await.unwrap();
+    let stored = fixture.objects.head(&grant(UrlAction::Get).name, Consistency::Fresh).await.unwrap().unwrap();
+    assert_eq!(stored.expires_ms, Some(1_060_000));
+
+    for (filename, expected) in [(None, "inline"), (Some("a b?.txt".to_owned()), "attachment; filename=\"a b?.txt\"")] {
+        let get = fixture.sign_grant(&UrlGrant { filename, ..grant(UrlAction::Get) });
+        let read = fixture.send(Method::GET, &get, None, "").await.unwrap();
+        assert_eq!(header_of(&read, header::CONTENT_DISPOSITION), expected);
+    }
+}
+
+#[tokio::test]
+async fn a_url_for_an_internal_store_is_refused() {
+    let fixture = Fixture::new();
+    let mut internal = grant(UrlAction::Get);
+    internal.name.store.name = "onrush-calls".parse().unwrap();
+    let refused = fixture.send(Method::GET, &fixture.sign_grant(&internal), None, "").await.unwrap_err();
+    assert!(refused.code() == Code::Forbidden && refused.to_string().contains("internal"), "{refused}");
 }

@@ -5,7 +5,16 @@ const KEY: UrlKey = UrlKey([1; 32]);
 fn grant(action: UrlAction, key: &str) -> UrlGrant {
     let store = StoreName::new("shop".parse().unwrap(), "photos".parse().unwrap());
     let name = ObjectName { store, key: key.parse().unwrap() };
-    UrlGrant { action, name, until: 1_000, era: 0, media_type: None, max_bytes: None }
+    UrlGrant {
+        action,
+        name,
+        until: 1_000,
+        era: 0,
+        media_type: None,
+        max_bytes: None,
+        ttl_seconds: None,
+        filename: None,
+    }
 }
 
 fn verify(method: &str, url: &str, now: u64) -> Result<UrlGrant, String> {
@@ -60,6 +69,7 @@ fn an_altered_unknown_or_expired_url_is_refused_with_the_reason() {
         ("the size", "max=5", "max=50"),
         ("no size", "&max=5", ""),
         ("the type", "&max=5", "&type=text%2Fhtml&max=5"),
+        ("the ttl", "&max=5", "&max=5&ttl=9"),
         ("the signature", "&sig=", "&sig=A"),
     ] {
         let altered = url.replacen(from, to, 1);
@@ -96,4 +106,22 @@ fn a_url_that_has_expired_in_its_era_stays_expired_when_the_time_is_set_back() {
     let new = UrlGrant { era: 1, ..grant(UrlAction::Get, "a") };
     assert!(new.sign(&KEY).contains("?until=1000&era=1&sig="));
     assert_eq!(verify(&new.sign(&KEY)), Ok(new));
+}
+
+#[test]
+fn a_download_survives_tracking_parameters_but_no_change_of_its_own() {
+    let read = UrlGrant { filename: Some("a.txt".to_owned()), ..grant(UrlAction::Get, "a") };
+    let url = read.sign(&KEY);
+    for added in ["&fbclid=IwAR2", "&utm_source=mail&type=link&ttl=x", "?utm_source=mail", "&", "&gclid"] {
+        assert_eq!(verify("GET", &format!("{url}{added}"), 0).as_ref(), Ok(&read), "{added}");
+    }
+    assert_eq!(verify("HEAD", &url.replace('?', "?fbclid=1&"), 0), Ok(read));
+    for altered in [
+        url.replace("a.txt", "a.exe"),
+        url.replace("&filename=a.txt", ""),
+        format!("{url}&filename=a.exe"),
+        format!("{url}&until=2000"),
+    ] {
+        assert!(verify("GET", &altered, 0).unwrap_err().contains("altered"), "{altered}");
+    }
 }

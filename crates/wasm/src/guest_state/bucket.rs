@@ -69,6 +69,26 @@ impl Bucket {
         written.counters.first().copied().ok_or_else(missing)
     }
 
+    /// The same for an interface without negative counters. An increment that it cannot report changes nothing.
+    pub(super) async fn increment_unsigned(self, key: String, amount: u64) -> Result<u64, StoreError> {
+        let refusal =
+            |reason: &str| StoreError::new(Code::BadRequest, format!("cannot add {amount} to {key:?}: {reason}"));
+        let negative = || refusal("the counter would be negative, which needs wasi:keyvalue@0.2.0-draft2");
+        let amount = i64::try_from(amount).map_err(|_| refusal("counters are signed numbers of 64 bits"))?;
+        let current = self.read(&parse_key(&key)?).await?.and_then(|entry| entry.as_counter());
+        if current.is_some_and(|current| current < -amount) {
+            return Err(negative());
+        }
+
+        // Without a condition, so that concurrent increments do not fail each other.
+        if let Ok(total) = u64::try_from(self.clone().increment(key.clone(), amount).await?) {
+            return Ok(total);
+        }
+        // Another interface has lowered the counter since the read.
+        self.increment(key.clone(), -amount).await?;
+        Err(negative())
+    }
+
     pub(super) async fn get_many(self, names: Vec<String>) -> Result<Vec<KeyValue>, StoreError> {
         let keys = names.iter().map(|name| parse_key(name)).collect::<Result<Vec<_>, _>>()?;
         let mut values: Vec<Option<Vec<u8>>> = Vec::new();

@@ -70,8 +70,8 @@ impl Container {
     pub(super) async fn copy(self, key: String, target: Self, target_key: String) -> Result<(), StoreError> {
         let object = self.find(&key).await?;
         let body = self.objects.read(&object, None).await?;
-        let copy =
-            NewObject { content_type: object.content_type, body, max_bytes: None, expires_ms: object.expires_ms };
+        let ObjectInfo { content_type, headers, expires_ms, .. } = object;
+        let copy = NewObject { content_type, headers, body, max_bytes: None, expires_ms };
         target.objects.put(&target.object(&target_key)?, copy).await.map(drop)
     }
 
@@ -139,12 +139,7 @@ mod tests {
     }
 
     async fn put(container: &Container, key: &str, content: &'static str) {
-        let object = NewObject {
-            content_type: "text/plain".to_owned(),
-            body: Body::from(content),
-            max_bytes: None,
-            expires_ms: None,
-        };
+        let object = NewObject::new("text/plain", Body::from(content));
         container.objects.put(&container.object(key).unwrap(), object).await.unwrap();
     }
 

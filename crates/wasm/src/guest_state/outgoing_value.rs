@@ -74,8 +74,7 @@ impl OutgoingValue {
         let objects = Arc::clone(&container.objects);
         self.upload = Some(spawn(async move {
             let (content_type, body) = recognize_type(Body::stream(content)).await?;
-            let object = NewObject { content_type, body, max_bytes: None, expires_ms: None };
-            objects.put(&name, object).await.map(drop)
+            objects.put(&name, NewObject::new(content_type, body)).await.map(drop)
         }));
         self.has_object.store(true, Ordering::Release);
         Ok(())

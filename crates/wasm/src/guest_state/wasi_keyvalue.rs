@@ -1,7 +1,5 @@
 //! `wasi:keyvalue` in the two drafts that guests use. The second one has other types in lists, and compare-and-swap.
 
-use std::num::TryFromIntError;
-
 use onrush_kv::StoreError;
 use onrush_types::Code;
 use wasmtime::{
@@ -69,7 +67,7 @@ fn add_first_draft(linker: &mut Linker<Host>) -> wasmtime::Result<()> {
     })?;
     let mut atomics = interface(linker, "atomics", FIRST_DRAFT)?;
     atomics.add("increment", |host, (bucket, key, delta): (Resource<Bucket>, String, u64)| {
-        Ok(increment_unsigned(host.bucket(&bucket)?, key, delta))
+        Ok(host.bucket(&bucket)?.increment_unsigned(key, delta))
     })?;
     let mut batch = interface(linker, "batch", FIRST_DRAFT)?;
     batch.add("get-many", |host, (bucket, keys): (Resource<Bucket>, Vec<String>)| {
@@ -150,14 +148,6 @@ fn add_compare_and_swap(atomics: &mut LinkerInstance<'_, Host>) -> wasmtime::Res
             })
         },
     )
-}
-
-/// Counters are signed, but the first draft has none that are negative.
-async fn increment_unsigned(bucket: Bucket, key: String, delta: u64) -> Result<u64, StoreError> {
-    let unsupported =
-        |_: TryFromIntError| StoreError::new(Code::BadRequest, "wasi:keyvalue@0.2.0-draft has no such counter");
-    let delta = i64::try_from(delta).map_err(unsupported)?;
-    u64::try_from(bucket.increment(key, delta).await?).map_err(unsupported)
 }
 
 /// A pair in a list of the first draft; none if the key does not exist.

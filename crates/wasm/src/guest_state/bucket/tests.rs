@@ -65,3 +65,16 @@ async fn a_missing_key_has_no_value() {
     assert_eq!(bucket.clone().get("b".to_owned()).await.unwrap(), None);
     assert_eq!(bucket.get(String::new()).await.unwrap_err().code(), Code::BadRequest);
 }
+
+#[tokio::test]
+async fn an_unsigned_increment_that_fails_changes_nothing() {
+    let bucket = bucket();
+    let key = || "a".to_owned();
+    bucket.clone().increment(key(), -5).await.unwrap();
+    let before = bucket.read(&parse_key("a").unwrap()).await.unwrap();
+    for amount in [4, u64::MAX] {
+        assert_eq!(bucket.clone().increment_unsigned(key(), amount).await.unwrap_err().code(), Code::BadRequest);
+        assert_eq!(bucket.read(&parse_key("a").unwrap()).await.unwrap(), before);
+    }
+    assert_eq!(bucket.increment_unsigned(key(), 5).await, Ok(0));
+}

@@ -1,0 +1,187 @@
+//! What a read returns, by its conditions and its range (RFC 9110, sections 13.2 and 14). Pure.
+
+use std::ops::Range;
+
+use http::{
+    HeaderMap, Method, Response, StatusCode,
+    header::{ACCEPT_RANGES, CONTENT_RANGE, ETAG, IF_RANGE, LAST_MODIFIED, RANGE},
+    request::Parts,
+};
+use onrush_invoke::Body;
+use onrush_kv::StoreError;
+
+use crate::{
+    error::precondition_failed,
+    object_response::set_header,
+    preconditions::{Evaluation, Preconditions, Validators, single_field},
+};
+
+/// What a `GET` or `HEAD` returns.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Selection {
+    /// `if-match` or `if-unmodified-since` does not hold.
+    Failed,
+    /// The client has the content already.
+    NotModified,
+    Whole,
+    Part(Range<u64>),
+    /// The range begins behind the end.
+    Unsatisfiable,
+}
+
+impl Selection {
+    /// Applies the headers of a request to content of this size.
+    pub(crate) fn new(request: &Parts, current: &Validators, size: u64) -> Result<Self, StoreError> {
+        let headers = &request.headers;
+        let range = single_field(headers, &RANGE).filter(|_| request.method == Method::GET);
+        Ok(match (Preconditions::for_read(headers)?.evaluate(Some(current)), range) {
+            (Evaluation::Failed, _) => Self::Failed,
+            (Evaluation::NotModified, _) => Self::NotModified,
+            (Evaluation::Proceed, Some(range)) if holds_if_range(headers, current) => {
+                parse_range(range, size).unwrap_or(Self::Whole)
+            }
+            (Evaluation::Proceed, _) => Self::Whole,
+        })
+    }
+
+    /// Whether the response has content, or would have it for `GET`.
+    pub(crate) const fn has_content(&self) -> bool {
+        matches!(self, Self::Whole | Self::Part(_))
+    }
+
+    /// The response with its status, validators and range. The caller adds the content and its description.
+    pub(crate) fn response(&self, current: &Validators, size: u64) -> Response<Body> {
+        let mut response = Response::new(Body::empty());
+        match self {
+            Self::Failed => response = precondition_failed("the content has changed since the client has read it"),
+            Self::NotModified => *response.status_mut() = StatusCode::NOT_MODIFIED,
+            Self::Whole => {}
+            Self::Part(Range { start, end }) => {
+                *response.status_mut() = StatusCode::PARTIAL_CONTENT;
+                set_header(response.headers_mut(), CONTENT_RANGE, &format!("bytes {start}-{}/{size}", end - 1));
+            }
+            Self::Unsatisfiable => {
+                *response.status_mut() = StatusCode::RANGE_NOT_SATISFIABLE;
+                set_header(response.headers_mut(), CONTENT_RANGE, &format!("bytes */{size}"));
+            }
+        }
+
+        let headers = response.headers_mut();
+        set_header(headers, ACCEPT_RANGES, "bytes");
+        for (name, value) in [(ETAG, current.entity_tag()), (LAST_MODIFIED, current.last_modified())] {
+            if let Some(value) = value {
+                set_header(headers, name, &value);
+            }
+        }
+        response
+    }
+}
+
+/// The response to a request for a list, if its conditions replace the list. Lists have neither validators nor ranges.
+pub(crate) fn check_list_conditions(headers: &HeaderMap) -> Result<Option<Response<Body>>, StoreError> {
+    Ok(match Preconditions::for_read(headers)?.evaluate(Some(&Validators::default())) {
+        Evaluation::Proceed => None,
+        Evaluation::NotModified => Some(Selection::NotModified.response(&Validators::default(), 0)),
+        Evaluation::Failed => Some(precondition_failed("a list has no etag")),
+    })
+}
+
+/// Section 13.1.5: only the exact tag or date holds, so a weak tag never does.
+fn holds_if_range(headers: &HeaderMap, current: &Validators) -> bool {
+    if !headers.contains_key(IF_RANGE) {
+        return true;
+    }
+    single_field(headers, &IF_RANGE).is_some_and(|condition| {
+        [current.entity_tag(), current.last_modified()].iter().flatten().any(|validator| validator == condition)
+    })
+}
+
+/// Parses a single range of bytes. `None` for other units, several ranges and invalid ones, which section 14.2 allows
+/// to ignore.
+fn parse_range(text: &str, size: u64) -> Option<Selection> {
+    let (_, ranges) = text.split_once('=').filter(|(unit, _)| unit.eq_ignore_ascii_case("bytes"))?;
+    let mut ranges = ranges.split(',').map(str::trim).filter(|range| !range.is_empty());
+    let (first, last) = ranges.next().filter(|_| ranges.next().is_none())?.split_once('-')?;
+    let range = match (first.trim(), last.trim()) {
+        ("", length) => {
+            let length = parse_position(length)?;
+            if size == 0 && length > 0 {
+                // Satisfiable, but `content-range` cannot express it.
+                return Some(Selection::Whole);
+            }
+            size.saturating_sub(length)..size
+        }
+        (first, "") => parse_position(first)?..size,
+        (first, last) => {
+            let first = parse_position(first)?;
+            let last = parse_position(last).filter(|last| first <= *last)?;
+            first..size.min(last.saturating_add(1))
+        }
+    };
+    Some(if range.is_empty() { Selection::Unsatisfiable } else { Selection::Part(range) })
+}
+
+/// A number beyond 64 bits is behind the end of any content.
+fn parse_position(text: &str) -> Option<u64> {
+    let is_number = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+    is_number.then(|| text.parse().unwrap_or(u64::MAX))
+}
+
+#[cfg(test)]
+mod tests {
+    use http::Request;
+
+    use super::{Selection::*, *};
+    use crate::test_client::headers;
+
+    fn select(method: Method, fields: &str, size: u64) -> Selection {
+        let (mut request, ()) = Request::new(()).into_parts();
+        request.method = method;
+        request.headers = headers(fields);
+        Selection::new(&request, &Validators::new("ab", Some(784_111_777_900)), size).unwrap()
+    }
+
+    #[test]
+    fn a_range_lies_within_the_content() {
+        for (range, size, expected) in [
+            ("bytes=0-3", 10, Part(0..4)),
+            ("Bytes=0-3,", 10, Part(0..4)),
+            ("bytes=4-", 10, Part(4..10)),
+            ("bytes=4-99", 10, Part(4..10)),
+            ("bytes=4-99999999999999999999999", 10, Part(4..10)),
+            ("bytes=-3", 10, Part(7..10)),
+            ("bytes=-99", 10, Part(0..10)),
+            ("bytes=10-", 10, Unsatisfiable),
+            ("bytes=99999999999999999999999-", 10, Unsatisfiable),
+            ("bytes=-0", 10, Unsatisfiable),
+            ("bytes=0-", 0, Unsatisfiable),
+            ("bytes=-3", 0, Whole),
+            ("bytes=3-2", 10, Whole),
+            ("bytes=+1-2", 10, Whole),
+            ("bytes=0-1,4-5", 10, Whole),
+            ("bytes=0-1\nrange: bytes=4-5", 10, Whole),
+            ("bytes=a-b", 10, Whole),
+            ("lines=1-2", 10, Whole),
+        ] {
+            assert_eq!(select(Method::GET, &format!("range: {range}"), size), expected, "{range}");
+        }
+        assert_eq!(select(Method::HEAD, "range: bytes=0-3", 10), Whole);
+    }
+
+    #[test]
+    fn conditions_come_before_the_range() {
+        for (condition, expected) in [
+            (r#"if-match: "x""#, Failed),
+            ("if-unmodified-since: Sun, 06 Nov 1994 08:49:36 GMT", Failed),
+            (r#"if-none-match: "ab""#, NotModified),
+            (r#"if-range: "ab""#, Part(0..2)),
+            ("if-range: Sun, 06 Nov 1994 08:49:37 GMT", Part(0..2)),
+            ("if-range: Sun, 06 Nov 1994 08:49:38 GMT", Whole),
+            (r#"if-range: "x""#, Whole),
+            (r#"if-range: "ä""#, Whole),
+            (r#"if-range: W/"ab""#, Whole),
+        ] {
+            assert_eq!(select(Method::GET, &format!("range: bytes=0-1\n{condition}"), 10), expected, "{condition}");
+        }
+    }
+}
