@@ -2,14 +2,17 @@
 
 use onrush_kv::{Condition, Consistency, Entry, Key, KeyRange, StoreUsage};
 use onrush_proto::v1::{self, set_key_request};
+use onrush_state::refuse_internal_store;
 use onrush_types::StoreName;
 
 use super::{field, namespace};
 use crate::ApiError;
 
-/// Parses the name of a store.
+/// Parses the name of a store that clients may use.
 pub(crate) fn store_name(namespace_text: &str, store: &str) -> Result<StoreName, ApiError> {
-    Ok(StoreName::new(namespace(namespace_text)?, field("store", store)?))
+    let store = StoreName::new(namespace(namespace_text)?, field("store", store)?);
+    refuse_internal_store(store.name.as_str())?;
+    Ok(store)
 }
 
 /// Parses the name of a consistency; an empty one is the default.

@@ -45,7 +45,7 @@ impl Functions for GrpcService {
             },
             size: Some(head.size).filter(|size| *size > 0),
         };
-        let artifact = self.0.upload(announced, upload_bytes(parts)).await?;
+        let artifact = self.0.upload(announced, upload_bytes(parts, announced.size)).await?;
         Ok(Response::new(UploadReply { digest: artifact.digest.to_string(), size: artifact.size }))
     }
 
@@ -156,10 +156,19 @@ pub(crate) fn deploy_done(deployed: &Deployed) -> DeployDone {
     }
 }
 
-/// The bytes of an upload, after its head.
-fn upload_bytes(parts: Streaming<UploadRequest>) -> ByteStream {
-    Box::pin(parts.map(|message| match message.map_err(io::Error::other)?.part {
-        Some(Part::Data(bytes)) => Ok(bytes),
-        Some(Part::Head(_)) | None => Err(io::Error::other("expected only data after the head of an upload")),
+/// The bytes of an upload, after its head. They end with an error unless they have the announced size.
+fn upload_bytes(parts: Streaming<UploadRequest>, announced: Option<u64>) -> ByteStream {
+    Box::pin(stream::try_unfold((parts, 0_u64), move |(mut parts, received)| async move {
+        match parts.message().await.map_err(io::Error::other)?.map(|message| message.part) {
+            Some(Some(Part::Data(bytes))) => {
+                let received = received.saturating_add(bytes.len() as u64);
+                Ok(Some((bytes, (parts, received))))
+            }
+            Some(_) => Err(io::Error::other("expected only data after the head of an upload")),
+            None => match announced.filter(|size| *size != received) {
+                Some(size) => Err(io::Error::other(format!("the upload announced {size} bytes and sent {received}"))),
+                None => Ok(None),
+            },
+        }
     }))
 }

@@ -344,3 +344,13 @@ async fn a_backup_is_logged_before_its_first_byte() {
     assert!(log.lines().count() == 1 && log.contains("Cluster/Backup") && log.contains(r#""outcome":"done""#), "{log}");
     assert_eq!(pieces.message().await.unwrap().unwrap().file, "catalog");
 }
+
+#[tokio::test]
+async fn an_upload_must_have_its_announced_size() {
+    let mut functions = FunctionsClient::new(connect(&bench()).await);
+    for size in [3, 9] {
+        let messages = [part(Part::Head(UploadHead { digest: String::new(), size })), part(Part::Data("half".into()))];
+        let refused = functions.upload(futures::stream::iter(messages)).await.unwrap_err();
+        assert!(refused.message().contains(&format!("announced {size} bytes")), "{refused}");
+    }
+}

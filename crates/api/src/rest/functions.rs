@@ -11,10 +11,15 @@ use axum::{
 use bytes::Bytes;
 use futures::StreamExt as _;
 use http::{StatusCode, header};
+use http_body_util::BodyExt as _;
+use onrush_state::verify_body;
 use onrush_types::ArtifactRef;
 use serde_json::{Value, json};
 
-use super::input::{DeployDocument, LogQuery, PathParams, QueryParams, ReadQuery, RemoveQuery};
+use super::{
+    calls::request_body,
+    input::{DeployDocument, LogQuery, PathParams, QueryParams, ReadQuery, RemoveQuery},
+};
 use crate::{
     Api, ApiError, convert,
     grpc::functions::deploy_done,
@@ -110,9 +115,11 @@ pub(super) async fn upload(
     PathParams(digest): PathParams<String>,
     request: Request,
 ) -> Result<(StatusCode, Json<ArtifactRef>), ApiError> {
-    let size = request.headers().get(header::CONTENT_LENGTH).and_then(|size| size.to_str().ok()?.parse().ok());
+    let (head, body) = request.into_parts();
+    let size = head.headers.get(header::CONTENT_LENGTH).and_then(|size| size.to_str().ok()?.parse().ok());
     let announced = AnnouncedArtifact { digest: Some(convert::field("digest", &digest)?), size, sends_all: true };
-    let bytes = request.into_body().into_data_stream().map(|chunk| chunk.map_err(io::Error::other));
+    let body = verify_body(&head.headers, request_body(body))?;
+    let bytes = body.into_data_stream().map(|chunk| chunk.map_err(io::Error::other));
     let artifact = api.upload(announced, Box::pin(bytes)).await?;
     Ok((StatusCode::OK, Json(artifact)))
 }

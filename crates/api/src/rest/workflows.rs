@@ -10,6 +10,7 @@ use axum::{
 };
 use http::{HeaderMap, StatusCode, header::CONTENT_TYPE};
 use onrush_calls::{CallOptions, accepted_response};
+use onrush_state::verify_body;
 use onrush_types::WorkflowSpec;
 use onrush_workflows::{NewRun, NewSignal};
 use serde::Deserialize;
@@ -78,7 +79,7 @@ pub(super) async fn start(
     let new = NewRun {
         workflow: convert::workflow_name(&namespace, &name)?,
         content_type: content_type(&head.headers),
-        body: request_body(body),
+        body: verify_body(&head.headers, request_body(body))?,
         idempotency_key,
         depth,
     };
@@ -127,7 +128,8 @@ pub(super) async fn signal(
     let id = convert::call_id(&id)?;
     let (head, body) = request.into_parts();
     let name = convert::field("name", &name)?;
-    let signal = NewSignal { name, content_type: content_type(&head.headers), body: request_body(body) };
+    let body = verify_body(&head.headers, request_body(body))?;
+    let signal = NewSignal { name, content_type: content_type(&head.headers), body };
     api.signal_run(id, signal).await?;
     Ok(StatusCode::NO_CONTENT)
 }

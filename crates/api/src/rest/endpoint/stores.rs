@@ -6,12 +6,32 @@ const ONE_KEY: &str = "/v1/keys/{store}/{*key}";
 const ONE_OBJECT: &str = "/v1/objects/{store}/{*key}";
 
 /// A condition that does not hold is 412.
+const READ_CONDITIONAL: &[u16] = &[400, 404, 412, 503];
 const WRITE_ONE: &[u16] = &[400, 412, 413, 502, 503];
 
 const CONSISTENCY: (&str, &str) = ("consistency", "string");
 const TTL: (&str, &str) = ("ttl", "string");
-const IF_MATCH: (&str, &str) = ("if-match", "the etag of an earlier response: refuses if the key was changed since");
-const IF_NONE_MATCH: (&str, &str) = ("if-none-match", "*: refuses if the key exists");
+const IF_MATCH: (&str, &str) = ("if-match", "etags of earlier responses, or *: 412 unless one is current");
+const IF_NONE_MATCH: (&str, &str) =
+    ("if-none-match", "etags, or * for any: if one is current, 304 for reads, else 412");
+const IF_UNMODIFIED_SINCE: (&str, &str) = ("if-unmodified-since", "412 if the object was stored after this date");
+const IF_MODIFIED_SINCE: (&str, &str) = ("if-modified-since", "304 unless the object was stored after this date");
+const RANGE: (&str, &str) = ("range", "one range, such as bytes=0-1023: 206, or 416 behind the end");
+const IF_RANGE: (&str, &str) = ("if-range", "an etag: the range applies only if it is current");
+const CONTENT_DIGEST: (&str, &str) = ("content-digest", "such as sha-256=:BASE64:; 400 unless the body matches");
+
+const UPLOAD_HEADERS: &[(&str, &str)] = &[
+    IF_MATCH,
+    IF_NONE_MATCH,
+    IF_UNMODIFIED_SINCE,
+    CONTENT_DIGEST,
+    ("content-disposition", "stored for downloads"),
+    ("content-encoding", "stored for downloads; the bytes stay as they are"),
+    ("cache-control", "stored for downloads"),
+];
+
+const SIGN_QUERY: &[(&str, &str)] =
+    &[("sign", "string"), ("for", "string"), ("filename", "string"), ("max", "string"), ("type", "string"), TTL];
 
 impl Endpoint {
     pub(super) const fn store_read_spec(self) -> EndpointSpec {
@@ -23,8 +43,9 @@ impl Endpoint {
             },
             Self::GetKey => EndpointSpec {
                 query: &[CONSISTENCY],
+                headers: &[IF_MATCH, IF_NONE_MATCH, RANGE, IF_RANGE],
                 has_etag: true,
-                errors: READ_ONE,
+                errors: READ_CONDITIONAL,
                 ..read(ONE_KEY, "The value of a key", ResponseBody::Any)
             },
             _ => EndpointSpec {
@@ -36,7 +57,7 @@ impl Endpoint {
 
     pub(super) const fn store_write_spec(self) -> EndpointSpec {
         let delete = EndpointSpec {
-            headers: &[IF_MATCH],
+            headers: &[IF_MATCH, IF_NONE_MATCH],
             response: ResponseBody::Empty,
             has_etag: true,
             errors: WRITE_ONE,
@@ -47,7 +68,7 @@ impl Endpoint {
                 method: "PUT",
                 summary: "Stores a value",
                 query: &[TTL],
-                headers: &[IF_MATCH, IF_NONE_MATCH],
+                headers: &[IF_MATCH, IF_NONE_MATCH, CONTENT_DIGEST],
                 request: RequestBody::Bytes,
                 ..delete
             },
@@ -55,7 +76,6 @@ impl Endpoint {
                 method: "POST",
                 summary: "Adds to a counter, which begins at 0, and returns its new value",
                 query: &[("add", "integer"), TTL],
-                headers: &[IF_MATCH, IF_NONE_MATCH],
                 response: ResponseBody::Text,
                 ..delete
             },
@@ -76,13 +96,14 @@ impl Endpoint {
             },
             Self::GetObject => EndpointSpec {
                 query: &[CONSISTENCY],
+                headers: &[IF_MATCH, IF_NONE_MATCH, IF_UNMODIFIED_SINCE, IF_MODIFIED_SINCE, RANGE, IF_RANGE],
                 has_etag: true,
-                errors: READ_ONE,
+                errors: READ_CONDITIONAL,
                 ..read(ONE_OBJECT, "The bytes of an object", ResponseBody::Any)
             },
             Self::PutObject => EndpointSpec {
                 query: &[TTL],
-                headers: &[IF_MATCH, IF_NONE_MATCH],
+                headers: UPLOAD_HEADERS,
                 request: RequestBody::Bytes,
                 response: ResponseBody::Empty,
                 has_etag: true,
@@ -90,14 +111,15 @@ impl Endpoint {
                 ..write("PUT", ONE_OBJECT, "Stores an object")
             },
             Self::SignObject => EndpointSpec {
-                query: &[("sign", "string"), ("for", "string"), ("max", "string"), ("type", "string")],
+                query: SIGN_QUERY,
                 response: ResponseBody::Json("SignedUrl"),
                 errors: &[400, 503],
                 ..write("POST", ONE_OBJECT, "Returns a URL that permits a GET or PUT of the object without a token")
             },
             _ => EndpointSpec {
                 response: ResponseBody::Empty,
-                errors: &[400, 404, 502, 503],
+                headers: &[IF_MATCH, IF_NONE_MATCH, IF_UNMODIFIED_SINCE],
+                errors: &[400, 404, 412, 502, 503],
                 ..write("DELETE", ONE_OBJECT, "Deletes an object")
             },
         }

@@ -116,3 +116,16 @@ async fn a_token_reads_and_writes_only_the_stores_of_its_namespaces() {
     let refused = fs::read_to_string(bench.folder.path().join("audit/refused.jsonl")).unwrap();
     assert!(refused.contains(r#""on":"shop/sessions/a""#) && refused.contains("forbidden"), "{refused}");
 }
+
+#[tokio::test]
+async fn nothing_is_stored_with_a_wrong_checksum() {
+    let bench = bench();
+    // The sha256 of "abc".
+    let artifact = "PUT /v1/artifacts/ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
+    for line in ["PUT /v1/keys/files/a", artifact] {
+        let refused = send(&bench, line, "content-md5: AAAAAAAAAAAAAAAAAAAAAA==", "abc").await;
+        assert_eq!(refused.status(), 400, "{line}");
+        assert!(text(refused).await.contains("does not match its content-md5"), "{line}");
+    }
+    assert_eq!(send(&bench, "GET /v1/keys/files/a", "", "").await.status(), 404);
+}
