@@ -22,12 +22,22 @@ class ObjectStore:
         content: bytes | IO[bytes],
         *,
         content_type: str = "application/octet-stream",
+        content_disposition: str | None = None,
+        content_encoding: str | None = None,
+        cache_control: str | None = None,
         ttl: Duration | None = None,
         if_absent: bool = False,
         if_digest: str | None = None,
     ) -> str:
         """Stores bytes, or streams an open file, and returns the sha256. Raises `Conflict` if a condition fails."""
-        headers = {"content-type": content_type, **conditions(if_absent, if_digest)}
+        stored = {
+            "content-type": content_type,
+            "content-disposition": content_disposition,
+            "content-encoding": content_encoding,
+            "cache-control": cache_control,
+        }
+        headers = {name: value for name, value in stored.items() if value is not None}
+        headers.update(conditions(if_absent, if_digest))
         reply = self._transport.request("PUT", self._target(key, {"ttl": duration(ttl)}), content, headers)
         return reply.headers["etag"].strip('"')
 
@@ -61,9 +71,22 @@ class ObjectStore:
         valid_for: Duration | None = None,
         max_size: int | str | None = None,
         content_type: str | None = None,
+        ttl: Duration | None = None,
+        filename: str | None = None,
     ) -> SignedUrl:
-        """A URL that needs no token. `max_size` (bytes, or `20MB`) and `content_type` (`image/*`) limit uploads."""
-        query = {"sign": method, "for": duration(valid_for), "max": max_size, "type": content_type}
+        """A URL that needs no token.
+
+        `max_size` (bytes, or `20MB`) and `content_type` (`image/*`) limit uploads, and `ttl` lets them expire.
+        Browsers save a download as `filename`.
+        """
+        query = {
+            "sign": method,
+            "for": duration(valid_for),
+            "max": max_size,
+            "type": content_type,
+            "ttl": duration(ttl),
+            "filename": filename,
+        }
         return from_document(SignedUrl, self._transport.request("POST", self._target(key, query)).json())
 
     def _target(self, key: str, query: Query) -> str:

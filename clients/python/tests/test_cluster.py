@@ -199,6 +199,10 @@ class Objects(unittest.TestCase):
         browser.open(urllib.request.Request(gateway + upload.url, b"signed", method="PUT")).close()
         with browser.open(gateway + store.sign(key).url) as response:
             self.assertEqual(response.read(), b"signed")
+        store.put(key, b"x", content_encoding="br", cache_control="no-store", content_disposition="inline")
+        with browser.open(gateway + store.sign(key, filename="a.txt").url) as response:
+            headers = [response.headers[name] for name in ("content-encoding", "cache-control", "content-disposition")]
+            self.assertEqual(headers, ["br", "no-store", 'attachment; filename="a.txt"'])
 
 
 class Access(unittest.TestCase):

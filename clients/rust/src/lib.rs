@@ -31,6 +31,6 @@ pub use self::{
     calls::post,
     error::ClientError,
     keys::{KeyOptions, KeysClient},
-    objects::{ListedObject, ObjectOptions, ObjectsClient, SignOptions, SignedUrl},
+    objects::{ListedObject, ObjectOptions, ObjectsClient, SignOptions, SignedParameters, SignedUrl},
     options::ClientOptions,
 };

@@ -3,7 +3,7 @@
 use std::{fmt::Display, time::Duration};
 
 use http::{
-    HeaderValue, Method,
+    HeaderMap, HeaderValue, Method,
     header::{CONTENT_LENGTH, CONTENT_TYPE, ETAG},
 };
 use onrush_types::StoreName;
@@ -46,6 +46,15 @@ pub enum SignOptions {
         /// The allowed media type, such as `image/*`.
         content_type: Option<String>,
     },
+}
+
+/// Further parameters of [`ObjectsClient::sign_with`].
+#[derive(Debug, Clone, Default)]
+pub struct SignedParameters {
+    /// For downloads: the name under which browsers save the object.
+    pub filename: Option<String>,
+    /// For uploads: the time after which the object is deleted, in whole seconds.
+    pub ttl: Option<Duration>,
 }
 
 /// An object in a list.
@@ -98,8 +107,24 @@ impl ObjectsClient {
     /// # Errors
     /// [`ClientError`]; `too_large` above the limit for objects.
     pub async fn put(&self, key: &str, body: impl Into<Body>, options: ObjectOptions) -> Result<String, ClientError> {
+        self.put_with(key, body, options, HeaderMap::new()).await
+    }
+
+    /// Like [`put`](Self::put), with further headers: `content-disposition`, `content-encoding` and `cache-control` for
+    /// the object's downloads, conditions, or a checksum.
+    ///
+    /// # Errors
+    /// [`ClientError`]; `conflict` if a condition does not hold.
+    pub async fn put_with(
+        &self,
+        key: &str,
+        body: impl Into<Body>,
+        options: ObjectOptions,
+        headers: HeaderMap,
+    ) -> Result<String, ClientError> {
         let ttl = options.ttl.map_or_else(String::new, |ttl| format!("?ttl={}", ttl.as_secs().max(1)));
         let mut request = new_request(Method::PUT, &format!("{}{ttl}", self.path(key)?), body.into())?;
+        request.headers_mut().extend(headers);
         if let Some(content_type) = options.content_type {
             request.headers_mut().insert(CONTENT_TYPE, content_type);
         }
@@ -149,7 +174,21 @@ impl ObjectsClient {
     /// # Errors
     /// [`ClientError`].
     pub async fn sign(&self, key: &str, valid_for: Duration, options: &SignOptions) -> Result<SignedUrl, ClientError> {
-        let path = format!("{}?{}", self.path(key)?, sign_query(valid_for, options));
+        self.sign_with(key, valid_for, options, &SignedParameters::default()).await
+    }
+
+    /// Like [`sign`](Self::sign), with a file name for downloads or a time to live for uploads.
+    ///
+    /// # Errors
+    /// [`ClientError`].
+    pub async fn sign_with(
+        &self,
+        key: &str,
+        valid_for: Duration,
+        options: &SignOptions,
+        parameters: &SignedParameters,
+    ) -> Result<SignedUrl, ClientError> {
+        let path = format!("{}?{}{}", self.path(key)?, sign_query(valid_for, options), parameters.to_query());
         self.read_json(Method::POST, &path).await
     }
 
@@ -163,6 +202,13 @@ impl ObjectsClient {
 
     async fn read_json<T: DeserializeOwned>(&self, method: Method, path: &str) -> Result<T, ClientError> {
         self.send_empty(method, path).await?.json().await.map_err(ClientError::invalid_response)
+    }
+}
+
+impl SignedParameters {
+    fn to_query(&self) -> String {
+        let filename = self.filename.iter().map(|name| format!("&filename={}", query_value(name)));
+        filename.chain(self.ttl.map(|ttl| format!("&ttl={}", ttl.as_secs().max(1)))).collect()
     }
 }
 
@@ -187,5 +233,7 @@ mod tests {
         assert_eq!(sign_query(Duration::from_hours(24), &SignOptions::Get), "sign=GET&for=86400");
         let upload = SignOptions::Put { max_size: Some(20_000_000), content_type: Some("image/*".to_owned()) };
         assert_eq!(sign_query(Duration::from_secs(600), &upload), "sign=PUT&for=600&max=20000000&type=image%2F%2A");
+        let parameters = SignedParameters { filename: Some("a&b".to_owned()), ttl: Some(Duration::from_secs(9)) };
+        assert_eq!(parameters.to_query(), "&filename=a%26b&ttl=9");
     }
 }

@@ -46,6 +46,15 @@ pub(crate) struct ObjectPutArgs {
     /// Media type, such as image/png [default: by the ending of the file's name]
     #[arg(long = "type", value_name = "TYPE")]
     pub(crate) content_type: Option<http::HeaderValue>,
+    /// Header of its downloads, such as 'attachment; filename="report.pdf"'
+    #[arg(long, value_name = "VALUE")]
+    pub(crate) content_disposition: Option<http::HeaderValue>,
+    /// Coding that the file has already, such as gzip
+    #[arg(long, value_name = "CODING")]
+    pub(crate) content_encoding: Option<http::HeaderValue>,
+    /// Header of its downloads, such as max-age=60
+    #[arg(long, value_name = "VALUE")]
+    pub(crate) cache_control: Option<http::HeaderValue>,
     /// Delete the object after this time, such as 30d
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) ttl: Option<Duration>,
@@ -111,8 +120,8 @@ Examples:
   curl -T tom.jpg \"$(onrush object sign cats/tom.jpg --put --type image/jpeg --max 20MB)\"
   onrush object sign cats/tom.jpg --put --type 'image/*' --for 10m
 
-The URL works for any client until it expires. One for reading is valid until the end of an hour, so that all commands \
-within that hour return the same one.")]
+The URL works for any client until it expires. The end of one for reading is rounded up, so that its users share \
+caches: to a full hour, or by up to a tenth if --for is shorter than that.")]
 pub(crate) struct ObjectSignArgs {
     /// The key; the object does not have to exist
     pub(crate) key: String,
@@ -128,6 +137,12 @@ pub(crate) struct ObjectSignArgs {
     /// Media type of the upload, such as image/png or image/*
     #[arg(long = "type", value_name = "TYPE", requires = "put")]
     pub(crate) content_type: Option<String>,
+    /// Delete the uploaded object after this time, such as 30d
+    #[arg(long, value_name = "TIME", value_parser = parse_duration, requires = "put")]
+    pub(crate) ttl: Option<Duration>,
+    /// Name under which browsers save the download
+    #[arg(long, value_name = "NAME", conflicts_with = "put")]
+    pub(crate) filename: Option<String>,
     #[command(flatten)]
     pub(crate) store: ObjectStoreArgs,
     #[command(flatten)]

@@ -13,8 +13,11 @@ use futures::{
     StreamExt as _, TryStreamExt as _,
     stream::{self, BoxStream},
 };
-use http::{HeaderValue, header::ETAG};
-use onrush_client::{ListedObject, ObjectOptions, SignOptions, SignedUrl};
+use http::{
+    HeaderMap, HeaderValue,
+    header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_ENCODING, ETAG},
+};
+use onrush_client::{ListedObject, ObjectOptions, SignOptions, SignedParameters, SignedUrl};
 use onrush_types::Digest;
 use reqwest::{Body, Response};
 use serde_json::json;
@@ -88,7 +91,7 @@ async fn put(context: &CommandContext, args: &ObjectPutArgs) -> Result<(), CliEr
     let body = Body::wrap_stream(count_bytes(bytes, &sent, &progress));
     let content_type = args.content_type.clone().unwrap_or_else(|| HeaderValue::from_static(media_type(&args.file)));
     let options = ObjectOptions { content_type: Some(content_type), ttl: args.ttl, size };
-    let digest = objects.put(&args.key, body, options).await?;
+    let digest = objects.put_with(&args.key, body, options, stored_headers(args)).await?;
     drop(progress);
     let size = sent.load(Relaxed);
     match context.format {
@@ -102,6 +105,15 @@ async fn put(context: &CommandContext, args: &ObjectPutArgs) -> Result<(), CliEr
             output::format_bytes(size)
         )),
     }
+}
+
+fn stored_headers(args: &ObjectPutArgs) -> HeaderMap {
+    let headers = [
+        (CONTENT_DISPOSITION, &args.content_disposition),
+        (CONTENT_ENCODING, &args.content_encoding),
+        (CACHE_CONTROL, &args.cache_control),
+    ];
+    headers.into_iter().filter_map(|(name, value)| Some((name, value.clone()?))).collect()
 }
 
 type FileStream = BoxStream<'static, std::io::Result<Bytes>>;
@@ -225,7 +237,8 @@ async fn sign(context: &CommandContext, args: &ObjectSignArgs) -> Result<(), Cli
     } else {
         SignOptions::Get
     };
-    let signed = client.objects(&store.to_string())?.sign(&args.key, args.validity, &options).await?;
+    let parameters = SignedParameters { filename: args.filename.clone(), ttl: args.ttl };
+    let signed = client.objects(&store.to_string())?.sign_with(&args.key, args.validity, &options, &parameters).await?;
     let gateway = client.gateway().await?;
     let gateway = if client.is_private() { gateway.replacen("http://", "https://", 1) } else { gateway };
     let SignedUrl { url: path, expires } = signed;
