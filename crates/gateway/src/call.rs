@@ -12,6 +12,7 @@ use onrush_filters::{
 };
 use onrush_invoke::{
     Body, BodyError, Deadline, DeadlineExceeded, Invocation, InvokeError, Reached, Reply, TraceContext, WorkerTiming,
+    headers::depth::{DEPTH, next_depth},
 };
 use onrush_seams::Entropy;
 use onrush_types::{Code, InvocationId};
@@ -153,7 +154,12 @@ async fn process_call(
     // A repeated refusal costs least before the body is read.
     let mut checked_demand = if route.is_none() { check_refusals()? } else { None };
     let body_limit = route.as_ref().and_then(|route| route.admitted.body_limit);
+    // Not on routes, where a stranger could claim a depth that suppresses the events of the call.
+    let depth = if route.is_none() { next_depth(&parts.headers)? } else { None };
     headers::rewrite_request(&mut parts, function_uri, client, log.client_address())?;
+    if let Some(depth) = depth {
+        parts.headers.insert(DEPTH, depth);
+    }
     if let Some(route) = &route {
         route.filters.shape(&mut parts);
     }

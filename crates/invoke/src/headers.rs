@@ -1,6 +1,7 @@
 //! The headers of calls: which of them pass between clients and functions, and what functions learn about their
 //! clients. The gateway and the API apply the same rules.
 
+pub mod depth; // how many calls have led to a call
 mod forwarded; // what the platform adds to requests
 
 use std::borrow::Cow;

@@ -17,6 +17,8 @@ pub enum ErrorKind {
     Validation,
     /// The payload is not valid JSON.
     InvalidRequestContent,
+    /// A call that continues a loop.
+    RecursiveInvocation,
     /// A payload over the limit for invocations.
     RequestTooLarge,
     /// Another document over its limit.
@@ -72,6 +74,7 @@ impl ErrorKind {
             Self::InvalidParameterValue => row("InvalidParameterValueException", 400, "message", USER),
             Self::Validation => row("ValidationException", 400, "message", None),
             Self::InvalidRequestContent => row("InvalidRequestContentException", 400, "message", USER),
+            Self::RecursiveInvocation => row("RecursiveInvocationException", 400, "Message", USER),
             Self::RequestTooLarge => row("RequestTooLargeException", 413, "message", USER),
             Self::RequestEntityTooLarge => row("RequestEntityTooLargeException", 413, "message", None),
             Self::TooManyRequests => row("TooManyRequestsException", 429, "message", USER),

@@ -2,6 +2,8 @@
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use http::{HeaderMap, HeaderValue};
+use onrush_invoke::headers::depth::{header_depth, trace_with_depth};
+use onrush_types::InvocationId;
 
 /// The values of two headers of the Runtime API.
 #[derive(Debug, Clone, Default)]
@@ -14,11 +16,26 @@ pub(crate) struct CallContext {
 
 impl CallContext {
     /// Reads the headers of a call.
-    pub(crate) fn from_headers(headers: &HeaderMap) -> Self {
+    pub(crate) fn from_headers(id: InvocationId, headers: &HeaderMap) -> Self {
         let trace = headers.get("x-amzn-trace-id").cloned();
         let trace = trace.or_else(|| convert_traceparent(headers.get("traceparent")?.to_str().ok()?));
+        let trace = match header_depth(headers) {
+            0 => trace,
+            depth => add_depth(trace.as_ref(), id, depth),
+        };
         Self { client: headers.get("x-amz-client-context").and_then(decode_client_context), trace }
     }
+}
+
+/// AWS's SDKs pass the trace id on, and with it the depth. A call without a trace gets one that is not sampled.
+fn add_depth(trace: Option<&HeaderValue>, id: InvocationId, depth: u32) -> Option<HeaderValue> {
+    let unsampled = || {
+        let digits = id.0.simple().to_string();
+        let seconds = id.0.get_timestamp().map_or(0, |time| time.to_unix().0);
+        format!("Root=1-{seconds:08x}-{};Parent={};Sampled=0", &digits[8..], &digits[16..])
+    };
+    let trace = trace.and_then(|trace| trace.to_str().ok()).map_or_else(unsampled, str::to_owned);
+    HeaderValue::from_str(&trace_with_depth(&trace, depth)).ok()
 }
 
 /// Clients send the document in base64, runtimes expect it decoded. Some runtimes crash if it is not JSON.
@@ -58,7 +75,7 @@ mod tests {
     fn context(name: &'static str, value: &str) -> CallContext {
         let mut headers = HeaderMap::new();
         headers.insert(name, value.parse().unwrap());
-        CallContext::from_headers(&headers)
+        CallContext::from_headers("0190163d-8694-739b-aea5-966c26f8ad91".parse().unwrap(), &headers)
     }
 
     #[test]
@@ -69,6 +86,12 @@ mod tests {
         for wrong in ["not base64!", &STANDARD.encode("{")] {
             assert_eq!(context("x-amz-client-context", wrong).client, None);
         }
+    }
+
+    #[test]
+    fn the_depth_of_a_call_is_a_field_of_its_trace_id() {
+        let expected = "Root=1-666c17f1-8694739baea5966c26f8ad91;Parent=aea5966c26f8ad91;Sampled=0;OnrushDepth=3";
+        assert_eq!(context("x-onrush-depth", "3").trace.unwrap(), expected);
     }
 
     #[test]

@@ -61,7 +61,7 @@ impl PreparedProgram {
             },
             deadline_ms: now_ms.saturating_add(remaining_ms),
             arn: direct.map_or_else(|| Arc::clone(&self.arn), |direct| direct.arn.into()),
-            context: CallContext::from_headers(&parts.headers),
+            context: CallContext::from_headers(id, &parts.headers),
         })
     }
 }

@@ -6,7 +6,11 @@ use http::{HeaderMap, HeaderValue, Request, Response, Uri, header::HOST, uri::Au
 use onrush_catalog::FunctionVersion;
 use onrush_invoke::{
     Body, CallPhases, CallTarget, Deadline, EventCall, Invocation, InvokeError,
-    headers::{ForwardedRequest, remove_reply_headers, rewrite_request_headers},
+    headers::{
+        ForwardedRequest,
+        depth::{DEPTH, next_depth},
+        remove_reply_headers, rewrite_request_headers,
+    },
     to_micros_u32,
 };
 use onrush_seams::{Entropy as _, OsEntropy};
@@ -132,7 +136,9 @@ pub(super) fn build_request(
         authority: &authority,
         removed_prefix: None,
     };
+    let depth = next_depth(&headers)?;
     let scheme = rewrite_request_headers(&mut headers, &forwarded);
+    headers.extend(depth.map(|depth| (DEPTH, depth)));
     if let Ok(host) = HeaderValue::from_str(authority.as_str()) {
         headers.insert(HOST, host);
     }

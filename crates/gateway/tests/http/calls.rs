@@ -67,6 +67,21 @@ async fn a_function_continues_the_trace_of_its_caller() {
 }
 
 #[tokio::test]
+async fn a_call_by_name_continues_a_chain_and_a_route_does_not() {
+    let gateway = start_gateway(Config::default(), echo).await;
+    gateway.set_route("r", serde_json::json!({ "path": "/r", "function": "hello" })).await;
+    let call = async |path: &str, depth: &str| {
+        let request = gateway.request("GET", path).header("x-onrush-depth", depth);
+        gateway.send(request.body(Full::default()).unwrap()).await.status
+    };
+    assert_eq!(call("/function/hello", "15").await, 200);
+    assert_eq!(gateway.take_last_call().parts.headers["x-onrush-depth"], "16");
+    assert_eq!(call("/function/hello", "16").await, 400);
+    assert_eq!(call("/r", "16").await, 200);
+    assert!(!gateway.take_last_call().parts.headers.contains_key("x-onrush-depth"));
+}
+
+#[tokio::test]
 async fn the_error_of_a_slow_call_names_the_limit_and_where_it_is_set() {
     let gateway = start_gateway(Config::default(), |call: Invocation| async move {
         if call.request.uri().path() == "/elsewhere" {
