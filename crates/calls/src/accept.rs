@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use http::{Request, uri::PathAndQuery};
-use onrush_invoke::{Body, EventCall};
+use onrush_invoke::{Body, EventCall, headers::depth::check_depth};
 use onrush_kv::{Change, Conflict, StoreError, Write};
-use onrush_types::{Code, CodedError, Digest, FunctionName, FunctionRef, InvocationId, Qualifier};
+use onrush_types::{ClusterVersion, Code, CodedError, Digest, FunctionName, FunctionRef, InvocationId, Qualifier};
 use sha2::{Digest as _, Sha256};
 
 use crate::{
@@ -13,6 +13,7 @@ use crate::{
     bodies::{BodyName, BodyPart, store_body},
     changes::{PreparedCall, accept_writes},
     config::to_millis,
+    event_config::to_destination_of_version_7,
     metrics,
     options::remove_client_headers,
     record::{AT_ONCE, CallPolicy, CallRecord, OrderPosition, StoredBody, StoredRequest, Target, store_headers},
@@ -41,17 +42,16 @@ impl CallQueue {
     /// # Errors
     /// Why the call was not accepted. With `outcome_unknown` it may have been; repeat it with an idempotency key.
     pub async fn accept(&self, new: NewCall) -> Result<InvocationId, CodedError> {
+        check_depth(new.options.depth)?;
         self.accept_with_key_time(new, self.config.keep_keys).await
     }
 
-    /// The same, with the time for which the idempotency key is kept.
+    /// The same at any depth, with the time for which the idempotency key is kept.
     pub(crate) async fn accept_with_key_time(&self, new: NewCall, keep: Duration) -> Result<InvocationId, CodedError> {
         let NewCall { id, function, request, event, options } = new;
         let policy = self.policy_of(&function, &options, event.is_some())?;
         let FunctionRef { function, qualifier } = function;
-        let to_key =
-            |key: &String| IdempotencyKey::new(&function.namespace, &["idempotency", &function.to_string(), key], keep);
-        let key = options.idempotency_key.as_ref().map(to_key);
+        let key = options.idempotency_key.as_ref().map(|key| IdempotencyKey::of_call(&function, key, keep));
         self.admit_call(&function, key.as_ref()).await?;
         if let Some(url) = &options.callback {
             self.parts.callbacks.check(url).await?;
@@ -146,6 +146,10 @@ impl CallQueue {
         })?;
         let mut policy = self.config.call_policy(&version.spec.async_policy, &options.policy);
         policy.max_age_ms = policy.max_age_ms.saturating_add(to_millis(options.delay));
+        if catalog.level() < ClusterVersion::ONE_MEMBERSHIP {
+            policy.on_success = policy.on_success.and_then(to_destination_of_version_7);
+            policy.on_failure = policy.on_failure.and_then(to_destination_of_version_7);
+        }
         Ok(CallPolicy { is_event, callback: options.callback.clone(), ..policy })
     }
 

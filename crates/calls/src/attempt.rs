@@ -3,11 +3,15 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use http::{HeaderMap, HeaderName, HeaderValue, Request};
+use http::{HeaderMap, HeaderName, HeaderValue, Request, header::CONTENT_LENGTH};
 use onrush_invoke::{
     Body, CallTarget, Deadline, EVENT_FAILED, EVENT_OUTCOME, EventCall, Invocation, Invoke, InvokeError, LoadReport,
     Reached, Reply,
-    headers::{INVOCATION, remove_reply_headers},
+    headers::{
+        INVOCATION,
+        depth::{DEPTH, check_depth},
+        remove_reply_headers,
+    },
 };
 use onrush_kv::StoreError;
 use onrush_seams::{Entropy as _, OsEntropy};
@@ -18,7 +22,7 @@ use crate::{
     attempt_host::report::{AttemptReport, LEASE, MAX_REPORT_BYTES, REPORT, SentLease},
     bodies::{BodyName, BodyPart, load_body},
     config::to_millis,
-    options::DEPTH,
+    follow_up::INCOMPLETE,
     outcome::{AttemptOutcome, Loss},
     record::{Answer, CallRecord, Lease, StoredBody, StoredRequest, Target, restore_headers, store_headers},
 };
@@ -90,34 +94,50 @@ impl AttemptRunner {
         self: Arc<Self>,
         id: InvocationId,
         call: CallRecord,
-        request: StoredRequest,
+        mut request: StoredRequest,
         revision: u64,
     ) -> AttemptEnd {
-        let body = match load_body(&self.queue.parts.bodies, &request.body).await {
+        if let (Target::Function(_), Err(refusal)) = (&call.target, check_depth(call.depth)) {
+            return AttemptOutcome::Undeliverable { why: refusal.why }.into();
+        }
+        let body = match self.load_request(&mut request).await {
             Ok(body) => body,
             Err(error) => return unreadable_body(&error).into(),
         };
         match &call.target {
             Target::Function(qualifier) => self.call_function(id, &call, qualifier, &request, body, revision).await,
-            Target::Url(_) => self.call_url(id, &call, &request, body).await.into(),
+            Target::Url(_) => self.call_url(id, &call, request, body).await.into(),
         }
+    }
+
+    /// The body to send. A document for a destination gets its large bodies here.
+    async fn load_request(&self, request: &mut StoredRequest) -> Result<Body, StoreError> {
+        if let (Some(_), StoredBody::Inline(document)) = (request.header(&INCOMPLETE), &request.body) {
+            // Boxed, because it would enlarge the future of all attempts.
+            request.body = StoredBody::Inline(Box::pin(self.queue.complete_document(document)).await?);
+            request.headers.retain(|(name, _)| name != INCOMPLETE.as_str());
+        }
+        load_body(&self.queue.parts.bodies, &request.body).await
     }
 
     async fn call_url(
         &self,
         id: InvocationId,
         call: &CallRecord,
-        request: &StoredRequest,
+        mut request: StoredRequest,
         body: Body,
     ) -> AttemptOutcome {
         let config = &self.queue.config;
-        let body = match body.collect(usize::try_from(config.max_reply.0).unwrap_or(usize::MAX)).await {
+        // The URL can be that of a function.
+        request.headers.push((DEPTH.to_string(), call.depth.to_string().into()));
+        let max_bytes = config.max_reply.max(config.max_body).0;
+        let body = match body.collect(usize::try_from(max_bytes).unwrap_or(usize::MAX)).await {
             Ok(body) => body,
             Err(error) => return AttemptOutcome::Refused { why: error.message, retry_after: None },
         };
         let now_ms = self.queue.parts.clock.now_ms();
         let callbacks = &self.queue.parts.callbacks;
-        callbacks.send(&call.function.namespace, id, request, body, now_ms, config.callback_timeout).await
+        callbacks.send(&call.function.namespace, id, &request, body, now_ms, config.callback_timeout).await
     }
 
     async fn call_function(
@@ -245,6 +265,10 @@ fn build_request(id: InvocationId, call: &CallRecord, stored: &StoredRequest, bo
     headers.entry(CALL_ID).or_insert(id);
     headers.insert(ATTEMPT, HeaderValue::from(call.attempts));
     headers.insert(DEPTH, HeaderValue::from(call.depth + 1));
+    // Over gRPC and NATS the header does not frame the body, so it can have any value.
+    if headers.contains_key(CONTENT_LENGTH) {
+        headers.insert(CONTENT_LENGTH, HeaderValue::from(stored.body.size()));
+    }
     let mut request = Request::new(body);
     *request.method_mut() = stored.method.parse().ok()?;
     *request.uri_mut() = stored.uri.parse().ok()?;

@@ -17,7 +17,7 @@ use tokio::{
     time::{Instant, sleep, sleep_until, timeout_at},
 };
 use tokio_util::task::AbortOnDropHandle;
-use tracing::debug;
+use tracing::{Instrument as _, Span, debug, info_span};
 
 use self::report::{AttemptReport, LEASE, REPORT, SentLease};
 use crate::{
@@ -81,6 +81,13 @@ impl Invoke for AttemptHost {
             return self.worker.invoke(call);
         };
         let started = Instant::now();
+        // On the sender's own node, the attempt has its span already.
+        let is_remote = lease.sender != self.nodes.borrow().me;
+        let span = if is_remote {
+            info_span!("attempt", id = %call.id, function = %call.target.function)
+        } else {
+            Span::none()
+        };
         let attempt = HostedAttempt {
             queue: Arc::clone(&self.queue),
             nodes: self.nodes.clone(),
@@ -91,7 +98,7 @@ impl Invoke for AttemptHost {
             deadline: started + MAX_STREAM_TIME.max(call.deadline.remaining()),
         };
         let worker = Arc::clone(&self.worker);
-        Box::pin(Arc::new(attempt).run(async move { worker.invoke(call).await }.boxed()))
+        Box::pin(Arc::new(attempt).run(async move { worker.invoke(call).await }.boxed()).instrument(span))
     }
 }
 

@@ -18,12 +18,12 @@ use crate::{
     changes::waiting_row,
     encoding::Stored as _,
     record::CallRecord,
-    rows::{CallsView, announced_prefix, call_key, calls_store, order_key, running_key},
+    rows::{CallsView, announced_prefix, call_key, calls_store, health_prefix, order_key, running_key},
     triggers::schedule_orders,
 };
 
 const HELD_CALLS: &str = "held/call/";
-const HELD_TRIGGERS: &str = "held/trigger/";
+pub(crate) const HELD_TRIGGERS: &str = "held/trigger/";
 
 /// Calls that are released by one write.
 const PAGE: usize = 200;
@@ -57,11 +57,11 @@ struct HeldCall {
     live: Option<(InvocationId, Entry)>,
 }
 
-fn held_call_key(id: InvocationId) -> Key {
+pub(crate) fn held_call_key(id: InvocationId) -> Key {
     format!("{HELD_CALLS}{id}").parse().expect("an id has 36 bytes")
 }
 
-fn held_trigger_key(namespace: &Label, name: &Label) -> Key {
+pub(crate) fn held_trigger_key(namespace: &Label, name: &Label) -> Key {
     format!("{HELD_TRIGGERS}{namespace}/{name}").parse().expect("labels are short")
 }
 
@@ -89,6 +89,8 @@ pub fn hold_calls(state: &KeySpace, catalog: &Catalog) -> (Vec<Write>, HeldWork)
     let view = CallsView { state, store: &store, now_ms: 0 };
     let delete_all = |prefix: &str| view.entries(prefix).map(|(key, _)| delete(key.clone()));
     let mut writes: Vec<_> = delete_all("w/").chain(delete_all("r/")).collect();
+    // What the old cluster has observed of its triggers says nothing about this one.
+    writes.extend(delete_all(&health_prefix(None)));
     // Otherwise new ticks of a schedule with `overlap = "queue"` would wait behind the held ones.
     for order in schedule_orders(view) {
         writes.extend(delete_all(&format!("o/{order}/")));

@@ -100,11 +100,12 @@ pub(crate) async fn load_body(bodies: &Bodies, body: &StoredBody) -> Result<Body
     }
 }
 
-/// The large bodies of an ended call that nothing else refers to. A callback or a later step of a workflow may still
-/// need its reply.
+/// The large bodies of an ended call that nothing else refers to. A callback, a destination or a later step of a
+/// workflow may still need its reply.
 pub(crate) fn unshared_bodies(id: InvocationId, ended: &EndedCall, request: Option<&StoredRequest>) -> Vec<BodyName> {
     let policy = &ended.call.policy;
-    let reply = ended.answer.as_ref().filter(|_| policy.callback.is_none() && policy.owner.is_none());
+    let is_shared = policy.callback.is_some() || policy.owner.is_some() || ended.destination().is_some();
+    let reply = ended.answer.as_ref().filter(|_| !is_shared);
     let parts =
         [(BodyPart::Request, request.map(|request| &request.body)), (BodyPart::Reply, reply.map(|reply| &reply.body))];
     let large = parts.into_iter().filter(|(_, body)| matches!(body, Some(StoredBody::Object(_))));

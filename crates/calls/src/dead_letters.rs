@@ -1,5 +1,6 @@
 //! Dead letters: calls that have failed for good. They can be read, sent again and deleted.
 
+use onrush_invoke::headers::depth::MAX_DEPTH;
 use onrush_kv::{Consistency, Key, KeyRange, StoreError, Write};
 use onrush_types::{FunctionName, InvocationId, Label};
 
@@ -163,7 +164,9 @@ impl CallQueue {
             None => None,
         };
         let due_ms = accepted_ms.saturating_add(delay_ms);
-        let mut call = CallRecord { accepted_ms, due_ms, lease: None, attempts: 0, refusals: 0, order, ..call };
+        // A call that was beyond the end of its chain starts a new one.
+        let depth = if call.depth >= MAX_DEPTH { 0 } else { call.depth };
+        let mut call = CallRecord { accepted_ms, due_ms, lease: None, attempts: 0, refusals: 0, order, depth, ..call };
         call.policy.max_age_ms = max_age_ms;
         Ok(Some(PreparedCall::new(id, call, request)))
     }

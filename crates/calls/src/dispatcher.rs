@@ -8,6 +8,7 @@
 mod attempts; // those of this node
 mod begin; // chooses calls that are due
 mod commit; // writes the steps of a round
+mod failure_log; // lines for lost attempts and dead letters
 mod recovery; // calls whose node has ended
 mod reminders; // calls whose time a wrong clock has set
 mod settle; // what follows the end of an attempt
@@ -31,7 +32,7 @@ use tokio::{
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use tracing::warn;
 
-use self::reminders::Reminders;
+use self::{failure_log::FailureLog, reminders::Reminders};
 use crate::{
     CallQueue, ClockStep, StepDetector,
     attempt::{AttemptEnd, AttemptRunner},
@@ -62,6 +63,7 @@ pub struct Dispatcher {
     runner: Arc<AttemptRunner>,
     replica: Arc<dyn StoreReplica>,
     nodes: watch::Receiver<Arc<ClusterView>>,
+    log: FailureLog,
 }
 
 /// What the dispatcher knows beside the stored calls.
@@ -132,7 +134,8 @@ impl Dispatcher {
         nodes: watch::Receiver<Arc<ClusterView>>,
     ) -> Self {
         let runner = Arc::new(AttemptRunner { queue: Arc::clone(&queue), invoke });
-        Self { queue, runner, replica, nodes }
+        let log = FailureLog::new(crate::FAILURE_LOG_RATE);
+        Self { queue, runner, replica, nodes, log }
     }
 
     /// Runs calls until `stop`. Attempts that have not ended then are cut off, and started again by the next leader.
@@ -173,6 +176,7 @@ impl Dispatcher {
             }
             leading_at = state.as_ref().map(|state| state.revision);
             self.run_round(state, &mut work).await;
+            self.log.flush();
         }
 
         if timeout(STOP_GRACE, self.finish(takeovers, &mut work)).await.is_err() {

@@ -1,5 +1,7 @@
 //! Everything that belongs to the end of a call, as one batch of writes.
 
+use std::sync::Arc;
+
 use onrush_kv::Write;
 use onrush_types::{AsyncPolicy, FunctionName, InvocationId};
 
@@ -33,9 +35,8 @@ impl CallQueue {
         request: Option<&StoredRequest>,
     ) -> Vec<Write> {
         let retention = self.config.retention();
-        let function_policy = |function: &FunctionName| self.policy_of_function(function);
-        let url_policy = self.config.url_policy();
-        let context = FollowUpContext { request, function_policy: &function_policy, url_policy: &url_policy };
+        let catalog = Arc::clone(&self.parts.catalog.borrow());
+        let context = FollowUpContext { request, catalog: &catalog, config: &self.config };
         let mut writes = end_writes(id, ended, revision, &retention);
         for next in follow_up_calls(id, ended, &context) {
             writes.extend(accept_writes(&next, &retention));
@@ -56,8 +57,6 @@ impl CallQueue {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use bytes::Bytes;
     use onrush_catalog::{CatalogStore as _, fake::FakeStore};
     use onrush_kv::fake::FakeKeyValueStore;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use onrush_kv::{Change, Condition, Consistency, Key, StoreError, Write};
-use onrush_types::{Code, CodedError, Digest, InvocationId, Label};
+use onrush_types::{Code, CodedError, Digest, FunctionName, InvocationId, Label};
 use uuid::Uuid;
 
 use crate::{
@@ -35,6 +35,11 @@ impl IdempotencyKey {
     /// The key with these parts, which include the name of what it starts. It is kept for `keep`.
     pub fn new(namespace: &Label, parts: &[&str], keep: Duration) -> Self {
         Self { row: idempotency_key(&hash_text(parts)), namespace: namespace.clone(), keep }
+    }
+
+    /// The key of a call of this function.
+    pub(crate) fn of_call(function: &FunctionName, key: &str, keep: Duration) -> Self {
+        Self::new(&function.namespace, &["idempotency", &function.to_string(), key], keep)
     }
 }
 

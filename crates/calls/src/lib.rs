@@ -24,13 +24,15 @@ mod dead_letters;
 mod dispatcher; // runs calls that are due
 mod encoding; // the stored form
 mod ending; // the end of a call, with all that follows from it
+pub mod event_config; // what clients of AWS Lambda configure for events (pure)
 #[cfg(any(test, feature = "test-util"))]
 pub mod fake;
-mod follow_up; // callbacks and destinations (pure)
+mod follow_up; // callbacks and destinations
 #[cfg(test)]
 mod golden; // the rows of released builds
 mod idempotency; // keys that stand for the first call
 mod local_attempts; // what a node has to finish before it stops
+mod log_limit; // bounds log lines about failures
 mod metrics;
 mod options; // what clients may ask for
 mod outcome; // what happens after an attempt (pure)
@@ -59,13 +61,14 @@ pub use self::{
     encoding::Stored,
     ending::EndObserver,
     idempotency::IdempotencyKey,
+    log_limit::{FAILURE_LOG_RATE, LogLimit},
     options::{CallOptions, MAX_WAIT, PREFERENCE_APPLIED, async_preference, parse_duration},
     queue::{CallQueue, CallQueueParts},
     result_response::{CALL_STATE, accepted_response},
     rows::calls_store,
     space::{Pressure, RowAccounting, RowCharge, RowKind, row_bytes},
     triggers::{
-        Announcement, Event, EventFollower, EventSink, EventSource, ReadSecret, Scheduler, TriggerStatus, Webhook,
-        Webhooks, check_trigger, pause_schedules, restart_schedules,
+        Announcement, Event, EventFollower, EventSink, EventSource, FormerId, ReadSecret, Scheduler, TriggerState,
+        TriggerStatus, Webhook, WebhookAnswer, Webhooks, check_trigger, pause_schedules, restart_schedules,
     },
 };

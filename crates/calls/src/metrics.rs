@@ -18,12 +18,32 @@ const EVICTED: &str = "onrush_calls_evicted_total";
 const TICKS: &str = "onrush_calls_ticks_total";
 /// Events of triggers, by `outcome`: `accepted` or `refused`.
 const EVENTS: &str = "onrush_calls_events_total";
+/// The same by `kind` of trigger, and by `outcome`: `accepted`, `repeated`, `refused` or `unauthenticated`.
+const TRIGGER_EVENTS: &str = "onrush_calls_trigger_events_total";
+/// Failures of triggers that this node has seen, by `kind`.
+const TRIGGER_FAILURES: &str = "onrush_calls_trigger_failures_total";
 /// Calls that have not ended. This and the following ones are reported by the leader.
 const LIVE: &str = "onrush_calls_live";
 /// Calls that run.
 const RUNNING: &str = "onrush_calls_running";
 /// Seconds since the oldest call became due that has not begun.
 const OLDEST: &str = "onrush_calls_oldest_due_seconds";
+/// Triggers in the state `failing`, by `kind`.
+const FAILING_TRIGGERS: &str = "onrush_calls_triggers_failing";
+
+/// The values of `kind`.
+const TRIGGER_KINDS: [&str; 4] = ["schedule", "webhook", "objects", "nats"];
+
+/// What became of an event.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum EventOutcome {
+    Accepted,
+    /// It has a call already.
+    Repeated,
+    Refused,
+    /// Its signature is not valid.
+    Unauthenticated,
+}
 
 pub(crate) fn describe() {
     describe_counter!(ACCEPTED, "asynchronous calls that were accepted through this node");
@@ -33,6 +53,9 @@ pub(crate) fn describe() {
     describe_counter!(EVICTED, "results and dead letters that were deleted before their time for lack of space");
     describe_counter!(TICKS, "ticks of schedules that have fired or were left out, by outcome");
     describe_counter!(EVENTS, "events for triggers that this node has received, by outcome");
+    describe_counter!(TRIGGER_EVENTS, "events for triggers that this node has received, by kind and outcome");
+    describe_counter!(TRIGGER_FAILURES, "failures to fetch or store the events of triggers on this node, by kind");
+    describe_gauge!(FAILING_TRIGGERS, "triggers that are failing, by kind; 0 except on the leader");
     describe_gauge!(LIVE, "asynchronous calls that have not ended; 0 except on the leader");
     describe_gauge!(RUNNING, "asynchronous calls that run; 0 except on the leader");
     describe_gauge!(OLDEST, "time since the oldest waiting asynchronous call was due; 0 except on the leader");
@@ -64,8 +87,27 @@ pub(crate) fn count_ticks(outcome: &'static str, ticks: u64) {
     }
 }
 
-pub(crate) fn count_event(is_accepted: bool) {
-    counter!(EVENTS, "outcome" => if is_accepted { "accepted" } else { "refused" }).increment(1);
+pub(crate) fn count_event(kind: &'static str, outcome: EventOutcome) {
+    let (coarse, outcome) = match outcome {
+        EventOutcome::Accepted => ("accepted", "accepted"),
+        EventOutcome::Repeated => ("accepted", "repeated"),
+        EventOutcome::Refused => ("refused", "refused"),
+        EventOutcome::Unauthenticated => ("refused", "unauthenticated"),
+    };
+    counter!(EVENTS, "outcome" => coarse).increment(1);
+    counter!(TRIGGER_EVENTS, "kind" => kind, "outcome" => outcome).increment(1);
+}
+
+pub(crate) fn count_trigger_failure(kind: &'static str) {
+    counter!(TRIGGER_FAILURES, "kind" => kind).increment(1);
+}
+
+/// `failing` has the kind of each failing trigger.
+pub(crate) fn set_failing_triggers(failing: &[&str]) {
+    for kind in TRIGGER_KINDS {
+        let count = failing.iter().filter(|one| **one == kind).count();
+        gauge!(FAILING_TRIGGERS, "kind" => kind).set(u32::try_from(count).unwrap_or(u32::MAX));
+    }
 }
 
 /// What the leader sees.

@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use http::{HeaderMap, HeaderName, HeaderValue};
+use onrush_invoke::headers::depth::requested_depth;
 use onrush_types::{AsyncPolicy, Code, CodedError};
+
+use crate::follow_up::INCOMPLETE;
 
 /// Request header: repeating a request with the same key returns the first call.
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
@@ -13,12 +16,10 @@ const CALLBACK: HeaderName = HeaderName::from_static("x-callback-url");
 const DELAY: HeaderName = HeaderName::from_static("x-onrush-delay");
 /// Request header: calls with the same key run one after the other.
 const ORDER_KEY: HeaderName = HeaderName::from_static("x-onrush-order-key");
-/// Request header of functions: how many calls have led to this one. Functions pass it on, so that loops end.
-pub(crate) const DEPTH: HeaderName = HeaderName::from_static("x-onrush-depth");
 
-/// The headers above, and those that must not be stored for days.
-const REMOVED: [HeaderName; 5] =
-    [IDEMPOTENCY_KEY, CALLBACK, http::header::AUTHORIZATION, http::header::COOKIE, http::header::EXPECT];
+/// Options, what only this crate may set, and what must not be stored for days.
+const REMOVED: [HeaderName; 6] =
+    [IDEMPOTENCY_KEY, CALLBACK, INCOMPLETE, http::header::AUTHORIZATION, http::header::COOKIE, http::header::EXPECT];
 
 /// The preference of RFC 7240 for an answer before the call has ended.
 const PREFER: HeaderName = HeaderName::from_static("prefer");
@@ -55,15 +56,14 @@ impl CallOptions {
     /// # Errors
     /// `bad_request`, with the name of the invalid header.
     pub fn from_headers(headers: &HeaderMap) -> Result<Self, CodedError> {
-        let delay = read_text(headers, &DELAY)?.map(|text| parse_duration(&text).ok_or(text)).transpose();
-        let delay = delay.map_err(|text| invalid(&DELAY, &format!("expected a duration such as 10m, not {text:?}")))?;
+        let delay = read_text(headers, &DELAY)?.map(|text| parse_delay(&text)).transpose()?;
         Ok(Self {
             idempotency_key: read_text(headers, &IDEMPOTENCY_KEY)?,
             order_key: read_text(headers, &ORDER_KEY)?,
             delay: delay.unwrap_or_default(),
             callback: headers.get(&CALLBACK).map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned()),
             policy: AsyncPolicy::default(),
-            depth: read_text(headers, &DEPTH)?.and_then(|text| text.parse().ok()).unwrap_or_default(),
+            depth: requested_depth(headers)?.unwrap_or_default(),
         })
     }
 }
@@ -77,8 +77,15 @@ pub(crate) fn remove_client_headers(headers: &mut HeaderMap) {
 
 /// A duration such as `10m`, or a number of seconds.
 pub fn parse_duration(text: &str) -> Option<Duration> {
-    let duration = text.parse().map(Duration::from_secs).ok().or_else(|| humantime::parse_duration(text).ok());
-    duration.filter(|duration| *duration <= MAX_DELAY)
+    text.parse().map(Duration::from_secs).ok().or_else(|| humantime::parse_duration(text).ok())
+}
+
+fn parse_delay(text: &str) -> Result<Duration, CodedError> {
+    match parse_duration(text) {
+        Some(delay) if delay <= MAX_DELAY => Ok(delay),
+        Some(_) => Err(invalid(&DELAY, &format!("at most 14 days, not {text:?}; use a schedule for a later call"))),
+        None => Err(invalid(&DELAY, &format!("expected a duration such as 10m, up to 14 days, not {text:?}"))),
+    }
 }
 
 fn read_text(headers: &HeaderMap, name: &HeaderName) -> Result<Option<String>, CodedError> {
@@ -136,6 +143,15 @@ mod tests {
         for (name, value) in [("x-onrush-delay", "soon"), ("x-onrush-delay", "1year"), ("idempotency-key", &*long)] {
             let error = CallOptions::from_headers(&headers(&[(name, value)])).unwrap_err();
             assert!(error.why.starts_with(name), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_delay_above_the_limit_is_told_the_limit() {
+        let delay = |text| CallOptions::from_headers(&headers(&[("x-onrush-delay", text)]));
+        assert_eq!(delay("14d").unwrap().delay, MAX_DELAY);
+        for text in ["15d", "1209601", "3weeks"] {
+            assert!(delay(text).unwrap_err().why.contains("at most 14 days"), "{text}");
         }
     }
 

@@ -23,6 +23,7 @@ use crate::{
     record::{CallEnd, CallRecord, EndedCall, StoredBody, StoredCall},
     rows::{call_key, calls_store, dead_letter_key, ended_key},
     space::{KnownPressures, RowAccounting, WritesInFlight},
+    triggers::HealthReports,
     usage::UsageLimits,
 };
 
@@ -61,6 +62,7 @@ pub struct CallQueue {
     pub(crate) pressures: KnownPressures,
     pub(crate) writes_in_flight: WritesInFlight,
     pub(crate) attempts: LocalAttempts,
+    pub(crate) health: HealthReports,
 }
 
 impl CallQueue {
@@ -75,6 +77,7 @@ impl CallQueue {
             pressures: KnownPressures::default(),
             writes_in_flight: WritesInFlight::default(),
             attempts: LocalAttempts::new(),
+            health: HealthReports::default(),
             store,
             config,
             parts,

@@ -64,7 +64,7 @@ pub struct CallPolicy {
     pub is_event: bool,
     /// Gets the reply, whatever it is.
     pub callback: Option<String>,
-    /// Gets the result of a successful call: a function of the same namespace, or a URL.
+    /// Gets the result of a successful call: a function of the same namespace, its ARN, or a URL.
     pub on_success: Option<String>,
     /// The same for a dead letter.
     pub on_failure: Option<String>,
@@ -294,7 +294,30 @@ impl StoredCall {
     }
 }
 
+impl StoredBody {
+    /// The number of bytes that can be read.
+    pub(crate) const fn size(&self) -> u64 {
+        match self {
+            Self::Inline(bytes) => bytes.len() as u64,
+            Self::Object(large) => large.size,
+            Self::TooLarge => 0,
+        }
+    }
+}
+
+impl EndedCall {
+    /// The destination for this kind of end, if the call has one.
+    pub(crate) fn destination(&self) -> Option<&str> {
+        let policy = &self.call.policy;
+        if self.end.is_dead_letter() { policy.on_failure.as_deref() } else { policy.on_success.as_deref() }
+    }
+}
+
 impl StoredRequest {
+    pub(crate) fn header(&self, name: &HeaderName) -> Option<&Bytes> {
+        self.headers.iter().find(|(stored, _)| stored == name.as_str()).map(|(_, value)| value)
+    }
+
     /// What the request takes from its namespace's quota. Large bodies count in the object store.
     pub fn stored_bytes(&self) -> u64 {
         let headers: usize = self.headers.iter().map(|(name, value)| name.len() + value.len()).sum();

@@ -15,6 +15,7 @@
 //! | `n/NAMESPACE/FUNCTION`, `s/NAMESPACE` | number and bytes of calls that have not ended | always |
 //! | `t` | the last ticket | always |
 //! | `g/NAMESPACE/SCHEDULE` | the state of a schedule | until it is removed |
+//! | `h/NAMESPACE/TRIGGER` | the state and the last error of a trigger | from cluster version 8, until it is changed |
 //! | `v/NAMESPACE/TRIGGER/ID` | an event that is about to happen | until its call is accepted, or it expires |
 //!
 //! A row `w/` means "look here at this time". It may be outdated, and looking once too often does no harm.
@@ -102,6 +103,15 @@ pub(crate) fn schedule_prefix(namespace: Option<&Label>) -> String {
 
 pub(crate) fn schedule_key(namespace: &Label, name: &Label) -> Key {
     key(format!("g/{namespace}/{name}"))
+}
+
+/// The beginning of the keys of the health of triggers: of one namespace, or of all.
+pub(crate) fn health_prefix(namespace: Option<&Label>) -> String {
+    namespace.map_or_else(|| "h/".to_owned(), |namespace| format!("h/{namespace}/"))
+}
+
+pub(crate) fn health_key(namespace: &Label, name: &Label) -> Key {
+    key(format!("h/{namespace}/{name}"))
 }
 
 /// The beginning of the keys of a trigger's announced events.

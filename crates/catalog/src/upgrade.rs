@@ -1,7 +1,9 @@
 //! Cluster versions and upgrades: the version that a command needs, and the one that all members support
 //! (docs/adr/0025).
 
-use onrush_types::{AsyncPolicy, ClusterVersion, ClusterView, Code, CodedError, EgressRule, FunctionSpec, Label};
+use onrush_types::{
+    AsyncPolicy, ClusterVersion, ClusterView, Code, CodedError, EgressRule, FunctionSpec, Label, TriggerSpec,
+};
 
 use crate::{ActiveKeys, Catalog, Command, Function, NodeRecord};
 
@@ -12,10 +14,12 @@ impl Command {
         match self {
             Self::SetLevel { level, .. } => (*level).max(ClusterVersion(6)),
             Self::EndEra { .. } => ClusterVersion::ONE_MEMBERSHIP,
-            Self::FormGroup { .. }
-            | Self::ConfirmGroup { .. }
-            | Self::SetTriggers { .. }
-            | Self::Annotate { expected: Some(_), .. } => ClusterVersion(7),
+            Self::SetTriggers { triggers, .. } => {
+                triggers.values().map(TriggerSpec::required_version).fold(ClusterVersion(7), Ord::max)
+            }
+            Self::FormGroup { .. } | Self::ConfirmGroup { .. } | Self::Annotate { expected: Some(_), .. } => {
+                ClusterVersion(7)
+            }
             Self::PutFunction { spec, .. } if needs_version_7(spec) => ClusterVersion(7),
             // Older builds refuse such a spec in `apply`, so their catalogs would differ.
             Self::PutFunction { spec, .. } if spec.egress.iter().any(|entry| EgressRule::has_other_scheme(entry)) => {
@@ -56,8 +60,9 @@ impl Function {
     /// The lowest cluster version that can read all fields of the retained versions and the triggers.
     /// [`Catalog::row_version`] covers everything else.
     pub fn format_version(&self) -> ClusterVersion {
-        let is_new = !self.triggers.is_empty() || self.versions.values().any(|version| needs_version_7(&version.spec));
-        if is_new { ClusterVersion(7) } else { ClusterVersion::FIRST }
+        let is_new = self.versions.values().any(|version| needs_version_7(&version.spec));
+        let of_versions = if is_new { ClusterVersion(7) } else { ClusterVersion::FIRST };
+        self.triggers.values().map(|trigger| trigger.spec.required_version()).fold(of_versions, Ord::max)
     }
 }
 
@@ -267,6 +272,16 @@ pub(crate) mod tests {
         assert!(refusal.why.contains("level 7"), "{refusal}");
         apply(&mut catalog, put).unwrap();
         assert_eq!((catalog.row_version(), catalog.format_version()), (ClusterVersion::FIRST, ClusterVersion(7)));
+    }
+
+    #[test]
+    fn webhooks_of_stripe_and_slack_need_version_8() {
+        for (format, version) in [("standard", 7), ("svix", 7), ("stripe", 8), ("slack", 8)] {
+            let spec = serde_json::from_value(serde_json::json!({ "webhook": { "secret": "key", "format": format } }));
+            let triggers = [(label("hook"), spec.unwrap())].into();
+            let set = Command::SetTriggers { name: FunctionName::new(label("default"), label("f")), triggers };
+            assert_eq!(set.required_version(), ClusterVersion(version), "{format}");
+        }
     }
 
     #[test]

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use http::{Method, Response, request::Parts, uri::PathAndQuery};
+use bytes::Bytes;
+use http::{HeaderName, HeaderValue, Method, Response, StatusCode, header, request::Parts, uri::PathAndQuery};
 use hyper::body::Incoming;
-use onrush_calls::{Webhook, accepted_response};
-use onrush_invoke::{Body, Deadline, InvokeError, Reached};
+use onrush_calls::{Event, Webhook, WebhookAnswer, accepted_response};
+use onrush_invoke::{Body, Deadline, InvokeError, Reached, headers::depth::header_depth};
 
 use crate::{
     async_function::{status_path, to_refusal},
@@ -22,6 +23,9 @@ use crate::{
 
 /// How long the body may take.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Response header of the endpoint verification of Standard Webhooks.
+const CHALLENGE_RESPONSE: HeaderName = HeaderName::from_static("webhook-challenge-response");
 
 /// The webhook that a request is for. If there is none with this name, a route can have the path.
 pub(crate) fn find_webhook(cluster: &ClusterContext, parts: &Parts) -> Option<Webhook> {
@@ -58,16 +62,48 @@ async fn receive(
     log: &mut CallLogEntry,
 ) -> Result<Response<Body>, InvokeError> {
     log.set_function(webhook.function());
+    let query = parts.uri.query().map(str::to_owned);
+    // A destination of another call can be this webhook.
+    let depth = header_depth(&parts.headers);
     let uri = FunctionUri::new(PathAndQuery::from_static("/"));
     headers::rewrite_request(&mut parts, uri, client, log.client_address())?;
-    let limit = webhook.max_body();
+    let body = read_body(gateway, body, webhook.max_body()).await;
+    let body = body.inspect_err(|error| webhook.report_refusal(error.message()))?;
+
+    let event = Event { depth, query, headers: parts.headers, body, ..Event::default() };
+    Ok(to_response(webhook.receive(log.id(), event).await.map_err(to_refusal)?))
+}
+
+async fn read_body(gateway: &Gateway, body: Incoming, limit: usize) -> Result<Bytes, InvokeError> {
     let deadline = Deadline::after(BODY_TIMEOUT);
     let RequestBody { body, .. } = RequestBody::read(body, gateway, Some(limit as u64), deadline).await?;
     // The signature is that of the whole body.
     let body = deadline.bound(body.collect(limit)).await.map_err(|_| {
         InvokeError::deadline(Reached::NotSent, format!("the body was not complete within {BODY_TIMEOUT:?}"))
     })?;
-    let body = body.map_err(|error| InvokeError::refused(error.code, error.message))?;
-    let id = webhook.receive(log.id(), parts.headers, body).await.map_err(to_refusal)?;
-    Ok(accepted_response(id, &status_path(id)))
+    body.map_err(|error| InvokeError::refused(error.code, error.message))
+}
+
+fn to_response(answer: WebhookAnswer) -> Response<Body> {
+    match answer {
+        WebhookAnswer::Accepted(id) => accepted_response(id, &status_path(id)),
+        WebhookAnswer::Acknowledged(id) => {
+            let mut response = accepted_response(id, &status_path(id)).map(|_| Body::empty());
+            *response.status_mut() = StatusCode::OK;
+            response.headers_mut().remove(header::CONTENT_TYPE);
+            response
+        }
+        WebhookAnswer::SlackChallenge(text) => {
+            let mut response = Response::new(Body::whole(text));
+            response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain"));
+            response.headers_mut().insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+            response
+        }
+        WebhookAnswer::StandardChallenge(text) => {
+            let mut response = Response::new(Body::empty());
+            *response.status_mut() = StatusCode::NO_CONTENT;
+            response.headers_mut().extend(HeaderValue::try_from(text).ok().map(|value| (CHALLENGE_RESPONSE, value)));
+            response
+        }
+    }
 }

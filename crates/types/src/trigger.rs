@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use self::document::TriggerDocument;
-use crate::{Label, Qualifier};
+use crate::{ClusterVersion, Label, Qualifier};
 
 /// Maximum number of triggers of one function.
 pub const TRIGGERS_PER_FUNCTION: usize = 100;
@@ -112,13 +112,18 @@ pub struct WebhookSpec {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum WebhookFormat {
-    /// As in Standard Webhooks.
+    /// As in Standard Webhooks, with its headers or with those of Svix.
     #[default]
+    #[serde(alias = "svix")]
     Standard,
     /// As GitHub does it: `x-hub-signature-256`.
     Github,
     /// The body alone, in hexadecimal digits or base64.
     Hmac,
+    /// As Stripe does it: a time and the body, in `stripe-signature`.
+    Stripe,
+    /// As Slack does it: a time and the body, in `x-slack-signature`.
+    Slack,
 }
 
 /// Changes of an object store in the function's namespace.
@@ -170,6 +175,27 @@ impl TriggerSpec {
     /// The webhook, if this is one.
     pub const fn webhook(&self) -> Option<&WebhookSpec> {
         if let TriggerSource::Webhook(webhook) = &self.source { Some(webhook) } else { None }
+    }
+
+    /// The first cluster version whose builds can decode it.
+    pub fn required_version(&self) -> ClusterVersion {
+        match self.webhook().map(|webhook| webhook.format) {
+            Some(WebhookFormat::Stripe | WebhookFormat::Slack) => ClusterVersion::ONE_MEMBERSHIP,
+            Some(WebhookFormat::Standard | WebhookFormat::Github | WebhookFormat::Hmac) | None => ClusterVersion(7),
+        }
+    }
+}
+
+impl WebhookFormat {
+    /// The name in documents.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Standard => "standard",
+            Self::Github => "github",
+            Self::Hmac => "hmac",
+            Self::Stripe => "stripe",
+            Self::Slack => "slack",
+        }
     }
 }
 

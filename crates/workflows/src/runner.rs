@@ -13,7 +13,7 @@ use tokio::{
     time::{Instant, MissedTickBehavior, interval, sleep, timeout},
 };
 use tokio_util::sync::CancellationToken;
-use tracing::{debug, error, warn};
+use tracing::{Instrument as _, debug, error, info_span, warn};
 
 use self::reminders::Reminders;
 use crate::{
@@ -103,7 +103,7 @@ impl Runner {
             }
             if !work.runs.values().any(|busy| *busy == run) {
                 let look = look_at(Arc::clone(&self.workflows), Arc::clone(state), now_ms, work.clock_step, run, rows);
-                work.runs.insert(work.looks.spawn(look).id(), run);
+                work.runs.insert(work.looks.spawn(look.instrument(info_span!("run", id = %run))).id(), run);
             }
         }
     }
@@ -113,6 +113,7 @@ impl Runner {
             return;
         }
         work.last_upkeep = Some(Instant::now());
+        self.workflows.failed_runs.flush();
         let view = RunsView::new(state, now_ms);
         metrics::set_live(view.rows(LIVE).iter().filter_map(|(_, entry)| entry.as_counter()).sum());
         let reminders = work.reminders.next_page(&view, work.clock_step);

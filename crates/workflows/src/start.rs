@@ -1,7 +1,7 @@
 //! Starts runs.
 
 use onrush_calls::{IdempotencyKey, record::StoredBody};
-use onrush_invoke::Body;
+use onrush_invoke::{Body, headers::depth::MAX_DEPTH};
 use onrush_kv::{Consistency, Entry, StoreError};
 use onrush_types::{Code, CodedError, Digest, InvocationId, WorkflowName, WorkflowSpec};
 use sha2::{Digest as _, Sha256};
@@ -17,9 +17,6 @@ use crate::{
     step_data::StepData,
     workflows::{refused, to_coded_error},
 };
-
-/// How many runs and calls may follow from each other. It ends workflows that start themselves.
-const MAX_DEPTH: u32 = 16;
 
 /// A run that a client wants to start.
 #[derive(Debug)]

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use onrush_calls::{BodyName, BodyPart, CallQueue, calls_store, record::StoredBody};
+use onrush_calls::{BodyName, BodyPart, CallQueue, LogLimit, calls_store, record::StoredBody};
 use onrush_invoke::Body;
 use onrush_kv::{Condition, Consistency, Entry, Key, KeyRange, KeyValueStore, StoreError, Write, Written};
 use onrush_seams::WallClock;
@@ -51,6 +51,7 @@ pub struct Workflows {
     pub(crate) parts: WorkflowsParts,
     pub(crate) store: StoreName,
     waiters: Semaphore,
+    pub(crate) failed_runs: LogLimit,
 }
 
 /// An event from outside, for a run that waits for it.
@@ -89,7 +90,8 @@ impl Workflows {
     /// Workflows over these stores.
     pub fn new(parts: WorkflowsParts) -> Arc<Self> {
         metrics::describe();
-        Arc::new(Self { parts, store: calls_store(), waiters: Semaphore::new(MAX_WAITERS) })
+        let failed_runs = LogLimit::new("failed runs", onrush_calls::FAILURE_LOG_RATE);
+        Arc::new(Self { parts, store: calls_store(), waiters: Semaphore::new(MAX_WAITERS), failed_runs })
     }
 
     pub(crate) fn now_ms(&self) -> u64 {

@@ -30,6 +30,7 @@ impl Api {
         // Finding out that a cron line never fires takes some milliseconds.
         let checked = tokio::task::spawn_blocking(move || check_triggers(&triggers, now_ms).map(|()| triggers)).await;
         let triggers = checked.map_err(|error| ApiError::new(Code::Internal, error.to_string()))??;
+        self.parts.calls.check_spellings(&triggers)?;
         if !triggers.is_empty() {
             self.parts.calls.prepare_triggers().await?;
         }

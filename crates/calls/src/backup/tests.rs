@@ -234,6 +234,7 @@ async fn a_restored_trigger_takes_no_messages_before_its_release() {
     tokio::spawn(follower.run(CancellationToken::new()));
     sleep(MINUTE).await;
     assert_eq!(source.0.load(SeqCst), 0);
+    assert_eq!(bench.queue.triggers(None).await.unwrap()[0].state, crate::TriggerState::Held);
 
     assert_eq!(bench.queue.release_held(9).await.unwrap().triggers, 1);
     sleep(MINUTE).await;

@@ -8,6 +8,7 @@ use tokio::{
     task::JoinError,
     time::{Instant, timeout},
 };
+use tracing::{Instrument as _, info_span};
 
 use super::{Dispatcher, Effect, RunningCall, Step, Work};
 use crate::{
@@ -36,6 +37,8 @@ impl Dispatcher {
         work: &mut Work,
     ) {
         let queue = Arc::clone(&self.queue);
+        let span = info_span!("attempt", %id, function = %running.call.function, number = running.call.attempts);
+        let attempt = attempt.instrument(span);
         running.abort = Some(work.attempts.spawn(async move {
             tokio::select! {
                 biased;

@@ -11,8 +11,9 @@ use crate::{
     accept::may_have_written,
     batch_writer::{MAX_BATCH, join_additions, value_bytes},
     encoding::Stored as _,
+    follow_up::unused_requests,
     metrics,
-    record::{CallRecord, EndedCall, StoredBody, StoredRequest},
+    record::CallRecord,
     rows::{QueueName, call_key, running_key},
 };
 
@@ -118,12 +119,12 @@ impl Dispatcher {
                 self.spawn_attempt(id, running, attempt, work);
             }
             Effect::End { ended, request, .. } => {
-                let EndedCall { call, end, .. } = *ended;
-                metrics::count_end(end);
-                let is_large = |request: &StoredRequest| matches!(request.body, StoredBody::Object(_));
-                if let Some(request) = request.filter(|request| !end.is_dead_letter() && is_large(request)) {
+                metrics::count_end(ended.end);
+                self.log.log_end(id, &ended);
+                let unused = request.map(|request| unused_requests(id, &ended, &request)).unwrap_or_default();
+                if !unused.is_empty() {
                     let queue = Arc::clone(&self.queue);
-                    tokio::spawn(async move { queue.delete_request_body(&call.function, id, &request.body).await });
+                    tokio::spawn(async move { queue.delete_bodies(&unused).await });
                 }
             }
             Effect::Nothing => {}

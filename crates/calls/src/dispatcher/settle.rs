@@ -8,9 +8,10 @@ use crate::{
     ClockStep,
     changes::repeat_writes,
     config::to_millis,
+    follow_up::REPLY_NOT_STORED,
     metrics,
     outcome::{AttemptOutcome, NextStep, next_step},
-    record::{AT_ONCE, CallEnd, EndedCall, StoredRequest},
+    record::{AT_ONCE, CallEnd, EndedCall, StoredBody, StoredRequest},
 };
 
 impl Dispatcher {
@@ -29,6 +30,7 @@ impl Dispatcher {
         if let (Some(reason), NextStep::Repeat { .. }) = (outcome.repetition_reason(), step) {
             metrics::count_repeated(reason);
         }
+        self.log.log_attempt(id, &call, &outcome);
 
         let why = outcome.why();
         let end = match step {
@@ -50,8 +52,12 @@ impl Dispatcher {
             }
         };
 
-        let why = if end == CallEnd::Finished { String::new() } else { why };
         let answer = if let AttemptOutcome::Answered(answer) = outcome { Some(answer) } else { None };
+        let why = match &answer {
+            _ if end != CallEnd::Finished => why,
+            Some(answer) if answer.body == StoredBody::TooLarge => REPLY_NOT_STORED.to_owned(),
+            Some(_) | None => String::new(),
+        };
         self.end(id, EndedCall { call, end, ended_ms: now_ms, answer, why }, revision, request)
     }
 

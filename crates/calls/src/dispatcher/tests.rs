@@ -1,6 +1,8 @@
 //! The dispatcher over fake stores and functions. Time is paused, so hours pass at once.
 
 mod clock_errors;
+mod follow_ups;
+mod log_lines;
 
 use async_trait::async_trait;
 use http::Response;

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use onrush_kv::{Change, Condition, Consistency, Key, KeyRange, StoreError, Write};
-use onrush_types::InvocationId;
+use onrush_types::{Code, InvocationId};
 use serde_json::Value;
 
 use super::{EventSink, triggered_call::TriggeredRequest};
 use crate::{
     config::to_millis,
-    metrics,
+    metrics::EventOutcome,
     rows::{announced_key, announced_prefix},
 };
 
@@ -30,6 +30,12 @@ pub struct Announcement {
 }
 
 impl EventSink {
+    /// The same trigger for an announced event that this many calls have led to.
+    #[must_use]
+    pub fn at_depth(self, depth: u32) -> Self {
+        Self { depth, ..self }
+    }
+
     /// Announces an event that is about to happen.
     ///
     /// # Errors
@@ -37,6 +43,7 @@ impl EventSink {
     pub async fn announce(&self, details: Bytes) -> Result<Announcement, StoreError> {
         let queue = &self.queue;
         let admitted = queue.admit(&self.function.namespace, None).await;
+        let admitted = admitted.inspect_err(|full| self.record_error(full.code, &full.why));
         admitted.map_err(|full| StoreError::new(full.code, full.why))?;
 
         let id = InvocationId::new();
@@ -46,7 +53,8 @@ impl EventSink {
         // The time first, since a list of announcements has no other one.
         let value = [&announced_ms.to_be_bytes()[..], &details[..]].concat().into();
         let write = Write::new(key.clone(), Change::Set { value, expires_ms });
-        let revision = queue.parts.keys.write(&queue.store, vec![write]).await?.revision;
+        let written = queue.parts.keys.write(&queue.store, vec![write]).await;
+        let revision = written.inspect_err(|error| self.record_store_error(error))?.revision;
         Ok(Announcement { key, revision, announced_ms, details })
     }
 
@@ -77,10 +85,18 @@ impl EventSink {
 
     async fn accept_document(&self, document: &Value, writes: Vec<Write>) -> Result<(), StoreError> {
         let request = TriggeredRequest::event(document);
-        let call = self.queue.prepare_triggered(&self.function, &self.name, &self.spec, request, None);
-        self.queue.accept_prepared(&call, writes).await?;
-        metrics::count_event(true);
+        let mut call = self.queue.prepare_triggered(&self.function, &self.name, &self.spec, request, None);
+        call.call.depth = self.depth;
+        self.queue.accept_prepared(&call, writes).await.inspect_err(|error| self.record_store_error(error))?;
+        self.record_success(EventOutcome::Accepted);
         Ok(())
+    }
+
+    /// A conflict only means that another node was faster.
+    fn record_store_error(&self, error: &StoreError) {
+        if !matches!(error, StoreError::Conflict(_)) {
+            self.record_error(Code::Unavailable, &error.to_string());
+        }
     }
 
     /// Forgets an event that has not happened. If that fails, the announcement expires.

@@ -1,16 +1,22 @@
 //! Events from outside, whatever their source is. Each becomes one asynchronous call.
 
-use std::sync::Arc;
+use std::{borrow::Cow, collections::BTreeSet, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, Request, Uri};
 use onrush_catalog::{Catalog, Function, Trigger};
 use onrush_invoke::Body;
-use onrush_types::{Code, CodedError, FunctionName, FunctionRef, InvocationId, Label, TriggerSource, TriggerSpec};
+use onrush_types::{
+    Code, CodedError, FunctionName, FunctionRef, InvocationId, Label, Revision, TriggerSource, TriggerSpec,
+};
 
 use super::triggered_call::{TRIGGER, function_uri};
-use crate::{CallOptions, CallQueue, NewCall, metrics};
+use crate::{
+    CallOptions, CallQueue, IdempotencyKey, NewCall,
+    accept::to_coded_error,
+    metrics::{self, EventOutcome},
+};
 
 /// Where events have to be fetched, such as a message broker. Only the leader of the calls follows it, so that this
 /// happens once in the cluster. Events that are pushed, such as webhooks, go to [`EventSink::accept`] as well, but on
@@ -32,10 +38,28 @@ pub struct Event {
     /// Identifies the event among those of its trigger. A second one with the same id starts no call, for as long as
     /// idempotency keys or the ids of messages are kept. None if the source does not tell it.
     pub id: Option<String>,
+    /// Whether a repetition is the same event even if its request differs. Otherwise it is refused.
+    pub ignores_changes: bool,
+    /// The id that builds of cluster version 7 give the event.
+    pub former_id: Option<FormerId>,
+    /// How many calls have led to it. An event beyond the end of its chain becomes a dead letter.
+    pub depth: u32,
+    /// Is added to the query of the trigger's path.
+    pub query: Option<String>,
     /// The headers that the function gets.
     pub headers: HeaderMap,
     /// The body that the function gets.
     pub body: Bytes,
+}
+
+/// An id that other events can have too, such as the number of a message in a stream that was created again. It is only
+/// used where an older build could get the same event.
+#[derive(Debug, Clone)]
+pub struct FormerId {
+    /// The id.
+    pub id: String,
+    /// Whether the source has delivered the event before.
+    pub is_redelivery: bool,
 }
 
 /// A trigger that gets events.
@@ -45,16 +69,26 @@ pub struct EventSink {
     pub(super) function: FunctionName,
     pub(super) name: Label,
     pub(super) spec: TriggerSpec,
+    /// The revision that has last changed it.
+    pub(super) definition: Revision,
+    /// The depth of the calls for announced events.
+    pub(super) depth: u32,
 }
 
 impl EventSink {
     /// A trigger of this function.
     pub fn new(queue: &Arc<CallQueue>, function: &Function, name: &Label, trigger: &Trigger) -> Self {
+        Self::of_trigger(queue, &function.name, name, trigger)
+    }
+
+    pub(super) fn of_trigger(queue: &Arc<CallQueue>, function: &FunctionName, name: &Label, trigger: &Trigger) -> Self {
         Self {
             queue: Arc::clone(queue),
-            function: function.name.clone(),
+            function: function.clone(),
             name: name.clone(),
             spec: trigger.spec.clone(),
+            definition: trigger.changed,
+            depth: 0,
         }
     }
 
@@ -88,34 +122,124 @@ impl EventSink {
         &self.spec.source
     }
 
+    /// Maximum size of an event's body.
+    pub fn max_body(&self) -> usize {
+        usize::try_from(self.queue.config.max_body.0).unwrap_or(usize::MAX)
+    }
+
     /// Accepts the call for an event, under this id. It is on the disks of a majority when this returns. For a repeated
     /// event, returns the id of the first call.
     ///
     /// # Errors
     /// Why the call was not accepted.
     pub async fn accept(&self, call: InvocationId, event: Event) -> Result<InvocationId, CodedError> {
-        let accepted = self.accept_call(call, event).await;
-        metrics::count_event(accepted.is_ok());
+        let accepted = self.accept_once(call, &event).await;
+        match &accepted {
+            Ok(id) => self.record_success(if *id == call { EventOutcome::Accepted } else { EventOutcome::Repeated }),
+            Err(error) => self.record_error(error.code, &error.why),
+        }
         accepted
     }
 
-    async fn accept_call(&self, id: InvocationId, event: Event) -> Result<InvocationId, CodedError> {
-        let uri = function_uri(&self.function, &self.spec).parse::<Uri>();
+    pub(super) fn record_success(&self, outcome: EventOutcome) {
+        metrics::count_event(self.source().kind(), outcome);
+        self.report_working();
+    }
+
+    pub(super) fn record_error(&self, code: Code, why: &str) {
+        metrics::count_event(self.source().kind(), EventOutcome::Refused);
+        match code {
+            Code::BadRequest | Code::TooLarge | Code::Conflict => self.report_refusal(why),
+            _ => self.report_failure(why),
+        }
+    }
+
+    async fn accept_once(&self, call: InvocationId, event: &Event) -> Result<InvocationId, CodedError> {
+        if let Some(former) = &event.former_id
+            && self.must_use(former).await?
+        {
+            match self.accept_call(call, event, Some(&former.id)).await {
+                // It stands for another event.
+                Err(error) if error.code == Code::Conflict => {}
+                accepted => return accepted,
+            }
+        }
+        match (self.accept_call(call, event, event.id.as_deref()).await, &event.id) {
+            (Err(error), Some(id)) if error.code == Code::Conflict => {
+                let first = if event.ignores_changes { self.find_call(id).await? } else { None };
+                let why =
+                    "an earlier delivery had the same id and another body or query; send each with an id of its own";
+                first.ok_or_else(|| CodedError { code: Code::Conflict, why: why.to_owned() })
+            }
+            (accepted, _) => accepted,
+        }
+    }
+
+    /// Whether an older build may have accepted the event under its former id, or may get it next.
+    async fn must_use(&self, former: &FormerId) -> Result<bool, CodedError> {
+        let has_older_builds = !self.queue.is_at_version_8();
+        if !has_older_builds && !former.is_redelivery {
+            return Ok(false);
+        }
+        let is_in_use = self.find_call(&former.id).await?.is_some();
+        Ok(if is_in_use { former.is_redelivery } else { has_older_builds })
+    }
+
+    /// The call that an id of an event stands for.
+    async fn find_call(&self, event_id: &str) -> Result<Option<InvocationId>, CodedError> {
+        let key = IdempotencyKey::of_call(&self.function, &self.idempotency_key(event_id), self.keep_ids());
+        Ok(self.queue.read_key(&key).await.map_err(to_coded_error)?.map(|first| first.id))
+    }
+
+    async fn accept_call(
+        &self,
+        id: InvocationId,
+        event: &Event,
+        event_id: Option<&str>,
+    ) -> Result<InvocationId, CodedError> {
+        let uri = add_query(function_uri(&self.function, &self.spec), event.query.as_deref()).parse::<Uri>();
         let uri = uri.map_err(|error| CodedError { code: Code::BadRequest, why: format!("path: {error}") })?;
-        let mut request = Request::new(Body::whole(event.body));
+        let mut request = Request::new(Body::whole(event.body.clone()));
         *request.method_mut() = Method::POST;
         *request.uri_mut() = uri;
-        *request.headers_mut() = event.headers;
+        *request.headers_mut() = event.headers.clone();
         if let Ok(name) = HeaderValue::from_str(self.name.as_str()) {
             request.headers_mut().insert(TRIGGER, name);
         }
+
         let function = FunctionRef { function: self.function.clone(), qualifier: self.spec.qualifier.clone() };
-        // Clients of the function have other keys.
-        let idempotency_key = event.id.map(|event| format!("trigger {} {event}", self.name));
-        let options = CallOptions { idempotency_key, ..CallOptions::default() };
+        let idempotency_key = event_id.map(|event_id| self.idempotency_key(event_id));
+        let options = CallOptions { idempotency_key, depth: event.depth, ..CallOptions::default() };
+        self.queue.accept_with_key_time(NewCall { id, function, request, event: None, options }, self.keep_ids()).await
+    }
+
+    /// Clients of the function have other keys.
+    fn idempotency_key(&self, event_id: &str) -> String {
+        format!("trigger {} {event_id}", self.name)
+    }
+
+    fn keep_ids(&self) -> Duration {
         let config = &self.queue.config;
         let is_message = matches!(self.spec.source, TriggerSource::Nats(_));
-        let keep = if is_message { config.keep_message_ids.min(config.keep_keys) } else { config.keep_keys };
-        self.queue.accept_with_key_time(NewCall { id, function, request, event: None, options }, keep).await
+        if is_message { config.keep_message_ids.min(config.keep_keys) } else { config.keep_keys }
     }
 }
+
+/// Appends a sender's parameters. No signature covers them, so they cannot repeat a parameter of the trigger.
+fn add_query(mut uri: String, query: Option<&str>) -> String {
+    fn decode_name(pair: &str) -> Cow<'_, str> {
+        form_urlencoded::parse(pair.as_bytes()).next().map(|(name, _)| name).unwrap_or_default()
+    }
+    let own = uri.split_once('?').map(|(_, own)| own.split('&').map(|pair| decode_name(pair).into_owned()));
+    let own: BTreeSet<_> = own.into_iter().flatten().collect();
+    let added =
+        query.unwrap_or_default().split('&').filter(|pair| !pair.is_empty() && !own.contains(&*decode_name(pair)));
+    for pair in added {
+        uri.push(if uri.contains('?') { '&' } else { '?' });
+        uri.push_str(pair);
+    }
+    uri
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,16 +1,17 @@
-//! Follows the sources of events, on the node that leads the calls.
+//! Follows the sources of events, on the node that leads the calls. On every node, it stores what that has observed of
+//! triggers.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use futures::future::join3;
 use onrush_catalog::Catalog;
 use onrush_kv::{KeySpace, StoreReplica};
 use onrush_types::{FunctionName, Label, Revision};
 use tokio::time::sleep;
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
-use tracing::warn;
 
-use super::{EventSink, EventSource};
-use crate::{CallQueue, rows::CallsView};
+use super::{EventSink, EventSource, health::survey_health};
+use crate::{CallQueue, metrics, rows::CallsView};
 
 /// How often the leader checks the triggers and its lead.
 const LEADER_INTERVAL: Duration = Duration::from_secs(1);
@@ -20,6 +21,12 @@ const FOLLOWER_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The pause after a source has failed.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
+
+/// How often a node checks whether it has reports to write.
+const REPORT_INTERVAL: Duration = Duration::from_millis(500);
+
+/// How often the leader counts the failing triggers, and deletes the states of removed ones.
+const SURVEY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Follows the sources of all triggers.
 pub struct EventFollower {
@@ -39,9 +46,35 @@ impl EventFollower {
 
     /// Follows sources until `stop`.
     pub async fn run(self, stop: CancellationToken) {
+        stop.run_until_cancelled(join3(self.follow_sources(), self.write_reports(), self.survey_triggers())).await;
+    }
+
+    async fn write_reports(&self) {
+        loop {
+            sleep(REPORT_INTERVAL).await;
+            self.queue.write_health().await;
+        }
+    }
+
+    async fn survey_triggers(&self) {
+        loop {
+            let catalog = self.queue.parts.catalog.borrow().clone();
+            let now_ms = self.queue.parts.clock.now_ms();
+            let survey = |state: Arc<KeySpace>| {
+                survey_health(CallsView { state: &state, store: &self.queue.store, now_ms }, &catalog)
+            };
+            let survey = self.replica.leading_state().map(survey).unwrap_or_default();
+            metrics::set_failing_triggers(&survey.failing);
+            self.queue.write_changes(survey.outdated).await;
+            sleep(SURVEY_INTERVAL).await;
+        }
+    }
+
+    async fn follow_sources(&self) {
         let mut followed: BTreeMap<TriggerVersion, AbortOnDropHandle<()>> = BTreeMap::new();
         let mut interval = FOLLOWER_INTERVAL;
-        while stop.run_until_cancelled(sleep(interval)).await.is_some() {
+        loop {
+            sleep(interval).await;
             interval = if self.replica.leading_state().is_some() { LEADER_INTERVAL } else { FOLLOWER_INTERVAL };
             let catalog = self.queue.parts.catalog.borrow().clone();
             let state = self.replica.leading_state();
@@ -79,8 +112,7 @@ impl EventFollower {
 
 async fn follow_on(source: Arc<dyn EventSource>, events: EventSink) {
     loop {
-        let why = source.follow(&events).await;
-        warn!(trigger = %events.name(), function = %events.function(), %why, "events cannot be followed, trying again");
+        events.report_failure(&source.follow(&events).await.why);
         sleep(RETRY_PAUSE).await;
     }
 }

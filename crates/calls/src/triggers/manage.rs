@@ -1,27 +1,36 @@
-//! Triggers as operators see them: what they do next and what they have done. Schedules can also be paused, and run at
-//! any time.
+//! Triggers as operators see them: what they do next and what they have done. Schedules can also be paused.
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use bytes::Bytes;
 use http::uri::PathAndQuery;
 use onrush_catalog::Trigger;
 use onrush_kv::{Change, Condition, Consistency, Key, KeyRange, StoreError, Write};
-use onrush_types::{Code, CodedError, FunctionName, InvocationId, Label, ScheduleSpec, TriggerSpec};
+use onrush_types::{
+    Code, CodedError, FunctionName, InvocationId, Label, Revision, ScheduleSpec, TriggerSource, TriggerSpec,
+};
+use tracing::debug;
 
-use super::{state::ScheduleState, timing::Timing, triggered_call::TriggeredRequest};
+use super::{
+    health::{TriggerHealth, TriggerState},
+    state::ScheduleState,
+    time_zones::TimeZones,
+    timing::{Timing, check_schedule_version},
+};
 use crate::{
     CallQueue,
     accept::to_coded_error,
+    backup::{HELD_TRIGGERS, held_trigger_key},
     encoding::Stored,
     record::CallRecord,
-    rows::{call_key, dead_letter_index, schedule_key, schedule_prefix, ticket_key},
+    rows::{call_key, dead_letter_index, health_key, health_prefix, schedule_key, schedule_prefix, ticket_key},
 };
 
 /// Calls whose state is read at once.
 const PAGE: usize = 400;
 
 /// How often a change is tried again after the schedule has fired meanwhile.
-const MAX_TRIES: usize = 8;
+pub(super) const MAX_TRIES: usize = 8;
 
 /// A trigger, and what it has done.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -32,6 +41,14 @@ pub struct TriggerStatus {
     pub name: Label,
     /// Its definition.
     pub spec: TriggerSpec,
+    /// The revision that has last changed it.
+    pub changed: Revision,
+    /// Whether it does its work.
+    pub state: TriggerState,
+    /// The last failure or refused event since it was changed.
+    pub last_error: Option<String>,
+    /// When that was, in milliseconds since 1970.
+    pub last_error_ms: Option<u64>,
     /// For schedules: whether it is paused.
     pub is_paused: bool,
     /// For schedules: when it fires next, in milliseconds since 1970.
@@ -51,7 +68,7 @@ pub struct TriggerStatus {
 pub fn check_trigger(spec: &TriggerSpec, now_ms: u64) -> Result<(), String> {
     spec.path.parse::<PathAndQuery>().map_err(|error| format!("path: {error}"))?;
     let Some(schedule) = spec.schedule() else { return Ok(()) };
-    let timing = Timing::new(schedule, now_ms)?;
+    let timing = Timing::new(schedule, now_ms, &mut TimeZones::default())?;
     let never = || {
         let line = schedule.cron.as_deref().unwrap_or_default();
         format!("cron: {line:?} never fires: there is no such day, or it has passed")
@@ -69,19 +86,42 @@ impl CallQueue {
         self.parts.keys.get(&self.store, &[ticket_key()], Consistency::Fresh).await.map(drop)
     }
 
+    /// Refuses schedules that some nodes of the cluster could not read.
+    ///
+    /// # Errors
+    /// `conflict` for a spelling that needs a newer cluster version.
+    pub fn check_spellings(&self, triggers: &BTreeMap<Label, TriggerSpec>) -> Result<(), CodedError> {
+        let version = self.parts.catalog.borrow().level();
+        for (name, schedule) in triggers.iter().filter_map(|(name, spec)| Some((name, spec.schedule()?))) {
+            check_schedule_version(schedule, version)
+                .map_err(|why| CodedError { code: Code::Conflict, why: format!("trigger {name}: {why}") })?;
+        }
+        Ok(())
+    }
+
     /// The triggers of one namespace or of all, by function and name.
     ///
     /// # Errors
-    /// [`StoreError`]. Without schedules, nothing is read that could fail.
+    /// [`StoreError`]. Without schedules it does not fail, and states that cannot be read are unknown.
     pub async fn triggers(&self, namespace: Option<&Label>) -> Result<Vec<TriggerStatus>, StoreError> {
         let mut found = self.read_definitions(namespace);
+        if !found.is_empty()
+            && let Err(error) = self.read_health(namespace, &mut found).await
+        {
+            debug!(%error, "states of triggers are unknown");
+        }
         if found.iter().all(|trigger| trigger.spec.schedule().is_none()) {
             return Ok(found);
         }
-        let mut states = self.read_states(namespace).await?;
+
+        let mut states = self.read_rows(schedule_prefix(namespace)).await?;
         for trigger in &mut found {
             let state = states.remove(&schedule_key(&trigger.function.namespace, &trigger.name));
+            let state = state.map(|value| <ScheduleState as Stored>::decode(&value)).transpose()?;
             let Some(ScheduleState { next_ms, last_ms, last_call, is_paused, .. }) = state else { continue };
+            if is_paused {
+                trigger.state = TriggerState::Paused;
+            }
             trigger.is_paused = is_paused;
             trigger.next_ms = next_ms.filter(|_| !is_paused);
             trigger.last_ms = last_ms;
@@ -102,6 +142,10 @@ impl CallQueue {
                 function: function.name.clone(),
                 name: name.clone(),
                 spec: trigger.spec.clone(),
+                changed: trigger.changed,
+                state: TriggerState::Unknown,
+                last_error: None,
+                last_error_ms: None,
                 is_paused: false,
                 next_ms: None,
                 last_ms: None,
@@ -112,17 +156,40 @@ impl CallQueue {
         triggers.collect()
     }
 
-    async fn read_states(&self, namespace: Option<&Label>) -> Result<BTreeMap<Key, ScheduleState>, StoreError> {
-        let mut states = BTreeMap::new();
-        let mut range = KeyRange { prefix: schedule_prefix(namespace), after: None, limit: 0 };
+    async fn read_health(&self, namespace: Option<&Label>, triggers: &mut [TriggerStatus]) -> Result<(), StoreError> {
+        let is_reported = self.is_at_version_8();
+        let rows = self.read_rows(health_prefix(namespace)).await?;
+        let held = self.read_rows(HELD_TRIGGERS.to_owned()).await?;
+        let now_ms = self.parts.clock.now_ms();
+        for trigger in triggers {
+            let namespace = &trigger.function.namespace;
+            let health = rows.get(&health_key(namespace, &trigger.name));
+            let health = health.and_then(|value| <TriggerHealth as Stored>::decode(value).ok());
+            let health = health.filter(|health| health.definition >= trigger.changed.0);
+            trigger.state = match &health {
+                _ if held.contains_key(&held_trigger_key(namespace, &trigger.name)) => TriggerState::Held,
+                _ if !is_reported => TriggerState::Unknown,
+                Some(health) if health.is_failing(now_ms) => TriggerState::Failing,
+                None if matches!(trigger.spec.source, TriggerSource::Nats(_)) => TriggerState::Connecting,
+                Some(_) | None => TriggerState::Active,
+            };
+            if let Some(health) = health.filter(|health| !health.last_error.is_empty()) {
+                trigger.last_error_ms = Some(health.last_error_ms);
+                trigger.last_error = Some(health.last_error);
+            }
+        }
+        Ok(())
+    }
+
+    async fn read_rows(&self, prefix: String) -> Result<BTreeMap<Key, Bytes>, StoreError> {
+        let mut rows = BTreeMap::new();
+        let mut range = KeyRange { prefix, after: None, limit: 0 };
         loop {
             let page = self.parts.keys.list(&self.store, &range, Consistency::Fresh).await?;
             range.after = page.entries.last().map(|(key, _)| key.clone());
-            for (key, entry) in page.entries {
-                states.insert(key, <ScheduleState as Stored>::decode(&entry.value)?);
-            }
+            rows.extend(page.entries.into_iter().map(|(key, entry)| (key, entry.value)));
             if !page.has_more {
-                return Ok(states);
+                return Ok(rows);
             }
         }
     }
@@ -149,18 +216,6 @@ impl CallQueue {
         Ok(())
     }
 
-    /// Calls the function of a schedule now, whatever else it does. Returns the id of the call.
-    ///
-    /// # Errors
-    /// There is no such schedule, or the call was not accepted.
-    pub async fn run_schedule(&self, namespace: &Label, name: &Label) -> Result<InvocationId, CodedError> {
-        let FoundSchedule { function, trigger, spec } = self.find_schedule(namespace, name)?;
-        self.admit_call(&function, None).await?;
-        let request = TriggeredRequest::scheduled(name, &spec, self.parts.clock.now_ms());
-        let call = self.prepare_triggered(&function, name, &trigger.spec, request, None);
-        self.accept_prepared(&call, Vec::new()).await.map_err(to_coded_error)
-    }
-
     /// Pauses a schedule, or resumes it. Then it goes on with the next tick.
     ///
     /// # Errors
@@ -173,22 +228,18 @@ impl CallQueue {
     ) -> Result<(), CodedError> {
         let FoundSchedule { trigger, spec, .. } = self.find_schedule(namespace, name)?;
         let internal = |why| CodedError { code: Code::Internal, why };
-        let timing = Timing::new(&spec, trigger.changed_ms).map_err(internal)?;
+        let timing = Timing::new(&spec, trigger.changed_ms, &mut TimeZones::default()).map_err(internal)?;
         let key = schedule_key(namespace, name);
         for _ in 0..MAX_TRIES {
-            let keys = std::slice::from_ref(&key);
-            let found = self.parts.keys.get(&self.store, keys, Consistency::Fresh).await.map_err(to_coded_error)?;
-            let found = found.into_iter().next().flatten();
-            let state = found.as_ref().map(|entry| <ScheduleState as Stored>::decode(&entry.value)).transpose();
-            let state = state.map_err(to_coded_error)?.unwrap_or_default();
-            if state.is_paused == is_paused && found.is_some() {
+            let (state, revision) = self.read_schedule_state(&key).await.map_err(to_coded_error)?;
+            if state.is_paused == is_paused && revision.is_some() {
                 return Ok(());
             }
             let next_ms = timing.next_after(self.parts.clock.now_ms());
             // The catalog of this node may be older than that of the leader.
             let definition = trigger.changed.0.max(state.definition);
             let state = ScheduleState { definition, next_ms, is_paused, ..state };
-            let condition = found.map_or(Condition::Absent, |entry| Condition::Revision(entry.revision));
+            let condition = revision.map_or(Condition::Absent, Condition::Revision);
             let change = Change::Set { value: Stored::encode(&state), expires_ms: None };
             match self.parts.keys.write(&self.store, vec![Write { key: key.clone(), condition, change }]).await {
                 Ok(_) => return Ok(()),
@@ -197,10 +248,17 @@ impl CallQueue {
                 Err(error) => return Err(to_coded_error(error)),
             }
         }
-        Err(CodedError { code: Code::Unavailable, why: "the schedule changes all the time; try again".to_owned() })
+        Err(keeps_changing())
     }
 
-    fn find_schedule(&self, namespace: &Label, name: &Label) -> Result<FoundSchedule, CodedError> {
+    /// The state of a schedule with its revision; the default and no revision before its first write.
+    pub(super) async fn read_schedule_state(&self, key: &Key) -> Result<(ScheduleState, Option<u64>), StoreError> {
+        let found = self.parts.keys.get(&self.store, std::slice::from_ref(key), Consistency::Fresh).await?;
+        let Some(entry) = found.into_iter().next().flatten() else { return Ok((ScheduleState::default(), None)) };
+        Ok((<ScheduleState as Stored>::decode(&entry.value)?, Some(entry.revision)))
+    }
+
+    pub(super) fn find_schedule(&self, namespace: &Label, name: &Label) -> Result<FoundSchedule, CodedError> {
         let catalog = self.parts.catalog.borrow();
         let found = catalog.trigger(namespace, name).and_then(|(function, trigger)| {
             let spec = trigger.spec.schedule()?.clone();
@@ -213,8 +271,12 @@ impl CallQueue {
     }
 }
 
-struct FoundSchedule {
-    function: FunctionName,
-    trigger: Arc<Trigger>,
-    spec: ScheduleSpec,
+pub(super) struct FoundSchedule {
+    pub(super) function: FunctionName,
+    pub(super) trigger: Arc<Trigger>,
+    pub(super) spec: ScheduleSpec,
+}
+
+pub(super) fn keeps_changing() -> CodedError {
+    CodedError { code: Code::Unavailable, why: "the schedule changes all the time; try again".to_owned() }
 }

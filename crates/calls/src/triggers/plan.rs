@@ -11,6 +11,9 @@ use super::{state::ScheduleState, timing::Timing};
 /// lost with the cluster from which this one was restored.
 const NEW_FOR_MS: u64 = 5 * 60_000;
 
+/// The largest change of a zone's offset by which a stored tick is moved back.
+const MAX_ZONE_SHIFT_MS: u64 = 3 * 3_600_000;
+
 /// A schedule as the catalog has it.
 #[derive(Debug, Clone)]
 pub(crate) struct Schedule {
@@ -93,6 +96,23 @@ pub(crate) fn plan_firing(
     Some(Firing { state, tick_ms: Some(tick_ms), missed, is_overlapping: false })
 }
 
+/// Corrects a next tick that was computed with other rules: by an older build, or before an update of the time zones.
+/// Otherwise the schedule would fire at the old time, and again at the new one.
+pub(crate) fn plan_realignment(schedule: &Schedule, state: &ScheduleState) -> Option<Firing> {
+    let Schedule { trigger, timing, .. } = schedule;
+    let is_current = state.definition == trigger.changed.0 && matches!(timing, Timing::Cron(_));
+    let stored_ms = state.next_ms.filter(|_| is_current)?;
+    let following_ms = timing.next_after(stored_ms.saturating_sub(1));
+    if following_ms == Some(stored_ms) {
+        return None;
+    }
+
+    let done_ms = state.last_ms.unwrap_or_default().max(trigger.changed_ms);
+    let is_same_run = |tick_ms: &u64| *tick_ms > done_ms && stored_ms - tick_ms <= MAX_ZONE_SHIFT_MS;
+    let next_ms = timing.last_until(stored_ms).filter(is_same_run).or(following_ms);
+    Some(Firing::without_call(ScheduleState { next_ms, ..state.clone() }, 0))
+}
+
 fn choose_tick(spec: &ScheduleSpec, timing: &Timing, due_ms: u64, now_ms: u64, limits: MissedLimits) -> NextTick {
     let on_time_ms = now_ms.saturating_sub(limits.after_ms);
     let run = |tick_ms, missed| NextTick { tick_ms: Some(tick_ms), next_ms: timing.next_after(tick_ms), missed };
@@ -141,6 +161,7 @@ mod tests {
     use onrush_types::{Revision, TriggerSource, TriggerSpec};
 
     use super::*;
+    use crate::triggers::time_zones::TimeZones;
 
     const LIMITS: MissedLimits = MissedLimits { after_ms: 60_000, catch_up: 3 };
     /// Ten minutes after the definition.
@@ -153,7 +174,7 @@ mod tests {
         let source = TriggerSource::Schedule(spec.clone());
         let trigger = Arc::new(Trigger { spec: TriggerSpec::new(source), changed: Revision(5), changed_ms: 0 });
         let function = FunctionName::new("default".parse().unwrap(), "report".parse().unwrap());
-        let timing = Timing::new(&spec, 0).unwrap();
+        let timing = Timing::new(&spec, 0, &mut TimeZones::default()).unwrap();
         Schedule { function, name: "nightly".parse().unwrap(), trigger, spec, timing }
     }
 
@@ -207,6 +228,20 @@ mod tests {
         assert_eq!(plan_firing(&changed, Some(&newer), START, LIMITS, false), None, "the catalog is outdated");
         let restored = plan_firing(&changed, None, 1_000 * START, LIMITS, false).unwrap();
         assert!(restored.state.next_ms.is_some_and(|next| next > 999 * START), "{restored:?}");
+    }
+
+    #[test]
+    fn a_tick_that_other_rules_have_computed_moves_to_its_run() {
+        let hour = 3_600_000;
+        let daily = schedule(1, |spec| (spec.every, spec.cron) = (None, Some("0 9 * * *".to_owned())));
+        let realign = |stored: u64, last: u64| {
+            let state = ScheduleState { last_ms: Some(last * hour), ..state(stored * hour) };
+            plan_realignment(&daily, &state).map(|firing| (firing.state.next_ms.unwrap() / hour, firing.tick_ms))
+        };
+        assert_eq!(realign(33, 9), None);
+        assert_eq!(realign(34, 10), Some((33, None)), "the stored time is an hour late");
+        assert_eq!(realign(32, 8), Some((33, None)), "it is an hour early");
+        assert_eq!(realign(34, 33), Some((57, None)), "it is the second pass of a run that has fired");
     }
 
     #[test]

@@ -1,9 +1,9 @@
-//! Schedules in a cluster that was restored or recovered. Pure.
+//! Schedules in a cluster that was restored or recovered.
 
 use onrush_catalog::Catalog;
 use onrush_kv::{Change, KeySpace, Write};
 
-use super::{state::ScheduleState, timing::Timing};
+use super::{state::ScheduleState, time_zones::TimeZones, timing::Timing};
 use crate::{
     encoding::Stored,
     record::CallRecord,
@@ -17,10 +17,12 @@ use crate::{
 pub fn restart_schedules(state: &KeySpace, catalog: &Catalog, now_ms: u64) -> Vec<Write> {
     let store = calls_store();
     let view = CallsView { state, store: &store, now_ms: 0 };
+    let mut zones = TimeZones::default();
     let mut writes = Vec::new();
     for function in catalog.functions.values() {
         for (name, trigger) in &function.triggers {
-            let timing = trigger.spec.schedule().and_then(|spec| Timing::new(spec, trigger.changed_ms).ok());
+            let timing =
+                trigger.spec.schedule().and_then(|spec| Timing::new(spec, trigger.changed_ms, &mut zones).ok());
             let Some(timing) = timing else { continue };
             let key = schedule_key(&function.name.namespace, name);
             let known = match view.read::<ScheduleState>(&key) {

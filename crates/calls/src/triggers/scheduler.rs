@@ -13,19 +13,19 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, error, warn};
 
 use super::{
+    EventSink,
     clock_errors::{ClockReading, plan_corrected_firing},
-    plan::{Firing, Schedule, plan_firing},
+    plan::{Firing, Schedule, plan_firing, plan_realignment},
     state::ScheduleState,
+    time_zones::TimeZones,
     timing::Timing,
-    triggered_call::TriggeredRequest,
+    triggered_call::{TriggeredRequest, schedule_order},
 };
 use crate::{
     CallQueue, StepDetector,
-    accept::hash_text,
     changes::{PreparedCall, delete_row},
     encoding::Stored,
     metrics,
-    record::OrderPosition,
     rows::{CallsView, call_key, schedule_key, schedule_prefix},
 };
 
@@ -41,6 +41,9 @@ const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// How often the leader checks whether the clock was set back.
 const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
+/// How often the time zones are read again, since the system may have updated them.
+const ZONE_CHECK_INTERVAL: Duration = Duration::from_mins(5);
+
 /// Schedules that fire in one round.
 const MAX_FIRING: usize = 1_000;
 
@@ -48,6 +51,14 @@ const MAX_FIRING: usize = 1_000;
 pub struct Scheduler {
     queue: Arc<CallQueue>,
     replica: Arc<dyn StoreReplica>,
+}
+
+/// The schedules of the catalog.
+#[derive(Default)]
+struct Schedules {
+    valid: Vec<Schedule>,
+    /// With the reason. Each was checked when it was set, by a node with other time zones.
+    invalid: Vec<(EventSink, String)>,
 }
 
 /// What is written for one schedule.
@@ -76,7 +87,8 @@ impl Scheduler {
     /// Fires schedules until `stop`.
     pub async fn run(self, stop: CancellationToken) {
         let mut catalog = self.queue.parts.catalog.clone();
-        let mut schedules = read_schedules(&catalog.borrow_and_update().clone());
+        let mut schedules = self.read_schedules(&catalog.borrow_and_update().clone());
+        let mut schedules_read_at = Instant::now();
         let mut was_leading = false;
         let mut step_detector = StepDetector::default();
         let mut clock_checked_at = Instant::now();
@@ -89,8 +101,9 @@ impl Scheduler {
             let clock = ClockReading { now_ms, step: step_detector.observe(now_ms), must_check_next };
 
             let has_changed = catalog.has_changed().unwrap_or(false);
-            if has_changed {
-                schedules = read_schedules(&catalog.borrow_and_update().clone());
+            if has_changed || schedules_read_at.elapsed() >= ZONE_CHECK_INTERVAL {
+                schedules_read_at = Instant::now();
+                schedules = self.read_schedules(&catalog.borrow_and_update().clone());
             }
             let pause = match self.replica.leading_state() {
                 None => {
@@ -100,6 +113,9 @@ impl Scheduler {
                 Some(state) => {
                     let must_clean = has_changed || !std::mem::replace(&mut was_leading, true);
                     let revision = catalog.borrow().revision.0;
+                    if must_check_next {
+                        schedules.invalid.iter().for_each(|(reports, why)| reports.report_failure(why));
+                    }
                     let round = self.plan_round(&schedules, &state, clock, must_clean.then_some(revision));
                     self.finish_round(round).await
                 }
@@ -113,7 +129,7 @@ impl Scheduler {
     /// Decides what to write. With `clean_until`, the revision of the catalog, also looks for outdated rows.
     fn plan_round<'a>(
         &self,
-        schedules: &'a [Schedule],
+        schedules: &'a Schedules,
         state: &KeySpace,
         clock: ClockReading,
         clean_until: Option<u64>,
@@ -122,7 +138,7 @@ impl Scheduler {
         let corrects_clock = self.queue.is_at_version_8();
         let limits = self.queue.config.missed_limits();
         let mut round = Round::default();
-        for schedule in schedules {
+        for schedule in &schedules.valid {
             if round.writes.len() == MAX_FIRING {
                 break;
             }
@@ -136,10 +152,13 @@ impl Scheduler {
             };
             let last_call = stored.as_ref().and_then(|state| state.last_call.parse::<InvocationId>().ok());
             let is_running = last_call.is_some_and(|id| view.has(&call_key(id)) && !view.is_held(id));
-            let firing = match corrects_clock {
+            let is_due = |state: &ScheduleState| state.next_ms.is_some_and(|next_ms| next_ms <= clock.now_ms);
+            let to_check = stored.as_ref().filter(|state| !state.is_paused && (clock.must_check_next || is_due(state)));
+            let realignment = to_check.and_then(|state| plan_realignment(schedule, state));
+            let firing = realignment.or_else(|| match corrects_clock {
                 true => plan_corrected_firing(schedule, stored.as_ref(), clock, limits, is_running),
                 false => plan_firing(schedule, stored.as_ref(), view.now_ms, limits, is_running),
-            };
+            });
             match firing {
                 Some(firing) => round.writes.push(PlannedWrite { schedule, firing, revision }),
                 None => {
@@ -175,11 +194,12 @@ impl Scheduler {
         let PlannedWrite { schedule, firing, revision } = planned;
         let Firing { mut state, tick_ms, missed, is_overlapping } = firing;
         let function = &schedule.function;
+        let reports = EventSink::of_trigger(&self.queue, function, &schedule.name, &schedule.trigger);
         let call = tick_ms.map(|tick_ms| self.prepare_call(schedule, tick_ms));
         if call.is_some()
             && let Err(full) = self.queue.admit_call(function, None).await
         {
-            warn!(schedule = %schedule.name, %full, "tick waits until the queue of its function has space");
+            reports.report_failure(&format!("a run waits for space: {}", full.why));
             return false;
         }
         if let Some(call) = &call {
@@ -195,6 +215,7 @@ impl Scheduler {
         };
         match written {
             Ok(()) => {
+                reports.report_working();
                 metrics::count_ticks("fired", u64::from(call.is_some()));
                 metrics::count_ticks("missed", missed);
                 metrics::count_ticks("overlapping", u64::from(is_overlapping));
@@ -208,7 +229,7 @@ impl Scheduler {
                 false
             }
             Err(error) => {
-                warn!(schedule = %schedule.name, %error, "schedule cannot be written, trying again");
+                reports.report_failure(&format!("the schedule cannot be written: {error}"));
                 false
             }
         }
@@ -216,43 +237,40 @@ impl Scheduler {
 
     fn prepare_call(&self, schedule: &Schedule, tick_ms: u64) -> PreparedCall {
         let Schedule { function, name, trigger, spec, .. } = schedule;
-        let order = (spec.overlap == Overlap::Queue).then(|| OrderPosition {
-            key: hash_text(&["schedule", function.namespace.as_str(), name.as_str()]),
-            // Ticks have an order already, and each of them fires once.
-            ticket: tick_ms,
-        });
+        let order = (spec.overlap == Overlap::Queue).then(|| schedule_order(&function.namespace, name, tick_ms));
         let request = TriggeredRequest::scheduled(name, spec, tick_ms);
         self.queue.prepare_triggered(function, name, &trigger.spec, request, order)
     }
-}
 
-/// The schedules of the catalog.
-fn read_schedules(catalog: &Catalog) -> Vec<Schedule> {
-    let mut schedules = Vec::new();
-    for function in catalog.functions.values() {
-        for (name, trigger) in &function.triggers {
-            let Some(spec) = trigger.spec.schedule() else { continue };
-            match Timing::new(spec, trigger.changed_ms) {
-                Ok(timing) => schedules.push(Schedule {
-                    function: function.name.clone(),
-                    name: name.clone(),
-                    trigger: Arc::clone(trigger),
-                    spec: spec.clone(),
-                    timing,
-                }),
-                // It was checked when it was set, by a build with other tables.
-                Err(why) => error!(schedule = %name, function = %function.name, why, "schedule does not run"),
+    fn read_schedules(&self, catalog: &Catalog) -> Schedules {
+        let mut zones = TimeZones::default();
+        let mut schedules = Schedules::default();
+        for function in catalog.functions.values() {
+            for (name, trigger) in &function.triggers {
+                let Some(spec) = trigger.spec.schedule() else { continue };
+                match Timing::new(spec, trigger.changed_ms, &mut zones) {
+                    Ok(timing) => schedules.valid.push(Schedule {
+                        function: function.name.clone(),
+                        name: name.clone(),
+                        trigger: Arc::clone(trigger),
+                        spec: spec.clone(),
+                        timing,
+                    }),
+                    Err(why) => schedules.invalid.push((EventSink::new(&self.queue, function, name, trigger), why)),
+                }
             }
         }
+        schedules
     }
-    schedules
 }
 
 /// Deletes the states of schedules that this catalog does not have any more. Those that a later revision has defined
 /// stay.
-fn find_outdated(view: CallsView<'_>, schedules: &[Schedule], clean_until: u64) -> Vec<Write> {
-    let key_of = |schedule: &Schedule| schedule_key(&schedule.function.namespace, &schedule.name);
-    let known: BTreeSet<_> = schedules.iter().map(key_of).collect();
+fn find_outdated(view: CallsView<'_>, schedules: &Schedules, clean_until: u64) -> Vec<Write> {
+    let valid = schedules.valid.iter().map(|schedule| (&schedule.function, &schedule.name));
+    let invalid = schedules.invalid.iter().map(|(trigger, _)| (trigger.function(), trigger.name()));
+    let known: BTreeSet<_> =
+        valid.chain(invalid).map(|(function, name)| schedule_key(&function.namespace, name)).collect();
     let is_older = |value| <ScheduleState as Stored>::decode(value).is_ok_and(|state| state.definition <= clean_until);
     let rows = view.entries(&schedule_prefix(None));
     let outdated = rows.filter(|(key, entry)| !known.contains(*key) && is_older(&entry.value));

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use crate::{
     CallQueue,
+    accept::hash_text,
     changes::{PreparedCall, accept_writes},
     metrics,
     record::{AT_ONCE, CallRecord, OrderPosition, StoredBody, StoredRequest, Target},
@@ -53,6 +54,11 @@ impl TriggeredRequest {
 
 fn content_type(kind: &'static str) -> (String, Bytes) {
     ("content-type".to_owned(), Bytes::from_static(kind.as_bytes()))
+}
+
+/// The position of a tick among the calls of a schedule that queue. Ticks have an order already, and each fires once.
+pub(super) fn schedule_order(namespace: &Label, name: &Label, tick_ms: u64) -> OrderPosition {
+    OrderPosition { key: hash_text(&["schedule", namespace.as_str(), name.as_str()]), ticket: tick_ms }
 }
 
 /// The URI that a function sees.

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use onrush_calls::event_config::convert_qualifier;
 use onrush_catalog::{Alias, Function, FunctionVersion, Release};
-use onrush_lambda::{ClientRegion, LambdaError, QualifiedName, alias_label, format_timestamp};
-use onrush_types::{Annotations, Label, Qualifier, ReleaseNumber, RuntimeKind};
+use onrush_lambda::{ClientRegion, LambdaError, QualifiedName, format_timestamp};
+use onrush_types::{Annotations, Label, ReleaseNumber, RuntimeKind};
 use serde_json::{Map, Value, json};
 
 use super::{
@@ -25,17 +26,6 @@ pub(super) struct VersionView {
     pub(super) release: Option<ReleaseNumber>,
     /// The qualifier that the client used, for the ARN.
     pub(super) qualifier: Option<String>,
-}
-
-/// Converts a Lambda qualifier. A number is the number of a release.
-pub(super) fn convert_qualifier(function: &Function, qualifier: Option<&str>) -> Option<Qualifier> {
-    match qualifier {
-        None | Some(LATEST) => Some(Qualifier::Latest),
-        Some(text) => match text.parse::<ReleaseNumber>() {
-            Ok(number) => Some(Qualifier::Version(function.releases.get(&number)?.version)),
-            Err(_) => Some(Qualifier::Alias(alias_label(text))),
-        },
-    }
 }
 
 impl VersionView {

@@ -1,43 +1,40 @@
 //! Configuration of asynchronous invocations: their retries, their maximum age, and functions that get their results.
 //! Other destinations are stored for tools that write and read them, and have no effect.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use onrush_api::Api;
+use onrush_calls::event_config::{DESTINATIONS, EVENT_CONFIGS, convert_qualifier, parse_function_arn};
 use onrush_catalog::Function;
-use onrush_lambda::{ErrorKind, LambdaError, QualifiedName, function_label};
-use onrush_types::AsyncPolicy;
+use onrush_lambda::{ErrorKind, LambdaError};
+use onrush_types::ClusterVersion;
+use serde::Deserialize;
 use serde_json::{Map, Value, json as document};
 
 use super::{
     LambdaResult,
     configuration::{LATEST, lambda_name},
     listing::page,
-    reply::{json, no_content},
+    reply::{json, no_content, to_lambda_error},
     request::LambdaRequest,
     stored_documents::StoredDocuments,
 };
 
-const CONFIGS: StoredDocuments = StoredDocuments("events");
+const CONFIGS: StoredDocuments = StoredDocuments(EVENT_CONFIGS);
 /// Members with their least and greatest value.
 const NUMBERS: [(&str, u64, u64); 2] = [("MaximumRetryAttempts", 0, 2), ("MaximumEventAgeInSeconds", 60, 21_600)];
-const DESTINATIONS: &str = "DestinationConfig";
 
-/// What the configuration of a version or alias asks for.
-pub(super) fn async_policy(function: &Function, qualifier: Option<&str>) -> AsyncPolicy {
-    let config = CONFIGS.get(function, qualifier.unwrap_or(LATEST)).unwrap_or_default();
-    let destination = |condition: &str| {
-        let arn = config[DESTINATIONS][condition]["Destination"].as_str().filter(|arn| arn.starts_with("arn:"))?;
-        // Destinations get the newest version.
-        let named = QualifiedName::parse(arn).ok().filter(|named| named.qualifier.is_none())?;
-        Some(function_label(&named.name).to_string())
-    };
-    AsyncPolicy {
-        retries: config["MaximumRetryAttempts"].as_u64().and_then(|retries| u32::try_from(retries).ok()),
-        max_age: config["MaximumEventAgeInSeconds"].as_u64().map(Duration::from_secs),
-        on_success: destination("OnSuccess"),
-        on_failure: destination("OnFailure"),
-    }
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", deny_unknown_fields)]
+struct DestinationConfig {
+    on_success: Option<Destination>,
+    on_failure: Option<Destination>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase", deny_unknown_fields)]
+struct Destination {
+    destination: Option<String>,
 }
 
 async fn find_target(api: &Api, request: &LambdaRequest) -> Result<(Arc<Function>, String), LambdaError> {
@@ -57,6 +54,9 @@ fn missing(request: &LambdaRequest, name: &str, qualifier: &str) -> LambdaError 
 pub(super) async fn put(api: &Arc<Api>, request: &LambdaRequest, merge: bool) -> LambdaResult {
     let changes: Map<String, Value> = request.document()?;
     let (function, qualifier) = find_target(api, request).await?;
+    if !has_qualifier(&function, &qualifier) {
+        return Err(LambdaError::function_not_found(&request.region.arn(&lambda_name(&function), Some(&qualifier))));
+    }
     let before = CONFIGS.get(&function, &qualifier);
     if merge && before.is_none() {
         return Err(missing(request, &lambda_name(&function), &qualifier));
@@ -72,6 +72,7 @@ pub(super) async fn put(api: &Arc<Api>, request: &LambdaRequest, merge: bool) ->
         config[member] = value.clone();
     }
     if let Some(destinations) = changes.get(DESTINATIONS) {
+        check_destinations(api, request, destinations).await?;
         config[DESTINATIONS] = destinations.clone();
     }
     if config.as_object().is_none_or(Map::is_empty) {
@@ -85,6 +86,46 @@ pub(super) async fn put(api: &Arc<Api>, request: &LambdaRequest, merge: bool) ->
     config["LastModified"] = now.into();
     CONFIGS.set(api, request, &function, &qualifier, Some(&config), None).await?;
     json(200, &event_configuration(request, &function, &qualifier, config))
+}
+
+fn has_qualifier(function: &Function, qualifier: &str) -> bool {
+    convert_qualifier(function, Some(qualifier)).is_some_and(|qualifier| !function.reachable(&qualifier).is_empty())
+}
+
+/// Refuses destinations that look as if they had an effect, and would have none.
+async fn check_destinations(api: &Api, request: &LambdaRequest, destinations: &Value) -> Result<(), LambdaError> {
+    let invalid = || {
+        let expected = r#"expected {"OnSuccess": {"Destination": ARN}, "OnFailure": {"Destination": ARN}}"#;
+        LambdaError::invalid_parameter(format!("{DESTINATIONS}: {expected}"))
+    };
+    let parsed: Option<DestinationConfig> = serde_json::from_value(destinations.clone()).map_err(|_| invalid())?;
+    let DestinationConfig { on_success, on_failure } = parsed.unwrap_or_default();
+    let arns = [on_success, on_failure].into_iter().filter_map(|one| one?.destination);
+    for arn in arns.filter(|arn| !arn.is_empty()) {
+        check_destination(api, request, &arn).await?;
+    }
+    Ok(())
+}
+
+async fn check_destination(api: &Api, request: &LambdaRequest, arn: &str) -> Result<(), LambdaError> {
+    let invalid = |why: &str| LambdaError::invalid_parameter(format!("The destination ARN {arn} is invalid: {why}"));
+    let is_other_service = arn.starts_with("arn:") && arn.split(':').nth(2).is_some_and(|service| service != "lambda");
+    if is_other_service {
+        return Ok(());
+    }
+    let named = parse_function_arn(arn);
+    let named = named.ok_or_else(|| invalid("expected arn:aws:lambda:REGION:ACCOUNT:function:NAME[:QUALIFIER]"))?;
+    let Some(qualifier) = named.qualifier.as_deref().filter(|qualifier| *qualifier != LATEST) else { return Ok(()) };
+
+    let needed = ClusterVersion::ONE_MEMBERSHIP;
+    let level = api.catalog(false).await.map_err(to_lambda_error)?.level();
+    if level < needed {
+        return Err(invalid(&format!("a version or alias needs level {needed}, and the cluster is at {level}")));
+    }
+    match request.callable_function(api, &named).await {
+        Ok(function) if has_qualifier(&function, qualifier) => Ok(()),
+        Ok(_) | Err(_) => Err(invalid("there is no such version or alias")),
+    }
 }
 
 fn event_configuration(request: &LambdaRequest, function: &Function, qualifier: &str, config: Value) -> Value {

@@ -16,8 +16,14 @@ use futures::{
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use http_body_util::BodyExt as _;
 use onrush_api::{Api, Operation, operations::CallRequest};
-use onrush_calls::CallOptions;
-use onrush_invoke::{Body, EVENT_FAILED, EVENT_OUTCOME, EventCall, InvokeError, Reached};
+use onrush_calls::{
+    CallOptions,
+    event_config::{convert_qualifier, event_policy},
+};
+use onrush_invoke::{
+    Body, EVENT_FAILED, EVENT_OUTCOME, EventCall, InvokeError, Reached,
+    headers::depth::{DEPTH, check_depth, header_depth, requested_depth},
+};
 use onrush_lambda::{ErrorKind, LambdaError, LambdaOperation, invoke_complete, payload_chunk};
 use onrush_types::{AsyncPolicy, Code, FunctionRef, Origin};
 use serde::de::IgnoredAny;
@@ -25,8 +31,7 @@ use serde_json::json;
 
 use super::{
     LambdaResult,
-    configuration::{LATEST, convert_qualifier, lambda_name},
-    events::async_policy,
+    configuration::{LATEST, lambda_name},
     log_tail::LogTail,
     reply::{no_content, to_lambda_error},
     request::{LambdaRequest, default_namespace},
@@ -109,7 +114,7 @@ pub(super) async fn invoke(api: &Arc<Api>, request: LambdaRequest) -> LambdaResu
         InvocationType::RequestResponse => {}
         InvocationType::DryRun => return no_content(),
         InvocationType::Event => {
-            let policy = async_policy(&function, named.qualifier.as_deref());
+            let policy = event_policy(&function, named.qualifier.as_deref());
             return accept_event(api, &request, target, call, policy).await;
         }
     }
@@ -150,7 +155,7 @@ async fn accept_event(
             format!("{bytes} byte payload is too large for the Event invocation type (limit {MAX_EVENT_BYTES} bytes)");
         return Err(LambdaError::new(ErrorKind::RequestTooLarge, why));
     }
-    let options = CallOptions { policy, ..CallOptions::default() };
+    let options = CallOptions { policy, depth: header_depth(&call.headers), ..CallOptions::default() };
     api.start_call(request.id, function, call, options).await.map_err(to_lambda_error)?;
     let mut response = Response::new(HttpBody::empty());
     *response.status_mut() = StatusCode::ACCEPTED;
@@ -183,6 +188,10 @@ fn event_call(request: &LambdaRequest, arn: &str) -> Result<CallRequest, LambdaE
         if let Some(value) = request.headers.get(name) {
             headers.insert(name, value.clone());
         }
+    }
+    if let Some(depth) = requested_depth(&request.headers).map_err(|error| LambdaError::invalid_parameter(error.why))? {
+        check_depth(depth).map_err(|error| LambdaError::new(ErrorKind::RecursiveInvocation, error.why))?;
+        headers.insert(DEPTH, depth.into());
     }
     let event = Some(Box::new(EventCall { arn: arn.to_owned() }));
     Ok(CallRequest {

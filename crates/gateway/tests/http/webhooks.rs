@@ -63,3 +63,16 @@ async fn routes_keep_the_paths_without_a_webhook() {
     assert_eq!(gateway.post("/webhook/own", "hi").await.status, 200);
     assert_eq!(gateway.post("/webhook/pushed", "hi").await.status, 401);
 }
+
+#[tokio::test]
+async fn the_query_and_the_depth_of_a_delivery_reach_its_call() {
+    let gateway = start().await;
+    let deliver = async |query: &str| {
+        let request =
+            gateway.request("POST", &format!("/webhook/pushed?{query}")).header("x-hub-signature-256", SIGNATURE);
+        let request = request.header("x-github-delivery", "1").header("x-onrush-depth", "3");
+        gateway.send(request.body(Full::from("Hello, World!")).unwrap()).await.status
+    };
+    assert_eq!([deliver("a=1").await, deliver("a=1").await, deliver("a=2").await], [202, 202, 409]);
+    assert_eq!(gateway.queue.as_ref().unwrap().list(None, 0).await.unwrap().0[0].1.depth, 3);
+}

@@ -76,6 +76,7 @@ mod tests {
             json!({ "schedule": { "cron": "0 7 * * 1-5", "timezone": "Europe/Berlin", "missed": "all" } }),
             json!({ "schedule": { "every": "1m 30s", "overlap": "skip", "body": "x" }, "path": "/a?b=c" }),
             json!({ "webhook": { "secret": "github-key", "format": "github" }, "qualifier": "live" }),
+            json!({ "webhook": { "secret": "stripe-key", "format": "stripe" } }),
             json!({ "objects": { "store": "photos", "prefix": "in/", "on": ["put"] } }),
             json!({ "nats": { "stream": "ORDERS", "subject": "orders.*" }, "qualifier": "3" }),
         ] {

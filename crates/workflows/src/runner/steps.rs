@@ -10,6 +10,7 @@ use onrush_calls::{
 use onrush_invoke::Body;
 use onrush_kv::{Consistency, KeyRange, StoreError};
 use onrush_types::{Code, InvocationId, WorkflowStep};
+use tracing::warn;
 
 use crate::{
     Workflows,
@@ -57,7 +58,7 @@ impl Workflows {
                 NextAction::CleanUp => {
                     self.clean_up(&stored).await?;
                     if due.iter().any(DueRow::is_end) {
-                        metrics::count_end(stored.run.state);
+                        self.report_end(&stored);
                     }
                 }
                 NextAction::AcceptCalls { input, answered } => self.accept_calls(stored, input, &answered).await?,
@@ -70,6 +71,15 @@ impl Workflows {
             // One of them was written again, so the run is looked at again.
             Ok(_) | Err(StoreError::Conflict(_)) => Ok(()),
             Err(error) => Err(error),
+        }
+    }
+
+    fn report_end(&self, stored: &StoredRun) {
+        let StoredRun { id, run, .. } = stored;
+        metrics::count_end(run.state);
+        if run.state == RunState::Failed && self.failed_runs.admit(&run.workflow.namespace) {
+            let why = run.history.last().and_then(|step| step.failure.as_ref()).map(|failure| &failure.why);
+            warn!(%id, workflow = %run.workflow, step = run.position + 1, why, "run of a workflow has failed");
         }
     }
 

@@ -185,3 +185,49 @@ async fn without_a_majority_ticks_are_late_and_not_lost() {
     assert!(ticks.len() > 35, "{ticks:?}");
     assert_eq!(ticks, (1..=ticks.len() as u64).collect::<Vec<_>>());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_time_that_other_rules_have_stored_does_not_double_a_run() {
+    let bench = Bench::new(json!({ "cron": "10 * * * *" })).await;
+    let definition = bench.catalog.watch().borrow().revision.0;
+    let state = ScheduleState { definition, next_ms: Some(5 * 60_000), ..ScheduleState::default() };
+    let change = Change::Set { value: Stored::encode(&state), expires_ms: None };
+    let stored = Write::new(schedule_key(&label("default"), &label("nightly")), change);
+    bench.keys.write(&bench.queue.store, vec![stored]).await.unwrap();
+    bench.start_node(true);
+    sleep(Duration::from_mins(11)).await;
+    assert_eq!(bench.ticks().await, [599]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_run_on_request_and_a_tick_do_not_overlap_if_the_schedule_skips() {
+    let bench = Bench::new(json!({ "every": "10s", "overlap": "skip" })).await;
+    let run = async || bench.queue.run_schedule(&label("default"), &label("nightly")).await;
+    let first = run().await.unwrap();
+    bench.start_node(true);
+    sleep(Duration::from_secs(15)).await;
+    let refusal = run().await.unwrap_err();
+    assert!(refusal.code == Code::Conflict && refusal.why.contains(&first.to_string()), "{refusal}");
+    assert_eq!(bench.ticks().await, [0]);
+
+    bench.queue.cancel(first).await.unwrap();
+    sleep(Duration::from_secs(10)).await;
+    assert_eq!(run().await.unwrap_err().code, Code::Conflict);
+    assert_eq!(bench.ticks().await, [20]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn runs_on_request_queue_between_the_ticks() {
+    let bench = Bench::new(json!({ "every": "10s", "overlap": "queue" })).await;
+    bench.start_node(true);
+    for pause in [0, 15, 0, 0, 10] {
+        sleep(Duration::from_secs(pause)).await;
+        bench.queue.run_schedule(&label("default"), &label("nightly")).await.unwrap();
+    }
+    let orders: Vec<_> =
+        bench.queue.list(None, 0).await.unwrap().0.into_iter().map(|(_, call)| call.order.unwrap()).collect();
+    assert!(orders.iter().all(|order| order.key == orders[0].key));
+    let mut tickets: Vec<_> = orders.iter().map(|order| order.ticket).collect();
+    tickets.sort_unstable();
+    assert_eq!(tickets, [1, 11_000, 11_001, 11_002, 11_003, 21_000, 21_001]);
+}

@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use onrush_catalog::Command;
+use onrush_types::ClusterVersion;
+
 use super::*;
 
 const INVOKE: &str = "/2015-03-31/functions/hello/invocations";
@@ -149,4 +152,60 @@ async fn an_event_is_accepted_with_the_settings_of_its_function() {
     let event = Request::post(INVOKE).header("x-amz-invocation-type", "Event");
     assert_eq!(send(&bench, event, large).await.status(), 413);
     assert!(bench.invoke.seen().await.is_empty());
+}
+
+#[tokio::test]
+async fn a_configuration_for_events_names_only_what_exists() {
+    let bench = created().await;
+    let put = "PUT /2019-09-25/functions/hello/event-invoke-config";
+    for qualifier in ["live", "7"] {
+        let (status, kind, _) =
+            refused(&bench, &format!("{put}?Qualifier={qualifier}"), json!({ "MaximumRetryAttempts": 0 })).await;
+        assert_eq!((status, kind.as_str()), (404, "ResourceNotFoundException"));
+    }
+
+    let on_failure = |arn: &str| json!({ "DestinationConfig": { "OnFailure": { "Destination": arn } } });
+    let misspelt = json!({ "DestinationConfig": { "OnFail": { "Destination": ARN } } });
+    for config in [on_failure("hello"), on_failure(&format!("{ARN}:live")), on_failure(&format!("{ARN}:1")), misspelt] {
+        assert_eq!(refused(&bench, put, config.clone()).await.1, "InvalidParameterValueException", "{config}");
+    }
+
+    commit(&bench, Command::SetLevel { level: ClusterVersion::NEWEST, held: false }).await;
+    assert!(refused(&bench, put, on_failure(&format!("{ARN}:1"))).await.2.contains("no such version"));
+    assert_eq!(ask(&bench, &format!("POST {FUNCTIONS}/hello/versions"), json!({})).await.0, 201);
+    for arn in [format!("{ARN}:1"), format!("{ARN}:$LATEST")] {
+        assert_eq!(ask(&bench, put, on_failure(&arn)).await.0, 200);
+        let response = invoke(&bench, &[("x-amz-invocation-type", "Event")], "{}").await;
+        let id = response.headers()["x-amzn-requestid"].to_str().unwrap().parse().unwrap();
+        assert_eq!(bench.calls.find(id).await.unwrap().unwrap().record().policy.on_failure, Some(arn));
+    }
+}
+
+#[tokio::test]
+async fn a_handler_that_invokes_itself_is_stopped_by_the_depth_in_its_trace_id() {
+    let bench = created().await;
+    let trace = |depth: u32| format!("Root=1-5759e988-bd862e3fe1be46a994272793;Sampled=0;OnrushDepth={depth}");
+    let response = invoke(&bench, &[("x-amz-invocation-type", "Event"), ("x-amzn-trace-id", &trace(15))], "{}").await;
+    let id = response.headers()["x-amzn-requestid"].to_str().unwrap().parse().unwrap();
+    assert_eq!(bench.calls.find(id).await.unwrap().unwrap().record().depth, 15);
+    for kind in ["Event", "RequestResponse"] {
+        for (name, value) in [("x-amzn-trace-id", trace(16).as_str()), ("x-onrush-depth", "16")] {
+            let response = invoke(&bench, &[("x-amz-invocation-type", kind), (name, value)], "{}").await;
+            assert_eq!(response.headers()["x-amzn-errortype"], "RecursiveInvocationException", "{kind} {name}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn calls_of_other_clients_end_with_their_chain_too() {
+    let bench = created().await;
+    for (path, accepted) in
+        [("/async-function/hello", 202), ("/function/hello", 200), ("/v1/calls?function=hello", 202)]
+    {
+        for (depth, status) in [("15", accepted), ("16", 400)] {
+            let request = Request::post(path).header("x-onrush-depth", depth).body(HttpBody::empty()).unwrap();
+            let response = bench.api.router().unwrap().oneshot(request).await.unwrap();
+            assert_eq!(response.status(), status, "{path} {depth}");
+        }
+    }
 }

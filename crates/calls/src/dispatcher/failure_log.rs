@@ -1,0 +1,71 @@
+//! Log lines for attempts without a reply, and for dead letters.
+
+use onrush_types::InvocationId;
+use tracing::warn;
+
+use crate::{
+    LogLimit,
+    outcome::AttemptOutcome,
+    record::{CallEnd, CallRecord, EndedCall, Target},
+    rows::QueueName,
+};
+
+/// Separate limits, so that a flood of failed attempts does not hide dead letters.
+pub(super) struct FailureLog {
+    attempts: LogLimit,
+    ends: LogLimit,
+}
+
+impl FailureLog {
+    pub(super) fn new(lines_per_second: u32) -> Self {
+        Self {
+            attempts: LogLimit::new("attempts without a reply", lines_per_second),
+            ends: LogLimit::new("dead letters and replies that were not stored", lines_per_second),
+        }
+    }
+
+    /// Logs an attempt that may have run and has no reply. A status of the function is its own business.
+    pub(super) fn log_attempt(&self, id: InvocationId, call: &CallRecord, outcome: &AttemptOutcome) {
+        let has_no_reply = match outcome {
+            AttemptOutcome::Failed { .. }
+            | AttemptOutcome::Lost(_)
+            | AttemptOutcome::Interrupted
+            | AttemptOutcome::Unstored { .. } => true,
+            AttemptOutcome::Answered(_)
+            | AttemptOutcome::Refused { .. }
+            | AttemptOutcome::FunctionGone { .. }
+            | AttemptOutcome::Undeliverable { .. } => false,
+        };
+        if has_no_reply && self.attempts.admit(&call.function.namespace) {
+            warn!(
+                %id, function = %call.function, host = url_host(call), step = call.policy.owner,
+                attempt = call.attempts, outcome = outcome.name(), why = outcome.why(),
+                "attempt of an asynchronous call got no reply"
+            );
+        }
+    }
+
+    /// Logs an end that has been written, unless all went well.
+    pub(super) fn log_end(&self, id: InvocationId, ended: &EndedCall) {
+        let EndedCall { call, end, why, .. } = ended;
+        if end.is_dead_letter() && self.ends.admit(&call.function.namespace) {
+            warn!(
+                %id, function = %call.function, host = url_host(call), step = call.policy.owner,
+                attempts = call.attempts, reason = end.name(), why,
+                "asynchronous call became a dead letter"
+            );
+        } else if *end == CallEnd::Finished && !why.is_empty() && self.ends.admit(&call.function.namespace) {
+            warn!(%id, function = %call.function, why, "asynchronous call finished without its reply");
+        }
+    }
+
+    pub(super) fn flush(&self) {
+        self.attempts.flush();
+        self.ends.flush();
+    }
+}
+
+/// The host of a callback or destination. The rest of its URL can be a secret.
+fn url_host(call: &CallRecord) -> Option<String> {
+    matches!(call.target, Target::Url(_)).then(|| QueueName::of(call).receiver.trim_start_matches('@').to_owned())
+}

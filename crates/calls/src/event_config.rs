@@ -1,0 +1,55 @@
+//! The event invoke configurations of AWS Lambda's clients: retries, age and destinations of events. They are
+//! annotations of a function, one for each qualifier. Pure.
+
+use std::time::Duration;
+
+use onrush_catalog::Function;
+use onrush_lambda::{QualifiedName, alias_label, function_label};
+use onrush_types::{AsyncPolicy, LAMBDA_PREFIX, Qualifier, ReleaseNumber};
+use serde_json::Value;
+
+/// The kind of the annotations.
+pub const EVENT_CONFIGS: &str = "events";
+
+/// The member with the destinations.
+pub const DESTINATIONS: &str = "DestinationConfig";
+
+const LATEST: &str = "$LATEST";
+
+/// What the configuration of a version or alias asks for. Destinations are the ARNs of functions.
+pub fn event_policy(function: &Function, qualifier: Option<&str>) -> AsyncPolicy {
+    let stored = function.annotations.get(&format!("{LAMBDA_PREFIX}{EVENT_CONFIGS}:{}", qualifier.unwrap_or(LATEST)));
+    let config: Value = stored.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
+    let destination = |condition: &str| {
+        let arn = config[DESTINATIONS][condition]["Destination"].as_str()?;
+        parse_function_arn(arn).map(|_| arn.to_owned())
+    };
+    AsyncPolicy {
+        retries: config["MaximumRetryAttempts"].as_u64().and_then(|retries| u32::try_from(retries).ok()),
+        max_age: config["MaximumEventAgeInSeconds"].as_u64().map(Duration::from_secs),
+        on_success: destination("OnSuccess"),
+        on_failure: destination("OnFailure"),
+    }
+}
+
+/// The function that an ARN names; none for other services and other texts.
+pub fn parse_function_arn(text: &str) -> Option<QualifiedName> {
+    text.starts_with("arn:").then(|| QualifiedName::parse(text).ok())?
+}
+
+/// Converts a qualifier of a Lambda client. Its version numbers are the numbers of releases.
+pub fn convert_qualifier(function: &Function, qualifier: Option<&str>) -> Option<Qualifier> {
+    match qualifier {
+        None | Some(LATEST) => Some(Qualifier::Latest),
+        Some(text) => match text.parse::<ReleaseNumber>() {
+            Ok(number) => Some(Qualifier::Version(function.releases.get(&number)?.version)),
+            Err(_) => Some(Qualifier::Alias(alias_label(text))),
+        },
+    }
+}
+
+/// A destination as cluster version 7 stores it: the name of a function, whose newest version is called.
+pub(crate) fn to_destination_of_version_7(destination: String) -> Option<String> {
+    let Some(named) = parse_function_arn(&destination) else { return Some(destination) };
+    matches!(named.qualifier.as_deref(), None | Some(LATEST)).then(|| function_label(&named.name).to_string())
+}

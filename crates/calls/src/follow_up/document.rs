@@ -1,0 +1,226 @@
+//! The JSON document that a destination gets.
+//!
+//! It is stored with the end of its call, so it has only small bodies. A large one is `null`, and is described in the
+//! member `omitted`. Each attempt fills in those that fit, so what stays omitted is what a receiver has to fetch.
+
+use std::{
+    collections::BTreeMap,
+    time::{Duration, SystemTime},
+};
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use bytes::Bytes;
+use onrush_kv::StoreError;
+use onrush_types::{Code, InvocationId};
+use serde::{Deserialize, Serialize};
+use serde_json::{
+    Value, json,
+    value::{RawValue, to_raw_value},
+};
+
+use crate::{
+    CallQueue,
+    bodies::to_store_error,
+    record::{Answer, CallEnd, EndedCall, LargeBody, StoredBody, StoredRequest},
+};
+
+/// The largest body in a stored document. The end of a call with all that follows from it is one write.
+const MAX_STORED_PAYLOAD: usize = 128 << 10;
+
+/// Why a reply is missing that its node could not keep.
+pub(crate) const REPLY_NOT_STORED: &str = "the reply was not stored: it exceeds [tune.calls] max-reply or the \
+    namespace's space for objects. Raise the limit, or let the function store the data as an object";
+
+const NO_LONGER_STORED: &str = "it is no longer stored";
+
+const OMITTED: &str = "omitted";
+const ENCODING: &str = "encoding";
+
+/// A document whose bodies are kept as they were written, with all digits of their numbers.
+#[derive(Default)]
+pub(crate) struct ResultDocument {
+    members: BTreeMap<String, Box<RawValue>>,
+    /// By the name of the member that is `null`.
+    omitted: BTreeMap<String, OmittedBody>,
+    /// By the name of the member that is in base64.
+    encoding: BTreeMap<String, String>,
+}
+
+/// A body that the document does not contain.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct OmittedBody {
+    why: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    bytes: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sha256: Option<String>,
+    /// Where the API has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    path: Option<String>,
+}
+
+impl ResultDocument {
+    /// What a destination learns of a call.
+    pub(super) fn of_call(id: InvocationId, ended: &EndedCall) -> Self {
+        let EndedCall { call, end, ended_ms, answer, why } = ended;
+        let mut document = Self::default();
+        document.set("id", &id);
+        document.set("function", &call.function.to_string());
+        document.set("end", &end.name());
+        document.set("attempts", &call.attempts);
+        document.set("accepted_ms", &call.accepted_ms);
+        document.set("ended_ms", ended_ms);
+        if !why.is_empty() {
+            document.set("why", why);
+        }
+        if let Some(answer) = answer {
+            document.set("status", &answer.status);
+            document.set_body("reply", Some(&answer.body), Some(id));
+        }
+        document
+    }
+
+    /// The same in the form of AWS Lambda, whose clients check the names of all members.
+    pub(super) fn of_event(id: InvocationId, ended: &EndedCall, request: Option<&StoredRequest>) -> Self {
+        let condition = match ended.end {
+            CallEnd::Finished => "Success",
+            CallEnd::TooOld => "EventAgeExceeded",
+            CallEnd::Cancelled | CallEnd::RetriesExhausted | CallEnd::Permanent | CallEnd::FunctionGone => {
+                "RetriesExhausted"
+            }
+        };
+        let context = json!({
+            "requestId": id,
+            "functionArn": request.and_then(|request| request.event_arn.clone()).unwrap_or_default(),
+            "condition": condition,
+            "approximateInvokeCount": ended.call.attempts,
+        });
+        let at = SystemTime::UNIX_EPOCH + Duration::from_millis(ended.ended_ms);
+
+        let mut document = Self::default();
+        document.set("version", &"1.0");
+        document.set("timestamp", &humantime::format_rfc3339_millis(at).to_string());
+        document.set("requestContext", &context);
+        document.set_body("requestPayload", request.map(|request| &request.body), None);
+        if let Some(answer) = &ended.answer {
+            document.set("responseContext", &response_context(answer));
+            document.set_body("responsePayload", Some(&answer.body), Some(id));
+        }
+        document
+    }
+
+    /// Whether an attempt has bodies to fill in.
+    pub(super) fn has_large_bodies(&self) -> bool {
+        self.omitted.values().any(|body| body.sha256.is_some())
+    }
+
+    pub(super) fn encode(mut self) -> Bytes {
+        let omitted = std::mem::take(&mut self.omitted);
+        if !omitted.is_empty() {
+            self.set(OMITTED, &omitted);
+        }
+        let encoding = std::mem::take(&mut self.encoding);
+        if !encoding.is_empty() {
+            self.set(ENCODING, &encoding);
+        }
+        // Fails only for maps whose keys are not text.
+        serde_json::to_vec(&self.members).unwrap_or_default().into()
+    }
+
+    fn decode(stored: &[u8]) -> serde_json::Result<Self> {
+        let mut members: BTreeMap<String, Box<RawValue>> = serde_json::from_slice(stored)?;
+        let omitted = members.remove(OMITTED).map(|raw| serde_json::from_str(raw.get())).transpose()?;
+        let encoding = members.remove(ENCODING).map(|raw| serde_json::from_str(raw.get())).transpose()?;
+        Ok(Self { members, omitted: omitted.unwrap_or_default(), encoding: encoding.unwrap_or_default() })
+    }
+
+    fn set(&mut self, member: &str, value: &impl Serialize) {
+        self.members.insert(member.to_owned(), to_raw_value(value).unwrap_or_default());
+    }
+
+    /// `result_of` is the call whose result the body is.
+    fn set_body(&mut self, member: &str, body: Option<&StoredBody>, result_of: Option<InvocationId>) {
+        let missing = |why: &str| OmittedBody { why: why.to_owned(), ..OmittedBody::default() };
+        let omitted = match body {
+            Some(StoredBody::Inline(bytes)) if self.set_bytes(member, bytes, MAX_STORED_PAYLOAD) => return,
+            Some(StoredBody::Object(large)) => OmittedBody {
+                why: "it is too large for this document".to_owned(),
+                bytes: Some(large.size),
+                sha256: Some(large.digest.to_string()),
+                path: result_of.map(|id| format!("/v1/calls/{id}/result")),
+            },
+            // An inline body always fits in base64.
+            Some(StoredBody::Inline(_) | StoredBody::TooLarge) => missing(REPLY_NOT_STORED),
+            None => missing(NO_LONGER_STORED),
+        };
+        self.set(member, &Value::Null);
+        self.omitted.insert(member.to_owned(), omitted);
+    }
+
+    /// Adds a body as JSON, as text, or in base64. Returns false if no form fits into `max_bytes`.
+    fn set_bytes(&mut self, member: &str, bytes: &[u8], max_bytes: usize) -> bool {
+        let fits = |raw: &RawValue| raw.get().len() <= max_bytes;
+        let text = std::str::from_utf8(bytes).ok();
+        let plain = text.and_then(|text| serde_json::from_str(text).or_else(|_| to_raw_value(text)).ok());
+        // In a JSON text, each control character takes six bytes.
+        let plain: Option<Box<RawValue>> = plain.filter(|raw: &Box<RawValue>| fits(raw));
+        let is_encoded = plain.is_none();
+        let Some(raw) = plain.or_else(|| to_raw_value(&STANDARD.encode(bytes)).ok().filter(|raw| fits(raw))) else {
+            return false;
+        };
+
+        if is_encoded {
+            self.encoding.insert(member.to_owned(), "base64".to_owned());
+        }
+        self.members.insert(member.to_owned(), raw);
+        true
+    }
+}
+
+impl CallQueue {
+    /// A stored document with its large bodies, as far as the result is within the limit for requests.
+    pub(crate) async fn complete_document(&self, stored: &[u8]) -> Result<Bytes, StoreError> {
+        let invalid = |error: serde_json::Error| StoreError::new(Code::NotFound, error.to_string());
+        let mut document = ResultDocument::decode(stored).map_err(invalid)?;
+        let mut free = usize::try_from(self.config.max_body.0).unwrap_or(usize::MAX).saturating_sub(stored.len());
+
+        // By name, so a request comes before its reply: only a reply can be fetched later.
+        for (member, omitted) in std::mem::take(&mut document.omitted) {
+            let Some(large) = omitted.to_large_body().filter(|large| large.size <= free as u64) else {
+                document.omitted.insert(member, omitted);
+                continue;
+            };
+            match self.read_large_body(large, free).await {
+                Ok(bytes) if document.set_bytes(&member, &bytes, free) => {
+                    free -= document.members.get(&member).map_or(0, |raw| raw.get().len());
+                }
+                Ok(_) => drop(document.omitted.insert(member, omitted)),
+                Err(error) if error.code() == Code::NotFound => {
+                    let expired = OmittedBody { why: NO_LONGER_STORED.to_owned(), path: None, ..omitted };
+                    document.omitted.insert(member, expired);
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(document.encode())
+    }
+
+    async fn read_large_body(&self, large: LargeBody, max_bytes: usize) -> Result<Bytes, StoreError> {
+        self.read_body(&StoredBody::Object(large)).await?.collect(max_bytes).await.map_err(to_store_error)
+    }
+}
+
+impl OmittedBody {
+    fn to_large_body(&self) -> Option<LargeBody> {
+        Some(LargeBody { digest: self.sha256.as_ref()?.parse().ok()?, size: self.bytes? })
+    }
+}
+
+fn response_context(answer: &Answer) -> Value {
+    let mut context = json!({ "statusCode": 200, "executedVersion": "$LATEST" });
+    if answer.is_event_error || answer.status >= 400 {
+        context["functionError"] = "Unhandled".into();
+    }
+    context
+}
