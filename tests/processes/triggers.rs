@@ -12,7 +12,7 @@ use std::{
 use onrush_tests::{Cluster, cluster::TIMEOUT, guests, ports::Port, stores::wait_for_voters, wait};
 use serde_json::Value;
 use tokio::{
-    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader},
     net::{TcpListener, TcpStream},
     process::Command,
 };
@@ -215,25 +215,49 @@ async fn messages_of_a_broker_start_functions() {
     let broker = broker.arg(data.path()).stdout(Stdio::null()).stderr(Stdio::null()).kill_on_drop(true).spawn();
     let _broker = broker.unwrap();
     let connect = async || TcpStream::connect(port.address()).await.map_err(|error| error.to_string());
-    let (mut client, _) = wait::until("the broker", TIMEOUT, connect).await;
-    let stream = r#"{"name":"ORDERS","subjects":["orders.*"],"retention":"limits","storage":"file","num_replicas":1,
-        "max_consumers":-1,"max_msgs":-1,"max_bytes":-1,"max_age":0,"discard":"old"}"#;
-    let publish = |subject: &str, payload: &str| format!("PUB {subject} _INBOX.a {}\r\n{payload}\r\n", payload.len());
-    let create = publish("$JS.API.STREAM.CREATE.ORDERS", stream);
-    client.write_all(format!("CONNECT {{}}\r\nSUB _INBOX.a 1\r\n{create}").as_bytes()).await.unwrap();
-    let mut replies = Vec::new();
-    while !String::from_utf8_lossy(&replies).contains("did_create") {
-        assert!(client.read_buf(&mut replies).await.unwrap() > 0, "{}", String::from_utf8_lossy(&replies));
-    }
-    let messages = publish("orders.new", "{\"order\":7}") + &publish("orders.old", "{}");
-    client.write_all(messages.as_bytes()).await.unwrap();
+    let (client, _) = wait::until("the broker", TIMEOUT, connect).await;
+    let mut client = BufReader::new(client);
+    client.write_all(b"CONNECT {\"verbose\":false}\r\nSUB _INBOX.a 1\r\n").await.unwrap();
 
-    let settings = format!("{SETTINGS}[tune.nats]\nservers = [\"nats://{}\"]\n", port.address());
+    let settings = format!("{SETTINGS}max-body = \"4KiB\"\n[tune.nats]\nservers = [\"nats://{}\"]\n", port.address());
     let cluster = Cluster::start_with(EXE, 1, &settings).await;
     let results = Results::default();
     let url = results.receive().await;
     let trigger = "[[trigger]]\nfunction = \"echo\"\nnats = { stream = \"ORDERS\", subject = \"orders.new\" }\n";
     deploy(&cluster, &url, trigger).await;
-    let events = results.wait_for("the call for a message", |events| !events.is_empty()).await;
-    assert_eq!(events, [serde_json::json!({ "order": 7 })]);
+    wait_for_trigger(&cluster, "failing", "stream not found").await;
+
+    // Both streams have the same message with the same number.
+    for round in 1..=2 {
+        ask_broker(&mut client, "$JS.API.STREAM.DELETE.ORDERS", "").await;
+        ask_broker(&mut client, "$JS.API.STREAM.CREATE.ORDERS", r#"{"name":"ORDERS","subjects":["orders.*"]}"#).await;
+        ask_broker(&mut client, "orders.new", "{\"order\":7}").await;
+        ask_broker(&mut client, "orders.old", "{}").await;
+        let events = results.wait_for("the call for a message", |events| events.len() >= round).await;
+        assert_eq!(events, vec![serde_json::json!({ "order": 7 }); round]);
+    }
+    ask_broker(&mut client, "orders.new", &"x".repeat(5_000)).await;
+    wait_for_trigger(&cluster, "active", "nats stream get ORDERS 3").await;
+}
+
+/// Publishes a message, and waits for the answer of JetStream.
+async fn ask_broker(client: &mut BufReader<TcpStream>, subject: &str, payload: &str) {
+    client.write_all(format!("PUB {subject} _INBOX.a {}\r\n{payload}\r\n", payload.len()).as_bytes()).await.unwrap();
+    let mut line = String::new();
+    while !line.starts_with("MSG ") {
+        if line.starts_with("PING") {
+            client.write_all(b"PONG\r\n").await.unwrap();
+        }
+        line.clear();
+        assert!(client.read_line(&mut line).await.unwrap() > 0, "the broker has closed the connection");
+    }
+}
+
+async fn wait_for_trigger(cluster: &Cluster, state: &str, error: &str) {
+    let check = async || {
+        let listed = cluster.onrush(0, &["trigger", "list", "-o", "json"]).await.json();
+        let has_error = listed[0]["last_error"].as_str().is_some_and(|last| last.contains(error));
+        if listed[0]["state"] == state && has_error { Ok(()) } else { Err(listed.to_string()) }
+    };
+    wait::until("the state of the trigger", TIMEOUT, check).await;
 }

@@ -129,6 +129,9 @@ interface Trigger extends Named {
   function: string;
   kind: string;
   schedule?: { cron?: string; every?: string; timezone?: string };
+  state?: string;
+  last_error?: string;
+  last_error_ms?: number;
   paused: boolean;
   next_ms?: number;
   last_ms?: number;

@@ -42,7 +42,7 @@ export const idLink = (id, page = "calls") => h("a", { href: `#/${page}/${id}`, 
 const TONES = {
   good: ["ready", "finished", "active", "newest"],
   bad: ["dead", "failed", "failing"],
-  warn: ["draining", "cordoned", "starting", "paused"],
+  warn: ["draining", "cordoned", "starting", "paused", "connecting", "held"],
 };
 
 /**

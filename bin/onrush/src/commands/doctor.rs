@@ -2,6 +2,7 @@
 
 mod cluster;
 mod machine;
+mod triggers;
 
 use serde::Serialize;
 

@@ -1,6 +1,6 @@
 //! `schedule` and `trigger`, and the triggers of a manifest.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 use onrush_api::views::TriggerView;
 use onrush_proto::v1::{
@@ -8,6 +8,7 @@ use onrush_proto::v1::{
 };
 use onrush_types::{Code, Label, RequestId, TriggerSource, TriggerSpec};
 use serde_json::json;
+use tokio::time::{Instant, sleep};
 
 use super::CommandContext;
 use crate::{
@@ -15,8 +16,12 @@ use crate::{
     client::{ApiClient, parse_function_name},
     error::CliError,
     manifest::{Manifest, ManifestTrigger},
-    output::{self, format_time},
+    output::{self, format_age, format_time},
 };
+
+/// How long `up` waits for the leader to reach a broker, and how often it asks.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 pub(super) async fn schedule(context: &CommandContext, command: &ScheduleCommand) -> Result<(), CliError> {
     match command {
@@ -49,25 +54,31 @@ async fn list(context: &CommandContext, schedules: bool) -> Result<(), CliError>
         return Ok(());
     }
     if schedules {
-        let head = ["NAME", "FUNCTION", "WHEN", "NEXT", "LAST", "LAST CALL"];
+        let head = ["NAME", "FUNCTION", "WHEN", "NEXT", "LAST", "LAST CALL", "STATE", "LAST ERROR"];
         output::print_line(output::format_table(head, triggers.into_iter().map(schedule_row)))
     } else {
-        let head = ["NAME", "FUNCTION", "EVENT"];
+        let head = ["NAME", "FUNCTION", "EVENT", "STATE", "LAST ERROR"];
         output::print_line(output::format_table(head, triggers.into_iter().map(trigger_row)))
     }
 }
 
-fn schedule_row(trigger: Trigger) -> [String; 6] {
+fn schedule_row(trigger: Trigger) -> [String; 8] {
+    let error = describe_error(&trigger);
     let when = describe_spec(&trigger);
     let next = if trigger.paused { "paused".to_owned() } else { trigger.next_ms.map(format_time).unwrap_or_default() };
     let last = trigger.last_ms.map(format_time).unwrap_or_default();
     let call = format!("{} {}", trigger.last_call, trigger.last_state).trim().to_owned();
-    [format!("{}.{}", trigger.name, trigger.namespace), trigger.function, when, next, last, call]
+    [format!("{}.{}", trigger.name, trigger.namespace), trigger.function, when, next, last, call, trigger.state, error]
 }
 
-fn trigger_row(trigger: Trigger) -> [String; 3] {
+fn trigger_row(trigger: Trigger) -> [String; 5] {
+    let error = describe_error(&trigger);
     let event = describe_spec(&trigger);
-    [format!("{}.{}", trigger.name, trigger.namespace), trigger.function, event]
+    [format!("{}.{}", trigger.name, trigger.namespace), trigger.function, event, trigger.state, error]
+}
+
+fn describe_error(trigger: &Trigger) -> String {
+    trigger.last_error_ms.map(|at_ms| format!("{} ago: {}", format_age(at_ms), trigger.last_error)).unwrap_or_default()
 }
 
 /// What a trigger of the cluster is about. Newer nodes may have kinds that this build does not know.
@@ -127,8 +138,10 @@ pub(super) async fn set_manifest_triggers(
         }
         Err(error) => return Err(error),
     };
+    let mut names = BTreeSet::new();
     for (label, _) in manifest.select(function)? {
         let wanted: Vec<_> = manifest.triggers.iter().filter(|trigger| trigger.function == *label).collect();
+        names.extend(wanted.iter().map(|trigger| trigger.name.as_str()));
         let present: Vec<_> = present.iter().filter(|trigger| trigger.function == label.as_str()).collect();
         if !is_equal(&wanted, &present) {
             set_triggers(client, namespace, label, &wanted).await?;
@@ -137,7 +150,34 @@ pub(super) async fn set_manifest_triggers(
             }
         }
     }
+    if !names.is_empty() {
+        warn_of_failures(client, namespace, &names).await;
+    }
     Ok(())
+}
+
+/// Names the triggers that do not work. That is not an error, since a stream may be created after the deploy.
+async fn warn_of_failures(client: &ApiClient, namespace: &Label, names: &BTreeSet<&str>) {
+    let deadline = Instant::now() + CONNECT_TIMEOUT;
+    let triggers = loop {
+        let mut triggers = read_triggers(client, namespace.to_string()).await.unwrap_or_default();
+        triggers.retain(|trigger| names.contains(trigger.name.as_str()));
+        if Instant::now() >= deadline || triggers.iter().all(|trigger| trigger.state != "connecting") {
+            break triggers;
+        }
+        sleep(POLL_INTERVAL).await;
+    };
+
+    for Trigger { name, kind, state, last_error, .. } in &triggers {
+        let kind = kind_name(kind);
+        match state.as_str() {
+            "failing" => output::print_note(format_args!("warning: {kind} {name} is failing: {last_error}")),
+            "connecting" => {
+                output::print_note(format_args!("{kind} {name} is still connecting; see `onrush trigger list`"))
+            }
+            _ => {}
+        }
+    }
 }
 
 fn is_equal(wanted: &[&ManifestTrigger], present: &[&Trigger]) -> bool {

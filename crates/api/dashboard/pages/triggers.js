@@ -16,7 +16,9 @@ export function triggerList(signal, name) {
   const read = async () => {
     /** @type {Trigger[]} */
     const all = await get(`triggers${search({ namespace: name && parseName(name).namespace })}`, signal);
-    return all.filter((trigger) => !name || functionOf(trigger) === name);
+    const shown = all.filter((trigger) => !name || functionOf(trigger) === name);
+    // Failing ones first, because the table is cut.
+    return shown.sort((one, other) => Number(other.state === "failing") - Number(one.state === "failing"));
   };
   return loaded(signal, read, draw, 10_000);
 }
@@ -29,11 +31,12 @@ const draw = (triggers) => [
       { title: "Name", cell: (trigger) => trigger.name },
       { title: "Function", cell: (trigger) => functionLink(functionOf(trigger)) },
       { title: "When", cell: when },
+      { title: "State", cell: state },
       {
         title: "Last run",
         cell: ({ last_call, last_ms }) => (last_call ? link(`#/calls/${last_call}`, time(last_ms)) : "–"),
       },
-      { title: "Next run", cell: (trigger) => (trigger.paused ? badge("paused") : time(trigger.next_ms)) },
+      { title: "Next run", cell: (trigger) => time(trigger.next_ms) },
       { title: "Actions", class: "actions", cell: (trigger) => trigger.schedule && controls(trigger) },
     ],
     "None yet. Add `[[schedule]]` or `[[trigger]]` to `onrush.toml` and run `onrush up`.",
@@ -41,6 +44,12 @@ const draw = (triggers) => [
   triggers.length > MAX_ROWS &&
     hint(`And ${plural(triggers.length - MAX_ROWS, "other")}: see \`onrush schedule list\`.`),
 ];
+
+/** @param {Trigger} trigger */
+function state({ state, paused, last_error, last_error_ms }) {
+  const error = last_error && h("div", {}, `Last error, ${time(last_error_ms)}: ${last_error}`);
+  return [badge(state ?? (paused ? "paused" : "unknown")), error];
+}
 
 /** @param {Trigger} trigger */
 function when({ schedule, kind }) {

@@ -37,6 +37,9 @@ pub(crate) fn trigger_to_wire(trigger: &TriggerStatus) -> v1::Trigger {
         kind: trigger.spec.source.kind().to_owned(),
         // Fails only for maps whose keys are not text, which triggers do not have.
         spec: serde_json::to_string(&trigger.spec).unwrap_or_default(),
+        state: trigger.state.name().to_owned(),
+        last_error: trigger.last_error.clone().unwrap_or_default(),
+        last_error_ms: trigger.last_error_ms,
         paused: trigger.is_paused,
         next_ms: trigger.next_ms,
         last_ms: trigger.last_ms,

@@ -11,7 +11,8 @@ pub(super) fn schemas() -> Value {
         "missed": one_of(&["last", "all", "none"]), "overlap": one_of(&["allow", "skip", "queue"]),
     });
     let webhook = json!({
-        "secret": label(), "format": one_of(&["standard", "github", "hmac"]), "signature": text(), "id": text(),
+        "secret": label(), "format": one_of(&["standard", "svix", "github", "stripe", "slack", "hmac"]),
+        "signature": text(), "id": text(),
     });
     let changes = json!({ "type": "array", "items": one_of(&["put", "delete"]) });
     let spec = json!({
@@ -26,11 +27,13 @@ pub(super) fn schemas() -> Value {
         "name": label(), "function": label(), "namespace": label(),
         "kind": one_of(&["schedule", "webhook", "objects", "nats"]), "paused": flag(), "next_ms": number(),
         "last_ms": number(), "last_call": uuid(), "last_state": one_of(&["waiting", "running", "dead", "ended"]),
+        "state": one_of(&["active", "connecting", "failing", "paused", "held", "unknown"]),
+        "last_error": text(), "last_error_ms": number(),
     });
     let triggers = json!({ "type": "object", "additionalProperties": reference("TriggerSpec") });
     json!({
         "SetTriggers": closed_object(&["triggers"], json!({ "triggers": triggers, "request_id": request_id() })),
         "TriggerSpec": closed_object(&[], spec.clone()),
-        "Trigger": object(&["name", "function", "namespace", "kind", "paused"], merged(&spec, &shown)),
+        "Trigger": object(&["name", "function", "namespace", "kind", "state", "paused"], merged(&spec, &shown)),
     })
 }

@@ -18,6 +18,15 @@ pub struct TriggerView {
     /// The definition, as in a request that sets it. One member has the name of the kind.
     #[serde(flatten)]
     pub spec: Map<String, Value>,
+    /// `active`, `connecting`, `failing`, `paused`, `held` or `unknown`; empty if an older node has answered.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub state: String,
+    /// The last failure or refused event since the trigger was changed.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub last_error: String,
+    /// When that was, in milliseconds since the epoch.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_error_ms: Option<u64>,
     /// For schedules: whether it is paused.
     pub paused: bool,
     /// For schedules: when it fires next, in milliseconds since the epoch.
@@ -36,9 +45,36 @@ pub struct TriggerView {
 
 impl From<v1::Trigger> for TriggerView {
     fn from(trigger: v1::Trigger) -> Self {
-        let v1::Trigger { namespace, function, name, kind, spec, paused, next_ms, last_ms, last_call, last_state } =
-            trigger;
+        let v1::Trigger {
+            namespace,
+            function,
+            name,
+            kind,
+            spec,
+            state,
+            last_error,
+            last_error_ms,
+            paused,
+            next_ms,
+            last_ms,
+            last_call,
+            last_state,
+        } = trigger;
         let spec = serde_json::from_str(&spec).unwrap_or_default();
-        Self { name, function, namespace, kind, spec, paused, next_ms, last_ms, last_call, last_state }
+        Self {
+            name,
+            function,
+            namespace,
+            kind,
+            spec,
+            state,
+            last_error,
+            last_error_ms,
+            paused,
+            next_ms,
+            last_ms,
+            last_call,
+            last_state,
+        }
     }
 }

@@ -52,6 +52,7 @@ pub(super) async fn check(connection: &ConnectionOptions) -> Vec<Finding> {
     let mut findings = check_status(&status);
     if status.groups.iter().any(|group| group.name == "calls" && group.quorum) {
         findings.extend(check_held_work(connection).await);
+        findings.extend(super::triggers::check(connection).await);
     }
     let reports = status.nodes.iter().filter(|node| node.alive).map(|node| read_report(connection, node));
     let mut reached = Vec::new();

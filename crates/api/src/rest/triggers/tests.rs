@@ -1,7 +1,7 @@
 use axum::body::{Body, to_bytes};
 use http::Request;
 use onrush_catalog::Command;
-use onrush_types::{ArtifactRef, Digest, FunctionName, FunctionSpec, RuntimeKind};
+use onrush_types::{ArtifactRef, ClusterVersion, Digest, FunctionName, FunctionSpec, RuntimeKind};
 use serde_json::{Value, json};
 use tower::ServiceExt as _;
 
@@ -31,6 +31,7 @@ async fn read(bench: &Bench, line: &str) -> (u16, Value) {
 #[tokio::test]
 async fn a_schedule_is_set_listed_run_and_paused() {
     let bench = bench();
+    commit(&bench, Command::SetLevel { level: ClusterVersion::NEWEST, held: false }).await;
     deploy(&bench).await;
     let schedule = json!({ "cron": "0 7 * * 1-5", "timezone": "Europe/Berlin" });
     let (status, set_reply) = set(&bench, json!({ "nightly": { "schedule": schedule } })).await;
@@ -38,7 +39,7 @@ async fn a_schedule_is_set_listed_run_and_paused() {
     let (_, listed) = read(&bench, "GET /v1/triggers").await;
     let expected = json!([{
         "name": "nightly", "function": "report", "namespace": "default", "kind": "schedule", "schedule": schedule,
-        "paused": false,
+        "state": "active", "paused": false,
     }]);
     assert_eq!(listed, expected);
     let (status, run) = read(&bench, "POST /v1/namespaces/default/schedules/nightly/run").await;
@@ -47,7 +48,8 @@ async fn a_schedule_is_set_listed_run_and_paused() {
     assert_eq!((&call["function"], &call["state"]), (&json!("report"), &json!("waiting")));
     let pause = "/v1/namespaces/default/schedules/nightly/pause";
     assert_eq!(read(&bench, &format!("PUT {pause}")).await, (200, json!({ "paused": true })));
-    assert_eq!(read(&bench, "GET /v1/triggers?namespace=default").await.1[0]["paused"], true);
+    let (_, listed) = read(&bench, "GET /v1/triggers?namespace=default").await;
+    assert_eq!((&listed[0]["paused"], &listed[0]["state"]), (&json!(true), &json!("paused")));
     assert_eq!(read(&bench, &format!("DELETE {pause}")).await, (200, json!({ "paused": false })));
     assert_eq!(read(&bench, "PUT /v1/namespaces/default/schedules/other/pause").await.0, 404);
     assert_eq!(set(&bench, json!({})).await.0, 200);
@@ -85,4 +87,16 @@ async fn triggers_of_other_namespaces_are_invisible() {
     assert!(ask(&bench, "GET", "/v1/triggers", Some(&owner)).await.1.contains("ORDERS"));
     assert_eq!(ask(&bench, "GET", "/v1/triggers", Some(&other)).await, (200, "[]".to_owned()));
     assert_eq!(ask(&bench, "GET", "/v1/triggers?namespace=default", Some(&other)).await.0, 403);
+}
+
+#[tokio::test]
+async fn what_older_builds_cannot_read_is_refused_below_version_8() {
+    let bench = bench();
+    commit(&bench, Command::SetLevel { level: ClusterVersion(7), held: false }).await;
+    deploy(&bench).await;
+    let steps = json!({ "a": { "schedule": { "cron": "5/15 * * * *" } } });
+    let (status, error) = set(&bench, steps.clone()).await;
+    assert!(status == 409 && error["message"].as_str().unwrap().contains("needs level 8"), "{status} {error}");
+    commit(&bench, Command::SetLevel { level: ClusterVersion::NEWEST, held: false }).await;
+    assert_eq!(set(&bench, steps).await.0, 200);
 }
