@@ -39,9 +39,14 @@ impl<'de> Deserialize<'de> for CountBy {
     }
 }
 
-/// An authenticated caller. The same caller has the same number for the life of the process.
+/// An authenticated caller. It does not depend on the filter, so callers keep their usage when keys are added or removed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(crate) struct CallerId(pub(crate) u64);
+pub(crate) enum CallerId {
+    /// The SHA-256 of an API key.
+    Key([u8; 32]),
+    /// The BLAKE3 hash of a token's subject.
+    Subject([u8; 32]),
+}
 
 /// Hashes with a random secret, so that clients cannot choose keys that collide with another caller's.
 #[derive(Debug, Default)]
@@ -65,10 +70,6 @@ impl KeyHasher {
                 None => self.0.hash_one(client_network(client)),
             },
         }
-    }
-
-    pub(crate) fn hash_text(&self, text: &str) -> u64 {
-        self.0.hash_one(text)
     }
 }
 

@@ -37,7 +37,7 @@ pub(crate) fn check_combination(
         let reason = "retries can run a call twice: declare the function idempotent = true";
         problems.push(FilterProblem::in_filter(index_of::<RetryPolicy>(filters), "use", reason));
     }
-    if stack.rate_limit.as_ref().is_some_and(RateLimit::needs_caller)
+    if stack.rate_limit.as_deref().is_some_and(RateLimit::needs_caller)
         && !filters.iter().any(|used| used.filter == AuthFilter::NAME)
     {
         let reason = "\"key\" counts authenticated callers, but the route has no auth filter";

@@ -1,28 +1,42 @@
-//! State of rate limits per caller, bounded in size.
+//! The generic cell rate algorithm (GCRA), and its state per caller, bounded in size.
+//!
+//! The quota is an argument of each decision, because it changes with the number of gateways while the state stays.
 
 use std::{
     collections::HashMap,
     sync::{Mutex, PoisonError},
+    time::Duration,
 };
 
-use governor::{clock::Clock, nanos::Nanos, state::StateStore};
-use tokio::time::Instant;
+/// A time since the start of a limit, or a duration.
+type Nanos = u64;
 
-/// tokio's clock, which tests can pause.
-#[derive(Debug, Clone)]
-pub(crate) struct TokioClock(Instant);
-
-impl TokioClock {
-    pub(crate) fn new() -> Self {
-        Self(Instant::now())
-    }
+fn to_nanos(duration: Duration) -> Nanos {
+    Nanos::try_from(duration.as_nanos()).unwrap_or(Nanos::MAX)
 }
 
-impl Clock for TokioClock {
-    type Instant = Nanos;
+/// A rate with its burst.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Quota {
+    interval: Nanos,
+    /// How long before its theoretical arrival time a call is admitted.
+    tolerance: Nanos,
+}
 
-    fn now(&self) -> Nanos {
-        self.0.elapsed().into()
+impl Quota {
+    pub(crate) fn new(interval: Duration, burst: u32) -> Self {
+        let interval = to_nanos(interval);
+        Self { interval, tolerance: interval.saturating_mul(burst.saturating_sub(1).into()) }
+    }
+
+    /// The theoretical arrival time after a call; `None` if the call is too early.
+    pub(crate) fn admit(self, arrival_time: Nanos, now: Duration) -> Option<Nanos> {
+        self.wait(arrival_time, now).is_zero().then(|| arrival_time.max(to_nanos(now)).saturating_add(self.interval))
+    }
+
+    /// The time until a call is admitted.
+    pub(crate) fn wait(self, arrival_time: Nanos, now: Duration) -> Duration {
+        Duration::from_nanos(arrival_time.saturating_sub(self.tolerance)).saturating_sub(now)
     }
 }
 
@@ -43,6 +57,21 @@ impl GcraTable {
         Self { shards, shard_capacity: capacity.div_ceil(SHARDS).max(4) }
     }
 
+    /// Counts a call of a caller.
+    ///
+    /// # Errors
+    /// The time until the caller's next call is admitted.
+    pub(crate) fn admit(&self, key: u64, quota: Quota, now: Duration) -> Result<(), Duration> {
+        let index = usize::try_from(key % SHARDS as u64).unwrap_or_default();
+        let mut shard = self.shards[index].lock().unwrap_or_else(PoisonError::into_inner);
+        if shard.len() >= self.shard_capacity && !shard.contains_key(&key) {
+            evict_quarter(&mut shard);
+        }
+        let arrival_time = shard.entry(key).or_default();
+        *arrival_time = quota.admit(*arrival_time, now).ok_or_else(|| quota.wait(*arrival_time, now))?;
+        Ok(())
+    }
+
     #[cfg(test)]
     fn len(&self) -> usize {
         self.shards.iter().map(|shard| shard.lock().unwrap().len()).sum()
@@ -58,48 +87,20 @@ fn evict_quarter(shard: &mut HashMap<u64, Nanos>) {
     shard.retain(|_, arrival_time| *arrival_time > bound);
 }
 
-impl StateStore for GcraTable {
-    type Key = u64;
-
-    fn measure_and_replace<T, F, E>(&self, key: &u64, decide: F) -> Result<T, E>
-    where
-        F: Fn(Option<Nanos>) -> Result<(T, Nanos), E>,
-    {
-        let index = usize::try_from(*key % SHARDS as u64).unwrap_or_default();
-        let mut shard = self.shards[index].lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(arrival_time) = shard.get_mut(key) {
-            let (outcome, next) = decide(Some(*arrival_time))?;
-            *arrival_time = next;
-            return Ok(outcome);
-        }
-        let (outcome, next) = decide(None)?;
-        if shard.len() >= self.shard_capacity {
-            evict_quarter(&mut shard);
-        }
-        shard.insert(*key, next);
-        Ok(outcome)
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use std::num::NonZeroU32;
-
-    use governor::{Quota, RateLimiter, middleware::NoOpMiddleware};
-
     use super::*;
 
-    #[tokio::test(start_paused = true)]
-    async fn a_flood_of_new_callers_neither_grows_the_table_nor_resets_a_limited_one() {
-        let quota = Quota::per_second(NonZeroU32::new(5).unwrap());
-        let limiter: RateLimiter<u64, GcraTable, TokioClock, NoOpMiddleware<Nanos>> =
-            RateLimiter::new(quota, GcraTable::new(640), TokioClock::new());
+    #[test]
+    fn a_flood_of_new_callers_neither_grows_the_table_nor_resets_a_limited_one() {
+        let table = GcraTable::new(640);
+        let admit = |caller| table.admit(caller, Quota::new(Duration::from_millis(200), 5), Duration::ZERO);
         let limited = u64::MAX;
-        assert_eq!((0..9).filter(|_| limiter.check_key(&limited).is_ok()).count(), 5);
+        assert_eq!((0..9).filter(|_| admit(limited).is_ok()).count(), 5);
         for caller in 0..100_000 {
-            assert!(limiter.check_key(&caller).is_ok());
+            assert!(admit(caller).is_ok());
         }
-        assert!(limiter.check_key(&limited).is_err());
-        assert!(limiter.into_state_store().len() <= 640);
+        assert_eq!(admit(limited), Err(Duration::from_millis(200)));
+        assert!(table.len() <= 640);
     }
 }

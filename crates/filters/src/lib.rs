@@ -18,12 +18,14 @@ mod stack; // a route's filters in order, and the path of a request through them
 
 pub use self::{
     cache_key::{ShareDecision, ShareRequest},
-    filter::{FilterDoc, ParameterDoc, concurrency_limit::ConcurrencyPermit, retry::RetryPolicy},
+    filter::{
+        FilterDoc, ParameterDoc, concurrency_limit::ConcurrencyPermit, retry::RetryPolicy, rewrite::RewrittenPaths,
+    },
     filter_docs::{documentation, markdown},
     filter_request::{FilterRejection, FilterRequest},
     gateway_count::GatewayCount,
     origin_policy::OriginPolicy,
     problem::FilterProblem,
     route_check::check_route,
-    stack::{Admitted, FilterStack, ReplyContext, preflight_method},
+    stack::{Admitted, FilterStack, Inheritance, ReplyContext, preflight_method},
 };

@@ -1,6 +1,9 @@
 //! The order of the filters, and the path of a request through them.
 
-use std::time::Duration;
+mod admission; // the filters that can refuse a request
+mod inheritance; // filters of other routes that apply as well
+
+use std::sync::Arc;
 
 use http::{
     HeaderMap, HeaderValue, Request, Response,
@@ -9,11 +12,13 @@ use http::{
     uri::PathAndQuery,
 };
 use onrush_invoke::{Body, InvokeError};
-use onrush_types::{Qualifier, RouteFilter};
+use onrush_types::RouteFilter;
 use sha2::{Digest as _, Sha256};
 
+use self::inheritance::InheritedFilters;
+pub use self::{admission::Admitted, inheritance::Inheritance};
 use crate::{
-    FilterDoc, FilterRejection, FilterRequest, GatewayCount,
+    FilterDoc, GatewayCount, RewrittenPaths,
     cache_key::{ShareDecision, ShareRequest, SharingPlan},
     filter::{
         Filter, RESERVED,
@@ -25,7 +30,7 @@ use crate::{
         canary::CanaryFilter,
         coalesce::CoalesceFilter,
         compress::{CompressFilter, accepted_encodings},
-        concurrency_limit::{ConcurrencyLimit, ConcurrencyPermit},
+        concurrency_limit::ConcurrencyLimit,
         cors::{self, CorsFilter},
         describe,
         headers::HeadersFilter,
@@ -69,46 +74,30 @@ pub(crate) const FILTER_ORDER: [fn() -> FilterDoc; 17] = [
     describe::<CompressFilter>,
 ];
 
-/// The filters of a route, with their counters.
-#[derive(Default)]
+/// The filters of a route, with their counters. A clone shares the counters.
+#[derive(Default, Clone)]
 pub struct FilterStack {
-    pub(crate) ip_allow: Option<IpAllow>,
-    pub(crate) cors: Option<CorsFilter>,
-    pub(crate) rate_limit: Option<RateLimit>,
-    pub(crate) auth: Option<AuthFilter>,
-    pub(crate) public: Option<PublicFilter>,
-    pub(crate) concurrency_limit: Option<ConcurrencyLimit>,
-    pub(crate) body_limit: Option<BodyLimit>,
-    pub(crate) timeout: Option<TimeoutFilter>,
-    pub(crate) canary: Option<CanaryFilter>,
-    pub(crate) rewrite: Option<RewriteFilter>,
-    pub(crate) spin: Option<SpinFilter>,
-    pub(crate) headers: Option<HeadersFilter>,
-    pub(crate) async_calls: Option<AsyncCalls>,
-    pub(crate) retry: Option<RetryPolicy>,
-    pub(crate) cache: Option<CacheFilter>,
-    pub(crate) coalesce: Option<CoalesceFilter>,
-    pub(crate) compress: Option<CompressFilter>,
+    pub(crate) ip_allow: Option<Arc<IpAllow>>,
+    pub(crate) cors: Option<Arc<CorsFilter>>,
+    pub(crate) rate_limit: Option<Arc<RateLimit>>,
+    pub(crate) auth: Option<Arc<AuthFilter>>,
+    pub(crate) public: Option<Arc<PublicFilter>>,
+    pub(crate) concurrency_limit: Option<Arc<ConcurrencyLimit>>,
+    pub(crate) body_limit: Option<Arc<BodyLimit>>,
+    pub(crate) timeout: Option<Arc<TimeoutFilter>>,
+    pub(crate) canary: Option<Arc<CanaryFilter>>,
+    pub(crate) rewrite: Option<Arc<RewriteFilter>>,
+    pub(crate) spin: Option<Arc<SpinFilter>>,
+    pub(crate) headers: Option<Arc<HeadersFilter>>,
+    pub(crate) async_calls: Option<Arc<AsyncCalls>>,
+    pub(crate) retry: Option<Arc<RetryPolicy>>,
+    pub(crate) cache: Option<Arc<CacheFilter>>,
+    pub(crate) coalesce: Option<Arc<CoalesceFilter>>,
+    pub(crate) compress: Option<Arc<CompressFilter>>,
     /// The merged settings of `cache` and `coalesce`.
-    pub(crate) sharing: Option<SharingPlan>,
-}
-
-/// What the filters set for an admitted request.
-#[derive(Debug, Default)]
-pub struct Admitted<'a> {
-    /// The permit of `concurrency-limit`; held until the reply's last byte.
-    pub permit: Option<ConcurrencyPermit>,
-    /// Maximum size of the request's body in bytes.
-    pub body_limit: Option<u64>,
-    /// Maximum time for the call.
-    pub timeout: Option<Duration>,
-    /// The version to call instead of the route's.
-    pub qualifier: Option<&'a Qualifier>,
-}
-
-/// Adds the name of the filter `F` to a refusal.
-fn attribute_to<F: Filter, T, E: Into<FilterRejection>>(outcome: Result<T, E>) -> Result<T, FilterRejection> {
-    outcome.map_err(|stop| stop.into().by(F::NAME))
+    pub(crate) sharing: Option<Arc<SharingPlan>>,
+    /// Filters of other routes that apply to one request.
+    inherited: Vec<InheritedFilters>,
 }
 
 /// What the reply's filters need from the request.
@@ -131,13 +120,13 @@ pub(crate) fn build_stack(filters: &[RouteFilter], gateways: &GatewayCount) -> (
     let salt = added_headers.and_then(|used| serde_json::to_vec(&used.parameters).ok()).map(Sha256::digest);
     let cache = stack.cache.as_ref().map(|cache| (&cache.caching, &cache.options));
     let coalesce = stack.coalesce.as_ref().map(|coalesce| (&coalesce.coalescing, &coalesce.options));
-    stack.sharing = SharingPlan::new(cache, coalesce, salt.map(Into::into).unwrap_or_default());
+    stack.sharing = SharingPlan::new(cache, coalesce, salt.map(Into::into).unwrap_or_default()).map(Arc::new);
     (stack, problems)
 }
 
 /// Builds a filter into its field of the [`FilterStack`].
 fn fill_slot<F: Filter>(
-    slot: &mut Option<F>,
+    slot: &mut Option<Arc<F>>,
     index: usize,
     used: &RouteFilter,
     gateways: &GatewayCount,
@@ -146,7 +135,7 @@ fn fill_slot<F: Filter>(
         let reason = format!("repeated filter {}: a route can use each filter once", F::NAME);
         return Err(vec![FilterProblem::in_filter(index, "use", reason)]);
     }
-    *slot = Some(build_filter(index, used, gateways)?);
+    *slot = Some(Arc::new(build_filter(index, used, gateways)?));
     Ok(())
 }
 
@@ -158,6 +147,19 @@ impl FilterStack {
     pub fn compile(filters: &[RouteFilter], gateways: &GatewayCount) -> Result<Self, Vec<FilterProblem>> {
         let (stack, problems) = build_stack(filters, gateways);
         if problems.is_empty() { Ok(stack) } else { Err(problems) }
+    }
+
+    /// Takes over the counters of the route's previous filters, for each limit whose parameters are the same. Calls in
+    /// flight also count against a changed `concurrency-limit`.
+    pub fn keep_counters(&mut self, previous: &Self) {
+        if let (Some(limit), Some(previous)) = (&mut self.rate_limit, &previous.rate_limit)
+            && limit.has_settings_of(previous)
+        {
+            *limit = Arc::clone(previous);
+        }
+        if let (Some(limit), Some(previous)) = (&mut self.concurrency_limit, &previous.concurrency_limit) {
+            *limit = Arc::new(limit.with_calls_of(previous));
+        }
     }
 
     fn add_filter(
@@ -203,7 +205,8 @@ impl FilterStack {
 
     /// Whether `auth` reads the header `Authorization`. It then also decides whether the function sees that header.
     pub fn takes_authorization(&self) -> bool {
-        self.auth.as_ref().is_some_and(|auth| auth.credential_headers().any(|name| *name == AUTHORIZATION))
+        let auths = self.with_inherited().filter_map(|stack| stack.auth.as_deref());
+        auths.flat_map(AuthFilter::credential_headers).any(|name| *name == AUTHORIZATION)
     }
 
     /// Whether CORS preflight requests are answered without a call.
@@ -225,37 +228,14 @@ impl FilterStack {
         self.rewrite.as_ref().map_or(Ok(None), |rewrite| rewrite.rewrite_path(path, query, parameter))
     }
 
-    /// Runs the filters that can refuse a request. None of its body has been read at this point.
-    ///
-    /// # Errors
-    /// The response, if the request ends here.
-    pub fn admit(&self, passing: FilterRequest<'_>) -> Result<Admitted<'_>, FilterRejection> {
-        if let Some(ip_allow) = &self.ip_allow {
-            attribute_to::<IpAllow, _, _>(ip_allow.check(passing.client))?;
-        }
-        if let Some(response) = self.cors.as_ref().and_then(|cors| cors.answer_preflight(passing.parts)) {
-            return Err(FilterRejection::Answered(Box::new(response)));
-        }
-        let runs_before_auth = |limit: &&RateLimit| limit.runs_before_auth();
-        if let Some(limit) = self.rate_limit.as_ref().filter(runs_before_auth) {
-            attribute_to::<RateLimit, _, _>(limit.check(&passing, None))?;
-        }
-        let authenticate =
-            |auth: &AuthFilter| attribute_to::<AuthFilter, _, _>(auth.authenticate(&passing.parts.headers));
-        let caller = self.auth.as_ref().map(authenticate).transpose()?;
-        if let Some(limit) = self.rate_limit.as_ref().filter(|limit| !runs_before_auth(limit)) {
-            attribute_to::<RateLimit, _, _>(limit.check(&passing, caller))?;
-        }
-        if let Some(retry) = &self.retry {
-            retry.record_call();
-        }
-        let acquire = |limit: &ConcurrencyLimit| attribute_to::<ConcurrencyLimit, _, _>(limit.try_acquire());
-        Ok(Admitted {
-            permit: self.concurrency_limit.as_ref().map(acquire).transpose()?,
-            body_limit: self.body_limit.as_ref().map(|limit| limit.max_bytes),
-            timeout: self.timeout.as_ref().map(|timeout| timeout.after),
-            qualifier: self.canary.as_ref().and_then(|canary| canary.choose(&passing)),
-        })
+    /// The paths that the function can see, for a route with this path.
+    pub fn rewritten_paths(&self, route_path: &str) -> RewrittenPaths {
+        self.rewrite.as_ref().map_or(RewrittenPaths::UNCHANGED, |rewrite| rewrite.rewritten_paths(route_path))
+    }
+
+    /// The inherited filters, then the route's own, whose changes therefore prevail.
+    fn with_inherited(&self) -> impl Iterator<Item = &Self> {
+        self.inherited.iter().map(|other| &other.filters).chain([self])
     }
 
     /// Changes the request's headers to what the function sees. The URI must be the function's already.
@@ -264,14 +244,14 @@ impl FilterStack {
         if let Some(spin) = &self.spin {
             spin.set_headers(parts);
         }
-        if let Some(headers) = &self.headers {
-            headers.request.apply(&mut parts.headers);
+        for headers in self.with_inherited().filter_map(|stack| stack.headers.as_ref()) {
+            headers.request.apply_to_request(&mut parts.headers);
         }
     }
 
     /// The first step of [`Self::shape`]: removes what `auth` has checked, unless the function is to see it.
     pub fn remove_credentials(&self, headers: &mut HeaderMap) {
-        if let Some(auth) = &self.auth {
+        for auth in self.with_inherited().filter_map(|stack| stack.auth.as_ref()) {
             auth.remove_credentials(headers);
         }
     }
@@ -279,7 +259,7 @@ impl FilterStack {
     /// Whether the route shares replies by a key for which no header of the platform or of a filter is needed.
     pub fn shares_without_added_headers(&self) -> bool {
         let is_plain = |plan: &SharingPlan| !plan.varies_by_added_header();
-        self.spin.is_none() && self.headers.is_none() && self.sharing.as_ref().is_some_and(is_plain)
+        self.spin.is_none() && self.headers.is_none() && self.sharing.as_deref().is_some_and(is_plain)
     }
 
     /// Whether the route has `cache` or `coalesce`.
@@ -304,17 +284,17 @@ impl FilterStack {
 
     /// The route's retry policy.
     pub fn retry(&self) -> Option<&RetryPolicy> {
-        self.retry.as_ref()
+        self.retry.as_deref()
     }
 
     /// Whether [`Self::answer`] has anything to do.
     pub fn changes_replies(&self) -> bool {
-        self.headers.is_some() || self.compress.is_some()
+        self.compress.is_some() || self.with_inherited().any(|stack| stack.headers.is_some())
     }
 
     /// Applies `headers` and `compress` to a function's reply.
     pub async fn answer(&self, notes: &mut ReplyContext, mut response: Response<Body>) -> Response<Body> {
-        if let Some(headers) = &self.headers {
+        for headers in self.with_inherited().filter_map(|stack| stack.headers.as_ref()) {
             headers.response.apply(response.headers_mut());
         }
         match (&self.compress, notes.accepted_encodings.take()) {
@@ -354,6 +334,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::{FilterRejection, FilterRequest};
 
     #[test]
     fn a_refusal_names_its_filter() {

@@ -25,6 +25,12 @@ impl Rate {
         self.per / self.count.get()
     }
 
+    /// The events that a limit with this rate admits after an idle time, by default: those of one period, or of one
+    /// second if the period is shorter.
+    pub fn burst(self) -> NonZeroU32 {
+        self.count.max(self.per_second())
+    }
+
     /// Events per second, at least one.
     pub fn per_second(self) -> NonZeroU32 {
         let interval = self.interval().as_nanos().max(1);

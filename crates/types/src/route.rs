@@ -54,7 +54,7 @@ pub struct RouteSpec {
     /// `example.com`, or `*.example.com` for one more label; none matches every host. Lower case, without a port.
     #[serde(default)]
     pub host: Option<String>,
-    /// `/thumb/{size}/{*rest}`: `{name}` matches one segment, `{*name}` one or more segments at the end.
+    /// `/thumb/{size}/{*rest}`: `{name}` matches one segment, `{*name}` the rest, which may be empty.
     ///
     /// A parameter is a whole segment. Everything else is compared byte by byte with the normalized request path:
     /// percent-encoding only where a character needs it, in upper case, and neither `.` nor `..`.
@@ -101,6 +101,9 @@ impl fmt::Display for RouteConflict {
 }
 
 impl RouteSpec {
+    /// The path of a route that is given only a host: the whole site.
+    pub const WHOLE_SITE: &str = "/{*rest}";
+
     /// The function of a route in this namespace.
     pub fn target(&self, namespace: &Label) -> FunctionName {
         FunctionName::new(namespace.clone(), self.function.clone())

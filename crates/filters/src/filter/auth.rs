@@ -10,13 +10,13 @@ use onrush_invoke::InvokeError;
 use onrush_types::{Code, Digest};
 use serde::Deserialize;
 use sha2::Digest as _;
-use subtle::ConstantTimeEq;
+use subtle::{Choice, ConstantTimeEq};
 
 use self::jwt::{JwtSettings, JwtVerifier};
 use super::{FieldError, Filter, FilterParameter};
 use crate::{
     FilterRejection, GatewayCount,
-    caller_key::{CallerId, KeyHasher},
+    caller_key::CallerId,
     parameter_types::{HeaderParameter, OneOrMany},
 };
 
@@ -51,7 +51,6 @@ pub(crate) struct AuthFilter {
     header: HeaderName,
     jwt: Option<JwtVerifier>,
     forward: bool,
-    hasher: KeyHasher,
 }
 
 impl Filter for AuthFilter {
@@ -108,7 +107,7 @@ impl Filter for AuthFilter {
             return Err(vec![FieldError::new("header", reason)]);
         }
         let jwt = jwt.map(JwtVerifier::build).transpose().map_err(|error| vec![error])?;
-        Ok(Self { key_digests, header, jwt, forward, hasher: KeyHasher::default() })
+        Ok(Self { key_digests, header, jwt, forward })
     }
 }
 
@@ -148,7 +147,7 @@ impl AuthFilter {
         }
         let reason = match (&self.jwt, bearer_token(headers)) {
             (Some(jwt), Some(token)) => match jwt.verify(token) {
-                Ok(subject) => return Ok(CallerId(self.hasher.hash_text(&subject))),
+                Ok(subject) => return Ok(CallerId::Subject(blake3::hash(subject.as_bytes()).into())),
                 Err(reason) => reason,
             },
             (Some(_), None) if self.key_digests.is_empty() => {
@@ -180,13 +179,8 @@ impl AuthFilter {
         let value = headers.get(&self.header)?.as_bytes();
         let key = if self.header == AUTHORIZATION { bearer_token(headers)?.as_bytes() } else { value };
         let digest: [u8; 32] = sha2::Sha256::digest(key).into();
-        let mut found = None;
-        for (index, known) in self.key_digests.iter().enumerate() {
-            if bool::from(digest.ct_eq(&known.0)) {
-                found = Some(index as u64);
-            }
-        }
-        found.map(CallerId)
+        let found = self.key_digests.iter().fold(Choice::from(0), |found, known| found | digest.ct_eq(&known.0));
+        bool::from(found).then_some(CallerId::Key(digest))
     }
 }
 

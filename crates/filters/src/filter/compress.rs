@@ -9,7 +9,7 @@ use bytes::Bytes;
 use bytesize::ByteSize;
 use http::{
     Extensions, HeaderMap, HeaderValue, Request, Response, StatusCode, Version,
-    header::{ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_ENCODING, ETAG},
+    header::{ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, ETAG},
 };
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use onrush_invoke::{Body, BodyError};
@@ -20,7 +20,7 @@ use tower_http::{
     CompressionLevel,
     compression::{
         Compression, CompressionBody,
-        predicate::{NotForContentType, Predicate, SizeAbove},
+        predicate::{Predicate, SizeAbove},
     },
 };
 
@@ -72,8 +72,8 @@ pub(crate) struct CompressFilter {
 impl Filter for CompressFilter {
     const NAME: &'static str = "compress";
     const SUMMARY: &'static str = "Compresses replies for clients that accept it. Not compressed are: replies that \
-        already are, images, gRPC, server-sent events, ranges, small replies, and those with `cache-control: \
-        no-transform`.";
+        already are, images other than SVG, video, audio, archives, PDF and WOFF fonts, gRPC, server-sent events, \
+        ranges, small replies, and those with `cache-control: no-transform`.";
     const EXAMPLE: &'static str = r#"{ use = "compress", algorithms = ["zstd", "gzip"], min-size = "1KiB" }"#;
     const PARAMETERS: &'static [FilterParameter] = &[
         FilterParameter {
@@ -136,11 +136,7 @@ impl CompressFilter {
             LevelSetting::Default => CompressionLevel::Default,
             LevelSetting::Best => CompressionLevel::Best,
         };
-        let predicate = SizeAbove::new(self.min_size)
-            .and(NotForContentType::GRPC)
-            .and(NotForContentType::IMAGES)
-            .and(NotForContentType::SSE)
-            .and(allows_transform);
+        let predicate = SizeAbove::new(self.min_size).and(has_compressible_type).and(allows_transform);
         let service = Compression::new(inner)
             .gzip(is_enabled(CompressionAlgorithm::Gzip))
             .br(is_enabled(CompressionAlgorithm::Br))
@@ -159,6 +155,52 @@ impl CompressFilter {
         weaken_etag(&mut parts.headers);
         Response::from_parts(parts, Body::stream(YieldingBody { body, frames_left: FRAMES_PER_POLL }))
     }
+}
+
+/// Beginnings of media types that are compressed already, or whose clients need ranges or each message without delay.
+const UNCOMPRESSED_TYPES: [&str; 30] = [
+    "image/",
+    "video/",
+    "audio/",
+    "font/woff",
+    "text/event-stream",
+    "application/grpc",
+    "application/pdf",
+    "application/ogg",
+    "application/mp4",
+    "application/font-woff",
+    "application/zip",
+    "application/x-zip",
+    "application/gzip",
+    "application/x-gzip",
+    "application/x-compress",
+    "application/zstd",
+    "application/x-bzip",
+    "application/x-xz",
+    "application/x-lz",
+    "application/x-7z-compressed",
+    "application/vnd.rar",
+    "application/x-rar",
+    "application/java-archive",
+    "application/vnd.android.package-archive",
+    "application/vnd.debian.binary-package",
+    "application/x-rpm",
+    "application/x-apple-diskimage",
+    "application/vnd.openxmlformats-officedocument.",
+    "application/vnd.oasis.opendocument.",
+    "application/vnd.apache.parquet",
+];
+
+fn has_compressible_type(_: StatusCode, _: Version, headers: &HeaderMap, _: &Extensions) -> bool {
+    let value = headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
+    let media_type = value.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
+    // SVG and playlists are text, and gRPC-Web leaves compression to HTTP.
+    if media_type.ends_with("+xml") || media_type.ends_with("mpegurl") || media_type.starts_with("application/grpc-web")
+    {
+        return true;
+    }
+    let is_archive = ["+zip", "+gzip", "+zstd"].iter().any(|suffix| media_type.ends_with(suffix));
+    !is_archive && !UNCOMPRESSED_TYPES.iter().any(|beginning| media_type.starts_with(beginning))
 }
 
 /// Whether the reply lacks `no-transform` (RFC 9110, 7.7).
@@ -225,4 +267,32 @@ fn unwrap_body_error(error: &(dyn std::error::Error + Send + Sync + 'static)) ->
         source = error.source();
     }
     BodyError::new(Code::Internal, format!("failed to compress the reply: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use http::header::{ACCEPT_RANGES, CONTENT_LENGTH};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn media_and_archives_keep_their_length_and_ranges() {
+        let settings = serde_json::from_str("{}").unwrap();
+        let filter = CompressFilter::build(settings, &GatewayCount::default()).unwrap();
+        let untouched = "video/mp4 Video/MP4;codecs=avc1 audio/mpeg application/zip application/epub+zip font/woff2 \
+            application/gzip application/pdf image/png IMAGE/JPEG text/event-stream application/grpc+proto";
+        let compressed = "text/html;charset=utf-8 application/json image/svg+xml application/wasm font/ttf \
+            audio/x-mpegurl application/x-tar application/octet-stream";
+        for (media_types, is_compressed) in [(untouched, false), (compressed, true)] {
+            for media_type in media_types.split(' ') {
+                let response = Response::builder().header(CONTENT_TYPE, media_type).header(ACCEPT_RANGES, "bytes");
+                let response = response.header(CONTENT_LENGTH, 2_000).body(Body::from("a".repeat(2_000))).unwrap();
+                let accepted = Request::builder().header(ACCEPT_ENCODING, "gzip").body(()).unwrap();
+                let response = filter.compress(accepted, response).await;
+                let has =
+                    [CONTENT_ENCODING, CONTENT_LENGTH, ACCEPT_RANGES].map(|name| response.headers().contains_key(name));
+                assert_eq!(has, [is_compressed, !is_compressed, !is_compressed], "{media_type}");
+            }
+        }
+    }
 }

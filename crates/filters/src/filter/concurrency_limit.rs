@@ -30,11 +30,22 @@ pub(crate) struct ConcurrencyLimit {
 
 /// Counts one call against a concurrency limit until it is dropped, after the reply's last byte.
 #[derive(Debug)]
-pub struct ConcurrencyPermit(Arc<AtomicU32>);
+pub struct ConcurrencyPermit {
+    running: Arc<AtomicU32>,
+    /// The permit of another route's limit, which ends with this one.
+    other: Option<Box<Self>>,
+}
+
+impl ConcurrencyPermit {
+    pub(crate) fn together_with(mut self, other: Option<Self>) -> Self {
+        self.other = other.map(Box::new);
+        self
+    }
+}
 
 impl Drop for ConcurrencyPermit {
     fn drop(&mut self) {
-        self.0.fetch_sub(1, Relaxed);
+        self.running.fetch_sub(1, Relaxed);
     }
 }
 
@@ -53,10 +64,15 @@ impl Filter for ConcurrencyLimit {
 }
 
 impl ConcurrencyLimit {
+    /// The same limit, counting the calls that `previous` has admitted.
+    pub(crate) fn with_calls_of(&self, previous: &Self) -> Self {
+        Self { limit: self.limit, running: Arc::clone(&previous.running) }
+    }
+
     pub(crate) fn try_acquire(&self) -> Result<ConcurrencyPermit, InvokeError> {
         let increment = |running| (running < self.limit).then_some(running + 1);
         if self.running.fetch_update(Relaxed, Relaxed, increment).is_ok() {
-            return Ok(ConcurrencyPermit(Arc::clone(&self.running)));
+            return Ok(ConcurrencyPermit { running: Arc::clone(&self.running), other: None });
         }
         let message =
             format!("the route has reached its limit of {} concurrent calls (filter concurrency-limit)", self.limit);

@@ -142,6 +142,18 @@ impl HeaderEdits {
         self.remove.is_empty() && self.set.is_empty() && self.add.is_empty()
     }
 
+    /// Also removes other spellings of the headers that are removed or set: to servers that turn headers into variables,
+    /// a client's `x_tenant` is `x-tenant`.
+    pub(crate) fn apply_to_request(&self, headers: &mut HeaderMap) {
+        let controlled = || self.remove.iter().chain(self.set.iter().map(|(name, _)| name));
+        let is_alias = |name: &&HeaderName| controlled().any(|known| known != *name && is_same_variable(known, name));
+        let aliases: Vec<_> = headers.keys().filter(is_alias).cloned().collect();
+        for name in aliases {
+            headers.remove(name);
+        }
+        self.apply(headers);
+    }
+
     pub(crate) fn apply(&self, headers: &mut HeaderMap) {
         for name in &self.remove {
             headers.remove(name);
@@ -153,4 +165,10 @@ impl HeaderEdits {
             headers.append(name, value.clone());
         }
     }
+}
+
+/// Whether CGI, WSGI or PHP give two headers the same name.
+fn is_same_variable(one: &HeaderName, other: &HeaderName) -> bool {
+    let unify = |byte: u8| if matches!(byte, b'_' | b'.') { b'-' } else { byte };
+    one.as_str().len() == other.as_str().len() && one.as_str().bytes().map(unify).eq(other.as_str().bytes().map(unify))
 }

@@ -1,24 +1,21 @@
 //! `rate-limit`: limits the rate of calls (GCRA).
 
-use std::{num::NonZeroU32, sync::Arc};
-
-use arc_swap::ArcSwap;
-use governor::{
-    NotUntil, Quota, RateLimiter,
-    clock::Clock,
-    middleware::NoOpMiddleware,
-    nanos::Nanos,
-    state::{InMemoryState, NotKeyed},
+use std::{
+    num::NonZeroU32,
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
+    time::Duration,
 };
+
 use onrush_invoke::InvokeError;
 use onrush_types::{Code, Rate};
 use serde::Deserialize;
+use tokio::time::Instant;
 
 use super::{FieldError, Filter, FilterParameter};
 use crate::{
     FilterRequest, GatewayCount,
     caller_key::{CallerId, CountBy, KeyHasher},
-    gcra_table::{GcraTable, TokioClock},
+    gcra_table::{GcraTable, Quota},
     parameter_types::FilterScope,
 };
 
@@ -46,20 +43,17 @@ pub(crate) struct RateLimit {
     burst: NonZeroU32,
     hasher: KeyHasher,
     gateways: GatewayCount,
-    limiter: ArcSwap<GatewayLimiter>,
-}
-
-/// This gateway's share of the limit, for a certain number of gateways.
-struct GatewayLimiter {
-    gateways: u32,
-    clock: TokioClock,
+    /// The origin of arrival times.
+    started: Instant,
     state: LimiterState,
 }
 
+/// Theoretical arrival times. They do not depend on the quota, so the used share of a limit outlasts a change of the
+/// number of gateways.
 enum LimiterState {
     /// One limit for all callers.
-    Shared(RateLimiter<NotKeyed, InMemoryState, TokioClock, NoOpMiddleware<Nanos>>),
-    PerCaller(RateLimiter<u64, GcraTable, TokioClock, NoOpMiddleware<Nanos>>),
+    Shared(AtomicU64),
+    PerCaller(GcraTable),
 }
 
 impl Filter for RateLimit {
@@ -77,8 +71,8 @@ impl Filter for RateLimit {
         FilterParameter {
             name: "burst",
             form: "200",
-            default: Some("(the calls that the rate allows in a second, at least 1)"),
-            meaning: "calls that are admitted at once after an idle time",
+            default: Some("(the calls of one period, or of one second if the period is shorter)"),
+            meaning: "calls that are admitted without a delay after an idle time; 1 spaces all calls evenly",
         },
         FilterParameter {
             name: "per",
@@ -110,40 +104,27 @@ impl Filter for RateLimit {
             let reason = format!("must be between 64 and {MAX_CALLERS}, not {}", settings.callers);
             return Err(vec![FieldError::new("callers", reason)]);
         }
-        let burst = settings.burst.unwrap_or_else(|| settings.rate.per_second());
+        let burst = settings.burst.unwrap_or_else(|| settings.rate.burst());
         if settings.rate.interval().checked_mul(burst.get()).is_none_or(|time| time.as_secs() > 366 * 86_400) {
             let reason = "too large for the rate: a burst must be available again within a year";
             return Err(vec![FieldError::new("burst", reason)]);
         }
-        let limiter = ArcSwap::from_pointee(GatewayLimiter::new(&settings, burst, 1));
-        Ok(Self { burst, hasher: KeyHasher::default(), gateways: gateways.clone(), limiter, settings })
-    }
-}
-
-impl GatewayLimiter {
-    fn new(settings: &RateLimitSettings, burst: NonZeroU32, gateways: u32) -> Self {
-        let clock = TokioClock::new();
-        let interval = settings.rate.interval().saturating_mul(gateways);
-        let burst = NonZeroU32::new(burst.get().div_ceil(gateways)).unwrap_or(NonZeroU32::MIN);
-        let quota = Quota::with_period(interval).unwrap_or(Quota::per_second(burst)).allow_burst(burst);
         let state = match settings.per {
-            CountBy::Route => LimiterState::Shared(RateLimiter::direct_with_clock(quota, clock.clone())),
+            CountBy::Route => LimiterState::Shared(AtomicU64::new(0)),
             CountBy::Ip | CountBy::Header(_) | CountBy::Key => {
-                LimiterState::PerCaller(RateLimiter::new(quota, GcraTable::new(settings.callers), clock.clone()))
+                LimiterState::PerCaller(GcraTable::new(settings.callers))
             }
         };
-        Self { gateways, clock, state }
-    }
-
-    fn check(&self, key: impl FnOnce() -> u64) -> Result<(), NotUntil<Nanos>> {
-        match &self.state {
-            LimiterState::Shared(limiter) => limiter.check(),
-            LimiterState::PerCaller(limiter) => limiter.check_key(&key()),
-        }
+        let gateways = gateways.clone();
+        Ok(Self { burst, hasher: KeyHasher::default(), gateways, started: Instant::now(), state, settings })
     }
 }
 
 impl RateLimit {
+    pub(crate) fn has_settings_of(&self, other: &Self) -> bool {
+        self.settings == other.settings
+    }
+
     /// Whether it counts by address, which an unauthenticated client cannot choose freely.
     pub(crate) fn runs_before_auth(&self) -> bool {
         self.settings.per == CountBy::Ip
@@ -155,19 +136,30 @@ impl RateLimit {
     }
 
     pub(crate) fn check(&self, passing: &FilterRequest<'_>, caller: Option<CallerId>) -> Result<(), InvokeError> {
-        let mut limiter = self.limiter.load();
         let gateways = self.sharing_gateways();
-        if limiter.gateways != gateways {
-            // The usage so far is lost, which is acceptable because membership rarely changes.
-            self.limiter.store(Arc::new(GatewayLimiter::new(&self.settings, self.burst, gateways)));
-            limiter = self.limiter.load();
-        }
-        let key = || self.hasher.caller_key(&self.settings.per, passing.client, &passing.parts.headers, caller);
-        limiter.check(key).map_err(|until| {
-            let wait = until.wait_time_from(limiter.clock.now());
-            let message = format!("more calls than this route's limit of {} (filter rate-limit)", self.settings.rate);
-            InvokeError::refused(Code::RateLimited, message).retry_after(wait)
-        })
+        let burst = self.burst.get().div_ceil(gateways);
+        let quota = Quota::new(self.settings.rate.interval().saturating_mul(gateways), burst);
+        let now = self.started.elapsed();
+        let outcome = match &self.state {
+            LimiterState::Shared(arrival_time) => {
+                let updated = arrival_time.fetch_update(Relaxed, Relaxed, |time| quota.admit(time, now));
+                updated.map(drop).map_err(|time| quota.wait(time, now))
+            }
+            LimiterState::PerCaller(table) => {
+                let key = self.hasher.caller_key(&self.settings.per, passing.client, &passing.parts.headers, caller);
+                table.admit(key, quota, now)
+            }
+        };
+        outcome.map_err(|wait| self.refusal(gateways, wait))
+    }
+
+    /// Names everything that limits the caller, so that the message is true for one who is below the rate.
+    fn refusal(&self, gateways: u32, wait: Duration) -> InvokeError {
+        let burst = self.settings.burst.map(|burst| format!(" with burst = {burst}")).unwrap_or_default();
+        let share = if gateways > 1 { format!(", divided among {gateways} gateways") } else { String::new() };
+        let rate = self.settings.rate;
+        let message = format!("more calls than this route's limit of {rate}{burst}{share} (filter rate-limit)");
+        InvokeError::refused(Code::RateLimited, message).retry_after(wait)
     }
 
     /// The number of gateways that divide the rate among them.
@@ -175,6 +167,62 @@ impl RateLimit {
         match self.settings.scope {
             FilterScope::Gateway => 1,
             FilterScope::Cluster => self.gateways.count(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn build(settings: Value, gateways: &GatewayCount) -> RateLimit {
+        RateLimit::build(serde_json::from_value(settings).unwrap(), gateways).unwrap()
+    }
+
+    fn call(limit: &RateLimit) -> Result<(), InvokeError> {
+        let (parts, ()) = http::Request::new(()).into_parts();
+        limit.check(&FilterRequest { parts: &parts, client: [192, 0, 2, 1].into(), chance: 0 }, None)
+    }
+
+    fn count_admitted(limit: &RateLimit) -> usize {
+        (0..2_000).take_while(|_| call(limit).is_ok()).count()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_default_burst_is_the_calls_of_a_period() {
+        for (rate, burst, per_minute) in [("1000/h", 1_000, 16), ("60/m", 60, 60), ("5/s", 5, 5), ("2/100ms", 20, 20)] {
+            for per in ["ip", "route"] {
+                let limit = build(json!({ "rate": rate, "per": per }), &GatewayCount::default());
+                assert_eq!(count_admitted(&limit), burst, "{rate}");
+                tokio::time::advance(Duration::from_secs(60)).await;
+                assert_eq!(count_admitted(&limit), per_minute, "{rate}");
+            }
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_refusal_names_the_burst_and_the_time_to_wait() {
+        let limit = build(json!({ "rate": "60/h", "burst": 2 }), &GatewayCount::default());
+        assert_eq!(count_admitted(&limit), 2);
+        let error = call(&limit).unwrap_err();
+        assert!(error.message().contains("60/h with burst = 2"), "{error}");
+        assert_eq!(error.retry_after, Some(Duration::from_secs(60)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_used_share_outlasts_a_change_of_the_gateways() {
+        for per in ["ip", "route"] {
+            let gateways = GatewayCount::default();
+            gateways.set(3);
+            let limit = build(json!({ "rate": "60/h", "per": per, "scope": "cluster" }), &gateways);
+            assert!((0..10).all(|_| call(&limit).is_ok()), "half of this gateway's 20 calls");
+            gateways.set(2);
+            assert_eq!(count_admitted(&limit), 15, "half of 30");
+            gateways.set(3);
+            assert_eq!(count_admitted(&limit), 0);
+            assert!(call(&limit).unwrap_err().message().contains("among 3 gateways"));
         }
     }
 }

@@ -1,5 +1,7 @@
 //! `rewrite`: changes the path that the function sees.
 
+mod patterns; // the paths that a rewrite can produce
+
 use std::borrow::Cow;
 
 use http::uri::PathAndQuery;
@@ -8,6 +10,7 @@ use onrush_types::{Code, RouteSpec};
 use regex::{Regex, RegexBuilder};
 use serde::Deserialize;
 
+pub use self::patterns::RewrittenPaths;
 use super::{FieldError, Filter, FilterParameter};
 use crate::GatewayCount;
 
@@ -186,7 +189,11 @@ impl RewriteFilter {
 mod tests {
     use super::*;
 
-    fn rewrite(prefix: Option<&str>, regex: Option<&str>, to: &str) -> Result<RewriteFilter, Vec<FieldError>> {
+    pub(super) fn rewrite(
+        prefix: Option<&str>,
+        regex: Option<&str>,
+        to: &str,
+    ) -> Result<RewriteFilter, Vec<FieldError>> {
         let [prefix, regex] = [prefix, regex].map(|text| text.map(str::to_owned));
         RewriteFilter::build(RewriteSettings { prefix, regex, to: to.into() }, &GatewayCount::default())
     }

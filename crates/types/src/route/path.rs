@@ -23,7 +23,7 @@ pub enum PathSegment<'a> {
     Literal(&'a str),
     /// `{name}`: one segment that is not empty.
     Parameter(&'a str),
-    /// `{*name}`: the rest of the path, which is not empty.
+    /// `{*name}`: the rest of the path, which may be empty.
     Rest(&'a str),
 }
 
