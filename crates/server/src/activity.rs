@@ -5,13 +5,16 @@
 //! stops reading. One timer per connection covers all of these, at the cost of two clock readings per request.
 
 use std::{
-    sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed},
+    sync::{
+        OnceLock,
+        atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
 use tokio::time::Instant;
 
-use crate::reply_progress::ReplyProgress;
+use crate::{malformed_head::HeadRefusal, reply_progress::ReplyProgress};
 
 /// The state of a connection. Times are in nanoseconds since its start plus one; 0 means that the state does not
 /// apply.
@@ -23,6 +26,11 @@ pub(crate) struct ConnectionActivity {
     started: Instant,
     in_flight: AtomicU32,
     is_http2: AtomicBool,
+    is_upgraded: AtomicBool,
+    /// Whether a request has started whose response is not flushed completely.
+    owes_response: AtomicBool,
+    /// Set if the connection ends because a head could not be parsed.
+    pub(crate) head_refusal: OnceLock<HeadRefusal>,
     head_since: AtomicU64,
     idle_since: AtomicU64,
     write_blocked_since: AtomicU64,
@@ -74,6 +82,9 @@ impl ConnectionActivity {
             started: now,
             in_flight: AtomicU32::new(0),
             is_http2: AtomicBool::new(false),
+            is_upgraded: AtomicBool::new(false),
+            owes_response: AtomicBool::new(false),
+            head_refusal: OnceLock::new(),
             head_since: AtomicU64::new(1),
             idle_since: AtomicU64::new(1),
             write_blocked_since: AtomicU64::new(0),
@@ -120,7 +131,25 @@ impl ConnectionActivity {
         }
     }
 
+    /// All bytes so far have been passed to the stream.
+    pub(crate) fn record_flush(&self) {
+        if self.in_flight.load(Relaxed) == 0 {
+            self.owes_response.store(false, Relaxed);
+        }
+    }
+
+    /// The connection changes to another protocol.
+    pub(crate) fn set_upgraded(&self) {
+        self.is_upgraded.store(true, Relaxed);
+    }
+
+    /// Whether what is written now cannot come from the service.
+    pub(crate) fn is_between_http1_responses(&self) -> bool {
+        !self.owes_response.load(Relaxed) && !self.is_http2.load(Relaxed) && !self.is_upgraded.load(Relaxed)
+    }
+
     pub(crate) fn start_request(&self) {
+        self.owes_response.store(true, Relaxed);
         self.recent_requests.fetch_add(1, Relaxed);
         self.in_flight.fetch_add(1, Relaxed);
         self.head_since.store(0, Relaxed);

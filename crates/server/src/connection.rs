@@ -19,6 +19,7 @@ use tracing::debug;
 use crate::{
     Config, PeerAddress,
     activity::{ConnectionActivity, TimeoutVerdict, Timeouts},
+    malformed_head::RefusalLog,
     monitored_stream::MonitoredStream,
     service::MonitoredService,
 };
@@ -44,6 +45,7 @@ pub(crate) struct ConnectionServer {
     timeouts: Timeouts,
     min_reply_progress: usize,
     max_resets: u32,
+    refusal_log: RefusalLog,
 }
 
 impl ConnectionServer {
@@ -79,12 +81,25 @@ impl ConnectionServer {
         };
         let min_reply_progress = u128::from(config.reply_min_rate) * config.reply_stall_timeout.as_millis() / 1_000;
         let min_reply_progress = usize::try_from(min_reply_progress).unwrap_or(usize::MAX).max(1);
-        Self { builder, timeouts, min_reply_progress, max_resets: config.http2_max_resets }
+        Self {
+            builder,
+            timeouts,
+            min_reply_progress,
+            max_resets: config.http2_max_resets,
+            refusal_log: RefusalLog::default(),
+        }
     }
 
     /// The activity of a connection that starts now.
     pub(crate) fn new_activity(&self) -> Arc<ConnectionActivity> {
         Arc::new(ConnectionActivity::new(Instant::now(), self.min_reply_progress))
+    }
+
+    fn log_failure(&self, activity: &ConnectionActivity, peer: PeerAddress, error: &BoxError) {
+        match activity.head_refusal.get() {
+            Some(refusal) => self.refusal_log.record(*refusal, peer, error),
+            None => debug!(peer = %peer.0, %error, "connection failed"),
+        }
     }
 
     /// Serves one connection until it ends, exceeds a timeout or limit, or is drained.
@@ -115,7 +130,7 @@ impl ConnectionServer {
                 biased;
                 result = connection.as_mut() => {
                     if let Err(error) = result {
-                        debug!(peer = %peer.0, %error, "connection failed");
+                        self.log_failure(&activity, peer, &error);
                     }
                     return;
                 }

@@ -10,12 +10,13 @@ use std::{
     time::Duration,
 };
 
+use bytes::{Buf as _, Bytes};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     time::{Instant, Sleep},
 };
 
-use crate::activity::ConnectionActivity;
+use crate::{activity::ConnectionActivity, malformed_head::HeadRefusal};
 
 /// The first bytes of an HTTP/2 connection.
 const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -38,6 +39,8 @@ pub(crate) struct MonitoredStream<T> {
     detection: ProtocolDetection,
     activity: Arc<ConnectionActivity>,
     discard: Option<DiscardState>,
+    /// What is left to send of the response to a malformed head.
+    refusal: Option<Bytes>,
 }
 
 /// Reads and discards what the peer still sends after the last reply, such as a refused request body. If the socket
@@ -49,7 +52,7 @@ struct DiscardState {
 
 impl<T> MonitoredStream<T> {
     pub(crate) const fn new(inner: T, activity: Arc<ConnectionActivity>) -> Self {
-        Self { inner, detection: ProtocolDetection::PrefaceMatched(0), activity, discard: None }
+        Self { inner, detection: ProtocolDetection::PrefaceMatched(0), activity, discard: None, refusal: None }
     }
 
     fn record_read(&mut self, bytes: &[u8]) {
@@ -92,6 +95,9 @@ impl<T: AsyncRead + Unpin> AsyncRead for MonitoredStream<T> {
 impl<T: AsyncRead + AsyncWrite + Unpin> AsyncWrite for MonitoredStream<T> {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
+        if ready!(this.poll_replace_refusal(cx, bytes))? {
+            return Poll::Ready(Ok(bytes.len()));
+        }
         let result = Pin::new(&mut this.inner).poll_write(cx, bytes);
         this.record_write(result)
     }
@@ -102,6 +108,11 @@ impl<T: AsyncRead + AsyncWrite + Unpin> AsyncWrite for MonitoredStream<T> {
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
+        if let [only] = slices
+            && ready!(this.poll_replace_refusal(cx, only))?
+        {
+            return Poll::Ready(Ok(only.len()));
+        }
         let result = Pin::new(&mut this.inner).poll_write_vectored(cx, slices);
         this.record_write(result)
     }
@@ -111,6 +122,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin> AsyncWrite for MonitoredStream<T> {
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.activity.record_flush();
         Pin::new(&mut self.get_mut().inner).poll_flush(cx)
     }
 
@@ -120,6 +132,29 @@ impl<T: AsyncRead + AsyncWrite + Unpin> AsyncWrite for MonitoredStream<T> {
             ready!(Pin::new(&mut this.inner).poll_shutdown(cx))?;
         }
         this.poll_discard(cx).map(Ok)
+    }
+}
+
+impl<T: AsyncWrite + Unpin> MonitoredStream<T> {
+    /// If these bytes are hyper's response to a malformed head, writes a complete one instead and returns true.
+    fn poll_replace_refusal(&mut self, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<bool>> {
+        if !self.activity.is_between_http1_responses() {
+            return Poll::Ready(Ok(false));
+        }
+        if self.refusal.is_none() {
+            let Some((refusal, response)) = HeadRefusal::replace(bytes) else { return Poll::Ready(Ok(false)) };
+            self.activity.head_refusal.get_or_init(|| refusal);
+            self.refusal = Some(response);
+        }
+
+        while let Some(remaining) = self.refusal.as_ref().filter(|remaining| !remaining.is_empty()) {
+            let result = Pin::new(&mut self.inner).poll_write(cx, remaining);
+            match (ready!(self.record_write(result))?, &mut self.refusal) {
+                (0, _) | (_, None) => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                (written, Some(remaining)) => remaining.advance(written),
+            }
+        }
+        Poll::Ready(Ok(true))
     }
 }
 

@@ -7,7 +7,7 @@ use std::{
     task::{Context, Poll, ready},
 };
 
-use http::{Request, Response};
+use http::{Request, Response, StatusCode};
 use http_body::{Body, Frame, SizeHint};
 use hyper::{body::Incoming, service::Service};
 use hyper_util::service::TowerToHyperService;
@@ -98,6 +98,9 @@ where
         // Only missing if the future is polled after its end, which is against its contract.
         let Some(mut guard) = this.guard.take() else { return Poll::Pending };
         guard.is_answered = result.as_ref().map_or(true, |response| response.body().is_end_stream());
+        if result.as_ref().is_ok_and(|response| response.status() == StatusCode::SWITCHING_PROTOCOLS) {
+            guard.activity.set_upgraded();
+        }
         let has_marker = |response: &Response<B>| response.extensions().get::<Unauthenticated>().is_some();
         guard.set_unauthenticated(result.as_ref().is_ok_and(has_marker));
         Poll::Ready(result.map(|response| response.map(|inner| MonitoredBody { inner, guard })))

@@ -1,0 +1,89 @@
+//! The response to an HTTP/1.1 request whose head cannot be parsed.
+//!
+//! hyper answers such a request itself, without a body and without calling the service, and has no hook for it. So the
+//! stream recognizes that response, which is the only one without a request, and sends one in the form of all errors.
+
+use std::{fmt::Display, time::Duration};
+
+use bytes::Bytes;
+use http::StatusCode;
+use onrush_types::{Code, InvocationId, Origin};
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use crate::PeerAddress;
+
+/// Minimum time between two log lines of a listener, because any client can cause them.
+const LOG_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The refusal of a malformed head.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct HeadRefusal {
+    status: StatusCode,
+    id: InvocationId,
+}
+
+impl HeadRefusal {
+    /// The refusal and its response, if these bytes are hyper's own response.
+    pub(crate) fn replace(written: &[u8]) -> Option<(Self, Bytes)> {
+        let head = std::str::from_utf8(written).ok()?.strip_suffix("\r\n\r\n")?;
+        let status = head.strip_prefix("HTTP/1.")?.split(' ').nth(1)?.parse::<StatusCode>().ok()?;
+        let (code, message) = explain(status)?;
+        let id = InvocationId::new();
+        let origin = Origin::Platform.name();
+        let body = serde_json::json!({ "code": code.properties().name, "message": message, "invocation": id, "origin": origin });
+        let body = body.to_string();
+
+        let kept: Vec<_> = head.split("\r\n").filter(|line| !line.starts_with("content-length:")).collect();
+        let response = format!(
+            "{}\r\ncontent-type: application/json\r\nx-onrush-error-origin: {origin}\r\nx-onrush-invocation: {id}\r\n\
+             content-length: {}\r\n\r\n{body}",
+            kept.join("\r\n"),
+            body.len()
+        );
+        Some((Self { status, id }, response.into()))
+    }
+}
+
+fn explain(status: StatusCode) -> Option<(Code, &'static str)> {
+    match status {
+        StatusCode::BAD_REQUEST => Some((
+            Code::BadRequest,
+            "malformed request: its request line or a header is not valid HTTP/1.1; in a URL, percent-encode spaces, \
+             quotes (%22), < (%3C) and > (%3E)",
+        )),
+        StatusCode::URI_TOO_LONG => Some((Code::TooLarge, "the URL is longer than 64 KiB; send the data in the body")),
+        StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE => Some((
+            Code::TooLarge,
+            "the URL and the headers exceed the settings max-header-bytes or max-headers; send fewer or smaller \
+             headers and cookies",
+        )),
+        _ => None,
+    }
+}
+
+/// Logs the refusals of a listener at a limited rate.
+#[derive(Default)]
+pub(crate) struct RefusalLog(Mutex<LogState>);
+
+#[derive(Default)]
+struct LogState {
+    last_line: Option<Instant>,
+    /// Refusals since the last line.
+    omitted: u64,
+}
+
+impl RefusalLog {
+    pub(crate) fn record(&self, refusal: HeadRefusal, peer: PeerAddress, error: &dyn Display) {
+        let mut state = self.0.lock();
+        if state.last_line.is_some_and(|last_line| last_line.elapsed() < LOG_INTERVAL) {
+            state.omitted += 1;
+            return;
+        }
+        let omitted = std::mem::replace(&mut *state, LogState { last_line: Some(Instant::now()), omitted: 0 }).omitted;
+        drop(state);
+
+        let status = refusal.status.as_u16();
+        tracing::info!(invocation = %refusal.id, peer = %peer.0, status, %error, omitted, "malformed request refused");
+    }
+}
