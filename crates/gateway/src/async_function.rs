@@ -13,7 +13,7 @@ use onrush_kv::StoreError;
 use onrush_types::{Code, CodedError, InvocationId, Permission};
 
 use crate::{
-    authorization::{authenticate, challenge, check_permission, remove_token},
+    authorization::{authenticate, challenge, check_call_by_name, check_permission, remove_token},
     call_log::CallLogEntry,
     client_connection::ClientConnection,
     function_uri::FunctionUri,
@@ -87,6 +87,7 @@ async fn accept_call(
     let path = FunctionPath::parse(&path).ok_or_else(invalid)?;
     let function = parse_reference(&path.reference, &client.default_namespace)?;
     check_permission(cluster, &parts.headers, &function.function.namespace)?;
+    check_call_by_name(&gateway.config, cluster, &function.function)?;
     remove_token(cluster, &mut parts.headers);
     log.set_function(&function.function);
     let inner = path.inner().map_err(|error| InvokeError::refused(Code::BadRequest, error.to_string()))?;

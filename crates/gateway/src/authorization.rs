@@ -1,4 +1,4 @@
-//! Checks the tokens of calls in a private cluster.
+//! Checks the tokens of calls in a private cluster, and whether a function may be called by its name.
 
 use http::{
     HeaderMap, HeaderName, HeaderValue,
@@ -7,9 +7,9 @@ use http::{
 use onrush_filters::FilterStack;
 use onrush_invoke::InvokeError;
 use onrush_trust::{AuthError, Principal, Token, extract_token};
-use onrush_types::{Code, Label, Permission};
+use onrush_types::{Code, FunctionName, Label, Permission};
 
-use crate::gateway::ClusterContext;
+use crate::{Config, gateway::ClusterContext};
 
 const BEARER: HeaderValue = HeaderValue::from_static("Bearer realm=\"onrush\"");
 /// For a client that has sent a token (RFC 6750, section 3).
@@ -25,6 +25,19 @@ pub(crate) fn check_permission(
     let Some(principal) = authenticate(cluster, headers)? else { return Ok(()) };
     if !principal.may(Some(namespace), Permission::Invoke) {
         let message = format!("the token does not allow {namespace}:invoke");
+        return Err(InvokeError::refused(Code::Forbidden, message));
+    }
+    Ok(())
+}
+
+/// Refuses a call by name if the gateway serves the function only through its routes.
+pub(crate) fn check_call_by_name(
+    config: &Config,
+    cluster: &ClusterContext,
+    function: &FunctionName,
+) -> Result<(), InvokeError> {
+    if config.routes_only && cluster.routes.has_route_to(function) {
+        let message = format!("{function} is served only through its routes (setting routes-only); use a route's path");
         return Err(InvokeError::refused(Code::Forbidden, message));
     }
     Ok(())

@@ -15,6 +15,9 @@ pub struct Config {
     pub server: onrush_server::Config,
     /// Proxies whose `forwarded` and `x-forwarded-*` headers are trusted, as networks (`10.0.0.0/8`) or addresses.
     pub trusted_proxies: Vec<Cidr>,
+    /// Whether a function that has a route can be called only through its routes. Calls by its name, which pass no
+    /// filters, are then refused.
+    pub routes_only: bool,
     /// Origins whose pages may use signed URLs of objects, such as `https://www.example.com`. None by default.
     pub object_origins: OriginPolicy,
     /// Maximum size of a request's body in bytes; no limit if it is not set.
@@ -78,6 +81,7 @@ impl Default for Config {
         Self {
             server: onrush_server::Config::default(),
             trusted_proxies: Vec::new(),
+            routes_only: false,
             object_origins: OriginPolicy::default(),
             body_limit: None,
             whole_body_bytes: 256 << 10,

@@ -19,7 +19,8 @@ use crate::{
     client_connection::ClientConnection,
     function_uri::FunctionUri,
     headers,
-    route_table::{RouteMiss, RouteTable, normalize_path, resolve_slashes},
+    path_readings::{find_readings, normalize_path, resolve_separators},
+    route_table::{RouteMiss, RouteTable, TableContext},
 };
 
 /// A request line and headers, from an untrusted client and from a trusted proxy. The function sees no headers of the
@@ -44,9 +45,12 @@ pub fn check_request(bytes: &[u8]) {
     if let Some(path) = normalize_path(target) {
         let has_dots = |path: &str| path.split('/').any(|segment| matches!(segment, "." | ".."));
         assert!(!has_dots(&path), "the normal form contains dots: {path}");
-        if let Some(resolved) = resolve_slashes(&path) {
-            assert!(!has_dots(&resolved) && resolve_slashes(&resolved).is_none(), "not fully resolved: {resolved}");
+        if let Some(resolved) = resolve_separators(&path) {
+            assert!(!has_dots(&resolved) && resolve_separators(&resolved).is_none(), "not fully resolved: {resolved}");
         }
+    }
+    for reading in find_readings(target).ok().filter(|_| target.starts_with('/')).unwrap_or_default() {
+        assert!(reading.path.starts_with('/'), "a reading is not a path: {reading:?}");
     }
     let (parts, ()) = request.into_parts();
     let config = Config { trusted_proxies: vec!["10.0.0.0/8".parse().expect("a network")], ..Config::default() };
@@ -94,7 +98,7 @@ pub fn check_routes(bytes: &[u8]) {
         let spec = RouteSpec { filters: Vec::new(), ..spec.clone() };
         (name.clone(), Arc::new(Route { name, changed: Revision(1), spec, needs_idempotence: false }))
     });
-    let table = RouteTable::build(&routes.collect(), &RouteTable::default(), &GatewayCount::default());
+    let table = RouteTable::build(&routes.collect(), &RouteTable::default(), &TableContext::default());
     for spec in &accepted {
         let host = spec.host.as_deref().map_or("h".to_owned(), |host| host.replace('*', "any"));
         let method = spec.methods.first().map_or(Method::GET, |name| name.parse().expect("a method"));
@@ -106,7 +110,7 @@ pub fn check_routes(bytes: &[u8]) {
             })
             .collect();
         assert_eq!(normalize_path(&path).as_deref(), Some(&*path), "the path is not in normal form");
-        let miss = table.find(&host, &path, &method).err();
+        let miss = table.site(&host).find(&path, &method).err();
         assert_ne!(miss, Some(RouteMiss::Path), "{host}{path} is not served: {accepted:?}");
     }
 }

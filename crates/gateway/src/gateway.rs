@@ -102,7 +102,7 @@ impl Gateway {
     pub fn new(config: Config, dependencies: GatewayDependencies) -> Self {
         let GatewayDependencies { invoke, catalog, view, health, node, authenticator } = dependencies;
         let cluster = ClusterContext {
-            routes: RouteUpdates::new(catalog.clone(), view),
+            routes: RouteUpdates::new(catalog.clone(), view, &config, authenticator.is_some()),
             catalog,
             health,
             node: HeaderValue::from_str(&node).unwrap_or(HeaderValue::from_static("unnamed")),

@@ -18,12 +18,14 @@ mod gateway; // construction and serving
 mod headers; // the head of a request, as the gateway and as the function see it
 mod health;
 mod metrics;
+mod path_readings; // what servers can make of a path (pure)
 mod preemption; // the scheduling policy of threads that only repeat refusals
 mod refusal_cache; // repeats refusals during a flood
 mod refusal_shaper; // delays refusals of clients that retry at once
 mod reply_body;
 mod request_body;
 mod route_call; // a request that matches a route
+mod route_choice; // which route serves a request, and which filters apply (pure)
 mod route_table; // host, path and method -> route (pure)
 mod route_updates; // rebuilds the route table when the catalog changes
 mod signed_url; // objects for requests without a token

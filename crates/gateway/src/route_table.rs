@@ -1,33 +1,42 @@
 //! Finds the route of a request by host, path and method. Pure; rebuilt when the routes in the catalog change.
 //!
 //! A route for the exact host has priority over one for `*.` and its parent domain, and that over one for every host.
-//! If the routes of a host have no match for the path, or not for the method, those of the next kind are searched.
-//! Within a path, literal segments have priority over `{name}` and `{*name}`.
+//! Within a path, literal segments have priority over `{name}`, and that over `{*name}`. The first route in this order
+//! that accepts the method serves the request.
 
-use std::{borrow::Cow, collections::HashMap, sync::Arc};
+mod entry; // a route with its filters
+mod function_pattern; // the paths that a route's function sees
+mod function_routes; // the routes of a function, by those paths
+mod segment_tree; // patterns -> all matches of a path
+
+use std::{
+    borrow::Cow,
+    collections::{HashMap, HashSet},
+    ops::ControlFlow,
+    sync::Arc,
+};
 
 use http::{HeaderValue, Method};
 use imbl::OrdMap;
-use matchit::Params;
 use onrush_catalog::Route;
-use onrush_filters::{FilterStack, GatewayCount};
-use onrush_types::{FunctionName, FunctionRef, PathSegment, Qualifier, RouteFilter, RouteName, RouteSpec, segments};
+use onrush_filters::GatewayCount;
+use onrush_types::{FunctionName, RouteName, RouteSpec, segments};
+
+pub(crate) use self::{
+    entry::RouteEntry,
+    function_pattern::Specificity,
+    function_routes::{FunctionRoutes, PatternMatch},
+};
+use self::{function_routes::FunctionTree, segment_tree::SegmentTree};
 
 type CatalogRoutes = OrdMap<RouteName, Arc<Route>>;
 
-/// A route, prepared for requests.
-pub(crate) struct RouteEntry {
-    pub(crate) name: RouteName,
-    route: Arc<Route>,
-    pub(crate) function: FunctionName,
-    /// Empty for a route that accepts all methods.
-    methods: Vec<Method>,
-    /// Or why this node cannot build the filters. The route must not be served without them.
-    pub(crate) filters: Result<Arc<FilterStack>, String>,
-    /// The names of its path parameters, in the order of the path.
-    parameters: Vec<String>,
-    /// Whether its filter `rewrite` replaces the beginning of the path.
-    pub(crate) replaces_prefix: bool,
+/// What routes depend on besides the catalog.
+#[derive(Clone, Default)]
+pub(crate) struct TableContext {
+    pub(crate) gateways: GatewayCount,
+    /// Whether routes with neither `auth` nor `public` require a token of the cluster.
+    pub(crate) is_private: bool,
 }
 
 #[derive(Default)]
@@ -35,6 +44,7 @@ pub(crate) struct RouteTable {
     /// The catalog's routes from which the table was built.
     source: CatalogRoutes,
     entries: HashMap<RouteName, Arc<RouteEntry>>,
+    routed_functions: HashSet<FunctionName>,
     exact_hosts: HashMap<String, HostRoutes>,
     /// By parent domain, without `*.`.
     wildcard_hosts: HashMap<String, HostRoutes>,
@@ -44,17 +54,31 @@ pub(crate) struct RouteTable {
 /// The routes of one host.
 #[derive(Default)]
 struct HostRoutes {
-    /// Values are indices in `entries`.
-    tree: matchit::Router<usize>,
-    /// The same indices by pattern, in which parameters have no names.
-    indices: HashMap<String, usize>,
-    /// For each pattern its routes, which have different methods.
-    entries: Vec<Vec<Arc<RouteEntry>>>,
+    /// The routes of one pattern have different methods.
+    paths: SegmentTree<Arc<RouteEntry>>,
+    /// Only functions that have a route with restrictions, on any host.
+    functions: HashMap<FunctionName, FunctionTree>,
 }
 
-pub(crate) struct RouteMatch<'t, 'p> {
+/// How a route matches a host, in ascending priority.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum HostPriority {
+    Every,
+    Wildcard,
+    Exact,
+}
+
+/// The routes that match a request's host, in descending priority.
+pub(crate) struct SiteRoutes<'t>([(HostPriority, Option<&'t HostRoutes>); 3]);
+
+pub(crate) struct RouteMatch<'t> {
     pub(crate) entry: &'t Arc<RouteEntry>,
-    parameter_values: Params<'t, 'p>,
+    pub(crate) host_priority: HostPriority,
+    /// Whether the route has the best pattern of its host for the path, with a rest that is not empty. Otherwise the
+    /// request has reached it by an empty rest, or because better patterns lack the method.
+    pub(crate) is_direct: bool,
+    /// The guarded routes that an indirect match has passed over. Their guards still apply.
+    pub(crate) passed_guards: Vec<&'t Arc<RouteEntry>>,
 }
 
 /// Why no route matches.
@@ -66,114 +90,47 @@ pub(crate) enum RouteMiss {
     Method(HeaderValue),
 }
 
-impl RouteEntry {
-    fn new(route: &Arc<Route>, previous: Option<&Arc<Self>>, gateways: &GatewayCount) -> Self {
-        // Unchanged filters are kept with their state, such as the counters of rate limits.
-        let unchanged = previous.filter(|previous| previous.route.spec.filters == route.spec.filters);
-        let filters = match unchanged {
-            Some(previous) => previous.filters.clone(),
-            None => FilterStack::compile(&route.spec.filters, gateways)
-                .map(Arc::new)
-                .map_err(|problems| problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")),
-        };
-        let parameters = segments(&route.spec.path).filter_map(|segment| match segment {
-            PathSegment::Parameter(name) | PathSegment::Rest(name) => Some(name.to_owned()),
-            PathSegment::Literal(_) => None,
-        });
-        Self {
-            name: route.name.clone(),
-            function: route.spec.target(&route.name.namespace),
-            methods: route.spec.methods.iter().filter_map(|name| Method::from_bytes(name.as_bytes()).ok()).collect(),
-            parameters: parameters.collect(),
-            replaces_prefix: route.spec.filters.iter().any(replaces_prefix),
-            filters,
-            route: Arc::clone(route),
-        }
-    }
-
-    /// The version that the route calls, or that with another qualifier.
-    pub(crate) fn function_ref(&self, qualifier: Option<&Qualifier>) -> FunctionRef {
-        let qualifier = qualifier.unwrap_or(&self.route.spec.qualifier).clone();
-        FunctionRef { function: self.function.clone(), qualifier }
-    }
-
-    /// Whether the route accepts a method. A route for GET also accepts HEAD.
-    fn accepts(&self, method: &Method) -> bool {
-        let is_allowed = |method| self.route.spec.methods.is_empty() || self.methods.contains(method);
-        is_allowed(method) || (*method == Method::HEAD && is_allowed(&Method::GET))
-    }
-
-    /// Whether a request has the same outcome with both routes: the same function behind the same filters.
-    pub(crate) fn is_equivalent(&self, other: &Self) -> bool {
-        self.function_ref(None) == other.function_ref(None) && self.route.spec.filters == other.route.spec.filters
-    }
-
-    /// Whether the route lists a method explicitly.
-    pub(crate) fn lists_method(&self, method: &Method) -> bool {
-        self.methods.contains(method)
-    }
-
-    fn shares_method_with(&self, other: &Self) -> bool {
-        let accepts_all = self.methods.is_empty() || other.methods.is_empty();
-        accepts_all || self.methods.iter().any(|method| other.lists_method(method))
-    }
-}
-
-fn replaces_prefix(used: &RouteFilter) -> bool {
-    used.filter == "rewrite" && used.parameters.contains_key("prefix")
-}
-
-/// Converts a route's path to a pattern of the tree, with numbers as the names of its parameters.
-fn to_pattern(path: &str) -> String {
-    let segments = segments(path).enumerate().map(|(index, segment)| match segment {
-        PathSegment::Literal(text) => {
-            format!("/{}", RouteSpec::normal_path(text).replace('{', "{{").replace('}', "}}"))
-        }
-        PathSegment::Parameter(_) => format!("/{{p{index}}}"),
-        PathSegment::Rest(_) => format!("/{{*p{index}}}"),
-    });
-    segments.collect()
-}
-
 impl HostRoutes {
-    fn insert(&mut self, entry: &Arc<RouteEntry>) -> Result<(), String> {
-        let pattern = to_pattern(&entry.route.spec.path);
-        if let Some(index) = self.indices.get(&pattern) {
-            let entries = &mut self.entries[*index];
-            // The catalog does not find this conflict, because it compares paths as they are written.
-            if let Some(other) = entries.iter().find(|other| other.shares_method_with(entry)) {
-                return Err(format!("{} has the same path in another encoding", other.name));
-            }
-            entries.push(Arc::clone(entry));
-            return Ok(());
+    fn insert(&mut self, entry: &Arc<RouteEntry>, has_restricted_function: bool) -> Result<(), String> {
+        // Also if the path conflicts: the route's restrictions are still wanted for its handler.
+        if has_restricted_function {
+            self.functions.entry(entry.function.clone()).or_default().insert(entry);
         }
-        self.tree.insert(pattern.clone(), self.entries.len()).map_err(|error| error.to_string())?;
-        self.indices.insert(pattern, self.entries.len());
-        self.entries.push(vec![Arc::clone(entry)]);
+        let entries = self.paths.values_mut(segments(&RouteSpec::normal_path(&entry.route.spec.path)));
+        // The catalog does not find this conflict, because it compares paths as they are written.
+        if let Some(other) = entries.iter().find(|other| other.shares_method_with(entry)) {
+            return Err(format!("{} has the same path in another encoding", other.name));
+        }
+        entries.push(Arc::clone(entry));
         Ok(())
     }
 }
 
 impl RouteTable {
     /// Builds the table of the catalog's routes. Entries that did not change since `previous` are kept.
-    pub(crate) fn build(routes: &CatalogRoutes, previous: &Self, gateways: &GatewayCount) -> Self {
-        let mut table = Self { source: routes.clone(), ..Self::default() };
+    pub(crate) fn build(routes: &CatalogRoutes, previous: &Self, context: &TableContext) -> Self {
+        let prepare = |(name, route): (&RouteName, &Arc<Route>)| match previous.entries.get(name) {
+            Some(known) if known.route == *route => Arc::clone(known),
+            known => Arc::new(RouteEntry::new(route, known, context)),
+        };
+        let mut entries: Vec<_> = routes.iter().map(prepare).collect();
         // If two paths differ only in their encoding, the one in normal form has priority.
-        let is_normal = |path: &str| *RouteSpec::normal_path(path) == *path;
-        let (normal, others): (Vec<_>, Vec<_>) = routes.iter().partition(|(_, route)| is_normal(&route.spec.path));
-        for (name, route) in normal.into_iter().chain(others) {
-            let known = previous.entries.get(name);
-            let entry = match known.filter(|entry| entry.route == *route) {
-                Some(entry) => Arc::clone(entry),
-                None => Arc::new(RouteEntry::new(route, known, gateways)),
-            };
+        entries.sort_by_cached_key(|entry| *RouteSpec::normal_path(&entry.route.spec.path) != *entry.route.spec.path);
+        let restricted: HashSet<_> =
+            entries.iter().filter(|entry| entry.is_restricted).map(|entry| &entry.function).collect();
+
+        let mut table = Self { source: routes.clone(), ..Self::default() };
+        for entry in &entries {
+            let name = &entry.name;
             if let Err(reason) = &entry.filters {
                 tracing::warn!(route = %name, reason, "route not served: this node cannot build its filters");
             }
-            if let Err(reason) = table.routes_of_host(route.spec.host.as_deref()).insert(&entry) {
+            let host = table.routes_of_host(entry.route.spec.host.as_deref());
+            if let Err(reason) = host.insert(entry, restricted.contains(&entry.function)) {
                 tracing::warn!(route = %name, reason, "route not served: its path conflicts with another route");
             }
-            table.entries.insert(name.clone(), entry);
+            table.routed_functions.insert(entry.function.clone());
+            table.entries.insert(name.clone(), Arc::clone(entry));
         }
         table
     }
@@ -196,82 +153,109 @@ impl RouteTable {
         !(self.exact_hosts.is_empty() && self.wildcard_hosts.is_empty())
     }
 
-    /// Finds the route for a host without its port, a path in normal form, and a method.
-    pub(crate) fn find<'p>(&self, host: &str, path: &'p str, method: &Method) -> Result<RouteMatch<'_, 'p>, RouteMiss> {
+    pub(crate) fn has_route_to(&self, function: &FunctionName) -> bool {
+        self.routed_functions.contains(function)
+    }
+
+    /// One guarded route of each function that has none in `previous`.
+    pub(crate) fn newly_guarded(&self, previous: &Self) -> Vec<&RouteEntry> {
+        let mut known: HashSet<_> =
+            previous.entries.values().filter(|entry| entry.is_guarded).map(|entry| &entry.function).collect();
+        self.entries
+            .values()
+            .map(|entry| &**entry)
+            .filter(|entry| entry.is_guarded && known.insert(&entry.function))
+            .collect()
+    }
+
+    /// The routes for a host without its port.
+    pub(crate) fn site(&self, host: &str) -> SiteRoutes<'_> {
         let host = if host.ends_with('.') || host.bytes().any(|byte| byte.is_ascii_uppercase()) {
             Cow::Owned(host.trim_end_matches('.').to_ascii_lowercase())
         } else {
             Cow::Borrowed(host)
         };
         let parent = host.split_once('.').filter(|(label, _)| !label.is_empty()).map(|(_, parent)| parent);
-        let exact = self.exact_hosts.get(&*host);
-        let wildcard = parent.and_then(|parent| self.wildcard_hosts.get(parent));
-        let mut other_methods: Vec<&Arc<RouteEntry>> = Vec::new();
-        for routes in exact.into_iter().chain(wildcard).chain([&self.every_host]) {
-            let Ok(matched) = routes.tree.at(path) else { continue };
-            let entries = &routes.entries[*matched.value];
-            let listed = entries.iter().find(|entry| entry.lists_method(method));
-            match listed.or_else(|| entries.iter().find(|entry| entry.accepts(method))) {
-                Some(entry) => return Ok(RouteMatch { entry, parameter_values: matched.params }),
-                None => other_methods.extend(entries),
+        SiteRoutes([
+            (HostPriority::Exact, self.exact_hosts.get(&*host)),
+            (HostPriority::Wildcard, parent.and_then(|parent| self.wildcard_hosts.get(parent))),
+            (HostPriority::Every, Some(&self.every_host)),
+        ])
+    }
+}
+
+impl<'t> SiteRoutes<'t> {
+    /// Finds the route for a path in normal form and a method.
+    pub(crate) fn find(&self, path: &str, method: &Method) -> Result<RouteMatch<'t>, RouteMiss> {
+        let Some(path) = path.strip_prefix('/') else { return Err(RouteMiss::Path) };
+        let mut first = None;
+        let mut direct = None;
+        let mut passed_guards = Vec::new();
+        for (host_priority, routes) in self.0 {
+            let Some(routes) = routes else { continue };
+            let mut has_seen_best = false;
+            let _stopped_early = routes.paths.visit(path.split('/'), &mut |matched| {
+                let is_best = !matched.has_empty_rest && !has_seen_best;
+                has_seen_best |= is_best;
+                let accepting = find_accepting(matched.values, method);
+                if accepting.is_none() && (first.is_none() || is_best) {
+                    passed_guards.extend(matched.values.iter().filter(|entry| entry.is_guarded));
+                }
+                first = first.or(accepting.map(|entry| (entry, host_priority)));
+                if is_best {
+                    direct = accepting;
+                }
+                if first.is_some() && has_seen_best { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            });
+            if direct.is_some() {
+                break;
             }
         }
-        if other_methods.is_empty() {
-            return Err(RouteMiss::Path);
+
+        let Some((entry, host_priority)) = first else { return Err(self.explain_miss(path)) };
+        let is_direct = direct.is_some_and(|direct| Arc::ptr_eq(direct, entry));
+        if is_direct {
+            passed_guards.clear();
+        } else {
+            passed_guards.extend(direct.filter(|direct| direct.is_guarded));
         }
-        Err(RouteMiss::Method(allow_header(&other_methods)))
+        Ok(RouteMatch { entry, host_priority, is_direct, passed_guards })
     }
-}
 
-impl<'p> RouteMatch<'_, 'p> {
-    /// The value of a path parameter.
-    pub(crate) fn parameter(&self, name: &str) -> Option<&'p str> {
-        let index = self.entry.parameters.iter().position(|known| known == name)?;
-        self.parameter_values.iter().nth(index).map(|(_, value)| value)
-    }
-}
-
-/// The value of `Allow` with the methods of these routes.
-fn allow_header(entries: &[&Arc<RouteEntry>]) -> HeaderValue {
-    let mut names: Vec<&str> = entries.iter().flat_map(|entry| &entry.methods).map(Method::as_str).collect();
-    if names.contains(&"GET") {
-        names.push("HEAD");
-    }
-    names.sort_unstable();
-    names.dedup();
-    HeaderValue::try_from(names.join(", ")).unwrap_or(HeaderValue::from_static("GET"))
-}
-
-/// The normal form of a path, in which routes are matched. `None` if it contains `.` or `..`: some servers resolve
-/// them and others do not, so a request could evade the filters of its route.
-pub(crate) fn normalize_path(path: &str) -> Option<Cow<'_, str>> {
-    let decoded = RouteSpec::normal_path(path);
-    let may_have_dots = decoded.starts_with('.') || decoded.contains("/.");
-    let has_dots = may_have_dots && decoded.split('/').any(|segment| matches!(segment, "." | ".."));
-    (!has_dots).then_some(decoded)
-}
-
-/// What a path in normal form means to servers that decode `%2F` and merge repeated slashes. `None` if it is the
-/// same.
-pub(crate) fn resolve_slashes(path: &str) -> Option<String> {
-    if !path.contains("//") && !path.contains("%2F") {
-        return None;
-    }
-    let decoded = path.replace("%2F", "/");
-    let mut segments: Vec<&str> = Vec::new();
-    for segment in decoded.split('/') {
-        match segment {
-            "" | "." => {}
-            ".." => {
-                segments.pop();
-            }
-            _ => segments.push(segment),
+    fn explain_miss(&self, path: &str) -> RouteMiss {
+        let mut names: Vec<&str> = Vec::new();
+        for routes in self.0.iter().filter_map(|(_, routes)| *routes) {
+            let _visited_all = routes.paths.visit(path.split('/'), &mut |matched| {
+                names.extend(matched.values.iter().flat_map(|entry| &entry.methods).map(Method::as_str));
+                ControlFlow::Continue(())
+            });
         }
+        if names.is_empty() {
+            return RouteMiss::Path;
+        }
+        if names.contains(&"GET") {
+            names.push("HEAD");
+        }
+        names.sort_unstable();
+        names.dedup();
+        RouteMiss::Method(HeaderValue::try_from(names.join(", ")).unwrap_or(HeaderValue::from_static("GET")))
     }
-    let ends_with_slash = matches!(decoded.rsplit('/').next(), Some("" | "." | ".."));
-    let end = if ends_with_slash && !segments.is_empty() { "/" } else { "" };
-    Some(format!("/{}{end}", segments.join("/")))
+
+    /// The routes of the same function as `own`. `None` if no other one has restrictions, as for most requests.
+    pub(crate) fn function_routes(&self, own: &RouteEntry) -> Option<FunctionRoutes<'t>> {
+        let trees =
+            self.0.map(|(priority, routes)| (priority, routes.and_then(|routes| routes.functions.get(&own.function))));
+        FunctionRoutes::new(trees, own)
+    }
+}
+
+/// The route of one pattern for a method. One that lists HEAD has priority over one for GET.
+fn find_accepting<'t>(entries: &'t [Arc<RouteEntry>], method: &Method) -> Option<&'t Arc<RouteEntry>> {
+    entries
+        .iter()
+        .find(|entry| entry.lists_method(method))
+        .or_else(|| entries.iter().find(|entry| entry.accepts(method)))
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

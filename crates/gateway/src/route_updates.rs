@@ -3,11 +3,13 @@
 use std::{sync::Arc, time::Duration};
 
 use onrush_catalog::Catalog;
-use onrush_filters::GatewayCount;
-use onrush_types::ClusterView;
+use onrush_types::{ClusterView, FunctionName};
 use tokio::sync::{Notify, watch};
 
-use crate::route_table::RouteTable;
+use crate::{
+    Config,
+    route_table::{RouteTable, TableContext},
+};
 
 /// Maximum time that a request waits for the routes of the current catalog. Building them takes milliseconds.
 const REBUILD_TIMEOUT: Duration = Duration::from_secs(1);
@@ -26,17 +28,25 @@ pub(crate) struct RouteUpdates {
     table: watch::Sender<Arc<RouteTable>>,
     /// Notified when a request waits for a rebuild.
     rebuild_needed: Notify,
-    gateways: GatewayCount,
+    context: TableContext,
+    /// Whether any client can call a function by its name, past the guards of its routes.
+    has_open_names: bool,
 }
 
 impl RouteUpdates {
-    pub(crate) fn new(catalog: watch::Receiver<Arc<Catalog>>, view: watch::Receiver<Arc<ClusterView>>) -> Self {
+    pub(crate) fn new(
+        catalog: watch::Receiver<Arc<Catalog>>,
+        view: watch::Receiver<Arc<ClusterView>>,
+        config: &Config,
+        is_private: bool,
+    ) -> Self {
         Self {
             catalog,
             view,
             table: watch::Sender::default(),
             rebuild_needed: Notify::new(),
-            gateways: GatewayCount::default(),
+            context: TableContext { is_private, ..TableContext::default() },
+            has_open_names: !is_private && !config.routes_only,
         }
     }
 
@@ -57,13 +67,23 @@ impl RouteUpdates {
         }
     }
 
+    /// Whether the current catalog has a route to a function. Does not wait for a rebuild.
+    pub(crate) fn has_route_to(&self, function: &FunctionName) -> bool {
+        let table = self.table.borrow().clone();
+        let catalog = self.catalog.borrow();
+        if table.is_built_from(&catalog.routes) {
+            return table.has_route_to(function);
+        }
+        catalog.routes_to(function).next().is_some()
+    }
+
     /// Follows the catalog and the cluster view until it is dropped.
     pub(crate) async fn run(&self) -> std::convert::Infallible {
         let mut catalog = self.catalog.clone();
         let mut view = self.view.clone();
         loop {
             let current = catalog.borrow_and_update().clone();
-            self.gateways.set(count_gateways(&current, &view.borrow_and_update()));
+            self.context.gateways.set(count_gateways(&current, &view.borrow_and_update()));
             if !self.table.borrow().is_built_from(&current.routes) {
                 let _needed_now = tokio::time::timeout(REBUILD_DELAY, self.rebuild_needed.notified()).await.is_ok();
                 let current = catalog.borrow_and_update().clone();
@@ -84,12 +104,28 @@ impl RouteUpdates {
 
     async fn rebuild_table(&self, catalog: Arc<Catalog>) {
         let previous = self.table.borrow().clone();
-        let gateways = self.gateways.clone();
-        let build = move || RouteTable::build(&catalog.routes, &previous, &gateways);
+        let context = self.context.clone();
+        let kept = Arc::clone(&previous);
+        let build = move || RouteTable::build(&catalog.routes, &kept, &context);
         match tokio::task::spawn_blocking(build).await {
-            Ok(table) => drop(self.table.send_replace(Arc::new(table))),
+            Ok(table) => {
+                if self.has_open_names {
+                    warn_of_open_names(&table, &previous);
+                }
+                self.table.send_replace(Arc::new(table));
+            }
             Err(error) => tracing::error!(%error, "route table not rebuilt, the previous one stays in use"),
         }
+    }
+}
+
+fn warn_of_open_names(table: &RouteTable, previous: &RouteTable) {
+    for entry in table.newly_guarded(previous) {
+        tracing::warn!(
+            route = %entry.name,
+            function = %entry.function,
+            "calls to /function/NAME bypass the route's guards; set routes-only = true in [tune.gateway] to refuse them"
+        );
     }
 }
 

@@ -26,7 +26,7 @@ use tokio::time::Instant;
 
 use crate::{
     async_function::{answer_async_function, is_async_path},
-    authorization::{challenge, check_permission, remove_token},
+    authorization::{challenge, check_call_by_name, check_permission, remove_token},
     call::{FunctionCall, call_function},
     call_log::CallLogEntry,
     client_connection::ClientConnection,
@@ -70,7 +70,7 @@ pub(crate) async fn answer_request(
         ServedFunctions::Cluster(cluster) => match parts.uri.path() {
             "/healthz" => return health_response(cluster.health.live(), "ok"),
             "/readyz" => return health_response(gateway.check_readiness(cluster), "ready"),
-            _ => match find_named_function(cluster, client, &mut parts) {
+            _ => match find_named_function(gateway, cluster, client, &mut parts) {
                 Some(function) => function,
                 // Boxed, so that other requests do not enlarge the future of calls by name.
                 None => return box_future(|| answer_other_path(gateway, cluster, client, parts, body)).await,
@@ -201,6 +201,7 @@ pub(crate) fn failure_response(gateway: &Gateway, error: &InvokeError, log: &mut
 
 /// Resolves a path such as `/function/NAME/...` in the local catalog; `None` for other paths.
 fn find_named_function(
+    gateway: &Gateway,
     cluster: &ClusterContext,
     client: &ClientConnection,
     parts: &mut Parts,
@@ -212,6 +213,7 @@ fn find_named_function(
         let reference = parse_reference(&path.reference, &client.default_namespace)?;
         // First, so that unauthorized clients do not learn which functions exist.
         check_permission(cluster, headers, &reference.function.namespace)?;
+        check_call_by_name(&gateway.config, cluster, &reference.function)?;
         remove_token(cluster, headers);
         let target = resolve_target(&cluster.catalog.borrow(), &reference)?;
         let inner = path.inner().map_err(|error| InvokeError::refused(Code::BadRequest, error.to_string()))?;

@@ -3,22 +3,22 @@ use serde_json::json;
 
 use super::*;
 
-fn route(name: &str, spec: serde_json::Value) -> (RouteName, Arc<Route>) {
+pub(crate) fn route(name: &str, spec: serde_json::Value) -> (RouteName, Arc<Route>) {
     let name = RouteName { namespace: "default".parse().unwrap(), name: name.parse().unwrap() };
     let mut spec = spec;
-    spec["function"] = "f".into();
+    spec.as_object_mut().unwrap().entry("function").or_insert("f".into());
     let spec: RouteSpec = serde_json::from_value(spec).unwrap();
     assert_eq!(spec.problems(), []);
     (name.clone(), Arc::new(Route { name, changed: Revision(1), spec, needs_idempotence: false }))
 }
 
-fn table(routes: Vec<(RouteName, Arc<Route>)>) -> RouteTable {
-    RouteTable::build(&routes.into_iter().collect(), &RouteTable::default(), &GatewayCount::default())
+pub(crate) fn table(routes: Vec<(RouteName, Arc<Route>)>) -> RouteTable {
+    RouteTable::build(&routes.into_iter().collect(), &RouteTable::default(), &TableContext::default())
 }
 
 /// The name of the matching route, or the status of the response without one.
 fn find(table: &RouteTable, host: &str, path: &str, method: &str) -> String {
-    match table.find(host, path, &method.parse().unwrap()) {
+    match table.site(host).find(path, &method.parse().unwrap()) {
         Ok(matched) => matched.entry.name.name.to_string(),
         Err(RouteMiss::Path) => "404".to_owned(),
         Err(RouteMiss::Method(allow)) => format!("405 {}", allow.to_str().unwrap()),
@@ -89,8 +89,8 @@ fn parameters_have_the_names_of_their_own_route() {
         route("read", json!({ "path": "/a/{x}/{*rest}", "methods": ["GET"] })),
         route("write", json!({ "path": "/a/{y}/{*z}", "methods": ["PUT"] })),
     ]);
-    let matched = table.find("h", "/a/1/2/3", &Method::PUT).ok().unwrap();
-    assert_eq!(["y", "z", "x"].map(|name| matched.parameter(name)), [Some("1"), Some("2/3"), None]);
+    let matched = table.site("h").find("/a/1/2/3", &Method::PUT).ok().unwrap();
+    assert_eq!(["y", "z", "x"].map(|name| matched.entry.parameter("/a/1/2/3", name)), [Some("1"), Some("2/3"), None]);
 }
 
 #[test]
@@ -103,7 +103,7 @@ fn filters_keep_their_state_until_they_change() {
         Arc::as_ptr(entry.filters.as_ref().unwrap())
     };
     let rebuild = |routes: Vec<(RouteName, Arc<Route>)>, previous: &RouteTable| {
-        RouteTable::build(&routes.into_iter().collect(), previous, &GatewayCount::default())
+        RouteTable::build(&routes.into_iter().collect(), previous, &TableContext::default())
     };
     let with_second_route = rebuild(vec![one, route("two", json!({ "path": "/two" }))], &first);
     assert_eq!(filters_of_one(&first), filters_of_one(&with_second_route));
@@ -121,45 +121,31 @@ fn a_route_with_unknown_filters_is_in_the_table_with_the_reason() {
     let mut route = Route::clone(&known);
     route.spec.filters = vec![RouteFilter { filter: "from-the-future".into(), parameters: serde_json::Map::new() }];
     let table = table(vec![(name, Arc::new(route))]);
-    let matched = table.find("h", "/one", &Method::GET).ok().unwrap();
+    let matched = table.site("h").find("/one", &Method::GET).ok().unwrap();
     assert!(matched.entry.filters.as_ref().err().unwrap().contains("from-the-future"));
 }
 
 #[test]
-fn a_path_is_normalized_unless_it_has_dots() {
-    for (path, expected) in [
-        ("/a/b", Some("/a/b")),
-        ("/%61dmin", Some("/admin")),
-        ("/a%2fb%2F", Some("/a%2Fb%2F")),
-        ("/a%zz%", Some("/a%zz%")),
-        ("/%e4%", Some("/%E4%")),
-        ("/a%3ab%40%21%2B%3F", Some("/a:b@!+%3F")),
-        ("/a//b", Some("/a//b")),
-        ("/.well-known/x", Some("/.well-known/x")),
-        ("/a/...", Some("/a/...")),
-        ("/a/../b", None),
-        ("/a/%2E%2e/b", None),
-        ("/a/.", None),
-        ("/..", None),
-        ("../a", None),
+fn a_rest_may_be_empty_and_a_missing_method_falls_through() {
+    let table = table(vec![
+        route("site", json!({ "host": "h.example", "path": "/{*rest}", "methods": ["GET"] })),
+        route("files", json!({ "path": "/files/{*rest}", "methods": ["GET", "PUT"] })),
+        route("upload", json!({ "path": "/files/new", "methods": ["POST"] })),
+        route("docs", json!({ "path": "/docs/{*rest}" })),
+        route("docs-index", json!({ "path": "/docs/" })),
+    ]);
+    for (host, path, method, expected) in [
+        ("h.example", "/", "GET", "site"),
+        ("x", "/files/", "GET", "files"),
+        ("x", "/files", "GET", "404"),
+        ("x", "/docs/", "GET", "docs-index"),
+        ("x", "/files/new", "POST", "upload"),
+        ("x", "/files/new", "HEAD", "files"),
+        ("h.example", "/files/new", "PUT", "files"),
+        ("x", "/files/new", "DELETE", "405 GET, HEAD, POST, PUT"),
+        ("h.example", "*", "GET", "404"),
     ] {
-        assert_eq!(normalize_path(path).as_deref(), expected, "{path}");
-    }
-}
-
-#[test]
-fn encoded_and_repeated_slashes_are_resolved() {
-    for (path, expected) in [
-        ("/a/b", None),
-        ("/a%3Fb", None),
-        ("//admin/x", Some("/admin/x")),
-        ("/admin%2Fx", Some("/admin/x")),
-        ("/public/..%2Fadmin//x/", Some("/admin/x/")),
-        ("/a%2F..%2F..%2F..", Some("/")),
-        ("/a/b%2F.", Some("/a/b/")),
-        ("//", Some("/")),
-    ] {
-        assert_eq!(resolve_slashes(path).as_deref(), expected, "{path}");
+        assert_eq!(find(&table, host, path, method), expected, "{host} {path} {method}");
     }
 }
 
@@ -173,17 +159,4 @@ fn a_route_with_needless_encoding_matches_unless_another_has_the_same_path_witho
     assert_eq!(find(&table, "h", "/v1/x@y", "GET"), "b-encoded");
     assert_eq!(find(&table, "h", "/v1/a:b", "GET"), "c-plain");
     assert_eq!(find(&table, "h", "/v1/a:b", "PUT"), "405 GET, HEAD");
-}
-
-proptest::proptest! {
-    #[test]
-    fn the_normal_form_of_a_normal_form_is_itself(path in "/[a-z%0-9A-F./]{0,20}") {
-        if let Some(once) = normalize_path(&path) {
-            let twice = normalize_path(&once).map(|path| path.into_owned());
-            // A path is decoded only once: `%2561` is an encoded percent sign.
-            if !once.contains('%') {
-                proptest::prop_assert_eq!(twice.as_deref(), Some(&*once));
-            }
-        }
-    }
 }

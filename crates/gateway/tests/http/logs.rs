@@ -203,3 +203,45 @@ async fn failed_calls_and_replies_without_a_body_are_recorded_too() {
     gateway.get("/healthz").await;
     assert_eq!(gateway.call_records.count(), 2, "health checks are not calls");
 }
+
+#[tokio::test]
+async fn a_head_that_cannot_be_parsed_gets_an_error_body_and_a_log_line() {
+    let (log, _guard) = CapturedLog::start();
+    let refuse = |_| async { Ok(Response::builder().status(400).body(Body::empty()).unwrap()) };
+    let gateway = start_gateway(Config::default(), refuse).await;
+    let many_headers = format!("GET / HTTP/1.1\r\n{}\r\n", "a: b\r\n".repeat(101));
+    let mut ids = Vec::new();
+    for (head, status, code, advice) in [
+        ("GET /function/hello?filter={\"a\":1} HTTP/1.1\r\nhost: h\r\n\r\n", "400", "bad_request", "%22"),
+        (&many_headers, "431", "too_large", "max-headers"),
+    ] {
+        // The function's own 400 has no body either, and stays as it is.
+        let mut stream = gateway.send_raw(b"GET /function/hello HTTP/1.1\r\nhost: h\r\n\r\n").await;
+        assert!(read_until(&mut stream, "\r\n\r\n").await.contains("content-length: 0\r\n"));
+        tokio::io::AsyncWriteExt::write_all(&mut stream, head.as_bytes()).await.unwrap();
+
+        let response = read_to_close(&mut stream).await;
+        let (head, body) = response.split_once("\r\n\r\n").unwrap();
+        assert!(head.starts_with(&format!("HTTP/1.1 {status}")) && head.contains("error-origin: platform"), "{head}");
+        assert!(
+            head.ends_with(&format!("content-length: {}", body.len())) && head.matches("content-length").count() == 1
+        );
+        let error: Value = serde_json::from_str(body).unwrap();
+        assert_eq!((&error["code"], &error["origin"]), (&json!(code), &json!("platform")));
+        assert!(error["message"].as_str().unwrap().contains(advice), "{error}");
+        ids.push(error["invocation"].as_str().unwrap().to_owned());
+    }
+    assert!(log.wait_for(&ids[0]).await.contains("malformed request refused"));
+}
+
+#[tokio::test]
+async fn a_guard_that_calls_by_name_can_bypass_is_logged_once() {
+    let (log, _guard) = CapturedLog::start();
+    let gateway = start_gateway(Config::default(), echo).await;
+    for name in ["one", "two"] {
+        let filters = json!([{ "use": "ip-allow", "allow": "192.0.2.1" }]);
+        gateway.set_route(name, json!({ "path": format!("/{name}"), "function": "hello", "filters": filters })).await;
+        assert_eq!(gateway.get(&format!("/{name}")).await.status, 403);
+    }
+    assert_eq!(log.lines_with("routes-only").len(), 1);
+}

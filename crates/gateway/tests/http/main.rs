@@ -12,6 +12,7 @@ mod logs;
 mod objects;
 mod private;
 mod refusals;
+mod route_guards;
 mod routes;
 mod stored_replies;
 mod upgrades;

@@ -1,0 +1,112 @@
+//! A route, prepared for requests.
+
+use std::sync::Arc;
+
+use http::Method;
+use onrush_catalog::Route;
+use onrush_filters::FilterStack;
+use onrush_types::{FunctionName, FunctionRef, PathSegment, Qualifier, RouteFilter, RouteName, RouteSpec, segments};
+
+use super::{TableContext, function_pattern::FunctionPattern};
+
+/// A route with its filters built.
+pub(crate) struct RouteEntry {
+    pub(crate) name: RouteName,
+    pub(super) route: Arc<Route>,
+    pub(crate) function: FunctionName,
+    /// Empty for a route that accepts all methods.
+    pub(super) methods: Vec<Method>,
+    /// Or why this node cannot build the filters. The route must not be served without them.
+    pub(crate) filters: Result<Arc<FilterStack>, String>,
+    /// Whether its filter `rewrite` replaces the beginning of the path.
+    pub(crate) replaces_prefix: bool,
+    /// Whether it admits only certain clients: by `auth`, by `ip-allow`, or by the tokens of a private cluster. Unknown
+    /// filters count as guards.
+    pub(crate) is_guarded: bool,
+    /// Whether it is guarded, or has limits or `headers`.
+    pub(crate) is_restricted: bool,
+    /// The paths that its function sees.
+    pub(crate) function_patterns: Vec<FunctionPattern>,
+}
+
+impl RouteEntry {
+    pub(super) fn new(route: &Arc<Route>, previous: Option<&Arc<Self>>, context: &TableContext) -> Self {
+        let filters = build_filters(&route.spec.filters, previous, context);
+        let stack = filters.as_deref().ok();
+        let needs_token = |stack: &FilterStack| context.is_private && !stack.replaces_cluster_auth();
+        let is_guarded = stack.is_none_or(|stack| stack.has_guards() || needs_token(stack));
+        let path = &route.spec.path;
+        let rewritten = stack.unwrap_or(&FilterStack::default()).rewritten_paths(path);
+        Self {
+            name: route.name.clone(),
+            function: route.spec.target(&route.name.namespace),
+            methods: route.spec.methods.iter().filter_map(|name| Method::from_bytes(name.as_bytes()).ok()).collect(),
+            replaces_prefix: find_rewrite(&route.spec).is_some_and(|rewrite| rewrite.parameters.contains_key("prefix")),
+            is_guarded,
+            is_restricted: is_guarded || stack.is_some_and(FilterStack::has_restrictions),
+            function_patterns: FunctionPattern::for_route(path, &rewritten),
+            filters,
+            route: Arc::clone(route),
+        }
+    }
+
+    /// The version that the route calls, or that with another qualifier.
+    pub(crate) fn function_ref(&self, qualifier: Option<&Qualifier>) -> FunctionRef {
+        let qualifier = qualifier.unwrap_or(&self.route.spec.qualifier).clone();
+        FunctionRef { function: self.function.clone(), qualifier }
+    }
+
+    /// The value of a parameter in a path that matches the route.
+    pub(crate) fn parameter<'p>(&self, path: &'p str, name: &str) -> Option<&'p str> {
+        segments(&self.route.spec.path).enumerate().find_map(|(index, segment)| match segment {
+            PathSegment::Parameter(known) if known == name => path.split('/').nth(index + 1),
+            PathSegment::Rest(known) if known == name => path.splitn(index + 2, '/').nth(index + 1),
+            PathSegment::Literal(_) | PathSegment::Parameter(_) | PathSegment::Rest(_) => None,
+        })
+    }
+
+    /// Whether the route accepts a method. A route for GET also accepts HEAD.
+    pub(crate) fn accepts(&self, method: &Method) -> bool {
+        self.methods.is_empty() || self.lists_method(method) || (*method == Method::HEAD && self.accepts(&Method::GET))
+    }
+
+    /// Whether the route lists a method explicitly.
+    pub(crate) fn lists_method(&self, method: &Method) -> bool {
+        self.methods.contains(method)
+    }
+
+    /// Whether a request has the same outcome with both routes: the same function behind the same filters.
+    pub(crate) fn is_equivalent(&self, other: &Self) -> bool {
+        self.function_ref(None) == other.function_ref(None) && self.route.spec.filters == other.route.spec.filters
+    }
+
+    pub(crate) fn has_rewrite_of(&self, other: &Self) -> bool {
+        find_rewrite(&self.route.spec) == find_rewrite(&other.route.spec)
+    }
+
+    pub(super) fn shares_method_with(&self, other: &Self) -> bool {
+        let accepts_all = self.methods.is_empty() || other.methods.is_empty();
+        accepts_all || self.methods.iter().any(|method| other.lists_method(method))
+    }
+}
+
+/// Builds a route's filters. They keep the state of the previous ones, such as the counters of rate limits.
+fn build_filters(
+    filters: &[RouteFilter],
+    previous: Option<&Arc<RouteEntry>>,
+    context: &TableContext,
+) -> Result<Arc<FilterStack>, String> {
+    if let Some(unchanged) = previous.filter(|previous| previous.route.spec.filters == filters) {
+        return unchanged.filters.clone();
+    }
+    let mut stack = FilterStack::compile(filters, &context.gateways)
+        .map_err(|problems| problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))?;
+    if let Some(Ok(previous)) = previous.map(|previous| &previous.filters) {
+        stack.keep_counters(previous);
+    }
+    Ok(Arc::new(stack))
+}
+
+fn find_rewrite(spec: &RouteSpec) -> Option<&RouteFilter> {
+    spec.filters.iter().find(|used| used.filter == "rewrite")
+}
