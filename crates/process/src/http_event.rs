@@ -45,12 +45,9 @@ pub(crate) fn from_request(
         },
         "isBase64Encoded": false,
     });
-    let cookies: Vec<_> =
-        parts.headers.get_all(header::COOKIE).iter().filter_map(|value| value.to_str().ok()).collect();
-    if !cookies.is_empty() {
+    if let Some(cookies) = event.pointer("/headers/cookie").and_then(Value::as_str) {
         // Some clients leave out the space between cookies.
-        let cookies = cookies.iter().flat_map(|header| header.split(';')).map(str::trim);
-        event["cookies"] = cookies.filter(|cookie| !cookie.is_empty()).collect();
+        event["cookies"] = cookies.split(';').map(str::trim).filter(|cookie| !cookie.is_empty()).collect();
     }
     let query = query(parts.uri.query().unwrap_or_default());
     if !query.is_empty() {
@@ -79,11 +76,10 @@ fn source_address(headers: &HeaderMap) -> &str {
 
 /// Headers by lower-case name. Several values are joined.
 fn headers(headers: &HeaderMap) -> Map<String, Value> {
-    let names = headers.keys().filter(|name| *name != header::COOKIE);
-    let joined = names.map(|name| {
+    let joined = headers.keys().map(|name| {
         let values: Vec<_> =
             headers.get_all(name).iter().map(|value| String::from_utf8_lossy(value.as_bytes())).collect();
-        (name.as_str().to_owned(), values.join(",").into())
+        (name.as_str().to_owned(), values.join(if name == header::COOKIE { "; " } else { "," }).into())
     });
     joined.collect()
 }
@@ -169,33 +165,49 @@ fn decode(text: &str) -> Result<Vec<u8>, String> {
 /// Applies the status, headers and cookies of a reply to the head of a response.
 ///
 /// # Errors
-/// The reply has too many headers.
+/// The reply has too many headers, or one that cannot be sent. Values are not quoted, because they may be secret.
 pub(crate) fn apply_head(value: &Value, head: &mut http::response::Parts) -> Result<(), String> {
-    let check_count = |headers: &HeaderMap| {
-        if headers.len() < MAX_HEADERS { Ok(()) } else { Err(format!("has more than {MAX_HEADERS} headers")) }
-    };
     if let Some(status) = value.get("statusCode").and_then(status) {
         head.status = status;
     }
-    for (name, value) in value.get("headers").and_then(Value::as_object).into_iter().flatten() {
-        let Ok(name) = name.parse::<HeaderName>() else { continue };
-        let values = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
-        let texts = values.iter().map(|value| value.as_str().map_or_else(|| value.to_string(), str::to_owned));
-        let mut valid = texts.filter_map(|text| HeaderValue::from_str(&text).ok());
-        if let Some(first) = valid.next() {
-            check_count(&head.headers)?;
-            head.headers.insert(&name, first);
-            for more in valid {
-                check_count(&head.headers)?;
-                head.headers.append(&name, more);
-            }
-        }
+
+    let mut headers = read_headers(value, "headers")?;
+    // As in API Gateway, a header that is in both fields has the values of the second.
+    headers.extend(read_headers(value, "multiValueHeaders")?);
+    append_values(&mut headers, &header::SET_COOKIE, &value["cookies"])?;
+    if headers.len() > MAX_HEADERS {
+        return Err(format!("has more than {MAX_HEADERS} headers"));
     }
-    for cookie in value.get("cookies").and_then(Value::as_array).into_iter().flatten() {
-        if let Some(Ok(cookie)) = cookie.as_str().map(HeaderValue::from_str) {
-            check_count(&head.headers)?;
-            head.headers.append(header::SET_COOKIE, cookie);
+    head.headers.extend(headers);
+    Ok(())
+}
+
+fn read_headers(reply: &Value, field: &str) -> Result<HeaderMap, String> {
+    let mut headers = HeaderMap::new();
+    let fields = match &reply[field] {
+        Value::Object(fields) => fields,
+        Value::Null => return Ok(headers),
+        // PHP and Lua encode an empty map as a list.
+        Value::Array(items) if items.is_empty() => return Ok(headers),
+        _ => return Err(format!("has {field} that are not an object of names and values")),
+    };
+    for (name, values) in fields {
+        let invalid = |_| format!("has a header with the invalid name {:?}", name.chars().take(64).collect::<String>());
+        append_values(&mut headers, &name.parse().map_err(invalid)?, values)?;
+    }
+    Ok(headers)
+}
+
+/// Appends one value or a list of them. `null` stands for no value.
+fn append_values(headers: &mut HeaderMap, name: &HeaderName, values: &Value) -> Result<(), String> {
+    let values = values.as_array().map_or(std::slice::from_ref(values), Vec::as_slice);
+    for value in values.iter().filter(|value| !value.is_null()) {
+        if headers.len() >= MAX_HEADERS {
+            return Err(format!("has more than {MAX_HEADERS} headers"));
         }
+        let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+        let invalid = |_| format!("has a line break or another control character in the header {name}; remove it");
+        headers.append(name, HeaderValue::from_str(&text).map_err(invalid)?);
     }
     Ok(())
 }
@@ -228,7 +240,7 @@ mod tests {
         assert_eq!((&event["rawPath"], &event["rawQueryString"]), (&json!("/a%2Fb"), &json!("x=1&y=a+b&x=2")));
         assert_eq!(event["queryStringParameters"], json!({ "x": "1,2", "y": "a b" }));
         assert_eq!(event["cookies"], json!(["a=1", "b=2"]));
-        assert_eq!((&event["headers"]["x-many"], event["headers"].get("cookie")), (&json!("1,2"), None));
+        assert_eq!((&event["headers"]["x-many"], &event["headers"]["cookie"]), (&json!("1,2"), &json!("a=1; b=2")));
         assert_eq!((&event["body"], &event["isBase64Encoded"]), (&json!("{}"), &json!(false)));
         let context = &event["requestContext"];
         assert_eq!((&context["http"]["method"], &context["http"]["sourceIp"]), (&json!("POST"), &json!("192.0.2.7")));
@@ -252,6 +264,43 @@ mod tests {
     fn cookies_may_follow_each_other_without_a_space() {
         let event = event(http::Request::get("/").header("cookie", "a=1;b=2; c=3;"), "");
         assert_eq!(event["cookies"], json!(["a=1", "b=2", "c=3"]));
+    }
+
+    #[test]
+    fn cookies_of_several_fields_and_with_other_letters_are_kept() {
+        let event = event(http::Request::get("/").header("cookie", "a=1").header("cookie", "city=Köln"), "");
+        assert_eq!(
+            (&event["cookies"], &event["headers"]["cookie"]),
+            (&json!(["a=1", "city=Köln"]), &json!("a=1; city=Köln"))
+        );
+    }
+
+    #[test]
+    fn a_header_of_a_reply_is_sent_or_makes_the_reply_invalid() {
+        let reply = |mut fields: Value| {
+            fields["statusCode"] = 200.into();
+            to_response(fields.to_string().into())
+        };
+        for (fields, cause) in [
+            (json!({ "headers": { "X-Token": "secret\n" } }), "header x-token"),
+            (json!({ "headers": { "X Token": "secret" } }), "invalid name \"X Token\""),
+            (json!({ "headers": [["a", "secret"]] }), "not an object"),
+            (json!({ "cookies": ["a=secret\r\n"] }), "header set-cookie"),
+        ] {
+            let why = reply(fields).unwrap_err();
+            assert!(why.contains(cause) && !why.contains("secret"), "{why}");
+        }
+        assert!(reply(json!({ "headers": [], "cookies": null })).is_ok());
+
+        let fields = json!({
+            "headers": { "Link": "a", "link": "b", "x-none": null, "x-both": "1" },
+            "multiValueHeaders": { "x-both": ["1", "2"] },
+            "cookies": "a=1",
+        });
+        let response = reply(fields).unwrap();
+        let counts =
+            ["link", "x-none", "x-both", "set-cookie"].map(|name| response.headers().get_all(name).iter().count());
+        assert_eq!(counts, [2, 0, 2, 1]);
     }
 
     #[test]
