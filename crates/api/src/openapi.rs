@@ -261,7 +261,7 @@ fn route_schemas() -> Value {
     });
     json!({
         "FilterUse": used,
-        "SetRoute": closed_object(&["path", "function"], merged(&route(), &asked)),
+        "SetRoute": closed_object(&["function"], merged(&route(), &asked)),
         "Route": object(&names, shown.clone()),
         "RouteSet": object(&names, merged(&shown, &json!({ "catalog_revision": number(), "changed": flag() }))),
         "Filter": object(

@@ -23,6 +23,7 @@ pub(crate) enum RouteCommand {
 #[command(after_help = "\
 Examples:
   onrush route set thumb --path '/thumb/{*rest}' --function thumbnail
+  onrush route set site --host shop.example.com --function web
   onrush route set shop --host '*.example.com' --path / --method GET,HEAD --function shop@3
   onrush route set thumb --path '/thumb/{*rest}' --method GET --function thumbnail \\
     --filter 'rate-limit rate=100/s per=ip' --filter coalesce
@@ -43,8 +44,8 @@ pub(crate) struct RouteSetArgs {
         conflicts_with_all = ["path", "function", "host", "methods", "filters"]
     )]
     pub(crate) file: Option<PathBuf>,
-    /// Path to match: {name} matches one segment, {*name} the rest
-    #[arg(long, value_name = "PATH", required_unless_present = "file")]
+    /// Path to match: {name} matches one segment, {*name} the rest [default with --host: the whole site]
+    #[arg(long, value_name = "PATH", required_unless_present_any = ["file", "host"])]
     pub(crate) path: Option<String>,
     /// Function in the route's namespace [default version: the newest]
     #[arg(long, value_name = "NAME[@VERSION]", required_unless_present = "file")]

@@ -28,8 +28,9 @@ pub(super) async fn route(context: &CommandContext, command: RouteCommand) -> Re
 }
 
 async fn set_from_args(context: &CommandContext, args: &RouteSetArgs) -> Result<(), CliError> {
-    let (Some(name), Some(path), Some(function)) = (&args.name, &args.path, &args.function) else {
-        return Err(CliError::Usage("a route requires a name, --path and --function".to_owned()));
+    let path = args.path.as_deref().or(args.host.as_ref().map(|_| RouteSpec::WHOLE_SITE));
+    let (Some(name), Some(path), Some(function)) = (&args.name, path, &args.function) else {
+        return Err(CliError::Usage("a route requires a name, --function, and --path or --host".to_owned()));
     };
     if let Some(why) = explain_foreign_pattern(path) {
         return Err(CliError::Usage(format!("--path: {why}")));
@@ -42,7 +43,7 @@ async fn set_from_args(context: &CommandContext, args: &RouteSetArgs) -> Result<
     }
     let spec = RouteSpec {
         host: args.host.clone(),
-        path: path.clone(),
+        path: path.to_owned(),
         methods: args.methods.clone(),
         function: function.name,
         qualifier,

@@ -26,7 +26,7 @@ pub(crate) struct ManifestRoute {
 struct RouteTable {
     name: Option<String>,
     host: Option<String>,
-    path: String,
+    path: Option<String>,
     #[serde(default)]
     methods: Vec<String>,
     function: String,
@@ -99,9 +99,17 @@ fn parse_route(
             Err(why) => problems.push(format!("{place}filters[{index}].use: {why}")),
         }
     }
+    let (path, place_in_name) = match (&table.path, &table.host) {
+        (Some(path), _) => (path.clone(), path.clone()),
+        (None, Some(host)) => (RouteSpec::WHOLE_SITE.to_owned(), host.replace('*', "any")),
+        (None, None) => {
+            problems.push(format!("{place}path: missing; set it, or set host for a whole site"));
+            return Err(problems);
+        }
+    };
     let name = match &table.name {
         Some(name) => name.parse::<Label>().map_err(|error| problems.push(format!("name: {error}"))).ok(),
-        None => default_name(&table.function, &table.path),
+        None => default_name(&table.function, &place_in_name),
     };
     let (Some((function, qualifier)), Some(name), true) = (target, name, problems.is_empty()) else {
         if problems.is_empty() {
@@ -109,7 +117,7 @@ fn parse_route(
         }
         return Err(problems);
     };
-    let RouteTable { host, path, methods, .. } = table;
+    let RouteTable { host, methods, .. } = table;
     Ok(ManifestRoute { name, spec: RouteSpec { host, path, methods, function, qualifier, filters } })
 }
 

@@ -18,6 +18,7 @@ use crate::{
 #[derive(Debug, Default)]
 pub(crate) struct RouteText {
     pub(crate) host: Option<String>,
+    /// Empty for the whole site of `host`.
     pub(crate) path: String,
     pub(crate) methods: Vec<String>,
     pub(crate) function: String,
@@ -40,6 +41,13 @@ pub(crate) fn route_spec(name: &RouteName, text: RouteText) -> Result<RouteSpec,
         "" => Some(Qualifier::Latest),
         qualifier => parse_field(&mut problems, "qualifier", qualifier),
     };
+    let path = match (text.path.is_empty(), &text.host) {
+        (true, Some(_)) => RouteSpec::WHOLE_SITE.to_owned(),
+        _ => text.path,
+    };
+    if path.is_empty() {
+        problems.push("path: missing; set it, or set host for a whole site".to_owned());
+    }
     let mut filters = Vec::with_capacity(text.filters.len());
     for (at, mut parameters) in text.filters.into_iter().enumerate() {
         match parameters.remove("use") {
@@ -50,7 +58,7 @@ pub(crate) fn route_spec(name: &RouteName, text: RouteText) -> Result<RouteSpec,
     }
     match (function, qualifier) {
         (Some(function), Some(qualifier)) if problems.is_empty() => {
-            Ok(RouteSpec { host: text.host, path: text.path, methods: text.methods, function, qualifier, filters })
+            Ok(RouteSpec { host: text.host, path, methods: text.methods, function, qualifier, filters })
         }
         _ => Err(ApiError::bad_request(format!("route \"{}\": {}", name.name, problems.join("; ")))),
     }
@@ -134,4 +142,21 @@ pub(crate) fn filters_to_wire(filters: Vec<FilterDoc>) -> Vec<v1::Filter> {
         example: filter.example.to_owned(),
     };
     filters.into_iter().map(filter).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_host_without_a_path_is_the_whole_site() {
+        let name = route_name("default", "site").unwrap();
+        let text = |host: Option<&str>| RouteText {
+            host: host.map(str::to_owned),
+            function: "web".to_owned(),
+            ..RouteText::default()
+        };
+        assert_eq!(route_spec(&name, text(Some("shop.example"))).unwrap().path, "/{*rest}");
+        assert!(route_spec(&name, text(None)).unwrap_err().to_string().contains("path: missing"));
+    }
 }

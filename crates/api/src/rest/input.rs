@@ -181,6 +181,7 @@ impl DeployDocument {
 pub(super) struct RouteDocument {
     #[serde(default)]
     host: Option<String>,
+    #[serde(default)]
     path: String,
     #[serde(default)]
     methods: Vec<String>,

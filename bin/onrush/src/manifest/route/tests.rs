@@ -40,6 +40,14 @@ fn routes_without_a_name_get_one_from_function_and_path() {
 }
 
 #[test]
+fn a_host_without_a_path_is_the_whole_site_and_names_the_route() {
+    let text = "[[route]]\nhost = 'a.example'\nfunction = 'other'\n[[route]]\nhost = '*.a.example'\nfunction = 'other'";
+    let routes = routes(text).unwrap();
+    let found: Vec<_> = routes.iter().map(|route| (route.name.as_str(), route.spec.path.as_str())).collect();
+    assert_eq!(found, [("other-a-example", "/{*rest}"), ("other-any-a-example", "/{*rest}")]);
+}
+
+#[test]
 fn errors_name_the_table_and_the_key() {
     for (text, words) in [
         ("[[route]]\nfunction = 'other'", ["[[route]] 1: ", "path"]),
