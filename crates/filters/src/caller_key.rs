@@ -39,7 +39,7 @@ impl<'de> Deserialize<'de> for CountBy {
     }
 }
 
-/// An authenticated caller. It does not depend on the filter, so callers keep their usage when keys are added or removed.
+/// An authenticated caller. It does not depend on the filter, so callers keep their usage when keys change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum CallerId {
     /// The SHA-256 of an API key.

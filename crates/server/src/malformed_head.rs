@@ -31,7 +31,8 @@ impl HeadRefusal {
         let (code, message) = explain(status)?;
         let id = InvocationId::new();
         let origin = Origin::Platform.name();
-        let body = serde_json::json!({ "code": code.properties().name, "message": message, "invocation": id, "origin": origin });
+        let code = code.properties().name;
+        let body = serde_json::json!({ "code": code, "message": message, "invocation": id, "origin": origin });
         let body = body.to_string();
 
         let kept: Vec<_> = head.split("\r\n").filter(|line| !line.starts_with("content-length:")).collect();

@@ -142,8 +142,8 @@ impl HeaderEdits {
         self.remove.is_empty() && self.set.is_empty() && self.add.is_empty()
     }
 
-    /// Also removes other spellings of the headers that are removed or set: to servers that turn headers into variables,
-    /// a client's `x_tenant` is `x-tenant`.
+    /// Also removes other spellings of the headers that are removed or set: to servers that turn headers into
+    /// variables, a client's `x_tenant` is `x-tenant`.
     pub(crate) fn apply_to_request(&self, headers: &mut HeaderMap) {
         let controlled = || self.remove.iter().chain(self.set.iter().map(|(name, _)| name));
         let is_alias = |name: &&HeaderName| controlled().any(|known| known != *name && is_same_variable(known, name));

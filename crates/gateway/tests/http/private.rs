@@ -105,3 +105,21 @@ async fn a_401_says_how_to_authenticate() {
         }
     }
 }
+
+#[tokio::test]
+async fn other_spellings_of_a_route_without_public_need_a_token() {
+    let authenticator = Arc::new(Authenticator::new(Some(provider().await)));
+    let gateway = start_private_gateway(Some(Arc::clone(&authenticator)), Config::default(), echo).await;
+    let public = json!({ "path": "/{*rest}", "function": "hello", "filters": [{ "use": "public" }] });
+    gateway.set_route("all", public).await;
+    gateway.set_route("admin", json!({ "path": "/admin/{*rest}", "methods": ["GET"], "function": "hello" })).await;
+    wait_until(|| authenticator.authenticate(&gateway.store.watch().borrow(), OURS, 0).is_ok()).await;
+    assert_eq!(gateway.get("/About/").await.status, 200);
+    for (method, path) in [("GET", "/admin"), ("GET", "/Admin/x"), ("POST", "/admin/x")] {
+        let request = || gateway.request(method, path);
+        assert_eq!(gateway.send(request().body(Full::default()).unwrap()).await.status, 401, "{method} {path}");
+        let with_token = request().header(AUTHORIZATION, format!("Bearer {OURS}"));
+        assert_eq!(gateway.send(with_token.body(Full::default()).unwrap()).await.status, 200, "{method} {path}");
+        assert!(!gateway.take_last_call().parts.headers.contains_key(AUTHORIZATION));
+    }
+}

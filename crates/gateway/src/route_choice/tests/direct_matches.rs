@@ -61,14 +61,16 @@ proptest! {
     #[test]
     fn no_request_passes_a_guard_that_stopped_it_at_version_7(routes in any_routes()) {
         let table = table(routes.iter().map(|route| (route.name.clone(), Arc::clone(route))).collect());
-        for (path, method) in PATHS.into_iter().flat_map(|path| ["GET", "HEAD", "POST", "PUT"].map(|name| (path, name))) {
+        let requests = PATHS.into_iter().flat_map(|path| ["GET", "HEAD", "POST", "PUT"].map(|name| (path, name)));
+        for (path, method) in requests {
             let parts = request(method, path, &[]);
             let before = match_directly(&routes, path, method);
             let Ok(choice) = choose_route(&table, &parts) else {
                 prop_assert!(before.is_err() || path.contains("//"), "{method} {path} is no longer served");
                 continue;
             };
-            if let Ok(before) = &before && !path.ends_with('/') && table.site("a.example.com").find(path, &parts.method).unwrap().is_direct {
+            let is_direct = table.site("a.example.com").find(path, &parts.method).unwrap().is_direct;
+            if let (Ok(before), true) = (&before, is_direct) {
                 prop_assert_eq!(&choice.entry.name, &before.name, "{} {}", method, path);
             }
             let before = before.map_or_else(|refusing| refusing, |route| vec![route]);

@@ -154,9 +154,9 @@ proptest! {
                 let priority = |index: usize| match_handler(server, ROUTES[index].2, &read);
                 let Some(best) = present().filter_map(|(index, _)| priority(index)).max() else { continue };
                 // Several routes may lead to one handler.
-                let is_allowed = present().filter(|(index, _)| priority(*index).as_ref() == Some(&best)).any(
-                    |(index, is_guarded)| !is_guarded || applied().any(|entry| entry.name.name.as_str() == format!("r{index}")),
-                );
+                let is_applied = |index| applied().any(|entry| entry.name.name.as_str() == format!("r{index}"));
+                let mut routes = present().filter(|(index, _)| priority(*index).as_ref() == Some(&best));
+                let is_allowed = routes.any(|(index, is_guarded)| !is_guarded || is_applied(index));
                 prop_assert!(is_allowed, "{} reads {path} as {read}; routed to {}", server.name, choice.entry.name);
             }
         }
