@@ -35,12 +35,14 @@ help() {
                     build a static binary, and make a tarball, a .deb and a wheel in target/dist (--fast: compress less)
   release --check   install and run each of them on a clean Debian, in containers
   setup             install missing tools and packages
-  chaos [seeds | nodes | compose | service | upgrade]
+  chaos [seeds | nodes | routes | compose | service | upgrade]
                     fault injection:
                       seeds [--kind faults | operator]
                                           deterministic simulation of whole clusters, from seeds
                       nodes [SCENARIO... | list | all] [--rounds N] [--calls N] [--call-rate N]
                                           real nodes with process, network, disk and clock faults; needs root
+                      routes [--old BINARY] [--server NAME] [--requests N] [--seed N]
+                                          requests that try to get past the filters of routes, to real servers
                       compose             a Docker Compose cluster that loses a node
                       service             the systemd unit: killed, short of memory, stopped; in containers
                       upgrade OLD_BINARY  a rolling upgrade from an older onrush, under load
@@ -151,6 +153,12 @@ chaos() {
       cargo build --quiet --locked -p onrush -p onrush-chaos
       exec "$target/debug/onrush-chaos" --binary "$target/debug/onrush" --logs "$target/chaos" "$@"
       ;;
+    routes)
+      need_packages "to run servers behind the gateway" \
+        python3 python3-flask python3-django gunicorn nodejs node-express golang-go php-cli
+      cargo build --quiet --locked -p onrush
+      exec python3 -B "$root/tests/routes/run.py" --binary "$target/debug/onrush" "$@"
+      ;;
     compose) exec "$root/deploy/check-compose.sh" "$@" ;;
     service) exec "$root/deploy/check-service.sh" "$@" ;;
     upgrade)
@@ -161,7 +169,7 @@ chaos() {
       ONRUSH_OLD_BINARY=$(realpath "$1") exec cargo test --locked -p onrush --test upgrade -- --nocapture \
         --test-threads 1 ${only:+"$only"}
       ;;
-    *) die "usage: ./x chaos [seeds | nodes | compose | service | upgrade]; seeds and nodes have --help" ;;
+    *) die "usage: ./x chaos [seeds | nodes | routes | compose | service | upgrade]; seeds, nodes and routes have --help" ;;
   esac
 }
 
