@@ -102,6 +102,8 @@ pub struct Api {
     pub(crate) changes: Arc<Semaphore>,
     /// Apart from `changes`, so that many writes of keys refuse no deploy.
     pub(crate) store_writes: Arc<Semaphore>,
+    /// Apart from `store_writes`, because an upload keeps its permit for as long as its client sends.
+    pub(crate) object_uploads: Arc<Semaphore>,
     pub(crate) log_readers: Arc<Semaphore>,
     pub(crate) stats_readers: Arc<Semaphore>,
     pub(crate) reports: ReportCache,
@@ -116,6 +118,7 @@ impl Api {
             uploads: Arc::new(Semaphore::new(config.max_uploads)),
             changes: Arc::new(Semaphore::new(config.max_changes)),
             store_writes: Arc::new(Semaphore::new(config.max_store_writes)),
+            object_uploads: Arc::new(Semaphore::new(config.max_store_writes)),
             log_readers: Arc::new(Semaphore::new(config.max_log_readers)),
             stats_readers: Arc::new(Semaphore::new(config.max_stats_readers)),
             reports: ReportCache::new(Arc::clone(&parts.reports)),

@@ -70,7 +70,7 @@ impl Api {
         let is_upload = target.kind == StoreKind::Objects && request.method() == Method::PUT;
         let (request, permit) = if is_upload {
             let idle = self.config.upload_idle;
-            (request.map(|body| limit_idle(body, idle)), self.acquire_upload_permit()?)
+            (request.map(|body| limit_idle(body, idle)), acquire_permit(&self.object_uploads, "uploads of objects")?)
         } else {
             (receive_value(request).await?, acquire_permit(&self.store_writes, "writes to stores")?)
         };
@@ -129,6 +129,8 @@ impl Api {
         let mut stores = self.parts.state.keys.stores(namespace).await?;
         stores.retain(|store| self.may(Some(&store.name.namespace), Operation::ReadStores));
         stores.sort_unstable_by(|one, other| one.name.cmp(&other.name));
+        // Older builds have accepted keys under such a name.
+        stores.retain(|store| onrush_state::refuse_internal_store(store.name.name.as_str()).is_ok());
         Ok(stores)
     }
 

@@ -129,3 +129,26 @@ async fn nothing_is_stored_with_a_wrong_checksum() {
     }
     assert_eq!(send(&bench, "GET /v1/keys/files/a", "", "").await.status(), 404);
 }
+
+#[tokio::test]
+async fn uploads_of_objects_have_a_limit_of_their_own() {
+    let bench = bench();
+    let _artifacts = bench.api.uploads.try_acquire_many(16).unwrap();
+    let _writes = bench.api.store_writes.try_acquire_many(512).unwrap();
+    let is_refused = async || text(send(&bench, "PUT /v1/objects/files/a", "", "1").await).await.contains("concurrent");
+    assert!(!is_refused().await);
+    let _uploads = bench.api.object_uploads.try_acquire_many(512).unwrap();
+    assert!(is_refused().await);
+}
+
+#[tokio::test]
+async fn an_internal_store_is_neither_listed_nor_read() {
+    let bench = bench();
+    let store = onrush_types::StoreName::new("default".parse().unwrap(), "onrush-calls".parse().unwrap());
+    let write = onrush_kv::Write::new("a".parse().unwrap(), onrush_kv::Change::Add { amount: 1, expires_ms: None });
+    bench.api.parts.state.keys.write(&store, vec![write]).await.unwrap();
+    assert_eq!(text(send(&bench, "GET /v1/stores", "", "").await).await, "[]");
+    assert_eq!(send(&bench, "GET /v1/objects/onrush-calls", "", "").await.status(), 403);
+    let over_grpc = crate::convert::store_name("default", "onrush-calls").unwrap_err();
+    assert_eq!(over_grpc.code, onrush_types::Code::Forbidden);
+}
