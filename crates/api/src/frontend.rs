@@ -4,6 +4,8 @@
 //! methods check the caller's permissions and record changes in the audit log, except where their documentation says
 //! otherwise.
 
+pub use onrush_state::verify_body;
+
 pub use crate::{
     api::{Frontends, SignedApi},
     audit::set_principal,

@@ -44,6 +44,7 @@ impl Api {
         if call.body.as_whole().is_none() {
             call.body = limit_idle(call.body, self.config.upload_idle);
         }
+        call.body = onrush_state::verify_body(&call.headers, call.body)?;
         let is_encrypted = self.parts.authority.is_some();
         let request = build_request(&function.function, call, audit::client_address(), is_encrypted);
         let request = request.map_err(|error| ApiError::new(error.code, error.message()))?;

@@ -156,3 +156,13 @@ async fn errors_name_the_invalid_parameter() {
         assert!(status == 400 && error["message"].as_str().unwrap().starts_with(name), "{line}: {error}");
     }
 }
+
+#[tokio::test]
+async fn a_call_with_a_wrong_checksum_is_not_accepted() {
+    let bench = bench();
+    deploy(&bench, "mail").await;
+    let request = Request::post("/v1/calls?function=mail").header("x-amz-checksum-crc32", "AAAAAA==");
+    let refused = bench.api.router().unwrap().oneshot(request.body(Body::from("hi")).unwrap()).await.unwrap();
+    assert_eq!(refused.status(), 400);
+    assert!(bench.calls.list(None, 0).await.unwrap().0.is_empty());
+}
