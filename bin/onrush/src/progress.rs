@@ -52,6 +52,15 @@ impl ProgressReporter {
         self.show(text);
     }
 
+    /// Prints a warning above the progress bar, also with `-o json`.
+    pub(crate) fn warn(&self, text: impl std::fmt::Display) {
+        let print = || output::print_note(format_args!("warning: {text}"));
+        match self {
+            Self::Bar(bar) => bar.suspend(print),
+            Self::Lines | Self::Silent => print(),
+        }
+    }
+
     /// Removes the progress bar, so that the result can be printed.
     pub(crate) fn finish(&self) {
         if let Self::Bar(bar) = self {
@@ -61,7 +70,7 @@ impl ProgressReporter {
 
     fn show(&self, text: String) {
         match self {
-            Self::Bar(bar) => bar.set_message(text),
+            Self::Bar(bar) => bar.set_message(output::replace_control_characters(&text)),
             Self::Lines => output::print_note(text),
             Self::Silent => {}
         }

@@ -33,7 +33,7 @@ pub use self::{
     artifact::AnnouncedArtifact,
     backup::{BackupOptions, BackupSource, BackupStream},
     call::{CallReply, CallRequest, ResolvedVersion},
-    deploy::{DeployRequest, Deployed, NotReady, Progress},
+    deploy::{DeployRequest, Deployed, NotReady, Progress, WARNING_STEP},
     logs::DEFAULT_TAIL,
     releases::{AliasName, AliasRequest, PublishRequest, Published, SetAliasOutcome},
     secrets::{SecretRequest, SecretWithUsers},

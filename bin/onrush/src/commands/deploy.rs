@@ -2,7 +2,10 @@
 
 use std::path::Path;
 
-use onrush_api::views::{DeployedView, NotReadyView, RouteSetView};
+use onrush_api::{
+    operations::WARNING_STEP,
+    views::{DeployedView, NotReadyView, RouteSetView},
+};
 use onrush_proto::v1::{self, DeployRequest, DeployStep, DescribeRequest};
 use onrush_types::{AsyncPolicy, Code, FunctionName, FunctionSpec, Label, Limits, ProcessSpec, RequestId, RuntimeKind};
 use serde::Serialize;
@@ -157,12 +160,6 @@ async fn deploy_functions(
 ) -> Result<Vec<DeployedView>, CliError> {
     let mut results = Vec::new();
     for function in functions {
-        if function.spec.runtime == RuntimeKind::Process && !function.spec.egress.is_empty() {
-            output::print_note(format_args!(
-                "warning: {}: nodes with --process-isolation none do not restrict programs to their egress",
-                function.name
-            ));
-        }
         for variable in replaced_variables(&function.spec) {
             output::print_note(format_args!(
                 "warning: {}: nodes set {variable} themselves, so its value has no effect. Remove it",
@@ -235,6 +232,9 @@ async fn deploy(
         request_id: RequestId::new().to_string(),
     };
     let on_step = |step: DeployStep| {
+        if step.step == WARNING_STEP {
+            return progress.warn(format_args!("{name}: {}", step.detail));
+        }
         let detail = if step.detail.is_empty() { String::new() } else { format!(" ({})", step.detail) };
         progress.start_step(format!("{name}: {}{detail}", step.step));
     };

@@ -61,6 +61,9 @@ pub struct NotReady {
     pub why: String,
 }
 
+/// The name of steps that are warnings about the function, not progress.
+pub const WARNING_STEP: &str = "warning";
+
 /// A step of a deploy, as users see it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Step {
@@ -96,6 +99,13 @@ impl Api {
 
     async fn run_deploy(&self, mut deploy: DeployRequest, progress: Progress) -> Result<Deployed, ApiError> {
         self.check_isolation(deploy.spec.runtime)?;
+        if self.config.lacks_isolation && deploy.spec.runtime == RuntimeKind::Process && !deploy.spec.egress.is_empty()
+        {
+            let node = &self.parts.node;
+            let why =
+                format!("{node} runs with --process-isolation none and does not restrict programs to their egress");
+            progress.report(WARNING_STEP, why);
+        }
         self.runtime(deploy.spec.runtime)?;
         self.fill_in_size(&mut deploy.spec).await?;
         check_spec(&deploy)?;

@@ -165,3 +165,17 @@ async fn a_client_that_disconnects_does_not_cancel_its_deploy() {
     bench.api.drained().await;
     assert!(bench.api.describe(&request.name, false).await.is_ok());
 }
+
+#[tokio::test]
+async fn only_a_node_without_isolation_warns_that_egress_is_not_enforced() {
+    for (lacks_isolation, egress) in [(true, true), (true, false), (false, true)] {
+        let bench = crate::testing::bench_with(crate::Config { lacks_isolation, ..crate::Config::default() });
+        let mut request = request_for(bench.artifacts.add(b"package"));
+        request.spec.runtime = RuntimeKind::Process;
+        request.spec.egress.extend(egress.then(|| "https://example.com".to_owned()));
+        let (sender, mut steps) = mpsc::channel(8);
+        bench.api.deploy(request, Progress(Some(sender))).await.expect_err("the fake has no runtime for programs");
+        let has_warning = steps.try_recv().is_ok_and(|step| step.step == WARNING_STEP);
+        assert_eq!(has_warning, lacks_isolation && egress);
+    }
+}
