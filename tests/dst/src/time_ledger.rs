@@ -46,9 +46,11 @@ impl TimeLedger {
         }
 
         for credential in &mut self.credentials {
+            // A node that was removed and has not noticed it yet may have missed the time at which it expired.
+            let must_know = self.members.contains(&node) || credential.refused_by.contains(&node);
             if clock.latest_ms_since(credential.era) >= credential.expires_ms {
                 credential.refused_by.insert(node);
-            } else if credential.expired_at.is_some_and(|expired_at| now > expired_at + PROPAGATION) {
+            } else if must_know && credential.expired_at.is_some_and(|expired_at| now > expired_at + PROPAGATION) {
                 return Err(format!("a credential had expired, and is valid again on node {node}: {credential:?}"));
             }
             if !self.members.is_empty() && credential.refused_by.is_superset(&self.members) {
