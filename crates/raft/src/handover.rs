@@ -1,8 +1,10 @@
 //! Leadership transfer (Ongaro's dissertation, 3.10), which openraft 0.9 lacks.
 //!
 //! The leader stops proposing and sending heartbeats, waits until its successor has the whole log, and asks it to
-//! campaign. The leader's own vote then elects the successor among three voters. With more voters, or a successor whose
-//! build lacks the request, the election succeeds once the followers' leases have run out.
+//! campaign. A node refuses its vote while a leader's lease is valid. Among three voters the leader's own vote is
+//! enough; with more, the leader first lets the followers' leases run out. A refused campaign would start an ordinary
+//! election, which the same leader may win again and again. If the successor's build lacks the request, such an
+//! election follows from the missing heartbeats.
 
 use std::sync::atomic::Ordering;
 
@@ -51,6 +53,11 @@ impl<S: StateMachine> RaftGroup<S> {
         }
 
         let election = async {
+            if self.needs_votes_of_followers() {
+                let leases = timeout(self.config.election_max, metrics.wait_for(|metrics| !metrics.state.is_leader()));
+                // An error means that the leases have run out.
+                drop(leases.await);
+            }
             if metrics.borrow().state.is_leader() {
                 self.request_campaign(successor).await?;
             }
@@ -59,6 +66,13 @@ impl<S: StateMachine> RaftGroup<S> {
         };
         let elected = timeout(self.config.election_max * ELECTION_TIMEOUTS, election).await;
         elected.unwrap_or_else(|_| Err("no other node was elected in time".to_owned()))
+    }
+
+    /// Whether the votes of a successor and of this node are no majority.
+    fn needs_votes_of_followers(&self) -> bool {
+        let voters = self.voters.borrow();
+        let votes = 1 + usize::from(voters.contains(&self.member.node));
+        votes * 2 <= voters.len()
     }
 
     async fn request_campaign(&self, successor: NodeId) -> Result<(), String> {

@@ -216,7 +216,7 @@ async fn start_three(disks: &[MemoryDisk; 3], network: &MemoryNetwork) -> [TestN
 async fn a_draining_leader_hands_over_faster_than_an_election_timeout() {
     let network = MemoryNetwork { round_trip: Duration::from_millis(2), ..MemoryNetwork::default() };
     let [first, second, _third] = start_three(&[(); 3].map(|()| MemoryDisk::new()), &network).await;
-    // A new leader refuses to vote while its own lease lasts.
+    // A new leader hands over once its own lease has run out.
     let lease_end = Instant::now() + config().election_max;
 
     let mut longest = Duration::ZERO;
@@ -234,6 +234,34 @@ async fn a_draining_leader_hands_over_faster_than_an_election_timeout() {
     assert!(longest < config().election_min, "a write took {longest:?}");
     assert_eq!(first.add(0, 0).await, request);
     assert!(first.group.is_voter(NodeId(1)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_handover_takes_one_term_also_from_a_new_leader_and_among_many_voters() {
+    for size in 2..=6 {
+        let network = MemoryNetwork { round_trip: Duration::from_millis(2), ..MemoryNetwork::default() };
+        let ids: BTreeSet<_> = (1..=size).map(NodeId).collect();
+        network.wanted.lock().clone_from(&ids);
+        let mut nodes = BTreeMap::new();
+        for id in &ids {
+            nodes.insert(*id, start_node(*id, &MemoryDisk::new(), &network).await);
+        }
+        let first = &nodes[&NodeId(1)].group;
+        first.initialize().await.unwrap();
+        timeout(TIMEOUT, first.settled_voters().wait_for(|voters| **voters == ids)).await.unwrap().unwrap();
+
+        // Each successor drains as soon as it leads.
+        for successor in ids.iter().rev() {
+            let term = nodes.values().map(|node| node.group.term()).max().unwrap();
+            *network.draining.lock() = ids.iter().copied().filter(|id| id != successor).collect();
+            let deadline = Instant::now() + TIMEOUT;
+            while nodes[successor].group.leadership() != Leadership::Leader {
+                assert!(Instant::now() < deadline, "node {successor} of {size} does not lead");
+                sleep(Duration::from_millis(10)).await;
+            }
+            assert_eq!(nodes[successor].group.term(), term + 1, "node {successor} of {size}");
+        }
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -21,6 +21,8 @@ const CAUGHT_UP_ROUNDS: usize = 8;
 /// What a node has observed since it became the leader.
 #[derive(Default)]
 struct Observations {
+    /// The first round.
+    since: Option<Instant>,
     dead: DeadMembers,
     /// The applied index in each of the last rounds, the oldest first.
     applied: VecDeque<u64>,
@@ -46,7 +48,12 @@ impl<S: StateMachine> RaftGroup<S> {
                 observed = Observations::default();
                 continue;
             }
+            let has_own_lease = observed.since.get_or_insert_with(Instant::now).elapsed() < self.config.election_max;
             let Some(change) = self.next_membership_change(&target, liveness(), &mut observed) else { continue };
+            // openraft gives a new leader a lease against itself, so it would refuse its vote to the successor.
+            if has_own_lease && matches!(change, MembershipChange::HandOver(_)) {
+                continue;
+            }
             info!(state = S::NAME, ?change, group = self.member.group.0, "changing membership");
             // An incomplete change is safe: the next round, here or on another leader, completes it.
             let changed = timeout(self.config.longest_wait, self.change_membership(change, &mut observed));
