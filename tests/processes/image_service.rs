@@ -4,6 +4,7 @@
 use std::{fs, path::Path, process::Stdio, time::Duration};
 
 use onrush_tests::{Cluster, guests};
+use serde_json::Value;
 use tokio::process::Command;
 
 const EXE: &str = env!("CARGO_BIN_EXE_onrush");
@@ -37,21 +38,59 @@ async fn run_script(python: &str, cluster: &Cluster, options: &[&str]) {
     assert!(output.status.success() && out.contains("all tests passed"), "{out}{err}");
 }
 
+/// Deploys the example's manifest with further settings, and the component that `./x test` has built.
+async fn deploy_from_source(cluster: &Cluster, settings: &str) {
+    let manifest = cluster.root().join("image-service/onrush.toml");
+    let component = cluster.root().join("prebuilt/image-service.wasm");
+    for file in [&manifest, &component] {
+        fs::create_dir_all(file.parent().unwrap()).unwrap();
+    }
+    let original = fs::read_to_string(Path::new(ROOT).join("examples/image-service/onrush.toml")).unwrap();
+    let header = "[function.image-service]\n";
+    fs::write(&manifest, original.replace(header, &format!("{header}{settings}\n"))).unwrap();
+    fs::copy(guests::component("image-service"), &component).unwrap();
+    cluster.onrush(0, &["up", "-f", manifest.to_str().unwrap()]).await.success();
+}
+
+async fn sign_upload(cluster: &Cluster) -> Value {
+    let url = format!("{}/image-service/uploads", cluster.members[0].gateway());
+    let response = cluster.http.post(url).body(r#"{"file_name": "a.jpg"}"#).send().await.unwrap();
+    serde_json::from_slice(&response.bytes().await.unwrap()).unwrap()
+}
+
+/// Uploads a file, and returns after how many minutes it expires.
+async fn upload_lifetime(cluster: &Cluster) -> Option<u64> {
+    let target = sign_upload(cluster).await;
+    let url = format!("{}{}", cluster.members[0].gateway(), target["url"].as_str().unwrap());
+    cluster.http.put(url).body("a picture").send().await.unwrap().error_for_status().unwrap();
+
+    let name = target["file_name"].as_str().unwrap();
+    let object = &cluster.onrush(0, &["object", "list", name, "--store", "pictures", "-o", "json"]).await.json()[0];
+    let modified_ms = object["modified_ms"].as_u64().unwrap();
+    Some((object["expires_ms"].as_u64()? - modified_ms + 30_000) / 60_000)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn uploads_expire_as_the_manifest_says() {
+    let cluster = Cluster::start(EXE, 1).await;
+    let setting = |ttl| format!("environment = {{ UPLOAD_TTL = {ttl:?} }}");
+    for (settings, minutes) in
+        [(String::new(), Some(30 * 24 * 60)), (setting("1h 30m"), Some(90)), (setting("never"), None)]
+    {
+        deploy_from_source(&cluster, &settings).await;
+        assert_eq!(upload_lifetime(&cluster).await, minutes, "{settings}");
+    }
+
+    deploy_from_source(&cluster, &setting("3 moons")).await;
+    let refusal = sign_upload(&cluster).await;
+    assert!(refusal["message"].as_str().unwrap().contains("UPLOAD_TTL"), "{refusal}");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn the_component_from_source_agrees_with_pillow() {
     let Some(python) = find_python().await else { return };
     let cluster = Cluster::start(EXE, 3).await;
-    // The example's manifest, beside the component that `./x test` has built.
-    let manifest = cluster.root().join("image-service/onrush.toml");
-    let component = cluster.root().join("prebuilt/image-service.wasm");
-    for (from, to) in [
-        (Path::new(ROOT).join("examples/image-service/onrush.toml"), &manifest),
-        (guests::component("image-service"), &component),
-    ] {
-        fs::create_dir_all(to.parent().unwrap()).unwrap();
-        fs::copy(from, to).unwrap();
-    }
-    cluster.onrush(0, &["up", "-f", manifest.to_str().unwrap()]).await.success();
+    deploy_from_source(&cluster, "").await;
     run_script(&python, &cluster, &[]).await;
 }
 
