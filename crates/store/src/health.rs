@@ -70,6 +70,8 @@ struct ObservedGroup<'a> {
     voter_sets: Vec<BTreeSet<NodeId>>,
     /// The nodes that may vote.
     eligible: BTreeSet<NodeId>,
+    /// The group takes the catalog's voters, and decides nothing about drained nodes itself.
+    follows_catalog: bool,
     /// The nodes whose replica is in contact with the leader.
     in_contact: BTreeSet<NodeId>,
     /// Only nodes with an older build hold the group, and any of the eligible nodes may be a voter.
@@ -79,11 +81,14 @@ struct ObservedGroup<'a> {
 impl<'a> ObservedGroup<'a> {
     fn new(
         id: GroupId,
-        eligible: BTreeSet<NodeId>,
+        placement: Placement<'_>,
         reports: &'a MemberReports,
         full_disks: &'a BTreeSet<NodeId>,
         is_unreported: bool,
     ) -> Self {
+        let is_catalog = id == GroupId::DEFAULT;
+        let eligible = if is_catalog { placement.control_nodes().collect() } else { placement.eligible(id) };
+
         let replicas = || replicas_of(id, reports).filter(|_| !is_unreported);
         let rank = |(node, replica): &(NodeId, &ReplicaReport)| {
             (replica.has_quorum, replica.membership_index, replica.leader == Some(*node))
@@ -98,6 +103,7 @@ impl<'a> ObservedGroup<'a> {
             leader: current.filter(|replica| replica.has_quorum).and_then(|replica| replica.leader),
             voter_sets: current.map(|replica| replica.voters.clone()).unwrap_or_default(),
             eligible,
+            follows_catalog: !is_catalog && placement.follows_catalog(),
             in_contact: in_contact.chain(older_builds).collect(),
             is_unreported,
         }
@@ -147,8 +153,14 @@ impl<'a> ObservedGroup<'a> {
         let voters = if self.is_unreported { self.eligible.clone() } else { self.voters() };
         let absent: Vec<_> = voters.iter().copied().filter(|other| *other != node && !stays(*other)).collect();
         let holds = if self.is_unreported { absent.is_empty() } else { self.is_majority(stays) };
-        if !voters.contains(&node) || holds {
+        if !voters.contains(&node) {
             return None;
+        }
+        if holds {
+            // The leader may choose this node as one of the voters that remain.
+            let wanted = catalog.cluster.as_ref().map_or(usize::MAX, |cluster| usize::from(cluster.voters));
+            let is_shrinking = self.id == GroupId::DEFAULT && is_up && voters.len() > wanted;
+            return is_shrinking.then(|| format!("the number of voters is being reduced to {wanted}"));
         }
 
         let describe = |other: &NodeId| {
@@ -187,7 +199,7 @@ impl<'a> ObservedGroup<'a> {
         let is_surplus = !self.eligible.contains(&node) && self.eligible.is_subset(&voters);
         let undrained = voters.iter().filter(|other| !is_draining(**other, self.reports)).count();
         let staying = voters.iter().filter(|other| self.is_staying(**other)).count();
-        let will_shrink = undrained * 2 <= voters.len() && staying * 2 > undrained;
+        let will_shrink = !self.follows_catalog && undrained * 2 <= voters.len() && staying * 2 > undrained;
         self.has_quorum() && voters.contains(&node) && (has_replacement || is_surplus || will_shrink)
     }
 }
@@ -200,10 +212,9 @@ fn assess(
     full_disks: &BTreeSet<NodeId>,
 ) -> ClusterHealth {
     let catalog = placement.catalog;
-    let mut groups =
-        vec![ObservedGroup::new(GroupId::DEFAULT, placement.control_nodes().collect(), reports, full_disks, false)];
+    let mut groups = vec![ObservedGroup::new(GroupId::DEFAULT, placement, reports, full_disks, false)];
     for group in used_groups(catalog, reports) {
-        groups.push(ObservedGroup::new(group, placement.eligible(group), reports, full_disks, probed.contains(&group)));
+        groups.push(ObservedGroup::new(group, placement, reports, full_disks, probed.contains(&group)));
     }
     ClusterHealth {
         groups: groups.iter().map(ObservedGroup::health).collect(),
@@ -220,23 +231,25 @@ fn assess_node(node: NodeId, groups: &[ObservedGroup<'_>], catalog: &Catalog, re
             dependencies.entry(reason).or_default().push(group.name());
         }
     }
+
     let draining = report.filter(|report| report.is_draining);
+    let mut pending = draining.map(|_| list_handovers(node, groups, reports)).unwrap_or_default();
+    // A leader that cannot hand over keeps sending asynchronous calls, and no end of a call lifts a blocker.
+    let awaits_calls = dependencies.is_empty() || catalog.nodes.len() == 1;
+    let running_calls = draining.map(|report| report.running_calls).filter(|calls| awaits_calls && *calls > 0);
+    pending.extend(running_calls.map(|calls| format!("finishing {calls} calls")));
+
     NodeHealth {
         is_responding: reports.contains_key(&node),
         is_draining: draining.is_some(),
         blockers: dependencies.into_iter().map(|(reason, groups)| format!("{}: {reason}", groups.join(", "))).collect(),
-        pending: draining.map(|report| list_pending(node, report, groups, reports)).unwrap_or_default(),
+        pending,
         clock_offset_ms: report.map(|report| report.clock_offset_ms),
     }
 }
 
-/// What a drained node is still handing over or finishing.
-fn list_pending(
-    node: NodeId,
-    report: &MemberReport,
-    groups: &[ObservedGroup<'_>],
-    reports: &MemberReports,
-) -> Vec<String> {
+/// What a drained node is still handing over.
+fn list_handovers(node: NodeId, groups: &[ObservedGroup<'_>], reports: &MemberReports) -> Vec<String> {
     let names = |is_listed: &dyn Fn(&ObservedGroup<'_>) -> bool| {
         let names: Vec<_> = groups.iter().filter(|group| is_listed(group)).map(ObservedGroup::name).collect();
         (!names.is_empty()).then(|| names.join(", "))
@@ -248,7 +261,6 @@ fn list_pending(
     let mut pending = Vec::new();
     pending.extend(leaderships.map(|groups| format!("handing over the leadership of {groups}")));
     pending.extend(votes.map(|groups| format!("moving its vote in {groups}")));
-    pending.extend((report.running_calls > 0).then(|| format!("finishing {} calls", report.running_calls)));
     pending
 }
 

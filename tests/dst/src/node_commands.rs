@@ -112,9 +112,10 @@ impl RunningNode {
                 return Ok(());
             }
 
+            let is_only_node = self.consensus.watch().borrow().nodes.len() == 1;
             if !health.pending.is_empty() {
                 last_progress = Instant::now();
-            } else if last_progress.elapsed() >= SETTLING_TIME {
+            } else if is_only_node || last_progress.elapsed() >= SETTLING_TIME {
                 return Err(CommandError::Refused(health.blockers.join("; ")));
             }
             sleep(CHECK_INTERVAL).await;

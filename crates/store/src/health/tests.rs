@@ -144,10 +144,31 @@ fn a_drained_node_is_done_once_it_has_handed_over_what_others_can_take() {
 fn one_of_two_voters_may_stop_after_it_has_lost_its_vote() {
     let node = TestCluster::new(2, &[1, 2], &[1, 2]).with_draining(&[2]).node(2);
     assert_eq!(node.blockers, ["catalog, keys: the quorum needs all 2 voters"]);
-    assert_eq!(node.pending, ["moving its vote in catalog, keys"]);
+    assert_eq!(node.pending, ["moving its vote in catalog"]);
+    assert_eq!(TestCluster::new(2, &[1], &[1, 2]).with_draining(&[2]).node(2).pending, ["moving its vote in keys"]);
 
     let stuck = TestCluster::new(3, &[1, 2, 3], &[1, 2, 3]).with_down(&[2]).with_draining(&[3]).node(3);
     assert!(!stuck.may_stop() && stuck.pending.is_empty(), "{stuck:?}");
+}
+
+#[test]
+fn nothing_is_pending_for_a_node_that_only_an_operator_can_release() {
+    let mut cluster = TestCluster::new(3, &[1, 2, 3], &[1, 3]).with_down(&[2]).with_draining(&[3]);
+    cluster.report(3).running_calls = 1;
+    let stuck = cluster.node(3);
+    assert!(!stuck.may_stop() && stuck.pending.is_empty(), "{stuck:?}");
+
+    let mut alone = TestCluster::new(1, &[1], &[1]).with_draining(&[1]);
+    alone.report(1).running_calls = 2;
+    assert_eq!(alone.node(1).pending, ["finishing 2 calls"]);
+}
+
+#[test]
+fn no_voter_may_stop_until_a_smaller_number_of_voters_is_reached() {
+    let mut cluster = TestCluster::new(4, &[1, 2, 3], &[1, 2, 3]);
+    apply(&mut cluster.catalog, Command::SetVoters { wanted: 1 });
+    assert_eq!(cluster.node(2).blockers, ["catalog: the number of voters is being reduced to 1"]);
+    assert!(cluster.node(4).may_stop());
 }
 
 #[test]
