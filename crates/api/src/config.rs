@@ -19,11 +19,11 @@ pub struct Config {
     /// Maximum size of a buffered call or reply body, in bytes.
     #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub max_call_body: usize,
-    /// Maximum concurrent uploads; one more is refused as overloaded.
+    /// Maximum concurrent uploads of artifacts; one more is refused as overloaded.
     pub max_uploads: usize,
     /// Maximum concurrent changes, such as deploys; one more is refused as overloaded.
     pub max_changes: usize,
-    /// Maximum concurrent writes to stores, apart from uploads; one more is refused as overloaded.
+    /// Maximum concurrent writes to stores, and as many uploads of objects; one more is refused as overloaded.
     pub max_store_writes: usize,
     /// Maximum concurrent readers of logs, followers included; one more is refused as overloaded.
     pub max_log_readers: usize,

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use http::{Method, Request, Response, request::Parts, uri::PathAndQuery};
-use hyper::body::Incoming;
 use onrush_calls::{
     CallOptions, CallQueue, NewCall, accepted_response,
     record::{CallEnd, StoredCall},
 };
 use onrush_invoke::{Body, Deadline, FunctionPath, InvokeError};
 use onrush_kv::StoreError;
+use onrush_server::IncomingBody;
 use onrush_types::{Code, CodedError, InvocationId, Permission};
 
 use crate::{
@@ -47,7 +47,7 @@ pub(crate) async fn answer_async_function(
     calls: &CallQueue,
     client: &ClientConnection,
     mut parts: Parts,
-    body: Incoming,
+    body: IncomingBody,
 ) -> Response<ReplyBody> {
     let (in_flight, mut log) = start_request(gateway, client, &parts);
     let answered = match parts.method {
@@ -78,7 +78,7 @@ async fn accept_call(
     calls: &CallQueue,
     client: &ClientConnection,
     parts: &mut Parts,
-    body: Incoming,
+    body: IncomingBody,
     log: &mut CallLogEntry,
 ) -> Result<Response<Body>, InvokeError> {
     // The rest of the path has the form of a synchronous call.
@@ -95,7 +95,8 @@ async fn accept_call(
     let options = CallOptions::from_headers(&parts.headers).map_err(to_refusal)?;
     headers::refuse_other_protocols(parts)?;
     headers::rewrite_request(parts, uri, client, log.client_address())?;
-    let RequestBody { body, upload } = RequestBody::read(body, gateway, None, Deadline::after(BODY_TIMEOUT)).await?;
+    let RequestBody { body, upload } =
+        RequestBody::read(body, gateway, None, Deadline::after(BODY_TIMEOUT)).await?.verified(&parts.headers)?;
     let mut request = Request::new(body);
     *request.method_mut() = parts.method.clone();
     *request.uri_mut() = parts.uri.clone();

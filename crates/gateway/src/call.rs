@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http::{
     HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, header::CONTENT_LENGTH, request::Parts,
 };
-use hyper::body::{Body as _, Incoming};
+use hyper::body::Body as _;
 use onrush_filters::{
     Admitted, ConcurrencyPermit, FilterStack, ReplyContext, RetryPolicy, ShareDecision, ShareRequest,
 };
@@ -15,6 +15,7 @@ use onrush_invoke::{
     headers::depth::{DEPTH, next_depth},
 };
 use onrush_seams::Entropy;
+use onrush_server::IncomingBody;
 use onrush_types::{Code, InvocationId};
 use tracing::Instrument;
 
@@ -51,7 +52,7 @@ pub(crate) struct FunctionCall<'a> {
     pub(crate) target: ResolvedTarget,
     pub(crate) function_uri: FunctionUri,
     pub(crate) parts: Parts,
-    pub(crate) body: Incoming,
+    pub(crate) body: IncomingBody,
     /// `None` for a call by the function's name.
     pub(crate) route: Option<RouteContext<'a>>,
 }

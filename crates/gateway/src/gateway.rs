@@ -8,7 +8,7 @@ use onrush_calls::{CallQueue, Webhooks};
 use onrush_catalog::Catalog;
 use onrush_invoke::{CallTarget, Invoke};
 use onrush_seams::{SystemClock, WallClock};
-use onrush_server::{Accept, Server, ServerSummary};
+use onrush_server::{Accept, IncomingBody, Server, ServerSummary};
 use onrush_state::SignedObjects;
 use onrush_stats::CallStats;
 use onrush_trust::Authenticator;
@@ -221,7 +221,7 @@ impl Gateway {
                 let connection = Arc::clone(&connection);
                 async move {
                     let (gateway, client) = &*connection;
-                    Ok::<_, Infallible>(answer_request(gateway, client, request).await)
+                    Ok::<_, Infallible>(answer_request(gateway, client, IncomingBody::wrap(request)).await)
                 }
             })
         };

@@ -13,16 +13,18 @@ use std::{
 
 use bytes::{Bytes, BytesMut};
 use bytesize::ByteSize;
+use http::HeaderMap;
 use http_body::{Body as HttpBody, Frame, SizeHint};
-use hyper::body::Incoming;
 use onrush_invoke::{Body, BodyError, Deadline, InvokeError, Reached};
+use onrush_server::{IncomingBody, IncompleteBody};
+use onrush_state::verify_body;
 use onrush_types::Code;
 use tokio::{
     sync::{Semaphore, SemaphorePermit},
     time::{Instant, Sleep},
 };
 
-use crate::Gateway;
+use crate::{Gateway, signed_url::convert_error};
 
 /// Bounds the memory of bodies that are being read before their calls.
 pub(crate) struct ReadBudget(Semaphore);
@@ -47,7 +49,7 @@ pub(crate) struct RequestBody {
 impl RequestBody {
     /// Reads a small body, or returns a stream. The lower of the route's and the gateway's size limit applies.
     pub(crate) async fn read(
-        incoming: Incoming,
+        incoming: IncomingBody,
         gateway: &Gateway,
         route_limit: Option<u64>,
         deadline: Deadline,
@@ -82,6 +84,12 @@ impl RequestBody {
             rate_check: RateCheck { interval: timeout, min_rate: config.body_min_rate, ..RateCheck::default() },
         };
         Ok(Self { body: Body::stream(stream), upload: UploadState { limit, flags: Some(flags) } })
+    }
+
+    /// For a body that is stored: it fails unless it has the checksums in its request's headers.
+    pub(crate) fn verified(self, headers: &HeaderMap) -> Result<Self, InvokeError> {
+        let body = verify_body(headers, self.body).map_err(convert_error)?;
+        Ok(Self { body, upload: self.upload })
     }
 }
 
@@ -128,12 +136,12 @@ fn idle_message(timeout: Duration) -> String {
     format!("no byte of the request's body arrived for {timeout:?}")
 }
 
-fn receive_error_message(error: &hyper::Error) -> String {
+fn receive_error_message(error: &IncompleteBody) -> String {
     format!("the request's body is incomplete: {error}")
 }
 
 async fn read_body(
-    mut incoming: Incoming,
+    mut incoming: IncomingBody,
     length: usize,
     idle_timeout: Duration,
     deadline: Deadline,
@@ -172,7 +180,7 @@ async fn read_body(
 pin_project_lite::pin_project! {
     /// A streamed body that enforces its limits.
     struct UploadStream {
-        incoming: Incoming,
+        incoming: IncomingBody,
         // Bytes left until the size limit.
         remaining: u64,
         flags: Arc<UploadFlags>,

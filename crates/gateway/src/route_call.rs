@@ -3,10 +3,10 @@
 use std::{sync::Arc, time::Duration};
 
 use http::{HeaderMap, request::Parts};
-use hyper::body::Incoming;
 use onrush_filters::{FilterRejection, FilterRequest, FilterStack, ReplyContext, preflight_method};
 use onrush_invoke::{Deadline, InvokeError};
 use onrush_seams::Entropy;
+use onrush_server::IncomingBody;
 
 use crate::{
     authorization::{challenge, check_permission, remove_token, remove_unchecked_token},
@@ -45,7 +45,7 @@ impl MatchedRoute {
         cluster: &ClusterContext,
         client: &ClientConnection,
         mut parts: Parts,
-        body: Incoming,
+        body: IncomingBody,
         log: &mut CallLogEntry,
     ) -> Result<CallReply, FilterRejection> {
         log.set_function(&self.entry.function);

@@ -5,9 +5,9 @@ use std::{collections::VecDeque, time::Duration};
 
 use bytes::Bytes;
 use http::{Request, Response, header::ORIGIN, request::Parts};
-use hyper::body::Incoming;
 use onrush_invoke::{Body, Deadline, InvokeError, Reached};
 use onrush_kv::StoreError;
+use onrush_server::IncomingBody;
 use onrush_state::SignedObjects;
 use onrush_types::Code;
 
@@ -30,7 +30,7 @@ pub(crate) async fn answer_signed_url(
     objects: &SignedObjects,
     client: &ClientConnection,
     parts: Parts,
-    body: Incoming,
+    body: IncomingBody,
 ) -> Response<ReplyBody> {
     let (in_flight, mut log) = start_request(gateway, client, &parts);
     let origins = &gateway.config.object_origins;
@@ -57,7 +57,7 @@ async fn serve_object(
     gateway: &Gateway,
     objects: &SignedObjects,
     parts: Parts,
-    body: Incoming,
+    body: IncomingBody,
 ) -> Result<Response<Body>, InvokeError> {
     // Before the body is read.
     let grant = objects.authorize(&parts.method, &parts.uri).map_err(convert_error)?;
@@ -83,6 +83,6 @@ pub(crate) fn to_reply_body(gateway: &Gateway, body: Body) -> ReplyBody {
     }
 }
 
-fn convert_error(error: StoreError) -> InvokeError {
+pub(crate) fn convert_error(error: StoreError) -> InvokeError {
     InvokeError::refused(error.code(), error.to_string())
 }

@@ -16,10 +16,11 @@ use http::{
     request::Parts,
     uri::PathAndQuery,
 };
-use hyper::body::{Body as _, Incoming};
+use hyper::body::Body as _;
 use onrush_filters::FilterRejection;
 use onrush_invoke::{FunctionPath, InvokeError, Reached, box_future};
 use onrush_seams::{Entropy, WallClock};
+use onrush_server::IncomingBody;
 use onrush_state::SignedObjects;
 use onrush_types::{Code, InvocationId};
 use tokio::time::Instant;
@@ -51,7 +52,7 @@ struct NamedFunction {
 pub(crate) async fn answer_request(
     gateway: &Gateway,
     client: &ClientConnection,
-    request: Request<Incoming>,
+    request: Request<IncomingBody>,
 ) -> Response<ReplyBody> {
     let (mut parts, body) = request.into_parts();
     if !body.is_end_stream()
@@ -117,7 +118,7 @@ async fn answer_other_path(
     cluster: &ClusterContext,
     client: &ClientConnection,
     parts: Parts,
-    body: Incoming,
+    body: IncomingBody,
 ) -> Response<ReplyBody> {
     if let Some(calls) = cluster.calls.as_ref().filter(|_| is_async_path(parts.uri.path())) {
         return Box::pin(answer_async_function(gateway, cluster, calls, client, parts, body)).await;
@@ -136,7 +137,7 @@ async fn answer_by_route(
     cluster: &ClusterContext,
     client: &ClientConnection,
     parts: Parts,
-    body: Incoming,
+    body: IncomingBody,
 ) -> Response<ReplyBody> {
     let (in_flight, mut log) = start_request(gateway, client, &parts);
     let mut route = match match_route(cluster, &parts).await {

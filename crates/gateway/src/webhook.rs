@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{HeaderName, HeaderValue, Method, Response, StatusCode, header, request::Parts, uri::PathAndQuery};
-use hyper::body::Incoming;
+use http::{
+    HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode, header, request::Parts, uri::PathAndQuery,
+};
 use onrush_calls::{Event, Webhook, WebhookAnswer, accepted_response};
 use onrush_invoke::{Body, Deadline, InvokeError, Reached, headers::depth::header_depth};
+use onrush_server::IncomingBody;
 
 use crate::{
     async_function::{status_path, to_refusal},
@@ -39,7 +41,7 @@ pub(crate) async fn answer_webhook(
     webhook: &Webhook,
     client: &ClientConnection,
     parts: Parts,
-    body: Incoming,
+    body: IncomingBody,
 ) -> Response<ReplyBody> {
     let (in_flight, mut log) = start_request(gateway, client, &parts);
     let response = match receive(gateway, webhook, client, parts, body, &mut log).await {
@@ -58,7 +60,7 @@ async fn receive(
     webhook: &Webhook,
     client: &ClientConnection,
     mut parts: Parts,
-    body: Incoming,
+    body: IncomingBody,
     log: &mut CallLogEntry,
 ) -> Result<Response<Body>, InvokeError> {
     log.set_function(webhook.function());
@@ -67,16 +69,22 @@ async fn receive(
     let depth = header_depth(&parts.headers);
     let uri = FunctionUri::new(PathAndQuery::from_static("/"));
     headers::rewrite_request(&mut parts, uri, client, log.client_address())?;
-    let body = read_body(gateway, body, webhook.max_body()).await;
+    let body = read_body(gateway, &parts.headers, body, webhook.max_body()).await;
     let body = body.inspect_err(|error| webhook.report_refusal(error.message()))?;
 
     let event = Event { depth, query, headers: parts.headers, body, ..Event::default() };
     Ok(to_response(webhook.receive(log.id(), event).await.map_err(to_refusal)?))
 }
 
-async fn read_body(gateway: &Gateway, body: Incoming, limit: usize) -> Result<Bytes, InvokeError> {
+async fn read_body(
+    gateway: &Gateway,
+    headers: &HeaderMap,
+    body: IncomingBody,
+    limit: usize,
+) -> Result<Bytes, InvokeError> {
     let deadline = Deadline::after(BODY_TIMEOUT);
-    let RequestBody { body, .. } = RequestBody::read(body, gateway, Some(limit as u64), deadline).await?;
+    let RequestBody { body, .. } =
+        RequestBody::read(body, gateway, Some(limit as u64), deadline).await?.verified(headers)?;
     // The signature is that of the whole body.
     let body = deadline.bound(body.collect(limit)).await.map_err(|_| {
         InvokeError::deadline(Reached::NotSent, format!("the body was not complete within {BODY_TIMEOUT:?}"))

@@ -17,7 +17,7 @@ use onrush_proto::{
     peers::{AuthenticatedPeer, removed_status},
     worker::{MULTIPLEX_PATH, StreamPolicy},
 };
-use onrush_server::{Accept, PeerAddress, Server, adapt_tower};
+use onrush_server::{Accept, IncomingBody, PeerAddress, Server, adapt_tower};
 use onrush_trust::PrivateNetwork;
 use onrush_types::NodeId;
 use tokio::sync::watch;
@@ -116,7 +116,7 @@ fn refuse_browser<B>(request: &Request<B>) -> Result<(), Status> {
     Ok(())
 }
 
-impl Service<Request<hyper::body::Incoming>> for PeerRoutes {
+impl Service<Request<IncomingBody>> for PeerRoutes {
     type Response = Response<axum::body::Body>;
     type Error = Infallible;
     type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
@@ -125,7 +125,7 @@ impl Service<Request<hyper::body::Incoming>> for PeerRoutes {
         task::Poll::Ready(Ok(()))
     }
 
-    fn call(&mut self, mut request: Request<hyper::body::Incoming>) -> Self::Future {
+    fn call(&mut self, mut request: Request<IncomingBody>) -> Self::Future {
         if let Err(status) = self.authenticate(&mut request) {
             return Box::pin(std::future::ready(Ok(status.into_http())));
         }

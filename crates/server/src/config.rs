@@ -37,6 +37,10 @@ pub struct Config {
     /// in front.
     #[serde(with = "humantime_serde")]
     pub keep_alive_idle: Duration,
+    /// Time for which the rest of a request's body is read and discarded after an early response, so that a client that
+    /// is still sending gets that response instead of a reset. Zero: the request is reset immediately.
+    #[serde(with = "humantime_serde")]
+    pub discard_timeout: Duration,
     /// Time after which a connection is ended whose peer reads no byte of a reply.
     #[serde(with = "humantime_serde")]
     pub write_stall_timeout: Duration,
@@ -95,6 +99,7 @@ impl Default for Config {
             tcp_unsent_bytes: 256 << 10,
             header_read_timeout: Duration::from_secs(10),
             keep_alive_idle: Duration::from_secs(75),
+            discard_timeout: Duration::from_secs(5),
             write_stall_timeout: Duration::from_secs(30),
             reply_stall_timeout: Duration::from_secs(60),
             reply_min_rate: 240,
@@ -123,6 +128,7 @@ impl Config {
         Self {
             max_connections: NonZeroUsize::MIN.saturating_add(4_095),
             tcp_unsent_bytes: 1 << 20,
+            discard_timeout: Duration::ZERO,
             reply_stall_timeout: Duration::ZERO,
             http2_max_resets: 0,
             http2_max_streams: 10_000,

@@ -43,6 +43,7 @@ impl<F: Future<Output = ()> + Send + 'static> Executor<F> for RequestExecutor {
 pub(crate) struct ConnectionServer {
     builder: auto::Builder<RequestExecutor>,
     timeouts: Timeouts,
+    discard_timeout: Duration,
     min_reply_progress: usize,
     max_resets: u32,
     refusal_log: RefusalLog,
@@ -84,6 +85,7 @@ impl ConnectionServer {
         Self {
             builder,
             timeouts,
+            discard_timeout: config.discard_timeout,
             min_reply_progress,
             max_resets: config.http2_max_resets,
             refusal_log: RefusalLog::default(),
@@ -120,7 +122,8 @@ impl ConnectionServer {
         B::Error: Into<BoxError>,
     {
         let stream = TokioIo::new(MonitoredStream::new(stream, Arc::clone(&activity)));
-        let service = MonitoredService { inner: service, activity: Arc::clone(&activity) };
+        let service =
+            MonitoredService { inner: service, activity: Arc::clone(&activity), discard_timeout: self.discard_timeout };
         let mut connection = pin!(self.builder.serve_connection_with_upgrades(stream, service));
         let mut next_check = pin!(tokio::time::sleep(self.timeouts.shortest()));
         let mut is_draining = false;

@@ -15,6 +15,7 @@ mod monitored_stream; // reports reads and writes to `activity`
 mod open_file_limit; // the process's limit of open files
 mod per_ip_limit; // connections per client address
 mod reply_progress; // detects replies that the peer does not read
+mod request_body; // fails if its client cancels; discards what a service leaves unread
 mod serve; // accept, drain, force
 mod service; // reports requests to `activity`; adapts tower services
 mod tls_flag; // whether a connection has chosen TLS
@@ -23,6 +24,7 @@ pub use self::{
     bind::{Accept, BindError},
     config::Config,
     open_file_limit::{open_file_limit, raise_open_file_limit},
+    request_body::{IncomingBody, IncompleteBody},
     serve::{BoundServer, Server, ServerSummary},
     service::{PeerAddress, Unauthenticated, adapt_tower},
     tls_flag::TlsFlag,

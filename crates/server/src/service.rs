@@ -5,6 +5,7 @@ use std::{
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
+    time::Duration,
 };
 
 use http::{Request, Response, StatusCode};
@@ -12,7 +13,7 @@ use http_body::{Body, Frame, SizeHint};
 use hyper::{body::Incoming, service::Service};
 use hyper_util::service::TowerToHyperService;
 
-use crate::{activity::ConnectionActivity, reply_progress::ReplyChunk};
+use crate::{IncomingBody, activity::ConnectionActivity, reply_progress::ReplyChunk, request_body::Discard};
 
 /// The address at the other end of a connection. Services behind [`adapt_tower`] find it in the request's extensions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,6 +60,7 @@ impl Drop for RequestGuard {
 pub(crate) struct MonitoredService<S> {
     pub(crate) inner: S,
     pub(crate) activity: Arc<ConnectionActivity>,
+    pub(crate) discard_timeout: Duration,
 }
 
 impl<S, B> Service<Request<Incoming>> for MonitoredService<S>
@@ -70,7 +72,8 @@ where
     type Error = S::Error;
     type Future = MonitoredCall<S::Future>;
 
-    fn call(&self, request: Request<Incoming>) -> Self::Future {
+    fn call(&self, mut request: Request<Incoming>) -> Self::Future {
+        Discard::offer(&mut request, self.discard_timeout, &self.activity);
         let guard = Some(RequestGuard::new(&self.activity));
         MonitoredCall { inner: self.inner.call(request), guard }
     }
@@ -138,16 +141,16 @@ impl<B: Body> Body for MonitoredBody<B> {
     }
 }
 
-/// Adds the peer's address to the extensions of requests.
+/// Adds the peer's address to the extensions of requests, and gives them an [`IncomingBody`].
 #[derive(Debug, Clone)]
 pub struct WithPeerAddress<S> {
     inner: S,
     peer: PeerAddress,
 }
 
-impl<S, B> tower::Service<Request<B>> for WithPeerAddress<S>
+impl<S> tower::Service<Request<Incoming>> for WithPeerAddress<S>
 where
-    S: tower::Service<Request<B>>,
+    S: tower::Service<Request<IncomingBody>>,
 {
     type Response = S::Response;
     type Error = S::Error;
@@ -157,9 +160,9 @@ where
         self.inner.poll_ready(cx)
     }
 
-    fn call(&mut self, mut request: Request<B>) -> S::Future {
+    fn call(&mut self, mut request: Request<Incoming>) -> S::Future {
         request.extensions_mut().insert(self.peer);
-        self.inner.call(request)
+        self.inner.call(IncomingBody::wrap(request))
     }
 }
 

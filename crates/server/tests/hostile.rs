@@ -8,6 +8,8 @@ mod frame_floods;
 mod http2_frames;
 #[path = "hostile/many_connections.rs"]
 mod many_connections;
+#[path = "hostile/request_bodies.rs"]
+mod request_bodies;
 #[path = "hostile/slow_clients.rs"]
 mod slow_clients;
 #[path = "hostile/test_server.rs"]

@@ -294,7 +294,7 @@ async fn listeners_of_the_network_seam_and_tower_services_are_supported() {
     let listener = onrush_seams::Network::listen(&onrush_seams::TokioNetwork, "127.0.0.1:0".parse().unwrap()).await;
     let server = Server::from_listener(Config::for_peers(), listener.unwrap()).unwrap();
     let mut stream = TcpStream::connect(server.local_addr()).await.unwrap();
-    let service = tower::service_fn(|request: Request<Incoming>| async move {
+    let service = tower::service_fn(|request: Request<onrush_server::IncomingBody>| async move {
         let peer = request.extensions().get::<PeerAddress>().unwrap().0.ip();
         Ok::<_, Infallible>(Response::new(Full::new(Bytes::from(peer.to_string()))))
     });

@@ -76,6 +76,10 @@ impl Api {
 fn check_triggers(triggers: &BTreeMap<Label, TriggerSpec>, now_ms: u64) -> Result<(), ApiError> {
     let problem = |(name, spec): (&Label, &TriggerSpec)| {
         let mut problems = spec.problems();
+        if let onrush_types::TriggerSource::Objects(objects) = &spec.source {
+            let refusal = onrush_state::refuse_internal_store(objects.store.as_str()).err();
+            problems.extend(refusal.map(|refusal| refusal.to_string()));
+        }
         if problems.is_empty() {
             problems.extend(check_trigger(spec, now_ms).err());
         }

@@ -7,6 +7,7 @@ use axum::{
     extract::{FromRequestParts, Path, Query, Request},
 };
 use http::request::Parts;
+use onrush_state::verify_body;
 use onrush_types::{ArtifactRef, Code, Revision, function_document};
 use serde::{
     Deserialize, Deserializer,
@@ -230,7 +231,8 @@ impl Api {
     /// Reads a JSON document of limited size.
     pub async fn read_document<T: DeserializeOwned>(&self, request: Request<Body>) -> Result<T, ApiError> {
         let limit = self.config.max_json;
-        let reading = axum::body::to_bytes(request.into_body(), limit);
+        let (head, body) = request.into_parts();
+        let reading = axum::body::to_bytes(body, limit);
         let bytes = tokio::time::timeout(DOCUMENT_TIMEOUT, reading).await;
         let bytes = bytes
             .map_err(|_| ApiError::bad_request(format!("the document was not complete within {DOCUMENT_TIMEOUT:?}")))?;
@@ -242,6 +244,7 @@ impl Api {
             }
             ApiError::bad_request(format!("the document broke off: {error}"))
         })?;
+        verify_body(&head.headers, bytes.clone().into())?;
         parse_document(&bytes).map_err(|why| ApiError::bad_request(format!("document: {why}")))
     }
 }

@@ -55,7 +55,8 @@ impl<'a> AsyncRequest<'a> {
             route.filters.shape(&mut parts);
         }
         let limit = route.as_ref().and_then(|route| route.admitted.body_limit);
-        let RequestBody { body, upload } = RequestBody::read(body, gateway, limit, time.deadline).await?;
+        let RequestBody { body, upload } =
+            RequestBody::read(body, gateway, limit, time.deadline).await?.verified(&parts.headers)?;
         let is_head = parts.method == Method::HEAD;
         let request = Request::from_parts(parts, body);
         let only_overflow = route.as_ref().is_some_and(|route| route.filters.queues_only_overflow());

@@ -118,3 +118,16 @@ async fn a_route_can_queue_only_what_the_cluster_would_refuse() {
     idle.set_route("mail", json!({ "path": "/mail", "function": "hello", "filters": filters })).await;
     assert_eq!(send_preferring(&idle, "/mail", "respond-async").await.status, 200);
 }
+
+#[tokio::test]
+async fn a_call_is_stored_only_with_the_right_checksum() {
+    let gateway = start_gateway(Config::default(), echo).await;
+    gateway.set_route("mail", json!({ "path": "/mail", "function": "hello", "filters": [{ "use": "async" }] })).await;
+    for path in ["/mail", "/async-function/hello"] {
+        for (body, status) in [("123456780", 400), ("123456789", 202)] {
+            let request = gateway.request("POST", path).header("prefer", "respond-async");
+            let request = request.header("x-amz-checksum-crc32", "y/Q5Jg==").body(Full::from(body));
+            assert_eq!(gateway.send(request.unwrap()).await.status, status, "{path} {body}");
+        }
+    }
+}

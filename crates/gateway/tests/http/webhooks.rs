@@ -45,6 +45,15 @@ async fn each_signed_delivery_becomes_one_call_without_a_token() {
 }
 
 #[tokio::test]
+async fn a_delivery_with_a_wrong_checksum_is_refused() {
+    let gateway = start().await;
+    let request = gateway.request("POST", "/webhook/pushed").header("x-hub-signature-256", SIGNATURE);
+    let request = request.header("x-github-delivery", "1").header("x-amz-checksum-crc32", "AAAAAA==");
+    let refused = gateway.send(request.body(Full::from("Hello, World!")).unwrap()).await;
+    assert!(refused.status == 400 && refused.json()["message"].as_str().unwrap().contains("does not match"));
+}
+
+#[tokio::test]
 async fn altered_and_unsigned_requests_are_refused() {
     let gateway = start().await;
     let altered = deliver(&gateway, "/webhook/pushed", "1", "Hello, World?").await;

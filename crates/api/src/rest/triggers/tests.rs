@@ -29,6 +29,23 @@ async fn read(bench: &Bench, line: &str) -> (u16, Value) {
 }
 
 #[tokio::test]
+async fn no_trigger_observes_an_internal_store() {
+    let bench = bench();
+    deploy(&bench).await;
+    let (status, refusal) = set(&bench, json!({ "bodies": { "objects": { "store": "onrush-calls" } } })).await;
+    assert!(status == 400 && refusal.to_string().contains("is internal"), "{refusal}");
+}
+
+#[tokio::test]
+async fn a_document_must_match_its_checksum() {
+    let bench = bench();
+    deploy(&bench).await;
+    let request =
+        Request::put(TRIGGERS).header("x-amz-checksum-crc32", "AAAAAA==").body(Body::from(r#"{"triggers":{}}"#));
+    assert_eq!(bench.api.router().unwrap().oneshot(request.unwrap()).await.unwrap().status(), 400);
+}
+
+#[tokio::test]
 async fn a_schedule_is_set_listed_run_and_paused() {
     let bench = bench();
     commit(&bench, Command::SetLevel { level: ClusterVersion::NEWEST, held: false }).await;
