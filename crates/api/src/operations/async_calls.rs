@@ -7,6 +7,7 @@ use onrush_calls::{
     CallOptions, LetterChange, LetterFilter, NewCall,
     record::{CallEnd, StoredCall},
 };
+use onrush_state::verify_body;
 use onrush_types::{Code, FunctionName, FunctionRef, InvocationId, Label};
 
 use super::{CallRequest, call::build_request, idle_limit::limit_idle};
@@ -44,7 +45,7 @@ impl Api {
         if call.body.as_whole().is_none() {
             call.body = limit_idle(call.body, self.config.upload_idle);
         }
-        call.body = onrush_state::verify_body(&call.headers, call.body)?;
+        call.body = verify_body(&call.headers, call.body)?;
         let is_encrypted = self.parts.authority.is_some();
         let request = build_request(&function.function, call, audit::client_address(), is_encrypted);
         let request = request.map_err(|error| ApiError::new(error.code, error.message()))?;

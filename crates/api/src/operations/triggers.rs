@@ -4,7 +4,8 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use onrush_calls::{TriggerStatus, check_trigger};
 use onrush_catalog::Command;
-use onrush_types::{Code, FunctionName, InvocationId, Label, RequestId, Revision, TriggerSpec};
+use onrush_state::refuse_internal_store;
+use onrush_types::{Code, FunctionName, InvocationId, Label, RequestId, Revision, TriggerSource, TriggerSpec};
 
 use crate::{
     Api, ApiError, Operation,
@@ -76,8 +77,8 @@ impl Api {
 fn check_triggers(triggers: &BTreeMap<Label, TriggerSpec>, now_ms: u64) -> Result<(), ApiError> {
     let problem = |(name, spec): (&Label, &TriggerSpec)| {
         let mut problems = spec.problems();
-        if let onrush_types::TriggerSource::Objects(objects) = &spec.source {
-            let refusal = onrush_state::refuse_internal_store(objects.store.as_str()).err();
+        if let TriggerSource::Objects(objects) = &spec.source {
+            let refusal = refuse_internal_store(objects.store.as_str()).err();
             problems.extend(refusal.map(|refusal| refusal.to_string()));
         }
         if problems.is_empty() {

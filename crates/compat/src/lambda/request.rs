@@ -11,7 +11,7 @@ use http::{
 };
 use onrush_api::{
     Api, Operation,
-    frontend::{parse_document, parse_namespace, set_principal},
+    frontend::{parse_document, parse_namespace, set_principal, verify_body},
 };
 use onrush_catalog::Function;
 use onrush_lambda::{
@@ -77,7 +77,7 @@ impl LambdaRequest {
         let permit = has_code.then(|| api.acquire_upload_permit()).transpose().map_err(to_lambda_error)?;
         let body = read_body(api, path.operation, body).await?;
         let signer = keys.map(|keys| verify(keys, &signed_parts(&head, &body), api.now_ms() / 1_000)).transpose()?;
-        onrush_api::frontend::verify_body(&head.headers, body.clone().into())
+        verify_body(&head.headers, body.clone().into())
             .map_err(|error| LambdaError::invalid_parameter(error.to_string()))?;
         if let Some(key) = &signer {
             set_principal(format!("aws:{}", key.id));
