@@ -83,9 +83,8 @@ async fn a_client_that_is_still_sending_gets_the_refusal_of_its_body() {
     for _ in 0..20 {
         let mut stream =
             gateway.send_raw(b"POST /function/hello HTTP/1.1\r\nhost: h\r\ncontent-length: 900000\r\n\r\n").await;
-        // Sending may fail, as long as the response arrives.
-        let _sent = stream.write_all(&patterned(900_000)).await;
-        let answer = read_to_close(&mut stream).await;
+        stream.write_all(&patterned(900_000)).await.unwrap();
+        let answer = read_until(&mut stream, "too_large").await;
         assert!(answer.starts_with("HTTP/1.1 413"), "{answer}");
     }
 }
