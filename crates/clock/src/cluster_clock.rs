@@ -137,12 +137,18 @@ impl ClusterClock {
         self.is_confirmed.store(estimate.is_confirmed, SeqCst);
     }
 
-    /// Takes the eras from the catalog.
+    /// Takes the eras from the catalog, and stops following the system clock when the first other member joins.
     pub(crate) fn follow_catalog(&self, catalog: &Catalog) {
         self.has_eras.store(catalog.level() >= ClusterVersion::ONE_MEMBERSHIP, SeqCst);
         self.eras.lock().clone_from(&catalog.eras);
         if self.era.swap(catalog.eras.current, SeqCst) != catalog.eras.current {
             self.latest_ms.store(self.agreed_ms(), SeqCst);
+        }
+
+        let was_alone = self.is_confirmed() && self.offset_ms.load(SeqCst) == FOLLOWS_SYSTEM;
+        if was_alone && catalog.nodes.len() > 1 {
+            self.set(self.estimate(self.system_offset()), false);
+            self.raise_agreed(TimeMark { era: self.era(), latest_ms: self.raise_latest() });
         }
     }
 

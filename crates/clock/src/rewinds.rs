@@ -27,6 +27,12 @@ pub(crate) fn compare_latest_times(clock: &ClusterClock, peers: &[ClockReport], 
 
     let own = clock.report();
     let era = own.mark.era;
+    // The other members follow these clocks only with their next round, and the members may change before that.
+    let clocks_ms = peers.iter().chain([&own]).map(|report| report.system_ms);
+    if let Some(shown_ms) = reached_by_majority(clocks_ms, members) {
+        clock.raise_agreed(TimeMark { era, latest_ms: shown_ms.min(own.mark.latest_ms) });
+    }
+
     let reports = || peers.iter().chain([&own]).filter(|report| report.mark.era == era);
     let Some(latest_ms) = reached_by_majority(reports().map(|report| report.mark.latest_ms), members) else { return };
     clock.raise_agreed(TimeMark { era, latest_ms });

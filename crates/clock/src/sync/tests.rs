@@ -275,6 +275,27 @@ async fn nodes_that_join_and_outvote_wrong_clocks_learn_the_time_that_those_had_
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_first_node_stops_following_its_own_clock_as_soon_as_another_joins() {
+    let cluster = Cluster::start(1).await;
+    commit(&cluster.store, join(1)).await;
+    sleep(Duration::from_millis(1)).await;
+    cluster.set_clocks(0..1, HOUR);
+    cluster.assert_all_at(0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_step_of_most_clocks_is_agreed_in_the_round_that_follows_it() {
+    let cluster = Cluster::start(3).await;
+    cluster.set_clocks(0..2, YEAR);
+    while (0..3).all(|index| cluster.error_ms(index) < HOUR) {
+        sleep(Duration::from_millis(10)).await;
+    }
+    let first = (0..3).find(|index| cluster.error_ms(*index) >= HOUR).unwrap();
+    let report = cluster.clock(first).report();
+    assert!(report.agreed.latest_ms + 100 >= report.cluster_ms, "{report:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_future_time_that_only_one_node_remembers_ends_no_era() {
     let mut cluster = Cluster::start(3).await;
     cluster.stop_node(0);
