@@ -61,6 +61,9 @@ pub struct Config {
     pub missed_after: Duration,
     /// Missed ticks of a schedule that run with `missed = "all"`.
     pub catch_up: u32,
+    /// Log lines per second and namespace for attempts without a reply, for dead letters, and for failed runs. Further
+    /// lines are left out, and their number is logged.
+    pub failure_log_rate: u32,
 }
 
 impl Default for Config {
@@ -85,6 +88,7 @@ impl Default for Config {
             waiters: 1_024,
             missed_after: Duration::from_mins(1),
             catch_up: 100,
+            failure_log_rate: 20,
         }
     }
 }

@@ -134,7 +134,7 @@ impl Dispatcher {
         nodes: watch::Receiver<Arc<ClusterView>>,
     ) -> Self {
         let runner = Arc::new(AttemptRunner { queue: Arc::clone(&queue), invoke });
-        let log = FailureLog::new(crate::FAILURE_LOG_RATE);
+        let log = FailureLog::new(queue.config.failure_log_rate);
         Self { queue, runner, replica, nodes, log }
     }
 

@@ -61,7 +61,7 @@ pub use self::{
     encoding::Stored,
     ending::EndObserver,
     idempotency::IdempotencyKey,
-    log_limit::{FAILURE_LOG_RATE, LogLimit},
+    log_limit::LogLimit,
     options::{CallOptions, MAX_WAIT, PREFERENCE_APPLIED, async_preference, parse_duration},
     queue::{CallQueue, CallQueueParts},
     result_response::{CALL_STATE, accepted_response},

@@ -10,9 +10,6 @@ use tracing::warn;
 /// The interval to which the limit applies.
 const INTERVAL_SECONDS: u32 = 10;
 
-/// Lines per second and namespace.
-pub const FAILURE_LOG_RATE: u32 = 20;
-
 /// How many namespaces can use their whole limit in one interval.
 const FULL_NAMESPACES: u32 = 5;
 
@@ -61,7 +58,7 @@ impl LogLimit {
         if interval.started.is_some_and(|at| at.elapsed() >= Duration::from_secs(INTERVAL_SECONDS.into())) {
             let suppressed = std::mem::take(interval).suppressed;
             if suppressed > 0 {
-                warn!(suppressed, "more {}, log lines left out", self.subject);
+                warn!(suppressed, "more {}, log lines left out ([tune.calls] failure-log-rate)", self.subject);
             }
         }
     }

@@ -90,7 +90,7 @@ impl Workflows {
     /// Workflows over these stores.
     pub fn new(parts: WorkflowsParts) -> Arc<Self> {
         metrics::describe();
-        let failed_runs = LogLimit::new("failed runs", onrush_calls::FAILURE_LOG_RATE);
+        let failed_runs = LogLimit::new("failed runs", parts.rules.calls.failure_log_rate);
         Arc::new(Self { parts, store: calls_store(), waiters: Semaphore::new(MAX_WAITERS), failed_runs })
     }
 
