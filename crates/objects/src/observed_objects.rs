@@ -24,11 +24,14 @@ const RECOVERY_INTERVAL: Duration = Duration::from_secs(10);
 const LEFT_BEHIND_MS: u64 = 30_000;
 
 /// An object store whose changes start the functions that have triggers for them.
+#[derive(Clone)]
 pub struct ObservedObjects {
     objects: Arc<dyn ObjectStore>,
     queue: Arc<CallQueue>,
     catalog: watch::Receiver<Arc<Catalog>>,
     clock: Arc<dyn WallClock>,
+    /// How many calls have led to the changes.
+    depth: u32,
 }
 
 /// What is announced about a change.
@@ -36,6 +39,9 @@ pub struct ObservedObjects {
 struct AnnouncedChange {
     on: ObjectChange,
     key: String,
+    /// Older builds neither write nor read it.
+    #[serde(default)]
+    depth: u32,
 }
 
 /// What is known about a change after it was tried.
@@ -56,7 +62,7 @@ impl ObservedObjects {
         catalog: watch::Receiver<Arc<Catalog>>,
         clock: Arc<dyn WallClock>,
     ) -> Arc<Self> {
-        Arc::new(Self { objects, queue, catalog, clock })
+        Arc::new(Self { objects, queue, catalog, clock, depth: 0 })
     }
 
     /// The triggers for a change of an object.
@@ -75,12 +81,12 @@ impl ObservedObjects {
         if triggers.is_empty() {
             return Ok(Vec::new());
         }
-        let details = AnnouncedChange { on: change, key: name.key.as_str().to_owned() };
+        let details = AnnouncedChange { on: change, key: name.key.as_str().to_owned(), depth: self.depth };
         let details =
             serde_json::to_vec(&details).map_err(|error| StoreError::new(Code::Internal, error.to_string()))?;
         let announce = |trigger: EventSink| {
             let details = details.clone().into();
-            async move { Ok::<_, StoreError>((trigger.clone(), trigger.announce(details).await?)) }
+            async move { Ok::<_, StoreError>((trigger.clone().at_depth(self.depth), trigger.announce(details).await?)) }
         };
         try_join_all(triggers.into_iter().map(announce)).await
     }
@@ -124,8 +130,8 @@ impl ObservedObjects {
         let now_ms = self.clock.now_ms();
         for announcement in trigger.announcements().await? {
             let change = serde_json::from_slice::<AnnouncedChange>(&announcement.details);
-            let change = change.ok().and_then(|change| Some((change.on, change.key.parse::<Key>().ok()?)));
-            let Some((on, key)) = change else { continue };
+            let Ok(AnnouncedChange { on, key, depth }) = change else { continue };
+            let Ok(key) = key.parse::<Key>() else { continue };
             if now_ms.saturating_sub(announcement.announced_ms) < LEFT_BEHIND_MS {
                 continue;
             }
@@ -137,7 +143,7 @@ impl ObservedObjects {
             };
             if has_happened {
                 let object = object.filter(|_| on == ObjectChange::Put);
-                trigger.confirm(&announcement, &describe(&name, on, object.as_ref())).await?;
+                trigger.clone().at_depth(depth).confirm(&announcement, &describe(&name, on, object.as_ref())).await?;
             }
         }
         Ok(())
@@ -218,6 +224,10 @@ impl ObjectStore for ObservedObjects {
         consistency: Consistency,
     ) -> Result<ObjectPage, StoreError> {
         self.objects.list(store, range, consistency).await
+    }
+
+    fn at_depth(&self, depth: u32) -> Option<Arc<dyn ObjectStore>> {
+        Some(Arc::new(Self { depth, ..self.clone() }))
     }
 
     fn url_keys(&self, store: &StoreName) -> Vec<UrlKey> {
@@ -337,6 +347,19 @@ mod tests {
         assert!(calls(&bench).await.is_empty(), "the node could still be at work");
         assert!(tokio::time::timeout(Duration::from_secs(60), bench.observed.follow(&trigger)).await.is_err());
         assert_eq!(calls(&bench).await.len(), 1);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn events_have_the_depth_of_their_change_even_if_they_are_found_later() {
+        let bench = bench().await;
+        let chained = bench.observed.at_depth(3).unwrap();
+        chained.put(&name("in/a"), photo()).await.unwrap();
+        chained.delete(&name("in/a")).await.unwrap();
+        let failing = ObservedObjects { depth: 3, ..ObservedObjects::clone(&bench.observed) };
+        failing.announce(&name("in/b"), ObjectChange::Delete).await.unwrap();
+        let trigger = bench.observed.find_triggers(&name("in/a"), ObjectChange::Put).remove(0);
+        assert!(tokio::time::timeout(Duration::from_secs(60), bench.observed.follow(&trigger)).await.is_err());
+        assert_eq!(calls(&bench).await.iter().map(|(_, call)| call.depth).collect::<Vec<_>>(), [3, 3, 3]);
     }
 
     #[tokio::test]

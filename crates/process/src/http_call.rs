@@ -17,7 +17,9 @@ use http::{
 use http_body::{Frame, SizeHint};
 use hyper::body::Incoming;
 use hyper_util::client::legacy::Error as ClientError;
-use onrush_invoke::{Body, BodyError, Deadline, GuardedBody, Invocation, InvokeError, Reached, UPGRADE};
+use onrush_invoke::{
+    Body, BodyError, Deadline, GuardedBody, Invocation, InvokeError, Reached, UPGRADE, headers::depth::header_depth,
+};
 use onrush_types::{Code, InvocationId};
 
 use crate::{
@@ -45,6 +47,7 @@ pub(crate) async fn send(
 ) -> Result<http::Response<Body>, InvokeError> {
     let Invocation { id, deadline, mut request, .. } = call;
     let lease = deadline.bound(pool.acquire()).await.map_err(late_before_start)??;
+    let lease = lease.at_depth(header_depth(request.headers()));
     if let Ok(id) = HeaderValue::from_str(&id.to_string()) {
         request.headers_mut().insert(INVOCATION_ID, id);
     }

@@ -51,7 +51,7 @@ impl LocalApi {
         }
         if uses_state {
             let access = template.state.clone().ok_or("it has `stores`, but this node has no access to them")?;
-            router = router.merge(state_api::router(access));
+            router = router.merge(state_api::router(access, Arc::clone(session)));
             variables.push(EndpointVariable { name: "ONRUSH_STATE_URL", value: format!("http://{address}/v1") });
         }
         // For each concurrent call one connection that asks and one that replies, and some for extensions.

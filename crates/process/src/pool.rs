@@ -3,6 +3,7 @@
 //! A call without a free process waits for the first one that becomes free or starts. So a burst for a function with
 //! no running process is served by the first processes that start.
 
+mod running_depths; // of the calls of a process
 mod state; // the decisions, without processes
 
 use std::sync::{Arc, Weak};
@@ -15,6 +16,7 @@ use tokio::{
     time::Instant,
 };
 
+pub(crate) use self::running_depths::RunningDepths;
 use self::state::PoolState;
 use crate::instance::{ProcessInstance, ProcessTemplate};
 
@@ -70,7 +72,7 @@ impl ProcessPool {
     }
 
     fn lease(self: &Arc<Self>, instance: Arc<ProcessInstance>) -> ProcessLease {
-        ProcessLease { pool: Arc::clone(self), instance, is_reusable: true }
+        ProcessLease { pool: Arc::clone(self), instance, is_reusable: true, depth: None }
     }
 
     /// Starts processes for waiting calls, and those that are kept warm.
@@ -163,11 +165,20 @@ pub(crate) struct ProcessLease {
     pool: Arc<ProcessPool>,
     instance: Arc<ProcessInstance>,
     is_reusable: bool,
+    /// Set while it runs a call.
+    depth: Option<u32>,
 }
 
 impl ProcessLease {
     pub(crate) fn instance(&self) -> &ProcessInstance {
         &self.instance
+    }
+
+    /// Records the depth that the call's function has got, until the lease is dropped.
+    pub(crate) fn at_depth(mut self, depth: u32) -> Self {
+        self.instance.session.depths.add(depth);
+        self.depth = Some(depth);
+        self
     }
 
     /// Gives the process no further calls and ends it with its last one, because it does not listen any more.
@@ -184,6 +195,9 @@ impl ProcessLease {
 
 impl Drop for ProcessLease {
     fn drop(&mut self) {
+        if let Some(depth) = self.depth {
+            self.instance.session.depths.remove(depth);
+        }
         let was_last = self.pool.state.lock().release(&self.instance, self.is_reusable, Instant::now());
         if was_last {
             // Has no effect if the process has ended already.

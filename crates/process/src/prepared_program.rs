@@ -201,6 +201,7 @@ async fn send_event(
 ) -> Result<(ProcessLease, ProcessReply), InvokeError> {
     for attempt in 1.. {
         let lease = deadline.bound(pool.acquire()).await.map_err(late_before_start)??;
+        let lease = lease.at_depth(event.context.depth);
         let instance = lease.instance();
         instance.assign_output(event.id);
         let reply = instance.session.send_call(event.clone());

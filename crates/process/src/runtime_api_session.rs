@@ -15,7 +15,8 @@ use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 
 use crate::{
-    call_context::CallContext, event_queue::EventQueue, extensions::ExtensionRegistry, streamed_reply::StreamedReply,
+    call_context::CallContext, event_queue::EventQueue, extensions::ExtensionRegistry, pool::RunningDepths,
+    streamed_reply::StreamedReply,
 };
 
 /// A call, as the process gets it.
@@ -60,6 +61,7 @@ pub(crate) struct RuntimeApiSession {
     replies: Mutex<HashMap<InvocationId, oneshot::Sender<ProcessReply>>>,
     has_asked: AtomicBool,
     pub(crate) extensions: ExtensionRegistry,
+    pub(crate) depths: RunningDepths,
     phase: watch::Sender<ProcessPhase>,
 }
 
@@ -71,6 +73,7 @@ impl RuntimeApiSession {
             replies: Mutex::default(),
             has_asked: AtomicBool::new(false),
             extensions: ExtensionRegistry::new(extensions),
+            depths: RunningDepths::default(),
             phase: watch::Sender::new(ProcessPhase::Starting),
         })
     }

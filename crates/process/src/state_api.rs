@@ -9,9 +9,17 @@ use axum::{
     routing::any,
 };
 use http_body_util::BodyExt as _;
-use onrush_invoke::{Body, BodyError};
+use onrush_invoke::{Body, BodyError, headers::depth::raise_depth};
 use onrush_state::{ClusterState, StateAccess, StoreScope};
 use onrush_types::{Code, FunctionName, FunctionSpec};
+
+use crate::runtime_api_session::RuntimeApiSession;
+
+/// The process that sends the requests.
+struct Caller {
+    access: StateAccess,
+    session: Arc<RuntimeApiSession>,
+}
 
 /// What the programs of a function may use: the stores that it names, in its own namespace.
 pub(crate) fn function_access(state: &ClusterState, function: &FunctionName, spec: &FunctionSpec) -> StateAccess {
@@ -20,12 +28,13 @@ pub(crate) fn function_access(state: &ClusterState, function: &FunctionName, spe
     StateAccess { state: state.clone(), namespace: function.namespace.clone(), scope: StoreScope::Listed(stores) }
 }
 
-pub(crate) fn router(access: StateAccess) -> Router {
-    Router::new().route("/v1/{*path}", any(answer)).with_state(Arc::new(access))
+pub(crate) fn router(access: StateAccess, session: Arc<RuntimeApiSession>) -> Router {
+    Router::new().route("/v1/{*path}", any(answer)).with_state(Arc::new(Caller { access, session }))
 }
 
-async fn answer(State(access): State<Arc<StateAccess>>, request: Request) -> Response {
+async fn answer(State(caller): State<Arc<Caller>>, mut request: Request) -> Response {
+    raise_depth(request.headers_mut(), caller.session.depths.lowest());
     let broken = |error| BodyError::new(Code::BadRequest, format!("the request's body broke off: {error}"));
     let request = request.map(|body| Body::stream(body.map_err(broken)));
-    onrush_state::answer(&access, request).await.map(axum::body::Body::new)
+    onrush_state::answer(&caller.access, request).await.map(axum::body::Body::new)
 }

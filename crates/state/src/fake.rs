@@ -4,8 +4,8 @@ use std::{
     collections::BTreeMap,
     ops::Range,
     sync::{
-        Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicU64, Ordering::SeqCst},
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicU32, AtomicU64, Ordering::SeqCst},
     },
 };
 
@@ -38,11 +38,19 @@ impl WallClock for FakeClock {
 
 /// Object stores in memory. All objects have the time 0, and none expires.
 #[derive(Default)]
-pub struct FakeObjectStore(Mutex<BTreeMap<ObjectName, (ObjectInfo, Bytes)>>);
+pub struct FakeObjectStore {
+    objects: Mutex<BTreeMap<ObjectName, (ObjectInfo, Bytes)>>,
+    last_depth: AtomicU32,
+}
 
 impl FakeObjectStore {
+    /// The depth that a caller has named last.
+    pub fn last_depth(&self) -> u32 {
+        self.last_depth.load(SeqCst)
+    }
+
     fn lock(&self) -> MutexGuard<'_, BTreeMap<ObjectName, (ObjectInfo, Bytes)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.objects.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -107,6 +115,11 @@ impl ObjectStore for FakeObjectStore {
         let has_more = listed.len() > limit;
         listed.truncate(limit);
         Ok(ObjectPage { objects: listed, has_more })
+    }
+
+    fn at_depth(&self, depth: u32) -> Option<Arc<dyn ObjectStore>> {
+        self.last_depth.store(depth, SeqCst);
+        None
     }
 
     fn url_keys(&self, _: &StoreName) -> Vec<UrlKey> {

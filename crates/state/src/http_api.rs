@@ -16,7 +16,7 @@
 //! Reads are linearizable unless they say `consistency=local`. Conditions and ranges are those of RFC 9110.
 
 use http::{HeaderMap, Method, Request, Response, StatusCode, header};
-use onrush_invoke::Body;
+use onrush_invoke::{Body, headers::depth::header_depth};
 use onrush_kv::StoreError;
 use onrush_types::Code;
 
@@ -42,8 +42,19 @@ async fn try_answer(access: &StateAccess, request: Request<Body>) -> Result<Resp
     let store = access.store(&path.store)?;
     match path.kind {
         StateKind::Keys => keys::answer(access, store, path.key, parameters, request).await,
-        StateKind::Objects => objects::answer(access, store, path.key, parameters, request).await,
+        StateKind::Objects => {
+            let chained = continue_chain(access, header_depth(request.headers()));
+            objects::answer(chained.as_ref().unwrap_or(access), store, path.key, parameters, request).await
+        }
     }
+}
+
+/// The access whose changes continue a chain of calls; none if the request is not part of one.
+fn continue_chain(access: &StateAccess, depth: u32) -> Option<StateAccess> {
+    let objects = access.state.objects.as_ref().filter(|_| depth > 0)?.at_depth(depth)?;
+    let mut chained = access.clone();
+    chained.state.objects = Some(objects);
+    Some(chained)
 }
 
 /// The response to a method that a path does not have.

@@ -1,6 +1,6 @@
 //! The interface of object stores: named bytes of any size.
 
-use std::{fmt, ops::Range};
+use std::{fmt, ops::Range, sync::Arc};
 
 use async_trait::async_trait;
 use onrush_invoke::Body;
@@ -147,6 +147,12 @@ pub trait ObjectStore: Send + Sync + 'static {
     /// None if there are no signed URLs.
     fn url_keys(&self, _store: &StoreName) -> Vec<UrlKey> {
         Vec::new()
+    }
+
+    /// The same stores for a caller that this many calls have led to, so that loops of triggers end. None if changes
+    /// start no calls.
+    fn at_depth(&self, _depth: u32) -> Option<Arc<dyn ObjectStore>> {
+        None
     }
 
     /// Refuses a feature while the cluster may have nodes that lack it.

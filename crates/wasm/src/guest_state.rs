@@ -62,15 +62,16 @@ impl GuestState {
         Ok(Bucket::new(access.state.keys.clone(), access.store(name)?))
     }
 
-    /// Opens an object store.
+    /// Opens an object store, for a call whose consequences have this depth.
     ///
     /// # Errors
     /// The function may not use the store, or the node has none.
-    pub(crate) fn open_container(&self, name: &str) -> Result<Container, StoreError> {
+    pub(crate) fn open_container(&self, name: &str, depth: u32) -> Result<Container, StoreError> {
         let access = self.0.as_ref().map_err(StoreError::clone)?;
         let store = access.store(name)?;
         let missing = || StoreError::new(Code::Unavailable, "this node has no object store");
-        Ok(Container::new(access.state.objects.clone().ok_or_else(missing)?, store))
+        let objects = access.state.objects.clone().ok_or_else(missing)?;
+        Ok(Container::new(objects.at_depth(depth).unwrap_or(objects), store))
     }
 
     /// Answers an outgoing request to the HTTP interface, without a connection. `instance` lives as long as the guest.

@@ -7,6 +7,7 @@ use std::{
 };
 
 use http::HeaderName;
+use onrush_invoke::headers::depth::raise_depth;
 use onrush_kv::StoreError;
 use onrush_runtime::{Artifact, GuestLog, LineWriter};
 use onrush_state::ClusterState;
@@ -123,6 +124,7 @@ impl StoreTemplate {
         let hooks = HttpHooks {
             log: self.log.clone(),
             invocation: None,
+            depth: 0,
             chunk_size: config.reply_chunk,
             egress: self.egress.clone(),
             state: self.state.clone(),
@@ -144,8 +146,9 @@ fn environment(artifact: &Artifact, state: &GuestState) -> Vec<(String, String)>
 }
 
 impl Host {
-    /// Attributes output and outgoing requests to this call.
-    pub(crate) fn begin_call(&mut self, invocation: InvocationId) {
+    /// Attributes output and outgoing requests to this call. The events of its changes get this depth.
+    pub(crate) fn begin_call(&mut self, invocation: InvocationId, depth: u32) {
+        self.hooks.depth = depth;
         self.hooks.invocation = Some(invocation);
         self.hooks.sent_requests = 0;
         self.stdout.begin(invocation);
@@ -182,7 +185,7 @@ impl Host {
 
     /// Opens an object store. The function's log says why it may not use one.
     pub(crate) fn open_container(&self, name: &str) -> Result<Container, StoreError> {
-        self.hooks.state.open_container(name).inspect_err(|error| self.log_refusal(error))
+        self.hooks.state.open_container(name, self.hooks.depth).inspect_err(|error| self.log_refusal(error))
     }
 
     fn log_refusal(&self, error: &StoreError) {
@@ -229,6 +232,8 @@ impl WasiHttpView for Host {
 struct HttpHooks {
     log: Arc<dyn GuestLog>,
     invocation: Option<InvocationId>,
+    /// The depth of the calls that the current one causes.
+    depth: u32,
     chunk_size: usize,
     /// `None` for a function without `egress`.
     egress: Option<Arc<FunctionEgress>>,
@@ -251,7 +256,7 @@ impl WasiHttpHooks for HttpHooks {
 
     fn send_request(
         &mut self,
-        request: http::Request<WasiBody>,
+        mut request: http::Request<WasiBody>,
         options: Option<RequestOptions>,
         _: ConnectionTask,
     ) -> Box<dyn Future<Output = SentRequest> + Send> {
@@ -262,7 +267,9 @@ impl WasiHttpHooks for HttpHooks {
         let is_for_state = is_state_request(request.uri());
         let instance = if is_for_state { Arc::downgrade(self.liveness.get_or_insert_default()) } else { Weak::new() };
         let sent_before = self.sent_requests;
-        if !is_for_state {
+        if is_for_state {
+            raise_depth(request.headers_mut(), self.depth);
+        } else {
             self.sent_requests = sent_before.saturating_add(1);
         }
         Box::new(async move {

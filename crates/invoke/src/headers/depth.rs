@@ -42,6 +42,13 @@ pub fn header_depth(headers: &HeaderMap) -> u32 {
     headers.get(&DEPTH).and_then(|value| parse_depth(value.as_bytes())).unwrap_or_default()
 }
 
+/// Makes a request name at least this depth.
+pub fn raise_depth(headers: &mut HeaderMap, depth: u32) {
+    if depth > header_depth(headers) {
+        headers.insert(DEPTH, depth.into());
+    }
+}
+
 /// Refuses a call that would make its chain too long.
 ///
 /// # Errors

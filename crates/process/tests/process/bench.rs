@@ -9,7 +9,7 @@ use onrush_kv::fake::FakeKeyValueStore;
 use onrush_process::{Config, ProcessRuntime};
 use onrush_runtime::{Artifact, GuestLog, Prepared, Runtime};
 use onrush_seams::SystemClock;
-use onrush_state::ClusterState;
+use onrush_state::{ClusterState, fake::FakeObjectStore};
 use onrush_types::{
     ArtifactRef, Digest, FunctionName, FunctionSpec, InvocationId, LogStream, Revision, RuntimeKind, SecretValue,
     VersionNumber,
@@ -80,6 +80,7 @@ pub(crate) struct Bench {
     pub(crate) runtime: Arc<ProcessRuntime>,
     /// For functions with `stores`.
     pub(crate) store: Arc<FakeKeyValueStore>,
+    pub(crate) objects: Arc<FakeObjectStore>,
     folder: tempfile::TempDir,
 }
 
@@ -102,10 +103,15 @@ impl Bench {
         let folder = tempfile::tempdir().unwrap();
         let runtime = ProcessRuntime::new(config, folder.path().join("unpacked"), Arc::new(SystemClock)).unwrap();
         let store = Arc::<FakeKeyValueStore>::default();
-        runtime.use_state(ClusterState { keys: store.clone(), objects: None, clock: Arc::new(SystemClock) });
+        let objects = Arc::new(FakeObjectStore::default());
+        runtime.use_state(ClusterState {
+            keys: store.clone(),
+            objects: Some(objects.clone()),
+            clock: Arc::new(SystemClock),
+        });
         let log = Arc::<RecordedLog>::default();
         let prepared = prepare(&runtime, &log, 3, files, change_spec).await;
-        Self { prepared, log, runtime, store, folder }
+        Self { prepared, log, runtime, store, objects, folder }
     }
 
     /// Prepares another version of the function.

@@ -1,11 +1,12 @@
 //! Programs that use the cluster's state.
 
 use futures::future::join_all;
+use onrush_invoke::Body;
 use onrush_kv::{Consistency, KeyValueStore};
 use onrush_process::Config;
 use onrush_types::StoreName;
 
-use super::bench::{Bench, HEAD, LONG, bench, function_name};
+use super::bench::{Bench, HEAD, LONG, bench, function_name, read_body};
 
 /// Sends a request with METHOD PATH BODY to the state, and sets `code` and `value`.
 const STATE: &str = r#"
@@ -43,6 +44,20 @@ async fn a_program_stores_and_reads_a_key_in_the_stores_that_it_names() {
     assert_eq!(bench.get_root().await.unwrap(), "204 200 of the program 403");
     let stored = bench.store.get(&store("links"), &["a/b".parse().unwrap()], Consistency::Fresh).await.unwrap();
     assert_eq!(stored[0].as_ref().unwrap().value, "of the program");
+}
+
+#[tokio::test]
+async fn objects_are_changed_at_the_depth_of_the_running_call() {
+    let program = format!(r#"{HEAD}{STATE}while next; do state PUT objects/links/a x; reply "\"$code\""; done"#);
+    let bench = Bench::start(Config::default(), &[("bootstrap", &program)], |spec| {
+        spec.stores = vec!["links".to_owned()];
+    })
+    .await;
+    for depth in [3_u32, 5] {
+        let request = http::Request::get("http://shop.example/").header("x-onrush-depth", depth);
+        read_body(bench.send(request, Body::empty(), LONG).await.unwrap()).await;
+        assert_eq!(bench.objects.last_depth(), depth);
+    }
 }
 
 #[tokio::test]

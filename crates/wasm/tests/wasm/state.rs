@@ -87,6 +87,22 @@ async fn a_program_writes_and_reads_objects() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn objects_are_used_at_the_depth_of_the_call() {
+    let objects = Arc::new(FakeObjectStore::default());
+    let fixture = fixture_with_objects(Arc::new(FakeKeyValueStore::default()), Some(objects.clone()));
+    let request = |depth: u32| {
+        let uri = "http://a.example/fetch?http://state.onrush.internal/v1/objects/sessions/a";
+        http::Request::builder().uri(uri).header("x-onrush-depth", depth).body(Body::empty()).unwrap()
+    };
+    let program = fixture.prepare_wat("objects", &blobstore(), use_sessions).await;
+    program.call(request(3), TIMEOUT).await.unwrap_err();
+    assert_eq!(objects.last_depth(), 3, "wasi:blobstore");
+    let guest = fixture.prepare_with("hostile", use_sessions).await;
+    read(guest.call(request(5), TIMEOUT).await.unwrap()).await;
+    assert_eq!(objects.last_depth(), 5, "the HTTP interface");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_store_that_the_function_does_not_list_is_refused() {
     for (stores, expected) in [
         (vec![], "the function has no `stores`"),
