@@ -166,7 +166,7 @@ async fn refuse_too_large(events: &EventSink, stream: &str, sequence: u64, messa
         return AckKind::Nak(Some(TOO_LARGE_PAUSE));
     }
     events.report_refusal(&format!("{problem}; it was skipped, read it with `nats stream get {stream} {sequence}`"));
-    warn!(trigger = %events.name(), stream, sequence, bytes, "message is too large, and stays in its stream without a call");
+    warn!(trigger = %events.name(), stream, sequence, bytes, "message is too large, and stays in its stream");
     AckKind::Term
 }
 

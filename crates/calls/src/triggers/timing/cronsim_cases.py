@@ -40,6 +40,24 @@ def changes(zone: zoneinfo.ZoneInfo) -> list[datetime]:
     return [local[360], *(b for a, b in itertools.pairwise(local) if a.utcoffset() != b.utcoffset())]
 
 
+def next_ticks(text: str, start: datetime, change: datetime) -> list[int]:
+    follows_clock = any(part.startswith("*") for part in text.split()[:2])
+    shift = (change.utcoffset() or timedelta()) - (start.utcoffset() or timedelta())
+    is_usual = shift % timedelta(hours=1) == timedelta() and change.minute == 0 and change.hour > 1
+    if is_usual or not follows_clock:
+        return [int(tick.timestamp()) for tick in itertools.islice(CronSim(text, start), TICKS)]
+
+    # cronsim steps by hours and days, so it misses or invents ticks if a change is at midnight or not on the hour.
+    # There it gets times without a zone, and each counts as often as the clock shows it.
+    ticks = set()
+    for civil in itertools.islice(CronSim(text, start.replace(tzinfo=None)), TICKS + 120):
+        for fold in (0, 1):
+            second = int(civil.replace(tzinfo=start.tzinfo, fold=fold).timestamp())
+            if datetime.fromtimestamp(second, start.tzinfo).replace(tzinfo=None) == civil:
+                ticks.add(second)
+    return sorted(ticks)[:TICKS]
+
+
 def main() -> None:
     zoneinfo.reset_tzpath([])
     rng = random.Random(1)
@@ -50,7 +68,7 @@ def main() -> None:
                 text = line(rng, change)
                 start = (change.astimezone(UTC) - timedelta(minutes=rng.randint(130, 400))).astimezone(zone)
                 try:
-                    ticks = [int(tick.timestamp()) for tick in itertools.islice(CronSim(text, start), TICKS)]
+                    ticks = next_ticks(text, start, change)
                 except CronSimError:
                     continue
                 if len(ticks) == TICKS:

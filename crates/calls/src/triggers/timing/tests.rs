@@ -138,7 +138,7 @@ fn the_last_tick_and_the_next_one_enclose_a_time() {
 }
 
 #[test]
-#[ignore = "needs python3 with the packages cronsim and tzdata, and takes a minute"]
+#[ignore = "needs python3 with the packages cronsim and tzdata, and takes some minutes"]
 fn ticks_equal_those_of_cronsim() {
     let script = include_str!("cronsim_cases.py");
     let output = std::process::Command::new("python3").args(["-c", script]).output().unwrap();

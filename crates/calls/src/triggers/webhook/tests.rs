@@ -62,9 +62,8 @@ const STRIPE_SECRET: &str = "whsec_dGVzdC1zZWNyZXQtb2Ytc3RyaXBl";
 const STRIPE_V1: &str = "v1=4616522e9eed9ced55272a72b603fd0f6add83d06cd83e0adaaf7dbe09c916dc";
 
 fn stripe_event(pending: u32) -> String {
-    format!(
-        r#"{{"id":"evt_1","object":"event","pending_webhooks":{pending},"data":{{"object":{{"id":"ch_1","name":"Zoë"}}}}}}"#
-    )
+    let data = r#"{"object":{"id":"ch_1","name":"Zoë"}}"#;
+    format!(r#"{{"id":"evt_1","object":"event","pending_webhooks":{pending},"data":{data}}}"#)
 }
 
 #[tokio::test(start_paused = true)]
