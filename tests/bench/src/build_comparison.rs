@@ -4,6 +4,7 @@
 //! beside it. The reported ratios are medians over these pairs.
 
 mod contender; // a build or a peer that takes turns
+mod stores; // the rows that write to stores
 mod workload; // what each row deploys and calls
 
 use std::path::Path;
@@ -39,10 +40,16 @@ const P99_MS: Figure = |result| result.p99.as_secs_f64() * 1e3;
 
 /// Compares the measured build with the one at `other` and with the peer, on one row.
 pub(crate) async fn compare(context: &BenchContext, row: &str, other: &Path) -> anyhow::Result<RowResult> {
-    if row == "overload" {
-        return compare_floods(context, other).await;
+    match row {
+        "overload" => compare_floods(context, other).await,
+        "keys" => stores::compare_keys(context, other).await,
+        "accepted" => stores::compare_accepted(context, other).await,
+        "objects" => stores::compare_objects(context, other).await,
+        _ => compare_calls(context, RowWorkload::find(row)?, other).await,
     }
-    let workload = RowWorkload::find(row)?;
+}
+
+async fn compare_calls(context: &BenchContext, workload: &RowWorkload, other: &Path) -> anyhow::Result<RowResult> {
     let contenders = [
         Contender::start_build(context, "this build", workload, &context.paths.onrush, workload.is_private).await?,
         Contender::start_build(context, "the other build", workload, other, workload.is_private).await?,

@@ -3,7 +3,7 @@
 //! There is one file per row, or per pair of rows with the same method. Rows do not use each other: what they share is
 //! in `methods`.
 
-mod accepted;
+pub(crate) mod accepted;
 mod backlog;
 mod burst_links;
 mod cached;
@@ -16,8 +16,8 @@ mod hello;
 mod identical;
 mod image;
 mod impatient;
-mod keys;
-mod objects;
+pub(crate) mod keys;
+pub(crate) mod objects;
 mod outage;
 mod overload;
 mod private;

@@ -105,7 +105,8 @@ impl RowWorkload {
     pub(super) fn find(row: &str) -> anyhow::Result<&'static Self> {
         WORKLOADS.iter().find(|workload| workload.row == row).with_context(|| {
             let rows: Vec<_> = WORKLOADS.iter().map(|workload| workload.row).collect();
-            format!("the row {row} cannot compare two builds; these can: {}, overload", rows.join(", "))
+            let rows = rows.join(", ");
+            format!("the row {row} cannot compare two builds; these can: {rows}, overload, keys, accepted, objects")
         })
     }
 }

@@ -23,7 +23,7 @@ const SYNCED_GOALS: Goals = Goals { threshold: 3.0, target: 5.0 };
 
 /// What is sent.
 #[derive(Debug, Clone, Copy)]
-struct Workload {
+pub(crate) struct Workload {
     peer: NatsDurability,
     bytes: usize,
     clients: usize,
@@ -40,7 +40,12 @@ impl Workload {
         peers.into_iter().flat_map(workloads).collect()
     }
 
-    fn label(self, system: &str) -> String {
+    /// Each size and number of clients once.
+    pub(crate) fn without_syncing_peer() -> impl Iterator<Item = Self> {
+        Self::list().into_iter().filter(|workload| workload.peer == NatsDurability::Unsynced)
+    }
+
+    pub(crate) fn label(self, system: &str) -> String {
         format!("{system}, {} B, {} clients", self.bytes, self.clients)
     }
 
@@ -71,16 +76,11 @@ async fn compare(
 ) -> anyhow::Result<()> {
     let Workload { peer, bytes, clients } = workload;
     let cluster = OnrushCluster::start(context, &ClusterSpec::for_waiting_calls(context, 3)).await?;
-    cluster.deploy_paused(context).await?;
     let nats = NatsCluster::start(context, peer).await?;
-    let writers = |kind, members| {
-        Writers { kind, members, count: clients, artifact: String::new(), run: 0 }.with_supported_kind()
-    };
-    let gateways = cluster.nodes.iter().map(ClusterNode::gateway).collect();
-    let calls = writers(WriteKind::OnrushCall { bytes }, gateways).await?;
-    cluster.wait_for_replicas(context, "calls").await?;
-    let messages = writers(WriteKind::JetStreamMessage { bytes }, nats.addresses.clone()).await?;
-    let mut calls = MeasuredWrites::new(&workload.label("onrush"), calls, cluster.servers()).with_background_work();
+    let mut calls = prepare_calls(context, &cluster, "onrush", workload).await?;
+    let kind = WriteKind::JetStreamMessage { bytes };
+    let messages = Writers { kind, members: nats.addresses.clone(), count: clients, artifact: String::new(), run: 0 };
+    let messages = messages.with_supported_kind().await?;
     let peer_label = workload.label(workload.peer_name());
     let mut messages = MeasuredWrites::new(&peer_label, messages, nats.servers.iter().collect()).with_background_work();
     for writes in [&mut calls, &mut messages] {
@@ -96,6 +96,22 @@ async fn compare(
     nats.stop().await;
     cluster.stop().await;
     Ok(())
+}
+
+/// Deploys a paused function, forms the cluster's group of calls, and returns the clients that send calls.
+pub(crate) async fn prepare_calls<'a>(
+    context: &BenchContext,
+    cluster: &'a OnrushCluster,
+    system: &str,
+    workload: Workload,
+) -> anyhow::Result<MeasuredWrites<'a>> {
+    cluster.deploy_paused(context).await?;
+    let kind = WriteKind::OnrushCall { bytes: workload.bytes };
+    let members = cluster.nodes.iter().map(ClusterNode::gateway).collect();
+    let writers = Writers { kind, members, count: workload.clients, artifact: String::new(), run: 0 };
+    let writers = writers.with_supported_kind().await?;
+    cluster.wait_for_replicas(context, "calls").await?;
+    Ok(MeasuredWrites::new(&workload.label(system), writers, cluster.servers()).with_background_work())
 }
 
 fn notes(turns: usize) -> Vec<String> {

@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// Few clients show the time of a single write, many the capacity.
-const CLIENT_COUNTS: [usize; 2] = [64, 256];
+pub(crate) const CLIENT_COUNTS: [usize; 2] = [64, 256];
 /// How long both systems write before anything counts.
 const WARM_UP: Duration = Duration::from_secs(10);
 const GOALS: Goals = Goals { threshold: 1.0, target: 1.5 };
@@ -24,19 +24,14 @@ const GOALS: Goals = Goals { threshold: 1.0, target: 1.5 };
 pub(crate) async fn run(context: &BenchContext) -> anyhow::Result<RowResult> {
     let cluster = OnrushCluster::start(context, &ClusterSpec::new(context, 3)).await?;
     let etcd = EtcdCluster::start(context).await?;
-    let onrush_urls: Vec<_> = cluster.nodes.iter().map(ClusterNode::api).collect();
     let etcd_urls: Vec<_> = etcd.members.iter().map(|member| member.client_url.clone()).collect();
     let turns = context.pick(4, 16);
     let mut result = RowResult { claims: Vec::new(), table: MeasuredWrites::new_table(), notes: notes(turns) };
     for count in CLIENT_COUNTS {
-        let writers = |kind, members: &[String]| {
-            let artifact = String::new();
-            Writers { kind, members: members.to_vec(), count, artifact, run: 0 }.with_supported_kind()
-        };
-        let onrush = writers(WriteKind::OnrushValue, &onrush_urls).await?;
-        cluster.wait_for_replicas(context, "keys").await?;
-        let mut onrush = MeasuredWrites::new(&format!("onrush, {count} clients"), onrush, cluster.servers());
-        let peer = writers(WriteKind::EtcdValue, &etcd_urls).await?;
+        let mut onrush = prepare_writes(context, &cluster, "onrush", count).await?;
+        let members = etcd_urls.clone();
+        let peer = Writers { kind: WriteKind::EtcdValue, members, count, artifact: String::new(), run: 0 };
+        let peer = peer.with_supported_kind().await?;
         let mut peer = MeasuredWrites::new(&format!("etcd, {count} clients"), peer, etcd.servers());
         for writes in [&mut onrush, &mut peer] {
             writes.writers.write_for(context.pick(TURN_DURATION, WARM_UP)).await?;
@@ -50,6 +45,20 @@ pub(crate) async fn run(context: &BenchContext) -> anyhow::Result<RowResult> {
     etcd.stop().await;
     cluster.stop().await;
     Ok(result)
+}
+
+/// Forms the cluster's group of keys, and returns `count` clients that write to it.
+pub(crate) async fn prepare_writes<'a>(
+    context: &BenchContext,
+    cluster: &'a OnrushCluster,
+    system: &str,
+    count: usize,
+) -> anyhow::Result<MeasuredWrites<'a>> {
+    let members = cluster.nodes.iter().map(ClusterNode::api).collect();
+    let writers = Writers { kind: WriteKind::OnrushValue, members, count, artifact: String::new(), run: 0 };
+    let writers = writers.with_supported_kind().await?;
+    cluster.wait_for_replicas(context, "keys").await?;
+    Ok(MeasuredWrites::new(&format!("{system}, {count} clients"), writers, cluster.servers()))
 }
 
 fn notes(turns: usize) -> Vec<String> {

@@ -38,7 +38,7 @@ const WORKLOADS: [TurnWorkload; 2] = [
 ];
 
 /// A system, and what was measured for one size of objects.
-struct MeasuredStore<'a> {
+pub(crate) struct MeasuredStore<'a> {
     name: &'static str,
     servers: Vec<&'a ServerProcess>,
     /// The URLs of the members, with the path of all objects. Clients are spread over them.
@@ -61,33 +61,51 @@ struct Transfers {
 /// All servers of both systems are on one core and one disk.
 pub(crate) async fn run(context: &BenchContext) -> anyhow::Result<RowResult> {
     let cluster = OnrushCluster::start(context, &ClusterSpec::new(context, 3)).await?;
-    let image = context.paths.root.join("examples/image/sample.jpg").display().to_string();
-    cluster.put_object("first.jpg", &image).await?;
-    cluster.wait_for_replicas(context, "objects").await?;
+    let onrush = MeasuredStore::of_cluster(context, "onrush", &cluster).await?;
     let seaweedfs = SeaweedCluster::start(context).await?;
-    let turns = context.pick(3, 8);
-    let head = ["transfer", "MiB/s", "CPU ms per MiB"];
-    let mut result = RowResult { claims: Vec::new(), table: ResultTable::new(&head), notes: notes(turns) };
-    for workload in &WORKLOADS {
-        let onrush_urls = cluster.nodes.iter().map(|node| format!("{}/v1/objects/bench", node.api())).collect();
-        let mut onrush = MeasuredStore::new("onrush", cluster.servers(), onrush_urls, "");
-        let peer_servers = seaweedfs.servers.iter().collect();
-        let peer_urls = vec![format!("{}/bench", seaweedfs.url)];
-        let mut peer = MeasuredStore::new("SeaweedFS", peer_servers, peer_urls, "?fsync=true");
-        for turn in 0..=turns {
-            let order = if turn % 2 == 0 { [&mut onrush, &mut peer] } else { [&mut peer, &mut onrush] };
-            for store in order {
-                store.run_turn(workload, turn).await?;
-            }
-        }
-        add_to(&mut result, workload.label, &onrush, &peer);
-    }
+    let peer_urls = vec![format!("{}/bench", seaweedfs.url)];
+    let peer = MeasuredStore::new("SeaweedFS", seaweedfs.servers.iter().collect(), peer_urls, "?fsync=true");
+    let result = compare(onrush, peer, context.pick(3, 8), GOALS).await?;
     seaweedfs.stop().await;
     cluster.stop().await;
     Ok(result)
 }
 
+/// Lets two systems take turns on each workload.
+pub(crate) async fn compare<'a>(
+    mut own: MeasuredStore<'a>,
+    mut other: MeasuredStore<'a>,
+    turns: usize,
+    goals: Goals,
+) -> anyhow::Result<RowResult> {
+    let head = ["transfer", "MiB/s", "CPU ms per MiB"];
+    let mut result = RowResult { claims: Vec::new(), table: ResultTable::new(&head), notes: notes(turns) };
+    for workload in &WORKLOADS {
+        for turn in 0..=turns {
+            let order = if turn % 2 == 0 { [&mut own, &mut other] } else { [&mut other, &mut own] };
+            for store in order {
+                store.run_turn(workload, turn).await?;
+            }
+        }
+        add_to(&mut result, workload.label, &own, &other, goals);
+    }
+    Ok(result)
+}
+
 impl<'a> MeasuredStore<'a> {
+    /// Forms the cluster's group of objects.
+    pub(crate) async fn of_cluster(
+        context: &BenchContext,
+        name: &'static str,
+        cluster: &'a OnrushCluster,
+    ) -> anyhow::Result<Self> {
+        let image = context.paths.root.join("examples/image/sample.jpg").display().to_string();
+        cluster.put_object("first.jpg", &image).await?;
+        cluster.wait_for_replicas(context, "objects").await?;
+        let urls = cluster.nodes.iter().map(|node| format!("{}/v1/objects/bench", node.api())).collect();
+        Ok(Self::new(name, cluster.servers(), urls, ""))
+    }
+
     fn new(
         name: &'static str,
         servers: Vec<&'a ServerProcess>,
@@ -98,11 +116,13 @@ impl<'a> MeasuredStore<'a> {
         Self { name, servers, members, upload_query, uploads, downloads }
     }
 
-    /// Uploads new objects, and downloads them. Turn 0 is a warm-up.
+    /// Uploads new objects, and downloads them. Turn 0 is a warm-up, and clears the figures of the previous workload.
     async fn run_turn(&mut self, workload: &TurnWorkload, turn: usize) -> anyhow::Result<()> {
         let uploads = self.transfer(workload, turn, Method::PUT, 1).await?;
         let downloads = self.transfer(workload, turn, Method::GET, workload.downloads).await?;
         if turn == 0 {
+            self.uploads = Transfers::default();
+            self.downloads = Transfers::default();
             return Ok(());
         }
         let Self { name, .. } = self;
@@ -176,7 +196,7 @@ impl Transfers {
 }
 
 /// Adds the figures for one size of objects.
-fn add_to(result: &mut RowResult, label: &str, onrush: &MeasuredStore<'_>, peer: &MeasuredStore<'_>) {
+fn add_to(result: &mut RowResult, label: &str, onrush: &MeasuredStore<'_>, peer: &MeasuredStore<'_>, goals: Goals) {
     let uploads = ("upload", &onrush.uploads, &peer.uploads);
     let downloads = ("download", &onrush.downloads, &peer.downloads);
     for (what, own, other) in [uploads, downloads] {
@@ -186,7 +206,7 @@ fn add_to(result: &mut RowResult, label: &str, onrush: &MeasuredStore<'_>, peer:
             result.table.add_figures(&format!("{name}, {what} of {label}"), &figures);
         }
         let ratio = median(own.rates.iter().zip(&other.rates).map(|(own, other)| own / other));
-        result.claims.push(Claim::at_least(&format!("{what} of {label} beside SeaweedFS"), "x", GOALS, ratio));
+        result.claims.push(Claim::at_least(&format!("{what} of {label} beside {}", peer.name), "x", goals, ratio));
     }
 }
 
