@@ -95,6 +95,7 @@ pub(crate) struct CallLogEntry {
     id: InvocationId,
     started: Instant,
     client: IpAddr,
+    uses_tls: bool,
     method: Method,
     path: Option<PathAndQuery>,
     function: Option<FunctionName>,
@@ -128,6 +129,7 @@ impl CallLogEntry {
             id,
             started,
             client: resolve_client_address(config, client, &parts.headers),
+            uses_tls: client.uses_tls(),
             method: parts.method.clone(),
             path: parts.uri.path_and_query().cloned(),
             function: None,
@@ -249,6 +251,7 @@ impl CallLogEntry {
         CallRecord {
             started_ms: SystemClock.now_ms().saturating_sub(duration_ms),
             client: self.client,
+            uses_tls: self.uses_tls,
             method: &self.method,
             path: &path[..path.floor_char_boundary(MAX_PATH_BYTES)],
             status: self.status,

@@ -4,6 +4,7 @@
 //! cost next to nothing, and no failed call lacks its trace. A queue separates calls from the collector; what it cannot
 //! take is dropped and counted.
 
+mod collector; // requests and their retries
 mod config;
 mod spans; // from a call to its spans (pure)
 
@@ -15,30 +16,26 @@ use std::{
 use metrics::Counter;
 use onrush_gateway::{CallRecord, CallSink};
 use onrush_types::Label;
-use opentelemetry_proto::tonic::{
-    collector::trace::v1::{ExportTraceServiceRequest, trace_service_client::TraceServiceClient},
-    trace::v1::Span,
-};
+use opentelemetry_proto::tonic::trace::v1::Span;
 use tokio::{
     sync::{Mutex, mpsc},
-    time::{Instant, sleep},
+    time::{Instant, sleep, timeout},
 };
 use tokio_util::sync::CancellationToken;
-use tonic::transport::{Channel, Endpoint};
 use tracing::warn;
 
 pub use self::config::{CollectorUrl, TraceConfig};
-use self::spans::{build_request, build_spans};
+use self::{
+    collector::{Collector, SEND_TIMEOUT},
+    spans::{build_request, build_spans},
+};
 use crate::metrics::traced_calls;
 
-/// Maximum number of calls in one request.
+/// Maximum number of calls in one request, which keeps it below the 4 MiB that collectors usually accept.
 const MAX_BATCH: usize = 512;
 
 /// The pause between two requests, in which further calls are collected.
 const BATCH_PAUSE: Duration = Duration::from_millis(500);
-
-/// How long the collector may take to accept a request.
-const SEND_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The time between two log lines about a collector that does not answer.
 const WARNING_PAUSE: Duration = Duration::from_secs(60);
@@ -51,7 +48,7 @@ pub(crate) struct TraceExporter {
     node: Label,
     queue: mpsc::Sender<Vec<Span>>,
     waiting: Mutex<mpsc::Receiver<Vec<Span>>>,
-    collector: TraceServiceClient<Channel>,
+    collector: Collector,
     sent: Counter,
     dropped: Counter,
 }
@@ -59,7 +56,7 @@ pub(crate) struct TraceExporter {
 impl TraceExporter {
     /// `None` if no collector is set.
     pub(crate) fn new(config: &TraceConfig, node: &Label) -> Option<Arc<Self>> {
-        let endpoint = Endpoint::from(config.collector.as_ref()?.uri().clone()).connect_timeout(SEND_TIMEOUT);
+        let collector = Collector::new(config.collector.as_ref()?);
         let (queue, waiting) = mpsc::channel(config.queue.get());
         Some(Arc::new(Self {
             slow: config.slow,
@@ -67,7 +64,7 @@ impl TraceExporter {
             node: node.clone(),
             queue,
             waiting: Mutex::new(waiting),
-            collector: TraceServiceClient::new(endpoint.connect_lazy()),
+            collector,
             sent: traced_calls("sent"),
             dropped: traced_calls("dropped"),
         }))
@@ -79,38 +76,42 @@ impl TraceExporter {
         let mut last_warning = None;
         let mut calls = Vec::new();
         while stop.run_until_cancelled(waiting.recv_many(&mut calls, MAX_BATCH)).await.is_some() {
-            self.send(&mut calls, &mut last_warning).await;
-            stop.run_until_cancelled(sleep(BATCH_PAUSE)).await;
+            self.send(&mut calls, &mut last_warning, &stop).await;
+            if waiting.len() < MAX_BATCH {
+                stop.run_until_cancelled(sleep(BATCH_PAUSE)).await;
+            }
         }
-        while let Ok(spans) = waiting.try_recv() {
-            calls.push(spans);
-        }
-        if !calls.is_empty() {
-            self.send(&mut calls, &mut last_warning).await;
+
+        waiting.close();
+        let flush = async {
+            while waiting.recv_many(&mut calls, MAX_BATCH).await > 0 {
+                self.send(&mut calls, &mut last_warning, &stop).await;
+            }
+        };
+        if timeout(SEND_TIMEOUT, flush).await.is_err() {
+            warn!("traces dropped: the collector did not accept them before the node stopped");
         }
         Ok(())
     }
 
-    async fn send(&self, calls: &mut Vec<Vec<Span>>, last_warning: &mut Option<Instant>) {
-        let count = u64::try_from(calls.len()).unwrap_or(u64::MAX);
-        let request = build_request(&self.node, calls.drain(..).flatten().collect());
-        let error = match self.export(request).await {
-            Ok(()) => return self.sent.increment(count),
-            Err(error) => error,
-        };
-        self.dropped.increment(count);
-        if last_warning.is_none_or(|last| last.elapsed() >= WARNING_PAUSE) {
-            *last_warning = Some(Instant::now());
-            warn!(error, "traces dropped: the collector does not accept them");
-        }
-    }
+    async fn send(&self, calls: &mut Vec<Vec<Span>>, last_warning: &mut Option<Instant>, stop: &CancellationToken) {
+        let call_count = calls.len() as u64;
+        let spans: Vec<_> = calls.drain(..).flatten().collect();
+        let span_count = spans.len() as u64;
 
-    async fn export(&self, request: ExportTraceServiceRequest) -> Result<(), String> {
-        let mut collector = self.collector.clone();
-        match tokio::time::timeout(SEND_TIMEOUT, collector.export(request)).await {
-            Ok(Ok(_)) => Ok(()),
-            Ok(Err(status)) => Err(status.to_string()),
-            Err(_) => Err(format!("no answer within {SEND_TIMEOUT:?}")),
+        let (rejected_spans, reason) = match self.collector.export(&build_request(&self.node, spans), stop).await {
+            Ok(partial) => (u64::try_from(partial.rejected_spans).unwrap_or(0), partial.error_message),
+            Err(status) => (span_count, status.to_string()),
+        };
+        // The collector does not say which spans it has rejected.
+        let dropped_calls = (rejected_spans.min(span_count) * call_count).div_ceil(span_count.max(1));
+        self.dropped.increment(dropped_calls);
+        self.sent.increment(call_count - dropped_calls);
+
+        let has_problem = rejected_spans > 0 || !reason.is_empty();
+        if has_problem && last_warning.is_none_or(|last| last.elapsed() >= WARNING_PAUSE) {
+            *last_warning = Some(Instant::now());
+            warn!(dropped_calls, reason, "collector of traces reports a problem");
         }
     }
 }

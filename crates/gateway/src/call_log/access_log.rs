@@ -123,6 +123,7 @@ mod tests {
         CallRecord {
             started_ms: 0,
             client: IpAddr::from([192, 0, 2, 7]),
+            uses_tls: false,
             method: &GET,
             path,
             status: None,

@@ -30,6 +30,8 @@ pub struct CallRecord<'a> {
     pub started_ms: u64,
     /// The client's address, as far as trusted proxies report it.
     pub client: IpAddr,
+    /// Whether the connection to the gateway is encrypted.
+    pub uses_tls: bool,
     /// The request's method.
     pub method: &'a Method,
     /// The first 1,024 bytes of the request's path. Without the query, which may contain secrets.
@@ -166,6 +168,7 @@ mod tests {
         CallRecord {
             started_ms: 1_700_000_000_123,
             client: IpAddr::from([192, 0, 2, 7]),
+            uses_tls: false,
             method: &GET,
             path,
             status: Some(StatusCode::OK),

@@ -59,7 +59,8 @@ pub(super) fn build_spans(call: &CallRecord<'_>, trace: &TraceContext, ended_at:
         next("queued", phases.worker.queued_us, id(4)),
         next("instance", phases.worker.instance_us, trace.instance),
     ];
-    spans.retain(|span| span.end_time_unix_nano > span.start_time_unix_nano);
+    // The function has the id of the span `instance` as its parent, however short the call was.
+    spans.retain(|span| span.end_time_unix_nano > span.start_time_unix_nano || span.name == "instance");
     spans.push(whole);
     spans
 }
@@ -70,6 +71,7 @@ fn attributes(call: &CallRecord<'_>) -> Vec<KeyValue> {
         text("faas.trigger", "http".to_owned()),
         text("faas.invocation_id", call.invocation.to_string()),
         text("http.request.method", call.method.to_string()),
+        text("url.scheme", if call.uses_tls { "https" } else { "http" }.to_owned()),
         text("url.path", call.path.to_owned()),
         text("client.address", call.client.to_string()),
     ];

@@ -1,20 +1,35 @@
-use std::{net::IpAddr, sync::Mutex as SyncMutex};
+use std::{
+    collections::VecDeque,
+    net::IpAddr,
+    sync::{
+        Mutex as SyncMutex,
+        atomic::{AtomicU64, Ordering::SeqCst},
+    },
+};
 
 use http::{Method, StatusCode};
 use onrush_invoke::{CallPhases, TraceContext, WorkerTiming};
 use onrush_types::{CallOutcome, Code, FunctionName, InvocationId};
 use opentelemetry_proto::tonic::collector::trace::v1::{
-    ExportTraceServiceResponse,
+    ExportTracePartialSuccess, ExportTraceServiceRequest, ExportTraceServiceResponse,
     trace_service_server::{TraceService, TraceServiceServer},
 };
+use tokio::sync::watch;
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::{Request, Response, Status};
 
 use super::*;
 
+type ExportResult = Result<ExportTraceServiceResponse, Status>;
+
 /// A collector that keeps what it receives.
 #[derive(Clone, Default)]
-struct TestCollector(Arc<SyncMutex<Vec<Span>>>);
+struct TestCollector {
+    /// The spans of each request.
+    requests: watch::Sender<Vec<Vec<Span>>>,
+    /// The results of the first requests. Later ones succeed.
+    results: Arc<SyncMutex<VecDeque<ExportResult>>>,
+}
 
 #[tonic::async_trait]
 impl TraceService for TestCollector {
@@ -24,8 +39,53 @@ impl TraceService for TestCollector {
     ) -> Result<Response<ExportTraceServiceResponse>, Status> {
         let resources = request.into_inner().resource_spans;
         let spans = resources.into_iter().flat_map(|resource| resource.scope_spans).flat_map(|scope| scope.spans);
-        self.0.lock().unwrap().extend(spans);
-        Ok(Response::new(ExportTraceServiceResponse::default()))
+        self.requests.send_modify(|requests| requests.push(spans.collect()));
+        let result = self.results.lock().unwrap().pop_front();
+        result.unwrap_or_else(|| Ok(ExportTraceServiceResponse::default())).map(Response::new)
+    }
+}
+
+/// An exporter with its collector and its counters.
+struct TestExporter {
+    exporter: Arc<TraceExporter>,
+    collector: TestCollector,
+    sent: Arc<AtomicU64>,
+    dropped: Arc<AtomicU64>,
+}
+
+impl TestExporter {
+    async fn start(results: impl IntoIterator<Item = ExportResult>) -> Self {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let collector = TestCollector::default();
+        collector.results.lock().unwrap().extend(results);
+        let server = tonic::transport::Server::builder().add_service(TraceServiceServer::new(collector.clone()));
+        tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
+
+        let config = TraceConfig { collector: Some(url.try_into().unwrap()), ..TraceConfig::default() };
+        let mut exporter = TraceExporter::new(&config, &"n1".parse().unwrap()).unwrap();
+        let [sent, dropped] = [(); 2].map(|()| Arc::new(AtomicU64::new(0)));
+        Arc::get_mut(&mut exporter).unwrap().sent = Counter::from_arc(Arc::clone(&sent));
+        Arc::get_mut(&mut exporter).unwrap().dropped = Counter::from_arc(Arc::clone(&dropped));
+        Self { exporter, collector, sent, dropped }
+    }
+
+    fn record_sampled(&self, calls: usize) {
+        let function = hello();
+        let trace = context(true);
+        (0..calls).for_each(|_| self.exporter.record(&record(&function, &trace)));
+    }
+
+    /// Stops the exporter when the collector has this number of requests. Returns the calls sent and dropped.
+    async fn run_until(&self, requests: usize) -> (u64, u64) {
+        let stop = CancellationToken::new();
+        let stop_later = async {
+            self.collector.requests.subscribe().wait_for(|received| received.len() >= requests).await.unwrap();
+            stop.cancel();
+        };
+        let run = async { tokio::join!(stop_later, Arc::clone(&self.exporter).run(stop.clone())).1 };
+        timeout(Duration::from_secs(30), run).await.expect("the collector gets its requests").unwrap();
+        (self.sent.load(SeqCst), self.dropped.load(SeqCst))
     }
 }
 
@@ -36,6 +96,7 @@ fn record<'a>(function: &'a FunctionName, trace: &'a TraceContext) -> CallRecord
         started_ms: 0,
         client: IpAddr::from([192, 0, 2, 7]),
         method: &GET,
+        uses_tls: true,
         path: "/function/hello",
         status: Some(StatusCode::OK),
         function: Some(function),
@@ -67,15 +128,8 @@ fn context(is_sampled: bool) -> TraceContext {
 
 #[tokio::test]
 async fn failed_slow_and_sampled_calls_reach_the_collector() {
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
-    let collector = TestCollector::default();
-    let service = TraceServiceServer::new(collector.clone());
-    let server = tonic::transport::Server::builder().add_service(service);
-    tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
-
-    let config = TraceConfig { collector: Some(url.try_into().unwrap()), ..TraceConfig::default() };
-    let exporter = TraceExporter::new(&config, &"n1".parse().unwrap()).unwrap();
+    let test = TestExporter::start([]).await;
+    let exporter = &test.exporter;
     let function = hello();
     let (plain, sampled) = (context(false), context(true));
     let failed = CallOutcome::Failed(Code::FunctionFailed);
@@ -86,13 +140,51 @@ async fn failed_slow_and_sampled_calls_reach_the_collector() {
     exporter.record(&CallRecord { trace: None, outcome: failed, ..record(&function, &plain) });
 
     // What waits is sent even if the node stops.
-    let stop = CancellationToken::new();
-    stop.cancel();
-    exporter.run(stop).await.unwrap();
-    let spans = collector.0.lock().unwrap();
+    assert_eq!(test.run_until(0).await, (3, 0));
+    let spans = test.collector.requests.borrow().concat();
     let calls: Vec<_> = spans.iter().filter(|span| span.name == "hello.default").collect();
     assert_eq!(calls.len(), 3, "{spans:?}");
     assert_eq!(calls.iter().filter(|span| span.status.is_some()).count(), 1);
+}
+
+#[tokio::test]
+async fn what_waits_at_a_stop_is_sent_in_batches() {
+    let test = TestExporter::start([]).await;
+    test.record_sampled(2 * MAX_BATCH + 1);
+    assert_eq!(test.run_until(0).await, (2 * MAX_BATCH as u64 + 1, 0));
+    assert_eq!(test.collector.requests.borrow().len(), 3);
+}
+
+#[tokio::test]
+async fn a_batch_is_sent_again_only_after_a_retryable_failure() {
+    let test = TestExporter::start([Err(Status::unavailable("restarting"))]).await;
+    test.record_sampled(4);
+    assert_eq!(test.run_until(2).await, (4, 0));
+
+    let test = TestExporter::start([Err(Status::invalid_argument("bad"))]).await;
+    test.record_sampled(4);
+    assert_eq!(test.run_until(1).await, (0, 4));
+    assert_eq!(test.collector.requests.borrow().len(), 1);
+}
+
+#[tokio::test]
+async fn rejected_spans_count_as_dropped_calls() {
+    for (rejected_spans, expected) in [(20, (0, 4)), (6, (2, 2)), (0, (4, 0)), (i64::MAX, (0, 4)), (-1, (4, 0))] {
+        let partial_success = Some(ExportTracePartialSuccess { rejected_spans, error_message: "too old".to_owned() });
+        let test = TestExporter::start([Ok(ExportTraceServiceResponse { partial_success })]).await;
+        test.record_sampled(4);
+        assert_eq!(test.run_until(1).await, expected, "{rejected_spans} of 20 spans");
+    }
+}
+
+#[test]
+fn the_parent_of_the_functions_spans_exists_even_if_it_took_no_time() {
+    let function = hello();
+    let trace = context(true);
+    let call = CallRecord { phases: CallPhases::default(), ..record(&function, &trace) };
+    let spans = build_spans(&call, &trace, Duration::from_secs(1_000));
+    assert_eq!(spans.iter().map(|span| span.name.as_str()).collect::<Vec<_>>(), ["instance", "hello.default"]);
+    assert!(spans[1].attributes.iter().any(|one| one.key == "url.scheme" && format!("{one:?}").contains("https")));
 }
 
 #[test]
