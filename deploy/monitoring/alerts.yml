@@ -110,6 +110,22 @@ groups:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its open files."
           description: Further connections will have to wait. Raise the limit (LimitNOFILE= in the systemd unit).
 
+      - alert: OnrushSlowDisk
+        expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(onrush_raft_sync_seconds_bucket[5m]))) > 0.25
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: The disk of {{ $labels.instance }} is slow to sync.
+          description: Writes wait for it, and leaders may change. Give the data directory a disk of its own.
+
+      - alert: OnrushConnectionsFull
+        expr: onrush_server_open_connections / onrush_server_max_connections > 0.9
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The listener {{ $labels.listener }} of {{ $labels.instance }} is almost out of connections.
+          description: Add nodes, or raise its limit. See docs/limits.md.
+
       - alert: OnrushOverloaded
         expr: >-
           sum by (job) (rate(onrush_worker_refused_calls_total[5m]))

@@ -164,3 +164,30 @@ tests:
             exp_annotations:
               summary: The cluster would lose data or a quorum with n3.
               description: Do not stop this node. `onrush cluster status` says what depends on it.
+
+  - interval: 1m
+    input_series:
+      - { series: 'onrush_raft_sync_seconds_bucket{job="onrush", instance="n1", le="0.25"}', values: 0+90x30 }
+      - { series: 'onrush_raft_sync_seconds_bucket{job="onrush", instance="n1", le="1"}', values: 0+100x30 }
+      - { series: 'onrush_raft_sync_seconds_bucket{job="onrush", instance="n1", le="+Inf"}', values: 0+100x30 }
+      - { series: 'onrush_raft_sync_seconds_bucket{job="onrush", instance="n2", le="0.25"}', values: 0+100x30 }
+      - { series: 'onrush_raft_sync_seconds_bucket{job="onrush", instance="n2", le="+Inf"}', values: 0+100x30 }
+      - { series: 'onrush_server_open_connections{job="onrush", instance="n1", listener="api"}', values: 95x30 }
+      - { series: 'onrush_server_max_connections{job="onrush", instance="n1", listener="api"}', values: 100x30 }
+      - { series: 'onrush_server_open_connections{job="onrush", instance="n1", listener="peer"}', values: 5x30 }
+      - { series: 'onrush_server_max_connections{job="onrush", instance="n1", listener="peer"}', values: 100x30 }
+    alert_rule_test:
+      - alertname: OnrushSlowDisk
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: onrush, instance: n1 }
+            exp_annotations:
+              summary: The disk of n1 is slow to sync.
+              description: Writes wait for it, and leaders may change. Give the data directory a disk of its own.
+      - alertname: OnrushConnectionsFull
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: onrush, instance: n1, listener: api }
+            exp_annotations:
+              summary: The listener api of n1 is almost out of connections.
+              description: Add nodes, or raise its limit. See docs/limits.md.

@@ -120,6 +120,24 @@ async fn http_servers_run_as_functions_and_end_when_their_node_is_killed() {
     let running = || count_processes_in(&folder);
     let two_run = async || if running() == 2 { Ok(()) } else { Err(format!("{} run", running())) };
     wait::until("two warm servers", TIMEOUT, two_run).await;
+
+    let are_counted = async || {
+        let metrics = cluster.http.get(format!("{}/metrics", cluster.members[0].api())).send().await.unwrap();
+        let text = metrics.text().await.unwrap();
+        let value = |name: &str| text.lines().find_map(|line| line.strip_prefix(name)?.trim().parse::<u32>().ok());
+        let processes = ["starts_total{outcome=\"ok\"}", "start_seconds_count", "running", "crashes_total"];
+        let processes = processes.map(|name| value(&format!("onrush_process_{name}")));
+        let others = [
+            "onrush_raft_sync_seconds_count",
+            "onrush_artifacts_sync_seconds_count",
+            "onrush_server_open_connections{listener=\"api\"}",
+            "onrush_server_connections_total{listener=\"gateway\",event=\"served\"}",
+        ];
+        let is_complete = processes == [2, 2, 2, 0].map(Some) && others.iter().all(|name| value(name) > Some(0));
+        if is_complete { Ok(()) } else { Err(text) }
+    };
+    wait::until("metrics of processes, syncs and connections", TIMEOUT, are_counted).await;
+
     cluster.members[0].kill().await;
     let none_run = async || if running() == 0 { Ok(()) } else { Err(format!("{} run", running())) };
     wait::until("the servers to end with their node", Duration::from_secs(10), none_run).await;

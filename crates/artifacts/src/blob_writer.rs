@@ -9,11 +9,13 @@ use std::{
 
 use bytes::Bytes;
 use onrush_types::ArtifactRef;
+use tokio::time::Instant;
 use tracing::warn;
 
 use crate::{
     blob_dir::{BlobDir, SpaceShortage},
     checksums::BlobHasher,
+    metrics,
 };
 
 #[derive(Debug)]
@@ -72,7 +74,9 @@ impl BlobWriter {
     /// Makes the blob durable and visible: syncs the file, renames it, syncs the directory.
     pub(crate) fn commit(mut self) -> io::Result<ArtifactRef> {
         let artifact = self.artifact();
+        let started = Instant::now();
         self.file.sync_all()?;
+        metrics::record_sync(started.elapsed());
         self.blobs.publish(&self.path, artifact, self.hasher.checksums())?;
         self.is_published = true;
         Ok(artifact)

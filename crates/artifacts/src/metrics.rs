@@ -1,6 +1,8 @@
 //! Metrics of copies, for code and for objects. Their handles are created once.
 
-use metrics::{Counter, Gauge, Unit, counter, describe_counter, describe_gauge, gauge};
+use std::time::Duration;
+
+use metrics::{Counter, Gauge, Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
 
 use crate::StoreContent;
 
@@ -9,6 +11,11 @@ const UNAVAILABLE: &str = "onrush_artifacts_unavailable";
 const REPAIRS: &str = "onrush_artifacts_repairs_total";
 const DAMAGED: &str = "onrush_artifacts_damaged_total";
 const SCRUBBED: &str = "onrush_artifacts_scrubbed_bytes_total";
+const SYNC_TIME: &str = "onrush_artifacts_sync_seconds";
+
+pub(crate) fn record_sync(duration: Duration) {
+    histogram!(SYNC_TIME).record(duration);
+}
 
 pub(crate) struct CopyMetrics {
     pub(crate) missing_copies: Gauge,
@@ -27,6 +34,7 @@ impl CopyMetrics {
         describe_counter!(REPAIRS, "attempts of this node to create a missing copy");
         describe_counter!(DAMAGED, "files on this node that were found damaged or missing");
         describe_counter!(SCRUBBED, Unit::Bytes, "size of what the scrub has read on this node");
+        describe_histogram!(SYNC_TIME, Unit::Seconds, "time to sync a new file of code or of an object");
         let content = content.label();
         Self {
             missing_copies: gauge!(MISSING_COPIES, "content" => content),

@@ -60,9 +60,9 @@ impl Listeners {
         let peer =
             onrush_server::Config { max_connections: node.peer_connections, ..onrush_server::Config::for_peers() };
         Ok(Self {
-            gateway: BoundServer::bind(gateway, settings.gateway).context("--gateway")?,
-            api: BoundServer::bind(api, settings.api).context("--api")?,
-            peer: BoundServer::bind(peer, settings.peer).context("--peer")?,
+            gateway: BoundServer::bind(gateway, settings.gateway).context("--gateway")?.with_metrics("gateway"),
+            api: BoundServer::bind(api, settings.api).context("--api")?.with_metrics("api"),
+            peer: BoundServer::bind(peer, settings.peer).context("--peer")?.with_metrics("peer"),
         })
     }
 

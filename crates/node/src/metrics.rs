@@ -83,6 +83,7 @@ mod tests {
         let documents = ["async", "caching", "clocks", "monitoring", "objects", "overload", "state"];
         let documents = documents.map(|name| read(&format!("docs/{name}.md"))).concat();
         for file in [
+            "artifacts/src/metrics.rs",
             "cache/src/metrics.rs",
             "calls/src/metrics.rs",
             "clock/src/metrics.rs",
@@ -91,7 +92,10 @@ mod tests {
             "gateway/src/refusal_shaper.rs",
             "node/src/metrics.rs",
             "objects/src/metrics.rs",
+            "process/src/metrics.rs",
+            "raft/src/metrics.rs",
             "router/src/metrics.rs",
+            "server/src/metrics.rs",
             "store/src/metrics.rs",
             "worker/src/metrics.rs",
             "workflows/src/metrics.rs",

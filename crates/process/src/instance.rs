@@ -7,7 +7,7 @@ use onrush_seams::WallClock;
 use onrush_state::StateAccess;
 use onrush_types::{FunctionSpec, InvocationId, LAMBDA_FUNCTION_NAME, LAMBDA_PREFIX, LogStream, SecretValue};
 use rustix::process::{Pid, Signal, kill_process_group, test_kill_process_group};
-use tokio::{io::AsyncRead, process::Child};
+use tokio::{io::AsyncRead, process::Child, time::Instant};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::{
@@ -16,6 +16,7 @@ use crate::{
     egress::{ProgramEgress, ServedEgress},
     http_port::{HttpPort, ReservedPort},
     local_api::LocalApi,
+    metrics::{self, RunningProcess},
     orphan_reaper::{OrphanReaper, TrackedGroup},
     package::{BOOTSTRAP, UnpackedPackage},
     process_command::{EndpointVariable, build_command},
@@ -103,9 +104,14 @@ impl ProcessInstance {
     /// # Errors
     /// Why it cannot be called.
     pub(crate) async fn start(template: &Arc<ProcessTemplate>) -> Result<Self, String> {
+        let started_at = Instant::now();
         let started = Self::try_start(template).await;
-        if let Err(why) = &started {
-            template.log_event(&format!("the process does not start: {why}"));
+        match &started {
+            Ok(_) => metrics::record_start(started_at.elapsed()),
+            Err(why) => {
+                metrics::record_failed_start();
+                template.log_event(&format!("the process does not start: {why}"));
+            }
         }
         started
     }
@@ -140,6 +146,7 @@ impl ProcessInstance {
             group: group.id,
             has_ended: group.has_ended.clone(),
             tracked: group.id.map(|id| template.reaper.track(id)),
+            _running: RunningProcess::new(),
         };
         tokio::spawn(exit.run(child));
         let template = Arc::clone(template);
@@ -244,6 +251,7 @@ struct ExitWatcher {
     group: Option<Pid>,
     has_ended: CancellationToken,
     tracked: Option<TrackedGroup>,
+    _running: RunningProcess,
 }
 
 impl ExitWatcher {
@@ -254,6 +262,7 @@ impl ExitWatcher {
         };
         let phase = self.session.end(&*why);
         if phase == ProcessPhase::Ready {
+            metrics::record_crash();
             self.template.log_event(&why);
         } else if phase != ProcessPhase::Starting && self.session.extensions.has_shutdown_subscriber() {
             // The process was asked to end, and its extensions were notified. They get the same time as the process.

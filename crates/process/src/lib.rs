@@ -21,6 +21,7 @@ mod http_event; // HTTP <-> function URL events, payload format 2.0
 mod http_port; // the port of an HTTP server, and requests to it
 mod instance; // one process
 mod local_api; // the HTTP server that a process reaches on loopback
+mod metrics;
 mod orphan_reaper; // kills the processes of a node that was killed
 mod package; // zips: what they may contain, and their files on disk
 mod pool; // the processes of a version: which one gets a call, when more are started

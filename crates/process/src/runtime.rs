@@ -60,6 +60,7 @@ impl ProcessRuntime {
         clock: Arc<dyn WallClock>,
         confinement: Confinement,
     ) -> std::io::Result<Arc<Self>> {
+        crate::metrics::describe();
         stale_packages::clear_folder(&folder)?;
         let pools = Arc::<PoolList>::default();
         tokio::spawn(maintain_pools(Arc::downgrade(&pools), config.housekeeping));

@@ -26,6 +26,8 @@ mod log_compaction; // cuts the log by its size
 mod logged_commands; // the commands of an entry, decoded once
 mod membership; // which member becomes a learner or a voter
 mod messages; // protobuf, generated from proto/raft.proto
+#[cfg(feature = "rocksdb")]
+mod metrics;
 mod peer_client; // openraft's calls to other members
 mod peer_messages; // messages to and from openraft's types: replication and elections
 mod peer_network; // channels to peers, provided by the user of this crate

@@ -11,6 +11,7 @@ mod config;
 mod connection; // one connection from its first byte to its last
 mod eviction; // which idle connections are closed when all slots are taken (pure)
 mod malformed_head; // the response to a request that cannot be parsed
+mod metrics;
 mod monitored_stream; // reports reads and writes to `activity`
 mod open_file_limit; // the process's limit of open files
 mod per_ip_limit; // connections per client address

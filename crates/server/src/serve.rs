@@ -28,6 +28,7 @@ use crate::{
     bind::listen,
     connection::ConnectionServer,
     eviction::{ConnectionSlot, choose_evictions},
+    metrics::ListenerMetrics,
     open_file_limit::{max_connections_for, open_file_limit, open_files_for},
     per_ip_limit::{ClientNetwork, PerIpLimit, PerIpPermit},
 };
@@ -50,6 +51,8 @@ pub struct Server<A> {
     listener: A,
     local_addr: SocketAddr,
     config: Config,
+    /// The label of its metrics. Without a name it has none.
+    name: Option<&'static str>,
 }
 
 /// A listener on the operating system's TCP.
@@ -84,7 +87,7 @@ impl Server<TcpListener> {
     /// Those of the operating system, such as too many open files.
     pub fn try_clone(&self) -> io::Result<Self> {
         let listener = std::net::TcpListener::from(self.listener.as_fd().try_clone_to_owned()?);
-        Self::from_listener(self.config.clone(), TcpListener::from_std(listener)?)
+        Ok(Self { name: self.name, ..Self::from_listener(self.config.clone(), TcpListener::from_std(listener)?)? })
     }
 }
 
@@ -95,13 +98,19 @@ impl<A: Accept> Server<A> {
     /// The address of the listener is unknown.
     pub fn from_listener(config: Config, listener: A) -> io::Result<Self> {
         let local_addr = listener.local_addr()?;
-        Ok(Self { listener, local_addr, config })
+        Ok(Self { listener, local_addr, config, name: None })
+    }
+
+    /// Reports metrics of the connections, with `name` as the label `listener`.
+    #[must_use]
+    pub fn with_metrics(self, name: &'static str) -> Self {
+        Self { name: Some(name), ..self }
     }
 
     /// Wraps the listener, for example to add a TLS handshake to its connections.
     pub fn map_listener<B: Accept>(self, wrap: impl FnOnce(A) -> B) -> Server<B> {
-        let Self { listener, local_addr, config } = self;
-        Server { listener: wrap(listener), local_addr, config }
+        let Self { listener, local_addr, config, name } = self;
+        Server { listener: wrap(listener), local_addr, config, name }
     }
 
     /// The bound address, with the real port if port 0 was asked for.
@@ -147,10 +156,11 @@ impl<A: Accept> Server<A> {
         B::Data: Send,
         B::Error: Into<BoxError>,
     {
-        let Self { listener, config, .. } = self;
+        let Self { listener, config, name, .. } = self;
         let request_tasks = TaskTracker::new();
         let server = Arc::new(ConnectionServer::new(&config, request_tasks.clone()));
-        let mut connections = ConnectionTable::new(&config);
+        let mut connections =
+            ConnectionTable::new(&config, name.map_or_else(ListenerMetrics::disabled, ListenerMetrics::new));
         let mut backoff = AcceptBackoff::default();
         // One connection is accepted beyond the limit, because it may replace an idle one. While it is pending,
         // further ones wait in the kernel's queue, where they cost this process no memory.
@@ -186,7 +196,7 @@ impl<A: Accept> Server<A> {
                         let peer = PeerAddress(peer);
                         pending = permit.map(|permit| PendingConnection { stream, peer, permit, was_waiting });
                     }
-                    (Err(error), _) => backoff.record_error(&error),
+                    (Err(error), _) => backoff.record_error(&error, &connections.metrics),
                 },
             }
         }
@@ -218,10 +228,11 @@ struct ConnectionTable {
     active: HashMap<Id, ActiveConnection>,
     per_ip_limit: PerIpLimit,
     summary: ServerSummary,
+    metrics: ListenerMetrics,
 }
 
 impl ConnectionTable {
-    fn new(config: &Config) -> Self {
+    fn new(config: &Config, metrics: ListenerMetrics) -> Self {
         let configured = config.max_connections.get();
         let max_connections = configured.min(max_connections_for(open_file_limit())).max(1);
         if max_connections < configured {
@@ -237,12 +248,14 @@ impl ConnectionTable {
                 );
             });
         }
+        metrics.max.set(u32::try_from(max_connections).unwrap_or(u32::MAX));
         Self {
             max_connections,
             tasks: JoinSet::new(),
             active: HashMap::new(),
             per_ip_limit: PerIpLimit::new(config.per_ip_limit(max_connections)),
             summary: ServerSummary::default(),
+            metrics,
         }
     }
 
@@ -251,6 +264,7 @@ impl ConnectionTable {
         let permit = self.per_ip_limit.try_acquire(peer);
         if permit.is_none() {
             self.summary.refused += 1;
+            self.metrics.refused.increment(1);
         }
         permit
     }
@@ -271,6 +285,7 @@ impl ConnectionTable {
             let Some(connection) = self.active.remove(&id) else { continue };
             connection.task.abort();
             self.summary.evicted += 1;
+            self.metrics.evicted.increment(1);
         }
         self.active.len() < self.max_connections
     }
@@ -282,10 +297,11 @@ impl ConnectionTable {
         connection: impl Future<Output = ()> + Send + 'static,
     ) {
         self.summary.served += 1;
+        let open = self.metrics.open_connection();
         let client = permit.client;
         let task = self.tasks.spawn(async move {
             run_with_deferred(connection).await;
-            drop(permit);
+            drop((permit, open));
         });
         self.active.insert(task.id(), ActiveConnection { task, client, activity });
     }
@@ -337,12 +353,13 @@ impl AcceptBackoff {
         accept.await
     }
 
-    fn record_error(&mut self, error: &io::Error) {
+    fn record_error(&mut self, error: &io::Error, metrics: &ListenerMetrics) {
         use io::ErrorKind::{ConnectionAborted, ConnectionRefused, ConnectionReset};
         // These concern a single connection that is already gone.
         if matches!(error.kind(), ConnectionAborted | ConnectionRefused | ConnectionReset) {
             return;
         }
+        metrics.accept_errors.increment(1);
         if self.length < MAX_ACCEPT_BACKOFF {
             warn!(%error, "accept failed, retrying");
         }

@@ -17,6 +17,7 @@ use rocksdb::{
     BlockBasedOptions, Cache, ColumnFamilyDescriptor, DB, DBCompressionType, DBRecoveryMode, Direction, ErrorKind,
     IteratorMode, LogLevel, Options, ReadOptions, WriteBatch, WriteOptions,
 };
+use tokio::time::Instant;
 use tracing::warn;
 
 use super::{
@@ -29,7 +30,7 @@ use super::{
     single_voter,
     state_store::StateWorkers,
 };
-use crate::StateMachine;
+use crate::{StateMachine, metrics};
 
 const TABLES: [Table; 3] = [Table::Log, Table::Meta, Table::State];
 /// The interval at which a directory in use is tried again.
@@ -48,6 +49,7 @@ const STATE_COMPACTION_FILES: i32 = 16;
 /// Each error says what to do.
 pub fn open<S: StateMachine>(dir: &Path, config: &StorageConfig) -> Result<Storage<S>, StorageOpenError> {
     let at = |fault: StorageFault| fault.at(dir.to_owned());
+    metrics::describe();
     let disk = open_disk::<S>(dir, config)?;
     let workers = spawn_workers::<S>().map_err(|error| at(error.into()))?;
     load(disk, workers, config).map_err(at)
@@ -274,7 +276,12 @@ impl<S: StateMachine> RowStore for RocksDbRows<S> {
         }
         let mut options = WriteOptions::default();
         options.set_sync(durability == Durability::Synced);
-        self.db.write_opt(batch, &options).map_err(to_io_error)
+        let started = Instant::now();
+        self.db.write_opt(batch, &options).map_err(to_io_error)?;
+        if durability == Durability::Synced {
+            metrics::record_sync(started.elapsed());
+        }
+        Ok(())
     }
 }
 

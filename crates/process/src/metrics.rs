@@ -1,0 +1,51 @@
+//! Metrics of the processes of all functions on this node.
+
+use std::time::Duration;
+
+use metrics::{Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
+
+const STARTS: &str = "onrush_process_starts_total";
+const START_TIME: &str = "onrush_process_start_seconds";
+const RUNNING: &str = "onrush_process_running";
+const CRASHES: &str = "onrush_process_crashes_total";
+
+pub(crate) fn describe() {
+    describe_counter!(STARTS, "starts of functions' processes, by outcome");
+    describe_histogram!(START_TIME, Unit::Seconds, "time until a function's process could be called");
+    describe_gauge!(RUNNING, "processes of functions, including those that are starting");
+    describe_counter!(CRASHES, "processes of functions that ended after their start without being asked to");
+    for outcome in ["ok", "failed"] {
+        counter!(STARTS, "outcome" => outcome).increment(0);
+    }
+    gauge!(RUNNING).increment(0);
+    counter!(CRASHES).increment(0);
+}
+
+pub(crate) fn record_start(duration: Duration) {
+    counter!(STARTS, "outcome" => "ok").increment(1);
+    histogram!(START_TIME).record(duration);
+}
+
+pub(crate) fn record_failed_start() {
+    counter!(STARTS, "outcome" => "failed").increment(1);
+}
+
+pub(crate) fn record_crash() {
+    counter!(CRASHES).increment(1);
+}
+
+/// Counts a process as running until it is dropped.
+pub(crate) struct RunningProcess(());
+
+impl RunningProcess {
+    pub(crate) fn new() -> Self {
+        gauge!(RUNNING).increment(1);
+        Self(())
+    }
+}
+
+impl Drop for RunningProcess {
+    fn drop(&mut self) {
+        gauge!(RUNNING).decrement(1);
+    }
+}

@@ -1,0 +1,15 @@
+//! Metrics of the disk that all groups of a node share.
+
+use std::time::Duration;
+
+use metrics::{Unit, describe_histogram, histogram};
+
+const SYNC_TIME: &str = "onrush_raft_sync_seconds";
+
+pub(crate) fn describe() {
+    describe_histogram!(SYNC_TIME, Unit::Seconds, "time to write and sync entries or a vote of a Raft group");
+}
+
+pub(crate) fn record_sync(duration: Duration) {
+    histogram!(SYNC_TIME).record(duration);
+}
