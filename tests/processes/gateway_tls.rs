@@ -19,7 +19,11 @@ fn tls_settings(chain: &str) -> String {
 
 /// Sends a request to the node's gateway, whatever the URL's host is. Returns the body and then the HTTP version.
 async fn curl(node: &Member, authority: &str, request: &[&str]) -> String {
-    let target = node.gateway().replace("http://", "::");
+    curl_at(&node.gateway(), authority, request).await
+}
+
+async fn curl_at(listener: &str, authority: &str, request: &[&str]) -> String {
+    let target = format!("::{}", listener.rsplit('/').next().unwrap());
     let options = ["-fsS", "--noproxy", "*", "--connect-to", &target, "--cacert", authority, "-w", "%{http_version}"];
     process::run(Path::new("curl"), &[options.as_slice(), request].concat()).await.success()
 }
@@ -50,15 +54,18 @@ async fn functions_see_the_scheme_of_the_client_and_a_broken_renewal_is_logged()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_private_gateway_serves_clients_of_both_authorities() {
+async fn a_private_node_serves_clients_of_both_authorities() {
     let root = tempfile::tempdir().unwrap();
-    fs::write(root.path().join("onrush-node.toml"), tls_settings(&format!("{FIXTURES}/server.pem"))).unwrap();
+    let settings = tls_settings(&format!("{FIXTURES}/server.pem")) + "tls-api = true\n";
+    fs::write(root.path().join("onrush-node.toml"), settings).unwrap();
     let mut node = private::member(EXE, "n1", root.path());
     let seeds = [node.peer()];
     private::start(&mut node, &seeds, None);
     node.running().ready(TIMEOUT).await;
     curl(&node, &format!("{FIXTURES}/ca.pem"), &["https://localhost/healthz"]).await;
     curl(&node, &node.dir().join("ca.pem").display().to_string(), &["https://127.0.0.1/healthz"]).await;
+    curl_at(&node.api(), &format!("{FIXTURES}/ca.pem"), &["https://localhost/ui/"]).await;
+    curl_at(&node.api(), &node.dir().join("ca.pem").display().to_string(), &["https://127.0.0.1/ui/"]).await;
     let admin = fs::read_to_string(node.dir().join("admin-token")).unwrap();
     private::all_alive(&node, admin.trim(), 1).await;
 }

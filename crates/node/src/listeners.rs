@@ -81,8 +81,9 @@ impl Listeners {
             });
         }
         let certificate = base.settings.gateway_certificate.as_deref();
+        let api_certificate = certificate.filter(|_| base.settings.tls_api);
         let gateway = ClientListener::new(self.gateway.try_clone()?, base, certificate);
-        let api = ClientListener::new(self.api.try_clone()?, base, None);
+        let api = ClientListener::new(self.api.try_clone()?, base, api_certificate);
         spawn_not_ready("gateway before it is ready", gateway, base, &ready, supervisor);
         spawn_not_ready("api before it is ready", api, base, &ready, supervisor);
         let routes = base.peer_routes.clone();
@@ -95,7 +96,7 @@ impl Listeners {
             None => supervisor.spawn(Stage::Work, "peer listener", peer_server::serve(self.peer, routes, stop)),
         }
         let gateway = ClientListener::new(self.gateway, base, certificate);
-        let api = ClientListener::new(self.api, base, None);
+        let api = ClientListener::new(self.api, base, api_certificate);
         Ok(ClientListeners { gateway, api, ready })
     }
 }
