@@ -21,10 +21,12 @@ pub struct Config {
     /// Origins whose pages may use signed URLs of objects, such as `https://www.example.com`. None by default.
     pub object_origins: OriginPolicy,
     /// Maximum size of a request's body in bytes; no limit if it is not set.
+    #[serde(deserialize_with = "onrush_types::deserialize_optional_size")]
     pub body_limit: Option<u64>,
     /// Bodies of up to this many bytes are read before the call, so that it can be retried on another node. Larger
     /// ones and those of unknown length are streamed. A reply that is complete at once is buffered up to the same
     /// size.
+    #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub whole_body_bytes: u64,
     /// Memory for all request bodies that are read before their calls. When it is used up, further bodies are
     /// streamed, so that many slow clients cannot use more.
@@ -34,6 +36,7 @@ pub struct Config {
     pub body_idle_timeout: Duration,
     /// Minimum rate of a streamed request body in bytes per second. It is checked each time that the gateway has
     /// waited for the client for `body-idle-timeout` in total. Zero: no minimum.
+    #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub body_min_rate: u32,
     /// How long an overload refusal is cached for identical calls, while more than four in five calls of the version
     /// are refused. More than a quarter of `[tune.worker] overload-wait` may leave cores idle. Zero: no caching.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use anyhow::{Context as _, ensure};
+use anyhow::Context as _;
 use async_trait::async_trait;
 use onrush_calls::{
     BodyName, BodyPart, BodyStore, CallQueue, CallQueueParts, CallbackClient, Webhooks, record::LargeBody,
@@ -29,8 +29,6 @@ pub(crate) fn build_call_queue(
 ) -> anyhow::Result<Arc<CallQueue>> {
     let tune = &base.settings.tune;
     let config = tune.calls.clone();
-    let problems = config.problems(tune.stores.storage.max_snapshot);
-    ensure!(problems.is_empty(), "[tune.calls]: {}", problems.join("; "));
     let vault = base.vault();
     let signing_keys = move |namespace: &Label| {
         let keys = vault.derive_keys(CALLBACK_KEYS, namespace.as_str());

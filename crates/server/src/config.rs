@@ -29,6 +29,7 @@ pub struct Config {
     #[serde(with = "humantime_serde")]
     pub tcp_user_timeout: Duration,
     /// Bytes of replies that the kernel buffers per connection and has not sent yet.
+    #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub tcp_unsent_bytes: u32,
     /// Timeout of a request's head, from its first byte; for the first request from the start of the connection.
     #[serde(with = "humantime_serde")]
@@ -50,23 +51,30 @@ pub struct Config {
     pub reply_stall_timeout: Duration,
     /// Bytes per second that a peer must read of each reply while a chunk of it is unsent. Zero: any progress is
     /// enough.
+    #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub reply_min_rate: u32,
     /// Maximum number of headers of a request (HTTP/1.1). Values other than 100 cost an allocation per request.
     pub max_headers: usize,
     /// Maximum size of a request's head, and size of the read buffer, in bytes (HTTP/1.1). At least 8192.
+    #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub max_header_bytes: usize,
     /// Maximum size of a request's header list in bytes (HTTP/2).
+    #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub http2_max_header_list_bytes: u32,
     /// Maximum number of concurrent requests per connection (HTTP/2).
     pub http2_max_streams: u32,
     /// Receive window per request in bytes (HTTP/2).
+    #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub http2_stream_window_bytes: u32,
     /// Receive window per connection in bytes (HTTP/2).
+    #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub http2_connection_window_bytes: u32,
     /// Maximum size of a received frame in bytes (HTTP/2), from 16 KiB to 16 MiB. A frame is in memory until it is
     /// complete.
+    #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub http2_max_frame_bytes: u32,
     /// Bytes of a reply that are buffered per request (HTTP/2).
+    #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub http2_send_buffer_bytes: usize,
     /// Maximum number of requests that a peer resets before the server has accepted them. More are an attack (rapid
     /// reset) and end the connection (HTTP/2).

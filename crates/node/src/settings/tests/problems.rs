@@ -121,3 +121,56 @@ fn files_of_keys_and_tokens_are_read_before_the_start() {
     }
     assert!(!dir.path().join("data").try_exists().unwrap());
 }
+
+/// Sizes whose keys do not end with `bytes`.
+const OTHER_SIZES: [&str; 14] = [
+    "body-min-rate",
+    "compile-memory",
+    "keep-resident",
+    "keep-resident-total",
+    "line",
+    "log-line",
+    "max-artifact",
+    "max-call-body",
+    "max-json",
+    "memory-total",
+    "reply-chunk",
+    "reply-min-rate",
+    "whole-reply",
+    "body-limit",
+];
+
+fn find_sizes(path: &str, table: &toml::Table, sizes: &mut Vec<String>) {
+    for (key, value) in table {
+        if let Some(inner) = value.as_table() {
+            find_sizes(&format!("{path}.{key}"), inner, sizes);
+        } else if key.ends_with("bytes") || OTHER_SIZES.contains(&key.as_str()) {
+            sizes.push(format!("{path}.{key}"));
+        }
+    }
+}
+
+#[test]
+fn every_size_takes_a_unit_or_a_number_of_bytes() {
+    let ComponentSettings { api, gateway, process, wasm, worker, .. } = ComponentSettings::default();
+    let gateway = onrush_gateway::Config { body_limit: Some(1), ..gateway };
+    let tables = [
+        ("api", toml::Table::try_from(api)),
+        ("gateway", toml::Table::try_from(gateway)),
+        ("process", toml::Table::try_from(process)),
+        ("wasm", toml::Table::try_from(wasm)),
+        ("worker", toml::Table::try_from(worker)),
+    ];
+    let mut sizes = Vec::new();
+    for (name, table) in tables {
+        find_sizes(name, &table.unwrap(), &mut sizes);
+    }
+    assert!(sizes.len() > 30, "{sizes:?}");
+
+    let read = |key: &str, value: &str| {
+        let settings = file(&format!("tune.{key} = {value}")).merge(valid()).resolve();
+        settings.ok().map(|settings| format!("{:?}", settings.tune))
+    };
+    sizes.retain(|key| read(key, "49152").is_none() || read(key, "'48KiB'") != read(key, "49152"));
+    assert_eq!(sizes, Vec::<String>::new());
+}
