@@ -23,6 +23,8 @@ use crate::{
     runtime_api_session::{ProcessPhase, RuntimeApiSession},
 };
 
+const HTTP_HINT: &str = "an HTTP server is deployed with `--http`, or with `http = true` in the manifest";
+
 /// Begins the reason of a process that has ended; its exit status follows.
 pub(crate) const PROCESS_ENDED: &str = "the process ended: ";
 
@@ -172,7 +174,11 @@ impl ProcessInstance {
         }
         let missing = match (&self.http_port, self.session.extensions.silent().as_slice()) {
             (Some(http), _) => format!("it did not listen on $PORT ({}) at 127.0.0.1 or ::1", http.port.number),
-            (None, []) => "it did not ask for a call (GET .../runtime/invocation/next)".to_owned(),
+            (None, []) => {
+                return Err(format!(
+                    "it did not ask for a call (GET .../runtime/invocation/next) within {limit:?}; {HTTP_HINT}"
+                ));
+            }
             (None, silent) => format!("its extensions {silent:?} did not ask for an event"),
         };
         Err(format!("{missing} within {limit:?}"))
@@ -182,12 +188,10 @@ impl ProcessInstance {
     /// without an error message.
     fn explain_exit(&self, why: &str) -> String {
         let has_exited = why.strip_prefix(PROCESS_ENDED).is_some_and(|status| status.starts_with("exit status"));
-        let hint = if self.http_port.is_none() && has_exited {
-            " before it asked for a call; an HTTP server is deployed with `--http`"
-        } else {
-            ""
-        };
-        format!("{why}{hint}")
+        if self.http_port.is_none() && has_exited {
+            return format!("{why} before it asked for a call; {HTTP_HINT}");
+        }
+        why.to_owned()
     }
 
     /// Whether replies may continue after the call's deadline.

@@ -6,7 +6,7 @@ use onrush_api::views::TriggerView;
 use onrush_proto::v1::{
     ListTriggersRequest, PauseScheduleRequest, RunScheduleRequest, SetTriggersRequest, Trigger, TriggerDefinition,
 };
-use onrush_types::{Code, Label, RequestId, TriggerSource, TriggerSpec};
+use onrush_types::{Code, FunctionName, Label, RequestId, TriggerSource, TriggerSpec};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
@@ -149,6 +149,9 @@ pub(super) async fn set_manifest_triggers(
                 report(&wanted, &present)?;
             }
         }
+        if context.format == OutputFormat::Table {
+            print_webhook_addresses(client, namespace, &wanted).await?;
+        }
     }
     if !names.is_empty() {
         warn_of_failures(client, namespace, &names).await;
@@ -178,6 +181,22 @@ async fn warn_of_failures(client: &ApiClient, namespace: &Label, names: &BTreeSe
             _ => {}
         }
     }
+}
+
+/// Prints the URLs that the senders of webhooks need.
+async fn print_webhook_addresses(
+    client: &ApiClient,
+    namespace: &Label,
+    triggers: &[&ManifestTrigger],
+) -> Result<(), CliError> {
+    for trigger in triggers.iter().filter(|trigger| matches!(trigger.spec.source, TriggerSource::Webhook(_))) {
+        // The path alone is still a hint, so an error must not make the deploy fail.
+        let gateway = client.gateway().await.unwrap_or_default();
+        let gateway = if client.is_private() { gateway.replacen("http:", "https:", 1) } else { gateway };
+        let name = super::deploy::gateway_name(&FunctionName::new(namespace.clone(), trigger.name.clone()));
+        output::print_line(format_args!("webhook {}: POST {gateway}/webhook/{name}", trigger.name))?;
+    }
+    Ok(())
 }
 
 fn is_equal(wanted: &[&ManifestTrigger], present: &[&Trigger]) -> bool {
