@@ -129,6 +129,26 @@ pub(crate) async fn call_function(
     result
 }
 
+/// Turns the head of a client's request into the head that the function gets.
+fn prepare_head(
+    parts: &mut Parts,
+    function_uri: FunctionUri,
+    client: &ClientConnection,
+    route: Option<&RouteContext<'_>>,
+    log: &CallLogEntry,
+) -> Result<(), InvokeError> {
+    // Not on routes, where a stranger could claim a depth that suppresses the events of the call.
+    let depth = if route.is_none() { next_depth(&parts.headers)? } else { None };
+    headers::rewrite_request(parts, function_uri, client, log.client_address())?;
+    if let Some(depth) = depth {
+        parts.headers.insert(DEPTH, depth);
+    }
+    if let Some(route) = route {
+        route.filters.shape(parts);
+    }
+    Ok(())
+}
+
 async fn process_call(
     gateway: &Gateway,
     client: &ClientConnection,
@@ -155,15 +175,7 @@ async fn process_call(
     // A repeated refusal costs least before the body is read.
     let mut checked_demand = if route.is_none() { check_refusals()? } else { None };
     let body_limit = route.as_ref().and_then(|route| route.admitted.body_limit);
-    // Not on routes, where a stranger could claim a depth that suppresses the events of the call.
-    let depth = if route.is_none() { next_depth(&parts.headers)? } else { None };
-    headers::rewrite_request(&mut parts, function_uri, client, log.client_address())?;
-    if let Some(depth) = depth {
-        parts.headers.insert(DEPTH, depth);
-    }
-    if let Some(route) = &route {
-        route.filters.shape(&mut parts);
-    }
+    prepare_head(&mut parts, function_uri, client, route.as_ref(), log)?;
     start_trace(gateway, &mut parts.headers, log);
     let RequestBody { body, upload } = RequestBody::read(body, gateway, body_limit, deadline).await?;
     let is_head = parts.method == Method::HEAD;

@@ -162,9 +162,10 @@ impl ResultDocument {
     fn set_bytes(&mut self, member: &str, bytes: &[u8], max_bytes: usize) -> bool {
         let fits = |raw: &RawValue| raw.get().len() <= max_bytes;
         let text = std::str::from_utf8(bytes).ok();
-        let plain = text.and_then(|text| serde_json::from_str(text).or_else(|_| to_raw_value(text)).ok());
+        let plain: Option<Box<RawValue>> =
+            text.and_then(|text| serde_json::from_str(text).or_else(|_| to_raw_value(text)).ok());
         // In a JSON text, each control character takes six bytes.
-        let plain: Option<Box<RawValue>> = plain.filter(|raw: &Box<RawValue>| fits(raw));
+        let plain = plain.filter(|raw| fits(raw));
         let is_encoded = plain.is_none();
         let Some(raw) = plain.or_else(|| to_raw_value(&STANDARD.encode(bytes)).ok().filter(|raw| fits(raw))) else {
             return false;

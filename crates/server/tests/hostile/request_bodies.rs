@@ -18,12 +18,12 @@ const NO_ERROR: u32 = 0;
 const CANCEL: u32 = 8;
 
 /// A server that passes the bodies of its requests to the test. It never answers them, unless it refuses all.
-fn start_receiver(config: Config, refuses: bool) -> (TestServer, mpsc::UnboundedReceiver<IncomingBody>) {
+fn start_receiver(config: Config, refuses: bool) -> (TestServer, mpsc::Receiver<IncomingBody>) {
     let bound = Server::bind(config, "127.0.0.1:0".parse().unwrap()).unwrap();
     let address = bound.local_addr();
-    let (sender, bodies) = mpsc::unbounded_channel();
+    let (sender, bodies) = mpsc::channel(64);
     let service = adapt_tower(tower::service_fn(move |request: Request<IncomingBody>| {
-        assert!(sender.send(request.into_body()).is_ok() || refuses);
+        assert!(sender.try_send(request.into_body()).is_ok() || refuses);
         async move {
             if !refuses {
                 std::future::pending::<()>().await;
@@ -134,7 +134,7 @@ async fn a_refused_client_that_waits_for_continue_is_not_asked_for_its_body() {
 async fn an_endless_body_is_discarded_for_a_limited_time() {
     let (server, _) = start_receiver(Config { discard_timeout: SHORT_TIMEOUT, ..Config::default() }, true);
     let mut stream = server.connect().await;
-    let started = std::time::Instant::now();
+    let started = tokio::time::Instant::now();
     stream.write_all(b"PUT / HTTP/1.1\r\nhost: h\r\ntransfer-encoding: chunked\r\n\r\n").await.unwrap();
     with_timeout("the end", async {
         while stream.write_all(b"4\r\nmore\r\n").await.is_ok() {

@@ -88,7 +88,9 @@ fn files(path: &str) -> String {
 }
 
 /// The path of a route, its `rewrite`, and the pattern of its handler.
-const ROUTES: [(&str, Option<(&str, &str)>, &str); 11] = [
+type TestRoute = (&'static str, Option<(&'static str, &'static str)>, &'static str);
+
+const ROUTES: [TestRoute; 11] = [
     ("/{*rest}", None, "/*"),
     ("/admin/{*rest}", None, "/admin/*"),
     ("/admin/x", None, "/admin/x"),
