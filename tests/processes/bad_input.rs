@@ -152,7 +152,9 @@ async fn startup_errors_name_the_port_or_the_directory() {
     assert!(log.contains(&foreign.dir().display().to_string()) && log.contains("holiday.txt"), "{log}");
     let file = Member::new("c", root.path());
     std::fs::write(file.dir(), "a file").unwrap();
-    let log = start_refused(&file, file.arguments(&[])).await;
+    let mut process = NodeProcess::start(EXE.as_ref(), &file.arguments(&[]), &file.log_path());
+    assert_eq!(process.ended(TIMEOUT).await, 2, "a wrong setting: {}", process.log());
+    let log = process.log();
     assert!(log.contains(&file.dir().display().to_string()), "{log}");
 }
 

@@ -55,11 +55,11 @@ async fn a_node_serves_although_its_log_is_closed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_settings_are_all_reported_before_anything_is_written() {
     let root = tempfile::tempdir().unwrap();
-    let file = root.path().join("node.toml");
+    let file = root.path().join("onrush-node.toml");
     std::fs::write(&file, "[tune.stores]\ntimeout = '20s'\n[tune.workflows]\nmax-time = '48h'\nrun = 1\n").unwrap();
     let member = Member::new("a", root.path());
     let mut node = Command::new(EXE);
-    node.arg("start").args(member.arguments(&[])).arg("--config").arg(&file).kill_on_drop(true);
+    node.arg("start").args(member.arguments(&[])).kill_on_drop(true);
     let ended = timeout(TIMEOUT, node.output()).await.unwrap().unwrap();
     let log = String::from_utf8_lossy(&ended.stderr);
     let keys = ["2: [tune.stores] timeout", "4: [tune.workflows] max-time", "5: [tune.workflows] run"];
