@@ -1,6 +1,7 @@
 """Routes that an older build has stored: what it refused stays refused, beside it and after it."""
 
 import itertools
+from functools import partial
 from pathlib import Path
 
 from cluster import AUTH, Node, Request, wait_until
@@ -24,6 +25,10 @@ HOSTS = ["closed.test", "open.test", "get.test", "other.test"]
 PATHS = ["/", "/x", "/pub", "/pub/", "/pub/x", "/report", "/login"]
 
 Case = tuple[str, Request]
+
+
+def is_site_guarded(node: Node) -> bool:
+    return node.send("site.test", Request("GET", "/x")).status == 401
 
 
 def collect_statuses(node: Node) -> dict[Case, int]:
@@ -63,7 +68,7 @@ def check_upgrade(binary: Path, old_binary: Path, work: Path) -> int:
         faults = compare("new build beside the old one", before, second)
         second.set_route("site", "one", "site.test", "", "", AUTH)
         for node in [second, first]:
-            wait_until(lambda node=node: node.send("site.test", Request("GET", "/x")).status == 401, "a whole site")
+            wait_until(partial(is_site_guarded, node), "a whole site")
         faults += compare("old build beside the new one", before, first)
 
         first.stop()
