@@ -23,14 +23,22 @@ use crate::{
 /// Instead of an offset: the time is that of the system clock, including its steps.
 const FOLLOWS_SYSTEM: i64 = i64::MIN;
 
-/// The latest time that the cluster had in an era. A node stores it to notice a step back across a restart.
-/// Marks are ordered by era first.
+/// The latest time that the cluster had in an era. Marks are ordered by era first.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TimeMark {
     /// The era.
     pub era: u64,
     /// The time, in milliseconds since the epoch.
     pub latest_ms: u64,
+}
+
+/// What a node stores to notice a step back across a restart.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct StoredTime {
+    /// The latest time that this node has seen.
+    pub seen: TimeMark,
+    /// The latest time that it knows a majority of the members to have seen.
+    pub agreed: TimeMark,
 }
 
 /// The cluster's time on this node. Until [`ClockSync`](crate::ClockSync) has heard other members, it is the time of
@@ -57,8 +65,9 @@ pub struct ClusterClock {
 }
 
 impl ClusterClock {
-    /// `mark` is the last [`mark`](Self::mark) of this node's previous process.
-    pub fn new(system: Arc<dyn WallClock>, mark: Option<TimeMark>) -> Arc<Self> {
+    /// `stored` is the last [`mark`](Self::mark) of this node's previous process.
+    pub fn new(system: Arc<dyn WallClock>, stored: Option<StoredTime>) -> Arc<Self> {
+        let mark = stored.map(|stored| stored.seen);
         Arc::new(Self {
             system,
             started: Instant::now(),
@@ -67,7 +76,7 @@ impl ClusterClock {
             has_eras: mark.is_some().into(),
             era: mark.map_or(0, |mark| mark.era).into(),
             latest_ms: mark.map_or(0, |mark| mark.latest_ms).into(),
-            agreed: Mutex::default(),
+            agreed: Mutex::new(stored.map(|stored| stored.agreed).unwrap_or_default()),
             eras: Mutex::default(),
             asked: Notify::new(),
             rewind: watch::Sender::default(),
@@ -81,9 +90,9 @@ impl ClusterClock {
     }
 
     /// What a later process of this node should know; none below cluster version 8.
-    pub fn mark(&self) -> Option<TimeMark> {
-        let era = self.era();
-        self.has_eras.load(SeqCst).then(|| TimeMark { era, latest_ms: self.raise_latest() })
+    pub fn mark(&self) -> Option<StoredTime> {
+        let seen = TimeMark { era: self.era(), latest_ms: self.raise_latest() };
+        self.has_eras.load(SeqCst).then(|| StoredTime { seen, agreed: *self.agreed.lock() })
     }
 
     /// Answers the other members' requests for the time.

@@ -16,7 +16,7 @@ mod steering; // which time follows from the readings (pure)
 mod sync; // the loop that asks the members
 
 pub use self::{
-    cluster_clock::{ClusterClock, TimeMark},
+    cluster_clock::{ClusterClock, StoredTime, TimeMark},
     config::Config,
     hello::{ClockReport, HelloTimeSource, TimePeer, TimeSource},
     rewinds::record_rewinds,

@@ -10,7 +10,7 @@ use std::{
 };
 
 use onrush_catalog::{Catalog, CatalogStore};
-use onrush_clock::{ClockSync, ClusterClock, HelloTimeSource, TimeMark, record_rewinds};
+use onrush_clock::{ClockSync, ClusterClock, HelloTimeSource, StoredTime, TimeMark, record_rewinds};
 use onrush_consensus::{DataDir, NodeIdentity};
 use onrush_seams::{NameCache, Network, SystemClock};
 use tokio::{sync::watch, task::spawn_blocking, time::sleep};
@@ -29,8 +29,10 @@ const MARK_LAG_MS: u64 = 750;
 
 /// The clock of all components. It shows the system's time until [`synchronize_clock`].
 pub(crate) fn open_clock(dir: &DataDir) -> Arc<ClusterClock> {
-    let mark = read_mark(&dir.path().join(MARK_FILE));
-    let mark = mark.map(|mark| TimeMark { latest_ms: mark.latest_ms.saturating_add(MARK_LAG_MS), ..mark });
+    let mut mark = read_mark(&dir.path().join(MARK_FILE));
+    if let Some(StoredTime { seen, .. }) = &mut mark {
+        seen.latest_ms = seen.latest_ms.saturating_add(MARK_LAG_MS);
+    }
     ClusterClock::new(Arc::new(SystemClock), mark)
 }
 
@@ -88,15 +90,19 @@ async fn write_marks(clock: Arc<ClusterClock>, file: PathBuf, stop: Cancellation
 
 /// Overwrites the file in place and does not sync it, so an idle node causes almost no disk writes. After a power cut
 /// the mark may be older or missing.
-fn write_mark(file: &Path, mark: TimeMark) -> io::Result<()> {
-    let text = format!("{:020} {:020}\n", mark.era, mark.latest_ms);
+fn write_mark(file: &Path, StoredTime { seen, agreed }: StoredTime) -> io::Result<()> {
+    let text = [seen, agreed].map(|mark| format!("{:020} {:020}\n", mark.era, mark.latest_ms)).concat();
     OpenOptions::new().write(true).create(true).truncate(false).open(file)?.write_all_at(text.as_bytes(), 0)
 }
 
-fn read_mark(file: &Path) -> Option<TimeMark> {
+fn read_mark(file: &Path) -> Option<StoredTime> {
     let text = fs::read_to_string(file).ok()?;
-    let (era, latest_ms) = text.strip_suffix('\n')?.split_once(' ')?;
-    Some(TimeMark { era: era.parse().ok()?, latest_ms: latest_ms.parse().ok()? })
+    let parse = |line: &str| {
+        let (era, latest_ms) = line.split_once(' ')?;
+        Some(TimeMark { era: era.parse().ok()?, latest_ms: latest_ms.parse().ok()? })
+    };
+    let (seen, agreed) = text.strip_suffix('\n')?.split_once('\n')?;
+    Some(StoredTime { seen: parse(seen)?, agreed: parse(agreed)? })
 }
 
 #[cfg(test)]
@@ -108,11 +114,12 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join(MARK_FILE);
         assert_eq!(read_mark(&file), None);
-        for mark in [TimeMark { era: 12, latest_ms: u64::MAX }, TimeMark { era: 13, latest_ms: 5 }] {
+        for seen in [TimeMark { era: 12, latest_ms: u64::MAX }, TimeMark { era: 13, latest_ms: 5 }] {
+            let mark = StoredTime { seen, agreed: TimeMark { era: 12, latest_ms: 4 } };
             write_mark(&file, mark).unwrap();
             assert_eq!(read_mark(&file), Some(mark));
         }
-        fs::write(&file, [0; 42]).unwrap();
+        fs::write(&file, [0; 84]).unwrap();
         assert_eq!(read_mark(&file), None);
     }
 }

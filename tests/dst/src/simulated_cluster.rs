@@ -12,7 +12,7 @@ use std::{
 };
 
 use onrush_catalog::Proposal;
-use onrush_clock::TimeMark;
+use onrush_clock::StoredTime;
 use onrush_consensus::{Consensus, memory_disk::WriteDelay};
 use onrush_linearizability::History;
 use onrush_seams::WallClock;
@@ -49,7 +49,7 @@ pub(crate) struct SimulatedMachine {
     /// The error of the wall clock, in milliseconds.
     pub(crate) clock_skew_ms: Arc<AtomicI64>,
     /// The latest time of the cluster, for the next process.
-    pub(crate) time_mark: Mutex<Option<TimeMark>>,
+    pub(crate) time_mark: Mutex<Option<StoredTime>>,
     /// The addresses through which its node finds the cluster; none while the machine is not in use.
     pub(crate) seed_nodes: Mutex<Vec<String>>,
     /// The highest cluster version that the next process supports.

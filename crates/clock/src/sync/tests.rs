@@ -10,7 +10,7 @@ use onrush_types::{ClusterVersion, RequestId, Roles};
 use tokio::{task::JoinHandle, time::Instant};
 
 use super::*;
-use crate::{TimeMark, record_rewinds};
+use crate::{StoredTime, record_rewinds};
 
 const HOUR: i64 = 3_600_000;
 const YEAR: i64 = 365 * 24 * HOUR;
@@ -71,7 +71,7 @@ struct Cluster {
     source: FakeTimeSource,
     machines: Vec<Arc<MachineClock>>,
     tasks: BTreeMap<usize, JoinHandle<Infallible>>,
-    marks: BTreeMap<usize, TimeMark>,
+    marks: BTreeMap<usize, StoredTime>,
 }
 
 impl Cluster {
@@ -296,10 +296,27 @@ async fn a_step_of_most_clocks_is_agreed_in_the_round_that_follows_it() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_time_that_a_majority_has_seen_outlasts_a_restart_of_the_last_node_that_knows_it() {
+    let mut cluster = Cluster::start(1).await;
+    cluster.set_clocks(0..1, YEAR);
+    settle().await;
+    let reached_ms = cluster.clock(0).now_ms();
+    commit(&cluster.store, join(1)).await;
+    cluster.stop_node(0);
+
+    cluster.set_clocks(0..1, 0);
+    cluster.machines.push(Arc::clone(&cluster.machines[0]));
+    cluster.start_node(1).await;
+    cluster.start_node(0).await;
+    settle().await;
+    assert!((0..2).all(|index| cluster.clock(index).latest_ms_since(0) + 2_000 >= reached_ms));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_future_time_that_only_one_node_remembers_ends_no_era() {
     let mut cluster = Cluster::start(3).await;
     cluster.stop_node(0);
-    cluster.marks.get_mut(&0).unwrap().latest_ms += YEAR.unsigned_abs();
+    cluster.marks.get_mut(&0).unwrap().seen.latest_ms += YEAR.unsigned_abs();
     cluster.start_node(0).await;
     settle().await;
     assert_eq!((cluster.era(), cluster.clock(0).latest_ms()), (0, cluster.clock(0).now_ms()));
