@@ -11,7 +11,8 @@ use crate::ObjectStore;
 /// The object store in each namespace with the large bodies of its asynchronous calls and workflows.
 pub const CALL_BODIES_STORE: &str = "onrush-calls";
 
-/// Refuses the name of a store that only nodes may use. Its content has permissions of its own.
+/// Refuses the name of an object store that only nodes may use. Its content has permissions of its own. A key-value
+/// store of that name is an ordinary one.
 ///
 /// # Errors
 /// `forbidden`.
@@ -55,14 +56,23 @@ pub struct StateAccess {
 }
 
 impl StateAccess {
-    /// The store that `name` stands for, if the caller may use it.
+    /// The object store that `name` stands for, if the caller may use it.
     ///
     /// # Errors
     /// An invalid name, an internal store, or a store that the function does not name.
+    pub fn object_store(&self, name: &str) -> Result<StoreName, StoreError> {
+        let store = self.store(name)?;
+        refuse_internal_store(store.name.as_str())?;
+        Ok(store)
+    }
+
+    /// The store that `name` stands for, if the caller may use its keys.
+    ///
+    /// # Errors
+    /// An invalid name, or a store that the function does not name.
     pub fn store(&self, name: &str) -> Result<StoreName, StoreError> {
         let store = StoreName::parse_in(name, &self.namespace);
         let store = store.map_err(|error| StoreError::new(Code::BadRequest, format!("invalid store: {error}")))?;
-        refuse_internal_store(store.name.as_str())?;
         match &self.scope {
             StoreScope::All => Ok(store),
             StoreScope::Listed(stores) if store.namespace == self.namespace && stores.contains(&store.name) => {

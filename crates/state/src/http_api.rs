@@ -39,10 +39,10 @@ async fn try_answer(access: &StateAccess, request: Request<Body>) -> Result<Resp
     let unknown = || StoreError::new(Code::NotFound, "unknown path: expected keys/STORE/KEY or objects/STORE/KEY");
     let path = StatePath::parse(request.uri().path())?.ok_or_else(unknown)?;
     let parameters = Parameters::parse(request.uri().query());
-    let store = access.store(&path.store)?;
     match path.kind {
-        StateKind::Keys => keys::answer(access, store, path.key, parameters, request).await,
+        StateKind::Keys => keys::answer(access, access.store(&path.store)?, path.key, parameters, request).await,
         StateKind::Objects => {
+            let store = access.object_store(&path.store)?;
             let chained = continue_chain(access, header_depth(request.headers()));
             objects::answer(chained.as_ref().unwrap_or(access), store, path.key, parameters, request).await
         }

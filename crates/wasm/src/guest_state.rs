@@ -68,7 +68,7 @@ impl GuestState {
     /// The function may not use the store, or the node has none.
     pub(crate) fn open_container(&self, name: &str, depth: u32) -> Result<Container, StoreError> {
         let access = self.0.as_ref().map_err(StoreError::clone)?;
-        let store = access.store(name)?;
+        let store = access.object_store(name)?;
         let missing = || StoreError::new(Code::Unavailable, "this node has no object store");
         let objects = access.state.objects.clone().ok_or_else(missing)?;
         Ok(Container::new(objects.at_depth(depth).unwrap_or(objects), store))

@@ -2,17 +2,14 @@
 
 use onrush_kv::{Condition, Consistency, Entry, Key, KeyRange, StoreUsage};
 use onrush_proto::v1::{self, set_key_request};
-use onrush_state::refuse_internal_store;
 use onrush_types::StoreName;
 
 use super::{field, namespace};
 use crate::ApiError;
 
-/// Parses the name of a store that clients may use.
+/// Parses the name of a store.
 pub(crate) fn store_name(namespace_text: &str, store: &str) -> Result<StoreName, ApiError> {
-    let store = StoreName::new(namespace(namespace_text)?, field("store", store)?);
-    refuse_internal_store(store.name.as_str())?;
-    Ok(store)
+    Ok(StoreName::new(namespace(namespace_text)?, field("store", store)?))
 }
 
 /// Parses the name of a consistency; an empty one is the default.

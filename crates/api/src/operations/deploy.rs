@@ -14,7 +14,6 @@ use std::{
 
 use onrush_catalog::{Command, Function, FunctionVersion, Outcome, Proposal, VersionName};
 use onrush_runtime::{Artifact, GuestLog, PrepareError, Runtime};
-use onrush_state::refuse_internal_store;
 use onrush_trust::open_function_secrets;
 use onrush_types::{
     Code, FunctionName, FunctionSpec, InvocationId, IsolationLayer, LogStream, RequestId, Revision, RuntimeKind,
@@ -250,10 +249,7 @@ impl Api {
 }
 
 fn check_spec(deploy: &DeployRequest) -> Result<(), ApiError> {
-    let mut problems: Vec<_> = deploy.spec.problems().iter().map(ToString::to_string).collect();
-    // Not a rule of the catalog, whose log may have such versions from older builds.
-    let internal = deploy.spec.stores.iter().filter_map(|store| refuse_internal_store(store).err());
-    problems.extend(internal.map(|refusal| format!("stores: {refusal}")));
+    let problems: Vec<_> = deploy.spec.problems().iter().map(ToString::to_string).collect();
     if problems.is_empty() {
         return Ok(());
     }

@@ -6,7 +6,7 @@ use std::{sync::Arc, time::Duration};
 use http::{Method, Request, Response};
 use onrush_invoke::Body;
 use onrush_kv::{Change, Consistency, Entry, Key, KeyPage, KeyRange, StoreUsage, Write, Written};
-use onrush_state::{StateAccess, StoreScope, answer, read_value, refuse_internal_store};
+use onrush_state::{StateAccess, StoreScope, answer, read_value};
 use onrush_types::{Code, DEFAULT_NAMESPACE, Label, StoreName};
 use tokio::time::timeout;
 
@@ -129,8 +129,6 @@ impl Api {
         let mut stores = self.parts.state.keys.stores(namespace).await?;
         stores.retain(|store| self.may(Some(&store.name.namespace), Operation::ReadStores));
         stores.sort_unstable_by(|one, other| one.name.cmp(&other.name));
-        // Older builds have accepted keys under such a name.
-        stores.retain(|store| refuse_internal_store(store.name.name.as_str()).is_ok());
         Ok(stores)
     }
 

@@ -219,11 +219,10 @@ async fn an_internal_store_is_closed_to_operators_and_functions() {
     for access in [operator(), function] {
         for line in [
             "GET /objects/onrush-calls",
-            "GET /objects/onrush%2Dcalls.shop/a",
+            "GET /objects/onrush%2Dcalls/a",
             "PUT /objects/onrush-calls/a",
             "DELETE /objects/onrush-calls/a",
             "POST /objects/onrush-calls/a?sign=GET",
-            "PUT /keys/onrush-calls/a",
         ] {
             let refused = send(&access, line, &[], "").await;
             assert!(refused.status == 403 && refused.body.contains("internal"), "{line}: {}", refused.body);

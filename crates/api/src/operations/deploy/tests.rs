@@ -49,14 +49,6 @@ async fn a_deploy_reports_its_steps_in_order_and_returns_the_new_version() {
     assert_eq!(*bench.artifacts.secured.lock().unwrap(), [digest]);
 }
 
-#[tokio::test]
-async fn a_function_cannot_name_an_internal_store() {
-    let bench = bench();
-    let mut request = request_for(bench.artifacts.add(b"component"));
-    request.spec.stores = vec!["photos".to_owned(), "onrush-calls".to_owned()];
-    assert!(refused(&bench, request, Code::BadRequest).await.contains("onrush-calls is internal"));
-}
-
 #[test]
 fn a_program_is_reported_as_unpacked_and_not_as_compiled() {
     let (steps, mut listener) = mpsc::channel(1);

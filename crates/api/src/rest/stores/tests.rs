@@ -142,13 +142,10 @@ async fn uploads_of_objects_have_a_limit_of_their_own() {
 }
 
 #[tokio::test]
-async fn an_internal_store_is_neither_listed_nor_read() {
+async fn keys_under_the_name_of_the_internal_object_store_are_ordinary_keys() {
     let bench = bench();
-    let store = onrush_types::StoreName::new("default".parse().unwrap(), "onrush-calls".parse().unwrap());
-    let write = onrush_kv::Write::new("a".parse().unwrap(), onrush_kv::Change::Add { amount: 1, expires_ms: None });
-    bench.api.parts.state.keys.write(&store, vec![write]).await.unwrap();
-    assert_eq!(text(send(&bench, "GET /v1/stores", "", "").await).await, "[]");
+    assert!(send(&bench, "PUT /v1/keys/onrush-calls/a", "", "kept").await.status().is_success());
+    assert_eq!(text(send(&bench, "GET /v1/keys/onrush-calls/a", "", "").await).await, "kept");
+    assert!(text(send(&bench, "GET /v1/stores", "", "").await).await.contains("onrush-calls"));
     assert_eq!(send(&bench, "GET /v1/objects/onrush-calls", "", "").await.status(), 403);
-    let over_grpc = crate::convert::store_name("default", "onrush-calls").unwrap_err();
-    assert_eq!(over_grpc.code, onrush_types::Code::Forbidden);
 }
