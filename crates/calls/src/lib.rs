@@ -32,8 +32,8 @@ mod follow_up; // callbacks and destinations
 mod golden; // the rows of released builds
 mod idempotency; // keys that stand for the first call
 mod local_attempts; // what a node has to finish before it stops
-mod log_limit; // bounds log lines about failures
 mod metrics;
+mod namespace_log_limit; // bounds log lines about failures
 mod options; // what clients may ask for
 mod outcome; // what happens after an attempt (pure)
 mod pauses; // paused functions
@@ -61,7 +61,7 @@ pub use self::{
     encoding::Stored,
     ending::EndObserver,
     idempotency::IdempotencyKey,
-    log_limit::LogLimit,
+    namespace_log_limit::NamespaceLogLimit,
     options::{CallOptions, MAX_WAIT, PREFERENCE_APPLIED, async_preference, parse_duration},
     queue::{CallQueue, CallQueueParts},
     result_response::{CALL_STATE, accepted_response},
@@ -69,6 +69,6 @@ pub use self::{
     space::{Pressure, RowAccounting, RowCharge, RowKind, row_bytes},
     triggers::{
         Announcement, Event, EventFollower, EventSink, EventSource, FormerId, ReadSecret, Scheduler, TriggerState,
-        TriggerStatus, Webhook, WebhookAnswer, Webhooks, check_trigger, pause_schedules, restart_schedules,
+        TriggerStatus, Webhook, WebhookResponse, Webhooks, check_trigger, pause_schedules, restart_schedules,
     },
 };

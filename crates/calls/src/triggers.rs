@@ -28,6 +28,6 @@ pub use self::{
     manage::{TriggerStatus, check_trigger},
     restored::{pause_schedules, restart_schedules},
     scheduler::Scheduler,
-    webhook::{ReadSecret, Webhook, WebhookAnswer, Webhooks},
+    webhook::{ReadSecret, Webhook, WebhookResponse, Webhooks},
 };
 pub(crate) use self::{health::HealthReports, plan::MissedLimits, restored::schedule_orders};

@@ -19,7 +19,8 @@ mod stack; // a route's filters in order, and the path of a request through them
 pub use self::{
     cache_key::{ShareDecision, ShareRequest},
     filter::{
-        FilterDoc, ParameterDoc, concurrency_limit::ConcurrencyPermit, retry::RetryPolicy, rewrite::RewrittenPaths,
+        FilterDoc, ParameterDoc, concurrency_limit::ConcurrencyPermit, headers::is_same_variable, retry::RetryPolicy,
+        rewrite::RewrittenPaths,
     },
     filter_docs::{documentation, markdown},
     filter_request::{FilterRejection, FilterRequest},

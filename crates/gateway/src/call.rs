@@ -137,7 +137,7 @@ fn prepare_head(
     route: Option<&RouteContext<'_>>,
     log: &CallLogEntry,
 ) -> Result<(), InvokeError> {
-    // Not on routes, where a stranger could claim a depth that suppresses the events of the call.
+    // Not on routes, where any client could claim a depth that suppresses the events of the call.
     let depth = if route.is_none() { next_depth(&parts.headers)? } else { None };
     headers::rewrite_request(parts, function_uri, client, log.client_address())?;
     if let Some(depth) = depth {

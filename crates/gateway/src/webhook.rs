@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http::{
     HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode, header, request::Parts, uri::PathAndQuery,
 };
-use onrush_calls::{Event, Webhook, WebhookAnswer, accepted_response};
+use onrush_calls::{Event, Webhook, WebhookResponse, accepted_response};
 use onrush_invoke::{Body, Deadline, InvokeError, Reached, headers::depth::header_depth};
 use onrush_server::IncomingBody;
 
@@ -92,22 +92,22 @@ async fn read_body(
     body.map_err(|error| InvokeError::refused(error.code, error.message))
 }
 
-fn to_response(answer: WebhookAnswer) -> Response<Body> {
+fn to_response(answer: WebhookResponse) -> Response<Body> {
     match answer {
-        WebhookAnswer::Accepted(id) => accepted_response(id, &status_path(id)),
-        WebhookAnswer::Acknowledged(id) => {
+        WebhookResponse::Accepted(id) => accepted_response(id, &status_path(id)),
+        WebhookResponse::Acknowledged(id) => {
             let mut response = accepted_response(id, &status_path(id)).map(|_| Body::empty());
             *response.status_mut() = StatusCode::OK;
             response.headers_mut().remove(header::CONTENT_TYPE);
             response
         }
-        WebhookAnswer::SlackChallenge(text) => {
+        WebhookResponse::SlackChallenge(text) => {
             let mut response = Response::new(Body::whole(text));
             response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain"));
             response.headers_mut().insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
             response
         }
-        WebhookAnswer::StandardChallenge(text) => {
+        WebhookResponse::StandardChallenge(text) => {
             let mut response = Response::new(Body::empty());
             *response.status_mut() = StatusCode::NO_CONTENT;
             response.headers_mut().extend(HeaderValue::try_from(text).ok().map(|value| (CHALLENGE_RESPONSE, value)));

@@ -12,7 +12,7 @@ use std::{
 };
 
 use chitchat::{Chitchat, ChitchatConfig, ChitchatHandle, ChitchatId, FailureDetectorConfig, spawn_chitchat};
-use onrush_seams::{DatagramSocket, Network};
+use onrush_seams::{DatagramSocket, LogLimit, Network};
 use onrush_types::{ClusterId, ClusterView, NodeAddresses, NodeId, NodeInfo};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
@@ -21,7 +21,6 @@ use tracing::{debug, error, info, warn};
 
 use crate::{
     Config, GossipError, NodeMetadata,
-    log_limit::LogLimit,
     membership_view::{Incarnation, LocalNode, MembershipView, build_view},
     node_metadata::{encode_metadata, gossip_name},
     transport::{PROTOCOL, SeamTransport},

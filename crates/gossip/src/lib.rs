@@ -13,7 +13,6 @@ mod frame; // datagram format: cluster id, checksum, payload (pure)
 #[cfg(feature = "test-util")]
 pub mod fuzzing; // entry points for fuzzing
 mod gossip_handle; // joins, publishes the view, leaves
-mod log_limit; // one log line per minute for what peers can cause
 mod membership_view; // gossip state -> view (pure)
 mod node_metadata; // a node's metadata as keys and values (pure)
 mod transport; // chitchat's sockets over the network seam

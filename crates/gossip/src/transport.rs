@@ -21,15 +21,12 @@ use chitchat::{
     transport::{RecvOutcome, SendOutcome, Socket, Transport, UdpSocket},
 };
 use futures::FutureExt as _;
-use onrush_seams::DatagramSocket;
+use onrush_seams::{DatagramSocket, LogLimit};
 use onrush_types::ClusterId;
 use tokio::time::Instant;
 use tracing::warn;
 
-use crate::{
-    frame::{MAX_DATAGRAM, decode_frame, encode_frame, find_size_problem},
-    log_limit::LogLimit,
-};
+use crate::frame::{MAX_DATAGRAM, decode_frame, encode_frame, find_size_problem};
 
 /// The protocol version that every node writes. It compresses digests, so that a datagram holds more nodes.
 pub(crate) const PROTOCOL: ProtocolVersion = ProtocolVersion::V1;

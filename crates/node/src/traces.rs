@@ -15,11 +15,12 @@ use std::{
 
 use metrics::Counter;
 use onrush_gateway::{CallRecord, CallSink};
+use onrush_seams::LogLimit;
 use onrush_types::Label;
 use opentelemetry_proto::tonic::trace::v1::Span;
 use tokio::{
     sync::{Mutex, mpsc},
-    time::{Instant, sleep, timeout},
+    time::{sleep, timeout},
 };
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
@@ -37,9 +38,6 @@ const MAX_BATCH: usize = 512;
 /// The pause between two requests, in which further calls are collected.
 const BATCH_PAUSE: Duration = Duration::from_millis(500);
 
-/// The time between two log lines about a collector that does not answer.
-const WARNING_PAUSE: Duration = Duration::from_secs(60);
-
 /// Decides which calls have a trace, and sends their spans.
 pub(crate) struct TraceExporter {
     slow: Duration,
@@ -51,6 +49,7 @@ pub(crate) struct TraceExporter {
     collector: Collector,
     sent: Counter,
     dropped: Counter,
+    problem_log: LogLimit,
 }
 
 impl TraceExporter {
@@ -67,16 +66,16 @@ impl TraceExporter {
             collector,
             sent: traced_calls("sent"),
             dropped: traced_calls("dropped"),
+            problem_log: LogLimit::default(),
         }))
     }
 
     /// Sends traces until `stop`, and then what is left.
     pub(crate) async fn run(self: Arc<Self>, stop: CancellationToken) -> anyhow::Result<()> {
         let mut waiting = self.waiting.lock().await;
-        let mut last_warning = None;
         let mut calls = Vec::new();
         while stop.run_until_cancelled(waiting.recv_many(&mut calls, MAX_BATCH)).await.is_some() {
-            self.send(&mut calls, &mut last_warning, &stop).await;
+            self.send(&mut calls, &stop).await;
             if waiting.len() < MAX_BATCH {
                 stop.run_until_cancelled(sleep(BATCH_PAUSE)).await;
             }
@@ -85,7 +84,7 @@ impl TraceExporter {
         waiting.close();
         let flush = async {
             while waiting.recv_many(&mut calls, MAX_BATCH).await > 0 {
-                self.send(&mut calls, &mut last_warning, &stop).await;
+                self.send(&mut calls, &stop).await;
             }
         };
         if timeout(SEND_TIMEOUT, flush).await.is_err() {
@@ -94,7 +93,7 @@ impl TraceExporter {
         Ok(())
     }
 
-    async fn send(&self, calls: &mut Vec<Vec<Span>>, last_warning: &mut Option<Instant>, stop: &CancellationToken) {
+    async fn send(&self, calls: &mut Vec<Vec<Span>>, stop: &CancellationToken) {
         let call_count = calls.len() as u64;
         let spans: Vec<_> = calls.drain(..).flatten().collect();
         let span_count = spans.len() as u64;
@@ -109,9 +108,8 @@ impl TraceExporter {
         self.sent.increment(call_count - dropped_calls);
 
         let has_problem = rejected_spans > 0 || !reason.is_empty();
-        if has_problem && last_warning.is_none_or(|last| last.elapsed() >= WARNING_PAUSE) {
-            *last_warning = Some(Instant::now());
-            warn!(dropped_calls, reason, "collector of traces reports a problem");
+        if has_problem && let Some(suppressed) = self.problem_log.admit() {
+            warn!(dropped_calls, reason, suppressed, "collector of traces reports a problem");
         }
     }
 }

@@ -68,7 +68,7 @@ impl<S: StateMachine> RaftGroup<S> {
         elected.unwrap_or_else(|_| Err("no other node was elected in time".to_owned()))
     }
 
-    /// Whether the votes of a successor and of this node are no majority.
+    /// Whether the votes of a successor and of this node are not a majority.
     fn needs_votes_of_followers(&self) -> bool {
         let voters = self.voters.borrow();
         let votes = 1 + usize::from(voters.contains(&self.member.node));

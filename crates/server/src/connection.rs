@@ -88,7 +88,7 @@ impl ConnectionServer {
             discard_timeout: config.discard_timeout,
             min_reply_progress,
             max_resets: config.http2_max_resets,
-            refusal_log: RefusalLog::default(),
+            refusal_log: RefusalLog::new(),
         }
     }
 

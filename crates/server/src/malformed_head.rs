@@ -7,9 +7,8 @@ use std::{fmt::Display, time::Duration};
 
 use bytes::Bytes;
 use http::StatusCode;
+use onrush_seams::LogLimit;
 use onrush_types::{Code, InvocationId, Origin};
-use parking_lot::Mutex;
-use tokio::time::Instant;
 
 use crate::PeerAddress;
 
@@ -64,27 +63,17 @@ fn explain(status: StatusCode) -> Option<(Code, &'static str)> {
 }
 
 /// Logs the refusals of a listener at a limited rate.
-#[derive(Default)]
-pub(crate) struct RefusalLog(Mutex<LogState>);
-
-#[derive(Default)]
-struct LogState {
-    last_line: Option<Instant>,
-    /// Refusals since the last line.
-    omitted: u64,
-}
+pub(crate) struct RefusalLog(LogLimit);
 
 impl RefusalLog {
-    pub(crate) fn record(&self, refusal: HeadRefusal, peer: PeerAddress, error: &dyn Display) {
-        let mut state = self.0.lock();
-        if state.last_line.is_some_and(|last_line| last_line.elapsed() < LOG_INTERVAL) {
-            state.omitted += 1;
-            return;
-        }
-        let omitted = std::mem::replace(&mut *state, LogState { last_line: Some(Instant::now()), omitted: 0 }).omitted;
-        drop(state);
+    pub(crate) fn new() -> Self {
+        Self(LogLimit::new(LOG_INTERVAL))
+    }
 
-        let status = refusal.status.as_u16();
-        tracing::info!(invocation = %refusal.id, peer = %peer.0, status, %error, omitted, "malformed request refused");
+    pub(crate) fn record(&self, refusal: HeadRefusal, peer: PeerAddress, error: &dyn Display) {
+        let Some(suppressed) = self.0.admit() else { return };
+        let HeadRefusal { status, id } = refusal;
+        let status = status.as_u16();
+        tracing::info!(invocation = %id, peer = %peer.0, status, %error, suppressed, "malformed request refused");
     }
 }

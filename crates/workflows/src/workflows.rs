@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use onrush_calls::{BodyName, BodyPart, CallQueue, LogLimit, calls_store, record::StoredBody};
+use onrush_calls::{BodyName, BodyPart, CallQueue, NamespaceLogLimit, calls_store, record::StoredBody};
 use onrush_invoke::Body;
 use onrush_kv::{Condition, Consistency, Entry, Key, KeyRange, KeyValueStore, StoreError, Write, Written};
 use onrush_seams::WallClock;
@@ -51,7 +51,7 @@ pub struct Workflows {
     pub(crate) parts: WorkflowsParts,
     pub(crate) store: StoreName,
     waiters: Semaphore,
-    pub(crate) failed_runs: LogLimit,
+    pub(crate) failed_runs: NamespaceLogLimit,
 }
 
 /// An event from outside, for a run that waits for it.
@@ -90,7 +90,7 @@ impl Workflows {
     /// Workflows over these stores.
     pub fn new(parts: WorkflowsParts) -> Arc<Self> {
         metrics::describe();
-        let failed_runs = LogLimit::new("failed runs", parts.rules.calls.failure_log_rate);
+        let failed_runs = NamespaceLogLimit::new("failed runs", parts.rules.calls.failure_log_rate);
         Arc::new(Self { parts, store: calls_store(), waiters: Semaphore::new(MAX_WAITERS), failed_runs })
     }
 

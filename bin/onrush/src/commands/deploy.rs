@@ -288,6 +288,12 @@ async fn report(client: &ApiClient, name: &FunctionName, deployed: &DeployedView
     Ok(())
 }
 
+/// The URL of the gateway, without a path, with the scheme that its clients need.
+pub(super) async fn find_gateway_url(client: &ApiClient) -> Result<String, CliError> {
+    let gateway = client.gateway().await?;
+    Ok(if client.is_private() { gateway.replacen("http://", "https://", 1) } else { gateway })
+}
+
 /// The name of a function in paths of the gateway: without the default namespace.
 pub(super) fn gateway_name(name: &FunctionName) -> String {
     if name.namespace.as_str() == onrush_types::DEFAULT_NAMESPACE {

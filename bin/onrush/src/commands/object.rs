@@ -239,8 +239,7 @@ async fn sign(context: &CommandContext, args: &ObjectSignArgs) -> Result<(), Cli
     };
     let parameters = SignedParameters { filename: args.filename.clone(), ttl: args.ttl };
     let signed = client.objects(&store.to_string())?.sign_with(&args.key, args.validity, &options, &parameters).await?;
-    let gateway = client.gateway().await?;
-    let gateway = if client.is_private() { gateway.replacen("http://", "https://", 1) } else { gateway };
+    let gateway = super::deploy::find_gateway_url(&client).await?;
     let SignedUrl { url: path, expires } = signed;
     let url = format!("{gateway}{path}");
     match context.format {

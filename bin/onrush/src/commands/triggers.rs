@@ -189,10 +189,14 @@ async fn print_webhook_addresses(
     namespace: &Label,
     triggers: &[&ManifestTrigger],
 ) -> Result<(), CliError> {
-    for trigger in triggers.iter().filter(|trigger| matches!(trigger.spec.source, TriggerSource::Webhook(_))) {
-        // The path alone is still a hint, so an error must not make the deploy fail.
-        let gateway = client.gateway().await.unwrap_or_default();
-        let gateway = if client.is_private() { gateway.replacen("http:", "https:", 1) } else { gateway };
+    let mut webhooks = triggers.iter().filter(|trigger| trigger.spec.webhook().is_some()).peekable();
+    if webhooks.peek().is_none() {
+        return Ok(());
+    }
+
+    // The path alone is still a hint, so an error must not make the deploy fail.
+    let gateway = super::deploy::find_gateway_url(client).await.unwrap_or_default();
+    for trigger in webhooks {
         let name = super::deploy::gateway_name(&FunctionName::new(namespace.clone(), trigger.name.clone()));
         output::print_line(format_args!("webhook {}: POST {gateway}/webhook/{name}", trigger.name))?;
     }

@@ -4,7 +4,7 @@ use onrush_types::InvocationId;
 use tracing::warn;
 
 use crate::{
-    LogLimit,
+    NamespaceLogLimit,
     outcome::AttemptOutcome,
     record::{CallEnd, CallRecord, EndedCall, Target},
     rows::QueueName,
@@ -12,19 +12,19 @@ use crate::{
 
 /// Separate limits, so that a flood of failed attempts does not hide dead letters.
 pub(super) struct FailureLog {
-    attempts: LogLimit,
-    ends: LogLimit,
+    attempts: NamespaceLogLimit,
+    ends: NamespaceLogLimit,
 }
 
 impl FailureLog {
     pub(super) fn new(lines_per_second: u32) -> Self {
         Self {
-            attempts: LogLimit::new("attempts without a reply", lines_per_second),
-            ends: LogLimit::new("dead letters and replies that were not stored", lines_per_second),
+            attempts: NamespaceLogLimit::new("attempts without a reply", lines_per_second),
+            ends: NamespaceLogLimit::new("dead letters and replies that were not stored", lines_per_second),
         }
     }
 
-    /// Logs an attempt that may have run and has no reply. A status of the function is its own business.
+    /// Logs an attempt that may have run and has no reply. Replies are not logged, whatever their status.
     pub(super) fn log_attempt(&self, id: InvocationId, call: &CallRecord, outcome: &AttemptOutcome) {
         let has_no_reply = match outcome {
             AttemptOutcome::Failed { .. }

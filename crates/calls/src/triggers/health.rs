@@ -190,7 +190,7 @@ impl EventSink {
         }
     }
 
-    /// Records an event that was refused through its sender's fault. Strangers can cause that, so the state stays.
+    /// Records an event that was refused through its sender's fault. Any client can cause that, so the state stays.
     pub fn report_refusal(&self, why: &str) {
         let error = self.describe_error(why);
         self.update_reports(|reports| reports.unwritten.get_or_insert_default().error = Some(error));

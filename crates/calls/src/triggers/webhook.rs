@@ -41,7 +41,7 @@ pub struct Webhook {
 
 /// What the sender of a valid request is told.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum WebhookAnswer {
+pub enum WebhookResponse {
     /// The call is stored.
     Accepted(InvocationId),
     /// The same for a command or an interaction in Slack, which needs status 200 and shows a body to its user.
@@ -106,14 +106,14 @@ impl Webhook {
     ///
     /// # Errors
     /// The signature is not valid, or the call was not accepted.
-    pub async fn receive(&self, call: InvocationId, mut event: Event) -> Result<WebhookAnswer, CodedError> {
+    pub async fn receive(&self, call: InvocationId, mut event: Event) -> Result<WebhookResponse, CodedError> {
         let format = self.spec.format;
         let secret = self.open_secret()?;
         if format == WebhookFormat::Standard
             && let Some(challenge) = event.headers.get("webhook-challenge")
             && let Some(answer) = answer_challenge(secret.expose(), challenge.as_bytes())
         {
-            return Ok(WebhookAnswer::StandardChallenge(answer));
+            return Ok(WebhookResponse::StandardChallenge(answer));
         }
         let signature = self.verify(&secret, &event.headers, &event.body)?;
 
@@ -122,7 +122,7 @@ impl Webhook {
             let Envelope { id, event_id, kind, challenge } = serde_json::from_slice(&event.body).unwrap_or_default();
             let is_verification = format == WebhookFormat::Slack && kind.as_deref() == Some("url_verification");
             if let Some(challenge) = challenge.filter(|_| is_verification) {
-                return Ok(WebhookAnswer::SlackChallenge(challenge));
+                return Ok(WebhookResponse::SlackChallenge(challenge));
             }
             // Without an id, a replay is known by what was signed.
             let signed = || hash_text(&[signature.time.unwrap_or_default(), &String::from_utf8_lossy(&event.body)]);
@@ -135,7 +135,7 @@ impl Webhook {
 
         let is_interactive = format == WebhookFormat::Slack && is_form(&event.headers);
         let id = self.events.accept(call, event).await?;
-        Ok(if is_interactive { WebhookAnswer::Acknowledged(id) } else { WebhookAnswer::Accepted(id) })
+        Ok(if is_interactive { WebhookResponse::Acknowledged(id) } else { WebhookResponse::Accepted(id) })
     }
 
     fn open_secret(&self) -> Result<SecretValue, CodedError> {

@@ -146,7 +146,9 @@ impl HeaderEdits {
     /// variables, a client's `x_tenant` is `x-tenant`.
     pub(crate) fn apply_to_request(&self, headers: &mut HeaderMap) {
         let controlled = || self.remove.iter().chain(self.set.iter().map(|(name, _)| name));
-        let is_alias = |name: &&HeaderName| controlled().any(|known| known != *name && is_same_variable(known, name));
+        let is_alias = |name: &&HeaderName| {
+            controlled().any(|known| known != *name && is_same_variable(known.as_str(), name.as_str()))
+        };
         let aliases: Vec<_> = headers.keys().filter(is_alias).cloned().collect();
         for name in aliases {
             headers.remove(name);
@@ -167,8 +169,8 @@ impl HeaderEdits {
     }
 }
 
-/// Whether CGI, WSGI or PHP give two headers the same name.
-fn is_same_variable(one: &HeaderName, other: &HeaderName) -> bool {
+/// Whether CGI, WSGI or PHP give two headers the same name. Both names are in lower case.
+pub fn is_same_variable(one: &str, other: &str) -> bool {
     let unify = |byte: u8| if matches!(byte, b'_' | b'.') { b'-' } else { byte };
-    one.as_str().len() == other.as_str().len() && one.as_str().bytes().map(unify).eq(other.as_str().bytes().map(unify))
+    one.len() == other.len() && one.bytes().map(unify).eq(other.bytes().map(unify))
 }

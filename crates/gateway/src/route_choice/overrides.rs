@@ -1,6 +1,7 @@
 //! Headers and query parameters with which frameworks let a client replace the method or the path of its request.
 
 use http::{Method, Uri, request::Parts};
+use onrush_filters::is_same_variable;
 use percent_encoding::percent_decode_str;
 
 /// Read by Express's `method-override`, Rack, Symfony, Laravel, ASP.NET and others.
@@ -40,7 +41,7 @@ impl Overrides {
             overrides.add_methods(parts.method.as_str());
         }
         for (name, value) in parts.headers.iter().filter(|(name, _)| name.as_str().starts_with('x')) {
-            let is_one_of = |known: &[&str]| known.iter().any(|known| is_spelling_of(name.as_str(), known));
+            let is_one_of = |known: &[&str]| known.iter().any(|known| is_same_variable(name.as_str(), known));
             if is_one_of(&METHOD_HEADERS) {
                 overrides.add_methods(&String::from_utf8_lossy(value.as_bytes()));
             } else if is_one_of(&PATH_HEADERS) {
@@ -66,12 +67,6 @@ impl Overrides {
             }
         }
     }
-}
-
-/// To servers that turn headers into variables, `_` and `.` are `-`.
-fn is_spelling_of(name: &str, known: &str) -> bool {
-    let unify = |byte: u8| if matches!(byte, b'_' | b'.') { b'-' } else { byte };
-    name.len() == known.len() && name.bytes().map(unify).eq(known.bytes())
 }
 
 /// The path of an absolute or relative URL.

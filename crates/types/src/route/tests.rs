@@ -220,7 +220,7 @@ fn paths() -> impl Strategy<Value = String> {
 }
 
 proptest! {
-    /// The gateway stores paths in matchit's tree, which has to accept every set of routes that this rule accepts.
+    /// The matchit tree of gateways of version 7 has to accept every set of routes that this rule accepts.
     #[test]
     fn two_routes_conflict_if_the_path_tree_refuses_them(paths in prop::collection::vec(paths(), 2..12)) {
         let mut tree = matchit::Router::new();

@@ -29,7 +29,7 @@ impl Receiver {
         Self { webhook: webhooks.find("/webhook/hook").unwrap(), bench }
     }
 
-    async fn send(&self, pairs: &[(&'static str, &str)], body: &str) -> Result<WebhookAnswer, CodedError> {
+    async fn send(&self, pairs: &[(&'static str, &str)], body: &str) -> Result<WebhookResponse, CodedError> {
         let headers =
             pairs.iter().map(|(name, value)| (HeaderName::from_static(name), value.parse().unwrap())).collect();
         let event = Event { headers, body: body.to_owned().into(), ..Event::default() };
@@ -104,7 +104,7 @@ async fn an_event_of_slack_is_known_by_its_id() {
     let retry = slack_headers("1798000060", "v0=b3fb1174864c5e0c8f6b05844954f0cd2fe9cbb636fdff5bd0e31adbd2a82edc");
     let slack = Receiver::new("slack", SLACK_SECRET).await;
     slack.check_delivery(&first, body).await;
-    assert!(matches!(slack.send(&retry, body).await, Ok(WebhookAnswer::Accepted(_))));
+    assert!(matches!(slack.send(&retry, body).await, Ok(WebhookResponse::Accepted(_))));
     assert_eq!(slack.bench.count_calls().await, 1);
 }
 
@@ -113,14 +113,14 @@ async fn slack_gets_its_challenge_back_and_an_empty_answer_to_commands() {
     let slack = Receiver::new("slack", SLACK_SECRET).await;
     let body = r#"{"token":"t","challenge":"3eZbrw1aBm2r","type":"url_verification"}"#;
     let signed = slack_headers(TIME, "v0=cd84375fcb2b70f78094c65dce9693680d9313fc072a253b9bace188a599145f");
-    assert_eq!(slack.send(&signed, body).await, Ok(WebhookAnswer::SlackChallenge("3eZbrw1aBm2r".to_owned())));
+    assert_eq!(slack.send(&signed, body).await, Ok(WebhookResponse::SlackChallenge("3eZbrw1aBm2r".to_owned())));
     slack.refusal(&signed, &body.replace("3eZ", "<b>")).await;
     assert_eq!(slack.bench.count_calls().await, 0);
 
     let mut command = slack_headers(TIME, "v0=c1b53270e999780128a1676386831efde3feccdaac82d4a41c28e207007cdb6e");
     command.push(("content-type", "application/x-www-form-urlencoded; charset=utf-8"));
     let answer = slack.send(&command, "command=%2Fdeploy&text=shop").await;
-    assert!(matches!(answer, Ok(WebhookAnswer::Acknowledged(_))), "{answer:?}");
+    assert!(matches!(answer, Ok(WebhookResponse::Acknowledged(_))), "{answer:?}");
     assert_eq!(slack.send(&command, "command=%2Fdeploy&text=shop").await, answer);
 }
 
@@ -149,7 +149,7 @@ async fn standard_webhooks_have_two_sets_of_headers_and_several_forms_of_keys() 
 #[tokio::test(start_paused = true)]
 async fn a_challenge_of_standard_webhooks_is_answered_without_a_call() {
     let standard = Receiver::new("standard", &format!("whsec_{STANDARD_KEY}")).await;
-    let expected = WebhookAnswer::StandardChallenge("v1,swpekgjU32masa5R+rU7BW8W+Fn5/uVJz3YX7QwzGwg=".to_owned());
+    let expected = WebhookResponse::StandardChallenge("v1,swpekgjU32masa5R+rU7BW8W+Fn5/uVJz3YX7QwzGwg=".to_owned());
     assert_eq!(standard.send(&[("webhook-challenge", "c-123")], "{}").await, Ok(expected));
     assert_eq!(standard.bench.count_calls().await, 0);
 }

@@ -14,7 +14,7 @@ const INTERVAL_SECONDS: u32 = 10;
 const FULL_NAMESPACES: u32 = 5;
 
 /// Limits one kind of line. Each namespace has a limit of its own, so that a flood does not hide other failures.
-pub struct LogLimit {
+pub struct NamespaceLogLimit {
     /// What the lines are about, in the plural.
     subject: &'static str,
     lines_per_namespace: u32,
@@ -30,7 +30,7 @@ struct LogInterval {
     suppressed: u64,
 }
 
-impl LogLimit {
+impl NamespaceLogLimit {
     /// A limit for lines about `subject`, such as "dead letters".
     pub fn new(subject: &'static str, lines_per_second: u32) -> Self {
         let lines_per_namespace = lines_per_second.saturating_mul(INTERVAL_SECONDS);
@@ -70,7 +70,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_flood_of_one_namespace_leaves_lines_for_others_and_all_are_bounded() {
-        let limit = LogLimit::new("dead letters", 1);
+        let limit = NamespaceLogLimit::new("dead letters", 1);
         let admitted = |name: &str| (0..100).filter(|_| limit.admit(&name.parse().unwrap())).count();
         assert_eq!(["a", "a", "b", "c", "d", "e", "f"].map(admitted), [10, 0, 10, 10, 10, 10, 0]);
         tokio::time::advance(Duration::from_secs(10)).await;
