@@ -80,7 +80,7 @@ impl WasmVersion {
     /// Creates an instance for the next call, if one is likely.
     fn prewarm(&self) {
         // The instance of a CGI program is created with its call.
-        if matches!(self.linked, LinkedGuest::Program(_))
+        if matches!(*self.linked, LinkedGuest::Program(_))
             || !self.call_interval.record_call(self.template.config.prewarm_within)
         {
             return;

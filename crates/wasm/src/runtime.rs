@@ -11,7 +11,7 @@ use async_trait::async_trait;
 use onrush_runtime::{Artifact, CallPriority, CodePeers, CompiledFile, Inspection, PrepareError, Prepared, Runtime};
 use onrush_seams::MemoryLimit;
 use onrush_state::ClusterState;
-use onrush_types::{FunctionName, RuntimeKind};
+use onrush_types::{Digest, FunctionName, RuntimeKind};
 use parking_lot::Mutex;
 use tokio::{
     runtime::{Handle, RuntimeFlavor},
@@ -107,6 +107,8 @@ pub struct WasmRuntime {
     memory_budget: Arc<LinearMemoryBudget>,
     idle_instances: Arc<IdleInstances>,
     concurrency: Mutex<HashMap<FunctionName, Weak<Semaphore>>>,
+    /// The code of all versions in use. Versions with the same artifact share one file and one mapping.
+    loaded: Mutex<HashMap<Digest, Weak<LinkedGuest>>>,
 }
 
 /// What the tier-up of all versions needs.
@@ -165,6 +167,7 @@ impl WasmRuntime {
             memory_budget,
             idle_instances,
             concurrency: Mutex::default(),
+            loaded: Mutex::default(),
         }))
     }
 
@@ -181,6 +184,20 @@ impl WasmRuntime {
     /// The number of calls that ran on code without epoch checks.
     pub fn optimized_calls(&self) -> u64 {
         self.tiering.as_ref().map_or(0, |tiering| tiering.interrupter.call_count())
+    }
+
+    async fn load(&self, artifact: &Artifact) -> Result<Arc<LinkedGuest>, PrepareError> {
+        let known = self.loaded.lock().get(&artifact.digest).and_then(Weak::upgrade);
+        if let Some(linked) = known {
+            return Ok(linked);
+        }
+        let (world, code) = self.compiler.load(&artifact.path, artifact.digest).await?;
+        let linked = Arc::new(self.link(world, &code)?);
+
+        let mut loaded = self.loaded.lock();
+        loaded.retain(|_, linked| linked.strong_count() > 0);
+        loaded.insert(artifact.digest, Arc::downgrade(&linked));
+        Ok(linked)
     }
 
     fn link(&self, world: World, code: &LoadedCode) -> Result<LinkedGuest, PrepareError> {
@@ -226,11 +243,11 @@ impl WasmRuntime {
         concurrency
     }
 
-    fn new_version(&self, artifact: &Artifact, linked: LinkedGuest) -> Arc<WasmVersion> {
+    fn new_version(&self, artifact: &Artifact, linked: Arc<LinkedGuest>) -> Arc<WasmVersion> {
         let limits = &artifact.spec.limits;
         // A CGI program ends with its call.
-        let reuse = if matches!(linked, LinkedGuest::Program(_)) { 0 } else { limits.reuse };
-        let can_tier_up = reuse <= 1 && !limits.streaming && matches!(linked, LinkedGuest::P2(_));
+        let reuse = if matches!(*linked, LinkedGuest::Program(_)) { 0 } else { limits.reuse };
+        let can_tier_up = reuse <= 1 && !limits.streaming && matches!(*linked, LinkedGuest::P2(_));
         let tier_up = self.tiering.as_ref().filter(|_| can_tier_up).map(|tiering| TierUp {
             compiler: tiering.compiler.clone(),
             interrupter: tiering.interrupter.clone(),
@@ -276,8 +293,7 @@ impl Runtime for WasmRuntime {
     }
 
     async fn prepare(&self, artifact: Artifact) -> Result<Arc<dyn Prepared>, PrepareError> {
-        let (world, code) = self.compiler.load(&artifact.path, artifact.digest).await?;
-        let linked = self.link(world, &code)?;
+        let linked = self.load(&artifact).await?;
         Ok(self.new_version(&artifact, linked))
     }
 

@@ -35,7 +35,7 @@ use crate::{
 /// See [`Prepared`].
 pub(crate) struct WasmVersion {
     pub(crate) this: Weak<Self>,
-    pub(crate) linked: LinkedGuest,
+    pub(crate) linked: Arc<LinkedGuest>,
     pub(crate) template: StoreTemplate,
     pub(crate) guest_handles: GuestHandles,
     /// Limits the function's instances, so that no function uses the whole pool. Shared by all its versions.
@@ -229,7 +229,7 @@ impl WasmVersion {
         optimized: Option<&OptimizedCode>,
         call: GuestCall,
     ) -> wasmtime::Result<()> {
-        if matches!(self.linked, LinkedGuest::Program(_)) {
+        if matches!(*self.linked, LinkedGuest::Program(_)) {
             // Boxed, because it would enlarge the future of all HTTP handlers.
             return Box::pin(self.run_program(used, call)).await;
         }

@@ -128,3 +128,15 @@ async fn a_component_that_is_too_large_is_refused() {
     assert!(matches!(&error, PrepareError::Unfit(text) if text.contains("too large")), "{error}");
     assert!(fixture.runtime.inspect(guest("hello")).await.is_err());
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn versions_with_the_same_code_share_one_mapping() {
+    let folder = tempfile::tempdir().unwrap();
+    let fixture = WasmFixture::in_folder(Config::default(), folder.path().to_owned());
+    let count_mappings =
+        || std::fs::read_to_string("/proc/self/maps").unwrap().matches(folder.path().to_str().unwrap()).count();
+    let _first = fixture.prepare("hello-lean").await;
+    let of_one = count_mappings();
+    let _second = fixture.prepare("hello-lean").await;
+    assert!(of_one > 0 && count_mappings() == of_one);
+}
