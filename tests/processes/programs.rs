@@ -108,6 +108,43 @@ async fn two_hundred_calls_without_a_running_process_all_succeed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_cannot_start_a_program_is_named_and_its_calls_go_to_another() {
+    let cluster = Cluster::start_with(EXE, 2, NO_ISOLATION).await;
+    let broken = cluster.members[1].dir().display();
+    let package = create_package(&format!("{}[[ $PWD == {broken}/* ]] && exit 127\n{PROGRAM}", guests::BASH));
+    let arguments = ["deploy", "shop", "--process", package.path().to_str().unwrap(), "-o", "json"];
+    let deployed = cluster.onrush(0, &arguments).await.json();
+    let described = cluster.onrush(0, &["describe", "shop", "-o", "json"]).await.json();
+    for nodes in [&deployed["not_ready"], &described["start_failures"]] {
+        let [failure] = &nodes.as_array().unwrap()[..] else { panic!("{nodes}") };
+        assert!(failure["node"] == *cluster.members[1].name && failure["why"].as_str().unwrap().contains("127"));
+    }
+
+    let calls = join_all((0..64).map(|call| cluster.call(call % 2, "/function/shop"))).await;
+    let failed: Vec<_> = calls.iter().filter(|call| !matches!(call, Ok((201, _, _)))).collect();
+    assert!(failed.is_empty(), "{} failed: {:?}", failed.len(), failed.first());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_limits_of_a_queue_delay_the_calls_of_one_key() {
+    let cluster = Cluster::start_with(EXE, 1, NO_ISOLATION).await;
+    let package = create_package(&format!("{}{PROGRAM}", guests::BASH));
+    deploy(&cluster, "mail", package.path(), &["--queue-rate-per-key", "1/h"]).await;
+    for key in ["ada", "ada", "ada", "bob"] {
+        let call = cluster.http.post(format!("{}/async-function/mail", cluster.members[0].gateway()));
+        assert_eq!(call.header("x-onrush-key", key).send().await.unwrap().status(), 202);
+    }
+    let expected = serde_json::json!({ "calls": 2, "keys": [{ "key": "ada", "calls": 2 }], "more": false });
+    let is_delayed = async || {
+        let backlog = cluster.onrush(0, &["queue", "backlog", "mail", "-o", "json"]).await.json();
+        if backlog == expected { Ok(()) } else { Err(backlog.to_string()) }
+    };
+    wait::until("one call of each key", TIMEOUT, is_delayed).await;
+    let described = cluster.onrush(0, &["describe", "mail", "-o", "json"]).await.json();
+    assert_eq!(described["queue"], serde_json::json!({ "per_key": { "rate": "1/h" } }));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn http_servers_run_as_functions_and_end_when_their_node_is_killed() {
     let mut cluster = Cluster::start_with(EXE, 1, NO_ISOLATION).await;
     let package = create_package(SERVER);

@@ -132,6 +132,7 @@ class Client:
         idempotency_key: str | None = None,
         delay: Duration | None = None,
         order_key: str | None = None,
+        key: str | None = None,
         callback_url: str | None = None,
         **request: Unpack[RequestOptions],
     ) -> str:
@@ -143,6 +144,7 @@ class Client:
             "idempotency-key": idempotency_key,
             "x-onrush-delay": duration(delay),
             "x-onrush-order-key": order_key,
+            "x-onrush-key": key,
             "x-callback-url": callback_url,
         }
         headers.update({header: value for header, value in options.items() if value is not None})

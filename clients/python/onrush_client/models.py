@@ -17,6 +17,19 @@ def from_document(model: type[Model], document: Mapping[str, Any]) -> Model:
     return model(**{field.name: document.get(field.name) for field in fields(model)})
 
 
+class FlowLimits(TypedDict, total=False):
+    """How fast asynchronous calls start, such as `200/s`, and how many run concurrently."""
+
+    rate: str
+    concurrency: int
+
+
+class QueueLimits(FlowLimits, total=False):
+    """The limits for all asynchronous calls of a function, and for those of each key."""
+
+    per_key: FlowLimits
+
+
 class FunctionSettings(TypedDict, total=False):
     """The settings of the manifest, with the same defaults. Times and sizes are text: `5s`, `128MiB`."""
 
@@ -34,10 +47,12 @@ class FunctionSettings(TypedDict, total=False):
     http: bool
     instance_concurrency: int
     warm: int
+    freeze: bool
     retries: int
     max_age: str
     on_success: str
     on_failure: str
+    queue: QueueLimits
     annotations: dict[str, str]
 
 

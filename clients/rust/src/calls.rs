@@ -34,7 +34,7 @@ impl ApiClient {
     }
 
     /// Queues a call and returns its id. Headers set its options: `idempotency-key`, `x-onrush-delay`,
-    /// `x-onrush-order-key`, `x-callback-url`.
+    /// `x-onrush-order-key`, `x-onrush-key`, `x-callback-url`.
     ///
     /// # Errors
     /// [`ClientError`].

@@ -40,6 +40,9 @@ export function findProblems(stats, cluster, before) {
     if (Math.abs(clock_offset_ms ?? 0) >= WRONG_CLOCK_MS) add(`The clock of node ${name} has been wrong`, "#/nodes");
   }
   if (!stats.nodes.some((node) => node.state === "ready")) add("No node has been ready", "#/nodes");
+  for (const { function: name, node } of stats.start_failures) {
+    add(`${shortName(name)} has been unable to start on node ${node}`, `#/functions/${name}`);
+  }
   for (const numbers of stats.functions) {
     const subject = `Calls of ${shortName(numbers.name)}`;
     if (numbers.refusals_per_s) add(`${subject} have been refused`, `#/functions/${numbers.name}`);

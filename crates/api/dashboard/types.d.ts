@@ -47,6 +47,7 @@ interface Stats {
   functions: FunctionStats[];
   functions_omitted: number;
   missing_nodes: string[];
+  start_failures: { function: string; node: string; why: string }[];
 }
 
 interface ClusterNode {
@@ -111,10 +112,21 @@ interface Version {
   secrets: string[];
   egress: string[];
   stores: string[];
+  queue?: FlowLimits & { per_key?: FlowLimits };
+}
+interface FlowLimits {
+  rate?: string;
+  concurrency?: number;
+}
+interface Backlog {
+  calls: number;
+  keys: { key: string; calls: number }[];
+  more: boolean;
 }
 interface DeployedFunction extends Named, Version {
   changed_revision: number;
   versions: Version[];
+  start_failures?: { node: string; why: string }[];
 }
 interface DeployOutcome extends DeployedFunction {
   changed: boolean;

@@ -10,6 +10,7 @@ const DESCRIPTIVE = [
   "changed_revision",
   "cap",
   "versions",
+  "start_failures",
   "version",
   "revision",
   "created_ms",

@@ -1,6 +1,7 @@
 //! Conversions between the protobuf messages and domain types. Zero values on the wire stand for defaults.
 
 mod async_call;
+mod queue_limits;
 mod release;
 mod route;
 mod secret;
@@ -20,9 +21,10 @@ use uuid::Uuid;
 
 pub(crate) use self::{
     async_call::{
-        call_id, call_to_wire, held_work_to_wire, letter_change_to_wire, letter_filter, optional_namespace,
-        page_to_wire,
+        backlog_to_wire, call_id, call_to_wire, held_work_to_wire, letter_change_to_wire, letter_filter,
+        optional_namespace, page_to_wire,
     },
+    queue_limits::queue_limits,
     release::{alias_name, alias_request, alias_to_wire, publish_request, published_to_wire, set_alias_reply},
     route::{RouteText, filters_to_wire, route_name, route_request, route_spec, route_to_wire, set_route_reply},
     secret::{secret_name, secret_request, secret_to_wire},
@@ -30,7 +32,7 @@ pub(crate) use self::{
     trigger::{trigger_to_wire, triggers_request},
     workflow::{run_page_to_wire, run_to_wire, workflow_name, workflow_spec, workflow_to_wire},
 };
-use crate::ApiError;
+use crate::{ApiError, operations::NotReady};
 
 /// Parses a field; an error contains its name.
 pub fn field<T: FromStr>(name: &str, text: &str) -> Result<T, ApiError>
@@ -90,18 +92,21 @@ pub(crate) fn spec_from_wire(wire: v1::FunctionSpec) -> Result<FunctionSpec, Api
             http: wire.http,
             calls: Some(wire.instance_concurrency).filter(|calls| *calls > 0),
             warm: wire.warm,
+            freeze: wire.freeze.unwrap_or(true),
         },
         async_policy: AsyncPolicy {
             retries: wire.retries,
             max_age: (wire.max_age_ms > 0).then(|| Duration::from_millis(wire.max_age_ms)),
             on_success: Some(wire.on_success).filter(|text| !text.is_empty()),
             on_failure: Some(wire.on_failure).filter(|text| !text.is_empty()),
+            queue: queue_limits(wire.queue)?,
         },
         annotations: wire.annotations,
     })
 }
 
-fn spec_to_wire(spec: &FunctionSpec) -> v1::FunctionSpec {
+/// A function spec as the public API has it.
+pub fn spec_to_wire(spec: &FunctionSpec) -> v1::FunctionSpec {
     v1::FunctionSpec {
         runtime: spec.runtime.name().to_owned(),
         digest: spec.artifact.digest.to_string(),
@@ -119,6 +124,8 @@ fn spec_to_wire(spec: &FunctionSpec) -> v1::FunctionSpec {
         http: spec.process.http,
         instance_concurrency: spec.process.calls.unwrap_or(0),
         warm: spec.process.warm,
+        freeze: (!spec.process.freeze).then_some(false),
+        queue: queue_limits::queue_limits_to_wire(&spec.async_policy.queue),
         retries: spec.async_policy.retries,
         max_age_ms: spec.async_policy.max_age.map_or(0, |age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX)),
         on_success: spec.async_policy.on_success.clone().unwrap_or_default(),
@@ -146,13 +153,15 @@ pub(crate) fn function_to_wire(function: &Function) -> v1::Function {
         latest: Some(version_to_wire(function, &function.latest)),
         versions: Vec::new(),
         cap: function.cap,
+        start_failures: Vec::new(),
     }
 }
 
-/// A function with all its versions.
-pub(crate) fn function_with_versions(function: &Function) -> v1::Function {
+/// A function with all its versions, and the nodes on which the newest one cannot start.
+pub(crate) fn function_with_versions(function: &Function, failures: Vec<NotReady>) -> v1::Function {
     let versions = function.versions.values().map(|version| version_to_wire(function, version)).collect();
-    v1::Function { versions, ..function_to_wire(function) }
+    let start_failures = failures.into_iter().map(|NotReady { node, why }| v1::NodeNotReady { node, why }).collect();
+    v1::Function { versions, start_failures, ..function_to_wire(function) }
 }
 
 /// The state of the cluster.

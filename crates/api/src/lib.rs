@@ -27,6 +27,7 @@ pub use self::{
     api::{Api, ApiDependencies},
     audit::{AuditLog, LocalChange},
     config::{AuditConfig, Config},
+    convert::spec_to_wire,
     cross_site::PageOrigin,
     error::ApiError,
     operations::{BackupOptions, BackupSource, BackupStream},

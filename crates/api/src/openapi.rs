@@ -192,6 +192,8 @@ fn nullable(kind: &str) -> Value {
 }
 
 fn function_spec() -> Value {
+    let limits = json!({ "rate": text(), "concurrency": number() });
+    let queue = object(&[], merged(&limits, &json!({ "per_key": object(&[], limits.clone()) })));
     json!({
         "runtime": text(), "digest": digest(), "size": number(), "timeout": text(), "memory": text(),
         "concurrency": nullable("integer"), "reuse": number(), "streaming": flag(), "idempotent": flag(),
@@ -199,8 +201,9 @@ fn function_spec() -> Value {
         "secrets": labels(),
         "egress": { "type": "array", "items": text() },
         "stores": labels(),
-        "http": flag(), "instance_concurrency": nullable("integer"), "warm": number(),
+        "http": flag(), "instance_concurrency": nullable("integer"), "warm": number(), "freeze": flag(),
         "retries": nullable("integer"), "max_age": text(), "on_success": text(), "on_failure": text(),
+        "queue": queue,
         "annotations": { "type": "object", "additionalProperties": text() },
     })
 }
@@ -293,14 +296,15 @@ fn schemas() -> Value {
         "version": number(), "revision": number(), "created_ms": number(), "release": nullable("integer"),
     });
     let version = merged(&function_spec(), &numbers);
+    let not_ready = object(&["node", "why"], json!({ "node": text(), "why": text() }));
     let function = merged(
         &version,
         &json!({
             "name": label(), "namespace": label(), "changed_revision": number(), "cap": number(),
             "versions": { "type": "array", "items": reference("Version") },
+            "start_failures": { "type": "array", "items": not_ready },
         }),
     );
-    let not_ready = object(&["node", "why"], json!({ "node": text(), "why": text() }));
     let deployed = merged(
         &function,
         &json!({

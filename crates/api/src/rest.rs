@@ -80,6 +80,7 @@ fn handler(endpoint: Endpoint) -> MethodRouter<Arc<Api>> {
         Endpoint::ListDeadLetters => routing::get(async_calls::dead_letters),
         Endpoint::RedriveDeadLetters => routing::post(async_calls::redrive),
         Endpoint::PurgeDeadLetters => routing::delete(async_calls::purge),
+        Endpoint::GetBacklog => routing::get(async_calls::backlog),
         Endpoint::GetPaused => routing::get(async_calls::is_paused),
         Endpoint::PauseCalls => routing::put(async_calls::pause),
         Endpoint::ResumeCalls => routing::delete(async_calls::resume),

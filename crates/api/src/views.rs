@@ -12,15 +12,18 @@ mod workflow;
 use std::{collections::BTreeMap, time::Duration};
 
 use onrush_proto::v1;
+use onrush_types::QueueLimits;
 use serde::Serialize;
 
 pub(crate) use self::stats::round;
 pub use self::{
     alias::{AliasSetView, AliasView, PublishedView},
-    async_call::{AsyncCallPageView, AsyncCallView, DeadLettersView, FailedAttemptView, HeldWorkView},
+    async_call::{
+        AsyncCallPageView, AsyncCallView, BacklogView, DeadLettersView, FailedAttemptView, HeldWorkView, KeyBacklogView,
+    },
     route::{FilterView, ParameterView, RouteSetView, RouteView},
     secret::{SecretSetView, SecretView},
-    stats::{CallNumbers, ClusterStatsView, FunctionStatsView, NodeStatsView, StatsView},
+    stats::{CallNumbers, ClusterStatsView, FunctionStatsView, NodeStatsView, StartFailureView, StatsView},
     store::{KeyView, StoreView},
     trigger::TriggerView,
     workflow::{WorkflowRunPageView, WorkflowRunStepView, WorkflowRunView, WorkflowView},
@@ -44,6 +47,9 @@ pub struct FunctionView {
     /// All versions, ascending; only if a single function was requested.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub versions: Vec<VersionView>,
+    /// Nodes that have tried the newest version and cannot run it; only if a single function was requested.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub start_failures: Vec<NotReadyView>,
 }
 
 /// A version of a function.
@@ -87,6 +93,9 @@ pub struct VersionView {
     pub instance_concurrency: Option<u32>,
     /// Processes that each node keeps running in advance.
     pub warm: u32,
+    /// False if the last idle process is ended instead of frozen.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub freeze: Option<bool>,
     /// How often an asynchronous call is repeated after a failure, if the function sets it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub retries: Option<u32>,
@@ -99,6 +108,9 @@ pub struct VersionView {
     /// Learns of asynchronous calls that have failed for good.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub on_failure: Option<String>,
+    /// Rate and concurrency of asynchronous calls.
+    #[serde(skip_serializing_if = "QueueLimits::is_unlimited")]
+    pub queue: QueueLimits,
     /// Data that the deployer wants to read back.
     pub annotations: BTreeMap<String, String>,
     /// The release number, if the version is published.
@@ -114,6 +126,7 @@ impl From<v1::Function> for FunctionView {
             cap: function.cap,
             latest: function.latest.unwrap_or_default().into(),
             versions: function.versions.into_iter().map(Into::into).collect(),
+            start_failures: function.start_failures.into_iter().map(Into::into).collect(),
         }
     }
 }
@@ -141,6 +154,8 @@ impl From<v1::FunctionVersion> for VersionView {
             http: spec.http,
             instance_concurrency: Some(spec.instance_concurrency).filter(|calls| *calls > 0),
             warm: spec.warm,
+            freeze: spec.freeze,
+            queue: crate::convert::queue_limits(spec.queue).unwrap_or_default(),
             retries: spec.retries,
             max_age: (spec.max_age_ms > 0)
                 .then(|| humantime::format_duration(Duration::from_millis(spec.max_age_ms)).to_string()),
@@ -187,6 +202,12 @@ pub struct NotReadyView {
     pub why: String,
 }
 
+impl From<v1::NodeNotReady> for NotReadyView {
+    fn from(wire: v1::NodeNotReady) -> Self {
+        Self { node: wire.node, why: wire.why }
+    }
+}
+
 impl From<v1::DeployDone> for DeployedView {
     fn from(done: v1::DeployDone) -> Self {
         Self {
@@ -194,11 +215,7 @@ impl From<v1::DeployDone> for DeployedView {
             catalog_revision: done.revision,
             changed: done.changed,
             laggards: done.laggards,
-            not_ready: done
-                .not_ready
-                .into_iter()
-                .map(|v1::NodeNotReady { node, why }| NotReadyView { node, why })
-                .collect(),
+            not_ready: done.not_ready.into_iter().map(Into::into).collect(),
         }
     }
 }

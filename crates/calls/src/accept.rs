@@ -9,7 +9,7 @@ use onrush_types::{ClusterVersion, Code, CodedError, Digest, FunctionName, Funct
 use sha2::{Digest as _, Sha256};
 
 use crate::{
-    CallOptions, CallQueue, IdempotencyKey,
+    CallOptions, CallQueue, FlowKey, IdempotencyKey,
     bodies::{BodyName, BodyPart, store_body},
     changes::{PreparedCall, accept_writes},
     config::to_millis,
@@ -146,7 +146,10 @@ impl CallQueue {
         })?;
         let mut policy = self.config.call_policy(&version.spec.async_policy, &options.policy);
         policy.max_age_ms = policy.max_age_ms.saturating_add(to_millis(options.delay));
+        policy.flow = options.key.clone().map(FlowKey::Client);
         if catalog.level() < ClusterVersion::ONE_MEMBERSHIP {
+            // No function has limits yet.
+            policy.flow = None;
             policy.on_success = policy.on_success.and_then(to_destination_of_version_7);
             policy.on_failure = policy.on_failure.and_then(to_destination_of_version_7);
         }

@@ -8,7 +8,7 @@ use onrush_invoke::{
     Body, CallTarget, Deadline, EVENT_FAILED, EVENT_OUTCOME, EventCall, Invocation, Invoke, InvokeError, LoadReport,
     Reached, Reply,
     headers::{
-        INVOCATION,
+        ATTEMPT, INVOCATION,
         depth::{DEPTH, check_depth},
         remove_reply_headers,
     },
@@ -27,8 +27,6 @@ use crate::{
     record::{Answer, CallRecord, Lease, StoredBody, StoredRequest, Target, restore_headers, store_headers},
 };
 
-/// Request header of functions: 1 for the first attempt.
-const ATTEMPT: HeaderName = HeaderName::from_static("x-onrush-attempt");
 /// The id of the call, for functions of OpenFaaS.
 const CALL_ID: HeaderName = HeaderName::from_static("x-call-id");
 

@@ -12,10 +12,11 @@ use onrush_types::{FunctionName, InvocationId};
 
 use crate::{
     encoding::Stored,
+    flow::FlowKey,
     record::{AT_ONCE, CallRecord, EndedCall, Lease, StoredRequest},
     rows::{
-        QueueName, call_key, count_key, dead_letter_index, dead_letter_key, ended_key, order_key, request_key,
-        running_key, size_key,
+        QueueName, call_key, count_key, dead_letter_index, dead_letter_key, ended_key, key_count_key, order_key,
+        request_key, running_key, size_key, waiting_key,
     },
 };
 
@@ -66,19 +67,25 @@ fn only_if_absent(write: Write) -> Write {
 
 /// The row that makes the leader look for a call when it is due.
 pub(crate) fn waiting_row(id: InvocationId, call: &CallRecord, due_ms: u64) -> Write {
-    let order = call.order.as_ref().map(|order| order.key.clone().into());
-    set(QueueName::of(call).row(due_ms, id), order.unwrap_or_default(), None)
+    set(waiting_key(id, call, due_ms), order_value(call), None)
 }
 
-/// Adds calls to the totals of their function and namespace, or subtracts them.
-fn count(call: &CallRecord, calls: i64) -> [Write; 2] {
+fn order_value(call: &CallRecord) -> Bytes {
+    call.order.as_ref().map(|order| order.key.clone().into()).unwrap_or_default()
+}
+
+/// Adds calls to the totals of their function, their namespace and their key, or subtracts them.
+fn count(call: &CallRecord, calls: i64) -> impl Iterator<Item = Write> {
     let bytes = i64::try_from(call.bytes).unwrap_or(i64::MAX);
     let add = |key, amount| Write::new(key, Change::Add { amount, expires_ms: None });
-    [add(count_key(&call.function), calls), add(size_key(&call.function.namespace), calls.saturating_mul(bytes))]
+    let client_key = call.policy.flow.as_ref().and_then(FlowKey::of_client);
+    let of_key = client_key.map(|key| add(key_count_key(&call.function, key), calls));
+    let of_namespace = add(size_key(&call.function.namespace), calls.saturating_mul(bytes));
+    [add(count_key(&call.function), calls), of_namespace].into_iter().chain(of_key)
 }
 
-/// Accepts a call. The counters in the result are the calls of the function and the bytes of the namespace that have
-/// not ended.
+/// Accepts a call. The first counters in the result are the calls of the function and the bytes of the namespace that
+/// have not ended.
 pub fn accept_writes(new: &PreparedCall, retention: &Retention) -> Vec<Write> {
     let PreparedCall { id, call, request, key_claim } = new;
     let keep_until_ms = call.expires_ms().saturating_add(retention.dead_letters_ms);
@@ -101,7 +108,7 @@ pub(crate) fn begin_writes(id: InvocationId, call: &CallRecord, revision: u64, f
     let mut writes = vec![
         only_at(revision, set(call_key(id), call.encode(), None)),
         set(running_key(id), Bytes::new(), None),
-        delete(QueueName::of(call).row(call.due_ms, id)),
+        delete(waiting_key(id, call, call.due_ms)),
     ];
     if call.order.is_some() {
         writes.push(delete(found_by));
@@ -150,7 +157,7 @@ pub fn end_writes(id: InvocationId, ended: &EndedCall, revision: u64, retention:
     let mut writes = vec![
         only_at(revision, delete(call_key(id))),
         delete(running_key(id)),
-        delete(QueueName::of(call).row(call.due_ms, id)),
+        delete(waiting_key(id, call, call.due_ms)),
     ];
     if end.is_dead_letter() {
         let expires_ms = Some(ended_ms.saturating_add(retention.dead_letters_ms));
@@ -162,7 +169,8 @@ pub fn end_writes(id: InvocationId, ended: &EndedCall, revision: u64, retention:
     }
     if let Some(order) = &call.order {
         writes.push(delete(order_key(&order.key, order.ticket)));
-        writes.push(waiting_row(id, call, AT_ONCE));
+        // Outside of this call's flow, whose limits say nothing about the next call.
+        writes.push(set(QueueName::of(call).row(AT_ONCE, id), order_value(call), None));
     }
     writes.extend(count(call, -1));
     writes

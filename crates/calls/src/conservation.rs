@@ -7,8 +7,12 @@ use onrush_types::InvocationId;
 
 use crate::{
     encoding::Stored as _,
+    flow::FlowKey,
     record::CallRecord,
-    rows::{CallsView, QueueName, calls_store, count_key, dead_letter_key, ended_key, request_key, running_key},
+    rows::{
+        CallsView, KEY_COUNTS, calls_store, count_key, dead_letter_key, ended_key, key_count_key, request_key,
+        running_key, waiting_key,
+    },
 };
 
 /// Checks that each call runs or can be found when it is due, that none has ended and goes on, and that the totals are
@@ -29,6 +33,9 @@ pub fn check_rows(state: &KeySpace) -> Result<(), String> {
     let mut totals: BTreeMap<String, i64> = BTreeMap::new();
     for (id, call) in &calls {
         *totals.entry(count_key(&call.function).to_string()).or_default() += 1;
+        if let Some(key) = call.policy.flow.as_ref().and_then(FlowKey::of_client) {
+            *totals.entry(key_count_key(&call.function, key).to_string()).or_default() += 1;
+        }
         if view.is_held(*id) {
             continue;
         }
@@ -38,7 +45,7 @@ pub fn check_rows(state: &KeySpace) -> Result<(), String> {
         }
         let is_found = match &call.order {
             Some(order) => found_orders.contains(&order.key),
-            None => runs || view.has(&QueueName::of(call).row(call.due_ms, *id)),
+            None => runs || view.has(&waiting_key(*id, call, call.due_ms)),
         };
         if !is_found {
             return Err(format!("call {id} is lost: it neither runs nor waits: {call:?}"));
@@ -47,7 +54,7 @@ pub fn check_rows(state: &KeySpace) -> Result<(), String> {
             return Err(format!("call {id} has lost its request, or has ended and goes on"));
         }
     }
-    for (key, entry) in view.entries("n/") {
+    for (key, entry) in view.entries("n/").chain(view.entries(KEY_COUNTS)) {
         let expected = totals.get(key.as_str()).copied().unwrap_or_default();
         if entry.as_counter() != Some(expected) {
             return Err(format!("{key} is {:?} with {expected} calls", entry.value));

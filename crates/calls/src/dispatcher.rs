@@ -9,6 +9,8 @@ mod attempts; // those of this node
 mod begin; // chooses calls that are due
 mod commit; // writes the steps of a round
 mod failure_log; // lines for lost attempts and dead letters
+mod growth; // windows of long calls
+mod limits; // rates and concurrency
 mod recovery; // calls whose node has ended
 mod reminders; // calls whose time a wrong clock has set
 mod settle; // what follows the end of an attempt
@@ -21,7 +23,7 @@ use std::{
 };
 
 use onrush_catalog::serves;
-use onrush_invoke::Invoke;
+use onrush_invoke::{Invoke, LoadProbe};
 use onrush_kv::{KeySpace, StoreReplica, Write};
 use onrush_types::{ClusterView, InvocationId, NodeId};
 use tokio::{
@@ -32,7 +34,7 @@ use tokio::{
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use tracing::warn;
 
-use self::{failure_log::FailureLog, reminders::Reminders};
+use self::{begin::Progress, failure_log::FailureLog, growth::ProbedLoad, reminders::Reminders};
 use crate::{
     CallQueue, ClockStep, StepDetector,
     attempt::{AttemptEnd, AttemptRunner},
@@ -64,6 +66,7 @@ pub struct Dispatcher {
     replica: Arc<dyn StoreReplica>,
     nodes: watch::Receiver<Arc<ClusterView>>,
     log: FailureLog,
+    load_probe: Option<Arc<dyn LoadProbe>>,
 }
 
 /// What the dispatcher knows beside the stored calls.
@@ -78,14 +81,17 @@ struct Work {
     unwritten: Vec<Step>,
     /// Calls that have not begun, although the writes for it may have taken effect.
     unconfirmed: BTreeSet<InvocationId>,
-    /// Where the next round begins to look for due calls.
-    cursor: Option<QueueName>,
+    progress: Progress,
+    /// The revision of the last start that counts against a rate.
+    paced_revision: u64,
+    /// When a round is needed although nothing changes.
+    wake_at: Option<Instant>,
+    /// Has at most one task.
+    probe: JoinSet<ProbedLoad>,
     /// Nodes that gossip has not seen since then.
     missing: BTreeMap<NodeId, Instant>,
     /// Attempts on behalf of other nodes: the revisions that have begun them, and since when this node knows them.
     observed: BTreeMap<InvocationId, (u64, Instant)>,
-    /// Calls whose records cannot be read, so that each is reported once.
-    unreadable: BTreeSet<InvocationId>,
     last_recovery: Option<Instant>,
     reminders: Reminders,
     step_detector: StepDetector,
@@ -123,6 +129,8 @@ struct BeginningCall {
     call: CallRecord,
     request: StoredRequest,
     queue: QueueName,
+    /// Whether the start counts against a rate.
+    is_paced: bool,
 }
 
 impl Dispatcher {
@@ -135,7 +143,13 @@ impl Dispatcher {
     ) -> Self {
         let runner = Arc::new(AttemptRunner { queue: Arc::clone(&queue), invoke });
         let log = FailureLog::new(queue.config.failure_log_rate);
-        Self { queue, runner, replica, nodes, log }
+        Self { queue, runner, replica, nodes, log, load_probe: None }
+    }
+
+    /// Lets long calls use a cluster that reports free capacity here, before the first of them has ended.
+    #[must_use]
+    pub fn with_load_probe(self, cluster: Arc<dyn LoadProbe>) -> Self {
+        Self { load_probe: Some(cluster), ..self }
     }
 
     /// Runs calls until `stop`. Attempts that have not ended then are cut off, and started again by the next leader.
@@ -151,12 +165,15 @@ impl Dispatcher {
         metrics::set_figures(QueueFigures::default());
         // The node stops if the upkeep has panicked: without it, the store would fill up.
         while !upkeep.is_finished() {
+            let wake_at = work.wake_at.take().map(|at| at.max(looked_at + MIN_INTERVAL));
             tokio::select! {
                 biased;
                 () = stop.cancelled() => break,
+                Some(Ok(probed)) = work.probe.join_next() => work.grow_windows(&probed),
                 Some(ended) = work.attempts.join_next_with_id() => work.receive(ended),
                 Some(takeover) = takeovers.recv() => self.adopt(takeover, &mut work),
                 () = self.wait_for_change(leading_at, looked_at) => {}
+                () = sleep_until(wake_at.unwrap_or(looked_at)), if wake_at.is_some() => {}
                 _ = ticks.tick() => {}
             }
             looked_at = Instant::now();
@@ -190,6 +207,7 @@ impl Dispatcher {
         let is_leading = state.is_some();
         let steps = self.next_steps(state.as_deref(), work);
         drop(state);
+        self.probe_for_stalled(work);
         self.queue.attempts.set_count(work.in_flight() + steps.len());
 
         self.commit(steps, work).await;
@@ -230,6 +248,7 @@ impl Dispatcher {
         let now_ms = self.now_ms();
         work.clock_step = work.step_detector.observe(now_ms);
         let mut steps = std::mem::take(&mut work.unwritten);
+        let ended = work.ended.iter().map(|(id, ..)| *id).collect();
         for (id, running, outcome) in std::mem::take(&mut work.ended) {
             steps.push(self.settle(id, running, outcome, work.clock_step));
         }
@@ -239,7 +258,7 @@ impl Dispatcher {
         let changing = steps.iter().map(|step| step.id).collect();
         steps.extend(self.recover(view, work, &changing));
         if self.may_begin() {
-            steps.extend(self.begin_due(view, work));
+            steps.extend(self.begin_due(view, work, &ended));
         }
         steps
     }

@@ -9,6 +9,7 @@ use onrush_types::{Code, Digest, FunctionName, InvocationId, NodeId};
 use prost::Message;
 
 pub(crate) use self::owner::CallOwner;
+use crate::FlowKey;
 use crate::record::{
     Answer, AttemptNote, CallEnd, CallPolicy, CallRecord, EndedCall, LargeBody, Lease, OrderPosition, StoredBody,
     StoredRequest, Target,
@@ -62,6 +63,21 @@ struct CallMessage {
     history: Vec<NoteMessage>,
     #[prost(string, tag = "21")]
     owner: String,
+    /// Since cluster version 8.
+    #[prost(message, optional, tag = "22")]
+    flow: Option<FlowMessage>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct FlowMessage {
+    /// The key of a client, or the name of a step.
+    #[prost(string, tag = "1")]
+    name: String,
+    /// Zero for the key of a client.
+    #[prost(uint32, tag = "2")]
+    concurrency: u32,
+    #[prost(uint32, tag = "3")]
+    index: u32,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -232,7 +248,8 @@ impl From<&CallRecord> for CallMessage {
             Target::Function(qualifier) => (qualifier.to_string(), String::new()),
             Target::Url(url) => (String::new(), url.clone()),
         };
-        let CallPolicy { retries, max_age_ms, is_event, callback, on_success, on_failure, owner } = call.policy.clone();
+        let CallPolicy { retries, max_age_ms, is_event, callback, on_success, on_failure, owner, flow } =
+            call.policy.clone();
         let note = |note: &AttemptNote| NoteMessage { at_ms: note.at_ms, why: note.why.clone() };
         Self {
             namespace: call.function.namespace.to_string(),
@@ -256,6 +273,10 @@ impl From<&CallRecord> for CallMessage {
             bytes: call.bytes,
             history: call.history.iter().map(note).collect(),
             owner: owner.unwrap_or_default(),
+            flow: flow.map(|flow| match flow {
+                FlowKey::Client(name) => FlowMessage { name, concurrency: 0, index: 0 },
+                FlowKey::Step { name, concurrency, index } => FlowMessage { name, concurrency, index },
+            }),
         }
     }
 }
@@ -279,6 +300,10 @@ impl CallMessage {
                 on_success: non_empty(self.on_success),
                 on_failure: non_empty(self.on_failure),
                 owner: non_empty(self.owner),
+                flow: self.flow.map(|FlowMessage { name, concurrency, index }| match concurrency {
+                    0 => FlowKey::Client(name),
+                    _ => FlowKey::Step { name, concurrency, index },
+                }),
             },
             accepted_ms: self.accepted_ms,
             due_ms: self.due_ms,

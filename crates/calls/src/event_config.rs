@@ -29,6 +29,7 @@ pub fn event_policy(function: &Function, qualifier: Option<&str>) -> AsyncPolicy
         max_age: config["MaximumEventAgeInSeconds"].as_u64().map(Duration::from_secs),
         on_success: destination("OnSuccess"),
         on_failure: destination("OnFailure"),
+        ..AsyncPolicy::default()
     }
 }
 

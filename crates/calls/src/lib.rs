@@ -11,6 +11,7 @@
 mod accept; // a request becomes a stored call
 mod attempt; // one attempt
 mod attempt_host; // the side of an attempt that runs its function
+mod backlog; // calls that have not ended, per key
 mod backup; // restored calls wait for their release
 mod batch_writer; // joins the writes of many clients
 mod bodies; // large bodies are objects
@@ -25,8 +26,10 @@ mod dispatcher; // runs calls that are due
 mod encoding; // the stored form
 mod ending; // the end of a call, with all that follows from it
 pub mod event_config; // what clients of AWS Lambda configure for events (pure)
+mod fair_rows; // turns between the keys of a function (pure)
 #[cfg(any(test, feature = "test-util"))]
 pub mod fake;
+mod flow; // calls that share a key
 mod follow_up; // callbacks and destinations
 #[cfg(test)]
 mod golden; // the rows of released builds
@@ -36,6 +39,7 @@ mod metrics;
 mod namespace_log_limit; // bounds log lines about failures
 mod options; // what clients may ask for
 mod outcome; // what happens after an attempt (pure)
+mod pacer; // rate limits (pure)
 mod pauses; // paused functions
 mod queue;
 pub mod record; // calls
@@ -51,6 +55,7 @@ mod window; // how many calls of a function run at once (pure)
 pub use self::{
     accept::NewCall,
     attempt_host::AttemptHost,
+    backlog::{Backlog, KeyBacklog},
     backup::{HeldWork, hold_calls},
     bodies::{BodyName, BodyPart, BodyStore},
     callback::{CallbackClient, SigningKeys},
@@ -60,6 +65,7 @@ pub use self::{
     dispatcher::Dispatcher,
     encoding::Stored,
     ending::EndObserver,
+    flow::FlowKey,
     idempotency::IdempotencyKey,
     namespace_log_limit::NamespaceLogLimit,
     options::{CallOptions, MAX_WAIT, PREFERENCE_APPLIED, async_preference, parse_duration},

@@ -16,6 +16,8 @@ const CALLBACK: HeaderName = HeaderName::from_static("x-callback-url");
 const DELAY: HeaderName = HeaderName::from_static("x-onrush-delay");
 /// Request header: calls with the same key run one after the other.
 const ORDER_KEY: HeaderName = HeaderName::from_static("x-onrush-order-key");
+/// Request header: calls with the same key share the function's limits per key, and take turns with other keys.
+const FLOW_KEY: HeaderName = HeaderName::from_static("x-onrush-key");
 
 /// Options, what only this crate may set, and what must not be stored for days.
 const REMOVED: [HeaderName; 6] =
@@ -40,6 +42,8 @@ pub struct CallOptions {
     pub idempotency_key: Option<String>,
     /// Calls of the function with the same key run one after the other, in the order in which they were accepted.
     pub order_key: Option<String>,
+    /// Calls of the function with the same key share its limits per key.
+    pub key: Option<String>,
     /// The call begins after this time.
     pub delay: Duration,
     /// A URL that gets the reply.
@@ -60,6 +64,7 @@ impl CallOptions {
         Ok(Self {
             idempotency_key: read_text(headers, &IDEMPOTENCY_KEY)?,
             order_key: read_text(headers, &ORDER_KEY)?,
+            key: read_text(headers, &FLOW_KEY)?,
             delay: delay.unwrap_or_default(),
             callback: headers.get(&CALLBACK).map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned()),
             policy: AsyncPolicy::default(),

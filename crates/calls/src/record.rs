@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use onrush_types::{Digest, FunctionName, NodeId, Qualifier};
 
-use crate::{CLOCK_TOLERANCE_MS, ClockStep, skipped_ms};
+use crate::{CLOCK_TOLERANCE_MS, ClockStep, FlowKey, skipped_ms};
 
 /// Maximum number of attempts that are remembered.
 const MAX_HISTORY: usize = 8;
@@ -70,6 +70,8 @@ pub struct CallPolicy {
     pub on_failure: Option<String>,
     /// What the call is a part of, for an [`EndObserver`](crate::EndObserver).
     pub owner: Option<String>,
+    /// The calls with which it shares turns and limits.
+    pub flow: Option<FlowKey>,
 }
 
 /// Who runs an attempt.
@@ -244,6 +246,14 @@ impl CallRecord {
 
     const fn is_new(&self) -> bool {
         self.attempts == 0 && self.refusals == 0
+    }
+
+    /// The age of a step's call counts from when its step lets it begin. The run has a deadline of its own.
+    pub(crate) fn discount_wait_for_turn(&mut self, now_ms: u64) {
+        let has_waited_for_turn = self.policy.owner.is_some() && (self.order.is_some() || self.policy.flow.is_some());
+        if has_waited_for_turn && self.is_new() {
+            self.policy.max_age_ms = self.policy.max_age_ms.saturating_add(now_ms.saturating_sub(self.accepted_ms));
+        }
     }
 
     /// Takes a jump of the clock out of the call's backoff and its age.

@@ -5,6 +5,9 @@
 //! | `c/ID` | the call | until it ends |
 //! | `b/ID` | its request | until it ends; for a dead letter until that is deleted |
 //! | `w/NAMESPACE/RECEIVER/DUE/ID` | empty, or an ordering key | until an attempt begins |
+//! | `w/NAMESPACE/FUNCTION/~FLOW/RANK/ID` | the same, for a call with a key that is due | until an attempt begins |
+//! | `l/NAMESPACE/FUNCTION/FLOW` | when a rate allows the next start; no flow: of all calls | until it expires |
+//! | `u/NAMESPACE/FUNCTION/KEY` | number of calls with the key that have not ended | until it has been zero for a while |
 //! | `r/ID` | empty, or the process that has taken the attempt over | while an attempt runs |
 //! | `e/ID` | a call that has finished or was cancelled | until it expires |
 //! | `x/ID`, `d/NAMESPACE/FUNCTION/ID` | a dead letter, and an index | until it expires, is deleted or sent again |
@@ -18,7 +21,8 @@
 //! | `h/NAMESPACE/TRIGGER` | the state and the last error of a trigger | from cluster version 8, until it is changed |
 //! | `v/NAMESPACE/TRIGGER/ID` | an event that is about to happen | until its call is accepted, or it expires |
 //!
-//! A row `w/` means "look here at this time". It may be outdated, and looking once too often does no harm.
+//! A row `w/` means "look here at this time". It may be outdated, and looking once too often does no harm. The
+//! rows of flows and rates exist from cluster version 8 on.
 
 use std::sync::Arc;
 
@@ -27,6 +31,7 @@ use onrush_types::{DEFAULT_NAMESPACE, FunctionName, InvocationId, Label, StoreNa
 
 use crate::{
     encoding::Stored,
+    flow::FlowKey,
     record::{AT_ONCE, CallRecord, Target},
 };
 
@@ -79,6 +84,26 @@ pub(crate) fn pause_key(function: &FunctionName) -> Key {
 
 pub(crate) fn count_key(function: &FunctionName) -> Key {
     key(format!("n/{}/{}", function.namespace, function.name))
+}
+
+/// The prefix of the counters of all keys.
+pub(crate) const KEY_COUNTS: &str = "u/";
+
+pub(crate) fn key_count_prefix(function: &FunctionName) -> String {
+    format!("{KEY_COUNTS}{}/{}/", function.namespace, function.name)
+}
+
+pub(crate) fn key_count_key(function: &FunctionName, client_key: &str) -> Key {
+    key(format!("{}{client_key}", key_count_prefix(function)))
+}
+
+/// The row in which a call waits for this time.
+pub(crate) fn waiting_key(id: InvocationId, call: &CallRecord, due_ms: u64) -> Key {
+    let queue = QueueName::of(call);
+    match &call.policy.flow {
+        Some(flow) if due_ms == AT_ONCE => queue.flow_row(flow, id),
+        Some(_) | None => queue.row(due_ms, id),
+    }
 }
 
 pub(crate) fn size_key(namespace: &Label) -> Key {
@@ -153,6 +178,20 @@ impl QueueName {
         key(format!("{}{due_ms:012x}/{id}", self.prefix()))
     }
 
+    /// Rows of flows follow all others, because `~` follows the hexadecimal digits.
+    fn flow_row(&self, flow: &FlowKey, id: InvocationId) -> Key {
+        key(format!("{}~{}/{:04x}/{id}", self.prefix(), flow.flow_name(), flow.rank()))
+    }
+
+    pub(crate) fn pacer_row(&self, flow: Option<&str>) -> Key {
+        key(format!("l/{}/{}/{}", self.namespace, self.receiver, flow.unwrap_or_default()))
+    }
+
+    /// A key after all rows of the queue, and before those of the next one: `0` follows `/`.
+    pub(crate) fn end(&self) -> Key {
+        key(format!("w/{}/{}0", self.namespace, self.receiver))
+    }
+
     /// A key between the rows that are due at this time and the later ones.
     pub(crate) fn end_of_due_rows(&self, now_ms: u64) -> Key {
         key(format!("{}{:012x}", self.prefix(), now_ms.saturating_add(1)))
@@ -170,6 +209,8 @@ pub(crate) struct WaitingRow<'a> {
     pub(crate) key: &'a Key,
     namespace: &'a str,
     receiver: &'a str,
+    /// The name of the flow in which the row is.
+    pub(crate) flow: Option<&'a str>,
     pub(crate) due_ms: u64,
     pub(crate) id: InvocationId,
     /// The ordering key whose first call is meant; none for the call with this id.
@@ -181,10 +222,12 @@ impl<'a> WaitingRow<'a> {
         let mut parts = key.as_str().split('/').skip(1);
         let namespace = parts.next()?;
         let receiver = parts.next()?;
-        let due_ms = u64::from_str_radix(parts.next()?, 16).ok()?;
-        let id = parts.next()?.parse().ok()?;
+        let place = parts.next()?;
+        let flow = place.strip_prefix('~');
+        let due_ms = if flow.is_some() { AT_ONCE } else { u64::from_str_radix(place, 16).ok()? };
+        let id = parts.last()?.parse().ok()?;
         let order = std::str::from_utf8(&entry.value).ok().filter(|text| !text.is_empty());
-        Some(Self { key, namespace, receiver, due_ms, id, order })
+        Some(Self { key, namespace, receiver, flow, due_ms, id, order })
     }
 
     pub(crate) fn queue(&self) -> QueueName {
@@ -281,11 +324,36 @@ impl<'a> CallsView<'a> {
             .map(|(key, entry)| (&key.key, &**entry))
     }
 
-    /// The rows of a queue from this time on.
+    /// The rows of a queue from this time on, without those of flows.
     fn rows_from(self, queue: &QueueName, due_ms: u64) -> impl Iterator<Item = WaitingRow<'a>> + use<'a> {
         let prefix = queue.prefix();
         let first = key(format!("{prefix}{due_ms:012x}"));
-        self.entries_from(&prefix, first).filter_map(|(key, entry)| WaitingRow::parse(key, entry)).fuse()
+        self.waiting_rows(&prefix, first).take_while(|row| row.flow.is_none())
+    }
+
+    fn waiting_rows(self, prefix: &str, first: Key) -> impl Iterator<Item = WaitingRow<'a>> + use<'a> {
+        self.entries_from(prefix, first).filter_map(|(key, entry)| WaitingRow::parse(key, entry)).fuse()
+    }
+
+    pub(crate) fn flow_rows(self, queue: &QueueName, flow: &str) -> impl Iterator<Item = WaitingRow<'a>> + use<'a> {
+        let prefix = format!("{}~{flow}/", queue.prefix());
+        self.waiting_rows(&prefix, key(prefix.clone()))
+    }
+
+    pub(crate) fn first_flow_row(self, queue: &QueueName) -> Option<WaitingRow<'a>> {
+        let prefix = format!("{}~", queue.prefix());
+        self.waiting_rows(&prefix, key(prefix.clone())).next()
+    }
+
+    /// The name of the next flow with rows. Costs the same however many rows the flows have.
+    pub(crate) fn next_flow(self, queue: &QueueName, after: &str) -> Option<&'a str> {
+        let prefix = format!("{}~", queue.prefix());
+        self.waiting_rows(&prefix, key(format!("{prefix}{after}0"))).next()?.flow
+    }
+
+    /// The calls that have an attempt.
+    pub(crate) fn running_ids(self) -> impl Iterator<Item = InvocationId> + use<'a> {
+        self.entries("r/").filter_map(|(key, _)| key.as_str().get(2..)?.parse().ok())
     }
 
     /// The rows of a queue that are due. New calls take turns with those that have waited for a time, so that a steady
@@ -311,9 +379,8 @@ impl<'a> CallsView<'a> {
 
     /// The first row of the next queue after this one. Costs the same however long the queues are.
     pub(crate) fn next_queue(self, after: Option<&QueueName>) -> Option<WaitingRow<'a>> {
-        // '0' follows '/': greater than all keys of the queue.
-        let first = after.map_or_else(|| "w/".to_owned(), |queue| format!("w/{}/{}0", queue.namespace, queue.receiver));
-        let (key, entry) = self.entries_from("w/", key(first)).next()?;
+        let first = after.map_or_else(|| key("w/".to_owned()), QueueName::end);
+        let (key, entry) = self.entries_from("w/", first).next()?;
         WaitingRow::parse(key, entry)
     }
 

@@ -1,5 +1,5 @@
 //! What the leader does for the store beside running calls: it keeps namespaces within their space, and deletes the
-//! pauses of removed functions. A task of its own, so that calls do not wait for it.
+//! pauses of removed functions and the counters of unused keys. A task of its own, so that calls do not wait for it.
 
 mod deletion; // results and dead letters that go before they expire
 
@@ -9,7 +9,7 @@ use onrush_kv::StoreReplica;
 use tokio::time::{Instant, sleep, timeout};
 
 pub(crate) use self::deletion::EarlyDeletion;
-use crate::{CallQueue, pauses::delete_ended_pauses, rows::CallsView, space::SpaceKeeper};
+use crate::{CallQueue, backlog::CounterSweep, pauses::delete_ended_pauses, rows::CallsView, space::SpaceKeeper};
 
 /// The shortest time between two rounds. A flood exceeds its share by what arrives meanwhile.
 const MIN_INTERVAL: Duration = Duration::from_millis(20);
@@ -23,6 +23,7 @@ const KEEP_ACCOUNTS: Duration = Duration::from_secs(10);
 /// Runs whenever this node leads, until it is dropped.
 pub(crate) async fn run_upkeep(queue: Arc<CallQueue>, replica: Arc<dyn StoreReplica>) {
     let mut space = SpaceKeeper::default();
+    let mut counters = CounterSweep::default();
     let mut led_at = Instant::now();
     loop {
         let Some(state) = replica.leading_state() else {
@@ -36,6 +37,7 @@ pub(crate) async fn run_upkeep(queue: Arc<CallQueue>, replica: Arc<dyn StoreRepl
         let catalog = Arc::clone(&queue.parts.catalog.borrow());
         let view = CallsView { state: &state, store: &queue.store, now_ms: 0 };
         queue.write_changes(delete_ended_pauses(view, &catalog)).await;
+        queue.write_changes(counters.deletions(view)).await;
 
         led_at = Instant::now();
         let revision = state.revision;

@@ -58,7 +58,7 @@ impl UsageLimits {
 
     /// Remembers the counters that [`accept_writes`](crate::changes::accept_writes) has returned.
     pub(crate) fn record(&self, function: &FunctionName, counters: &[i64]) {
-        let [calls, bytes] = counters else { return };
+        let [calls, bytes, ..] = counters else { return };
         let now = Instant::now();
         let mut totals = self.totals.lock();
         if totals.len() > MAX_TOTALS {

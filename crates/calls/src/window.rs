@@ -13,6 +13,12 @@ const FIRST_SIZE: usize = 4;
 /// The first pause of a queue whose calls are refused, and the longest one.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(10));
 
+/// A full window in which no call has started for this time is stalled, and doubles if the cluster has room.
+const STALL_TIME: Duration = Duration::from_millis(50);
+
+/// After a refusal, only answers let a window grow for this time: the limit may be that of a database.
+const CAUTION_TIME: Duration = Duration::from_secs(30);
+
 /// What a queue's receiver can take, as far as its answers tell.
 #[derive(Debug, Clone)]
 pub(crate) struct Window {
@@ -22,13 +28,25 @@ pub(crate) struct Window {
     peak: usize,
     pause: Duration,
     paused_until: Option<Instant>,
+    refused_at: Option<Instant>,
+    /// The last start or probe.
+    changed_at: Option<Instant>,
     /// Changes with each call that begins, so that both kinds get turns also in a window of one.
     turn: Turn,
 }
 
 impl Default for Window {
     fn default() -> Self {
-        Self { size: FIRST_SIZE, running: 0, peak: 0, pause: PAUSES.0, paused_until: None, turn: Turn::New }
+        Self {
+            size: FIRST_SIZE,
+            running: 0,
+            peak: 0,
+            pause: PAUSES.0,
+            paused_until: None,
+            refused_at: None,
+            changed_at: None,
+            turn: Turn::New,
+        }
     }
 }
 
@@ -47,7 +65,22 @@ impl Window {
         self.turn
     }
 
+    /// When the window is stalled unless a call ends before. None if it must not grow without answers.
+    pub(crate) fn stalls_at(&self, now: Instant) -> Option<Instant> {
+        let is_cautious = self.refused_at.is_some_and(|at| now < at + CAUTION_TIME);
+        self.changed_at.filter(|_| self.running >= self.size && !is_cautious).map(|at| at + STALL_TIME)
+    }
+
+    /// The cluster has told whether it has room for more calls.
+    pub(crate) fn probed(&mut self, has_room: bool, now: Instant) {
+        if has_room && self.stalls_at(now).is_some() {
+            self.size = 2 * self.running;
+        }
+        self.changed_at = Some(now);
+    }
+
     pub(crate) fn begin(&mut self) {
+        self.changed_at = Some(Instant::now());
         self.running += 1;
         self.turn = self.turn.next();
         self.peak = self.peak.max(self.running);
@@ -75,6 +108,7 @@ impl Window {
     /// The receiver has refused a call.
     pub(crate) fn refused(&mut self, now: Instant) {
         self.end();
+        self.refused_at = Some(now);
         // Refusals of calls that were sent together count once.
         if self.paused_until.is_none_or(|until| until <= now) {
             self.size = (self.size / 2).max(1);

@@ -11,6 +11,7 @@ use onrush_types::{
 
 /// A change of the catalog.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[expect(clippy::large_enum_variant, reason = "commands are rare, and most are deploys")]
 pub enum Command {
     /// The first entry of the log: gives the cluster its identity and registers its founder as node 1.
     FormCluster {

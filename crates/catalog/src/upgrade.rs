@@ -20,7 +20,9 @@ impl Command {
             Self::FormGroup { .. } | Self::ConfirmGroup { .. } | Self::Annotate { expected: Some(_), .. } => {
                 ClusterVersion(7)
             }
-            Self::PutFunction { spec, .. } if needs_version_7(spec) => ClusterVersion(7),
+            Self::PutFunction { spec, .. } if version_of_fields(spec) > ClusterVersion::FIRST => {
+                version_of_fields(spec)
+            }
             // Older builds refuse such a spec in `apply`, so their catalogs would differ.
             Self::PutFunction { spec, .. } if spec.egress.iter().any(|entry| EgressRule::has_other_scheme(entry)) => {
                 ClusterVersion(7)
@@ -60,15 +62,21 @@ impl Function {
     /// The lowest cluster version that can read all fields of the retained versions and the triggers.
     /// [`Catalog::row_version`] covers everything else.
     pub fn format_version(&self) -> ClusterVersion {
-        let is_new = self.versions.values().any(|version| needs_version_7(&version.spec));
-        let of_versions = if is_new { ClusterVersion(7) } else { ClusterVersion::FIRST };
+        let of_versions = self.versions.values().map(|version| version_of_fields(&version.spec));
+        let of_versions = of_versions.fold(ClusterVersion::FIRST, Ord::max);
         self.triggers.values().map(|trigger| trigger.spec.required_version()).fold(of_versions, Ord::max)
     }
 }
 
-/// Whether a spec has fields that older builds would drop.
-fn needs_version_7(spec: &FunctionSpec) -> bool {
-    !spec.stores.is_empty() || spec.async_policy != AsyncPolicy::default()
+/// The first cluster version whose builds drop no field of this spec.
+fn version_of_fields(spec: &FunctionSpec) -> ClusterVersion {
+    if !spec.process.freeze || !spec.async_policy.queue.is_unlimited() {
+        ClusterVersion::ONE_MEMBERSHIP
+    } else if !spec.stores.is_empty() || spec.async_policy != AsyncPolicy::default() {
+        ClusterVersion(7)
+    } else {
+        ClusterVersion::FIRST
+    }
 }
 
 impl Catalog {

@@ -107,6 +107,20 @@ impl InvokeError {
         depends_on_node && self.origin == Origin::Platform && (self.reached == Reached::NotSent || idempotent)
     }
 
+    /// Whether a worker has answered that it cannot run this version: its instance does not start, or the version
+    /// cannot be prepared there. Another node may be able to.
+    pub fn is_start_failure(&self) -> bool {
+        let is_unable = self.origin == Origin::Function || (self.code == Code::Unavailable && self.load.is_some());
+        is_unable && self.reached == Reached::NotSent
+    }
+
+    /// Adds the node to the message of an error that may not occur on others.
+    #[must_use]
+    pub fn on_node(mut self, node: &str) -> Self {
+        self.message = format!("{} (on node {node})", self.message);
+        self
+    }
+
     /// The outcome of the call, for statistics.
     pub const fn outcome(&self) -> CallOutcome {
         CallOutcome::of_error(self.code, matches!(self.reached, Reached::MaybeRan))

@@ -23,6 +23,8 @@ pub const INVOCATION: HeaderName = HeaderName::from_static("x-onrush-invocation"
 pub const NODE: HeaderName = HeaderName::from_static("x-onrush-node");
 /// Reply header of errors: `platform` or `function`.
 pub const ERROR_ORIGIN: HeaderName = HeaderName::from_static("x-onrush-error-origin");
+/// Request header of asynchronous calls: 1 for the first attempt. Workers let calls without it go first.
+pub const ATTEMPT: HeaderName = HeaderName::from_static("x-onrush-attempt");
 
 /// Turns the headers of a client's request into those that its function sees. Returns the scheme that the client used.
 ///

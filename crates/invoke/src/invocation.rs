@@ -3,7 +3,7 @@
 use http::HeaderName;
 use onrush_types::{FunctionName, InvocationId, Revision, VersionNumber};
 
-use crate::{Body, Deadline, EventCall, SharingOptions};
+use crate::{Body, Deadline, EventCall, SharingOptions, headers::ATTEMPT};
 
 /// Request header with the protocol that the client wants to upgrade to, such as `websocket`. It replaces HTTP's own
 /// `Upgrade`, which is hop-by-hop. A reply with status 101 accepts the upgrade; the two bodies then carry the bytes
@@ -60,4 +60,11 @@ pub struct Invocation {
     pub event: Option<Box<EventCall>>,
     /// The request as the function sees it. Its URI is absolute.
     pub request: http::Request<Body>,
+}
+
+impl Invocation {
+    /// Whether this is an attempt of an asynchronous call, for which no client waits.
+    pub fn is_background(&self) -> bool {
+        self.request.headers().contains_key(ATTEMPT)
+    }
 }

@@ -19,6 +19,8 @@ pub struct LoadReport {
     pub expected_wait: Duration,
     /// Calls that compute or are ready to. The rest of the calls in flight wait for something else, such as I/O.
     pub busy: u32,
+    /// How long recent calls have computed on average, in microseconds; zero if the worker does not tell.
+    pub compute_us: u32,
     /// How long the call took with which the report comes; zero in a report without a call.
     pub timing: WorkerTiming,
 }

@@ -78,7 +78,7 @@ impl NodeControl for ClusterControl {
         let workers = view.alive().filter(|node| node.roles.worker && catalog.nodes.contains_key(&node.id));
         let not_ready = workers.map(|node| node.id).map(|id| async move {
             let ready = if id == self.me {
-                self.local.await_ready(version, timeout).await
+                self.local.await_prepared(version, timeout).await
             } else {
                 self.peers.await_ready(id, version, timeout).await
             };

@@ -46,6 +46,18 @@ pub(crate) struct LocalControl {
     pub(crate) trust: Option<Arc<PrivateNetwork>>,
 }
 
+impl LocalControl {
+    /// Like [`LocalNode::await_ready`], without a trial start. The node that takes a deploy has made one already.
+    pub(crate) async fn await_prepared(&self, version: &VersionName, timeout: Duration) -> Result<(), String> {
+        let deadline = Instant::now() + timeout;
+        if self.consensus.await_revision(version.revision, timeout).await < version.revision {
+            return Err("its catalog is behind".to_owned());
+        }
+        let ready = self.worker.await_ready(&version.function, version.number);
+        timeout_at(deadline, ready).await.unwrap_or_else(|_| Err("it still prepares the version".to_owned()))
+    }
+}
+
 #[async_trait]
 impl LocalNode for LocalControl {
     async fn set_draining(&self, draining: bool) {
@@ -75,11 +87,9 @@ impl LocalNode for LocalControl {
 
     async fn await_ready(&self, version: &VersionName, timeout: Duration) -> Result<(), String> {
         let deadline = Instant::now() + timeout;
-        if self.consensus.await_revision(version.revision, timeout).await < version.revision {
-            return Err("its catalog is behind".to_owned());
-        }
-        let ready = self.worker.await_ready(&version.function, version.number);
-        timeout_at(deadline, ready).await.unwrap_or_else(|_| Err("it still prepares the version".to_owned()))
+        self.await_prepared(version, timeout).await?;
+        let started = self.worker.check_start(&version.function, version.number);
+        timeout_at(deadline, started).await.unwrap_or_else(|_| Err("it still starts the program".to_owned()))
     }
 
     fn report(&self) -> NodeReport {
@@ -87,7 +97,8 @@ impl LocalNode for LocalControl {
         let (functions, other) = self.calls.activity(now_ms);
         let (_, executed) = self.worker.stats().activity(now_ms);
         let load = self.worker.load();
-        NodeReport { functions, other, executed, load: f64::from(load.busy) / f64::from(load.slots.max(1)) }
+        let load = f64::from(load.busy) / f64::from(load.slots.max(1));
+        NodeReport { functions, other, executed, load, start_failures: self.worker.start_failures() }
     }
 
     fn inspect(&self) -> MemberReport {

@@ -102,7 +102,7 @@ impl RunningNode {
         let runner = Runner::new(self.data.workflows.clone(), replica.clone());
         supervisor.spawn(Stage::Work, "workflows", succeed(runner.run(supervisor.stop_of(Stage::Work))));
         let dispatcher = Dispatcher::new(self.data.calls.clone(), Arc::new(invoke), replica, self.gossip.view());
-        let run = dispatcher.run(supervisor.stop_of(Stage::Work));
+        let run = dispatcher.with_load_probe(self.router.clone()).run(supervisor.stop_of(Stage::Work));
         supervisor.spawn(Stage::Work, "asynchronous calls", succeed(run));
     }
 

@@ -14,14 +14,21 @@ use crate::confine;
 pub struct Config {
     /// Maximum number of processes of one function on this node.
     pub instances: usize,
-    /// Maximum number of processes of one function that start at the same time. More would only slow each other down.
+    /// Maximum number of processes of one function that start at the same time. Fewer do if they fill the cores.
     pub starts: usize,
     /// Maximum number of concurrent calls in one HTTP server, unless the function sets its own.
     pub server_calls: usize,
     /// How long an idle process is kept.
     #[serde(with = "humantime_serde")]
     pub idle_timeout: Duration,
-    /// How long a process may take from its start until it asks for its first call, or until its server listens.
+    /// Whether the last process of a function is frozen after that time, instead of ended.
+    pub freeze: bool,
+    /// Maximum number of frozen processes on this node.
+    pub max_frozen: usize,
+    /// Frozen processes are ended while less than this share of the memory is available.
+    pub free_memory_percent: u8,
+    /// How long a process may take from its start until it asks for its first call, or until its server listens. Time
+    /// in which it waits for a core does not count.
     #[serde(with = "humantime_serde")]
     pub init_timeout: Duration,
     /// How long no process is started after a failed start; doubles with each further failure.
@@ -75,6 +82,9 @@ impl Default for Config {
             starts: (4 * std::thread::available_parallelism().map_or(1, usize::from)).max(8),
             server_calls: 80,
             idle_timeout: Duration::from_secs(300),
+            freeze: true,
+            max_frozen: 256,
+            free_memory_percent: 25,
             init_timeout: Duration::from_secs(10),
             start_backoff: Duration::from_secs(1),
             start_backoff_max: Duration::from_secs(60),

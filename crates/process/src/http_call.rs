@@ -26,7 +26,7 @@ use crate::{
     http_port::INVOCATION_ID,
     instance::ProcessTemplate,
     pool::{ProcessLease, ProcessPool},
-    prepared_program::{CallPermits, late_after_start, late_before_start},
+    prepared_program::{CallPermits, late_after_start},
 };
 
 mod upgrade; // connections that change their protocol
@@ -43,10 +43,10 @@ const DEADLINE_TOLERANCE: Duration = Duration::from_millis(50);
 pub(crate) async fn send(
     pool: &Arc<ProcessPool>,
     call: Invocation,
-    permits: CallPermits,
+    mut permits: CallPermits,
 ) -> Result<http::Response<Body>, InvokeError> {
     let Invocation { id, deadline, mut request, .. } = call;
-    let lease = deadline.bound(pool.acquire()).await.map_err(late_before_start)??;
+    let lease = permits.acquire_process(pool, deadline).await?;
     let lease = lease.at_depth(header_depth(request.headers()));
     if let Ok(id) = HeaderValue::from_str(&id.to_string()) {
         request.headers_mut().insert(INVOCATION_ID, id);

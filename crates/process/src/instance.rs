@@ -6,7 +6,8 @@ use onrush_runtime::{GuestLog, LineWriter};
 use onrush_seams::WallClock;
 use onrush_state::StateAccess;
 use onrush_types::{FunctionSpec, InvocationId, LAMBDA_FUNCTION_NAME, LAMBDA_PREFIX, LogStream, SecretValue};
-use rustix::process::{Pid, Signal, kill_process_group, test_kill_process_group};
+use parking_lot::Mutex;
+use rustix::process::{Pid, Signal, kill_process, kill_process_group, test_kill_process_group};
 use tokio::{io::AsyncRead, process::Child, time::Instant};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -20,13 +21,18 @@ use crate::{
     orphan_reaper::{OrphanReaper, TrackedGroup},
     package::{BOOTSTRAP, UnpackedPackage},
     process_command::{EndpointVariable, build_command},
+    process_tree::ProcessTree,
     runtime_api_session::{ProcessPhase, RuntimeApiSession},
+    start_clock::{StartClock, StartCost},
 };
 
 const HTTP_HINT: &str = "an HTTP server is deployed with `--http`, or with `http = true` in the manifest";
 
 /// Begins the reason of a process that has ended; its exit status follows.
 pub(crate) const PROCESS_ENDED: &str = "the process ended: ";
+
+/// How often the times of a starting process are sampled.
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The region of functions that do not set their own.
 const DEFAULT_REGION: &str = "us-east-1";
@@ -90,6 +96,9 @@ pub(crate) struct ProcessInstance {
     pub(crate) session: Arc<RuntimeApiSession>,
     /// Set for an HTTP server.
     pub(crate) http_port: Option<HttpPort>,
+    pub(crate) start_cost: StartCost,
+    /// The processes that `SIGSTOP` has frozen.
+    frozen: Mutex<Vec<Pid>>,
     output: [LineWriter; 2],
     group: ProcessGroup,
     program: Arc<ProgramHandle>,
@@ -119,6 +128,7 @@ impl ProcessInstance {
     }
 
     async fn try_start(template: &Arc<ProcessTemplate>) -> Result<Self, String> {
+        let clock = StartClock::new(Instant::now());
         let session = RuntimeApiSession::new(&template.package.extensions);
         let mut launch = template.sandbox.prepare_launch().await?;
         let LocalApi { mut variables, stop_guard: local_api } =
@@ -152,13 +162,23 @@ impl ProcessInstance {
         };
         tokio::spawn(exit.run(child));
         let template = Arc::clone(template);
-        let instance =
-            Self { session, http_port, output, group, program, _local_api: local_api, _egress: egress, template };
-        instance.wait_until_ready().await?;
+        let mut instance = Self {
+            session,
+            http_port,
+            start_cost: StartCost::default(),
+            frozen: Mutex::default(),
+            output,
+            group,
+            program,
+            _local_api: local_api,
+            _egress: egress,
+            template,
+        };
+        instance.start_cost = instance.wait_until_ready(clock).await?;
         Ok(instance)
     }
 
-    async fn wait_until_ready(&self) -> Result<(), String> {
+    async fn wait_until_ready(&self, mut clock: StartClock) -> Result<StartCost, String> {
         let ready = async {
             match &self.http_port {
                 None => self.session.wait_until_started().await,
@@ -169,9 +189,17 @@ impl ProcessInstance {
             }
         };
         let limit = self.template.config.init_timeout;
-        if tokio::time::timeout(limit, ready).await.is_ok() {
-            return self.session.end_reason().map_or(Ok(()), |why| Err(self.explain_exit(&why)));
+        let mut ready = std::pin::pin!(ready);
+        let mut time_left = limit;
+        while !time_left.is_zero() {
+            let is_ready = tokio::time::timeout(time_left.min(SAMPLE_INTERVAL), &mut ready).await.is_ok();
+            let cost = clock.sample(self.read_tree().thread_times(), Instant::now());
+            if is_ready {
+                return self.session.end_reason().map_or(Ok(cost), |why| Err(self.explain_exit(&why)));
+            }
+            time_left = cost.time_left(limit);
         }
+
         let missing = match (&self.http_port, self.session.extensions.silent().as_slice()) {
             (Some(http), _) => format!("it did not listen on $PORT ({}) at 127.0.0.1 or ::1", http.port.number),
             (None, []) => {
@@ -206,11 +234,37 @@ impl ProcessInstance {
         }
     }
 
+    /// Empty after the end of the process, whose id may then belong to another one.
+    fn read_tree(&self) -> ProcessTree {
+        self.program.pid().filter(|_| !self.group.has_ended.is_cancelled()).map(ProcessTree::read).unwrap_or_default()
+    }
+
+    pub(crate) fn memory_bytes(&self) -> u64 {
+        self.read_tree().anonymous_bytes()
+    }
+
+    /// Stops all processes of the program until [`ProcessInstance::resume`]. A pre-fork server keeps running: after a
+    /// pause, its master would kill the workers for having missed their heartbeats.
+    pub(crate) fn freeze(&self) {
+        let tree = self.read_tree();
+        if !tree.has_workers() {
+            self.frozen.lock().extend(tree.pids().filter(|pid| kill_process(*pid, Signal::STOP).is_ok()));
+        }
+    }
+
+    pub(crate) fn resume(&self) {
+        for pid in self.frozen.lock().drain(..).rev() {
+            // Fails if it was killed meanwhile.
+            kill_process(pid, Signal::CONT).ok();
+        }
+    }
+
     /// Asks the process to end, and kills it when its time is over.
     pub(crate) async fn stop(self: Arc<Self>) {
         let grace = self.template.config.stop_grace;
         let grace_ms = u64::try_from(grace.as_millis()).unwrap_or(u64::MAX);
         self.session.end("it was asked to end");
+        self.resume();
         self.session.extensions.notify_shutdown(self.template.clock.now_ms().saturating_add(grace_ms));
         let ended = async {
             if !self.group.has_ended.is_cancelled() {

@@ -14,6 +14,7 @@ mod direct_invocation; // events that are not HTTP requests
 mod egress; // connections of isolated programs to other hosts
 mod event_queue;
 mod extensions; // programs beside the function's own
+mod frozen_eviction; // when frozen processes end
 #[cfg(feature = "test-util")]
 pub mod fuzzing; // entry points for fuzzing
 mod http_call; // the path of a call to an HTTP server
@@ -27,11 +28,13 @@ mod package; // zips: what they may contain, and their files on disk
 mod pool; // the processes of a version: which one gets a call, when more are started
 mod prepared_program; // the path of a call over the Runtime API
 mod process_command; // how a process is started, and its environment
+mod process_tree; // a process and its descendants
 mod runtime; // the implementation of `Runtime`
 mod runtime_api; // the HTTP API that a process calls
 mod runtime_api_session; // the state behind that API: calls, their results, readiness
 mod server_connection; // one connection to an HTTP server
 mod stale_packages; // packages that an earlier run of the node has unpacked
+mod start_clock; // what a start takes
 mod state_api; // the cluster's state for a process
 mod streamed_reply;
 

@@ -7,12 +7,14 @@ use metrics::{Unit, counter, describe_counter, describe_gauge, describe_histogra
 const STARTS: &str = "onrush_process_starts_total";
 const START_TIME: &str = "onrush_process_start_seconds";
 const RUNNING: &str = "onrush_process_running";
+const FROZEN: &str = "onrush_process_frozen";
 const CRASHES: &str = "onrush_process_crashes_total";
 
 pub(crate) fn describe() {
     describe_counter!(STARTS, "starts of functions' processes, by outcome");
     describe_histogram!(START_TIME, Unit::Seconds, "time until a function's process could be called");
     describe_gauge!(RUNNING, "processes of functions, including those that are starting");
+    describe_gauge!(FROZEN, "processes of functions that are kept after their idle timeout");
     describe_counter!(CRASHES, "processes of functions that ended after their start without being asked to");
     for outcome in ["ok", "failed"] {
         counter!(STARTS, "outcome" => outcome).increment(0);
@@ -32,6 +34,10 @@ pub(crate) fn record_failed_start() {
 
 pub(crate) fn record_crash() {
     counter!(CRASHES).increment(1);
+}
+
+pub(crate) fn set_frozen(processes: usize) {
+    gauge!(FROZEN).set(u32::try_from(processes).unwrap_or(u32::MAX));
 }
 
 /// Counts a process as running until it is dropped.

@@ -3,12 +3,20 @@
 //! A call without a free process waits for the first one that becomes free or starts. So a burst for a function with
 //! no running process is served by the first processes that start.
 
+mod pacing; // whether a start is worth its cost
 mod running_depths; // of the calls of a process
 mod state; // the decisions, without processes
 
-use std::sync::{Arc, Weak};
+use std::{
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use onrush_invoke::InvokeError;
+use onrush_runtime::Permit;
 use onrush_types::{Code, FunctionName, InvocationId, Origin, VersionNumber};
 use parking_lot::Mutex;
 use tokio::{
@@ -20,6 +28,9 @@ pub(crate) use self::running_depths::RunningDepths;
 use self::state::PoolState;
 use crate::instance::{ProcessInstance, ProcessTemplate};
 
+/// How often a pool with waiting calls decides again whether to start a process.
+const PACING_INTERVAL: Duration = Duration::from_millis(10);
+
 pub(crate) struct ProcessPool {
     pub(crate) template: Arc<ProcessTemplate>,
     pub(crate) function: FunctionName,
@@ -28,6 +39,8 @@ pub(crate) struct ProcessPool {
     pub(crate) capacity: usize,
     permits: Arc<Semaphore>,
     state: Mutex<PoolState<ProcessInstance, LeaseSender>>,
+    /// Whether the next decision about starts is scheduled.
+    has_timer: AtomicBool,
 }
 
 /// Gives a process, or an error, to a call that waits for one.
@@ -39,7 +52,8 @@ impl ProcessPool {
         let state = PoolState::new(&template);
         let capacity = state.capacity().min(Semaphore::MAX_PERMITS);
         let permits = Arc::new(Semaphore::new(capacity));
-        Arc::new(Self { template, function, version, capacity, permits, state: Mutex::new(state) })
+        let state = Mutex::new(state);
+        Arc::new(Self { template, function, version, capacity, permits, state, has_timer: AtomicBool::new(false) })
     }
 
     /// A permit for one more concurrent call.
@@ -51,7 +65,11 @@ impl ProcessPool {
     }
 
     /// Waits for a process that can take a call, and starts one if necessary.
-    pub(crate) async fn acquire(self: &Arc<Self>) -> Result<ProcessLease, InvokeError> {
+    pub(crate) async fn acquire(
+        self: &Arc<Self>,
+        permit: &mut dyn Permit,
+        is_background: bool,
+    ) -> Result<ProcessLease, InvokeError> {
         let lease = {
             let mut state = self.state.lock();
             if let Some(instance) = state.acquire() {
@@ -64,11 +82,24 @@ impl ProcessPool {
                 return Err(start_failed(state.last_start_error()).retry_after(left));
             }
             let (sender, lease) = oneshot::channel();
-            state.waiting.push_back(sender);
+            state.enqueue(sender, is_background);
             lease
         };
         self.spawn_missing();
-        lease.await.unwrap_or_else(|_| Err(shutting_down()))
+        permit.set_awaiting_instance(true);
+        let lease = lease.await;
+        permit.set_awaiting_instance(false);
+        lease.unwrap_or_else(|_| Err(shutting_down()))
+    }
+
+    /// Whether a process has started, and none has failed to since.
+    pub(crate) fn can_start(&self) -> bool {
+        self.state.lock().can_start()
+    }
+
+    /// Why the last start failed, if no process runs.
+    pub(crate) fn start_failure(&self) -> Option<InvokeError> {
+        self.state.lock().start_failure().map(start_failed)
     }
 
     fn lease(self: &Arc<Self>, instance: Arc<ProcessInstance>) -> ProcessLease {
@@ -79,16 +110,28 @@ impl ProcessPool {
     fn spawn_missing(self: &Arc<Self>) {
         // The last calls may be dropped together with the runtime.
         let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
-        let missing = self.state.lock().spawn_missing(Instant::now());
-        for _ in 0..missing {
+        let plan = self.state.lock().plan_starts(Instant::now());
+        for _ in 0..plan.starts {
             runtime.spawn(start_process(Arc::downgrade(self), Arc::clone(&self.template)));
+        }
+        if plan.is_deferred && !self.has_timer.swap(true, Ordering::SeqCst) {
+            let pool = Arc::downgrade(self);
+            runtime.spawn(async move {
+                tokio::time::sleep(PACING_INTERVAL).await;
+                let Some(pool) = pool.upgrade() else { return };
+                pool.has_timer.store(false, Ordering::SeqCst);
+                pool.spawn_missing();
+            });
         }
     }
 
     /// Adds a process that has started, or tells waiting calls that none can start.
     fn finish_start(self: &Arc<Self>, started: Result<ProcessInstance, String>) {
         match started {
-            Ok(instance) => self.state.lock().add_started(Arc::new(instance)),
+            Ok(instance) => {
+                let cost = instance.start_cost;
+                self.state.lock().add_started(Arc::new(instance), cost);
+            }
             Err(why) => {
                 let refused = self.state.lock().record_failed_start(&why, Instant::now());
                 for waiting in refused {
@@ -111,15 +154,24 @@ impl ProcessPool {
         }
     }
 
-    /// Ends processes that have been idle for too long, and starts missing warm ones. Only the newest version has warm
-    /// processes.
+    /// Ends or freezes processes that have been idle for too long, and starts missing warm ones.
     pub(crate) fn maintain(self: &Arc<Self>, is_newest: bool) {
-        let warm = if is_newest { usize::try_from(self.template.spec.process.warm).unwrap_or(usize::MAX) } else { 0 };
-        let idle = self.state.lock().evict_idle(warm, Instant::now());
+        let warm = usize::try_from(self.template.spec.process.warm).unwrap_or(usize::MAX);
+        let idle = self.state.lock().evict_idle(warm, is_newest, Instant::now());
         for instance in idle {
             tokio::spawn(instance.stop());
         }
         self.spawn_missing();
+    }
+
+    /// When the frozen process had its last call; none without one.
+    pub(crate) fn frozen_idle_since(&self) -> Option<Instant> {
+        self.state.lock().frozen_idle_since()
+    }
+
+    /// Removes the frozen process, which the caller has to stop.
+    pub(crate) fn take_frozen(&self) -> Option<Arc<ProcessInstance>> {
+        self.state.lock().take_frozen()
     }
 
     /// Refuses further calls. Returns the processes, which the caller has to stop.
@@ -181,7 +233,7 @@ impl ProcessLease {
         self
     }
 
-    /// Gives the process no further calls and ends it with its last one, because it does not listen any more.
+    /// Gives the process no further calls and ends it with its last one.
     pub(crate) fn discard(mut self) {
         self.is_reusable = false;
     }

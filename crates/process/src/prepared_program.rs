@@ -27,7 +27,19 @@ type CallResult = Result<http::Response<Body>, InvokeError>;
 /// What a call occupies until its program is done with it.
 pub(crate) struct CallPermits {
     _pool: OwnedSemaphorePermit,
-    _worker: Box<dyn Permit>,
+    worker: Box<dyn Permit>,
+    is_background: bool,
+}
+
+impl CallPermits {
+    /// Waits for a process, until the call's deadline.
+    pub(crate) async fn acquire_process(
+        &mut self,
+        pool: &Arc<ProcessPool>,
+        deadline: Deadline,
+    ) -> Result<ProcessLease, InvokeError> {
+        deadline.bound(pool.acquire(&mut *self.worker, self.is_background)).await.map_err(late_before_start)?
+    }
 }
 
 pub(crate) struct PreparedProgram {
@@ -80,11 +92,16 @@ impl Prepared for PreparedProgram {
         poll_fn(|cx| permit.poll_compute(cx)).await?;
         // The permit to compute is for guests inside the node's process. The kernel shares the cores among processes.
         permit.pause();
-        let permits = CallPermits { _pool: self.pool.acquire_permit()?, _worker: permit };
+        let is_background = call.is_background();
+        let mut permits = CallPermits { _pool: self.pool.acquire_permit()?, worker: permit, is_background };
         if self.pool.template.spec.process.http {
             return http_call::send(&self.pool, call, permits).await;
         }
         let deadline = call.deadline;
+        if call.request.body().whole_len().is_none() && !self.pool.can_start() {
+            // While the body is unread, the call can go to another node.
+            drop(permits.acquire_process(&self.pool, deadline).await?);
+        }
         let is_direct = call.event.is_some();
         let event = self.read_event(call).await?;
         let (sender, response) = oneshot::channel();
@@ -101,15 +118,35 @@ impl Prepared for PreparedProgram {
 
     async fn start_one(&self) -> Result<(), PrepareError> {
         // Dropping the lease keeps the process for the first call.
-        self.pool.acquire().await.map(drop).map_err(|error| match error.origin {
-            Origin::Function => PrepareError::Unfit(error.to_string()),
-            Origin::Platform => PrepareError::Failed(error.to_string()),
-        })
+        self.pool.acquire(&mut (), false).await.map(drop).map_err(|error| to_prepare_error(&error))
+    }
+
+    async fn check_start(&self) -> Result<(), PrepareError> {
+        if self.pool.can_start() {
+            return Ok(());
+        }
+        let lease = self.pool.acquire(&mut (), false).await.map_err(|error| to_prepare_error(&error))?;
+        // Otherwise each function would have a process on each node.
+        if self.pool.template.spec.process.warm == 0 {
+            lease.discard();
+        }
+        Ok(())
+    }
+
+    fn start_failure(&self) -> Option<String> {
+        self.pool.start_failure().map(|error| error.to_string())
+    }
+}
+
+fn to_prepare_error(error: &InvokeError) -> PrepareError {
+    match error.origin {
+        Origin::Function => PrepareError::Unfit(error.to_string()),
+        Origin::Platform => PrepareError::Failed(error.to_string()),
     }
 }
 
 /// The error if the deadline passes before the program got the call.
-pub(crate) fn late_before_start(_: DeadlineExceeded) -> InvokeError {
+fn late_before_start(_: DeadlineExceeded) -> InvokeError {
     InvokeError::deadline(Reached::NotSent, "the call's time was over before it could start")
 }
 
@@ -131,10 +168,10 @@ struct RuntimeApiCall {
 
 impl RuntimeApiCall {
     async fn run(self) {
-        let Self { pool, event, deadline, permits, is_direct, sender } = self;
+        let Self { pool, event, deadline, mut permits, is_direct, sender } = self;
         let id = event.id;
         let max_reply = pool.template.config.payload_bytes + REPLY_OVERHEAD;
-        let outcome = match send_event(&pool, event, deadline).await {
+        let outcome = match send_event(&pool, &mut permits, event, deadline).await {
             Ok((lease, ProcessReply::Streamed(reply))) => {
                 let reply = if is_direct { reply.for_event() } else { reply };
                 return forward(lease, reply, id, deadline, sender).await;
@@ -196,11 +233,12 @@ async fn forward(
 /// Sends an event to a free process. Returns the reply, and the process while it is still occupied.
 async fn send_event(
     pool: &Arc<ProcessPool>,
+    permits: &mut CallPermits,
     event: CallEvent,
     deadline: Deadline,
 ) -> Result<(ProcessLease, ProcessReply), InvokeError> {
     for attempt in 1.. {
-        let lease = deadline.bound(pool.acquire()).await.map_err(late_before_start)??;
+        let lease = permits.acquire_process(pool, deadline).await?;
         let lease = lease.at_depth(event.context.depth);
         let instance = lease.instance();
         instance.assign_output(event.id);

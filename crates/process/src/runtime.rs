@@ -10,15 +10,16 @@ use std::{
 use async_trait::async_trait;
 use onrush_egress::HostConnector;
 use onrush_runtime::{Artifact, Inspection, PrepareError, Prepared, Runtime};
-use onrush_seams::WallClock;
+use onrush_seams::{MemoryLimit, WallClock};
 use onrush_state::ClusterState;
 use onrush_types::RuntimeKind;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
 use crate::{
-    Config, confine::Confinement, egress::ProgramEgress, instance::ProcessTemplate, orphan_reaper::OrphanReaper,
-    package::PackageArchive, pool::ProcessPool, prepared_program::PreparedProgram, stale_packages, state_api,
+    Config, confine::Confinement, egress::ProgramEgress, frozen_eviction::evict_frozen, instance::ProcessTemplate,
+    orphan_reaper::OrphanReaper, package::PackageArchive, pool::ProcessPool, prepared_program::PreparedProgram,
+    stale_packages, state_api,
 };
 
 /// Runs functions that are programs.
@@ -63,10 +64,11 @@ impl ProcessRuntime {
         crate::metrics::describe();
         stale_packages::clear_folder(&folder)?;
         let pools = Arc::<PoolList>::default();
-        tokio::spawn(maintain_pools(Arc::downgrade(&pools), config.housekeeping));
+        let config = Arc::new(config);
+        tokio::spawn(maintain_pools(Arc::downgrade(&pools), Arc::clone(&config)));
         Ok(Arc::new(Self {
             connector: HostConnector::new(config.egress_addresses.clone()),
-            config: Arc::new(config),
+            config,
             folder,
             clock,
             confinement,
@@ -84,8 +86,9 @@ impl ProcessRuntime {
 }
 
 /// Evicts idle processes and starts warm ones, until the runtime is dropped.
-async fn maintain_pools(pools: Weak<PoolList>, interval: Duration) {
-    let mut ticks = tokio::time::interval(interval.max(Duration::from_millis(1)));
+async fn maintain_pools(pools: Weak<PoolList>, config: Arc<Config>) {
+    let memory = MemoryLimit::new();
+    let mut ticks = tokio::time::interval(config.housekeeping.max(Duration::from_millis(1)));
     loop {
         ticks.tick().await;
         let Some(pools) = pools.upgrade() else { return };
@@ -98,6 +101,7 @@ async fn maintain_pools(pools: Weak<PoolList>, interval: Duration) {
         for pool in &in_use {
             pool.maintain(newest.get(&pool.function) == Some(&pool.version));
         }
+        evict_frozen(&in_use, &config, &memory);
     }
 }
 

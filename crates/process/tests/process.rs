@@ -8,6 +8,8 @@ mod calls;
 mod concurrency;
 #[path = "process/extensions.rs"]
 mod extensions;
+#[path = "process/freezing.rs"]
+mod freezing;
 #[path = "process/http_server.rs"]
 mod http_server;
 #[path = "process/python.rs"]

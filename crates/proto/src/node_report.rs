@@ -1,7 +1,7 @@
 //! Reports of nodes about their recent calls and their replicas.
 
-use onrush_stats::{CallActivity, Durations, FunctionActivity, NodeReport};
-use onrush_types::{MemberReport, NodeId, ReplicaReport};
+use onrush_stats::{CallActivity, Durations, FunctionActivity, NodeReport, StartFailure};
+use onrush_types::{MemberReport, NodeId, ReplicaReport, VersionNumber};
 
 use crate::{
     control::{decode_name, encode_name},
@@ -13,7 +13,13 @@ pub(crate) fn encode_report(report: NodeReport) -> wire::NodeReport {
         name: Some(encode_name(&function.name)),
         activity: Some(encode_activity(&function.activity)),
     };
+    let encode_failure = |failure: StartFailure| wire::StartFailure {
+        function: Some(encode_name(&failure.function)),
+        version: failure.version.0,
+        why: failure.why,
+    };
     wire::NodeReport {
+        start_failures: report.start_failures.into_iter().map(encode_failure).collect(),
         functions: report.functions.into_iter().map(encode_function).collect(),
         other: Some(encode_activity(&report.other)),
         executed: Some(encode_activity(&report.executed)),
@@ -27,7 +33,12 @@ pub(crate) fn decode_report(report: wire::NodeReport) -> NodeReport {
         let name = decode_name(function.name).ok()?;
         Some(FunctionActivity { name, activity: decode_activity(function.activity) })
     };
+    let decode_failure = |failure: wire::StartFailure| {
+        let function = decode_name(failure.function).ok()?;
+        Some(StartFailure { function, version: VersionNumber(failure.version), why: failure.why })
+    };
     NodeReport {
+        start_failures: report.start_failures.into_iter().filter_map(decode_failure).collect(),
         functions: report.functions.into_iter().filter_map(decode_function).collect(),
         other: decode_activity(report.other),
         executed: decode_activity(report.executed),
@@ -129,7 +140,9 @@ mod tests {
             last_error_ms: Some(9),
         };
         let name = FunctionName::new("shop".parse().unwrap(), "cart".parse().unwrap());
+        let failure = StartFailure { function: name.clone(), version: VersionNumber(2), why: "exit status: 1".into() };
         let report = NodeReport {
+            start_failures: vec![failure],
             functions: vec![FunctionActivity { name, activity: activity.clone() }],
             other: CallActivity::default(),
             executed: activity,

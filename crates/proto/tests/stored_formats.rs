@@ -441,8 +441,8 @@ fn specs() -> impl Strategy<Value = FunctionSpec> {
     let artifact = any::<([u8; 32], u64)>().prop_map(|(digest, size)| ArtifactRef { digest: Digest(digest), size });
     let texts = || prop::collection::vec(".{0,12}", 0..3);
     let pairs = || prop::collection::btree_map(".{1,8}", ".{0,8}", 0..3);
-    let process = (any::<bool>(), prop::option::of(1..u32::MAX), any::<u32>());
-    let process = process.prop_map(|(http, calls, warm)| ProcessSpec { http, calls, warm });
+    let process = (any::<bool>(), prop::option::of(1..u32::MAX), any::<u32>(), any::<bool>());
+    let process = process.prop_map(|(http, calls, warm, freeze)| ProcessSpec { http, calls, warm, freeze });
     let names = (texts(), texts(), texts());
     (any::<bool>(), artifact, limits(), (pairs(), pairs()), names, any::<bool>(), process).prop_map(
         |(wasm, artifact, limits, (environment, annotations), names, idempotent, process)| FunctionSpec {
@@ -455,7 +455,15 @@ fn specs() -> impl Strategy<Value = FunctionSpec> {
             stores: names.2,
             idempotent,
             process,
-            async_policy: AsyncPolicy { retries: Some(3), ..AsyncPolicy::default() },
+            async_policy: AsyncPolicy {
+                retries: Some(3),
+                queue: onrush_types::QueueLimits {
+                    rate: "7/1m 30s".parse().ok().filter(|_| idempotent),
+                    concurrency: None,
+                    per_key: onrush_types::FlowLimits { rate: None, concurrency: wasm.then_some(2) },
+                },
+                ..AsyncPolicy::default()
+            },
             annotations,
         },
     )

@@ -13,6 +13,7 @@ mod outlier; // ejection and readmission of failing nodes (pure)
 pub mod policy; // load balancing: power of two choices by expected latency (pure)
 mod replay_body; // a request that can be sent again
 mod retry_budget;
+mod version_health; // versions that fail on one node
 
 mod config;
 mod metrics;

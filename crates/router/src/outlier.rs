@@ -94,7 +94,7 @@ impl NodeHealth {
     }
 }
 
-fn ejection_time(earlier_ejections: u32, config: &Config) -> Duration {
+pub(crate) fn ejection_time(earlier_ejections: u32, config: &Config) -> Duration {
     let factor = 2_u32.saturating_pow(earlier_ejections.min(20));
     config.ejection.saturating_mul(factor).min(config.ejection_max)
 }

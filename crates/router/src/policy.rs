@@ -6,7 +6,7 @@
 //! 2. Otherwise two other nodes (three in large clusters) are sampled by capacity, and the one with the lowest expected
 //!    cost wins: round trip, wait, and the call itself at the node's speed.
 //! 3. If too little is known of the sampled nodes, and knowing more could save more time than a probe takes, their load
-//!    is probed first, within a budget.
+//!    is probed first, within a budget and with one probe in flight per node.
 mod candidates; // the nodes for a call, and the sampled ones
 mod capacity_sampler;
 mod change_detector; // CUSUM: a node suddenly becomes slow, or recovers

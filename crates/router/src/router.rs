@@ -26,8 +26,9 @@ use crate::{
     retry_budget::{RetryBudget, SuccessCount},
 };
 
-mod choose_node; // candidates, probes and the policy's choice
+mod choose_node; // candidates and the policy's choice
 mod key_owner; // calls that share replies with the whole cluster
+mod probes; // asks other nodes for their load
 mod readmission; // ejected nodes that have recovered
 mod retry; // what becomes of a call after a failed attempt
 mod send; // one call to one node, and what its outcome tells
@@ -227,7 +228,11 @@ impl Router {
             let (Some(next), Some(again)) = (next, kept) else {
                 return Err(error.after_retries(history.may_have_run));
             };
-            let decision = self.decide_retry(&error, &target, time_left, &mut history);
+            let decision = if error.is_start_failure() {
+                self.decide_after_failed_start(next.id, &target, time_left, &mut history)
+            } else {
+                self.decide_retry(&error, &target, time_left, &mut history)
+            };
             tracing::debug!(invocation = %id, node = %node.id, next = %next.id, ?decision, %error, "call failed");
             if decision == RetryDecision::GiveUp {
                 return Err(error.after_retries(history.may_have_run));

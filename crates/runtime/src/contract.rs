@@ -103,6 +103,10 @@ pub trait Permit: Send {
 
     /// Releases the compute slot to other calls, because the guest waits for I/O or yields at an epoch tick.
     fn pause(&mut self);
+
+    /// Reports whether the call waits for an instance that is busy or starting. Such a call counts as load, so that
+    /// gateways spread a burst over the nodes.
+    fn set_awaiting_instance(&mut self, _is_awaiting: bool) {}
 }
 
 /// A permit without accounting.
@@ -191,5 +195,18 @@ pub trait Prepared: Send + Sync {
     /// The reason why the instance does not start.
     async fn start_one(&self) -> Result<(), PrepareError> {
         Ok(())
+    }
+
+    /// Finds out whether an instance can start on this node, unless one has. Keeps no instance for that.
+    ///
+    /// # Errors
+    /// The reason why the instance does not start.
+    async fn check_start(&self) -> Result<(), PrepareError> {
+        Ok(())
+    }
+
+    /// Why the last start of an instance failed, if no instance runs.
+    fn start_failure(&self) -> Option<String> {
+        None
     }
 }

@@ -21,7 +21,7 @@ pub use self::{
     deferred_work::{defer, run_with_deferred},
     disk_reserve::{DiskReserve, DiskSpace},
     log_limit::LogLimit,
-    memory_limit::MemoryLimit,
+    memory_limit::{MemoryHeadroom, MemoryLimit},
     name_cache::NameCache,
     net::{Connection, DatagramSocket, Listener, Network, Stream, TokioNetwork},
     sync_dir::sync_dir,

@@ -19,6 +19,15 @@ pub struct MemoryLimit {
     mounts: String,
 }
 
+/// How much of a memory limit is still available.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct MemoryHeadroom {
+    /// The limit in bytes.
+    pub limit: u64,
+    /// Bytes that are free, or that the kernel can reclaim from its caches.
+    pub available: u64,
+}
+
 impl MemoryLimit {
     /// Finds where control groups are.
     pub fn new() -> Self {
@@ -36,6 +45,33 @@ impl MemoryLimit {
         groups.iter().filter_map(|group| self.of_group(group)).chain(machine).min()
     }
 
+    /// The headroom of the machine, and of each control group with a limit. Other processes count too.
+    pub fn headrooms(&self) -> Vec<MemoryHeadroom> {
+        let machine = self.read(Path::new("/proc/meminfo")).and_then(|text| {
+            Some(MemoryHeadroom { limit: total(&text)?, available: number_after(&text, "MemAvailable:")? * 1_024 })
+        });
+        let memberships = self.read(Path::new("/proc/self/cgroup")).unwrap_or_default();
+        let mut headrooms = Vec::from_iter(machine);
+        for group in ControlGroup::of_memory(&memberships, &self.mounts) {
+            headrooms.extend(group.with_ancestors().filter_map(|folder| self.headroom_of(folder, group.is_unified)));
+        }
+        headrooms
+    }
+
+    fn headroom_of(&self, folder: &Path, is_unified: bool) -> Option<MemoryHeadroom> {
+        let read_number = |name: &str| self.read(&folder.join(name))?.trim().parse::<u64>().ok();
+        let limit = limit_files(is_unified).iter().filter_map(|name| read_number(name)).min()?;
+        let used = read_number(if is_unified { "memory.current" } else { "memory.usage_in_bytes" })?;
+        let statistics = self.read(&folder.join("memory.stat")).unwrap_or_default();
+        let caches = if is_unified {
+            ["inactive_file ", "active_file "]
+        } else {
+            ["total_inactive_file ", "total_active_file "]
+        };
+        let cached: u64 = caches.into_iter().filter_map(|key| number_after(&statistics, key)).sum();
+        Some(MemoryHeadroom { limit, available: limit.saturating_sub(used.saturating_sub(cached)) })
+    }
+
     fn below(root: PathBuf) -> Self {
         let mut limit = Self { root, mounts: String::new() };
         let mounts = limit.read(Path::new("/proc/self/mountinfo")).unwrap_or_default();
@@ -45,8 +81,7 @@ impl MemoryLimit {
 
     /// The lowest limit of a group and those above it.
     fn of_group(&self, group: &ControlGroup) -> Option<u64> {
-        // Above `memory.high` the kernel slows a process down until it stands still; at `memory.max` it kills.
-        let names: &[&str] = if group.is_unified { &["memory.max", "memory.high"] } else { &["memory.limit_in_bytes"] };
+        let names = limit_files(group.is_unified);
         let files = group.with_ancestors().flat_map(|folder| names.iter().map(move |name| folder.join(name)));
         // A group without a limit has the word `max` there.
         let limits = files.filter_map(|file| self.read(&file)?.trim().parse().ok());
@@ -64,6 +99,11 @@ impl Default for MemoryLimit {
     fn default() -> Self {
         Self::new()
     }
+}
+
+/// Above `memory.high` the kernel slows a process down until it stands still; at `memory.max` it kills.
+const fn limit_files(is_unified: bool) -> &'static [&'static str] {
+    if is_unified { &["memory.max", "memory.high"] } else { &["memory.limit_in_bytes"] }
 }
 
 fn total(meminfo: &str) -> Option<u64> {
@@ -96,6 +136,25 @@ mod tests {
         write("proc/self/mountinfo", mounts);
         files.iter().for_each(|(path, text)| write(&format!("sys/fs/cgroup/{path}"), text));
         MemoryLimit::below(root.path().to_owned()).bytes().unwrap()
+    }
+
+    #[test]
+    fn the_headroom_of_a_group_includes_its_caches() {
+        let root = tempfile::tempdir().unwrap();
+        for (path, text) in [
+            ("proc/meminfo", "MemTotal: 2000 kB\nMemFree: 1 kB\nMemAvailable: 500 kB\n"),
+            ("proc/self/cgroup", "0::/unit/node\n"),
+            ("proc/self/mountinfo", UNIFIED),
+            ("sys/fs/cgroup/unit/node/memory.max", "max\n"),
+            ("sys/fs/cgroup/unit/memory.max", "1000\n"),
+            ("sys/fs/cgroup/unit/memory.current", "900\n"),
+            ("sys/fs/cgroup/unit/memory.stat", "anon 600\ninactive_file 200\nactive_file 100\n"),
+        ] {
+            write(&root.path().join(path), text);
+        }
+        let machine = MemoryHeadroom { limit: 2_048_000, available: 512_000 };
+        let unit = MemoryHeadroom { limit: 1_000, available: 400 };
+        assert_eq!(MemoryLimit::below(root.path().to_owned()).headrooms(), [machine, unit]);
     }
 
     #[test]

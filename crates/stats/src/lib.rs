@@ -16,5 +16,5 @@ mod tally; // counts of calls (pure)
 pub use self::{
     call_stats::CallStats,
     durations::Durations,
-    report::{CallActivity, FunctionActivity, NodeReport, ReportSource},
+    report::{CallActivity, FunctionActivity, NodeReport, ReportSource, StartFailure},
 };

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use async_trait::async_trait;
-use onrush_types::{FunctionName, Label, NodeId};
+use onrush_types::{FunctionName, Label, NodeId, VersionNumber};
 
 use crate::Durations;
 
@@ -48,6 +48,17 @@ pub struct FunctionActivity {
     pub activity: CallActivity,
 }
 
+/// A version that a node has tried and cannot run.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StartFailure {
+    /// The function of the version.
+    pub function: FunctionName,
+    /// Its number.
+    pub version: VersionNumber,
+    /// The reason, for people.
+    pub why: String,
+}
+
 /// What one node reports.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct NodeReport {
@@ -59,6 +70,8 @@ pub struct NodeReport {
     pub executed: CallActivity,
     /// Busy slots of its worker in relation to all of them: more than 1 if calls wait for a slot.
     pub load: f64,
+    /// Versions that cannot start on this node.
+    pub start_failures: Vec<StartFailure>,
 }
 
 /// Reports of the cluster's nodes.

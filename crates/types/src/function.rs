@@ -2,12 +2,16 @@
 
 mod async_policy; // retries and destinations of asynchronous calls
 mod document; // its settings as users write them
+mod queue_limits; // rate and concurrency of asynchronous calls
 
 use std::{collections::BTreeMap, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
-pub use self::async_policy::{AsyncPolicy, CallDestination};
+pub use self::{
+    async_policy::{AsyncPolicy, CallDestination},
+    queue_limits::{FlowLimits, QueueLimits},
+};
 use crate::{Annotations, Digest, EgressRule, Label, SECRETS_PER_FUNCTION, annotation_problem, secret, store};
 
 /// Which runtime executes a function's code.
@@ -63,7 +67,7 @@ impl Default for Limits {
 }
 
 /// How a program receives calls. Ignored for wasm.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ProcessSpec {
     /// The program is an HTTP server on `$PORT`. Otherwise it polls the Lambda Runtime API for calls.
@@ -72,6 +76,14 @@ pub struct ProcessSpec {
     pub calls: Option<u32>,
     /// Processes of the newest version that each node keeps running in advance.
     pub warm: u32,
+    /// Whether the last idle process is frozen instead of ended.
+    pub freeze: bool,
+}
+
+impl Default for ProcessSpec {
+    fn default() -> Self {
+        Self { http: false, calls: None, warm: 0, freeze: true }
+    }
 }
 
 /// The immutable definition of a function version.
@@ -160,9 +172,11 @@ impl FunctionSpec {
         check(in_range, "memory", format!("must be between 64KiB and 4GiB, not {memory} bytes"));
         let positive = concurrency.is_none_or(|calls| calls > 0);
         check(positive, "concurrency", "must be at least 1; leave it out for no cap".to_owned());
-        let ProcessSpec { http, calls, warm } = self.process;
+        let ProcessSpec { http, calls, warm, freeze } = self.process;
         let wasm = self.runtime == RuntimeKind::Wasm;
-        for (given, field) in [(http, "http"), (calls.is_some(), "instance-concurrency"), (warm > 0, "warm")] {
+        let of_programs =
+            [(http, "http"), (calls.is_some(), "instance-concurrency"), (warm > 0, "warm"), (!freeze, "freeze")];
+        for (given, field) in of_programs {
             check(!(wasm && given), field, "is for programs: runtime = \"process\"".to_owned());
         }
         let in_range = calls.is_none_or(|calls| (1..=1_000).contains(&calls));
@@ -240,7 +254,7 @@ mod tests {
     #[test]
     fn process_settings_are_refused_for_wasm_and_bounded() {
         let fields = |spec: &FunctionSpec| spec.problems().iter().map(|p| p.field).collect::<Vec<_>>();
-        let process = ProcessSpec { http: true, calls: Some(10), warm: 1 };
+        let process = ProcessSpec { http: true, calls: Some(10), warm: 1, freeze: true };
         let program = FunctionSpec { runtime: RuntimeKind::Process, process, ..spec() };
         assert!(fields(&program).is_empty());
         assert_eq!(fields(&FunctionSpec { process, ..spec() }), ["http", "instance-concurrency", "warm"]);

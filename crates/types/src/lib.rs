@@ -42,7 +42,8 @@ pub use self::{
     digest::{Digest, ParseDigestError},
     egress::EgressRule,
     function::{
-        ArtifactRef, AsyncPolicy, CallDestination, FunctionSpec, Limits, ProcessSpec, RuntimeKind, SpecProblem,
+        ArtifactRef, AsyncPolicy, CallDestination, FlowLimits, FunctionSpec, Limits, ProcessSpec, QueueLimits,
+        RuntimeKind, SpecProblem,
     },
     id::{ClusterId, InvocationId, NodeId, ReleaseNumber, RequestId, Revision, VersionNumber},
     isolation::IsolationLayer,

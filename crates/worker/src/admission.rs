@@ -59,6 +59,10 @@ pub(crate) struct AdmissionController {
     counts: CallCounts,
     /// Calls that wait until their version is prepared.
     reserved: AtomicUsize,
+    /// Running calls that wait for an instance.
+    pub(crate) awaiting_instance: AtomicUsize,
+    /// Asynchronous calls in flight.
+    pub(crate) background_calls: AtomicUsize,
     /// Compute time of the queued calls in nanoseconds, copied from the queue so that it can be read without the lock.
     backlog: AtomicU64,
     is_draining: AtomicBool,
@@ -80,6 +84,8 @@ impl AdmissionController {
             limits,
             counts: CallCounts::default(),
             reserved: AtomicUsize::new(0),
+            awaiting_instance: AtomicUsize::new(0),
+            background_calls: AtomicUsize::new(0),
             backlog: AtomicU64::new(0),
             is_draining: AtomicBool::new(false),
             is_memory_short: AtomicBool::new(false),
@@ -201,8 +207,12 @@ impl AdmissionController {
         let mut first: Option<Arc<Ticket>> = None;
         let mut others = Vec::new();
         let start_next = |queue: &mut CallQueue<Arc<Ticket>>| {
-            let started = queue.start_next(&self.counts, now);
-            started.or_else(|| queue.start_next_on_spare_slot(&function.namespace, &self.counts, now))
+            queue.start_next(&self.counts, now).or_else(|| {
+                let mut started = queue.start_next_on_spare_slot(&function.namespace, &self.counts, now)?;
+                // It must not wait for the threads that asynchronous calls occupy.
+                started.is_sparse |= self.background_calls.load(Ordering::Relaxed) > 0;
+                Some(started)
+            })
         };
         while let Some(started) = start_next(&mut queue) {
             started.ticket.start(started.charged, started.is_sparse);
@@ -240,6 +250,7 @@ impl AdmissionController {
             let mut queue = self.lock_queue();
             queue.adjust_charge(function, uncharged);
             queue.update_demand(function.id);
+            queue.update_demand(function.sibling_id());
             self.start_waiting_calls(queue, function, now);
         }
         self.notify_if_idle_at(current);

@@ -4,7 +4,7 @@ use std::{
     collections::HashMap,
     hash::Hash,
     sync::{
-        Arc, Weak,
+        Arc, OnceLock, Weak,
         atomic::{AtomicU64, AtomicUsize, Ordering},
     },
 };
@@ -13,12 +13,18 @@ use onrush_types::{FunctionName, Label};
 
 use crate::{adaptive_limit::AdaptiveLimit, moving_average::MovingAverage};
 
-/// One function; all its versions share it.
+/// Under contention, asynchronous calls get a twentieth of what the synchronous calls of a namespace get.
+const BACKGROUND_WEIGHT: i64 = 20;
+
+/// The synchronous or the asynchronous calls of one function; all its versions share it. The two kinds are scheduled
+/// separately, and hold the same permits.
 #[derive(Debug)]
 pub(crate) struct FunctionState {
     pub(crate) id: u64,
     pub(crate) namespace: Arc<NamespaceState>,
-    pub(crate) running: RunningCalls,
+    pub(crate) running: Arc<RunningCalls>,
+    /// The asynchronous calls of the function; set by the first one.
+    background: OnceLock<Arc<Self>>,
     /// This node's share of the function's concurrency cap, as of the newest call.
     concurrency_cap: AtomicUsize,
     pub(crate) adaptive_limit: AdaptiveLimit,
@@ -30,44 +36,66 @@ pub(crate) struct FunctionState {
     pub(crate) residence_time: MovingAverage,
 }
 
-/// One namespace.
+/// The synchronous or the asynchronous calls of one namespace.
 #[derive(Debug)]
 pub(crate) struct NamespaceState {
     pub(crate) id: u64,
-    /// The running calls, and in the upper half those that compute, so that one operation changes both.
-    calls: AtomicU64,
+    /// The running calls of both kinds, then the computing ones of each, so that one operation changes two counts.
+    calls: Arc<AtomicU64>,
 }
 
-const COMPUTING_CALL: u64 = 1 << 32;
+/// The range of each count in [`NamespaceState::calls`].
+const COUNT_RANGE: u64 = 1 << 20;
+
+/// Set in the ids of functions and namespaces that stand for asynchronous calls.
+const BACKGROUND_BIT: u64 = 1;
 
 impl NamespaceState {
-    /// Calls that hold a permit.
-    pub(crate) fn running(&self) -> usize {
-        (self.calls.load(Ordering::SeqCst) % COMPUTING_CALL) as usize
+    pub(crate) const fn is_background(&self) -> bool {
+        self.id & BACKGROUND_BIT != 0
     }
 
-    /// Calls that hold a slot.
+    /// What the scheduler charges for this compute time.
+    pub(crate) const fn weigh(&self, nanos: i64) -> i64 {
+        if self.is_background() { nanos.saturating_mul(BACKGROUND_WEIGHT) } else { nanos }
+    }
+
+    const fn computing_call(&self) -> u64 {
+        if self.is_background() { COUNT_RANGE * COUNT_RANGE } else { COUNT_RANGE }
+    }
+
+    /// Calls of both kinds that hold a permit.
+    pub(crate) fn running(&self) -> usize {
+        (self.calls.load(Ordering::SeqCst) % COUNT_RANGE) as usize
+    }
+
+    /// Calls of this kind that hold a slot.
     pub(crate) fn computing(&self) -> usize {
-        (self.calls.load(Ordering::SeqCst) / COMPUTING_CALL) as usize
+        (self.calls.load(Ordering::SeqCst) / self.computing_call() % COUNT_RANGE) as usize
+    }
+
+    /// Whether its next call may start although all slots are taken.
+    pub(crate) fn may_use_spare_slot(&self) -> bool {
+        !self.is_background() && self.computing() == 0
     }
 
     /// A computing call returns its slot and keeps its permit.
     pub(crate) fn pause(&self) {
-        self.calls.fetch_sub(COMPUTING_CALL, Ordering::SeqCst);
+        self.calls.fetch_sub(self.computing_call(), Ordering::SeqCst);
     }
 
     /// A running call has a slot again.
     pub(crate) fn resume(&self) {
-        self.calls.fetch_add(COMPUTING_CALL, Ordering::SeqCst);
+        self.calls.fetch_add(self.computing_call(), Ordering::SeqCst);
     }
 
     fn try_acquire(&self, limit: usize) -> bool {
-        let change = |calls| ((calls % COMPUTING_CALL) < limit as u64).then_some(calls + 1 + COMPUTING_CALL);
+        let change = |calls| ((calls % COUNT_RANGE) < limit as u64).then_some(calls + 1 + self.computing_call());
         self.calls.fetch_update(Ordering::SeqCst, Ordering::SeqCst, change).is_ok()
     }
 
     fn release(&self, is_computing: bool) {
-        self.calls.fetch_sub(1 + if is_computing { COMPUTING_CALL } else { 0 }, Ordering::SeqCst);
+        self.calls.fetch_sub(1 + if is_computing { self.computing_call() } else { 0 }, Ordering::SeqCst);
     }
 }
 
@@ -91,6 +119,34 @@ impl RunningCalls {
 }
 
 impl FunctionState {
+    fn new(id: u64, namespace: Arc<NamespaceState>, running: Arc<RunningCalls>) -> Arc<Self> {
+        Arc::new(Self {
+            id,
+            namespace,
+            running,
+            background: OnceLock::new(),
+            concurrency_cap: AtomicUsize::new(usize::MAX),
+            adaptive_limit: AdaptiveLimit::default(),
+            compute_time: MovingAverage::default(),
+            slice_time: MovingAverage::default(),
+            residence_time: MovingAverage::default(),
+        })
+    }
+
+    /// The asynchronous calls of this function.
+    pub(crate) fn background(&self) -> &Arc<Self> {
+        self.background.get_or_init(|| {
+            let calls = Arc::clone(&self.namespace.calls);
+            let namespace = NamespaceState { id: self.namespace.id | BACKGROUND_BIT, calls };
+            Self::new(self.id | BACKGROUND_BIT, Arc::new(namespace), Arc::clone(&self.running))
+        })
+    }
+
+    /// The id of the function's other kind of calls.
+    pub(crate) const fn sibling_id(&self) -> u64 {
+        self.id ^ BACKGROUND_BIT
+    }
+
     /// Permits that the function may hold: the lower of its concurrency cap and its adaptive limit.
     pub(crate) fn permit_limit(&self) -> usize {
         self.concurrency_cap.load(Ordering::Relaxed).min(self.adaptive_limit.get())
@@ -136,16 +192,7 @@ impl FunctionTable {
             return function;
         }
         let namespace = self.namespace(&name.namespace);
-        let function = Arc::new(FunctionState {
-            id: self.next_id(),
-            namespace,
-            running: RunningCalls::default(),
-            concurrency_cap: AtomicUsize::new(usize::MAX),
-            adaptive_limit: AdaptiveLimit::default(),
-            compute_time: MovingAverage::default(),
-            slice_time: MovingAverage::default(),
-            residence_time: MovingAverage::default(),
-        });
+        let function = FunctionState::new(self.next_id(), namespace, Arc::default());
         drop_unused(&mut self.functions);
         self.functions.insert(name.clone(), Arc::downgrade(&function));
         function
@@ -155,14 +202,14 @@ impl FunctionTable {
         if let Some(namespace) = self.namespaces.get(name).and_then(Weak::upgrade) {
             return namespace;
         }
-        let namespace = Arc::new(NamespaceState { id: self.next_id(), calls: AtomicU64::new(0) });
+        let namespace = Arc::new(NamespaceState { id: self.next_id(), calls: Arc::default() });
         drop_unused(&mut self.namespaces);
         self.namespaces.insert(name.clone(), Arc::downgrade(&namespace));
         namespace
     }
 
     fn next_id(&mut self) -> u64 {
-        self.last_id += 1;
+        self.last_id += 2 * BACKGROUND_BIT;
         self.last_id
     }
 }
@@ -194,6 +241,17 @@ mod tests {
             table.get_or_insert(&name("z", &format!("f-{number}")));
         }
         assert!(table.functions.len() < 10, "{}", table.functions.len());
+    }
+
+    #[test]
+    fn both_kinds_of_calls_share_the_permits_and_compute_separately() {
+        let function = FunctionTable::default().get_or_insert(&name("x", "a"));
+        let background = function.background();
+        function.set_concurrency_cap(1);
+        assert!(background.try_acquire(2) && !function.try_acquire(2));
+        assert_eq!((function.namespace.running(), function.namespace.computing()), (1, 0));
+        assert_eq!((background.namespace.running(), background.namespace.computing()), (1, 1));
+        assert_eq!((function.sibling_id(), background.sibling_id()), (background.id, function.id));
     }
 
     #[test]

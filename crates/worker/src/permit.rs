@@ -2,7 +2,7 @@
 //! computes.
 
 use std::{
-    sync::Arc,
+    sync::{Arc, atomic::Ordering},
     task::{Context, Poll, ready},
     time::Duration,
 };
@@ -32,6 +32,7 @@ pub(crate) struct CallPermit {
     /// The client allowed so little time that a timeout says nothing about what the function waits for.
     has_short_deadline: bool,
     compute_time: Duration,
+    is_awaiting_instance: bool,
 }
 
 enum PermitState {
@@ -72,6 +73,9 @@ impl CallPermit {
         now: Instant,
         state: PermitState,
     ) -> Self {
+        if request.function.namespace.is_background() {
+            admission.background_calls.fetch_add(1, Ordering::Relaxed);
+        }
         let time_left = request.deadline.saturating_duration_since(now);
         Self {
             admission: Arc::clone(admission),
@@ -81,6 +85,7 @@ impl CallPermit {
             deadline: (!request.is_streaming).then_some(request.deadline),
             has_short_deadline: time_left < request.timeout / 2,
             compute_time: Duration::ZERO,
+            is_awaiting_instance: false,
         }
     }
 
@@ -182,11 +187,25 @@ impl Permit for CallPermit {
             self.admission.pause(&self.function, uncharged, now);
         }
     }
+
+    fn set_awaiting_instance(&mut self, is_awaiting: bool) {
+        let awaiting = &self.admission.awaiting_instance;
+        match (std::mem::replace(&mut self.is_awaiting_instance, is_awaiting), is_awaiting) {
+            (false, true) => drop(awaiting.fetch_add(1, Ordering::Relaxed)),
+            (true, false) => drop(awaiting.fetch_sub(1, Ordering::Relaxed)),
+            (false, false) | (true, true) => {}
+        }
+    }
 }
 
 /// Returns what the call holds, wherever it was cancelled (P8).
 impl Drop for CallPermit {
     fn drop(&mut self) {
+        self.set_awaiting_instance(false);
+        if self.function.namespace.is_background() {
+            self.admission.background_calls.fetch_sub(1, Ordering::Relaxed);
+        }
+
         let now = Instant::now();
         let (is_computing, uncharged) = match std::mem::replace(&mut self.state, PermitState::Refused) {
             PermitState::Computing { began, charged } => (true, self.end_slice(began, charged, now)),

@@ -4,7 +4,7 @@
 //!
 //! Namespaces share the slots fairly by compute time, and so do the functions of a namespace ([`FairScheduler`]).
 //! Within a function, calls that are already running go first; queued ones are served in the order that [`QueueMode`]
-//! gives.
+//! gives. Asynchronous calls queue like a namespace of their own, which is charged more for its compute time.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -207,7 +207,7 @@ impl<T> CallQueue<T> {
         if let Some(namespace) = self.namespaces.get_mut(&function.namespace.id) {
             namespace.scheduler.adjust_charge(function.id, nanos);
         }
-        self.scheduler.adjust_charge(function.namespace.id, nanos);
+        self.scheduler.adjust_charge(function.namespace.id, function.namespace.weigh(nanos));
     }
 
     /// Removes a waiting call that was cancelled. Returns false if it does not wait any more.

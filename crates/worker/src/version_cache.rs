@@ -10,6 +10,7 @@ use std::{
 
 use onrush_catalog::{ArtifactStore, Catalog, Function, FunctionVersion};
 use onrush_runtime::Runtime;
+use onrush_stats::StartFailure;
 use onrush_types::{FunctionName, Revision, VersionNumber};
 use parking_lot::RwLock;
 use tokio::sync::Semaphore;
@@ -22,6 +23,9 @@ use crate::{config::Config, logs::LogRing, metrics::WorkerMetrics, secrets::Secr
 mod cached_version; // one version, and how far its preparation is
 mod eviction; // which versions go, and when their memory is freed
 mod prepare; // artifact, secrets, runtime
+
+/// Maximum number of start failures that a node reports.
+const MAX_REPORTED_FAILURES: usize = 100;
 
 /// What preparing a version needs.
 pub(crate) struct PrepareResources {
@@ -139,6 +143,21 @@ impl VersionCache {
         let newest = earlier.max_by_key(|version| version.definition.number)?;
         self.mark_used(newest);
         Some(Arc::clone(newest))
+    }
+
+    /// The failures of the most recently deployed versions.
+    pub(crate) fn start_failures(&self) -> Vec<StartFailure> {
+        let table = self.table.read();
+        let versions = table.values().flat_map(|function| &function.versions);
+        let mut failed: Vec<_> =
+            versions.filter_map(|version| Some((&version.definition, version.start_failure()?))).collect();
+        failed.sort_by_key(|(definition, _)| std::cmp::Reverse(definition.revision));
+        let failures = failed.into_iter().take(MAX_REPORTED_FAILURES).map(|(definition, why)| StartFailure {
+            function: definition.function.clone(),
+            version: definition.number,
+            why,
+        });
+        failures.collect()
     }
 
     fn record_ready(&self, definition: &FunctionVersion) {

@@ -12,7 +12,7 @@ use onrush_invoke::{
 };
 use onrush_runtime::{Prepared, Runtime};
 use onrush_seams::WallClock;
-use onrush_stats::CallStats;
+use onrush_stats::{CallStats, StartFailure};
 use onrush_trust::Vault;
 use onrush_types::{ClusterView, Code, FunctionName, NodeId, Origin, VersionNumber};
 use tokio::{sync::watch, time::Instant};
@@ -163,6 +163,21 @@ impl Worker {
         Ok(())
     }
 
+    /// Tries whether an instance of a version that is ready starts on this node.
+    ///
+    /// # Errors
+    /// Why it does not.
+    pub async fn check_start(&self, function: &FunctionName, number: VersionNumber) -> Result<(), String> {
+        let prepared = self.versions.get(function, number).and_then(|version| version.prepared().cloned());
+        let Some(prepared) = prepared else { return Ok(()) };
+        prepared.check_start().await.map_err(|error| error.to_string())
+    }
+
+    /// Some of the versions that this node has tried and cannot run.
+    pub fn start_failures(&self) -> Vec<StartFailure> {
+        self.versions.start_failures()
+    }
+
     /// The log lines of a function on this node.
     pub fn logs(&self, query: &LogQuery) -> LogLineStream {
         self.logs.stream(query)
@@ -183,7 +198,10 @@ impl Worker {
             Err(error) => error.load.get_or_insert_with(|| self.admission.load()),
         };
         load.timing = progress.timing(to_micros_u32(elapsed));
-        outcome
+        outcome.map_err(|error| {
+            let is_start_failure = error.origin == Origin::Function && error.is_start_failure();
+            if is_start_failure { error.on_node(&self.node_name) } else { error }
+        })
     }
 
     async fn serve(&self, call: Invocation, progress: &CallProgress) -> Result<Reply, InvokeError> {
@@ -236,8 +254,9 @@ impl Worker {
         let has_cap = version.concurrency_cap().is_some();
         let cap_share = if has_cap { self.serving_nodes.share_of(version) } else { usize::MAX };
         let limits = &version.definition.spec.limits;
+        let function = version.function_state.get_or_init(|| self.admission.function(&call.target.function));
         AdmissionRequest {
-            function: version.function_state.get_or_init(|| self.admission.function(&call.target.function)),
+            function: if call.is_background() { function.background() } else { function },
             concurrency_cap: cap_share.min(prepared.capacity()),
             body_bytes: buffered_bytes.unwrap_or(0),
             has_body: buffered_bytes != Some(0),

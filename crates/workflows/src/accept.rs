@@ -4,12 +4,15 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use onrush_calls::record::{CallEnd, OrderPosition};
+use onrush_calls::{
+    FlowKey,
+    record::{CallEnd, OrderPosition},
+};
 use onrush_types::{ITEMS_PER_STEP, StepFunction, WorkflowStep};
 use serde_json::value::RawValue;
 
 use crate::{
-    change::RunChange,
+    change::{CallPlace, RunChange},
     run::{StepFailure, StepPhase},
     step_data::StepData,
 };
@@ -62,11 +65,10 @@ pub(crate) fn accept_parts(
     answered: &BTreeSet<usize>,
     max_calls: usize,
 ) -> bool {
-    let lanes = match change.run.present_step() {
+    let concurrency = match change.run.present_step() {
         Some(WorkflowStep::Each { concurrency, .. }) if parts.len() > *concurrency => Some(*concurrency),
         _ => None,
     };
-    let order_prefix = format!("{}-{}", change.id, change.run.attempt);
     let mut accepted = change.run.phase.calls();
     let mut calls = 0;
     for (index, part) in parts.iter().enumerate().skip(accepted) {
@@ -77,10 +79,8 @@ pub(crate) fn accept_parts(
         if answered.contains(&index) {
             continue;
         }
-        // Calls with the same ordering key run one after the other, so as many run at once as there are keys.
-        let order =
-            lanes.map(|lanes| OrderPosition { key: format!("{order_prefix}-{}", index % lanes), ticket: index as u64 });
-        change.accept_call(index, &part.function, part.input.clone(), order);
+        let place = concurrency.map(|concurrency| place_of(change, index, concurrency));
+        change.accept_call(index, &part.function, part.input.clone(), place);
         calls += 1;
     }
     let is_complete = accepted == parts.len();
@@ -93,6 +93,17 @@ pub(crate) fn accept_parts(
         change.look_at_once();
     }
     is_complete
+}
+
+/// How a call waits for one of the places of its step.
+fn place_of(change: &RunChange<'_>, index: usize, concurrency: usize) -> CallPlace {
+    let name = format!("{}-{}", change.id, change.run.attempt);
+    if concurrency > 1 && change.may_use_flows() {
+        let to_u32 = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
+        return CallPlace::Flow(FlowKey::Step { name, concurrency: to_u32(concurrency), index: to_u32(index) });
+    }
+    // Calls with the same ordering key run one after the other, also across retries.
+    CallPlace::Order(OrderPosition { key: format!("{name}-{}", index % concurrency), ticket: index as u64 })
 }
 
 #[cfg(test)]

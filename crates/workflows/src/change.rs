@@ -5,13 +5,13 @@
 
 use bytes::Bytes;
 use onrush_calls::{
-    CLOCK_TOLERANCE_MS, ClockStep,
+    CLOCK_TOLERANCE_MS, ClockStep, FlowKey,
     changes::{PreparedCall, accept_writes},
     record::{AT_ONCE, CallEnd, CallRecord, OrderPosition, Target},
     skipped_ms,
 };
 use onrush_kv::{Change, Condition, Write};
-use onrush_types::{FunctionName, InvocationId, StepFunction, WorkflowStep};
+use onrush_types::{ClusterVersion, FunctionName, InvocationId, StepFunction, WorkflowStep};
 
 use crate::{
     StepRules,
@@ -23,6 +23,14 @@ use crate::{
     run::{Run, RunState, StepFailure, StepPhase, StoredRun},
     step_data::StepData,
 };
+
+/// What limits how many calls of a step run concurrently.
+pub(crate) enum CallPlace {
+    /// The call takes whichever place becomes free.
+    Flow(FlowKey),
+    /// The call has a fixed predecessor.
+    Order(OrderPosition),
+}
 
 /// A change of a run.
 pub(crate) struct RunChange<'a> {
@@ -116,7 +124,7 @@ impl<'a> RunChange<'a> {
         index: usize,
         function: &StepFunction,
         input: StepData,
-        order: Option<OrderPosition>,
+        place: Option<CallPlace>,
     ) {
         let part = self.run.part(self.id, index);
         let name = FunctionName::new(self.run.workflow.namespace.clone(), function.name.clone());
@@ -125,6 +133,13 @@ impl<'a> RunChange<'a> {
         let mut policy = self.rules.policy(&name, retries);
         policy.max_age_ms = policy.max_age_ms.min(self.run.expires_ms.saturating_sub(self.now_ms));
         policy.owner = Some(part.to_string());
+        let mut order = None;
+        match place {
+            Some(CallPlace::Flow(flow)) => policy.flow = Some(flow),
+            Some(CallPlace::Order(position)) => order = Some(position),
+            None => {}
+        }
+
         let call = CallRecord {
             function: name,
             target: Target::Function(function.qualifier.clone()),
@@ -141,6 +156,11 @@ impl<'a> RunChange<'a> {
         };
         let call = PreparedCall::new(part.call_id(self.run.begun_ms), call, request);
         self.writes.extend(accept_writes(&call, &self.rules.retention()));
+    }
+
+    /// Whether all nodes know flows.
+    pub(crate) fn may_use_flows(&self) -> bool {
+        self.rules.catalog.borrow().level() >= ClusterVersion::ONE_MEMBERSHIP
     }
 
     /// The number of writes, and of bytes in their values.

@@ -58,6 +58,11 @@ Examples:
 Examples:
   onrush queue status mail")]
     Status(QueueFunctionArgs),
+    /// Count the calls of a function that wait or run, in all and per key
+    #[command(after_help = "\
+Examples:
+  onrush queue backlog mail")]
+    Backlog(QueueFunctionArgs),
     /// Start the calls, runs and triggers that a restored cluster holds
     #[command(after_help = "\
 Examples:
@@ -176,7 +181,7 @@ impl QueueCommand {
             Self::List(args) | Self::Keys(args) => &args.client,
             Self::Cancel(args) => &args.client,
             Self::Release(args) => &args.client,
-            Self::Pause(args) | Self::Resume(args) | Self::Status(args) => &args.client,
+            Self::Pause(args) | Self::Resume(args) | Self::Status(args) | Self::Backlog(args) => &args.client,
         }
     }
 }

@@ -4,6 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use bytesize::ByteSize;
 use clap::Args;
+use onrush_types::Rate;
 
 use super::{ClientArgs, OutputArgs, parse_duration, parse_size};
 
@@ -128,6 +129,18 @@ pub(crate) struct LimitFlags {
     /// How long an asynchronous call is tried before it becomes a dead letter [default: 6h]
     #[arg(long, value_name = "TIME", value_parser = parse_duration, requires = "code")]
     pub(crate) max_age: Option<Duration>,
+    /// Asynchronous calls that start per time, such as 200/s; further ones wait [default: no limit]
+    #[arg(long, value_name = "RATE", requires = "code")]
+    pub(crate) queue_rate: Option<Rate>,
+    /// Asynchronous calls that run concurrently; further ones wait [default: no limit]
+    #[arg(long, value_name = "CALLS", requires = "code", value_parser = clap::value_parser!(u32).range(1..))]
+    pub(crate) queue_concurrency: Option<u32>,
+    /// The rate for each value of the header x-onrush-key
+    #[arg(long, value_name = "RATE", requires = "code")]
+    pub(crate) queue_rate_per_key: Option<Rate>,
+    /// The concurrency for each value of the header x-onrush-key
+    #[arg(long, value_name = "CALLS", requires = "code", value_parser = clap::value_parser!(u32).range(1..))]
+    pub(crate) queue_concurrency_per_key: Option<u32>,
     /// The function streams its replies: after the response head, an idle limit replaces the timeout
     #[arg(long, requires = "code")]
     pub(crate) streaming: bool,
@@ -140,6 +153,9 @@ pub(crate) struct LimitFlags {
     /// Number of processes that each node keeps running in advance
     #[arg(long, value_name = "PROCESSES", requires = "process", default_value_t = 0)]
     pub(crate) warm: u32,
+    /// End the last idle process instead of freezing it
+    #[arg(long, requires = "process")]
+    pub(crate) no_freeze: bool,
 }
 
 #[derive(Debug, Args)]

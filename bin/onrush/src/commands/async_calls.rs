@@ -1,10 +1,10 @@
 //! Asynchronous calls: `invoke --async`, `result`, `queue` and `dlq`.
 
-use onrush_api::views::{AsyncCallView, DeadLettersView, HeldWorkView};
+use onrush_api::views::{AsyncCallView, BacklogView, DeadLettersView, HeldWorkView};
 use onrush_proto::v1::{
-    AsyncCall, DeadLetterFilter, DeadLettersReply, DescribeCallRequest, DescribeHeldRequest, GetPausedRequest,
-    GetResultReply, HeldWork, InvokeRequest, ListCallsRequest, ListDeadLettersRequest, PurgeRequest, RedriveRequest,
-    ReleaseRequest, SetPausedRequest,
+    AsyncCall, DeadLetterFilter, DeadLettersReply, DescribeCallRequest, DescribeHeldRequest, GetBacklogRequest,
+    GetPausedRequest, GetResultReply, HeldWork, InvokeRequest, ListCallsRequest, ListDeadLettersRequest, PurgeRequest,
+    RedriveRequest, ReleaseRequest, SetPausedRequest,
 };
 use onrush_types::{Code, DEFAULT_NAMESPACE, InvocationId};
 use reqwest::{Body, Response};
@@ -75,6 +75,7 @@ pub(super) async fn queue(context: &CommandContext, command: &QueueCommand) -> R
         QueueCommand::Pause(args) => set_paused(context, &args.name, true).await,
         QueueCommand::Resume(args) => set_paused(context, &args.name, false).await,
         QueueCommand::Status(args) => print_status(context, &args.name).await,
+        QueueCommand::Backlog(args) => print_backlog(context, &args.name).await,
         QueueCommand::Release(_) if context.namespace.is_some() => Err(CliError::Usage(
             "`queue release` applies to all namespaces: omit --namespace, and unset ONRUSH_NAMESPACE".to_owned(),
         )),
@@ -212,6 +213,25 @@ async fn print_status(context: &CommandContext, name: &str) -> Result<(), CliErr
         OutputFormat::Json => output::print_json(&json!({ "paused": paused })),
         OutputFormat::Table => output::print_line(format_args!("the asynchronous calls of {name} are {state}")),
     }
+}
+
+async fn print_backlog(context: &CommandContext, name: &str) -> Result<(), CliError> {
+    let name = parse_function_name(name, context.namespace.as_deref())?;
+    let request = GetBacklogRequest { namespace: name.namespace.to_string(), function: name.name.to_string() };
+    let backlog = BacklogView::from(context.connect().await?.calls().get_backlog(request).await?.into_inner());
+    if context.format == OutputFormat::Json {
+        return output::print_json(&backlog);
+    }
+
+    output::print_line(format_args!("calls of {name} that wait or run: {}", backlog.calls))?;
+    if !backlog.keys.is_empty() {
+        let rows = backlog.keys.into_iter().map(|one| [one.key, one.calls.to_string()]);
+        output::print_line(output::format_table(["KEY", "CALLS"], rows))?;
+    }
+    if backlog.more {
+        output::print_note("further keys have calls");
+    }
+    Ok(())
 }
 
 #[derive(Deserialize)]

@@ -4,10 +4,14 @@ use std::path::Path;
 
 use onrush_api::{
     operations::WARNING_STEP,
+    spec_to_wire,
     views::{DeployedView, NotReadyView, RouteSetView},
 };
 use onrush_proto::v1::{self, DeployRequest, DeployStep, DescribeRequest};
-use onrush_types::{AsyncPolicy, Code, FunctionName, FunctionSpec, Label, Limits, ProcessSpec, RequestId, RuntimeKind};
+use onrush_types::{
+    AsyncPolicy, Code, FlowLimits, FunctionName, FunctionSpec, Label, Limits, ProcessSpec, QueueLimits, RequestId,
+    RuntimeKind,
+};
 use serde::Serialize;
 
 use super::{CommandContext, build, replaced_variables::replaced_variables, routes, triggers, workflows};
@@ -108,6 +112,8 @@ fn read_artifact(runtime: RuntimeKind, path: &Path) -> Result<LocalArtifact, Cli
 
 fn spec_from_flags(runtime: RuntimeKind, flags: &LimitFlags, artifact: &LocalArtifact) -> FunctionSpec {
     let defaults = Limits::default();
+    let per_key = FlowLimits { rate: flags.queue_rate_per_key, concurrency: flags.queue_concurrency_per_key };
+    let queue = QueueLimits { rate: flags.queue_rate, concurrency: flags.queue_concurrency, per_key };
     FunctionSpec {
         limits: Limits {
             timeout: flags.timeout.unwrap_or(defaults.timeout),
@@ -121,8 +127,13 @@ fn spec_from_flags(runtime: RuntimeKind, flags: &LimitFlags, artifact: &LocalArt
         egress: flags.egress.clone(),
         stores: flags.stores.clone(),
         idempotent: flags.idempotent,
-        process: ProcessSpec { http: flags.http, calls: flags.instance_concurrency, warm: flags.warm },
-        async_policy: AsyncPolicy { retries: flags.retries, max_age: flags.max_age, ..AsyncPolicy::default() },
+        process: ProcessSpec {
+            http: flags.http,
+            calls: flags.instance_concurrency,
+            warm: flags.warm,
+            freeze: !flags.no_freeze,
+        },
+        async_policy: AsyncPolicy { retries: flags.retries, max_age: flags.max_age, queue, ..AsyncPolicy::default() },
         ..FunctionSpec::new(runtime, artifact.id)
     }
 }
@@ -158,6 +169,7 @@ async fn deploy_functions(
     client: &ApiClient,
     functions: Vec<FunctionToDeploy>,
 ) -> Result<Vec<DeployedView>, CliError> {
+    functions.iter().try_for_each(check_queue_limits)?;
     let mut results = Vec::new();
     for function in functions {
         for variable in replaced_variables(&function.spec) {
@@ -168,8 +180,9 @@ async fn deploy_functions(
         }
         let progress = ProgressReporter::new(context.format);
         upload(client, &function, &progress).await?;
-        let deployed = deploy(client, &function.name, encode_spec(&function.spec), None, &progress).await?;
+        let deployed = deploy(client, &function.name, spec_to_wire(&function.spec), None, &progress).await?;
         drop(progress);
+        check_limits_are_kept(&function, &deployed)?;
         if context.format == OutputFormat::Table {
             report(client, &function.name, &deployed).await?;
         }
@@ -241,30 +254,20 @@ async fn deploy(
     Ok(client.deploy_uploaded(request, on_step).await?.into())
 }
 
-fn encode_spec(spec: &FunctionSpec) -> v1::FunctionSpec {
-    v1::FunctionSpec {
-        runtime: spec.runtime.name().to_owned(),
-        digest: spec.artifact.digest.to_string(),
-        size: spec.artifact.size,
-        timeout_ms: u64::try_from(spec.limits.timeout.as_millis()).unwrap_or(u64::MAX),
-        memory_bytes: spec.limits.memory,
-        concurrency: spec.limits.concurrency.unwrap_or(0),
-        reuse: spec.limits.reuse,
-        streaming: spec.limits.streaming,
-        idempotent: spec.idempotent,
-        environment: spec.environment.clone(),
-        secrets: spec.secrets.clone(),
-        egress: spec.egress.clone(),
-        stores: spec.stores.clone(),
-        http: spec.process.http,
-        instance_concurrency: spec.process.calls.unwrap_or(0),
-        warm: spec.process.warm,
-        retries: spec.async_policy.retries,
-        max_age_ms: spec.async_policy.max_age.map_or(0, |age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX)),
-        on_success: spec.async_policy.on_success.clone().unwrap_or_default(),
-        on_failure: spec.async_policy.on_failure.clone().unwrap_or_default(),
-        annotations: spec.annotations.clone(),
+/// Zero stands for "no limit" in the request, so the node could not refuse it.
+fn check_queue_limits(function: &FunctionToDeploy) -> Result<(), CliError> {
+    let Some(why) = function.spec.async_policy.queue.problem() else { return Ok(()) };
+    Err(CliError::new(Code::BadRequest, format!("{} cannot be deployed: queue: {why}", function.name)))
+}
+
+/// A node with an older build drops the limits without an error.
+fn check_limits_are_kept(function: &FunctionToDeploy, deployed: &DeployedView) -> Result<(), CliError> {
+    if function.spec.async_policy.queue.is_unlimited() || !deployed.function.latest.queue.is_unlimited() {
+        return Ok(());
     }
+    let why =
+        format!("{} was deployed without its `queue` limits: upgrade the cluster, and deploy again", function.name);
+    Err(CliError::new(Code::Conflict, why))
 }
 
 /// Prints the result of a deploy, and how to call the function.
@@ -276,7 +279,7 @@ async fn report(client: &ApiClient, name: &FunctionName, deployed: &DeployedView
         output::print_note(format_args!("node {node} cannot run version {version} yet: {why}"));
     }
     if !deployed.not_ready.is_empty() {
-        output::print_note("until then, these nodes run the previous version, if there is one");
+        output::print_note("until then, these nodes run the previous version, or their calls go to other nodes");
     }
     if client.is_private() {
         return output::print_line(format_args!("call it: onrush invoke {}", gateway_name(name)));

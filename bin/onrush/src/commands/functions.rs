@@ -94,6 +94,7 @@ fn settings(function: &FunctionView) -> Vec<(&'static str, String)> {
             ("warm", latest.warm.to_string()),
         ]);
     }
+    lines.extend(latest.freeze.map(|freeze| ("freeze", freeze.to_string())));
     lines.extend(latest.environment.iter().map(|(key, value)| ("environment", format!("{key}={value}"))));
     lines.extend(latest.secrets.iter().map(|name| ("secret", name.clone())));
     lines.extend(latest.egress.iter().map(|host| ("egress", host.clone())));
@@ -101,8 +102,12 @@ fn settings(function: &FunctionView) -> Vec<(&'static str, String)> {
     lines.extend(latest.retries.map(|retries| ("retries", retries.to_string())));
     let texts = [("max-age", &latest.max_age), ("on-success", &latest.on_success), ("on-failure", &latest.on_failure)];
     lines.extend(texts.into_iter().filter_map(|(key, text)| Some((key, text.clone()?))));
+    lines.extend((!latest.queue.is_unlimited()).then(|| ("queue", latest.queue.to_string())));
     lines.extend(latest.annotations.iter().map(|(key, value)| ("annotation", format!("{key}={value}"))));
     lines.extend(function.cap.map(|cap| ("cap", format!("{cap} concurrent calls (set through the AWS Lambda API)"))));
+    lines.extend(
+        function.start_failures.iter().map(|failure| ("fails on", format!("{}: {}", failure.node, failure.why))),
+    );
     lines
 }
 

@@ -32,6 +32,7 @@ export function functionPage({ argument, signal }) {
     ),
     tiles((stats) => numbersOfFunction(name, stats)),
     loaded(signal, describe, (described) => [
+      described.start_failures && card("Nodes that cannot start it", startFailures(described.start_failures)),
       card("Versions", versions(described)),
       card("Settings", settings(described)),
     ]),
@@ -74,6 +75,23 @@ function versions(described) {
   );
 }
 
+/** @param {{ node: string, why: string }[]} failures */
+const startFailures = (failures) => [
+  table(
+    failures,
+    [
+      { title: "Node", cell: ({ node }) => node },
+      { title: "Error", class: "prose", cell: ({ why }) => why },
+    ],
+    "",
+  ),
+  hint("Calls go to the other nodes. The function's logs have the output of the failed starts."),
+];
+
+/** @param {FlowLimits} [limits] */
+const describeLimits = ({ rate, concurrency } = {}) =>
+  [rate, concurrency && `${concurrency} at a time`].filter(Boolean).join(", ") || "no limit";
+
 /** Of the environment only the names, because a dashboard is often on a shared screen. @param {Version} version */
 const settings = (version) => [
   facts({
@@ -81,6 +99,8 @@ const settings = (version) => [
     Timeout: version.timeout,
     Memory: version.memory,
     Concurrency: version.concurrency ?? "no limit",
+    Queue: describeLimits(version.queue),
+    "Queue per key": describeLimits(version.queue?.per_key),
     Idempotent: version.idempotent ? "yes" : "no",
     Environment: Object.keys(version.environment).join(", "),
     Secrets: version.secrets.join(", "),

@@ -46,6 +46,7 @@ export function queuesPage({ argument, query, signal }) {
       form("Show", () => navigate(path`#/queues/${chosen.input.value.trim()}`), chosen.element),
       !argument && hint("Choose a function to pause its calls, or to act only on its dead letters."),
     ),
+    argument && card("Backlog", loaded(signal, () => get(`${pathOf(argument)}/backlog`, signal), backlog, EVERY_MS)),
     card("Waiting and running, oldest first", loaded(signal, readCalls, drawCalls, EVERY_MS)),
     card("Dead letters", loaded(signal, readLetters, drawLetters, EVERY_MS)),
   ];
@@ -64,6 +65,20 @@ function pauseControls(name, signal) {
     h("div", { class: "row" }, paused ? [badge("paused"), resume] : pause);
   return loaded(signal, () => get(target, signal), draw, EVERY_MS);
 }
+
+/** @param {Backlog} backlog */
+const backlog = ({ calls, keys, more }) => [
+  hint(`${plural(calls, "call")} waiting or running.${more ? " Only the largest keys are listed." : ""}`),
+  keys.length > 0 &&
+    table(
+      keys,
+      [
+        { title: "Key", cell: ({ key }) => key },
+        { title: "Calls", cell: (row) => row.calls },
+      ],
+      "",
+    ),
+];
 
 /** @param {AsyncCall[]} calls @param {boolean} hasMore */
 const waitingTable = (calls, hasMore) =>

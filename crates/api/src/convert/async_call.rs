@@ -1,7 +1,7 @@
 //! Conversions of asynchronous calls and dead letters.
 
 use onrush_calls::{
-    LetterChange, LetterFilter,
+    Backlog, FlowKey, KeyBacklog, LetterChange, LetterFilter,
     record::{CallEnd, CallRecord, StoredCall, Target},
 };
 use onrush_proto::v1;
@@ -12,7 +12,7 @@ use crate::{ApiError, operations::CallPage};
 
 /// A call without its request and its reply.
 pub(crate) fn call_to_wire(id: InvocationId, call: &StoredCall) -> v1::AsyncCall {
-    let CallRecord { function, target, attempts, accepted_ms, due_ms, history, .. } = call.record();
+    let CallRecord { function, target, attempts, accepted_ms, due_ms, history, policy, .. } = call.record();
     let ended = call.ended();
     let last_failure = history.last().map(|note| note.why.clone()).unwrap_or_default();
     let url = match target {
@@ -38,7 +38,13 @@ pub(crate) fn call_to_wire(id: InvocationId, call: &StoredCall) -> v1::AsyncCall
         why: ended.map_or(last_failure, |ended| ended.why.clone()),
         failures: history.iter().map(|note| v1::FailedAttempt { at_ms: note.at_ms, why: note.why.clone() }).collect(),
         url,
+        key: policy.flow.as_ref().and_then(FlowKey::of_client).unwrap_or_default().to_owned(),
     }
+}
+
+pub(crate) fn backlog_to_wire(backlog: Backlog) -> v1::Backlog {
+    let keys = backlog.keys.into_iter().map(|KeyBacklog { key, calls }| v1::KeyBacklog { key, calls }).collect();
+    v1::Backlog { calls: backlog.calls, keys, more: backlog.has_more_keys }
 }
 
 /// A page of calls.

@@ -5,10 +5,10 @@ use std::time::Duration;
 use onrush_calls::{CallOptions, MAX_WAIT};
 use onrush_invoke::headers::NODE;
 use onrush_proto::v1::{
-    AsyncCall, CancelCallRequest, DeadLettersReply, DescribeCallRequest, DescribeHeldRequest, GetPausedReply,
-    GetPausedRequest, GetResultReply, GetResultRequest, HeldWork, InvokeReply, InvokeRequest, ListCallsReply,
-    ListCallsRequest, ListDeadLettersRequest, PurgeRequest, RedriveRequest, ReleaseRequest, SetPausedReply,
-    SetPausedRequest, StartCallReply, calls_server::Calls,
+    AsyncCall, Backlog, CancelCallRequest, DeadLettersReply, DescribeCallRequest, DescribeHeldRequest,
+    GetBacklogRequest, GetPausedReply, GetPausedRequest, GetResultReply, GetResultRequest, HeldWork, InvokeReply,
+    InvokeRequest, ListCallsReply, ListCallsRequest, ListDeadLettersRequest, PurgeRequest, RedriveRequest,
+    ReleaseRequest, SetPausedReply, SetPausedRequest, StartCallReply, calls_server::Calls,
 };
 use onrush_types::InvocationId;
 use tonic::{Request, Response, Status};
@@ -99,6 +99,12 @@ impl Calls for GrpcService {
         let SetPausedRequest { namespace, function, paused } = request.into_inner();
         self.0.set_calls_paused(convert::function_name(&namespace, &function)?, paused).await?;
         Ok(Response::new(SetPausedReply {}))
+    }
+
+    async fn get_backlog(&self, request: Request<GetBacklogRequest>) -> Result<Response<Backlog>, Status> {
+        let GetBacklogRequest { namespace, function } = request.into_inner();
+        let backlog = self.0.backlog(&convert::function_name(&namespace, &function)?).await?;
+        Ok(Response::new(convert::backlog_to_wire(backlog)))
     }
 
     async fn describe_held(&self, _request: Request<DescribeHeldRequest>) -> Result<Response<HeldWork>, Status> {

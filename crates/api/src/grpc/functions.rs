@@ -75,7 +75,8 @@ impl Functions for GrpcService {
     async fn describe(&self, request: Request<DescribeRequest>) -> Result<Response<Function>, Status> {
         let DescribeRequest { namespace, name, fresh } = request.into_inner();
         let function = self.0.describe(&convert::function_name(&namespace, &name)?, fresh).await?;
-        Ok(Response::new(convert::function_with_versions(&function)))
+        let failures = self.0.start_failures_of(&function).await;
+        Ok(Response::new(convert::function_with_versions(&function, failures)))
     }
 
     async fn publish(&self, request: Request<PublishRequest>) -> Result<Response<PublishReply>, Status> {

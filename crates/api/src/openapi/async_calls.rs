@@ -10,13 +10,16 @@ pub(super) fn schemas() -> Value {
     let call = json!({
         "id": uuid(), "function": label(), "namespace": label(), "state": states, "attempts": number(),
         "accepted_ms": number(), "due_ms": number(), "ended_ms": number(), "status": number(),
-        "reason": { "type": "string", "enum": reasons }, "why": text(), "url": text(),
+        "reason": { "type": "string", "enum": reasons }, "why": text(), "url": text(), "key": text(),
         "failures": { "type": "array", "items": reference("FailedAttempt") },
     });
     let page = json!({ "calls": { "type": "array", "items": reference("AsyncCall") }, "next": text() });
     let letters = json!({ "changed": number(), "skipped": number(), "more": flag() });
     let held = json!({ "calls": number(), "runs": number(), "triggers": number(), "more": flag() });
+    let key = object(&["key", "calls"], json!({ "key": text(), "calls": number() }));
+    let backlog = json!({ "calls": number(), "keys": { "type": "array", "items": key }, "more": flag() });
     json!({
+        "Backlog": object(&["calls", "keys", "more"], backlog),
         "HeldWork": object(&["calls", "runs", "triggers", "more"], held),
         "AcceptedCall": object(&["id"], json!({ "id": uuid() })),
         "AsyncCall": object(&["id", "function", "namespace", "state", "attempts", "accepted_ms"], call),

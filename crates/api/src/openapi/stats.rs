@@ -15,11 +15,13 @@ pub(super) fn schemas() -> Value {
         "load": nullable("number"),
     });
     let function = json!({ "name": text(), "last_error_ms": nullable("integer") });
+    let failure = object(&["function", "node", "why"], json!({ "function": text(), "node": text(), "why": text() }));
     let document = json!({
         "at_ms": number(), "cluster": object(&["name"], cluster),
         "nodes": { "type": "array", "items": reference("NodeStats") },
         "functions": { "type": "array", "items": reference("FunctionStats") },
         "functions_omitted": number(), "missing_nodes": { "type": "array", "items": label() },
+        "start_failures": { "type": "array", "items": failure },
     });
     json!({
         "NodeStats": object(&["id", "name", "state", "leader"], merged(&node, &calls)),

@@ -4,7 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use onrush_calls::{
-    CallOptions, LetterChange, LetterFilter, NewCall,
+    Backlog, CallOptions, LetterChange, LetterFilter, NewCall,
     record::{CallEnd, StoredCall},
 };
 use onrush_state::verify_body;
@@ -147,6 +147,13 @@ impl Api {
         self.allow(Some(&function.namespace), Operation::ListCalls)?;
         self.find(function, false).await?;
         Ok(self.parts.calls.is_paused(function).await?)
+    }
+
+    /// The calls of a function that wait or run, in all and per key.
+    pub(crate) async fn backlog(&self, function: &FunctionName) -> Result<Backlog, ApiError> {
+        self.allow(Some(&function.namespace), Operation::ListCalls)?;
+        self.find(function, false).await?;
+        Ok(self.parts.calls.backlog(function).await?)
     }
 
     /// The keys with which receivers check the callbacks of a namespace.

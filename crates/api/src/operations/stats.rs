@@ -7,19 +7,22 @@ use std::{
 };
 
 use futures::{Stream, stream};
+use onrush_catalog::Function;
 use onrush_stats::{CallActivity, NodeReport, ReportSource};
-use onrush_types::{FunctionName, NodeId};
+use onrush_types::{FunctionName, NodeId, RuntimeKind};
 use tokio::{
     sync::{Mutex, OwnedSemaphorePermit},
     time::{Instant, Interval, MissedTickBehavior, interval, sleep_until},
 };
 
-use super::acquire_permit;
+use super::{NotReady, acquire_permit};
 use crate::{
     Api, ApiError, Operation,
     access::ReadAccess,
     convert,
-    views::{CallNumbers, ClusterStatsView, FunctionStatsView, NodeStatsView, NodeView, StatsView, round},
+    views::{
+        CallNumbers, ClusterStatsView, FunctionStatsView, NodeStatsView, NodeView, StartFailureView, StatsView, round,
+    },
 };
 
 /// How many functions with most calls are listed, and how many with most failures.
@@ -27,6 +30,9 @@ const LISTED_FUNCTIONS: usize = 50;
 
 /// Maximum number of functions that one request can ask for.
 const MAX_SELECTED: usize = 100;
+
+/// Maximum number of start failures in a document.
+const LISTED_FAILURES: usize = 100;
 
 /// The time between two documents of a stream.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -103,6 +109,35 @@ impl Api {
         Ok(self.stream_while_known(documents))
     }
 
+    /// The nodes on which the newest version of a program cannot start. Other functions are described without asking
+    /// the nodes.
+    pub(crate) async fn start_failures_of(&self, function: &Function) -> Vec<NotReady> {
+        if function.latest.spec.runtime != RuntimeKind::Process {
+            return Vec::new();
+        }
+        let now = Instant::now();
+        let reports = self.reports.get(now.checked_sub(SHARED_FOR).unwrap_or(now)).await;
+        let failures = self.start_failures(&reports, |name| *name == function.name);
+        failures.into_iter().map(|StartFailureView { node, why, .. }| NotReady { node, why }).collect()
+    }
+
+    /// The failures of the newest versions of the selected functions.
+    fn start_failures(&self, reports: &Reports, is_selected: impl Fn(&FunctionName) -> bool) -> Vec<StartFailureView> {
+        let catalog = self.parts.store.watch().borrow().clone();
+        let all =
+            reports.iter().flat_map(|(id, report)| report.start_failures.iter().map(move |failure| (id, failure)));
+        let current = all.filter(|(_, failure)| {
+            let newest = catalog.functions.get(&failure.function).map(|function| function.latest.number);
+            newest == Some(failure.version) && is_selected(&failure.function)
+        });
+        let views = current.take(LISTED_FAILURES).map(|(id, failure)| StartFailureView {
+            function: failure.function.to_string(),
+            node: catalog.nodes.get(id).map_or_else(|| id.to_string(), |node| node.name.to_string()),
+            why: failure.why.clone(),
+        });
+        views.collect()
+    }
+
     fn stats_reader(self: &Arc<Self>, selected: BTreeSet<FunctionName>) -> Result<StatsReader, ApiError> {
         self.allow(None, Operation::ReadCluster)?;
         if selected.len() > MAX_SELECTED {
@@ -130,6 +165,7 @@ impl StatsReader {
             functions,
             functions_omitted,
             missing_nodes,
+            start_failures: self.api.start_failures(&reports, |name| self.access.includes(&name.namespace)),
         }
     }
 

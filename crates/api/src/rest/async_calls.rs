@@ -23,7 +23,7 @@ use super::{
 use crate::{
     Api, ApiError, Operation, convert,
     operations::CallRequest,
-    views::{AsyncCallPageView, AsyncCallView, DeadLettersView, HeldWorkView},
+    views::{AsyncCallPageView, AsyncCallView, BacklogView, DeadLettersView, HeldWorkView},
 };
 
 #[derive(Debug, Default, Deserialize)]
@@ -163,6 +163,14 @@ pub(super) async fn is_paused(
 ) -> Result<Json<Value>, ApiError> {
     let paused = api.are_calls_paused(&convert::function_name(&namespace, &name)?).await?;
     Ok(Json(json!({ "paused": paused })))
+}
+
+pub(super) async fn backlog(
+    State(api): State<Arc<Api>>,
+    PathParams((namespace, name)): PathParams<(String, String)>,
+) -> Result<Json<BacklogView>, ApiError> {
+    let backlog = api.backlog(&convert::function_name(&namespace, &name)?).await?;
+    Ok(Json(convert::backlog_to_wire(backlog).into()))
 }
 
 pub(super) async fn pause(

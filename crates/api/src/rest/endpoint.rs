@@ -29,6 +29,7 @@ pub(crate) enum Endpoint {
     ListDeadLetters,
     RedriveDeadLetters,
     PurgeDeadLetters,
+    GetBacklog,
     GetPaused,
     PauseCalls,
     ResumeCalls,
@@ -147,7 +148,7 @@ const FRESH: (&str, &str) = ("fresh", "boolean");
 const REQUEST_ID: (&str, &str) = ("request_id", "string");
 
 impl Endpoint {
-    pub(crate) const ALL: [Self; 80] = [
+    pub(crate) const ALL: [Self; 81] = [
         Self::ListAll,
         Self::List,
         Self::Describe,
@@ -165,6 +166,7 @@ impl Endpoint {
         Self::ListDeadLetters,
         Self::RedriveDeadLetters,
         Self::PurgeDeadLetters,
+        Self::GetBacklog,
         Self::GetPaused,
         Self::PauseCalls,
         Self::ResumeCalls,
@@ -239,7 +241,9 @@ impl Endpoint {
                 self.call_spec()
             }
             Self::ListDeadLetters | Self::RedriveDeadLetters | Self::PurgeDeadLetters => self.dead_letter_spec(),
-            Self::GetPaused | Self::PauseCalls | Self::ResumeCalls | Self::CallbackKeys => self.queue_spec(),
+            Self::GetBacklog | Self::GetPaused | Self::PauseCalls | Self::ResumeCalls | Self::CallbackKeys => {
+                self.queue_spec()
+            }
             Self::DescribeHeld | Self::ReleaseHeld => self.held_spec(),
             Self::ListWorkflows | Self::SetWorkflow | Self::RemoveWorkflow => self.workflow_spec(),
             Self::StartRun | Self::ListRuns => self.runs_spec(),

@@ -56,7 +56,8 @@ pub(super) async fn describe(
     QueryParams(query): QueryParams<ReadQuery>,
 ) -> JsonResult<FunctionView> {
     let function = api.describe(&convert::function_name(&namespace, &name)?, query.fresh).await?;
-    Ok(Json(convert::function_with_versions(&function).into()))
+    let failures = api.start_failures_of(&function).await;
+    Ok(Json(convert::function_with_versions(&function, failures).into()))
 }
 
 pub(super) async fn deploy(

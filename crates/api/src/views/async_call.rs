@@ -39,6 +39,9 @@ pub struct AsyncCallView {
     /// For the result of another call: the URL that gets it.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub url: String,
+    /// The header `x-onrush-key`.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub key: String,
 }
 
 /// An attempt that has failed.
@@ -67,6 +70,7 @@ impl From<v1::AsyncCall> for AsyncCallView {
             why: call.why,
             failures: failures.map(|failure| FailedAttemptView { at_ms: failure.at_ms, why: failure.why }).collect(),
             url: call.url,
+            key: call.key,
         }
     }
 }
@@ -84,6 +88,33 @@ pub struct AsyncCallPageView {
 impl From<v1::ListCallsReply> for AsyncCallPageView {
     fn from(page: v1::ListCallsReply) -> Self {
         Self { calls: page.calls.into_iter().map(Into::into).collect(), next: page.next }
+    }
+}
+
+/// The calls of a function that wait or run.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct BacklogView {
+    /// All of them, with a key or without.
+    pub calls: u64,
+    /// The keys with the most calls, the largest first.
+    pub keys: Vec<KeyBacklogView>,
+    /// Whether further keys have calls.
+    pub more: bool,
+}
+
+/// The calls of one key that wait or run.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct KeyBacklogView {
+    /// The value of `x-onrush-key`.
+    pub key: String,
+    /// Their number.
+    pub calls: u64,
+}
+
+impl From<v1::Backlog> for BacklogView {
+    fn from(backlog: v1::Backlog) -> Self {
+        let keys = backlog.keys.into_iter().map(|v1::KeyBacklog { key, calls }| KeyBacklogView { key, calls });
+        Self { calls: backlog.calls, keys: keys.collect(), more: backlog.more }
     }
 }
 

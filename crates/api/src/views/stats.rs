@@ -18,6 +18,20 @@ pub struct StatsView {
     pub functions_omitted: usize,
     /// Nodes that did not report: their calls are missing in all numbers.
     pub missing_nodes: Vec<String>,
+    /// Nodes that have tried the newest version of a function and cannot run it.
+    #[serde(default)]
+    pub start_failures: Vec<StartFailureView>,
+}
+
+/// A function whose newest version cannot start on a node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StartFailureView {
+    /// `NAME.NAMESPACE`.
+    pub function: String,
+    /// The name of the node.
+    pub node: String,
+    /// The reason, for people.
+    pub why: String,
 }
 
 /// All calls of the cluster.

@@ -1,6 +1,10 @@
-//! Chooses calls that are due, in turns between namespaces and queues.
+//! Chooses calls that are due, in turns between namespaces, queues and keys.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use onrush_catalog::Catalog;
 use onrush_kv::{Key, StoreError};
@@ -8,13 +12,17 @@ use onrush_types::InvocationId;
 use tokio::time::Instant;
 use tracing::error;
 
-use super::{BeginningCall, Dispatcher, Effect, RunningCall, Step, Work};
+use super::{BeginningCall, Dispatcher, Effect, RunningCall, Step, Work, limits::RoundLimits};
 use crate::{
+    ClockStep,
     changes::{begin_writes, delete_unchanged_row, postpone_writes},
+    fair_rows::FairRows,
+    flow::FlowKey,
     pauses,
-    record::{CallEnd, CallRecord, EndedCall, Lease, StoredRequest},
+    record::{AT_ONCE, CallEnd, CallRecord, EndedCall, Lease, StoredRequest},
     rows::{CallsView, QueueName, Turn, WaitingRow, call_key, request_key},
     selection::{Candidate, ReadyCall, follow_row, share_slots},
+    window::Window,
 };
 
 /// Queues that are looked at in one round.
@@ -29,30 +37,81 @@ const MAX_OUTDATED: usize = 200;
 /// Maximum number of calls that are remembered as unreadable.
 const MAX_UNREADABLE: usize = 1_000;
 
+/// What one round's choice of calls leaves for the next.
+#[derive(Default)]
+pub(super) struct Progress {
+    /// Where the next round begins to look for due calls.
+    queue_cursor: Option<QueueName>,
+    /// For each queue, the flow whose turn was last.
+    pub(super) flow_cursors: BTreeMap<QueueName, String>,
+    /// Calls whose records cannot be read, so that each is reported once.
+    unreadable: BTreeSet<InvocationId>,
+    /// Queues whose windows are full of long calls, while further calls are due.
+    pub(super) stalled: Vec<QueueName>,
+}
+
+/// The choice of calls in one state of the store.
+struct Round<'a> {
+    view: CallsView<'a>,
+    catalog: &'a Catalog,
+    windows: &'a BTreeMap<QueueName, Window>,
+    running: &'a BTreeMap<InvocationId, RunningCall>,
+    clock_step: Option<ClockStep>,
+    limits: RoundLimits<'a>,
+    progress: &'a mut Progress,
+    /// When a window that is full counts as stalled.
+    next_stall: Option<Instant>,
+    steps: Vec<Step>,
+}
+
 impl Dispatcher {
-    pub(super) fn begin_due(&self, view: CallsView<'_>, work: &mut Work) -> Vec<Step> {
+    /// `ended` are the calls whose attempts this round ends.
+    pub(super) fn begin_due(&self, view: CallsView<'_>, work: &mut Work, ended: &BTreeSet<InvocationId>) -> Vec<Step> {
         let slots = self.queue.config.running.saturating_sub(work.running.len()).min(MAX_BEGINNING);
         if slots == 0 {
             return Vec::new();
         }
-        let candidates = find_candidates(view, &self.queue.parts.catalog.borrow().clone(), work, slots);
-        let shares = share_slots(&candidates, work.running_by_namespace(), slots);
-        let mut steps = Vec::new();
+        let catalog = Arc::clone(&self.queue.parts.catalog.borrow());
+        let mut round = Round {
+            view,
+            catalog: &catalog,
+            windows: &work.windows,
+            running: &work.running,
+            clock_step: work.clock_step,
+            limits: RoundLimits::new(view, &catalog, &work.running, ended, work.paced_revision),
+            progress: &mut work.progress,
+            next_stall: None,
+            steps: Vec::new(),
+        };
+
+        let candidates = round.find_candidates(slots);
+        let shares = share_slots(&candidates, running_by_namespace(&work.running), slots);
         for (Candidate { queue, .. }, share) in candidates.iter().zip(shares) {
-            let calls = find_calls(view, queue, share, work, &mut steps);
-            for (row, mut ready) in calls {
-                let due_ms = ready.call.due_ms;
-                ready.call.discount_step(work.clock_step);
-                let is_postponed = ready.call.due_ms != due_ms;
-                steps.push(if is_postponed { postpone(&ready, row) } else { self.begin(view, queue, row, ready) });
+            let limits = round.limits.of_queue(queue);
+            for (row, ready) in round.find_calls(queue, share) {
+                let flow = ready.call.policy.flow.as_ref().map(FlowKey::flow_name);
+                let mut step = self.begin(view, queue, row, ready);
+                if let Effect::Begin(beginning) = &mut step.effect {
+                    let writes = round.limits.record_start(queue, &limits, flow.as_deref());
+                    beginning.is_paced = !writes.is_empty();
+                    step.writes.extend(writes);
+                    // The window may be full after this round.
+                    round.next_stall = Some(Instant::now());
+                }
+                round.steps.push(step);
             }
         }
-        steps
+
+        let to_instant = |at_ms: u64| Instant::now() + Duration::from_millis(at_ms.saturating_sub(view.now_ms));
+        let next_stall = round.next_stall.filter(|_| self.load_probe.is_some());
+        work.wake_at = round.limits.next_start_ms().map(to_instant).into_iter().chain(next_stall).min();
+        round.steps
     }
 
     /// Begins an attempt, or ends a call that has become too old.
     fn begin(&self, view: CallsView<'_>, queue: &QueueName, row: Key, ready: ReadyCall) -> Step {
         let ReadyCall { id, mut call, revision } = ready;
+        call.discount_wait_for_turn(view.now_ms);
         let request = view.read::<StoredRequest>(&request_key(id));
         let request = match request {
             Ok(Some((request, _))) if call.expires_ms() > view.now_ms => request,
@@ -68,26 +127,95 @@ impl Dispatcher {
         call.attempts += 1;
         call.lease = Some(Lease { node: nodes.me, generation });
         let writes = begin_writes(id, &call, revision, row);
-        let beginning = BeginningCall { call, request, queue: queue.clone() };
+        let beginning = BeginningCall { call, request, queue: queue.clone(), is_paced: false };
         Step { id, writes, effect: Effect::Begin(Box::new(beginning)) }
     }
 }
 
-impl Work {
-    fn running_by_namespace(&self) -> BTreeMap<&str, usize> {
-        let mut running = BTreeMap::new();
-        for call in self.running.values() {
-            *running.entry(call.queue.namespace.as_str()).or_insert(0) += 1;
+impl Round<'_> {
+    /// The queues with calls that may begin as far as their windows and limits allow it.
+    fn find_candidates(&mut self, slots: usize) -> Vec<Candidate> {
+        let now = Instant::now();
+        let mut found = Vec::new();
+        self.progress.stalled.clear();
+        for _ in 0..MAX_QUEUES {
+            let Some(row) = self.view.next_queue(self.progress.queue_cursor.take().as_ref()) else { break };
+            let queue = row.queue();
+            self.progress.queue_cursor = Some(queue.clone());
+            let is_due = row.due_ms <= self.view.now_ms || self.view.first_flow_row(&queue).is_some();
+            let function = queue.function();
+            if !is_due || function.as_ref().is_some_and(|name| pauses::is_paused(self.view, name, self.catalog)) {
+                continue;
+            }
+
+            let window = self.windows.get(&queue).cloned().unwrap_or_default();
+            let free = window.free(now).min(slots);
+            if free > 0 {
+                let ready = self.count_ready(&queue, free);
+                found.extend((ready > 0).then_some(Candidate { queue, running: window.running(), ready }));
+            } else if let Some(stalls_at) = window.stalls_at(now).filter(|_| function.is_some()) {
+                if stalls_at > now {
+                    self.next_stall = Some(self.next_stall.map_or(stalls_at, |earlier| earlier.min(stalls_at)));
+                } else if self.count_ready(&queue, 1) > 0 {
+                    self.progress.stalled.push(queue);
+                }
+            }
         }
-        running
+        found
     }
 
-    /// Whether an attempt still runs that has to end first: one of the same call, or of a cancelled one with the same
-    /// ordering key.
-    fn is_blocked(&self, ready: &ReadyCall) -> bool {
-        let order = ready.call.order.as_ref().map(|order| &order.key);
-        let has_same_order = |running: &RunningCall| running.call.order.as_ref().map(|order| &order.key) == order;
-        self.running.contains_key(&ready.id) || (order.is_some() && self.running.values().any(has_same_order))
+    fn count_ready(&mut self, queue: &QueueName, max: usize) -> usize {
+        let function = self.limits.of_queue(queue);
+        let max = self.limits.allowance(queue, &function, None).min(max);
+        let cursor = self.progress.flow_cursors.get(queue).cloned().unwrap_or_default();
+        let allowance = |flow: &str| self.limits.allowance(queue, &function, Some(flow));
+        let mut rows = FairRows::new(self.view, queue, Turn::New, cursor, allowance);
+        let ready = rows.by_ref().take(max).count();
+        if ready == 0 {
+            // Flows that were not visited may have calls that can start.
+            self.progress.set_flow_cursor(queue, rows.cursor);
+        }
+        ready
+    }
+
+    /// The calls of a queue that begin, with the rows that have led to them. Adds a step for each other row that it
+    /// passes and that has to change.
+    fn find_calls(&mut self, queue: &QueueName, share: usize) -> Vec<(Key, ReadyCall)> {
+        let function = self.limits.of_queue(queue);
+        let turn = self.windows.get(queue).map_or(Turn::New, Window::turn);
+        let cursor = self.progress.flow_cursors.get(queue).cloned().unwrap_or_default();
+        let allowance = |flow: &str| self.limits.allowance(queue, &function, Some(flow));
+        let mut rows = FairRows::new(self.view, queue, turn, cursor, allowance);
+
+        let mut calls = Vec::new();
+        let mut seen = BTreeSet::new();
+        for _ in 0..share + MAX_OUTDATED {
+            let Some(row) = (calls.len() < share).then(|| rows.next()).flatten() else { break };
+            match follow_row(self.view, &row) {
+                Ok(Some(ready)) if is_blocked(self.running, &ready) => {}
+                Ok(Some(mut ready)) if seen.insert(ready.id) => {
+                    if must_move(&mut ready.call, &row, self.clock_step) {
+                        self.steps.push(postpone(&ready, row.key.clone()));
+                    } else {
+                        calls.push((row.key.clone(), ready));
+                    }
+                }
+                Ok(Some(_) | None) => self.steps.push(drop_outdated_row(self.view, &row)),
+                Err(why) => self.progress.report_unreadable(&row, &why),
+            }
+        }
+        self.progress.set_flow_cursor(queue, rows.cursor);
+        calls
+    }
+}
+
+impl Progress {
+    fn set_flow_cursor(&mut self, queue: &QueueName, cursor: String) {
+        if cursor.is_empty() {
+            self.flow_cursors.remove(queue);
+        } else {
+            self.flow_cursors.insert(queue.clone(), cursor);
+        }
     }
 
     /// A record that cannot be read must not stop the others. It stays, since a later build may read it.
@@ -101,34 +229,40 @@ impl Work {
     }
 }
 
+fn running_by_namespace(running: &BTreeMap<InvocationId, RunningCall>) -> BTreeMap<&str, usize> {
+    let mut counts = BTreeMap::new();
+    for call in running.values() {
+        *counts.entry(call.queue.namespace.as_str()).or_insert(0) += 1;
+    }
+    counts
+}
+
+/// Whether an attempt still runs that has to end first: one of the same call, or of a cancelled one with the same
+/// ordering key.
+fn is_blocked(running: &BTreeMap<InvocationId, RunningCall>, ready: &ReadyCall) -> bool {
+    let order = ready.call.order.as_ref().map(|order| &order.key);
+    let has_same_order = |running: &RunningCall| running.call.order.as_ref().map(|order| &order.key) == order;
+    running.contains_key(&ready.id) || (order.is_some() && running.values().any(has_same_order))
+}
+
+/// Whether a call gets another row instead of beginning, and sets its time for that: a jump of the clock has made it
+/// due, or it has a key and was not found in that key's flow.
+fn must_move(call: &mut CallRecord, row: &WaitingRow<'_>, clock_step: Option<ClockStep>) -> bool {
+    let due_ms = call.due_ms;
+    call.discount_step(clock_step);
+    if call.due_ms != due_ms {
+        return true;
+    }
+    let is_outside_flow = call.policy.flow.as_ref().is_some_and(|flow| row.flow != Some(flow.flow_name().as_str()));
+    if is_outside_flow {
+        call.due_ms = AT_ONCE;
+    }
+    is_outside_flow
+}
+
 /// Lets a call wait for its new time.
 fn postpone(ready: &ReadyCall, row: Key) -> Step {
     Step { id: ready.id, writes: postpone_writes(ready.id, &ready.call, ready.revision, row), effect: Effect::Nothing }
-}
-
-/// The queues with calls that may begin as far as their windows allow it.
-fn find_candidates(view: CallsView<'_>, catalog: &Catalog, work: &mut Work, slots: usize) -> Vec<Candidate> {
-    let now = Instant::now();
-    let mut found = Vec::new();
-    let mut next = view.next_queue(work.cursor.as_ref());
-    for _ in 0..MAX_QUEUES {
-        let Some(row) = next else {
-            work.cursor = None;
-            return found;
-        };
-        let queue = row.queue();
-        next = view.next_queue(Some(&queue));
-        let window = work.windows.get(&queue);
-        let running = window.map_or(0, |window| window.running());
-        let free = window.cloned().unwrap_or_default().free(now).min(slots);
-        let is_paused = || queue.function().is_some_and(|function| pauses::is_paused(view, &function, catalog));
-        if free > 0 && row.due_ms <= view.now_ms && !is_paused() {
-            let ready = view.due_rows(&queue, Turn::New).take(free).count();
-            found.push(Candidate { queue: queue.clone(), running, ready });
-        }
-        work.cursor = Some(queue);
-    }
-    found
 }
 
 /// Deletes a row that leads to no call that may begin. If the first call of its order is not due yet, that one gets its
@@ -144,29 +278,4 @@ fn drop_outdated_row(view: CallsView<'_>, row: &WaitingRow<'_>) -> Step {
     }
     let writes = delete_unchanged_row(row.key.clone(), view.revision(row.key).unwrap_or_default());
     Step { id: row.id, writes, effect: Effect::Nothing }
-}
-
-/// The calls of a queue that begin, with the rows that have led to them. Adds a step for each outdated row.
-fn find_calls(
-    view: CallsView<'_>,
-    queue: &QueueName,
-    share: usize,
-    work: &mut Work,
-    steps: &mut Vec<Step>,
-) -> Vec<(Key, ReadyCall)> {
-    let mut calls: Vec<(Key, ReadyCall)> = Vec::new();
-    let mut seen: BTreeSet<InvocationId> = BTreeSet::new();
-    let turn = work.windows.get(queue).map_or(Turn::New, |window| window.turn());
-    for row in view.due_rows(queue, turn).take(share + MAX_OUTDATED) {
-        if calls.len() == share {
-            break;
-        }
-        match follow_row(view, &row) {
-            Ok(Some(ready)) if work.is_blocked(&ready) => {}
-            Ok(Some(ready)) if seen.insert(ready.id) => calls.push((row.key.clone(), ready)),
-            Ok(Some(_) | None) => steps.push(drop_outdated_row(view, &row)),
-            Err(why) => work.report_unreadable(&row, &why),
-        }
-    }
-    calls
 }

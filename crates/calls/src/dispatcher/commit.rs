@@ -113,7 +113,10 @@ impl Dispatcher {
         let id = step.id;
         match step.effect {
             Effect::Begin(beginning) => {
-                let BeginningCall { call, request, queue } = *beginning;
+                let BeginningCall { call, request, queue, is_paced } = *beginning;
+                if is_paced {
+                    work.paced_revision = revision;
+                }
                 let attempt = Arc::clone(&self.runner).run(id, call.clone(), request.clone(), revision);
                 let running = RunningCall { call, revision, request: Some(request), queue, abort: None };
                 self.spawn_attempt(id, running, attempt, work);

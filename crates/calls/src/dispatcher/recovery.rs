@@ -64,6 +64,7 @@ impl Dispatcher {
         report(view, work);
         if work.windows.len() > MAX_WINDOWS {
             work.windows.retain(|_, window| window.running() > 0);
+            work.progress.flow_cursors.clear();
         }
         steps
     }
@@ -121,7 +122,8 @@ fn abort_cancelled(view: CallsView<'_>, work: &mut Work) {
 
 fn report(view: CallsView<'_>, work: &Work) {
     let live: i64 = view.entries("n/").filter_map(|(_, entry)| entry.as_counter()).sum();
-    let waiting_since = view.queues().take(REPORTED_QUEUES).map(|row| row.due_since_ms()).min();
+    let first_rows = view.queues().take(REPORTED_QUEUES).flat_map(|row| [view.first_flow_row(&row.queue()), Some(row)]);
+    let waiting_since = first_rows.flatten().map(|row| row.due_since_ms()).min();
     let oldest_ms = waiting_since.map_or(0, |since| view.now_ms.saturating_sub(since));
     metrics::set_figures(QueueFigures { live, running: work.running.len(), oldest_ms });
 }

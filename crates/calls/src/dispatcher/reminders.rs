@@ -40,7 +40,8 @@ impl Reminders {
             let Some(row) = view.next_waiting_row(self.cursor.take().as_ref()) else { break };
             if row.due_ms <= view.now_ms {
                 // A backlog is skipped as a whole.
-                self.cursor = Some(row.queue().end_of_due_rows(view.now_ms));
+                let queue = row.queue();
+                self.cursor = Some(if row.flow.is_some() { queue.end() } else { queue.end_of_due_rows(view.now_ms) });
                 continue;
             }
             self.cursor = Some(row.key.clone());

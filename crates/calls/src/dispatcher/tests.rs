@@ -2,6 +2,7 @@
 
 mod clock_errors;
 mod follow_ups;
+mod limits;
 mod log_lines;
 
 use async_trait::async_trait;

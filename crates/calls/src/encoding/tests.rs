@@ -14,6 +14,7 @@ fn call(target: Target) -> CallRecord {
             on_success: None,
             on_failure: Some("alarm".to_owned()),
             owner: Some("workflow/1".to_owned()),
+            flow: None,
         },
         accepted_ms: 1,
         due_ms: 2,
@@ -68,5 +69,14 @@ fn version_1_reads_back_and_others_are_errors() {
     assert_eq!((call.policy.max_age_ms, call.accepted_ms, call.due_ms), (9, 1, 2));
     for damaged in [&b""[..], b"\x02", b"\x01\x0a\xff", b"\x01"] {
         assert!(CallRecord::decode(&Bytes::copy_from_slice(damaged)).is_err(), "{damaged:?}");
+    }
+}
+
+#[test]
+fn flows_read_back() {
+    for flow in [FlowKey::Client("a/b".to_owned()), FlowKey::Step { name: "a".to_owned(), concurrency: 2, index: 3 }] {
+        let mut call = call(Target::Function(Qualifier::Latest));
+        call.policy.flow = Some(flow);
+        assert_eq!(CallRecord::decode(&call.encode()), Ok(call));
     }
 }

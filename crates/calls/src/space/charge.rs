@@ -84,7 +84,7 @@ pub(super) fn direct_charge(key: &Key, entry: &Entry) -> Option<RowCharge> {
             (call.namespace, bytes, RowKind::DeadLetter { frees: bytes })
         }
         "k" => (FirstRequest::decode(&entry.value)?.namespace?, own, RowKind::Key),
-        "w" | "v" | "g" | "h" | "p" | "n" => (rest.split('/').next()?.parse().ok()?, own, RowKind::Pinned),
+        "w" | "v" | "g" | "h" | "p" | "n" | "l" | "u" => (rest.split('/').next()?.parse().ok()?, own, RowKind::Pinned),
         _ => return None,
     };
     Some(RowCharge { namespace, bytes, kind })

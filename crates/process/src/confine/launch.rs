@@ -209,6 +209,11 @@ impl ProgramHandle {
         }
     }
 
+    /// The program's first process, or the init process that has started it.
+    pub const fn pid(&self) -> Option<Pid> {
+        self.pid
+    }
+
     /// Asks the program to end (`SIGTERM`).
     pub async fn terminate(&self) {
         match (&self.port_access, self.pid) {

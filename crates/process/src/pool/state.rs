@@ -4,19 +4,26 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use tokio::{sync::oneshot, time::Instant};
 
+use super::pacing::StartPacing;
 use crate::{
-    Config,
     instance::{ProcessInstance, ProcessTemplate},
+    start_clock::StartCost,
 };
 
 pub(super) trait PooledProcess {
     /// Whether the process takes no more calls.
     fn has_ended(&self) -> bool;
+    /// Freezes the process, or resumes it. Happens under the pool's lock, so that no call gets a frozen process.
+    fn set_frozen(&self, is_frozen: bool);
 }
 
 impl PooledProcess for ProcessInstance {
     fn has_ended(&self) -> bool {
         self.session.end_reason().is_some()
+    }
+
+    fn set_frozen(&self, is_frozen: bool) {
+        if is_frozen { self.freeze() } else { self.resume() }
     }
 }
 
@@ -35,11 +42,27 @@ pub(super) struct PoolState<P, W> {
     limits: PoolLimits,
     members: Vec<PoolMember<P>>,
     starting: usize,
-    pub(super) waiting: VecDeque<W>,
+    /// Synchronous calls, then asynchronous ones.
+    waiting: VecDeque<QueuedCall<W>>,
+    pacing: StartPacing,
     failures: StartFailures,
     /// Number of processes that are kept although they are idle.
     warm: usize,
     is_closed: bool,
+}
+
+struct QueuedCall<W> {
+    call: W,
+    is_background: bool,
+}
+
+/// What the pool has to do for its waiting calls.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(super) struct StartPlan {
+    /// Processes to start now. They count as starting already.
+    pub(super) starts: usize,
+    /// More processes may become worth their start while the calls wait.
+    pub(super) is_deferred: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -49,18 +72,23 @@ struct PoolLimits {
     processes: usize,
     /// Processes that start at the same time.
     starts: usize,
+    cores: usize,
     idle_timeout: Duration,
+    may_freeze: bool,
     first_backoff: Duration,
     max_backoff: Duration,
 }
 
 impl PoolLimits {
-    fn new(config: &Config, calls: usize) -> Self {
+    fn new(template: &ProcessTemplate) -> Self {
+        let config = &template.config;
         Self {
-            calls,
+            calls: template.max_calls(),
             processes: config.instances.max(1),
             starts: config.starts.max(1),
+            cores: std::thread::available_parallelism().map_or(1, usize::from),
             idle_timeout: config.idle_timeout,
+            may_freeze: config.freeze && template.spec.process.freeze,
             first_backoff: config.start_backoff,
             max_backoff: config.start_backoff_max,
         }
@@ -72,6 +100,7 @@ struct PoolMember<P> {
     calls: usize,
     idle_since: Instant,
     is_reusable: bool,
+    is_frozen: bool,
 }
 
 impl<P: PooledProcess> PoolMember<P> {
@@ -91,6 +120,8 @@ struct StartFailures {
     count: u32,
     backoff_until: Option<Instant>,
     last_error: String,
+    /// Whether waiting calls have had their second start.
+    was_repeated: bool,
 }
 
 impl StartFailures {
@@ -112,7 +143,7 @@ impl StartFailures {
 
 impl<P, W> PoolState<P, W> {
     pub(super) fn new(template: &ProcessTemplate) -> Self {
-        Self::with_limits(PoolLimits::new(&template.config, template.max_calls()))
+        Self::with_limits(PoolLimits::new(template))
     }
 
     fn with_limits(limits: PoolLimits) -> Self {
@@ -121,6 +152,7 @@ impl<P, W> PoolState<P, W> {
             members: Vec::new(),
             starting: 0,
             waiting: VecDeque::new(),
+            pacing: StartPacing::default(),
             failures: StartFailures::default(),
             warm: 0,
             is_closed: false,
@@ -133,12 +165,29 @@ impl<P, W> PoolState<P, W> {
     }
 
     /// Adds a process that has started.
-    pub(super) fn add_started(&mut self, process: Arc<P>) {
+    pub(super) fn add_started(&mut self, process: Arc<P>, cost: StartCost) {
         self.starting -= 1;
         self.failures = StartFailures::default();
+        self.pacing.record_start(cost);
         if !self.is_closed {
-            self.members.push(PoolMember { process, calls: 0, idle_since: Instant::now(), is_reusable: true });
+            let idle_since = Instant::now();
+            self.members.push(PoolMember { process, calls: 0, idle_since, is_reusable: true, is_frozen: false });
         }
+    }
+
+    /// Adds a call that waits for a process.
+    pub(super) fn enqueue(&mut self, call: W, is_background: bool) {
+        let position = self.waiting.partition_point(|queued| is_background || !queued.is_background);
+        self.waiting.insert(position, QueuedCall { call, is_background });
+    }
+
+    fn take_waiting(&mut self) -> Vec<W> {
+        self.waiting.drain(..).map(|queued| queued.call).collect()
+    }
+
+    /// Whether a process has started, and none has failed to since.
+    pub(super) const fn can_start(&self) -> bool {
+        self.pacing.has_started() && self.failures.count == 0
     }
 
     /// Why the last start failed.
@@ -151,9 +200,9 @@ impl<P, W> PoolState<P, W> {
     }
 
     /// Closes the pool. Returns all processes and all waiting calls.
-    pub(super) fn close(&mut self) -> (Vec<Arc<P>>, VecDeque<W>) {
+    pub(super) fn close(&mut self) -> (Vec<Arc<P>>, Vec<W>) {
         self.is_closed = true;
-        (self.members.drain(..).map(|member| member.process).collect(), std::mem::take(&mut self.waiting))
+        (self.members.drain(..).map(|member| member.process).collect(), self.take_waiting())
     }
 }
 
@@ -166,6 +215,9 @@ impl<P: PooledProcess, W: WaitingCall> PoolState<P, W> {
         let free = self.members.iter_mut().filter(|member| member.is_usable() && member.calls < max_calls);
         let member = free.min_by_key(|member| member.calls)?;
         member.calls += 1;
+        if std::mem::take(&mut member.is_frozen) {
+            member.process.set_frozen(false);
+        }
         Some(Arc::clone(&member.process))
     }
 
@@ -176,12 +228,12 @@ impl<P: PooledProcess, W: WaitingCall> PoolState<P, W> {
 
     /// The oldest waiting call, and the process that it is assigned to.
     pub(super) fn next_waiting(&mut self) -> Option<(W, Arc<P>)> {
-        self.waiting.retain(|waiting| !waiting.is_cancelled());
+        self.waiting.retain(|queued| !queued.call.is_cancelled());
         if self.waiting.is_empty() {
             return None;
         }
         let process = self.acquire()?;
-        self.waiting.pop_front().map(|waiting| (waiting, process))
+        self.waiting.pop_front().map(|queued| (queued.call, process))
     }
 
     /// Ends a call. Returns whether it was the last one of a process that gets no more calls.
@@ -189,6 +241,7 @@ impl<P: PooledProcess, W: WaitingCall> PoolState<P, W> {
         let position = self.members.iter().position(|member| Arc::ptr_eq(&member.process, process));
         let Some(position) = position else { return true };
         let member = &mut self.members[position];
+        self.pacing.record_finished_call();
         member.calls -= 1;
         member.idle_since = now;
         member.is_reusable &= is_reusable && !process.has_ended();
@@ -208,39 +261,86 @@ impl<P: PooledProcess, W: WaitingCall> PoolState<P, W> {
         self.starting > 0 || self.members.iter().any(PoolMember::is_usable)
     }
 
-    /// Returns how many processes have to be started now. They count as starting from then on.
-    pub(super) fn spawn_missing(&mut self, now: Instant) -> usize {
-        if self.is_closed || self.failures.backoff_left(now).is_some() {
-            return 0;
-        }
-        let PoolLimits { calls, processes, starts, .. } = self.limits;
-        let usable = self.members.iter().filter(|member| member.is_usable()).count();
-        let needed = self.waiting.len().div_ceil(calls).max(self.warm.saturating_sub(usable));
-        let allowed = processes.saturating_sub(self.members.len()).min(starts);
-        let missing = needed.min(allowed).saturating_sub(self.starting);
-        self.starting += missing;
-        missing
+    /// Why the last start failed, if no process runs.
+    pub(super) fn start_failure(&self) -> Option<&str> {
+        let has_failed = self.failures.count > 0 && !self.members.iter().any(PoolMember::is_usable);
+        has_failed.then_some(&self.failures.last_error)
     }
 
-    /// Records that a process did not start. Returns the waiting calls if no process can serve them.
-    pub(super) fn record_failed_start(&mut self, why: &str, now: Instant) -> VecDeque<W> {
+    /// Decides how many processes start now.
+    pub(super) fn plan_starts(&mut self, now: Instant) -> StartPlan {
+        self.waiting.retain(|queued| !queued.call.is_cancelled());
+        let outlasts_start = self.pacing.outlasts_start(self.waiting.len(), now);
+        if self.is_closed {
+            return StartPlan::default();
+        }
+        let PoolLimits { calls, processes, starts, cores, .. } = self.limits;
+        let usable = self.members.iter().filter(|member| member.is_usable()).count();
+        let allowed =
+            processes.saturating_sub(self.members.len()).min(starts).min(self.pacing.concurrent_starts(cores));
+        let missing = |needed: usize| needed.min(allowed).saturating_sub(self.starting);
+        let for_calls = missing(self.waiting.len().div_ceil(calls));
+        let for_warm = missing(self.warm.saturating_sub(usable));
+
+        let starts = match self.failures.backoff_left(now) {
+            Some(_) => 0,
+            None if outlasts_start || usable == 0 => for_calls.max(for_warm),
+            None => for_warm,
+        };
+        self.starting += starts;
+        StartPlan { starts, is_deferred: starts < for_calls }
+    }
+
+    /// Records that a process did not start. Returns the waiting calls if no process can serve them. Several calls get
+    /// a second start first, so that one accident does not fail a whole burst.
+    pub(super) fn record_failed_start(&mut self, why: &str, now: Instant) -> Vec<W> {
         self.starting -= 1;
         self.failures.add(why, &self.limits, now);
-        if self.has_processes() { VecDeque::new() } else { std::mem::take(&mut self.waiting) }
+        if self.has_processes() {
+            return Vec::new();
+        }
+        if self.waiting.len() > 1 && !std::mem::replace(&mut self.failures.was_repeated, true) {
+            self.failures.backoff_until = None;
+            self.failures.count = self.failures.count.saturating_sub(1);
+            return Vec::new();
+        }
+        self.take_waiting()
     }
 
-    /// Removes processes that have been idle for too long, except for `warm` ones, and returns them.
-    pub(super) fn evict_idle(&mut self, warm: usize, now: Instant) -> Vec<Arc<P>> {
-        self.warm = warm;
+    /// Removes processes that have been idle for too long, and returns them. The newest version keeps `warm` ones, or
+    /// else its last one, which is frozen.
+    pub(super) fn evict_idle(&mut self, warm: usize, is_newest: bool, now: Instant) -> Vec<Arc<P>> {
+        self.warm = if is_newest { warm } else { 0 };
         self.remove_ended();
         let timeout = self.limits.idle_timeout;
+        let freezes = is_newest && self.limits.may_freeze && warm == 0;
+        let kept = if freezes { 1 } else { self.warm };
         let mut left = self.members.len();
         let evicted = self.members.extract_if(.., |member| {
-            let is_evicted = member.is_idle(timeout, now) && left > warm;
+            let is_evicted = member.is_idle(timeout, now) && left > kept;
             left -= usize::from(is_evicted);
             is_evicted
         });
-        evicted.map(|member| member.process).collect()
+        let evicted = evicted.map(|member| member.process).collect();
+
+        if let [last] = &mut self.members[..]
+            && freezes
+            && last.is_idle(timeout, now)
+            && !std::mem::replace(&mut last.is_frozen, true)
+        {
+            last.process.set_frozen(true);
+        }
+        evicted
+    }
+
+    /// When the frozen process had its last call.
+    pub(super) fn frozen_idle_since(&self) -> Option<Instant> {
+        self.members.iter().find(|member| member.is_frozen).map(|member| member.idle_since)
+    }
+
+    pub(super) fn take_frozen(&mut self) -> Option<Arc<P>> {
+        let position = self.members.iter().position(|member| member.is_frozen)?;
+        Some(self.members.remove(position).process)
     }
 }
 

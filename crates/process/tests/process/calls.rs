@@ -156,6 +156,7 @@ async fn after_a_failed_start_calls_are_refused_for_a_while() {
 async fn idle_processes_end_with_all_processes_that_they_have_started() {
     let config = Config {
         idle_timeout: Duration::from_millis(50),
+        freeze: false,
         housekeeping: Duration::from_millis(10),
         ..Config::default()
     };

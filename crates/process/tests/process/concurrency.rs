@@ -82,3 +82,13 @@ async fn only_the_newest_version_has_warm_processes() {
     assert!(pids_of("new").iter().any(|pid| reply == *pid));
     assert_eq!(pids_of("old").len(), 2, "no more were started than configured");
 }
+
+#[tokio::test]
+async fn a_burst_is_served_although_the_first_start_fails() {
+    let folder = tempfile::tempdir().unwrap();
+    let marker = folder.path().join("tried");
+    let script = format!("{HEAD} mkdir {} && exit 1; while next; do reply '\"ok\"'; done", marker.display());
+    let bench = bench(Config { starts: 1, ..Config::default() }, &script).await;
+    let replies = join_all((0..20).map(|_| bench.get_root())).await;
+    assert!(bench.log.contains("does not start") && replies.iter().all(Result::is_ok), "{replies:?}");
+}

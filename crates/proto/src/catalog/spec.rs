@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use onrush_types::{ArtifactRef, AsyncPolicy, Digest, FunctionName, FunctionSpec, Limits, ProcessSpec, RuntimeKind};
+use onrush_types::{
+    ArtifactRef, AsyncPolicy, Digest, FlowLimits, FunctionName, FunctionSpec, Limits, ProcessSpec, QueueLimits,
+    RuntimeKind,
+};
 
 use super::invalid;
 use crate::{FormatError, internal};
@@ -58,6 +61,7 @@ impl From<&FunctionSpec> for internal::FunctionSpec {
             http: spec.process.http,
             instance_concurrency: spec.process.calls.unwrap_or(0),
             warm: spec.process.warm,
+            no_freeze: !spec.process.freeze,
             // The default is left out, so that older builds can read the spec.
             async_policy: (spec.async_policy != AsyncPolicy::default()).then(|| (&spec.async_policy).into()),
             annotations: spec.annotations.clone(),
@@ -72,20 +76,36 @@ impl From<&AsyncPolicy> for internal::AsyncPolicy {
             max_age_ms: policy.max_age.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX)),
             on_success: policy.on_success.clone().unwrap_or_default(),
             on_failure: policy.on_failure.clone().unwrap_or_default(),
+            total: encode_flow_limits(policy.queue.total()),
+            per_key: encode_flow_limits(policy.queue.per_key),
         }
     }
 }
 
-impl From<internal::AsyncPolicy> for AsyncPolicy {
-    fn from(wire: internal::AsyncPolicy) -> Self {
+impl TryFrom<internal::AsyncPolicy> for AsyncPolicy {
+    type Error = FormatError;
+
+    fn try_from(wire: internal::AsyncPolicy) -> Result<Self, FormatError> {
         let non_empty = |text: String| Some(text).filter(|text| !text.is_empty());
-        Self {
+        Ok(Self {
             retries: wire.retries,
             max_age: wire.max_age_ms.map(Duration::from_millis),
             on_success: non_empty(wire.on_success),
             on_failure: non_empty(wire.on_failure),
-        }
+            queue: QueueLimits::new(decode_flow_limits(wire.total)?, decode_flow_limits(wire.per_key)?),
+        })
     }
+}
+
+fn encode_flow_limits(limits: FlowLimits) -> Option<internal::FlowLimits> {
+    let rate = limits.rate.map(|rate| rate.to_string()).unwrap_or_default();
+    (!limits.is_unlimited()).then_some(internal::FlowLimits { rate, concurrency: limits.concurrency })
+}
+
+fn decode_flow_limits(wire: Option<internal::FlowLimits>) -> Result<FlowLimits, FormatError> {
+    let internal::FlowLimits { rate, concurrency } = wire.unwrap_or_default();
+    let rate = (!rate.is_empty()).then(|| rate.parse()).transpose().map_err(|_| invalid("FlowLimits", "rate"))?;
+    Ok(FlowLimits { rate, concurrency })
 }
 
 impl TryFrom<internal::FunctionSpec> for FunctionSpec {
@@ -113,8 +133,9 @@ impl TryFrom<internal::FunctionSpec> for FunctionSpec {
                 http: wire.http,
                 calls: (wire.instance_concurrency > 0).then_some(wire.instance_concurrency),
                 warm: wire.warm,
+                freeze: !wire.no_freeze,
             },
-            async_policy: wire.async_policy.map(Into::into).unwrap_or_default(),
+            async_policy: wire.async_policy.map(TryInto::try_into).transpose()?.unwrap_or_default(),
             annotations: wire.annotations,
         })
     }

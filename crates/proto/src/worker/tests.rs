@@ -49,6 +49,7 @@ where
 
 fn load_report() -> LoadReport {
     LoadReport {
+        compute_us: 40,
         in_flight: 9,
         queued: 4,
         slots: 2,

@@ -235,6 +235,7 @@ pub(super) fn encode_load(load: LoadReport) -> pb::LoadReport {
         slots: load.slots,
         expected_wait_us: to_micros(load.expected_wait),
         busy: load.busy,
+        compute_us: load.compute_us,
         call_queued_us: load.timing.queued_us,
         call_instance_us: load.timing.instance_us,
     }
@@ -248,6 +249,7 @@ pub(super) fn decode_load(load: pb::LoadReport) -> LoadReport {
         slots: load.slots,
         expected_wait: Duration::from_micros(load.expected_wait_us),
         busy: load.busy,
+        compute_us: load.compute_us,
         timing: WorkerTiming { queued_us: load.call_queued_us, instance_us: load.call_instance_us },
     }
 }

@@ -54,7 +54,7 @@ pub fn choose_node(
         let cost = costs.remote_cost(index, &candidate);
         log_cost(candidates, cost);
         comparison.add(cost, random);
-        if !cost.is_fresh {
+        if !cost.is_fresh && !candidate.stats.is_probed() {
             min_unknown_cost = min_unknown_cost.min(costs.min_remote_cost(&candidate));
             unknown.push(index);
         }
@@ -67,7 +67,8 @@ pub fn choose_node(
     if should_probe { NodeChoice::Probe(unknown) } else { NodeChoice::Send(best.index) }
 }
 
-/// Chooses the best of this node and those that have replied to a probe. `None` if none of them is allowed.
+/// Chooses the best of this node and those that were probed, or of all in a small cluster. `None`
+/// if none of them is allowed.
 pub fn choose_probed(
     candidates: &impl Candidates,
     model: &LatencyModel,
@@ -83,7 +84,9 @@ pub fn choose_probed(
         costs.local_cost(local, &candidates.candidate(local))
     });
     let mut comparison = CostComparison::new(local_cost);
-    for &index in probed.iter().filter(|index| candidates.is_allowed(**index)) {
+    let is_small = params.sample_size(candidates.count()) >= candidates.count();
+    let compared = if is_small { sample_nodes(candidates, params, call.now, random) } else { probed.clone() };
+    for index in compared.into_iter().filter(|index| candidates.is_allowed(*index)) {
         let cost = costs.remote_cost(index, &candidates.candidate(index));
         log_cost(candidates, cost);
         comparison.add(cost, random);

@@ -52,6 +52,8 @@ pub struct LatencySample {
     pub function: u64,
     /// Microseconds from sending the call to the head of its reply.
     pub latency: f64,
+    /// Microseconds that calls compute on the node, on average. Unlike their latency, this does not grow with a queue.
+    pub compute_time: f64,
     /// Calls that computed, or were ready to, on the node when it replied.
     pub busy: u32,
 }
@@ -137,7 +139,7 @@ impl LatencyModel {
         let average = self.service_time();
         let average = (average + (f64::from(service_time) - average) / 64.0).max(1.0);
         self.service_time.store(average.to_bits(), Relaxed);
-        self.probe_budget.earn(f64::from(service_time));
+        self.probe_budget.earn(sample.compute_time.min(f64::from(service_time)));
     }
 }
 

@@ -4,7 +4,7 @@
 //!
 //! Every value is an atomic of its own. Values of two reports can mix, which is as good as either report.
 
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
 
 use super::{LatencyModel, PolicyParams, slowdown::SlowdownEstimate};
 
@@ -44,6 +44,7 @@ pub struct NodeStats {
     pub(super) slowdown: SlowdownEstimate,
     /// When slow start began; 0 for a node that was there from the start.
     joined_at: AtomicU64,
+    is_probed: AtomicBool,
 }
 
 impl NodeStats {
@@ -57,6 +58,7 @@ impl NodeStats {
             busy_fraction: AtomicU32::new(1.0_f32.to_bits()),
             slowdown: SlowdownEstimate::default(),
             joined_at: AtomicU64::new(0),
+            is_probed: AtomicBool::new(false),
         }
     }
 
@@ -73,6 +75,20 @@ impl NodeStats {
     /// Counts the end of a call.
     pub fn end_call(&self) {
         self.in_flight.fetch_sub(1, Relaxed);
+    }
+
+    /// Marks a load probe as in flight. Returns false if one is already.
+    pub fn begin_probe(&self) -> bool {
+        !self.is_probed.swap(true, Relaxed)
+    }
+
+    /// The probe was answered, or is lost.
+    pub fn end_probe(&self) {
+        self.is_probed.store(false, Relaxed);
+    }
+
+    pub(super) fn is_probed(&self) -> bool {
+        self.is_probed.load(Relaxed)
     }
 
     /// Takes over a load report, which includes this gateway's own calls.

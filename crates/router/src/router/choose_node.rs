@@ -2,17 +2,15 @@
 
 use std::sync::Arc;
 
-use futures::{StreamExt, stream::FuturesUnordered};
 use onrush_invoke::CallTarget;
 use onrush_types::{NodeId, RuntimeKind};
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 use super::Router;
 use crate::{
-    attempt::is_connect_failure,
     endpoints::Endpoints,
     node_handle::{NodeHandle, to_reported_load},
-    policy::{self, CallContext, Candidate, Candidates, NodeChoice, SampledNodes, to_micros},
+    policy::{self, CallContext, Candidate, Candidates, NodeChoice, SampledNodes},
 };
 
 /// The load of this node is read again when it is this old, in microseconds, or when the node is nearly full.
@@ -23,7 +21,11 @@ struct CallCandidates<'a> {
     router: &'a Router,
     endpoints: &'a Endpoints,
     target: &'a CallTarget,
+    /// The hash of the target.
+    function: u64,
     tried: &'a [NodeId],
+    /// Whether nodes on which the version fails are allowed too.
+    allows_excluded: bool,
     /// The concurrency cap of the function, if it is so low that not every node has a share.
     low_cap: Option<u32>,
     /// The function runs as processes, so its calls should go where some are warm.
@@ -53,6 +55,7 @@ impl Candidates for CallCandidates<'_> {
         let node = &self.endpoints.list[index].node;
         !self.tried.contains(&node.id)
             && !node.is_ejected()
+            && (self.allows_excluded || !node.versions.is_excluded(self.function))
             && self.low_cap.is_none_or(|cap| self.endpoints.has_share(index, &self.target.function, cap))
     }
 
@@ -90,8 +93,8 @@ impl Router {
             FirstChoice::Node(node) => node,
             FirstChoice::Probe { endpoints, nodes } => {
                 // Boxed, because it would enlarge the future of all calls.
-                let replied = Box::pin(self.probe_loads(&endpoints, &nodes)).await;
-                self.choose_after_probes(&endpoints, &replied, target, tried)
+                Box::pin(self.probe_loads(&endpoints, &nodes)).await;
+                self.choose_after_probes(&endpoints, &nodes, target, tried)
             }
         }
     }
@@ -105,7 +108,7 @@ impl Router {
         }
         let candidates = self.candidates(&endpoints, target, tried);
         // A call that has failed before does not wait for probes.
-        let call = CallContext { function: hash_target(target), now: candidates.now, may_probe: tried.is_empty() };
+        let call = CallContext { function: candidates.function, now: candidates.now, may_probe: tried.is_empty() };
         let Self { model, params, .. } = self;
         let warm_node = if candidates.has_processes {
             policy::choose_warm_node(&candidates, model, params, call.function, call.now)
@@ -119,30 +122,31 @@ impl Router {
         match choice {
             NodeChoice::Send(index) => FirstChoice::Node(Some(Arc::clone(&endpoints.list[index].node))),
             NodeChoice::Probe(nodes) => FirstChoice::Probe { endpoints: Arc::clone(&endpoints), nodes },
-            NodeChoice::NoCandidate => FirstChoice::Node(self.last_resort(&endpoints, tried)),
+            NodeChoice::NoCandidate => FirstChoice::Node(self.last_resort(candidates)),
         }
     }
 
-    /// Chooses among the nodes that have replied to probes, or among all if none of those is allowed any more.
+    /// Chooses among the probed nodes, or among all if none of those is allowed any more. A node that has not replied
+    /// keeps its old estimate.
     fn choose_after_probes(
         &self,
         endpoints: &Endpoints,
-        replied: &SampledNodes,
+        probed: &SampledNodes,
         target: &CallTarget,
         tried: &[NodeId],
     ) -> Option<Arc<NodeHandle>> {
         let candidates = self.candidates(endpoints, target, tried);
-        let call = CallContext { function: hash_target(target), now: candidates.now, may_probe: false };
+        let call = CallContext { function: candidates.function, now: candidates.now, may_probe: false };
         let Self { model, params, .. } = self;
         let random = &mut || self.entropy.next_u64();
-        let index = policy::choose_probed(&candidates, model, params, call, replied, random);
+        let index = policy::choose_probed(&candidates, model, params, call, probed, random);
         let index = index.or_else(|| match policy::choose_node(&candidates, model, params, call, random) {
             NodeChoice::Send(index) => Some(index),
             NodeChoice::Probe(_) | NodeChoice::NoCandidate => None,
         });
         match index {
             Some(index) => Some(Arc::clone(&endpoints.list[index].node)),
-            None => self.last_resort(endpoints, tried),
+            None => self.last_resort(candidates),
         }
     }
 
@@ -159,14 +163,16 @@ impl Router {
             router: self,
             endpoints,
             target,
+            function: hash_target(target),
             tried,
+            allows_excluded: false,
             low_cap: cap.filter(|cap| usize::try_from(*cap).is_ok_and(|cap| cap < endpoints.list.len())),
             has_processes: version.is_some_and(|version| version.spec.runtime == RuntimeKind::Process),
             now: self.micros_since_start(Instant::now()),
         }
     }
 
-    /// Whether the node serves calls and has a share of the function's concurrency cap.
+    /// Whether the node serves calls of the version, and has a share of the function's concurrency cap.
     pub(super) fn has_share(&self, target: &CallTarget, node: NodeId) -> bool {
         let endpoints = self.endpoints();
         let candidates = self.candidates(&endpoints, target, &[]);
@@ -174,50 +180,20 @@ impl Router {
         index.is_some_and(|index| candidates.is_allowed(index))
     }
 
-    /// Probes the load of these nodes at the same time. Returns those that have replied before the timeout.
-    async fn probe_loads(&self, endpoints: &Endpoints, nodes: &SampledNodes) -> SampledNodes {
-        self.metrics.probes.increment(nodes.len() as u64);
-        let started_at = Instant::now();
-        let probe = |index: usize| async move {
-            match &endpoints.list[index].node.probe {
-                Some(probe) => (index, Some(probe.load().await)),
-                None => (index, None),
-            }
-        };
-        let mut probes: FuturesUnordered<_> = nodes.iter().copied().map(probe).collect();
-        let mut replied = SampledNodes::new();
-        let all_replies = async {
-            while let Some((index, reply)) = probes.next().await {
-                let endpoint = &endpoints.list[index];
-                let now = Instant::now();
-                match reply {
-                    Some(Ok(load)) => {
-                        let stats = &endpoint.node.stats;
-                        let load = to_reported_load(load);
-                        stats.record_report(load, endpoint.slots, &self.model, self.micros_since_start(now));
-                        stats.record_rtt(to_micros(now.saturating_duration_since(started_at)));
-                        replied.push(index);
-                    }
-                    // Other errors may be due to the probe itself; if not, the next calls will fail too.
-                    Some(Err(error)) if is_connect_failure(&error) => {
-                        self.record_failure(endpoints, &endpoint.node, &error);
-                    }
-                    Some(Err(_)) | None => {}
-                }
-            }
-        };
-        if timeout(self.config.probe_timeout, all_replies).await.is_err() {
-            self.metrics.unanswered.increment(1);
-        }
-        replied
-    }
-
     /// Microseconds since this router was created.
     pub(super) fn micros_since_start(&self, now: Instant) -> u64 {
         u64::try_from(now.saturating_duration_since(self.started_at).as_micros()).unwrap_or(u64::MAX)
     }
 
-    fn last_resort(&self, endpoints: &Endpoints, tried: &[NodeId]) -> Option<Arc<NodeHandle>> {
+    fn last_resort(&self, candidates: CallCandidates<'_>) -> Option<Arc<NodeHandle>> {
+        let CallCandidates { endpoints, tried, function, now, .. } = candidates;
+        let candidates = CallCandidates { allows_excluded: true, ..candidates };
+        let call = CallContext { function, now, may_probe: false };
+        let choice = policy::choose_node(&candidates, &self.model, &self.params, call, &mut || self.entropy.next_u64());
+        if let NodeChoice::Send(index) = choice {
+            return Some(Arc::clone(&endpoints.list[index].node));
+        }
+
         if let Some(local) = self.local.as_ref().filter(|local| !tried.contains(&local.node.id)) {
             return Some(Arc::clone(&local.node));
         }

@@ -6,7 +6,7 @@ use onrush_catalog::owner_of;
 use onrush_invoke::{CallTarget, SharingOptions, SharingScope};
 use onrush_types::NodeId;
 
-use super::Router;
+use super::{Router, choose_node::hash_target};
 use crate::node_handle::NodeHandle;
 
 impl Router {
@@ -31,9 +31,11 @@ impl Router {
         let endpoints = self.endpoints();
         let function = endpoints.catalog.functions.get(&target.function);
         let cap = function.and_then(|function| function.cap_of(function.versions.get(&target.version)));
+        let version = hash_target(target);
         let is_allowed = |index: usize, node: &NodeHandle| {
             !tried.contains(&node.id)
                 && !node.is_ejected()
+                && !node.versions.is_excluded(version)
                 && cap.is_none_or(|cap| endpoints.has_share(index, &target.function, cap))
         };
         let nodes = endpoints.list.iter().map(|endpoint| &endpoint.node);

@@ -15,6 +15,9 @@ use crate::{
 /// How many nodes may refuse a call because they have not prepared its version. The next one lets the call wait.
 const MAX_NOT_READY: usize = 4;
 
+/// How many nodes may fail to start the version of a call. Later calls avoid these nodes.
+const MAX_FAILED_STARTS: u32 = 8;
+
 /// The attempts of one call so far.
 pub(super) struct CallHistory {
     /// The number of the next attempt, from 1.
@@ -24,13 +27,22 @@ pub(super) struct CallHistory {
     failed_connects: u32,
     /// Nodes that have refused the call because they have not prepared its version.
     not_ready: usize,
+    failed_starts: u32,
     was_retried: bool,
     pub(super) may_have_run: bool,
 }
 
 impl CallHistory {
     pub(super) fn new(attempt: u8) -> Self {
-        Self { attempt, tried: Vec::new(), failed_connects: 0, not_ready: 0, was_retried: false, may_have_run: false }
+        Self {
+            attempt,
+            tried: Vec::new(),
+            failed_connects: 0,
+            not_ready: 0,
+            failed_starts: 0,
+            was_retried: false,
+            may_have_run: false,
+        }
     }
 
     pub(super) fn record_failure(&mut self, node: NodeId, error: &InvokeError) {
@@ -67,6 +79,24 @@ impl Router {
                 node
             }
         }
+    }
+
+    /// Whether a call whose version cannot start on its node goes to `next`. It was not attempted, so this does not use
+    /// the retry budget.
+    pub(super) fn decide_after_failed_start(
+        &self,
+        next: NodeId,
+        target: &CallTarget,
+        time_left: Duration,
+        history: &mut CallHistory,
+    ) -> RetryDecision {
+        history.failed_starts += 1;
+        let may_go_on = history.failed_starts < MAX_FAILED_STARTS && time_left >= self.config.min_remaining;
+        if !may_go_on || !self.has_share(target, next) {
+            return RetryDecision::GiveUp;
+        }
+        self.metrics.cannot_start.increment(1);
+        RetryDecision::Reroute
     }
 
     /// Decides whether a failed call goes to another node, and counts it. A retry is taken from the budget.

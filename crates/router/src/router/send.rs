@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use onrush_invoke::{Body, GuardedBody, Invocation, InvokeError, LoadReport, Reply};
+use onrush_types::{Code, Origin};
 use tokio::time::Instant;
 
 use super::Router;
@@ -30,8 +31,18 @@ impl Router {
             Ok(mut reply) => {
                 let now = Instant::now();
                 let latency = to_micros(now.saturating_duration_since(started_at));
-                let sample = LatencySample { function, latency, busy: reply.load.busy };
-                self.record_reply(node, reply.load, Some(sample), now);
+                let LoadReport { busy, compute_us, timing, .. } = reply.load;
+                // Older builds do not report compute time.
+                let compute_time = f64::from(if compute_us > 0 { compute_us } else { timing.instance_us });
+                let sample = LatencySample { function, latency, compute_time, busy };
+                // A failure says nothing about how long calls take there.
+                let has_failed = reply.response.status().is_server_error();
+                self.record_reply(node, reply.load, Some(sample).filter(|_| !has_failed), now);
+                if has_failed {
+                    self.record_failed_call(node, function);
+                } else {
+                    node.versions.record_success(function);
+                }
                 self.successes.increment();
                 // A buffered body has arrived completely. A streamed one counts as in flight until its last byte.
                 let body = reply.response.body_mut();
@@ -43,6 +54,11 @@ impl Router {
             Err(error) => {
                 if let Some(load) = error.load {
                     self.record_reply(node, load, None, Instant::now());
+                }
+                if error.is_start_failure() {
+                    self.exclude_version(node, function);
+                } else if error.origin == Origin::Function && error.code == Code::FunctionFailed {
+                    self.record_failed_call(node, function);
                 }
                 self.record_failure(&self.endpoints(), node, &error);
                 Err(error)
@@ -59,6 +75,25 @@ impl Router {
         if let Some(sample) = sample {
             let candidate = Candidate { stats: &node.stats, slots, speed: node.speed() };
             self.model.record(&candidate, sample, now);
+        }
+    }
+
+    /// The function may fail everywhere, so only a part of the nodes is excluded for that.
+    fn record_failed_call(&self, node: &NodeHandle, function: u64) {
+        let endpoints = self.endpoints();
+        if endpoints.list.len() < 2 || !node.versions.record_failed_call(function, &self.config) {
+            return;
+        }
+        let excluded = endpoints.list.iter().filter(|endpoint| endpoint.node.versions.is_excluded(function)).count();
+        let max_percent = usize::try_from(self.config.ejection_percent).unwrap_or(100);
+        if max_percent > 0 && excluded < (endpoints.list.len() * max_percent / 100).max(1) {
+            self.exclude_version(node, function);
+        }
+    }
+
+    fn exclude_version(&self, node: &NodeHandle, function: u64) {
+        if node.versions.exclude(function, &self.config) {
+            self.metrics.excluded.increment(1);
         }
     }
 

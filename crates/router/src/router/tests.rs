@@ -17,6 +17,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::*;
 
+mod broken_nodes;
+
 /// What a node does with calls.
 #[derive(Clone)]
 enum Behavior {
@@ -38,6 +40,7 @@ struct TestNode {
     /// Whether the bodies of its replies never end.
     is_endless: AtomicBool,
     probes: AtomicU32,
+    probe_time_ms: AtomicU32,
     service_time_ms: AtomicU32,
 }
 
@@ -50,6 +53,7 @@ impl TestNode {
             running: AtomicU32::new(0),
             is_endless: AtomicBool::new(false),
             probes: AtomicU32::new(0),
+            probe_time_ms: AtomicU32::new(0),
             service_time_ms: AtomicU32::new(0),
         })
     }
@@ -68,7 +72,8 @@ impl TestNode {
 
     fn load(&self) -> LoadReport {
         let running = self.running.load(Ordering::SeqCst);
-        LoadReport { in_flight: running, busy: running, slots: 2, ..LoadReport::default() }
+        let compute_us = self.service_time_ms.load(Ordering::SeqCst).max(1) * 1_000;
+        LoadReport { in_flight: running, busy: running, slots: 2, compute_us, ..LoadReport::default() }
     }
 }
 
@@ -109,6 +114,10 @@ impl Invoke for TestNode {
 impl LoadProbe for TestNode {
     async fn load(&self) -> Result<LoadReport, InvokeError> {
         self.probes.fetch_add(1, Ordering::SeqCst);
+        let probe_time = self.probe_time_ms.load(Ordering::SeqCst);
+        if probe_time > 0 {
+            tokio::time::sleep(Duration::from_millis(probe_time.into())).await;
+        }
         match &*self.behavior.lock() {
             Behavior::Fail(error) if error.reached == Reached::NotSent && error.load.is_none() => Err(error.clone()),
             _ => Ok(TestNode::load(self)),

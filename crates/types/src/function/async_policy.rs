@@ -4,7 +4,7 @@ use std::{fmt, str::FromStr, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
-use crate::Label;
+use crate::{Label, QueueLimits};
 
 /// Maximum number of retries.
 const MAX_RETRIES: u32 = 100;
@@ -28,6 +28,8 @@ pub struct AsyncPolicy {
     pub on_success: Option<String>,
     /// A [`CallDestination`] for calls that have failed for good.
     pub on_failure: Option<String>,
+    /// How fast calls start. Those of the function's newest version apply to all its calls.
+    pub queue: QueueLimits,
 }
 
 /// Who learns of the end of a call.
@@ -55,6 +57,7 @@ impl AsyncPolicy {
                 problems.push((field, why));
             }
         }
+        problems.extend(self.queue.problem().map(|why| ("queue", why)));
         problems
     }
 }
@@ -116,8 +119,9 @@ mod tests {
             max_age: Some(Duration::from_secs(1)),
             on_success: Some("A".to_owned()),
             on_failure: Some("ftp://a".to_owned()),
+            queue: QueueLimits { concurrency: Some(0), ..QueueLimits::default() },
         };
         let fields: Vec<_> = policy.problems().into_iter().map(|(field, _)| field).collect();
-        assert_eq!(fields, ["retries", "max-age", "on-success", "on-failure"]);
+        assert_eq!(fields, ["retries", "max-age", "on-success", "on-failure", "queue"]);
     }
 }

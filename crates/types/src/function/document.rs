@@ -52,6 +52,9 @@ macro_rules! function_document {
             /// Number of processes that each node keeps running in advance.
             #[serde(default)]
             warm: u32,
+            /// Whether the last idle process is frozen instead of ended.
+            #[serde(default)]
+            freeze: Option<bool>,
             /// How often an asynchronous call is repeated after a failure.
             #[serde(default)]
             retries: Option<u32>,
@@ -64,6 +67,9 @@ macro_rules! function_document {
             /// A function or a URL that learns of asynchronous calls that have failed for good.
             #[serde(default, alias = "on-failure")]
             on_failure: Option<String>,
+            /// Rate and concurrency of asynchronous calls, in all and per key.
+            #[serde(default)]
+            queue: $crate::QueueLimits,
             /// Data that the deployer wants to read back.
             #[serde(default)]
             annotations: $crate::Annotations,
@@ -92,12 +98,14 @@ macro_rules! function_document {
                         http: self.http,
                         calls: self.instance_concurrency,
                         warm: self.warm,
+                        freeze: self.freeze.unwrap_or(true),
                     },
                     async_policy: $crate::AsyncPolicy {
                         retries: self.retries,
                         max_age: self.max_age,
                         on_success: self.on_success.clone(),
                         on_failure: self.on_failure.clone(),
+                        queue: self.queue,
                     },
                     annotations: self.annotations.clone(),
                 }

@@ -2,7 +2,7 @@
 
 use std::{sync::atomic::Ordering, time::Duration};
 
-use onrush_invoke::{LoadReport, WorkerTiming};
+use onrush_invoke::{LoadReport, WorkerTiming, to_micros_u32};
 use tokio::time::Instant;
 
 use super::AdmissionController;
@@ -18,15 +18,17 @@ impl AdmissionController {
     pub(crate) fn load(&self) -> LoadReport {
         let current = self.counts.snapshot();
         let queued = current.queued() + self.reserved.load(Ordering::Relaxed);
+        let awaiting_instance = self.awaiting_instance.load(Ordering::Relaxed);
         let to_u32 = |calls: usize| u32::try_from(calls).unwrap_or(u32::MAX);
         LoadReport {
             in_flight: to_u32(current.running() + queued),
             queued: to_u32(queued),
             slots: to_u32(self.limits.capacity.slots),
             expected_wait: self.expected_wait(current),
-            // A call that waits for its version is about to compute. Without it, a burst of first calls would look
-            // like an idle node and stay here.
-            busy: to_u32(current.computing() + current.resuming() + queued),
+            // A call that waits for its version or for an instance is about to compute. Without it, a burst of first
+            // calls would look like an idle node and stay here.
+            busy: to_u32(current.computing() + current.resuming() + queued + awaiting_instance),
+            compute_us: to_micros_u32(self.mean_compute_time.get()),
             timing: WorkerTiming::default(),
         }
     }

@@ -102,7 +102,7 @@ impl<T> CallQueue<T> {
         let waiting_namespaces = self.scheduler.waiting_flows() + usize::from(waiting_functions == 0);
         let permit_limit = function.permit_limit().min(capacity.permits);
         let may_use_spare_slot =
-            function.namespace.computing() == 0 && current.computing() < capacity.slots + self.limits.spare_slots;
+            function.namespace.may_use_spare_slot() && current.computing() < capacity.slots + self.limits.spare_slots;
         WaitEstimate {
             calls_ahead: self.functions.get(&function.id).map_or(0, |queue| queue.queued.len()),
             compute_time: function.compute_time.get(),

@@ -39,7 +39,7 @@ impl<T> CallQueue<T> {
     ) -> Option<StartedCall<T>> {
         let capacity = Capacity { slots: self.limits.capacity.slots + self.limits.spare_slots, ..self.limits.capacity };
         let current = counts.snapshot();
-        if !current.has_waiting() || namespace.computing() > 0 || current.computing() >= capacity.slots {
+        if !current.has_waiting() || !namespace.may_use_spare_slot() || current.computing() >= capacity.slots {
             return None;
         }
         let is_permit_free =
@@ -83,7 +83,8 @@ impl<T> CallQueue<T> {
             if let Some(namespace) = self.namespaces.get_mut(&function.namespace.id) {
                 namespace.scheduler.start_call(function_id, charged);
             }
-            self.scheduler.start_call(function.namespace.id, charged);
+            let weighted = function.namespace.weigh(i64::try_from(charged).unwrap_or(i64::MAX));
+            self.scheduler.start_call(function.namespace.id, weighted.unsigned_abs());
         }
         self.update_demand(function_id);
         ticket.map(|ticket| StartedCall { ticket, charged, is_sparse: self.is_sparse(&function.namespace) })
@@ -92,7 +93,7 @@ impl<T> CallQueue<T> {
     /// Whether the namespace has less than half of an equal part of the queue.
     fn is_sparse(&self, namespace: &NamespaceState) -> bool {
         let calls = self.namespaces.get(&namespace.id).map_or(0, |queue| queue.calls);
-        calls * 2 * self.namespaces.len() < self.calls
+        !namespace.is_background() && calls * 2 * self.namespaces.len() < self.calls
     }
 
     /// Starts a queued call of this function. Drops those that it finds late, or too many in an overload.

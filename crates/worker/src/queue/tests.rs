@@ -550,3 +550,33 @@ fn calls_of_a_quiet_namespace_are_sparse_and_those_of_a_flood_are_not() {
     assert_eq!(sparse, [99]);
     node.assert_empty();
 }
+
+#[test]
+fn asynchronous_calls_get_a_small_share_beside_synchronous_ones_and_no_spare_slot() {
+    let mut node = TestQueue::new(AdmissionLimits { spare_slots: 1, queued_calls: 2_000, ..LIMITS });
+    let function = node.function("a", "f", MS);
+    let kinds = [Arc::clone(&function), Arc::clone(function.background())];
+    kinds[1].slice_time.add(MS);
+    for ticket in 0..1_000 {
+        node.enqueue(&kinds[ticket as usize % 2], ticket).unwrap();
+    }
+    assert_eq!(node.start_on_spare_slot(&kinds[1]), None);
+
+    let mut started = [0; 2];
+    for _ in 0..420 {
+        let kind = node.start_next().unwrap() as usize % 2;
+        started[kind] += 1;
+        node.finish(&kinds[kind], Duration::ZERO);
+    }
+    assert_eq!(started, [400, 20]);
+}
+
+#[test]
+fn a_synchronous_call_does_not_wait_for_an_asynchronous_one_that_computes() {
+    let mut node = TestQueue::new(AdmissionLimits { spare_slots: 1, ..LIMITS });
+    let function = node.function("a", "f", MS);
+    node.enqueue(function.background(), 1).unwrap();
+    assert_eq!(node.start_next(), Some(1));
+    node.enqueue(&function, 2).unwrap();
+    assert_eq!(node.start_on_spare_slot(&function), Some(2));
+}

@@ -85,6 +85,14 @@ impl CachedVersion {
         matches!(*self.state.borrow(), PrepareState::Failed { .. })
     }
 
+    /// Why it could not be prepared, or why its instances do not start.
+    pub(super) fn start_failure(&self) -> Option<String> {
+        if let PrepareState::Failed { error, .. } = &*self.state.borrow() {
+            return Some(error.to_string());
+        }
+        self.prepared()?.start_failure()
+    }
+
     /// Consecutive failures to prepare it.
     pub(super) fn failures(&self) -> u32 {
         match *self.state.borrow() {

@@ -24,7 +24,7 @@ use crate::{NewRun, NewSignal, RunState, fake::workflows_with};
 /// Longer than any run of these tests takes.
 const LONG: Duration = Duration::from_hours(48);
 
-/// The functions of the tests. Each takes a second.
+/// The functions of the tests. Each takes a second, unless its input has `seconds`.
 #[derive(Default)]
 struct Functions {
     /// How often each function was called with each body.
@@ -58,7 +58,8 @@ impl Invoke for Functions {
             running.0 += 1;
             running.1 = running.1.max(running.0);
         }
-        sleep(Duration::from_secs(1)).await;
+        let seconds = serde_json::from_slice::<Value>(&body).ok().and_then(|input| input["seconds"].as_u64());
+        sleep(Duration::from_secs(seconds.unwrap_or(1))).await;
         self.running.lock().0 -= 1;
         let is_refused = name == "double" && *self.refused.lock() == serde_json::from_slice::<Value>(&body).ok();
         let mut response = Response::new(Body::whole(self.answer(&name, &body).to_string()));
@@ -295,4 +296,25 @@ async fn workflows_are_listed_and_removed_while_their_runs_go_on() {
     bench.workflows.remove(&order()).await.unwrap();
     assert_eq!(bench.workflows.remove(&order()).await.unwrap_err().code, Code::NotFound);
     assert_eq!(bench.result_of(id).await, "1");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_free_place_takes_the_next_element() {
+    let bench = Bench::start(json!([{ "each": "echo", "concurrency": 2 }])).await;
+    bench.run(r#"[{"seconds":20},1,2,3,4,5,6]"#).await;
+    sleep(Duration::from_millis(3_500)).await;
+    assert_eq!([3, 4, 5].map(|element| bench.times(&format!("echo {element}"))), [1, 1, 0], "in their order");
+    sleep(Duration::from_secs(3)).await;
+    assert_eq!((bench.times("echo 6"), bench.functions.running.lock().1), (1, 2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_age_of_an_element_counts_from_its_turn() {
+    for concurrency in [1, 2] {
+        let config = onrush_calls::Config { max_age: Duration::from_secs(2), ..onrush_calls::Config::default() };
+        let steps = json!([{ "each": "echo", "concurrency": concurrency }]);
+        let bench = Bench::start_with(steps, config, FakeClock::default()).await;
+        let id = bench.run("[1,2,3,4,5,6,7,8]").await;
+        assert_eq!(bench.result_of(id).await, "[1,2,3,4,5,6,7,8]");
+    }
 }

@@ -112,7 +112,14 @@ impl BalancingPolicy for OnrushPolicy {
     ) -> NodeChoice {
         let view = GatewayView { policy: self, gateway, cluster };
         let call = CallContext { function: FUNCTION, now: cluster.now / 1_000, may_probe: true };
-        policy::choose_node(&view, &self.gateways[gateway].model, &self.params, call, &mut random)
+        let GatewayState { model, stats } = &self.gateways[gateway];
+        let choice = policy::choose_node(&view, model, &self.params, call, &mut random);
+        if let NodeChoice::Probe(nodes) = &choice {
+            for node in nodes {
+                stats[*node].begin_probe();
+            }
+        }
+        choice
     }
 
     fn choose_probed(
@@ -145,11 +152,17 @@ impl BalancingPolicy for OnrushPolicy {
         let stats = if self.learns_speeds { stats } else { &discarded };
         let candidate = Candidate { stats, slots: self.slots, speed: self.speeds[call.node] };
         let latency = call.latency as f64 / 1e3;
-        model.record(&candidate, LatencySample { function: FUNCTION, latency, busy: call.report.busy }, now);
+        let compute_time = self.params.service_time;
+        model.record(
+            &candidate,
+            LatencySample { function: FUNCTION, latency, compute_time, busy: call.report.busy },
+            now,
+        );
     }
 
     fn on_probe_reply(&mut self, gateway: usize, node: usize, report: ReportedLoad, now: u64) {
         let GatewayState { model, stats } = &self.gateways[gateway];
+        stats[node].end_probe();
         stats[node].record_report(report, self.slots, model, now / 1_000);
     }
 }

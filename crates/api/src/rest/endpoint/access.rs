@@ -14,7 +14,7 @@ impl Endpoint {
             Self::ListStores | Self::ListKeys | Self::GetKey | Self::ListObjects | Self::GetObject => {
                 Operation::ReadStores
             }
-            Self::ListCalls | Self::ListDeadLetters | Self::GetPaused => Operation::ListCalls,
+            Self::ListCalls | Self::ListDeadLetters | Self::GetBacklog | Self::GetPaused => Operation::ListCalls,
             Self::ListTriggers => Operation::ListTriggers,
             Self::ListWorkflows | Self::ListRuns => Operation::ListWorkflows,
             Self::Invoke | Self::StartCall => Operation::CallFunction,

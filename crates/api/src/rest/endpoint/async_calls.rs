@@ -14,6 +14,7 @@ const OPTIONS: &[(&str, &str)] = &[
     ("x-callback-url", "a URL that gets the reply"),
     ("x-onrush-delay", "when the call begins, such as 10m"),
     ("x-onrush-order-key", "calls with the same key run one after the other"),
+    ("x-onrush-key", "calls with the same key share the function's limits per key"),
 ];
 
 impl Endpoint {
@@ -104,6 +105,14 @@ impl Endpoint {
         const PAUSE: &str = "/v1/namespaces/{namespace}/functions/{name}/pause";
         const PAUSED: ResponseBody = ResponseBody::Json("Paused");
         match self {
+            Self::GetBacklog => EndpointSpec {
+                errors: READ_ONE,
+                ..read(
+                    "/v1/namespaces/{namespace}/functions/{name}/backlog",
+                    "Counts the asynchronous calls of the function that wait or run, in all and per key",
+                    ResponseBody::Json("Backlog"),
+                )
+            },
             Self::GetPaused => EndpointSpec {
                 errors: READ_ONE,
                 ..read(PAUSE, "Whether the asynchronous calls of the function are paused", PAUSED)

@@ -143,3 +143,23 @@ async fn a_stream_ends_when_its_token_is_revoked() {
     let rest = timeout(Duration::from_secs(60), to_bytes(stream, 1 << 20)).await.unwrap().unwrap();
     assert!(String::from_utf8_lossy(&rest).contains("was revoked"), "{rest:?}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn start_failures_of_newest_versions_are_listed() {
+    let bench = bench();
+    let artifact = onrush_types::ArtifactRef { digest: onrush_types::Digest([1; 32]), size: 1 };
+    let spec = onrush_types::FunctionSpec::new(onrush_types::RuntimeKind::Process, artifact);
+    commit(&bench, onrush_catalog::Command::PutFunction { name: function("app"), spec, expected: None }).await;
+    let failure = |version, why: &str| onrush_stats::StartFailure {
+        function: function("app"),
+        version: onrush_types::VersionNumber(version),
+        why: why.to_owned(),
+    };
+    let start_failures = vec![failure(1, "no python3"), failure(7, "of another version")];
+    bench.reports.reports.lock().insert(NodeId(1), NodeReport { start_failures, ..NodeReport::default() });
+
+    let listed = stats(&bench, "", None).await["start_failures"].take();
+    assert_eq!((listed.as_array().unwrap().len(), &listed[0]["why"]), (1, &json!("no python3")));
+    let (_, described) = ask(&bench, "GET", "/v1/namespaces/default/functions/app", None).await;
+    assert_eq!(serde_json::from_str::<Value>(&described).unwrap()["start_failures"][0]["why"], "no python3");
+}

@@ -4,17 +4,24 @@ use super::*;
 
 /// A process that can end, and a call that can be cancelled.
 #[derive(Default)]
-struct FakeMember(AtomicBool);
+struct FakeMember {
+    has_ended: AtomicBool,
+    is_frozen: AtomicBool,
+}
 
 impl FakeMember {
     fn end(&self) {
-        self.0.store(true, Ordering::SeqCst);
+        self.has_ended.store(true, Ordering::SeqCst);
     }
 }
 
 impl PooledProcess for FakeMember {
     fn has_ended(&self) -> bool {
-        self.0.load(Ordering::SeqCst)
+        self.has_ended.load(Ordering::SeqCst)
+    }
+
+    fn set_frozen(&self, is_frozen: bool) {
+        self.is_frozen.store(is_frozen, Ordering::SeqCst);
     }
 }
 
@@ -29,10 +36,15 @@ const LIMITS: PoolLimits = PoolLimits {
     calls: 2,
     processes: 4,
     starts: 3,
+    cores: 4,
     idle_timeout: SECOND,
+    may_freeze: false,
     first_backoff: SECOND,
     max_backoff: Duration::from_secs(60),
 };
+
+/// A start that takes no processor time, and is always worth it.
+const QUICK_START: StartCost = StartCost { elapsed: SECOND, computing: Duration::ZERO, run_delay: SECOND };
 
 type FakePool = PoolState<FakeMember, FakeMember>;
 
@@ -41,7 +53,7 @@ fn pool_of(processes: &[Arc<FakeMember>]) -> FakePool {
     let mut pool = PoolState::with_limits(LIMITS);
     pool.starting = processes.len();
     for process in processes {
-        pool.add_started(Arc::clone(process));
+        pool.add_started(Arc::clone(process), QUICK_START);
     }
     pool
 }
@@ -51,7 +63,7 @@ fn processes<const N: usize>() -> [Arc<FakeMember>; N] {
 }
 
 fn add_waiting(pool: &mut FakePool, calls: usize) {
-    pool.waiting.extend((0..calls).map(|_| FakeMember::default()));
+    (0..calls).for_each(|_| pool.enqueue(FakeMember::default(), false));
 }
 
 #[test]
@@ -83,19 +95,19 @@ fn as_many_processes_start_as_waiting_calls_need_within_the_limits() {
     let now = Instant::now();
     for (more_calls, expected) in [(1, 1), (1, 0), (1, 1), (6, 1), (50, 0)] {
         add_waiting(&mut pool, more_calls);
-        assert_eq!(pool.spawn_missing(now), expected, "{} wait", pool.waiting.len());
+        assert_eq!(pool.plan_starts(now).starts, expected, "{} wait", pool.waiting.len());
     }
     for process in processes::<3>() {
-        pool.add_started(process);
+        pool.add_started(process, QUICK_START);
     }
-    assert_eq!(pool.spawn_missing(now), 1, "four processes are the limit");
+    assert_eq!(pool.plan_starts(now).starts, 1, "four processes are the limit");
 }
 
 #[test]
 fn waiting_calls_are_served_in_order_and_cancelled_ones_are_skipped() {
     let mut pool = pool_of(&processes::<1>());
     add_waiting(&mut pool, 2);
-    pool.waiting[0].end();
+    pool.waiting[0].call.end();
     assert!(pool.next_waiting().is_some());
     assert!(pool.next_waiting().is_none());
 }
@@ -104,14 +116,15 @@ fn waiting_calls_are_served_in_order_and_cancelled_ones_are_skipped() {
 fn the_backoff_doubles_with_each_failed_start() {
     let mut pool = pool_of(&[]);
     let mut now = Instant::now();
+    pool.failures.was_repeated = true;
     let mut backoffs = Vec::new();
     for _ in 0..8 {
         add_waiting(&mut pool, 4);
-        assert_eq!(pool.spawn_missing(now), 2);
+        assert_eq!(pool.plan_starts(now).starts, 2);
         assert!(pool.record_failed_start("exit status: 1", now).is_empty(), "another process is starting");
         assert_eq!(pool.record_failed_start("exit status: 1", now).len(), 4);
         let left = pool.backoff_left(now).unwrap();
-        assert_eq!(pool.spawn_missing(now), 0);
+        assert_eq!(pool.plan_starts(now).starts, 0);
         backoffs.push(left.as_secs());
         now += left;
     }
@@ -125,11 +138,61 @@ fn idle_processes_are_evicted_except_for_warm_ones() {
     let mut pool = pool_of(&all);
     let later = Instant::now() + 2 * SECOND;
     assert!(pool.acquire().is_some());
-    assert_eq!(pool.evict_idle(2, later).len(), 1);
-    assert_eq!(pool.evict_idle(0, later).len(), 1, "a process with a call stays");
+    assert_eq!(pool.evict_idle(2, true, later).len(), 1);
+    assert_eq!(pool.evict_idle(0, true, later).len(), 1, "a process with a call stays");
     pool.release(&all[0], true, later);
-    assert_eq!(pool.evict_idle(0, later).len(), 0);
+    assert_eq!(pool.evict_idle(0, true, later).len(), 0);
     assert_eq!(pool.members.len(), 1);
-    pool.warm = 3;
-    assert_eq!(pool.spawn_missing(later), 2);
+    pool.warm = 2;
+    assert_eq!(pool.plan_starts(later).starts, 1);
+}
+
+#[test]
+fn a_burst_from_zero_starts_one_process_per_core_and_more_only_if_its_queue_lasts() {
+    let mut pool = FakePool::with_limits(PoolLimits { cores: 1, ..LIMITS });
+    let now = Instant::now();
+    add_waiting(&mut pool, 50);
+    assert_eq!(pool.plan_starts(now), StartPlan { starts: 1, is_deferred: false });
+    pool.add_started(Arc::default(), StartCost { elapsed: SECOND, computing: SECOND, ..StartCost::default() });
+    while pool.next_waiting().is_some() {}
+    assert_eq!(pool.plan_starts(now), StartPlan { starts: 0, is_deferred: true });
+    assert_eq!(pool.plan_starts(now + SECOND / 10), StartPlan { starts: 1, is_deferred: false });
+}
+
+#[test]
+fn a_burst_survives_one_failed_start() {
+    let mut pool = FakePool::with_limits(PoolLimits { cores: 1, ..LIMITS });
+    let now = Instant::now();
+    add_waiting(&mut pool, 50);
+    for failed_calls in [0, 50] {
+        assert_eq!(pool.plan_starts(now).starts, 1);
+        assert_eq!(pool.record_failed_start("exit status: 1", now).len(), failed_calls);
+    }
+    assert_eq!((pool.backoff_left(now), pool.start_failure()), (Some(SECOND), Some("exit status: 1")));
+}
+
+#[test]
+fn synchronous_calls_get_a_process_first() {
+    let mut pool = pool_of(&[]);
+    for is_background in [true, false, true, false] {
+        pool.enqueue(FakeMember::default(), is_background);
+    }
+    assert_eq!(pool.waiting.iter().map(|queued| queued.is_background).collect::<Vec<_>>(), [false, false, true, true]);
+}
+
+#[test]
+fn the_last_process_of_the_newest_version_is_frozen_until_a_call_comes() {
+    let all = processes::<2>();
+    let mut pool = pool_of(&all);
+    pool.limits.may_freeze = true;
+    let later = Instant::now() + 2 * SECOND;
+    assert_eq!(pool.evict_idle(0, true, later).len(), 1);
+    assert!(all[1].is_frozen.load(Ordering::SeqCst) && pool.frozen_idle_since().is_some());
+    assert!(pool.acquire().is_some());
+    assert!(!all[1].is_frozen.load(Ordering::SeqCst) && pool.take_frozen().is_none());
+
+    pool.release(&all[1], true, later);
+    assert_eq!(pool.evict_idle(1, true, later + SECOND).len(), 0);
+    assert!(!all[1].is_frozen.load(Ordering::SeqCst), "a warm process keeps running");
+    assert_eq!(pool.evict_idle(0, false, later + SECOND).len(), 1, "an older version keeps none");
 }

@@ -1,7 +1,7 @@
 use super::{super::NodeStats, *};
 use crate::Config;
 
-const USUAL: LatencySample = LatencySample { function: 7, latency: 10_000.0, busy: 2 };
+const USUAL: LatencySample = LatencySample { function: 7, latency: 10_000.0, compute_time: 10_000.0, busy: 2 };
 
 fn model() -> LatencyModel {
     LatencyModel::new(&PolicyParams::from(&Config::default()), 16)
@@ -121,4 +121,12 @@ fn a_low_speed_that_a_node_reports_is_not_counted_again_as_a_slowdown() {
         model.record(&candidate, LatencySample { latency: 20_000.0, ..USUAL }, 1_000_000);
     }
     assert_eq!(half_speed.slowdown(1_000_000), 1.0);
+}
+
+#[test]
+fn probes_are_earned_by_compute_time_however_long_calls_queue() {
+    let model = LatencyModel::new(&PolicyParams::from(&crate::Config::default()), 1);
+    while model.probe_budget.try_spend(1) {}
+    record_calls(&model, &NodeStats::new(0.0), LatencySample { compute_time: 50.0, ..USUAL }, 100);
+    assert_eq!((0..100).filter(|_| model.probe_budget.try_spend(1)).count(), 10);
 }

@@ -16,7 +16,7 @@ fn operation(method: &str) -> Operation {
         "Routes/List" | "Routes/Describe" => Operation::ReadRoutes,
         "Secrets/List" => Operation::ListSecrets,
         "Stores/Get" | "Stores/List" | "Stores/ListStores" => Operation::ReadStores,
-        "Calls/List" | "Calls/ListDeadLetters" | "Calls/GetPaused" => Operation::ListCalls,
+        "Calls/List" | "Calls/ListDeadLetters" | "Calls/GetPaused" | "Calls/GetBacklog" => Operation::ListCalls,
         "Triggers/List" => Operation::ListTriggers,
         "Workflows/List" | "Workflows/ListRuns" => Operation::ListWorkflows,
         "Invocations/Invoke" | "Calls/Start" => Operation::CallFunction,

@@ -1,0 +1,92 @@
+//! The backlog of a function: how many of its calls have not ended, in all and per key.
+
+use std::{cmp::Reverse, time::Duration};
+
+use onrush_kv::{Consistency, KeyRange, StoreError, Write};
+use onrush_types::FunctionName;
+use tokio::time::Instant;
+
+use crate::{
+    CallQueue,
+    changes::delete_unchanged_row,
+    rows::{CallsView, KEY_COUNTS, count_key, key_count_prefix},
+};
+
+/// Keys that are listed.
+const MAX_LISTED: usize = 100;
+
+/// Keys that are read to find them.
+const MAX_READ: usize = 20_000;
+
+/// How long the counter of a key stays at zero before it is deleted.
+const KEEP_UNUSED: Duration = Duration::from_secs(5);
+
+/// The calls of a function that wait or run.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Backlog {
+    /// All of them, with a key or without.
+    pub calls: u64,
+    /// The keys with the most calls, the largest first.
+    pub keys: Vec<KeyBacklog>,
+    /// Whether further keys have calls.
+    pub has_more_keys: bool,
+}
+
+/// The calls of one key that wait or run.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct KeyBacklog {
+    /// The value of `x-onrush-key`.
+    pub key: String,
+    /// Their number.
+    pub calls: u64,
+}
+
+impl CallQueue {
+    /// The backlog of a function.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    pub async fn backlog(&self, function: &FunctionName) -> Result<Backlog, StoreError> {
+        let total = self.parts.keys.get(&self.store, &[count_key(function)], Consistency::Fresh).await?;
+        let total = total.into_iter().flatten().find_map(|entry| u64::try_from(entry.as_counter()?).ok());
+
+        let mut range = KeyRange { prefix: key_count_prefix(function), after: None, limit: 0 };
+        let mut keys = Vec::new();
+        let mut read = 0;
+        let mut has_more = true;
+        while has_more && read < MAX_READ {
+            let page = self.parts.keys.list(&self.store, &range, Consistency::Fresh).await?;
+            keys.extend(page.entries.iter().filter_map(|(row, entry)| {
+                let calls = u64::try_from(entry.as_counter()?).ok().filter(|calls| *calls > 0)?;
+                Some(KeyBacklog { key: row.as_str().strip_prefix(&range.prefix)?.to_owned(), calls })
+            }));
+            read += page.entries.len();
+            range.after = page.entries.last().map(|(row, _)| row.clone());
+            has_more = page.has_more && range.after.is_some();
+        }
+
+        keys.sort_by_key(|key| Reverse(key.calls));
+        let has_more_keys = has_more || keys.len() > MAX_LISTED;
+        keys.truncate(MAX_LISTED);
+        Ok(Backlog { calls: total.unwrap_or_default(), keys, has_more_keys })
+    }
+}
+
+/// Deletes the counters of keys without calls. Those of busy keys are left alone, since a conflict fails a whole batch.
+#[derive(Default)]
+pub(crate) struct CounterSweep {
+    /// The time and the revision of the last pass.
+    last: Option<(Instant, u64)>,
+}
+
+impl CounterSweep {
+    pub(crate) fn deletions(&mut self, view: CallsView<'_>) -> Vec<Vec<Write>> {
+        if self.last.is_some_and(|(at, _)| at.elapsed() < KEEP_UNUSED) {
+            return Vec::new();
+        }
+        let Some((_, revision)) = self.last.replace((Instant::now(), view.state.revision)) else { return Vec::new() };
+        let counters = view.entries(KEY_COUNTS);
+        let unused = counters.filter(|(_, entry)| entry.revision <= revision && entry.as_counter() == Some(0));
+        unused.map(|(key, entry)| delete_unchanged_row(key.clone(), entry.revision)).collect()
+    }
+}

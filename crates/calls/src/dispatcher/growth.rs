@@ -1,0 +1,37 @@
+//! Opens the windows of long calls. Their replies would tell too late that the cluster has room for more.
+
+use std::sync::Arc;
+
+use onrush_invoke::LoadReport;
+use tokio::time::Instant;
+
+use super::{Dispatcher, Work};
+use crate::rows::QueueName;
+
+/// The load of the cluster, for the queues that were stalled when it was asked for.
+pub(super) struct ProbedLoad {
+    queues: Vec<QueueName>,
+    load: Option<LoadReport>,
+}
+
+impl Dispatcher {
+    /// Asks for the cluster's load if queues are stalled, unless a probe is in flight.
+    pub(super) fn probe_for_stalled(&self, work: &mut Work) {
+        let queues = std::mem::take(&mut work.progress.stalled);
+        if let Some(probe) = self.load_probe.as_ref().filter(|_| !queues.is_empty() && work.probe.is_empty()) {
+            let probe = Arc::clone(probe);
+            work.probe.spawn(async move { ProbedLoad { queues, load: probe.load().await.ok() } });
+        }
+    }
+}
+
+impl Work {
+    pub(super) fn grow_windows(&mut self, probed: &ProbedLoad) {
+        let has_room = probed.load.is_some_and(|load| load.queued == 0 && load.busy < load.slots);
+        for queue in &probed.queues {
+            if let Some(window) = self.windows.get_mut(queue) {
+                window.probed(has_room, Instant::now());
+            }
+        }
+    }
+}

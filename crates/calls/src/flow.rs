@@ -1,0 +1,75 @@
+//! Flows: the calls of a function that share a key. They take turns, and each can have limits of its own.
+
+use std::borrow::Cow;
+
+use onrush_types::{FlowLimits, QueueLimits};
+
+/// What a call shares with the other calls of its flow. Stored from cluster version 8 on.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum FlowKey {
+    /// The header `x-onrush-key`. The function's limits per key apply.
+    Client(String),
+    /// A step of a workflow, which has its own limit.
+    Step {
+        /// Tells the step from all others. Has no slash.
+        name: String,
+        /// Its calls that may run concurrently.
+        concurrency: u32,
+        /// The position of this call. Lower ones start first.
+        index: u32,
+    },
+}
+
+impl FlowKey {
+    /// The name of the flow in rows. It has no slash, and tells the flow's limits.
+    pub(crate) fn flow_name(&self) -> String {
+        match self {
+            Self::Client(key) => format!("k{}", escape_slashes(key)),
+            Self::Step { name, concurrency, .. } => format!("s{concurrency}-{name}"),
+        }
+    }
+
+    pub(crate) const fn rank(&self) -> u32 {
+        match self {
+            Self::Client(_) => 0,
+            Self::Step { index, .. } => *index,
+        }
+    }
+
+    /// The key, if a client has set it.
+    pub fn of_client(&self) -> Option<&str> {
+        match self {
+            Self::Client(key) => Some(key),
+            Self::Step { .. } => None,
+        }
+    }
+}
+
+/// The limits of the flow with this name.
+pub(crate) fn limits_of_flow(name: &str, function: &QueueLimits) -> FlowLimits {
+    match name.strip_prefix('s').and_then(|rest| rest.split_once('-')) {
+        Some((concurrency, _)) => FlowLimits { rate: None, concurrency: concurrency.parse().ok() },
+        None => function.per_key,
+    }
+}
+
+/// Keys are ASCII, so the replacement occurs in none of them.
+fn escape_slashes(key: &str) -> Cow<'_, str> {
+    if key.contains('/') { key.replace('/', "\u{f7}").into() } else { key.into() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_name_of_a_flow_tells_its_limits_and_has_no_slash() {
+        let per_key = FlowLimits { rate: "1/s".parse().ok(), concurrency: None };
+        let function = QueueLimits { per_key, ..QueueLimits::default() };
+        let client = FlowKey::Client("s3-a/b".to_owned()).flow_name();
+        assert!(!client.contains('/'));
+        assert_eq!(limits_of_flow(&client, &function), per_key);
+        let step = FlowKey::Step { name: "a-1".to_owned(), concurrency: 20, index: 3 }.flow_name();
+        assert_eq!(limits_of_flow(&step, &function), FlowLimits { rate: None, concurrency: Some(20) });
+    }
+}

@@ -1,0 +1,120 @@
+//! A process and its descendants, as `/proc` shows them. Its files are not on a disk, so reading them does not block.
+
+use std::{fs, path::PathBuf, time::Duration};
+
+use rustix::process::Pid;
+
+/// Maximum number of threads that are looked at.
+const MAX_THREADS: usize = 1_024;
+
+/// The processes of a program at one moment, parents before their children.
+#[derive(Default)]
+pub(crate) struct ProcessTree(Vec<TreeProcess>);
+
+struct TreeProcess {
+    pid: Pid,
+    parent: Option<Pid>,
+    threads: Vec<u32>,
+}
+
+/// What the scheduler has counted for a thread since its start.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct ThreadTimes {
+    pub(crate) computing: Duration,
+    /// Time in which it was ready to run, and waited for a core.
+    pub(crate) run_delay: Duration,
+}
+
+impl ProcessTree {
+    pub(crate) fn read(root: Pid) -> Self {
+        let mut processes = Vec::new();
+        let mut pending = vec![(root, None)];
+        let mut threads_left = MAX_THREADS;
+        while let Some((pid, parent)) = pending.pop() {
+            let entries = fs::read_dir(folder_of(pid).join("task")).into_iter().flatten().flatten();
+            let threads = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+            let threads: Vec<u32> = threads.take(threads_left).collect();
+            threads_left -= threads.len();
+
+            for thread in &threads {
+                let children = read_file(pid, &format!("task/{thread}/children"));
+                let children = children.split_whitespace().filter_map(|child| Pid::from_raw(child.parse().ok()?));
+                pending.extend(children.map(|child| (child, Some(pid))));
+            }
+            processes.push(TreeProcess { pid, parent, threads });
+        }
+        Self(processes)
+    }
+
+    pub(crate) fn pids(&self) -> impl Iterator<Item = Pid> {
+        self.0.iter().map(|process| process.pid)
+    }
+
+    /// The times of all threads, by their ids. Empty if the kernel does not count them.
+    pub(crate) fn thread_times(&self) -> impl Iterator<Item = (u32, ThreadTimes)> {
+        let threads = self.0.iter().flat_map(|process| process.threads.iter().map(|thread| (process.pid, *thread)));
+        threads.filter_map(|(pid, thread)| {
+            let text = read_file(pid, &format!("task/{thread}/schedstat"));
+            let mut times = text.split_whitespace().filter_map(|nanos| nanos.parse().ok()).map(Duration::from_nanos);
+            Some((thread, ThreadTimes { computing: times.next()?, run_delay: times.next()? }))
+        })
+    }
+
+    /// Whether a process has a child that runs the same executable, as the master of a pre-fork server does. Shells
+    /// do not count: they only wait for their children.
+    pub(crate) fn has_workers(&self) -> bool {
+        let executable = |pid| fs::read_link(folder_of(pid).join("exe")).ok();
+        let is_shell = |path: &PathBuf| ["sh", "dash", "bash", "busybox"].iter().any(|shell| path.ends_with(shell));
+        self.0.iter().any(|process| {
+            let own = executable(process.pid);
+            process.parent.is_some_and(|parent| executable(parent) == own) && !own.as_ref().is_some_and(is_shell)
+        })
+    }
+
+    /// The memory that all processes use, without files that they have mapped.
+    pub(crate) fn anonymous_bytes(&self) -> u64 {
+        let of_process = |pid| {
+            let status = read_file(pid, "status");
+            let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:"))?;
+            line.split_whitespace().next()?.parse::<u64>().ok()
+        };
+        self.pids().filter_map(of_process).sum::<u64>() * 1_024
+    }
+}
+
+fn folder_of(pid: Pid) -> PathBuf {
+    PathBuf::from(format!("/proc/{}", pid.as_raw_nonzero()))
+}
+
+/// Empty if the process has ended.
+fn read_file(pid: Pid, name: &str) -> String {
+    fs::read_to_string(folder_of(pid).join(name)).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{
+        io::{BufRead as _, BufReader},
+        process::{Command, Stdio},
+    };
+
+    use super::*;
+
+    /// The tree of a program once it has printed a line. The program ends with its input.
+    fn inspect(program: &str, arguments: &[&str]) -> (usize, bool) {
+        let mut child =
+            Command::new(program).args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+        BufReader::new(child.stdout.as_mut().unwrap()).read_line(&mut String::new()).unwrap();
+        let tree = ProcessTree::read(Pid::from_child(&child));
+        let found = (tree.pids().count(), tree.has_workers());
+        assert!(tree.anonymous_bytes() > 0 && tree.thread_times().count() == found.0);
+        child.wait().unwrap();
+        found
+    }
+
+    #[test]
+    fn a_forked_child_is_a_worker_unless_it_is_a_shell() {
+        assert_eq!(inspect("perl", &["-e", "$| = 1; print qq(\\n) if fork; <STDIN>; wait"]), (2, true));
+        assert_eq!(inspect("sh", &["-c", "(echo; read -r line); true"]), (2, false));
+    }
+}

@@ -1,0 +1,55 @@
+//! What becomes of the last process of a function after its idle timeout.
+
+use std::time::Duration;
+
+use onrush_process::Config;
+use onrush_runtime::Runtime as _;
+
+use super::bench::{Bench, HEAD, bench, is_running, wait_until};
+
+fn config() -> Config {
+    let housekeeping = Duration::from_millis(10);
+    Config { idle_timeout: Duration::from_millis(50), housekeeping, free_memory_percent: 0, ..Config::default() }
+}
+
+/// Replies with its id and that of its child.
+fn program() -> String {
+    format!("{HEAD} sleep 1000 & while next; do reply \"\\\"$$ $!\\\"\"; done")
+}
+
+fn is_frozen(pid: &str) -> bool {
+    std::fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| stat.contains(") T "))
+}
+
+#[tokio::test]
+async fn the_last_process_is_frozen_with_its_children_and_resumed_by_a_call() {
+    let bench = bench(config(), &program()).await;
+    let pids = bench.get_root().await.unwrap();
+    for _ in 0..2 {
+        wait_until("both processes to freeze", || pids.split(' ').all(is_frozen)).await;
+        assert_eq!(bench.get_root().await.unwrap(), pids);
+    }
+}
+
+#[tokio::test]
+async fn a_frozen_process_can_handle_sigterm() {
+    let script = format!("{HEAD} trap 'echo goodbye; exit' TERM; while next; do reply \"\\\"$$\\\"\"; done");
+    let bench = bench(Config { stop_grace: Duration::from_secs(30), ..config() }, &script).await;
+    let pid = bench.get_root().await.unwrap();
+    wait_until("the process to freeze", || is_frozen(&pid)).await;
+    bench.runtime.shut_down().await;
+    wait_until("its last line", || bench.log.contains("goodbye")).await;
+}
+
+#[tokio::test]
+async fn a_process_ends_if_memory_is_short_or_too_many_are_frozen_or_its_function_says_so() {
+    for (config, freeze) in [
+        (Config { free_memory_percent: 100, ..config() }, true),
+        (Config { max_frozen: 0, ..config() }, true),
+        (config(), false),
+    ] {
+        let bench = Bench::start(config, &[("bootstrap", &program())], |spec| spec.process.freeze = freeze).await;
+        let pids = bench.get_root().await.unwrap();
+        wait_until("both processes to end", || pids.split(' ').all(|pid| !is_running(pid))).await;
+    }
+}
