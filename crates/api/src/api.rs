@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use axum::{Router, routing::MethodRouter};
 use http::{HeaderMap, Method, Uri};
-use onrush_calls::CallQueue;
+use onrush_async_calls::CallQueue;
 use onrush_catalog::{ArtifactStore, CatalogStore, NodeControl};
 use onrush_invoke::Invoke;
 use onrush_runtime::Runtime;
 use onrush_seams::WallClock;
-use onrush_state::ClusterState;
 use onrush_stats::ReportSource;
+use onrush_store_api::ClusterState;
 use onrush_trust::{Authenticator, Fingerprint, Vault};
 use onrush_types::Label;
 use onrush_workflows::Workflows;

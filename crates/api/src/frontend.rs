@@ -4,7 +4,7 @@
 //! methods check the caller's permissions and record changes in the audit log, except where their documentation says
 //! otherwise.
 
-pub use onrush_state::verify_body;
+pub use onrush_store_api::verify_body;
 
 pub use crate::{
     api::{Frontends, SignedApi},

@@ -18,7 +18,7 @@ use axum::body::{Body, to_bytes};
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use http::{HeaderMap, Request, Response, header::AUTHORIZATION};
-use onrush_calls::CallQueue;
+use onrush_async_calls::CallQueue;
 use onrush_catalog::{
     ArtifactError, ArtifactStore, AuditQuery, AuditStream, ByteStream, CatalogStore as _, ClusterHealth, ClusterStatus,
     Command, Grant, HealthAge, KeyRotation, LogLineStream, LogQuery, NodeControl, NodeHealth, NodeNotReady, NodeStatus,
@@ -28,8 +28,8 @@ use onrush_invoke::{Invocation, Invoke, InvokeError, Reply, fake::FakeInvoke};
 use onrush_kv::fake::FakeKeyValueStore;
 use onrush_runtime::fake::FakeRuntime;
 use onrush_seams::WallClock;
-use onrush_state::ClusterState;
 use onrush_stats::fake::FakeReports;
+use onrush_store_api::ClusterState;
 use onrush_trust::{Fingerprint, Secret, Token, TokenKind, Vault};
 use onrush_types::{
     ArtifactRef, ClusterVersion, ClusterVersionRange, Code, CodedError, Digest, IsolationLayer, KeyId, Label, LogLine,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use http::{Method, Request, Response, request::Parts, uri::PathAndQuery};
-use onrush_calls::{
+use onrush_async_calls::{
     CallOptions, CallQueue, NewCall, accepted_response,
     record::{CallEnd, StoredCall},
 };

@@ -4,13 +4,13 @@ use std::{convert::Infallible, sync::Arc};
 
 use http::HeaderValue;
 use hyper::service::service_fn;
-use onrush_calls::{CallQueue, Webhooks};
+use onrush_async_calls::{CallQueue, Webhooks};
 use onrush_catalog::Catalog;
 use onrush_invoke::{CallTarget, Invoke};
 use onrush_seams::{SystemClock, WallClock};
 use onrush_server::{Accept, IncomingBody, Server, ServerSummary};
-use onrush_state::SignedObjects;
 use onrush_stats::CallStats;
+use onrush_store_api::SignedObjects;
 use onrush_trust::Authenticator;
 use onrush_types::{ClusterView, Limits};
 use tokio::sync::watch;

@@ -17,7 +17,7 @@ use http::HeaderMap;
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use onrush_invoke::{Body, BodyError, Deadline, InvokeError, Reached};
 use onrush_server::{IncomingBody, IncompleteBody};
-use onrush_state::verify_body;
+use onrush_store_api::verify_body;
 use onrush_types::Code;
 use tokio::{
     sync::{Semaphore, SemaphorePermit},

@@ -8,7 +8,7 @@ use http::{Request, Response, header::ORIGIN, request::Parts};
 use onrush_invoke::{Body, Deadline, InvokeError, Reached};
 use onrush_kv::StoreError;
 use onrush_server::IncomingBody;
-use onrush_state::SignedObjects;
+use onrush_store_api::SignedObjects;
 use onrush_types::Code;
 
 use crate::{

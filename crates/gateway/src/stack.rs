@@ -21,7 +21,7 @@ use onrush_filters::FilterRejection;
 use onrush_invoke::{FunctionPath, InvokeError, Reached, box_future};
 use onrush_seams::{Entropy, WallClock};
 use onrush_server::IncomingBody;
-use onrush_state::SignedObjects;
+use onrush_store_api::SignedObjects;
 use onrush_types::{Code, InvocationId};
 use tokio::time::Instant;
 

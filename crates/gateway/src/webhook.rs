@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http::{
     HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode, header, request::Parts, uri::PathAndQuery,
 };
-use onrush_calls::{Event, Webhook, WebhookResponse, accepted_response};
+use onrush_async_calls::{Event, Webhook, WebhookResponse, accepted_response};
 use onrush_invoke::{Body, Deadline, InvokeError, Reached, headers::depth::header_depth};
 use onrush_server::IncomingBody;
 

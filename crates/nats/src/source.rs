@@ -13,7 +13,7 @@ use async_nats::{
 };
 use async_trait::async_trait;
 use futures::{StreamExt as _, TryStreamExt as _};
-use onrush_calls::{Event, EventSink, EventSource, FormerId};
+use onrush_async_calls::{Event, EventSink, EventSource, FormerId};
 use onrush_types::{Code, CodedError, InvocationId, TriggerSource};
 use tokio::{
     sync::{OnceCell, oneshot},

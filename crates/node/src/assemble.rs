@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use onrush_consensus::{
+use onrush_catalog_raft::{
     BootstrapOptions, DataDir, JoinContext, NodeIdentity, NodeRegistration, find_identity, join_service, member_service,
 };
 use onrush_gossip::GossipSocket;

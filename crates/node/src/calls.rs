@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 use async_trait::async_trait;
-use onrush_calls::{
+use onrush_async_calls::{
     BodyName, BodyPart, BodyStore, CallQueue, CallQueueParts, CallbackClient, Webhooks, record::LargeBody,
 };
 use onrush_invoke::Body;
 use onrush_kv::{Key, StoreError};
+use onrush_kv_raft::{GroupHost, ReplicatedStore, StoreGroup};
 use onrush_objects::EmbeddedObjects;
-use onrush_state::{CALL_BODIES_STORE, NewObject, ObjectHeaders, ObjectInfo, ObjectName, ObjectStore};
-use onrush_store::{GroupHost, ReplicatedStore, StoreGroup};
+use onrush_store_api::{CALL_BODIES_STORE, NewObject, ObjectHeaders, ObjectInfo, ObjectName, ObjectStore};
 use onrush_trust::open_secret;
 use onrush_types::{Code, Label, SecretName, StoreName};
 
@@ -102,7 +102,7 @@ fn object_name(name: &BodyName) -> Result<ObjectName, StoreError> {
 
 #[cfg(test)]
 mod tests {
-    use onrush_state::fake::FakeObjectStore;
+    use onrush_store_api::fake::FakeObjectStore;
     use onrush_types::InvocationId;
 
     use super::*;

@@ -7,8 +7,8 @@ use std::{sync::Arc, time::Duration};
 
 use futures::future::join_all;
 use onrush_catalog::{ClusterHealth, HealthAge};
+use onrush_kv_raft::MemberReports;
 use onrush_proto::control::{ControlClient, LocalNode as _};
-use onrush_store::MemberReports;
 use onrush_types::{ClusterView, NodeId};
 use tokio::{
     sync::{Mutex, watch},

@@ -10,8 +10,8 @@ use std::{
 };
 
 use onrush_catalog::{Catalog, CatalogStore};
+use onrush_catalog_raft::{DataDir, NodeIdentity};
 use onrush_clock::{ClockSync, ClusterClock, HelloTimeSource, StoredTime, TimeMark, record_rewinds};
-use onrush_consensus::{DataDir, NodeIdentity};
 use onrush_seams::{NameCache, Network, SystemClock};
 use tokio::{sync::watch, task::spawn_blocking, time::sleep};
 use tokio_util::sync::CancellationToken;

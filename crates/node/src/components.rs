@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use onrush_api::{Api, ApiDependencies, AuditLog};
-use onrush_artifacts::LocalArtifactStore;
+use onrush_async_calls::AttemptHost;
+use onrush_blobs::LocalArtifactStore;
 use onrush_cache::CachingInvoke;
-use onrush_calls::AttemptHost;
-use onrush_consensus::{Consensus, NodeIdentity};
+use onrush_catalog_raft::{Consensus, NodeIdentity};
 use onrush_gateway::{Gateway, GatewayDependencies};
 use onrush_invoke::{LoadSource, SharingScope};
 use onrush_process::confine::Isolation;
@@ -14,7 +14,7 @@ use onrush_proto::{artifacts::ArtifactClient, worker::RemoteNode};
 use onrush_router::{LocalWorker, PeerClient, Router, RouterParts};
 use onrush_runtime::Runtime;
 use onrush_seams::OsEntropy;
-use onrush_state::SignedObjects;
+use onrush_store_api::SignedObjects;
 use onrush_trust::Authenticator;
 use onrush_worker::{Worker, WorkerParts};
 use tracing::info;

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use onrush_api::AuditLog;
-use onrush_artifacts::LocalArtifactStore;
+use onrush_blobs::LocalArtifactStore;
 use onrush_catalog::Catalog;
-use onrush_consensus::Consensus;
+use onrush_catalog_raft::Consensus;
 use onrush_gossip::GossipHandle;
 use onrush_proto::{control::ControlClient, peers::PeerChannels};
 use onrush_seams::{Network, WallClock};

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use onrush_consensus::DataDir;
+use onrush_catalog_raft::DataDir;
 
 pub(crate) struct DataPaths {
     pub(crate) artifacts: PathBuf,

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use onrush_calls::CallQueue;
-use onrush_consensus::Consensus;
+use onrush_async_calls::CallQueue;
+use onrush_catalog_raft::Consensus;
+use onrush_kv_raft::{GroupHost, StoredGroups};
 use onrush_objects::{EmbeddedObjects, ObservedObjects};
-use onrush_state::ClusterState;
-use onrush_store::{GroupHost, StoredGroups};
+use onrush_store_api::ClusterState;
 use onrush_workflows::Workflows;
 
 use crate::{

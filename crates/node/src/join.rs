@@ -4,12 +4,12 @@
 use std::sync::Arc;
 
 use onrush_catalog::{Catalog, CatalogStore as _};
-use onrush_consensus::{
+use onrush_catalog_raft::{
     CatalogStorage, Consensus, ConsensusDependencies, Handshakes, IdentityClaim, NodeIdentity, NodeRegistration,
     prove_identity,
 };
 use onrush_gossip::{GossipHandle, NodeMetadata};
-use onrush_store::{StoredGroups, open_groups};
+use onrush_kv_raft::{StoredGroups, open_groups};
 use onrush_types::{ClusterView, IsolationLayer, NodeId};
 use tokio::sync::watch;
 

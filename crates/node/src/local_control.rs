@@ -4,15 +4,15 @@ use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use onrush_api::AuditLog;
-use onrush_calls::CallQueue;
+use onrush_async_calls::CallQueue;
 use onrush_catalog::{AuditQuery, AuditStream, Catalog, LogLineStream, LogQuery, VersionName};
+use onrush_catalog_raft::Consensus;
 use onrush_clock::ClusterClock;
-use onrush_consensus::Consensus;
 use onrush_gossip::GossipHandle;
+use onrush_kv_raft::GroupHost;
 use onrush_proto::control::{IssuedCertificate, LocalNode};
 use onrush_seams::WallClock;
 use onrush_stats::{CallStats, NodeReport};
-use onrush_store::GroupHost;
 use onrush_trust::PrivateNetwork;
 use onrush_types::{Code, CodedError, MemberReport, NodeId, Revision};
 use onrush_worker::Worker;

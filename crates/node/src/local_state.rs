@@ -3,12 +3,12 @@
 use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
 
 use async_trait::async_trait;
-use onrush_artifacts::StoreContext;
+use onrush_blobs::StoreContext;
 use onrush_catalog::{ArtifactError, ArtifactPeers, ByteStream, Catalog};
 use onrush_kv::{MemoryStore, Quota};
 use onrush_objects::{EmbeddedObjects, ObjectsContext};
 use onrush_seams::{DiskSpace, SystemClock, WallClock};
-use onrush_state::ClusterState;
+use onrush_store_api::ClusterState;
 use onrush_trust::{SharedKeys, Vault};
 use onrush_types::{ArtifactRef, ClusterView, Digest, NodeId};
 use tokio::sync::watch;
@@ -20,7 +20,7 @@ use tokio::sync::watch;
 /// The directory cannot be used, or the operating system provides no random numbers.
 pub async fn open_local_state(dir: PathBuf) -> anyhow::Result<ClusterState> {
     let clock: Arc<dyn WallClock> = Arc::new(SystemClock);
-    let stores = onrush_store::Config::default();
+    let stores = onrush_kv_raft::Config::default();
     let objects = onrush_objects::Config::default();
     let quota = Quota { content_bytes: objects.max_namespace.0, ..stores.quota() };
     let me = NodeId(1);
@@ -66,7 +66,7 @@ impl ArtifactPeers for NoPeers {
 mod tests {
     use onrush_invoke::Body;
     use onrush_kv::Consistency;
-    use onrush_state::{NewObject, ObjectName};
+    use onrush_store_api::{NewObject, ObjectName};
     use onrush_types::StoreName;
 
     use super::*;

@@ -3,7 +3,7 @@
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use onrush_catalog::Catalog;
-use onrush_consensus::Consensus;
+use onrush_catalog_raft::Consensus;
 use onrush_proto::control::ControlClient;
 use onrush_seams::WallClock;
 use onrush_trust::PrivateNetwork;

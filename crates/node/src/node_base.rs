@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use onrush_catalog_raft::{DataDir, JoinContext};
 use onrush_clock::ClusterClock;
-use onrush_consensus::{DataDir, JoinContext};
 use onrush_gossip::GossipSocket;
 use onrush_seams::{Network, WallClock};
 use onrush_stats::CallStats;

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use onrush_artifacts::LocalArtifactStore;
-use onrush_consensus::{join_service, member_service};
+use onrush_blobs::LocalArtifactStore;
+use onrush_catalog_raft::{join_service, member_service};
 use onrush_proto::{
     artifacts::ArtifactsService,
     compiled_code::{CompiledCodePeers, CompiledCodeService},

@@ -3,7 +3,7 @@
 use std::{fs, io, sync::Arc};
 
 use anyhow::{Context as _, bail};
-use onrush_consensus::DataDir;
+use onrush_catalog_raft::DataDir;
 use onrush_seams::{TokioNetwork, WallClock};
 use onrush_trust::{PrivateNetwork, Token};
 use onrush_types::decode_text;

@@ -9,9 +9,9 @@ mod restored_keys; // the key of a restored cluster, and its secrets
 use std::collections::BTreeMap;
 
 pub use onrush_catalog::Catalog;
-pub use onrush_consensus::{NodeIdentity, RecoveredNode};
+pub use onrush_catalog_raft::{NodeIdentity, RecoveredNode};
 use onrush_kv::KeySpace;
-use onrush_store::StoreGroup;
+use onrush_kv_raft::StoreGroup;
 pub use onrush_trust::{AuthorityScope, SharedKeys};
 use onrush_types::ClusterVersion;
 

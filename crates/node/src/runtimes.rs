@@ -8,7 +8,7 @@ use onrush_process::{
 };
 use onrush_runtime::Runtime;
 use onrush_seams::DiskReserve;
-use onrush_state::ClusterState;
+use onrush_store_api::ClusterState;
 use onrush_wasm::{CompilerProcess, WasmRuntime};
 use tracing::{info, warn};
 

@@ -91,14 +91,14 @@ pub struct AccessSettings {
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct ComponentSettings {
     /// Raft and the catalog.
-    pub consensus: onrush_consensus::Config,
+    pub consensus: onrush_catalog_raft::Config,
     /// Gossip.
     #[serde(rename = "cluster")]
     pub gossip: onrush_gossip::Config,
     /// The cluster's time.
     pub clock: onrush_clock::Config,
     /// The artifact store.
-    pub artifacts: onrush_artifacts::Config,
+    pub artifacts: onrush_blobs::Config,
     /// The object store.
     pub objects: onrush_objects::Config,
     /// Admission and functions' logs.
@@ -113,9 +113,9 @@ pub struct ComponentSettings {
     /// gRPC and REST.
     pub api: onrush_api::Config,
     /// Key-value stores.
-    pub stores: onrush_store::Config,
+    pub stores: onrush_kv_raft::Config,
     /// Asynchronous calls.
-    pub calls: onrush_calls::Config,
+    pub calls: onrush_async_calls::Config,
     /// The message broker whose messages start functions.
     pub nats: onrush_nats::Config,
     /// Workflows.

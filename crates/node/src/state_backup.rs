@@ -26,11 +26,11 @@ use async_trait::async_trait;
 use onrush_api::{BackupOptions, BackupSource, BackupStream};
 use onrush_catalog::{ArtifactStore, Catalog, CatalogStore};
 use onrush_kv::{AllEntries, Consistency, Entry, EntryKey, KeySpace, KeyValueStore as _, StoreError};
+use onrush_kv_raft::{GroupHost, ReplicatedStore, StoreGroup, encode_backup_parts};
 use onrush_objects::{EmbeddedObjects, content_of};
 use onrush_proto::{catalog::encode_catalog, group_snapshots::GroupSnapshotsClient};
 use onrush_seams::WallClock;
-use onrush_state::CALL_BODIES_STORE;
-use onrush_store::{GroupHost, ReplicatedStore, StoreGroup, encode_backup_parts};
+use onrush_store_api::CALL_BODIES_STORE;
 use onrush_trust::PrivateNetwork;
 use onrush_types::{ArtifactRef, Code, Digest};
 

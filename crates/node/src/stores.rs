@@ -3,15 +3,15 @@
 use std::{sync::Arc, time::Duration};
 
 use futures::FutureExt as _;
-use onrush_artifacts::StoreContext;
+use onrush_blobs::StoreContext;
 use onrush_catalog::{ArtifactError, CatalogStore as _};
-use onrush_consensus::Consensus;
+use onrush_catalog_raft::Consensus;
 use onrush_kv::Quota;
+use onrush_kv_raft::{GroupHost, HostContext, ReplicatedStore, StoreGroup, StoredGroups};
 use onrush_objects::{EmbeddedObjects, ObjectsContext, ObservedObjects};
 use onrush_proto::{artifacts::ArtifactClient, stores::StoresClient};
 use onrush_seams::DiskSpace;
-use onrush_state::ClusterState;
-use onrush_store::{GroupHost, HostContext, ReplicatedStore, StoreGroup, StoredGroups};
+use onrush_store_api::ClusterState;
 
 use crate::{context::NodeContext, data_paths::data_paths, node_base::NodeBase};
 

@@ -47,8 +47,13 @@ pub fn init_logs(filter: &str, format: LogFormat) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Targets that have moved to another crate, and their present names. Filters with the former ones keep working.
-const MOVED_TARGETS: [(&str, &str); 4] = [
+/// Targets that have moved to another crate, and their current names. Filters with the former ones keep working.
+const MOVED_TARGETS: [(&str, &str); 9] = [
+    ("onrush_artifacts", "onrush_blobs"),
+    ("onrush_calls", "onrush_async_calls"),
+    ("onrush_consensus", "onrush_catalog_raft"),
+    ("onrush_state", "onrush_store_api"),
+    ("onrush_store", "onrush_kv_raft"),
     ("onrush_cluster", "onrush_gossip"),
     ("onrush_sharing", "onrush_cache"),
     ("onrush_runtime::wasm", "onrush_wasm"),
@@ -76,10 +81,10 @@ pub(crate) fn parse_filter(text: &str) -> anyhow::Result<EnvFilter> {
 
 /// Replaces the target of a directive if it has moved to another crate.
 fn rename_moved_target(directive: &str) -> String {
-    let renamed = MOVED_TARGETS.iter().find_map(|(former, present)| {
+    let renamed = MOVED_TARGETS.iter().find_map(|(former, current)| {
         let rest = directive.trim_start().strip_prefix(*former)?;
         let is_whole_name = !rest.starts_with(|next: char| next.is_alphanumeric() || next == '_');
-        is_whole_name.then(|| format!("{present}{rest}"))
+        is_whole_name.then(|| format!("{current}{rest}"))
     });
     renamed.unwrap_or_else(|| directive.to_owned())
 }
@@ -165,6 +170,12 @@ mod tests {
             ("info, onrush_sharing::flight=debug", "onrush_cache::flight=debug,info"),
             ("onrush_runtime::wasm=trace", "onrush_wasm=trace"),
             ("onrush_runtime::process::pool=warn", "onrush_process::pool=warn"),
+            ("onrush_artifacts=debug", "onrush_blobs=debug"),
+            ("onrush_calls::dispatcher=debug", "onrush_async_calls::dispatcher=debug"),
+            ("onrush_consensus=debug", "onrush_catalog_raft=debug"),
+            ("onrush_state=debug", "onrush_store_api=debug"),
+            ("onrush_store=debug", "onrush_kv_raft=debug"),
+            ("onrush_store_api=debug", "onrush_store_api=debug"),
             ("onrush_runtime=debug", "onrush_runtime=debug"),
             ("onrush_clusters=debug", "onrush_clusters=debug"),
         ] {

@@ -15,7 +15,7 @@ use std::{
 use anyhow::{Context as _, bail, ensure};
 use onrush_api::{AuditLog, LocalChange};
 use onrush_catalog::CatalogStore;
-use onrush_consensus::{DataDir, DataDirError};
+use onrush_catalog_raft::{DataDir, DataDirError};
 use onrush_seams::{TokioNetwork, WallClock};
 use onrush_trust::{PrivateNetwork, TokenReset};
 use onrush_types::{Label, RequestId};

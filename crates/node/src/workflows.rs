@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use onrush_calls::{CallQueue, EndObserver};
-use onrush_store::{GroupHost, LocalReplica, ReplicatedStore, StoreGroup};
+use onrush_async_calls::{CallQueue, EndObserver};
+use onrush_kv_raft::{GroupHost, LocalReplica, ReplicatedStore, StoreGroup};
 use onrush_workflows::{StepObserver, StepRules, Workflows, WorkflowsParts};
 
 use crate::{context::NodeContext, node_base::NodeBase};

@@ -98,8 +98,8 @@ impl Config {
     }
 
     /// The settings of the store for the content.
-    pub(crate) fn content_store(&self) -> onrush_artifacts::Config {
-        onrush_artifacts::Config {
+    pub(crate) fn content_store(&self) -> onrush_blobs::Config {
+        onrush_blobs::Config {
             max_artifact: self.max_object,
             max_total: self.max_total,
             reserve: self.reserve,
@@ -114,7 +114,7 @@ impl Config {
             replace_after: self.replace_after,
             scrub_rate: self.scrub_rate,
             collect_after: self.collect_after,
-            ..onrush_artifacts::Config::default()
+            ..onrush_blobs::Config::default()
         }
     }
 }

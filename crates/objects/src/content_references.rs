@@ -7,7 +7,7 @@ use futures::{
     future::BoxFuture,
     stream::{self, BoxStream},
 };
-use onrush_artifacts::{BlobReference, BlobReferences, ReferenceStream};
+use onrush_blobs::{BlobReference, BlobReferences, ReferenceStream};
 use onrush_catalog::ArtifactError;
 use onrush_kv::{AllEntries, KeyValueStore, StoreError};
 use onrush_types::Digest;

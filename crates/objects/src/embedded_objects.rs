@@ -4,14 +4,14 @@ use std::{convert::Infallible, future::pending, ops::Range, path::PathBuf, sync:
 
 use async_trait::async_trait;
 use http_body::Body as _;
-use onrush_artifacts::{
-    BackingStore, BlobCopies, CopySurvey, LocalArtifactStore, ReadCaching, StoreContent, StoreContext,
-};
+use onrush_blobs::{BackingStore, BlobCopies, CopySurvey, LocalArtifactStore, ReadCaching, StoreContent, StoreContext};
 use onrush_catalog::{ArtifactError, ArtifactStore, ByteStream, Catalog, Command};
 use onrush_invoke::Body;
 use onrush_kv::{Change, Consistency, KeyPage, KeyRange, KeyValueStore, StoreError, exceeded_content_quota};
 use onrush_seams::WallClock;
-use onrush_state::{NewObject, ObjectHeaders, ObjectInfo, ObjectName, ObjectPage, ObjectStore, Preconditions, UrlKey};
+use onrush_store_api::{
+    NewObject, ObjectHeaders, ObjectInfo, ObjectName, ObjectPage, ObjectStore, Preconditions, UrlKey,
+};
 use onrush_trust::Vault;
 use onrush_types::{ArtifactRef, ClusterVersion, Code, NodeId, StoreName};
 use tokio::{
@@ -61,7 +61,7 @@ pub enum Error {
     Config(&'static str),
     /// The directory cannot be used.
     #[error(transparent)]
-    Content(#[from] onrush_artifacts::Error),
+    Content(#[from] onrush_blobs::Error),
     /// The settings of the S3 service are not valid.
     #[error("[tune.objects.s3]: {0}")]
     Service(String),

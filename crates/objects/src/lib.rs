@@ -14,7 +14,7 @@ mod observed_objects; // uploads and deletions that start functions
 mod outside; // an outside S3 service
 mod upload; // bodies as streams of a limited size
 
-pub use onrush_artifacts::CopySurvey;
+pub use onrush_blobs::CopySurvey;
 
 pub use self::{
     config::Config,

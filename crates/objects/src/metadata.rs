@@ -15,7 +15,7 @@
 use bytes::Bytes;
 use http::HeaderValue;
 use onrush_kv::{Entry, StoreError};
-use onrush_state::{ObjectHeaders, ObjectInfo};
+use onrush_store_api::{ObjectHeaders, ObjectInfo};
 use onrush_types::{ArtifactRef, Code, Digest};
 
 const WITHOUT_HEADERS: u8 = 1;

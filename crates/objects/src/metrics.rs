@@ -1,7 +1,7 @@
 //! Metrics of objects. Their handles are created once.
 
 use metrics::{Counter, Gauge, Unit, describe_counter, describe_gauge};
-use onrush_artifacts::BlobUsage;
+use onrush_blobs::BlobUsage;
 
 /// Objects that clients have stored through this node.
 const UPLOADS: &str = "onrush_objects_uploads_total";

@@ -5,12 +5,12 @@ use std::{ops::Range, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use futures::future::{join_all, try_join_all};
-use onrush_calls::{Announcement, CallQueue, EventSink, EventSource};
+use onrush_async_calls::{Announcement, CallQueue, EventSink, EventSource};
 use onrush_catalog::Catalog;
 use onrush_invoke::Body;
 use onrush_kv::{Consistency, Key, KeyRange, StoreError};
 use onrush_seams::WallClock;
-use onrush_state::{NewObject, ObjectInfo, ObjectName, ObjectPage, ObjectStore, Preconditions, UrlKey};
+use onrush_store_api::{NewObject, ObjectInfo, ObjectName, ObjectPage, ObjectStore, Preconditions, UrlKey};
 use onrush_types::{ClusterVersion, Code, CodedError, ObjectChange, StoreName, TriggerSource};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -257,14 +257,14 @@ impl EventSource for ObservedObjects {
 
 #[cfg(test)]
 mod tests {
-    use onrush_calls::{
+    use onrush_async_calls::{
         Config,
         fake::{FakeClock, queue},
         record::CallRecord,
     };
     use onrush_catalog::{CatalogStore as _, Command, Proposal, fake::FakeStore};
     use onrush_kv::fake::FakeKeyValueStore;
-    use onrush_state::{conformance::check_object_store, fake::FakeObjectStore};
+    use onrush_store_api::{conformance::check_object_store, fake::FakeObjectStore};
     use onrush_types::{ArtifactRef, Digest, FunctionName, FunctionSpec, InvocationId, Label, RequestId, RuntimeKind};
 
     use super::*;

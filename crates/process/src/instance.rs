@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use onrush_runtime::{GuestLog, LineWriter};
 use onrush_seams::WallClock;
-use onrush_state::StateAccess;
+use onrush_store_api::StateAccess;
 use onrush_types::{FunctionSpec, InvocationId, LAMBDA_FUNCTION_NAME, LAMBDA_PREFIX, LogStream, SecretValue};
 use parking_lot::Mutex;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group, test_kill_process_group};

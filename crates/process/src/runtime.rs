@@ -11,7 +11,7 @@ use async_trait::async_trait;
 use onrush_egress::HostConnector;
 use onrush_runtime::{Artifact, Inspection, PrepareError, Prepared, Runtime};
 use onrush_seams::{MemoryLimit, WallClock};
-use onrush_state::ClusterState;
+use onrush_store_api::ClusterState;
 use onrush_types::RuntimeKind;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;

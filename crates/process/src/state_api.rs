@@ -1,4 +1,4 @@
-//! The cluster's state for the programs of one function: the HTTP interface of `onrush_state` below `/v1`.
+//! The cluster's state for the programs of one function: the HTTP interface of `onrush_store_api` below `/v1`.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use axum::{
 };
 use http_body_util::BodyExt as _;
 use onrush_invoke::{Body, BodyError, headers::depth::raise_depth};
-use onrush_state::{ClusterState, StateAccess, StoreScope};
+use onrush_store_api::{ClusterState, StateAccess, StoreScope};
 use onrush_types::{Code, FunctionName, FunctionSpec};
 
 use crate::runtime_api_session::RuntimeApiSession;
@@ -36,5 +36,5 @@ async fn answer(State(caller): State<Arc<Caller>>, mut request: Request) -> Resp
     raise_depth(request.headers_mut(), caller.session.depths.lowest());
     let broken = |error| BodyError::new(Code::BadRequest, format!("the request's body broke off: {error}"));
     let request = request.map(|body| Body::stream(body.map_err(broken)));
-    onrush_state::answer(&caller.access, request).await.map(axum::body::Body::new)
+    onrush_store_api::answer(&caller.access, request).await.map(axum::body::Body::new)
 }

@@ -19,7 +19,7 @@ use http_body_util::BodyExt;
 use onrush_invoke::Body;
 use onrush_kv::StoreError;
 use onrush_runtime::Artifact;
-use onrush_state::{ClusterState, StateAccess, StoreScope};
+use onrush_store_api::{ClusterState, StateAccess, StoreScope};
 use onrush_types::{Code, Label};
 use wasmtime::component::Linker;
 use wasmtime_wasi_http::{Error as HttpError, WasiBody};
@@ -82,7 +82,7 @@ impl GuestState {
     ) -> Result<Response<WasiBody>, EgressError> {
         let access = self.0.as_ref().map_err(|error| EgressError::denied(error.to_string()))?;
         let request = request.map(|inner| Body::stream(GuestRequestBody { inner, instance }));
-        let response = onrush_state::answer(access, request).await;
+        let response = onrush_store_api::answer(access, request).await;
         Ok(response.map(|body| body.map_err(|error| HttpError::InternalError(Some(error.message))).boxed_unsync()))
     }
 }

@@ -10,7 +10,7 @@ use http::HeaderName;
 use onrush_invoke::headers::depth::raise_depth;
 use onrush_kv::StoreError;
 use onrush_runtime::{Artifact, GuestLog, LineWriter};
-use onrush_state::ClusterState;
+use onrush_store_api::ClusterState;
 use onrush_types::{InvocationId, LogStream};
 use wasmtime::{
     Engine, Store,

@@ -10,7 +10,7 @@ use std::{
 use async_trait::async_trait;
 use onrush_runtime::{Artifact, CallPriority, CodePeers, CompiledFile, Inspection, PrepareError, Prepared, Runtime};
 use onrush_seams::MemoryLimit;
-use onrush_state::ClusterState;
+use onrush_store_api::ClusterState;
 use onrush_types::{Digest, FunctionName, RuntimeKind};
 use parking_lot::Mutex;
 use tokio::{

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use onrush_calls::{
+use onrush_async_calls::{
     FlowKey,
     record::{CallEnd, OrderPosition},
 };
@@ -108,7 +108,7 @@ fn place_of(change: &RunChange<'_>, index: usize, concurrency: usize) -> CallPla
 
 #[cfg(test)]
 mod tests {
-    use onrush_calls::record::StoredBody;
+    use onrush_async_calls::record::StoredBody;
 
     use super::*;
 

@@ -1,7 +1,7 @@
 //! How the rows of workflows count against their namespaces in the store of calls. A run that has ended is evicted like
 //! a result, and one that has failed like a dead letter.
 
-use onrush_calls::{RowAccounting, RowCharge, RowKind, row_bytes};
+use onrush_async_calls::{RowAccounting, RowCharge, RowKind, row_bytes};
 use onrush_kv::{Condition, Entry, Key, KeySpace, Write};
 use onrush_types::{InvocationId, WorkflowName};
 use serde::Deserialize;

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use onrush_calls::HeldWork;
+use onrush_async_calls::HeldWork;
 use onrush_kv::{Consistency, Entry, Key, KeyRange, KeySpace, StoreError, Write};
 use onrush_types::InvocationId;
 

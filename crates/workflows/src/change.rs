@@ -4,7 +4,7 @@
 //! the acceptance of the next call, so that a step that has ended never lacks its successor.
 
 use bytes::Bytes;
-use onrush_calls::{
+use onrush_async_calls::{
     CLOCK_TOLERANCE_MS, ClockStep, FlowKey,
     changes::{PreparedCall, accept_writes},
     record::{AT_ONCE, CallEnd, CallRecord, OrderPosition, Target},

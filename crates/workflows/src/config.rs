@@ -23,7 +23,7 @@ impl Default for Config {
 
 impl Config {
     /// All violated rules, as messages that begin with the name of the setting.
-    pub fn problems(&self, calls: &onrush_calls::Config) -> Vec<String> {
+    pub fn problems(&self, calls: &onrush_async_calls::Config) -> Vec<String> {
         let rules = [
             (self.runs > 0, "runs: must be above 0"),
             (!self.max_time.is_zero(), "max-time: must be above 0"),
@@ -47,7 +47,7 @@ mod tests {
     #[test]
     fn the_defaults_are_valid_and_read_back() {
         let config = Config::default();
-        let calls = onrush_calls::Config::default();
+        let calls = onrush_async_calls::Config::default();
         assert_eq!(config.problems(&calls), Vec::<String>::new());
         assert_eq!(toml::from_str::<Config>(&toml::to_string(&config).unwrap()).unwrap(), config);
         let invalid = Config { runs: 0, max_time: Duration::from_hours(25) };

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use onrush_calls::Pressure;
+use onrush_async_calls::Pressure;
 use onrush_kv::{Consistency, KeyRange, StoreError};
 use onrush_types::{Code, CodedError, FunctionName, Label, WorkflowName, WorkflowSpec, WorkflowStep};
 

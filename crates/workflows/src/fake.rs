@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use onrush_calls::{
+use onrush_async_calls::{
     CallQueue, EndObserver,
     fake::{FakeClock, observed_queue},
 };
@@ -17,12 +17,12 @@ pub fn workflows(
     keys: &Arc<FakeKeyValueStore>,
     catalog: watch::Receiver<Arc<Catalog>>,
 ) -> (Arc<Workflows>, Arc<CallQueue>) {
-    workflows_with(onrush_calls::Config::default(), keys, catalog, FakeClock::default())
+    workflows_with(onrush_async_calls::Config::default(), keys, catalog, FakeClock::default())
 }
 
 /// The same with these settings of calls, and this clock.
 pub fn workflows_with(
-    calls: onrush_calls::Config,
+    calls: onrush_async_calls::Config,
     keys: &Arc<FakeKeyValueStore>,
     catalog: watch::Receiver<Arc<Catalog>>,
     clock: FakeClock,

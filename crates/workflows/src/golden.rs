@@ -3,7 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use onrush_calls::{
+use onrush_async_calls::{
     calls_store,
     fake::{format_rows, parse_rows},
     record::{CallEnd, StoredBody},
@@ -37,7 +37,7 @@ fn id(number: usize) -> InvocationId {
 /// The writes of a run that completes this many steps, and then makes a last change.
 fn run_writes(id: InvocationId, steps: usize, last: impl FnOnce(&mut RunChange<'_>)) -> Vec<Write> {
     let catalog = FakeStore::new().watch();
-    let rules = StepRules { config: Config::default(), calls: onrush_calls::Config::default(), catalog };
+    let rules = StepRules { config: Config::default(), calls: onrush_async_calls::Config::default(), catalog };
     let run = Run::new(order(), serde_json::from_str(STEPS).unwrap(), Digest([7; 32]), 1, 1_000);
     let (run, mut writes) = RunChange::start(&rules, id, run, StepData::json("{}")).into_parts();
 

@@ -2,7 +2,7 @@
 //! wait.
 //!
 //! Knows: what follows from the end of a step, and how a run is resumed. Does not know: how a call runs and is retried
-//! (`onrush-calls`), Raft.
+//! (`onrush-async-calls`), Raft.
 //!
 //! A run is a record beside the calls, in the same store. [`StepObserver`] puts the next step into the batch that ends
 //! the last one. What needs time or bodies, such as a step with many calls, is left to the [`Runner`] on the leader.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use onrush_calls::record::CallEnd;
+use onrush_async_calls::record::CallEnd;
 use onrush_kv::{Entry, StoreError};
 use onrush_types::WorkflowStep;
 

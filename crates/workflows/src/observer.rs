@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use onrush_calls::{
+use onrush_async_calls::{
     EndObserver, RowAccounting,
     record::{CallEnd, EndedCall, StoredBody},
 };

@@ -14,7 +14,7 @@
 //! | `live/NAMESPACE` | the number of runs that have not ended | always |
 
 use bytes::Bytes;
-use onrush_calls::calls_store;
+use onrush_async_calls::calls_store;
 use onrush_kv::{Change, Condition, Entry, EntryKey, Key, KeyPage, KeyRange, KeySpace, StoreError, Write};
 use onrush_types::{Code, InvocationId, Label, StoreName, WorkflowName};
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use onrush_calls::{changes::Retention, record::CallPolicy};
+use onrush_async_calls::{changes::Retention, record::CallPolicy};
 use onrush_catalog::Catalog;
 use onrush_types::{AsyncPolicy, FunctionName};
 use tokio::sync::watch;
@@ -15,7 +15,7 @@ pub struct StepRules {
     /// Those of workflows.
     pub config: Config,
     /// Those of asynchronous calls.
-    pub calls: onrush_calls::Config,
+    pub calls: onrush_async_calls::Config,
     /// The functions.
     pub catalog: watch::Receiver<Arc<Catalog>>,
 }

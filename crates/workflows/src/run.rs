@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use onrush_calls::record::CallEnd;
+use onrush_async_calls::record::CallEnd;
 use onrush_types::{Digest, InvocationId, WorkflowName, WorkflowSpec, WorkflowStep};
 use serde::{Deserialize, Serialize};
 

@@ -5,7 +5,7 @@ mod steps; // steps with several calls, and rows that are no longer needed
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use onrush_calls::{ClockStep, StepDetector};
+use onrush_async_calls::{ClockStep, StepDetector};
 use onrush_kv::{KeySpace, StoreError, StoreReplica};
 use onrush_types::InvocationId;
 use tokio::{

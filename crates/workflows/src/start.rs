@@ -1,6 +1,6 @@
 //! Starts runs.
 
-use onrush_calls::{IdempotencyKey, record::StoredBody};
+use onrush_async_calls::{IdempotencyKey, record::StoredBody};
 use onrush_invoke::{Body, headers::depth::MAX_DEPTH};
 use onrush_kv::{Consistency, Entry, StoreError};
 use onrush_types::{Code, CodedError, Digest, InvocationId, WorkflowName, WorkflowSpec};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use onrush_calls::record::{Answer, CallEnd, CallPolicy, CallRecord, EndedCall, Lease, StoredCall, Target};
+use onrush_async_calls::record::{Answer, CallEnd, CallPolicy, CallRecord, EndedCall, Lease, StoredCall, Target};
 use onrush_kv::StoreError;
 use onrush_types::{FunctionName, InvocationId, NodeId, Qualifier, WorkflowStep};
 

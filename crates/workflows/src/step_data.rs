@@ -1,7 +1,7 @@
 //! [`StepData`]: the body that a step gets, and the one that it returns.
 
 use bytes::Bytes;
-use onrush_calls::{
+use onrush_async_calls::{
     Stored as _,
     record::{Answer, StoredBody, StoredRequest},
 };

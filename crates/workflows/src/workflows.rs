@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use onrush_calls::{BodyName, BodyPart, CallQueue, NamespaceLogLimit, calls_store, record::StoredBody};
+use onrush_async_calls::{BodyName, BodyPart, CallQueue, NamespaceLogLimit, calls_store, record::StoredBody};
 use onrush_invoke::Body;
 use onrush_kv::{Condition, Consistency, Entry, Key, KeyRange, KeyValueStore, StoreError, Write, Written};
 use onrush_seams::WallClock;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use onrush_calls::record::{CallEnd, EndedCall};
+use onrush_async_calls::record::{CallEnd, EndedCall};
 use onrush_types::InvocationId;
 
 /// How the notes about attempts begin whose node has failed.

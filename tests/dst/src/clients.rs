@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 
 use futures::future::join_all;
 use onrush_catalog::{Catalog, CatalogStore as _, Command, CommitError, Outcome, Proposal};
-use onrush_consensus::Consensus;
+use onrush_catalog_raft::Consensus;
 use onrush_invoke::{Body, CallTarget, Deadline, Invocation, Invoke as _, Reached};
 use onrush_linearizability::{OperationOutcome, RegisterRequest};
 use onrush_router::Router;

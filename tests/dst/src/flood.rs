@@ -6,7 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use onrush_calls::{CallOptions, NewCall};
+use onrush_async_calls::{CallOptions, NewCall};
 use onrush_invoke::Body;
 use onrush_types::{Code, CodedError, FunctionName, InvocationId};
 use rand::RngExt as _;

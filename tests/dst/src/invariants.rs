@@ -8,11 +8,11 @@ use std::{
 };
 
 use anyhow::{anyhow, bail, ensure};
-use onrush_calls::conservation::check_rows;
+use onrush_async_calls::conservation::check_rows;
 use onrush_catalog::Catalog;
-use onrush_consensus::Consensus;
+use onrush_catalog_raft::Consensus;
 use onrush_kv::KeySpace;
-use onrush_store::{StoreGroup, simulation::Departure};
+use onrush_kv_raft::{StoreGroup, simulation::Departure};
 use onrush_types::NodeId;
 
 use crate::{

@@ -1,6 +1,6 @@
 //! The disk of a machine. It has the log of the catalog and those of the key-value stores.
 
-use onrush_consensus::memory_disk::{DiskCounters, MemoryDisk};
+use onrush_catalog_raft::memory_disk::{DiskCounters, MemoryDisk};
 
 /// All parts share every fault. Clones share the content.
 #[derive(Clone, Default)]

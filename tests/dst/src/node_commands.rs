@@ -1,14 +1,14 @@
 //! An operator's commands, as the node that gets the request executes them. The decisions are the real ones
-//! ([`GroupHost::assess`](onrush_store::GroupHost::assess)); the loops around them follow `onrush-api` and the command
-//! line.
+//! ([`GroupHost::assess`](onrush_kv_raft::GroupHost::assess)); the loops around them follow `onrush-api` and the
+//! command line.
 
 use std::{sync::Arc, time::Duration};
 
 use futures::future::join_all;
 use onrush_catalog::{CatalogStore as _, ClusterHealth, Command, NodeHealth, Outcome, Proposal};
+use onrush_kv_raft::MemberReports;
 use onrush_proto::control::LocalNode as _;
 use onrush_seams::WallClock as _;
-use onrush_store::MemberReports;
 use onrush_types::{ClusterVersion, NodeId, RequestId};
 use tokio::time::{Instant, sleep, timeout};
 

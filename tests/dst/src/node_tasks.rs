@@ -2,8 +2,8 @@
 
 use std::{future::pending, sync::Arc, time::Duration};
 
-use onrush_calls::Dispatcher;
-use onrush_store::{LocalReplica, StoreGroup};
+use onrush_async_calls::Dispatcher;
+use onrush_kv_raft::{LocalReplica, StoreGroup};
 use onrush_workflows::Runner;
 use tokio::{sync::mpsc, task::spawn_local, time::sleep};
 use tokio_util::sync::CancellationToken;

@@ -8,8 +8,8 @@ use std::{
 };
 
 use onrush_catalog::{CatalogStore as _, Command, Proposal};
-use onrush_consensus::Consensus;
-use onrush_store::StoreGroup;
+use onrush_catalog_raft::Consensus;
+use onrush_kv_raft::StoreGroup;
 use onrush_types::{NodeId, RequestId};
 use rand::{RngExt as _, rngs::SmallRng};
 use tokio::time::sleep;

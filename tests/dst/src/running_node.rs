@@ -4,17 +4,17 @@ use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use futures::{FutureExt as _, StreamExt as _, future::LocalBoxFuture, stream};
-use onrush_calls::CallQueue;
+use onrush_async_calls::CallQueue;
 use onrush_catalog::{AuditQuery, AuditStream, CatalogStore as _, LogLineStream, LogQuery, VersionName};
+use onrush_catalog_raft::Consensus;
 use onrush_clock::ClusterClock;
-use onrush_consensus::Consensus;
+use onrush_kv_raft::GroupHost;
 use onrush_proto::{
     control::{ControlClient, IssuedCertificate, LocalNode},
     group_snapshots::GroupSnapshotsClient,
 };
 use onrush_router::Router;
 use onrush_stats::NodeReport;
-use onrush_store::GroupHost;
 use onrush_types::{ClusterView, Code, CodedError, MemberReport, NodeId, NodeInfo, ReplicaReport, Revision};
 use onrush_workflows::Workflows;
 use rand::{SeedableRng as _, rngs::SmallRng};

@@ -4,13 +4,13 @@
 use std::{sync::Arc, time::Duration};
 
 use bytesize::ByteSize;
-use onrush_calls::{CallOptions, CallQueue, CallQueueParts, CallbackClient, Config, NewCall};
+use onrush_async_calls::{CallOptions, CallQueue, CallQueueParts, CallbackClient, Config, NewCall};
 use onrush_catalog::CatalogStore as _;
+use onrush_catalog_raft::Consensus;
 use onrush_clock::ClusterClock;
-use onrush_consensus::Consensus;
 use onrush_egress::AddressRules;
 use onrush_invoke::Body;
-use onrush_store::{GroupHost, LocalReplica, ReplicatedStore, StoreGroup};
+use onrush_kv_raft::{GroupHost, LocalReplica, ReplicatedStore, StoreGroup};
 use onrush_types::{AsyncPolicy, Code, InvocationId, Label};
 use onrush_workflows::{StepObserver, StepRules, Workflows, WorkflowsParts};
 use rand::{RngExt as _, rngs::SmallRng, seq::IndexedRandom as _};

@@ -12,11 +12,11 @@ use std::{
 };
 
 use onrush_catalog::Proposal;
+use onrush_catalog_raft::{Consensus, memory_disk::WriteDelay};
 use onrush_clock::StoredTime;
-use onrush_consensus::{Consensus, memory_disk::WriteDelay};
+use onrush_kv_raft::{StoreGroup, simulation::ReplicaState};
 use onrush_linearizability::History;
 use onrush_seams::WallClock;
-use onrush_store::{StoreGroup, simulation::ReplicaState};
 use onrush_types::{ClusterVersion, InvocationId, NodeId};
 use parking_lot::{Mutex, MutexGuard};
 use rand::RngExt as _;

@@ -12,16 +12,17 @@ use hyper_util::{
     server::conn::auto,
     service::TowerToHyperService,
 };
-use onrush_calls::AttemptHost;
+use onrush_async_calls::AttemptHost;
 use onrush_catalog::{Catalog, CatalogStore};
-use onrush_clock::{ClockSync, ClusterClock, HelloTimeSource, record_rewinds};
-use onrush_consensus::{
+use onrush_catalog_raft::{
     BootstrapError, BootstrapOptions, CatalogStorage, Config, Consensus, ConsensusDependencies, DataDir, Handshakes,
     IdentityClaim, JoinContext, NodeIdentity, NodeRegistration, RunError, find_identity, join_service, member_service,
     memory_disk::{self, WriteDelay},
     prove_identity,
 };
+use onrush_clock::{ClockSync, ClusterClock, HelloTimeSource, record_rewinds};
 use onrush_invoke::{Invoke, LoadSource};
+use onrush_kv_raft::StoredGroups;
 use onrush_proto::{
     control::{ControlClient, ControlService},
     group_snapshots::{GroupSnapshotsClient, GroupSnapshotsService},
@@ -31,7 +32,6 @@ use onrush_proto::{
 };
 use onrush_router::{LocalWorker, PeerClient, Router, RouterParts};
 use onrush_seams::{Listener, Network, OsEntropy, WallClock as _};
-use onrush_store::StoredGroups;
 use onrush_types::{ClusterView, NodeAddresses, NodeId, NodeInfo, Roles};
 use parking_lot::Mutex;
 use tokio::{

@@ -3,10 +3,10 @@
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use onrush_catalog::CatalogStore as _;
+use onrush_catalog_raft::{Consensus, memory_disk::WriteDelay};
 use onrush_clock::ClusterClock;
-use onrush_consensus::{Consensus, memory_disk::WriteDelay};
+use onrush_kv_raft::{Config, GroupHost, HostContext, HostError, StoreGroup, StoredGroups, simulation::SimulatedDisk};
 use onrush_proto::{peers::PeerChannels, stores::StoresClient};
-use onrush_store::{Config, GroupHost, HostContext, HostError, StoreGroup, StoredGroups, simulation::SimulatedDisk};
 use onrush_types::{ClusterVersionRange, ClusterView};
 use tokio::sync::watch;
 

@@ -12,7 +12,7 @@ use std::{
 };
 
 use anyhow::{Context as _, bail, ensure};
-use onrush_consensus::RunError;
+use onrush_catalog_raft::RunError;
 use rand::{
     RngExt as _, SeedableRng as _,
     rngs::{SmallRng, StdRng},

@@ -8,8 +8,8 @@ use std::{
 
 use futures::future::join_all;
 use onrush_kv::{Change, Condition, Consistency, Entry, Key, KeyValueStore as _, StoreError, Write};
+use onrush_kv_raft::{GroupHost, ReplicatedStore, StoreGroup};
 use onrush_linearizability::{OperationOutcome, RegisterRequest};
-use onrush_store::{GroupHost, ReplicatedStore, StoreGroup};
 use onrush_types::{Code, StoreName};
 use rand::{RngExt as _, rngs::SmallRng};
 

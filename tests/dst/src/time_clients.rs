@@ -3,8 +3,8 @@
 use std::{sync::Arc, time::Duration};
 
 use onrush_kv::{Change, Condition, Consistency, Key, KeyValueStore as _, Write};
+use onrush_kv_raft::{ReplicatedStore, StoreGroup};
 use onrush_seams::WallClock as _;
-use onrush_store::{ReplicatedStore, StoreGroup};
 use rand::RngExt as _;
 use tokio::time::sleep;
 

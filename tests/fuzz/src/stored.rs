@@ -18,9 +18,9 @@ pub(crate) fn check(input: &[u8]) {
         &[
             check_catalog,
             check_proposals,
-            onrush_consensus::fuzzing::check_log_row,
-            onrush_consensus::fuzzing::check_snapshot,
-            onrush_consensus::fuzzing::check_disk,
+            onrush_catalog_raft::fuzzing::check_log_row,
+            onrush_catalog_raft::fuzzing::check_snapshot,
+            onrush_catalog_raft::fuzzing::check_disk,
         ],
     );
 }
@@ -71,8 +71,8 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
     let mut seeds = with_selectors(vec![
         vec![catalog, vec![FORMAT]],
         vec![proposals],
-        onrush_consensus::fuzzing::log_row_seeds(),
-        onrush_consensus::fuzzing::snapshot_seeds(),
+        onrush_catalog_raft::fuzzing::log_row_seeds(),
+        onrush_catalog_raft::fuzzing::snapshot_seeds(),
         vec![vec![0, 9, 1, 1], vec![2, 0, 0, 3], vec![4, 2, 9, 2, 1, 3, 3, 3]],
     ]);
     seeds.push(Vec::new());

@@ -101,7 +101,7 @@ fn check_peer_messages(input: &[u8]) {
         &[
             onrush_proto::worker::fuzzing::check_call,
             onrush_proto::worker::fuzzing::check_reply,
-            onrush_consensus::fuzzing::check_message,
+            onrush_catalog_raft::fuzzing::check_message,
         ],
     );
 }
@@ -110,6 +110,6 @@ fn peer_message_seeds() -> Vec<Vec<u8>> {
     with_selectors(vec![
         onrush_proto::worker::fuzzing::call_seeds(),
         onrush_proto::worker::fuzzing::reply_seeds(),
-        onrush_consensus::fuzzing::message_seeds(),
+        onrush_catalog_raft::fuzzing::message_seeds(),
     ])
 }

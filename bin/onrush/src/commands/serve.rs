@@ -19,7 +19,7 @@ use onrush_node::{
 };
 use onrush_runtime::{Artifact, GuestLog, Permit, PrepareError, Prepared, Runtime as _};
 use onrush_server::BoundServer;
-use onrush_state::{ClusterState, SignedObjects};
+use onrush_store_api::{ClusterState, SignedObjects};
 use onrush_types::{
     ArtifactRef, Code, DEFAULT_NAMESPACE, FunctionName, FunctionSpec, InvocationId, Label, Limits, LogStream, Revision,
     RuntimeKind, VersionNumber,

@@ -5,7 +5,7 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use onrush_calls::check_trigger;
+use onrush_async_calls::check_trigger;
 use onrush_types::{Label, Qualifier, TriggerSpec};
 use toml::{Table, Value};
 

@@ -1,6 +1,6 @@
 //! Conversions of asynchronous calls and dead letters.
 
-use onrush_calls::{
+use onrush_async_calls::{
     Backlog, FlowKey, KeyBacklog, LetterChange, LetterFilter,
     record::{CallEnd, CallRecord, StoredCall, Target},
 };
@@ -88,6 +88,6 @@ pub(crate) fn letter_change_to_wire(change: LetterChange) -> v1::DeadLettersRepl
     v1::DeadLettersReply { changed: count(change.changed), skipped: count(change.skipped), more: change.has_more }
 }
 
-pub(crate) const fn held_work_to_wire(held: onrush_calls::HeldWork) -> v1::HeldWork {
+pub(crate) const fn held_work_to_wire(held: onrush_async_calls::HeldWork) -> v1::HeldWork {
     v1::HeldWork { calls: held.calls, runs: held.runs, triggers: held.triggers, more: held.has_more }
 }

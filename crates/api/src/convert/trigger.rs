@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use onrush_calls::TriggerStatus;
+use onrush_async_calls::TriggerStatus;
 use onrush_proto::v1;
 use onrush_types::{Label, TriggerSpec};
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use onrush_calls::{CallOptions, MAX_WAIT};
+use onrush_async_calls::{CallOptions, MAX_WAIT};
 use onrush_invoke::headers::NODE;
 use onrush_proto::v1::{
     AsyncCall, Backlog, CancelCallRequest, DeadLettersReply, DescribeCallRequest, DescribeHeldRequest,

@@ -1,13 +1,13 @@
-//! Operations on asynchronous calls and dead letters. `onrush-calls` has the rules; this module adds permissions and
-//! the audit log.
+//! Operations on asynchronous calls and dead letters. `onrush-async-calls` has the rules; this module adds permissions
+//! and the audit log.
 
 use std::{sync::Arc, time::Duration};
 
-use onrush_calls::{
+use onrush_async_calls::{
     Backlog, CallOptions, LetterChange, LetterFilter, NewCall,
     record::{CallEnd, StoredCall},
 };
-use onrush_state::verify_body;
+use onrush_store_api::verify_body;
 use onrush_types::{Code, FunctionName, FunctionRef, InvocationId, Label};
 
 use super::{CallRequest, call::build_request, idle_limit::limit_idle};

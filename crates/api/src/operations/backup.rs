@@ -5,7 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::BoxStream;
-use onrush_calls::HeldWork;
+use onrush_async_calls::HeldWork;
 use onrush_kv::StoreError;
 
 use crate::{

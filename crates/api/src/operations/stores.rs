@@ -1,4 +1,4 @@
-//! Operations on stores, where functions keep keys and objects. `onrush-kv` and `onrush-state` have the rules; this
+//! Operations on stores, where functions keep keys and objects. `onrush-kv` and `onrush-store-api` have the rules; this
 //! module adds permissions, limits and the audit log.
 
 use std::{sync::Arc, time::Duration};
@@ -6,7 +6,7 @@ use std::{sync::Arc, time::Duration};
 use http::{Method, Request, Response};
 use onrush_invoke::Body;
 use onrush_kv::{Change, Consistency, Entry, Key, KeyPage, KeyRange, StoreUsage, Write, Written};
-use onrush_state::{StateAccess, StoreScope, answer, read_value};
+use onrush_store_api::{StateAccess, StoreScope, answer, read_value};
 use onrush_types::{Code, DEFAULT_NAMESPACE, Label, StoreName};
 use tokio::time::timeout;
 

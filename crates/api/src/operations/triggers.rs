@@ -1,10 +1,11 @@
-//! Operations on triggers and schedules. `onrush-calls` has the rules for their times, and the catalog all others.
+//! Operations on triggers and schedules. `onrush-async-calls` has the rules for their times, and the catalog all
+//! others.
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use onrush_calls::{TriggerStatus, check_trigger};
+use onrush_async_calls::{TriggerStatus, check_trigger};
 use onrush_catalog::Command;
-use onrush_state::refuse_internal_store;
+use onrush_store_api::refuse_internal_store;
 use onrush_types::{Code, FunctionName, InvocationId, Label, RequestId, Revision, TriggerSource, TriggerSpec};
 
 use crate::{

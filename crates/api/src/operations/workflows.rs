@@ -3,7 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use onrush_calls::record::StoredCall;
+use onrush_async_calls::record::StoredCall;
 use onrush_invoke::Body;
 use onrush_types::{Code, InvocationId, Label, WorkflowName, WorkflowSpec};
 use onrush_workflows::{NewRun, NewSignal, Run, RunPage};

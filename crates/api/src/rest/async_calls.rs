@@ -9,7 +9,7 @@ use axum::{
     response::Response,
 };
 use http::header;
-use onrush_calls::{CallOptions, MAX_WAIT, accepted_response, parse_duration};
+use onrush_async_calls::{CallOptions, MAX_WAIT, accepted_response, parse_duration};
 use onrush_invoke::headers::append_via;
 use onrush_proto::v1::DeadLetterFilter;
 use onrush_types::{DEFAULT_NAMESPACE, FunctionRef, InvocationId};

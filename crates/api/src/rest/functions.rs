@@ -12,7 +12,7 @@ use bytes::Bytes;
 use futures::StreamExt as _;
 use http::{StatusCode, header};
 use http_body_util::BodyExt as _;
-use onrush_state::verify_body;
+use onrush_store_api::verify_body;
 use onrush_types::ArtifactRef;
 use serde_json::{Value, json};
 

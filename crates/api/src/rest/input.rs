@@ -7,7 +7,7 @@ use axum::{
     extract::{FromRequestParts, Path, Query, Request},
 };
 use http::request::Parts;
-use onrush_state::verify_body;
+use onrush_store_api::verify_body;
 use onrush_types::{ArtifactRef, Code, Revision, function_document};
 use serde::{
     Deserialize, Deserializer,

@@ -9,8 +9,8 @@ use axum::{
     response::Response,
 };
 use http::{HeaderMap, StatusCode, header::CONTENT_TYPE};
-use onrush_calls::{CallOptions, accepted_response};
-use onrush_state::verify_body;
+use onrush_async_calls::{CallOptions, accepted_response};
+use onrush_store_api::verify_body;
 use onrush_types::WorkflowSpec;
 use onrush_workflows::{NewRun, NewSignal};
 use serde::Deserialize;

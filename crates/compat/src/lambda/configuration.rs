@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use onrush_calls::event_config::convert_qualifier;
+use onrush_async_calls::event_config::convert_qualifier;
 use onrush_catalog::{Alias, Function, FunctionVersion, Release};
 use onrush_lambda::{ClientRegion, LambdaError, QualifiedName, format_timestamp};
 use onrush_types::{Annotations, Label, ReleaseNumber, RuntimeKind};

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use onrush_api::Api;
-use onrush_calls::event_config::{DESTINATIONS, EVENT_CONFIGS, convert_qualifier, parse_function_arn};
+use onrush_async_calls::event_config::{DESTINATIONS, EVENT_CONFIGS, convert_qualifier, parse_function_arn};
 use onrush_catalog::Function;
 use onrush_lambda::{ErrorKind, LambdaError};
 use onrush_types::ClusterVersion;

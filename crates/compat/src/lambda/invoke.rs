@@ -16,7 +16,7 @@ use futures::{
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use http_body_util::BodyExt as _;
 use onrush_api::{Api, Operation, operations::CallRequest};
-use onrush_calls::{
+use onrush_async_calls::{
     CallOptions,
     event_config::{convert_qualifier, event_policy},
 };

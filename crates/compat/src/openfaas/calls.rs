@@ -13,7 +13,7 @@ use onrush_api::{
     frontend::{PathParams, parse_field, request_body, run_call},
     operations::CallRequest,
 };
-use onrush_calls::{CallOptions, accepted_response};
+use onrush_async_calls::{CallOptions, accepted_response};
 use onrush_invoke::{FunctionPath, headers::append_via};
 use onrush_types::{FunctionRef, InvocationId};
 

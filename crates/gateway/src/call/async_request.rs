@@ -4,7 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use http::{Method, Request, Response};
-use onrush_calls::{CallOptions, CallQueue, NewCall, PREFERENCE_APPLIED, accepted_response, async_preference};
+use onrush_async_calls::{CallOptions, CallQueue, NewCall, PREFERENCE_APPLIED, accepted_response, async_preference};
 use onrush_invoke::{Body, Invocation, InvokeError, LoadReport, Reached, Reply};
 use onrush_types::{FunctionRef, InvocationId, Qualifier};
 

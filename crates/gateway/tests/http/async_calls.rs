@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use http_body_util::Full;
-use onrush_calls::{Dispatcher, fake::view_of_nodes};
+use onrush_async_calls::{Dispatcher, fake::view_of_nodes};
 use onrush_gateway::Config;
 use onrush_invoke::{Invoke, InvokeError};
 use onrush_trust::Authenticator;

@@ -18,7 +18,7 @@ use hyper_util::{
     client::legacy::{Client, connect::HttpConnector},
     rt::TokioExecutor,
 };
-use onrush_calls::{CallQueue, Webhooks};
+use onrush_async_calls::{CallQueue, Webhooks};
 use onrush_catalog::{CatalogStore, Command, Proposal, fake::FakeStore};
 use onrush_gateway::{CallRecord, CallSink, Config, Gateway, GatewayDependencies, HealthCheck};
 use onrush_invoke::{
@@ -28,7 +28,7 @@ use onrush_invoke::{
 use onrush_kv::fake::FakeKeyValueStore;
 use onrush_seams::SystemClock;
 use onrush_server::{Server, ServerSummary};
-use onrush_state::{SignedObjects, fake::FakeObjectStore};
+use onrush_store_api::{SignedObjects, fake::FakeObjectStore};
 use onrush_trust::Authenticator;
 use onrush_types::{
     ArtifactRef, CallOutcome, ClusterView, Digest, FunctionSpec, NodeAddresses, NodeId, NodeInfo, RequestId, Roles,
@@ -236,7 +236,7 @@ where
     };
     let objects = SignedObjects::new(Arc::new(FakeObjectStore::default()), Arc::new(SystemClock));
     let keys = Arc::<FakeKeyValueStore>::default();
-    let queue = onrush_calls::fake::queue(onrush_calls::Config::default(), &keys, store.watch());
+    let queue = onrush_async_calls::fake::queue(onrush_async_calls::Config::default(), &keys, store.watch());
     let gateway = Gateway::new(config.clone(), dependencies);
     let read_secret = |_: &SecretName| SecretValue::new("It's a Secret to Everybody");
     let webhooks = Webhooks::new(queue.clone(), Arc::new(read_secret));

@@ -11,7 +11,7 @@ use onrush_gateway::Config;
 use onrush_invoke::Body;
 use onrush_kv::fake::FakeKeyValueStore;
 use onrush_seams::SystemClock;
-use onrush_state::{ClusterState, StateAccess, StoreScope, fake::FakeObjectStore};
+use onrush_store_api::{ClusterState, StateAccess, StoreScope, fake::FakeObjectStore};
 use onrush_trust::Authenticator;
 use serde_json::{Value, json};
 
@@ -26,7 +26,7 @@ async fn sign(query: &str) -> String {
     };
     let access = StateAccess { state, namespace: "shop".parse().unwrap(), scope: StoreScope::All };
     let request = Request::post(format!("/objects/photos/cat.png?{query}")).body(Body::empty()).unwrap();
-    let response: Response<Body> = onrush_state::answer(&access, request).await;
+    let response: Response<Body> = onrush_store_api::answer(&access, request).await;
     let document = response.into_body().collect(usize::MAX).await.unwrap();
     serde_json::from_slice::<Value>(&document).unwrap()["url"].as_str().unwrap().to_owned()
 }

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use futures::future::join;
-use onrush_artifacts::{CopySurvey, LocalArtifactStore};
+use onrush_blobs::{CopySurvey, LocalArtifactStore};
 use onrush_catalog::{ClusterHealth, NodeHealth};
 use onrush_objects::EmbeddedObjects;
 use onrush_types::NodeId;

@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::Context as _;
-use onrush_artifacts::blob_path;
+use onrush_blobs::blob_path;
 use onrush_catalog::Catalog;
 use onrush_seams::sync_dir;
 use onrush_types::{ArtifactRef, Digest, FunctionName};

@@ -7,13 +7,13 @@ use std::{
 };
 
 use anyhow::{Context as _, ensure};
-use onrush_calls::{calls_store, restart_schedules};
+use onrush_async_calls::{calls_store, restart_schedules};
 use onrush_catalog::Catalog;
-use onrush_consensus::{DataDir, NodeIdentity, RecoveredNode, RecoveryError, StorageConfig, StoredCatalog};
+use onrush_catalog_raft::{DataDir, NodeIdentity, RecoveredNode, RecoveryError, StorageConfig, StoredCatalog};
 use onrush_kv::KeySpace;
+use onrush_kv_raft::{StoreGroup, StoredReplica, apply_writes, install_group, read_replica};
 use onrush_objects::content_of;
 use onrush_seams::{SystemClock, TokioNetwork, WallClock as _};
-use onrush_store::{StoreGroup, StoredReplica, apply_writes, install_group, read_replica};
 use onrush_trust::PrivateNetwork;
 use onrush_types::{ArtifactRef, Revision};
 

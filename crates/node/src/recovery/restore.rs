@@ -8,13 +8,13 @@ use std::{
 };
 
 use anyhow::bail;
-use onrush_calls::{HeldWork, calls_store, hold_calls, pause_schedules, restart_schedules};
+use onrush_async_calls::{HeldWork, calls_store, hold_calls, pause_schedules, restart_schedules};
 use onrush_catalog::{Catalog, Command, Proposal};
-use onrush_consensus::{DataDir, RecoveredNode, RecoveryError, StorageConfig};
+use onrush_catalog_raft::{DataDir, RecoveredNode, RecoveryError, StorageConfig};
 use onrush_kv::KeySpace;
+use onrush_kv_raft::{GroupBackup, StoreGroup, apply_writes, install_group};
 use onrush_objects::content_of;
 use onrush_seams::{SystemClock, TokioNetwork, WallClock as _};
-use onrush_store::{GroupBackup, StoreGroup, apply_writes, install_group};
 use onrush_trust::{AuthorityScope, PrivateNetwork, SharedKeys};
 use onrush_types::{ClusterId, ClusterVersion, Digest, Label, RequestId, Revision};
 use onrush_workflows::hold_runs;

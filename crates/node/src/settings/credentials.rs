@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use onrush_consensus::DataDir;
+use onrush_catalog_raft::DataDir;
 use onrush_lambda::KeyRing;
 use onrush_trust::{AuthorityScope, GatewayCertificate, OidcIssuer, Token, TokenKind, TrustError};
 use onrush_types::{ClusterVersion, decode_text, has_byte_order_mark};

@@ -5,13 +5,13 @@ use bytesize::ByteSize;
 use futures::{StreamExt as _, stream};
 use http_body::Frame;
 use http_body_util::StreamBody;
-use onrush_artifacts::{
+use onrush_blobs::{
     BlobUsage,
     fake::{FakeArtifacts, FakePeers, always_fresh, catalog_of, node_info},
 };
 use onrush_invoke::BodyError;
 use onrush_kv::{Write, fake::FakeKeyValueStore};
-use onrush_state::{conformance::check_object_store, fake::FakeClock};
+use onrush_store_api::{conformance::check_object_store, fake::FakeClock};
 use onrush_types::{ClusterVersion, ClusterView, Digest};
 
 use super::*;
@@ -155,7 +155,7 @@ async fn a_survey_counts_missing_copies_and_names_unavailable_objects() {
     assert_eq!(*survey, CopySurvey { missing_copies: 1, ..CopySurvey::default() });
 
     fixture.peers.set_down(2, true);
-    std::fs::remove_file(onrush_artifacts::blob_path(&fixture.dir.path().join("objects"), lost.digest)).unwrap();
+    std::fs::remove_file(onrush_blobs::blob_path(&fixture.dir.path().join("objects"), lost.digest)).unwrap();
     let survey = fixture.store.survey_copies(Duration::ZERO).await.unwrap();
     assert_eq!((survey.missing_copies, survey.unavailable), (2, 1));
     assert_eq!(survey.examples, ["photos.shop/b"]);

@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
 
 use futures::TryStreamExt as _;
-use onrush_artifacts::{BlobReferences as _, StoreContext};
+use onrush_blobs::{BlobReferences as _, StoreContext};
 use onrush_catalog::ArtifactError;
 use onrush_types::Digest;
 use tokio::time::{Instant, sleep};

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, ops::Range, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use futures::{StreamExt as _, TryStreamExt as _, future::ready, stream};
-use onrush_artifacts::BackingStore;
+use onrush_blobs::BackingStore;
 use onrush_catalog::{ArtifactError, ByteStream, Catalog};
 use onrush_types::{ArtifactRef, Digest};
 use parking_lot::Mutex;

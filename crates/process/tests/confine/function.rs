@@ -8,7 +8,7 @@ use onrush_kv::fake::FakeKeyValueStore;
 use onrush_process::{Config, ProcessRuntime};
 use onrush_runtime::{Artifact, GuestLog, Prepared, Runtime};
 use onrush_seams::SystemClock;
-use onrush_state::ClusterState;
+use onrush_store_api::ClusterState;
 use onrush_types::{Digest, FunctionName, FunctionSpec, InvocationId, LogStream, Revision, VersionNumber};
 use parking_lot::Mutex;
 use zip::{ZipWriter, write::SimpleFileOptions};

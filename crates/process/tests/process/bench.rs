@@ -9,7 +9,7 @@ use onrush_kv::fake::FakeKeyValueStore;
 use onrush_process::{Config, ProcessRuntime};
 use onrush_runtime::{Artifact, GuestLog, Prepared, Runtime};
 use onrush_seams::SystemClock;
-use onrush_state::{ClusterState, fake::FakeObjectStore};
+use onrush_store_api::{ClusterState, fake::FakeObjectStore};
 use onrush_types::{
     ArtifactRef, Digest, FunctionName, FunctionSpec, InvocationId, LogStream, Revision, RuntimeKind, SecretValue,
     VersionNumber,

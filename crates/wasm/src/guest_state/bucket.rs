@@ -6,7 +6,7 @@ use std::sync::Arc;
 use onrush_kv::{
     Change, Consistency, Entry, InvalidKey, Key, KeyRange, KeyValueStore, MAX_WRITES, StoreError, Write, Written,
 };
-use onrush_state::MAX_VALUE_BYTES;
+use onrush_store_api::MAX_VALUE_BYTES;
 use onrush_types::{Code, StoreName};
 use parking_lot::Mutex;
 use wasmtime::component::{ComponentType, Lower};

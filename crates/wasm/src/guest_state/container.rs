@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use onrush_kv::{Consistency, KeyRange, MAX_PAGE_KEYS, StoreError};
-use onrush_state::{NewObject, ObjectInfo, ObjectName, ObjectStore};
+use onrush_store_api::{NewObject, ObjectInfo, ObjectName, ObjectStore};
 use onrush_types::{Code, StoreName};
 use tokio::sync::Mutex;
 
@@ -129,7 +129,7 @@ impl ObjectNames {
 #[cfg(test)]
 mod tests {
     use onrush_invoke::Body;
-    use onrush_state::fake::FakeObjectStore;
+    use onrush_store_api::fake::FakeObjectStore;
 
     use super::*;
 

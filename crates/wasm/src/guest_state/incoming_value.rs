@@ -7,7 +7,7 @@ use bytes::Bytes;
 use http_body_util::BodyExt as _;
 use onrush_invoke::Body;
 use onrush_kv::StoreError;
-use onrush_state::{ObjectInfo, ObjectStore};
+use onrush_store_api::{ObjectInfo, ObjectStore};
 use wasmtime_wasi::p2::{InputStream, Pollable, StreamError, StreamResult};
 
 use super::bucket::MAX_RESULT_BYTES;

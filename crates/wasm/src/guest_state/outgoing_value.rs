@@ -15,7 +15,7 @@ use bytes::Bytes;
 use http_body::{Body as HttpBody, Frame};
 use onrush_invoke::{Body, BodyError};
 use onrush_kv::StoreError;
-use onrush_state::{NewObject, recognize_type};
+use onrush_store_api::{NewObject, recognize_type};
 use onrush_types::Code;
 use tokio::sync::mpsc::{self, error::TrySendError};
 use wasmtime_wasi::{
@@ -160,7 +160,7 @@ impl OutputStream for ValueWriter {
 #[cfg(test)]
 mod tests {
     use onrush_kv::Consistency;
-    use onrush_state::fake::FakeObjectStore;
+    use onrush_store_api::fake::FakeObjectStore;
     use onrush_types::StoreName;
 
     use super::*;

@@ -13,7 +13,7 @@ use onrush_kv::{
     fake::FakeKeyValueStore,
 };
 use onrush_seams::SystemClock;
-use onrush_state::{ClusterState, ObjectStore, fake::FakeObjectStore};
+use onrush_store_api::{ClusterState, ObjectStore, fake::FakeObjectStore};
 use onrush_types::{Code, FunctionSpec, Label, LogStream, StoreName};
 
 use super::{

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, future::pending, sync::Arc};
 
 use async_trait::async_trait;
-use onrush_calls::{
+use onrush_async_calls::{
     EndObserver as _, Stored as _, calls_store,
     changes::end_writes,
     record::{Answer, EndedCall, StoredBody},
@@ -39,7 +39,7 @@ impl StoreReplica for Replica {
 
 fn rules() -> StepRules {
     let catalog = FakeStore::new().watch();
-    StepRules { config: Config::default(), calls: onrush_calls::Config::default(), catalog }
+    StepRules { config: Config::default(), calls: onrush_async_calls::Config::default(), catalog }
 }
 
 fn new_run(steps: &str) -> Run {

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use onrush_calls::{ClockStep, corrected_end_ms};
+use onrush_async_calls::{ClockStep, corrected_end_ms};
 use onrush_kv::{Key, Write};
 use onrush_types::InvocationId;
 

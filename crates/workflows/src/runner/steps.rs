@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use onrush_calls::{
+use onrush_async_calls::{
     BodyName, BodyPart, ClockStep, Pressure, corrected_end_ms,
     record::{CallEnd, StoredBody},
 };

@@ -5,7 +5,7 @@ mod space;
 
 use async_trait::async_trait;
 use http::Response;
-use onrush_calls::{
+use onrush_async_calls::{
     CallQueue, Dispatcher,
     fake::{FakeClock, catalog_with, view_of_nodes},
     record::{CallEnd, EndedCall, StoredBody, StoredCall},
@@ -81,10 +81,10 @@ struct Bench {
 impl Bench {
     /// Runs a workflow `order` with these steps.
     async fn start(steps: Value) -> Self {
-        Self::start_with(steps, onrush_calls::Config::default(), FakeClock::default()).await
+        Self::start_with(steps, onrush_async_calls::Config::default(), FakeClock::default()).await
     }
 
-    async fn start_with(steps: Value, config: onrush_calls::Config, clock: FakeClock) -> Self {
+    async fn start_with(steps: Value, config: onrush_async_calls::Config, clock: FakeClock) -> Self {
         let functions = Arc::new(Functions::default());
         let keys = Arc::new(FakeKeyValueStore::default());
         let catalog = catalog_with(&["list.default", "double.default", "sum.default", "echo.default"]).await;
@@ -311,7 +311,8 @@ async fn a_free_place_takes_the_next_element() {
 #[tokio::test(start_paused = true)]
 async fn the_age_of_an_element_counts_from_its_turn() {
     for concurrency in [1, 2] {
-        let config = onrush_calls::Config { max_age: Duration::from_secs(2), ..onrush_calls::Config::default() };
+        let config =
+            onrush_async_calls::Config { max_age: Duration::from_secs(2), ..onrush_async_calls::Config::default() };
         let steps = json!([{ "each": "echo", "concurrency": concurrency }]);
         let bench = Bench::start_with(steps, config, FakeClock::default()).await;
         let id = bench.run("[1,2,3,4,5,6,7,8]").await;

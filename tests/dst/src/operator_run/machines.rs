@@ -7,7 +7,7 @@ use std::{
 };
 
 use anyhow::{Context as _, ensure};
-use onrush_consensus::RunError;
+use onrush_catalog_raft::RunError;
 use onrush_types::NodeId;
 use parking_lot::Mutex;
 

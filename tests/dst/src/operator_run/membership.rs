@@ -9,7 +9,7 @@ use std::{
 
 use anyhow::{Context as _, ensure};
 use onrush_catalog::{Catalog, CatalogStore as _};
-use onrush_store::StoreGroup;
+use onrush_kv_raft::StoreGroup;
 use onrush_types::{NodeId, ReplicaReport};
 
 use super::{MachineState, OperatorRun};

@@ -4,11 +4,11 @@
 use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context as _, ensure};
-use onrush_calls::{calls_store, hold_calls};
+use onrush_async_calls::{calls_store, hold_calls};
 use onrush_catalog::{Catalog, CatalogStore as _};
-use onrush_consensus::DataDir;
+use onrush_catalog_raft::DataDir;
 use onrush_kv::{Entry, KeyRange, KeySpace};
-use onrush_store::{GroupBackup, StoreGroup, apply_writes, encode_backup_parts};
+use onrush_kv_raft::{GroupBackup, StoreGroup, apply_writes, encode_backup_parts};
 use onrush_workflows::hold_runs;
 use parking_lot::Mutex;
 

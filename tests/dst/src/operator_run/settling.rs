@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use anyhow::{Context as _, ensure};
 use futures::future::join_all;
-use onrush_store::{StoreGroup, simulation::is_empty};
+use onrush_kv_raft::{StoreGroup, simulation::is_empty};
 
 use super::{MachineState, OperatorRun, membership::CATALOG, requests::OperatorRequest};
 use crate::{simulated_calls::read_call, simulation::final_checks::describe_oldest_calls, workflow_clients::read_run};

@@ -2,9 +2,9 @@
 //! accepted call is lost.
 
 use anyhow::{bail, ensure};
-use onrush_calls::{Stored as _, calls_store, record::CallRecord};
+use onrush_async_calls::{Stored as _, calls_store, record::CallRecord};
 use onrush_kv::KeyRange;
-use onrush_store::StoreGroup;
+use onrush_kv_raft::StoreGroup;
 
 use crate::{
     call_ledger::CallCounts,

@@ -2,7 +2,7 @@ use std::{sync::Arc, time::Duration};
 
 use axum::body::Body;
 use http::{Request, Response};
-use onrush_calls::{Dispatcher, fake::view_of_nodes};
+use onrush_async_calls::{Dispatcher, fake::view_of_nodes};
 use onrush_catalog::Command;
 use onrush_invoke::{Invoke, InvokeError, headers::INVOCATION};
 use onrush_types::{ArtifactRef, ClusterView, Code, Digest, FunctionName, FunctionSpec, RuntimeKind};
@@ -50,8 +50,8 @@ async fn restored_calls_are_counted_and_released_with_an_audit_line() {
     deploy(&bench, "hello").await;
     let accepted = start(&bench, "function=hello").await;
     let location = accepted.headers()["location"].to_str().unwrap().to_owned();
-    let (writes, _) = onrush_calls::hold_calls(&bench.call_rows.state(), &Catalog::default());
-    bench.call_rows.write(&onrush_calls::calls_store(), writes).await.unwrap();
+    let (writes, _) = onrush_async_calls::hold_calls(&bench.call_rows.state(), &Catalog::default());
+    bench.call_rows.write(&onrush_async_calls::calls_store(), writes).await.unwrap();
     let _nodes = run_calls(&bench);
 
     let one_call = (200, json!({ "calls": 1, "runs": 0, "triggers": 0, "more": false }));

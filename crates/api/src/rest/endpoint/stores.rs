@@ -1,4 +1,4 @@
-//! The endpoints of stores. `onrush-state` answers their requests, also those of functions.
+//! The endpoints of stores. `onrush-store-api` answers their requests, also those of functions.
 
 use super::{Endpoint, EndpointSpec, READ_ONE, RequestBody, ResponseBody, read, write};
 

@@ -2,7 +2,7 @@ use std::sync::Arc;
 
 use axum::body::{Body, to_bytes};
 use http::Request;
-use onrush_calls::{Dispatcher, fake::view_of_nodes};
+use onrush_async_calls::{Dispatcher, fake::view_of_nodes};
 use onrush_catalog::Command;
 use onrush_invoke::Invoke;
 use onrush_types::{ArtifactRef, ClusterView, Digest, FunctionName, FunctionSpec, RuntimeKind};

@@ -48,7 +48,7 @@ fn check_defaults<C: Default + Debug + PartialEq + Serialize + DeserializeOwned>
 
 #[test]
 fn every_setting_of_stores_is_documented_with_its_default() {
-    check_defaults::<onrush_store::Config>("tune.stores", &["storage"]);
+    check_defaults::<onrush_kv_raft::Config>("tune.stores", &["storage"]);
 }
 
 #[test]

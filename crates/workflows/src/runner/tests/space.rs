@@ -1,6 +1,6 @@
 //! Runs in a store of 2 MiB, of which a namespace may have half.
 
-use onrush_calls::{calls_store, fake::parse_rows};
+use onrush_async_calls::{calls_store, fake::parse_rows};
 use onrush_kv::KeyValueStore as _;
 
 use super::*;

@@ -5,7 +5,7 @@
 use std::{sync::Arc, time::Duration};
 
 use onrush_catalog::{Command, Committed, Outcome, Proposal};
-use onrush_consensus::{CatalogState, CatalogStorage, memory_disk};
+use onrush_catalog_raft::{CatalogState, CatalogStorage, memory_disk};
 use onrush_proto::internal::{
     AppendReply, AppendRequest, Ballot, Batch, CommitReply, CommitRequest, Entry, LogId, Membership, Nothing,
     ReadIndexReply, ReadIndexRequest, SnapshotChunk, SnapshotReply, VoteReply, VoteRequest, VoterSet, append_reply,

@@ -7,7 +7,7 @@ use std::{sync::Arc, time::Duration};
 use bytesize::ByteSize;
 use harness::{TIMEOUT, TestCluster, TestNode, proposal, wait_for};
 use onrush_catalog::{CatalogStore, Command, CommitError, Outcome};
-use onrush_consensus::{BootstrapError, Config, RunError, StorageConfig};
+use onrush_catalog_raft::{BootstrapError, Config, RunError, StorageConfig};
 use onrush_types::{ArtifactRef, Code, Digest, FunctionName, FunctionSpec, NodeId, Roles, RuntimeKind};
 use tokio::time::{Instant, timeout};
 

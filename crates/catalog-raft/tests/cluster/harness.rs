@@ -14,7 +14,7 @@ use hyper_util::{
     service::TowerToHyperService,
 };
 use onrush_catalog::{CatalogStore, Command, CommitError, Committed, Proposal};
-use onrush_consensus::{
+use onrush_catalog_raft::{
     BootstrapError, BootstrapOptions, Config, Consensus, ConsensusDependencies, DataDir, IdentityClaim, JoinContext,
     NodeIdentity, NodeRegistration, RunError, find_identity, join_service, member_service, prove_identity,
 };
