@@ -9,8 +9,8 @@ cache=${XDG_CACHE_HOME:-$HOME/.cache}/onrush
 readonly root target cache
 readonly MIN_RUST=1.95
 
-# shellcheck source=deploy/lib/packages.sh
-source "$root/deploy/lib/packages.sh"
+# shellcheck source=scripts/lib/packages.sh
+source "$root/scripts/lib/packages.sh"
 
 say() { printf 'x: %s\n' "$*" >&2; }
 die() { say "$*"; exit 1; }
@@ -92,12 +92,12 @@ setup_guests() {
     rustc-web cargo-web rust-web-src wasi-libc lld
 }
 
-demo() { setup_host; need_packages "to call functions" curl ca-certificates; exec "$root/deploy/demo.sh" "$@"; }
+demo() { setup_host; need_packages "to call functions" curl ca-certificates; exec "$root/scripts/demo.sh" "$@"; }
 fmt() { setup_lints; cargo fmt --all; }
 guests() { setup_host; setup_guests; "$root/examples/build.sh" "$@"; }
 release() {
   [[ " $* " =~ \ (--binary|--check|--help|-h)\  ]] || setup_host
-  exec "$root/deploy/release.sh" "$@"
+  exec "$root/scripts/release.sh" "$@"
 }
 
 lint() {
@@ -159,8 +159,8 @@ chaos() {
       cargo build --quiet --locked -p onrush
       exec python3 -B "$root/tests/routes/run.py" --binary "$target/debug/onrush" "$@"
       ;;
-    compose) exec "$root/deploy/check-compose.sh" "$@" ;;
-    service) exec "$root/deploy/check-service.sh" "$@" ;;
+    compose) exec "$root/tests/checks/compose.sh" "$@" ;;
+    service) exec "$root/tests/checks/service.sh" "$@" ;;
     upgrade)
       [[ $# == 1 && -x $1 ]] || die "usage: ./x chaos upgrade OLD_BINARY, an executable of an older onrush"
       # A build without stores has no groups to move.
@@ -184,7 +184,7 @@ setup() {
 run_test() {
   setup_host
   setup_lints
-  exec "$root/deploy/gate.sh"
+  exec "$root/scripts/gate.sh"
 }
 
 verb=${1:-help}

@@ -3,8 +3,8 @@
 # Needs root, debootstrap and Docker. Uses the Debian mirror that apt is configured with.
 set -euo pipefail
 
-# shellcheck source=deploy/lib/packages.sh
-source "$(dirname "$0")/lib/packages.sh"
+# shellcheck source=scripts/lib/packages.sh
+source "$(dirname "$0")/../scripts/lib/packages.sh"
 
 # Change the number together with the packages: existing images are reused by tag.
 readonly TAG="${ONRUSH_BASE_IMAGE:-onrush-base:bookworm-2}"

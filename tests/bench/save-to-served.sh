@@ -15,8 +15,8 @@ readonly root binary cache saves=${SAVES:-5} FIRST_BUILD_SECONDS=600 SAVE_SECOND
 templates=("$@")
 ((${#templates[@]})) || mapfile -t templates < <(ls "$root/examples/templates")
 
-# shellcheck source=deploy/lib/node.sh
-source "$root/deploy/lib/node.sh"
+# shellcheck source=scripts/lib/node.sh
+source "$root/scripts/lib/node.sh"
 watcher=
 trap 'stop_process "$watcher"; clean_up' EXIT
 

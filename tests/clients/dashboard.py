@@ -1,7 +1,7 @@
 """Tests the dashboard through Chromium, as a user would work with it.
 
 Needs an empty cluster of one node with --process-isolation none, and the packages of browser.txt.
-deploy/check-dashboard.sh provides both.
+tests/checks/dashboard.sh provides both.
 """
 
 import argparse

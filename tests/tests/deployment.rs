@@ -1,5 +1,5 @@
-//! Static checks of the systemd unit and the Dockerfile, for what the scripts in `deploy/` cannot run: the boot of a
-//! machine, and the stage `build`, which needs a registry.
+//! Static checks of the systemd unit and the Dockerfile, for what the scripts in `tests/checks/` cannot run: the boot
+//! of a machine, and the stage `build`, which needs a registry.
 
 use std::{
     fs,

@@ -1,4 +1,4 @@
-"""The client against a private cluster, which deploy/check-python-client.sh starts and names in the environment."""
+"""The client against a private cluster, which tests/checks/python-client.sh starts and names in the environment."""
 
 import hashlib
 import io

@@ -4,7 +4,7 @@
 # Without systemd, prints `skipped: REASON` and exits with 0.
 set -euo pipefail
 
-root=$(cd "$(dirname "$0")/.." && pwd)
+root=$(cd "$(dirname "$0")/../.." && pwd)
 readonly root
 
 say() { printf 'unit: %s\n' "$*"; }

@@ -1,15 +1,15 @@
 #!/usr/bin/env bash
-# Installs each package of deploy/release.sh on a clean Debian, starts a node and calls a function. Run by
+# Installs each package of scripts/release.sh on a clean Debian, starts a node and calls a function. Run by
 # `./x release --check`; not part of `./x test`, because it needs a release build.
 #
-#   deploy/check-release.sh DIR
+#   tests/checks/release.sh DIR
 #
 # The containers have no network. They run ONRUSH_BASE_IMAGE or the image of deploy/base-image.sh; for the wheel, Python
 # from Debian's mirror is added to it.
 set -euo pipefail
 
-root=$(cd "$(dirname "$0")/.." && pwd)
-dist=$(realpath -m "${1:?usage: deploy/check-release.sh DIR}")
+root=$(cd "$(dirname "$0")/../.." && pwd)
+dist=$(realpath -m "${1:?usage: tests/checks/release.sh DIR}")
 readonly root dist project=onrushrelease$$ base=${ONRUSH_BASE_IMAGE:-onrush-base:bookworm-2}
 
 say() { printf 'release: %s\n' "$*"; }
@@ -34,7 +34,7 @@ check() {
   file=$(awk '{ print $2 }' "$dist/SHA256SUMS" | grep "$2\$") || fail "SHA256SUMS lists no $1"
   timeout 300 docker run --rm --init --name "$project" --network none \
     --volume "$dist/$file:/check/$file:ro" \
-    --volume "$root/deploy/release/try-package.sh:/check/try-package.sh:ro" \
+    --volume "$root/tests/checks/try-package.sh:/check/try-package.sh:ro" \
     --volume "$root/examples/prebuilt/echo.wasm:/check/echo.wasm:ro" \
     "$3" bash /check/try-package.sh "$1" "/check/$file" >"$log" 2>&1 || { cat "$log"; fail "$file"; }
   say "$file: installed, served a call"

@@ -1,22 +1,22 @@
 #!/usr/bin/env bash
 # Tests the REST API against its OpenAPI document with schemathesis, on a cluster of one node.
 #
-#   deploy/check-openapi.sh ONRUSH [OPTION...]      ONRUSH: the binary of the node; OPTION: of `schemathesis run`
+#   tests/checks/openapi.sh ONRUSH [OPTION...]      ONRUSH: the binary of the node; OPTION: of `schemathesis run`
 #
 # The requests are the same in each run; `--seed N --max-examples 200` tries others. Generated values become callback
 # URLs and addresses of brokers, so the node runs in a network namespace that has only loopback. Without such a
 # namespace or the Python packages, prints `skipped: REASON` and exits with 0.
 set -euo pipefail
 
-root=$(cd "$(dirname "$0")/.." && pwd)
-binary=$(realpath "${1:?usage: deploy/check-openapi.sh ONRUSH [OPTION...]}")
+root=$(cd "$(dirname "$0")/../.." && pwd)
+binary=$(realpath "${1:?usage: tests/checks/openapi.sh ONRUSH [OPTION...]}")
 shift
 readonly root binary
 
-# shellcheck source=deploy/lib/packages.sh
-source "$root/deploy/lib/packages.sh"
-# shellcheck source=deploy/lib/node.sh
-source "$root/deploy/lib/node.sh"
+# shellcheck source=scripts/lib/packages.sh
+source "$root/scripts/lib/packages.sh"
+# shellcheck source=scripts/lib/node.sh
+source "$root/scripts/lib/node.sh"
 
 use_venv openapi "$root/tests/clients/openapi.txt"
 

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # The demo, run by `./x demo`: three nodes on loopback create thumbnails of a picture, one and then 200 at once.
 #
-#   deploy/demo.sh [--once] [--binary ONRUSH]
+#   scripts/demo.sh [--once] [--binary ONRUSH]
 set -euo pipefail
 
 root=$(cd "$(dirname "$0")/.." && pwd)

@@ -1,4 +1,4 @@
-"""Makes a wheel that installs a binary as a script. Run by deploy/release.sh.
+"""Makes a wheel that installs a binary as a script. Run by scripts/release.sh.
 
     make_wheel.py BINARY VERSION LICENSE DIRECTORY COMPRESSION_LEVEL
 """

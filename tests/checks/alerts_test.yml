@@ -1,5 +1,5 @@
-# Run by check.sh: promtool test rules alerts_test.yml
-rule_files: [alerts.yml]
+# Run by monitoring.sh: promtool test rules alerts_test.yml
+rule_files: [../../deploy/monitoring/alerts.yml]
 evaluation_interval: 1m
 
 tests:

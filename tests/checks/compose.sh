@@ -5,12 +5,12 @@
 # 2. A private node with a memory limit: kills it, starts another container with its volume, fills its memory, and
 #    stops it during a call.
 #
-#   deploy/check-compose.sh [BINARY]
+#   tests/checks/compose.sh [BINARY]
 #
 # Without Docker, prints `skipped: REASON` and exits with 0.
 set -euo pipefail
 
-root=$(cd "$(dirname "$0")/.." && pwd)
+root=$(cd "$(dirname "$0")/../.." && pwd)
 cd "$root"
 binary=${1:-${CARGO_TARGET_DIR:-$root/target}/release/onrush}
 project=onrushcheck$$

@@ -1,20 +1,20 @@
 #!/usr/bin/env bash
 # Tests the page of examples/image-service through Chromium. Installs Chromium and its driver if needed.
 #
-#   deploy/check-image-service.sh ONRUSH [--screenshots DIR]      ONRUSH: the binary of the node
+#   tests/checks/image-service.sh ONRUSH [--screenshots DIR]      ONRUSH: the binary of the node
 #
 # Without Chromium or the Python packages, prints `skipped: REASON` and exits with 0.
 set -euo pipefail
 
-root=$(cd "$(dirname "$0")/.." && pwd)
-binary=$(realpath "${1:?usage: deploy/check-image-service.sh ONRUSH [--screenshots DIR]}")
+root=$(cd "$(dirname "$0")/../.." && pwd)
+binary=$(realpath "${1:?usage: tests/checks/image-service.sh ONRUSH [--screenshots DIR]}")
 shift
 readonly root binary
 
-# shellcheck source=deploy/lib/packages.sh
-source "$root/deploy/lib/packages.sh"
-# shellcheck source=deploy/lib/node.sh
-source "$root/deploy/lib/node.sh"
+# shellcheck source=scripts/lib/packages.sh
+source "$root/scripts/lib/packages.sh"
+# shellcheck source=scripts/lib/node.sh
+source "$root/scripts/lib/node.sh"
 
 use_browser "$root/tests/clients/browser.txt"
 start_node "$binary" --insecure

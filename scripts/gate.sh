@@ -9,8 +9,8 @@ target=${ONRUSH_X_TARGET:-${CARGO_TARGET_DIR:-$root/target}}
 cache=${ONRUSH_X_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/onrush}
 readonly root target cache
 
-# shellcheck source=deploy/lib/packages.sh
-source "$root/deploy/lib/packages.sh"
+# shellcheck source=scripts/lib/packages.sh
+source "$root/scripts/lib/packages.sh"
 
 passed=0 failed=0 skipped=0
 failures=()
@@ -146,14 +146,14 @@ step "tests" run_tests
 step "doc tests" cargo test --workspace --doc --locked --no-fail-fast
 step "unit tests of the image service" test_image_service
 step "documentation" document
-step "systemd unit" deploy/check-unit.sh
-step "monitoring files" deploy/monitoring/check.sh "$target/debug/onrush"
-step "OpenAPI document" deploy/check-openapi.sh "$target/debug/onrush"
-step "dashboard" deploy/check-dashboard.sh "$target/debug/onrush"
-step "page of the image service" deploy/check-image-service.sh "$target/debug/onrush"
-step "Python client" deploy/check-python-client.sh "$target/debug/onrush"
-step "demo" deploy/demo.sh --once --binary "$target/debug/onrush"
-step "compose check" deploy/check-compose.sh "$target/debug/onrush"
+step "systemd unit" tests/checks/unit.sh
+step "monitoring files" tests/checks/monitoring.sh "$target/debug/onrush"
+step "OpenAPI document" tests/checks/openapi.sh "$target/debug/onrush"
+step "dashboard" tests/checks/dashboard.sh "$target/debug/onrush"
+step "page of the image service" tests/checks/image-service.sh "$target/debug/onrush"
+step "Python client" tests/checks/python-client.sh "$target/debug/onrush"
+step "demo" scripts/demo.sh --once --binary "$target/debug/onrush"
+step "compose check" tests/checks/compose.sh "$target/debug/onrush"
 
 printf '\ntotal: %d min %d s\n' "$((SECONDS / 60))" "$((SECONDS % 60))"
 if ((${#failures[@]})); then printf 'failed: %s\n' "${failures[@]}"; fi

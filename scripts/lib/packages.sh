@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Installs missing Debian packages. Sourced by `x` and the scripts in deploy/.
+# Installs missing Debian packages. Sourced by `x` and the other scripts.
 
 # need_packages PURPOSE PACKAGE...: PURPOSE begins with "to", such as "to compile guests".
 need_packages() {

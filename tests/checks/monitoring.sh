@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Checks the alert rules, the queries of the Grafana dashboard, and the metrics of a node, with Prometheus' promtool.
 #
-#   deploy/monitoring/check.sh [ONRUSH]      ONRUSH: the binary of the node; without it, its metrics are not checked
+#   tests/checks/monitoring.sh [ONRUSH]      ONRUSH: the binary of the node; without it, its metrics are not checked
 #
 # Installs promtool if needed. Without it, prints `skipped: REASON` and exits with 0.
 set -euo pipefail
@@ -11,17 +11,17 @@ binary=${1:+$(realpath "$1")}
 readonly root binary
 cd "$root/deploy/monitoring"
 
-# shellcheck source=deploy/lib/packages.sh
-source "$root/deploy/lib/packages.sh"
-# shellcheck source=deploy/lib/node.sh
-source "$root/deploy/lib/node.sh"
+# shellcheck source=scripts/lib/packages.sh
+source "$root/scripts/lib/packages.sh"
+# shellcheck source=scripts/lib/node.sh
+source "$root/scripts/lib/node.sh"
 
 # In a subshell, because it exits if it cannot install.
 command -v promtool >/dev/null || (need_packages "to check metrics and alert rules" prometheus) || true
 command -v promtool >/dev/null || skip "promtool is not installed (Debian: prometheus)"
 
 promtool check rules alerts.yml
-promtool test rules alerts_test.yml
+promtool test rules "$root/tests/checks/alerts_test.yml"
 python3 - "$work/dashboard.json" <<'PYTHON'
 import json, sys
 panels = json.load(open("grafana.json"))["panels"]

@@ -1,20 +1,20 @@
 #!/usr/bin/env bash
 # Tests the dashboard through Chromium, on a private cluster of one node. Installs Chromium and its driver if needed.
 #
-#   deploy/check-dashboard.sh ONRUSH [--screenshots DIR] [--measure]      ONRUSH: the binary of the node
+#   tests/checks/dashboard.sh ONRUSH [--screenshots DIR] [--measure]      ONRUSH: the binary of the node
 #
 # Without Chromium or the Python packages, prints `skipped: REASON` and exits with 0.
 set -euo pipefail
 
-root=$(cd "$(dirname "$0")/.." && pwd)
-binary=$(realpath "${1:?usage: deploy/check-dashboard.sh ONRUSH [--screenshots DIR] [--measure]}")
+root=$(cd "$(dirname "$0")/../.." && pwd)
+binary=$(realpath "${1:?usage: tests/checks/dashboard.sh ONRUSH [--screenshots DIR] [--measure]}")
 shift
 readonly root binary
 
-# shellcheck source=deploy/lib/packages.sh
-source "$root/deploy/lib/packages.sh"
-# shellcheck source=deploy/lib/node.sh
-source "$root/deploy/lib/node.sh"
+# shellcheck source=scripts/lib/packages.sh
+source "$root/scripts/lib/packages.sh"
+# shellcheck source=scripts/lib/node.sh
+source "$root/scripts/lib/node.sh"
 
 say() { printf 'dashboard: %s\n' "$*"; }
 

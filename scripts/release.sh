@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Makes a tarball, a Debian package and a wheel from a binary, with their checksums. Run by `./x release`.
 #
-#   deploy/release.sh [--binary FILE] [--out DIR] [--fast]     default: builds a static binary; into target/dist
-#   deploy/release.sh --check [--out DIR]                      installs and runs what is in DIR (check-release.sh)
+#   scripts/release.sh [--binary FILE] [--out DIR] [--fast]     default: builds a static binary; into target/dist
+#   scripts/release.sh --check [--out DIR]                      installs and runs what is in DIR (tests/checks)
 #
 # --fast compresses less. With both --binary and --check, the packages are made and then checked.
 set -euo pipefail
@@ -10,11 +10,11 @@ umask 022
 
 root=$(cd "$(dirname "$0")/.." && pwd)
 target=${CARGO_TARGET_DIR:-$root/target}
-readonly root target parts=$root/deploy/release
+readonly root target parts=$root/scripts/release
 readonly USAGE="usage: ./x release [--binary FILE] [--out DIR] [--fast] [--check]"
 
-# shellcheck source=deploy/lib/packages.sh
-source "$root/deploy/lib/packages.sh"
+# shellcheck source=scripts/lib/packages.sh
+source "$root/scripts/lib/packages.sh"
 
 say() { printf 'release: %s\n' "$*" >&2; }
 die() { say "$*"; exit 1; }
@@ -70,7 +70,7 @@ make_tarball() {
   name=onrush-$version-$(uname -m)-linux
   local tree=$work/$name
   install -D "$work/onrush" "$tree/bin/onrush"
-  install -D -m 0644 -t "$tree/share/doc/onrush" "$root/LICENSE" "$root/deploy/onrush.service" "$parts/onrush.toml"
+  install -D -m 0644 -t "$tree/share/doc/onrush" "$root/LICENSE" "$root/deploy/onrush.service" "$root/deploy/onrush.toml"
   install_completions "$tree" site-functions
   tar -C "$work" --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" -c "$name" |
     gzip -n "-$level" >"$work/dist/$name.tar.gz"
@@ -93,7 +93,7 @@ make_deb() {
   architecture=$(dpkg --print-architecture)
   libraries=$(library_dependencies)
   install -D "$work/onrush" "$tree/usr/bin/onrush"
-  install -D -m 0640 "$parts/onrush.toml" "$tree/etc/onrush.toml"
+  install -D -m 0640 "$root/deploy/onrush.toml" "$tree/etc/onrush.toml"
   install -D -m 0644 "$root/LICENSE" "$tree/usr/share/doc/onrush/copyright"
   install_completions "$tree/usr" vendor-completions
   # The unit's first paragraph describes an installation by hand.
@@ -151,4 +151,4 @@ make_packages() {
 }
 
 if [[ $check == false || -n $binary ]]; then make_packages; fi
-if [[ $check == true ]]; then "$root/deploy/check-release.sh" "$out"; fi
+if [[ $check == true ]]; then "$root/tests/checks/release.sh" "$out"; fi

@@ -4,14 +4,14 @@
 # The tests have to be compiled: `cargo build --workspace --all-targets --locked`.
 set -euo pipefail
 
-root=$(cd "$(dirname "$0")/.." && pwd)
+root=$(cd "$(dirname "$0")/../.." && pwd)
 target=${CARGO_TARGET_DIR:-$root/target}
 cache=${ONRUSH_X_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/onrush}/kernel
 readonly root target cache
 cd "$root"
 
-# shellcheck source=deploy/lib/packages.sh
-source "$root/deploy/lib/packages.sh"
+# shellcheck source=scripts/lib/packages.sh
+source "$root/scripts/lib/packages.sh"
 
 # The virtual machine's programs. It also has a kernel, the tests, and the shared libraries of all of these.
 readonly PROGRAMS=(bash perl cat ls id head du sleep grep hostname yes setpriv bwrap)

@@ -3,13 +3,13 @@
 # node and a machine, limits the memory of a node and fills it, and stops a node during a call. Removes everything
 # afterwards. Takes more than a minute, so it is not part of `./x test`.
 #
-#   deploy/check-service.sh [BINARY]
+#   tests/checks/service.sh [BINARY]
 #
 # The containers are Debian with systemd from its mirror, on ONRUSH_BASE_IMAGE or the image of deploy/base-image.sh.
 # Without Docker, prints `skipped: REASON` and exits with 0.
 set -euo pipefail
 
-root=$(cd "$(dirname "$0")/.." && pwd)
+root=$(cd "$(dirname "$0")/../.." && pwd)
 binary=$(realpath -m "${1:-${CARGO_TARGET_DIR:-$root/target}/release/onrush}")
 cd "$root"
 # The name of the network and of the image, and the prefix of the containers.

@@ -2,19 +2,19 @@
 # Runs the tests and the example of clients/python on a private cluster of one node, and checks the types if mypy is
 # installed.
 #
-#   deploy/check-python-client.sh ONRUSH      ONRUSH: the binary of the node
+#   tests/checks/python-client.sh ONRUSH      ONRUSH: the binary of the node
 #
 # Without Python 3.11 or newer, prints `skipped: REASON` and exits with 0.
 set -euo pipefail
 
-root=$(cd "$(dirname "$0")/.." && pwd)
-binary=$(realpath "${1:?usage: deploy/check-python-client.sh ONRUSH}")
+root=$(cd "$(dirname "$0")/../.." && pwd)
+binary=$(realpath "${1:?usage: tests/checks/python-client.sh ONRUSH}")
 cache=${ONRUSH_X_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/onrush}
 readonly root binary cache
 cd "$root/clients/python"
 
-# shellcheck source=deploy/lib/node.sh
-source "$root/deploy/lib/node.sh"
+# shellcheck source=scripts/lib/node.sh
+source "$root/scripts/lib/node.sh"
 
 say() { printf 'python-client: %s\n' "$*"; }
 fail() { say "FAILED: $*; the last lines of the node's log:"; tail -n 20 "$work/log"; exit 1; }
