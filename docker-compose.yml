@@ -13,7 +13,7 @@ x-node: &node
     dockerfile: deploy/Dockerfile
   init: true
   restart: unless-stopped
-  # Longer than a node takes to finish its calls and stop (docs/limits.md).
+  # Longer than a node takes to finish its calls and stop (docs/reference/settings.md).
   stop_grace_period: 60s
   ulimits:
     nofile:

@@ -23,12 +23,13 @@ help() {
                     (--once: stop by itself; the exit code is 0 if all checks passed)
   test              all checks of CI: format, lints, tests, documentation, guests from source, Docker Compose
   bench [list | run ROW... | all | report] [--quick] [--beside FILE]
-                    benchmarks against comparable systems; report writes docs/benchmarks.md
+                    benchmarks against comparable systems; report writes docs/internals/benchmarks.md
                     (--beside: against another build of onrush, in turns)
   bench save-to-served ONRUSH [TEMPLATE...]
                     the time from saving a file to the new reply under `onrush up --watch`, for each template
   sim [OPTIONS]     simulate load balancing over 1,000 nodes, compare it with queueing theory and other policies, and
-                    write tables and plots into docs/simulation (takes minutes; --effort 10 is a quick version)
+                    write tables and plots into docs/internals/simulation
+                    (takes minutes; --effort 10 is a quick version)
   fmt | lint        format the code; check format and lints
   guests [NAME...]  build the example functions from source into examples/prebuilt
   release [--binary FILE] [--out DIR] [--fast]
@@ -124,7 +125,7 @@ bench() {
 
 sim() {
   setup_host
-  exec nice -n 10 cargo run -p onrush-balancer-sim -- all --out docs/simulation "$@"
+  exec nice -n 10 cargo run -p onrush-balancer-sim -- all --out docs/internals/simulation "$@"
 }
 
 fuzz() {

@@ -1,4 +1,5 @@
-# Alerts for Prometheus: `rule_files: [alerts.yml]`. The nodes must be scraped as the job `onrush` (docs/monitoring.md).
+# Alerts for Prometheus: `rule_files: [alerts.yml]`. The nodes must be scraped as the job `onrush`
+# (docs/operate/monitoring.md).
 groups:
   - name: onrush
     rules:
@@ -124,7 +125,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: The listener {{ $labels.listener }} of {{ $labels.instance }} is almost out of connections.
-          description: Add nodes, or raise its limit. See docs/limits.md.
+          description: Add nodes, or raise its limit. See docs/reference/settings.md.
 
       - alert: OnrushOverloaded
         expr: >-
@@ -134,7 +135,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $value | humanizePercentage }} of the calls are refused."
-          description: Add nodes, or find the function that needs too much. docs/overload.md explains the reasons.
+          description: Add nodes, or find the function that needs too much. docs/operate/overload.md explains the reasons.
 
       - alert: OnrushFunctionFails
         expr: >-
@@ -154,4 +155,4 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: Asynchronous calls have waited for {{ $value | humanizeDuration }}.
-          description: A function is paused, fails or is too slow. `onrush queue list` shows the calls. See docs/async.md.
+          description: A function is paused, fails or is too slow. `onrush queue list` shows the calls. See docs/guides/async.md.

@@ -12,7 +12,7 @@ cd "$root"
 target=${ONRUSH_X_TARGET:-${CARGO_TARGET_DIR:-$root/target}}
 cache=${ONRUSH_X_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/onrush}
 readonly root target cache
-readonly RESULTS=$target/bench PAGE=docs/benchmarks.md
+readonly RESULTS=$target/bench PAGE=docs/internals/benchmarks.md
 unset ONRUSH_API ONRUSH_TOKEN ONRUSH_GATEWAY ONRUSH_NAMESPACE
 
 say() { printf 'bench: %s\n' "$*" >&2; }

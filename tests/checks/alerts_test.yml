@@ -114,7 +114,7 @@ tests:
           - exp_labels: { severity: warning, job: onrush }
             exp_annotations:
               summary: 25% of the calls are refused.
-              description: Add nodes, or find the function that needs too much. docs/overload.md explains the reasons.
+              description: Add nodes, or find the function that needs too much. docs/operate/overload.md explains the reasons.
       - alertname: OnrushFunctionFails
         eval_time: 15m
         exp_alerts:
@@ -190,4 +190,4 @@ tests:
           - exp_labels: { severity: warning, job: onrush, instance: n1, listener: api }
             exp_annotations:
               summary: The listener api of n1 is almost out of connections.
-              description: Add nodes, or raise its limit. See docs/limits.md.
+              description: Add nodes, or raise its limit. See docs/reference/settings.md.

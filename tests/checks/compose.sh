@@ -23,7 +23,7 @@ export ONRUSH_IMAGE="onrush:check-$$" ONRUSH_BIND=127.0.0.1
 export ONRUSH_GATEWAY_1=0 ONRUSH_GATEWAY_2=0 ONRUSH_GATEWAY_3=0 ONRUSH_API_1=0 ONRUSH_API_2=0 ONRUSH_API_3=0
 unset ONRUSH_API ONRUSH_TOKEN ONRUSH_GATEWAY ONRUSH_NAMESPACE
 
-# The memory of the private node in bytes, and the time that it has to stop in seconds (docs/limits.md).
+# The memory of the private node in bytes, and the time that it has to stop in seconds (docs/reference/settings.md).
 readonly MEMORY=$((512 << 20)) STOP_TIMEOUT=60
 
 say() { printf 'compose: %s\n' "$*"; }

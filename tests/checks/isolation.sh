@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the process isolation tests (docs/isolation.md) in a small virtual machine whose kernel supports every
+# Runs the process isolation tests (docs/operate/isolation.md) in a small virtual machine whose kernel supports every
 # isolation layer, for hosts without control groups. Runs them as root and as an unprivileged user, in two minutes.
 # The tests have to be compiled: `cargo build --workspace --all-targets --locked`.
 set -euo pipefail

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs a package as docs/install.md says, and uses it. Runs as root in a container of tests/checks/release.sh.
+# Installs a package as docs/start/install.md says, and uses it. Runs as root in a container of tests/checks/release.sh.
 #
 #   try-package.sh tarball|deb|wheel FILE
 set -euxo pipefail

@@ -103,7 +103,7 @@ async fn runs_are_shown_resumed_and_cancelled_by_command() {
 /// The first example of the page, in a shell as a user has it.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_example_of_the_documentation_works_as_it_is() {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/workflows.md");
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/guides/workflows.md");
     let page = std::fs::read_to_string(page).unwrap();
     let (_, example) = page.split_once("```sh\n").unwrap();
     let (example, _) = example.split_once("```").unwrap();

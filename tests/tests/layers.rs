@@ -8,7 +8,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The layer of each crate (`docs/architecture.md`). A crate may depend on lower layers only.
+/// The layer of each crate (`docs/internals/architecture.md`). A crate may depend on lower layers only.
 const LAYERS: &[(&str, u8)] = &[
     ("onrush-types", 0),
     ("onrush-seams", 0),
@@ -95,7 +95,7 @@ fn upward_dependencies(crates: &[WorkspaceCrate]) -> Vec<String> {
     for package in crates {
         let Some(own) = layer(&package.name) else {
             violations.push(format!(
-                "{} has no layer: add it to tests/tests/layers.rs and docs/architecture.md",
+                "{} has no layer: add it to tests/tests/layers.rs and docs/internals/architecture.md",
                 package.name
             ));
             continue;

@@ -1,4 +1,4 @@
-//! Raises the cluster version once all members have supported a higher one for a while (docs/adr/0025).
+//! Raises the cluster version once all members have supported a higher one for a while (docs/internals/adr/0025).
 
 use std::{sync::Arc, time::Duration};
 

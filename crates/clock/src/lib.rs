@@ -1,5 +1,5 @@
 //! The cluster's time. It advances by this machine's monotonic clock, and is steered by the majority of the members'
-//! system clocks (docs/clocks.md).
+//! system clocks (docs/operate/clocks.md).
 //!
 //! Knows: how members ask each other for the time, which time follows from their replies, and when it was set back.
 //! Does not know: what the time is used for, the disk.

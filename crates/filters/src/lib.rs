@@ -6,7 +6,7 @@ mod cache_key; // what `cache` and `coalesce` treat as the same request
 mod caller_key; // what limits are counted by
 mod combination_rules; // what filters require of each other, of their route and of its function
 mod filter; // one file per filter, and the trait that they implement
-mod filter_docs; // `onrush filter list` and docs/filters.md
+mod filter_docs; // `onrush filter list` and docs/reference/filters.md
 mod filter_request; // a request as filters see it
 mod gateway_count; // among which limits are divided
 mod gcra_table; // the bounded state of per-caller rate limits

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// How nodes are chosen, and when calls are retried on another node. `docs/simulation.md` explains the defaults.
+/// How nodes are chosen, and when calls are retried on another node. `docs/internals/load-balancing.md` explains the
+/// defaults.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Config {

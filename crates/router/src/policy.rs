@@ -1,6 +1,6 @@
 //! The load-balancing policy: which node a call goes to. It is pure: time and randomness are arguments, nothing is
-//! sent, and the simulator (`tests/balancer-sim`) runs the same code. `docs/simulation.md` shows what each rule
-//! contributes.
+//! sent, and the simulator (`tests/balancer-sim`) runs the same code. `docs/internals/load-balancing.md` shows what
+//! each rule contributes.
 //!
 //! 1. A call runs on the node where it arrived while that has a free slot and is as fast as others.
 //! 2. Otherwise two other nodes (three in large clusters) are sampled by capacity, and the one with the lowest expected

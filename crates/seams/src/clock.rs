@@ -5,7 +5,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use rand::Rng as _;
 
 /// The date and time. It may jump, so durations are never computed from it. In a cluster it is the time of the majority
-/// of the members' clocks (docs/clocks.md); the defaults describe a machine that has only its own clock.
+/// of the members' clocks (docs/operate/clocks.md); the defaults describe a machine that has only its own clock.
 pub trait WallClock: Send + Sync {
     /// Milliseconds since the Unix epoch.
     fn now_ms(&self) -> u64;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytesize::ByteSize;
 use serde::{Deserialize, Serialize};
 
-/// Limits of one node's worker. `docs/overload.md` describes how those of admission work together.
+/// Limits of one node's worker. `docs/operate/overload.md` describes how those of admission work together.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Config {

@@ -5,7 +5,7 @@
 //!
 //! Read `worker.rs` for the path of a call, then `admission.rs` and `queue.rs` for when it starts. A call needs a
 //! **permit**, which it holds until its guest ends, and a **slot**, which it holds while it computes.
-//! `docs/overload.md` describes the same from outside.
+//! `docs/operate/overload.md` describes the same from outside.
 mod worker; // the path of a call, and the background work
 
 mod admission; // run now, queue, or refuse

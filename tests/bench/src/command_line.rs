@@ -45,7 +45,7 @@ enum BenchVerb {
         #[command(flatten)]
         options: MeasureOptions,
     },
-    /// Writes docs/benchmarks.md from the saved results
+    /// Writes docs/internals/benchmarks.md from the saved results
     Report {
         /// The folder with the results
         #[arg(long)]

@@ -68,7 +68,7 @@ Examples:
   onrush deploy                                       all functions and routes of ./onrush.toml
   onrush deploy thumbnail -f services/onrush.toml     one function of a manifest
   onrush deploy hello --wasm hello.wasm               without a manifest
-  onrush deploy shop --process ./shop                 a program, see docs/processes.md
+  onrush deploy shop --process ./shop                 a program, see docs/guides/programs.md
   onrush deploy site --process ./site --http          an HTTP server that listens on $PORT
   onrush deploy hello --wasm hello.wasm --env GREETING=hi --timeout 5s --memory 64MiB --idempotent
 

@@ -17,7 +17,7 @@ pub(super) const BEGUN: &str = "begun";
 /// The outcome of a change that took effect.
 pub(super) const DONE: &str = "done";
 
-/// The document. docs/security.md describes its members.
+/// The document. docs/operate/security.md describes its members.
 #[derive(Debug, Serialize)]
 pub(super) struct AuditRecord<'a> {
     at: String,

@@ -27,7 +27,8 @@ impl Filter for AsyncCalls {
     const NAME: &'static str = "async";
     const SUMMARY: &'static str = "Stores the call of a client that sends `Prefer: respond-async`, answers 202 with \
         its id, and runs it afterwards, with retries. With `Prefer: respond-async, wait=10`, a reply within 10 seconds \
-        is sent as usual. Such calls pass neither `retry` nor `cache` nor `coalesce`. See [async.md](async.md).";
+        is sent as usual. Such calls pass neither `retry` nor `cache` nor `coalesce`. See \
+        [asynchronous calls](../guides/async.md).";
     const EXAMPLE: &'static str = r#"{ use = "async" }"#;
     const PARAMETERS: &'static [FilterParameter] = &[FilterParameter {
         name: "overflow",

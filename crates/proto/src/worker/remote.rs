@@ -70,7 +70,7 @@ impl RemoteNode {
     }
 
     /// Converts a transport error. Only a failed connect proves that the call did not run; after any other error it
-    /// may have run (reliability.md 9.1).
+    /// may have run.
     fn convert_error(&self, status: &Status, deadline: Deadline) -> InvokeError {
         let node = self.node;
         if never_connected(status) {

@@ -73,7 +73,7 @@ fn check_status(status: &StatusView) -> Vec<Finding> {
     let quorum = if status.quorum {
         Finding::ok("quorum", "changes are possible")
     } else {
-        let remedy = "Start the voters that are down. If they are lost for good, see docs/reliability.md, Recovery";
+        let remedy = "Start the voters that are down. If they are lost for good, see docs/operate/backup.md";
         let lacking = status.groups.iter().filter(|group| !group.quorum).map(|group| group.name.clone());
         let found = match lacking.collect::<Vec<_>>().as_slice() {
             [] => "no majority of the voters answers: deploys fail, calls go on".to_owned(),
@@ -84,7 +84,7 @@ fn check_status(status: &StatusView) -> Vec<Finding> {
     let versions: BTreeSet<_> = status.nodes.iter().filter(|node| node.alive).map(|node| &node.version).collect();
     let versions: Vec<_> = versions.into_iter().cloned().collect();
     let version = match versions.as_slice() {
-        [_, _, ..] => Finding::note("versions", join_names(&versions), "Finish the upgrade: docs/upgrade.md"),
+        [_, _, ..] => Finding::note("versions", join_names(&versions), "Finish the upgrade: docs/operate/upgrade.md"),
         _ => Finding::ok("versions", join_names(&versions)),
     };
     let mut findings = vec![quorum, version];

@@ -13,7 +13,7 @@ use rustix::process::{Resource, getrlimit};
 use super::Finding;
 use crate::output::format_bytes;
 
-/// Open files for the default number of connections, of which each needs one: docs/limits.md.
+/// Open files for the default number of connections, of which each needs one: docs/reference/settings.md.
 const MIN_FILES: u64 = 21_846;
 
 /// Memory mappings for the default number of instances on a large machine, and as many for the node itself.

@@ -140,11 +140,12 @@ async fn each_grpc_method_needs_the_permission_of_its_operation() {
 
 #[test]
 fn the_manual_has_the_table() {
-    let manual = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/security.md")).unwrap();
+    let manual =
+        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/operate/security.md")).unwrap();
     let row = |(operation, description): &(Operation, &str)| {
         format!("| {} | {} |\n", description.trim().trim_end_matches('.'), operation.requirement())
     };
     let rows: String = Operation::ALL.iter().map(row).collect();
     let table = format!("| operation | needs |\n|---|---|\n{rows}\n");
-    assert!(manual.contains(&table), "docs/security.md must have this table:\n{table}");
+    assert!(manual.contains(&table), "docs/operate/security.md must have this table:\n{table}");
 }

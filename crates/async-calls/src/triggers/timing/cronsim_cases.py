@@ -27,7 +27,7 @@ def line(rng: random.Random, change: datetime) -> str:
     day = field(rng, 1, 31, [change.day]) if rng.random() < 0.3 else "*"
     month = field(rng, 1, 12, [change.month]) if rng.random() < 0.2 else "*"
     weekday = field(rng, 0, 7, [0, 6, 7]) if rng.random() < 0.3 else "*"
-    # Debian requires both if one starts with a star, and Onrush one of them: see docs/schedules.md.
+    # Debian requires both if one starts with a star, and Onrush one of them: see docs/guides/schedules.md.
     if "*" not in (day, weekday) and "*" in (day[0], weekday[0]):
         day = "*"
     return f"{field(rng, 0, 59, [0, 15, 30])} {field(rng, 0, 23, hours)} {day} {month} {weekday}"

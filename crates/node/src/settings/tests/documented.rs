@@ -1,4 +1,4 @@
-//! `docs/limits.md` names each setting of stores, objects and workflows, with its default.
+//! `docs/reference/settings.md` names each setting of stores, objects and workflows, with its default.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -9,7 +9,8 @@ use serde::{Serialize, de::DeserializeOwned};
 
 /// The keys and defaults of the table that follows the name of a table of the settings file.
 fn documented_settings(table: &str) -> BTreeMap<String, String> {
-    let document = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/limits.md")).unwrap();
+    let document =
+        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/settings.md")).unwrap();
     let (_, section) = document.split_once(&format!("`[{table}]`")).unwrap();
     let rows = section.lines().skip_while(|line| !line.starts_with('|')).take_while(|line| line.starts_with('|'));
     let mut settings = BTreeMap::new();
@@ -35,7 +36,7 @@ fn check_defaults<C: Default + Debug + PartialEq + Serialize + DeserializeOwned>
         let documented = documented_settings(&path);
         let keys: BTreeSet<&String> =
             values.iter().filter(|(_, value)| !value.is_table()).map(|(key, _)| key).collect();
-        assert_eq!(documented.keys().collect::<BTreeSet<_>>(), keys, "docs/limits.md, [{path}]");
+        assert_eq!(documented.keys().collect::<BTreeSet<_>>(), keys, "docs/reference/settings.md, [{path}]");
         text.extend(name.map(|name| format!("[{name}]\n")));
         for (key, value) in &documented {
             let is_number = value.parse::<u64>().is_ok();
@@ -43,7 +44,7 @@ fn check_defaults<C: Default + Debug + PartialEq + Serialize + DeserializeOwned>
             writeln!(text, "{key} = {value}").unwrap();
         }
     }
-    assert_eq!(toml::from_str::<C>(&text).unwrap(), C::default(), "docs/limits.md, [{table}]");
+    assert_eq!(toml::from_str::<C>(&text).unwrap(), C::default(), "docs/reference/settings.md, [{table}]");
 }
 
 #[test]
