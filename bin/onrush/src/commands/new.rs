@@ -19,10 +19,11 @@ struct ProjectTemplate {
     files: &'static [(&'static str, &'static str)],
 }
 
-/// The files of a template's folder.
+/// The files of a template's folder. `"Cargo.toml" + ".in"` is stored with that suffix, because `cargo install --git`
+/// parses every manifest of the repository and reports placeholders as errors.
 macro_rules! files {
-    ($folder:literal: $($file:literal),*) => {
-        &[$(($file, include_str!(concat!("../../../../examples/templates/", $folder, "/", $file)))),*]
+    ($folder:literal: $($file:literal $(+ $suffix:literal)?),*) => {
+        &[$(($file, include_str!(concat!("../../../../examples/templates/", $folder, "/", $file $(, $suffix)?)))),*]
     };
 }
 
@@ -30,19 +31,19 @@ const TEMPLATES: [ProjectTemplate; 10] = [
     ProjectTemplate {
         name: "rust",
         setup: "rustup target add wasm32-wasip2",
-        files: files!("rust": "Cargo.toml", "src/lib.rs", "onrush.toml", "README.md", ".gitignore"),
+        files: files!("rust": "Cargo.toml" + ".in", "src/lib.rs", "onrush.toml", "README.md", ".gitignore"),
     },
     ProjectTemplate {
         name: "rust-wstd",
         setup: "rustup target add wasm32-wasip2",
-        files: files!("rust-wstd": "Cargo.toml", "src/lib.rs", "onrush.toml", "README.md", ".gitignore"),
+        files: files!("rust-wstd": "Cargo.toml" + ".in", "src/lib.rs", "onrush.toml", "README.md", ".gitignore"),
     },
     ProjectTemplate {
         name: "rust-lean",
         setup: "rustup target add wasm32-unknown-unknown wasm32-wasip2",
         files: files!(
-            "rust-lean": "Cargo.toml", ".cargo/config.toml", "src/lib.rs", "src/arena.rs", "onrush.toml", "README.md",
-            ".gitignore"
+            "rust-lean": "Cargo.toml" + ".in", ".cargo/config.toml", "src/lib.rs", "src/arena.rs", "onrush.toml",
+            "README.md", ".gitignore"
         ),
     },
     ProjectTemplate {

@@ -8,7 +8,6 @@ pub(crate) async fn run(context: &BenchContext) -> anyhow::Result<RowResult> {
     let page = context.paths.root.join("docs/internals/load-balancing.md");
     ensure!(page.is_file(), "docs/internals/load-balancing.md is missing: `./x sim` writes it");
     let note = "The figures are in [load-balancing.md](load-balancing.md), which `./x sim` writes, beside these \
-                thresholds and \
-                targets.";
+                thresholds and targets.";
     Ok(RowResult { notes: vec![note.to_owned()], ..RowResult::default() })
 }
