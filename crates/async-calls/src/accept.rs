@@ -1,4 +1,4 @@
-//! Accepts calls: checks them, and stores them on the disks of a majority before the client gets an answer.
+//! Accepts calls: validates them, and replicates them to a majority before the client gets a response.
 
 use std::time::Duration;
 
@@ -20,37 +20,38 @@ use crate::{
     rows::ticket_key,
 };
 
-/// A call that a client wants to be accepted.
+/// A call that a client submits.
 #[derive(Debug)]
 pub struct NewCall {
-    /// Its id, which no other call has.
+    /// Must be unique.
     pub id: InvocationId,
-    /// The function, and which version each attempt gets.
+    /// The qualifier is resolved to a version for each attempt.
     pub function: FunctionRef,
     /// The request as the function sees it. Its URI is absolute.
     pub request: Request<Body>,
     /// Set if the body is an event.
     pub event: Option<Box<EventCall>>,
-    /// What the client asks for.
+    /// Per-call options, which override the function's settings.
     pub options: CallOptions,
 }
 
 impl CallQueue {
-    /// Accepts a call. It will run, even if any one node is lost at this moment. Returns the id of the call: with an
-    /// idempotency key, that of the first one.
+    /// Accepts a call, which then survives the loss of any one node. Returns the call's id or, if its idempotency key
+    /// is already in use, the id of the first call.
     ///
     /// # Errors
-    /// Why the call was not accepted. With `outcome_unknown` it may have been; repeat it with an idempotency key.
+    /// The call was refused. After `outcome_unknown` it may have been accepted, so retry with an idempotency key.
     pub async fn accept(&self, new: NewCall) -> Result<InvocationId, CodedError> {
         check_depth(new.options.depth)?;
         self.accept_with_key_time(new, self.config.keep_keys).await
     }
 
-    /// The same at any depth, with the time for which the idempotency key is kept.
+    /// Like [`Self::accept`], but skips the depth check and keeps the idempotency key for `keep`.
     pub(crate) async fn accept_with_key_time(&self, new: NewCall, keep: Duration) -> Result<InvocationId, CodedError> {
         let NewCall { id, function, request, event, options } = new;
         let policy = self.policy_of(&function, &options, event.is_some())?;
         let FunctionRef { function, qualifier } = function;
+
         let key = options.idempotency_key.as_ref().map(|key| IdempotencyKey::of_call(&function, key, keep));
         self.admit_call(&function, key.as_ref()).await?;
         if let Some(url) = &options.callback {
@@ -64,10 +65,12 @@ impl CallQueue {
         };
         let keep_ms = policy.max_age_ms.saturating_add(to_millis(self.config.keep_dead_letters));
         let name = BodyName { namespace: function.namespace.clone(), id, part: BodyPart::Request };
+
         let (mut head, body) = request.into_parts();
         remove_client_headers(&mut head.headers);
         let expires_ms = accepted_ms.saturating_add(keep_ms);
         let body = store_body(&self.parts.bodies, &name, body, self.config.max_body.0, expires_ms).await;
+
         let request = StoredRequest {
             method: head.method.to_string(),
             uri: head.uri.to_string(),
@@ -85,6 +88,7 @@ impl CallQueue {
             }),
             None => None,
         };
+
         let call = CallRecord {
             bytes: request.stored_bytes(),
             function,
@@ -102,7 +106,7 @@ impl CallQueue {
         self.store_new(PreparedCall::new(id, call, request), keyed).await
     }
 
-    /// Refuses a call for which its function or its namespace has no space, unless its key is in use.
+    /// Refuses a call if its function or namespace is out of space, unless its idempotency key is already in use.
     pub(crate) async fn admit_call(
         &self,
         function: &FunctionName,
@@ -120,17 +124,18 @@ impl CallQueue {
     ) -> Result<InvocationId, CodedError> {
         let id = prepared.id;
         prepared.key_claim = keyed.as_ref().map(|(key, digest)| self.claim_key(key, id, digest));
+
         let accepted = self.write_new(&prepared, keyed.as_ref()).await;
         match &accepted {
             Ok(accepted) if *accepted == id => metrics::count_accepted(),
-            // The call may have been accepted. If the client repeats it with its key, it gets this one.
+            // The call may have been accepted. A client that retries with its key gets this call.
             Err(error) if may_have_written(error.code) => {}
             Ok(_) | Err(_) => self.delete_request_body(&prepared.call.function, id, &prepared.request.body).await,
         }
         accepted
     }
 
-    /// The settings of the function with what the client replaces. Refuses a function or version that does not exist.
+    /// The function's settings with the client's overrides. Fails if the function or version does not exist.
     fn policy_of(
         &self,
         function: &FunctionRef,
@@ -144,6 +149,7 @@ impl CallQueue {
             code: Code::NotFound,
             why: format!("there is no function {} with version or alias {}", function.function, function.qualifier),
         })?;
+
         let mut policy = self.config.call_policy(&version.spec.async_policy, &options.policy);
         policy.max_age_ms = policy.max_age_ms.saturating_add(to_millis(options.delay));
         policy.flow = options.key.clone().map(FlowKey::Client);
@@ -153,10 +159,11 @@ impl CallQueue {
             policy.on_success = policy.on_success.and_then(to_destination_of_version_7);
             policy.on_failure = policy.on_failure.and_then(to_destination_of_version_7);
         }
+
         Ok(CallPolicy { is_event, callback: options.callback.clone(), ..policy })
     }
 
-    /// A number above those of all calls that were acknowledged before.
+    /// Returns a ticket that is higher than the ticket of every call acknowledged so far.
     pub(crate) async fn take_ticket(&self) -> Result<u64, StoreError> {
         let next = Write::new(ticket_key(), Change::Add { amount: 1, expires_ms: None });
         let counters = self.writer.write(vec![next]).await?;
@@ -176,7 +183,7 @@ impl CallQueue {
             }
             Err(StoreError::Conflict(Conflict { key: row, .. })) => match keyed {
                 Some((key, digest)) if row == key.row => self.find_first(key, digest).await,
-                // A repetition of this write, or of a schedule's.
+                // This write, or a schedule's write, was applied before.
                 Some(_) | None => Ok(prepared.id),
             },
             Err(error) if error.code() == Code::TooLarge => {
@@ -196,7 +203,7 @@ impl CallQueue {
     }
 }
 
-/// Whether a write that failed like this may have taken effect.
+/// Whether a write that failed with this code may have taken effect.
 pub(crate) const fn may_have_written(code: Code) -> bool {
     matches!(code, Code::OutcomeUnknown | Code::DeadlineExceeded | Code::Internal)
 }
@@ -205,7 +212,7 @@ pub(crate) fn to_coded_error(error: StoreError) -> CodedError {
     CodedError { code: error.code(), why: error.to_string() }
 }
 
-/// The hexadecimal beginning of a sha256 over these texts.
+/// The first 16 bytes of a SHA-256 over `parts`, in hexadecimal.
 pub(crate) fn hash_text(parts: &[&str]) -> String {
     let mut hash = Sha256::new();
     for part in parts {
@@ -216,7 +223,7 @@ pub(crate) fn hash_text(parts: &[&str]) -> String {
     digest.iter().take(16).map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// What makes two requests equal: all but the headers, which proxies change, and the host, which differs between nodes.
+/// Identifies a request. Ignores the headers, which proxies change, and the host, which differs between nodes.
 fn digest_request(request: &StoredRequest, path: &str, qualifier: &Qualifier) -> Digest {
     let mut hash = Sha256::new();
     for part in [request.method.as_str(), path, qualifier.to_string().as_str()] {

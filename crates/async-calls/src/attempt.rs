@@ -1,4 +1,4 @@
-//! One attempt of a call: sends the stored request to its function or URL, and stores the answer.
+//! One attempt of a call: sends the stored request to its function or URL, and stores the response.
 
 use std::{sync::Arc, time::Duration};
 
@@ -30,23 +30,23 @@ use crate::{
 /// The id of the call, for functions of OpenFaaS.
 const CALL_ID: HeaderName = HeaderName::from_static("x-call-id");
 
-/// How long the reply of a streaming function may take, whose timeout ends with the head of the reply.
+/// Time limit for a streamed response. A streaming function's own timeout covers only the response head.
 pub(crate) const MAX_STREAM_TIME: Duration = Duration::from_mins(15);
 
-/// Maximum size of a reply's headers that are stored.
+/// Maximum total size of the response headers that are stored.
 const MAX_REPLY_HEADERS: usize = 32 << 10;
 
-/// Sends calls.
+/// Sends attempts to functions and URLs.
 pub(crate) struct AttemptRunner {
     pub(crate) queue: Arc<CallQueue>,
     pub(crate) invoke: Arc<dyn Invoke>,
 }
 
-/// An attempt that has ended.
+/// The result of an attempt, as its sender sees it.
 #[derive(Debug)]
 pub(crate) struct EndedAttempt {
     pub(crate) outcome: AttemptOutcome,
-    /// The load of the worker that has answered.
+    /// The load of the worker that responded.
     pub(crate) load: Option<LoadReport>,
 }
 
@@ -60,7 +60,7 @@ impl From<AttemptOutcome> for EndedAttempt {
 #[derive(Debug)]
 pub(crate) enum AttemptEnd {
     Ended(EndedAttempt),
-    /// It goes on, and this process writes its end.
+    /// The attempt continues, and the holder of this lease writes its result.
     TakenOver(Lease),
 }
 
@@ -70,7 +70,7 @@ impl From<AttemptOutcome> for AttemptEnd {
     }
 }
 
-/// A version of a function, and how long its reply may take.
+/// A version of a function, and how long its response may take.
 struct ResolvedFunction {
     target: CallTarget,
     timeout: Duration,
@@ -81,13 +81,13 @@ impl AttemptRunner {
     /// How long an attempt may take.
     pub(crate) fn time_limit(&self, call: &CallRecord) -> Duration {
         match &call.target {
-            // An attempt goes on although its function was removed or capped meanwhile.
+            // A running attempt continues even if its function has been removed or capped.
             Target::Function(qualifier) => self.resolve(call, qualifier).map_or(MAX_STREAM_TIME, |found| found.limit),
             Target::Url(_) => self.queue.config.callback_timeout,
         }
     }
 
-    /// Runs the attempt that this revision has started.
+    /// Runs the attempt that was started at `revision`.
     pub(crate) async fn run(
         self: Arc<Self>,
         id: InvocationId,
@@ -98,17 +98,19 @@ impl AttemptRunner {
         if let (Target::Function(_), Err(refusal)) = (&call.target, check_depth(call.depth)) {
             return AttemptOutcome::Undeliverable { why: refusal.why }.into();
         }
+
         let body = match self.load_request(&mut request).await {
             Ok(body) => body,
             Err(error) => return unreadable_body(&error).into(),
         };
+
         match &call.target {
             Target::Function(qualifier) => self.call_function(id, &call, qualifier, &request, body, revision).await,
             Target::Url(_) => self.call_url(id, &call, request, body).await.into(),
         }
     }
 
-    /// The body to send. A document for a destination gets its large bodies here.
+    /// Loads the request body. For a destination's document, this fills in the large bodies.
     async fn load_request(&self, request: &mut StoredRequest) -> Result<Body, StoreError> {
         if let (Some(_), StoredBody::Inline(document)) = (request.header(&INCOMPLETE), &request.body) {
             // Boxed, because it would enlarge the future of all attempts.
@@ -126,13 +128,15 @@ impl AttemptRunner {
         body: Body,
     ) -> AttemptOutcome {
         let config = &self.queue.config;
-        // The URL can be that of a function.
+        // The URL may point to a function, so the depth is passed on.
         request.headers.push((DEPTH.to_string(), call.depth.to_string().into()));
+
         let max_bytes = config.max_reply.max(config.max_body).0;
         let body = match body.collect(usize::try_from(max_bytes).unwrap_or(usize::MAX)).await {
             Ok(body) => body,
             Err(error) => return AttemptOutcome::Refused { why: error.message, retry_after: None },
         };
+
         let now_ms = self.queue.parts.clock.now_ms();
         let callbacks = &self.queue.parts.callbacks;
         callbacks.send(&call.function.namespace, id, &request, body, now_ms, config.callback_timeout).await
@@ -154,7 +158,8 @@ impl AttemptRunner {
         let Some(mut http_request) = build_request(id, call, request, body) else {
             return AttemptOutcome::Undeliverable { why: "the stored request is not valid".to_owned() }.into();
         };
-        // Below cluster version 8, a worker may have no host in front of it.
+
+        // Below cluster version 8, a worker may have no `AttemptHost` in front of it.
         let lease = call.lease.filter(|_| self.queue.is_at_version_8());
         let lease = lease.and_then(|lease| SentLease { sender: lease.node, revision }.to_header());
         let is_hosted = lease.is_some();
@@ -171,6 +176,7 @@ impl AttemptRunner {
             event: request.event_arn.clone().map(|arn| Box::new(EventCall { arn })),
             request: http_request,
         };
+
         let exchange = async {
             match self.invoke.invoke(invocation).await {
                 Ok(reply) if is_hosted && reply.response.headers().contains_key(&REPORT) => read_report(reply).await,
@@ -181,22 +187,25 @@ impl AttemptRunner {
                 Err(error) => AttemptEnd::Ended(convert_error(&error)),
             }
         };
+
         let late = |_| AttemptOutcome::Failed { why: format!("no reply within {:?}", resolved.limit) }.into();
         tokio::time::timeout(resolved.limit, exchange).await.unwrap_or_else(late)
     }
 
-    /// Chooses the version for this attempt, so that a mended one gets the calls that have failed before.
+    /// Resolves the version for each attempt, so that retries reach a version that fixes the failure.
     fn resolve(&self, call: &CallRecord, qualifier: &Qualifier) -> Result<ResolvedFunction, AttemptOutcome> {
         let catalog = self.queue.parts.catalog.borrow();
         let function = catalog.functions.get(&call.function);
         if let Some(refusal) = function.and_then(|function| function.paused()) {
             return Err(AttemptOutcome::Refused { why: refusal.why, retry_after: None });
         }
+
         let version = function.and_then(|function| function.resolve(qualifier, || OsEntropy.next_u64()));
         let (Some(function), Some(version)) = (function, version) else {
             let why = format!("function {} with version or alias {qualifier} does not exist any more", call.function);
             return Err(AttemptOutcome::FunctionGone { why });
         };
+
         let mut target = CallTarget::new(version.function.clone(), version.number, version.revision);
         target.fallback.earlier_version = function.follows_newest(qualifier);
         let limits = &version.spec.limits;
@@ -206,7 +215,7 @@ impl AttemptRunner {
 }
 
 impl CallQueue {
-    /// Receives the reply of a function, and stores its body if that is large.
+    /// Receives the response of a function, and stores its body if that is large.
     pub(crate) async fn store_reply(
         &self,
         id: InvocationId,
@@ -217,6 +226,7 @@ impl CallQueue {
         let (mut head, body) = response.into_parts();
         let is_event_error = head.headers.get(EVENT_OUTCOME).is_some_and(|outcome| *outcome == EVENT_FAILED);
         remove_reply_headers(&mut head.headers);
+
         let Self { config, parts, .. } = self;
         let keep = if head.status.as_u16() < 400 { config.keep_results } else { config.keep_dead_letters };
         let expires_ms = parts.clock.now_ms().saturating_add(to_millis(keep));
@@ -229,13 +239,14 @@ impl CallQueue {
             }
             Err(error) => return AttemptOutcome::Failed { why: error.to_string() },
         };
+
         let headers = limit_headers(store_headers(&head.headers));
         let status = head.status.as_u16();
         AttemptOutcome::Answered(Answer { status, headers, body, is_event_error, node: node.to_owned() })
     }
 }
 
-/// What the host of an attempt reports in the body of its reply.
+/// Reads the report that the attempt's host sends as the response body.
 async fn read_report(reply: Reply) -> AttemptEnd {
     let report = reply.response.into_body().collect(MAX_REPORT_BYTES).await;
     match report.ok().and_then(|bytes| AttemptReport::decode(&bytes)) {
@@ -245,7 +256,7 @@ async fn read_report(reply: Reply) -> AttemptEnd {
     }
 }
 
-/// The first headers of a reply. All of them could be too large for a record.
+/// Keeps the leading headers that fit into a record.
 pub(crate) fn limit_headers(mut headers: Vec<(String, Bytes)>) -> Vec<(String, Bytes)> {
     let mut bytes = 0;
     headers.retain(|(name, value)| {
@@ -267,6 +278,7 @@ fn build_request(id: InvocationId, call: &CallRecord, stored: &StoredRequest, bo
     if headers.contains_key(CONTENT_LENGTH) {
         headers.insert(CONTENT_LENGTH, HeaderValue::from(stored.body.size()));
     }
+
     let mut request = Request::new(body);
     *request.method_mut() = stored.method.parse().ok()?;
     *request.uri_mut() = stored.uri.parse().ok()?;
@@ -274,11 +286,11 @@ fn build_request(id: InvocationId, call: &CallRecord, stored: &StoredRequest, bo
     Some(request)
 }
 
-/// The outcome of a call without a reply.
+/// The outcome of an attempt that got no response.
 pub(crate) fn convert_error(error: &InvokeError) -> EndedAttempt {
     let why = error.message().to_owned();
     let outcome = match (error.reached, error.origin, error.code) {
-        // It would be refused each time.
+        // A retry would be refused too.
         (Reached::NotSent, _, Code::BadRequest | Code::TooLarge) => AttemptOutcome::Undeliverable { why },
         (Reached::NotSent, ..) => AttemptOutcome::Refused { why, retry_after: error.retry_after },
         (Reached::MaybeRan, Origin::Platform, Code::OutcomeUnknown) => AttemptOutcome::Lost(Loss::Worker),

@@ -1,5 +1,5 @@
-//! The worker's side of an attempt. An attempt lives in its sender's connection, which costs no write. If the sender
-//! drains, the node that runs the function takes the attempt over and writes its end itself.
+//! The worker's side of an attempt. An attempt is tied to its sender's connection, which needs no write. If the sender
+//! drains, the node that runs the function takes the attempt over and writes the result itself.
 
 pub(crate) mod report; // what a host tells the sender
 
@@ -31,7 +31,7 @@ use crate::{
     rows::{call_key, request_key},
 };
 
-/// Younger attempts are not taken over: most of them end before that would be written.
+/// Younger attempts are not taken over, because most would finish before the takeover is written.
 const MIN_AGE: Duration = Duration::from_secs(1);
 
 /// The backoff after a call could not be read.
@@ -52,11 +52,11 @@ struct HostedAttempt {
     namespace: Label,
     lease: SentLease,
     started: Instant,
-    /// When even a streamed reply must have ended.
+    /// The deadline for the whole response, even a streamed one.
     deadline: Instant,
 }
 
-/// All that a takeover needs, so that it cannot fail any more.
+/// Everything that a takeover needs, acquired up front so that the takeover cannot fail.
 struct PreparedTakeover {
     call: CallRecord,
     request: Option<StoredRequest>,
@@ -72,7 +72,7 @@ impl AttemptHost {
 }
 
 impl Invoke for AttemptHost {
-    // Without `async_trait`: synchronous calls pass here, and get no second box for their future.
+    // Avoids `async_trait`, which would box the future of every synchronous call a second time.
     fn invoke<'a: 'b, 'b>(&'a self, mut call: Invocation) -> InvokeFuture<'b>
     where
         Self: 'b,
@@ -80,14 +80,16 @@ impl Invoke for AttemptHost {
         let Some(lease) = call.request.headers_mut().remove(&LEASE).and_then(|value| SentLease::parse(&value)) else {
             return self.worker.invoke(call);
         };
+
         let started = Instant::now();
-        // On the sender's own node, the attempt has its span already.
+        // On the sender's own node, the attempt already has a span.
         let is_remote = lease.sender != self.nodes.borrow().me;
         let span = if is_remote {
             info_span!("attempt", id = %call.id, function = %call.target.function)
         } else {
             Span::none()
         };
+
         let attempt = HostedAttempt {
             queue: Arc::clone(&self.queue),
             nodes: self.nodes.clone(),
@@ -103,7 +105,7 @@ impl Invoke for AttemptHost {
 }
 
 impl HostedAttempt {
-    /// Returns the head of the reply as soon as there is one, because the sender's deadline applies to it.
+    /// Returns the response head as soon as it arrives, because the sender's deadline applies to it.
     async fn run(self: Arc<Self>, invocation: InvokeFuture<'static>) -> Result<Reply, InvokeError> {
         let finish = |invocation: InvokeFuture<'static>| {
             let attempt = Arc::clone(&self);
@@ -128,7 +130,7 @@ impl HostedAttempt {
             return Ok(reply);
         }
 
-        // The reply is stored from here, so that the sender may leave meanwhile and needs no space on its disk.
+        // This node stores the response, so the sender can stop in the meantime and needs no disk space.
         let status = reply.response.status();
         let node = Arc::clone(&reply.node);
         let load = reply.load;
@@ -161,6 +163,7 @@ impl HostedAttempt {
             // Boxed, because it would enlarge the future of all attempts.
             Box::pin(self.prepare_takeover()).await
         };
+
         tokio::select! {
             biased;
             done = &mut phase => Ok(done),

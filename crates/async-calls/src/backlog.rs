@@ -1,4 +1,4 @@
-//! The backlog of a function: how many of its calls have not ended, in all and per key.
+//! The backlog of a function: the number of its unfinished calls, in total and per key.
 
 use std::{cmp::Reverse, time::Duration};
 
@@ -12,40 +12,40 @@ use crate::{
     rows::{CallsView, KEY_COUNTS, count_key, key_count_prefix},
 };
 
-/// Keys that are listed.
+/// Maximum number of keys in a [`Backlog`].
 const MAX_LISTED: usize = 100;
 
-/// Keys that are read to find them.
+/// Maximum number of keys that are scanned to find the largest.
 const MAX_READ: usize = 20_000;
 
 /// How long the counter of a key stays at zero before it is deleted.
 const KEEP_UNUSED: Duration = Duration::from_secs(5);
 
-/// The calls of a function that wait or run.
+/// A function's waiting and running calls.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Backlog {
-    /// All of them, with a key or without.
+    /// The total, including calls without a key.
     pub calls: u64,
-    /// The keys with the most calls, the largest first.
+    /// The keys with the most calls, in descending order.
     pub keys: Vec<KeyBacklog>,
-    /// Whether further keys have calls.
+    /// Whether `keys` is truncated.
     pub has_more_keys: bool,
 }
 
-/// The calls of one key that wait or run.
+/// The waiting and running calls of one key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyBacklog {
     /// The value of `x-onrush-key`.
     pub key: String,
-    /// Their number.
+    /// Never zero: keys without calls are not listed.
     pub calls: u64,
 }
 
 impl CallQueue {
-    /// The backlog of a function.
+    /// Counts a function's unfinished calls, and lists the 100 keys that have the most.
     ///
     /// # Errors
-    /// [`StoreError`].
+    /// The store is unavailable.
     pub async fn backlog(&self, function: &FunctionName) -> Result<Backlog, StoreError> {
         let total = self.parts.keys.get(&self.store, &[count_key(function)], Consistency::Fresh).await?;
         let total = total.into_iter().flatten().find_map(|entry| u64::try_from(entry.as_counter()?).ok());
@@ -72,10 +72,10 @@ impl CallQueue {
     }
 }
 
-/// Deletes the counters of keys without calls. Those of busy keys are left alone, since a conflict fails a whole batch.
+/// Deletes the counters of keys without calls. Skips recently used counters, because a conflict fails a whole batch.
 #[derive(Default)]
 pub(crate) struct CounterSweep {
-    /// The time and the revision of the last pass.
+    /// `None` before the first pass.
     last: Option<(Instant, u64)>,
 }
 

@@ -1,4 +1,4 @@
-//! Work that a restored cluster holds until the operator releases it, since the original cluster may be doing it too.
+//! Work that a restored cluster holds until the operator releases it, because the original cluster may still run it.
 //!
 //! | key | exists |
 //! |---|---|
@@ -6,7 +6,7 @@
 //! | `held/trigger/NAMESPACE/NAME` | while the leader must not fetch the events of a restored trigger |
 //! | `held/run/ID` | see `onrush-workflows` |
 //!
-//! All other rows are restored as they were, so a held call keeps its place in its order and in its quota.
+//! All other rows are restored unchanged, so a held call keeps its position in its order and counts against its quota.
 
 use bytes::Bytes;
 use onrush_catalog::Catalog;
@@ -25,18 +25,18 @@ use crate::{
 const HELD_CALLS: &str = "held/call/";
 pub(crate) const HELD_TRIGGERS: &str = "held/trigger/";
 
-/// Calls that are released by one write.
+/// Maximum number of calls that one write releases.
 const PAGE: usize = 200;
 
-/// How often a page is read again after one of its calls was cancelled meanwhile.
+/// Maximum number of tries for a page whose calls are cancelled concurrently.
 const MAX_TRIES: usize = 8;
 
-/// Numbers of calls, runs and triggers that are held, or were released.
+/// Counts of held or released calls, runs and triggers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct HeldWork {
-    /// Calls that have not ended, including the steps of runs.
+    /// Unfinished calls, including the steps of runs.
     pub calls: u64,
-    /// Runs of workflows that have not ended.
+    /// Unfinished workflow runs.
     pub runs: u64,
     /// Triggers whose events the leader fetches.
     pub triggers: u64,
@@ -51,7 +51,7 @@ impl HeldWork {
     }
 }
 
-/// A row `held/call/`, with its call unless that has ended.
+/// A `held/call/` row, with its call unless the call has ended.
 struct HeldCall {
     marker: Key,
     live: Option<(InvocationId, Entry)>,
@@ -83,13 +83,13 @@ impl CallsView<'_> {
     }
 }
 
-/// The writes that hold all calls of a restored state and the triggers that could start more, with their numbers. Pure.
+/// Returns the writes that hold all restored calls and the triggers that could start more, and their counts. Pure.
 pub fn hold_calls(state: &KeySpace, catalog: &Catalog) -> (Vec<Write>, HeldWork) {
     let store = calls_store();
     let view = CallsView { state, store: &store, now_ms: 0 };
     let delete_all = |prefix: &str| view.entries(prefix).map(|(key, _)| delete(key.clone()));
     let mut writes: Vec<_> = delete_all("w/").chain(delete_all("r/")).collect();
-    // What the old cluster has observed of its triggers says nothing about this one.
+    // Trigger health from the original cluster does not apply to this cluster.
     writes.extend(delete_all(&health_prefix(None)));
     // Otherwise new ticks of a schedule with `overlap = "queue"` would wait behind the held ones.
     for order in schedule_orders(view) {
@@ -124,8 +124,8 @@ fn last_id(key: &Key) -> Option<InvocationId> {
     key.as_str().rsplit('/').next()?.parse().ok()
 }
 
-/// Gives a call its rows back, unless it has changed since it was read. An attempt that ran at the time of the backup
-/// is then found to be lost, like the attempts of any node that is gone.
+/// Restores a call's rows, unless the call has changed since it was read. Recovery then treats an attempt that was
+/// running at backup time as lost, as it does after any node failure.
 fn release_writes(held: &HeldCall) -> Result<Vec<Write>, StoreError> {
     let mut writes = vec![delete(held.marker.clone())];
     let Some((id, entry)) = &held.live else { return Ok(writes) };
@@ -146,7 +146,7 @@ impl CallQueue {
     /// Counts the held calls and triggers, up to about `limit` of each.
     ///
     /// # Errors
-    /// [`StoreError`].
+    /// The store is unavailable.
     pub async fn count_held(&self, limit: u64) -> Result<HeldWork, StoreError> {
         let mut held = HeldWork::default();
         let mut after = None;
@@ -167,10 +167,10 @@ impl CallQueue {
         Ok(held)
     }
 
-    /// Releases about `limit` held calls, the oldest first, and after the last call the triggers. Can be repeated.
+    /// Releases about `limit` held calls, oldest first. Releases the triggers once no call is left. Safe to retry.
     ///
     /// # Errors
-    /// [`StoreError`].
+    /// The store is unavailable.
     pub async fn release_held(&self, limit: u64) -> Result<HeldWork, StoreError> {
         let mut released = HeldWork::default();
         while let Some(calls) = self.release_page().await? {

@@ -1,4 +1,4 @@
-//! Joins the writes of many clients: while one batch is on its way to the disks of a majority, the next one gathers.
+//! Group commit: while one batch replicates to a majority, the writes of other clients collect in the next.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -15,7 +15,7 @@ use tokio::{sync::oneshot, time::Instant};
 /// Maximum number of clients that wait, and of bytes in their values. One namespace gets two thirds of it.
 pub(crate) const MAX_PENDING: (usize, usize) = (24_576, 96 << 20);
 
-/// How long a client waits for its batch. Without a majority, each batch before it takes seconds to fail.
+/// How long a client waits for its batch. Without a majority, each earlier batch takes seconds to fail.
 const MAX_WAIT: Duration = Duration::from_secs(10);
 
 /// Maximum number of writes in a batch, and of bytes in their values. A store accepts a little more.
@@ -24,10 +24,10 @@ pub(crate) const MAX_BATCH: (usize, usize) = (900, 768 << 10);
 /// A batch with this many clients does not wait for more.
 const MAX_GATHERED: usize = 256;
 
-/// The turns of the runtime without a new write after which a batch does not wait for more.
+/// A batch stops waiting after this many yields to the runtime without a new write.
 const IDLE_TURNS: u32 = 2;
 
-/// Writes to one store.
+/// Batches concurrent writes to one store.
 pub(crate) struct BatchWriter {
     keys: Arc<dyn KeyValueStore>,
     store: StoreName,
@@ -39,7 +39,7 @@ struct PendingWrites {
     queue: VecDeque<PendingWrite>,
     /// The size of all values in the queue.
     bytes: usize,
-    /// A task takes care of the queue.
+    /// Whether a task is draining the queue.
     is_writing: bool,
 }
 
@@ -56,7 +56,7 @@ pub(crate) fn value_bytes(writes: &[Write]) -> usize {
     writes.iter().map(size).sum()
 }
 
-/// Joins additions to the same counter, so that a batch changes it once. Nothing else in the batch may change it.
+/// Merges additions to the same counter into one write. No other write in the batch may change that counter.
 pub(crate) fn join_additions(writes: impl IntoIterator<Item = Write>) -> Vec<Write> {
     let mut joined: Vec<Write> = Vec::new();
     let mut counters: BTreeMap<Key, usize> = BTreeMap::new();
@@ -74,7 +74,7 @@ pub(crate) fn join_additions(writes: impl IntoIterator<Item = Write>) -> Vec<Wri
     joined
 }
 
-/// The counters before a batch, from their values after it.
+/// Derives the counter values before a batch from the values after it.
 fn counters_before(joined: &[Write], after: &[i64]) -> BTreeMap<Key, i64> {
     let addition = |write: &Write| match write.change {
         Change::Add { amount, .. } => Some((write.key.clone(), amount)),
@@ -84,7 +84,7 @@ fn counters_before(joined: &[Write], after: &[i64]) -> BTreeMap<Key, i64> {
     additions.map(|((key, amount), after)| (key, after.saturating_sub(amount))).collect()
 }
 
-/// Makes the additions of one client, and returns the new values.
+/// Applies one client's additions, and returns the new values.
 fn add_own(counters: &mut BTreeMap<Key, i64>, writes: &[Write]) -> Vec<i64> {
     let add = |write: &Write| {
         let Change::Add { amount, .. } = write.change else { return None };
@@ -100,8 +100,8 @@ impl BatchWriter {
         Arc::new(Self { keys, store, pending: Mutex::default() })
     }
 
-    /// Makes all of these writes or none, and returns the new values of their counters. Continues if the caller gives
-    /// up.
+    /// Applies the writes atomically, and returns the new values of their counters. Dropping the future does not cancel
+    /// the write.
     pub(crate) async fn write(self: &Arc<Self>, writes: Vec<Write>) -> Result<Vec<i64>, StoreError> {
         let (reply, outcome) = oneshot::channel();
         let must_begin = {
@@ -114,9 +114,11 @@ impl BatchWriter {
             pending.bytes += bytes;
             !std::mem::replace(&mut pending.is_writing, true)
         };
+
         if must_begin {
             tokio::spawn(Arc::clone(self).write_pending());
         }
+
         let stopped = || StoreError::new(Code::OutcomeUnknown, "this node stopped while the call was being accepted");
         outcome.await.unwrap_or_else(|_| Err(stopped()))
     }
@@ -129,8 +131,8 @@ impl BatchWriter {
         }
     }
 
-    /// Lets the clients that were just answered send their next call, as long as calls keep arriving. Otherwise they
-    /// would form a batch of their own, in turns with those that wait. No timer is involved.
+    /// Yields while calls keep arriving, so that the clients of the last batch can join the next one. Otherwise they
+    /// and the waiting clients would form two alternating batches. Uses no timer.
     async fn gather(&self, answered: usize) {
         let count_waiting = || self.pending.lock().queue.len();
         let mut waiting = count_waiting();
@@ -143,11 +145,12 @@ impl BatchWriter {
         }
     }
 
-    /// What fits into a batch; `None` if nothing waits. Refuses what has waited for too long.
+    /// Takes the next batch; `None` if the queue is empty. Fails the writes that have waited too long.
     fn next_batch(&self) -> Option<Vec<PendingWrite>> {
         let mut pending = self.pending.lock();
         let mut batch: Vec<PendingWrite> = Vec::new();
         let mut size = (0, 0);
+
         while let Some(next) = pending.queue.front() {
             let is_late = next.since.elapsed() > MAX_WAIT;
             if !is_late {
@@ -156,6 +159,7 @@ impl BatchWriter {
                     break;
                 }
             }
+
             let Some(next) = pending.queue.pop_front() else { break };
             pending.bytes -= next.bytes;
             if is_late {
@@ -165,18 +169,20 @@ impl BatchWriter {
                 batch.push(next);
             }
         }
+
         pending.is_writing = !batch.is_empty();
         pending.is_writing.then_some(batch)
     }
 
     async fn write_batch(&self, batch: Vec<PendingWrite>) {
         let Some((refused, error)) = self.write_together(batch).await else { return };
-        // One of them violates a rule, which must not harm the others.
+        // One client's write was refused, which must not fail the other clients.
         let is_suspect = |one: &PendingWrite| match &error {
             StoreError::Conflict(conflict) => one.writes.iter().any(|write| write.key == conflict.key),
             StoreError::Failed { .. } => true,
         };
         let (suspects, others): (Vec<_>, Vec<_>) = refused.into_iter().partition(is_suspect);
+
         let write_others = async {
             if let Some((refused, _)) = self.write_together(others).await {
                 self.write_each(refused).await;
@@ -185,14 +191,16 @@ impl BatchWriter {
         tokio::join!(self.write_each(suspects), write_others);
     }
 
-    /// Writes a batch. Returns it with the error if it was refused and some of it may be valid.
+    /// Writes a batch. If the store refuses it and parts of it may be valid, returns it with the error.
     async fn write_together(&self, batch: Vec<PendingWrite>) -> Option<(Vec<PendingWrite>, StoreError)> {
         if batch.is_empty() {
             return None;
         }
+
         let joined = join_additions(batch.iter().flat_map(|one| one.writes.iter().cloned()));
         let additions: Vec<_> =
             joined.iter().filter(|write| matches!(write.change, Change::Add { .. })).cloned().collect();
+
         match self.keys.write(&self.store, joined).await {
             Ok(written) => {
                 let mut counters = counters_before(&additions, &written.counters);
@@ -212,7 +220,7 @@ impl BatchWriter {
         }
     }
 
-    /// Writes each of them on its own, all at once.
+    /// Sends each client's writes separately and concurrently.
     async fn write_each(&self, batch: Vec<PendingWrite>) {
         join_all(batch.into_iter().map(|one| self.write_alone(one))).await;
     }
@@ -223,7 +231,7 @@ impl BatchWriter {
     }
 }
 
-/// Whether a write can never succeed as it is, so that nothing was written.
+/// Whether the store has rejected the write for good, so that nothing was written.
 fn is_refusal(error: &StoreError) -> bool {
     matches!(error.code(), Code::Conflict | Code::TooLarge | Code::BadRequest)
 }

@@ -1,4 +1,4 @@
-//! Bodies of requests and replies: small ones are part of the stored call, others go to the object store.
+//! Request and response bodies. Small bodies are stored inline with the call, large ones in the object store.
 
 use std::sync::Arc;
 
@@ -16,59 +16,59 @@ use crate::{
     record::{EndedCall, LargeBody, StoredBody, StoredRequest},
 };
 
-/// The largest body in a record.
+/// Maximum size of an inline body.
 pub(crate) const MAX_INLINE_BYTES: usize = 64 << 10;
 
-/// The same in a namespace that is far beyond its share.
+/// Maximum size of an inline body in a namespace that is far above its share.
 const MAX_INLINE_BYTES_IF_OVERFULL: usize = 256;
 
-/// Which body of a call is meant.
+/// Distinguishes the two bodies of a call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum BodyPart {
-    /// That of the request.
+    /// The request body.
     Request,
-    /// That of the reply.
+    /// The response body.
     Reply,
 }
 
-/// The name of a large body.
+/// Identifies a large body in the object store.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct BodyName {
-    /// The namespace of the function, whose space it takes.
+    /// The namespace whose quota the body counts against.
     pub namespace: Label,
-    /// The call.
+    /// The call that owns the body. A body of a workflow run has an id of its own.
     pub id: InvocationId,
-    /// Which body of the call.
+    /// A call can have one large body in each direction.
     pub part: BodyPart,
 }
 
 /// Stores large bodies. The object store implements it.
 #[async_trait]
 pub trait BodyStore: Send + Sync + 'static {
-    /// Stores a body until this time, in milliseconds since 1970, or replaces it. It is on the disks of a majority when
-    /// this returns.
+    /// Stores or replaces a body until `expires_ms`, in milliseconds since the Unix epoch. Returns once a majority has
+    /// it on disk.
     ///
     /// # Errors
-    /// [`StoreError`]; `too_large` above `max_bytes`.
+    /// `too_large` above `max_bytes`, or the object store is unavailable.
     async fn put(&self, name: &BodyName, body: Body, max_bytes: u64, expires_ms: u64) -> Result<LargeBody, StoreError>;
 
     /// Reads a body that has not expired.
     ///
     /// # Errors
-    /// [`StoreError`].
+    /// `not_found` if the body is gone, or the object store is unavailable.
     async fn read(&self, body: &LargeBody) -> Result<Body, StoreError>;
 
-    /// Deletes a body before its time.
+    /// Deletes a body before it expires.
     ///
     /// # Errors
-    /// [`StoreError`].
+    /// The object store is unavailable.
     async fn delete(&self, name: &BodyName) -> Result<(), StoreError>;
 }
 
-/// The large bodies of a node, if it has an object store.
+/// `None` on a node without an object store.
 pub(crate) type Bodies = Option<Arc<dyn BodyStore>>;
 
-/// Receives a body and stores it if it is large.
+/// Reads a body. Returns a small body inline, and writes a large one to the object store.
 pub(crate) async fn store_body(
     bodies: &Bodies,
     name: &BodyName,
@@ -83,6 +83,7 @@ pub(crate) async fn store_body(
         }
         return Ok(StoredBody::Inline(beginning));
     }
+
     let Some(bodies) = bodies else {
         let why = format!("the body is larger than {MAX_INLINE_BYTES} bytes, and this node has no object store");
         return Err(StoreError::new(Code::TooLarge, why));
@@ -90,7 +91,7 @@ pub(crate) async fn store_body(
     bodies.put(name, join(beginning, body), max_bytes, expires_ms).await.map(StoredBody::Object)
 }
 
-/// A stored body.
+/// Opens a stored body, whether it is inline or in the object store.
 pub(crate) async fn load_body(bodies: &Bodies, body: &StoredBody) -> Result<Body, StoreError> {
     match (body, bodies) {
         (StoredBody::Inline(bytes), _) => Ok(Body::whole(bytes.clone())),
@@ -101,7 +102,7 @@ pub(crate) async fn load_body(bodies: &Bodies, body: &StoredBody) -> Result<Body
 }
 
 /// The large bodies of an ended call that nothing else refers to. A callback, a destination or a later step of a
-/// workflow may still need its reply.
+/// workflow may still need its response.
 pub(crate) fn unshared_bodies(id: InvocationId, ended: &EndedCall, request: Option<&StoredRequest>) -> Vec<BodyName> {
     let policy = &ended.call.policy;
     let is_shared = policy.callback.is_some() || policy.owner.is_some() || ended.destination().is_some();
@@ -113,8 +114,8 @@ pub(crate) fn unshared_bodies(id: InvocationId, ended: &EndedCall, request: Opti
 }
 
 impl CallQueue {
-    /// Stores a body that accepted work produces or waits for, and that therefore cannot be refused. While its
-    /// namespace is overfull, all but the smallest become objects, so that it stops growing in the store of calls.
+    /// Stores a body that belongs to accepted work and therefore cannot be refused. While the namespace is overfull,
+    /// all but the smallest bodies become objects, so that its usage of the call store stops growing.
     pub(crate) async fn store_needed_body(
         &self,
         name: &BodyName,
@@ -146,14 +147,15 @@ impl CallQueue {
     }
 }
 
-/// Reads as much as a record may contain and a little more. Returns whether that is all. A large body in memory stays
-/// as it is.
+/// Reads until the body ends or exceeds the inline limit. Returns the bytes and whether they are the whole body. A
+/// large body that is already in memory is left untouched.
 async fn read_beginning(body: &mut Body) -> Result<(Bytes, bool), BodyError> {
     if let Some(whole) = body.as_whole() {
         let is_small = whole.len() <= MAX_INLINE_BYTES;
-        // Copied: the connection's buffer, of which it is a part, can be much larger.
+        // Copied, because the slice would keep the connection's much larger buffer alive.
         return Ok(if is_small { (Bytes::copy_from_slice(&whole), true) } else { (Bytes::new(), false) });
     }
+
     let mut beginning = BytesMut::new();
     while beginning.len() <= MAX_INLINE_BYTES {
         let Some(frame) = body.frame().await else { return Ok((beginning.freeze(), true)) };

@@ -1,5 +1,5 @@
-//! Sends the end of a call to a URL: only to addresses that functions may reach, without following redirects, and
-//! signed as in the specification Standard Webhooks.
+//! Delivers the result of a call to a URL. Connects only to addresses that functions may reach, follows no redirects,
+//! and signs requests according to the Standard Webhooks specification.
 
 use std::{fmt::Display, path::Path, sync::Arc, time::Duration};
 
@@ -28,16 +28,16 @@ use crate::{
     record::{Answer, StoredBody, StoredRequest, restore_headers, store_headers},
 };
 
-/// The keys that sign the callbacks of a namespace, the present one first. The same on every node.
+/// Returns the keys that sign a namespace's callbacks, current key first. Every node must return the same keys.
 pub type SigningKeys = Arc<dyn Fn(&Label) -> Vec<[u8; 32]> + Send + Sync>;
 
-/// The part of an answer that is kept.
+/// Maximum size of a receiver's response body that is kept.
 const MAX_ANSWER_BYTES: usize = 4 << 10;
 
-/// How long a host may be looked up before a call is accepted.
+/// Timeout for resolving a callback's host before the call is accepted.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Sends requests to the URLs that learn of calls.
+/// Sends signed requests to callback and destination URLs.
 pub struct CallbackClient {
     connector: HostConnector,
     tls: TlsConnector,
@@ -53,10 +53,10 @@ struct Host {
 }
 
 impl CallbackClient {
-    /// A client with these rules. It trusts the public certificate authorities, and those in the operator's file.
+    /// The client trusts the public certificate authorities and any in the PEM file `authorities`.
     ///
     /// # Errors
-    /// The file with the authorities is not valid.
+    /// `authorities` cannot be read or is invalid.
     pub fn new(
         rules: AddressRules,
         authorities: Option<&Path>,
@@ -69,13 +69,14 @@ impl CallbackClient {
                 roots.add(authority.map_err(|error| invalid(&error))?).map_err(|error| invalid(&error))?;
             }
         }
+
         let tls = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
         let tls = tls.with_safe_default_protocol_versions().map_err(|error| error.to_string())?;
         let tls = TlsConnector::from(Arc::new(tls.with_root_certificates(roots).with_no_client_auth()));
         Ok(Arc::new(Self { connector: HostConnector::new(rules), tls, signing_keys }))
     }
 
-    /// The keys with which receivers check the callbacks of a namespace, in the form of Standard Webhooks.
+    /// The keys with which receivers verify a namespace's callbacks, in Standard Webhooks format.
     pub fn verification_keys(&self, namespace: &Label) -> Vec<String> {
         (self.signing_keys)(namespace).iter().map(|key| format!("whsec_{}", STANDARD.encode(key))).collect()
     }
@@ -88,16 +89,18 @@ impl CallbackClient {
             Ok(CallDestination::Function(_)) => return Err(refused(format!("{url:?} is not a URL"))),
             Err(why) => return Err(refused(why)),
         }
+
         let host = url.parse().ok().as_ref().and_then(Host::of);
         let host = host.ok_or_else(|| refused(format!("{url:?} has no host")))?;
-        // A host that is not found in time may be there later.
+
+        // A host that does not resolve in time is accepted, because it may resolve later.
         let checked = tokio::time::timeout(CHECK_TIMEOUT, self.connector.check(&host.name, host.port)).await;
         checked.unwrap_or(Ok(())).map_err(|error| {
             refused(format!("{error}, and callbacks go to public addresses only, unless the operator allows others"))
         })
     }
 
-    /// Sends one request.
+    /// Signs and sends one request, without retries.
     pub(crate) async fn send(
         &self,
         namespace: &Label,
@@ -110,9 +113,11 @@ impl CallbackClient {
         let undeliverable = || AttemptOutcome::Undeliverable { why: format!("{:?} is not a valid URL", request.uri) };
         let Ok(uri) = request.uri.parse::<Uri>() else { return undeliverable() };
         let Some(host) = Host::of(&uri) else { return undeliverable() };
+
         let mut headers = restore_headers(&request.headers);
         self.sign(&mut headers, namespace, id, &body, now_ms / 1_000);
         let Some(request) = build_request(&uri, headers, body) else { return undeliverable() };
+
         let answered = tokio::time::timeout(limit, self.exchange(&host, request)).await;
         answered
             .unwrap_or_else(|_| Ok(AttemptOutcome::Failed { why: format!("no answer within {limit:?}") }))
@@ -127,6 +132,7 @@ impl CallbackClient {
             }
             Err(error) => return Err(error.to_string()),
         };
+
         let answer = if host.is_https {
             let name = ServerName::try_from(host.name.clone()).map_err(to_text)?;
             post(self.tls.connect(name, stream).await.map_err(to_text)?, request).await?
@@ -136,7 +142,7 @@ impl CallbackClient {
         Ok(AttemptOutcome::Answered(answer))
     }
 
-    /// Adds the headers of Standard Webhooks. After a change of the cluster's keys there is a signature for each.
+    /// Adds the Standard Webhooks headers. After a key rotation there is one signature per key.
     fn sign(&self, headers: &mut HeaderMap, namespace: &Label, id: InvocationId, body: &[u8], seconds: u64) {
         let signature = |key: &[u8; 32]| {
             let mac = Hmac::<Sha256>::new_from_slice(key).expect("HMAC accepts keys of any length");
@@ -144,6 +150,7 @@ impl CallbackClient {
             format!("v1,{}", STANDARD.encode(mac.finalize().into_bytes()))
         };
         let signatures: Vec<_> = (self.signing_keys)(namespace).iter().map(signature).collect();
+
         let values = [
             ("webhook-id", id.to_string()),
             ("webhook-timestamp", seconds.to_string()),
@@ -181,7 +188,7 @@ async fn post(stream: impl AsyncRead + AsyncWrite + Unpin, request: Request<Full
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(to_text)?;
     let answer = async move {
         let (head, body) = sender.send_request(request).await.map_err(to_text)?.into_parts();
-        // Receivers answer with a status. What else they say is only for people.
+        // Only the status matters. The body is kept for diagnostics.
         let body = Limited::new(body, MAX_ANSWER_BYTES).collect().await;
         let body = body.map(|body| body.to_bytes()).unwrap_or_default();
         Ok(Answer {
@@ -192,11 +199,12 @@ async fn post(stream: impl AsyncRead + AsyncWrite + Unpin, request: Request<Full
             node: String::new(),
         })
     };
+
     tokio::pin!(answer);
     tokio::select! {
         biased;
         answer = &mut answer => answer,
-        // What was received before the connection ended is still to be read.
+        // The response may still be buffered when the connection closes.
         _ = connection => answer.await,
     }
 }

@@ -1,9 +1,9 @@
-//! Each change of a call as one batch of writes, which takes effect completely or not at all. Pure.
+//! Each change of a call as one atomic batch of writes. Pure.
 //!
-//! Other features put these writes into the same batch as their own: a schedule accepts its call together with the time
-//! of its next one, and a workflow begins its next step together with the end of the last one.
+//! Other features add these writes to their own batches: a schedule accepts its call together with the time of its next
+//! tick, and a workflow starts its next step together with the end of the previous step.
 //!
-//! A change of a call that has begun depends on the revision that the caller has read, so only the present attempt can
+//! Changes of a started call are conditional on the revision that the caller has read, so only the current attempt can
 //! end a call.
 
 use bytes::Bytes;
@@ -23,20 +23,20 @@ use crate::{
 /// How long records are kept, in milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Retention {
-    /// Results of calls that have ended.
+    /// Applies to finished and cancelled calls.
     pub results_ms: u64,
-    /// Dead letters.
+    /// Applies to dead letters and their requests.
     pub dead_letters_ms: u64,
 }
 
 /// A call that can be accepted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PreparedCall {
-    /// Its id, which must be new.
+    /// Must be new: the batch conflicts if an unfinished call has this id.
     pub id: InvocationId,
-    /// The call.
+    /// The initial record, without a lease.
     pub call: CallRecord,
-    /// Its request.
+    /// Stored in its own row, which attempts do not rewrite.
     pub request: StoredRequest,
     /// The write that claims its idempotency key.
     pub(crate) key_claim: Option<Write>,
@@ -65,7 +65,7 @@ fn only_if_absent(write: Write) -> Write {
     Write { condition: Condition::Absent, ..write }
 }
 
-/// The row that makes the leader look for a call when it is due.
+/// The row through which the leader finds a call when it is due.
 pub(crate) fn waiting_row(id: InvocationId, call: &CallRecord, due_ms: u64) -> Write {
     set(waiting_key(id, call, due_ms), order_value(call), None)
 }
@@ -84,8 +84,8 @@ fn count(call: &CallRecord, calls: i64) -> impl Iterator<Item = Write> {
     [add(count_key(&call.function), calls), of_namespace].into_iter().chain(of_key)
 }
 
-/// Accepts a call. The first counters in the result are the calls of the function and the bytes of the namespace that
-/// have not ended.
+/// Accepts a call. The first two counters in the write's result are the function's unfinished calls and the namespace's
+/// bytes in unfinished calls.
 pub fn accept_writes(new: &PreparedCall, retention: &Retention) -> Vec<Write> {
     let PreparedCall { id, call, request, key_claim } = new;
     let keep_until_ms = call.expires_ms().saturating_add(retention.dead_letters_ms);
@@ -102,8 +102,7 @@ pub fn accept_writes(new: &PreparedCall, retention: &Retention) -> Vec<Write> {
     writes
 }
 
-/// Begins an attempt. `call` has its lease and the number of the attempt already; `found_by` is the waiting row that
-/// has led to it.
+/// Starts an attempt. `call` already has its lease and attempt number; `found_by` is the waiting row that led to it.
 pub(crate) fn begin_writes(id: InvocationId, call: &CallRecord, revision: u64, found_by: Key) -> Vec<Write> {
     let mut writes = vec![
         only_at(revision, set(call_key(id), call.encode(), None)),
@@ -116,8 +115,8 @@ pub(crate) fn begin_writes(id: InvocationId, call: &CallRecord, revision: u64, f
     writes
 }
 
-/// Names the process that has taken over the attempt of this revision. The call keeps its revision, so that process
-/// can end it before or after this write.
+/// Records the process that has taken over the attempt started at `revision`. The call keeps its revision, so that
+/// process can end it before or after this write.
 pub(crate) fn hand_over_writes(id: InvocationId, holder: Lease, revision: u64) -> Vec<Write> {
     vec![only_at(revision, set(running_key(id), holder.encode(), None))]
 }
@@ -132,17 +131,17 @@ pub(crate) fn delete_unchanged_row(row: Key, revision: u64) -> Vec<Write> {
     vec![only_at(revision, delete(row))]
 }
 
-/// Deletes a row whose space is needed.
+/// Deletes a row unconditionally.
 pub(crate) fn delete_row(row: Key) -> Vec<Write> {
     vec![delete(row)]
 }
 
-/// Changes the time at which a waiting call is due. `call` has its new time already; `row` is its waiting row.
+/// Reschedules a waiting call. `call` already has its new due time; `row` is its current waiting row.
 pub(crate) fn postpone_writes(id: InvocationId, call: &CallRecord, revision: u64, row: Key) -> Vec<Write> {
     vec![only_at(revision, set(call_key(id), call.encode(), None)), delete(row), waiting_row(id, call, call.due_ms)]
 }
 
-/// Ends an attempt after which the call waits again. `call` has its new time already.
+/// Ends an attempt and queues the call for a retry. `call` already has its new due time.
 pub(crate) fn repeat_writes(id: InvocationId, call: &CallRecord, revision: u64) -> Vec<Write> {
     vec![
         only_at(revision, set(call_key(id), call.encode(), None)),
@@ -151,7 +150,7 @@ pub(crate) fn repeat_writes(id: InvocationId, call: &CallRecord, revision: u64) 
     ]
 }
 
-/// Ends a call that was last written by this revision. Its place in its order goes to the next one.
+/// Ends a call that was last written at `revision`, and wakes the next call with the same ordering key.
 pub fn end_writes(id: InvocationId, ended: &EndedCall, revision: u64, retention: &Retention) -> Vec<Write> {
     let EndedCall { call, end, ended_ms, .. } = ended;
     let mut writes = vec![
@@ -159,6 +158,7 @@ pub fn end_writes(id: InvocationId, ended: &EndedCall, revision: u64, retention:
         delete(running_key(id)),
         delete(waiting_key(id, call, call.due_ms)),
     ];
+
     if end.is_dead_letter() {
         let expires_ms = Some(ended_ms.saturating_add(retention.dead_letters_ms));
         writes.push(set(dead_letter_key(id), ended.encode(), expires_ms));
@@ -167,16 +167,18 @@ pub fn end_writes(id: InvocationId, ended: &EndedCall, revision: u64, retention:
         writes.push(set(ended_key(id), ended.encode(), Some(ended_ms.saturating_add(retention.results_ms))));
         writes.push(delete(request_key(id)));
     }
+
     if let Some(order) = &call.order {
         writes.push(delete(order_key(&order.key, order.ticket)));
         // Outside of this call's flow, whose limits say nothing about the next call.
         writes.push(set(QueueName::of(call).row(AT_ONCE, id), order_value(call), None));
     }
+
     writes.extend(count(call, -1));
     writes
 }
 
-/// Accepts a dead letter again, which was last written by this revision.
+/// Turns a dead letter that was last written at `revision` back into a waiting call.
 pub(crate) fn redrive_writes(letter: &PreparedCall, revision: u64, retention: &Retention) -> Vec<Write> {
     let mut writes = vec![
         only_at(revision, delete(dead_letter_key(letter.id))),
@@ -186,7 +188,7 @@ pub(crate) fn redrive_writes(letter: &PreparedCall, revision: u64, retention: &R
     writes
 }
 
-/// Deletes a dead letter.
+/// Deletes a dead letter with its index row and its request.
 pub(crate) fn purge_writes(id: InvocationId, function: &FunctionName) -> Vec<Write> {
     [dead_letter_key(id), dead_letter_index(function, id), request_key(id)].map(delete).into()
 }

@@ -1,5 +1,5 @@
-//! Waits and lifetimes under a wall clock that jumps. Jumps are noticed by comparison with the monotonic clock. The
-//! time that one skips has not passed, so it ends no wait and ages no call or run. The store moves expiries itself.
+//! Keeps waits and lifetimes correct when the wall clock steps. Steps are detected by comparison with the monotonic
+//! clock. Skipped time has not passed, so it ends no wait and ages no call or run. The store adjusts expiries itself.
 
 use std::ops::RangeInclusive;
 
@@ -10,25 +10,25 @@ use crate::config::to_millis;
 /// How far a stored time may be ahead of the clock before one of the two counts as wrong, in milliseconds.
 pub const CLOCK_TOLERANCE_MS: u64 = 1_000;
 
-/// Smaller jumps are ordinary corrections.
+/// Smaller steps count as ordinary clock corrections.
 const MIN_STEP_MS: u64 = 5_000;
 
 /// A jump of the wall clock, in either direction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ClockStep {
-    /// What the clock would show without the jump.
+    /// The time that the clock would show without the step.
     pub from_ms: u64,
-    /// What it showed instead.
+    /// The time that it showed instead.
     pub to_ms: u64,
 }
 
-/// The time that a jump has skipped, if this period was in progress then and would have ended by it.
+/// The time that `step` has skipped, if `period` was in progress and the step jumped past its end.
 pub fn skipped_ms(period: RangeInclusive<u64>, step: Option<ClockStep>) -> Option<u64> {
     let step = step.filter(|step| period.contains(&step.from_ms) && *period.end() < step.to_ms)?;
     Some(step.to_ms - step.from_ms)
 }
 
-/// When a wait ends by the present clock, if it starts in the future. Without a known jump, it starts again.
+/// For a wait that starts in the future, its end by the current clock. Without a known step, the wait restarts now.
 pub fn corrected_end_ms(wait: RangeInclusive<u64>, now_ms: u64, step: Option<ClockStep>) -> Option<u64> {
     let (start_ms, end_ms) = wait.into_inner();
     if start_ms <= now_ms.saturating_add(CLOCK_TOLERANCE_MS) {
@@ -38,7 +38,7 @@ pub fn corrected_end_ms(wait: RangeInclusive<u64>, now_ms: u64, step: Option<Clo
     Some(end_ms.saturating_sub(step.map_or(start_ms - now_ms, |step| step.from_ms - step.to_ms)))
 }
 
-/// Remembers the last jump.
+/// Detects steps of the wall clock, and remembers the last one.
 #[derive(Debug, Default)]
 pub struct StepDetector {
     last_reading: Option<(Instant, u64)>,
@@ -46,7 +46,7 @@ pub struct StepDetector {
 }
 
 impl StepDetector {
-    /// Records a reading of the wall clock, and returns the last jump.
+    /// Records a reading of the wall clock, and returns the most recent step.
     pub fn observe(&mut self, now_ms: u64) -> Option<ClockStep> {
         if let Some((read_at, read_ms)) = self.last_reading.replace((Instant::now(), now_ms)) {
             let expected_ms = read_ms.saturating_add(to_millis(read_at.elapsed()));

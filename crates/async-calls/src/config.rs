@@ -13,28 +13,29 @@ use crate::{changes::Retention, outcome::Pauses, record::CallPolicy, triggers::M
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Config {
-    /// Memory and disk for all calls and runs, on each node that has them. The last eighth is for the ends of calls.
+    /// Memory and disk for all calls and runs, on each node that stores them. The last eighth is reserved for finishing
+    /// accepted calls.
     pub total_bytes: ByteSize,
     /// Maximum size of the calls, runs, results, dead letters and idempotency keys of one namespace, without bodies
     /// above 64 KiB. A namespace gets less when `total-bytes` is nearly used up.
     pub namespace_bytes: ByteSize,
-    /// Maximum number of calls of one function that have not ended.
+    /// Maximum number of unfinished calls per function.
     pub waiting: u32,
     /// Maximum size of a request's body.
     pub max_body: ByteSize,
-    /// Maximum size of a stored reply. Of a larger one, only the status and the headers are stored.
+    /// Maximum size of a stored response. For a larger response, only the status and headers are stored.
     pub max_reply: ByteSize,
-    /// Maximum number of asynchronous calls that run in the cluster at the same time.
+    /// Maximum number of asynchronous calls that run concurrently in the cluster.
     pub running: usize,
-    /// How often a call is repeated after a failure, unless its function says otherwise.
+    /// Number of retries after a failure, unless the function overrides it.
     pub retries: u32,
-    /// The pause before the first retry. It doubles with each further one.
+    /// Backoff before the first retry. It doubles with each retry.
     #[serde(with = "humantime_serde")]
     pub retry_pause: Duration,
-    /// The longest pause before a retry.
+    /// Maximum backoff before a retry.
     #[serde(with = "humantime_serde")]
     pub longest_pause: Duration,
-    /// How long a call is tried, unless its function says otherwise.
+    /// How long a call is retried, unless the function overrides it.
     #[serde(with = "humantime_serde")]
     pub max_age: Duration,
     /// How long results are kept.
@@ -43,26 +44,27 @@ pub struct Config {
     /// How long dead letters are kept.
     #[serde(with = "humantime_serde")]
     pub keep_dead_letters: Duration,
-    /// How long an idempotency key stands for its first call.
+    /// How long an idempotency key deduplicates calls.
     #[serde(with = "humantime_serde")]
     pub keep_keys: Duration,
-    /// The same for the id of a broker's message, which is only needed until the broker has the acknowledgement.
+    /// How long the id of a broker message deduplicates calls. It is only needed until the broker has the
+    /// acknowledgement.
     #[serde(with = "humantime_serde")]
     pub keep_message_ids: Duration,
     /// Time limit for each request to a callback or another URL.
     #[serde(with = "humantime_serde")]
     pub callback_timeout: Duration,
-    /// How often such a request is repeated after a failure.
+    /// Number of retries for a request to a callback or another URL.
     pub callback_retries: u32,
-    /// Requests on a node that may wait for the end of a call at the same time.
+    /// Maximum number of requests per node that wait concurrently for a call to end.
     pub waiters: usize,
-    /// A tick of a schedule counts as missed if it could not fire for this time.
+    /// A schedule's tick counts as missed once it is this late.
     #[serde(with = "humantime_serde")]
     pub missed_after: Duration,
-    /// Missed ticks of a schedule that run with `missed = "all"`.
+    /// Maximum number of missed ticks that a schedule with `missed = "all"` starts late.
     pub catch_up: u32,
-    /// Log lines per second and namespace for attempts without a reply, for dead letters, and for failed runs. Further
-    /// lines are left out, and their number is logged.
+    /// Log lines per second and namespace for attempts without a response, for dead letters, and for failed runs.
+    /// Further lines are suppressed, and their count is logged.
     pub failure_log_rate: u32,
 }
 
@@ -94,8 +96,8 @@ impl Default for Config {
 }
 
 impl Config {
-    /// All violated rules, as messages that begin with the name of the setting. `max_snapshot` is that of the stores:
-    /// a new member of the group gets all calls in one snapshot.
+    /// Validates the settings. Each message starts with the name of a setting. `max_snapshot` is the stores' snapshot
+    /// limit: a new member of the group receives all calls in one snapshot.
     pub fn problems(&self, max_snapshot: ByteSize) -> Vec<String> {
         let rules = [
             (self.namespace_bytes <= self.total_bytes, "namespace-bytes: must not be above total-bytes"),
@@ -116,18 +118,18 @@ impl Config {
         rules.into_iter().filter(|(holds, _)| !holds).map(|(_, problem)| problem.to_owned()).collect()
     }
 
-    /// The quota for new calls. The rest of the space is for the ends of those that were accepted.
+    /// The quota for new calls. The remaining space is reserved for finishing accepted calls.
     pub fn accept_quota(&self) -> Quota {
         let bytes = self.total_bytes.0 / 8 * 7;
         Quota { namespace_bytes: bytes, total_bytes: bytes, content_bytes: u64::MAX }
     }
 
-    /// The quota for all other changes.
+    /// The quota for all writes except new calls.
     pub fn quota(&self) -> Quota {
         Quota { namespace_bytes: self.total_bytes.0, total_bytes: self.total_bytes.0, content_bytes: u64::MAX }
     }
 
-    /// How long records are kept.
+    /// `keep-results` and `keep-dead-letters`, in milliseconds.
     pub fn retention(&self) -> Retention {
         Retention { results_ms: to_millis(self.keep_results), dead_letters_ms: to_millis(self.keep_dead_letters) }
     }
@@ -145,8 +147,8 @@ impl Config {
         }
     }
 
-    /// The policy for calls of a function with these settings, which the client can replace. Settings that are in
-    /// neither have the default of the cluster.
+    /// The effective policy of a call. The client's settings override the function's, which override the cluster's
+    /// defaults.
     pub fn call_policy(&self, function: &AsyncPolicy, client: &AsyncPolicy) -> CallPolicy {
         let max_age = client.max_age.or(function.max_age).unwrap_or(self.max_age);
         CallPolicy {

@@ -1,4 +1,4 @@
-//! For tests: what must hold between the rows of all calls at any time, so that none is lost.
+//! For tests: the invariants between the rows of all calls, which ensure that no call is lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,11 +15,11 @@ use crate::{
     },
 };
 
-/// Checks that each call runs or can be found when it is due, that none has ended and goes on, and that the totals are
-/// right.
+/// Checks that each call is running or can be found when it is due, that no call is both live and ended, and that the
+/// counters are correct.
 ///
 /// # Errors
-/// What does not hold.
+/// Describes the first violated invariant.
 pub fn check_rows(state: &KeySpace) -> Result<(), String> {
     let store = calls_store();
     let view = CallsView { state, store: &store, now_ms: 0 };
@@ -29,6 +29,7 @@ pub fn check_rows(state: &KeySpace) -> Result<(), String> {
         let id = id.ok_or_else(|| format!("{key} has no id"))?;
         calls.push((id, CallRecord::decode(&entry.value).map_err(|error| format!("call {id}: {error}"))?));
     }
+
     let found_orders = find_orders(view, &calls);
     let mut totals: BTreeMap<String, i64> = BTreeMap::new();
     for (id, call) in &calls {
@@ -36,9 +37,11 @@ pub fn check_rows(state: &KeySpace) -> Result<(), String> {
         if let Some(key) = call.policy.flow.as_ref().and_then(FlowKey::of_client) {
             *totals.entry(key_count_key(&call.function, key).to_string()).or_default() += 1;
         }
+
         if view.is_held(*id) {
             continue;
         }
+
         let runs = view.has(&running_key(*id));
         if runs != call.lease.is_some() {
             return Err(format!("call {id} has another state than its rows: {call:?}"));
@@ -50,10 +53,12 @@ pub fn check_rows(state: &KeySpace) -> Result<(), String> {
         if !is_found {
             return Err(format!("call {id} is lost: it neither runs nor waits: {call:?}"));
         }
+
         if !view.has(&request_key(*id)) || view.has(&ended_key(*id)) || view.has(&dead_letter_key(*id)) {
             return Err(format!("call {id} has lost its request, or has ended and goes on"));
         }
     }
+
     for (key, entry) in view.entries("n/").chain(view.entries(KEY_COUNTS)) {
         let expected = totals.get(key.as_str()).copied().unwrap_or_default();
         if entry.as_counter() != Some(expected) {
@@ -63,7 +68,7 @@ pub fn check_rows(state: &KeySpace) -> Result<(), String> {
     Ok(())
 }
 
-/// The ordering keys whose first call runs or is held, or to which a row leads.
+/// The ordering keys that have a running or held call, or a waiting row.
 fn find_orders(view: CallsView<'_>, calls: &[(InvocationId, CallRecord)]) -> BTreeSet<String> {
     let running = calls.iter().filter(|(id, call)| call.lease.is_some() || view.is_held(*id));
     let running = running.filter_map(|(_, call)| Some(call.order.as_ref()?.key.clone()));

@@ -1,4 +1,4 @@
-//! Dead letters: calls that have failed for good. They can be read, sent again and deleted.
+//! Dead letters: calls that have failed permanently. They can be listed, redriven and purged.
 
 use onrush_invoke::headers::depth::MAX_DEPTH;
 use onrush_kv::{Consistency, Key, KeyRange, StoreError, Write};
@@ -15,39 +15,39 @@ use crate::{
     rows::{dead_letter_key, request_key},
 };
 
-/// Dead letters that are read at once. Their last answers may have 64 KiB each.
+/// Page size for dead letters, whose last responses can take 64 KiB each.
 const PAGE: usize = 50;
 
-/// Which dead letters are meant. Without any condition, all.
+/// Selects dead letters. The default selects all.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct LetterFilter {
-    /// Those of this namespace.
+    /// `None` selects all namespaces.
     pub namespace: Option<Label>,
-    /// Those of this function; needs the namespace.
+    /// Ignored unless `namespace` is set.
     pub function: Option<Label>,
-    /// Only this one.
+    /// Selects a single dead letter.
     pub id: Option<InvocationId>,
-    /// Those that have ended in this way.
+    /// Selects dead letters by the reason for their failure.
     pub end: Option<CallEnd>,
 }
 
-/// Some dead letters.
+/// One page of dead letters. A filtered page can be empty although more pages follow.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct LetterPage {
-    /// The calls with their ids, by function and then by age.
+    /// Sorted by function, then by age.
     pub letters: Vec<(InvocationId, EndedCall)>,
-    /// Where the next page begins; none after the last one.
+    /// The cursor of the next page; `None` on the last page.
     pub next: Option<String>,
 }
 
-/// What a change of dead letters has done.
+/// The result of a redrive or a purge.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct LetterChange {
-    /// Dead letters that were changed.
+    /// The number of dead letters that were redriven or purged.
     pub changed: usize,
-    /// Dead letters that cannot be sent again, because their request has expired.
+    /// The number of dead letters that could not be redriven because their request has expired.
     pub skipped: usize,
-    /// Whether there are more than one request changes.
+    /// Whether the operation stopped at its limit.
     pub has_more: bool,
 }
 
@@ -65,7 +65,7 @@ impl LetterFilter {
     }
 }
 
-/// The function and the id in a row of the index.
+/// Parses the function and the id from the key of an index row.
 fn parse_index(key: &Key) -> Option<(FunctionName, InvocationId)> {
     let mut parts = key.as_str().split('/').skip(1);
     let function = FunctionName::new(parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
@@ -73,10 +73,10 @@ fn parse_index(key: &Key) -> Option<(FunctionName, InvocationId)> {
 }
 
 impl CallQueue {
-    /// A page of dead letters. `after` is where the previous page says that this one begins.
+    /// Lists one page of dead letters. `after` is the previous page's [`LetterPage::next`].
     ///
     /// # Errors
-    /// [`StoreError`].
+    /// The store is unavailable.
     pub async fn dead_letters(&self, filter: &LetterFilter, after: Option<&str>) -> Result<LetterPage, StoreError> {
         let found = self.find_letters(filter, after).await?;
         let letters = found.letters.into_iter().map(|(id, letter, _)| (id, letter)).collect();
@@ -88,9 +88,11 @@ impl CallQueue {
         let range = KeyRange { prefix: filter.prefix(), after, limit: PAGE };
         let index = self.parts.keys.list(&self.store, &range, Consistency::Fresh).await?;
         let last = index.entries.last().map(|(key, _)| key.as_str().trim_start_matches("d/").to_owned());
+
         let ids: Vec<_> = index.entries.iter().filter_map(|(key, _)| parse_index(key)).map(|(_, id)| id).collect();
         let keys: Vec<_> = ids.iter().map(|id| dead_letter_key(*id)).collect();
         let entries = self.parts.keys.get(&self.store, &keys, Consistency::Fresh).await?;
+
         let mut letters = Vec::new();
         for (id, entry) in ids.into_iter().zip(entries) {
             let Some(entry) = entry else { continue };
@@ -102,11 +104,10 @@ impl CallQueue {
         Ok(FoundLetters { letters, next: last.filter(|_| index.has_more) })
     }
 
-    /// Sends dead letters again, with all their attempts and a new age. With a rate, each of them begins so much later
-    /// than the one before. At most `limit` dead letters are changed.
+    /// Redrives up to `limit` dead letters, resetting their attempts and age. `per_second` spreads their start times.
     ///
     /// # Errors
-    /// [`StoreError`]; some dead letters may have been sent before.
+    /// A read or write failed. Some dead letters may already have been redriven.
     pub async fn redrive(
         &self,
         filter: &LetterFilter,
@@ -124,6 +125,7 @@ impl CallQueue {
                     self.write_all(writes).await?;
                     return Ok(LetterChange { has_more: true, ..change });
                 }
+
                 let delay_ms = interval_ms.saturating_mul(change.changed as u64);
                 match self.revive(id, letter.call, delay_ms).await? {
                     Some(revived) => {
@@ -133,6 +135,7 @@ impl CallQueue {
                     None => change.skipped += 1,
                 }
             }
+
             self.write_all(writes).await?;
             let Some(next) = page.next else { return Ok(change) };
             after = Some(next);
@@ -149,6 +152,7 @@ impl CallQueue {
         let found = self.parts.keys.get(&self.store, &[request_key(id)], Consistency::Fresh).await?;
         let Some(entry) = found.into_iter().next().flatten() else { return Ok(None) };
         let mut request = StoredRequest::decode(&entry.value)?;
+
         let accepted_ms = self.parts.clock.now_ms();
         let max_age_ms = call.policy.max_age_ms.saturating_add(delay_ms);
         if matches!(request.body, StoredBody::Object(_)) {
@@ -158,23 +162,24 @@ impl CallQueue {
             let name = BodyName { namespace: call.function.namespace.clone(), id, part: BodyPart::Request };
             request.body = store_body(&self.parts.bodies, &name, body, self.config.max_body.0, expires_ms).await?;
         }
+
         let order = match call.order {
-            // At the end: its old place is gone.
+            // Its old position is gone, so it goes to the back.
             Some(order) => Some(OrderPosition { ticket: self.take_ticket().await?, ..order }),
             None => None,
         };
         let due_ms = accepted_ms.saturating_add(delay_ms);
-        // A call that was beyond the end of its chain starts a new one.
+        // A call that exceeded the depth limit starts a new chain.
         let depth = if call.depth >= MAX_DEPTH { 0 } else { call.depth };
         let mut call = CallRecord { accepted_ms, due_ms, lease: None, attempts: 0, refusals: 0, order, depth, ..call };
         call.policy.max_age_ms = max_age_ms;
         Ok(Some(PreparedCall::new(id, call, request)))
     }
 
-    /// Deletes dead letters, at most `limit` of them.
+    /// Deletes up to `limit` dead letters with their large bodies.
     ///
     /// # Errors
-    /// [`StoreError`]; some dead letters may have been deleted before.
+    /// A read or write failed. Some dead letters may already have been deleted.
     pub async fn purge(&self, filter: &LetterFilter, limit: usize) -> Result<LetterChange, StoreError> {
         let mut change = LetterChange::default();
         let mut after = None;
@@ -200,7 +205,7 @@ impl CallQueue {
         }
     }
 
-    /// Makes changes of several calls, in as few batches as possible.
+    /// Writes the changes of several calls in as few batches as possible.
     async fn write_all(&self, changes: Vec<Vec<Write>>) -> Result<(), StoreError> {
         let mut batch: Vec<Write> = Vec::new();
         for change in changes {
@@ -211,6 +216,7 @@ impl CallQueue {
             }
             batch.extend(change);
         }
+
         if !batch.is_empty() {
             self.parts.keys.write(&self.store, batch).await?;
         }
@@ -218,7 +224,7 @@ impl CallQueue {
     }
 }
 
-/// Dead letters with the revisions that wrote them.
+/// A page of dead letters, with their revisions.
 struct FoundLetters {
     letters: Vec<(InvocationId, EndedCall, u64)>,
     next: Option<String>,

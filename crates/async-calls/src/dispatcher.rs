@@ -1,19 +1,18 @@
-//! Runs the calls that are due. Only the leader of the group starts calls, so no call starts twice. Other nodes
-//! finish the attempts that they started while they led, and those that they have taken over.
+//! Runs the calls that are due. Only the group's leader starts calls, so no call starts twice. Other nodes finish the
+//! attempts that they started as leader or have taken over.
 //!
-//! Each round of the loop gathers what has changed into as few batches as possible: attempts that have ended, calls
-//! that begin, and rows that are outdated. An attempt is written before it runs, so that a call that kills its node is
-//! counted.
+//! Each round of the loop writes its transitions in as few batches as possible: finished attempts, starting calls, and
+//! stale rows. An attempt is written before it runs, so a call that crashes its node still uses up an attempt.
 
-mod attempts; // those of this node
-mod begin; // chooses calls that are due
-mod commit; // writes the steps of a round
+mod attempts; // this node's attempts
+mod begin; // selects and starts due calls
+mod commit; // writes the transitions of a round
 mod failure_log; // lines for lost attempts and dead letters
-mod growth; // windows of long calls
+mod growth; // raises the concurrency limits of long calls
 mod limits; // rates and concurrency
-mod recovery; // calls whose node has ended
-mod reminders; // calls whose time a wrong clock has set
-mod settle; // what follows the end of an attempt
+mod recovery; // calls whose node has failed
+mod reminders; // calls whose due time a wrong clock has set
+mod settle; // ends or retries a call after an attempt
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -47,16 +46,16 @@ use crate::{
     window::Window,
 };
 
-/// How often the queue is looked at without a reason, for calls that become due and for a change of the leader.
+/// Polling interval of the queue, for calls that become due and for leader changes.
 const TICK: Duration = Duration::from_millis(200);
 
-/// The least time between two looks at the queue because of changes. Calls that are accepted meanwhile begin together.
+/// Minimum time between rounds that changes trigger. Calls that are accepted in between start together.
 const MIN_INTERVAL: Duration = Duration::from_millis(5);
 
 /// How long a lease lasts after the call's own time limit.
 const LEASE_MARGIN: Duration = Duration::from_secs(30);
 
-/// How long a node that stops tries to write the ends of its attempts.
+/// How long a stopping node tries to write the results of its attempts.
 const STOP_GRACE: Duration = Duration::from_secs(4);
 
 /// Runs asynchronous calls on the node that leads their group.
@@ -69,17 +68,17 @@ pub struct Dispatcher {
     load_probe: Option<Arc<dyn LoadProbe>>,
 }
 
-/// What the dispatcher knows beside the stored calls.
+/// The dispatcher's in-memory state.
 #[derive(Default)]
 struct Work {
     attempts: JoinSet<(InvocationId, AttemptEnd)>,
     running: BTreeMap<InvocationId, RunningCall>,
     windows: BTreeMap<QueueName, Window>,
-    /// Attempts that have ended, and are not written yet.
+    /// Finished attempts whose results are not written yet.
     ended: Vec<(InvocationId, RunningCall, AttemptOutcome)>,
-    /// Steps that could not be written.
+    /// Transitions whose write has failed and is retried.
     unwritten: Vec<Step>,
-    /// Calls that have not begun, although the writes for it may have taken effect.
+    /// Calls that this node has not started, although the write that starts them may have taken effect.
     unconfirmed: BTreeSet<InvocationId>,
     progress: Progress,
     /// The revision of the last start that counts against a rate.
@@ -88,37 +87,37 @@ struct Work {
     wake_at: Option<Instant>,
     /// Has at most one task.
     probe: JoinSet<ProbedLoad>,
-    /// Nodes that gossip has not seen since then.
+    /// Since when gossip has reported each node as missing.
     missing: BTreeMap<NodeId, Instant>,
-    /// Attempts on behalf of other nodes: the revisions that have begun them, and since when this node knows them.
+    /// Attempts that run on behalf of other nodes.
     observed: BTreeMap<InvocationId, (u64, Instant)>,
     last_recovery: Option<Instant>,
     reminders: Reminders,
     step_detector: StepDetector,
-    /// The last jump of the clock.
+    /// The last clock step.
     clock_step: Option<ClockStep>,
 }
 
 /// A call whose attempt runs on behalf of this node.
 struct RunningCall {
     call: CallRecord,
-    /// The revision that has begun the attempt. Only with it the attempt can end the call.
+    /// The revision that started the attempt. It fences the write that ends the call.
     revision: u64,
-    /// None if it has expired.
+    /// `None` if it has expired.
     request: Option<StoredRequest>,
     queue: QueueName,
-    /// None once another node has taken the attempt over.
+    /// `None` once another node has taken the attempt over.
     abort: Option<AbortHandle>,
 }
 
-/// A change of one call.
+/// A state change of one call, which is written atomically.
 struct Step {
     id: InvocationId,
     writes: Vec<Write>,
     effect: Effect,
 }
 
-/// What happens on this node once a step is written.
+/// What this node does once a transition is committed.
 enum Effect {
     Begin(Box<BeginningCall>),
     End { ended: Box<EndedCall>, revision: u64, request: Option<StoredRequest> },
@@ -134,7 +133,7 @@ struct BeginningCall {
 }
 
 impl Dispatcher {
-    /// A dispatcher for the calls of this queue.
+    /// The dispatcher does nothing until [`Self::run`] is called.
     pub fn new(
         queue: Arc<CallQueue>,
         invoke: Arc<dyn Invoke>,
@@ -146,13 +145,15 @@ impl Dispatcher {
         Self { queue, runner, replica, nodes, log, load_probe: None }
     }
 
-    /// Lets long calls use a cluster that reports free capacity here, before the first of them has ended.
+    /// Lets a queue of long calls raise its concurrency limit before the first call ends, if `cluster` reports spare
+    /// capacity.
     #[must_use]
     pub fn with_load_probe(self, cluster: Arc<dyn LoadProbe>) -> Self {
         Self { load_probe: Some(cluster), ..self }
     }
 
-    /// Runs calls until `stop`. Attempts that have not ended then are cut off, and started again by the next leader.
+    /// Runs calls until `stop` is cancelled. Unfinished attempts are then interrupted, and the next leader restarts
+    /// them.
     pub async fn run(self, stop: CancellationToken) {
         let upkeep =
             AbortOnDropHandle::new(tokio::spawn(run_upkeep(Arc::clone(&self.queue), Arc::clone(&self.replica))));
@@ -163,6 +164,7 @@ impl Dispatcher {
         let mut leading_at = None;
         let mut looked_at = Instant::now();
         metrics::set_figures(QueueFigures::default());
+
         // The node stops if the upkeep has panicked: without it, the store would fill up.
         while !upkeep.is_finished() {
             let wake_at = work.wake_at.take().map(|at| at.max(looked_at + MIN_INTERVAL));
@@ -178,7 +180,8 @@ impl Dispatcher {
             }
             looked_at = Instant::now();
 
-            // Read first: an attempt that the state has as taken over by this node is in the channel by then.
+            // Read before draining the channel, so that every takeover by this node that the store shows has been
+            // received.
             let state = self.replica.leading_state();
             while let Ok(takeover) = takeovers.try_recv() {
                 self.adopt(takeover, &mut work);
@@ -186,6 +189,7 @@ impl Dispatcher {
             while let Some(ended) = work.attempts.try_join_next_with_id() {
                 work.receive(ended);
             }
+
             if state.is_none() && leading_at.is_some() {
                 metrics::set_figures(QueueFigures::default());
                 work.missing.clear();
@@ -202,7 +206,7 @@ impl Dispatcher {
         self.queue.attempts.set_count(0);
     }
 
-    /// `state` is none if this node does not lead.
+    /// `store_state` is `None` unless this node is the leader.
     async fn run_round(&self, state: Option<Arc<KeySpace>>, work: &mut Work) {
         let is_leading = state.is_some();
         let steps = self.next_steps(state.as_deref(), work);
@@ -218,23 +222,25 @@ impl Dispatcher {
         }
     }
 
-    /// Waits until the state has changed since this revision. Never returns if this node does not lead.
+    /// Waits until the store has changed since `revision`. Never returns on a follower.
     async fn wait_for_change(&self, revision: Option<u64>, looked_at: Instant) {
         let Some(revision) = revision else { return pending().await };
         self.replica.wait_for_change(revision).await;
         sleep_until(looked_at + MIN_INTERVAL).await;
     }
 
-    /// Cuts off the remaining attempts, and writes that.
+    /// Interrupts the remaining attempts, and writes their outcomes.
     async fn finish(&self, mut takeovers: mpsc::Receiver<Takeover>, work: &mut Work) {
         self.queue.interrupt_attempts();
         takeovers.close();
         while let Some(takeover) = takeovers.recv().await {
             self.adopt(takeover, work);
         }
+
         while let Some(ended) = work.attempts.join_next_with_id().await {
             work.receive(ended);
         }
+
         while work.in_flight() > 0 {
             self.run_round(None, work).await;
             if work.in_flight() > 0 {
@@ -243,10 +249,11 @@ impl Dispatcher {
         }
     }
 
-    /// The changes of one round.
+    /// Computes the transitions of one round.
     fn next_steps(&self, state: Option<&KeySpace>, work: &mut Work) -> Vec<Step> {
         let now_ms = self.now_ms();
         work.clock_step = work.step_detector.observe(now_ms);
+
         let mut steps = std::mem::take(&mut work.unwritten);
         let ended = work.ended.iter().map(|(id, ..)| *id).collect();
         for (id, running, outcome) in std::mem::take(&mut work.ended) {
@@ -267,13 +274,14 @@ impl Dispatcher {
         self.queue.parts.clock.now_ms()
     }
 
-    /// A drained leader sends calls to the other nodes. One that stops starts nothing, since the next leader does, and
-    /// neither does one that does not know its own generation.
+    /// A drained leader starts calls only if other nodes can run them. A stopping node starts none, and neither does a
+    /// node that does not know its own generation yet.
     fn may_begin(&self) -> bool {
         let nodes = Arc::clone(&self.nodes.borrow());
         let Some(me) = nodes.get(nodes.me).filter(|_| !self.queue.attempts.interrupt.is_cancelled()) else {
             return false;
         };
+
         let has_workers = || {
             let catalog = self.queue.parts.catalog.borrow();
             nodes.nodes.values().any(|node| serves(node, &catalog))

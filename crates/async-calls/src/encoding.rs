@@ -1,5 +1,5 @@
-//! The stored form of calls: a byte with the version of the format, then a protobuf message. Fields may be added; their
-//! numbers never change.
+//! The stored form of calls: a format version byte, then a protobuf message. Fields may be added, but their numbers
+//! never change.
 
 mod owner; // the namespace and size of a call, without the rest
 
@@ -161,12 +161,12 @@ struct EndedMessage {
     why: String,
 }
 
-/// What an idempotency key stands for, below cluster version 8.
+/// The value of an idempotency key's row below cluster version 8.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct KnownRequest {
     #[prost(bytes = "bytes", tag = "1")]
     pub(crate) id: Bytes,
-    /// The sha256 of the request.
+    /// The SHA-256 of the request.
     #[prost(bytes = "bytes", tag = "2")]
     pub(crate) digest: Bytes,
 }
@@ -180,13 +180,13 @@ impl KnownRequest {
 
 /// A value with a stored form.
 pub trait Stored: Sized {
-    /// The stored form.
+    /// Serializes the value, starting with the format version byte.
     fn encode(&self) -> Bytes;
 
-    /// Reads the stored form.
+    /// Parses the output of [`Self::encode`].
     ///
     /// # Errors
-    /// The bytes are damaged, or a newer build has written them.
+    /// The bytes are corrupt, or were written by a newer build.
     fn decode(bytes: &Bytes) -> Result<Self, StoreError>;
 }
 

@@ -1,4 +1,4 @@
-//! Everything that belongs to the end of a call, as one batch of writes.
+//! Builds the batch that ends a call, including its follow-up calls and the writes of observers.
 
 use std::sync::Arc;
 
@@ -12,11 +12,11 @@ use crate::{
     record::{CallPolicy, EndedCall, StoredRequest},
 };
 
-/// Another feature that goes on when a call ends, such as a workflow with its next step. Its writes take effect
-/// together with the end of the call, so that nothing is lost in between and nothing happens twice.
+/// A feature that reacts to the end of a call, such as a workflow that starts its next step. Its writes commit
+/// atomically with the end of the call, so they take effect exactly once.
 pub trait EndObserver: Send + Sync + 'static {
-    /// The writes for the end of this call; none for calls of others. A write on a condition that does not hold makes
-    /// the whole batch fail, and the end is tried again later.
+    /// The writes to add when this call ends; empty for calls that the feature does not own. If a condition fails, the
+    /// whole batch fails and is retried later.
     fn writes_on_end(&self, id: InvocationId, ended: &EndedCall) -> Vec<Write>;
 
     /// How the feature's rows count against their namespaces, if it has any.
@@ -26,7 +26,7 @@ pub trait EndObserver: Send + Sync + 'static {
 }
 
 impl CallQueue {
-    /// Ends a call that was last written by this revision, and accepts the calls that follow from it.
+    /// Ends a call that was last written at `revision`, and accepts its follow-up calls.
     pub(crate) fn writes_on_end(
         &self,
         id: InvocationId,
@@ -37,17 +37,19 @@ impl CallQueue {
         let retention = self.config.retention();
         let catalog = Arc::clone(&self.parts.catalog.borrow());
         let context = FollowUpContext { request, catalog: &catalog, config: &self.config };
+
         let mut writes = end_writes(id, ended, revision, &retention);
         for next in follow_up_calls(id, ended, &context) {
             writes.extend(accept_writes(&next, &retention));
         }
+
         for observer in &self.parts.end_observers {
             writes.extend(observer.writes_on_end(id, ended));
         }
         writes
     }
 
-    /// The settings of a function for calls that no client has sent.
+    /// The policy for calls that come from a trigger, and so have no client overrides.
     pub(crate) fn policy_of_function(&self, function: &FunctionName) -> CallPolicy {
         let catalog = self.parts.catalog.borrow();
         let own = catalog.functions.get(function).map(|function| &function.latest.spec.async_policy);

@@ -1,5 +1,5 @@
-//! The event invoke configurations of AWS Lambda's clients: retries, age and destinations of events. They are
-//! annotations of a function, one for each qualifier. Pure.
+//! AWS Lambda's event invoke configurations: retries, maximum age and destinations of events. Each is stored as an
+//! annotation of the function, one per qualifier. Pure.
 
 use std::time::Duration;
 
@@ -8,15 +8,15 @@ use onrush_lambda::{QualifiedName, alias_label, function_label};
 use onrush_types::{AsyncPolicy, LAMBDA_PREFIX, Qualifier, ReleaseNumber};
 use serde_json::Value;
 
-/// The kind of the annotations.
+/// The part of an annotation's name that marks it as an event invoke configuration.
 pub const EVENT_CONFIGS: &str = "events";
 
-/// The member with the destinations.
+/// The JSON field of a configuration that holds the destinations.
 pub const DESTINATIONS: &str = "DestinationConfig";
 
 const LATEST: &str = "$LATEST";
 
-/// What the configuration of a version or alias asks for. Destinations are the ARNs of functions.
+/// The policy that is configured for a version or alias. Destinations are function ARNs.
 pub fn event_policy(function: &Function, qualifier: Option<&str>) -> AsyncPolicy {
     let stored = function.annotations.get(&format!("{LAMBDA_PREFIX}{EVENT_CONFIGS}:{}", qualifier.unwrap_or(LATEST)));
     let config: Value = stored.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
@@ -33,12 +33,12 @@ pub fn event_policy(function: &Function, qualifier: Option<&str>) -> AsyncPolicy
     }
 }
 
-/// The function that an ARN names; none for other services and other texts.
+/// The function that an ARN names; `None` for ARNs of other services and for other text.
 pub fn parse_function_arn(text: &str) -> Option<QualifiedName> {
     text.starts_with("arn:").then(|| QualifiedName::parse(text).ok())?
 }
 
-/// Converts a qualifier of a Lambda client. Its version numbers are the numbers of releases.
+/// Converts a Lambda client's qualifier. Lambda version numbers map to release numbers.
 pub fn convert_qualifier(function: &Function, qualifier: Option<&str>) -> Option<Qualifier> {
     match qualifier {
         None | Some(LATEST) => Some(Qualifier::Latest),

@@ -1,18 +1,18 @@
-//! The order in which the due calls of a queue start: its flows take turns, each within its limits. Pure.
+//! Round-robin over the flows of a queue, each within its limits. Pure.
 
 use std::collections::VecDeque;
 
 use crate::rows::{CallsView, QueueName, Turn, WaitingRow};
 
-/// Flows of one queue that are visited in one round. The next round goes on with the others.
+/// Maximum number of flows per queue that one round visits. The next round continues with the rest.
 const MAX_FLOWS: usize = 1_024;
 
-/// The name of the calls without a key, together with all those whose delay or backoff has just passed.
+/// The pseudo-flow of calls without a key, and of calls whose delay or backoff has just elapsed.
 pub(crate) const UNKEYED: &str = "";
 
 type FlowRows<'a> = Box<dyn Iterator<Item = WaitingRow<'a>> + 'a>;
 
-/// The due rows of a queue. Flows are visited only as far as rows are taken.
+/// Iterates over the due rows of a queue, visiting flows lazily.
 pub(crate) struct FairRows<'a, 'q, A> {
     view: CallsView<'a>,
     queue: &'q QueueName,
@@ -21,10 +21,10 @@ pub(crate) struct FairRows<'a, 'q, A> {
     allowance: A,
     /// The flow that was visited last, in this round or an earlier one.
     pub(crate) cursor: String,
-    /// The flow that was visited first. When it comes again, all were visited.
+    /// The first flow visited. Reaching it again completes the cycle.
     first: Option<&'a str>,
     visits_left: usize,
-    /// The further rows of the flows that were visited.
+    /// The remaining rows of the visited flows.
     visited: VecDeque<FlowRows<'a>>,
 }
 

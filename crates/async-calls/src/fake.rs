@@ -1,4 +1,4 @@
-//! Helpers for the tests of this crate and of those that use it.
+//! Test helpers for this crate and its dependents.
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -34,7 +34,7 @@ use crate::{
 pub struct FakeBodies(Mutex<BTreeMap<BodyName, (Digest, Bytes)>>);
 
 impl FakeBodies {
-    /// The number of bodies.
+    /// Includes expired bodies, because the fake ignores expiry.
     pub fn count(&self) -> usize {
         self.0.lock().len()
     }
@@ -62,7 +62,7 @@ impl BodyStore for FakeBodies {
     }
 }
 
-/// Refuses the writes that need space while the store is full, as the quota of a real one does.
+/// Enforces a quota as a real store does: refuses writes that need space while the store is full.
 struct LimitedStore {
     keys: Arc<FakeKeyValueStore>,
     quota: Quota,
@@ -93,7 +93,7 @@ impl KeyValueStore for LimitedStore {
     }
 }
 
-/// A catalog with these functions, such as `mail.shop`, in a cluster of the newest version.
+/// A catalog with these functions, such as `mail.shop`, at the newest cluster version.
 pub async fn catalog_with(functions: &[&str]) -> Arc<FakeStore> {
     let catalog = FakeStore::new();
     commit(&catalog, Command::SetLevel { level: ClusterVersion::NEWEST, held: false }).await;
@@ -111,14 +111,14 @@ pub async fn deploy(catalog: &FakeStore, function: &str) {
     commit(catalog, Command::PutFunction { name, spec, expected: None }).await;
 }
 
-/// Changes a catalog.
+/// Commits a command, and panics if the catalog refuses it.
 pub async fn commit(catalog: &FakeStore, command: Command) {
     let proposal = onrush_catalog::Proposal { request: RequestId::new(), at_ms: 0, command };
     catalog.commit(proposal, Duration::from_secs(1)).await.unwrap().accepted().unwrap();
 }
 
-/// A wall clock that goes with tokio's, so that tests can pause it. It begins at one second after 1970.
-/// Its clones are the same clock.
+/// A wall clock that follows tokio's clock, so tests can pause it. It starts one second after the Unix epoch. Clones
+/// share their offset.
 #[derive(Clone)]
 pub struct FakeClock {
     started: Instant,
@@ -126,12 +126,12 @@ pub struct FakeClock {
 }
 
 impl FakeClock {
-    /// A clock that is wrong by this time.
+    /// A clock that starts with this offset.
     pub fn ahead_by(ahead: Duration) -> Self {
         Self { started: Instant::now(), ahead: Arc::new(Mutex::new(ahead)) }
     }
 
-    /// Makes the clock jump, so that it is ahead by this time.
+    /// Steps the clock to this offset.
     pub fn set_ahead(&self, ahead: Duration) {
         *self.ahead.lock() = ahead;
     }
@@ -154,7 +154,7 @@ pub fn queue(config: Config, keys: &Arc<FakeKeyValueStore>, catalog: watch::Rece
     observed_queue(config, keys, catalog, Vec::new(), FakeClock::default())
 }
 
-/// The same on a node with this clock.
+/// Like [`queue`], on a node with this clock.
 pub fn queue_with_clock(
     config: Config,
     keys: &Arc<FakeKeyValueStore>,
@@ -164,7 +164,7 @@ pub fn queue_with_clock(
     observed_queue(config, keys, catalog, Vec::new(), clock)
 }
 
-/// The same, with other features that go on when a call ends.
+/// Like [`queue_with_clock`], with observers for the ends of calls.
 pub fn observed_queue(
     config: Config,
     keys: &Arc<FakeKeyValueStore>,
@@ -204,7 +204,7 @@ pub fn call_record(name: &str) -> CallRecord {
     }
 }
 
-/// What gossip knows of these nodes: their ids, their generations, and whether they are alive. Node 1 is this one.
+/// A cluster view from `(id, generation, is_alive)` triples, as seen by node 1.
 pub fn view_of_nodes(nodes: &[(u64, u64, bool)]) -> ClusterView {
     let address = ([127, 0, 0, 1], 1).into();
     let info = |(id, generation, alive): &(u64, u64, bool)| NodeInfo {

@@ -1,27 +1,27 @@
-//! Flows: the calls of a function that share a key. They take turns, and each can have limits of its own.
+//! Flows: the calls of a function that share a key. Flows are served round-robin, and each can have its own limits.
 
 use std::borrow::Cow;
 
 use onrush_types::{FlowLimits, QueueLimits};
 
-/// What a call shares with the other calls of its flow. Stored from cluster version 8 on.
+/// Identifies the flow of a call. Stored from cluster version 8.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum FlowKey {
     /// The header `x-onrush-key`. The function's limits per key apply.
     Client(String),
     /// A step of a workflow, which has its own limit.
     Step {
-        /// Tells the step from all others. Has no slash.
+        /// Unique among all steps. Must not contain a slash.
         name: String,
-        /// Its calls that may run concurrently.
+        /// Maximum number of the step's calls that run concurrently.
         concurrency: u32,
-        /// The position of this call. Lower ones start first.
+        /// The position of this call in its step. Lower positions start first.
         index: u32,
     },
 }
 
 impl FlowKey {
-    /// The name of the flow in rows. It has no slash, and tells the flow's limits.
+    /// The flow's name in row keys. It contains no slash, and encodes which limits apply.
     pub(crate) fn flow_name(&self) -> String {
         match self {
             Self::Client(key) => format!("k{}", escape_slashes(key)),

@@ -1,5 +1,5 @@
-//! The calls that the end of another call causes: callbacks and destinations. They are accepted in the same batch that
-//! ends the first call, and have retries of their own.
+//! Follow-up calls: callbacks and destinations. They are accepted in the batch that ends the original call, and have
+//! their own retries.
 
 mod document; // what a destination gets
 
@@ -26,15 +26,15 @@ use crate::{
 /// for this document, or empty.
 pub(crate) const INCOMPLETE: HeaderName = HeaderName::from_static("x-onrush-incomplete");
 
-/// Request header of callbacks: why the body is empty although the reply was not.
+/// Callback header: why the body is empty although the function's response was not.
 const OMITTED: &str = "x-onrush-omitted";
 
-/// Answers' headers that describe the connection or the reply as a whole, and not its content.
+/// Response headers that callbacks do not forward, because they do not describe the content.
 const OWN_HEADERS: [&str; 5] = ["content-length", "date", "server", "set-cookie", "via"];
 
 /// What the follow-up calls depend on besides the call.
 pub(crate) struct FollowUpContext<'a> {
-    /// The request of the call that has ended; none if it is no longer stored.
+    /// The request of the ended call; `None` if it is no longer stored.
     pub(crate) request: Option<&'a StoredRequest>,
     pub(crate) catalog: &'a Catalog,
     pub(crate) config: &'a Config,
@@ -43,18 +43,19 @@ pub(crate) struct FollowUpContext<'a> {
 /// A function that gets results.
 struct FunctionDestination {
     name: Label,
-    /// As a Lambda client writes it.
+    /// In Lambda's notation.
     qualifier: Option<String>,
     /// Set if the result is an event.
     arn: Option<String>,
 }
 
-/// The calls that follow from the end of a call. Nothing follows from one that was beyond the end of its chain.
+/// The follow-up calls of an ended call. A call that exceeded the depth limit has none.
 pub(crate) fn follow_up_calls(id: InvocationId, ended: &EndedCall, context: &FollowUpContext<'_>) -> Vec<PreparedCall> {
     let call = &ended.call;
     if matches!(call.target, Target::Url(_)) || ended.end == CallEnd::Cancelled || call.depth >= MAX_DEPTH {
         return Vec::new();
     }
+
     let callback = call.policy.callback.as_ref().map(|url| {
         let request = callback_request(id, ended, url);
         prepare(ended, Target::Url(url.clone()), request, context.config.url_policy())
@@ -63,7 +64,7 @@ pub(crate) fn follow_up_calls(id: InvocationId, ended: &EndedCall, context: &Fol
     callback.into_iter().chain(destination).collect()
 }
 
-/// The large requests that are not needed any more once this call has ended.
+/// The large request bodies that can be deleted once this call has ended.
 pub(crate) fn unused_requests(id: InvocationId, ended: &EndedCall, request: &StoredRequest) -> Vec<BodyName> {
     if ended.end.is_dead_letter() {
         return Vec::new();
@@ -74,7 +75,7 @@ pub(crate) fn unused_requests(id: InvocationId, ended: &EndedCall, request: &Sto
     own.into_iter().chain(kept).map(to_name).collect()
 }
 
-/// Whether the request of a finished call stays until its destination has got it.
+/// Whether a finished call's request is kept until its destination has received it.
 fn keeps_request(ended: &EndedCall) -> bool {
     ended.end == CallEnd::Finished && ended.call.policy.is_event && ended.destination().is_some()
 }
@@ -86,13 +87,14 @@ fn call_destination(
     context: &FollowUpContext<'_>,
 ) -> Option<PreparedCall> {
     let request = document_request(id, ended, context.request);
+
     let function = match parse_function_arn(destination) {
         Some(named) => FunctionDestination {
             name: function_label(&named.name),
             qualifier: named.qualifier,
             arn: Some(destination.to_owned()),
         },
-        // Invalid ones were refused when the function was deployed.
+        // Invalid destinations were refused when the function was deployed.
         None => match destination.parse().ok()? {
             CallDestination::Url(url) => {
                 let request = StoredRequest { uri: url.clone(), ..request };
@@ -107,7 +109,7 @@ fn call_destination(
     Some(call_function(ended, function, request, context))
 }
 
-/// A destination that does not exist gets its call as well, which becomes a dead letter.
+/// A destination that does not exist still gets a call, which becomes a dead letter.
 fn call_function(
     ended: &EndedCall,
     destination: FunctionDestination,
@@ -133,23 +135,25 @@ fn call_function(
     next
 }
 
-/// The request with the document about a call, still without its URI.
+/// The request that carries a call's result document. The caller sets the URI.
 fn document_request(id: InvocationId, ended: &EndedCall, request: Option<&StoredRequest>) -> StoredRequest {
     let document = match ended.call.policy.is_event {
         true => ResultDocument::of_event(id, ended, request),
         false => ResultDocument::of_call(id, ended),
     };
+
     let mut headers = vec![("content-type".to_owned(), Bytes::from_static(b"application/json"))];
     if document.has_large_bodies() {
         let is_large = request.is_some_and(|request| matches!(request.body, StoredBody::Object(_)));
         let kept = if is_large && keeps_request(ended) { id.to_string() } else { String::new() };
         headers.push((INCOMPLETE.to_string(), kept.into()));
     }
+
     let body = StoredBody::Inline(document.encode());
     StoredRequest { method: "POST".to_owned(), uri: String::new(), headers, event_arn: None, body }
 }
 
-/// A call that is due at once.
+/// A call that is due immediately.
 fn prepare(ended: &EndedCall, target: Target, request: StoredRequest, policy: CallPolicy) -> PreparedCall {
     let call = CallRecord {
         function: ended.call.function.clone(),
@@ -168,11 +172,12 @@ fn prepare(ended: &EndedCall, target: Target, request: StoredRequest, policy: Ca
     PreparedCall::new(InvocationId::new(), call, request)
 }
 
-/// The function's reply, with the headers by which clients of OpenFaaS recognize it.
+/// The function's response, with the headers that OpenFaaS clients expect.
 fn callback_request(id: InvocationId, ended: &EndedCall, url: &str) -> StoredRequest {
     let EndedCall { call, answer, .. } = ended;
     let seconds = Duration::from_millis(ended.ended_ms.saturating_sub(call.accepted_ms)).as_secs_f64();
     let status = answer.as_ref().map_or(500, |answer| answer.status);
+
     let is_passed_on = |(name, _): &&(String, Bytes)| !OWN_HEADERS.contains(&name.as_str());
     let mut headers: Vec<(String, Bytes)> =
         answer.iter().flat_map(|answer| &answer.headers).filter(is_passed_on).cloned().collect();
@@ -186,6 +191,7 @@ fn callback_request(id: InvocationId, ended: &EndedCall, url: &str) -> StoredReq
         ]
         .map(|(name, value)| (name.to_owned(), value.into())),
     );
+
     let body = match answer.as_ref().map(|answer| &answer.body) {
         None => StoredBody::Inline(ended.why.clone().into()),
         Some(StoredBody::TooLarge) => {
@@ -198,7 +204,7 @@ fn callback_request(id: InvocationId, ended: &EndedCall, url: &str) -> StoredReq
     StoredRequest { method: "POST".to_owned(), uri: url.to_owned(), headers, event_arn: None, body }
 }
 
-/// The Amazon resource name of another function of the same client.
+/// The ARN of function `name` in the same account and region as `arn`.
 fn arn_beside(arn: &str, name: &str) -> Option<String> {
     let (prefix, _) = arn.split_once(":function:")?;
     Some(format!("{prefix}:function:{name}"))

@@ -1,7 +1,7 @@
-//! Idempotency keys: a row that stands for the first call or run with a key, for the promised time.
+//! Idempotency keys: a row maps each key to the first call or run that used it, until the row expires.
 //!
-//! From cluster version 8 its value is compact, and names the namespace that it counts against: the byte 2, the id
-//! (16 bytes), the start of the request's digest (8 bytes), and the namespace. Before, it is a [`KnownRequest`].
+//! From cluster version 8, the value is compact and names the namespace that it counts against: the byte 2, the id (16
+//! bytes), a prefix of the request's digest (8 bytes), and the namespace. Earlier versions store a [`KnownRequest`].
 
 use std::time::Duration;
 
@@ -20,10 +20,10 @@ use crate::{
 
 const COMPACT_VERSION: u8 = 2;
 
-/// Enough to notice a client that uses a key for two requests.
+/// Enough to detect a client that reuses a key for a different request.
 const DIGEST_BYTES: usize = 8;
 
-/// A client's key.
+/// A client's idempotency key, hashed and scoped to one function or workflow.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IdempotencyKey {
     pub(crate) row: Key,
@@ -32,7 +32,7 @@ pub struct IdempotencyKey {
 }
 
 impl IdempotencyKey {
-    /// The key with these parts, which include the name of what it starts. It is kept for `keep`.
+    /// `parts` must include the name of the function or workflow. The key expires after `keep`.
     pub fn new(namespace: &Label, parts: &[&str], keep: Duration) -> Self {
         Self { row: idempotency_key(&hash_text(parts)), namespace: namespace.clone(), keep }
     }
@@ -43,11 +43,11 @@ impl IdempotencyKey {
     }
 }
 
-/// What the row of a key says.
+/// The decoded row of an idempotency key.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct FirstRequest {
     pub(crate) id: InvocationId,
-    /// The digest of the request, or its start.
+    /// The digest of the request, or a prefix of it.
     digest: Bytes,
     /// Unknown in rows of cluster version 7.
     pub(crate) namespace: Option<Label>,
@@ -71,7 +71,7 @@ impl FirstRequest {
 }
 
 impl CallQueue {
-    /// The write that makes a key stand for this id and request. It conflicts if the key is in use.
+    /// The write that maps a key to this id and request. It conflicts if the key is in use.
     pub fn claim_key(&self, key: &IdempotencyKey, id: InvocationId, request: &Digest) -> Write {
         let value = if self.is_at_version_8() {
             let digest = &request.0[..DIGEST_BYTES];
@@ -83,10 +83,10 @@ impl CallQueue {
         Write { key: key.row.clone(), condition: Condition::Absent, change: Change::Set { value, expires_ms } }
     }
 
-    /// The id that a key stands for.
+    /// Returns the id of the first call or run with this key.
     ///
     /// # Errors
-    /// `conflict` if it was used for another request.
+    /// `conflict` if the key was used for a different request.
     pub async fn find_first(&self, key: &IdempotencyKey, request: &Digest) -> Result<InvocationId, CodedError> {
         let gone = || CodedError { code: Code::Unavailable, why: "the idempotency key expired just now".to_owned() };
         let first = self.read_key(key).await.map_err(to_coded_error)?.ok_or_else(gone)?;

@@ -1,4 +1,4 @@
-//! The attempts whose end this node has to write: those that it has sent, and those that it has taken over.
+//! The attempts whose results this node must write, because it has sent them or taken them over.
 
 use onrush_types::InvocationId;
 use parking_lot::Mutex;
@@ -11,7 +11,7 @@ use crate::{
     record::{CallRecord, StoredRequest},
 };
 
-/// Attempts that can wait for the dispatcher. Further ones stay with their senders until there is room.
+/// Capacity of the takeover channel. While it is full, attempts stay with their senders.
 const MAX_QUEUED_TAKEOVERS: usize = 256;
 
 /// A running attempt that this node has taken over from its sender.
@@ -26,7 +26,7 @@ pub(crate) struct Takeover {
 
 /// What the dispatcher shares with the rest of the node.
 pub(crate) struct LocalAttempts {
-    /// Attempts that run, or whose end is not written yet.
+    /// The number of attempts that are running or whose result is not written yet.
     count: watch::Sender<usize>,
     /// Cancelled when the node stops and cannot wait for its attempts any longer.
     pub(crate) interrupt: CancellationToken,
@@ -73,8 +73,8 @@ impl CallQueue {
         let _idle = self.attempts.count.subscribe().wait_for(|count| *count == 0).await.is_ok();
     }
 
-    /// Cuts off the attempts that run on this node or on its behalf, because it stops. They use up no retry. The node
-    /// starts no attempt afterwards.
+    /// Interrupts the attempts that run on this node or on its behalf, for shutdown. They use up no retry. The node
+    /// starts no more attempts.
     pub fn interrupt_attempts(&self) {
         self.attempts.interrupt.cancel();
     }

@@ -12,21 +12,21 @@ const ENDED: &str = "onrush_calls_ended_total";
 const ATTEMPTS: &str = "onrush_calls_attempts_total";
 /// Calls that may have run twice, by `why`.
 const REPEATED: &str = "onrush_calls_repeated_total";
-/// Records that were deleted before their time, because there was no space.
+/// Records that were evicted for lack of space.
 const EVICTED: &str = "onrush_calls_evicted_total";
 /// Ticks of schedules, by `outcome`: `fired`, `missed` or `overlapping`.
 const TICKS: &str = "onrush_calls_ticks_total";
 /// Events of triggers, by `outcome`: `accepted` or `refused`.
 const EVENTS: &str = "onrush_calls_events_total";
-/// The same by `kind` of trigger, and by `outcome`: `accepted`, `repeated`, `refused` or `unauthenticated`.
+/// Events of triggers, by `kind` of trigger and by `outcome`: `accepted`, `repeated`, `refused` or `unauthenticated`.
 const TRIGGER_EVENTS: &str = "onrush_calls_trigger_events_total";
 /// Failures of triggers that this node has seen, by `kind`.
 const TRIGGER_FAILURES: &str = "onrush_calls_trigger_failures_total";
-/// Calls that have not ended. This and the following ones are reported by the leader.
+/// Unfinished calls. Only the leader reports this gauge and the following ones.
 const LIVE: &str = "onrush_calls_live";
-/// Calls that run.
+/// Calls with an attempt in progress.
 const RUNNING: &str = "onrush_calls_running";
-/// Seconds since the oldest call became due that has not begun.
+/// Seconds since the oldest waiting call became due.
 const OLDEST: &str = "onrush_calls_oldest_due_seconds";
 /// Triggers in the state `failing`, by `kind`.
 const FAILING_TRIGGERS: &str = "onrush_calls_triggers_failing";
@@ -38,7 +38,7 @@ const TRIGGER_KINDS: [&str; 4] = ["schedule", "webhook", "objects", "nats"];
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum EventOutcome {
     Accepted,
-    /// It has a call already.
+    /// A duplicate of an event that already has a call.
     Repeated,
     Refused,
     /// Its signature is not valid.
@@ -110,7 +110,7 @@ pub(crate) fn set_failing_triggers(failing: &[&str]) {
     }
 }
 
-/// What the leader sees.
+/// The gauges that the leader reports.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct QueueFigures {
     pub(crate) live: i64,

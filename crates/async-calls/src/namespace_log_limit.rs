@@ -1,4 +1,4 @@
-//! A limit for log lines about failed background work, which keeps the log bounded during a flood.
+//! Rate-limits log lines about failed background work, so that the log stays bounded during a flood.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -13,7 +13,7 @@ const INTERVAL_SECONDS: u32 = 10;
 /// How many namespaces can use their whole limit in one interval.
 const FULL_NAMESPACES: u32 = 5;
 
-/// Limits one kind of line. Each namespace has a limit of its own, so that a flood does not hide other failures.
+/// Limits one kind of line. Each namespace has its own limit, so that a flood does not hide other failures.
 pub struct NamespaceLogLimit {
     /// What the lines are about, in the plural.
     subject: &'static str,
@@ -23,7 +23,7 @@ pub struct NamespaceLogLimit {
 
 #[derive(Default)]
 struct LogInterval {
-    /// None until the first line.
+    /// `None` until the first line.
     started: Option<Instant>,
     lines: BTreeMap<Label, u32>,
     total: u32,
@@ -42,17 +42,19 @@ impl NamespaceLogLimit {
         self.flush();
         let interval = &mut *self.interval.lock();
         interval.started.get_or_insert_with(Instant::now);
+
         let is_full = interval.total >= self.lines_per_namespace.saturating_mul(FULL_NAMESPACES);
         if is_full || interval.lines.get(namespace).is_some_and(|lines| *lines >= self.lines_per_namespace) {
             interval.suppressed += 1;
             return false;
         }
+
         *interval.lines.entry(namespace.clone()).or_default() += 1;
         interval.total += 1;
         true
     }
 
-    /// Logs how many lines were left out, once their interval has ended. Call it regularly.
+    /// Logs the number of suppressed lines once their interval has ended. Call it regularly.
     pub fn flush(&self) {
         let interval = &mut *self.interval.lock();
         if interval.started.is_some_and(|at| at.elapsed() >= Duration::from_secs(INTERVAL_SECONDS.into())) {

@@ -1,4 +1,4 @@
-//! What a client may ask for when it sends an asynchronous call, and the headers in which it does.
+//! The options of an asynchronous call, and the request headers that set them.
 
 use std::time::Duration;
 
@@ -10,45 +10,45 @@ use crate::follow_up::INCOMPLETE;
 
 /// Request header: repeating a request with the same key returns the first call.
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
-/// Request header: a URL that gets the reply.
+/// Request header: a URL that gets the response.
 const CALLBACK: HeaderName = HeaderName::from_static("x-callback-url");
-/// Request header: when the call begins, as a duration from now.
+/// Request header: when the call starts, as a duration from now.
 const DELAY: HeaderName = HeaderName::from_static("x-onrush-delay");
-/// Request header: calls with the same key run one after the other.
+/// Request header: calls with the same key run sequentially.
 const ORDER_KEY: HeaderName = HeaderName::from_static("x-onrush-order-key");
 /// Request header: calls with the same key share the function's limits per key, and take turns with other keys.
 const FLOW_KEY: HeaderName = HeaderName::from_static("x-onrush-key");
 
-/// Options, what only this crate may set, and what must not be stored for days.
+/// Headers that are not stored: options, headers reserved for this crate, and credentials.
 const REMOVED: [HeaderName; 6] =
     [IDEMPOTENCY_KEY, CALLBACK, INCOMPLETE, http::header::AUTHORIZATION, http::header::COOKIE, http::header::EXPECT];
 
-/// The preference of RFC 7240 for an answer before the call has ended.
+/// Request header: carries the `respond-async` preference of RFC 7240.
 const PREFER: HeaderName = HeaderName::from_static("prefer");
 
 /// Maximum length of a key.
 const MAX_KEY_BYTES: usize = 256;
 
-/// The longest delay.
+/// Maximum value of `x-onrush-delay`.
 const MAX_DELAY: Duration = Duration::from_hours(14 * 24);
 
-/// The longest time for which a request waits for the end of a call.
+/// Maximum time that a request waits for a call to end.
 pub const MAX_WAIT: Duration = Duration::from_secs(60);
 
-/// What a client asks for.
+/// The options that a client can set per call.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct CallOptions {
     /// Repeating the request with the same key returns the first call.
     pub idempotency_key: Option<String>,
-    /// Calls of the function with the same key run one after the other, in the order in which they were accepted.
+    /// Calls of the function with the same key run sequentially, in the order in which they were accepted.
     pub order_key: Option<String>,
     /// Calls of the function with the same key share its limits per key.
     pub key: Option<String>,
-    /// The call begins after this time.
+    /// The call starts after this time.
     pub delay: Duration,
-    /// A URL that gets the reply.
+    /// A URL that gets the response.
     pub callback: Option<String>,
-    /// Replaces the function's own settings.
+    /// Overrides the function's settings.
     pub policy: AsyncPolicy,
     /// How many calls have led to this one.
     pub depth: u32,
@@ -73,7 +73,7 @@ impl CallOptions {
     }
 }
 
-/// Removes what functions must not see, or what must not be stored for days.
+/// Removes the headers that functions must not see or that must not be stored.
 pub(crate) fn remove_client_headers(headers: &mut HeaderMap) {
     for name in &REMOVED {
         headers.remove(name);
@@ -104,7 +104,7 @@ fn invalid(name: &HeaderName, why: &str) -> CodedError {
     CodedError { code: Code::BadRequest, why: format!("{name}: {why}") }
 }
 
-/// Whether the client prefers an asynchronous call, and how long it wants to wait for the reply first (RFC 7240).
+/// Whether the client prefers an asynchronous call, and how long it wants to wait for the response first (RFC 7240).
 pub fn async_preference(headers: &HeaderMap) -> Option<Duration> {
     let values = headers.get_all(&PREFER).iter().filter_map(|value| value.to_str().ok());
     let preferences: Vec<_> = values.flat_map(|value| value.split([',', ';'])).map(str::trim).collect();

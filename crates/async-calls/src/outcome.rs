@@ -1,63 +1,63 @@
-//! What happens after an attempt: the table of outcomes, and the pauses between attempts. Pure.
+//! The retry policy: which outcomes of an attempt are retried, and after what backoff. Pure.
 //!
 //! | outcome | counts as an attempt | then |
 //! |---|---|---|
 //! | a status below 400 | yes | finished |
-//! | 4xx, except 408, 425 and 429 | yes | a dead letter at once |
-//! | 408, 425, 429, 5xx, a trap, a timeout | yes | again after a pause; `Retry-After` is the least one |
-//! | any error of an event | yes | again, because AWS Lambda has no permanent errors |
-//! | the node failed while the call ran | yes | again at once |
-//! | a planned stop cut it off | no | again at once; with `retries = 0` a dead letter |
-//! | its reply could not be stored | at first not | again after a pause; with `retries = 0` a dead letter |
-//! | refused before anything ran | no | again after a pause, until the call is too old |
-//! | the function does not exist | no | again for about a minute, then a dead letter |
+//! | 4xx, except 408, 425 and 429 | yes | a dead letter immediately |
+//! | 408, 425, 429, 5xx, a trap, a timeout | yes | retry after a backoff; `Retry-After` is the minimum |
+//! | any error of an event | yes | retry, because AWS Lambda has no permanent errors |
+//! | the node failed while the call ran | yes | retry immediately |
+//! | a planned stop interrupted it | no | retry immediately; with `retries = 0` a dead letter |
+//! | its response could not be stored | at first not | retry after a backoff; with `retries = 0` a dead letter |
+//! | refused before anything ran | no | retry after a backoff, until the call is too old |
+//! | the function does not exist | no | retry for about a minute, then a dead letter |
 
 use std::time::Duration;
 
 use crate::record::{Answer, CallEnd, CallRecord, Target};
 
-/// After this many refusals in a row, with their pauses about a minute, a missing function stays missing.
+/// A missing function counts as gone after this many consecutive refusals, which take about a minute.
 const GONE_AFTER: u32 = 6;
 
-/// After this many replies in a row that could not be stored, further ones count, since the function runs each time.
+/// After this many consecutive unstored responses, further ones count as attempts, because the function runs each time.
 const MAX_UNSTORED: u32 = 8;
 
-/// The pauses between attempts.
+/// The bounds of the exponential backoff between attempts.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Pauses {
-    /// After the first failure. It doubles with each further one.
+    /// After the first failure. Doubles with each further failure.
     pub(crate) first: Duration,
-    /// The longest pause after a failure.
+    /// The cap after failures.
     pub(crate) longest: Duration,
-    /// After the first refusal. It doubles too.
+    /// After the first refusal. Doubles with each further refusal.
     pub(crate) refused_first: Duration,
-    /// The longest pause after a refusal.
+    /// The cap after refusals.
     pub(crate) refused_longest: Duration,
 }
 
 /// How an attempt ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum AttemptOutcome {
-    /// With an answer, whatever its status is.
+    /// A response arrived, with any status.
     Answered(Answer),
-    /// Without an answer, after the function may have run.
+    /// No response arrived, and the function may have run.
     Failed { why: String },
-    /// Without an answer, and it may still run.
+    /// No response arrived, and the function may still be running.
     Lost(Loss),
-    /// A planned stop of a node has cut it off, after the function may have run.
+    /// A planned node shutdown interrupted the attempt. The function may have run.
     Interrupted,
-    /// The function has answered, and its node could not store the reply.
+    /// The function responded, but its node could not store the response.
     Unstored { why: String },
     /// Nothing has run.
     Refused { why: String, retry_after: Option<Duration> },
     /// There is no such function or version.
     FunctionGone { why: String },
-    /// The receiver can never get it.
+    /// The request can never be delivered.
     Undeliverable { why: String },
 }
 
 impl AttemptOutcome {
-    /// The name in metrics.
+    /// The `outcome` label in metrics.
     pub(crate) const fn name(&self) -> &'static str {
         match self {
             Self::Answered(answer) if answer.status < 400 && !answer.is_event_error => "success",
@@ -72,7 +72,7 @@ impl AttemptOutcome {
         }
     }
 
-    /// Why it was not a success, for people.
+    /// A human-readable reason for the failure.
     pub(crate) fn why(&self) -> String {
         match self {
             Self::Answered(answer) => format!("the answer has status {}", answer.status),
@@ -86,7 +86,7 @@ impl AttemptOutcome {
         }
     }
 
-    /// The name in metrics, if another attempt may run the function a second time through no fault of its own.
+    /// The metric label, if a retry may run the function a second time because of a platform failure.
     pub(crate) const fn repetition_reason(&self) -> Option<&'static str> {
         match self {
             Self::Lost(loss) => Some(loss.name()),
@@ -96,21 +96,21 @@ impl AttemptOutcome {
     }
 }
 
-/// Why the end of an attempt is not known. If the call is repeated, it may run twice.
+/// Why the result of an attempt is unknown. A retry may run the call twice.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Loss {
     /// The node that ran the function has failed.
     Worker,
     /// The node that sent the call has been restarted.
     SenderRestarted,
-    /// The node that sent the call does not answer.
+    /// The node that sent the call does not respond.
     Sender,
-    /// The node that sent the call is alive, and has not ended the attempt in time.
+    /// The node that sent the call is alive, but has not ended the attempt in time.
     Overdue,
 }
 
 impl Loss {
-    /// The name in metrics.
+    /// The `why` label in metrics.
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Worker => "worker_lost",
@@ -120,7 +120,7 @@ impl Loss {
         }
     }
 
-    /// For people.
+    /// A human-readable description, which is stored with the call.
     pub(crate) const fn why(self) -> &'static str {
         match self {
             Self::Worker => "the node that ran it has failed",
@@ -131,28 +131,29 @@ impl Loss {
     }
 }
 
-/// What happens next.
+/// Whether a call ends or is retried after an attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum NextStep {
     End(CallEnd),
-    /// Another attempt after this pause.
+    /// Retry after `backoff`. `is_counted` says whether the last attempt has used up a retry.
     Repeat {
         pause: Duration,
         is_counted: bool,
     },
 }
 
-/// Decides what follows an attempt of this call. `random` is uniformly distributed.
+/// Decides whether to retry a call. `random` must be uniformly distributed.
 pub(crate) fn next_step(call: &CallRecord, outcome: &AttemptOutcome, pauses: &Pauses, random: u64) -> NextStep {
     let after_failure = |least: Duration| {
         if call.attempts > call.policy.retries {
             return NextStep::End(CallEnd::RetriesExhausted);
         }
         let pause = doubled(pauses.first, call.attempts.saturating_sub(1), pauses.longest);
-        // Clients of AWS Lambda expect the pauses as they are.
+        // AWS Lambda clients expect backoff without jitter.
         let pause = if call.policy.is_event { pause } else { jitter(pause, random) };
         NextStep::Repeat { pause: least + pause, is_counted: true }
     };
+
     match outcome {
         AttemptOutcome::Answered(answer) => match rate_answer(call, answer) {
             Rating::Success => NextStep::End(CallEnd::Finished),
@@ -201,7 +202,7 @@ fn rate_answer(call: &CallRecord, answer: &Answer) -> Rating {
     }
 }
 
-/// What the receiver asks for, in whole seconds and at most an hour.
+/// The `Retry-After` header in whole seconds, capped at one hour.
 fn retry_after(answer: &Answer) -> Duration {
     let value = answer.headers.iter().find(|(name, _)| name == "retry-after").map(|(_, value)| value);
     let seconds = value.and_then(|value| std::str::from_utf8(value).ok()?.trim().parse::<u64>().ok());
@@ -212,7 +213,7 @@ fn doubled(first: Duration, times: u32, longest: Duration) -> Duration {
     first.saturating_mul(1 << times.min(20)).min(longest)
 }
 
-/// Full jitter: calls that have failed together do not return together.
+/// Full jitter, so that calls that failed together do not retry together.
 fn jitter(pause: Duration, random: u64) -> Duration {
     let millis = u64::try_from(pause.as_millis()).unwrap_or(u64::MAX);
     Duration::from_millis(random % millis.saturating_add(1))

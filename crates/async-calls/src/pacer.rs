@@ -1,21 +1,21 @@
-//! Spaces the starts of calls evenly (GCRA). Its state is a row that is written with each start, so that a new leader
-//! goes on where the last one stopped. Pure.
+//! Spaces call starts evenly (GCRA). The state is a row that is written with each start, so a new leader continues
+//! where the previous one stopped. Pure.
 
 use onrush_kv::{Change, Key, Write};
 use onrush_types::Rate;
 
 use crate::rows::CallsView;
 
-/// Calls start this much slower than their rate, so that jitter on their way does not bunch them above it.
+/// Calls start this much below their rate, so that jitter in transit does not push them above it.
 const MARGIN_PERCENT: u64 = 3;
 
-/// How far starts that are late can be made up for, in microseconds. A round of the dispatcher takes a write.
+/// How far the pacer catches up after late starts, in microseconds. Each dispatcher round waits for a write.
 const CATCH_UP_US: u64 = 50_000;
 
-/// A stored time that is further ahead than one interval and this is from a wrong clock, or from a lower rate.
+/// A stored time more than one interval plus this tolerance ahead comes from a wrong clock or a lower rate.
 const TOLERANCE_US: u64 = 1_000_000;
 
-/// The rate limit of a function or of a key. Times are in microseconds since 1970.
+/// The rate limit of a function or of a key. Times are in microseconds since the Unix epoch.
 #[derive(Debug)]
 pub(crate) struct Pacer {
     row: Key,
@@ -45,7 +45,7 @@ impl Pacer {
         usize::try_from(1 + late_us / self.interval_us).unwrap_or(usize::MAX)
     }
 
-    /// When the next call may start, in milliseconds since 1970.
+    /// When the next call may start, in milliseconds since the Unix epoch.
     pub(crate) const fn next_ms(&self) -> u64 {
         self.next_us.div_ceil(1_000)
     }
@@ -62,7 +62,7 @@ impl Pacer {
 mod tests {
     use super::*;
 
-    /// The times at which calls start in 20 s, if the dispatcher has a round after each of these pauses in turn.
+    /// The start times within 20 s, if the dispatcher's rounds cycle through these intervals.
     fn start_times(rate: &str, pauses_ms: &[u64]) -> Vec<u64> {
         let mut stored_us = None;
         let mut now_us = 1_000_000;

@@ -1,7 +1,7 @@
 //! Paused functions. A pause belongs to the function that existed when it was set, and ends when that is removed.
 //!
-//! From cluster version 8 the row names the function's newest version at that time, such as `v7`. Version numbers
-//! continue after a removal, so a new function of the same name is told apart. Before, the row is `1`.
+//! From cluster version 8, the row holds the function's newest version at that time, such as `v7`. Version numbers
+//! continue after a removal, which distinguishes a new function with the same name. Earlier versions store `1`.
 
 use onrush_catalog::Catalog;
 use onrush_kv::{Change, Consistency, Key, StoreError, Write};
@@ -44,7 +44,7 @@ impl CallQueue {
     /// Stops starting the calls of a function, or resumes them. New calls are accepted either way.
     ///
     /// # Errors
-    /// [`StoreError`].
+    /// The store is unavailable.
     pub async fn set_paused(&self, function: &FunctionName, is_paused: bool) -> Result<(), StoreError> {
         let newest = self.parts.catalog.borrow().functions.get(function).map(|function| function.latest.number.0);
         let value =
@@ -53,10 +53,10 @@ impl CallQueue {
         self.parts.keys.write(&self.store, vec![Write::new(pause_key(function), change)]).await.map(drop)
     }
 
-    /// Whether the calls of a function are paused.
+    /// A pause ends when its function is removed, so this is false for a new function with the same name.
     ///
     /// # Errors
-    /// [`StoreError`].
+    /// The store is unavailable.
     pub async fn is_paused(&self, function: &FunctionName) -> Result<bool, StoreError> {
         let found = self.parts.keys.get(&self.store, &[pause_key(function)], Consistency::Fresh).await?;
         let catalog = self.parts.catalog.borrow();

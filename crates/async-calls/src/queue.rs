@@ -27,7 +27,7 @@ use crate::{
     usage::UsageLimits,
 };
 
-/// How often a change is tried again after the call has changed meanwhile.
+/// Maximum number of tries for a write that conflicts with concurrent changes.
 const MAX_TRIES: usize = 8;
 
 /// The first pause between two looks at a call, and the longest one.
@@ -35,23 +35,23 @@ const POLL_PAUSES: (Duration, Duration) = (Duration::from_millis(20), Duration::
 
 /// What the queue needs from the rest of the node.
 pub struct CallQueueParts {
-    /// The stores in the group of calls, for all changes but new calls.
+    /// The store of the calls' group, for all writes except new calls.
     pub keys: Arc<dyn KeyValueStore>,
-    /// The same with the quota for new calls.
+    /// The same store with the lower quota for new calls.
     pub accepts: Arc<dyn KeyValueStore>,
-    /// For bodies above 64 KiB.
+    /// Stores bodies above 64 KiB. Without it, such bodies are refused.
     pub bodies: Option<Arc<dyn BodyStore>>,
-    /// The functions.
+    /// Provides the functions' settings and the cluster version.
     pub catalog: watch::Receiver<Arc<Catalog>>,
-    /// For the URLs that learn of calls.
+    /// Delivers results to callback and destination URLs.
     pub callbacks: Arc<CallbackClient>,
-    /// For all times in records.
+    /// The source of all timestamps in records.
     pub clock: Arc<dyn WallClock>,
-    /// Other features that go on when a call ends.
+    /// Features that add writes to the batch that ends a call.
     pub end_observers: Vec<Arc<dyn EndObserver>>,
 }
 
-/// Accepts asynchronous calls, and tells what became of them.
+/// Accepts asynchronous calls, and reports their status.
 pub struct CallQueue {
     pub(crate) config: Config,
     pub(crate) parts: CallQueueParts,
@@ -66,7 +66,7 @@ pub struct CallQueue {
 }
 
 impl CallQueue {
-    /// The queue over these stores.
+    /// The queue only stores calls. A [`Dispatcher`](crate::Dispatcher) runs them.
     pub fn new(config: Config, parts: CallQueueParts) -> Arc<Self> {
         metrics::describe();
         let store = calls_store();
@@ -84,28 +84,30 @@ impl CallQueue {
         })
     }
 
-    /// A call, if it is known. Results and dead letters are forgotten after a while.
+    /// Looks up a call. Returns `None` for an unknown id, and once a result or dead letter has expired or been evicted.
     ///
     /// # Errors
-    /// [`StoreError`].
+    /// The store is unavailable.
     pub async fn find(&self, id: InvocationId) -> Result<Option<StoredCall>, StoreError> {
         self.look_up(id, Consistency::Fresh).await
     }
 
-    /// The same, after waiting for its end for up to `limit`.
+    /// Like [`Self::find`], but waits up to `limit` for the call to end.
     ///
     /// # Errors
-    /// [`StoreError`].
+    /// The store is unavailable.
     pub async fn wait_for_end(&self, id: InvocationId, limit: Duration) -> Result<Option<StoredCall>, StoreError> {
         let deadline = Instant::now() + limit;
         let mut found = self.find(id).await?;
-        // With too many waiting requests, clients have to ask again themselves.
+
+        // If too many requests are waiting, the client has to poll.
         let Ok(_permit) = self.waiters.try_acquire() else { return Ok(found) };
+
         let mut pause = POLL_PAUSES.0;
         while matches!(found, Some(StoredCall::Live(_))) && Instant::now() < deadline {
             sleep(pause.min(deadline.saturating_duration_since(Instant::now()))).await;
             pause = (pause * 3 / 2).min(POLL_PAUSES.1);
-            // The copy on this node has the end a moment later than the others, and costs no message.
+            // The local replica lags slightly, but reading it needs no round trip.
             found = self.look_up(id, Consistency::Local).await?;
         }
         Ok(found)
@@ -122,10 +124,10 @@ impl CallQueue {
         Ok(ended.map(|ended| StoredCall::Ended(Box::new(ended))))
     }
 
-    /// Some calls that have not ended, in the order of their ids, and whether there are more.
+    /// Lists up to `limit` unfinished calls in id order, and returns whether there are more.
     ///
     /// # Errors
-    /// [`StoreError`].
+    /// The store is unavailable.
     pub async fn list(
         &self,
         after: Option<InvocationId>,
@@ -140,42 +142,44 @@ impl CallQueue {
         Ok((page.entries.iter().filter_map(read).collect::<Result<_, _>>()?, page.has_more))
     }
 
-    /// Receives a body and stores it until this time if it is large, in milliseconds since 1970.
+    /// Reads a body. A large body goes to the object store until `expires_ms`, in milliseconds since the Unix epoch.
     ///
     /// # Errors
-    /// [`StoreError`]; `too_large` above the limit for requests.
+    /// `too_large` above the request size limit, or the object store is unavailable.
     pub async fn store_body(&self, name: &BodyName, body: Body, expires_ms: u64) -> Result<StoredBody, StoreError> {
         self.store_needed_body(name, body, self.config.max_body.0, expires_ms).await
     }
 
-    /// A stored body.
+    /// Opens a stored body, whether it is inline or in the object store.
     ///
     /// # Errors
-    /// [`StoreError`]; `too_large` if it was not stored.
+    /// `too_large` if the body was dropped for its size, or the object store cannot provide it.
     pub async fn read_body(&self, body: &StoredBody) -> Result<Body, StoreError> {
         load_body(&self.parts.bodies, body).await
     }
 
-    /// Ends a call that has not ended. An attempt that runs is aborted soon. Returns the call as it is now; none if it
-    /// is not known.
+    /// Cancels an unfinished call. A running attempt is aborted shortly afterwards. Returns the call's current state;
+    /// `None` if it is unknown.
     ///
     /// # Errors
-    /// [`StoreError`].
+    /// The store is unavailable.
     pub async fn cancel(&self, id: InvocationId) -> Result<Option<StoredCall>, StoreError> {
         for _ in 0..MAX_TRIES {
             let keys = [call_key(id)];
             let found = self.parts.keys.get(&self.store, &keys, Consistency::Fresh).await?;
             let Some(entry) = found.into_iter().next().flatten() else { return self.find(id).await };
+
             let call = CallRecord::decode(&entry.value)?;
             let ended_ms = self.parts.clock.now_ms();
             let ended = EndedCall { call, end: CallEnd::Cancelled, ended_ms, answer: None, why: String::new() };
             let writes = self.writes_on_end(id, &ended, entry.revision, None);
+
             match self.parts.keys.write(&self.store, writes).await {
                 Ok(_) => {
                     metrics::count_end(CallEnd::Cancelled);
                     return Ok(Some(StoredCall::Ended(Box::new(ended))));
                 }
-                // It has begun or ended meanwhile.
+                // The call has started or ended concurrently.
                 Err(StoreError::Conflict(_)) => {}
                 Err(error) => return Err(error),
             }
@@ -193,7 +197,7 @@ impl CallQueue {
         self.parts.end_observers.iter().filter_map(|observer| observer.row_accounting())
     }
 
-    /// The keys with which receivers check the callbacks of a namespace.
+    /// The keys with which receivers verify a namespace's callbacks.
     pub fn verification_keys(&self, namespace: &Label) -> Vec<String> {
         self.parts.callbacks.verification_keys(namespace)
     }

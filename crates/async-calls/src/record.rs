@@ -1,4 +1,4 @@
-//! Calls as they are stored: those that have not ended, and what remains of the others.
+//! The stored records of live and ended calls.
 
 use std::ops::RangeInclusive;
 
@@ -11,36 +11,36 @@ use crate::{CLOCK_TOLERANCE_MS, ClockStep, FlowKey, skipped_ms};
 /// Maximum number of attempts that are remembered.
 const MAX_HISTORY: usize = 8;
 
-/// Stands for "at once" where a time is expected. With the time itself, a call would wait for as long as the clock of
-/// the node that accepted it is ahead of the leader's.
+/// The due time of a call without a delay. A real timestamp would delay the call if the accepting node's clock is ahead
+/// of the leader's.
 pub const AT_ONCE: u64 = 0;
 
 /// A call that has not ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CallRecord {
-    /// The function; for a [`Target::Url`], the one whose call is reported there.
+    /// The function to call. For a [`Target::Url`], the function whose result is delivered.
     pub function: FunctionName,
-    /// What is called.
+    /// Where attempts are sent.
     pub target: Target,
-    /// How it is retried, and who learns of its end.
+    /// Resolved when the call is accepted, so later changes of the function's settings do not apply.
     pub policy: CallPolicy,
-    /// When it was accepted. All times are in milliseconds since 1970.
+    /// When it was accepted. All times are in milliseconds since the Unix epoch.
     pub accepted_ms: u64,
     /// When the next attempt is due, or [`AT_ONCE`].
     pub due_ms: u64,
     /// Set while an attempt runs.
     pub lease: Option<Lease>,
-    /// Attempts that have begun. Refusals do not count.
+    /// Attempts that have started. Refusals do not count.
     pub attempts: u32,
     /// Refusals since the last attempt that ran.
     pub refusals: u32,
-    /// The place among the calls with the same ordering key.
+    /// Set if the call has an ordering key.
     pub order: Option<OrderPosition>,
     /// How many calls have led to this one.
     pub depth: u32,
-    /// What the call takes from its namespace's quota.
+    /// The size of the request, which counts against the namespace's quota.
     pub bytes: u64,
-    /// The last attempts that have failed, the oldest first.
+    /// The most recent failures and refusals, oldest first.
     pub history: Vec<AttemptNote>,
 }
 
@@ -49,41 +49,41 @@ pub struct CallRecord {
 pub enum Target {
     /// A function. Its version is chosen for each attempt.
     Function(Qualifier),
-    /// A URL that learns of the end of another call.
+    /// A URL that receives the result of another call.
     Url(String),
 }
 
-/// How a call is retried, and who learns of its end.
+/// How a call is retried, and where its result goes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct CallPolicy {
-    /// How often the call is repeated after a failure.
+    /// Maximum number of retries after the first attempt.
     pub retries: u32,
-    /// For how long it is tried.
+    /// The age at which the call becomes a dead letter.
     pub max_age_ms: u64,
     /// The body is an event of AWS Lambda: every error is retried, and results have Lambda's form.
     pub is_event: bool,
-    /// Gets the reply, whatever it is.
+    /// A URL that receives the response, whatever its status.
     pub callback: Option<String>,
     /// Gets the result of a successful call: a function of the same namespace, its ARN, or a URL.
     pub on_success: Option<String>,
-    /// The same for a dead letter.
+    /// Like `on_success`, for a call that becomes a dead letter.
     pub on_failure: Option<String>,
-    /// What the call is a part of, for an [`EndObserver`](crate::EndObserver).
+    /// Lets an [`EndObserver`](crate::EndObserver) recognize its own calls.
     pub owner: Option<String>,
-    /// The calls with which it shares turns and limits.
+    /// The flow whose limits apply to the call.
     pub flow: Option<FlowKey>,
 }
 
-/// Who runs an attempt.
+/// The process that is responsible for an attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Lease {
     /// The node that sends the call, or that has taken the attempt over.
     pub node: NodeId,
-    /// Which of its processes.
+    /// Distinguishes the node's processes across restarts.
     pub generation: u64,
 }
 
-/// The place of a call among those with the same ordering key.
+/// The position of a call among the calls with the same ordering key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OrderPosition {
     /// A hash of the function and the key.
@@ -92,31 +92,31 @@ pub struct OrderPosition {
     pub ticket: u64,
 }
 
-/// An attempt that has failed.
+/// An entry in a call's history of failures.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AttemptNote {
-    /// When it ended.
+    /// When the attempt ended, in milliseconds since the Unix epoch.
     pub at_ms: u64,
-    /// Why it failed.
+    /// A human-readable reason of at most 200 characters.
     pub why: String,
 }
 
 /// The request of a call, written once.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredRequest {
-    /// The method.
+    /// An HTTP method, such as `POST`.
     pub method: String,
     /// The absolute URI that the function sees, or the URL of a receiver.
     pub uri: String,
-    /// The headers.
+    /// Lower-case names with raw values. A name can repeat.
     pub headers: Vec<(String, Bytes)>,
     /// For an event: the name by which the client called the function.
     pub event_arn: Option<String>,
-    /// The body.
+    /// Inline up to 64 KiB, otherwise a reference to the object store.
     pub body: StoredBody,
 }
 
-/// Where a body is.
+/// A body, or a reference to it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StoredBody {
     /// In the record.
@@ -130,41 +130,41 @@ pub enum StoredBody {
 /// A body in the object store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LargeBody {
-    /// The sha256 of its bytes.
+    /// The SHA-256 of its bytes.
     pub digest: Digest,
-    /// The number of bytes.
+    /// In bytes.
     pub size: u64,
 }
 
-/// What a function or a receiver answered.
+/// The response of a function or a URL.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Answer {
-    /// The HTTP status.
+    /// Can be any HTTP status, including an error.
     pub status: u16,
-    /// The headers.
+    /// Lower-case names with raw values. A function's headers are cut off at 32 KiB.
     pub headers: Vec<(String, Bytes)>,
-    /// The body.
+    /// [`StoredBody::TooLarge`] if the body exceeded the limit for responses.
     pub body: StoredBody,
-    /// A handler of events has reported an error, which is in the body.
+    /// Whether an event handler has reported an error, which is then in the body.
     pub is_event_error: bool,
-    /// The node that ran the call.
+    /// The node that ran the function; empty for a URL.
     pub node: String,
 }
 
 /// How a call ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum CallEnd {
-    /// The function has answered.
+    /// The function responded with a success.
     Finished,
-    /// A client has cancelled it.
+    /// A client cancelled the call.
     Cancelled,
     /// A dead letter: the last attempt that the policy allows has failed.
     RetriesExhausted,
     /// A dead letter: the call became too old before it succeeded.
     TooOld,
-    /// A dead letter: the function refused the request itself, which a repetition would not change.
+    /// A dead letter: the request was rejected, and a retry would not help.
     Permanent,
-    /// A dead letter: the function does not exist any more.
+    /// A dead letter: the function no longer exists.
     FunctionGone,
 }
 
@@ -173,12 +173,12 @@ impl CallEnd {
     pub(crate) const ALL: [Self; 6] =
         [Self::Finished, Self::Cancelled, Self::RetriesExhausted, Self::TooOld, Self::Permanent, Self::FunctionGone];
 
-    /// Whether the call can be sent again.
+    /// Whether the call has failed permanently and can be redriven.
     pub const fn is_dead_letter(self) -> bool {
         !matches!(self, Self::Finished | Self::Cancelled)
     }
 
-    /// The end with this name.
+    /// The inverse of [`Self::name`].
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|end| end.name() == name)
     }
@@ -196,38 +196,38 @@ impl CallEnd {
     }
 }
 
-/// A call that has ended.
+/// A result or a dead letter.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EndedCall {
-    /// The call, as it was last.
+    /// The last state of the call's record.
     pub call: CallRecord,
-    /// How it ended.
+    /// Distinguishes results from dead letters.
     pub end: CallEnd,
-    /// When it ended.
+    /// In milliseconds since the Unix epoch.
     pub ended_ms: u64,
-    /// The last answer, if there was one.
+    /// The response to the last attempt, if it had one.
     pub answer: Option<Answer>,
-    /// For people; empty if the answer says all.
+    /// A human-readable reason; empty if there is nothing to add to the response.
     pub why: String,
 }
 
-/// A call, whatever its state is.
+/// A call in any state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StoredCall {
-    /// It waits or runs.
+    /// The call is waiting or running.
     Live(Box<CallRecord>),
-    /// It has ended.
+    /// The call has finished, was cancelled, or is a dead letter.
     Ended(Box<EndedCall>),
 }
 
 impl CallRecord {
-    /// When the call is given up.
+    /// When the call exceeds its maximum age.
     pub fn expires_ms(&self) -> u64 {
         self.accepted_ms.saturating_add(self.policy.max_age_ms)
     }
 
-    /// Remembers a failed attempt, or a refusal. Equal refusals in a row are one note, so that they do not replace
-    /// those of attempts.
+    /// Records a failed attempt or a refusal. Consecutive equal refusals share one note, so that they do not push
+    /// failed attempts out of the history.
     pub(crate) fn add_note(&mut self, at_ms: u64, why: &str, is_refusal: bool) {
         let why: String = why.chars().take(200).collect();
         if is_refusal && self.history.last().is_some_and(|last| last.why == why) {
@@ -248,7 +248,8 @@ impl CallRecord {
         self.attempts == 0 && self.refusals == 0
     }
 
-    /// The age of a step's call counts from when its step lets it begin. The run has a deadline of its own.
+    /// Excludes the time spent behind a workflow step's concurrency limit from the call's age. The run has its own
+    /// deadline.
     pub(crate) fn discount_wait_for_turn(&mut self, now_ms: u64) {
         let has_waited_for_turn = self.policy.owner.is_some() && (self.order.is_some() || self.policy.flow.is_some());
         if has_waited_for_turn && self.is_new() {
@@ -256,7 +257,7 @@ impl CallRecord {
         }
     }
 
-    /// Takes a jump of the clock out of the call's backoff and its age.
+    /// Excludes the time that a clock step has skipped from the call's backoff and age.
     pub(crate) fn discount_step(&mut self, step: Option<ClockStep>) {
         if let Some(skipped_ms) = skipped_ms(self.backoff(), step) {
             let is_new = self.is_new();
@@ -267,7 +268,8 @@ impl CallRecord {
         self.accepted_ms += skipped_ms(self.accepted_ms..=self.expires_ms(), step).unwrap_or_default();
     }
 
-    /// The same for a call that waits again. If it was accepted in the future, its age counts from now.
+    /// Corrects the age of a call that is about to be retried. If it was accepted in the future, its age counts from
+    /// now.
     pub(crate) fn correct_age(&mut self, now_ms: u64, step: Option<ClockStep>) {
         self.discount_step(step);
         if self.accepted_ms > now_ms.saturating_add(CLOCK_TOLERANCE_MS) {
@@ -277,7 +279,7 @@ impl CallRecord {
 }
 
 impl StoredCall {
-    /// The call itself.
+    /// The call's record, whether or not the call has ended.
     pub fn record(&self) -> &CallRecord {
         match self {
             Self::Live(call) => call,
@@ -295,7 +297,7 @@ impl StoredCall {
         }
     }
 
-    /// The end, if the call has ended.
+    /// `None` while the call is waiting or running.
     pub fn ended(&self) -> Option<&EndedCall> {
         match self {
             Self::Live(_) => None,
@@ -328,7 +330,7 @@ impl StoredRequest {
         self.headers.iter().find(|(stored, _)| stored == name.as_str()).map(|(_, value)| value)
     }
 
-    /// What the request takes from its namespace's quota. Large bodies count in the object store.
+    /// The size that counts against the namespace's quota. Large bodies count in the object store instead.
     pub fn stored_bytes(&self) -> u64 {
         let headers: usize = self.headers.iter().map(|(name, value)| name.len() + value.len()).sum();
         let body = if let StoredBody::Inline(bytes) = &self.body { bytes.len() } else { 0 };
@@ -336,7 +338,7 @@ impl StoredRequest {
     }
 }
 
-/// Headers as they are stored.
+/// Copies headers into their stored form.
 pub(crate) fn store_headers(headers: &HeaderMap) -> Vec<(String, Bytes)> {
     let copy = |(name, value): (&HeaderName, &HeaderValue)| {
         (name.as_str().to_owned(), Bytes::copy_from_slice(value.as_bytes()))
@@ -344,7 +346,7 @@ pub(crate) fn store_headers(headers: &HeaderMap) -> Vec<(String, Bytes)> {
     headers.iter().map(copy).collect()
 }
 
-/// Headers from their stored form. Invalid ones, which are never stored, are left out.
+/// Rebuilds headers from their stored form. Skips invalid headers, which are never stored.
 pub fn restore_headers(stored: &[(String, Bytes)]) -> HeaderMap {
     let restore = |(name, value): &(String, Bytes)| {
         Some((HeaderName::from_bytes(name.as_bytes()).ok()?, HeaderValue::from_bytes(value).ok()?))

@@ -1,4 +1,4 @@
-//! What became of a call, as the HTTP response that the gateway and the API share.
+//! The status or result of a call as an HTTP response, shared by the gateway and the API.
 
 use http::{
     HeaderName, HeaderValue, Response, StatusCode,
@@ -20,11 +20,11 @@ use crate::{
 /// Response header: the state of the call.
 pub const CALL_STATE: HeaderName = HeaderName::from_static("x-onrush-call-state");
 
-/// Response headers of OpenFaaS: the id of a call, and when it was accepted, in nanoseconds since 1970.
+/// Response headers of OpenFaaS: the id of a call, and when it was accepted, in nanoseconds since the Unix epoch.
 const CALL_ID: HeaderName = HeaderName::from_static("x-call-id");
 const START_TIME: HeaderName = HeaderName::from_static("x-start-time");
 
-/// The response to a client whose call was accepted. `status_path` is where this listener tells what became of it.
+/// The 202 response for an accepted call. `status_path` is where this listener serves the call's status.
 pub fn accepted_response(id: InvocationId, status_path: &str) -> Response<Body> {
     let mut response = json_response(StatusCode::ACCEPTED, &json!({ "id": id }));
     // The id of a call contains the time of its request.
@@ -41,8 +41,8 @@ pub fn accepted_response(id: InvocationId, status_path: &str) -> Response<Body> 
 }
 
 impl CallQueue {
-    /// The function's reply, if the call has ended with one, whatever its status is. Otherwise a JSON document: with
-    /// status 202 as long as the call waits or runs, else with the reason.
+    /// Returns the function's response if the call has ended with one, whatever its status. Otherwise returns a JSON
+    /// document: status 202 while the call is waiting or running, or an error with the reason.
     pub async fn respond(&self, id: InvocationId, call: &StoredCall) -> Response<Body> {
         let mut response = match call.ended() {
             None => pending_response(id, call.state()),
@@ -50,6 +50,7 @@ impl CallQueue {
                 self.reply_response(ended).await.unwrap_or_else(|error| error_response(id, error.code, &error.why))
             }
         };
+
         let headers = response.headers_mut();
         headers.insert(CALL_STATE, HeaderValue::from_static(call.state()));
         if let Ok(id) = HeaderValue::from_str(&id.to_string()) {
@@ -66,6 +67,7 @@ impl CallQueue {
             };
             return Err(CodedError { code, why: why.to_owned() });
         };
+
         let body = self.read_body(&answer.body).await.map_err(to_coded_error)?;
         let mut response = Response::new(body);
         *response.status_mut() = StatusCode::from_u16(answer.status).unwrap_or(StatusCode::BAD_GATEWAY);

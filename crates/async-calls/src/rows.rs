@@ -4,13 +4,13 @@
 //! |---|---|---|
 //! | `c/ID` | the call | until it ends |
 //! | `b/ID` | its request | until it ends; for a dead letter until that is deleted |
-//! | `w/NAMESPACE/RECEIVER/DUE/ID` | empty, or an ordering key | until an attempt begins |
-//! | `w/NAMESPACE/FUNCTION/~FLOW/RANK/ID` | the same, for a call with a key that is due | until an attempt begins |
+//! | `w/NAMESPACE/RECEIVER/DUE/ID` | empty, or an ordering key | until an attempt starts |
+//! | `w/NAMESPACE/FUNCTION/~FLOW/RANK/ID` | the same, for a call with a key that is due | until an attempt starts |
 //! | `l/NAMESPACE/FUNCTION/FLOW` | when a rate allows the next start; no flow: of all calls | until it expires |
 //! | `u/NAMESPACE/FUNCTION/KEY` | number of calls with the key that have not ended | until it has been zero for a while |
 //! | `r/ID` | empty, or the process that has taken the attempt over | while an attempt runs |
 //! | `e/ID` | a call that has finished or was cancelled | until it expires |
-//! | `x/ID`, `d/NAMESPACE/FUNCTION/ID` | a dead letter, and an index | until it expires, is deleted or sent again |
+//! | `x/ID`, `d/NAMESPACE/FUNCTION/ID` | a dead letter, and an index | until it expires, is purged or redriven |
 //! | `o/ORDER/TICKET` | the id of a call with an ordering key | until it ends |
 //! | `k/HASH` | what an idempotency key stands for | until it expires |
 //! | `p/NAMESPACE/FUNCTION` | which function of that name is meant | while the function is paused |
@@ -21,8 +21,8 @@
 //! | `h/NAMESPACE/TRIGGER` | the state and the last error of a trigger | from cluster version 8, until it is changed |
 //! | `v/NAMESPACE/TRIGGER/ID` | an event that is about to happen | until its call is accepted, or it expires |
 //!
-//! A row `w/` means "look here at this time". It may be outdated, and looking once too often does no harm. The
-//! rows of flows and rates exist from cluster version 8 on.
+//! A `w/` row is a hint to check a call at that time. It may be stale, and an extra check is harmless. The rows of
+//! flows and rates exist from cluster version 8.
 
 use std::sync::Arc;
 
@@ -35,7 +35,7 @@ use crate::{
     record::{AT_ONCE, CallRecord, Target},
 };
 
-/// The store of all calls, in their group.
+/// The name of the store that holds all calls and runs.
 pub fn calls_store() -> StoreName {
     let label = |text: &str| text.parse::<Label>().expect("the texts are constants");
     StoreName::new(label(DEFAULT_NAMESPACE), label("calls"))
@@ -121,7 +121,7 @@ pub(crate) fn ticket_key() -> Key {
     key("t".to_owned())
 }
 
-/// The beginning of the keys of schedules: of one namespace, or of all.
+/// The key prefix of the schedules of one namespace, or of all namespaces.
 pub(crate) fn schedule_prefix(namespace: Option<&Label>) -> String {
     namespace.map_or_else(|| "g/".to_owned(), |namespace| format!("g/{namespace}/"))
 }
@@ -130,7 +130,7 @@ pub(crate) fn schedule_key(namespace: &Label, name: &Label) -> Key {
     key(format!("g/{namespace}/{name}"))
 }
 
-/// The beginning of the keys of the health of triggers: of one namespace, or of all.
+/// The key prefix of the trigger health rows of one namespace, or of all namespaces.
 pub(crate) fn health_prefix(namespace: Option<&Label>) -> String {
     namespace.map_or_else(|| "h/".to_owned(), |namespace| format!("h/{namespace}/"))
 }
@@ -139,7 +139,7 @@ pub(crate) fn health_key(namespace: &Label, name: &Label) -> Key {
     key(format!("h/{namespace}/{name}"))
 }
 
-/// The beginning of the keys of a trigger's announced events.
+/// The key prefix of a trigger's announced events.
 pub(crate) fn announced_prefix(namespace: &Label, trigger: &Label) -> String {
     format!("v/{namespace}/{trigger}/")
 }
@@ -187,7 +187,7 @@ impl QueueName {
         key(format!("l/{}/{}/{}", self.namespace, self.receiver, flow.unwrap_or_default()))
     }
 
-    /// A key after all rows of the queue, and before those of the next one: `0` follows `/`.
+    /// A key between this queue's rows and the next queue's rows: `0` sorts after `/`.
     pub(crate) fn end(&self) -> Key {
         key(format!("w/{}/{}0", self.namespace, self.receiver))
     }
@@ -197,13 +197,13 @@ impl QueueName {
         key(format!("{}{:012x}", self.prefix(), now_ms.saturating_add(1)))
     }
 
-    /// The function, unless the queue is that of a host.
+    /// `None` for the queue of a host.
     pub(crate) fn function(&self) -> Option<FunctionName> {
         Some(FunctionName::new(self.namespace.parse().ok()?, self.receiver.parse().ok()?))
     }
 }
 
-/// A row that says when to look for a call.
+/// A row that says when to check a call.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct WaitingRow<'a> {
     pub(crate) key: &'a Key,
@@ -213,7 +213,7 @@ pub(crate) struct WaitingRow<'a> {
     pub(crate) flow: Option<&'a str>,
     pub(crate) due_ms: u64,
     pub(crate) id: InvocationId,
-    /// The ordering key whose first call is meant; none for the call with this id.
+    /// If set, the row refers to the first call with this ordering key instead of the call `id`.
     pub(crate) order: Option<&'a str>,
 }
 
@@ -234,7 +234,7 @@ impl<'a> WaitingRow<'a> {
         QueueName { namespace: self.namespace.to_owned(), receiver: self.receiver.to_owned() }
     }
 
-    /// Since when the call could have begun. If it was due at once, its id tells.
+    /// When the call became due. For a call without a delay, this is the timestamp in its id.
     pub(crate) fn due_since_ms(&self) -> u64 {
         if self.due_ms != AT_ONCE {
             return self.due_ms;
@@ -244,12 +244,12 @@ impl<'a> WaitingRow<'a> {
     }
 }
 
-/// Which kind of call of a queue begins next.
+/// Which kind of call of a queue starts next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Turn {
-    /// One that is due at once.
+    /// A call that is due immediately.
     New,
-    /// One that has waited for a time, such as a retry.
+    /// A call whose delay or backoff has elapsed.
     Timed,
 }
 
@@ -271,7 +271,7 @@ pub(crate) struct CallsView<'a> {
 }
 
 impl<'a> CallsView<'a> {
-    /// The time by which rows expire. After a jump of the clock, the store moves their expiry only with its next write.
+    /// The time that decides expiry. After a clock step, the store adjusts expiries only with its next write.
     fn store_time_ms(self) -> u64 {
         self.now_ms.min(self.state.time_ms)
     }
@@ -289,20 +289,19 @@ impl<'a> CallsView<'a> {
         self.entry(key).is_some()
     }
 
-    /// A value with the revision that wrote it. One that cannot be read is an error of its own, so that it is not taken
-    /// for a missing one.
+    /// Reads a value and the revision that wrote it. An undecodable value is an error, so that it is not mistaken for a
+    /// missing one.
     pub(crate) fn read<T: Stored>(self, key: &Key) -> Result<Option<(T, u64)>, StoreError> {
         let Some(entry) = self.entry(key) else { return Ok(None) };
         Ok(Some((T::decode(&entry.value)?, entry.revision)))
     }
 
-    /// The entries whose keys begin with this prefix, in their order. They are found one after the other, and not
-    /// copied.
+    /// Iterates over the entries with this prefix in key order, lazily and without copying.
     pub(crate) fn entries(self, prefix: &str) -> impl Iterator<Item = (&'a Key, &'a Entry)> + use<'a> {
         self.entries_from(prefix, key(prefix.to_owned()))
     }
 
-    /// The same, after this key.
+    /// Like [`Self::entries`], but starts after the key `after`.
     pub(crate) fn entries_after(
         self,
         prefix: &str,
@@ -324,7 +323,7 @@ impl<'a> CallsView<'a> {
             .map(|(key, entry)| (&key.key, &**entry))
     }
 
-    /// The rows of a queue from this time on, without those of flows.
+    /// The rows of a queue from `due_ms` on, excluding flow rows.
     fn rows_from(self, queue: &QueueName, due_ms: u64) -> impl Iterator<Item = WaitingRow<'a>> + use<'a> {
         let prefix = queue.prefix();
         let first = key(format!("{prefix}{due_ms:012x}"));
@@ -345,19 +344,19 @@ impl<'a> CallsView<'a> {
         self.waiting_rows(&prefix, key(prefix.clone())).next()
     }
 
-    /// The name of the next flow with rows. Costs the same however many rows the flows have.
+    /// The name of the next flow that has rows. The cost does not depend on the number of rows.
     pub(crate) fn next_flow(self, queue: &QueueName, after: &str) -> Option<&'a str> {
         let prefix = format!("{}~", queue.prefix());
         self.waiting_rows(&prefix, key(format!("{prefix}{after}0"))).next()?.flow
     }
 
-    /// The calls that have an attempt.
+    /// The calls with an attempt in progress.
     pub(crate) fn running_ids(self) -> impl Iterator<Item = InvocationId> + use<'a> {
         self.entries("r/").filter_map(|(key, _)| key.as_str().get(2..)?.parse().ok())
     }
 
-    /// The rows of a queue that are due. New calls take turns with those that have waited for a time, so that a steady
-    /// stream of new ones does not hold up retries.
+    /// The due rows of a queue. New calls alternate with delayed calls, so that a steady stream of new calls cannot
+    /// starve retries.
     pub(crate) fn due_rows(self, queue: &QueueName, first: Turn) -> impl Iterator<Item = WaitingRow<'a>> + use<'a> {
         let now_ms = self.now_ms;
         let mut new = self.rows_from(queue, AT_ONCE).take_while(|row| row.due_ms == AT_ONCE).fuse();
@@ -372,12 +371,12 @@ impl<'a> CallsView<'a> {
         })
     }
 
-    /// The waiting row after this key, of whichever queue.
+    /// The first waiting row after this key, in any queue.
     pub(crate) fn next_waiting_row(self, after: Option<&Key>) -> Option<WaitingRow<'a>> {
         self.entries_after("w/", after).find_map(|(key, entry)| WaitingRow::parse(key, entry))
     }
 
-    /// The first row of the next queue after this one. Costs the same however long the queues are.
+    /// The first row of the next queue. The cost does not depend on the length of the queues.
     pub(crate) fn next_queue(self, after: Option<&QueueName>) -> Option<WaitingRow<'a>> {
         let first = after.map_or_else(|| key("w/".to_owned()), QueueName::end);
         let (key, entry) = self.entries_from("w/", first).next()?;
@@ -389,7 +388,7 @@ impl<'a> CallsView<'a> {
         std::iter::successors(self.next_queue(None), move |row| self.next_queue(Some(&row.queue())))
     }
 
-    /// The first call with an ordering key that has not ended.
+    /// The first unfinished call with this ordering key.
     pub(crate) fn first_in_order(self, order: &str) -> Option<InvocationId> {
         let (_, entry) = self.entries(&format!("o/{order}/")).next()?;
         std::str::from_utf8(&entry.value).ok()?.parse().ok()

@@ -1,4 +1,4 @@
-//! Which calls begin next: turns between namespaces and queues, and the order within a queue. Pure.
+//! Decides which calls start next: fair shares between namespaces and queues, and the order within a queue. Pure.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::{
     rows::{CallsView, QueueName, WaitingRow, call_key},
 };
 
-/// A call that may begin.
+/// A call that may start.
 #[derive(Debug)]
 pub(crate) struct ReadyCall {
     pub(crate) id: InvocationId,
@@ -19,27 +19,28 @@ pub(crate) struct ReadyCall {
     pub(crate) revision: u64,
 }
 
-/// The call that a row leads to. `None` if the row is outdated: whatever the call waits for leaves another row.
+/// The call that a row leads to. `None` if the row is stale: the event that the call waits for writes a new row.
 pub(crate) fn follow_row(view: CallsView<'_>, row: &WaitingRow<'_>) -> Result<Option<ReadyCall>, StoreError> {
     let id = match row.order {
         None => Some(row.id),
-        // Calls with the same ordering key run one after the other. The end of each leaves a row for the next one.
+        // Calls with the same ordering key run sequentially. The end of each call writes a row for the next.
         Some(order) => view.first_in_order(order),
     };
     let Some(id) = id else { return Ok(None) };
     let Some((call, revision)) = view.read::<CallRecord>(&call_key(id))? else { return Ok(None) };
-    // The call's own time is in the wrong future, and this row has replaced it.
+
+    // A wrong clock has set the call's own due time, and this reminder row replaces it.
     let is_reminded =
         || row.id == id && row.due_ms != AT_ONCE && corrected_end_ms(call.backoff(), view.now_ms, None).is_some();
     let is_ready = call.lease.is_none() && (call.due_ms <= view.now_ms || is_reminded()) && !view.is_held(id);
     Ok(is_ready.then_some(ReadyCall { id, call, revision }))
 }
 
-/// Whether the process that holds a lease is known to have ended.
+/// The liveness of the process that holds a lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Holder {
     Alive,
-    /// Gossip does not see it now. That may change.
+    /// Gossip does not see the node, but it may return.
     Missing,
     Gone,
 }
@@ -56,15 +57,15 @@ pub(crate) fn find_holder(lease: &Lease, nodes: &ClusterView) -> Holder {
 #[derive(Debug, Clone)]
 pub(crate) struct Candidate {
     pub(crate) queue: QueueName,
-    /// Calls of the queue that run.
+    /// The number of the queue's running calls.
     pub(crate) running: usize,
-    /// Calls that are due, as far as the queue's window allows them.
+    /// The number of due calls, capped by the queue's concurrency limit.
     pub(crate) ready: usize,
 }
 
-/// Divides free slots, one after the other: to the namespace with the fewest running calls, and there to the queue with
-/// the fewest. So a single call is not delayed by a million others. `running` has the number of calls that run already,
-/// by namespace. Returns the share of each candidate.
+/// Divides free slots max-min fairly: each slot goes to the namespace with the fewest running calls, and within it to
+/// the queue with the fewest. A single call therefore never waits behind a million others. `running` counts the running
+/// calls by namespace. Returns each candidate's share.
 pub(crate) fn share_slots<'a>(
     candidates: &'a [Candidate],
     mut running: BTreeMap<&'a str, usize>,

@@ -1,7 +1,7 @@
-//! What the leader does for the store beside running calls: it keeps namespaces within their space, and deletes the
-//! pauses of removed functions and the counters of unused keys. A task of its own, so that calls do not wait for it.
+//! The leader's background maintenance: enforces namespace shares, and deletes the pauses of removed functions and the
+//! counters of unused keys. It runs in its own task, so it does not delay calls.
 
-mod deletion; // results and dead letters that go before they expire
+mod deletion; // evicts results and dead letters
 
 use std::{sync::Arc, time::Duration};
 
@@ -11,13 +11,13 @@ use tokio::time::{Instant, sleep, timeout};
 pub(crate) use self::deletion::EarlyDeletion;
 use crate::{CallQueue, backlog::CounterSweep, pauses::delete_ended_pauses, rows::CallsView, space::SpaceKeeper};
 
-/// The shortest time between two rounds. A flood exceeds its share by what arrives meanwhile.
+/// Minimum time between rounds. A flood can exceed its share by what arrives in this time.
 const MIN_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The time between two rounds while the store does not change.
 const IDLE_INTERVAL: Duration = Duration::from_millis(500);
 
-/// How long a former leader keeps its accounts, in case it leads again. Building them anew reads all rows.
+/// How long a former leader keeps its accounts in case it is re-elected. Rebuilding them reads all rows.
 const KEEP_ACCOUNTS: Duration = Duration::from_secs(10);
 
 /// Runs whenever this node leads, until it is dropped.
@@ -33,6 +33,7 @@ pub(crate) async fn run_upkeep(queue: Arc<CallQueue>, replica: Arc<dyn StoreRepl
             sleep(IDLE_INTERVAL).await;
             continue;
         };
+
         space.enforce(&queue, &state).await;
         let catalog = Arc::clone(&queue.parts.catalog.borrow());
         let view = CallsView { state: &state, store: &queue.store, now_ms: 0 };

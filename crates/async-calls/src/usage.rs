@@ -1,5 +1,5 @@
-//! Limits for the calls of one function and of one namespace. Each write of a new call returns the present totals, so a
-//! node knows them without asking.
+//! Limits the unfinished calls per function and per namespace. The write of each new call returns the current totals,
+//! so a node needs no extra read.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -9,13 +9,13 @@ use tokio::time::Instant;
 
 use crate::Config;
 
-/// How long a total is believed. Then a new call finds out whether there is room again.
+/// How long a total is trusted. After that, the next call is let through and refreshes it.
 const MAX_AGE: Duration = Duration::from_secs(1);
 
 /// Maximum number of totals that are kept.
 const MAX_TOTALS: usize = 10_000;
 
-/// The totals that new calls have returned.
+/// Caches the totals that the writes of new calls return.
 pub(crate) struct UsageLimits {
     max_calls: i64,
     max_bytes: i64,
@@ -40,6 +40,7 @@ impl UsageLimits {
             let (total, at) = totals.get(name)?;
             (at.elapsed() < MAX_AGE).then_some(*total)
         };
+
         if let Some(calls) = total(&function.to_string()).filter(|calls| *calls >= self.max_calls) {
             return refused(format!(
                 "function {function} has {calls} calls that have not ended, and {} are allowed ([tune.calls] waiting)",

@@ -1,4 +1,4 @@
-//! How many calls of one queue run at the same time: additive increase, multiplicative decrease. Pure.
+//! The adaptive concurrency limit of one queue: additive increase, multiplicative decrease (AIMD). Pure.
 
 use std::time::Duration;
 
@@ -7,31 +7,31 @@ use tokio::time::Instant;
 
 use crate::rows::Turn;
 
-/// The window of a queue that has not run for a while.
+/// The limit of a queue without history.
 const FIRST_SIZE: usize = 4;
 
 /// The first pause of a queue whose calls are refused, and the longest one.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(10));
 
-/// A full window in which no call has started for this time is stalled, and doubles if the cluster has room.
+/// A queue at its limit is stalled after this time without a start. Its limit doubles if the cluster has capacity.
 const STALL_TIME: Duration = Duration::from_millis(50);
 
-/// After a refusal, only answers let a window grow for this time: the limit may be that of a database.
+/// For this long after a refusal, only responses raise the limit, because the bottleneck may be a database.
 const CAUTION_TIME: Duration = Duration::from_secs(30);
 
-/// What a queue's receiver can take, as far as its answers tell.
+/// Estimates the capacity of a queue's receiver from its responses.
 #[derive(Debug, Clone)]
 pub(crate) struct Window {
     size: usize,
     running: usize,
-    /// The most calls that ran at once since the last refusal.
+    /// The highest concurrency since the last refusal.
     peak: usize,
     pause: Duration,
     paused_until: Option<Instant>,
     refused_at: Option<Instant>,
     /// The last start or probe.
     changed_at: Option<Instant>,
-    /// Changes with each call that begins, so that both kinds get turns also in a window of one.
+    /// Alternates with each start, so that new and delayed calls both make progress even at a limit of one.
     turn: Turn,
 }
 
@@ -51,7 +51,7 @@ impl Default for Window {
 }
 
 impl Window {
-    /// How many more calls may begin now.
+    /// How many more calls may start now.
     pub(crate) fn free(&self, now: Instant) -> usize {
         let is_paused = self.paused_until.is_some_and(|until| until > now);
         if is_paused { 0 } else { self.size.saturating_sub(self.running) }
@@ -65,13 +65,13 @@ impl Window {
         self.turn
     }
 
-    /// When the window is stalled unless a call ends before. None if it must not grow without answers.
+    /// When the queue stalls unless a call ends first. `None` if only responses may raise the limit.
     pub(crate) fn stalls_at(&self, now: Instant) -> Option<Instant> {
         let is_cautious = self.refused_at.is_some_and(|at| now < at + CAUTION_TIME);
         self.changed_at.filter(|_| self.running >= self.size && !is_cautious).map(|at| at + STALL_TIME)
     }
 
-    /// The cluster has told whether it has room for more calls.
+    /// Records whether a load probe has found spare capacity in the cluster.
     pub(crate) fn probed(&mut self, has_room: bool, now: Instant) {
         if has_room && self.stalls_at(now).is_some() {
             self.size = 2 * self.running;
@@ -86,14 +86,13 @@ impl Window {
         self.peak = self.peak.max(self.running);
     }
 
-    /// An attempt has ended without an answer that says anything about the receiver's capacity.
+    /// Records an attempt whose outcome says nothing about the receiver's capacity.
     pub(crate) fn end(&mut self) {
         self.running = self.running.saturating_sub(1);
     }
 
-    /// The receiver has answered. Where calls wait for a slot, others wait longer for each one that is added, so the
-    /// window shrinks there: clients that wait for their reply go first. It never grows beyond twice of what has run at
-    /// once, since nothing is known about more.
+    /// Records a response. If calls are queueing on the worker, the limit shrinks, so that synchronous clients go
+    /// first. Otherwise it grows, but only up to twice the peak concurrency, because more is untested.
     pub(crate) fn answered(&mut self, load: Option<LoadReport>) {
         self.end();
         self.pause = PAUSES.0;
@@ -105,7 +104,7 @@ impl Window {
         }
     }
 
-    /// The receiver has refused a call.
+    /// Records a refusal: halves the limit, and backs off.
     pub(crate) fn refused(&mut self, now: Instant) {
         self.end();
         self.refused_at = Some(now);
@@ -114,7 +113,7 @@ impl Window {
             self.size = (self.size / 2).max(1);
             self.peak = self.running;
             self.paused_until = Some(now + self.pause);
-            // Slowly: if the pause doubled, a receiver that refuses every second call would get almost none.
+            // Grows slowly: with doubling, a receiver that refuses every second call would get almost none.
             self.pause = (self.pause + self.pause / 4).min(PAUSES.1);
         }
     }
@@ -142,7 +141,7 @@ mod tests {
         assert_eq!(window.free(Instant::now()), FIRST_SIZE);
     }
 
-    /// Sends one call after the other, as soon as the window allows it. Returns the time that this takes.
+    /// Sends calls sequentially, each as soon as the limit allows. Returns the total time.
     async fn time_for(window: &mut Window, refused: impl Iterator<Item = bool>) -> Duration {
         let started = Instant::now();
         for is_refused in refused {

@@ -1,5 +1,5 @@
-//! The calls of a step that has several. They are accepted in batches, each of which remembers how far it got, so that
-//! another leader can go on there. Pure.
+//! Accepts the calls of a fan-out step in batches. Each batch records its progress, so a new leader can continue from
+//! there. Pure.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ use crate::{
     step_data::StepData,
 };
 
-/// The most calls in one batch.
+/// Maximum number of calls per batch.
 pub(crate) const MAX_CALLS: usize = 100;
 
 /// A batch takes no further call above this size. A store accepts twice as much.
@@ -30,7 +30,7 @@ pub(crate) struct PartCall {
     pub(crate) input: StepData,
 }
 
-/// The calls of a step. `body` is that of its input, for a step with `each`.
+/// Splits a step into its calls. `body` is the content of `input`, and is needed only for `each`.
 pub(crate) fn split_step(step: &WorkflowStep, input: &StepData, body: &Bytes) -> Result<Vec<PartCall>, StepFailure> {
     let call = |function: &StepFunction, input| PartCall { function: function.clone(), input };
     match step {
@@ -43,7 +43,7 @@ pub(crate) fn split_step(step: &WorkflowStep, input: &StepData, body: &Bytes) ->
     }
 }
 
-/// The elements of a JSON array, as they are written there.
+/// The elements of a JSON array, byte for byte.
 fn split_array(body: &Bytes) -> Result<Vec<Bytes>, StepFailure> {
     let refused = |why: String| StepFailure::new(CallEnd::Permanent, &why);
     let items: Vec<&RawValue> = serde_json::from_slice(body)
@@ -57,8 +57,8 @@ fn split_array(body: &Bytes) -> Result<Vec<Bytes>, StepFailure> {
     Ok(items.into_iter().map(|item| Bytes::copy_from_slice(item.get().as_bytes())).collect())
 }
 
-/// Accepts the next calls of the present step, except those that have been answered in an earlier attempt. Returns
-/// whether all are accepted.
+/// Accepts the next calls of the current step, skipping calls that succeeded in an earlier attempt. Returns whether all
+/// calls are now accepted.
 pub(crate) fn accept_parts(
     change: &mut RunChange<'_>,
     parts: &[PartCall],
@@ -69,6 +69,7 @@ pub(crate) fn accept_parts(
         Some(WorkflowStep::Each { concurrency, .. }) if parts.len() > *concurrency => Some(*concurrency),
         _ => None,
     };
+
     let mut accepted = change.run.phase.calls();
     let mut calls = 0;
     for (index, part) in parts.iter().enumerate().skip(accepted) {
@@ -83,26 +84,27 @@ pub(crate) fn accept_parts(
         change.accept_call(index, &part.function, part.input.clone(), place);
         calls += 1;
     }
+
     let is_complete = accepted == parts.len();
     change.run.phase = match is_complete {
         true => StepPhase::Calling { calls: accepted },
         false => StepPhase::Accepting { accepted },
     };
     if is_complete {
-        // All of them may have been answered already.
+        // All calls may have succeeded already.
         change.look_at_once();
     }
     is_complete
 }
 
-/// How a call waits for one of the places of its step.
+/// Chooses the mechanism that keeps a call within its step's concurrency limit.
 fn place_of(change: &RunChange<'_>, index: usize, concurrency: usize) -> CallPlace {
     let name = format!("{}-{}", change.id, change.run.attempt);
     if concurrency > 1 && change.may_use_flows() {
         let to_u32 = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
         return CallPlace::Flow(FlowKey::Step { name, concurrency: to_u32(concurrency), index: to_u32(index) });
     }
-    // Calls with the same ordering key run one after the other, also across retries.
+    // Calls with the same ordering key run sequentially, even across retries.
     CallPlace::Order(OrderPosition { key: format!("{name}-{}", index % concurrency), ticket: index as u64 })
 }
 

@@ -16,10 +16,10 @@ use crate::{
 /// A run's rows in the indexes by workflow, by due time and by end.
 const INDEX_BYTES: u64 = 300;
 
-/// The accounting of workflows.
+/// Charges the rows of runs and definitions to their namespaces.
 pub(crate) struct RunAccounting;
 
-/// The members of a stored run that its accounting needs.
+/// The fields of a stored run that its accounting needs.
 #[derive(Deserialize)]
 struct RunOwner {
     workflow: WorkflowName,
@@ -57,6 +57,7 @@ impl RowAccounting for RunAccounting {
     fn eviction_writes(&self, state: &KeySpace, key: &Key) -> Vec<Write> {
         let view = RunsView::new(state, 0);
         let Some(stored) = run_in(key).and_then(|id| view.run(id).ok()?) else { return Vec::new() };
+
         // It may have been resumed meanwhile.
         let mut writes = vec![Write { condition: Condition::Revision(stored.revision), ..delete(key.clone()) }];
         writes.push(delete(index_key(&stored.run.workflow, stored.run.started_ms, stored.id)));
@@ -70,7 +71,7 @@ impl RowAccounting for RunAccounting {
     }
 }
 
-/// The rows that an ended run keeps. The leader is about to delete the others.
+/// The size of the rows that an ended run keeps. The leader is about to delete the others.
 fn kept_bytes(view: &RunsView<'_>, id: InvocationId, state: RunState) -> u64 {
     let is_kept = |key: &Key| match state {
         RunState::Running | RunState::Failed => true,

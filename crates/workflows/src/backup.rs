@@ -1,7 +1,7 @@
 //! Runs that a restored cluster holds until the operator releases them.
 //!
-//! A held run has a row `held/run/ID` instead of its rows `workflow/due/`, whose keys are the lines of the value. The
-//! run accepts signals and can be cancelled, but starts no step.
+//! A held run has a `held/run/ID` row instead of its `workflow/due/` rows. The value lists their keys, one per line.
+//! The run accepts signals and can be cancelled, but starts no step.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,10 +18,10 @@ use crate::{
 
 const HELD_RUNS: &str = "held/run/";
 
-/// Runs that are released by one write. Their states are read in one message.
+/// Maximum number of runs that one write releases. Their states are read in one message.
 const PAGE: usize = 50;
 
-/// A row `held/run/`.
+/// A decoded `held/run/` row.
 struct HeldRun {
     id: InvocationId,
     due_rows: Vec<Key>,
@@ -42,7 +42,7 @@ impl RunsView<'_> {
     }
 }
 
-/// The writes that hold the runs of a restored state that have not ended, and their number. Pure.
+/// Returns the writes that hold all unfinished runs of a restored state, and the number of those runs. Pure.
 pub fn hold_runs(state: &KeySpace) -> (Vec<Write>, u64) {
     let view = RunsView::new(state, 0);
     // Each run that has not ended has a due row for its time limit, or was held already at the time of the backup.
@@ -77,7 +77,7 @@ impl Workflows {
     /// Counts the held calls, runs and triggers, up to about `limit` of each.
     ///
     /// # Errors
-    /// [`StoreError`].
+    /// The store is unavailable.
     pub async fn count_held(&self, limit: u64) -> Result<HeldWork, StoreError> {
         let mut held = self.parts.calls.count_held(limit).await?;
         let mut after = None;
@@ -90,10 +90,10 @@ impl Workflows {
         Ok(HeldWork { has_more: true, ..held })
     }
 
-    /// Releases about `limit` held runs, and after the last run as many calls, and the triggers. Can be repeated.
+    /// Releases about `limit` held runs. Once no run is left, releases as many calls, then the triggers. Safe to retry.
     ///
     /// # Errors
-    /// [`StoreError`].
+    /// The store is unavailable.
     pub async fn release_held(&self, limit: u64) -> Result<HeldWork, StoreError> {
         let mut runs = 0;
         while runs < limit {

@@ -1,7 +1,7 @@
-//! Each change of a run as one batch of writes, which takes effect completely or not at all. Pure.
+//! Each change of a run as one atomic batch of writes. Pure.
 //!
-//! The batch depends on the revision of the run, so of two changes at the same time only one takes effect. It contains
-//! the acceptance of the next call, so that a step that has ended never lacks its successor.
+//! The batch is conditional on the run's revision, so only one of two concurrent changes takes effect. It also accepts
+//! the next call, so a finished step always has its successor.
 
 use bytes::Bytes;
 use onrush_async_calls::{
@@ -24,23 +24,23 @@ use crate::{
     step_data::StepData,
 };
 
-/// What limits how many calls of a step run concurrently.
+/// The mechanism that limits how many calls of a step run concurrently.
 pub(crate) enum CallPlace {
-    /// The call takes whichever place becomes free.
+    /// The call starts as soon as any slot is free.
     Flow(FlowKey),
     /// The call has a fixed predecessor.
     Order(OrderPosition),
 }
 
-/// A change of a run.
+/// Builds the batch of writes for one change of a run.
 pub(crate) struct RunChange<'a> {
     rules: &'a StepRules,
     pub(crate) id: InvocationId,
-    /// None for a new run.
+    /// `None` for a new run.
     revision: Option<u64>,
     now_ms: u64,
     pub(crate) run: Run,
-    /// All writes but that of the run itself.
+    /// All writes except the write of the run's own row.
     writes: Vec<Write>,
 }
 
@@ -58,26 +58,26 @@ impl<'a> RunChange<'a> {
         change
     }
 
-    /// The present step has succeeded. The next one gets what it has returned.
+    /// Completes the current step, and starts the next step with its output.
     pub(crate) fn complete_step(&mut self, output: StepData) {
         self.run.record_end(self.now_ms, None);
         self.run.position += 1;
         self.begin_step(output);
     }
 
-    /// The present step has failed for good.
+    /// Fails the current step, and with it the run.
     pub(crate) fn fail_step(&mut self, failure: StepFailure) {
         self.run.record_end(self.now_ms, Some(failure));
         self.end(RunState::Failed);
     }
 
-    /// A client does not want the run to go on.
+    /// Ends the run at a client's request.
     pub(crate) fn cancel(&mut self) {
         self.run.record_end(self.now_ms, Some(StepFailure::new(CallEnd::Cancelled, "")));
         self.end(RunState::Cancelled);
     }
 
-    /// Begins the failed step again, with what it got before. Of several calls, only those run again that have failed.
+    /// Restarts the failed step with its original input. In a fan-out step, only the failed calls run again.
     pub(crate) fn resume(&mut self, input: StepData) {
         if let Some(ended_ms) = self.run.ended_ms.take() {
             self.writes.push(delete(ended_key(ended_ms, self.id)));
@@ -86,11 +86,13 @@ impl<'a> RunChange<'a> {
         self.begin_step(input);
     }
 
-    /// Takes a jump of the clock out of the run's wait and its age. Returns whether it has ended one of them.
+    /// Excludes the time that a clock step has skipped from the run's wait and deadline. Returns whether either has
+    /// moved.
     pub(crate) fn discount_step(&mut self, step: Option<ClockStep>) -> bool {
         if self.run.state != RunState::Running {
             return false;
         }
+
         let expires_ms = self.run.expires_ms;
         if let Some(skipped_ms) = skipped_ms(expires_ms.saturating_sub(self.rules.max_time_ms())..=expires_ms, step) {
             self.move_deadline(expires_ms + skipped_ms);
@@ -113,12 +115,12 @@ impl<'a> RunChange<'a> {
             .extend([delete(due_key(previous_ms, self.id)), set(due_key(expires_ms, self.id), Bytes::new(), None)]);
     }
 
-    /// Lets the leader look at the run as soon as possible.
+    /// Asks the leader to reconcile the run as soon as possible.
     pub(crate) fn look_at_once(&mut self) {
         self.writes.push(set(due_at_once(self.id), Bytes::new(), None));
     }
 
-    /// Accepts one of the calls of the present step.
+    /// Accepts one of the calls of the current step.
     pub(crate) fn accept_call(
         &mut self,
         index: usize,
@@ -130,9 +132,11 @@ impl<'a> RunChange<'a> {
         let name = FunctionName::new(self.run.workflow.namespace.clone(), function.name.clone());
         let request = input.into_request(self.id, &name);
         let retries = self.run.present_step().and_then(WorkflowStep::retries);
+
         let mut policy = self.rules.policy(&name, retries);
         policy.max_age_ms = policy.max_age_ms.min(self.run.expires_ms.saturating_sub(self.now_ms));
         policy.owner = Some(part.to_string());
+
         let mut order = None;
         match place {
             Some(CallPlace::Flow(flow)) => policy.flow = Some(flow),
@@ -154,22 +158,23 @@ impl<'a> RunChange<'a> {
             bytes: request.stored_bytes(),
             history: Vec::new(),
         };
+
         let call = PreparedCall::new(part.call_id(self.run.begun_ms), call, request);
         self.writes.extend(accept_writes(&call, &self.rules.retention()));
     }
 
-    /// Whether all nodes know flows.
+    /// Whether the cluster version supports flows.
     pub(crate) fn may_use_flows(&self) -> bool {
         self.rules.catalog.borrow().level() >= ClusterVersion::ONE_MEMBERSHIP
     }
 
-    /// The number of writes, and of bytes in their values.
+    /// The total size of the values written so far.
     pub(crate) fn size(&self) -> (usize, usize) {
         let bytes = |write: &Write| if let Change::Set { value, .. } = &write.change { value.len() } else { 0 };
         (self.writes.len(), self.writes.iter().map(bytes).sum())
     }
 
-    /// The run as it will be, and the batch that makes it so.
+    /// The updated run, and the batch that stores it.
     pub(crate) fn into_parts(self) -> (Run, Vec<Write>) {
         let condition = self.revision.map_or(Condition::Absent, Condition::Revision);
         let state = set(state_key(self.id), encode(&self.run), Some(self.expiry_ms()));
@@ -177,7 +182,7 @@ impl<'a> RunChange<'a> {
         (self.run, writes)
     }
 
-    /// Lets the run begin, or go on after its end.
+    /// Marks a new or resumed run as running, and sets its deadline.
     fn open(&mut self) {
         self.run.state = RunState::Running;
         self.run.expires_ms = self.now_ms.saturating_add(self.rules.max_time_ms());
@@ -189,13 +194,14 @@ impl<'a> RunChange<'a> {
         ]);
     }
 
-    /// Begins the step at the present position. After the last one, the run has finished.
+    /// Starts the step at the current position. After the last one, the run has finished.
     fn begin_step(&mut self, input: StepData) {
         let Some(step) = self.run.present_step().cloned() else {
             let expires_ms = self.now_ms.saturating_add(self.rules.retention().results_ms);
             self.writes.push(set(data_key(self.id), input.encode(), Some(expires_ms)));
             return self.end(RunState::Finished);
         };
+
         // The clock that has set the deadline may have been ahead.
         let latest_ms = self.now_ms.saturating_add(self.rules.max_time_ms());
         if self.run.expires_ms > latest_ms.saturating_add(CLOCK_TOLERANCE_MS) {
@@ -216,7 +222,7 @@ impl<'a> RunChange<'a> {
             }
             WorkflowStep::Wait(duration) => self.wait_until(self.now_ms.saturating_add(to_millis(duration))),
             WorkflowStep::Signal { timeout, .. } => {
-                // It may have come before its step.
+                // The signal may have arrived before its step.
                 self.look_at_once();
                 let timeout_ms = timeout.map_or(u64::MAX, to_millis);
                 self.wait_until(self.now_ms.saturating_add(timeout_ms).min(self.run.expires_ms))

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Config {
-    /// Maximum number of runs of one namespace that have not ended.
+    /// Maximum number of unfinished runs per namespace.
     pub runs: u32,
     /// How long a run may take. After that, it fails.
     #[serde(with = "humantime_serde")]
@@ -22,7 +22,7 @@ impl Default for Config {
 }
 
 impl Config {
-    /// All violated rules, as messages that begin with the name of the setting.
+    /// Validates the settings. Each message starts with the name of a setting.
     pub fn problems(&self, calls: &onrush_async_calls::Config) -> Vec<String> {
         let rules = [
             (self.runs > 0, "runs: must be above 0"),

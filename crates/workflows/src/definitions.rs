@@ -1,4 +1,4 @@
-//! Workflows as clients define them.
+//! Creates, lists and removes workflow definitions.
 
 use std::time::Duration;
 
@@ -17,28 +17,30 @@ use crate::{
 const MAX_WORKFLOWS: usize = 1_000;
 
 impl Workflows {
-    /// Creates or replaces a workflow. Runs that have begun keep their steps. Returns false if it was equal.
+    /// Creates or replaces a workflow. Existing runs keep their steps. Returns false if the definition is unchanged.
     ///
     /// # Errors
-    /// All problems of the definition.
+    /// The definition is invalid, a limit is reached, or the store is unavailable. All validation problems are listed.
     pub async fn set(&self, name: &WorkflowName, spec: &WorkflowSpec) -> Result<bool, CodedError> {
         self.check(name, spec)?;
         let key = definition_key(name);
         let found = self.get(std::slice::from_ref(&key), Consistency::Fresh).await.map_err(to_coded_error)?;
         let value = encode(spec);
+
         match found.into_iter().next().flatten() {
             Some(entry) if entry.value == value => return Ok(false),
             Some(_) => {}
             None => self.check_count(&name.namespace).await?,
         }
+
         self.write(vec![set(key, value, None)]).await.map_err(to_coded_error)?;
         Ok(true)
     }
 
-    /// Removes a workflow. Runs that have begun go on.
+    /// Removes a workflow. Existing runs continue.
     ///
     /// # Errors
-    /// `not_found`, or what the store says.
+    /// `not_found`, or the store is unavailable.
     pub async fn remove(&self, name: &WorkflowName) -> Result<(), CodedError> {
         let key = definition_key(name);
         let found = self.get(std::slice::from_ref(&key), Consistency::Fresh).await.map_err(to_coded_error)?;
@@ -48,10 +50,10 @@ impl Workflows {
         self.write(vec![delete(key)]).await.map(drop).map_err(to_coded_error)
     }
 
-    /// The workflows of one namespace or of all, by name.
+    /// Lists the workflows of one namespace or of all namespaces, sorted by name.
     ///
     /// # Errors
-    /// [`StoreError`].
+    /// The store is unavailable.
     pub async fn list(&self, namespace: Option<&Label>) -> Result<Vec<(WorkflowName, WorkflowSpec)>, StoreError> {
         let prefix = namespace.map_or_else(|| DEFINITIONS.to_owned(), |name| format!("{DEFINITIONS}{name}/"));
         let mut range = KeyRange { prefix, after: None, limit: 0 };
@@ -93,10 +95,12 @@ impl Workflows {
                  {waits}"
             ));
         }
+
         if !problems.is_empty() {
             let why = format!("workflow {name}: {}", problems.join("; "));
             return Err(CodedError { code: Code::BadRequest, why });
         }
+
         let missing = self.missing_functions(name, spec);
         if missing.is_empty() {
             return Ok(());

@@ -1,5 +1,5 @@
-//! The stored form of runs and definitions: a byte with the version of the format, then JSON. Members may be added with
-//! a default; their names never change.
+//! The stored form of runs and definitions: a format version byte, then JSON. Fields may be added with a default, but
+//! their names never change.
 
 use bytes::Bytes;
 use onrush_kv::StoreError;
@@ -15,7 +15,7 @@ pub(crate) fn encode(value: &impl Serialize) -> Bytes {
 }
 
 /// # Errors
-/// The bytes are damaged, or a newer build has written them.
+/// The bytes are corrupt, or were written by a newer build.
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, StoreError> {
     let unreadable = |why: &str| {
         let why = format!("this node cannot read a stored workflow, which is damaged or of a newer build: {why}");

@@ -1,4 +1,4 @@
-//! Workflows over fakes, for the tests of this crate and of those that use it.
+//! Workflows over fake stores, for the tests of this crate and its dependents.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use tokio::sync::watch;
 
 use crate::{Config, StepObserver, StepRules, Workflows, WorkflowsParts};
 
-/// Workflows over these stores, and the calls of their steps, which nothing runs.
+/// Workflows over these stores, and the queue of their calls. No dispatcher runs the calls.
 pub fn workflows(
     keys: &Arc<FakeKeyValueStore>,
     catalog: watch::Receiver<Arc<Catalog>>,
@@ -20,7 +20,7 @@ pub fn workflows(
     workflows_with(onrush_async_calls::Config::default(), keys, catalog, FakeClock::default())
 }
 
-/// The same with these settings of calls, and this clock.
+/// Like [`workflows()`], with these call settings and this clock.
 pub fn workflows_with(
     calls: onrush_async_calls::Config,
     keys: &Arc<FakeKeyValueStore>,

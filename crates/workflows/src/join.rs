@@ -1,14 +1,14 @@
-//! The replies to the calls of a step as one JSON array. Pure.
+//! Joins the responses of a step's calls into one JSON array. Pure.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::{Value, value::RawValue};
 
-/// An array that grows by one reply after the other.
+/// Builds the array incrementally.
 #[derive(Default)]
 pub(crate) struct JoinedReplies(Vec<u8>);
 
 impl JoinedReplies {
-    /// Adds a reply: as JSON if it is that, else as text, else in base64. Returns the size of the array.
+    /// Appends a response as JSON if it is valid JSON, otherwise as text or base64. Returns the array's size in bytes.
     pub(crate) fn add(&mut self, reply: &[u8]) -> usize {
         self.0.push(if self.0.is_empty() { b'[' } else { b',' });
         match serde_json::from_slice::<&RawValue>(reply) {

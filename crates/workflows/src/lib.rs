@@ -1,14 +1,14 @@
-//! Workflows: steps over functions that run one after the other. A step is an asynchronous call, several of them, or a
+//! Workflows: sequences of steps over functions. A step is one asynchronous call, a fan-out of several calls, or a
 //! wait.
 //!
 //! Knows: what follows from the end of a step, and how a run is resumed. Does not know: how a call runs and is retried
 //! (`onrush-async-calls`), Raft.
 //!
-//! A run is a record beside the calls, in the same store. [`StepObserver`] puts the next step into the batch that ends
-//! the last one. What needs time or bodies, such as a step with many calls, is left to the [`Runner`] on the leader.
-//! [`Workflows`] is for clients, on every node.
-mod accept; // the calls of a step that has several
-mod accounting; // whose space the rows take
+//! A run is a record in the same store as the calls. [`StepObserver`] adds the next step to the batch that ends the
+//! previous one. Work that takes time or reads bodies, such as a fan-out, is left to the [`Runner`] on the leader.
+//! [`Workflows`] serves clients on every node.
+mod accept; // the calls of a fan-out step
+mod accounting; // charges rows to namespaces
 mod backup; // restored runs wait for their release
 mod change; // each change of a run as one batch of writes (pure)
 mod config;
@@ -18,8 +18,8 @@ mod encoding;
 pub mod fake;
 #[cfg(test)]
 mod golden; // the rows of released builds
-mod join; // JSON arrays for steps with several calls (pure)
-mod look; // what a run needs next (pure)
+mod join; // joins the responses of a fan-out step (pure)
+mod look; // decides a run's next action (pure)
 mod metrics;
 mod observer;
 mod part; // one call of a step
@@ -29,7 +29,7 @@ mod run; // runs as they are stored
 mod runner;
 mod start; // new runs
 mod status; // runs as clients see them
-mod step_data; // what steps get and return
+mod step_data; // the input and output of steps
 mod workflows;
 
 pub use self::{

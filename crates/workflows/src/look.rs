@@ -1,4 +1,4 @@
-//! What a run needs next, as far as its rows tell. Pure.
+//! Decides a run's next action from its rows. Pure.
 
 use std::collections::BTreeSet;
 
@@ -20,10 +20,10 @@ pub(crate) enum NextAction {
     Nothing,
     /// The run has ended.
     CleanUp,
-    /// The step has several calls, which are still to be accepted.
+    /// The calls of a fan-out step still have to be accepted.
     AcceptCalls {
         input: StepData,
-        /// Those that have succeeded in an earlier attempt.
+        /// The positions of the calls that succeeded in an earlier attempt.
         answered: BTreeSet<usize>,
     },
     /// The step has succeeded with this result.
@@ -34,7 +34,7 @@ pub(crate) enum NextAction {
     Fail(StepFailure),
 }
 
-/// Decides what a run needs.
+/// Decides what the leader must do for a run.
 pub(crate) fn next_action(view: &RunsView<'_>, stored: &StoredRun) -> Result<NextAction, StoreError> {
     let StoredRun { id, run, .. } = stored;
     let Some(step) = run.present_step().filter(|_| run.state == RunState::Running) else {
@@ -43,10 +43,12 @@ pub(crate) fn next_action(view: &RunsView<'_>, stored: &StoredRun) -> Result<Nex
     if view.is_held(*id) {
         return Ok(NextAction::Nothing);
     }
+
     if run.expires_ms <= view.now_ms {
         let why = "the run did not end within its longest time ([tune.workflows] max-time)";
         return Ok(NextAction::Fail(StepFailure::new(CallEnd::TooOld, why)));
     }
+
     match run.phase {
         StepPhase::Accepting { .. } => {
             let answered = view.outputs(*id, run.position).into_iter().map(|(index, _)| index).collect();
@@ -71,12 +73,14 @@ fn after_calls(
     if outputs.len() + failures.len() < calls {
         return Ok(NextAction::Nothing);
     }
+
     if let Some((_, first)) = failures.first() {
         let first: StepFailure = decode(&first.value)?;
         let why = format!("{} of {calls} calls have failed, the first one because: {}", failures.len(), first.why);
         let why = if calls == 1 { first.why } else { why };
         return Ok(NextAction::Fail(StepFailure { reason: first.reason, why }));
     }
+
     let read = |(_, entry): (usize, Entry)| StepData::decode(&entry.value);
     let mut outputs = outputs.into_iter().map(read).collect::<Result<Vec<_>, _>>()?;
     match (step, outputs.pop()) {
@@ -99,7 +103,7 @@ fn after_wait(
         return Ok(if is_over { NextAction::Complete(view.data(stored.id)?) } else { NextAction::Nothing });
     };
     Ok(match view.signal(stored.id, name)? {
-        // A signal without a body only lets the run go on.
+        // A signal without a body passes the step's input on.
         Some(signal) if signal.is_empty() => NextAction::Complete(view.data(stored.id)?),
         Some(signal) => NextAction::Complete(signal),
         None if is_over => {

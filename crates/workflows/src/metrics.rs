@@ -6,11 +6,11 @@ use crate::run::RunState;
 
 /// Runs that were started through this node.
 const STARTED: &str = "onrush_workflows_started_total";
-/// Runs that have ended, by `state`. This and the following ones are reported by the leader.
+/// Runs that have ended, by `state`. Only the leader reports this metric and the following ones.
 const ENDED: &str = "onrush_workflows_ended_total";
 /// Runs that have not ended.
 const LIVE: &str = "onrush_workflows_live";
-/// Runs that were deleted before their time, because there was no space.
+/// Runs that were evicted for lack of space.
 const EVICTED: &str = "onrush_workflows_evicted_total";
 
 pub(crate) fn describe() {

@@ -1,4 +1,4 @@
-//! [`StepObserver`]: what follows from the end of a step's call, in the batch that ends it.
+//! [`StepObserver`]: advances a run in the batch that ends its step's call.
 
 use std::sync::Arc;
 
@@ -21,23 +21,23 @@ use crate::{
     step_data::StepData,
 };
 
-/// Lets runs go on when their calls end.
+/// Advances runs when their calls end.
 ///
-/// On the leader, the next step begins in the same batch. Other nodes end calls too, which they began while they led or
-/// which a client has cancelled there. They cannot know the present state of the run, and leave the result to the
-/// leader. So does a step with several calls.
+/// On the leader, the next step starts in the same batch. Other nodes also end calls: calls that they started as
+/// leader, and calls that a client cancels there. They cannot know the run's current state, so they store the result
+/// for the leader. The results of a fan-out step are always stored that way.
 pub struct StepObserver {
     rules: StepRules,
     replica: Arc<dyn StoreReplica>,
 }
 
 impl StepObserver {
-    /// An observer for the calls in this replica's group.
+    /// `replica` must be this node's replica of the store of calls.
     pub fn new(rules: StepRules, replica: Arc<dyn StoreReplica>) -> Arc<Self> {
         Arc::new(Self { rules, replica })
     }
 
-    /// The writes with which the run goes on; `None` if the result is left to the leader.
+    /// The writes that advance the run; `None` if the result must be left to the leader.
     fn go_on(
         &self,
         state: &KeySpace,
@@ -47,13 +47,15 @@ impl StepObserver {
     ) -> Option<Vec<Write>> {
         let stored = RunsView::new(state, now_ms).run(part.run).ok()??;
         if !stored.run.waits_for(part) {
-            // The run has ended, or gone on without the call. A state that is older than the call says nothing.
+            // The run has ended or moved past this call. A state that is older than the call is inconclusive.
             return (stored.run.attempt >= part.attempt).then(Vec::new);
         }
-        // Whether the run is too old or the clock has jumped, only the runner knows.
+
+        // Only the runner can tell an expired run from a clock step.
         if !matches!(stored.run.present_step(), Some(WorkflowStep::Call { .. })) || stored.run.expires_ms <= now_ms {
             return None;
         }
+
         let mut change = RunChange::new(&self.rules, stored, now_ms);
         match result {
             Ok(output) => change.complete_step(output.clone()),
@@ -62,10 +64,10 @@ impl StepObserver {
         Some(change.into_parts().1)
     }
 
-    /// Leaves the result to the leader.
+    /// Stores a call's result, and asks the leader to reconcile the run.
     fn leave(&self, part: &StepPart, result: &Result<StepData, StepFailure>, now_ms: u64) -> Vec<Write> {
         let StepPart { run, step, attempt, index } = *part;
-        // The run can be resumed as long as a dead letter is kept, and goes on for a while then.
+        // The run can be resumed while a dead letter is kept, and then needs time to finish.
         let keep_ms = self.rules.retention().dead_letters_ms + 2 * self.rules.max_time_ms();
         let expires_ms = Some(now_ms.saturating_add(keep_ms));
         let outcome = match result {
@@ -90,7 +92,7 @@ impl EndObserver for StepObserver {
     }
 }
 
-/// What a call means for its step.
+/// Converts the end of a call into the result for its step.
 fn result_of(ended: &EndedCall) -> Result<StepData, StepFailure> {
     match &ended.answer {
         Some(answer) if ended.end == CallEnd::Finished => match answer.body {

@@ -26,7 +26,7 @@ impl fmt::Display for StepPart {
 }
 
 impl StepPart {
-    /// The part that a call with this owner is; `None` for calls of others.
+    /// Parses a call's `owner`; `None` if the call does not belong to a workflow.
     pub(crate) fn parse(owner: &str) -> Option<Self> {
         let mut parts = owner.strip_prefix("workflow/")?.split('/');
         Some(Self {
@@ -37,7 +37,7 @@ impl StepPart {
         })
     }
 
-    /// The id of the call. It follows from the part, so that no record has to list the calls of a run.
+    /// The id of the call. It is derived from the part, so no record has to list a run's calls.
     pub(crate) fn call_id(&self, begun_ms: u64) -> InvocationId {
         let digest: [u8; 32] = Sha256::digest(self.to_string()).into();
         let mut random = [0; 10];

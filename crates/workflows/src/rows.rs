@@ -4,11 +4,11 @@
 //! |---|---|---|
 //! | `definition/NAMESPACE/NAME` | the steps | until it is removed |
 //! | `run/ID/state` | the run | until it expires after its end |
-//! | `run/ID/data` | what the present step got; after the last step, the result | the same |
-//! | `run/ID/output/STEP/PART` | the reply to one of several calls of a step | until the run succeeds |
+//! | `run/ID/data` | the current step's input; after the last step, the result | the same |
+//! | `run/ID/output/STEP/PART` | the response to one of several calls of a step | until the run succeeds |
 //! | `run/ID/failure/ATTEMPT/PART` | why such a call has failed | the same |
 //! | `run/ID/signal/NAME` | the body of a signal | the same |
-//! | `due/TIME/ID` | empty | until the leader has looked at the run |
+//! | `due/TIME/ID` | empty | until the leader has reconciled the run |
 //! | `runs/NAMESPACE/NAME/TIME/ID` | empty; the newest run comes first | as long as the run |
 //! | `ended/TIME/ID` | empty | as long as the run, after its end |
 //! | `live/NAMESPACE` | the number of runs that have not ended | always |
@@ -24,19 +24,19 @@ use crate::{
     step_data::StepData,
 };
 
-/// The time in a row that is due at once, whatever the clocks of the nodes say.
+/// The due time of a row that is due immediately, whatever the nodes' clocks say.
 const AT_ONCE: u64 = 0;
 
-/// The same for a run that has ended. Only its end writes this row, so ends are counted once.
+/// The due time of the row that the end of a run writes. Nothing else writes it, so each end is counted once.
 const AFTER_END: u64 = 1;
 
-/// The earliest time that has no such meaning.
+/// The lowest due time that is a real timestamp.
 pub(crate) const FIRST_TIME: u64 = 2;
 
 /// The highest time in a key.
 const MAX_TIME: u64 = (1 << 48) - 1;
 
-/// Rows that are read at once to find those that are due.
+/// Page size for the scan of due rows.
 const DUE_PAGE: usize = 16;
 
 pub(crate) const DUE: &str = "workflow/due/";
@@ -137,7 +137,7 @@ pub(crate) fn add(key: Key, amount: i64) -> Write {
     Write::new(key, Change::Add { amount, expires_ms: None })
 }
 
-/// A row that leads the leader to a run.
+/// A row that asks the leader to reconcile a run.
 #[derive(Debug, Clone)]
 pub(crate) struct DueRow {
     pub(crate) run: InvocationId,
@@ -153,12 +153,12 @@ impl DueRow {
         Some(Self { run: id.parse().ok()?, due_ms, key: key.clone(), revision: entry.revision })
     }
 
-    /// Whether the run has ended since the leader has last looked at it.
+    /// Whether the run has ended since the leader last reconciled it.
     pub(crate) const fn is_end(&self) -> bool {
         self.due_ms == AFTER_END
     }
 
-    /// Whether the row has waited for a time.
+    /// Whether the row was scheduled for a real timestamp.
     pub(crate) const fn is_timed(&self) -> bool {
         self.due_ms >= FIRST_TIME
     }
@@ -181,7 +181,7 @@ impl<'a> RunsView<'a> {
         Self { state, store: calls_store(), now_ms }
     }
 
-    /// The time by which rows expire. After a jump of the clock, the store moves their expiry only with its next write.
+    /// The time that decides expiry. After a clock step, the store adjusts expiries only with its next write.
     fn store_time_ms(&self) -> u64 {
         self.now_ms.min(self.state.time_ms)
     }
@@ -211,7 +211,7 @@ impl<'a> RunsView<'a> {
         self.state.list(&self.store, &range, self.store_time_ms())
     }
 
-    /// The first rows that are due. Reads few of the others, of which each run has one.
+    /// The first due rows. Reads small pages, because every run also has a row that is not due yet.
     pub(crate) fn due_rows(&self, limit: usize) -> Vec<DueRow> {
         let mut due: Vec<DueRow> = Vec::new();
         while due.len() < limit {
@@ -232,7 +232,7 @@ impl<'a> RunsView<'a> {
         self.get(&state_key(id)).map(|entry| read_run(id, &entry)).transpose()
     }
 
-    /// What the present step got.
+    /// The input of the current step.
     pub(crate) fn data(&self, id: InvocationId) -> Result<StepData, StoreError> {
         let missing = || StoreError::new(Code::Internal, "the input of the step is missing");
         StepData::decode(&self.get(&data_key(id)).ok_or_else(missing)?.value)
@@ -242,12 +242,12 @@ impl<'a> RunsView<'a> {
         self.get(&signal_key(id, name)).map(|entry| StepData::decode(&entry.value)).transpose()
     }
 
-    /// The replies to the calls of a step, by their positions.
+    /// The responses to the calls of a step, by their positions.
     pub(crate) fn outputs(&self, id: InvocationId, step: usize) -> Vec<(usize, Entry)> {
         self.parts(&output_prefix(id, step))
     }
 
-    /// The calls of an attempt that have failed.
+    /// The failed calls of an attempt, by position.
     pub(crate) fn failures(&self, id: InvocationId, attempt: u32) -> Vec<(usize, Entry)> {
         self.parts(&failure_prefix(id, attempt))
     }
@@ -261,7 +261,7 @@ impl<'a> RunsView<'a> {
     }
 }
 
-/// The run in a row.
+/// Decodes a run's state row.
 pub(crate) fn read_run(id: InvocationId, entry: &Entry) -> Result<StoredRun, StoreError> {
     Ok(StoredRun { id, run: decode::<Run>(&entry.value)?, revision: entry.revision })
 }

@@ -12,16 +12,16 @@ use crate::{Config, config::to_millis};
 /// The settings of the cluster and of the functions.
 #[derive(Clone)]
 pub struct StepRules {
-    /// Those of workflows.
+    /// `[tune.workflows]`: limits the number and duration of runs.
     pub config: Config,
-    /// Those of asynchronous calls.
+    /// `[tune.calls]`: the default retry policy and the retention of the steps' calls.
     pub calls: onrush_async_calls::Config,
-    /// The functions.
+    /// Provides each function's own policy, and the cluster version.
     pub catalog: watch::Receiver<Arc<Catalog>>,
 }
 
 impl StepRules {
-    /// How a call of a function is retried. The step can replace the retries.
+    /// The policy for a step's call. The step's `retries` override the function's.
     pub(crate) fn policy(&self, function: &FunctionName, retries: Option<u32>) -> CallPolicy {
         let catalog = self.catalog.borrow();
         let own = catalog.functions.get(function).map(|function| function.latest.spec.async_policy.clone());

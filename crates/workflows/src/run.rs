@@ -8,62 +8,62 @@ use serde::{Deserialize, Serialize};
 
 use crate::part::StepPart;
 
-/// Maximum number of steps that are remembered: each of them once, and those that were resumed.
+/// Maximum number of history entries: one per step, and one more each time a step is resumed.
 const MAX_HISTORY: usize = 200;
 
-/// Maximum length of a reason.
+/// Longer failure descriptions are truncated.
 const MAX_WHY: usize = 300;
 
-/// A run. All times are in milliseconds since 1970.
+/// One execution of a workflow. All times are in milliseconds since the Unix epoch.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Run {
-    /// The workflow.
+    /// The workflow may have been changed or removed since the run started.
     pub workflow: WorkflowName,
-    /// The steps that the workflow had when the run began. Later changes do not matter to the run.
+    /// The workflow's steps when the run started. Later changes do not affect the run.
     pub(crate) steps: Vec<WorkflowStep>,
-    /// The body with which the run was started.
+    /// The digest of the body that the run was started with.
     pub(crate) input: Digest,
     /// How many calls and runs have led to this one.
     pub(crate) depth: u32,
-    /// When it began.
+    /// When the run was accepted. Resuming does not change it.
     pub started_ms: u64,
-    /// When it fails, unless it has ended.
+    /// The deadline, after which an unfinished run fails.
     pub(crate) expires_ms: u64,
-    /// When it ended.
+    /// `None` while the run is running, also after it was resumed.
     pub ended_ms: Option<u64>,
-    /// What has become of it.
+    /// Only a failed run can return to [`RunState::Running`].
     pub state: RunState,
-    /// The position of the present step. After the last step, there is none.
+    /// The index of the current step; past the end once the last step has finished.
     pub(crate) position: usize,
-    /// Counts the attempts of steps, so that calls of earlier ones change nothing.
+    /// Counts step attempts across the run, which fences off the calls of earlier attempts.
     pub(crate) attempt: u32,
-    /// When the present step began.
+    /// When the current step started.
     pub(crate) begun_ms: u64,
-    /// How far the present step is.
+    /// The progress of the current step.
     pub(crate) phase: StepPhase,
     /// The steps that have ended, in the order of their ends.
     pub(crate) history: Vec<StepRecord>,
 }
 
-/// What has become of a run.
+/// The lifecycle state of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum RunState {
-    /// It has not ended.
+    /// A step is in progress.
     Running,
     /// All steps have succeeded.
     Finished,
-    /// A step has failed. It can be resumed there.
+    /// A step has failed. The run can be resumed at that step.
     Failed,
-    /// A client has cancelled it.
+    /// A client cancelled the run.
     Cancelled,
 }
 
-/// How far a step is.
+/// The progress of a step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum StepPhase {
-    /// The leader accepts its calls, of which these are done.
+    /// The leader is accepting the step's calls, and has accepted this many.
     Accepting { accepted: usize },
     /// All its calls are accepted.
     Calling { calls: usize },
@@ -85,9 +85,9 @@ pub(crate) struct StepRecord {
 /// Why a step has failed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StepFailure {
-    /// As for dead letters, or `cancelled`.
+    /// The name of a [`CallEnd`]: a dead letter's reason, or `cancelled`.
     pub reason: String,
-    /// For people.
+    /// A human-readable description.
     pub why: String,
 }
 
@@ -129,7 +129,7 @@ impl StepFailure {
 }
 
 impl Run {
-    /// A run whose first step has not begun.
+    /// A run whose first step has not started.
     pub(crate) fn new(workflow: WorkflowName, spec: WorkflowSpec, input: Digest, depth: u32, started_ms: u64) -> Self {
         Self {
             workflow,
@@ -164,12 +164,12 @@ impl Run {
         (self.state == RunState::Running).then_some(self.begun_ms..=until_ms)
     }
 
-    /// One of the calls of the present step.
+    /// One of the calls of the current step.
     pub(crate) const fn part(&self, id: InvocationId, index: usize) -> StepPart {
         StepPart { run: id, step: self.position, attempt: self.attempt, index }
     }
 
-    /// The calls that may go on although the run has ended.
+    /// The calls that may still be running although the run has ended.
     pub(crate) fn open_calls(&self, id: InvocationId) -> Vec<InvocationId> {
         let Some(StepRecord { step, attempt, begun_ms, calls, failure: Some(failure), .. }) = self.history.last()
         else {
@@ -186,7 +186,7 @@ impl Run {
         self.state == RunState::Running && self.position == part.step && self.attempt == part.attempt
     }
 
-    /// Remembers how the present step has ended.
+    /// Remembers how the current step has ended.
     pub(crate) fn record_end(&mut self, ended_ms: u64, failure: Option<StepFailure>) {
         let Self { position, attempt, begun_ms, phase, .. } = *self;
         let calls = phase.calls();

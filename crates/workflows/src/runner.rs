@@ -1,7 +1,7 @@
-//! [`Runner`]: does for runs what does not fit into the end of a call. Only the leader of the group of calls does it.
+//! [`Runner`]: reconciles runs on the leader of the calls, for all work that does not fit into the end of a call.
 
 mod reminders; // waits that a wrong clock has set
-mod steps; // steps with several calls, and rows that are no longer needed
+mod steps; // carries out a run's next action
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -21,31 +21,31 @@ use crate::{
     rows::{DueRow, LIVE, RunsView},
 };
 
-/// How often the leader looks for runs that are due, without a change of the state.
+/// Polling interval for due runs while the store does not change.
 const TICK: Duration = Duration::from_millis(200);
 
-/// Rows that are read at once.
+/// Maximum number of due rows that one round reads.
 const MAX_DUE: usize = 1_000;
 
-/// Runs that are looked at at the same time.
+/// Each reconcile is a task of its own.
 const MAX_LOOKS: usize = 64;
 
-/// How long one look may take. After that, another one goes on.
+/// A reconcile that takes longer is aborted, and the next one continues its work.
 const LOOK_TIME: Duration = Duration::from_mins(2);
 
 /// The pause of a run that could not be changed, and of one that has changed meanwhile.
 const RETRY_PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_millis(20));
 
-/// How often waits are checked for a wrong clock, and figures reported.
+/// How often the leader checks waits for a wrong clock and updates its gauge.
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Lets runs go on that are due.
+/// Advances the runs that are due.
 pub struct Runner {
     workflows: Arc<Workflows>,
     replica: Arc<dyn StoreReplica>,
 }
 
-/// What the runner does at the moment.
+/// The runner's in-memory state.
 #[derive(Default)]
 struct Work {
     looks: JoinSet<()>,
@@ -53,17 +53,17 @@ struct Work {
     last_upkeep: Option<Instant>,
     reminders: Reminders,
     step_detector: StepDetector,
-    /// The last jump of the clock.
+    /// The last clock step.
     clock_step: Option<ClockStep>,
 }
 
 impl Runner {
-    /// A runner for the runs in this replica's group.
+    /// `replica` must be this node's replica of the store of calls.
     pub fn new(workflows: Arc<Workflows>, replica: Arc<dyn StoreReplica>) -> Self {
         Self { workflows, replica }
     }
 
-    /// Works until `stop`. What it has not finished then, the next leader does.
+    /// Reconciles runs until `stop` is cancelled. The next leader picks up unfinished work.
     pub async fn run(self, stop: CancellationToken) {
         let mut work = Work::default();
         let mut ticks = interval(TICK);
@@ -77,6 +77,7 @@ impl Runner {
                 () = self.replica.wait_for_change(leading_at.unwrap_or_default()), if leading_at.is_some() => {}
                 _ = ticks.tick() => {}
             }
+
             let now_ms = self.workflows.now_ms();
             work.clock_step = work.step_detector.observe(now_ms);
             let state = self.replica.leading_state();
@@ -84,6 +85,7 @@ impl Runner {
                 metrics::set_live(0);
             }
             leading_at = state.as_ref().map(|state| state.revision);
+
             if let Some(state) = state {
                 self.begin_looks(&state, now_ms, &mut work);
                 self.keep_up(&state, now_ms, &mut work).await;
@@ -91,12 +93,13 @@ impl Runner {
         }
     }
 
-    /// Looks at the runs that are due, each in a task of its own, because bodies may have to be read.
+    /// Reconciles each due run in its own task, because a reconcile may have to read bodies.
     fn begin_looks(&self, state: &Arc<KeySpace>, now_ms: u64, work: &mut Work) {
         let mut due: BTreeMap<InvocationId, Vec<DueRow>> = BTreeMap::new();
         for row in RunsView::new(state, now_ms).due_rows(MAX_DUE) {
             due.entry(row.run).or_default().push(row);
         }
+
         for (run, rows) in due {
             if work.looks.len() >= MAX_LOOKS {
                 return;
@@ -113,9 +116,11 @@ impl Runner {
             return;
         }
         work.last_upkeep = Some(Instant::now());
+
         self.workflows.failed_runs.flush();
         let view = RunsView::new(state, now_ms);
         metrics::set_live(view.rows(LIVE).iter().filter_map(|(_, entry)| entry.as_counter()).sum());
+
         let reminders = work.reminders.next_page(&view, work.clock_step);
         if !reminders.is_empty()
             && let Err(error) = self.workflows.write(reminders).await
@@ -138,7 +143,7 @@ impl Work {
     }
 }
 
-/// Does what a run needs, as far as this state tells.
+/// Reconciles one run against this state of the store, and backs off after a failure.
 async fn look_at(
     workflows: Arc<Workflows>,
     state: Arc<KeySpace>,
@@ -148,7 +153,7 @@ async fn look_at(
     due: Vec<DueRow>,
 ) {
     let view = RunsView::new(&state, now_ms);
-    // After a failure, its rows are still there, so it is looked at again.
+    // After a failure, the run's due rows remain, so it is reconciled again.
     match timeout(LOOK_TIME, workflows.look(&view, run, &due, clock_step)).await {
         Ok(Ok(())) => {}
         Ok(Err(StoreError::Conflict(conflict))) => {

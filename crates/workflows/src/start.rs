@@ -21,11 +21,11 @@ use crate::{
 /// A run that a client wants to start.
 #[derive(Debug)]
 pub struct NewRun {
-    /// The workflow.
+    /// Must exist. The run copies its current steps.
     pub workflow: WorkflowName,
-    /// The type of the body.
+    /// Passed to the first step as `content-type`.
     pub content_type: Option<String>,
-    /// What the first step gets.
+    /// The input of the first step.
     pub body: Body,
     /// Repeating the request with the same key returns the first run.
     pub idempotency_key: Option<String>,
@@ -34,10 +34,11 @@ pub struct NewRun {
 }
 
 impl Workflows {
-    /// Starts a run. It goes on although nodes fail. Returns its id: with an idempotency key, that of the first run.
+    /// Starts a run, which then survives node failures. Returns the run's id or, if its idempotency key is already in
+    /// use, the id of the first run.
     ///
     /// # Errors
-    /// Why it was not started. With `outcome_unknown` it may have been; repeat the request with an idempotency key.
+    /// The run was refused. After `outcome_unknown` it may have started, so retry with an idempotency key.
     pub async fn start(&self, new: NewRun) -> Result<InvocationId, CodedError> {
         let NewRun { workflow, content_type, body, idempotency_key, depth } = new;
         if depth >= MAX_DEPTH {
@@ -47,6 +48,7 @@ impl Workflows {
             );
             return Err(refused(Code::BadRequest, why));
         }
+
         let spec = self.find_startable(&workflow).await?;
         let calls = &self.parts.calls;
         let namespace = workflow.namespace.clone();
@@ -61,7 +63,7 @@ impl Workflows {
         let digest = digest_of(&input.body);
         let run = Run::new(workflow, spec, digest, depth, self.now_ms());
         let mut writes = RunChange::start(&self.parts.rules, id, run, input).into_parts().1;
-        // The run stands for its key as long as it is stored, and this row even if the run is evicted.
+        // The run's id deduplicates while the run is stored. This row still does after the run is evicted.
         writes.extend(key.as_ref().map(|key| calls.claim_key(key, id, &digest)));
 
         match calls.write_admitted(&namespace, || writes.clone()).await {
@@ -82,7 +84,7 @@ impl Workflows {
         }
     }
 
-    /// The definition, if the namespace may have another run.
+    /// Reads the definition, and checks the namespace's limit on runs.
     async fn find_startable(&self, workflow: &WorkflowName) -> Result<WorkflowSpec, CodedError> {
         let keys = [definition_key(workflow), live_key(&workflow.namespace)];
         let found = self.get(&keys, Consistency::Fresh).await.map_err(to_coded_error)?;
@@ -92,6 +94,7 @@ impl Workflows {
             refused(Code::NotFound, why)
         };
         let spec: WorkflowSpec = decode(&definition.ok_or_else(unknown)?.value).map_err(to_coded_error)?;
+
         let live = live.and_then(|entry| entry.as_counter()).unwrap_or_default();
         let max = self.parts.rules.config.runs;
         if live >= i64::from(max) {
@@ -104,7 +107,7 @@ impl Workflows {
         Ok(spec)
     }
 
-    /// The first run with an idempotency key, if it got the same body.
+    /// Returns `id` if the existing run with that id was started with the same body.
     async fn check_first(&self, id: InvocationId, digest: Digest) -> Result<InvocationId, CodedError> {
         if self.find(id).await?.input == digest {
             return Ok(id);
@@ -114,7 +117,7 @@ impl Workflows {
     }
 }
 
-/// The id of the run that a key stands for.
+/// Derives a run's id from its idempotency key.
 fn derive_id(workflow: &WorkflowName, key: &str) -> InvocationId {
     let digest: [u8; 32] = Sha256::digest(format!("{workflow}/{key}")).into();
     let mut bytes = [0; 16];

@@ -1,4 +1,4 @@
-//! Runs as clients see them: step by step, and as a call whose reply is that of the last step.
+//! Client views of a run: step by step, or as a call whose response is the last step's response.
 
 use std::time::Duration;
 
@@ -13,29 +13,29 @@ use crate::{
     step_data::StepData,
 };
 
-/// A step of a run. One that was resumed appears once for each attempt.
+/// The status of a step. A resumed step appears once per attempt.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StepStatus {
-    /// The number of the step, from 1.
+    /// The step's position, starting at 1.
     pub number: usize,
-    /// What it does.
+    /// The step's definition as text, such as `each resize`.
     pub action: String,
     /// `pending`, `running`, `finished`, `failed` or `cancelled`.
     pub state: &'static str,
-    /// When it began, in milliseconds since 1970.
+    /// When the step started, in milliseconds since the Unix epoch; `None` while it is pending.
     pub begun_ms: Option<u64>,
-    /// When it ended.
+    /// `None` while the step is pending or running.
     pub ended_ms: Option<u64>,
-    /// The number of its calls.
+    /// The number of calls accepted so far; 0 for a wait or a signal.
     pub calls: usize,
     /// The id of its call, if there is only one.
     pub call: Option<InvocationId>,
-    /// Why it has failed.
+    /// A human-readable reason; empty unless the step has failed.
     pub why: String,
 }
 
 impl Run {
-    /// The steps that have ended, the present one, and those that follow.
+    /// The statuses of all ended, current and pending steps, in that order.
     pub fn step_statuses(&self, id: InvocationId) -> Vec<StepStatus> {
         let mut statuses: Vec<_> = self.history.iter().map(|record| self.status_of(id, record)).collect();
         let mut next = self.position;
@@ -50,9 +50,11 @@ impl Run {
             };
             statuses.push(StepStatus { state: "running", ended_ms: None, ..self.status_of(id, &present) });
         }
+
         if self.state != RunState::Finished {
             next += 1;
         }
+
         let pending = |(index, step): (usize, &WorkflowStep)| StepStatus {
             number: index + 1,
             action: step.to_string(),
@@ -75,6 +77,7 @@ impl Run {
             Some(failure) if failure.reason == CallEnd::Cancelled.name() => "cancelled",
             Some(_) => "failed",
         };
+
         StepStatus {
             number: step + 1,
             action: self.steps.get(*step).map(ToString::to_string).unwrap_or_default(),
@@ -105,6 +108,7 @@ impl Run {
             bytes: 0,
             history: Vec::new(),
         };
+
         let end = match self.state {
             RunState::Running => return StoredCall::Live(Box::new(call)),
             RunState::Finished => CallEnd::Finished,
@@ -114,6 +118,7 @@ impl Run {
                 reason.filter(|end| end.is_dead_letter()).unwrap_or(CallEnd::Permanent)
             }
         };
+
         let answer = result.map(|data| Answer {
             status: 200,
             headers: data.headers(),
@@ -128,11 +133,11 @@ impl Run {
 }
 
 impl Workflows {
-    /// A run as a call whose reply is that of the last step, after waiting for its end for up to `limit`. So clients
-    /// read the results of calls and runs in the same way.
+    /// Waits up to `limit` for a run to end, and presents it as a call whose response is the last step's response.
+    /// Clients can therefore read the results of calls and runs in the same way.
     ///
     /// # Errors
-    /// [`StoreError`].
+    /// The store is unavailable.
     pub async fn find_as_call(&self, id: InvocationId, limit: Duration) -> Result<Option<StoredCall>, StoreError> {
         Ok(self.wait_for_end(id, limit).await?.map(|(run, result)| run.into_call(result)))
     }

@@ -1,4 +1,4 @@
-//! [`StepData`]: the body that a step gets, and the one that it returns.
+//! [`StepData`]: the input or output of a step.
 
 use bytes::Bytes;
 use onrush_async_calls::{
@@ -13,7 +13,7 @@ const CONTENT_TYPE: &str = "content-type";
 /// Request header of functions: the run that the call belongs to.
 const RUN: &str = "x-onrush-run";
 
-/// A body with its type.
+/// A body with its content type.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct StepData {
     pub(crate) content_type: Option<String>,
@@ -38,7 +38,7 @@ impl StepData {
         self.content_type.iter().map(header).collect()
     }
 
-    /// The request of a function.
+    /// Builds the request for a step's call.
     pub(crate) fn into_request(self, run: InvocationId, function: &FunctionName) -> StoredRequest {
         let mut headers = self.headers();
         headers.push((RUN.to_owned(), run.to_string().into()));

@@ -22,31 +22,31 @@ use crate::{
     step_data::StepData,
 };
 
-/// How often a change is tried again after the run has changed meanwhile.
+/// Maximum number of tries for a write that conflicts with concurrent changes.
 const MAX_TRIES: usize = 8;
 
 /// Maximum number of requests that wait for the end of a run on this node.
 const MAX_WAITERS: usize = 1_024;
 
-/// The pause between two looks at a run.
+/// Polling interval while a request waits for a run to end.
 const POLL_PAUSE: Duration = Duration::from_millis(200);
 
-/// The most runs on a page.
+/// Maximum number of runs per page.
 const MAX_PAGE: usize = 100;
 
 /// What workflows need from the rest of the node.
 pub struct WorkflowsParts {
-    /// The settings.
+    /// Must equal the rules of the [`StepObserver`](crate::StepObserver).
     pub rules: StepRules,
-    /// The stores in the group of calls, for all changes but new runs.
+    /// The store of the calls' group, for all writes except new runs.
     pub keys: Arc<dyn KeyValueStore>,
-    /// The asynchronous calls. Their end observers include a [`StepObserver`](crate::StepObserver).
+    /// The queue for the steps' calls. Its end observers must include a [`StepObserver`](crate::StepObserver).
     pub calls: Arc<CallQueue>,
-    /// For all times in records.
+    /// The source of all timestamps in records.
     pub clock: Arc<dyn WallClock>,
 }
 
-/// Workflows and their runs.
+/// The client-facing operations on workflows and runs, available on every node.
 pub struct Workflows {
     pub(crate) parts: WorkflowsParts,
     pub(crate) store: StoreName,
@@ -57,20 +57,20 @@ pub struct Workflows {
 /// An event from outside, for a run that waits for it.
 #[derive(Debug)]
 pub struct NewSignal {
-    /// Its name, as in the workflow.
+    /// Must match a `signal` step of the run.
     pub name: Label,
-    /// The type of the body.
+    /// Passed to the next step as `content-type`, together with the body.
     pub content_type: Option<String>,
-    /// What the next step gets. Without a body, it gets what the step before has returned.
+    /// The input of the next step. If it is empty, the previous step's output is passed on instead.
     pub body: Body,
 }
 
-/// Some runs of a workflow, the newest first.
+/// One page of a workflow's runs.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct RunPage {
-    /// The runs with their ids.
+    /// Sorted by start time, newest first.
     pub runs: Vec<(InvocationId, Run)>,
-    /// Where the next page begins; none after the last one.
+    /// The cursor of the next page; `None` on the last page.
     pub next: Option<String>,
 }
 
@@ -87,7 +87,7 @@ fn unknown_run(id: InvocationId) -> CodedError {
 }
 
 impl Workflows {
-    /// Workflows over these stores.
+    /// Runs need a [`Runner`](crate::Runner) on the leader to make progress.
     pub fn new(parts: WorkflowsParts) -> Arc<Self> {
         metrics::describe();
         let failed_runs = NamespaceLogLimit::new("failed runs", parts.rules.calls.failure_log_rate);
@@ -106,7 +106,7 @@ impl Workflows {
         self.parts.keys.get(&self.store, keys, consistency).await
     }
 
-    /// Stores the body of a client under a name of its own, as long as a run may need it.
+    /// Stores a client's body under a fresh name, for as long as a run may need it.
     pub(crate) async fn store_body(&self, namespace: &Label, body: Body) -> Result<StoredBody, CodedError> {
         let rules = &self.parts.rules;
         let keep_ms = rules.max_time_ms().saturating_add(rules.retention().results_ms);
@@ -115,7 +115,7 @@ impl Workflows {
         self.parts.calls.store_body(&name, body, expires_ms).await.map_err(to_coded_error)
     }
 
-    /// A run with what its present step got, or with its result.
+    /// Reads a run with its current step's input, or with its result if it has finished.
     async fn read(
         &self,
         id: InvocationId,
@@ -128,17 +128,17 @@ impl Workflows {
         Ok(Some((read_run(id, &state)?, data)))
     }
 
-    /// A run, if it is known. Runs are forgotten a while after their end.
+    /// Looks up a run. Ended runs expire after their retention time.
     ///
     /// # Errors
-    /// `not_found`, or why the store does not answer.
+    /// `not_found`, or the store is unavailable.
     pub async fn find(&self, id: InvocationId) -> Result<Run, CodedError> {
         let found = self.read(id, Consistency::Fresh).await.map_err(to_coded_error)?;
         found.map(|(stored, _)| stored.run).ok_or_else(|| unknown_run(id))
     }
 
-    /// The same with its result, after waiting for its end for up to `limit`. Not all requests can wait at the same
-    /// time; others get the present state.
+    /// Waits up to `limit` for a run to end, and returns it with its result. If too many requests are waiting, returns
+    /// the current state immediately.
     pub(crate) async fn wait_for_end(
         &self,
         id: InvocationId,
@@ -147,30 +147,33 @@ impl Workflows {
         let deadline = Instant::now() + limit;
         let permit = self.waiters.try_acquire();
         let mut found = self.read(id, Consistency::Fresh).await?;
+
         while found.as_ref().is_some_and(|(stored, _)| stored.run.state == RunState::Running)
             && permit.is_ok()
             && Instant::now() < deadline
         {
             sleep(POLL_PAUSE.min(deadline.saturating_duration_since(Instant::now()))).await;
-            // The copy on this node has the end a moment later than the others, and costs no message.
+            // The local replica lags slightly, but reading it needs no round trip.
             found = self.read(id, Consistency::Local).await?.or(found);
         }
+
         Ok(found.map(|(StoredRun { run, .. }, data)| {
             let result = data.filter(|_| run.state == RunState::Finished);
             (run, result)
         }))
     }
 
-    /// Some runs of a workflow. `after` is where the previous page says that this one begins.
+    /// Lists one page of a workflow's runs. `after` is the previous page's [`RunPage::next`], or empty.
     ///
     /// # Errors
-    /// [`StoreError`].
+    /// The store is unavailable.
     pub async fn runs(&self, workflow: &WorkflowName, after: &str, limit: usize) -> Result<RunPage, StoreError> {
         let prefix = index_prefix(workflow);
         let after: Option<Key> = if after.is_empty() { None } else { format!("{prefix}{after}").parse().ok() };
         let limit = if limit == 0 { MAX_PAGE } else { limit.min(MAX_PAGE) };
         let range = KeyRange { prefix: prefix.clone(), after, limit };
         let index = self.parts.keys.list(&self.store, &range, Consistency::Fresh).await?;
+
         let ids: Vec<_> = index.entries.iter().filter_map(|(key, _)| last_id(key)).collect();
         let keys: Vec<_> = ids.iter().map(|id| state_key(*id)).collect();
         let entries = self.get(&keys, Consistency::Fresh).await?;
@@ -180,12 +183,13 @@ impl Workflows {
                 page.runs.push((id, read_run(id, &entry)?.run));
             }
         }
+
         let last = index.entries.last().and_then(|(key, _)| key.as_str().strip_prefix(&prefix));
         page.next = last.map(str::to_owned).filter(|_| index.has_more);
         Ok(page)
     }
 
-    /// Ends a run that has not ended, and its calls soon after. Returns the run as it is now.
+    /// Cancels an unfinished run. Its calls are cancelled shortly afterwards. Returns the updated run.
     ///
     /// # Errors
     /// `conflict` if it has ended.
@@ -193,7 +197,7 @@ impl Workflows {
         self.change(id, RunState::Running, "it cannot be cancelled", |change, _| change.cancel()).await
     }
 
-    /// Lets a run that has failed go on with the failed step.
+    /// Resumes a failed run at the failed step.
     ///
     /// # Errors
     /// `conflict` if it has not failed.
@@ -201,7 +205,7 @@ impl Workflows {
         self.change(id, RunState::Failed, "only failed runs can be resumed", |change, data| change.resume(data)).await
     }
 
-    /// Changes a run in this state. `change` gets what the present step got.
+    /// Changes a run that is in the `expected` state. `change` receives the current step's input.
     async fn change(
         &self,
         id: InvocationId,
@@ -216,12 +220,13 @@ impl Workflows {
                 let why = format!("the run {id} is {}: {otherwise}", stored.run.state.name());
                 return Err(refused(Code::Conflict, why));
             }
+
             let mut changing = RunChange::new(&self.parts.rules, stored, self.now_ms());
             change(&mut changing, data.ok_or_else(|| unknown_run(id))?);
             let (run, writes) = changing.into_parts();
             match self.write(writes).await {
                 Ok(_) => return Ok(run),
-                // It has gone on meanwhile.
+                // The run has changed concurrently.
                 Err(StoreError::Conflict(_)) => {}
                 Err(error) => return Err(to_coded_error(error)),
             }
@@ -229,10 +234,10 @@ impl Workflows {
         Err(refused(Code::Unavailable, "the run changes all the time; try again"))
     }
 
-    /// Tells a run that an event has happened. The run may get to the step that waits for it later.
+    /// Delivers a signal to a run. The signal is kept if the run has not reached its step yet.
     ///
     /// # Errors
-    /// `conflict` if the run does not wait for it any more.
+    /// `not_found` for an unknown run or signal; `conflict` if the run no longer waits for the signal.
     pub async fn signal(&self, id: InvocationId, signal: NewSignal) -> Result<(), CodedError> {
         let NewSignal { name, content_type, body } = signal;
         let run = self.find(id).await?;
@@ -242,6 +247,7 @@ impl Workflows {
             let why = format!("the workflow {} has no signal {name}; it has: {known}", run.workflow);
             return Err(refused(Code::NotFound, why));
         };
+
         let gone_on = |why: &str| refused(Code::Conflict, format!("the run {id} does not wait for {name}: {why}"));
         if run.state != RunState::Running {
             return Err(gone_on(&format!("it is {}", run.state.name())));
@@ -249,6 +255,7 @@ impl Workflows {
         if position < run.position {
             return Err(gone_on("it has gone on"));
         }
+
         let data = StepData { content_type, body: self.store_body(&run.workflow.namespace, body).await? };
         let expires_ms = run.expires_ms.max(self.now_ms()).saturating_add(self.parts.rules.retention().dead_letters_ms);
         let stored = set(signal_key(id, &name), data.encode(), Some(expires_ms));

@@ -1,5 +1,5 @@
-//! What the sender of an attempt and its host tell each other, from cluster version 8. Clients cannot set these
-//! headers, and functions do not see them.
+//! The protocol between an attempt's sender and its host, from cluster version 8. Clients cannot set these headers, and
+//! functions do not see them.
 
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue, StatusCode};
@@ -15,13 +15,13 @@ use crate::{
 /// Request header: the call is an attempt with this [`SentLease`].
 pub(crate) static LEASE: HeaderName = HeaderName::from_static("x-onrush-lease");
 
-/// Reply header: the body is an [`AttemptReport`] instead of the function's.
+/// Response header: the body is an [`AttemptReport`], not the function's response.
 pub(crate) static REPORT: HeaderName = HeaderName::from_static("x-onrush-report");
 
 /// Maximum size of a report: an inline body and the stored headers.
 pub(crate) const MAX_REPORT_BYTES: usize = 256 << 10;
 
-/// Identifies an attempt towards its host.
+/// Identifies an attempt to its host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct SentLease {
     pub(crate) sender: NodeId,
@@ -40,12 +40,12 @@ impl SentLease {
     }
 }
 
-/// What became of an attempt on its host.
+/// The outcome of an attempt on its host.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum AttemptReport {
-    /// It has ended. A large reply is in the object store already.
+    /// The attempt has finished. A large response is already in the object store.
     Ended(AttemptOutcome),
-    /// It goes on, and this process writes its end.
+    /// The attempt continues, and the holder of this lease writes its result.
     TakenOver(Lease),
 }
 
@@ -65,7 +65,7 @@ struct ReportMessage {
 }
 
 impl AttemptReport {
-    /// The status of a reply that has no head from the function, for the statistics of calls.
+    /// The status that call statistics record if the function has sent no response head.
     pub(crate) const fn status(&self) -> StatusCode {
         match self {
             Self::Ended(_) => StatusCode::SERVICE_UNAVAILABLE,

@@ -27,7 +27,7 @@ const WORK: Duration = Duration::from_secs(20);
 
 #[derive(Default)]
 struct Function {
-    /// It sends the head of its reply before its work, not after it.
+    /// It sends the head of its response before its work, not after it.
     streams: bool,
     started: AtomicUsize,
     finished: Arc<AtomicUsize>,
@@ -116,6 +116,7 @@ impl Cluster {
             dispatcher: None,
         };
         let mut nodes: Vec<_> = (1..=3).map(new_node).collect();
+
         let function = Arc::new(function);
         let host = |node: &Node| AttemptHost::new(Arc::clone(&node.queue), function.clone(), node.view.subscribe());
         let router = Arc::new(Router { hosts: nodes.iter().map(host).collect(), worker: worker.into() });

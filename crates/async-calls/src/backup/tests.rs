@@ -1,4 +1,4 @@
-//! A restored queue over fake stores. Time is paused, so hours pass at once.
+//! A restored queue over fake stores. Time is paused, so hours pass instantly.
 
 use std::{
     future::pending,

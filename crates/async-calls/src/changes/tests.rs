@@ -22,7 +22,7 @@ fn new_call(id: InvocationId) -> PreparedCall {
     PreparedCall::new(id, call_record("mail"), request())
 }
 
-/// The revision of the writes; none if a condition does not hold.
+/// The revision of the writes; `None` if a condition does not hold.
 fn apply(state: &mut KeySpace, writes: Vec<Write>) -> Option<u64> {
     match state.apply(&Proposal { store: calls_store(), ..proposal(1, writes) }) {
         Outcome::Written(written) => Some(written.revision),
@@ -35,12 +35,12 @@ fn ended(call: CallRecord, end: CallEnd) -> EndedCall {
     EndedCall { call, end, ended_ms: 1, answer: None, why: String::new() }
 }
 
-/// Three calls and two dispatchers that both believe to lead.
+/// Three calls, and two dispatchers that both believe they are the leader.
 #[derive(Clone)]
 struct Model {
     ids: [InvocationId; 3],
     state: KeySpace,
-    /// The attempts that each dispatcher runs, with the revisions that have begun them.
+    /// The attempts that each dispatcher runs, with the revisions that have started them.
     running: [BTreeMap<usize, (CallRecord, u64)>; 2],
     crashes_left: u8,
     early_leases_left: u8,
@@ -86,6 +86,7 @@ impl Model {
                 next.push(after);
             }
         }
+
         for dispatcher in 0..2 {
             for call in self.running[dispatcher].keys() {
                 next.push(self.after_answer(dispatcher, *call));
@@ -98,6 +99,7 @@ impl Model {
                 next.push(after);
             }
         }
+
         next
     }
 
@@ -167,6 +169,7 @@ fn no_order_of_events_loses_a_call_or_ends_it_twice() {
         if !seen.insert(model.summary()) {
             continue;
         }
+
         model.check();
         if (0..3).all(|call| model.live(call).is_none()) {
             ends += 1;
@@ -206,6 +209,7 @@ fn the_end_of_a_call_leaves_a_row_for_the_next_one_in_its_order() {
         let revision = apply(&mut state, accept_writes(&call, &RETENTION)).unwrap();
         first.get_or_insert((call.call, revision));
     }
+
     let (call, revision) = first.unwrap();
     let store = calls_store();
     assert_eq!(CallsView { state: &state, store: &store, now_ms: 1 }.first_in_order("ab"), Some(ids[0]));

@@ -1,4 +1,4 @@
-//! The attempts of this node: how they end, change their holder, and are aborted.
+//! This node's attempts: spawning, completion, handover and abort.
 
 use std::{sync::Arc, time::Duration};
 
@@ -21,14 +21,14 @@ use crate::{
     rows::{QueueName, call_key},
 };
 
-/// How often a node that does not lead checks whether its calls were cancelled, and how long that may take.
+/// Interval and timeout of a follower's check for cancelled calls.
 const CANCEL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Calls that are read at once.
+/// Maximum number of calls per read.
 const PAGE: usize = 200;
 
 impl Dispatcher {
-    /// Runs an attempt that the store has as started, until it ends or this node stops.
+    /// Runs an attempt whose start is committed, until it ends or this node stops.
     pub(super) fn spawn_attempt(
         &self,
         id: InvocationId,
@@ -46,6 +46,7 @@ impl Dispatcher {
                 () = queue.attempts.interrupt.cancelled() => (id, AttemptOutcome::Interrupted.into()),
             }
         }));
+
         work.unconfirmed.remove(&id);
         work.windows.entry(running.queue.clone()).or_default().begin();
         work.running.insert(id, running);
@@ -57,15 +58,16 @@ impl Dispatcher {
         if work.running.get(&id).is_some_and(|known| known.revision > revision) {
             return;
         }
+
         work.abort(id);
         let attempt = async move { AttemptEnd::Ended(task.await.unwrap_or_else(|error| panicked(&error).into())) };
         let running = RunningCall { queue: QueueName::of(&call), call, revision, request, abort: None };
         self.spawn_attempt(id, running, attempt, work);
     }
 
-    /// Aborts the attempts whose calls have ended without them, on a node that does not lead.
+    /// On a follower, aborts the attempts whose calls were cancelled or have otherwise changed.
     pub(super) async fn abort_cancelled_as_follower(&self, work: &mut Work) {
-        // Only a leader needs the windows that they occupy.
+        // Only the leader needs to count handed-over attempts against concurrency limits.
         let handed_over: Vec<_> =
             work.running.iter().filter(|(_, one)| one.abort.is_none()).map(|(id, _)| *id).collect();
         handed_over.into_iter().for_each(|id| work.abort(id));
@@ -89,7 +91,7 @@ impl Dispatcher {
 }
 
 impl Work {
-    /// The attempts that run on behalf of this node, or for which it has something to write.
+    /// The number of attempts that run on behalf of this node or still need a write from it.
     pub(super) fn in_flight(&self) -> usize {
         self.attempts.len() + self.ended.len() + self.unwritten.len() + self.unconfirmed.len()
     }
@@ -105,7 +107,7 @@ impl Work {
         }
     }
 
-    /// Records the end of an attempt's task.
+    /// Handles the completion of an attempt's task.
     pub(super) fn receive(&mut self, joined: Result<(tokio::task::Id, (InvocationId, AttemptEnd)), JoinError>) {
         let is_task = |running: &RunningCall, task| running.abort.as_ref().is_some_and(|abort| abort.id() == task);
         let (id, end) = match joined {
@@ -120,6 +122,7 @@ impl Work {
                 (*id, panicked(&error).into())
             }
         };
+
         match end {
             AttemptEnd::Ended(ended) => self.record_end(id, ended),
             AttemptEnd::TakenOver(holder) => self.hand_over(id, holder),
@@ -130,6 +133,7 @@ impl Work {
         let EndedAttempt { outcome, load } = ended;
         let Some(running) = self.running.remove(&id) else { return };
         metrics::count_attempt(outcome.name());
+
         let window = self.windows.entry(running.queue.clone()).or_default();
         match &outcome {
             AttemptOutcome::Refused { .. } => window.refused(Instant::now()),
@@ -144,10 +148,11 @@ impl Work {
             | AttemptOutcome::FunctionGone { .. }
             | AttemptOutcome::Undeliverable { .. } => window.end(),
         }
+
         self.ended.push((id, running, outcome));
     }
 
-    /// Tells the leader which process it has to watch from now on. The attempt keeps its place in its window.
+    /// Tells the leader which process to watch from now on. The attempt still counts against its concurrency limit.
     fn hand_over(&mut self, id: InvocationId, holder: Lease) {
         let Some(running) = self.running.get_mut(&id) else { return };
         running.abort = None;

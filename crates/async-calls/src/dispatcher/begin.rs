@@ -1,4 +1,4 @@
-//! Chooses calls that are due, in turns between namespaces, queues and keys.
+//! Selects the due calls to start, sharing slots fairly between namespaces, queues and keys.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -25,32 +25,32 @@ use crate::{
     window::Window,
 };
 
-/// Queues that are looked at in one round.
+/// Maximum number of queues that one round visits.
 const MAX_QUEUES: usize = 256;
 
-/// Calls that begin in one round.
+/// Maximum number of calls that one round starts.
 const MAX_BEGINNING: usize = 200;
 
-/// Rows of one queue that are looked at in one round without the beginning of a call.
+/// Maximum number of rows per queue and round that are visited without starting a call.
 const MAX_OUTDATED: usize = 200;
 
 /// Maximum number of calls that are remembered as unreadable.
 const MAX_UNREADABLE: usize = 1_000;
 
-/// What one round's choice of calls leaves for the next.
+/// The selection state that carries over between rounds.
 #[derive(Default)]
 pub(super) struct Progress {
-    /// Where the next round begins to look for due calls.
+    /// The last queue visited. The next round continues after it.
     queue_cursor: Option<QueueName>,
     /// For each queue, the flow whose turn was last.
     pub(super) flow_cursors: BTreeMap<QueueName, String>,
     /// Calls whose records cannot be read, so that each is reported once.
     unreadable: BTreeSet<InvocationId>,
-    /// Queues whose windows are full of long calls, while further calls are due.
+    /// Queues that have due calls, but whose concurrency limit is used up by long calls.
     pub(super) stalled: Vec<QueueName>,
 }
 
-/// The choice of calls in one state of the store.
+/// One round of selection, over one state of the store.
 struct Round<'a> {
     view: CallsView<'a>,
     catalog: &'a Catalog,
@@ -59,7 +59,7 @@ struct Round<'a> {
     clock_step: Option<ClockStep>,
     limits: RoundLimits<'a>,
     progress: &'a mut Progress,
-    /// When a window that is full counts as stalled.
+    /// The earliest time at which a queue at its limit counts as stalled.
     next_stall: Option<Instant>,
     steps: Vec<Step>,
 }
@@ -71,6 +71,7 @@ impl Dispatcher {
         if slots == 0 {
             return Vec::new();
         }
+
         let catalog = Arc::clone(&self.queue.parts.catalog.borrow());
         let mut round = Round {
             view,
@@ -95,7 +96,7 @@ impl Dispatcher {
                     let writes = round.limits.record_start(queue, &limits, flow.as_deref());
                     beginning.is_paced = !writes.is_empty();
                     step.writes.extend(writes);
-                    // The window may be full after this round.
+                    // This round may use up the queue's concurrency limit.
                     round.next_stall = Some(Instant::now());
                 }
                 round.steps.push(step);
@@ -108,10 +109,11 @@ impl Dispatcher {
         round.steps
     }
 
-    /// Begins an attempt, or ends a call that has become too old.
+    /// Starts an attempt, or ends a call that has become too old.
     fn begin(&self, view: CallsView<'_>, queue: &QueueName, row: Key, ready: ReadyCall) -> Step {
         let ReadyCall { id, mut call, revision } = ready;
         call.discount_wait_for_turn(view.now_ms);
+
         let request = view.read::<StoredRequest>(&request_key(id));
         let request = match request {
             Ok(Some((request, _))) if call.expires_ms() > view.now_ms => request,
@@ -122,6 +124,7 @@ impl Dispatcher {
                 return self.end(id, ended, revision, request);
             }
         };
+
         let nodes = self.nodes.borrow().clone();
         let generation = nodes.get(nodes.me).map_or(0, |node| node.generation);
         call.attempts += 1;
@@ -133,7 +136,7 @@ impl Dispatcher {
 }
 
 impl Round<'_> {
-    /// The queues with calls that may begin as far as their windows and limits allow it.
+    /// The queues that have due calls and whose limits allow a start.
     fn find_candidates(&mut self, slots: usize) -> Vec<Candidate> {
         let now = Instant::now();
         let mut found = Vec::new();
@@ -142,6 +145,7 @@ impl Round<'_> {
             let Some(row) = self.view.next_queue(self.progress.queue_cursor.take().as_ref()) else { break };
             let queue = row.queue();
             self.progress.queue_cursor = Some(queue.clone());
+
             let is_due = row.due_ms <= self.view.now_ms || self.view.first_flow_row(&queue).is_some();
             let function = queue.function();
             if !is_due || function.as_ref().is_some_and(|name| pauses::is_paused(self.view, name, self.catalog)) {
@@ -178,8 +182,8 @@ impl Round<'_> {
         ready
     }
 
-    /// The calls of a queue that begin, with the rows that have led to them. Adds a step for each other row that it
-    /// passes and that has to change.
+    /// Selects up to `share` calls of a queue, each with the row that led to it. Adds a transition for each stale or
+    /// misplaced row on the way.
     fn find_calls(&mut self, queue: &QueueName, share: usize) -> Vec<(Key, ReadyCall)> {
         let function = self.limits.of_queue(queue);
         let turn = self.windows.get(queue).map_or(Turn::New, Window::turn);
@@ -204,6 +208,7 @@ impl Round<'_> {
                 Err(why) => self.progress.report_unreadable(&row, &why),
             }
         }
+
         self.progress.set_flow_cursor(queue, rows.cursor);
         calls
     }
@@ -218,7 +223,7 @@ impl Progress {
         }
     }
 
-    /// A record that cannot be read must not stop the others. It stays, since a later build may read it.
+    /// An unreadable record must not block other calls. It is kept, because a later build may be able to read it.
     fn report_unreadable(&mut self, row: &WaitingRow<'_>, why: &StoreError) {
         if self.unreadable.len() >= MAX_UNREADABLE {
             self.unreadable.clear();
@@ -237,22 +242,23 @@ fn running_by_namespace(running: &BTreeMap<InvocationId, RunningCall>) -> BTreeM
     counts
 }
 
-/// Whether an attempt still runs that has to end first: one of the same call, or of a cancelled one with the same
-/// ordering key.
+/// Whether an earlier attempt is still running, either of the same call or of a cancelled call with the same ordering
+/// key.
 fn is_blocked(running: &BTreeMap<InvocationId, RunningCall>, ready: &ReadyCall) -> bool {
     let order = ready.call.order.as_ref().map(|order| &order.key);
     let has_same_order = |running: &RunningCall| running.call.order.as_ref().map(|order| &order.key) == order;
     running.contains_key(&ready.id) || (order.is_some() && running.values().any(has_same_order))
 }
 
-/// Whether a call gets another row instead of beginning, and sets its time for that: a jump of the clock has made it
-/// due, or it has a key and was not found in that key's flow.
+/// Whether a call must move to another row instead of starting: a clock step has made it due, or it has a key but was
+/// found outside that key's flow. Updates the call's due time.
 fn must_move(call: &mut CallRecord, row: &WaitingRow<'_>, clock_step: Option<ClockStep>) -> bool {
     let due_ms = call.due_ms;
     call.discount_step(clock_step);
     if call.due_ms != due_ms {
         return true;
     }
+
     let is_outside_flow = call.policy.flow.as_ref().is_some_and(|flow| row.flow != Some(flow.flow_name().as_str()));
     if is_outside_flow {
         call.due_ms = AT_ONCE;
@@ -260,13 +266,13 @@ fn must_move(call: &mut CallRecord, row: &WaitingRow<'_>, clock_step: Option<Clo
     is_outside_flow
 }
 
-/// Lets a call wait for its new time.
+/// Moves a call to the waiting row for its new due time.
 fn postpone(ready: &ReadyCall, row: Key) -> Step {
     Step { id: ready.id, writes: postpone_writes(ready.id, &ready.call, ready.revision, row), effect: Effect::Nothing }
 }
 
-/// Deletes a row that leads to no call that may begin. If the first call of its order is not due yet, that one gets its
-/// own row again: a leader whose clock was ahead may have deleted it.
+/// Deletes a row that leads to no startable call. If the first call with the row's ordering key is not due yet,
+/// rewrites that call's own row, which a leader with a fast clock may have deleted.
 fn drop_outdated_row(view: CallsView<'_>, row: &WaitingRow<'_>) -> Step {
     let first = row.order.and_then(|order| view.first_in_order(order));
     if let Some(id) = first
@@ -276,6 +282,7 @@ fn drop_outdated_row(view: CallsView<'_>, row: &WaitingRow<'_>) -> Step {
     {
         return postpone(&ReadyCall { id, call, revision }, row.key.clone());
     }
+
     let writes = delete_unchanged_row(row.key.clone(), view.revision(row.key).unwrap_or_default());
     Step { id: row.id, writes, effect: Effect::Nothing }
 }

@@ -1,4 +1,4 @@
-//! Writes the steps of a round, and does what they have in common with this node.
+//! Commits the transitions of a round, and applies their effects on this node.
 
 use std::{sync::Arc, time::Duration};
 
@@ -17,18 +17,18 @@ use crate::{
     rows::{QueueName, call_key, running_key},
 };
 
-/// The pause after a write that has failed.
+/// Backoff after a failed write.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
 impl Step {
-    /// Whether the step is only valid if this key has not changed.
+    /// Whether the transition has a conditional write to this key.
     fn depends_on(&self, key: &Key) -> bool {
         self.writes.iter().any(|write| write.key == *key && write.condition != Condition::None)
     }
 }
 
 impl Dispatcher {
-    /// Writes the steps in as few batches as possible.
+    /// Writes the transitions in as few batches as possible.
     pub(super) async fn commit(&self, steps: Vec<Step>, work: &mut Work) {
         let mut batch: Vec<Step> = Vec::new();
         let mut size = (0, 0);
@@ -44,7 +44,7 @@ impl Dispatcher {
         self.commit_batch(batch, work).await;
     }
 
-    /// Writes a batch. A step whose call has changed meanwhile is left out.
+    /// Writes a batch, dropping each transition whose call has changed concurrently.
     async fn commit_batch(&self, mut batch: Vec<Step>, work: &mut Work) {
         while !batch.is_empty() {
             let writes = join_additions(batch.iter().flat_map(|step| step.writes.iter().cloned()));
@@ -59,7 +59,7 @@ impl Dispatcher {
                 }
                 Err(error) => {
                     warn!(%error, steps = batch.len(), "calls cannot be written, trying again");
-                    // Calls that have not begun are found again.
+                    // Starts are not retried: a later round selects those calls again.
                     let beginning = batch.extract_if(.., |step| matches!(step.effect, Effect::Begin(_)));
                     let beginning: Vec<_> = beginning.map(|step| step.id).collect();
                     if may_have_written(error.code()) {
@@ -72,17 +72,19 @@ impl Dispatcher {
         }
     }
 
-    /// Gives calls back that have begun in the store, but not on this node, since it did not know. The leader may be
-    /// another one by now, and would wait until their time is over.
+    /// Releases calls whose start was committed although this node never learned of it. Otherwise a new leader would
+    /// wait for their leases to expire.
     pub(super) async fn release_unconfirmed(&self, work: &mut Work) {
         if work.unconfirmed.is_empty() {
             return;
         }
+
         let ids: Vec<_> = work.unconfirmed.iter().copied().collect();
         let keys: Vec<_> = ids.iter().map(|id| call_key(*id)).collect();
         let found = self.queue.parts.keys.get(&self.queue.store, &keys, Consistency::Fresh).await;
-        // Without a majority, it is tried again in the next round.
+        // Without a majority, the next round tries again.
         let Ok(found) = found else { return };
+
         work.unconfirmed.clear();
         let me = self.nodes.borrow().me;
         for (id, entry) in ids.into_iter().zip(found) {
@@ -98,7 +100,7 @@ impl Dispatcher {
 
     fn handle_conflict(&self, step: Step, key: &Key, work: &mut Work) {
         match step.effect {
-            // What goes on after the call has changed, not the call itself.
+            // The conflict is in a follow-up write, not in the call itself, so the batch is built again.
             Effect::End { ended, revision, request } if ![call_key(step.id), running_key(step.id)].contains(key) => {
                 work.unwritten.push(self.end(step.id, *ended, revision, request));
             }
@@ -108,7 +110,7 @@ impl Dispatcher {
         }
     }
 
-    /// Does what a step causes on this node.
+    /// Applies the effect of a committed transition.
     fn apply(&self, step: Step, revision: u64, work: &mut Work) {
         let id = step.id;
         match step.effect {

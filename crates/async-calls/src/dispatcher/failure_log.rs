@@ -1,4 +1,4 @@
-//! Log lines for attempts without a reply, and for dead letters.
+//! Log lines for attempts without a response, and for dead letters.
 
 use onrush_types::InvocationId;
 use tracing::warn;
@@ -24,7 +24,7 @@ impl FailureLog {
         }
     }
 
-    /// Logs an attempt that may have run and has no reply. Replies are not logged, whatever their status.
+    /// Logs an attempt that may have run and has no response. Responses are not logged, whatever their status.
     pub(super) fn log_attempt(&self, id: InvocationId, call: &CallRecord, outcome: &AttemptOutcome) {
         let has_no_reply = match outcome {
             AttemptOutcome::Failed { .. }
@@ -45,7 +45,7 @@ impl FailureLog {
         }
     }
 
-    /// Logs an end that has been written, unless all went well.
+    /// Logs a committed end if it is a dead letter or its response was not stored.
     pub(super) fn log_end(&self, id: InvocationId, ended: &EndedCall) {
         let EndedCall { call, end, why, .. } = ended;
         if end.is_dead_letter() && self.ends.admit(&call.function.namespace) {

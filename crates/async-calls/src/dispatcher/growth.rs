@@ -1,4 +1,4 @@
-//! Opens the windows of long calls. Their replies would tell too late that the cluster has room for more.
+//! Raises the concurrency limits of queues with long calls, whose responses would reveal spare capacity too late.
 
 use std::sync::Arc;
 
@@ -8,14 +8,14 @@ use tokio::time::Instant;
 use super::{Dispatcher, Work};
 use crate::rows::QueueName;
 
-/// The load of the cluster, for the queues that were stalled when it was asked for.
+/// The cluster's load, and the queues that were stalled when the probe was sent.
 pub(super) struct ProbedLoad {
     queues: Vec<QueueName>,
     load: Option<LoadReport>,
 }
 
 impl Dispatcher {
-    /// Asks for the cluster's load if queues are stalled, unless a probe is in flight.
+    /// Probes the cluster's load if queues are stalled and no probe is in flight.
     pub(super) fn probe_for_stalled(&self, work: &mut Work) {
         let queues = std::mem::take(&mut work.progress.stalled);
         if let Some(probe) = self.load_probe.as_ref().filter(|_| !queues.is_empty() && work.probe.is_empty()) {

@@ -1,4 +1,4 @@
-//! How many calls the limits of functions, keys and steps let start in one round.
+//! Applies the rate and concurrency limits of functions, keys and workflow steps to one round.
 
 use std::{
     cell::{Cell, OnceCell},
@@ -22,11 +22,11 @@ pub(super) struct RoundLimits<'a> {
     view: CallsView<'a>,
     catalog: &'a Catalog,
     running: &'a BTreeMap<InvocationId, RunningCall>,
-    /// Attempts that have ended, although the view still has them.
+    /// Attempts that have ended, although the view still shows them as running.
     ended: &'a BTreeSet<InvocationId>,
     /// Whether the view lacks starts that this node has written.
     is_outdated: bool,
-    /// Counted only if a concurrency is limited.
+    /// Computed lazily, because only concurrency limits need it.
     counts: OnceCell<BTreeMap<QueueName, RunningCounts>>,
     /// The rate limits that this round has used.
     pacers: BTreeMap<Key, Pacer>,
@@ -41,7 +41,7 @@ struct RunningCounts {
 }
 
 impl<'a> RoundLimits<'a> {
-    /// `written_revision` is that of this node's last start of a call with limits.
+    /// `written_revision` is the revision of this node's last rate-limited start.
     pub(super) fn new(
         view: CallsView<'a>,
         catalog: &'a Catalog,
@@ -61,13 +61,13 @@ impl<'a> RoundLimits<'a> {
         }
     }
 
-    /// What the newest version of the queue's function sets.
+    /// The limits from the newest version of the queue's function.
     pub(super) fn of_queue(&self, queue: &QueueName) -> QueueLimits {
         let function = queue.function().and_then(|name| self.catalog.functions.get(&name));
         function.map(|function| function.latest.spec.async_policy.queue).unwrap_or_default()
     }
 
-    /// How many calls of a queue may start, or of one of its flows.
+    /// How many calls may start in a queue, or in one of its flows.
     pub(super) fn allowance(&self, queue: &QueueName, function: &QueueLimits, flow: Option<&str>) -> usize {
         let FlowLimits { rate, concurrency } = select_limits(function, flow);
         let by_concurrency = concurrency.map_or(usize::MAX, |limit| {

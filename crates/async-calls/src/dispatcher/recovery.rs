@@ -1,4 +1,4 @@
-//! Finds calls whose node has ended, and calls that were cancelled.
+//! Recovers calls whose node has failed, and aborts the attempts of cancelled calls.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -17,20 +17,20 @@ use crate::{
     selection::{Holder, find_holder},
 };
 
-/// How often the leader looks for them.
+/// Interval between recovery passes.
 const INTERVAL: Duration = Duration::from_millis(500);
 
-/// How long gossip has to miss a node before its calls begin again. A node that has just started knows no others.
+/// How long gossip must miss a node before its calls restart. A node that has just started knows no peers yet.
 const MISSING_FOR: Duration = Duration::from_secs(3);
 
-/// Maximum number of queues whose windows are remembered while nothing runs.
+/// Above this number of concurrency limits, the limits of idle queues are dropped.
 const MAX_WINDOWS: usize = 10_000;
 
-/// Queues in which the oldest waiting call is looked for.
+/// Maximum number of queues that are searched for the oldest waiting call.
 const REPORTED_QUEUES: usize = 256;
 
 impl Dispatcher {
-    /// `changing` are the calls that this round changes already.
+    /// Skips the calls in `changing`, which already have a transition in this round.
     pub(super) fn recover(&self, view: CallsView<'_>, work: &mut Work, changing: &BTreeSet<InvocationId>) -> Vec<Step> {
         if work.last_recovery.is_some_and(|last| last.elapsed() < INTERVAL) {
             return Vec::new();
@@ -39,6 +39,7 @@ impl Dispatcher {
         abort_cancelled(view, work);
         let nodes = self.nodes.borrow().clone();
         work.missing.retain(|node, _| !nodes.is_alive(*node));
+
         let mut steps = Vec::new();
         let observed = std::mem::take(&mut work.observed);
         for (key, row) in view.entries("r/") {
@@ -47,6 +48,7 @@ impl Dispatcher {
                 continue;
             }
             let Ok(Some((call, revision))) = view.read::<CallRecord>(&call_key(id)) else { continue };
+
             let known = observed.get(&id).filter(|(seen, _)| *seen == revision);
             let since = known.map_or_else(Instant::now, |(_, since)| *since);
             work.observed.insert(id, (revision, since));
@@ -60,8 +62,10 @@ impl Dispatcher {
             step.writes.splice(..0, delete_unchanged_row(key.clone(), row.revision));
             steps.push(step);
         }
+
         steps.extend(work.reminders.next_page(view, work.clock_step));
         report(view, work);
+
         if work.windows.len() > MAX_WINDOWS {
             work.windows.retain(|_, window| window.running() > 0);
             work.progress.flow_cursors.clear();
@@ -69,9 +73,9 @@ impl Dispatcher {
         steps
     }
 
-    /// Why an attempt of another node has no end, or of this one no beginning; `None` if it may still run. `since` is
-    /// when this node has seen it first: the times of other nodes' clocks say nothing. `successor` has taken the
-    /// attempt over from its sender.
+    /// The outcome of an attempt that is lost or was never started; `None` if it may still be running. `since` is when
+    /// this node first saw the attempt, because other nodes' clocks cannot be trusted. `successor` is the process that
+    /// has taken the attempt over from its sender.
     fn find_loss(
         &self,
         call: &CallRecord,
@@ -90,26 +94,27 @@ impl Dispatcher {
                 }
                 Loss::Sender
             }
-            // Written without an answer in time, so this process has not begun it.
+            // The write took effect after it had timed out, so this process never started the attempt.
             Holder::Alive if lease.node == nodes.me && successor.is_none() => return Some(not_begun()),
             Holder::Alive if since.elapsed() < self.runner.time_limit(call) + LEASE_MARGIN => return None,
             Holder::Alive => Loss::Overdue,
         };
+
         Some(AttemptOutcome::Lost(if successor.is_some() { Loss::Worker } else { loss }))
     }
 }
 
-/// The outcome of an attempt that was written and not begun.
+/// The outcome of an attempt that was committed but never started.
 pub(super) fn not_begun() -> AttemptOutcome {
     AttemptOutcome::Refused { why: "the attempt did not begin".to_owned(), retry_after: None }
 }
 
-/// The id behind the kind of a row.
+/// The id after a row's two-byte prefix.
 fn id_in(key: &Key) -> Option<InvocationId> {
     key.as_str().get(2..)?.parse().ok()
 }
 
-/// Aborts attempts whose call has ended without them.
+/// Aborts the attempts whose calls were cancelled or have otherwise changed.
 fn abort_cancelled(view: CallsView<'_>, work: &mut Work) {
     let is_gone = |id: InvocationId, running: &RunningCall| {
         // The view may be older than the attempt.

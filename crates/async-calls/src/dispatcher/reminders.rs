@@ -1,8 +1,8 @@
-//! Calls whose delay or backoff starts in the future, because the clock that set it was ahead of this one. They get a
-//! second waiting row, which is due when the delay has passed by the present clock.
+//! Handles calls whose delay or backoff starts in the future, because the clock that set it was ahead. They get a
+//! second waiting row, which is due when the delay has passed by the current clock.
 //!
-//! The call itself stays unchanged. If the present clock is the wrong one, the second row is outdated after its
-//! correction, and the call starts at its time.
+//! The call itself is unchanged. If the current clock turns out to be wrong, the second row goes stale once the clock
+//! is corrected, and the call starts at its original time.
 
 use std::collections::BTreeMap;
 
@@ -18,13 +18,13 @@ use crate::{
     rows::{CallsView, WaitingRow, call_key},
 };
 
-/// Rows that are checked in one round.
+/// Maximum number of rows that one round checks.
 const PAGE: usize = 1_000;
 
-/// Passes over the waiting rows that are not due, a page at a time.
+/// Scans the waiting rows that are not due yet, one page at a time.
 #[derive(Default)]
 pub(super) struct Reminders {
-    /// The last row that was checked; none at the start of a pass.
+    /// The last row that was checked; `None` at the start of a pass.
     cursor: Option<Key>,
     /// The rows that this leader has added.
     added: BTreeMap<InvocationId, Key>,
@@ -35,6 +35,7 @@ impl Reminders {
         if self.cursor.is_none() {
             self.added.retain(|_, row| view.has(row));
         }
+
         let mut steps = Vec::new();
         for _ in 0..PAGE {
             let Some(row) = view.next_waiting_row(self.cursor.take().as_ref()) else { break };
@@ -56,6 +57,7 @@ impl Reminders {
         }
         let (call, _) =
             view.read::<CallRecord>(&call_key(row.id)).ok()?.filter(|(call, _)| call.due_ms == row.due_ms)?;
+
         let due_ms = corrected_end_ms(call.backoff(), view.now_ms, step)?.max(AT_ONCE + 1);
         self.added.insert(row.id, row.queue().row(due_ms, row.id));
         Some(Step { id: row.id, writes: reminder_writes(row.id, &call, due_ms), effect: Effect::Nothing })

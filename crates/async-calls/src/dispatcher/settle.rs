@@ -1,4 +1,4 @@
-//! The change of a call whose attempt has ended.
+//! Turns the outcome of an attempt into a transition of its call.
 
 use onrush_seams::{Entropy as _, OsEntropy};
 use onrush_types::InvocationId;
@@ -15,7 +15,7 @@ use crate::{
 };
 
 impl Dispatcher {
-    /// Ends the call, or lets it wait for its next attempt.
+    /// Ends the call, or schedules its next attempt.
     pub(super) fn settle(
         &self,
         id: InvocationId,

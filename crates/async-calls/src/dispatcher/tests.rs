@@ -1,4 +1,4 @@
-//! The dispatcher over fake stores and functions. Time is paused, so hours pass at once.
+//! The dispatcher over fake stores and functions. Time is paused, so hours pass instantly.
 
 mod clock_errors;
 mod follow_ups;
@@ -114,9 +114,11 @@ async fn a_failing_call_is_repeated_and_then_a_dead_letter_that_can_be_sent_agai
     let ended = bench.end_of(id).await;
     assert_eq!((ended.end, ended.call.attempts, ended.call.history.len()), (CallEnd::RetriesExhausted, 3, 2));
     assert_eq!(ended.why, "trap");
+
     let filter = LetterFilter { namespace: Some(mail().namespace), ..LetterFilter::default() };
     let letters = bench.queue.dead_letters(&filter, None).await.unwrap().letters;
     assert_eq!(letters.iter().map(|(id, _)| *id).collect::<Vec<_>>(), [id]);
+
     assert_eq!(bench.queue.redrive(&filter, Some(1), 10).await.unwrap().changed, 1);
     assert_eq!(bench.end_of(id).await.end, CallEnd::Finished);
     assert!(bench.queue.dead_letters(&filter, None).await.unwrap().letters.is_empty());
@@ -142,6 +144,7 @@ async fn refusals_are_no_attempts_and_end_with_the_maximum_age() {
             Err(InvokeError::refused(Code::Overloaded, "full"))
         }
     }
+
     let bench = Bench::start(Arc::new(Refusing)).await;
     let id = bench.accept("a", CallOptions::default()).await;
     let ended = bench.end_within(id, LONG).await;
@@ -161,11 +164,13 @@ async fn a_backlog_of_new_calls_does_not_starve_one_that_has_waited() {
             Ok(Reply { response: Response::new(Body::empty()), node: "n".into(), load })
         }
     }
+
     let bench = Bench::start(Arc::new(Busy)).await;
     let delayed = bench.accept("a", CallOptions { delay: Duration::from_secs(10), ..CallOptions::default() }).await;
     for _ in 0..60 {
         bench.accept("b", CallOptions::default()).await;
     }
+
     let ended = bench.end_of(delayed).await;
     let waited_ms = ended.ended_ms - ended.call.accepted_ms;
     assert!(waited_ms < 15_000, "{waited_ms} ms");
@@ -211,6 +216,7 @@ async fn calls_with_the_same_ordering_key_run_one_after_the_other_in_order() {
             Ok(Reply { response: Response::new(Body::empty()), node: "n1".into(), load: LoadReport::default() })
         }
     }
+
     let invoke = Arc::new(Slow::default());
     let bench = Bench::start(invoke.clone()).await;
     let mut last = None;
@@ -218,6 +224,7 @@ async fn calls_with_the_same_ordering_key_run_one_after_the_other_in_order() {
         let options = CallOptions { order_key: Some("user-7".to_owned()), ..CallOptions::default() };
         last = Some(bench.accept(body, options).await);
     }
+
     assert_eq!(bench.end_of(last.unwrap()).await.end, CallEnd::Finished);
     assert_eq!(*invoke.bodies.lock(), ["1", "2", "2", "3", "4"]);
 }
@@ -228,6 +235,7 @@ async fn the_calls_of_a_lost_node_begin_again() {
     let bench = Bench::start(invoke.clone()).await;
     bench.keys.set_leading(false);
     let id = bench.accept("a", CallOptions::default()).await;
+
     let state = bench.keys.state();
     let store = crate::calls_store();
     let view = CallsView { state: &state, store: &store, now_ms: 2_000 };
@@ -237,10 +245,12 @@ async fn the_calls_of_a_lost_node_begin_again() {
     let row = QueueName::of(&call).row(call.due_ms, id);
     let writes = begin_writes(id, &call, revision, row);
     onrush_kv::KeyValueStore::write(&*bench.keys, &store, writes).await.unwrap();
+
     bench.nodes.send_replace(Arc::new(view_of_nodes(&[(1, 1, true), (2, 1, true)])));
     bench.keys.set_leading(true);
     sleep(Duration::from_secs(50)).await;
     assert!(invoke.seen().await.is_empty(), "the other node still runs it");
+
     bench.nodes.send_replace(Arc::new(view_of_nodes(&[(1, 1, true), (2, 1, false)])));
     let ended = bench.end_of(id).await;
     assert_eq!((ended.end, ended.call.attempts), (CallEnd::Finished, 2));
@@ -272,6 +282,7 @@ async fn a_running_call_is_aborted_when_it_is_cancelled() {
             std::future::pending().await
         }
     }
+
     let running = Arc::new(());
     let bench = Bench::start(Arc::new(Endless(Arc::clone(&running)))).await;
     let id = bench.accept("a", CallOptions::default()).await;
@@ -356,6 +367,7 @@ async fn a_node_can_wait_until_none_of_its_calls_runs() {
             Ok(Reply { response: Response::new(Body::empty()), node: "n1".into(), load: LoadReport::default() })
         }
     }
+
     let bench = Bench::start(Arc::new(Slow)).await;
     bench.queue.wait_until_idle().await;
     let id = bench.accept("a", CallOptions::default()).await;

@@ -1,4 +1,4 @@
-//! Reads only the fields of a stored call that its accounting needs. The leader does this for every changed row.
+//! Decodes only the fields of a stored call that accounting needs. The leader does this for every changed row.
 
 use bytes::Bytes;
 use onrush_types::Label;
@@ -6,7 +6,7 @@ use prost::Message;
 
 use super::decode_message;
 
-/// Some fields of a `CallMessage`.
+/// A subset of `CallMessage`.
 #[derive(Clone, PartialEq, Message)]
 struct OwnerMessage {
     #[prost(string, tag = "1")]
@@ -17,14 +17,14 @@ struct OwnerMessage {
     bytes: u64,
 }
 
-/// The same of an `EndedMessage`.
+/// A subset of `EndedMessage`.
 #[derive(Clone, PartialEq, Message)]
 struct EndedOwnerMessage {
     #[prost(message, optional, tag = "1")]
     call: Option<OwnerMessage>,
 }
 
-/// Whose space a call takes, and for which other rows.
+/// The namespace that a call is charged to, and what determines the size of its other rows.
 pub(crate) struct CallOwner {
     pub(crate) namespace: Label,
     pub(crate) request_bytes: u64,

@@ -36,6 +36,7 @@ fn calls_and_their_ends_read_back() {
         Target::Function(Qualifier::Alias("live".parse().unwrap())),
         Target::Url("https://a.example/x".to_owned()),
     ] {
+
         let call = call(target);
         assert_eq!(CallRecord::decode(&call.encode()), Ok(call.clone()));
         for end in CallEnd::ALL {
@@ -46,6 +47,7 @@ fn calls_and_their_ends_read_back() {
             assert_eq!(EndedCall::decode(&ended.encode()), Ok(ended));
         }
     }
+
     for body in [StoredBody::Inline("x".into()), StoredBody::Inline(Bytes::new()), StoredBody::TooLarge] {
         let request = StoredRequest {
             method: "POST".to_owned(),

@@ -1,7 +1,7 @@
 //! The JSON document that a destination gets.
 //!
-//! It is stored with the end of its call, so it has only small bodies. A large one is `null`, and is described in the
-//! member `omitted`. Each attempt fills in those that fit, so what stays omitted is what a receiver has to fetch.
+//! The document is stored with the end of its call, so it holds only small bodies. A large body is `null` and is
+//! described under `omitted`. Each attempt fills in the bodies that fit; the receiver has to fetch the rest.
 
 use std::{
     collections::BTreeMap,
@@ -24,10 +24,10 @@ use crate::{
     record::{Answer, CallEnd, EndedCall, LargeBody, StoredBody, StoredRequest},
 };
 
-/// The largest body in a stored document. The end of a call with all that follows from it is one write.
+/// Maximum size of a body in a stored document. The end of a call and its follow-ups must fit into one write.
 const MAX_STORED_PAYLOAD: usize = 128 << 10;
 
-/// Why a reply is missing that its node could not keep.
+/// Explains a response that its node could not store.
 pub(crate) const REPLY_NOT_STORED: &str = "the reply was not stored: it exceeds [tune.calls] max-reply or the \
     namespace's space for objects. Raise the limit, or let the function store the data as an object";
 
@@ -36,13 +36,13 @@ const NO_LONGER_STORED: &str = "it is no longer stored";
 const OMITTED: &str = "omitted";
 const ENCODING: &str = "encoding";
 
-/// A document whose bodies are kept as they were written, with all digits of their numbers.
+/// Keeps bodies as raw JSON, so that numbers lose no precision.
 #[derive(Default)]
 pub(crate) struct ResultDocument {
     members: BTreeMap<String, Box<RawValue>>,
-    /// By the name of the member that is `null`.
+    /// By the name of the field that is `null`.
     omitted: BTreeMap<String, OmittedBody>,
-    /// By the name of the member that is in base64.
+    /// By the name of the field that is in base64.
     encoding: BTreeMap<String, String>,
 }
 
@@ -55,13 +55,13 @@ struct OmittedBody {
     bytes: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     sha256: Option<String>,
-    /// Where the API has it.
+    /// The API path that serves the body.
     #[serde(skip_serializing_if = "Option::is_none")]
     path: Option<String>,
 }
 
 impl ResultDocument {
-    /// What a destination learns of a call.
+    /// The document for an ordinary call.
     pub(super) fn of_call(id: InvocationId, ended: &EndedCall) -> Self {
         let EndedCall { call, end, ended_ms, answer, why } = ended;
         let mut document = Self::default();
@@ -81,7 +81,7 @@ impl ResultDocument {
         document
     }
 
-    /// The same in the form of AWS Lambda, whose clients check the names of all members.
+    /// The document for an event, in AWS Lambda's format. Lambda clients check every field name.
     pub(super) fn of_event(id: InvocationId, ended: &EndedCall, request: Option<&StoredRequest>) -> Self {
         let condition = match ended.end {
             CallEnd::Finished => "Success",
@@ -180,13 +180,13 @@ impl ResultDocument {
 }
 
 impl CallQueue {
-    /// A stored document with its large bodies, as far as the result is within the limit for requests.
+    /// Fills the large bodies into a stored document, as long as the result stays within the request size limit.
     pub(crate) async fn complete_document(&self, stored: &[u8]) -> Result<Bytes, StoreError> {
         let invalid = |error: serde_json::Error| StoreError::new(Code::NotFound, error.to_string());
         let mut document = ResultDocument::decode(stored).map_err(invalid)?;
         let mut free = usize::try_from(self.config.max_body.0).unwrap_or(usize::MAX).saturating_sub(stored.len());
 
-        // By name, so a request comes before its reply: only a reply can be fetched later.
+        // Name order puts the request before the response, which matters because only a response can be fetched later.
         for (member, omitted) in std::mem::take(&mut document.omitted) {
             let Some(large) = omitted.to_large_body().filter(|large| large.size <= free as u64) else {
                 document.omitted.insert(member, omitted);

@@ -84,6 +84,7 @@ fn the_destination_of_an_event_gets_lambdas_record() {
         event_arn: Some("arn:aws:lambda:eu-west-1:000000000000:function:thumb:live".to_owned()),
         body: StoredBody::Inline("[7]".into()),
     };
+
     let calls = follow(&event, Some(&request));
     assert_eq!(calls[0].request.event_arn.as_deref(), Some("arn:aws:lambda:eu-west-1:000000000000:function:alarm"));
     let record = document(&calls[0]);

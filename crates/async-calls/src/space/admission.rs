@@ -1,4 +1,4 @@
-//! Refuses what a namespace has no space for, on every node, by the pressures that the leader has published.
+//! Admission control on every node, based on the pressures that the leader publishes.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -14,18 +14,18 @@ use crate::{
     rows::{PRESSURES, size_key},
 };
 
-/// How long the pressures are used before a request reads them again.
+/// How long the pressures are cached.
 const MAX_AGE: Duration = Duration::from_millis(50);
 
-/// How long that request waits for them. Afterwards it uses the previous ones.
+/// Timeout for refreshing the cache. After a timeout, the request uses the cached pressures.
 const READ_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The namespaces that are under pressure, as this node has last read them.
+/// This node's cache of the namespaces that are under pressure.
 #[derive(Default)]
 pub(crate) struct KnownPressures(Mutex<(Option<Instant>, BTreeMap<Label, Pressure>)>);
 
 impl KnownPressures {
-    /// Whether the caller has to read them again. Concurrent requests go on with the previous ones.
+    /// Whether the caller must refresh the cache. Concurrent requests keep using the cached pressures.
     fn claim_refresh(&self) -> bool {
         let (read_at, _) = &mut *self.0.lock();
         let is_outdated = read_at.is_none_or(|at| at.elapsed() >= MAX_AGE);
@@ -41,7 +41,7 @@ pub(super) fn read_pressure(key: &Key, entry: &Entry) -> Option<(Label, Pressure
 }
 
 impl CallQueue {
-    /// Refuses a request if its namespace has at least this pressure.
+    /// Refuses a request if its namespace's pressure is at least `refused_from`.
     ///
     /// # Errors
     /// `rate_limited`.
@@ -53,6 +53,7 @@ impl CallQueue {
         {
             self.pressures.0.lock().1 = pressures;
         }
+
         let pressure = self.pressures.0.lock().1.get(namespace).copied().unwrap_or_default();
         let why = match pressure {
             _ if pressure < refused_from => return Ok(()),
@@ -69,7 +70,7 @@ impl CallQueue {
         Err(CodedError { code: Code::RateLimited, why })
     }
 
-    /// Refuses a new call or run that its namespace has no space for. A repeated one needs none.
+    /// Refuses a new call or run if its namespace is out of space. A duplicate needs no space, and is admitted.
     ///
     /// # Errors
     /// `rate_limited`.
@@ -79,7 +80,7 @@ impl CallQueue {
         self.unless_repeated(checked, key).await
     }
 
-    /// Withdraws the refusal of a request whose key is in use.
+    /// Overrides a refusal if the request's idempotency key is already in use.
     pub(crate) async fn unless_repeated(
         &self,
         checked: Result<(), CodedError>,
@@ -89,8 +90,8 @@ impl CallQueue {
         if matches!(self.read_key(key).await, Ok(Some(_))) { Ok(()) } else { checked }
     }
 
-    /// Writes something new for a namespace that was admitted, and returns the new values of its counters. If floods
-    /// have filled the store before they could be refused, namespaces with few calls use the space for ends.
+    /// Writes an admitted call or run, and returns the new values of its counters. If floods have filled the store
+    /// before admission could stop them, namespaces with few calls may use the reserve.
     ///
     /// # Errors
     /// [`StoreError`]; `too_large` if the store is full, `overloaded` if too many writes of the namespace wait.
@@ -104,6 +105,7 @@ impl CallQueue {
             let why = format!("too many calls of namespace {namespace} are being accepted; try again");
             return Err(StoreError::new(Code::Overloaded, why));
         };
+
         match self.writer.write(first_try).await {
             Err(error) if error.code() == Code::TooLarge && self.may_use_reserve(namespace).await => {
                 Ok(self.parts.keys.write(&self.store, writes()).await?.counters)
@@ -112,16 +114,16 @@ impl CallQueue {
         }
     }
 
-    /// Never below cluster version 8, where no pressure would end the namespace's growth.
+    /// False below cluster version 8, where no pressure would stop the namespace's growth.
     async fn may_use_reserve(&self, namespace: &Label) -> bool {
         let max_bytes = self.config.total_bytes.0 / 64;
         self.is_at_version_8() && self.waiting_bytes(namespace).await.is_ok_and(|bytes| bytes < max_bytes)
     }
 
-    /// The size of the requests of a namespace's calls that have not ended.
+    /// The total request size of a namespace's unfinished calls, read from the local replica.
     ///
     /// # Errors
-    /// [`StoreError`].
+    /// The store is unavailable.
     pub async fn waiting_bytes(&self, namespace: &Label) -> Result<u64, StoreError> {
         let found = self.parts.keys.get(&self.store, &[size_key(namespace)], Consistency::Local).await?;
         Ok(found.iter().flatten().find_map(Entry::as_counter).unwrap_or_default().unsigned_abs())

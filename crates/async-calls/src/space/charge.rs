@@ -9,39 +9,39 @@ use crate::{
     rows::{CallsView, call_key, dead_letter_key, ended_key},
 };
 
-/// What the store counts for a row beside its key and its value.
+/// The store's per-row overhead, in addition to the key and the value.
 const ROW_OVERHEAD: u64 = 64;
 
-/// The row of a request beside its URI, headers and body.
+/// The size of a request row, excluding its URI, headers and body.
 const REQUEST_ROW_BYTES: u64 = 128;
 
-/// The row of a call's place in its order, or in the index of dead letters.
+/// The size of an ordering row or a dead letter's index row.
 const INDEX_ROW_BYTES: u64 = 150;
 
-/// What a row takes from a namespace.
+/// What a row counts against a namespace's share.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RowCharge {
-    /// The namespace.
+    /// The namespace that is charged.
     pub namespace: Label,
-    /// The row's size, and that of rows that exist only with it and have no charge of their own.
+    /// The size of the row, plus the size of dependent rows that have no charge of their own.
     pub bytes: u64,
-    /// Whether it may be deleted early.
+    /// Decides whether and in which order the row is evicted.
     pub kind: RowKind,
 }
 
 /// What may happen to a row when its namespace is out of space.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RowKind {
-    /// It is needed, or is deleted with another row.
+    /// Never evicted on its own.
     Pinned,
-    /// It is an idempotency key, which stays for its promised time.
+    /// An idempotency key, which is kept until it expires.
     Key,
-    /// It is deleted first.
+    /// Evicted first.
     Result {
         /// The bytes of all rows that are deleted with it.
         frees: u64,
     },
-    /// It is deleted when no result is left.
+    /// Evicted once no result is left.
     DeadLetter {
         /// The bytes of all rows that are deleted with it.
         frees: u64,
@@ -53,8 +53,8 @@ pub trait RowAccounting: Send + Sync {
     /// The charge of a row of this state; `None` for the rows of other features.
     fn charge(&self, state: &KeySpace, key: &Key, entry: &Entry) -> Option<RowCharge>;
 
-    /// Deletes a result or dead letter with all its rows; no writes for the rows of other features. A long list is
-    /// split into batches, so its conditions must come first.
+    /// The writes that delete a result or dead letter with all its rows; empty for the rows of other features. A long
+    /// list is split into batches, so conditional writes must come first.
     fn eviction_writes(&self, state: &KeySpace, key: &Key) -> Vec<Write>;
 
     /// Records that the [`eviction_writes`](Self::eviction_writes) of one row have taken effect.
@@ -66,11 +66,12 @@ pub fn row_bytes(key: &Key, entry: &Entry) -> u64 {
     ROW_OVERHEAD + (key.as_str().len() + entry.value.len()) as u64
 }
 
-/// The charge of a row of calls or triggers that names its namespace. Requests and indexes are part of their call's.
+/// The charge of a call or trigger row that names its namespace. Requests and indexes are charged with their call.
 pub(super) fn direct_charge(key: &Key, entry: &Entry) -> Option<RowCharge> {
     let (prefix, rest) = key.as_str().split_once('/')?;
     let own = row_bytes(key, entry);
     let with_request = |call: &CallOwner| own + REQUEST_ROW_BYTES + call.request_bytes;
+
     let (namespace, bytes, kind) = match prefix {
         "c" => {
             let call = CallOwner::of_call(&entry.value)?;
@@ -90,7 +91,7 @@ pub(super) fn direct_charge(key: &Key, entry: &Entry) -> Option<RowCharge> {
     Some(RowCharge { namespace, bytes, kind })
 }
 
-/// The charge of an idempotency key of cluster version 7. Its call tells the namespace, for as long as that is stored.
+/// The charge of an idempotency key from cluster version 7. The namespace is known only while the key's call is stored.
 pub(super) fn old_key_charge(view: CallsView<'_>, key: &Key, entry: &Entry) -> Option<RowCharge> {
     key.as_str().strip_prefix("k/")?;
     let id = FirstRequest::decode(&entry.value)?.id;

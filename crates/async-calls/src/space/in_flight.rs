@@ -1,5 +1,5 @@
-//! Divides this node's queue of writes among the namespaces, by the rule for the store: a namespace gets at most twice
-//! the room that remains free.
+//! Shares this node's write queue between namespaces by the same rule as the store: a namespace gets at most twice the
+//! space that remains free.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 
 use crate::batch_writer::MAX_PENDING;
 
-/// What a small write counts as, so that the bytes of the queue also bound its length.
+/// The minimum charge per write, so that the byte limit also bounds the queue's length.
 const MIN_BYTES: usize = MAX_PENDING.1 / MAX_PENDING.0;
 
 /// The writes for new calls and runs that wait on this node.
@@ -21,7 +21,7 @@ struct QueuedBytes {
     by_namespace: BTreeMap<Label, usize>,
 }
 
-/// The room of one write, until it is dropped.
+/// Holds one write's share of the queue until it is dropped.
 pub(super) struct WritePermit<'a> {
     writes: &'a WritesInFlight,
     namespace: &'a Label,

@@ -18,10 +18,10 @@ use crate::{
     upkeep::EarlyDeletion,
 };
 
-/// The leader's state of the accounting.
+/// The leader's accounting state.
 #[derive(Default)]
 pub(crate) struct SpaceKeeper {
-    /// None while the store is so small that no namespace can reach a limit.
+    /// `None` while the store is so small that no namespace can reach a limit.
     ledger: Option<Ledger>,
     log: SpaceLog,
 }
@@ -30,16 +30,16 @@ pub(crate) struct SpaceKeeper {
 struct Eviction<'a> {
     namespace: &'a Label,
     is_dead_letter: bool,
-    /// None for a call.
+    /// `None` for a call.
     feature: Option<&'a dyn RowAccounting>,
 }
 
 impl SpaceKeeper {
-    /// Enforces the shares in this state. What cannot be written is found again in the next one.
+    /// Enforces the shares in this state of the store. The next round retries failed writes.
     pub(crate) async fn enforce(&mut self, queue: &Arc<CallQueue>, state: &Arc<KeySpace>) {
         let stored = state.stored_bytes(None);
         let space = StoreSpace::new(&queue.config, stored);
-        // With a margin, because starting again reads all rows.
+        // Hysteresis, because rebuilding the ledger reads all rows.
         let threshold = space.tracking_threshold() / if self.ledger.is_some() { 2 } else { 1 };
         let mut ledger = self.ledger.take().filter(|_| stored >= threshold).unwrap_or_default();
         if stored >= threshold {
@@ -67,6 +67,7 @@ impl SpaceKeeper {
     ) -> Vec<Vec<Write>> {
         let mut stored: BTreeMap<_, _> =
             view.entries(PRESSURES).filter_map(|(key, row)| read_pressure(key, row)).collect();
+
         let mut changed = Vec::new();
         for (namespace, account) in &ledger.accounts {
             let previous = stored.remove(namespace).unwrap_or_default();
@@ -76,6 +77,7 @@ impl SpaceKeeper {
             }
             changed.extend((pressure != previous).then(|| pressure_write(namespace, pressure)));
         }
+
         changed.extend(stored.keys().map(|namespace| pressure_write(namespace, Pressure::None)));
         changed
     }

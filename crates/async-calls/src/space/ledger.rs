@@ -14,14 +14,14 @@ use super::{
 };
 use crate::{CallQueue, rows::CallsView};
 
-/// The most results and dead letters of one namespace that are deleted in one round.
+/// Maximum number of results and dead letters that one round evicts per namespace.
 const MAX_EVICTED: usize = 4_000;
 
-/// A result or dead letter. They sort in the order of their eviction: results first, and the oldest first.
+/// A result or dead letter. Sorts in eviction order: results before dead letters, then oldest first.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Evictable {
     pub(super) is_dead_letter: bool,
-    /// Tells its age, whatever the clocks said.
+    /// Orders by age without relying on clocks.
     pub(super) revision: u64,
     pub(super) key: Key,
 }
@@ -30,7 +30,7 @@ pub(super) struct Evictable {
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Account {
     pub(super) usage: Usage,
-    /// With the bytes that each one frees.
+    /// Maps each evictable row to the bytes that its eviction frees.
     evictable: BTreeMap<Evictable, u64>,
 }
 
@@ -95,18 +95,19 @@ impl Ledger {
 }
 
 impl Account {
-    /// What has to be deleted for the namespace to fit into its share.
+    /// The rows to evict so that the namespace fits into its share.
     pub(super) fn excess(&self, share: u64) -> Vec<&Evictable> {
         let allowance = self.usage.allowance(share);
         let mut target = allowance;
         let mut remaining = self.usage.total;
         let mut excess = Vec::new();
+
         for (evictable, frees) in self.evictable.iter().take(MAX_EVICTED) {
             if remaining <= target {
                 break;
             }
             if evictable.is_dead_letter {
-                // Leaves room for results. Otherwise each new one would be deleted before its client has read it.
+                // Leaves headroom for results. Otherwise each new result would be evicted before its client reads it.
                 target = allowance - allowance / 16;
             }
             remaining = remaining.saturating_sub(*frees);

@@ -8,7 +8,7 @@ use tracing::warn;
 
 use super::Pressure;
 
-/// The shortest time between two reports about one namespace.
+/// Minimum time between two reports about one namespace.
 const INTERVAL: Duration = Duration::from_secs(10);
 
 /// What has happened to a namespace since its last report.
@@ -16,7 +16,7 @@ const INTERVAL: Duration = Duration::from_secs(10);
 pub(super) struct SpaceEvents {
     pub(super) results: usize,
     pub(super) dead_letters: usize,
-    /// Set when it has risen.
+    /// Set if the pressure has risen.
     pub(super) pressure: Pressure,
 }
 

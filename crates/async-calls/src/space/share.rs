@@ -1,7 +1,8 @@
 //! How much space a namespace may have, and what is refused beyond it. Pure.
 //!
-//! The share is `namespace-bytes` while the store has room. Otherwise it is twice the space that remains free, as with
-//! the dynamic thresholds of a switch's shared buffer: however many namespaces flood, they leave room for the others.
+//! The share is `namespace-bytes` while the store has enough space. Otherwise it is twice the remaining free space,
+//! like the dynamic thresholds of a switch's shared buffer: however many namespaces flood, space remains for the
+//! others.
 
 use crate::Config;
 
@@ -16,7 +17,7 @@ pub(crate) struct Usage {
     pub(crate) evictable: u64,
 }
 
-/// How full a namespace is. Each level includes the refusals of those before it.
+/// How full a namespace is. Each level also refuses what the lower levels refuse.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub enum Pressure {
     /// Nothing is refused.
@@ -26,8 +27,8 @@ pub enum Pressure {
     FullOfKeys,
     /// New calls and runs are refused.
     Full,
-    /// What was accepted keeps growing, such as the replies in runs. Their bodies become objects, and steps with many
-    /// calls wait.
+    /// Accepted work keeps growing, for example through the responses in runs. Its bodies become objects, and steps
+    /// with many calls wait.
     Overfull,
 }
 
@@ -51,12 +52,12 @@ impl Pressure {
 }
 
 impl Usage {
-    /// What cannot be deleted early.
+    /// The bytes that cannot be evicted.
     const fn pinned(self) -> u64 {
         self.total.saturating_sub(self.evictable)
     }
 
-    /// How much the namespace may have. Its keys outlast a shrinking share, and a quarter remains for everything else.
+    /// The namespace's effective limit. Its keys outlast a shrinking share, and a quarter share remains for other rows.
     pub(crate) fn allowance(self, share: u64) -> u64 {
         share.max(self.keys + share / 4)
     }
@@ -111,7 +112,7 @@ impl StoreSpace {
         fitting
     }
 
-    /// The pressure of a namespace. It falls below `previous` only with a margin, so that it does not flap.
+    /// The pressure of a namespace, with hysteresis: it falls below `previous` only by a margin, so it does not flap.
     pub(crate) fn pressure(self, usage: Usage, share: u64, previous: Pressure) -> Pressure {
         let with_margin = |margin: u64| {
             let pinned = usage.pinned() + margin;

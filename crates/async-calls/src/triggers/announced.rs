@@ -1,5 +1,5 @@
-//! Events that are stored before they happen. A node that causes an event, such as an upload, can fail before it has
-//! told anyone; then the leader finds the announcement, and looks whether the event has happened.
+//! Write-ahead announcements of events. A node that causes an event, such as an upload, can fail before it reports the
+//! event. The leader then finds the announcement, and checks whether the event has happened.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::{
     rows::{announced_key, announced_prefix},
 };
 
-/// How long an event may take to happen. An announcement that is older is forgotten.
+/// An announcement expires after this time.
 const LONGEST_EVENT: Duration = Duration::from_hours(24);
 
 /// An event that may have happened.
@@ -23,14 +23,14 @@ const LONGEST_EVENT: Duration = Duration::from_hours(24);
 pub struct Announcement {
     key: Key,
     revision: u64,
-    /// When it was announced, in milliseconds since 1970.
+    /// When it was announced, in milliseconds since the Unix epoch.
     pub announced_ms: u64,
     /// What the source needs to find out whether the event has happened.
     pub details: Bytes,
 }
 
 impl EventSink {
-    /// The same trigger for an announced event that this many calls have led to.
+    /// Sets the depth of the calls for announced events: how many calls have led to the event.
     #[must_use]
     pub fn at_depth(self, depth: u32) -> Self {
         Self { depth, ..self }
@@ -39,7 +39,7 @@ impl EventSink {
     /// Announces an event that is about to happen.
     ///
     /// # Errors
-    /// [`StoreError`]. Then the event must not happen, because it could be lost.
+    /// The announcement was refused or not stored. The caller must not cause the event, because it could be lost.
     pub async fn announce(&self, details: Bytes) -> Result<Announcement, StoreError> {
         let queue = &self.queue;
         let admitted = queue.admit(&self.function.namespace, None).await;
@@ -50,7 +50,7 @@ impl EventSink {
         let key = announced_key(&self.function.namespace, &self.name, id);
         let announced_ms = queue.parts.clock.now_ms();
         let expires_ms = Some(announced_ms.saturating_add(to_millis(LONGEST_EVENT)));
-        // The time first, since a list of announcements has no other one.
+        // The value starts with the time, because listed entries carry no timestamp.
         let value = [&announced_ms.to_be_bytes()[..], &details[..]].concat().into();
         let write = Write::new(key.clone(), Change::Set { value, expires_ms });
         let written = queue.parts.keys.write(&queue.store, vec![write]).await;
@@ -58,11 +58,11 @@ impl EventSink {
         Ok(Announcement { key, revision, announced_ms, details })
     }
 
-    /// Starts the function for an announced event that has happened, with a JSON document as its body. Returns false if
-    /// that was done before.
+    /// Starts the function for an announced event, with `document` as the body. Returns false if the event was already
+    /// confirmed.
     ///
     /// # Errors
-    /// [`StoreError`]. The leader tries it again.
+    /// The call could not be stored. The leader retries it later.
     pub async fn confirm(&self, announcement: &Announcement, document: &Value) -> Result<bool, StoreError> {
         let end = Write {
             condition: Condition::Revision(announcement.revision),
@@ -78,7 +78,7 @@ impl EventSink {
     /// Starts the function without an announcement.
     ///
     /// # Errors
-    /// [`StoreError`].
+    /// The store is unavailable.
     pub async fn start(&self, document: &Value) -> Result<(), StoreError> {
         self.accept_document(document, Vec::new()).await
     }
@@ -107,10 +107,10 @@ impl EventSink {
         }
     }
 
-    /// Some events that were announced and neither confirmed nor withdrawn, the oldest first.
+    /// One page of the announcements that were neither confirmed nor withdrawn, oldest first.
     ///
     /// # Errors
-    /// [`StoreError`].
+    /// The store is unavailable.
     pub async fn announcements(&self) -> Result<Vec<Announcement>, StoreError> {
         let prefix = announced_prefix(&self.function.namespace, &self.name);
         let range = KeyRange { prefix, after: None, limit: 0 };

@@ -16,7 +16,7 @@ use crate::{
     rows::request_key,
 };
 
-/// The time at the start, in seconds since 1970.
+/// The time at the start, in seconds since the Unix epoch.
 pub(super) const NOW: u64 = 1_798_000_000;
 
 pub(super) struct TriggerBench {

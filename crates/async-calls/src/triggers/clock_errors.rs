@@ -1,7 +1,7 @@
-//! Schedules under a clock that was wrong, from cluster version 8. Pure.
+//! Keeps schedules correct across wall clock errors, from cluster version 8. Pure.
 //!
-//! A schedule remembers the ranges of time whose ticks have fired. So it can follow a clock that is set back, instead
-//! of waiting for its last run, and still fires no tick twice.
+//! A schedule remembers the time ranges whose ticks have fired. It can therefore follow a clock that is set back,
+//! without waiting for the time of its last run and without firing a tick twice.
 
 use onrush_types::MissedTicks;
 
@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{CLOCK_TOLERANCE_MS, ClockStep};
 
-/// Ranges that are remembered. Beyond that, the two closest ones are merged.
+/// Maximum number of remembered ranges. Above it, the two closest ranges are merged.
 const MAX_RANGES: usize = 16;
 
 /// What the leader knows about its clock.
@@ -20,11 +20,11 @@ const MAX_RANGES: usize = 16;
 pub(crate) struct ClockReading {
     pub(crate) now_ms: u64,
     pub(crate) step: Option<ClockStep>,
-    /// Whether to look for a next tick that is too far away. That evaluates cron lines, so not in every round.
+    /// Whether to check for a next tick that is too far away. This evaluates cron lines, so most rounds skip it.
     pub(crate) must_check_next: bool,
 }
 
-/// As [`plan_firing`], with the corrections for wrong clocks.
+/// Like [`plan_firing`], with corrections for wrong clocks.
 pub(crate) fn plan_corrected_firing(
     schedule: &Schedule,
     stored: Option<&ScheduleState>,
@@ -41,6 +41,7 @@ pub(crate) fn plan_corrected_firing(
 
     let mut firing = plan_firing(schedule, Some(&state), clock.now_ms, limits, is_running)?;
     let Some(tick_ms) = firing.tick_ms.or(state.next_ms.filter(|_| firing.is_overlapping)) else { return Some(firing) };
+
     if state.fired.iter().any(|range| range.contains(tick_ms)) {
         let next_ms = first_unfired_after(&schedule.timing, &state.fired, tick_ms);
         return Some(Firing::without_call(ScheduleState { next_ms, ..state }, 0));
@@ -60,7 +61,7 @@ fn with_ranges(mut state: ScheduleState, schedule: &Schedule, now_ms: u64, limit
     state
 }
 
-/// Moves the next tick if a jump of the clock has left it too far ahead or behind.
+/// Moves the next tick if a clock step has left it too far ahead or behind.
 fn correct_next_tick(schedule: &Schedule, state: &ScheduleState, clock: ClockReading) -> Option<Firing> {
     let Schedule { timing, spec, trigger, .. } = schedule;
     let move_to = |next_ms, missed| Some(Firing::without_call(ScheduleState { next_ms, ..state.clone() }, missed));

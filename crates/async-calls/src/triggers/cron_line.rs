@@ -1,4 +1,4 @@
-//! A cron line in a time zone, with Debian cron's rule for changes of the clock. Pure.
+//! A cron line in a time zone, with Debian cron's rule for daylight saving transitions. Pure.
 //!
 //! A line whose seconds, minutes or hours start with `*` follows the clock: it has no ticks in a skipped hour, and
 //! twice as many in a repeated one. Every other line names times of the day. Each of those fires once: at the end of a
@@ -61,8 +61,8 @@ impl CronLine {
         self.fixed_ticks(offset.to_datetime(time), Direction::Backward).find(|tick| *tick <= time)
     }
 
-    /// The ticks from a time of the day on. croner would drop a tick whose gap ends on the next day, so it only gets
-    /// times without a zone.
+    /// The ticks from a local time on. croner would drop a tick whose gap ends on the next day, so it is given only
+    /// civil times.
     fn fixed_ticks(&self, from: DateTime, direction: Direction) -> impl Iterator<Item = Timestamp> {
         self.cron.iter_from(from, direction).map_while(|civil| self.resolve(civil))
     }
@@ -81,7 +81,7 @@ pub(super) fn is_line_of_version_7(line: &str) -> bool {
     CronParser::new().parse(line).is_ok()
 }
 
-/// What to write instead of the spelling of another scheduler.
+/// A hint for a line in another scheduler's syntax.
 fn find_hint(line: &str) -> Option<&'static str> {
     let line = line.trim().to_ascii_lowercase();
     let fields: Vec<_> = line.split_whitespace().collect();

@@ -1,4 +1,4 @@
-//! Events from outside, whatever their source is. Each becomes one asynchronous call.
+//! External events from any source. Each event becomes one asynchronous call.
 
 use std::{borrow::Cow, collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -18,65 +18,64 @@ use crate::{
     metrics::{self, EventOutcome},
 };
 
-/// Where events have to be fetched, such as a message broker. Only the leader of the calls follows it, so that this
-/// happens once in the cluster. Events that are pushed, such as webhooks, go to [`EventSink::accept`] as well, but on
-/// any node.
+/// A source that events are pulled from, such as a message broker. Only the leader of the calls follows it, so the
+/// cluster has one consumer. Pushed events, such as webhooks, reach [`EventSink::accept`] on any node.
 #[async_trait]
 pub trait EventSource: Send + Sync + 'static {
-    /// Whether the events of such a trigger come from here.
+    /// Whether this source handles triggers of this kind.
     fn provides(&self, source: &TriggerSource) -> bool;
 
-    /// Passes events to `events`, and acknowledges each one only after its call was accepted. So none is lost, and a
-    /// repeated one has the same id. Returns why it cannot go on, and is called again after a pause. The future can be
-    /// dropped at any time.
+    /// Passes events to `events`. Must acknowledge an event only after its call was accepted, and must give a
+    /// redelivered event the same id. Returns the error that stopped it, and is called again after a backoff. Must be
+    /// cancel-safe.
     async fn follow(&self, events: &EventSink) -> CodedError;
 }
 
 /// An event that starts a function.
 #[derive(Debug, Clone, Default)]
 pub struct Event {
-    /// Identifies the event among those of its trigger. A second one with the same id starts no call, for as long as
-    /// idempotency keys or the ids of messages are kept. None if the source does not tell it.
+    /// Deduplicates the events of one trigger, for as long as idempotency keys or message ids are kept. `None` if the
+    /// source provides no id.
     pub id: Option<String>,
-    /// Whether a repetition is the same event even if its request differs. Otherwise it is refused.
+    /// Whether an event with a known id counts as a duplicate even if its request differs. Otherwise it is refused.
     pub ignores_changes: bool,
     /// The id that builds of cluster version 7 give the event.
     pub former_id: Option<FormerId>,
-    /// How many calls have led to it. An event beyond the end of its chain becomes a dead letter.
+    /// How many calls have led to the event. An event that exceeds the depth limit becomes a dead letter.
     pub depth: u32,
-    /// Is added to the query of the trigger's path.
+    /// Appended to the query of the trigger's path.
     pub query: Option<String>,
-    /// The headers that the function gets.
+    /// Passed to the function, with `x-onrush-trigger` added.
     pub headers: HeaderMap,
-    /// The body that the function gets.
+    /// Passed to the function unchanged. At most [`EventSink::max_body`] bytes.
     pub body: Bytes,
 }
 
-/// An id that other events can have too, such as the number of a message in a stream that was created again. It is only
-/// used where an older build could get the same event.
+/// A legacy event id that may not be unique, such as a sequence number in a stream that was recreated. It is used only
+/// where an older build could receive the same event.
 #[derive(Debug, Clone)]
 pub struct FormerId {
-    /// The id.
+    /// Must equal the id that an older build derives for the event.
     pub id: String,
     /// Whether the source has delivered the event before.
     pub is_redelivery: bool,
 }
 
-/// A trigger that gets events.
+/// Turns the events of one trigger into calls.
 #[derive(Clone)]
 pub struct EventSink {
     pub(super) queue: Arc<CallQueue>,
     pub(super) function: FunctionName,
     pub(super) name: Label,
     pub(super) spec: TriggerSpec,
-    /// The revision that has last changed it.
+    /// The catalog revision that last changed the trigger.
     pub(super) definition: Revision,
     /// The depth of the calls for announced events.
     pub(super) depth: u32,
 }
 
 impl EventSink {
-    /// A trigger of this function.
+    /// The sink keeps a copy of the trigger's definition, and does not see later changes.
     pub fn new(queue: &Arc<CallQueue>, function: &Function, name: &Label, trigger: &Trigger) -> Self {
         Self::of_trigger(queue, &function.name, name, trigger)
     }
@@ -92,7 +91,7 @@ impl EventSink {
         }
     }
 
-    /// The triggers in a namespace with such a source.
+    /// The sinks of all triggers in `namespace` whose source matches `is_wanted`.
     pub fn find_all(
         queue: &Arc<CallQueue>,
         catalog: &Catalog,
@@ -107,17 +106,17 @@ impl EventSink {
         found
     }
 
-    /// The name of the trigger.
+    /// The trigger's name, which is unique within its namespace.
     pub const fn name(&self) -> &Label {
         &self.name
     }
 
-    /// The function that it starts.
+    /// The function that the trigger starts.
     pub const fn function(&self) -> &FunctionName {
         &self.function
     }
 
-    /// What it is about.
+    /// The kind of the trigger, with the settings of its source.
     pub const fn source(&self) -> &TriggerSource {
         &self.spec.source
     }
@@ -127,11 +126,11 @@ impl EventSink {
         usize::try_from(self.queue.config.max_body.0).unwrap_or(usize::MAX)
     }
 
-    /// Accepts the call for an event, under this id. It is on the disks of a majority when this returns. For a repeated
+    /// Accepts the call for an event under the id `call`, and returns once a majority has it on disk. For a duplicate
     /// event, returns the id of the first call.
     ///
     /// # Errors
-    /// Why the call was not accepted.
+    /// The call was refused or could not be stored. The error is also recorded in the trigger's health.
     pub async fn accept(&self, call: InvocationId, event: Event) -> Result<InvocationId, CodedError> {
         let accepted = self.accept_once(call, &event).await;
         match &accepted {
@@ -159,11 +158,12 @@ impl EventSink {
             && self.must_use(former).await?
         {
             match self.accept_call(call, event, Some(&former.id)).await {
-                // It stands for another event.
+                // The former id belongs to another event.
                 Err(error) if error.code == Code::Conflict => {}
                 accepted => return accepted,
             }
         }
+
         match (self.accept_call(call, event, event.id.as_deref()).await, &event.id) {
             (Err(error), Some(id)) if error.code == Code::Conflict => {
                 let first = if event.ignores_changes { self.find_call(id).await? } else { None };
@@ -185,7 +185,7 @@ impl EventSink {
         Ok(if is_in_use { former.is_redelivery } else { has_older_builds })
     }
 
-    /// The call that an id of an event stands for.
+    /// The call that was accepted for this event id, if any.
     async fn find_call(&self, event_id: &str) -> Result<Option<InvocationId>, CodedError> {
         let key = IdempotencyKey::of_call(&self.function, &self.idempotency_key(event_id), self.keep_ids());
         Ok(self.queue.read_key(&key).await.map_err(to_coded_error)?.map(|first| first.id))
@@ -199,6 +199,7 @@ impl EventSink {
     ) -> Result<InvocationId, CodedError> {
         let uri = add_query(function_uri(&self.function, &self.spec), event.query.as_deref()).parse::<Uri>();
         let uri = uri.map_err(|error| CodedError { code: Code::BadRequest, why: format!("path: {error}") })?;
+
         let mut request = Request::new(Body::whole(event.body.clone()));
         *request.method_mut() = Method::POST;
         *request.uri_mut() = uri;
@@ -213,7 +214,7 @@ impl EventSink {
         self.queue.accept_with_key_time(NewCall { id, function, request, event: None, options }, self.keep_ids()).await
     }
 
-    /// Clients of the function have other keys.
+    /// The prefix separates event ids from the idempotency keys of the function's clients.
     fn idempotency_key(&self, event_id: &str) -> String {
         format!("trigger {} {event_id}", self.name)
     }

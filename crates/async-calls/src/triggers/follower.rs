@@ -1,5 +1,4 @@
-//! Follows the sources of events, on the node that leads the calls. On every node, it stores what that has observed of
-//! triggers.
+//! Follows event sources on the leader of the calls. On every node, also writes that node's trigger health reports.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -13,13 +12,13 @@ use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use super::{EventSink, EventSource, health::survey_health};
 use crate::{CallQueue, metrics, rows::CallsView};
 
-/// How often the leader checks the triggers and its lead.
+/// How often the leader checks for changed triggers and for lost leadership.
 const LEADER_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How often another node checks whether it leads now.
+/// How often a follower checks whether it has become the leader.
 const FOLLOWER_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The pause after a source has failed.
+/// Backoff after a source has failed.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
 /// How often a node checks whether it has reports to write.
@@ -39,7 +38,7 @@ pub struct EventFollower {
 type TriggerVersion = (FunctionName, Label, Revision);
 
 impl EventFollower {
-    /// Follows these sources for the triggers of the catalog.
+    /// Each trigger is followed by the first of `sources` that provides it.
     pub fn new(queue: Arc<CallQueue>, replica: Arc<dyn StoreReplica>, sources: Vec<Arc<dyn EventSource>>) -> Self {
         Self { queue, replica, sources }
     }
@@ -76,9 +75,11 @@ impl EventFollower {
         loop {
             sleep(interval).await;
             interval = if self.replica.leading_state().is_some() { LEADER_INTERVAL } else { FOLLOWER_INTERVAL };
+
             let catalog = self.queue.parts.catalog.borrow().clone();
             let state = self.replica.leading_state();
             let wanted = state.map(|state| self.find_triggers(&catalog, &state)).unwrap_or_default();
+
             followed.retain(|trigger, task| wanted.contains_key(trigger) && !task.is_finished());
             for (trigger, (source, events)) in wanted {
                 followed

@@ -1,9 +1,9 @@
 //! The state and the last error of each trigger.
 //!
-//! Any node can see a trigger fail: the leader follows sources and fires schedules, and every gateway gets webhooks.
-//! Each collects its reports in memory and merges them into the trigger's row at intervals, so a flood of failures
-//! costs a bounded number of writes and log lines. A failure that is not reported again expires, because the node that
-//! sees the next success may be another one.
+//! Any node can see a trigger fail: the leader follows sources and fires schedules, and every gateway receives
+//! webhooks. Each node collects its reports in memory and periodically merges them into the trigger's row, so a flood
+//! of failures causes a bounded number of writes and log lines. A failure expires unless it is reported again, because
+//! a different node may see the next success.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -26,10 +26,10 @@ use crate::{
     rows::{CallsView, health_key, health_prefix},
 };
 
-/// The shortest time between two writes of a node for one trigger.
+/// Minimum time between two writes of a node for one trigger.
 const WRITE_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The shortest time between two log lines about one trigger.
+/// Minimum time between two log lines about one trigger.
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
 
 /// How long a failure counts without another report, and how long a node relies on its own last report.
@@ -37,13 +37,13 @@ const REPORT_LIFETIME: Duration = Duration::from_mins(1);
 
 const MAX_ERROR_CHARS: usize = 400;
 
-/// Rows that are read and written together.
+/// Maximum number of rows per read and write.
 const PAGE: usize = 200;
 
-/// Whether a trigger does its work.
+/// The health of a trigger, as operators see it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TriggerState {
-    /// Nothing is known to be wrong.
+    /// No failure is known.
     Active,
     /// The leader has not reached the broker yet.
     Connecting,
@@ -60,7 +60,7 @@ pub enum TriggerState {
 /// The row of a trigger.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct TriggerHealth {
-    /// The revision of the catalog that has last changed the trigger.
+    /// The revision of the catalog that last changed the trigger.
     #[prost(uint64, tag = "1")]
     pub(super) definition: u64,
     /// Empty if there was none.
@@ -68,7 +68,7 @@ pub(super) struct TriggerHealth {
     pub(super) last_error: String,
     #[prost(uint64, tag = "3")]
     pub(super) last_error_ms: u64,
-    /// When it was last seen to fail; none if it has worked since.
+    /// When it was last seen to fail; `None` if it has worked since.
     #[prost(uint64, optional, tag = "4")]
     failed_ms: Option<u64>,
 }
@@ -87,12 +87,12 @@ struct LocalReports {
     logged_at: Option<Instant>,
 }
 
-/// The sum of some reports.
+/// The combined effect of several reports.
 #[derive(Clone, Default)]
 struct HealthChange {
     /// A sender's mistake does not change whether the trigger is failing.
     verdict: Option<Verdict>,
-    /// With its time.
+    /// The most recent error.
     error: Option<(String, u64)>,
     /// Whether a trigger without a row counts as connecting.
     needs_row: bool,
@@ -135,7 +135,7 @@ impl Stored for TriggerHealth {
 }
 
 impl HealthChange {
-    /// The new row; none if the stored one stays.
+    /// The new row; `None` if the stored one stays.
     fn apply(self, definition: u64, stored: Option<TriggerHealth>) -> Option<TriggerHealth> {
         if stored.as_ref().is_some_and(|stored| stored.definition > definition) {
             return None;
@@ -170,7 +170,7 @@ impl EventSink {
         });
     }
 
-    /// Records that events cannot be fetched or stored. Repeat it at least once a minute while that lasts.
+    /// Records that events cannot be fetched or stored. Call it at least once a minute while the failure lasts.
     pub fn report_failure(&self, why: &str) {
         metrics::count_trigger_failure(self.source().kind());
         let error = self.describe_error(why);
@@ -190,13 +190,14 @@ impl EventSink {
         }
     }
 
-    /// Records an event that was refused through its sender's fault. Any client can cause that, so the state stays.
+    /// Records an event that was refused through its sender's fault. Any client can cause this, so the trigger's state
+    /// does not change.
     pub fn report_refusal(&self, why: &str) {
         let error = self.describe_error(why);
         self.update_reports(|reports| reports.unwritten.get_or_insert_default().error = Some(error));
     }
 
-    /// The text as terminals can show it, and its time.
+    /// Timestamps an error, and makes its text safe for terminals.
     fn describe_error(&self, why: &str) -> (String, u64) {
         let printable = why.chars().map(|letter| if letter.is_control() { ' ' } else { letter });
         (printable.take(MAX_ERROR_CHARS).collect(), self.queue.parts.clock.now_ms())
@@ -214,7 +215,7 @@ impl EventSink {
 }
 
 impl HealthReports {
-    /// Takes a page of the changes that are due, each with its key and definition.
+    /// Takes one page of the changes that are due to be written.
     fn take_due(&self) -> Vec<(Key, u64, HealthChange)> {
         let mut all = self.0.lock();
         let is_younger = |at: Option<Instant>, age| at.is_some_and(|at: Instant| at.elapsed() < age);
@@ -228,7 +229,7 @@ impl HealthReports {
         taken.take(PAGE).collect()
     }
 
-    /// Keeps changes that were not written, unless there are newer ones.
+    /// Puts back changes that were not written, unless newer changes exist.
     fn give_back(&self, changes: Vec<(Key, u64, HealthChange)>) {
         let mut all = self.0.lock();
         for (key, definition, change) in changes {
@@ -285,6 +286,7 @@ pub(super) fn survey_health(view: CallsView<'_>, catalog: &Catalog) -> HealthSur
         let (namespace, name) = key.as_str().get(2..)?.split_once('/')?;
         Some(catalog.trigger(&namespace.parse::<Label>().ok()?, &name.parse().ok()?)?.1)
     };
+
     let mut survey = HealthSurvey::default();
     for (key, entry) in view.entries(&health_prefix(None)) {
         let Ok(health) = <TriggerHealth as Stored>::decode(&entry.value) else { continue };

@@ -1,4 +1,4 @@
-//! Triggers as operators see them: what they do next and what they have done. Schedules can also be paused.
+//! Operator actions on triggers: listing their status, and pausing schedules.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -26,45 +26,45 @@ use crate::{
     rows::{call_key, dead_letter_index, health_key, health_prefix, schedule_key, schedule_prefix, ticket_key},
 };
 
-/// Calls whose state is read at once.
+/// Maximum number of calls per read.
 const PAGE: usize = 400;
 
-/// How often a change is tried again after the schedule has fired meanwhile.
+/// Maximum number of tries for a write that conflicts with a firing schedule.
 pub(super) const MAX_TRIES: usize = 8;
 
-/// A trigger, and what it has done.
+/// A trigger's definition, health and last activity.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TriggerStatus {
-    /// The function that it starts.
+    /// The function that the trigger starts.
     pub function: FunctionName,
-    /// Its name.
+    /// Unique within the function's namespace.
     pub name: Label,
-    /// Its definition.
+    /// The definition in this node's catalog.
     pub spec: TriggerSpec,
-    /// The revision that has last changed it.
+    /// The catalog revision that last changed the trigger.
     pub changed: Revision,
-    /// Whether it does its work.
+    /// [`TriggerState::Unknown`] if the trigger's health cannot be read.
     pub state: TriggerState,
-    /// The last failure or refused event since it was changed.
+    /// The last failure or refused event since the trigger was changed.
     pub last_error: Option<String>,
-    /// When that was, in milliseconds since 1970.
+    /// The time of `last_error`, in milliseconds since the Unix epoch.
     pub last_error_ms: Option<u64>,
     /// For schedules: whether it is paused.
     pub is_paused: bool,
-    /// For schedules: when it fires next, in milliseconds since 1970.
+    /// For schedules: when it fires next, in milliseconds since the Unix epoch.
     pub next_ms: Option<u64>,
-    /// For schedules: for when its last call was scheduled.
+    /// For schedules: the tick of the last call.
     pub last_ms: Option<u64>,
-    /// The id of that call.
+    /// For schedules: the id of the last call.
     pub last_call: Option<InvocationId>,
-    /// `waiting`, `running`, `dead` or `ended`.
+    /// The state of `last_call`: `waiting`, `running`, `dead` or `ended`.
     pub last_state: Option<&'static str>,
 }
 
-/// Checks what the catalog does not know: cron lines, time zones and the syntax of paths.
+/// Validates what the catalog cannot: cron lines, time zones and path syntax.
 ///
 /// # Errors
-/// What is wrong, or that the schedule never fires.
+/// The trigger is invalid, or its schedule never fires.
 pub fn check_trigger(spec: &TriggerSpec, now_ms: u64) -> Result<(), String> {
     spec.path.parse::<PathAndQuery>().map_err(|error| format!("path: {error}"))?;
     let Some(schedule) = spec.schedule() else { return Ok(()) };
@@ -77,11 +77,10 @@ pub fn check_trigger(spec: &TriggerSpec, now_ms: u64) -> Result<(), String> {
 }
 
 impl CallQueue {
-    /// Makes sure that there is a leader of the calls, which fires schedules: their group is formed with its first
-    /// request.
+    /// Ensures that the calls' group has a leader to fire schedules. The group is formed on its first request.
     ///
     /// # Errors
-    /// [`StoreError`].
+    /// The store is unavailable.
     pub async fn prepare_triggers(&self) -> Result<(), StoreError> {
         self.parts.keys.get(&self.store, &[ticket_key()], Consistency::Fresh).await.map(drop)
     }
@@ -99,10 +98,10 @@ impl CallQueue {
         Ok(())
     }
 
-    /// The triggers of one namespace or of all, by function and name.
+    /// Lists the triggers of one namespace or of all namespaces, sorted by function and name.
     ///
     /// # Errors
-    /// [`StoreError`]. Without schedules it does not fail, and states that cannot be read are unknown.
+    /// The state of a schedule cannot be read. Unreadable health is not an error, and is reported as unknown.
     pub async fn triggers(&self, namespace: Option<&Label>) -> Result<Vec<TriggerStatus>, StoreError> {
         let mut found = self.read_definitions(namespace);
         if !found.is_empty()
@@ -161,6 +160,7 @@ impl CallQueue {
         let rows = self.read_rows(health_prefix(namespace)).await?;
         let held = self.read_rows(HELD_TRIGGERS.to_owned()).await?;
         let now_ms = self.parts.clock.now_ms();
+
         for trigger in triggers {
             let namespace = &trigger.function.namespace;
             let health = rows.get(&health_key(namespace, &trigger.name));
@@ -173,6 +173,7 @@ impl CallQueue {
                 None if matches!(trigger.spec.source, TriggerSource::Nats(_)) => TriggerState::Connecting,
                 Some(_) | None => TriggerState::Active,
             };
+
             if let Some(health) = health.filter(|health| !health.last_error.is_empty()) {
                 trigger.last_error_ms = Some(health.last_error_ms);
                 trigger.last_error = Some(health.last_error);
@@ -194,16 +195,18 @@ impl CallQueue {
         }
     }
 
-    /// Reads what became of the last calls, without their replies.
+    /// Reads the state of each trigger's last call, without its response.
     async fn read_last_states(&self, triggers: &mut [TriggerStatus]) -> Result<(), StoreError> {
         let calls = triggers.iter_mut().filter_map(|trigger| Some((trigger.last_call?, trigger)));
         let mut calls: Vec<_> = calls.collect();
         if calls.is_empty() {
             return Ok(());
         }
+
         let keys = calls.iter().flat_map(|(id, trigger)| [call_key(*id), dead_letter_index(&trigger.function, *id)]);
         let keys: Vec<_> = keys.collect();
         let entries = self.parts.keys.get(&self.store, &keys, Consistency::Local).await?;
+
         for ((_, trigger), entries) in calls.iter_mut().zip(entries.chunks(2)) {
             let [live, dead] = entries else { continue };
             trigger.last_state = Some(match (live, dead) {
@@ -216,7 +219,7 @@ impl CallQueue {
         Ok(())
     }
 
-    /// Pauses a schedule, or resumes it. Then it goes on with the next tick.
+    /// Pauses or resumes a schedule. A resumed schedule continues with its next tick.
     ///
     /// # Errors
     /// There is no such schedule, or its state cannot be written.
@@ -230,20 +233,22 @@ impl CallQueue {
         let internal = |why| CodedError { code: Code::Internal, why };
         let timing = Timing::new(&spec, trigger.changed_ms, &mut TimeZones::default()).map_err(internal)?;
         let key = schedule_key(namespace, name);
+
         for _ in 0..MAX_TRIES {
             let (state, revision) = self.read_schedule_state(&key).await.map_err(to_coded_error)?;
             if state.is_paused == is_paused && revision.is_some() {
                 return Ok(());
             }
+
             let next_ms = timing.next_after(self.parts.clock.now_ms());
-            // The catalog of this node may be older than that of the leader.
+            // This node's catalog may be older than the leader's.
             let definition = trigger.changed.0.max(state.definition);
             let state = ScheduleState { definition, next_ms, is_paused, ..state };
             let condition = revision.map_or(Condition::Absent, Condition::Revision);
             let change = Change::Set { value: Stored::encode(&state), expires_ms: None };
             match self.parts.keys.write(&self.store, vec![Write { key: key.clone(), condition, change }]).await {
                 Ok(_) => return Ok(()),
-                // It has fired meanwhile.
+                // The schedule has fired concurrently.
                 Err(StoreError::Conflict(_)) => {}
                 Err(error) => return Err(to_coded_error(error)),
             }

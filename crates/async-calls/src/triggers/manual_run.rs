@@ -1,4 +1,4 @@
-//! Runs of a schedule on request. They keep its rule for overlaps, in both directions.
+//! Manual runs of a schedule. The overlap policy applies between manual runs and ticks in both directions.
 
 use onrush_kv::{Change, Condition, Consistency, KeyRange, StoreError, Write};
 use onrush_types::{Code, CodedError, InvocationId, Label, Overlap};
@@ -17,17 +17,18 @@ use crate::{
     rows::{call_key, order_key, schedule_key},
 };
 
-/// Runs that can queue between two ticks. Their tickets are the milliseconds after the last tick.
+/// Maximum number of manual runs queued between two ticks. Their tickets are the milliseconds after the last tick.
 const MAX_QUEUED: usize = 500;
 
 impl CallQueue {
     /// Calls the function of a schedule now, even if it is paused. Returns the id of the call.
     ///
     /// # Errors
-    /// There is no such schedule, its rule for overlaps refuses the run, or the call was not accepted.
+    /// The schedule does not exist, its overlap policy refuses the run, or the call was not accepted.
     pub async fn run_schedule(&self, namespace: &Label, name: &Label) -> Result<InvocationId, CodedError> {
         let FoundSchedule { function, trigger, spec } = self.find_schedule(namespace, name)?;
         self.admit_call(&function, None).await?;
+
         let prepare = |order| {
             let request = TriggeredRequest::scheduled(name, &spec, self.parts.clock.now_ms());
             self.prepare_triggered(&function, name, &trigger.spec, request, order)
@@ -51,7 +52,7 @@ impl CallQueue {
             let condition = revision.map_or(Condition::Absent, Condition::Revision);
             let new_state = Write { key: key.clone(), condition, change: Change::Set { value, expires_ms: None } };
             match self.accept_prepared(&call, vec![new_state]).await {
-                // It has fired meanwhile.
+                // The schedule has fired concurrently.
                 Err(StoreError::Conflict(_)) => {}
                 accepted => return accepted.map_err(to_coded_error),
             }

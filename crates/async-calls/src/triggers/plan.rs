@@ -1,4 +1,4 @@
-//! What the leader does with a schedule: when it fires, and what happens with ticks that were missed. Pure.
+//! Plans the firings of a schedule, including the handling of missed ticks. Pure.
 
 use std::sync::Arc;
 
@@ -7,14 +7,14 @@ use onrush_types::{FunctionName, Label, MissedTicks, Overlap, ScheduleSpec};
 
 use super::{state::ScheduleState, timing::Timing};
 
-/// A schedule without a state counts from its last change, if that is not longer ago than this. Otherwise its state was
-/// lost with the cluster from which this one was restored.
+/// A schedule without a state counts from its last change, but from at most this long ago. An older schedule has lost
+/// its state in a restore.
 const NEW_FOR_MS: u64 = 5 * 60_000;
 
 /// The largest change of a zone's offset by which a stored tick is moved back.
 const MAX_ZONE_SHIFT_MS: u64 = 3 * 3_600_000;
 
-/// A schedule as the catalog has it.
+/// A schedule's definition from the catalog, with its parsed timing.
 #[derive(Debug, Clone)]
 pub(crate) struct Schedule {
     pub(crate) function: FunctionName,
@@ -29,7 +29,7 @@ pub(crate) struct Schedule {
 pub(crate) struct MissedLimits {
     /// A tick that is later than this counts as missed. All others run.
     pub(crate) after_ms: u64,
-    /// The most missed ticks that run.
+    /// Maximum number of missed ticks that are started late.
     pub(crate) catch_up: u32,
 }
 
@@ -38,11 +38,11 @@ pub(crate) struct MissedLimits {
 pub(crate) struct Firing {
     /// The new state, still with the previous call.
     pub(crate) state: ScheduleState,
-    /// The tick whose call is accepted with it; none if only the state changes.
+    /// The tick whose call is accepted with it; `None` if only the state changes.
     pub(crate) tick_ms: Option<u64>,
-    /// Ticks that are left out, because they were missed.
+    /// The number of missed ticks that are skipped.
     pub(crate) missed: u64,
-    /// The tick is left out, because the previous call has not ended.
+    /// Whether the tick is skipped because the previous call has not ended.
     pub(crate) is_overlapping: bool,
 }
 
@@ -52,17 +52,17 @@ impl Firing {
     }
 }
 
-/// Which tick is next, and what is left out before it.
+/// The tick to fire, and the number of ticks skipped before it.
 struct NextTick {
-    /// None if the schedule only goes on later.
+    /// `None` if no tick fires now.
     tick_ms: Option<u64>,
-    /// Where it goes on.
+    /// The tick at which the schedule continues.
     next_ms: Option<u64>,
     missed: u64,
 }
 
-/// What is to be written for a schedule now; none if nothing is due. Called again after each write, until then.
-/// `is_running` tells whether the call of the last tick has not ended.
+/// The next write for a schedule; `None` if nothing is due. Call it again after each write until it returns `None`.
+/// `is_running` says whether the last tick's call is unfinished.
 pub(crate) fn plan_firing(
     schedule: &Schedule,
     stored: Option<&ScheduleState>,
@@ -85,10 +85,12 @@ pub(crate) fn plan_firing(
             return Some(Firing::without_call(state, 0));
         }
     };
+
     let due_ms = state.next_ms.filter(|next| !state.is_paused && *next <= now_ms)?;
     let NextTick { tick_ms, next_ms, missed } = choose_tick(spec, timing, due_ms, now_ms, limits);
     let state = ScheduleState { next_ms, ..state.clone() };
     let Some(tick_ms) = tick_ms else { return Some(Firing::without_call(state, missed)) };
+
     if spec.overlap == Overlap::Skip && is_running {
         return Some(Firing { is_overlapping: true, ..Firing::without_call(state, missed) });
     }
@@ -121,6 +123,7 @@ fn choose_tick(spec: &ScheduleSpec, timing: &Timing, due_ms: u64, now_ms: u64, l
         next_ms,
         missed: timing.count(due_ms, next_ms.unwrap_or(u64::MAX).min(now_ms.saturating_add(1))),
     };
+
     if due_ms >= on_time_ms {
         return run(due_ms, 0);
     }

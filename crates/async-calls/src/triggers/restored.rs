@@ -10,7 +10,7 @@ use crate::{
     rows::{CallsView, call_key, calls_store, schedule_key, schedule_prefix},
 };
 
-/// The writes that let each schedule without a usable state continue with its first tick after `now_ms`.
+/// The writes that make each schedule without a usable state continue with its first tick after `now_ms`.
 ///
 /// Backups of older builds have no states, and the scheduler would repeat the ticks of the last minutes. After a
 /// recovery, a state can be newer than the catalog, and the scheduler would wait for that catalog forever.

@@ -1,6 +1,6 @@
-//! Fires schedules, on the node that leads the calls. The new state of a schedule and the call of its tick are one
-//! write on a condition, so each tick fires once, however often the leader changes. Nothing is kept in timers: the
-//! next leader finds in the store what is due.
+//! Fires schedules on the leader of the calls. A schedule's new state and its tick's call are one conditional write, so
+//! each tick fires once, however often the leader changes. No state lives in timers: a new leader finds the due ticks
+//! in the store.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -29,13 +29,13 @@ use crate::{
     rows::{CallsView, call_key, schedule_key, schedule_prefix},
 };
 
-/// How often a node looks whether it leads now.
+/// How often a follower checks whether it has become the leader.
 const FOLLOWER_PAUSE: Duration = Duration::from_millis(200);
 
-/// The longest pause of the leader, after which it also notices changed schedules.
+/// The leader's maximum time between rounds, which bounds how late it notices changed schedules.
 const LEADER_PAUSE: Duration = Duration::from_secs(1);
 
-/// The pause after a write that has failed.
+/// Backoff after a failed write.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
 /// How often the leader checks whether the clock was set back.
@@ -44,7 +44,7 @@ const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How often the time zones are read again, since the system may have updated them.
 const ZONE_CHECK_INTERVAL: Duration = Duration::from_mins(5);
 
-/// Schedules that fire in one round.
+/// Maximum number of schedules that fire in one round.
 const MAX_FIRING: usize = 1_000;
 
 /// Fires the schedules of all functions.
@@ -57,7 +57,7 @@ pub struct Scheduler {
 #[derive(Default)]
 struct Schedules {
     valid: Vec<Schedule>,
-    /// With the reason. Each was checked when it was set, by a node with other time zones.
+    /// Schedules that this node cannot parse, with the reason. They were validated by a node with other time zones.
     invalid: Vec<(EventSink, String)>,
 }
 
@@ -65,11 +65,11 @@ struct Schedules {
 struct PlannedWrite<'a> {
     schedule: &'a Schedule,
     firing: Firing,
-    /// The revision of its present state; none if there is no state yet.
+    /// The revision of its current state; `None` if there is no state yet.
     revision: Option<u64>,
 }
 
-/// What the leader does now, and when something is due otherwise.
+/// The leader's writes for one round, and the time of the next tick.
 #[derive(Default)]
 struct Round<'a> {
     writes: Vec<PlannedWrite<'a>>,
@@ -79,7 +79,7 @@ struct Round<'a> {
 }
 
 impl Scheduler {
-    /// Fires the schedules whose calls go to this queue, whose rows `replica` has.
+    /// `replica` must be this node's replica of the store behind `queue`.
     pub fn new(queue: Arc<CallQueue>, replica: Arc<dyn StoreReplica>) -> Self {
         Self { queue, replica }
     }
@@ -105,6 +105,7 @@ impl Scheduler {
                 schedules_read_at = Instant::now();
                 schedules = self.read_schedules(&catalog.borrow_and_update().clone());
             }
+
             let pause = match self.replica.leading_state() {
                 None => {
                     was_leading = false;
@@ -126,7 +127,7 @@ impl Scheduler {
         }
     }
 
-    /// Decides what to write. With `clean_until`, the revision of the catalog, also looks for outdated rows.
+    /// Plans a round. If `clean_until` is set to the catalog's revision, also finds the rows of removed schedules.
     fn plan_round<'a>(
         &self,
         schedules: &'a Schedules,
@@ -138,10 +139,12 @@ impl Scheduler {
         let corrects_clock = self.queue.is_at_version_8();
         let limits = self.queue.config.missed_limits();
         let mut round = Round::default();
+
         for schedule in &schedules.valid {
             if round.writes.len() == MAX_FIRING {
                 break;
             }
+
             let key = schedule_key(&schedule.function.namespace, &schedule.name);
             let (stored, revision) = match view.read::<ScheduleState>(&key) {
                 Ok(found) => found.map_or((None, None), |(state, revision)| (Some(state), Some(revision))),
@@ -150,6 +153,7 @@ impl Scheduler {
                     continue;
                 }
             };
+
             let last_call = stored.as_ref().and_then(|state| state.last_call.parse::<InvocationId>().ok());
             let is_running = last_call.is_some_and(|id| view.has(&call_key(id)) && !view.is_held(id));
             let is_due = |state: &ScheduleState| state.next_ms.is_some_and(|next_ms| next_ms <= clock.now_ms);
@@ -159,6 +163,7 @@ impl Scheduler {
                 true => plan_corrected_firing(schedule, stored.as_ref(), clock, limits, is_running),
                 false => plan_firing(schedule, stored.as_ref(), view.now_ms, limits, is_running),
             });
+
             match firing {
                 Some(firing) => round.writes.push(PlannedWrite { schedule, firing, revision }),
                 None => {
@@ -167,41 +172,46 @@ impl Scheduler {
                 }
             }
         }
+
         if let Some(clean_until) = clean_until {
             round.outdated = find_outdated(view, schedules, clean_until);
         }
         round
     }
 
-    /// Writes what was planned. Returns the pause until the next round.
+    /// Commits the planned writes. Returns the delay until the next round.
     async fn finish_round(&self, round: Round<'_>) -> Duration {
         let Round { writes, outdated, next_ms } = round;
         if !outdated.is_empty() {
-            // What is left is found again after the next change of the catalog.
+            // Leftover rows are found again after the next catalog change.
             let deleted = self.queue.parts.keys.write(&self.queue.store, outdated).await;
             deleted.map_or_else(|error| debug!(%error, "states of removed schedules stay"), drop);
         }
+
         if !writes.is_empty() {
             let written = join_all(writes.into_iter().map(|planned| self.write(planned))).await;
             return if written.into_iter().all(|done| done) { Duration::ZERO } else { RETRY_PAUSE };
         }
+
         let now_ms = self.queue.parts.clock.now_ms();
         next_ms.map_or(LEADER_PAUSE, |next| Duration::from_millis(next.saturating_sub(now_ms)).min(LEADER_PAUSE))
     }
 
-    /// Makes one write. If it fails, nothing has happened, and the tick stays due.
+    /// Commits one firing, and returns whether it succeeded. After a failure, the tick stays due.
     async fn write(&self, planned: PlannedWrite<'_>) -> bool {
         let PlannedWrite { schedule, firing, revision } = planned;
         let Firing { mut state, tick_ms, missed, is_overlapping } = firing;
         let function = &schedule.function;
         let reports = EventSink::of_trigger(&self.queue, function, &schedule.name, &schedule.trigger);
         let call = tick_ms.map(|tick_ms| self.prepare_call(schedule, tick_ms));
+
         if call.is_some()
             && let Err(full) = self.queue.admit_call(function, None).await
         {
             reports.report_failure(&format!("a run waits for space: {}", full.why));
             return false;
         }
+
         if let Some(call) = &call {
             state.last_call = call.id.to_string();
         }
@@ -213,6 +223,7 @@ impl Scheduler {
             Some(call) => self.queue.accept_prepared(call, new_state).await.map(drop),
             None => self.queue.write_admitted(&function.namespace, || new_state.clone()).await.map(drop),
         };
+
         match written {
             Ok(()) => {
                 reports.report_working();
@@ -264,8 +275,7 @@ impl Scheduler {
     }
 }
 
-/// Deletes the states of schedules that this catalog does not have any more. Those that a later revision has defined
-/// stay.
+/// Deletes the states of schedules that are no longer in the catalog. Keeps states from revisions after `clean_until`.
 fn find_outdated(view: CallsView<'_>, schedules: &Schedules, clean_until: u64) -> Vec<Write> {
     let valid = schedules.valid.iter().map(|schedule| (&schedule.function, &schedule.name));
     let invalid = schedules.invalid.iter().map(|(trigger, _)| (trigger.function(), trigger.name()));

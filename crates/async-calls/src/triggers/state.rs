@@ -1,4 +1,4 @@
-//! What is stored about a schedule beside its definition, which is in the catalog.
+//! The stored state of a schedule. Its definition is in the catalog.
 
 use bytes::Bytes;
 use onrush_kv::StoreError;
@@ -6,14 +6,13 @@ use prost::Message;
 
 use crate::encoding::{Stored, decode_message, encode_message, unreadable};
 
-/// The state of a schedule. Each firing replaces it, on the condition that it has not changed. So two leaders never
-/// fire the same tick.
+/// Each firing replaces the state with a compare-and-swap, so two leaders never fire the same tick.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct ScheduleState {
-    /// The revision of the catalog that has last changed the schedule; 0 before the leader's first look.
+    /// The catalog revision that last changed the schedule; 0 until the leader first processes it.
     #[prost(uint64, tag = "1")]
     pub(crate) definition: u64,
-    /// The next tick, in milliseconds since 1970. None if there is none any more.
+    /// The next tick, in milliseconds since the Unix epoch. `None` if the schedule never fires again.
     #[prost(uint64, optional, tag = "2")]
     pub(crate) next_ms: Option<u64>,
     /// The last tick that has fired.
@@ -29,7 +28,7 @@ pub(crate) struct ScheduleState {
     pub(crate) fired: Vec<TickRange>,
 }
 
-/// The ticks from one time to another, both included.
+/// An inclusive range of ticks.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub(crate) struct TickRange {
     #[prost(uint64, tag = "1")]

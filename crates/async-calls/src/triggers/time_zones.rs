@@ -1,4 +1,4 @@
-//! The rules of time zones: from the system's files, or from the copy in this build if that is newer.
+//! Time zone rules, from the system's files or from the bundled copy if that is newer.
 
 use std::{
     collections::BTreeMap,
@@ -11,7 +11,7 @@ use jiff::tz::TimeZone;
 
 const SYSTEM_DIRECTORY: &str = "/usr/share/zoneinfo";
 
-/// Finds time zones by name. Each is read once, so a new value sees an update of the system's files.
+/// Finds and caches time zones by name. Create a new instance to see updates of the system's files.
 #[derive(Debug, Default)]
 pub(crate) struct TimeZones {
     found: BTreeMap<String, Option<TimeZone>>,
@@ -25,7 +25,7 @@ struct ZoneFiles {
 }
 
 impl TimeZones {
-    /// The zone with this IANA name, in any case.
+    /// The zone with this IANA name, ignoring case.
     ///
     /// # Errors
     /// There is no such zone.

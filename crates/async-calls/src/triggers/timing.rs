@@ -1,6 +1,6 @@
 //! When a schedule is due: cron lines in a time zone, and fixed intervals.
 //!
-//! Only the leader computes times and writes them down. Replicas must not: their tables of time zones can differ.
+//! Only the leader computes and stores times. Replicas must not, because their time zone tables can differ.
 
 use std::iter;
 
@@ -13,16 +13,16 @@ use super::{
 };
 use crate::config::to_millis;
 
-/// The most ticks that are counted one by one.
+/// Maximum number of ticks that [`Timing::count`] counts.
 const MAX_COUNTED: usize = 1_000;
 
-/// The ticks of a schedule. All times are in milliseconds since 1970.
+/// The ticks of a schedule. All times are in milliseconds since the Unix epoch.
 #[derive(Debug, Clone)]
 pub(crate) enum Timing {
     /// What a cron line says, in a time zone.
     Cron(Box<CronLine>),
-    /// Multiples of an interval after a time, and before it in case the clock was ahead then. The time itself is not
-    /// a tick.
+    /// Multiples of an interval after `start_ms`, and before it in case the clock was ahead then. `start_ms` itself is
+    /// not a tick.
     Every { start_ms: u64, interval_ms: u64 },
 }
 
@@ -40,7 +40,7 @@ impl Timing {
         Ok(Self::Cron(Box::new(line)))
     }
 
-    /// The first tick after this time; none if there is none any more. Finding that out takes some milliseconds.
+    /// The first tick after this time; `None` if there is no more, which takes a few milliseconds to determine.
     pub(crate) fn next_after(&self, ms: u64) -> Option<u64> {
         match self {
             Self::Cron(line) => to_ms(line.next_after(to_time(ms)?)?),
@@ -80,7 +80,7 @@ impl Timing {
 /// Refuses a valid schedule that some nodes of a cluster at this version could not read, and would not fire.
 ///
 /// # Errors
-/// Which spelling is too new, and what to write instead.
+/// Names the syntax that is too new, and what to write instead.
 pub(super) fn check_schedule_version(spec: &ScheduleSpec, version: ClusterVersion) -> Result<(), String> {
     let needed = ClusterVersion::ONE_MEMBERSHIP;
     let too_new = |key: &str, text: &str, remedy: &str| {

@@ -1,4 +1,4 @@
-//! The calls that schedules and announced events accept together with their own rows.
+//! Builds the calls that schedules and announced events accept atomically with their own rows.
 
 use std::time::{Duration, SystemTime};
 
@@ -56,7 +56,7 @@ fn content_type(kind: &'static str) -> (String, Bytes) {
     ("content-type".to_owned(), Bytes::from_static(kind.as_bytes()))
 }
 
-/// The position of a tick among the calls of a schedule that queue. Ticks have an order already, and each fires once.
+/// The position of a tick among a queueing schedule's calls. Ticks are ordered and fire once, so they serve as tickets.
 pub(super) fn schedule_order(namespace: &Label, name: &Label, tick_ms: u64) -> OrderPosition {
     OrderPosition { key: hash_text(&["schedule", namespace.as_str(), name.as_str()]), ticket: tick_ms }
 }
@@ -67,7 +67,7 @@ pub(crate) fn function_uri(function: &FunctionName, spec: &TriggerSpec) -> Strin
 }
 
 impl CallQueue {
-    /// A call that is due at once.
+    /// A call that is due immediately.
     pub(crate) fn prepare_triggered(
         &self,
         function: &FunctionName,
@@ -80,6 +80,7 @@ impl CallQueue {
         headers.push((TRIGGER.to_owned(), name.to_string().into()));
         let uri = function_uri(function, spec);
         let request = StoredRequest { method, uri, headers, event_arn: None, body: StoredBody::Inline(body) };
+
         let call = CallRecord {
             function: function.clone(),
             target: Target::Function(spec.qualifier.clone()),
@@ -97,7 +98,7 @@ impl CallQueue {
         PreparedCall::new(InvocationId::new(), call, request)
     }
 
-    /// Accepts a call together with other writes, all or none. Returns its id.
+    /// Accepts a call atomically with other writes, and returns its id.
     pub(crate) async fn accept_prepared(
         &self,
         call: &PreparedCall,

@@ -1,4 +1,4 @@
-//! Webhooks: requests of other services, which sign them with a secret. The signature replaces the token of a client.
+//! Webhooks: requests that other services sign with a shared secret. The signature replaces a client's token.
 
 mod signature; // the formats of senders (pure)
 
@@ -20,13 +20,13 @@ use crate::{
     metrics::{self, EventOutcome},
 };
 
-/// The beginning of the paths of webhooks, followed by `NAME` or `NAME.NAMESPACE`.
+/// The path prefix of webhooks, followed by `NAME` or `NAME.NAMESPACE`.
 const PREFIX: &str = "/webhook/";
 
 /// Reads a secret, or says why it cannot be read.
 pub type ReadSecret = Arc<dyn Fn(&SecretName) -> Result<SecretValue, String> + Send + Sync>;
 
-/// All webhooks of the cluster.
+/// Routes request paths to the cluster's webhooks.
 pub struct Webhooks {
     queue: Arc<CallQueue>,
     read_secret: ReadSecret,
@@ -39,12 +39,12 @@ pub struct Webhook {
     read_secret: ReadSecret,
 }
 
-/// What the sender of a valid request is told.
+/// The response to a valid delivery.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum WebhookResponse {
     /// The call is stored.
     Accepted(InvocationId),
-    /// The same for a command or an interaction in Slack, which needs status 200 and shows a body to its user.
+    /// The call is stored, for a Slack command or interaction. Slack needs status 200, and shows any body to its user.
     Acknowledged(InvocationId),
     /// Slack verifies the URL, and expects this text as the body.
     SlackChallenge(String),
@@ -52,7 +52,7 @@ pub enum WebhookResponse {
     StandardChallenge(String),
 }
 
-/// The members of a signed body that Stripe and Slack use instead of headers.
+/// The fields of a signed body that Stripe and Slack use instead of headers.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Envelope {
@@ -66,17 +66,18 @@ struct Envelope {
 }
 
 impl Webhooks {
-    /// Webhooks whose calls go to this queue.
+    /// `read_secret` is called for every delivery, so a rotated secret applies immediately.
     pub fn new(queue: Arc<CallQueue>, read_secret: ReadSecret) -> Arc<Self> {
         Arc::new(Self { queue, read_secret })
     }
 
-    /// The webhook with this path. Routes have all other paths.
+    /// The webhook at this path; `None` if the path is left to the routes.
     pub fn find(&self, path: &str) -> Option<Webhook> {
         let name = path.strip_prefix(PREFIX)?;
         let (name, namespace) = name.split_once('.').unwrap_or((name, DEFAULT_NAMESPACE));
         let name = name.parse::<Label>().ok()?;
         let namespace = namespace.parse::<Label>().ok()?;
+
         let catalog = self.queue.parts.catalog.borrow();
         let (function, trigger) = catalog.trigger(&namespace, &name)?;
         let spec = trigger.spec.webhook()?.clone();
@@ -86,7 +87,7 @@ impl Webhooks {
 }
 
 impl Webhook {
-    /// The function that it starts.
+    /// The function that the webhook starts.
     pub const fn function(&self) -> &FunctionName {
         self.events.function()
     }
@@ -102,19 +103,21 @@ impl Webhook {
         self.events.report_refusal(why);
     }
 
-    /// Accepts the call for a delivery, under this id. A repeated delivery gets the id of the first call.
+    /// Verifies a delivery, and accepts its call under the id `call`. A duplicate gets the id of the first call.
     ///
     /// # Errors
     /// The signature is not valid, or the call was not accepted.
     pub async fn receive(&self, call: InvocationId, mut event: Event) -> Result<WebhookResponse, CodedError> {
         let format = self.spec.format;
         let secret = self.open_secret()?;
+
         if format == WebhookFormat::Standard
             && let Some(challenge) = event.headers.get("webhook-challenge")
             && let Some(answer) = answer_challenge(secret.expose(), challenge.as_bytes())
         {
             return Ok(WebhookResponse::StandardChallenge(answer));
         }
+
         let signature = self.verify(&secret, &event.headers, &event.body)?;
 
         let has_envelope = matches!(format, WebhookFormat::Stripe | WebhookFormat::Slack);
@@ -124,7 +127,7 @@ impl Webhook {
             if let Some(challenge) = challenge.filter(|_| is_verification) {
                 return Ok(WebhookResponse::SlackChallenge(challenge));
             }
-            // Without an id, a replay is known by what was signed.
+            // Without an id, the signed content identifies a replay.
             let signed = || hash_text(&[signature.time.unwrap_or_default(), &String::from_utf8_lossy(&event.body)]);
             Some(if format == WebhookFormat::Slack { event_id } else { id }.unwrap_or_else(signed))
         } else {

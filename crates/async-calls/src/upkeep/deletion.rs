@@ -36,7 +36,7 @@ impl EarlyDeletion {
             return Some(Self { writes: delete_row(key.clone()), bodies: unshared_bodies(id, &ended, None) });
         }
 
-        // On a condition: a dead letter that was sent again needs its request.
+        // Conditional, because a dead letter that was redriven still needs its request.
         let writes = [delete_unchanged_row(key.clone(), revision), purge_writes(id, &ended.call.function)].concat();
         let request = view.read::<StoredRequest>(&request_key(id)).ok().flatten().map(|(request, _)| request);
         Some(Self { writes, bodies: unshared_bodies(id, &ended, request.as_ref()) })

@@ -23,7 +23,7 @@ use crate::{
 
 const NOW: u64 = 1_000;
 
-/// The state as a node sees it: none if it does not lead.
+/// The state as a node sees it: `None` if it does not lead.
 struct Replica(Option<Arc<KeySpace>>);
 
 #[async_trait]
@@ -78,7 +78,7 @@ impl Model {
         self.view().run(self.id).unwrap().expect("the run exists")
     }
 
-    /// The state after a batch; none if a condition does not hold.
+    /// The state after a batch; `None` if a condition does not hold.
     fn after(&self, writes: Vec<Write>) -> Option<Self> {
         let mut after = self.clone();
         match after.state.apply(&Proposal { store: calls_store(), ..proposal(NOW, writes) }) {
@@ -110,6 +110,7 @@ impl Model {
                 }
             }
         }
+
         if self.deletes.is_empty() {
             next.extend(self.after_look(rules));
         } else {
@@ -118,6 +119,7 @@ impl Model {
             next.extend(crashed.after(self.deletes.clone()));
             next.push(crashed);
         }
+
         let stored = self.stored();
         if stored.run.state == RunState::Failed {
             let input = self.view().data(self.id).unwrap();
@@ -141,6 +143,7 @@ impl Model {
         let body = StoredBody::Inline(body.into());
         let answer = Answer { status: 200, headers: Vec::new(), body, is_event_error: false, node: String::new() };
         let ended = EndedCall { call: call.clone(), end, ended_ms: NOW, answer: Some(answer), why: "trap".to_owned() };
+
         let replica = Replica(is_leader.then(|| Arc::new(self.state.clone())));
         let mut writes = end_writes(id, &ended, revision, &rules.retention());
         writes.extend(StepObserver::new(rules.clone(), Arc::new(replica)).writes_on_end(id, &ended));
@@ -155,6 +158,7 @@ impl Model {
         if due.is_empty() {
             return None;
         }
+
         let stored = self.stored();
         let step = stored.run.present_step().cloned();
         let action = next_action(&self.view(), &stored).unwrap();
@@ -180,6 +184,7 @@ impl Model {
             }
             NextAction::Fail(failure) => change.fail_step(failure),
         }
+
         let mut after = self.after(change.into_parts().1).expect("nothing else has happened");
         if is_complete {
             after.deletes = due.iter().map(DueRow::delete).collect();
@@ -216,6 +221,7 @@ fn no_order_of_events_loses_a_step_or_repeats_one_that_has_succeeded() {
     let mut seen = BTreeSet::new();
     let mut open = vec![Model::new(&rules)];
     let mut ends = BTreeSet::new();
+
     while let Some(model) = open.pop() {
         if !seen.insert(model.summary()) {
             continue;

@@ -1,6 +1,6 @@
-//! Runs whose wait starts in the future, because the clock that set it was ahead of this one. They get a second due
-//! row, for the time at which the wait has passed by the present clock. The run itself stays unchanged, in case the
-//! present clock is the wrong one.
+//! Handles runs whose wait starts in the future, because the clock that set it was ahead. They get a second due row,
+//! for the time when the wait has passed by the current clock. The run itself is unchanged, in case the current clock
+//! is wrong.
 
 use std::collections::BTreeMap;
 
@@ -11,13 +11,13 @@ use onrush_types::InvocationId;
 
 use crate::rows::{FIRST_TIME, RunsView, due_key, last_id, set};
 
-/// Rows that are checked in one round.
+/// Maximum number of rows that one round checks.
 const PAGE: usize = 500;
 
-/// Passes over the rows that are not due, a page at a time.
+/// Scans the rows that are not due yet, one page at a time.
 #[derive(Default)]
 pub(super) struct Reminders {
-    /// The last row that was checked; none at the start of a pass.
+    /// The last row that was checked; `None` at the start of a pass.
     cursor: Option<Key>,
     /// The rows that this leader has added.
     added: BTreeMap<InvocationId, Key>,

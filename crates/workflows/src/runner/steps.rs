@@ -1,4 +1,4 @@
-//! What the leader does with one run.
+//! Carries out a run's next action on the leader.
 
 use std::collections::BTreeSet;
 
@@ -27,11 +27,11 @@ use crate::{
 /// How long a step with several calls waits while its namespace is overfull, in milliseconds.
 const SPACE_BACKOFF_MS: u64 = 2_000;
 
-/// Rows that are deleted in one batch.
+/// Maximum number of rows that one batch deletes.
 const MAX_DELETED: usize = 900;
 
 impl Workflows {
-    /// Does what a run needs, and deletes the rows that have led to it.
+    /// Performs the run's next action, and deletes the due rows that triggered it.
     pub(super) async fn look(
         &self,
         view: &RunsView<'_>,
@@ -39,7 +39,7 @@ impl Workflows {
         due: &[DueRow],
         clock_step: Option<ClockStep>,
     ) -> Result<(), StoreError> {
-        // Without a run, it has expired.
+        // A missing run has expired.
         if let Some(mut stored) = view.run(id)? {
             if clock_step.is_some() {
                 let mut change = RunChange::new(&self.parts.rules, stored.clone(), view.now_ms);
@@ -47,7 +47,8 @@ impl Workflows {
                     return self.write(change.into_parts().1).await.map(drop);
                 }
             }
-            // The wait is in the wrong future, and a row by the present clock has replaced it.
+
+            // A wrong clock has set the wait, and a reminder row by the current clock replaces it.
             let is_in_future = stored.run.wait().and_then(|wait| corrected_end_ms(wait, view.now_ms, None)).is_some();
             if is_in_future && due.iter().any(DueRow::is_timed) {
                 stored.run.phase = StepPhase::Waiting { until_ms: view.now_ms };
@@ -67,8 +68,9 @@ impl Workflows {
                 NextAction::Fail(failure) => self.apply(stored, |change| change.fail_step(failure)).await?,
             }
         }
+
         match self.write(due.iter().map(DueRow::delete).collect()).await {
-            // One of them was written again, so the run is looked at again.
+            // A due row was written again, so the run is reconciled again.
             Ok(_) | Err(StoreError::Conflict(_)) => Ok(()),
             Err(error) => Err(error),
         }
@@ -89,7 +91,7 @@ impl Workflows {
         self.write(changing.into_parts().1).await.map(drop)
     }
 
-    /// Accepts the calls of a step that has several.
+    /// Accepts the calls of a fan-out step.
     async fn accept_calls(
         &self,
         mut stored: StoredRun,
@@ -100,6 +102,7 @@ impl Workflows {
             let later = set(due_key(self.now_ms().saturating_add(SPACE_BACKOFF_MS), stored.id), Bytes::new(), None);
             return self.write(vec![later]).await.map(drop);
         }
+
         let parts = match self.split(&stored, &input).await? {
             Ok(parts) if parts.is_empty() => {
                 return self.apply(stored, |change| change.complete_step(StepData::json("[]"))).await;
@@ -107,6 +110,7 @@ impl Workflows {
             Ok(parts) => self.store_large_inputs(&stored.run, parts).await?,
             Err(failure) => return self.apply(stored, |change| change.fail_step(failure)).await,
         };
+
         loop {
             let id = stored.id;
             let mut change = RunChange::new(&self.parts.rules, stored, self.now_ms());
@@ -120,7 +124,7 @@ impl Workflows {
         }
     }
 
-    /// A step does not start to add its calls while its namespace is overfull, unless no call is left to free space.
+    /// A step delays its fan-out while its namespace is overfull, unless no call is left that could free space.
     async fn must_wait_for_space(&self, run: &Run) -> Result<bool, StoreError> {
         let namespace = &run.workflow.namespace;
         let calls = &self.parts.calls;
@@ -144,7 +148,7 @@ impl Workflows {
         Ok(split_step(step, input, &body))
     }
 
-    /// A stored body, or why the step can never get it.
+    /// Reads a stored body. The inner error means that the body is permanently unreadable.
     async fn read_body(&self, data: &StepData) -> Result<Result<Bytes, StepFailure>, StoreError> {
         let max_bytes = usize::try_from(self.parts.rules.calls.max_reply.0).unwrap_or(usize::MAX);
         let read = async {
@@ -161,7 +165,7 @@ impl Workflows {
         }
     }
 
-    /// Large elements of an array become objects, as the bodies of all calls.
+    /// Moves large array elements to the object store, as for any call body.
     async fn store_large_inputs(&self, run: &Run, mut parts: Vec<PartCall>) -> Result<Vec<PartCall>, StoreError> {
         for part in &mut parts {
             if let StoredBody::Inline(bytes) = &part.input.body {
@@ -193,20 +197,23 @@ impl Workflows {
                 return self.apply(stored, |change| change.fail_step(failure)).await;
             }
         }
+
         let body = self.store_bytes(&stored.run, joined.finish().into()).await?;
         self.apply(stored, |change| change.complete_step(StepData { body, ..StepData::json("") })).await
     }
 
-    /// Ends the calls of a run that has ended without them, and deletes what is not needed any more.
+    /// Cancels the remaining calls of an ended run, and deletes the rows that it no longer needs.
     async fn clean_up(&self, stored: &StoredRun) -> Result<(), StoreError> {
         let StoredRun { id, run, .. } = stored;
         for call in run.open_calls(*id) {
             self.parts.calls.cancel(call).await?;
         }
+
         // A run that has failed can be resumed.
         if run.state == RunState::Failed {
             return Ok(());
         }
+
         let result = (run.state == RunState::Finished).then(|| data_key(*id));
         let kept = [Some(state_key(*id)), result];
         let mut range = KeyRange { prefix: run_prefix(*id), after: None, limit: MAX_DELETED };

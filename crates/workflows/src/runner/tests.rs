@@ -1,4 +1,4 @@
-//! Workflows over fake stores, with the dispatcher of calls. Time is paused, so hours pass at once.
+//! Workflows over fake stores, with the dispatcher of calls. Time is paused, so hours pass immediately.
 
 mod clock_errors;
 mod space;

@@ -15,7 +15,7 @@ use crate::{
 
 const ARN: &str = "arn:aws:lambda:eu-west-1:000000000000:function";
 
-/// Records all requests. `mail` replies with `reply`, other functions with nothing.
+/// Records all requests. `mail` responses with `reply`, other functions with nothing.
 #[derive(Default)]
 struct Recorder {
     reply: Bytes,
@@ -44,7 +44,7 @@ impl Recorder {
     }
 }
 
-/// `mail` with this reply, whose results go to a function with this name.
+/// `mail` with this response, whose results go to a function with this name.
 async fn start(reply: impl Into<Bytes>, destination: &str) -> (Bench, Arc<Recorder>) {
     let recorder = Arc::new(Recorder { reply: reply.into(), ..Recorder::default() });
     let bench = Bench::start(recorder.clone()).await;
@@ -139,6 +139,7 @@ async fn the_record_of_an_event_has_its_large_request_which_is_deleted_afterward
     let body = payload.to_string();
     let stored =
         StoredBody::Object(LargeBody { digest: Digest(Sha256::digest(&body).into()), size: body.len() as u64 });
+
     let archive = FunctionName::new(mail().namespace, "archive".parse().unwrap());
     bench.queue.set_paused(&archive, true).await.unwrap();
     bench.queue.accept(event(body, None)).await.unwrap();
@@ -159,6 +160,7 @@ async fn a_destination_of_an_event_can_be_an_alias_with_a_configuration_of_its_o
     let changes = [("lambda.events:live".to_owned(), Some(r#"{"MaximumRetryAttempts":1}"#.to_owned()))].into();
     commit(&bench.catalog, Command::Annotate { name: archive.clone(), changes, expected: None }).await;
     bench.queue.set_paused(&archive, true).await.unwrap();
+
     for (qualifier, expected, retries) in [(":live", "live", 1), (":$LATEST", "latest", 2)] {
         bench.queue.accept(event("{}".to_owned(), Some(format!("{ARN}:archive{qualifier}")))).await.unwrap();
         settle().await;

@@ -1,4 +1,4 @@
-//! Rates, concurrency and turns between keys; windows of long calls.
+//! Rates, concurrency limits, fairness between keys, and the adaptive limit for long calls.
 
 use onrush_types::QueueLimits;
 

@@ -1,4 +1,5 @@
-//! Schedules over fake stores, with several nodes that believe to lead. Time is paused, so hours pass at once.
+//! Schedules over fake stores, with several nodes that believe they are the leader. Time is paused, so hours pass
+//! instantly.
 
 mod clock_errors;
 
@@ -22,10 +23,10 @@ use crate::{
     rows::request_key,
 };
 
-/// The fake clock begins at this time.
+/// The fake clock starts at this time.
 const START_MS: u64 = 1_000;
 
-/// A node's copy of the calls, which is always one look behind the latest writes.
+/// A replica that is always one read behind the latest writes.
 struct LaggingReplica {
     keys: Arc<FakeKeyValueStore>,
     seen: Mutex<Arc<KeySpace>>,
@@ -120,6 +121,7 @@ impl Bench {
 async fn each_tick_fires_once_over_changes_of_the_leader() {
     let bench = Bench::new(json!({ "cron": "* * * * * *" })).await;
     let nodes = [true, false, false].map(|is_leading| bench.start_node(is_leading));
+
     for step in 0..200_u64 {
         // Sometimes none leads, and sometimes several believe that they do.
         for (number, node) in (0..).zip(&nodes) {
@@ -127,6 +129,7 @@ async fn each_tick_fires_once_over_changes_of_the_leader() {
         }
         sleep(Duration::from_millis(130 + step * 37 % 900)).await;
     }
+
     let [first, ..] = &nodes;
     first.is_leading.store(true, SeqCst);
     sleep(Duration::from_secs(5)).await;
@@ -160,12 +163,14 @@ async fn a_schedule_is_paused_resumed_run_and_listed() {
     assert!(bench.ticks().await.is_empty());
     let listed = bench.queue.triggers(None).await.unwrap().remove(0);
     assert!(listed.is_paused && listed.next_ms.is_none() && listed.last_call.is_none(), "{listed:?}");
+
     bench.queue.set_schedule_paused(&namespace, &name, false).await.unwrap();
     sleep(Duration::from_secs(10)).await;
     assert_eq!(bench.ticks().await, [40]);
     let listed = bench.queue.triggers(Some(&namespace)).await.unwrap().remove(0);
     assert_eq!((listed.last_ms, listed.next_ms), (Some(START_MS + 40_000), Some(START_MS + 50_000)));
     assert_eq!((listed.last_state, listed.function), (Some("waiting"), report()));
+
     let id = bench.queue.run_schedule(&namespace, &name).await.unwrap();
     assert!(bench.queue.find(id).await.unwrap().is_some());
     assert_eq!(bench.queue.run_schedule(&namespace, &label("other")).await.unwrap_err().code, Code::NotFound);

@@ -1,4 +1,4 @@
-//! The signatures of webhooks, as their senders' libraries make them. All are HMAC-SHA256. Pure.
+//! Webhook signatures in the formats of their senders' libraries. All use HMAC-SHA256. Pure.
 
 use base64::{
     Engine as _, alphabet,
@@ -9,7 +9,7 @@ use http::HeaderMap;
 use onrush_types::{Digest, WebhookFormat, WebhookSpec};
 use sha2::Sha256;
 
-/// How much older or newer than now a signed time may be, as all these senders recommend it.
+/// Maximum skew of a signed timestamp, as all these senders recommend.
 const TOLERANCE_SECONDS: u64 = 5 * 60;
 
 /// The header with the signature if the webhook does not name one.
@@ -36,11 +36,11 @@ const LENIENT_BASE64: GeneralPurpose = GeneralPurpose::new(
 pub(super) struct Signature<'a> {
     /// The id of the delivery, if a header has it.
     pub(super) id: Option<&'a str>,
-    /// In seconds since 1970.
+    /// In seconds since the Unix epoch.
     pub(super) time: Option<&'a str>,
     /// What is signed before the body.
     prefix: String,
-    /// One of them has to match. There are several while a sender changes its key.
+    /// One of them must match. There are several while a sender rotates its key.
     candidates: Vec<&'a str>,
 }
 
@@ -83,7 +83,7 @@ impl<'a> Signature<'a> {
         })
     }
 
-    /// Checks the signature and its age. `now` is in seconds since 1970.
+    /// Checks the signature and its age. `now` is in seconds since the Unix epoch.
     ///
     /// # Errors
     /// What is wrong, and what to check.
@@ -100,6 +100,7 @@ impl<'a> Signature<'a> {
                 spec.secret
             ));
         }
+
         let is_recent = |time: &str| time.parse::<u64>().is_ok_and(|time| time.abs_diff(now) <= TOLERANCE_SECONDS);
         if !self.time.is_none_or(is_recent) {
             return Err("the signature is too old, or a clock is wrong by more than five minutes".to_owned());
@@ -108,7 +109,7 @@ impl<'a> Signature<'a> {
     }
 }
 
-/// The answer to the endpoint verification of Standard Webhooks. Its key is derived, so it signs no delivery.
+/// The response to the endpoint verification of Standard Webhooks. Its key is derived, so it signs no delivery.
 pub(super) fn answer_challenge(secret: &str, challenge: &[u8]) -> Option<String> {
     let key = find_keys(WebhookFormat::Standard, secret).into_iter().next()?;
     let derived = new_mac(&key).chain_update(b"wev-v1").finalize().into_bytes();
