@@ -16,7 +16,7 @@ use crate::{
     event_config::to_destination_of_version_7,
     metrics,
     options::remove_client_headers,
-    record::{AT_ONCE, CallPolicy, CallRecord, OrderPosition, StoredBody, StoredRequest, Target, store_headers},
+    record::{CallPolicy, CallRecord, IMMEDIATELY, OrderPosition, StoredBody, StoredRequest, Target, store_headers},
     rows::ticket_key,
 };
 
@@ -60,7 +60,7 @@ impl CallQueue {
 
         let accepted_ms = self.parts.clock.now_ms();
         let due_ms = match options.delay.is_zero() {
-            true => AT_ONCE,
+            true => IMMEDIATELY,
             false => accepted_ms.saturating_add(to_millis(options.delay)),
         };
         let keep_ms = policy.max_age_ms.saturating_add(to_millis(self.config.keep_dead_letters));
@@ -112,7 +112,7 @@ impl CallQueue {
         function: &FunctionName,
         key: Option<&IdempotencyKey>,
     ) -> Result<(), CodedError> {
-        self.unless_repeated(self.usage.check(function), key).await?;
+        self.unless_duplicate(self.usage.check(function), key).await?;
         self.admit(&function.namespace, key).await
     }
 

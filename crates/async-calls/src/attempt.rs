@@ -24,7 +24,7 @@ use crate::{
     config::to_millis,
     follow_up::INCOMPLETE,
     outcome::{AttemptOutcome, Loss},
-    record::{Answer, CallRecord, Lease, StoredBody, StoredRequest, Target, restore_headers, store_headers},
+    record::{CallRecord, Lease, StoredBody, StoredRequest, StoredResponse, Target, restore_headers, store_headers},
 };
 
 /// The id of the call, for functions of OpenFaaS.
@@ -34,7 +34,7 @@ const CALL_ID: HeaderName = HeaderName::from_static("x-call-id");
 pub(crate) const MAX_STREAM_TIME: Duration = Duration::from_mins(15);
 
 /// Maximum total size of the response headers that are stored.
-const MAX_REPLY_HEADERS: usize = 32 << 10;
+const MAX_RESPONSE_HEADERS: usize = 32 << 10;
 
 /// Sends attempts to functions and URLs.
 pub(crate) struct AttemptRunner {
@@ -96,7 +96,7 @@ impl AttemptRunner {
         revision: u64,
     ) -> AttemptEnd {
         if let (Target::Function(_), Err(refusal)) = (&call.target, check_depth(call.depth)) {
-            return AttemptOutcome::Undeliverable { why: refusal.why }.into();
+            return AttemptOutcome::Undeliverable { reason: refusal.why }.into();
         }
 
         let body = match self.load_request(&mut request).await {
@@ -134,7 +134,7 @@ impl AttemptRunner {
         let max_bytes = config.max_reply.max(config.max_body).0;
         let body = match body.collect(usize::try_from(max_bytes).unwrap_or(usize::MAX)).await {
             Ok(body) => body,
-            Err(error) => return AttemptOutcome::Refused { why: error.message, retry_after: None },
+            Err(error) => return AttemptOutcome::Refused { reason: error.message, retry_after: None },
         };
 
         let now_ms = self.queue.parts.clock.now_ms();
@@ -156,7 +156,7 @@ impl AttemptRunner {
             Err(outcome) => return outcome.into(),
         };
         let Some(mut http_request) = build_request(id, call, request, body) else {
-            return AttemptOutcome::Undeliverable { why: "the stored request is not valid".to_owned() }.into();
+            return AttemptOutcome::Undeliverable { reason: "the stored request is not valid".to_owned() }.into();
         };
 
         // Below cluster version 8, a worker may have no `AttemptHost` in front of it.
@@ -188,7 +188,7 @@ impl AttemptRunner {
             }
         };
 
-        let late = |_| AttemptOutcome::Failed { why: format!("no reply within {:?}", resolved.limit) }.into();
+        let late = |_| AttemptOutcome::Failed { reason: format!("no reply within {:?}", resolved.limit) }.into();
         tokio::time::timeout(resolved.limit, exchange).await.unwrap_or_else(late)
     }
 
@@ -197,13 +197,14 @@ impl AttemptRunner {
         let catalog = self.queue.parts.catalog.borrow();
         let function = catalog.functions.get(&call.function);
         if let Some(refusal) = function.and_then(|function| function.paused()) {
-            return Err(AttemptOutcome::Refused { why: refusal.why, retry_after: None });
+            return Err(AttemptOutcome::Refused { reason: refusal.why, retry_after: None });
         }
 
         let version = function.and_then(|function| function.resolve(qualifier, || OsEntropy.next_u64()));
         let (Some(function), Some(version)) = (function, version) else {
-            let why = format!("function {} with version or alias {qualifier} does not exist any more", call.function);
-            return Err(AttemptOutcome::FunctionGone { why });
+            let reason =
+                format!("function {} with version or alias {qualifier} does not exist any more", call.function);
+            return Err(AttemptOutcome::FunctionGone { reason });
         };
 
         let mut target = CallTarget::new(version.function.clone(), version.number, version.revision);
@@ -235,14 +236,16 @@ impl CallQueue {
             Ok(body) => body,
             Err(error) if error.code() == Code::TooLarge => StoredBody::TooLarge,
             Err(error) if matches!(error.code(), Code::Unavailable | Code::Overloaded) => {
-                return AttemptOutcome::Unstored { why: format!("the reply of node {node} cannot be stored: {error}") };
+                return AttemptOutcome::Unstored {
+                    reason: format!("the reply of node {node} cannot be stored: {error}"),
+                };
             }
-            Err(error) => return AttemptOutcome::Failed { why: error.to_string() },
+            Err(error) => return AttemptOutcome::Failed { reason: error.to_string() },
         };
 
         let headers = limit_headers(store_headers(&head.headers));
         let status = head.status.as_u16();
-        AttemptOutcome::Answered(Answer { status, headers, body, is_event_error, node: node.to_owned() })
+        AttemptOutcome::Responded(StoredResponse { status, headers, body, is_event_error, node: node.to_owned() })
     }
 }
 
@@ -261,7 +264,7 @@ pub(crate) fn limit_headers(mut headers: Vec<(String, Bytes)>) -> Vec<(String, B
     let mut bytes = 0;
     headers.retain(|(name, value)| {
         bytes += name.len() + value.len();
-        bytes <= MAX_REPLY_HEADERS
+        bytes <= MAX_RESPONSE_HEADERS
     });
     headers
 }
@@ -288,21 +291,21 @@ fn build_request(id: InvocationId, call: &CallRecord, stored: &StoredRequest, bo
 
 /// The outcome of an attempt that got no response.
 pub(crate) fn convert_error(error: &InvokeError) -> EndedAttempt {
-    let why = error.message().to_owned();
+    let reason = error.message().to_owned();
     let outcome = match (error.reached, error.origin, error.code) {
         // A retry would be refused too.
-        (Reached::NotSent, _, Code::BadRequest | Code::TooLarge) => AttemptOutcome::Undeliverable { why },
-        (Reached::NotSent, ..) => AttemptOutcome::Refused { why, retry_after: error.retry_after },
+        (Reached::NotSent, _, Code::BadRequest | Code::TooLarge) => AttemptOutcome::Undeliverable { reason },
+        (Reached::NotSent, ..) => AttemptOutcome::Refused { reason, retry_after: error.retry_after },
         (Reached::MaybeRan, Origin::Platform, Code::OutcomeUnknown) => AttemptOutcome::Lost(Loss::Worker),
-        (Reached::MaybeRan, ..) => AttemptOutcome::Failed { why },
+        (Reached::MaybeRan, ..) => AttemptOutcome::Failed { reason },
     };
     EndedAttempt { outcome, load: error.load }
 }
 
 fn unreadable_body(error: &StoreError) -> AttemptOutcome {
-    let why = format!("the body cannot be read: {error}");
+    let reason = format!("the body cannot be read: {error}");
     match error.code() {
-        Code::NotFound | Code::TooLarge => AttemptOutcome::Undeliverable { why },
-        _ => AttemptOutcome::Refused { why, retry_after: None },
+        Code::NotFound | Code::TooLarge => AttemptOutcome::Undeliverable { reason },
+        _ => AttemptOutcome::Refused { reason, retry_after: None },
     }
 }

@@ -1,7 +1,7 @@
 //! The worker's side of an attempt. An attempt is tied to its sender's connection, which needs no write. If the sender
 //! drains, the node that runs the function takes the attempt over and writes the result itself.
 
-pub(crate) mod report; // what a host tells the sender
+pub(crate) mod report; // the protocol between sender and host
 
 use std::{sync::Arc, time::Duration};
 
@@ -208,7 +208,7 @@ impl HostedAttempt {
     ) -> AttemptReport {
         let PreparedTakeover { call, request, holder, permit } = prepared;
         let deadline = self.deadline;
-        let late = |_| AttemptOutcome::Failed { why: "the reply did not end in time".to_owned() };
+        let late = |_| AttemptOutcome::Failed { reason: "the reply did not end in time".to_owned() };
         let task =
             tokio::spawn(async move { EndedAttempt::from(timeout_at(deadline, rest).await.unwrap_or_else(late)) });
 

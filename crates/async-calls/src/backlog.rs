@@ -76,15 +76,22 @@ impl CallQueue {
 #[derive(Default)]
 pub(crate) struct CounterSweep {
     /// `None` before the first pass.
-    last: Option<(Instant, u64)>,
+    last: Option<SweepPass>,
+}
+
+struct SweepPass {
+    at: Instant,
+    revision: u64,
 }
 
 impl CounterSweep {
     pub(crate) fn deletions(&mut self, view: CallsView<'_>) -> Vec<Vec<Write>> {
-        if self.last.is_some_and(|(at, _)| at.elapsed() < KEEP_UNUSED) {
+        if self.last.as_ref().is_some_and(|last| last.at.elapsed() < KEEP_UNUSED) {
             return Vec::new();
         }
-        let Some((_, revision)) = self.last.replace((Instant::now(), view.state.revision)) else { return Vec::new() };
+
+        let pass = SweepPass { at: Instant::now(), revision: view.state.revision };
+        let Some(SweepPass { revision, .. }) = self.last.replace(pass) else { return Vec::new() };
         let counters = view.entries(KEY_COUNTS);
         let unused = counters.filter(|(_, entry)| entry.revision <= revision && entry.as_counter() == Some(0));
         unused.map(|(key, entry)| delete_unchanged_row(key.clone(), entry.revision)).collect()

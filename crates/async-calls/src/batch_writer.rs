@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
+    ops::Add,
     sync::Arc,
     time::Duration,
 };
@@ -12,20 +13,50 @@ use onrush_types::{Code, StoreName};
 use parking_lot::Mutex;
 use tokio::{sync::oneshot, time::Instant};
 
-/// Maximum number of clients that wait, and of bytes in their values. One namespace gets two thirds of it.
-pub(crate) const MAX_PENDING: (usize, usize) = (24_576, 96 << 20);
+/// Maximum number of waiting clients. One namespace gets at most two thirds of the queue.
+pub(crate) const MAX_PENDING_CLIENTS: usize = 24_576;
+
+/// Maximum total size of the values that waiting clients write.
+pub(crate) const MAX_PENDING_BYTES: usize = 96 << 20;
 
 /// How long a client waits for its batch. Without a majority, each earlier batch takes seconds to fail.
 const MAX_WAIT: Duration = Duration::from_secs(10);
 
-/// Maximum number of writes in a batch, and of bytes in their values. A store accepts a little more.
-pub(crate) const MAX_BATCH: (usize, usize) = (900, 768 << 10);
+/// Slightly below what a store accepts in one batch.
+pub(crate) const MAX_BATCH: BatchSize = BatchSize { writes: 900, bytes: 768 << 10 };
 
 /// A batch with this many clients does not wait for more.
 const MAX_GATHERED: usize = 256;
 
 /// A batch stops waiting after this many yields to the runtime without a new write.
 const IDLE_TURNS: u32 = 2;
+
+/// The two dimensions in which a store limits a batch.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct BatchSize {
+    pub(crate) writes: usize,
+    /// Counts only values, not keys.
+    pub(crate) bytes: usize,
+}
+
+impl BatchSize {
+    pub(crate) fn of(writes: &[Write]) -> Self {
+        Self { writes: writes.len(), bytes: value_bytes(writes) }
+    }
+
+    /// Whether either dimension is above its limit.
+    pub(crate) const fn exceeds(self, limit: Self) -> bool {
+        self.writes > limit.writes || self.bytes > limit.bytes
+    }
+}
+
+impl Add for BatchSize {
+    type Output = Self;
+
+    fn add(self, other: Self) -> Self {
+        Self { writes: self.writes + other.writes, bytes: self.bytes + other.bytes }
+    }
+}
 
 /// Batches concurrent writes to one store.
 pub(crate) struct BatchWriter {
@@ -85,7 +116,7 @@ fn counters_before(joined: &[Write], after: &[i64]) -> BTreeMap<Key, i64> {
 }
 
 /// Applies one client's additions, and returns the new values.
-fn add_own(counters: &mut BTreeMap<Key, i64>, writes: &[Write]) -> Vec<i64> {
+fn apply_additions(counters: &mut BTreeMap<Key, i64>, writes: &[Write]) -> Vec<i64> {
     let add = |write: &Write| {
         let Change::Add { amount, .. } = write.change else { return None };
         let total = counters.get_mut(&write.key)?;
@@ -104,10 +135,10 @@ impl BatchWriter {
     /// the write.
     pub(crate) async fn write(self: &Arc<Self>, writes: Vec<Write>) -> Result<Vec<i64>, StoreError> {
         let (reply, outcome) = oneshot::channel();
-        let must_begin = {
+        let must_spawn = {
             let bytes = value_bytes(&writes);
             let mut pending = self.pending.lock();
-            if pending.queue.len() >= MAX_PENDING.0 || pending.bytes + bytes > MAX_PENDING.1 {
+            if pending.queue.len() >= MAX_PENDING_CLIENTS || pending.bytes + bytes > MAX_PENDING_BYTES {
                 return Err(StoreError::new(Code::Overloaded, "too many calls are being accepted; try again"));
             }
             pending.queue.push_back(PendingWrite { writes, bytes, since: Instant::now(), reply });
@@ -115,7 +146,7 @@ impl BatchWriter {
             !std::mem::replace(&mut pending.is_writing, true)
         };
 
-        if must_begin {
+        if must_spawn {
             tokio::spawn(Arc::clone(self).write_pending());
         }
 
@@ -125,18 +156,18 @@ impl BatchWriter {
 
     async fn write_pending(self: Arc<Self>) {
         while let Some(batch) = self.next_batch() {
-            let answered = batch.len();
+            let completed = batch.len();
             self.write_batch(batch).await;
-            self.gather(answered).await;
+            self.gather(completed).await;
         }
     }
 
     /// Yields while calls keep arriving, so that the clients of the last batch can join the next one. Otherwise they
     /// and the waiting clients would form two alternating batches. Uses no timer.
-    async fn gather(&self, answered: usize) {
+    async fn gather(&self, completed: usize) {
         let count_waiting = || self.pending.lock().queue.len();
         let mut waiting = count_waiting();
-        let expected = (waiting + answered).min(MAX_GATHERED);
+        let expected = (waiting + completed).min(MAX_GATHERED);
         let mut idle_turns = 0;
         while expected > 1 && waiting < expected && idle_turns < IDLE_TURNS {
             tokio::task::yield_now().await;
@@ -149,13 +180,13 @@ impl BatchWriter {
     fn next_batch(&self) -> Option<Vec<PendingWrite>> {
         let mut pending = self.pending.lock();
         let mut batch: Vec<PendingWrite> = Vec::new();
-        let mut size = (0, 0);
+        let mut size = BatchSize::default();
 
         while let Some(next) = pending.queue.front() {
             let is_late = next.since.elapsed() > MAX_WAIT;
             if !is_late {
-                size = (size.0 + next.writes.len(), size.1 + next.bytes);
-                if !batch.is_empty() && (size.0 > MAX_BATCH.0 || size.1 > MAX_BATCH.1) {
+                size = size + BatchSize { writes: next.writes.len(), bytes: next.bytes };
+                if !batch.is_empty() && size.exceeds(MAX_BATCH) {
                     break;
                 }
             }
@@ -206,7 +237,7 @@ impl BatchWriter {
                 let mut counters = counters_before(&additions, &written.counters);
                 for PendingWrite { writes, reply, .. } in batch {
                     // Fails if the client has given up.
-                    let _received = reply.send(Ok(add_own(&mut counters, &writes))).is_ok();
+                    let _received = reply.send(Ok(apply_additions(&mut counters, &writes))).is_ok();
                 }
                 None
             }
@@ -277,7 +308,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn clients_that_return_at_once_share_the_next_batch_with_one_that_waits() {
+    async fn clients_that_return_immediately_share_the_next_batch_with_one_that_waits() {
         let keys = Arc::new(FakeKeyValueStore::default());
         let writer = BatchWriter::new(keys.clone(), calls_store());
         let (reply, outcome) = oneshot::channel();

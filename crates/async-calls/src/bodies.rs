@@ -76,19 +76,19 @@ pub(crate) async fn store_body(
     max_bytes: u64,
     expires_ms: u64,
 ) -> Result<StoredBody, StoreError> {
-    let (beginning, is_complete) = read_beginning(&mut body).await.map_err(to_store_error)?;
+    let (prefix, is_complete) = read_prefix(&mut body).await.map_err(to_store_error)?;
     if is_complete {
-        if beginning.len() as u64 > max_bytes {
+        if prefix.len() as u64 > max_bytes {
             return Err(StoreError::new(Code::TooLarge, format!("the body is larger than {max_bytes} bytes")));
         }
-        return Ok(StoredBody::Inline(beginning));
+        return Ok(StoredBody::Inline(prefix));
     }
 
     let Some(bodies) = bodies else {
         let why = format!("the body is larger than {MAX_INLINE_BYTES} bytes, and this node has no object store");
         return Err(StoreError::new(Code::TooLarge, why));
     };
-    bodies.put(name, join(beginning, body), max_bytes, expires_ms).await.map(StoredBody::Object)
+    bodies.put(name, join(prefix, body), max_bytes, expires_ms).await.map(StoredBody::Object)
 }
 
 /// Opens a stored body, whether it is inline or in the object store.
@@ -106,9 +106,11 @@ pub(crate) async fn load_body(bodies: &Bodies, body: &StoredBody) -> Result<Body
 pub(crate) fn unshared_bodies(id: InvocationId, ended: &EndedCall, request: Option<&StoredRequest>) -> Vec<BodyName> {
     let policy = &ended.call.policy;
     let is_shared = policy.callback.is_some() || policy.owner.is_some() || ended.destination().is_some();
-    let reply = ended.answer.as_ref().filter(|_| !is_shared);
-    let parts =
-        [(BodyPart::Request, request.map(|request| &request.body)), (BodyPart::Reply, reply.map(|reply| &reply.body))];
+    let response = ended.answer.as_ref().filter(|_| !is_shared);
+    let parts = [
+        (BodyPart::Request, request.map(|request| &request.body)),
+        (BodyPart::Reply, response.map(|response| &response.body)),
+    ];
     let large = parts.into_iter().filter(|(_, body)| matches!(body, Some(StoredBody::Object(_))));
     large.map(|(part, _)| BodyName { namespace: ended.call.function.namespace.clone(), id, part }).collect()
 }
@@ -149,28 +151,28 @@ impl CallQueue {
 
 /// Reads until the body ends or exceeds the inline limit. Returns the bytes and whether they are the whole body. A
 /// large body that is already in memory is left untouched.
-async fn read_beginning(body: &mut Body) -> Result<(Bytes, bool), BodyError> {
+async fn read_prefix(body: &mut Body) -> Result<(Bytes, bool), BodyError> {
     if let Some(whole) = body.as_whole() {
         let is_small = whole.len() <= MAX_INLINE_BYTES;
         // Copied, because the slice would keep the connection's much larger buffer alive.
         return Ok(if is_small { (Bytes::copy_from_slice(&whole), true) } else { (Bytes::new(), false) });
     }
 
-    let mut beginning = BytesMut::new();
-    while beginning.len() <= MAX_INLINE_BYTES {
-        let Some(frame) = body.frame().await else { return Ok((beginning.freeze(), true)) };
+    let mut prefix = BytesMut::new();
+    while prefix.len() <= MAX_INLINE_BYTES {
+        let Some(frame) = body.frame().await else { return Ok((prefix.freeze(), true)) };
         if let Ok(data) = frame?.into_data() {
-            beginning.extend_from_slice(&data);
+            prefix.extend_from_slice(&data);
         }
     }
-    Ok((beginning.freeze(), false))
+    Ok((prefix.freeze(), false))
 }
 
-fn join(beginning: Bytes, rest: Body) -> Body {
-    if beginning.is_empty() {
+fn join(prefix: Bytes, rest: Body) -> Body {
+    if prefix.is_empty() {
         return rest;
     }
-    let first = stream::iter([Ok::<_, BodyError>(Frame::data(beginning))]);
+    let first = stream::iter([Ok::<_, BodyError>(Frame::data(prefix))]);
     Body::stream(StreamBody::new(first.chain(BodyStream::new(rest))))
 }
 

@@ -25,14 +25,14 @@ use tokio_rustls::{
 
 use crate::{
     outcome::AttemptOutcome,
-    record::{Answer, StoredBody, StoredRequest, restore_headers, store_headers},
+    record::{StoredBody, StoredRequest, StoredResponse, restore_headers, store_headers},
 };
 
 /// Returns the keys that sign a namespace's callbacks, current key first. Every node must return the same keys.
 pub type SigningKeys = Arc<dyn Fn(&Label) -> Vec<[u8; 32]> + Send + Sync>;
 
 /// Maximum size of a receiver's response body that is kept.
-const MAX_ANSWER_BYTES: usize = 4 << 10;
+const MAX_RESPONSE_BYTES: usize = 4 << 10;
 
 /// Timeout for resolving a callback's host before the call is accepted.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
@@ -108,9 +108,10 @@ impl CallbackClient {
         request: &StoredRequest,
         body: Bytes,
         now_ms: u64,
-        limit: Duration,
+        time_limit: Duration,
     ) -> AttemptOutcome {
-        let undeliverable = || AttemptOutcome::Undeliverable { why: format!("{:?} is not a valid URL", request.uri) };
+        let undeliverable =
+            || AttemptOutcome::Undeliverable { reason: format!("{:?} is not a valid URL", request.uri) };
         let Ok(uri) = request.uri.parse::<Uri>() else { return undeliverable() };
         let Some(host) = Host::of(&uri) else { return undeliverable() };
 
@@ -118,28 +119,28 @@ impl CallbackClient {
         self.sign(&mut headers, namespace, id, &body, now_ms / 1_000);
         let Some(request) = build_request(&uri, headers, body) else { return undeliverable() };
 
-        let answered = tokio::time::timeout(limit, self.exchange(&host, request)).await;
-        answered
-            .unwrap_or_else(|_| Ok(AttemptOutcome::Failed { why: format!("no answer within {limit:?}") }))
-            .unwrap_or_else(|why| AttemptOutcome::Failed { why })
+        let exchanged = tokio::time::timeout(time_limit, self.exchange(&host, request)).await;
+        exchanged
+            .unwrap_or_else(|_| Ok(AttemptOutcome::Failed { reason: format!("no answer within {time_limit:?}") }))
+            .unwrap_or_else(|reason| AttemptOutcome::Failed { reason })
     }
 
     async fn exchange(&self, host: &Host, request: Request<Full<Bytes>>) -> Result<AttemptOutcome, String> {
         let stream = match self.connector.connect(&host.name, host.port).await {
             Ok(stream) => stream,
             Err(error @ ConnectError::Forbidden { .. }) => {
-                return Ok(AttemptOutcome::Undeliverable { why: error.to_string() });
+                return Ok(AttemptOutcome::Undeliverable { reason: error.to_string() });
             }
             Err(error) => return Err(error.to_string()),
         };
 
-        let answer = if host.is_https {
+        let response = if host.is_https {
             let name = ServerName::try_from(host.name.clone()).map_err(to_text)?;
             post(self.tls.connect(name, stream).await.map_err(to_text)?, request).await?
         } else {
             post(stream, request).await?
         };
-        Ok(AttemptOutcome::Answered(answer))
+        Ok(AttemptOutcome::Responded(response))
     }
 
     /// Adds the Standard Webhooks headers. After a key rotation there is one signature per key.
@@ -184,14 +185,17 @@ fn build_request(uri: &Uri, mut headers: HeaderMap, body: Bytes) -> Option<Reque
     Some(request)
 }
 
-async fn post(stream: impl AsyncRead + AsyncWrite + Unpin, request: Request<Full<Bytes>>) -> Result<Answer, String> {
+async fn post(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    request: Request<Full<Bytes>>,
+) -> Result<StoredResponse, String> {
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(to_text)?;
-    let answer = async move {
+    let response = async move {
         let (head, body) = sender.send_request(request).await.map_err(to_text)?.into_parts();
         // Only the status matters. The body is kept for diagnostics.
-        let body = Limited::new(body, MAX_ANSWER_BYTES).collect().await;
+        let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await;
         let body = body.map(|body| body.to_bytes()).unwrap_or_default();
-        Ok(Answer {
+        Ok(StoredResponse {
             status: head.status.as_u16(),
             headers: store_headers(&head.headers),
             body: StoredBody::Inline(body),
@@ -200,12 +204,12 @@ async fn post(stream: impl AsyncRead + AsyncWrite + Unpin, request: Request<Full
         })
     };
 
-    tokio::pin!(answer);
+    tokio::pin!(response);
     tokio::select! {
         biased;
-        answer = &mut answer => answer,
+        response = &mut response => response,
         // The response may still be buffered when the connection closes.
-        _ = connection => answer.await,
+        _ = connection => response.await,
     }
 }
 
@@ -253,8 +257,8 @@ mod tests {
         };
         let client = client(loopback());
         let (outcome, received) = tokio::join!(send(&client, url), receive);
-        let AttemptOutcome::Answered(answer) = outcome else { panic!("{outcome:?}") };
-        assert_eq!(answer.status, 302, "redirects are not followed");
+        let AttemptOutcome::Responded(response) = outcome else { panic!("{outcome:?}") };
+        assert_eq!(response.status, 302, "redirects are not followed");
         assert!(received.starts_with("POST /done?a=b HTTP/1.1\r\n"), "{received}");
         let header = |name: &str| {
             let line = received.lines().find_map(|line| line.strip_prefix(name)).unwrap_or_else(|| panic!("{name}"));

@@ -13,7 +13,7 @@ use onrush_types::{FunctionName, InvocationId};
 use crate::{
     encoding::Stored,
     flow::FlowKey,
-    record::{AT_ONCE, CallRecord, EndedCall, Lease, StoredRequest},
+    record::{CallRecord, EndedCall, IMMEDIATELY, Lease, StoredRequest},
     rows::{
         QueueName, call_key, count_key, dead_letter_index, dead_letter_key, ended_key, key_count_key, order_key,
         request_key, running_key, size_key, waiting_key,
@@ -103,7 +103,7 @@ pub fn accept_writes(new: &PreparedCall, retention: &Retention) -> Vec<Write> {
 }
 
 /// Starts an attempt. `call` already has its lease and attempt number; `found_by` is the waiting row that led to it.
-pub(crate) fn begin_writes(id: InvocationId, call: &CallRecord, revision: u64, found_by: Key) -> Vec<Write> {
+pub(crate) fn start_writes(id: InvocationId, call: &CallRecord, revision: u64, found_by: Key) -> Vec<Write> {
     let mut writes = vec![
         only_at(revision, set(call_key(id), call.encode(), None)),
         set(running_key(id), Bytes::new(), None),
@@ -171,7 +171,7 @@ pub fn end_writes(id: InvocationId, ended: &EndedCall, revision: u64, retention:
     if let Some(order) = &call.order {
         writes.push(delete(order_key(&order.key, order.ticket)));
         // Outside of this call's flow, whose limits say nothing about the next call.
-        writes.push(set(QueueName::of(call).row(AT_ONCE, id), order_value(call), None));
+        writes.push(set(QueueName::of(call).row(IMMEDIATELY, id), order_value(call), None));
     }
 
     writes.extend(count(call, -1));
@@ -192,6 +192,10 @@ pub(crate) fn redrive_writes(letter: &PreparedCall, revision: u64, retention: &R
 pub(crate) fn purge_writes(id: InvocationId, function: &FunctionName) -> Vec<Write> {
     [dead_letter_key(id), dead_letter_index(function, id), request_key(id)].map(delete).into()
 }
+
+/// The name under which the golden tests know [`start_writes`].
+#[cfg(test)]
+pub(crate) use start_writes as begin_writes;
 
 #[cfg(test)]
 mod tests;

@@ -13,7 +13,7 @@ pub const CLOCK_TOLERANCE_MS: u64 = 1_000;
 /// Smaller steps count as ordinary clock corrections.
 const MIN_STEP_MS: u64 = 5_000;
 
-/// A jump of the wall clock, in either direction.
+/// A discontinuous change of the wall clock, in either direction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ClockStep {
     /// The time that the clock would show without the step.
@@ -40,12 +40,12 @@ pub fn corrected_end_ms(wait: RangeInclusive<u64>, now_ms: u64, step: Option<Clo
 
 /// Detects steps of the wall clock, and remembers the last one.
 #[derive(Debug, Default)]
-pub struct StepDetector {
+pub struct ClockStepDetector {
     last_reading: Option<(Instant, u64)>,
     step: Option<ClockStep>,
 }
 
-impl StepDetector {
+impl ClockStepDetector {
     /// Records a reading of the wall clock, and returns the most recent step.
     pub fn observe(&mut self, now_ms: u64) -> Option<ClockStep> {
         if let Some((read_at, read_ms)) = self.last_reading.replace((Instant::now(), now_ms)) {

@@ -7,7 +7,7 @@ use onrush_kv::Quota;
 use onrush_types::AsyncPolicy;
 use serde::{Deserialize, Serialize};
 
-use crate::{changes::Retention, outcome::Pauses, record::CallPolicy, triggers::MissedLimits};
+use crate::{changes::Retention, outcome::Backoff, record::CallPolicy, triggers::MissedLimits};
 
 /// Settings of asynchronous calls.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -138,12 +138,12 @@ impl Config {
         MissedLimits { after_ms: to_millis(self.missed_after), catch_up: self.catch_up }
     }
 
-    pub(crate) fn pauses(&self) -> Pauses {
-        Pauses {
-            first: self.retry_pause,
-            longest: self.longest_pause,
-            refused_first: Duration::from_secs(1).min(self.retry_pause),
-            refused_longest: Duration::from_mins(5).min(self.longest_pause),
+    pub(crate) fn backoff(&self) -> Backoff {
+        Backoff {
+            initial: self.retry_pause,
+            max: self.longest_pause,
+            refused_initial: Duration::from_secs(1).min(self.retry_pause),
+            refused_max: Duration::from_mins(5).min(self.longest_pause),
         }
     }
 

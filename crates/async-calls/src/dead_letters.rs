@@ -6,7 +6,7 @@ use onrush_types::{FunctionName, InvocationId, Label};
 
 use crate::{
     CallQueue,
-    batch_writer::{MAX_BATCH, value_bytes},
+    batch_writer::{BatchSize, MAX_BATCH},
     bodies::{BodyName, BodyPart, load_body, store_body, unshared_bodies},
     changes::{PreparedCall, purge_writes, redrive_writes},
     config::to_millis,
@@ -79,7 +79,7 @@ impl CallQueue {
     /// The store is unavailable.
     pub async fn dead_letters(&self, filter: &LetterFilter, after: Option<&str>) -> Result<LetterPage, StoreError> {
         let found = self.find_letters(filter, after).await?;
-        let letters = found.letters.into_iter().map(|(id, letter, _)| (id, letter)).collect();
+        let letters = found.letters.into_iter().map(|FoundLetter { id, letter, .. }| (id, letter)).collect();
         Ok(LetterPage { letters, next: found.next })
     }
 
@@ -98,7 +98,7 @@ impl CallQueue {
             let Some(entry) = entry else { continue };
             let letter = EndedCall::decode(&entry.value)?;
             if filter.matches(id, &letter) {
-                letters.push((id, letter, entry.revision));
+                letters.push(FoundLetter { id, letter, revision: entry.revision });
             }
         }
         Ok(FoundLetters { letters, next: last.filter(|_| index.has_more) })
@@ -120,7 +120,7 @@ impl CallQueue {
         loop {
             let page = self.find_letters(filter, after.as_deref()).await?;
             let mut writes = Vec::new();
-            for (id, letter, revision) in page.letters {
+            for FoundLetter { id, letter, revision } in page.letters {
                 if change.changed >= limit {
                     self.write_all(writes).await?;
                     return Ok(LetterChange { has_more: true, ..change });
@@ -191,13 +191,13 @@ impl CallQueue {
             change.changed += letters.len();
 
             let mut bodies = Vec::new();
-            for (id, letter, _) in &letters {
+            for FoundLetter { id, letter, .. } in &letters {
                 let found = self.parts.keys.get(&self.store, &[request_key(*id)], Consistency::Local).await?;
                 let request = found.iter().flatten().find_map(|entry| StoredRequest::decode(&entry.value).ok());
                 bodies.extend(unshared_bodies(*id, letter, request.as_ref()));
             }
-            self.write_all(letters.iter().map(|(id, letter, _)| purge_writes(*id, &letter.call.function)).collect())
-                .await?;
+            let purges = letters.iter().map(|found| purge_writes(found.id, &found.letter.call.function)).collect();
+            self.write_all(purges).await?;
             self.delete_bodies(&bodies).await;
 
             let Some(next) = page.next.filter(|_| !change.has_more) else { return Ok(change) };
@@ -209,8 +209,7 @@ impl CallQueue {
     async fn write_all(&self, changes: Vec<Vec<Write>>) -> Result<(), StoreError> {
         let mut batch: Vec<Write> = Vec::new();
         for change in changes {
-            let is_full =
-                batch.len() + change.len() > MAX_BATCH.0 || value_bytes(&batch) + value_bytes(&change) > MAX_BATCH.1;
+            let is_full = (BatchSize::of(&batch) + BatchSize::of(&change)).exceeds(MAX_BATCH);
             if is_full && !batch.is_empty() {
                 self.parts.keys.write(&self.store, std::mem::take(&mut batch)).await?;
             }
@@ -226,6 +225,12 @@ impl CallQueue {
 
 /// A page of dead letters, with their revisions.
 struct FoundLetters {
-    letters: Vec<(InvocationId, EndedCall, u64)>,
+    letters: Vec<FoundLetter>,
     next: Option<String>,
+}
+
+struct FoundLetter {
+    id: InvocationId,
+    letter: EndedCall,
+    revision: u64,
 }

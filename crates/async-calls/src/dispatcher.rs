@@ -5,7 +5,6 @@
 //! stale rows. An attempt is written before it runs, so a call that crashes its node still uses up an attempt.
 
 mod attempts; // this node's attempts
-mod begin; // selects and starts due calls
 mod commit; // writes the transitions of a round
 mod failure_log; // lines for lost attempts and dead letters
 mod growth; // raises the concurrency limits of long calls
@@ -13,6 +12,7 @@ mod limits; // rates and concurrency
 mod recovery; // calls whose node has failed
 mod reminders; // calls whose due time a wrong clock has set
 mod settle; // ends or retries a call after an attempt
+mod start; // selects and starts due calls
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -33,21 +33,21 @@ use tokio::{
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use tracing::warn;
 
-use self::{begin::Progress, failure_log::FailureLog, growth::ProbedLoad, reminders::Reminders};
+use self::{failure_log::FailureLog, growth::ProbedLoad, reminders::Reminders, start::Progress};
 use crate::{
-    CallQueue, ClockStep, StepDetector,
+    CallQueue, ClockStep, ClockStepDetector,
+    aimd_limit::AimdLimit,
     attempt::{AttemptEnd, AttemptRunner},
     local_attempts::Takeover,
-    metrics::{self, QueueFigures},
+    metrics::{self, QueueGauges},
     outcome::AttemptOutcome,
     record::{CallRecord, EndedCall, StoredRequest},
     rows::{CallsView, QueueName},
     upkeep::run_upkeep,
-    window::Window,
 };
 
 /// Polling interval of the queue, for calls that become due and for leader changes.
-const TICK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Minimum time between rounds that changes trigger. Calls that are accepted in between start together.
 const MIN_INTERVAL: Duration = Duration::from_millis(5);
@@ -70,14 +70,14 @@ pub struct Dispatcher {
 
 /// The dispatcher's in-memory state.
 #[derive(Default)]
-struct Work {
+struct DispatcherState {
     attempts: JoinSet<(InvocationId, AttemptEnd)>,
     running: BTreeMap<InvocationId, RunningCall>,
-    windows: BTreeMap<QueueName, Window>,
+    aimd_limits: BTreeMap<QueueName, AimdLimit>,
     /// Finished attempts whose results are not written yet.
-    ended: Vec<(InvocationId, RunningCall, AttemptOutcome)>,
+    ended: Vec<FinishedAttempt>,
     /// Transitions whose write has failed and is retried.
-    unwritten: Vec<Step>,
+    unwritten: Vec<Transition>,
     /// Calls that this node has not started, although the write that starts them may have taken effect.
     unconfirmed: BTreeSet<InvocationId>,
     progress: Progress,
@@ -90,10 +90,10 @@ struct Work {
     /// Since when gossip has reported each node as missing.
     missing: BTreeMap<NodeId, Instant>,
     /// Attempts that run on behalf of other nodes.
-    observed: BTreeMap<InvocationId, (u64, Instant)>,
+    observed: BTreeMap<InvocationId, ObservedAttempt>,
     last_recovery: Option<Instant>,
     reminders: Reminders,
-    step_detector: StepDetector,
+    clock_step_detector: ClockStepDetector,
     /// The last clock step.
     clock_step: Option<ClockStep>,
 }
@@ -110,8 +110,23 @@ struct RunningCall {
     abort: Option<AbortHandle>,
 }
 
+/// An attempt whose outcome has not been turned into a [`Transition`] yet.
+struct FinishedAttempt {
+    id: InvocationId,
+    running: RunningCall,
+    outcome: AttemptOutcome,
+}
+
+/// An attempt that runs on behalf of another node.
+struct ObservedAttempt {
+    /// The revision that started the attempt.
+    revision: u64,
+    /// When this node first saw it.
+    since: Instant,
+}
+
 /// A state change of one call, which is written atomically.
-struct Step {
+struct Transition {
     id: InvocationId,
     writes: Vec<Write>,
     effect: Effect,
@@ -119,12 +134,12 @@ struct Step {
 
 /// What this node does once a transition is committed.
 enum Effect {
-    Begin(Box<BeginningCall>),
+    Start(Box<StartingCall>),
     End { ended: Box<EndedCall>, revision: u64, request: Option<StoredRequest> },
     Nothing,
 }
 
-struct BeginningCall {
+struct StartingCall {
     call: CallRecord,
     request: StoredRequest,
     queue: QueueName,
@@ -158,116 +173,116 @@ impl Dispatcher {
         let upkeep =
             AbortOnDropHandle::new(tokio::spawn(run_upkeep(Arc::clone(&self.queue), Arc::clone(&self.replica))));
         let mut takeovers = self.queue.attempts.take_receiver();
-        let mut work = Work::default();
-        let mut ticks = interval(TICK);
+        let mut state = DispatcherState::default();
+        let mut ticks = interval(POLL_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut leading_at = None;
-        let mut looked_at = Instant::now();
-        metrics::set_figures(QueueFigures::default());
+        let mut last_round = Instant::now();
+        metrics::set_gauges(QueueGauges::default());
 
         // The node stops if the upkeep has panicked: without it, the store would fill up.
         while !upkeep.is_finished() {
-            let wake_at = work.wake_at.take().map(|at| at.max(looked_at + MIN_INTERVAL));
+            let wake_at = state.wake_at.take().map(|at| at.max(last_round + MIN_INTERVAL));
             tokio::select! {
                 biased;
                 () = stop.cancelled() => break,
-                Some(Ok(probed)) = work.probe.join_next() => work.grow_windows(&probed),
-                Some(ended) = work.attempts.join_next_with_id() => work.receive(ended),
-                Some(takeover) = takeovers.recv() => self.adopt(takeover, &mut work),
-                () = self.wait_for_change(leading_at, looked_at) => {}
-                () = sleep_until(wake_at.unwrap_or(looked_at)), if wake_at.is_some() => {}
+                Some(Ok(probed)) = state.probe.join_next() => state.grow_limits(&probed),
+                Some(ended) = state.attempts.join_next_with_id() => state.receive(ended),
+                Some(takeover) = takeovers.recv() => self.adopt(takeover, &mut state),
+                () = self.wait_for_change(leading_at, last_round) => {}
+                () = sleep_until(wake_at.unwrap_or(last_round)), if wake_at.is_some() => {}
                 _ = ticks.tick() => {}
             }
-            looked_at = Instant::now();
+            last_round = Instant::now();
 
             // Read before draining the channel, so that every takeover by this node that the store shows has been
             // received.
-            let state = self.replica.leading_state();
+            let store_state = self.replica.leading_state();
             while let Ok(takeover) = takeovers.try_recv() {
-                self.adopt(takeover, &mut work);
+                self.adopt(takeover, &mut state);
             }
-            while let Some(ended) = work.attempts.try_join_next_with_id() {
-                work.receive(ended);
+            while let Some(ended) = state.attempts.try_join_next_with_id() {
+                state.receive(ended);
             }
 
-            if state.is_none() && leading_at.is_some() {
-                metrics::set_figures(QueueFigures::default());
-                work.missing.clear();
-                work.observed.clear();
+            if store_state.is_none() && leading_at.is_some() {
+                metrics::set_gauges(QueueGauges::default());
+                state.missing.clear();
+                state.observed.clear();
             }
-            leading_at = state.as_ref().map(|state| state.revision);
-            self.run_round(state, &mut work).await;
+            leading_at = store_state.as_ref().map(|leading| leading.revision);
+            self.run_round(store_state, &mut state).await;
             self.log.flush();
         }
 
-        if timeout(STOP_GRACE, self.finish(takeovers, &mut work)).await.is_err() {
+        if timeout(STOP_GRACE, self.finish(takeovers, &mut state)).await.is_err() {
             warn!("ends of asynchronous calls could not be written: their attempts count as lost");
         }
         self.queue.attempts.set_count(0);
     }
 
     /// `store_state` is `None` unless this node is the leader.
-    async fn run_round(&self, state: Option<Arc<KeySpace>>, work: &mut Work) {
-        let is_leading = state.is_some();
-        let steps = self.next_steps(state.as_deref(), work);
-        drop(state);
-        self.probe_for_stalled(work);
-        self.queue.attempts.set_count(work.in_flight() + steps.len());
+    async fn run_round(&self, store_state: Option<Arc<KeySpace>>, state: &mut DispatcherState) {
+        let is_leading = store_state.is_some();
+        let transitions = self.plan_transitions(store_state.as_deref(), state);
+        drop(store_state);
+        self.probe_for_stalled(state);
+        self.queue.attempts.set_count(state.in_flight() + transitions.len());
 
-        self.commit(steps, work).await;
-        self.release_unconfirmed(work).await;
-        self.queue.attempts.set_count(work.in_flight());
+        self.commit(transitions, state).await;
+        self.release_unconfirmed(state).await;
+        self.queue.attempts.set_count(state.in_flight());
         if !is_leading {
-            self.abort_cancelled_as_follower(work).await;
+            self.abort_cancelled_as_follower(state).await;
         }
     }
 
     /// Waits until the store has changed since `revision`. Never returns on a follower.
-    async fn wait_for_change(&self, revision: Option<u64>, looked_at: Instant) {
+    async fn wait_for_change(&self, revision: Option<u64>, last_round: Instant) {
         let Some(revision) = revision else { return pending().await };
         self.replica.wait_for_change(revision).await;
-        sleep_until(looked_at + MIN_INTERVAL).await;
+        sleep_until(last_round + MIN_INTERVAL).await;
     }
 
     /// Interrupts the remaining attempts, and writes their outcomes.
-    async fn finish(&self, mut takeovers: mpsc::Receiver<Takeover>, work: &mut Work) {
+    async fn finish(&self, mut takeovers: mpsc::Receiver<Takeover>, state: &mut DispatcherState) {
         self.queue.interrupt_attempts();
         takeovers.close();
         while let Some(takeover) = takeovers.recv().await {
-            self.adopt(takeover, work);
+            self.adopt(takeover, state);
         }
 
-        while let Some(ended) = work.attempts.join_next_with_id().await {
-            work.receive(ended);
+        while let Some(ended) = state.attempts.join_next_with_id().await {
+            state.receive(ended);
         }
 
-        while work.in_flight() > 0 {
-            self.run_round(None, work).await;
-            if work.in_flight() > 0 {
-                sleep(TICK).await;
+        while state.in_flight() > 0 {
+            self.run_round(None, state).await;
+            if state.in_flight() > 0 {
+                sleep(POLL_INTERVAL).await;
             }
         }
     }
 
     /// Computes the transitions of one round.
-    fn next_steps(&self, state: Option<&KeySpace>, work: &mut Work) -> Vec<Step> {
+    fn plan_transitions(&self, store_state: Option<&KeySpace>, state: &mut DispatcherState) -> Vec<Transition> {
         let now_ms = self.now_ms();
-        work.clock_step = work.step_detector.observe(now_ms);
+        state.clock_step = state.clock_step_detector.observe(now_ms);
 
-        let mut steps = std::mem::take(&mut work.unwritten);
-        let ended = work.ended.iter().map(|(id, ..)| *id).collect();
-        for (id, running, outcome) in std::mem::take(&mut work.ended) {
-            steps.push(self.settle(id, running, outcome, work.clock_step));
+        let mut transitions = std::mem::take(&mut state.unwritten);
+        let ended = state.ended.iter().map(|finished| finished.id).collect();
+        for FinishedAttempt { id, running, outcome } in std::mem::take(&mut state.ended) {
+            transitions.push(self.settle(id, running, outcome, state.clock_step));
         }
 
-        let Some(state) = state else { return steps };
-        let view = CallsView { state, store: &self.queue.store, now_ms };
-        let changing = steps.iter().map(|step| step.id).collect();
-        steps.extend(self.recover(view, work, &changing));
-        if self.may_begin() {
-            steps.extend(self.begin_due(view, work, &ended));
+        let Some(store_state) = store_state else { return transitions };
+        let view = CallsView { state: store_state, store: &self.queue.store, now_ms };
+        let changing = transitions.iter().map(|transition| transition.id).collect();
+        transitions.extend(self.recover(view, state, &changing));
+        if self.may_start() {
+            transitions.extend(self.start_due(view, state, &ended));
         }
-        steps
+        transitions
     }
 
     fn now_ms(&self) -> u64 {
@@ -276,7 +291,7 @@ impl Dispatcher {
 
     /// A drained leader starts calls only if other nodes can run them. A stopping node starts none, and neither does a
     /// node that does not know its own generation yet.
-    fn may_begin(&self) -> bool {
+    fn may_start(&self) -> bool {
         let nodes = Arc::clone(&self.nodes.borrow());
         let Some(me) = nodes.get(nodes.me).filter(|_| !self.queue.attempts.interrupt.is_cancelled()) else {
             return false;

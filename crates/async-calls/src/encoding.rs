@@ -11,8 +11,8 @@ use prost::Message;
 pub(crate) use self::owner::CallOwner;
 use crate::FlowKey;
 use crate::record::{
-    Answer, AttemptNote, CallEnd, CallPolicy, CallRecord, EndedCall, LargeBody, Lease, OrderPosition, StoredBody,
-    StoredRequest, Target,
+    AttemptNote, CallEnd, CallPolicy, CallRecord, EndedCall, LargeBody, Lease, OrderPosition, StoredBody,
+    StoredRequest, StoredResponse, Target,
 };
 
 const VERSION: u8 = 1;
@@ -133,7 +133,7 @@ struct RequestMessage {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct AnswerMessage {
+pub(crate) struct ResponseMessage {
     #[prost(uint32, tag = "1")]
     status: u32,
     #[prost(message, repeated, tag = "2")]
@@ -156,7 +156,7 @@ struct EndedMessage {
     #[prost(uint64, tag = "3")]
     ended_ms: u64,
     #[prost(message, optional, tag = "4")]
-    answer: Option<AnswerMessage>,
+    answer: Option<ResponseMessage>,
     #[prost(string, tag = "5")]
     why: String,
 }
@@ -387,8 +387,8 @@ impl RequestMessage {
     }
 }
 
-impl From<&Answer> for AnswerMessage {
-    fn from(answer: &Answer) -> Self {
+impl From<&StoredResponse> for ResponseMessage {
+    fn from(answer: &StoredResponse) -> Self {
         Self {
             status: answer.status.into(),
             headers: write_headers(&answer.headers),
@@ -399,9 +399,9 @@ impl From<&Answer> for AnswerMessage {
     }
 }
 
-impl AnswerMessage {
-    pub(crate) fn read(self) -> Option<Answer> {
-        Some(Answer {
+impl ResponseMessage {
+    pub(crate) fn read(self) -> Option<StoredResponse> {
+        Some(StoredResponse {
             status: u16::try_from(self.status).ok()?,
             headers: read_headers(self.headers),
             body: self.body.unwrap_or_default().read()?,

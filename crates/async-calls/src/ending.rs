@@ -70,7 +70,7 @@ mod tests {
         batch_writer::{MAX_BATCH, value_bytes},
         bodies::MAX_INLINE_BYTES,
         fake::{call_record, queue},
-        record::{Answer, CallEnd, StoredBody},
+        record::{CallEnd, StoredBody, StoredResponse},
     };
 
     /// Otherwise it could never be written.
@@ -84,8 +84,13 @@ mod tests {
         let body = StoredBody::Inline(vec![1; MAX_INLINE_BYTES].into());
         let headers = (0..1_000).map(|number| (format!("x-{number}"), Bytes::from(vec![b'x'; 1_000])));
         let headers = limit_headers(headers.collect());
-        let answer =
-            Answer { status: 200, headers, body: body.clone(), is_event_error: false, node: "node-1".to_owned() };
+        let answer = StoredResponse {
+            status: 200,
+            headers,
+            body: body.clone(),
+            is_event_error: false,
+            node: "node-1".to_owned(),
+        };
         let ended = EndedCall { call, end: CallEnd::Finished, ended_ms: 1, answer: Some(answer), why: String::new() };
         let request = StoredRequest {
             method: "POST".to_owned(),
@@ -95,6 +100,6 @@ mod tests {
             body,
         };
         let writes = queue.writes_on_end(InvocationId::new(), &ended, 1, Some(&request));
-        assert!(value_bytes(&writes) < MAX_BATCH.1, "{} bytes", value_bytes(&writes));
+        assert!(value_bytes(&writes) < MAX_BATCH.bytes, "{} bytes", value_bytes(&writes));
     }
 }

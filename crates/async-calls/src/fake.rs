@@ -26,7 +26,7 @@ use crate::{
     CallQueue, CallQueueParts, CallbackClient, Config, EndObserver,
     bodies::{BodyName, BodyStore, to_store_error},
     config::to_millis,
-    record::{AT_ONCE, CallPolicy, CallRecord, LargeBody, Target},
+    record::{CallPolicy, CallRecord, IMMEDIATELY, LargeBody, Target},
 };
 
 /// Large bodies in memory.
@@ -193,7 +193,7 @@ pub fn call_record(name: &str) -> CallRecord {
         target: Target::Function(Qualifier::Latest),
         policy: CallPolicy { retries: 2, max_age_ms: 3_600_000, ..CallPolicy::default() },
         accepted_ms: 0,
-        due_ms: AT_ONCE,
+        due_ms: IMMEDIATELY,
         lease: None,
         attempts: 0,
         refusals: 0,
@@ -224,7 +224,7 @@ pub fn view_of_nodes(nodes: &[(u64, u64, bool)]) -> ClusterView {
         levels: ClusterVersionRange::SUPPORTED,
         lacks: Vec::new(),
     };
-    ClusterView { me: NodeId(1), nodes: nodes.iter().map(|node| (NodeId(node.0), Arc::new(info(node)))).collect() }
+    ClusterView { me: NodeId(1), nodes: nodes.iter().map(info).map(|node| (node.id, Arc::new(node))).collect() }
 }
 
 /// The rows that these writes set, as the lines of a golden file: key, expiry, and the value in hexadecimal.

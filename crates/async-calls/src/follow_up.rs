@@ -12,14 +12,14 @@ use onrush_invoke::headers::depth::MAX_DEPTH;
 use onrush_lambda::{alias_label, function_label};
 use onrush_types::{CallDestination, ClusterVersion, FunctionName, InvocationId, Label, Qualifier};
 
-pub(crate) use self::document::REPLY_NOT_STORED;
+pub(crate) use self::document::RESPONSE_NOT_STORED;
 use self::document::ResultDocument;
 use crate::{
     Config,
     bodies::{BodyName, BodyPart},
     changes::PreparedCall,
     event_config::{convert_qualifier, event_policy, parse_function_arn},
-    record::{AT_ONCE, CallEnd, CallPolicy, CallRecord, EndedCall, StoredBody, StoredRequest, Target},
+    record::{CallEnd, CallPolicy, CallRecord, EndedCall, IMMEDIATELY, StoredBody, StoredRequest, Target},
 };
 
 /// Stored header of a document with large bodies to fill in. Its value is the id of the call whose request is kept only
@@ -30,7 +30,7 @@ pub(crate) const INCOMPLETE: HeaderName = HeaderName::from_static("x-onrush-inco
 const OMITTED: &str = "x-onrush-omitted";
 
 /// Response headers that callbacks do not forward, because they do not describe the content.
-const OWN_HEADERS: [&str; 5] = ["content-length", "date", "server", "set-cookie", "via"];
+const UNFORWARDED_HEADERS: [&str; 5] = ["content-length", "date", "server", "set-cookie", "via"];
 
 /// What the follow-up calls depend on besides the call.
 pub(crate) struct FollowUpContext<'a> {
@@ -101,7 +101,7 @@ fn call_destination(
                 return Some(prepare(ended, Target::Url(url), request, context.config.url_policy()));
             }
             CallDestination::Function(name) => {
-                let arn = context.request.and_then(|request| arn_beside(request.event_arn.as_deref()?, name.as_str()));
+                let arn = context.request.and_then(|request| sibling_arn(request.event_arn.as_deref()?, name.as_str()));
                 FunctionDestination { name, qualifier: None, arn }
             }
         },
@@ -160,7 +160,7 @@ fn prepare(ended: &EndedCall, target: Target, request: StoredRequest, policy: Ca
         target,
         policy,
         accepted_ms: ended.ended_ms,
-        due_ms: AT_ONCE,
+        due_ms: IMMEDIATELY,
         lease: None,
         attempts: 0,
         refusals: 0,
@@ -178,9 +178,9 @@ fn callback_request(id: InvocationId, ended: &EndedCall, url: &str) -> StoredReq
     let seconds = Duration::from_millis(ended.ended_ms.saturating_sub(call.accepted_ms)).as_secs_f64();
     let status = answer.as_ref().map_or(500, |answer| answer.status);
 
-    let is_passed_on = |(name, _): &&(String, Bytes)| !OWN_HEADERS.contains(&name.as_str());
+    let is_forwarded = |(name, _): &&(String, Bytes)| !UNFORWARDED_HEADERS.contains(&name.as_str());
     let mut headers: Vec<(String, Bytes)> =
-        answer.iter().flat_map(|answer| &answer.headers).filter(is_passed_on).cloned().collect();
+        answer.iter().flat_map(|answer| &answer.headers).filter(is_forwarded).cloned().collect();
     headers.extend(
         [
             ("x-call-id", id.to_string()),
@@ -196,7 +196,7 @@ fn callback_request(id: InvocationId, ended: &EndedCall, url: &str) -> StoredReq
         None => StoredBody::Inline(ended.why.clone().into()),
         Some(StoredBody::TooLarge) => {
             headers.retain(|(name, _)| !name.starts_with("content-"));
-            headers.push((OMITTED.to_owned(), REPLY_NOT_STORED.into()));
+            headers.push((OMITTED.to_owned(), RESPONSE_NOT_STORED.into()));
             StoredBody::Inline(Bytes::new())
         }
         Some(body) => body.clone(),
@@ -205,7 +205,7 @@ fn callback_request(id: InvocationId, ended: &EndedCall, url: &str) -> StoredReq
 }
 
 /// The ARN of function `name` in the same account and region as `arn`.
-fn arn_beside(arn: &str, name: &str) -> Option<String> {
+fn sibling_arn(arn: &str, name: &str) -> Option<String> {
     let (prefix, _) = arn.split_once(":function:")?;
     Some(format!("{prefix}:function:{name}"))
 }

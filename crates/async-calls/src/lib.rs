@@ -9,6 +9,7 @@
 //! [`AttemptHost`] sits in front of each worker, and takes over attempts from a stopping node. [`changes`] expresses
 //! the rules as write batches, for features that change calls atomically with their own rows.
 mod accept; // turns a request into a stored call
+mod aimd_limit; // the adaptive concurrency limit of a queue (pure)
 mod attempt; // sends one attempt
 mod attempt_host; // the worker's side of an attempt
 mod backlog; // unfinished calls per key
@@ -19,8 +20,6 @@ mod callback; // signed requests to URLs
 pub mod changes; // each change of a call as one batch (pure)
 mod clock_steps; // steps of the wall clock
 mod config;
-#[cfg(any(test, feature = "test-util"))]
-pub mod conservation; // invariants between all rows
 mod dead_letters;
 mod dispatcher; // runs calls that are due
 mod encoding; // the stored form
@@ -34,6 +33,8 @@ mod follow_up; // callbacks and destinations
 #[cfg(test)]
 mod golden; // the rows of released builds
 mod idempotency; // deduplicates requests by key
+#[cfg(any(test, feature = "test-util"))]
+pub mod invariants; // what must hold between all rows
 mod local_attempts; // attempts that a node must finish before it stops
 mod metrics;
 mod namespace_log_limit; // bounds log lines about failures
@@ -50,8 +51,10 @@ mod space; // the share of each namespace
 mod triggers; // schedules and events
 mod upkeep; // the leader's background maintenance
 mod usage; // limits on unfinished calls
-mod window; // the adaptive concurrency limit of a queue (pure)
 
+/// The former name of [`invariants`].
+#[cfg(any(test, feature = "test-util"))]
+pub use self::invariants as conservation;
 pub use self::{
     accept::NewCall,
     attempt_host::AttemptHost,
@@ -59,7 +62,7 @@ pub use self::{
     backup::{HeldWork, hold_calls},
     bodies::{BodyName, BodyPart, BodyStore},
     callback::{CallbackClient, SigningKeys},
-    clock_steps::{CLOCK_TOLERANCE_MS, ClockStep, StepDetector, corrected_end_ms, skipped_ms},
+    clock_steps::{CLOCK_TOLERANCE_MS, ClockStep, ClockStepDetector, corrected_end_ms, skipped_ms},
     config::Config,
     dead_letters::{LetterChange, LetterFilter, LetterPage},
     dispatcher::Dispatcher,

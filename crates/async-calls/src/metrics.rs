@@ -112,15 +112,15 @@ pub(crate) fn set_failing_triggers(failing: &[&str]) {
 
 /// The gauges that the leader reports.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct QueueFigures {
+pub(crate) struct QueueGauges {
     pub(crate) live: i64,
     pub(crate) running: usize,
     pub(crate) oldest_ms: u64,
 }
 
 #[expect(clippy::cast_precision_loss, reason = "figures for people")]
-pub(crate) fn set_figures(figures: QueueFigures) {
-    gauge!(LIVE).set(figures.live as f64);
-    gauge!(RUNNING).set(figures.running as f64);
-    gauge!(OLDEST).set(figures.oldest_ms as f64 / 1_000.0);
+pub(crate) fn set_gauges(gauges: QueueGauges) {
+    gauge!(LIVE).set(gauges.live as f64);
+    gauge!(RUNNING).set(gauges.running as f64);
+    gauge!(OLDEST).set(gauges.oldest_ms as f64 / 1_000.0);
 }

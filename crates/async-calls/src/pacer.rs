@@ -63,18 +63,18 @@ mod tests {
     use super::*;
 
     /// The start times within 20 s, if the dispatcher's rounds cycle through these intervals.
-    fn start_times(rate: &str, pauses_ms: &[u64]) -> Vec<u64> {
+    fn start_times(rate: &str, intervals_ms: &[u64]) -> Vec<u64> {
         let mut stored_us = None;
         let mut now_us = 1_000_000;
         let mut starts = Vec::new();
-        for pause_ms in pauses_ms.iter().cycle() {
+        for interval_ms in intervals_ms.iter().cycle() {
             let mut pacer = Pacer::new("l".parse().unwrap(), rate.parse().unwrap(), stored_us, now_us);
             for _ in 0..pacer.allowance() {
                 pacer.record_start();
                 stored_us = Some(pacer.next_us);
                 starts.push(now_us);
             }
-            now_us += pause_ms * 1_000;
+            now_us += interval_ms * 1_000;
             if now_us >= 21_000_000 {
                 break;
             }

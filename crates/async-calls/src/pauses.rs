@@ -1,4 +1,4 @@
-//! Paused functions. A pause belongs to the function that existed when it was set, and ends when that is removed.
+//! Paused functions. A pause belongs to the function that existed when it was set, and ends with its removal.
 //!
 //! From cluster version 8, the row holds the function's newest version at that time, such as `v7`. Version numbers
 //! continue after a removal, which distinguishes a new function with the same name. Earlier versions store `1`.

@@ -30,8 +30,10 @@ use crate::{
 /// Maximum number of tries for a write that conflicts with concurrent changes.
 const MAX_TRIES: usize = 8;
 
-/// The first pause between two looks at a call, and the longest one.
-const POLL_PAUSES: (Duration, Duration) = (Duration::from_millis(20), Duration::from_millis(500));
+/// The first polling interval while a request waits for a call to end. It grows by half with each poll.
+const INITIAL_POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+const MAX_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// What the queue needs from the rest of the node.
 pub struct CallQueueParts {
@@ -103,10 +105,10 @@ impl CallQueue {
         // If too many requests are waiting, the client has to poll.
         let Ok(_permit) = self.waiters.try_acquire() else { return Ok(found) };
 
-        let mut pause = POLL_PAUSES.0;
+        let mut interval = INITIAL_POLL_INTERVAL;
         while matches!(found, Some(StoredCall::Live(_))) && Instant::now() < deadline {
-            sleep(pause.min(deadline.saturating_duration_since(Instant::now()))).await;
-            pause = (pause * 3 / 2).min(POLL_PAUSES.1);
+            sleep(interval.min(deadline.saturating_duration_since(Instant::now()))).await;
+            interval = (interval * 3 / 2).min(MAX_POLL_INTERVAL);
             // The local replica lags slightly, but reading it needs no round trip.
             found = self.look_up(id, Consistency::Local).await?;
         }

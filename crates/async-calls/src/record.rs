@@ -13,7 +13,7 @@ const MAX_HISTORY: usize = 8;
 
 /// The due time of a call without a delay. A real timestamp would delay the call if the accepting node's clock is ahead
 /// of the leader's.
-pub const AT_ONCE: u64 = 0;
+pub const IMMEDIATELY: u64 = 0;
 
 /// A call that has not ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub struct CallRecord {
     pub policy: CallPolicy,
     /// When it was accepted. All times are in milliseconds since the Unix epoch.
     pub accepted_ms: u64,
-    /// When the next attempt is due, or [`AT_ONCE`].
+    /// When the next attempt is due, or [`IMMEDIATELY`].
     pub due_ms: u64,
     /// Set while an attempt runs.
     pub lease: Option<Lease>,
@@ -138,7 +138,7 @@ pub struct LargeBody {
 
 /// The response of a function or a URL.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Answer {
+pub struct StoredResponse {
     /// Can be any HTTP status, including an error.
     pub status: u16,
     /// Lower-case names with raw values. A function's headers are cut off at 32 KiB.
@@ -150,6 +150,10 @@ pub struct Answer {
     /// The node that ran the function; empty for a URL.
     pub node: String,
 }
+
+/// The name under which the golden tests know [`StoredResponse`].
+#[cfg(test)]
+pub(crate) type Answer = StoredResponse;
 
 /// How a call ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -206,7 +210,7 @@ pub struct EndedCall {
     /// In milliseconds since the Unix epoch.
     pub ended_ms: u64,
     /// The response to the last attempt, if it had one.
-    pub answer: Option<Answer>,
+    pub answer: Option<StoredResponse>,
     /// A human-readable reason; empty if there is nothing to add to the response.
     pub why: String,
 }
@@ -228,8 +232,8 @@ impl CallRecord {
 
     /// Records a failed attempt or a refusal. Consecutive equal refusals share one note, so that they do not push
     /// failed attempts out of the history.
-    pub(crate) fn add_note(&mut self, at_ms: u64, why: &str, is_refusal: bool) {
-        let why: String = why.chars().take(200).collect();
+    pub(crate) fn add_note(&mut self, at_ms: u64, reason: &str, is_refusal: bool) {
+        let why: String = reason.chars().take(200).collect();
         if is_refusal && self.history.last().is_some_and(|last| last.why == why) {
             self.history.pop();
         }
@@ -258,7 +262,7 @@ impl CallRecord {
     }
 
     /// Excludes the time that a clock step has skipped from the call's backoff and age.
-    pub(crate) fn discount_step(&mut self, step: Option<ClockStep>) {
+    pub(crate) fn discount_clock_step(&mut self, step: Option<ClockStep>) {
         if let Some(skipped_ms) = skipped_ms(self.backoff(), step) {
             let is_new = self.is_new();
             *self.history.last_mut().filter(|_| !is_new).map_or(&mut self.accepted_ms, |last| &mut last.at_ms) +=
@@ -271,7 +275,7 @@ impl CallRecord {
     /// Corrects the age of a call that is about to be retried. If it was accepted in the future, its age counts from
     /// now.
     pub(crate) fn correct_age(&mut self, now_ms: u64, step: Option<ClockStep>) {
-        self.discount_step(step);
+        self.discount_clock_step(step);
         if self.accepted_ms > now_ms.saturating_add(CLOCK_TOLERANCE_MS) {
             self.accepted_ms = now_ms;
         }

@@ -109,11 +109,11 @@ mod tests {
     use crate::{
         Config,
         fake::{call_record, queue},
-        record::{Answer, StoredBody},
+        record::{StoredBody, StoredResponse},
     };
 
     fn ended(end: CallEnd, answer: Option<(u16, StoredBody)>) -> StoredCall {
-        let answer = answer.map(|(status, body)| Answer {
+        let answer = answer.map(|(status, body)| StoredResponse {
             status,
             headers: vec![("x-a".to_owned(), Bytes::from_static(b"b"))],
             body,

@@ -7,7 +7,7 @@
 //! | `w/NAMESPACE/RECEIVER/DUE/ID` | empty, or an ordering key | until an attempt starts |
 //! | `w/NAMESPACE/FUNCTION/~FLOW/RANK/ID` | the same, for a call with a key that is due | until an attempt starts |
 //! | `l/NAMESPACE/FUNCTION/FLOW` | when a rate allows the next start; no flow: of all calls | until it expires |
-//! | `u/NAMESPACE/FUNCTION/KEY` | number of calls with the key that have not ended | until it has been zero for a while |
+//! | `u/NAMESPACE/FUNCTION/KEY` | number of unfinished calls with the key | until it has been zero for a while |
 //! | `r/ID` | empty, or the process that has taken the attempt over | while an attempt runs |
 //! | `e/ID` | a call that has finished or was cancelled | until it expires |
 //! | `x/ID`, `d/NAMESPACE/FUNCTION/ID` | a dead letter, and an index | until it expires, is purged or redriven |
@@ -32,7 +32,7 @@ use onrush_types::{DEFAULT_NAMESPACE, FunctionName, InvocationId, Label, StoreNa
 use crate::{
     encoding::Stored,
     flow::FlowKey,
-    record::{AT_ONCE, CallRecord, Target},
+    record::{CallRecord, IMMEDIATELY, Target},
 };
 
 /// The name of the store that holds all calls and runs.
@@ -101,7 +101,7 @@ pub(crate) fn key_count_key(function: &FunctionName, client_key: &str) -> Key {
 pub(crate) fn waiting_key(id: InvocationId, call: &CallRecord, due_ms: u64) -> Key {
     let queue = QueueName::of(call);
     match &call.policy.flow {
-        Some(flow) if due_ms == AT_ONCE => queue.flow_row(flow, id),
+        Some(flow) if due_ms == IMMEDIATELY => queue.flow_row(flow, id),
         Some(_) | None => queue.row(due_ms, id),
     }
 }
@@ -224,7 +224,7 @@ impl<'a> WaitingRow<'a> {
         let receiver = parts.next()?;
         let place = parts.next()?;
         let flow = place.strip_prefix('~');
-        let due_ms = if flow.is_some() { AT_ONCE } else { u64::from_str_radix(place, 16).ok()? };
+        let due_ms = if flow.is_some() { IMMEDIATELY } else { u64::from_str_radix(place, 16).ok()? };
         let id = parts.last()?.parse().ok()?;
         let order = std::str::from_utf8(&entry.value).ok().filter(|text| !text.is_empty());
         Some(Self { key, namespace, receiver, flow, due_ms, id, order })
@@ -236,7 +236,7 @@ impl<'a> WaitingRow<'a> {
 
     /// When the call became due. For a call without a delay, this is the timestamp in its id.
     pub(crate) fn due_since_ms(&self) -> u64 {
-        if self.due_ms != AT_ONCE {
+        if self.due_ms != IMMEDIATELY {
             return self.due_ms;
         }
         let accepted = self.id.0.get_timestamp().map(|time| time.to_unix());
@@ -359,8 +359,8 @@ impl<'a> CallsView<'a> {
     /// starve retries.
     pub(crate) fn due_rows(self, queue: &QueueName, first: Turn) -> impl Iterator<Item = WaitingRow<'a>> + use<'a> {
         let now_ms = self.now_ms;
-        let mut new = self.rows_from(queue, AT_ONCE).take_while(|row| row.due_ms == AT_ONCE).fuse();
-        let mut timed = self.rows_from(queue, AT_ONCE + 1).take_while(move |row| row.due_ms <= now_ms).fuse();
+        let mut new = self.rows_from(queue, IMMEDIATELY).take_while(|row| row.due_ms == IMMEDIATELY).fuse();
+        let mut timed = self.rows_from(queue, IMMEDIATELY + 1).take_while(move |row| row.due_ms <= now_ms).fuse();
         let mut turn = first.next();
         std::iter::from_fn(move || {
             turn = turn.next();
@@ -415,21 +415,21 @@ mod tests {
                 let change = Change::Set { value: "".into(), expires_ms: None };
                 Write::new(queue(receiver).row(due_ms, InvocationId::new()), change)
             };
-            let writes = vec![row(1_000), row(AT_ONCE), row(AT_ONCE), row(AT_ONCE), row(2), row(1)];
+            let writes = vec![row(1_000), row(IMMEDIATELY), row(IMMEDIATELY), row(IMMEDIATELY), row(2), row(1)];
             state.apply(&onrush_kv::Proposal { store: store.clone(), ..proposal(1, writes) });
         }
         let view = CallsView { state: &state, store: &store, now_ms: 10 };
         let mut found = Vec::new();
         let mut next = view.next_queue(None);
         while let Some(row) = next {
-            assert_eq!(row.due_ms, AT_ONCE, "the first row of {:?}", row.queue());
+            assert_eq!(row.due_ms, IMMEDIATELY, "the first row of {:?}", row.queue());
             next = view.next_queue(Some(&row.queue()));
             found.push(row.receiver);
         }
         found.sort_unstable();
         assert_eq!(found, receivers);
         let due: Vec<_> = view.due_rows(&queue("mail"), Turn::New).map(|row| row.due_ms).collect();
-        assert_eq!(due, [AT_ONCE, 1, AT_ONCE, 2, AT_ONCE], "in turns");
+        assert_eq!(due, [IMMEDIATELY, 1, IMMEDIATELY, 2, IMMEDIATELY], "in turns");
         let later = view.next_waiting_row(Some(&queue("mail").end_of_due_rows(10))).unwrap();
         assert_eq!((later.receiver, later.due_ms), ("mail", 1_000));
     }

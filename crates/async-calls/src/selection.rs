@@ -7,7 +7,7 @@ use onrush_types::{ClusterView, InvocationId};
 
 use crate::{
     corrected_end_ms,
-    record::{AT_ONCE, CallRecord, Lease},
+    record::{CallRecord, IMMEDIATELY, Lease},
     rows::{CallsView, QueueName, WaitingRow, call_key},
 };
 
@@ -31,7 +31,7 @@ pub(crate) fn follow_row(view: CallsView<'_>, row: &WaitingRow<'_>) -> Result<Op
 
     // A wrong clock has set the call's own due time, and this reminder row replaces it.
     let is_reminded =
-        || row.id == id && row.due_ms != AT_ONCE && corrected_end_ms(call.backoff(), view.now_ms, None).is_some();
+        || row.id == id && row.due_ms != IMMEDIATELY && corrected_end_ms(call.backoff(), view.now_ms, None).is_some();
     let is_ready = call.lease.is_none() && (call.due_ms <= view.now_ms || is_reminded()) && !view.is_held(id);
     Ok(is_ready.then_some(ReadyCall { id, call, revision }))
 }

@@ -12,7 +12,7 @@ use onrush_types::{ITEMS_PER_STEP, StepFunction, WorkflowStep};
 use serde_json::value::RawValue;
 
 use crate::{
-    change::{CallPlace, RunChange},
+    change::{ConcurrencyControl, RunChange},
     run::{StepFailure, StepPhase},
     step_data::StepData,
 };
@@ -62,10 +62,10 @@ fn split_array(body: &Bytes) -> Result<Vec<Bytes>, StepFailure> {
 pub(crate) fn accept_parts(
     change: &mut RunChange<'_>,
     parts: &[PartCall],
-    answered: &BTreeSet<usize>,
+    succeeded: &BTreeSet<usize>,
     max_calls: usize,
 ) -> bool {
-    let concurrency = match change.run.present_step() {
+    let concurrency = match change.run.current_step() {
         Some(WorkflowStep::Each { concurrency, .. }) if parts.len() > *concurrency => Some(*concurrency),
         _ => None,
     };
@@ -73,15 +73,15 @@ pub(crate) fn accept_parts(
     let mut accepted = change.run.phase.calls();
     let mut calls = 0;
     for (index, part) in parts.iter().enumerate().skip(accepted) {
-        if calls == max_calls || change.size().1 > MAX_BATCH_BYTES {
+        if calls == max_calls || change.value_bytes() > MAX_BATCH_BYTES {
             break;
         }
         accepted = index + 1;
-        if answered.contains(&index) {
+        if succeeded.contains(&index) {
             continue;
         }
-        let place = concurrency.map(|concurrency| place_of(change, index, concurrency));
-        change.accept_call(index, &part.function, part.input.clone(), place);
+        let control = concurrency.map(|concurrency| concurrency_control(change, index, concurrency));
+        change.accept_call(index, &part.function, part.input.clone(), control);
         calls += 1;
     }
 
@@ -92,20 +92,24 @@ pub(crate) fn accept_parts(
     };
     if is_complete {
         // All calls may have succeeded already.
-        change.look_at_once();
+        change.enqueue_reconcile();
     }
     is_complete
 }
 
 /// Chooses the mechanism that keeps a call within its step's concurrency limit.
-fn place_of(change: &RunChange<'_>, index: usize, concurrency: usize) -> CallPlace {
+fn concurrency_control(change: &RunChange<'_>, index: usize, concurrency: usize) -> ConcurrencyControl {
     let name = format!("{}-{}", change.id, change.run.attempt);
     if concurrency > 1 && change.may_use_flows() {
         let to_u32 = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
-        return CallPlace::Flow(FlowKey::Step { name, concurrency: to_u32(concurrency), index: to_u32(index) });
+        return ConcurrencyControl::Flow(FlowKey::Step {
+            name,
+            concurrency: to_u32(concurrency),
+            index: to_u32(index),
+        });
     }
     // Calls with the same ordering key run sequentially, even across retries.
-    CallPlace::Order(OrderPosition { key: format!("{name}-{}", index % concurrency), ticket: index as u64 })
+    ConcurrencyControl::Order(OrderPosition { key: format!("{name}-{}", index % concurrency), ticket: index as u64 })
 }
 
 #[cfg(test)]
@@ -136,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_short_array_fails_the_step() {
+    fn anything_but_a_short_array_fails_the_step() {
         let long: &str = format!("[{}1]", "1,".repeat(ITEMS_PER_STEP)).leak();
         for (body, words) in [("{}", "needs a JSON array"), ("", "needs a JSON array"), (long, "1001 elements")] {
             let failure = split(r#"{"each":"a"}"#, body).unwrap_err();

@@ -12,7 +12,7 @@ use onrush_types::InvocationId;
 
 use crate::{
     Workflows,
-    rows::{DUE, RunsView, delete, due_at_once, last_id, read_run, set, state_key},
+    rows::{DUE, RunsView, delete, due_immediately, last_id, read_run, set, state_key},
     run::RunState,
 };
 
@@ -66,7 +66,7 @@ pub fn hold_runs(state: &KeySpace) -> (Vec<Write>, u64) {
 
 fn release_writes(held: &HeldRun) -> Vec<Write> {
     // The leader has dropped the rows that became due meanwhile, such as the row of a signal.
-    let mut writes = vec![delete(held_key(held.id)), set(due_at_once(held.id), Bytes::new(), None)];
+    let mut writes = vec![delete(held_key(held.id)), set(due_immediately(held.id), Bytes::new(), None)];
     if held.is_running {
         writes.extend(held.due_rows.iter().map(|key| set(key.clone(), Bytes::new(), None)));
     }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use onrush_async_calls::{
     CLOCK_TOLERANCE_MS, ClockStep, FlowKey,
     changes::{PreparedCall, accept_writes},
-    record::{AT_ONCE, CallEnd, CallRecord, OrderPosition, Target},
+    record::{CallEnd, CallRecord, IMMEDIATELY, OrderPosition, Target},
     skipped_ms,
 };
 use onrush_kv::{Change, Condition, Write};
@@ -18,14 +18,14 @@ use crate::{
     config::to_millis,
     encoding::encode,
     rows::{
-        add, data_key, delete, due_after_end, due_at_once, due_key, ended_key, index_key, live_key, set, state_key,
+        add, data_key, delete, due_after_end, due_immediately, due_key, ended_key, index_key, live_key, set, state_key,
     },
     run::{Run, RunState, StepFailure, StepPhase, StoredRun},
     step_data::StepData,
 };
 
 /// The mechanism that limits how many calls of a step run concurrently.
-pub(crate) enum CallPlace {
+pub(crate) enum ConcurrencyControl {
     /// The call starts as soon as any slot is free.
     Flow(FlowKey),
     /// The call has a fixed predecessor.
@@ -54,7 +54,7 @@ impl<'a> RunChange<'a> {
     pub(crate) fn start(rules: &'a StepRules, id: InvocationId, run: Run, input: StepData) -> Self {
         let mut change = Self { rules, id, revision: None, now_ms: run.started_ms, run, writes: Vec::new() };
         change.open();
-        change.begin_step(input);
+        change.start_step(input);
         change
     }
 
@@ -62,7 +62,7 @@ impl<'a> RunChange<'a> {
     pub(crate) fn complete_step(&mut self, output: StepData) {
         self.run.record_end(self.now_ms, None);
         self.run.position += 1;
-        self.begin_step(output);
+        self.start_step(output);
     }
 
     /// Fails the current step, and with it the run.
@@ -83,29 +83,31 @@ impl<'a> RunChange<'a> {
             self.writes.push(delete(ended_key(ended_ms, self.id)));
         }
         self.open();
-        self.begin_step(input);
+        self.start_step(input);
     }
 
     /// Excludes the time that a clock step has skipped from the run's wait and deadline. Returns whether either has
     /// moved.
-    pub(crate) fn discount_step(&mut self, step: Option<ClockStep>) -> bool {
+    pub(crate) fn discount_clock_step(&mut self, clock_step: Option<ClockStep>) -> bool {
         if self.run.state != RunState::Running {
             return false;
         }
 
         let expires_ms = self.run.expires_ms;
-        if let Some(skipped_ms) = skipped_ms(expires_ms.saturating_sub(self.rules.max_time_ms())..=expires_ms, step) {
+        if let Some(skipped_ms) =
+            skipped_ms(expires_ms.saturating_sub(self.rules.max_time_ms())..=expires_ms, clock_step)
+        {
             self.move_deadline(expires_ms + skipped_ms);
         }
         if let Some(wait) = self.run.wait()
-            && let Some(skipped_ms) = skipped_ms(wait.clone(), step)
+            && let Some(skipped_ms) = skipped_ms(wait.clone(), clock_step)
         {
             self.run.begun_ms += skipped_ms;
             self.run.phase = self.wait_until(wait.end() + skipped_ms);
         }
 
         let has_changed = !self.writes.is_empty();
-        self.look_at_once();
+        self.enqueue_reconcile();
         has_changed
     }
 
@@ -116,8 +118,8 @@ impl<'a> RunChange<'a> {
     }
 
     /// Asks the leader to reconcile the run as soon as possible.
-    pub(crate) fn look_at_once(&mut self) {
-        self.writes.push(set(due_at_once(self.id), Bytes::new(), None));
+    pub(crate) fn enqueue_reconcile(&mut self) {
+        self.writes.push(set(due_immediately(self.id), Bytes::new(), None));
     }
 
     /// Accepts one of the calls of the current step.
@@ -126,21 +128,21 @@ impl<'a> RunChange<'a> {
         index: usize,
         function: &StepFunction,
         input: StepData,
-        place: Option<CallPlace>,
+        control: Option<ConcurrencyControl>,
     ) {
         let part = self.run.part(self.id, index);
         let name = FunctionName::new(self.run.workflow.namespace.clone(), function.name.clone());
         let request = input.into_request(self.id, &name);
-        let retries = self.run.present_step().and_then(WorkflowStep::retries);
+        let retries = self.run.current_step().and_then(WorkflowStep::retries);
 
         let mut policy = self.rules.policy(&name, retries);
         policy.max_age_ms = policy.max_age_ms.min(self.run.expires_ms.saturating_sub(self.now_ms));
         policy.owner = Some(part.to_string());
 
         let mut order = None;
-        match place {
-            Some(CallPlace::Flow(flow)) => policy.flow = Some(flow),
-            Some(CallPlace::Order(position)) => order = Some(position),
+        match control {
+            Some(ConcurrencyControl::Flow(flow)) => policy.flow = Some(flow),
+            Some(ConcurrencyControl::Order(position)) => order = Some(position),
             None => {}
         }
 
@@ -149,7 +151,7 @@ impl<'a> RunChange<'a> {
             target: Target::Function(function.qualifier.clone()),
             policy,
             accepted_ms: self.now_ms,
-            due_ms: AT_ONCE,
+            due_ms: IMMEDIATELY,
             lease: None,
             attempts: 0,
             refusals: 0,
@@ -169,9 +171,9 @@ impl<'a> RunChange<'a> {
     }
 
     /// The total size of the values written so far.
-    pub(crate) fn size(&self) -> (usize, usize) {
+    pub(crate) fn value_bytes(&self) -> usize {
         let bytes = |write: &Write| if let Change::Set { value, .. } = &write.change { value.len() } else { 0 };
-        (self.writes.len(), self.writes.iter().map(bytes).sum())
+        self.writes.iter().map(bytes).sum()
     }
 
     /// The updated run, and the batch that stores it.
@@ -180,6 +182,12 @@ impl<'a> RunChange<'a> {
         let state = set(state_key(self.id), encode(&self.run), Some(self.expiry_ms()));
         let writes = std::iter::once(Write { condition, ..state }).chain(self.writes).collect();
         (self.run, writes)
+    }
+
+    /// The batch that stores the updated run.
+    pub(crate) fn into_writes(self) -> Vec<Write> {
+        let (_, writes) = self.into_parts();
+        writes
     }
 
     /// Marks a new or resumed run as running, and sets its deadline.
@@ -195,8 +203,8 @@ impl<'a> RunChange<'a> {
     }
 
     /// Starts the step at the current position. After the last one, the run has finished.
-    fn begin_step(&mut self, input: StepData) {
-        let Some(step) = self.run.present_step().cloned() else {
+    fn start_step(&mut self, input: StepData) {
+        let Some(step) = self.run.current_step().cloned() else {
             let expires_ms = self.now_ms.saturating_add(self.rules.retention().results_ms);
             self.writes.push(set(data_key(self.id), input.encode(), Some(expires_ms)));
             return self.end(RunState::Finished);
@@ -217,13 +225,13 @@ impl<'a> RunChange<'a> {
                 StepPhase::Calling { calls: 1 }
             }
             WorkflowStep::Each { .. } | WorkflowStep::All { .. } => {
-                self.look_at_once();
+                self.enqueue_reconcile();
                 StepPhase::Accepting { accepted: 0 }
             }
             WorkflowStep::Wait(duration) => self.wait_until(self.now_ms.saturating_add(to_millis(duration))),
             WorkflowStep::Signal { timeout, .. } => {
                 // The signal may have arrived before its step.
-                self.look_at_once();
+                self.enqueue_reconcile();
                 let timeout_ms = timeout.map_or(u64::MAX, to_millis);
                 self.wait_until(self.now_ms.saturating_add(timeout_ms).min(self.run.expires_ms))
             }

@@ -5,29 +5,31 @@ use serde_json::{Value, value::RawValue};
 
 /// Builds the array incrementally.
 #[derive(Default)]
-pub(crate) struct JoinedReplies(Vec<u8>);
+pub(crate) struct JoinedResponses {
+    json: Vec<u8>,
+}
 
-impl JoinedReplies {
+impl JoinedResponses {
     /// Appends a response as JSON if it is valid JSON, otherwise as text or base64. Returns the array's size in bytes.
-    pub(crate) fn add(&mut self, reply: &[u8]) -> usize {
-        self.0.push(if self.0.is_empty() { b'[' } else { b',' });
-        match serde_json::from_slice::<&RawValue>(reply) {
-            Ok(value) => self.0.extend_from_slice(value.get().as_bytes()),
-            Err(_) if reply.is_empty() => self.0.extend_from_slice(b"null"),
+    pub(crate) fn add(&mut self, response: &[u8]) -> usize {
+        self.json.push(if self.json.is_empty() { b'[' } else { b',' });
+        match serde_json::from_slice::<&RawValue>(response) {
+            Ok(value) => self.json.extend_from_slice(value.get().as_bytes()),
+            Err(_) if response.is_empty() => self.json.extend_from_slice(b"null"),
             Err(_) => {
-                let text = std::str::from_utf8(reply).map_or_else(|_| STANDARD.encode(reply), str::to_owned);
-                self.0.extend_from_slice(Value::from(text).to_string().as_bytes());
+                let text = std::str::from_utf8(response).map_or_else(|_| STANDARD.encode(response), str::to_owned);
+                self.json.extend_from_slice(Value::from(text).to_string().as_bytes());
             }
         }
-        self.0.len()
+        self.json.len()
     }
 
     pub(crate) fn finish(mut self) -> Vec<u8> {
-        if self.0.is_empty() {
+        if self.json.is_empty() {
             return b"[]".to_vec();
         }
-        self.0.push(b']');
-        self.0
+        self.json.push(b']');
+        self.json
     }
 }
 
@@ -36,12 +38,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn replies_become_elements_of_an_array() {
-        let mut joined = JoinedReplies::default();
-        for reply in [&b" {\"a\": 1.0}\n"[..], b"", b"two \"words\"", b"\xff"] {
-            joined.add(reply);
+    fn responses_become_elements_of_an_array() {
+        let mut joined = JoinedResponses::default();
+        for response in [&b" {\"a\": 1.0}\n"[..], b"", b"two \"words\"", b"\xff"] {
+            joined.add(response);
         }
         assert_eq!(joined.finish(), br#"[{"a": 1.0},null,"two \"words\"","/w=="]"#);
-        assert_eq!(JoinedReplies::default().finish(), b"[]");
+        assert_eq!(JoinedResponses::default().finish(), b"[]");
     }
 }

@@ -19,10 +19,10 @@ pub mod fake;
 #[cfg(test)]
 mod golden; // the rows of released builds
 mod join; // joins the responses of a fan-out step (pure)
-mod look; // decides a run's next action (pure)
 mod metrics;
 mod observer;
 mod part; // one call of a step
+mod reconcile; // decides a run's next action (pure)
 mod rows; // keys, and a view of the state
 mod rules;
 mod run; // runs as they are stored

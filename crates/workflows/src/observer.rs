@@ -16,7 +16,7 @@ use crate::{
     change::RunChange,
     encoding::encode,
     part::StepPart,
-    rows::{RunsView, due_at_once, failure_key, output_key, set},
+    rows::{RunsView, due_immediately, failure_key, output_key, set},
     run::StepFailure,
     step_data::StepData,
 };
@@ -38,7 +38,7 @@ impl StepObserver {
     }
 
     /// The writes that advance the run; `None` if the result must be left to the leader.
-    fn go_on(
+    fn advance_run(
         &self,
         state: &KeySpace,
         part: &StepPart,
@@ -52,7 +52,7 @@ impl StepObserver {
         }
 
         // Only the runner can tell an expired run from a clock step.
-        if !matches!(stored.run.present_step(), Some(WorkflowStep::Call { .. })) || stored.run.expires_ms <= now_ms {
+        if !matches!(stored.run.current_step(), Some(WorkflowStep::Call { .. })) || stored.run.expires_ms <= now_ms {
             return None;
         }
 
@@ -61,11 +61,16 @@ impl StepObserver {
             Ok(output) => change.complete_step(output.clone()),
             Err(failure) => change.fail_step(failure.clone()),
         }
-        Some(change.into_parts().1)
+        Some(change.into_writes())
     }
 
     /// Stores a call's result, and asks the leader to reconcile the run.
-    fn leave(&self, part: &StepPart, result: &Result<StepData, StepFailure>, now_ms: u64) -> Vec<Write> {
+    fn store_result_for_leader(
+        &self,
+        part: &StepPart,
+        result: &Result<StepData, StepFailure>,
+        now_ms: u64,
+    ) -> Vec<Write> {
         let StepPart { run, step, attempt, index } = *part;
         // The run can be resumed while a dead letter is kept, and then needs time to finish.
         let keep_ms = self.rules.retention().dead_letters_ms + 2 * self.rules.max_time_ms();
@@ -74,7 +79,7 @@ impl StepObserver {
             Ok(output) => set(output_key(run, step, index), output.encode(), expires_ms),
             Err(failure) => set(failure_key(run, attempt, index), encode(failure), expires_ms),
         };
-        vec![outcome, set(due_at_once(run), Bytes::new(), None)]
+        vec![outcome, set(due_immediately(run), Bytes::new(), None)]
     }
 }
 
@@ -83,8 +88,8 @@ impl EndObserver for StepObserver {
         let Some(part) = ended.call.policy.owner.as_deref().and_then(StepPart::parse) else { return Vec::new() };
         let result = result_of(ended);
         let state = self.replica.leading_state();
-        let writes = state.and_then(|state| self.go_on(&state, &part, &result, ended.ended_ms));
-        writes.unwrap_or_else(|| self.leave(&part, &result, ended.ended_ms))
+        let writes = state.and_then(|state| self.advance_run(&state, &part, &result, ended.ended_ms));
+        writes.unwrap_or_else(|| self.store_result_for_leader(&part, &result, ended.ended_ms))
     }
 
     fn row_accounting(&self) -> Option<&dyn RowAccounting> {
@@ -97,7 +102,7 @@ fn result_of(ended: &EndedCall) -> Result<StepData, StepFailure> {
     match &ended.answer {
         Some(answer) if ended.end == CallEnd::Finished => match answer.body {
             StoredBody::TooLarge => Err(StepFailure::new(CallEnd::Permanent, "the reply is too large to be stored")),
-            StoredBody::Inline(_) | StoredBody::Object(_) => Ok(StepData::of_answer(answer)),
+            StoredBody::Inline(_) | StoredBody::Object(_) => Ok(StepData::from_response(answer)),
         },
         _ if ended.end == CallEnd::Cancelled => Err(StepFailure::new(ended.end, "the call of the step was cancelled")),
         _ => Err(StepFailure::new(ended.end, &format!("{}: {}", ended.call.function, ended.why))),

@@ -25,7 +25,7 @@ use crate::{
 };
 
 /// The due time of a row that is due immediately, whatever the nodes' clocks say.
-const AT_ONCE: u64 = 0;
+const IMMEDIATELY: u64 = 0;
 
 /// The due time of the row that the end of a run writes. Nothing else writes it, so each end is counted once.
 const AFTER_END: u64 = 1;
@@ -95,8 +95,8 @@ pub(crate) fn due_key(due_ms: u64, id: InvocationId) -> Key {
     key(format!("{DUE}{due_ms:012x}/{id}"))
 }
 
-pub(crate) fn due_at_once(id: InvocationId) -> Key {
-    due_key(AT_ONCE, id)
+pub(crate) fn due_immediately(id: InvocationId) -> Key {
+    due_key(IMMEDIATELY, id)
 }
 
 pub(crate) fn due_after_end(id: InvocationId) -> Key {
@@ -281,12 +281,12 @@ mod tests {
     #[test]
     fn rows_are_due_by_their_time_and_deleted_unless_written_again() {
         let ids = [(); 4].map(|()| InvocationId::new());
-        let keys = [due_at_once(ids[0]), due_after_end(ids[1]), due_key(7, ids[2]), due_key(8, ids[3])];
+        let keys = [due_immediately(ids[0]), due_after_end(ids[1]), due_key(7, ids[2]), due_key(8, ids[3])];
         let mut state = state(keys.map(|key| set(key, Bytes::new(), None)).into());
         let due = RunsView::new(&state, 7).due_rows(9);
         assert_eq!(due.iter().map(|row| row.run).collect::<Vec<_>>(), [ids[0], ids[1], ids[2]]);
         assert_eq!(due.iter().map(DueRow::is_end).collect::<Vec<_>>(), [false, true, false]);
-        let again = proposal(1, vec![set(due_at_once(ids[0]), Bytes::new(), None)]);
+        let again = proposal(1, vec![set(due_immediately(ids[0]), Bytes::new(), None)]);
         state.apply(&onrush_kv::Proposal { store: calls_store(), ..again });
         let outcome = state.apply(&onrush_kv::Proposal { store: calls_store(), ..proposal(1, vec![due[0].delete()]) });
         assert!(matches!(outcome, onrush_kv::Outcome::Conflict(_)), "{outcome:?}");

@@ -12,7 +12,7 @@ use crate::part::StepPart;
 const MAX_HISTORY: usize = 200;
 
 /// Longer failure descriptions are truncated.
-const MAX_WHY: usize = 300;
+const MAX_FAILURE_CHARS: usize = 300;
 
 /// One execution of a workflow. All times are in milliseconds since the Unix epoch.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -124,7 +124,7 @@ impl StepPhase {
 
 impl StepFailure {
     pub(crate) fn new(end: CallEnd, why: &str) -> Self {
-        Self { reason: end.name().to_owned(), why: why.chars().take(MAX_WHY).collect() }
+        Self { reason: end.name().to_owned(), why: why.chars().take(MAX_FAILURE_CHARS).collect() }
     }
 }
 
@@ -154,7 +154,7 @@ impl Run {
     }
 
     /// The step that runs, or in which the run has ended.
-    pub(crate) fn present_step(&self) -> Option<&WorkflowStep> {
+    pub(crate) fn current_step(&self) -> Option<&WorkflowStep> {
         self.steps.get(self.position)
     }
 
@@ -175,8 +175,8 @@ impl Run {
         else {
             return Vec::new();
         };
-        let is_cut_off = [CallEnd::Cancelled, CallEnd::TooOld].iter().any(|end| end.name() == failure.reason);
-        let calls = if is_cut_off { *calls } else { 0 };
+        let is_interrupted = [CallEnd::Cancelled, CallEnd::TooOld].iter().any(|end| end.name() == failure.reason);
+        let calls = if is_interrupted { *calls } else { 0 };
         let part = |index| StepPart { run: id, step: *step, attempt: *attempt, index };
         (0..calls).map(|index| part(index).call_id(*begun_ms)).collect()
     }

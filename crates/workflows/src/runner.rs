@@ -5,7 +5,7 @@ mod steps; // carries out a run's next action
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use onrush_async_calls::{ClockStep, StepDetector};
+use onrush_async_calls::{ClockStep, ClockStepDetector};
 use onrush_kv::{KeySpace, StoreError, StoreReplica};
 use onrush_types::InvocationId;
 use tokio::{
@@ -22,19 +22,22 @@ use crate::{
 };
 
 /// Polling interval for due runs while the store does not change.
-const TICK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Maximum number of due rows that one round reads.
 const MAX_DUE: usize = 1_000;
 
 /// Each reconcile is a task of its own.
-const MAX_LOOKS: usize = 64;
+const MAX_CONCURRENT_RECONCILES: usize = 64;
 
 /// A reconcile that takes longer is aborted, and the next one continues its work.
-const LOOK_TIME: Duration = Duration::from_mins(2);
+const RECONCILE_TIMEOUT: Duration = Duration::from_mins(2);
 
-/// The pause of a run that could not be changed, and of one that has changed meanwhile.
-const RETRY_PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_millis(20));
+/// Backoff after a failed reconcile.
+const ERROR_BACKOFF: Duration = Duration::from_secs(1);
+
+/// Backoff after a reconcile has lost to a concurrent change of the run.
+const CONFLICT_BACKOFF: Duration = Duration::from_millis(20);
 
 /// How often the leader checks waits for a wrong clock and updates its gauge.
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(1);
@@ -47,12 +50,12 @@ pub struct Runner {
 
 /// The runner's in-memory state.
 #[derive(Default)]
-struct Work {
-    looks: JoinSet<()>,
+struct RunnerState {
+    reconciles: JoinSet<()>,
     runs: BTreeMap<Id, InvocationId>,
     last_upkeep: Option<Instant>,
     reminders: Reminders,
-    step_detector: StepDetector,
+    clock_step_detector: ClockStepDetector,
     /// The last clock step.
     clock_step: Option<ClockStep>,
 }
@@ -65,63 +68,70 @@ impl Runner {
 
     /// Reconciles runs until `stop` is cancelled. The next leader picks up unfinished work.
     pub async fn run(self, stop: CancellationToken) {
-        let mut work = Work::default();
-        let mut ticks = interval(TICK);
+        let mut state = RunnerState::default();
+        let mut ticks = interval(POLL_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut leading_at = None;
         loop {
             tokio::select! {
                 biased;
                 () = stop.cancelled() => return,
-                Some(ended) = work.looks.join_next_with_id() => work.forget(ended),
+                Some(ended) = state.reconciles.join_next_with_id() => state.forget(ended),
                 () = self.replica.wait_for_change(leading_at.unwrap_or_default()), if leading_at.is_some() => {}
                 _ = ticks.tick() => {}
             }
 
             let now_ms = self.workflows.now_ms();
-            work.clock_step = work.step_detector.observe(now_ms);
-            let state = self.replica.leading_state();
-            if state.is_none() && leading_at.is_some() {
+            state.clock_step = state.clock_step_detector.observe(now_ms);
+            let store_state = self.replica.leading_state();
+            if store_state.is_none() && leading_at.is_some() {
                 metrics::set_live(0);
             }
-            leading_at = state.as_ref().map(|state| state.revision);
+            leading_at = store_state.as_ref().map(|leading| leading.revision);
 
-            if let Some(state) = state {
-                self.begin_looks(&state, now_ms, &mut work);
-                self.keep_up(&state, now_ms, &mut work).await;
+            if let Some(store_state) = store_state {
+                self.spawn_reconciles(&store_state, now_ms, &mut state);
+                self.run_upkeep(&store_state, now_ms, &mut state).await;
             }
         }
     }
 
     /// Reconciles each due run in its own task, because a reconcile may have to read bodies.
-    fn begin_looks(&self, state: &Arc<KeySpace>, now_ms: u64, work: &mut Work) {
+    fn spawn_reconciles(&self, store_state: &Arc<KeySpace>, now_ms: u64, state: &mut RunnerState) {
         let mut due: BTreeMap<InvocationId, Vec<DueRow>> = BTreeMap::new();
-        for row in RunsView::new(state, now_ms).due_rows(MAX_DUE) {
+        for row in RunsView::new(store_state, now_ms).due_rows(MAX_DUE) {
             due.entry(row.run).or_default().push(row);
         }
 
         for (run, rows) in due {
-            if work.looks.len() >= MAX_LOOKS {
+            if state.reconciles.len() >= MAX_CONCURRENT_RECONCILES {
                 return;
             }
-            if !work.runs.values().any(|busy| *busy == run) {
-                let look = look_at(Arc::clone(&self.workflows), Arc::clone(state), now_ms, work.clock_step, run, rows);
-                work.runs.insert(work.looks.spawn(look.instrument(info_span!("run", id = %run))).id(), run);
+            if !state.runs.values().any(|busy| *busy == run) {
+                let reconcile = reconcile_run(
+                    Arc::clone(&self.workflows),
+                    Arc::clone(store_state),
+                    now_ms,
+                    state.clock_step,
+                    run,
+                    rows,
+                );
+                state.runs.insert(state.reconciles.spawn(reconcile.instrument(info_span!("run", id = %run))).id(), run);
             }
         }
     }
 
-    async fn keep_up(&self, state: &KeySpace, now_ms: u64, work: &mut Work) {
-        if work.last_upkeep.is_some_and(|last| last.elapsed() < UPKEEP_INTERVAL) {
+    async fn run_upkeep(&self, store_state: &KeySpace, now_ms: u64, state: &mut RunnerState) {
+        if state.last_upkeep.is_some_and(|last| last.elapsed() < UPKEEP_INTERVAL) {
             return;
         }
-        work.last_upkeep = Some(Instant::now());
+        state.last_upkeep = Some(Instant::now());
 
         self.workflows.failed_runs.flush();
-        let view = RunsView::new(state, now_ms);
+        let view = RunsView::new(store_state, now_ms);
         metrics::set_live(view.rows(LIVE).iter().filter_map(|(_, entry)| entry.as_counter()).sum());
 
-        let reminders = work.reminders.next_page(&view, work.clock_step);
+        let reminders = state.reminders.next_page(&view, state.clock_step);
         if !reminders.is_empty()
             && let Err(error) = self.workflows.write(reminders).await
         {
@@ -130,12 +140,12 @@ impl Runner {
     }
 }
 
-impl Work {
+impl RunnerState {
     fn forget(&mut self, ended: Result<(Id, ()), JoinError>) {
         let id = match ended {
             Ok((id, ())) => id,
             Err(error) => {
-                error!(%error, run = ?self.runs.get(&error.id()), "a look at a run ended early, trying again");
+                error!(%error, run = ?self.runs.get(&error.id()), "reconcile of a run ended early, trying again");
                 error.id()
             }
         };
@@ -144,27 +154,27 @@ impl Work {
 }
 
 /// Reconciles one run against this state of the store, and backs off after a failure.
-async fn look_at(
+async fn reconcile_run(
     workflows: Arc<Workflows>,
-    state: Arc<KeySpace>,
+    store_state: Arc<KeySpace>,
     now_ms: u64,
     clock_step: Option<ClockStep>,
     run: InvocationId,
     due: Vec<DueRow>,
 ) {
-    let view = RunsView::new(&state, now_ms);
+    let view = RunsView::new(&store_state, now_ms);
     // After a failure, the run's due rows remain, so it is reconciled again.
-    match timeout(LOOK_TIME, workflows.look(&view, run, &due, clock_step)).await {
+    match timeout(RECONCILE_TIMEOUT, workflows.reconcile(&view, run, &due, clock_step)).await {
         Ok(Ok(())) => {}
         Ok(Err(StoreError::Conflict(conflict))) => {
             debug!(%run, %conflict, "run has changed meanwhile");
-            sleep(RETRY_PAUSES.1).await;
+            sleep(CONFLICT_BACKOFF).await;
         }
         Ok(Err(error)) => {
-            warn!(%run, %error, "run of a workflow cannot go on, trying again");
-            sleep(RETRY_PAUSES.0).await;
+            warn!(%run, %error, "run of a workflow cannot advance, trying again");
+            sleep(ERROR_BACKOFF).await;
         }
-        Err(_) => warn!(%run, "run of a workflow takes long, trying again"),
+        Err(_) => warn!(%run, "reconcile of a run timed out, trying again"),
     }
 }
 

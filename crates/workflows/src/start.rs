@@ -62,7 +62,7 @@ impl Workflows {
         let input = StepData { content_type, body: self.store_body(&namespace, body).await? };
         let digest = digest_of(&input.body);
         let run = Run::new(workflow, spec, digest, depth, self.now_ms());
-        let mut writes = RunChange::start(&self.parts.rules, id, run, input).into_parts().1;
+        let mut writes = RunChange::start(&self.parts.rules, id, run, input).into_writes();
         // The run's id deduplicates while the run is stored. This row still does after the run is evicted.
         writes.extend(key.as_ref().map(|key| calls.claim_key(key, id, &digest)));
 

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use onrush_async_calls::record::{Answer, CallEnd, CallPolicy, CallRecord, EndedCall, Lease, StoredCall, Target};
+use onrush_async_calls::record::{
+    CallEnd, CallPolicy, CallRecord, EndedCall, Lease, StoredCall, StoredResponse, Target,
+};
 use onrush_kv::StoreError;
 use onrush_types::{FunctionName, InvocationId, NodeId, Qualifier, WorkflowStep};
 
@@ -40,7 +42,7 @@ impl Run {
         let mut statuses: Vec<_> = self.history.iter().map(|record| self.status_of(id, record)).collect();
         let mut next = self.position;
         if self.state == RunState::Running {
-            let present = StepRecord {
+            let current = StepRecord {
                 step: self.position,
                 attempt: self.attempt,
                 begun_ms: self.begun_ms,
@@ -48,7 +50,7 @@ impl Run {
                 calls: self.phase.calls(),
                 failure: None,
             };
-            statuses.push(StepStatus { state: "running", ended_ms: None, ..self.status_of(id, &present) });
+            statuses.push(StepStatus { state: "running", ended_ms: None, ..self.status_of(id, &current) });
         }
 
         if self.state != RunState::Finished {
@@ -119,7 +121,7 @@ impl Run {
             }
         };
 
-        let answer = result.map(|data| Answer {
+        let answer = result.map(|data| StoredResponse {
             status: 200,
             headers: data.headers(),
             body: data.body,

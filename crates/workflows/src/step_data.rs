@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use onrush_async_calls::{
     Stored as _,
-    record::{Answer, StoredBody, StoredRequest},
+    record::{StoredBody, StoredRequest, StoredResponse},
 };
 use onrush_kv::StoreError;
 use onrush_types::{FunctionName, InvocationId};
@@ -25,8 +25,8 @@ impl StepData {
         Self { content_type: Some("application/json".to_owned()), body: StoredBody::Inline(text.into()) }
     }
 
-    pub(crate) fn of_answer(answer: &Answer) -> Self {
-        Self { content_type: find_content_type(&answer.headers), body: answer.body.clone() }
+    pub(crate) fn from_response(response: &StoredResponse) -> Self {
+        Self { content_type: find_content_type(&response.headers), body: response.body.clone() }
     }
 
     pub(crate) fn is_empty(&self) -> bool {

@@ -17,7 +17,7 @@ use crate::{
     StepRules,
     change::RunChange,
     metrics,
-    rows::{data_key, due_at_once, index_prefix, last_id, read_run, set, signal_key, state_key},
+    rows::{data_key, due_immediately, index_prefix, last_id, read_run, set, signal_key, state_key},
     run::{Run, RunState, StoredRun},
     step_data::StepData,
 };
@@ -29,7 +29,7 @@ const MAX_TRIES: usize = 8;
 const MAX_WAITERS: usize = 1_024;
 
 /// Polling interval while a request waits for a run to end.
-const POLL_PAUSE: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Maximum number of runs per page.
 const MAX_PAGE: usize = 100;
@@ -152,7 +152,7 @@ impl Workflows {
             && permit.is_ok()
             && Instant::now() < deadline
         {
-            sleep(POLL_PAUSE.min(deadline.saturating_duration_since(Instant::now()))).await;
+            sleep(POLL_INTERVAL.min(deadline.saturating_duration_since(Instant::now()))).await;
             // The local replica lags slightly, but reading it needs no round trip.
             found = self.read(id, Consistency::Local).await?.or(found);
         }
@@ -248,21 +248,21 @@ impl Workflows {
             return Err(refused(Code::NotFound, why));
         };
 
-        let gone_on = |why: &str| refused(Code::Conflict, format!("the run {id} does not wait for {name}: {why}"));
+        let not_waiting = |why: &str| refused(Code::Conflict, format!("the run {id} does not wait for {name}: {why}"));
         if run.state != RunState::Running {
-            return Err(gone_on(&format!("it is {}", run.state.name())));
+            return Err(not_waiting(&format!("it is {}", run.state.name())));
         }
         if position < run.position {
-            return Err(gone_on("it has gone on"));
+            return Err(not_waiting("it has gone on"));
         }
 
         let data = StepData { content_type, body: self.store_body(&run.workflow.namespace, body).await? };
         let expires_ms = run.expires_ms.max(self.now_ms()).saturating_add(self.parts.rules.retention().dead_letters_ms);
         let stored = set(signal_key(id, &name), data.encode(), Some(expires_ms));
         let first = Write { condition: Condition::Absent, ..stored };
-        match self.write(vec![first, set(due_at_once(id), Bytes::new(), None)]).await {
+        match self.write(vec![first, set(due_immediately(id), Bytes::new(), None)]).await {
             Ok(_) => Ok(()),
-            Err(StoreError::Conflict(_)) => Err(gone_on("it was sent before")),
+            Err(StoreError::Conflict(_)) => Err(not_waiting("it was sent before")),
             Err(error) => Err(to_coded_error(error)),
         }
     }

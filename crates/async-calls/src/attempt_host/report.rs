@@ -7,7 +7,7 @@ use onrush_types::NodeId;
 use prost::Message;
 
 use crate::{
-    encoding::{AnswerMessage, LeaseMessage, decode_message, encode_message},
+    encoding::{LeaseMessage, ResponseMessage, decode_message, encode_message},
     outcome::AttemptOutcome,
     record::Lease,
 };
@@ -53,7 +53,7 @@ pub(crate) enum AttemptReport {
 #[derive(Clone, PartialEq, Message)]
 struct ReportMessage {
     #[prost(message, optional, tag = "1")]
-    answer: Option<AnswerMessage>,
+    response: Option<ResponseMessage>,
     #[prost(message, optional, tag = "2")]
     taken_over: Option<LeaseMessage>,
     #[prost(bool, tag = "3")]
@@ -77,24 +77,24 @@ impl AttemptReport {
         let mut message = ReportMessage::default();
         match self {
             Self::TakenOver(holder) => message.taken_over = Some(holder.into()),
-            Self::Ended(AttemptOutcome::Answered(answer)) => message.answer = Some(answer.into()),
+            Self::Ended(AttemptOutcome::Responded(response)) => message.response = Some(response.into()),
             Self::Ended(AttemptOutcome::Interrupted) => message.is_interrupted = true,
-            Self::Ended(AttemptOutcome::Unstored { why }) => message.unstored = Some(why.clone()),
-            Self::Ended(failed) => message.failure = failed.why(),
+            Self::Ended(AttemptOutcome::Unstored { reason }) => message.unstored = Some(reason.clone()),
+            Self::Ended(failed) => message.failure = failed.reason(),
         }
         encode_message(&message)
     }
 
     pub(crate) fn decode(bytes: &Bytes) -> Option<Self> {
-        let ReportMessage { answer, taken_over, is_interrupted, failure, unstored } = decode_message(bytes)?;
-        if let Some(why) = unstored {
-            return Some(Self::Ended(AttemptOutcome::Unstored { why }));
+        let ReportMessage { response, taken_over, is_interrupted, failure, unstored } = decode_message(bytes)?;
+        if let Some(reason) = unstored {
+            return Some(Self::Ended(AttemptOutcome::Unstored { reason }));
         }
-        Some(match (answer, taken_over) {
-            (Some(answer), _) => Self::Ended(AttemptOutcome::Answered(answer.read()?)),
+        Some(match (response, taken_over) {
+            (Some(response), _) => Self::Ended(AttemptOutcome::Responded(response.read()?)),
             (None, Some(holder)) => Self::TakenOver(holder.read()?),
             (None, None) if is_interrupted => Self::Ended(AttemptOutcome::Interrupted),
-            (None, None) => Self::Ended(AttemptOutcome::Failed { why: failure }),
+            (None, None) => Self::Ended(AttemptOutcome::Failed { reason: failure }),
         })
     }
 }

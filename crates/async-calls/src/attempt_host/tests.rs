@@ -17,8 +17,8 @@ use tokio_util::sync::CancellationToken;
 use super::*;
 use crate::{
     CallOptions, Config, Dispatcher, NewCall,
-    conservation::check_rows,
     fake::{catalog_with, deploy, queue, view_of_nodes},
+    invariants::check_rows,
     record::{CallEnd, EndedCall, StoredBody, StoredCall},
 };
 
@@ -250,7 +250,7 @@ async fn a_call_that_was_taken_over_can_be_cancelled() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_drained_leader_sends_calls_to_the_others_within_their_window() {
+async fn a_drained_leader_sends_calls_to_the_others_within_their_limit() {
     let cluster = Cluster::start(2, Function::default()).await;
     cluster.announce(1, |node| node.draining = true);
     let mut ids = Vec::new();

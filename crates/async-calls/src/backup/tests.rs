@@ -23,9 +23,9 @@ use tokio_util::sync::CancellationToken;
 use super::*;
 use crate::{
     CallOptions, Config, Dispatcher, EventFollower, EventSink, EventSource, NewCall, Scheduler,
-    changes::begin_writes,
-    conservation::check_rows,
+    changes::start_writes,
     fake::{queue, view_of_nodes},
+    invariants::check_rows,
     record::Lease,
     restart_schedules,
     rows::QueueName,
@@ -92,7 +92,7 @@ impl Bench {
         call.attempts = 1;
         call.lease = Some(Lease { node: NodeId(9), generation: 1 });
         let row = QueueName::of(&call).row(call.due_ms, id);
-        self.keys.write(&self.queue.store, begin_writes(id, &call, revision, row)).await.unwrap();
+        self.keys.write(&self.queue.store, start_writes(id, &call, revision, row)).await.unwrap();
     }
 
     /// Changes the rows as a restore does, and starts the dispatcher.

@@ -5,8 +5,8 @@ use onrush_types::NodeId;
 
 use super::*;
 use crate::{
-    conservation::check_rows,
     fake::call_record,
+    invariants::check_rows,
     record::{CallEnd, Lease, OrderPosition, StoredBody},
     rows::{CallsView, calls_store},
 };
@@ -74,10 +74,11 @@ impl Model {
             let Some((record, revision)) = self.live(call) else { continue };
             for dispatcher in 0..2 {
                 if record.lease.is_none() {
-                    next.push(self.after_begin(dispatcher, call, &record, revision));
+                    next.push(self.after_start(dispatcher, call, &record, revision));
                 }
             }
-            let is_running = self.running.iter().any(|running| running.get(&call).is_some_and(|one| one.1 == revision));
+            let is_running =
+                self.running.iter().any(|running| running.get(&call).is_some_and(|(_, at)| *at == revision));
             if record.lease.is_some() && (!is_running || self.early_leases_left > 0) {
                 let mut after = self.clone();
                 after.early_leases_left -= u8::from(is_running);
@@ -89,7 +90,7 @@ impl Model {
 
         for dispatcher in 0..2 {
             for call in self.running[dispatcher].keys() {
-                next.push(self.after_answer(dispatcher, *call));
+                next.push(self.after_response(dispatcher, *call));
                 next.extend((self.failures_left > 0).then(|| self.after_failure(dispatcher, *call)));
             }
             if self.crashes_left > 0 {
@@ -103,24 +104,24 @@ impl Model {
         next
     }
 
-    fn after_begin(&self, dispatcher: usize, call: usize, record: &CallRecord, revision: u64) -> Self {
+    fn after_start(&self, dispatcher: usize, call: usize, record: &CallRecord, revision: u64) -> Self {
         let mut after = self.clone();
         let id = self.ids[call];
         let lease = Some(Lease { node: NodeId(dispatcher as u64), generation: 1 });
-        let begun = CallRecord { lease, ..record.clone() };
-        let writes = begin_writes(id, &begun, revision, QueueName::of(record).row(0, id));
+        let started = CallRecord { lease, ..record.clone() };
+        let writes = start_writes(id, &started, revision, QueueName::of(record).row(0, id));
         let revision = apply(&mut after.state, writes.clone()).expect("the revision is the present one");
         assert_eq!(apply(&mut after.state, writes), None, "the other dispatcher has read the same and comes too late");
-        after.running[dispatcher].insert(call, (begun, revision));
+        after.running[dispatcher].insert(call, (started, revision));
         after
     }
 
-    fn after_answer(&self, dispatcher: usize, call: usize) -> Self {
+    fn after_response(&self, dispatcher: usize, call: usize) -> Self {
         let mut after = self.clone();
         let (record, revision) = after.running[dispatcher].remove(&call).unwrap();
-        let is_present = self.live(call).is_some_and(|(_, present)| present == revision);
+        let is_current = self.live(call).is_some_and(|(_, current)| current == revision);
         let writes = end_writes(self.ids[call], &ended(record, CallEnd::Finished), revision, &RETENTION);
-        assert_eq!(apply(&mut after.state, writes).is_some(), is_present, "only the present attempt ends the call");
+        assert_eq!(apply(&mut after.state, writes).is_some(), is_current, "only the present attempt ends the call");
         after
     }
 
@@ -152,7 +153,7 @@ impl Model {
             let live = self.live(call);
             let revision = live.as_ref().map(|(_, revision)| *revision);
             let state = live.map(|(record, _)| record.lease.map(|lease| lease.node.0));
-            let attempts = self.running.iter().map(|running| running.get(&call).map(|one| Some(one.1) == revision));
+            let attempts = self.running.iter().map(|running| running.get(&call).map(|(_, at)| Some(*at) == revision));
             format!("{state:?}{:?}", attempts.collect::<Vec<_>>())
         });
         let calls: Vec<_> = calls.collect();

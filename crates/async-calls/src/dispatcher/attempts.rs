@@ -10,7 +10,7 @@ use tokio::{
 };
 use tracing::{Instrument as _, info_span};
 
-use super::{Dispatcher, Effect, RunningCall, Step, Work};
+use super::{Dispatcher, DispatcherState, Effect, FinishedAttempt, RunningCall, Transition};
 use crate::{
     attempt::{AttemptEnd, EndedAttempt},
     changes::hand_over_writes,
@@ -34,12 +34,12 @@ impl Dispatcher {
         id: InvocationId,
         mut running: RunningCall,
         attempt: impl Future<Output = AttemptEnd> + Send + 'static,
-        work: &mut Work,
+        state: &mut DispatcherState,
     ) {
         let queue = Arc::clone(&self.queue);
         let span = info_span!("attempt", %id, function = %running.call.function, number = running.call.attempts);
         let attempt = attempt.instrument(span);
-        running.abort = Some(work.attempts.spawn(async move {
+        running.abort = Some(state.attempts.spawn(async move {
             tokio::select! {
                 biased;
                 end = attempt => (id, end),
@@ -47,50 +47,50 @@ impl Dispatcher {
             }
         }));
 
-        work.unconfirmed.remove(&id);
-        work.windows.entry(running.queue.clone()).or_default().begin();
-        work.running.insert(id, running);
+        state.unconfirmed.remove(&id);
+        state.aimd_limits.entry(running.queue.clone()).or_default().record_start();
+        state.running.insert(id, running);
     }
 
     /// Continues an attempt that this node has taken over.
-    pub(super) fn adopt(&self, takeover: Takeover, work: &mut Work) {
+    pub(super) fn adopt(&self, takeover: Takeover, state: &mut DispatcherState) {
         let Takeover { id, call, revision, request, task } = takeover;
-        if work.running.get(&id).is_some_and(|known| known.revision > revision) {
+        if state.running.get(&id).is_some_and(|known| known.revision > revision) {
             return;
         }
 
-        work.abort(id);
+        state.abort(id);
         let attempt = async move { AttemptEnd::Ended(task.await.unwrap_or_else(|error| panicked(&error).into())) };
         let running = RunningCall { queue: QueueName::of(&call), call, revision, request, abort: None };
-        self.spawn_attempt(id, running, attempt, work);
+        self.spawn_attempt(id, running, attempt, state);
     }
 
     /// On a follower, aborts the attempts whose calls were cancelled or have otherwise changed.
-    pub(super) async fn abort_cancelled_as_follower(&self, work: &mut Work) {
+    pub(super) async fn abort_cancelled_as_follower(&self, state: &mut DispatcherState) {
         // Only the leader needs to count handed-over attempts against concurrency limits.
         let handed_over: Vec<_> =
-            work.running.iter().filter(|(_, one)| one.abort.is_none()).map(|(id, _)| *id).collect();
-        handed_over.into_iter().for_each(|id| work.abort(id));
-        if work.running.is_empty() || work.last_recovery.is_some_and(|last| last.elapsed() < CANCEL_CHECK_INTERVAL) {
+            state.running.iter().filter(|(_, running)| running.abort.is_none()).map(|(id, _)| *id).collect();
+        handed_over.into_iter().for_each(|id| state.abort(id));
+        if state.running.is_empty() || state.last_recovery.is_some_and(|last| last.elapsed() < CANCEL_CHECK_INTERVAL) {
             return;
         }
 
-        let attempts: Vec<_> = work.running.iter().map(|(id, running)| (*id, running.revision)).collect();
+        let attempts: Vec<_> = state.running.iter().map(|(id, running)| (*id, running.revision)).collect();
         for page in attempts.chunks(PAGE) {
             let keys: Vec<_> = page.iter().map(|(id, _)| call_key(*id)).collect();
             let read = self.queue.parts.keys.get(&self.queue.store, &keys, Consistency::Fresh);
             let Ok(Ok(entries)) = timeout(CANCEL_CHECK_INTERVAL, read).await else { break };
             for ((id, revision), entry) in page.iter().zip(entries) {
                 if entry.is_none_or(|entry| entry.revision != *revision) {
-                    work.abort(*id);
+                    state.abort(*id);
                 }
             }
         }
-        work.last_recovery = Some(Instant::now());
+        state.last_recovery = Some(Instant::now());
     }
 }
 
-impl Work {
+impl DispatcherState {
     /// The number of attempts that run on behalf of this node or still need a write from it.
     pub(super) fn in_flight(&self) -> usize {
         self.attempts.len() + self.ended.len() + self.unwritten.len() + self.unconfirmed.len()
@@ -102,8 +102,8 @@ impl Work {
         if let Some(abort) = running.abort {
             abort.abort();
         }
-        if let Some(window) = self.windows.get_mut(&running.queue) {
-            window.end();
+        if let Some(aimd_limit) = self.aimd_limits.get_mut(&running.queue) {
+            aimd_limit.record_end();
         }
     }
 
@@ -134,22 +134,22 @@ impl Work {
         let Some(running) = self.running.remove(&id) else { return };
         metrics::count_attempt(outcome.name());
 
-        let window = self.windows.entry(running.queue.clone()).or_default();
+        let aimd_limit = self.aimd_limits.entry(running.queue.clone()).or_default();
         match &outcome {
-            AttemptOutcome::Refused { .. } => window.refused(Instant::now()),
-            AttemptOutcome::Answered(answer) if answer.status == 429 || answer.status == 503 => {
-                window.refused(Instant::now());
+            AttemptOutcome::Refused { .. } => aimd_limit.record_refusal(Instant::now()),
+            AttemptOutcome::Responded(response) if response.status == 429 || response.status == 503 => {
+                aimd_limit.record_refusal(Instant::now());
             }
-            AttemptOutcome::Answered(_) => window.answered(load),
+            AttemptOutcome::Responded(_) => aimd_limit.record_response(load),
             AttemptOutcome::Failed { .. }
             | AttemptOutcome::Lost(_)
             | AttemptOutcome::Interrupted
             | AttemptOutcome::Unstored { .. }
             | AttemptOutcome::FunctionGone { .. }
-            | AttemptOutcome::Undeliverable { .. } => window.end(),
+            | AttemptOutcome::Undeliverable { .. } => aimd_limit.record_end(),
         }
 
-        self.ended.push((id, running, outcome));
+        self.ended.push(FinishedAttempt { id, running, outcome });
     }
 
     /// Tells the leader which process to watch from now on. The attempt still counts against its concurrency limit.
@@ -157,10 +157,10 @@ impl Work {
         let Some(running) = self.running.get_mut(&id) else { return };
         running.abort = None;
         let writes = hand_over_writes(id, holder, running.revision);
-        self.unwritten.push(Step { id, writes, effect: Effect::Nothing });
+        self.unwritten.push(Transition { id, writes, effect: Effect::Nothing });
     }
 }
 
 fn panicked(error: &JoinError) -> AttemptOutcome {
-    AttemptOutcome::Failed { why: format!("an attempt has panicked: {error}") }
+    AttemptOutcome::Failed { reason: format!("an attempt has panicked: {error}") }
 }

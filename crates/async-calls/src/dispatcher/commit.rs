@@ -6,10 +6,12 @@ use onrush_kv::{Condition, Consistency, Key, StoreError};
 use tokio::time::sleep;
 use tracing::{debug, warn};
 
-use super::{BeginningCall, Dispatcher, Effect, RunningCall, Step, Work, recovery::not_begun};
+use super::{
+    Dispatcher, DispatcherState, Effect, FinishedAttempt, RunningCall, StartingCall, Transition, recovery::not_started,
+};
 use crate::{
     accept::may_have_written,
-    batch_writer::{MAX_BATCH, join_additions, value_bytes},
+    batch_writer::{BatchSize, MAX_BATCH, join_additions},
     encoding::Stored as _,
     follow_up::unused_requests,
     metrics,
@@ -18,9 +20,9 @@ use crate::{
 };
 
 /// Backoff after a failed write.
-const RETRY_PAUSE: Duration = Duration::from_millis(250);
+const WRITE_BACKOFF: Duration = Duration::from_millis(250);
 
-impl Step {
+impl Transition {
     /// Whether the transition has a conditional write to this key.
     fn depends_on(&self, key: &Key) -> bool {
         self.writes.iter().any(|write| write.key == *key && write.condition != Condition::None)
@@ -29,44 +31,48 @@ impl Step {
 
 impl Dispatcher {
     /// Writes the transitions in as few batches as possible.
-    pub(super) async fn commit(&self, steps: Vec<Step>, work: &mut Work) {
-        let mut batch: Vec<Step> = Vec::new();
-        let mut size = (0, 0);
-        for step in steps {
-            let own = (step.writes.len(), value_bytes(&step.writes));
-            if !batch.is_empty() && (size.0 + own.0 > MAX_BATCH.0 || size.1 + own.1 > MAX_BATCH.1) {
-                self.commit_batch(std::mem::take(&mut batch), work).await;
-                size = (0, 0);
+    pub(super) async fn commit(&self, transitions: Vec<Transition>, state: &mut DispatcherState) {
+        let mut batch: Vec<Transition> = Vec::new();
+        let mut size = BatchSize::default();
+        for transition in transitions {
+            let added = BatchSize::of(&transition.writes);
+            if !batch.is_empty() && (size + added).exceeds(MAX_BATCH) {
+                self.commit_batch(std::mem::take(&mut batch), state).await;
+                size = BatchSize::default();
             }
-            size = (size.0 + own.0, size.1 + own.1);
-            batch.push(step);
+            size = size + added;
+            batch.push(transition);
         }
-        self.commit_batch(batch, work).await;
+        self.commit_batch(batch, state).await;
     }
 
     /// Writes a batch, dropping each transition whose call has changed concurrently.
-    async fn commit_batch(&self, mut batch: Vec<Step>, work: &mut Work) {
+    async fn commit_batch(&self, mut batch: Vec<Transition>, state: &mut DispatcherState) {
         while !batch.is_empty() {
-            let writes = join_additions(batch.iter().flat_map(|step| step.writes.iter().cloned()));
+            let writes = join_additions(batch.iter().flat_map(|transition| transition.writes.iter().cloned()));
             match self.queue.parts.keys.write(&self.queue.store, writes).await {
                 Ok(written) => {
-                    batch.into_iter().for_each(|step| self.apply(step, written.revision, work));
+                    batch.into_iter().for_each(|transition| self.apply(transition, written.revision, state));
                     return;
                 }
                 Err(StoreError::Conflict(conflict)) => {
-                    let Some(outdated) = batch.iter().position(|step| step.depends_on(&conflict.key)) else { return };
-                    self.handle_conflict(batch.remove(outdated), &conflict.key, work);
+                    let Some(outdated) = batch.iter().position(|transition| transition.depends_on(&conflict.key))
+                    else {
+                        return;
+                    };
+                    self.handle_conflict(batch.remove(outdated), &conflict.key, state);
                 }
                 Err(error) => {
                     warn!(%error, steps = batch.len(), "calls cannot be written, trying again");
+
                     // Starts are not retried: a later round selects those calls again.
-                    let beginning = batch.extract_if(.., |step| matches!(step.effect, Effect::Begin(_)));
-                    let beginning: Vec<_> = beginning.map(|step| step.id).collect();
+                    let starting = batch.extract_if(.., |transition| matches!(transition.effect, Effect::Start(_)));
+                    let starting: Vec<_> = starting.map(|transition| transition.id).collect();
                     if may_have_written(error.code()) {
-                        work.unconfirmed.extend(beginning);
+                        state.unconfirmed.extend(starting);
                     }
-                    work.unwritten.append(&mut batch);
-                    sleep(RETRY_PAUSE).await;
+                    state.unwritten.append(&mut batch);
+                    sleep(WRITE_BACKOFF).await;
                 }
             }
         }
@@ -74,18 +80,18 @@ impl Dispatcher {
 
     /// Releases calls whose start was committed although this node never learned of it. Otherwise a new leader would
     /// wait for their leases to expire.
-    pub(super) async fn release_unconfirmed(&self, work: &mut Work) {
-        if work.unconfirmed.is_empty() {
+    pub(super) async fn release_unconfirmed(&self, state: &mut DispatcherState) {
+        if state.unconfirmed.is_empty() {
             return;
         }
 
-        let ids: Vec<_> = work.unconfirmed.iter().copied().collect();
+        let ids: Vec<_> = state.unconfirmed.iter().copied().collect();
         let keys: Vec<_> = ids.iter().map(|id| call_key(*id)).collect();
         let found = self.queue.parts.keys.get(&self.queue.store, &keys, Consistency::Fresh).await;
         // Without a majority, the next round tries again.
         let Ok(found) = found else { return };
 
-        work.unconfirmed.clear();
+        state.unconfirmed.clear();
         let me = self.nodes.borrow().me;
         for (id, entry) in ids.into_iter().zip(found) {
             let Some(entry) = entry else { continue };
@@ -93,39 +99,43 @@ impl Dispatcher {
             if call.lease.is_some_and(|lease| lease.node == me) {
                 let queue = QueueName::of(&call);
                 let running = RunningCall { call, revision: entry.revision, request: None, queue, abort: None };
-                work.ended.push((id, running, not_begun()));
+                state.ended.push(FinishedAttempt { id, running, outcome: not_started() });
             }
         }
     }
 
-    fn handle_conflict(&self, step: Step, key: &Key, work: &mut Work) {
-        match step.effect {
+    fn handle_conflict(&self, transition: Transition, key: &Key, state: &mut DispatcherState) {
+        match transition.effect {
             // The conflict is in a follow-up write, not in the call itself, so the batch is built again.
-            Effect::End { ended, revision, request } if ![call_key(step.id), running_key(step.id)].contains(key) => {
-                work.unwritten.push(self.end(step.id, *ended, revision, request));
+            Effect::End { ended, revision, request }
+                if ![call_key(transition.id), running_key(transition.id)].contains(key) =>
+            {
+                state.unwritten.push(self.end(transition.id, *ended, revision, request));
             }
-            Effect::Begin(_) | Effect::End { .. } | Effect::Nothing => {
-                debug!(id = %step.id, "call has changed meanwhile: it was cancelled, or another node runs it");
+            Effect::Start(_) | Effect::End { .. } | Effect::Nothing => {
+                debug!(id = %transition.id, "call has changed meanwhile: it was cancelled, or another node runs it");
             }
         }
     }
 
     /// Applies the effect of a committed transition.
-    fn apply(&self, step: Step, revision: u64, work: &mut Work) {
-        let id = step.id;
-        match step.effect {
-            Effect::Begin(beginning) => {
-                let BeginningCall { call, request, queue, is_paced } = *beginning;
+    fn apply(&self, transition: Transition, revision: u64, state: &mut DispatcherState) {
+        let id = transition.id;
+        match transition.effect {
+            Effect::Start(starting) => {
+                let StartingCall { call, request, queue, is_paced } = *starting;
                 if is_paced {
-                    work.paced_revision = revision;
+                    state.paced_revision = revision;
                 }
+
                 let attempt = Arc::clone(&self.runner).run(id, call.clone(), request.clone(), revision);
                 let running = RunningCall { call, revision, request: Some(request), queue, abort: None };
-                self.spawn_attempt(id, running, attempt, work);
+                self.spawn_attempt(id, running, attempt, state);
             }
             Effect::End { ended, request, .. } => {
                 metrics::count_end(ended.end);
                 self.log.log_end(id, &ended);
+
                 let unused = request.map(|request| unused_requests(id, &ended, &request)).unwrap_or_default();
                 if !unused.is_empty() {
                     let queue = Arc::clone(&self.queue);

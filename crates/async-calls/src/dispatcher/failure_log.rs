@@ -26,20 +26,20 @@ impl FailureLog {
 
     /// Logs an attempt that may have run and has no response. Responses are not logged, whatever their status.
     pub(super) fn log_attempt(&self, id: InvocationId, call: &CallRecord, outcome: &AttemptOutcome) {
-        let has_no_reply = match outcome {
+        let has_no_response = match outcome {
             AttemptOutcome::Failed { .. }
             | AttemptOutcome::Lost(_)
             | AttemptOutcome::Interrupted
             | AttemptOutcome::Unstored { .. } => true,
-            AttemptOutcome::Answered(_)
+            AttemptOutcome::Responded(_)
             | AttemptOutcome::Refused { .. }
             | AttemptOutcome::FunctionGone { .. }
             | AttemptOutcome::Undeliverable { .. } => false,
         };
-        if has_no_reply && self.attempts.admit(&call.function.namespace) {
+        if has_no_response && self.attempts.admit(&call.function.namespace) {
             warn!(
                 %id, function = %call.function, host = url_host(call), step = call.policy.owner,
-                attempt = call.attempts, outcome = outcome.name(), why = outcome.why(),
+                attempt = call.attempts, outcome = outcome.name(), why = outcome.reason(),
                 "attempt of an asynchronous call got no reply"
             );
         }

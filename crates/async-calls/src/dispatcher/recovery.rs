@@ -6,11 +6,11 @@ use onrush_kv::Key;
 use onrush_types::{ClusterView, InvocationId};
 use tokio::time::Instant;
 
-use super::{Dispatcher, LEASE_MARGIN, RunningCall, Step, Work};
+use super::{Dispatcher, DispatcherState, LEASE_MARGIN, ObservedAttempt, RunningCall, Transition};
 use crate::{
     changes::delete_unchanged_row,
     encoding::Stored as _,
-    metrics::{self, QueueFigures},
+    metrics::{self, QueueGauges},
     outcome::{AttemptOutcome, Loss},
     record::{CallRecord, Lease, StoredRequest},
     rows::{CallsView, QueueName, call_key, request_key},
@@ -24,53 +24,58 @@ const INTERVAL: Duration = Duration::from_millis(500);
 const MISSING_FOR: Duration = Duration::from_secs(3);
 
 /// Above this number of concurrency limits, the limits of idle queues are dropped.
-const MAX_WINDOWS: usize = 10_000;
+const MAX_AIMD_LIMITS: usize = 10_000;
 
 /// Maximum number of queues that are searched for the oldest waiting call.
 const REPORTED_QUEUES: usize = 256;
 
 impl Dispatcher {
     /// Skips the calls in `changing`, which already have a transition in this round.
-    pub(super) fn recover(&self, view: CallsView<'_>, work: &mut Work, changing: &BTreeSet<InvocationId>) -> Vec<Step> {
-        if work.last_recovery.is_some_and(|last| last.elapsed() < INTERVAL) {
+    pub(super) fn recover(
+        &self,
+        view: CallsView<'_>,
+        state: &mut DispatcherState,
+        changing: &BTreeSet<InvocationId>,
+    ) -> Vec<Transition> {
+        if state.last_recovery.is_some_and(|last| last.elapsed() < INTERVAL) {
             return Vec::new();
         }
-        work.last_recovery = Some(Instant::now());
-        abort_cancelled(view, work);
+        state.last_recovery = Some(Instant::now());
+        abort_cancelled(view, state);
         let nodes = self.nodes.borrow().clone();
-        work.missing.retain(|node, _| !nodes.is_alive(*node));
+        state.missing.retain(|node, _| !nodes.is_alive(*node));
 
-        let mut steps = Vec::new();
-        let observed = std::mem::take(&mut work.observed);
+        let mut transitions = Vec::new();
+        let observed = std::mem::take(&mut state.observed);
         for (key, row) in view.entries("r/") {
             let Some(id) = id_in(key) else { continue };
-            if work.running.get(&id).is_some_and(|running| running.abort.is_some()) || changing.contains(&id) {
+            if state.running.get(&id).is_some_and(|running| running.abort.is_some()) || changing.contains(&id) {
                 continue;
             }
             let Ok(Some((call, revision))) = view.read::<CallRecord>(&call_key(id)) else { continue };
 
-            let known = observed.get(&id).filter(|(seen, _)| *seen == revision);
-            let since = known.map_or_else(Instant::now, |(_, since)| *since);
-            work.observed.insert(id, (revision, since));
+            let known = observed.get(&id).filter(|seen| seen.revision == revision);
+            let since = known.map_or_else(Instant::now, |seen| seen.since);
+            state.observed.insert(id, ObservedAttempt { revision, since });
             let successor = Lease::decode(&row.value).ok();
-            let Some(outcome) = self.find_loss(&call, successor, since, &nodes, work) else { continue };
+            let Some(outcome) = self.find_loss(&call, successor, since, &nodes, state) else { continue };
 
             let request = view.read::<StoredRequest>(&request_key(id)).ok().flatten().map(|(request, _)| request);
             let running = RunningCall { queue: QueueName::of(&call), call, revision, request, abort: None };
-            let mut step = self.settle(id, running, outcome, work.clock_step);
+            let mut transition = self.settle(id, running, outcome, state.clock_step);
             // The view may lack the takeover of the attempt.
-            step.writes.splice(..0, delete_unchanged_row(key.clone(), row.revision));
-            steps.push(step);
+            transition.writes.splice(..0, delete_unchanged_row(key.clone(), row.revision));
+            transitions.push(transition);
         }
 
-        steps.extend(work.reminders.next_page(view, work.clock_step));
-        report(view, work);
+        transitions.extend(state.reminders.next_page(view, state.clock_step));
+        report_gauges(view, state);
 
-        if work.windows.len() > MAX_WINDOWS {
-            work.windows.retain(|_, window| window.running() > 0);
-            work.progress.flow_cursors.clear();
+        if state.aimd_limits.len() > MAX_AIMD_LIMITS {
+            state.aimd_limits.retain(|_, aimd_limit| aimd_limit.running() > 0);
+            state.progress.flow_cursors.clear();
         }
-        steps
+        transitions
     }
 
     /// The outcome of an attempt that is lost or was never started; `None` if it may still be running. `since` is when
@@ -82,20 +87,20 @@ impl Dispatcher {
         successor: Option<Lease>,
         since: Instant,
         nodes: &ClusterView,
-        work: &mut Work,
+        state: &mut DispatcherState,
     ) -> Option<AttemptOutcome> {
         let lease = successor.or(call.lease)?;
         let loss = match find_holder(&lease, nodes) {
             Holder::Gone => Loss::SenderRestarted,
             Holder::Missing => {
-                let missing_since = *work.missing.entry(lease.node).or_insert_with(Instant::now);
+                let missing_since = *state.missing.entry(lease.node).or_insert_with(Instant::now);
                 if missing_since.elapsed() < MISSING_FOR {
                     return None;
                 }
                 Loss::Sender
             }
             // The write took effect after it had timed out, so this process never started the attempt.
-            Holder::Alive if lease.node == nodes.me && successor.is_none() => return Some(not_begun()),
+            Holder::Alive if lease.node == nodes.me && successor.is_none() => return Some(not_started()),
             Holder::Alive if since.elapsed() < self.runner.time_limit(call) + LEASE_MARGIN => return None,
             Holder::Alive => Loss::Overdue,
         };
@@ -105,8 +110,8 @@ impl Dispatcher {
 }
 
 /// The outcome of an attempt that was committed but never started.
-pub(super) fn not_begun() -> AttemptOutcome {
-    AttemptOutcome::Refused { why: "the attempt did not begin".to_owned(), retry_after: None }
+pub(super) fn not_started() -> AttemptOutcome {
+    AttemptOutcome::Refused { reason: "the attempt did not begin".to_owned(), retry_after: None }
 }
 
 /// The id after a row's two-byte prefix.
@@ -115,20 +120,20 @@ fn id_in(key: &Key) -> Option<InvocationId> {
 }
 
 /// Aborts the attempts whose calls were cancelled or have otherwise changed.
-fn abort_cancelled(view: CallsView<'_>, work: &mut Work) {
+fn abort_cancelled(view: CallsView<'_>, state: &mut DispatcherState) {
     let is_gone = |id: InvocationId, running: &RunningCall| {
         // The view may be older than the attempt.
         view.state.revision >= running.revision && view.revision(&call_key(id)) != Some(running.revision)
     };
-    let gone = work.running.iter().filter(|(id, running)| is_gone(**id, running));
+    let gone = state.running.iter().filter(|(id, running)| is_gone(**id, running));
     let gone: Vec<_> = gone.map(|(id, _)| *id).collect();
-    gone.into_iter().for_each(|id| work.abort(id));
+    gone.into_iter().for_each(|id| state.abort(id));
 }
 
-fn report(view: CallsView<'_>, work: &Work) {
+fn report_gauges(view: CallsView<'_>, state: &DispatcherState) {
     let live: i64 = view.entries("n/").filter_map(|(_, entry)| entry.as_counter()).sum();
     let first_rows = view.queues().take(REPORTED_QUEUES).flat_map(|row| [view.first_flow_row(&row.queue()), Some(row)]);
     let waiting_since = first_rows.flatten().map(|row| row.due_since_ms()).min();
     let oldest_ms = waiting_since.map_or(0, |since| view.now_ms.saturating_sub(since));
-    metrics::set_figures(QueueFigures { live, running: work.running.len(), oldest_ms });
+    metrics::set_gauges(QueueGauges { live, running: state.running.len(), oldest_ms });
 }

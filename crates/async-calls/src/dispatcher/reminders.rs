@@ -9,12 +9,12 @@ use std::collections::BTreeMap;
 use onrush_kv::Key;
 use onrush_types::InvocationId;
 
-use super::{Effect, Step};
+use super::{Effect, Transition};
 use crate::{
     ClockStep,
     changes::reminder_writes,
     corrected_end_ms,
-    record::{AT_ONCE, CallRecord},
+    record::{CallRecord, IMMEDIATELY},
     rows::{CallsView, WaitingRow, call_key},
 };
 
@@ -31,12 +31,12 @@ pub(super) struct Reminders {
 }
 
 impl Reminders {
-    pub(super) fn next_page(&mut self, view: CallsView<'_>, step: Option<ClockStep>) -> Vec<Step> {
+    pub(super) fn next_page(&mut self, view: CallsView<'_>, clock_step: Option<ClockStep>) -> Vec<Transition> {
         if self.cursor.is_none() {
             self.added.retain(|_, row| view.has(row));
         }
 
-        let mut steps = Vec::new();
+        let mut transitions = Vec::new();
         for _ in 0..PAGE {
             let Some(row) = view.next_waiting_row(self.cursor.take().as_ref()) else { break };
             if row.due_ms <= view.now_ms {
@@ -46,20 +46,25 @@ impl Reminders {
                 continue;
             }
             self.cursor = Some(row.key.clone());
-            steps.extend(self.remind(view, &row, step));
+            transitions.extend(self.remind(view, &row, clock_step));
         }
-        steps
+        transitions
     }
 
-    fn remind(&mut self, view: CallsView<'_>, row: &WaitingRow<'_>, step: Option<ClockStep>) -> Option<Step> {
+    fn remind(
+        &mut self,
+        view: CallsView<'_>,
+        row: &WaitingRow<'_>,
+        clock_step: Option<ClockStep>,
+    ) -> Option<Transition> {
         if self.added.contains_key(&row.id) {
             return None;
         }
         let (call, _) =
             view.read::<CallRecord>(&call_key(row.id)).ok()?.filter(|(call, _)| call.due_ms == row.due_ms)?;
 
-        let due_ms = corrected_end_ms(call.backoff(), view.now_ms, step)?.max(AT_ONCE + 1);
+        let due_ms = corrected_end_ms(call.backoff(), view.now_ms, clock_step)?.max(IMMEDIATELY + 1);
         self.added.insert(row.id, row.queue().row(due_ms, row.id));
-        Some(Step { id: row.id, writes: reminder_writes(row.id, &call, due_ms), effect: Effect::Nothing })
+        Some(Transition { id: row.id, writes: reminder_writes(row.id, &call, due_ms), effect: Effect::Nothing })
     }
 }

@@ -17,7 +17,7 @@ use tokio::time::sleep;
 use super::*;
 use crate::{
     CallOptions, Config, LetterFilter, NewCall,
-    changes::begin_writes,
+    changes::start_writes,
     fake::{FakeClock, catalog_with, queue_with_clock, view_of_nodes},
     record::{CallEnd, Lease, StoredBody, StoredCall},
     rows::call_key,
@@ -230,7 +230,7 @@ async fn calls_with_the_same_ordering_key_run_one_after_the_other_in_order() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_calls_of_a_lost_node_begin_again() {
+async fn the_calls_of_a_lost_node_restart() {
     let invoke = FakeInvoke::new();
     let bench = Bench::start(invoke.clone()).await;
     bench.keys.set_leading(false);
@@ -243,7 +243,7 @@ async fn the_calls_of_a_lost_node_begin_again() {
     call.attempts = 1;
     call.lease = Some(Lease { node: NodeId(2), generation: 1 });
     let row = QueueName::of(&call).row(call.due_ms, id);
-    let writes = begin_writes(id, &call, revision, row);
+    let writes = start_writes(id, &call, revision, row);
     onrush_kv::KeyValueStore::write(&*bench.keys, &store, writes).await.unwrap();
 
     bench.nodes.send_replace(Arc::new(view_of_nodes(&[(1, 1, true), (2, 1, true)])));

@@ -36,13 +36,17 @@ fn calls_and_their_ends_read_back() {
         Target::Function(Qualifier::Alias("live".parse().unwrap())),
         Target::Url("https://a.example/x".to_owned()),
     ] {
-
         let call = call(target);
         assert_eq!(CallRecord::decode(&call.encode()), Ok(call.clone()));
         for end in CallEnd::ALL {
             let body = StoredBody::Object(LargeBody { digest: Digest([7; 32]), size: 9 });
-            let answer =
-                Answer { status: 503, headers: headers.clone(), body, is_event_error: true, node: "n1".to_owned() };
+            let answer = StoredResponse {
+                status: 503,
+                headers: headers.clone(),
+                body,
+                is_event_error: true,
+                node: "n1".to_owned(),
+            };
             let ended = EndedCall { call: call.clone(), end, ended_ms: 8, answer: Some(answer), why: "why".to_owned() };
             assert_eq!(EndedCall::decode(&ended.encode()), Ok(ended));
         }

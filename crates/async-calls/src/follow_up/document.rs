@@ -21,14 +21,14 @@ use serde_json::{
 use crate::{
     CallQueue,
     bodies::to_store_error,
-    record::{Answer, CallEnd, EndedCall, LargeBody, StoredBody, StoredRequest},
+    record::{CallEnd, EndedCall, LargeBody, StoredBody, StoredRequest, StoredResponse},
 };
 
 /// Maximum size of a body in a stored document. The end of a call and its follow-ups must fit into one write.
 const MAX_STORED_PAYLOAD: usize = 128 << 10;
 
 /// Explains a response that its node could not store.
-pub(crate) const REPLY_NOT_STORED: &str = "the reply was not stored: it exceeds [tune.calls] max-reply or the \
+pub(crate) const RESPONSE_NOT_STORED: &str = "the reply was not stored: it exceeds [tune.calls] max-reply or the \
     namespace's space for objects. Raise the limit, or let the function store the data as an object";
 
 const NO_LONGER_STORED: &str = "it is no longer stored";
@@ -151,7 +151,7 @@ impl ResultDocument {
                 path: result_of.map(|id| format!("/v1/calls/{id}/result")),
             },
             // An inline body always fits in base64.
-            Some(StoredBody::Inline(_) | StoredBody::TooLarge) => missing(REPLY_NOT_STORED),
+            Some(StoredBody::Inline(_) | StoredBody::TooLarge) => missing(RESPONSE_NOT_STORED),
             None => missing(NO_LONGER_STORED),
         };
         self.set(member, &Value::Null);
@@ -218,7 +218,7 @@ impl OmittedBody {
     }
 }
 
-fn response_context(answer: &Answer) -> Value {
+fn response_context(answer: &StoredResponse) -> Value {
     let mut context = json!({ "statusCode": 200, "executedVersion": "$LATEST" });
     if answer.is_event_error || answer.status >= 400 {
         context["functionError"] = "Unhandled".into();

@@ -1,13 +1,13 @@
 use serde_json::{Value, json};
 
 use super::*;
-use crate::{fake::call_record, record::Answer};
+use crate::{fake::call_record, record::StoredResponse};
 
 fn ended(end: CallEnd, change: impl FnOnce(&mut CallRecord)) -> EndedCall {
     let mut call = call_record("thumb");
     call.attempts = 1;
     change(&mut call);
-    let answer = Answer {
+    let answer = StoredResponse {
         status: 200,
         headers: vec![("content-type".to_owned(), "image/png".into()), ("date".to_owned(), "x".into())],
         body: StoredBody::Inline(r#"{"a":1}"#.into()),
@@ -49,7 +49,7 @@ fn a_callback_is_sent_without_a_reply_that_was_too_large_and_says_so() {
     let request = follow(&finished, None).remove(0).request;
     let header = |name| request.header(&HeaderName::from_static(name)).cloned();
     assert_eq!((&request.body, header("content-type")), (&StoredBody::Inline(Bytes::new()), None));
-    assert_eq!((header("x-function-status"), header(OMITTED)), (Some("200".into()), Some(REPLY_NOT_STORED.into())));
+    assert_eq!((header("x-function-status"), header(OMITTED)), (Some("200".into()), Some(RESPONSE_NOT_STORED.into())));
 }
 
 #[test]

@@ -22,17 +22,32 @@ const READ_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// This node's cache of the namespaces that are under pressure.
 #[derive(Default)]
-pub(crate) struct KnownPressures(Mutex<(Option<Instant>, BTreeMap<Label, Pressure>)>);
+pub(crate) struct KnownPressures(Mutex<CachedPressures>);
+
+#[derive(Default)]
+struct CachedPressures {
+    /// When the last refresh started.
+    read_at: Option<Instant>,
+    by_namespace: BTreeMap<Label, Pressure>,
+}
 
 impl KnownPressures {
     /// Whether the caller must refresh the cache. Concurrent requests keep using the cached pressures.
     fn claim_refresh(&self) -> bool {
-        let (read_at, _) = &mut *self.0.lock();
+        let read_at = &mut self.0.lock().read_at;
         let is_outdated = read_at.is_none_or(|at| at.elapsed() >= MAX_AGE);
         if is_outdated {
             *read_at = Some(Instant::now());
         }
         is_outdated
+    }
+
+    fn replace(&self, pressures: BTreeMap<Label, Pressure>) {
+        self.0.lock().by_namespace = pressures;
+    }
+
+    fn get(&self, namespace: &Label) -> Pressure {
+        self.0.lock().by_namespace.get(namespace).copied().unwrap_or_default()
     }
 }
 
@@ -51,10 +66,10 @@ impl CallQueue {
             && self.is_at_version_8()
             && let Ok(Ok(pressures)) = Box::pin(timeout(READ_TIMEOUT, self.read_pressures())).await
         {
-            self.pressures.0.lock().1 = pressures;
+            self.pressures.replace(pressures);
         }
 
-        let pressure = self.pressures.0.lock().1.get(namespace).copied().unwrap_or_default();
+        let pressure = self.pressures.get(namespace);
         let why = match pressure {
             _ if pressure < refused_from => return Ok(()),
             Pressure::None => return Ok(()),
@@ -77,11 +92,11 @@ impl CallQueue {
     pub async fn admit(&self, namespace: &Label, key: Option<&IdempotencyKey>) -> Result<(), CodedError> {
         let refused_from = if key.is_some() { Pressure::FullOfKeys } else { Pressure::Full };
         let checked = self.check_space(namespace, refused_from).await;
-        self.unless_repeated(checked, key).await
+        self.unless_duplicate(checked, key).await
     }
 
     /// Overrides a refusal if the request's idempotency key is already in use.
-    pub(crate) async fn unless_repeated(
+    pub(crate) async fn unless_duplicate(
         &self,
         checked: Result<(), CodedError>,
         key: Option<&IdempotencyKey>,

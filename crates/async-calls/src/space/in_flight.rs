@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use onrush_types::Label;
 use parking_lot::Mutex;
 
-use crate::batch_writer::MAX_PENDING;
+use crate::batch_writer::{MAX_PENDING_BYTES, MAX_PENDING_CLIENTS};
 
 /// The minimum charge per write, so that the byte limit also bounds the queue's length.
-const MIN_BYTES: usize = MAX_PENDING.1 / MAX_PENDING.0;
+const MIN_BYTES: usize = MAX_PENDING_BYTES / MAX_PENDING_CLIENTS;
 
 /// The writes for new calls and runs that wait on this node.
 #[derive(Default)]
@@ -34,7 +34,7 @@ impl WritesInFlight {
         let bytes = bytes.max(MIN_BYTES);
         let QueuedBytes { total, by_namespace } = &mut *self.0.lock();
         let own = by_namespace.get(namespace).copied().unwrap_or_default();
-        if own + bytes > 2 * MAX_PENDING.1.saturating_sub(*total + bytes) {
+        if own + bytes > 2 * MAX_PENDING_BYTES.saturating_sub(*total + bytes) {
             return None;
         }
         *total += bytes;

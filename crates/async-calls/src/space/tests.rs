@@ -246,7 +246,7 @@ async fn replies_of_an_overfull_namespace_become_objects() {
     for (namespace, is_object) in [("lab", true), ("shop", false)] {
         let response = Response::new(Body::whole(vec![7; 9_000]));
         let outcome = bench.queue.store_reply(InvocationId::new(), &namespace.parse().unwrap(), response, "n1").await;
-        let crate::outcome::AttemptOutcome::Answered(answer) = outcome else { panic!("{outcome:?}") };
+        let crate::outcome::AttemptOutcome::Responded(answer) = outcome else { panic!("{outcome:?}") };
         assert_eq!(matches!(answer.body, StoredBody::Object(_)), is_object);
     }
 }

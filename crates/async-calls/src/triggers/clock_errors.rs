@@ -53,7 +53,7 @@ pub(crate) fn plan_corrected_firing(
 /// Adds the range that a state of cluster version 7 lacks.
 fn with_ranges(mut state: ScheduleState, schedule: &Schedule, now_ms: u64, limits: MissedLimits) -> ScheduleState {
     if let Some(last_ms) = state.last_ms.filter(|_| state.fired.is_empty()) {
-        // A last run in the future was reached by a jump, after which the ticks that were not missed have fired.
+        // A last run in the future comes from a clock step, after which only the ticks that were on time have fired.
         let first_ms =
             if last_ms > now_ms { last_ms.saturating_sub(limits.after_ms) } else { schedule.trigger.changed_ms };
         state.fired.push(TickRange { first_ms: first_ms.min(last_ms), last_ms });

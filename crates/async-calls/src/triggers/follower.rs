@@ -19,7 +19,7 @@ const LEADER_INTERVAL: Duration = Duration::from_secs(1);
 const FOLLOWER_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Backoff after a source has failed.
-const RETRY_PAUSE: Duration = Duration::from_secs(5);
+const SOURCE_BACKOFF: Duration = Duration::from_secs(5);
 
 /// How often a node checks whether it has reports to write.
 const REPORT_INTERVAL: Duration = Duration::from_millis(500);
@@ -84,7 +84,7 @@ impl EventFollower {
             for (trigger, (source, events)) in wanted {
                 followed
                     .entry(trigger)
-                    .or_insert_with(|| AbortOnDropHandle::new(tokio::spawn(follow_on(source, events))));
+                    .or_insert_with(|| AbortOnDropHandle::new(tokio::spawn(follow_with_retries(source, events))));
             }
         }
     }
@@ -111,9 +111,9 @@ impl EventFollower {
     }
 }
 
-async fn follow_on(source: Arc<dyn EventSource>, events: EventSink) {
+async fn follow_with_retries(source: Arc<dyn EventSource>, events: EventSink) {
     loop {
         events.report_failure(&source.follow(&events).await.why);
-        sleep(RETRY_PAUSE).await;
+        sleep(SOURCE_BACKOFF).await;
     }
 }

@@ -93,9 +93,23 @@ struct HealthChange {
     /// A sender's mistake does not change whether the trigger is failing.
     verdict: Option<Verdict>,
     /// The most recent error.
-    error: Option<(String, u64)>,
+    error: Option<TimedError>,
     /// Whether a trigger without a row counts as connecting.
     needs_row: bool,
+}
+
+#[derive(Clone)]
+struct TimedError {
+    message: String,
+    at_ms: u64,
+}
+
+/// A change on its way to a trigger's row.
+struct PendingChange {
+    key: Key,
+    /// The revision of the trigger's definition that the reports are about.
+    definition: u64,
+    change: HealthChange,
 }
 
 #[derive(Clone, Copy)]
@@ -145,8 +159,8 @@ impl HealthChange {
         let before = stored.unwrap_or_else(|| TriggerHealth { definition, ..TriggerHealth::default() });
 
         let mut health = before.clone();
-        if let Some((error, at_ms)) = self.error {
-            health.last_error = error;
+        if let Some(TimedError { message, at_ms }) = self.error {
+            health.last_error = message;
             health.last_error_ms = at_ms;
         }
         match self.verdict {
@@ -171,13 +185,13 @@ impl EventSink {
     }
 
     /// Records that events cannot be fetched or stored. Call it at least once a minute while the failure lasts.
-    pub fn report_failure(&self, why: &str) {
+    pub fn report_failure(&self, reason: &str) {
         metrics::count_trigger_failure(self.source().kind());
-        let error = self.describe_error(why);
+        let error = self.describe_error(reason);
         let must_log = self.update_reports(|reports| {
             reports.is_working = false;
             let change = reports.unwritten.get_or_insert_default();
-            change.verdict = Some(Verdict::Failed { at_ms: error.1 });
+            change.verdict = Some(Verdict::Failed { at_ms: error.at_ms });
             change.error = Some(error);
             let must_log = reports.logged_at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL);
             if must_log {
@@ -186,21 +200,21 @@ impl EventSink {
             must_log
         });
         if must_log {
-            warn!(trigger = %self.name(), function = %self.function(), why, "trigger is failing");
+            warn!(trigger = %self.name(), function = %self.function(), why = reason, "trigger is failing");
         }
     }
 
     /// Records an event that was refused through its sender's fault. Any client can cause this, so the trigger's state
     /// does not change.
-    pub fn report_refusal(&self, why: &str) {
-        let error = self.describe_error(why);
+    pub fn report_refusal(&self, reason: &str) {
+        let error = self.describe_error(reason);
         self.update_reports(|reports| reports.unwritten.get_or_insert_default().error = Some(error));
     }
 
     /// Timestamps an error, and makes its text safe for terminals.
-    fn describe_error(&self, why: &str) -> (String, u64) {
-        let printable = why.chars().map(|letter| if letter.is_control() { ' ' } else { letter });
-        (printable.take(MAX_ERROR_CHARS).collect(), self.queue.parts.clock.now_ms())
+    fn describe_error(&self, reason: &str) -> TimedError {
+        let printable = reason.chars().map(|letter| if letter.is_control() { ' ' } else { letter });
+        TimedError { message: printable.take(MAX_ERROR_CHARS).collect(), at_ms: self.queue.parts.clock.now_ms() }
     }
 
     fn update_reports<T>(&self, update: impl FnOnce(&mut LocalReports) -> T) -> T {
@@ -216,7 +230,7 @@ impl EventSink {
 
 impl HealthReports {
     /// Takes one page of the changes that are due to be written.
-    fn take_due(&self) -> Vec<(Key, u64, HealthChange)> {
+    fn take_due(&self) -> Vec<PendingChange> {
         let mut all = self.0.lock();
         let is_younger = |at: Option<Instant>, age| at.is_some_and(|at: Instant| at.elapsed() < age);
         all.retain(|_, reports| reports.unwritten.is_some() || is_younger(reports.written_at, REPORT_LIFETIME));
@@ -224,15 +238,15 @@ impl HealthReports {
         let taken = due.filter_map(|(key, reports)| {
             let change = reports.unwritten.take()?;
             reports.written_at = Some(Instant::now());
-            Some((key.clone(), reports.definition, change))
+            Some(PendingChange { key: key.clone(), definition: reports.definition, change })
         });
         taken.take(PAGE).collect()
     }
 
     /// Puts back changes that were not written, unless newer changes exist.
-    fn give_back(&self, changes: Vec<(Key, u64, HealthChange)>) {
+    fn requeue(&self, changes: Vec<PendingChange>) {
         let mut all = self.0.lock();
-        for (key, definition, change) in changes {
+        for PendingChange { key, definition, change } in changes {
             if let Some(reports) = all.get_mut(&key).filter(|reports| reports.definition == definition) {
                 reports.unwritten.get_or_insert(change);
             }
@@ -250,16 +264,16 @@ impl CallQueue {
             }
             if let Err(error) = self.write_health_page(&changes).await {
                 debug!(%error, "states of triggers were not written, trying again");
-                return self.health.give_back(changes);
+                return self.health.requeue(changes);
             }
         }
     }
 
-    async fn write_health_page(&self, changes: &[(Key, u64, HealthChange)]) -> Result<(), StoreError> {
-        let keys: Vec<_> = changes.iter().map(|(key, ..)| key.clone()).collect();
+    async fn write_health_page(&self, changes: &[PendingChange]) -> Result<(), StoreError> {
+        let keys: Vec<_> = changes.iter().map(|pending| pending.key.clone()).collect();
         let entries = self.parts.keys.get(&self.store, &keys, Consistency::Fresh).await?;
         let mut writes = Vec::new();
-        for ((key, definition, change), entry) in changes.iter().zip(entries) {
+        for (PendingChange { key, definition, change }, entry) in changes.iter().zip(entries) {
             let stored = entry.and_then(|entry| <TriggerHealth as Stored>::decode(&entry.value).ok());
             if let Some(health) = change.clone().apply(*definition, stored) {
                 writes.push(Write::new(key.clone(), Change::Set { value: Stored::encode(&health), expires_ms: None }));
@@ -284,7 +298,8 @@ pub(super) struct HealthSurvey {
 pub(super) fn survey_health(view: CallsView<'_>, catalog: &Catalog) -> HealthSurvey {
     let find_trigger = |key: &Key| {
         let (namespace, name) = key.as_str().get(2..)?.split_once('/')?;
-        Some(catalog.trigger(&namespace.parse::<Label>().ok()?, &name.parse().ok()?)?.1)
+        let (_, trigger) = catalog.trigger(&namespace.parse::<Label>().ok()?, &name.parse().ok()?)?;
+        Some(trigger)
     };
 
     let mut survey = HealthSurvey::default();

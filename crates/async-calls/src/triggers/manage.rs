@@ -253,7 +253,7 @@ impl CallQueue {
                 Err(error) => return Err(to_coded_error(error)),
             }
         }
-        Err(keeps_changing())
+        Err(contention_error())
     }
 
     /// The state of a schedule with its revision; the default and no revision before its first write.
@@ -282,6 +282,6 @@ pub(super) struct FoundSchedule {
     pub(super) spec: ScheduleSpec,
 }
 
-pub(super) fn keeps_changing() -> CodedError {
+pub(super) fn contention_error() -> CodedError {
     CodedError { code: Code::Unavailable, why: "the schedule changes all the time; try again".to_owned() }
 }

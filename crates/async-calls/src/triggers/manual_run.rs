@@ -4,7 +4,7 @@ use onrush_kv::{Change, Condition, Consistency, KeyRange, StoreError, Write};
 use onrush_types::{Code, CodedError, InvocationId, Label, Overlap};
 
 use super::{
-    manage::{FoundSchedule, MAX_TRIES, keeps_changing},
+    manage::{FoundSchedule, MAX_TRIES, contention_error},
     state::ScheduleState,
     triggered_call::{TriggeredRequest, schedule_order},
 };
@@ -57,7 +57,7 @@ impl CallQueue {
                 accepted => return accepted.map_err(to_coded_error),
             }
         }
-        Err(keeps_changing())
+        Err(contention_error())
     }
 
     async fn refuse_overlap(&self, name: &Label, state: &ScheduleState) -> Result<(), CodedError> {

@@ -187,14 +187,15 @@ mod tests {
 
     /// All ticks that fire at this time, and the number of those that were missed.
     fn fire(schedule: &Schedule, mut state: ScheduleState, now_ms: u64) -> (Vec<u64>, u64) {
-        let mut fired = (Vec::new(), 0);
+        let mut fired = Vec::new();
+        let mut missed = 0;
         while let Some(firing) = plan_firing(schedule, Some(&state), now_ms, LIMITS, false) {
-            fired.0.extend(firing.tick_ms);
-            fired.1 += firing.missed;
+            fired.extend(firing.tick_ms);
+            missed += firing.missed;
             state = firing.state;
         }
         assert!(state.next_ms.is_some_and(|next| next > now_ms), "{state:?}");
-        fired
+        (fired, missed)
     }
 
     #[test]

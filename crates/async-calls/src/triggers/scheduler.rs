@@ -22,7 +22,7 @@ use super::{
     triggered_call::{TriggeredRequest, schedule_order},
 };
 use crate::{
-    CallQueue, StepDetector,
+    CallQueue, ClockStepDetector,
     changes::{PreparedCall, delete_row},
     encoding::Stored,
     metrics,
@@ -30,13 +30,13 @@ use crate::{
 };
 
 /// How often a follower checks whether it has become the leader.
-const FOLLOWER_PAUSE: Duration = Duration::from_millis(200);
+const FOLLOWER_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The leader's maximum time between rounds, which bounds how late it notices changed schedules.
-const LEADER_PAUSE: Duration = Duration::from_secs(1);
+const LEADER_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Backoff after a failed write.
-const RETRY_PAUSE: Duration = Duration::from_millis(250);
+const WRITE_BACKOFF: Duration = Duration::from_millis(250);
 
 /// How often the leader checks whether the clock was set back.
 const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -90,7 +90,7 @@ impl Scheduler {
         let mut schedules = self.read_schedules(&catalog.borrow_and_update().clone());
         let mut schedules_read_at = Instant::now();
         let mut was_leading = false;
-        let mut step_detector = StepDetector::default();
+        let mut clock_step_detector = ClockStepDetector::default();
         let mut clock_checked_at = Instant::now();
         loop {
             let now_ms = self.queue.parts.clock.now_ms();
@@ -98,7 +98,7 @@ impl Scheduler {
             if must_check_next {
                 clock_checked_at = Instant::now();
             }
-            let clock = ClockReading { now_ms, step: step_detector.observe(now_ms), must_check_next };
+            let clock = ClockReading { now_ms, step: clock_step_detector.observe(now_ms), must_check_next };
 
             let has_changed = catalog.has_changed().unwrap_or(false);
             if has_changed || schedules_read_at.elapsed() >= ZONE_CHECK_INTERVAL {
@@ -106,10 +106,10 @@ impl Scheduler {
                 schedules = self.read_schedules(&catalog.borrow_and_update().clone());
             }
 
-            let pause = match self.replica.leading_state() {
+            let delay = match self.replica.leading_state() {
                 None => {
                     was_leading = false;
-                    FOLLOWER_PAUSE
+                    FOLLOWER_INTERVAL
                 }
                 Some(state) => {
                     let must_clean = has_changed || !std::mem::replace(&mut was_leading, true);
@@ -121,7 +121,7 @@ impl Scheduler {
                     self.finish_round(round).await
                 }
             };
-            if stop.run_until_cancelled(sleep(pause)).await.is_none() {
+            if stop.run_until_cancelled(sleep(delay)).await.is_none() {
                 return;
             }
         }
@@ -190,11 +190,11 @@ impl Scheduler {
 
         if !writes.is_empty() {
             let written = join_all(writes.into_iter().map(|planned| self.write(planned))).await;
-            return if written.into_iter().all(|done| done) { Duration::ZERO } else { RETRY_PAUSE };
+            return if written.into_iter().all(|done| done) { Duration::ZERO } else { WRITE_BACKOFF };
         }
 
         let now_ms = self.queue.parts.clock.now_ms();
-        next_ms.map_or(LEADER_PAUSE, |next| Duration::from_millis(next.saturating_sub(now_ms)).min(LEADER_PAUSE))
+        next_ms.map_or(LEADER_INTERVAL, |next| Duration::from_millis(next.saturating_sub(now_ms)).min(LEADER_INTERVAL))
     }
 
     /// Commits one firing, and returns whether it succeeded. After a failure, the tick stays due.
@@ -236,7 +236,7 @@ impl Scheduler {
                 true
             }
             Err(StoreError::Conflict(_)) => {
-                debug!(schedule = %schedule.name, "schedule has changed meanwhile: looking at it again");
+                debug!(schedule = %schedule.name, "schedule has changed concurrently, planning again");
                 false
             }
             Err(error) => {

@@ -12,7 +12,7 @@ use crate::{
     accept::hash_text,
     changes::{PreparedCall, accept_writes},
     metrics,
-    record::{AT_ONCE, CallRecord, OrderPosition, StoredBody, StoredRequest, Target},
+    record::{CallRecord, IMMEDIATELY, OrderPosition, StoredBody, StoredRequest, Target},
 };
 
 /// Request header of functions: the name of the trigger.
@@ -86,7 +86,7 @@ impl CallQueue {
             target: Target::Function(spec.qualifier.clone()),
             policy: self.policy_of_function(function),
             accepted_ms: self.parts.clock.now_ms(),
-            due_ms: AT_ONCE,
+            due_ms: IMMEDIATELY,
             lease: None,
             attempts: 0,
             refusals: 0,

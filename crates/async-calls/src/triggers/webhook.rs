@@ -12,7 +12,7 @@ use onrush_types::{
 };
 use serde::Deserialize;
 
-use self::signature::{Signature, answer_challenge};
+use self::signature::{Signature, respond_to_challenge};
 use super::{Event, EventSink};
 use crate::{
     CallQueue,
@@ -113,9 +113,9 @@ impl Webhook {
 
         if format == WebhookFormat::Standard
             && let Some(challenge) = event.headers.get("webhook-challenge")
-            && let Some(answer) = answer_challenge(secret.expose(), challenge.as_bytes())
+            && let Some(response) = respond_to_challenge(secret.expose(), challenge.as_bytes())
         {
-            return Ok(WebhookResponse::StandardChallenge(answer));
+            return Ok(WebhookResponse::StandardChallenge(response));
         }
 
         let signature = self.verify(&secret, &event.headers, &event.body)?;

@@ -63,7 +63,7 @@ impl CallQueue {
         let mut batches: Vec<(usize, Vec<Write>)> = Vec::new();
         for change in changes {
             match batches.last_mut() {
-                Some((count, writes)) if writes.len() + change.len() <= MAX_BATCH.0 => {
+                Some((count, writes)) if writes.len() + change.len() <= MAX_BATCH.writes => {
                     *count += 1;
                     writes.extend(change);
                 }
@@ -77,7 +77,7 @@ impl CallQueue {
 
     /// A change that is larger than a batch is written in parts.
     async fn write_in_order(&self, writes: &[Write]) -> bool {
-        for part in writes.chunks(MAX_BATCH.0) {
+        for part in writes.chunks(MAX_BATCH.writes) {
             if let Err(error) = self.parts.keys.write(&self.store, part.to_vec()).await {
                 debug!(%error, "upkeep of calls was not written, trying again");
                 return false;

@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use onrush_async_calls::{
     EndObserver as _, Stored as _, calls_store,
     changes::end_writes,
-    record::{Answer, EndedCall, StoredBody},
+    record::{EndedCall, StoredBody, StoredResponse},
 };
 use onrush_catalog::{CatalogStore as _, fake::FakeStore};
 use onrush_kv::{Entry, Key, KeySpace, Outcome, Proposal, StoreReplica, fake::proposal};
@@ -16,8 +16,8 @@ use super::*;
 use crate::{
     Config, StepObserver,
     accept::{accept_parts, split_step},
-    join::JoinedReplies,
-    look::{NextAction, next_action},
+    join::JoinedResponses,
+    reconcile::{NextAction, next_action},
     rows::{DueRow, LIVE, RunsView},
 };
 
@@ -65,7 +65,7 @@ impl Model {
 
     fn start(rules: &StepRules, steps: &str) -> Self {
         let id = InvocationId::new();
-        let writes = RunChange::start(rules, id, new_run(steps), StepData::json("{}")).into_parts().1;
+        let writes = RunChange::start(rules, id, new_run(steps), StepData::json("{}")).into_writes();
         let empty = Self { id, state: KeySpace::default(), failures_left: 1, deletes: Vec::new() };
         empty.after(writes).expect("the run is new")
     }
@@ -112,7 +112,7 @@ impl Model {
         }
 
         if self.deletes.is_empty() {
-            next.extend(self.after_look(rules));
+            next.extend(self.after_reconcile(rules));
         } else {
             // The leader may crash before.
             let crashed = Self { deletes: Vec::new(), ..self.clone() };
@@ -125,7 +125,7 @@ impl Model {
             let input = self.view().data(self.id).unwrap();
             let mut change = RunChange::new(rules, stored, NOW);
             change.resume(input);
-            next.extend(self.after(change.into_parts().1));
+            next.extend(self.after(change.into_writes()));
         }
         next
     }
@@ -141,7 +141,8 @@ impl Model {
     ) -> Self {
         let body = if call.function.name.as_str() == "list" { "[1,2]" } else { "7" };
         let body = StoredBody::Inline(body.into());
-        let answer = Answer { status: 200, headers: Vec::new(), body, is_event_error: false, node: String::new() };
+        let answer =
+            StoredResponse { status: 200, headers: Vec::new(), body, is_event_error: false, node: String::new() };
         let ended = EndedCall { call: call.clone(), end, ended_ms: NOW, answer: Some(answer), why: "trap".to_owned() };
 
         let replica = Replica(is_leader.then(|| Arc::new(self.state.clone())));
@@ -153,14 +154,14 @@ impl Model {
     }
 
     /// What the leader does, up to the deletion of the rows that have led to it.
-    fn after_look(&self, rules: &StepRules) -> Option<Self> {
+    fn after_reconcile(&self, rules: &StepRules) -> Option<Self> {
         let due = self.view().due_rows(99);
         if due.is_empty() {
             return None;
         }
 
         let stored = self.stored();
-        let step = stored.run.present_step().cloned();
+        let step = stored.run.current_step().cloned();
         let action = next_action(&self.view(), &stored).unwrap();
         let mut change = RunChange::new(rules, stored, NOW);
         let mut is_complete = true;
@@ -168,14 +169,14 @@ impl Model {
             NextAction::Nothing | NextAction::CleanUp => {
                 return Some(Self { deletes: due.iter().map(DueRow::delete).collect(), ..self.clone() });
             }
-            NextAction::AcceptCalls { input, answered } => {
+            NextAction::AcceptCalls { input, succeeded } => {
                 let StoredBody::Inline(body) = &input.body else { panic!("{input:?}") };
                 let parts = split_step(&step.unwrap(), &input, body).unwrap();
-                is_complete = accept_parts(&mut change, &parts, &answered, 1);
+                is_complete = accept_parts(&mut change, &parts, &succeeded, 1);
             }
             NextAction::Complete(output) => change.complete_step(output),
             NextAction::Join(outputs) => {
-                let mut joined = JoinedReplies::default();
+                let mut joined = JoinedResponses::default();
                 for output in outputs {
                     let StoredBody::Inline(body) = output.body else { panic!() };
                     joined.add(&body);
@@ -185,7 +186,7 @@ impl Model {
             NextAction::Fail(failure) => change.fail_step(failure),
         }
 
-        let mut after = self.after(change.into_parts().1).expect("nothing else has happened");
+        let mut after = self.after(change.into_writes()).expect("nothing else has happened");
         if is_complete {
             after.deletes = due.iter().map(DueRow::delete).collect();
         }

@@ -24,21 +24,21 @@ pub(super) struct Reminders {
 }
 
 impl Reminders {
-    pub(super) fn next_page(&mut self, view: &RunsView<'_>, step: Option<ClockStep>) -> Vec<Write> {
+    pub(super) fn next_page(&mut self, view: &RunsView<'_>, clock_step: Option<ClockStep>) -> Vec<Write> {
         if self.cursor.is_none() {
             self.added.retain(|_, row| view.get(row).is_some());
         }
         let page = view.later_rows(self.cursor.take(), PAGE);
         self.cursor = page.entries.last().filter(|_| page.has_more).map(|(key, _)| key.clone());
-        page.entries.iter().filter_map(|(key, _)| self.remind(view, last_id(key)?, step)).collect()
+        page.entries.iter().filter_map(|(key, _)| self.remind(view, last_id(key)?, clock_step)).collect()
     }
 
-    fn remind(&mut self, view: &RunsView<'_>, id: InvocationId, step: Option<ClockStep>) -> Option<Write> {
+    fn remind(&mut self, view: &RunsView<'_>, id: InvocationId, clock_step: Option<ClockStep>) -> Option<Write> {
         if self.added.contains_key(&id) {
             return None;
         }
         let wait = view.run(id).ok()??.run.wait()?;
-        let row = due_key(corrected_end_ms(wait, view.now_ms, step)?.max(FIRST_TIME), id);
+        let row = due_key(corrected_end_ms(wait, view.now_ms, clock_step)?.max(FIRST_TIME), id);
         self.added.insert(id, row.clone());
         Some(set(row, Bytes::new(), None))
     }

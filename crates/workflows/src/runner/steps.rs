@@ -16,9 +16,9 @@ use crate::{
     Workflows,
     accept::{MAX_CALLS, PartCall, accept_parts, split_step},
     change::RunChange,
-    join::JoinedReplies,
-    look::{NextAction, next_action},
+    join::JoinedResponses,
     metrics,
+    reconcile::{NextAction, next_action},
     rows::{DueRow, RunsView, data_key, delete, due_key, run_prefix, set, state_key},
     run::{Run, RunState, StepFailure, StepPhase, StoredRun},
     step_data::StepData,
@@ -32,7 +32,7 @@ const MAX_DELETED: usize = 900;
 
 impl Workflows {
     /// Performs the run's next action, and deletes the due rows that triggered it.
-    pub(super) async fn look(
+    pub(super) async fn reconcile(
         &self,
         view: &RunsView<'_>,
         id: InvocationId,
@@ -43,8 +43,8 @@ impl Workflows {
         if let Some(mut stored) = view.run(id)? {
             if clock_step.is_some() {
                 let mut change = RunChange::new(&self.parts.rules, stored.clone(), view.now_ms);
-                if change.discount_step(clock_step) {
-                    return self.write(change.into_parts().1).await.map(drop);
+                if change.discount_clock_step(clock_step) {
+                    return self.write(change.into_writes()).await.map(drop);
                 }
             }
 
@@ -62,7 +62,7 @@ impl Workflows {
                         self.report_end(&stored);
                     }
                 }
-                NextAction::AcceptCalls { input, answered } => self.accept_calls(stored, input, &answered).await?,
+                NextAction::AcceptCalls { input, succeeded } => self.accept_calls(stored, input, &succeeded).await?,
                 NextAction::Complete(output) => self.apply(stored, |change| change.complete_step(output)).await?,
                 NextAction::Join(outputs) => self.join(stored, outputs).await?,
                 NextAction::Fail(failure) => self.apply(stored, |change| change.fail_step(failure)).await?,
@@ -88,7 +88,7 @@ impl Workflows {
     async fn apply(&self, stored: StoredRun, change: impl FnOnce(&mut RunChange<'_>)) -> Result<(), StoreError> {
         let mut changing = RunChange::new(&self.parts.rules, stored, self.now_ms());
         change(&mut changing);
-        self.write(changing.into_parts().1).await.map(drop)
+        self.write(changing.into_writes()).await.map(drop)
     }
 
     /// Accepts the calls of a fan-out step.
@@ -96,7 +96,7 @@ impl Workflows {
         &self,
         mut stored: StoredRun,
         input: StepData,
-        answered: &BTreeSet<usize>,
+        succeeded: &BTreeSet<usize>,
     ) -> Result<(), StoreError> {
         if self.must_wait_for_space(&stored.run).await? {
             let later = set(due_key(self.now_ms().saturating_add(SPACE_BACKOFF_MS), stored.id), Bytes::new(), None);
@@ -114,7 +114,7 @@ impl Workflows {
         loop {
             let id = stored.id;
             let mut change = RunChange::new(&self.parts.rules, stored, self.now_ms());
-            let is_complete = accept_parts(&mut change, &parts, answered, MAX_CALLS);
+            let is_complete = accept_parts(&mut change, &parts, succeeded, MAX_CALLS);
             let (run, writes) = change.into_parts();
             let revision = self.write(writes).await?.revision;
             if is_complete {
@@ -137,7 +137,7 @@ impl Workflows {
         stored: &StoredRun,
         input: &StepData,
     ) -> Result<Result<Vec<PartCall>, StepFailure>, StoreError> {
-        let Some(step) = stored.run.present_step() else { return Ok(Ok(Vec::new())) };
+        let Some(step) = stored.run.current_step() else { return Ok(Ok(Vec::new())) };
         let body = match step {
             WorkflowStep::Each { .. } => match self.read_body(input).await? {
                 Ok(body) => body,
@@ -185,13 +185,13 @@ impl Workflows {
     /// Completes a step whose calls have all succeeded.
     async fn join(&self, stored: StoredRun, outputs: Vec<StepData>) -> Result<(), StoreError> {
         let max_bytes = usize::try_from(self.parts.rules.calls.max_body.0).unwrap_or(usize::MAX);
-        let mut joined = JoinedReplies::default();
+        let mut joined = JoinedResponses::default();
         for output in &outputs {
-            let reply = match self.read_body(output).await? {
-                Ok(reply) => reply,
+            let response = match self.read_body(output).await? {
+                Ok(response) => response,
                 Err(failure) => return self.apply(stored, |change| change.fail_step(failure)).await,
             };
-            if joined.add(&reply) >= max_bytes {
+            if joined.add(&response) >= max_bytes {
                 let why = format!("the replies have more than {max_bytes} bytes together ([tune.calls] max-body)");
                 let failure = StepFailure::new(CallEnd::Permanent, &why);
                 return self.apply(stored, |change| change.fail_step(failure)).await;

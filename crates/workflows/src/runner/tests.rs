@@ -29,9 +29,15 @@ const LONG: Duration = Duration::from_hours(48);
 struct Functions {
     /// How often each function was called with each body.
     calls: Mutex<BTreeMap<String, usize>>,
-    running: Mutex<(usize, usize)>,
+    running: Mutex<Concurrency>,
     /// A body that `double` refuses.
     refused: Mutex<Option<Value>>,
+}
+
+#[derive(Default)]
+struct Concurrency {
+    current: usize,
+    peak: usize,
 }
 
 impl Functions {
@@ -55,12 +61,12 @@ impl Invoke for Functions {
         *self.calls.lock().entry(format!("{name} {}", String::from_utf8_lossy(&body))).or_default() += 1;
         {
             let mut running = self.running.lock();
-            running.0 += 1;
-            running.1 = running.1.max(running.0);
+            running.current += 1;
+            running.peak = running.peak.max(running.current);
         }
         let seconds = serde_json::from_slice::<Value>(&body).ok().and_then(|input| input["seconds"].as_u64());
         sleep(Duration::from_secs(seconds.unwrap_or(1))).await;
-        self.running.lock().0 -= 1;
+        self.running.lock().current -= 1;
         let is_refused = name == "double" && *self.refused.lock() == serde_json::from_slice::<Value>(&body).ok();
         let mut response = Response::new(Body::whole(self.answer(&name, &body).to_string()));
         if is_refused {
@@ -167,12 +173,12 @@ async fn a_failed_step_is_resumed_without_repeating_what_has_succeeded() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_step_with_many_calls_runs_a_few_at_once() {
+async fn a_step_with_many_calls_runs_a_few_concurrently() {
     let bench = Bench::start(json!([{ "each": "double" }, "sum"])).await;
     let numbers: Vec<_> = (1..=100).collect();
     let id = bench.run(json!(numbers).to_string().leak()).await;
     assert_eq!(bench.result_of(id).await, "10100");
-    assert_eq!(bench.functions.running.lock().1, 10);
+    assert_eq!(bench.functions.running.lock().peak, 10);
 }
 
 #[tokio::test(start_paused = true)]
@@ -299,13 +305,13 @@ async fn workflows_are_listed_and_removed_while_their_runs_go_on() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_free_place_takes_the_next_element() {
+async fn a_free_slot_takes_the_next_element() {
     let bench = Bench::start(json!([{ "each": "echo", "concurrency": 2 }])).await;
     bench.run(r#"[{"seconds":20},1,2,3,4,5,6]"#).await;
     sleep(Duration::from_millis(3_500)).await;
     assert_eq!([3, 4, 5].map(|element| bench.times(&format!("echo {element}"))), [1, 1, 0], "in their order");
     sleep(Duration::from_secs(3)).await;
-    assert_eq!((bench.times("echo 6"), bench.functions.running.lock().1), (1, 2));
+    assert_eq!((bench.times("echo 6"), bench.functions.running.lock().peak), (1, 2));
 }
 
 #[tokio::test(start_paused = true)]

@@ -3,7 +3,7 @@
 use onrush_types::QueueLimits;
 
 use super::*;
-use crate::{KeyBacklog, conservation::check_rows};
+use crate::{KeyBacklog, invariants::check_rows};
 
 const SECOND: Duration = Duration::from_secs(1);
 

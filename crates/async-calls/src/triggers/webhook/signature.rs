@@ -110,7 +110,7 @@ impl<'a> Signature<'a> {
 }
 
 /// The response to the endpoint verification of Standard Webhooks. Its key is derived, so it signs no delivery.
-pub(super) fn answer_challenge(secret: &str, challenge: &[u8]) -> Option<String> {
+pub(super) fn respond_to_challenge(secret: &str, challenge: &[u8]) -> Option<String> {
     let key = find_keys(WebhookFormat::Standard, secret).into_iter().next()?;
     let derived = new_mac(&key).chain_update(b"wev-v1").finalize().into_bytes();
     Some(format!("v1,{}", STANDARD.encode(new_mac(&derived).chain_update(challenge).finalize().into_bytes())))

@@ -12,27 +12,27 @@ use onrush_types::InvocationId;
 use tokio::time::Instant;
 use tracing::error;
 
-use super::{BeginningCall, Dispatcher, Effect, RunningCall, Step, Work, limits::RoundLimits};
+use super::{Dispatcher, DispatcherState, Effect, RunningCall, StartingCall, Transition, limits::RoundLimits};
 use crate::{
     ClockStep,
-    changes::{begin_writes, delete_unchanged_row, postpone_writes},
+    aimd_limit::AimdLimit,
+    changes::{delete_unchanged_row, postpone_writes, start_writes},
     fair_rows::FairRows,
     flow::FlowKey,
     pauses,
-    record::{AT_ONCE, CallEnd, CallRecord, EndedCall, Lease, StoredRequest},
+    record::{CallEnd, CallRecord, EndedCall, IMMEDIATELY, Lease, StoredRequest},
     rows::{CallsView, QueueName, Turn, WaitingRow, call_key, request_key},
     selection::{Candidate, ReadyCall, follow_row, share_slots},
-    window::Window,
 };
 
 /// Maximum number of queues that one round visits.
 const MAX_QUEUES: usize = 256;
 
 /// Maximum number of calls that one round starts.
-const MAX_BEGINNING: usize = 200;
+const MAX_STARTS: usize = 200;
 
 /// Maximum number of rows per queue and round that are visited without starting a call.
-const MAX_OUTDATED: usize = 200;
+const MAX_STALE_ROWS: usize = 200;
 
 /// Maximum number of calls that are remembered as unreadable.
 const MAX_UNREADABLE: usize = 1_000;
@@ -54,20 +54,25 @@ pub(super) struct Progress {
 struct Round<'a> {
     view: CallsView<'a>,
     catalog: &'a Catalog,
-    windows: &'a BTreeMap<QueueName, Window>,
+    aimd_limits: &'a BTreeMap<QueueName, AimdLimit>,
     running: &'a BTreeMap<InvocationId, RunningCall>,
     clock_step: Option<ClockStep>,
     limits: RoundLimits<'a>,
     progress: &'a mut Progress,
     /// The earliest time at which a queue at its limit counts as stalled.
     next_stall: Option<Instant>,
-    steps: Vec<Step>,
+    transitions: Vec<Transition>,
 }
 
 impl Dispatcher {
     /// `ended` are the calls whose attempts this round ends.
-    pub(super) fn begin_due(&self, view: CallsView<'_>, work: &mut Work, ended: &BTreeSet<InvocationId>) -> Vec<Step> {
-        let slots = self.queue.config.running.saturating_sub(work.running.len()).min(MAX_BEGINNING);
+    pub(super) fn start_due(
+        &self,
+        view: CallsView<'_>,
+        state: &mut DispatcherState,
+        ended: &BTreeSet<InvocationId>,
+    ) -> Vec<Transition> {
+        let slots = self.queue.config.running.saturating_sub(state.running.len()).min(MAX_STARTS);
         if slots == 0 {
             return Vec::new();
         }
@@ -76,41 +81,41 @@ impl Dispatcher {
         let mut round = Round {
             view,
             catalog: &catalog,
-            windows: &work.windows,
-            running: &work.running,
-            clock_step: work.clock_step,
-            limits: RoundLimits::new(view, &catalog, &work.running, ended, work.paced_revision),
-            progress: &mut work.progress,
+            aimd_limits: &state.aimd_limits,
+            running: &state.running,
+            clock_step: state.clock_step,
+            limits: RoundLimits::new(view, &catalog, &state.running, ended, state.paced_revision),
+            progress: &mut state.progress,
             next_stall: None,
-            steps: Vec::new(),
+            transitions: Vec::new(),
         };
 
         let candidates = round.find_candidates(slots);
-        let shares = share_slots(&candidates, running_by_namespace(&work.running), slots);
+        let shares = share_slots(&candidates, running_by_namespace(&state.running), slots);
         for (Candidate { queue, .. }, share) in candidates.iter().zip(shares) {
             let limits = round.limits.of_queue(queue);
             for (row, ready) in round.find_calls(queue, share) {
                 let flow = ready.call.policy.flow.as_ref().map(FlowKey::flow_name);
-                let mut step = self.begin(view, queue, row, ready);
-                if let Effect::Begin(beginning) = &mut step.effect {
+                let mut transition = self.start_attempt(view, queue, row, ready);
+                if let Effect::Start(starting) = &mut transition.effect {
                     let writes = round.limits.record_start(queue, &limits, flow.as_deref());
-                    beginning.is_paced = !writes.is_empty();
-                    step.writes.extend(writes);
+                    starting.is_paced = !writes.is_empty();
+                    transition.writes.extend(writes);
                     // This round may use up the queue's concurrency limit.
                     round.next_stall = Some(Instant::now());
                 }
-                round.steps.push(step);
+                round.transitions.push(transition);
             }
         }
 
         let to_instant = |at_ms: u64| Instant::now() + Duration::from_millis(at_ms.saturating_sub(view.now_ms));
         let next_stall = round.next_stall.filter(|_| self.load_probe.is_some());
-        work.wake_at = round.limits.next_start_ms().map(to_instant).into_iter().chain(next_stall).min();
-        round.steps
+        state.wake_at = round.limits.next_start_ms().map(to_instant).into_iter().chain(next_stall).min();
+        round.transitions
     }
 
     /// Starts an attempt, or ends a call that has become too old.
-    fn begin(&self, view: CallsView<'_>, queue: &QueueName, row: Key, ready: ReadyCall) -> Step {
+    fn start_attempt(&self, view: CallsView<'_>, queue: &QueueName, row: Key, ready: ReadyCall) -> Transition {
         let ReadyCall { id, mut call, revision } = ready;
         call.discount_wait_for_turn(view.now_ms);
 
@@ -119,8 +124,8 @@ impl Dispatcher {
             Ok(Some((request, _))) if call.expires_ms() > view.now_ms => request,
             request => {
                 let request = request.ok().flatten().map(|(request, _)| request);
-                let why = "the call became too old before it could begin again".to_owned();
-                let ended = EndedCall { call, end: CallEnd::TooOld, ended_ms: view.now_ms, answer: None, why };
+                let reason = "the call became too old before it could begin again".to_owned();
+                let ended = EndedCall { call, end: CallEnd::TooOld, ended_ms: view.now_ms, answer: None, why: reason };
                 return self.end(id, ended, revision, request);
             }
         };
@@ -129,9 +134,9 @@ impl Dispatcher {
         let generation = nodes.get(nodes.me).map_or(0, |node| node.generation);
         call.attempts += 1;
         call.lease = Some(Lease { node: nodes.me, generation });
-        let writes = begin_writes(id, &call, revision, row);
-        let beginning = BeginningCall { call, request, queue: queue.clone(), is_paced: false };
-        Step { id, writes, effect: Effect::Begin(Box::new(beginning)) }
+        let writes = start_writes(id, &call, revision, row);
+        let starting = StartingCall { call, request, queue: queue.clone(), is_paced: false };
+        Transition { id, writes, effect: Effect::Start(Box::new(starting)) }
     }
 }
 
@@ -152,12 +157,12 @@ impl Round<'_> {
                 continue;
             }
 
-            let window = self.windows.get(&queue).cloned().unwrap_or_default();
-            let free = window.free(now).min(slots);
+            let aimd_limit = self.aimd_limits.get(&queue).cloned().unwrap_or_default();
+            let free = aimd_limit.available(now).min(slots);
             if free > 0 {
                 let ready = self.count_ready(&queue, free);
-                found.extend((ready > 0).then_some(Candidate { queue, running: window.running(), ready }));
-            } else if let Some(stalls_at) = window.stalls_at(now).filter(|_| function.is_some()) {
+                found.extend((ready > 0).then_some(Candidate { queue, running: aimd_limit.running(), ready }));
+            } else if let Some(stalls_at) = aimd_limit.stalls_at(now).filter(|_| function.is_some()) {
                 if stalls_at > now {
                     self.next_stall = Some(self.next_stall.map_or(stalls_at, |earlier| earlier.min(stalls_at)));
                 } else if self.count_ready(&queue, 1) > 0 {
@@ -186,26 +191,26 @@ impl Round<'_> {
     /// misplaced row on the way.
     fn find_calls(&mut self, queue: &QueueName, share: usize) -> Vec<(Key, ReadyCall)> {
         let function = self.limits.of_queue(queue);
-        let turn = self.windows.get(queue).map_or(Turn::New, Window::turn);
+        let turn = self.aimd_limits.get(queue).map_or(Turn::New, AimdLimit::turn);
         let cursor = self.progress.flow_cursors.get(queue).cloned().unwrap_or_default();
         let allowance = |flow: &str| self.limits.allowance(queue, &function, Some(flow));
         let mut rows = FairRows::new(self.view, queue, turn, cursor, allowance);
 
         let mut calls = Vec::new();
         let mut seen = BTreeSet::new();
-        for _ in 0..share + MAX_OUTDATED {
+        for _ in 0..share + MAX_STALE_ROWS {
             let Some(row) = (calls.len() < share).then(|| rows.next()).flatten() else { break };
             match follow_row(self.view, &row) {
                 Ok(Some(ready)) if is_blocked(self.running, &ready) => {}
                 Ok(Some(mut ready)) if seen.insert(ready.id) => {
                     if must_move(&mut ready.call, &row, self.clock_step) {
-                        self.steps.push(postpone(&ready, row.key.clone()));
+                        self.transitions.push(postpone(&ready, row.key.clone()));
                     } else {
                         calls.push((row.key.clone(), ready));
                     }
                 }
-                Ok(Some(_) | None) => self.steps.push(drop_outdated_row(self.view, &row)),
-                Err(why) => self.progress.report_unreadable(&row, &why),
+                Ok(Some(_) | None) => self.transitions.push(drop_stale_row(self.view, &row)),
+                Err(reason) => self.progress.report_unreadable(&row, &reason),
             }
         }
 
@@ -224,12 +229,12 @@ impl Progress {
     }
 
     /// An unreadable record must not block other calls. It is kept, because a later build may be able to read it.
-    fn report_unreadable(&mut self, row: &WaitingRow<'_>, why: &StoreError) {
+    fn report_unreadable(&mut self, row: &WaitingRow<'_>, reason: &StoreError) {
         if self.unreadable.len() >= MAX_UNREADABLE {
             self.unreadable.clear();
         }
         if self.unreadable.insert(row.id) {
-            error!(id = %row.id, %why, "call cannot be read and does not run");
+            error!(id = %row.id, why = %reason, "call cannot be read and does not run");
         }
     }
 }
@@ -254,26 +259,30 @@ fn is_blocked(running: &BTreeMap<InvocationId, RunningCall>, ready: &ReadyCall) 
 /// found outside that key's flow. Updates the call's due time.
 fn must_move(call: &mut CallRecord, row: &WaitingRow<'_>, clock_step: Option<ClockStep>) -> bool {
     let due_ms = call.due_ms;
-    call.discount_step(clock_step);
+    call.discount_clock_step(clock_step);
     if call.due_ms != due_ms {
         return true;
     }
 
     let is_outside_flow = call.policy.flow.as_ref().is_some_and(|flow| row.flow != Some(flow.flow_name().as_str()));
     if is_outside_flow {
-        call.due_ms = AT_ONCE;
+        call.due_ms = IMMEDIATELY;
     }
     is_outside_flow
 }
 
 /// Moves a call to the waiting row for its new due time.
-fn postpone(ready: &ReadyCall, row: Key) -> Step {
-    Step { id: ready.id, writes: postpone_writes(ready.id, &ready.call, ready.revision, row), effect: Effect::Nothing }
+fn postpone(ready: &ReadyCall, row: Key) -> Transition {
+    Transition {
+        id: ready.id,
+        writes: postpone_writes(ready.id, &ready.call, ready.revision, row),
+        effect: Effect::Nothing,
+    }
 }
 
 /// Deletes a row that leads to no startable call. If the first call with the row's ordering key is not due yet,
 /// rewrites that call's own row, which a leader with a fast clock may have deleted.
-fn drop_outdated_row(view: CallsView<'_>, row: &WaitingRow<'_>) -> Step {
+fn drop_stale_row(view: CallsView<'_>, row: &WaitingRow<'_>) -> Transition {
     let first = row.order.and_then(|order| view.first_in_order(order));
     if let Some(id) = first
         && let Ok(Some((call, revision))) = view.read::<CallRecord>(&call_key(id))
@@ -284,5 +293,5 @@ fn drop_outdated_row(view: CallsView<'_>, row: &WaitingRow<'_>) -> Step {
     }
 
     let writes = delete_unchanged_row(row.key.clone(), view.revision(row.key).unwrap_or_default());
-    Step { id: row.id, writes, effect: Effect::Nothing }
+    Transition { id: row.id, writes, effect: Effect::Nothing }
 }

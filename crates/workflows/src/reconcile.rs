@@ -24,7 +24,7 @@ pub(crate) enum NextAction {
     AcceptCalls {
         input: StepData,
         /// The positions of the calls that succeeded in an earlier attempt.
-        answered: BTreeSet<usize>,
+        succeeded: BTreeSet<usize>,
     },
     /// The step has succeeded with this result.
     Complete(StepData),
@@ -37,7 +37,7 @@ pub(crate) enum NextAction {
 /// Decides what the leader must do for a run.
 pub(crate) fn next_action(view: &RunsView<'_>, stored: &StoredRun) -> Result<NextAction, StoreError> {
     let StoredRun { id, run, .. } = stored;
-    let Some(step) = run.present_step().filter(|_| run.state == RunState::Running) else {
+    let Some(step) = run.current_step().filter(|_| run.state == RunState::Running) else {
         return Ok(NextAction::CleanUp);
     };
     if view.is_held(*id) {
@@ -51,8 +51,8 @@ pub(crate) fn next_action(view: &RunsView<'_>, stored: &StoredRun) -> Result<Nex
 
     match run.phase {
         StepPhase::Accepting { .. } => {
-            let answered = view.outputs(*id, run.position).into_iter().map(|(index, _)| index).collect();
-            Ok(NextAction::AcceptCalls { input: view.data(*id)?, answered })
+            let succeeded = view.outputs(*id, run.position).into_iter().map(|(index, _)| index).collect();
+            Ok(NextAction::AcceptCalls { input: view.data(*id)?, succeeded })
         }
         StepPhase::Calling { calls } => after_calls(view, stored, step, calls),
         StepPhase::Waiting { until_ms } => after_wait(view, stored, step, until_ms),
@@ -67,9 +67,9 @@ fn after_calls(
 ) -> Result<NextAction, StoreError> {
     let StoredRun { id, run, .. } = stored;
     let outputs = view.outputs(*id, run.position);
-    let answered: BTreeSet<usize> = outputs.iter().map(|(index, _)| *index).collect();
+    let succeeded: BTreeSet<usize> = outputs.iter().map(|(index, _)| *index).collect();
     let mut failures = view.failures(*id, run.attempt);
-    failures.retain(|(index, _)| !answered.contains(index));
+    failures.retain(|(index, _)| !succeeded.contains(index));
     if outputs.len() + failures.len() < calls {
         return Ok(NextAction::Nothing);
     }

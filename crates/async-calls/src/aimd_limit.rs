@@ -8,10 +8,13 @@ use tokio::time::Instant;
 use crate::rows::Turn;
 
 /// The limit of a queue without history.
-const FIRST_SIZE: usize = 4;
+const INITIAL_LIMIT: usize = 4;
 
-/// The first pause of a queue whose calls are refused, and the longest one.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(10));
+/// The backoff of a queue after its first refusal.
+const INITIAL_BACKOFF: Duration = Duration::from_millis(100);
+
+/// The cap on the backoff of a queue whose calls keep being refused.
+const MAX_BACKOFF: Duration = Duration::from_secs(10);
 
 /// A queue at its limit is stalled after this time without a start. Its limit doubles if the cluster has capacity.
 const STALL_TIME: Duration = Duration::from_millis(50);
@@ -21,13 +24,13 @@ const CAUTION_TIME: Duration = Duration::from_secs(30);
 
 /// Estimates the capacity of a queue's receiver from its responses.
 #[derive(Debug, Clone)]
-pub(crate) struct Window {
-    size: usize,
+pub(crate) struct AimdLimit {
+    limit: usize,
     running: usize,
     /// The highest concurrency since the last refusal.
     peak: usize,
-    pause: Duration,
-    paused_until: Option<Instant>,
+    backoff: Duration,
+    backoff_until: Option<Instant>,
     refused_at: Option<Instant>,
     /// The last start or probe.
     changed_at: Option<Instant>,
@@ -35,14 +38,14 @@ pub(crate) struct Window {
     turn: Turn,
 }
 
-impl Default for Window {
+impl Default for AimdLimit {
     fn default() -> Self {
         Self {
-            size: FIRST_SIZE,
+            limit: INITIAL_LIMIT,
             running: 0,
             peak: 0,
-            pause: PAUSES.0,
-            paused_until: None,
+            backoff: INITIAL_BACKOFF,
+            backoff_until: None,
             refused_at: None,
             changed_at: None,
             turn: Turn::New,
@@ -50,11 +53,11 @@ impl Default for Window {
     }
 }
 
-impl Window {
+impl AimdLimit {
     /// How many more calls may start now.
-    pub(crate) fn free(&self, now: Instant) -> usize {
-        let is_paused = self.paused_until.is_some_and(|until| until > now);
-        if is_paused { 0 } else { self.size.saturating_sub(self.running) }
+    pub(crate) fn available(&self, now: Instant) -> usize {
+        let is_backing_off = self.backoff_until.is_some_and(|until| until > now);
+        if is_backing_off { 0 } else { self.limit.saturating_sub(self.running) }
     }
 
     pub(crate) const fn running(&self) -> usize {
@@ -68,18 +71,18 @@ impl Window {
     /// When the queue stalls unless a call ends first. `None` if only responses may raise the limit.
     pub(crate) fn stalls_at(&self, now: Instant) -> Option<Instant> {
         let is_cautious = self.refused_at.is_some_and(|at| now < at + CAUTION_TIME);
-        self.changed_at.filter(|_| self.running >= self.size && !is_cautious).map(|at| at + STALL_TIME)
+        self.changed_at.filter(|_| self.running >= self.limit && !is_cautious).map(|at| at + STALL_TIME)
     }
 
     /// Records whether a load probe has found spare capacity in the cluster.
-    pub(crate) fn probed(&mut self, has_room: bool, now: Instant) {
-        if has_room && self.stalls_at(now).is_some() {
-            self.size = 2 * self.running;
+    pub(crate) fn record_probe(&mut self, has_capacity: bool, now: Instant) {
+        if has_capacity && self.stalls_at(now).is_some() {
+            self.limit = 2 * self.running;
         }
         self.changed_at = Some(now);
     }
 
-    pub(crate) fn begin(&mut self) {
+    pub(crate) fn record_start(&mut self) {
         self.changed_at = Some(Instant::now());
         self.running += 1;
         self.turn = self.turn.next();
@@ -87,34 +90,34 @@ impl Window {
     }
 
     /// Records an attempt whose outcome says nothing about the receiver's capacity.
-    pub(crate) fn end(&mut self) {
+    pub(crate) fn record_end(&mut self) {
         self.running = self.running.saturating_sub(1);
     }
 
     /// Records a response. If calls are queueing on the worker, the limit shrinks, so that synchronous clients go
     /// first. Otherwise it grows, but only up to twice the peak concurrency, because more is untested.
-    pub(crate) fn answered(&mut self, load: Option<LoadReport>) {
-        self.end();
-        self.pause = PAUSES.0;
-        self.paused_until = None;
+    pub(crate) fn record_response(&mut self, load: Option<LoadReport>) {
+        self.record_end();
+        self.backoff = INITIAL_BACKOFF;
+        self.backoff_until = None;
         if load.is_some_and(|load| load.queued > 0) {
-            self.size = self.size.saturating_sub(1).max(1);
-        } else if self.size < 2 * self.peak {
-            self.size += 1;
+            self.limit = self.limit.saturating_sub(1).max(1);
+        } else if self.limit < 2 * self.peak {
+            self.limit += 1;
         }
     }
 
     /// Records a refusal: halves the limit, and backs off.
-    pub(crate) fn refused(&mut self, now: Instant) {
-        self.end();
+    pub(crate) fn record_refusal(&mut self, now: Instant) {
+        self.record_end();
         self.refused_at = Some(now);
         // Refusals of calls that were sent together count once.
-        if self.paused_until.is_none_or(|until| until <= now) {
-            self.size = (self.size / 2).max(1);
+        if self.backoff_until.is_none_or(|until| until <= now) {
+            self.limit = (self.limit / 2).max(1);
             self.peak = self.running;
-            self.paused_until = Some(now + self.pause);
+            self.backoff_until = Some(now + self.backoff);
             // Grows slowly: with doubling, a receiver that refuses every second call would get almost none.
-            self.pause = (self.pause + self.pause / 4).min(PAUSES.1);
+            self.backoff = (self.backoff + self.backoff / 4).min(MAX_BACKOFF);
         }
     }
 }
@@ -123,62 +126,62 @@ impl Window {
 mod tests {
     use super::*;
 
-    fn begin(window: &mut Window, calls: usize) {
-        (0..calls).for_each(|_| window.begin());
+    fn start_calls(aimd: &mut AimdLimit, calls: usize) {
+        (0..calls).for_each(|_| aimd.record_start());
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_window_grows_by_answers_and_halves_once_by_refusals_in_a_row() {
-        let mut window = Window::default();
-        begin(&mut window, FIRST_SIZE);
-        assert_eq!(window.free(Instant::now()), 0);
-        (0..FIRST_SIZE).for_each(|_| window.answered(None));
-        assert_eq!(window.free(Instant::now()), 2 * FIRST_SIZE);
-        begin(&mut window, 3);
-        (0..3).for_each(|_| window.refused(Instant::now()));
-        assert_eq!(window.free(Instant::now()), 0, "paused");
-        tokio::time::advance(PAUSES.0).await;
-        assert_eq!(window.free(Instant::now()), FIRST_SIZE);
+    async fn the_limit_grows_with_responses_and_halves_once_for_consecutive_refusals() {
+        let mut aimd = AimdLimit::default();
+        start_calls(&mut aimd, INITIAL_LIMIT);
+        assert_eq!(aimd.available(Instant::now()), 0);
+        (0..INITIAL_LIMIT).for_each(|_| aimd.record_response(None));
+        assert_eq!(aimd.available(Instant::now()), 2 * INITIAL_LIMIT);
+        start_calls(&mut aimd, 3);
+        (0..3).for_each(|_| aimd.record_refusal(Instant::now()));
+        assert_eq!(aimd.available(Instant::now()), 0, "paused");
+        tokio::time::advance(INITIAL_BACKOFF).await;
+        assert_eq!(aimd.available(Instant::now()), INITIAL_LIMIT);
     }
 
     /// Sends calls sequentially, each as soon as the limit allows. Returns the total time.
-    async fn time_for(window: &mut Window, refused: impl Iterator<Item = bool>) -> Duration {
+    async fn time_for(aimd: &mut AimdLimit, refusals: impl Iterator<Item = bool>) -> Duration {
         let started = Instant::now();
-        for is_refused in refused {
-            tokio::time::sleep_until(window.paused_until.unwrap_or(started)).await;
-            window.begin();
-            if is_refused { window.refused(Instant::now()) } else { window.answered(None) }
+        for is_refused in refusals {
+            tokio::time::sleep_until(aimd.backoff_until.unwrap_or(started)).await;
+            aimd.record_start();
+            if is_refused { aimd.record_refusal(Instant::now()) } else { aimd.record_response(None) }
         }
         started.elapsed()
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_busy_receiver_gets_calls_and_one_that_refuses_all_gets_few() {
-        let mut window = Window::default();
-        let busy = time_for(&mut window, (0..8).map(|call| call < 7)).await;
+        let mut aimd = AimdLimit::default();
+        let busy = time_for(&mut aimd, (0..8).map(|call| call < 7)).await;
         assert!(busy < Duration::from_secs(2), "seven refusals in a row took {busy:?}");
-        let down = time_for(&mut window, (0..30).map(|_| true)).await;
+        let down = time_for(&mut aimd, (0..30).map(|_| true)).await;
         assert!(down > Duration::from_mins(2), "thirty refusals in a row took {down:?}");
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_window_that_is_not_used_does_not_grow() {
-        let mut window = Window::default();
+    async fn an_unused_limit_does_not_grow() {
+        let mut aimd = AimdLimit::default();
         for _ in 0..1_000 {
-            begin(&mut window, 1);
-            window.answered(None);
+            start_calls(&mut aimd, 1);
+            aimd.record_response(None);
         }
-        assert_eq!(window.free(Instant::now()), FIRST_SIZE);
+        assert_eq!(aimd.available(Instant::now()), INITIAL_LIMIT);
     }
 
     #[tokio::test(start_paused = true)]
     async fn calls_give_way_where_others_wait() {
-        let mut window = Window::default();
+        let mut aimd = AimdLimit::default();
         let busy = LoadReport { queued: 1, ..LoadReport::default() };
         for _ in 0..9 {
-            window.begin();
-            window.answered(Some(busy));
+            aimd.record_start();
+            aimd.record_response(Some(busy));
         }
-        assert_eq!(window.free(Instant::now()), 1, "it never stops");
+        assert_eq!(aimd.available(Instant::now()), 1, "it never stops");
     }
 }
