@@ -1,7 +1,8 @@
-//! Joins the writes of many clients: while one batch is on its way to the disks of a majority, the next one gathers.
+//! Group commit: while one batch replicates to a majority, the writes of other clients collect in the next.
 
 use std::{
     collections::{BTreeMap, VecDeque},
+    ops::Add,
     sync::Arc,
     time::Duration,
 };
@@ -12,22 +13,52 @@ use onrush_types::{Code, StoreName};
 use parking_lot::Mutex;
 use tokio::{sync::oneshot, time::Instant};
 
-/// Maximum number of clients that wait, and of bytes in their values. One namespace gets two thirds of it.
-pub(crate) const MAX_PENDING: (usize, usize) = (24_576, 96 << 20);
+/// Maximum number of waiting clients. One namespace gets at most two thirds of the queue.
+pub(crate) const MAX_PENDING_CLIENTS: usize = 24_576;
 
-/// How long a client waits for its batch. Without a majority, each batch before it takes seconds to fail.
+/// Maximum total size of the values that waiting clients write.
+pub(crate) const MAX_PENDING_BYTES: usize = 96 << 20;
+
+/// How long a client waits for its batch. Without a majority, each earlier batch takes seconds to fail.
 const MAX_WAIT: Duration = Duration::from_secs(10);
 
-/// Maximum number of writes in a batch, and of bytes in their values. A store accepts a little more.
-pub(crate) const MAX_BATCH: (usize, usize) = (900, 768 << 10);
+/// Slightly below what a store accepts in one batch.
+pub(crate) const MAX_BATCH: BatchSize = BatchSize { writes: 900, bytes: 768 << 10 };
 
 /// A batch with this many clients does not wait for more.
 const MAX_GATHERED: usize = 256;
 
-/// The turns of the runtime without a new write after which a batch does not wait for more.
+/// A batch stops waiting after this many yields to the runtime without a new write.
 const IDLE_TURNS: u32 = 2;
 
-/// Writes to one store.
+/// The two dimensions in which a store limits a batch.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct BatchSize {
+    pub(crate) writes: usize,
+    /// Counts only values, not keys.
+    pub(crate) bytes: usize,
+}
+
+impl BatchSize {
+    pub(crate) fn of(writes: &[Write]) -> Self {
+        Self { writes: writes.len(), bytes: value_bytes(writes) }
+    }
+
+    /// Whether either dimension is above its limit.
+    pub(crate) const fn exceeds(self, limit: Self) -> bool {
+        self.writes > limit.writes || self.bytes > limit.bytes
+    }
+}
+
+impl Add for BatchSize {
+    type Output = Self;
+
+    fn add(self, other: Self) -> Self {
+        Self { writes: self.writes + other.writes, bytes: self.bytes + other.bytes }
+    }
+}
+
+/// Batches concurrent writes to one store.
 pub(crate) struct BatchWriter {
     keys: Arc<dyn KeyValueStore>,
     store: StoreName,
@@ -39,7 +70,7 @@ struct PendingWrites {
     queue: VecDeque<PendingWrite>,
     /// The size of all values in the queue.
     bytes: usize,
-    /// A task takes care of the queue.
+    /// Whether a task is draining the queue.
     is_writing: bool,
 }
 
@@ -56,7 +87,7 @@ pub(crate) fn value_bytes(writes: &[Write]) -> usize {
     writes.iter().map(size).sum()
 }
 
-/// Joins additions to the same counter, so that a batch changes it once. Nothing else in the batch may change it.
+/// Merges additions to the same counter into one write. No other write in the batch may change that counter.
 pub(crate) fn join_additions(writes: impl IntoIterator<Item = Write>) -> Vec<Write> {
     let mut joined: Vec<Write> = Vec::new();
     let mut counters: BTreeMap<Key, usize> = BTreeMap::new();
@@ -74,7 +105,7 @@ pub(crate) fn join_additions(writes: impl IntoIterator<Item = Write>) -> Vec<Wri
     joined
 }
 
-/// The counters before a batch, from their values after it.
+/// Derives the counter values before a batch from the values after it.
 fn counters_before(joined: &[Write], after: &[i64]) -> BTreeMap<Key, i64> {
     let addition = |write: &Write| match write.change {
         Change::Add { amount, .. } => Some((write.key.clone(), amount)),
@@ -84,8 +115,8 @@ fn counters_before(joined: &[Write], after: &[i64]) -> BTreeMap<Key, i64> {
     additions.map(|((key, amount), after)| (key, after.saturating_sub(amount))).collect()
 }
 
-/// Makes the additions of one client, and returns the new values.
-fn add_own(counters: &mut BTreeMap<Key, i64>, writes: &[Write]) -> Vec<i64> {
+/// Applies one client's additions, and returns the new values.
+fn apply_additions(counters: &mut BTreeMap<Key, i64>, writes: &[Write]) -> Vec<i64> {
     let add = |write: &Write| {
         let Change::Add { amount, .. } = write.change else { return None };
         let total = counters.get_mut(&write.key)?;
@@ -100,41 +131,43 @@ impl BatchWriter {
         Arc::new(Self { keys, store, pending: Mutex::default() })
     }
 
-    /// Makes all of these writes or none, and returns the new values of their counters. Continues if the caller gives
-    /// up.
+    /// Applies the writes atomically, and returns the new values of their counters. Dropping the future does not cancel
+    /// the write.
     pub(crate) async fn write(self: &Arc<Self>, writes: Vec<Write>) -> Result<Vec<i64>, StoreError> {
         let (reply, outcome) = oneshot::channel();
-        let must_begin = {
+        let must_spawn = {
             let bytes = value_bytes(&writes);
             let mut pending = self.pending.lock();
-            if pending.queue.len() >= MAX_PENDING.0 || pending.bytes + bytes > MAX_PENDING.1 {
+            if pending.queue.len() >= MAX_PENDING_CLIENTS || pending.bytes + bytes > MAX_PENDING_BYTES {
                 return Err(StoreError::new(Code::Overloaded, "too many calls are being accepted; try again"));
             }
             pending.queue.push_back(PendingWrite { writes, bytes, since: Instant::now(), reply });
             pending.bytes += bytes;
             !std::mem::replace(&mut pending.is_writing, true)
         };
-        if must_begin {
+
+        if must_spawn {
             tokio::spawn(Arc::clone(self).write_pending());
         }
+
         let stopped = || StoreError::new(Code::OutcomeUnknown, "this node stopped while the call was being accepted");
         outcome.await.unwrap_or_else(|_| Err(stopped()))
     }
 
     async fn write_pending(self: Arc<Self>) {
         while let Some(batch) = self.next_batch() {
-            let answered = batch.len();
+            let completed = batch.len();
             self.write_batch(batch).await;
-            self.gather(answered).await;
+            self.gather(completed).await;
         }
     }
 
-    /// Lets the clients that were just answered send their next call, as long as calls keep arriving. Otherwise they
-    /// would form a batch of their own, in turns with those that wait. No timer is involved.
-    async fn gather(&self, answered: usize) {
+    /// Yields while calls keep arriving, so that the clients of the last batch can join the next one. Otherwise they
+    /// and the waiting clients would form two alternating batches. Uses no timer.
+    async fn gather(&self, completed: usize) {
         let count_waiting = || self.pending.lock().queue.len();
         let mut waiting = count_waiting();
-        let expected = (waiting + answered).min(MAX_GATHERED);
+        let expected = (waiting + completed).min(MAX_GATHERED);
         let mut idle_turns = 0;
         while expected > 1 && waiting < expected && idle_turns < IDLE_TURNS {
             tokio::task::yield_now().await;
@@ -143,19 +176,21 @@ impl BatchWriter {
         }
     }
 
-    /// What fits into a batch; `None` if nothing waits. Refuses what has waited for too long.
+    /// Takes the next batch; `None` if the queue is empty. Fails the writes that have waited too long.
     fn next_batch(&self) -> Option<Vec<PendingWrite>> {
         let mut pending = self.pending.lock();
         let mut batch: Vec<PendingWrite> = Vec::new();
-        let mut size = (0, 0);
+        let mut size = BatchSize::default();
+
         while let Some(next) = pending.queue.front() {
             let is_late = next.since.elapsed() > MAX_WAIT;
             if !is_late {
-                size = (size.0 + next.writes.len(), size.1 + next.bytes);
-                if !batch.is_empty() && (size.0 > MAX_BATCH.0 || size.1 > MAX_BATCH.1) {
+                size = size + BatchSize { writes: next.writes.len(), bytes: next.bytes };
+                if !batch.is_empty() && size.exceeds(MAX_BATCH) {
                     break;
                 }
             }
+
             let Some(next) = pending.queue.pop_front() else { break };
             pending.bytes -= next.bytes;
             if is_late {
@@ -165,18 +200,20 @@ impl BatchWriter {
                 batch.push(next);
             }
         }
+
         pending.is_writing = !batch.is_empty();
         pending.is_writing.then_some(batch)
     }
 
     async fn write_batch(&self, batch: Vec<PendingWrite>) {
         let Some((refused, error)) = self.write_together(batch).await else { return };
-        // One of them violates a rule, which must not harm the others.
+        // One client's write was refused, which must not fail the other clients.
         let is_suspect = |one: &PendingWrite| match &error {
             StoreError::Conflict(conflict) => one.writes.iter().any(|write| write.key == conflict.key),
             StoreError::Failed { .. } => true,
         };
         let (suspects, others): (Vec<_>, Vec<_>) = refused.into_iter().partition(is_suspect);
+
         let write_others = async {
             if let Some((refused, _)) = self.write_together(others).await {
                 self.write_each(refused).await;
@@ -185,20 +222,22 @@ impl BatchWriter {
         tokio::join!(self.write_each(suspects), write_others);
     }
 
-    /// Writes a batch. Returns it with the error if it was refused and some of it may be valid.
+    /// Writes a batch. If the store refuses it and parts of it may be valid, returns it with the error.
     async fn write_together(&self, batch: Vec<PendingWrite>) -> Option<(Vec<PendingWrite>, StoreError)> {
         if batch.is_empty() {
             return None;
         }
+
         let joined = join_additions(batch.iter().flat_map(|one| one.writes.iter().cloned()));
         let additions: Vec<_> =
             joined.iter().filter(|write| matches!(write.change, Change::Add { .. })).cloned().collect();
+
         match self.keys.write(&self.store, joined).await {
             Ok(written) => {
                 let mut counters = counters_before(&additions, &written.counters);
                 for PendingWrite { writes, reply, .. } in batch {
                     // Fails if the client has given up.
-                    let _received = reply.send(Ok(add_own(&mut counters, &writes))).is_ok();
+                    let _received = reply.send(Ok(apply_additions(&mut counters, &writes))).is_ok();
                 }
                 None
             }
@@ -212,7 +251,7 @@ impl BatchWriter {
         }
     }
 
-    /// Writes each of them on its own, all at once.
+    /// Sends each client's writes separately and concurrently.
     async fn write_each(&self, batch: Vec<PendingWrite>) {
         join_all(batch.into_iter().map(|one| self.write_alone(one))).await;
     }
@@ -223,7 +262,7 @@ impl BatchWriter {
     }
 }
 
-/// Whether a write can never succeed as it is, so that nothing was written.
+/// Whether the store has rejected the write for good, so that nothing was written.
 fn is_refusal(error: &StoreError) -> bool {
     matches!(error.code(), Code::Conflict | Code::TooLarge | Code::BadRequest)
 }
@@ -269,7 +308,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn clients_that_return_at_once_share_the_next_batch_with_one_that_waits() {
+    async fn clients_that_return_immediately_share_the_next_batch_with_one_that_waits() {
         let keys = Arc::new(FakeKeyValueStore::default());
         let writer = BatchWriter::new(keys.clone(), calls_store());
         let (reply, outcome) = oneshot::channel();

@@ -1,5 +1,5 @@
-//! The stored form of calls: a byte with the version of the format, then a protobuf message. Fields may be added; their
-//! numbers never change.
+//! The stored form of calls: a format version byte, then a protobuf message. Fields may be added, but their numbers
+//! never change.
 
 mod owner; // the namespace and size of a call, without the rest
 
@@ -11,8 +11,8 @@ use prost::Message;
 pub(crate) use self::owner::CallOwner;
 use crate::FlowKey;
 use crate::record::{
-    Answer, AttemptNote, CallEnd, CallPolicy, CallRecord, EndedCall, LargeBody, Lease, OrderPosition, StoredBody,
-    StoredRequest, Target,
+    AttemptNote, CallEnd, CallPolicy, CallRecord, EndedCall, LargeBody, Lease, OrderPosition, StoredBody,
+    StoredRequest, StoredResponse, Target,
 };
 
 const VERSION: u8 = 1;
@@ -133,7 +133,7 @@ struct RequestMessage {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct AnswerMessage {
+pub(crate) struct ResponseMessage {
     #[prost(uint32, tag = "1")]
     status: u32,
     #[prost(message, repeated, tag = "2")]
@@ -156,17 +156,17 @@ struct EndedMessage {
     #[prost(uint64, tag = "3")]
     ended_ms: u64,
     #[prost(message, optional, tag = "4")]
-    answer: Option<AnswerMessage>,
+    answer: Option<ResponseMessage>,
     #[prost(string, tag = "5")]
     why: String,
 }
 
-/// What an idempotency key stands for, below cluster version 8.
+/// The value of an idempotency key's row below cluster version 8.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct KnownRequest {
     #[prost(bytes = "bytes", tag = "1")]
     pub(crate) id: Bytes,
-    /// The sha256 of the request.
+    /// The SHA-256 of the request.
     #[prost(bytes = "bytes", tag = "2")]
     pub(crate) digest: Bytes,
 }
@@ -180,13 +180,13 @@ impl KnownRequest {
 
 /// A value with a stored form.
 pub trait Stored: Sized {
-    /// The stored form.
+    /// Serializes the value, starting with the format version byte.
     fn encode(&self) -> Bytes;
 
-    /// Reads the stored form.
+    /// Parses the output of [`Self::encode`].
     ///
     /// # Errors
-    /// The bytes are damaged, or a newer build has written them.
+    /// The bytes are corrupt, or were written by a newer build.
     fn decode(bytes: &Bytes) -> Result<Self, StoreError>;
 }
 
@@ -387,8 +387,8 @@ impl RequestMessage {
     }
 }
 
-impl From<&Answer> for AnswerMessage {
-    fn from(answer: &Answer) -> Self {
+impl From<&StoredResponse> for ResponseMessage {
+    fn from(answer: &StoredResponse) -> Self {
         Self {
             status: answer.status.into(),
             headers: write_headers(&answer.headers),
@@ -399,9 +399,9 @@ impl From<&Answer> for AnswerMessage {
     }
 }
 
-impl AnswerMessage {
-    pub(crate) fn read(self) -> Option<Answer> {
-        Some(Answer {
+impl ResponseMessage {
+    pub(crate) fn read(self) -> Option<StoredResponse> {
+        Some(StoredResponse {
             status: u16::try_from(self.status).ok()?,
             headers: read_headers(self.headers),
             body: self.body.unwrap_or_default().read()?,

@@ -1,5 +1,5 @@
-//! The calls of a step that has several. They are accepted in batches, each of which remembers how far it got, so that
-//! another leader can go on there. Pure.
+//! Accepts the calls of a fan-out step in batches. Each batch records its progress, so a new leader can continue from
+//! there. Pure.
 
 use std::collections::BTreeSet;
 
@@ -12,12 +12,12 @@ use onrush_types::{ITEMS_PER_STEP, StepFunction, WorkflowStep};
 use serde_json::value::RawValue;
 
 use crate::{
-    change::{CallPlace, RunChange},
+    change::{ConcurrencyControl, RunChange},
     run::{StepFailure, StepPhase},
     step_data::StepData,
 };
 
-/// The most calls in one batch.
+/// Maximum number of calls per batch.
 pub(crate) const MAX_CALLS: usize = 100;
 
 /// A batch takes no further call above this size. A store accepts twice as much.
@@ -30,7 +30,7 @@ pub(crate) struct PartCall {
     pub(crate) input: StepData,
 }
 
-/// The calls of a step. `body` is that of its input, for a step with `each`.
+/// Splits a step into its calls. `body` is the content of `input`, and is needed only for `each`.
 pub(crate) fn split_step(step: &WorkflowStep, input: &StepData, body: &Bytes) -> Result<Vec<PartCall>, StepFailure> {
     let call = |function: &StepFunction, input| PartCall { function: function.clone(), input };
     match step {
@@ -43,7 +43,7 @@ pub(crate) fn split_step(step: &WorkflowStep, input: &StepData, body: &Bytes) ->
     }
 }
 
-/// The elements of a JSON array, as they are written there.
+/// The elements of a JSON array, byte for byte.
 fn split_array(body: &Bytes) -> Result<Vec<Bytes>, StepFailure> {
     let refused = |why: String| StepFailure::new(CallEnd::Permanent, &why);
     let items: Vec<&RawValue> = serde_json::from_slice(body)
@@ -57,53 +57,59 @@ fn split_array(body: &Bytes) -> Result<Vec<Bytes>, StepFailure> {
     Ok(items.into_iter().map(|item| Bytes::copy_from_slice(item.get().as_bytes())).collect())
 }
 
-/// Accepts the next calls of the present step, except those that have been answered in an earlier attempt. Returns
-/// whether all are accepted.
+/// Accepts the next calls of the current step, skipping calls that succeeded in an earlier attempt. Returns whether all
+/// calls are now accepted.
 pub(crate) fn accept_parts(
     change: &mut RunChange<'_>,
     parts: &[PartCall],
-    answered: &BTreeSet<usize>,
+    succeeded: &BTreeSet<usize>,
     max_calls: usize,
 ) -> bool {
-    let concurrency = match change.run.present_step() {
+    let concurrency = match change.run.current_step() {
         Some(WorkflowStep::Each { concurrency, .. }) if parts.len() > *concurrency => Some(*concurrency),
         _ => None,
     };
+
     let mut accepted = change.run.phase.calls();
     let mut calls = 0;
     for (index, part) in parts.iter().enumerate().skip(accepted) {
-        if calls == max_calls || change.size().1 > MAX_BATCH_BYTES {
+        if calls == max_calls || change.value_bytes() > MAX_BATCH_BYTES {
             break;
         }
         accepted = index + 1;
-        if answered.contains(&index) {
+        if succeeded.contains(&index) {
             continue;
         }
-        let place = concurrency.map(|concurrency| place_of(change, index, concurrency));
-        change.accept_call(index, &part.function, part.input.clone(), place);
+        let control = concurrency.map(|concurrency| concurrency_control(change, index, concurrency));
+        change.accept_call(index, &part.function, part.input.clone(), control);
         calls += 1;
     }
+
     let is_complete = accepted == parts.len();
     change.run.phase = match is_complete {
         true => StepPhase::Calling { calls: accepted },
         false => StepPhase::Accepting { accepted },
     };
     if is_complete {
-        // All of them may have been answered already.
-        change.look_at_once();
+        // All calls may have succeeded already.
+        change.enqueue_reconcile();
     }
     is_complete
 }
 
-/// How a call waits for one of the places of its step.
-fn place_of(change: &RunChange<'_>, index: usize, concurrency: usize) -> CallPlace {
+/// Chooses the mechanism that keeps a call within its step's concurrency limit.
+fn concurrency_control(change: &RunChange<'_>, index: usize, concurrency: usize) -> ConcurrencyControl {
     let name = format!("{}-{}", change.id, change.run.attempt);
     if concurrency > 1 && change.may_use_flows() {
         let to_u32 = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
-        return CallPlace::Flow(FlowKey::Step { name, concurrency: to_u32(concurrency), index: to_u32(index) });
+        return ConcurrencyControl::Flow(FlowKey::Step {
+            name,
+            concurrency: to_u32(concurrency),
+            index: to_u32(index),
+        });
     }
-    // Calls with the same ordering key run one after the other, also across retries.
-    CallPlace::Order(OrderPosition { key: format!("{name}-{}", index % concurrency), ticket: index as u64 })
+    // Calls with the same ordering key run sequentially, even across retries.
+    ConcurrencyControl::Order(OrderPosition { key: format!("{name}-{}", index % concurrency), ticket: index as u64 })
 }
 
 #[cfg(test)]
@@ -134,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_short_array_fails_the_step() {
+    fn anything_but_a_short_array_fails_the_step() {
         let long: &str = format!("[{}1]", "1,".repeat(ITEMS_PER_STEP)).leak();
         for (body, words) in [("{}", "needs a JSON array"), ("", "needs a JSON array"), (long, "1001 elements")] {
             let failure = split(r#"{"each":"a"}"#, body).unwrap_err();

@@ -1,13 +1,13 @@
-//! Each change of a run as one batch of writes, which takes effect completely or not at all. Pure.
+//! Each change of a run as one atomic batch of writes. Pure.
 //!
-//! The batch depends on the revision of the run, so of two changes at the same time only one takes effect. It contains
-//! the acceptance of the next call, so that a step that has ended never lacks its successor.
+//! The batch is conditional on the run's revision, so only one of two concurrent changes takes effect. It also accepts
+//! the next call, so a finished step always has its successor.
 
 use bytes::Bytes;
 use onrush_async_calls::{
     CLOCK_TOLERANCE_MS, ClockStep, FlowKey,
     changes::{PreparedCall, accept_writes},
-    record::{AT_ONCE, CallEnd, CallRecord, OrderPosition, Target},
+    record::{CallEnd, CallRecord, IMMEDIATELY, OrderPosition, Target},
     skipped_ms,
 };
 use onrush_kv::{Change, Condition, Write};
@@ -18,29 +18,29 @@ use crate::{
     config::to_millis,
     encoding::encode,
     rows::{
-        add, data_key, delete, due_after_end, due_at_once, due_key, ended_key, index_key, live_key, set, state_key,
+        add, data_key, delete, due_after_end, due_immediately, due_key, ended_key, index_key, live_key, set, state_key,
     },
     run::{Run, RunState, StepFailure, StepPhase, StoredRun},
     step_data::StepData,
 };
 
-/// What limits how many calls of a step run concurrently.
-pub(crate) enum CallPlace {
-    /// The call takes whichever place becomes free.
+/// The mechanism that limits how many calls of a step run concurrently.
+pub(crate) enum ConcurrencyControl {
+    /// The call starts as soon as any slot is free.
     Flow(FlowKey),
     /// The call has a fixed predecessor.
     Order(OrderPosition),
 }
 
-/// A change of a run.
+/// Builds the batch of writes for one change of a run.
 pub(crate) struct RunChange<'a> {
     rules: &'a StepRules,
     pub(crate) id: InvocationId,
-    /// None for a new run.
+    /// `None` for a new run.
     revision: Option<u64>,
     now_ms: u64,
     pub(crate) run: Run,
-    /// All writes but that of the run itself.
+    /// All writes except the write of the run's own row.
     writes: Vec<Write>,
 }
 
@@ -54,56 +54,60 @@ impl<'a> RunChange<'a> {
     pub(crate) fn start(rules: &'a StepRules, id: InvocationId, run: Run, input: StepData) -> Self {
         let mut change = Self { rules, id, revision: None, now_ms: run.started_ms, run, writes: Vec::new() };
         change.open();
-        change.begin_step(input);
+        change.start_step(input);
         change
     }
 
-    /// The present step has succeeded. The next one gets what it has returned.
+    /// Completes the current step, and starts the next step with its output.
     pub(crate) fn complete_step(&mut self, output: StepData) {
         self.run.record_end(self.now_ms, None);
         self.run.position += 1;
-        self.begin_step(output);
+        self.start_step(output);
     }
 
-    /// The present step has failed for good.
+    /// Fails the current step, and with it the run.
     pub(crate) fn fail_step(&mut self, failure: StepFailure) {
         self.run.record_end(self.now_ms, Some(failure));
         self.end(RunState::Failed);
     }
 
-    /// A client does not want the run to go on.
+    /// Ends the run at a client's request.
     pub(crate) fn cancel(&mut self) {
         self.run.record_end(self.now_ms, Some(StepFailure::new(CallEnd::Cancelled, "")));
         self.end(RunState::Cancelled);
     }
 
-    /// Begins the failed step again, with what it got before. Of several calls, only those run again that have failed.
+    /// Restarts the failed step with its original input. In a fan-out step, only the failed calls run again.
     pub(crate) fn resume(&mut self, input: StepData) {
         if let Some(ended_ms) = self.run.ended_ms.take() {
             self.writes.push(delete(ended_key(ended_ms, self.id)));
         }
         self.open();
-        self.begin_step(input);
+        self.start_step(input);
     }
 
-    /// Takes a jump of the clock out of the run's wait and its age. Returns whether it has ended one of them.
-    pub(crate) fn discount_step(&mut self, step: Option<ClockStep>) -> bool {
+    /// Excludes the time that a clock step has skipped from the run's wait and deadline. Returns whether either has
+    /// moved.
+    pub(crate) fn discount_clock_step(&mut self, clock_step: Option<ClockStep>) -> bool {
         if self.run.state != RunState::Running {
             return false;
         }
+
         let expires_ms = self.run.expires_ms;
-        if let Some(skipped_ms) = skipped_ms(expires_ms.saturating_sub(self.rules.max_time_ms())..=expires_ms, step) {
+        if let Some(skipped_ms) =
+            skipped_ms(expires_ms.saturating_sub(self.rules.max_time_ms())..=expires_ms, clock_step)
+        {
             self.move_deadline(expires_ms + skipped_ms);
         }
         if let Some(wait) = self.run.wait()
-            && let Some(skipped_ms) = skipped_ms(wait.clone(), step)
+            && let Some(skipped_ms) = skipped_ms(wait.clone(), clock_step)
         {
             self.run.begun_ms += skipped_ms;
             self.run.phase = self.wait_until(wait.end() + skipped_ms);
         }
 
         let has_changed = !self.writes.is_empty();
-        self.look_at_once();
+        self.enqueue_reconcile();
         has_changed
     }
 
@@ -113,30 +117,32 @@ impl<'a> RunChange<'a> {
             .extend([delete(due_key(previous_ms, self.id)), set(due_key(expires_ms, self.id), Bytes::new(), None)]);
     }
 
-    /// Lets the leader look at the run as soon as possible.
-    pub(crate) fn look_at_once(&mut self) {
-        self.writes.push(set(due_at_once(self.id), Bytes::new(), None));
+    /// Asks the leader to reconcile the run as soon as possible.
+    pub(crate) fn enqueue_reconcile(&mut self) {
+        self.writes.push(set(due_immediately(self.id), Bytes::new(), None));
     }
 
-    /// Accepts one of the calls of the present step.
+    /// Accepts one of the calls of the current step.
     pub(crate) fn accept_call(
         &mut self,
         index: usize,
         function: &StepFunction,
         input: StepData,
-        place: Option<CallPlace>,
+        control: Option<ConcurrencyControl>,
     ) {
         let part = self.run.part(self.id, index);
         let name = FunctionName::new(self.run.workflow.namespace.clone(), function.name.clone());
         let request = input.into_request(self.id, &name);
-        let retries = self.run.present_step().and_then(WorkflowStep::retries);
+        let retries = self.run.current_step().and_then(WorkflowStep::retries);
+
         let mut policy = self.rules.policy(&name, retries);
         policy.max_age_ms = policy.max_age_ms.min(self.run.expires_ms.saturating_sub(self.now_ms));
         policy.owner = Some(part.to_string());
+
         let mut order = None;
-        match place {
-            Some(CallPlace::Flow(flow)) => policy.flow = Some(flow),
-            Some(CallPlace::Order(position)) => order = Some(position),
+        match control {
+            Some(ConcurrencyControl::Flow(flow)) => policy.flow = Some(flow),
+            Some(ConcurrencyControl::Order(position)) => order = Some(position),
             None => {}
         }
 
@@ -145,7 +151,7 @@ impl<'a> RunChange<'a> {
             target: Target::Function(function.qualifier.clone()),
             policy,
             accepted_ms: self.now_ms,
-            due_ms: AT_ONCE,
+            due_ms: IMMEDIATELY,
             lease: None,
             attempts: 0,
             refusals: 0,
@@ -154,22 +160,23 @@ impl<'a> RunChange<'a> {
             bytes: request.stored_bytes(),
             history: Vec::new(),
         };
+
         let call = PreparedCall::new(part.call_id(self.run.begun_ms), call, request);
         self.writes.extend(accept_writes(&call, &self.rules.retention()));
     }
 
-    /// Whether all nodes know flows.
+    /// Whether the cluster version supports flows.
     pub(crate) fn may_use_flows(&self) -> bool {
         self.rules.catalog.borrow().level() >= ClusterVersion::ONE_MEMBERSHIP
     }
 
-    /// The number of writes, and of bytes in their values.
-    pub(crate) fn size(&self) -> (usize, usize) {
+    /// The total size of the values written so far.
+    pub(crate) fn value_bytes(&self) -> usize {
         let bytes = |write: &Write| if let Change::Set { value, .. } = &write.change { value.len() } else { 0 };
-        (self.writes.len(), self.writes.iter().map(bytes).sum())
+        self.writes.iter().map(bytes).sum()
     }
 
-    /// The run as it will be, and the batch that makes it so.
+    /// The updated run, and the batch that stores it.
     pub(crate) fn into_parts(self) -> (Run, Vec<Write>) {
         let condition = self.revision.map_or(Condition::Absent, Condition::Revision);
         let state = set(state_key(self.id), encode(&self.run), Some(self.expiry_ms()));
@@ -177,7 +184,13 @@ impl<'a> RunChange<'a> {
         (self.run, writes)
     }
 
-    /// Lets the run begin, or go on after its end.
+    /// The batch that stores the updated run.
+    pub(crate) fn into_writes(self) -> Vec<Write> {
+        let (_, writes) = self.into_parts();
+        writes
+    }
+
+    /// Marks a new or resumed run as running, and sets its deadline.
     fn open(&mut self) {
         self.run.state = RunState::Running;
         self.run.expires_ms = self.now_ms.saturating_add(self.rules.max_time_ms());
@@ -189,13 +202,14 @@ impl<'a> RunChange<'a> {
         ]);
     }
 
-    /// Begins the step at the present position. After the last one, the run has finished.
-    fn begin_step(&mut self, input: StepData) {
-        let Some(step) = self.run.present_step().cloned() else {
+    /// Starts the step at the current position. After the last one, the run has finished.
+    fn start_step(&mut self, input: StepData) {
+        let Some(step) = self.run.current_step().cloned() else {
             let expires_ms = self.now_ms.saturating_add(self.rules.retention().results_ms);
             self.writes.push(set(data_key(self.id), input.encode(), Some(expires_ms)));
             return self.end(RunState::Finished);
         };
+
         // The clock that has set the deadline may have been ahead.
         let latest_ms = self.now_ms.saturating_add(self.rules.max_time_ms());
         if self.run.expires_ms > latest_ms.saturating_add(CLOCK_TOLERANCE_MS) {
@@ -211,13 +225,13 @@ impl<'a> RunChange<'a> {
                 StepPhase::Calling { calls: 1 }
             }
             WorkflowStep::Each { .. } | WorkflowStep::All { .. } => {
-                self.look_at_once();
+                self.enqueue_reconcile();
                 StepPhase::Accepting { accepted: 0 }
             }
             WorkflowStep::Wait(duration) => self.wait_until(self.now_ms.saturating_add(to_millis(duration))),
             WorkflowStep::Signal { timeout, .. } => {
-                // It may have come before its step.
-                self.look_at_once();
+                // The signal may have arrived before its step.
+                self.enqueue_reconcile();
                 let timeout_ms = timeout.map_or(u64::MAX, to_millis);
                 self.wait_until(self.now_ms.saturating_add(timeout_ms).min(self.run.expires_ms))
             }

@@ -1,9 +1,9 @@
-//! [`StepData`]: the body that a step gets, and the one that it returns.
+//! [`StepData`]: the input or output of a step.
 
 use bytes::Bytes;
 use onrush_async_calls::{
     Stored as _,
-    record::{Answer, StoredBody, StoredRequest},
+    record::{StoredBody, StoredRequest, StoredResponse},
 };
 use onrush_kv::StoreError;
 use onrush_types::{FunctionName, InvocationId};
@@ -13,7 +13,7 @@ const CONTENT_TYPE: &str = "content-type";
 /// Request header of functions: the run that the call belongs to.
 const RUN: &str = "x-onrush-run";
 
-/// A body with its type.
+/// A body with its content type.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct StepData {
     pub(crate) content_type: Option<String>,
@@ -25,8 +25,8 @@ impl StepData {
         Self { content_type: Some("application/json".to_owned()), body: StoredBody::Inline(text.into()) }
     }
 
-    pub(crate) fn of_answer(answer: &Answer) -> Self {
-        Self { content_type: find_content_type(&answer.headers), body: answer.body.clone() }
+    pub(crate) fn from_response(response: &StoredResponse) -> Self {
+        Self { content_type: find_content_type(&response.headers), body: response.body.clone() }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -38,7 +38,7 @@ impl StepData {
         self.content_type.iter().map(header).collect()
     }
 
-    /// The request of a function.
+    /// Builds the request for a step's call.
     pub(crate) fn into_request(self, run: InvocationId, function: &FunctionName) -> StoredRequest {
         let mut headers = self.headers();
         headers.push((RUN.to_owned(), run.to_string().into()));

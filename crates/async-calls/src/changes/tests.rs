@@ -5,8 +5,8 @@ use onrush_types::NodeId;
 
 use super::*;
 use crate::{
-    conservation::check_rows,
     fake::call_record,
+    invariants::check_rows,
     record::{CallEnd, Lease, OrderPosition, StoredBody},
     rows::{CallsView, calls_store},
 };
@@ -22,7 +22,7 @@ fn new_call(id: InvocationId) -> PreparedCall {
     PreparedCall::new(id, call_record("mail"), request())
 }
 
-/// The revision of the writes; none if a condition does not hold.
+/// The revision of the writes; `None` if a condition does not hold.
 fn apply(state: &mut KeySpace, writes: Vec<Write>) -> Option<u64> {
     match state.apply(&Proposal { store: calls_store(), ..proposal(1, writes) }) {
         Outcome::Written(written) => Some(written.revision),
@@ -35,12 +35,12 @@ fn ended(call: CallRecord, end: CallEnd) -> EndedCall {
     EndedCall { call, end, ended_ms: 1, answer: None, why: String::new() }
 }
 
-/// Three calls and two dispatchers that both believe to lead.
+/// Three calls, and two dispatchers that both believe they are the leader.
 #[derive(Clone)]
 struct Model {
     ids: [InvocationId; 3],
     state: KeySpace,
-    /// The attempts that each dispatcher runs, with the revisions that have begun them.
+    /// The attempts that each dispatcher runs, with the revisions that have started them.
     running: [BTreeMap<usize, (CallRecord, u64)>; 2],
     crashes_left: u8,
     early_leases_left: u8,
@@ -74,10 +74,11 @@ impl Model {
             let Some((record, revision)) = self.live(call) else { continue };
             for dispatcher in 0..2 {
                 if record.lease.is_none() {
-                    next.push(self.after_begin(dispatcher, call, &record, revision));
+                    next.push(self.after_start(dispatcher, call, &record, revision));
                 }
             }
-            let is_running = self.running.iter().any(|running| running.get(&call).is_some_and(|one| one.1 == revision));
+            let is_running =
+                self.running.iter().any(|running| running.get(&call).is_some_and(|(_, at)| *at == revision));
             if record.lease.is_some() && (!is_running || self.early_leases_left > 0) {
                 let mut after = self.clone();
                 after.early_leases_left -= u8::from(is_running);
@@ -86,9 +87,10 @@ impl Model {
                 next.push(after);
             }
         }
+
         for dispatcher in 0..2 {
             for call in self.running[dispatcher].keys() {
-                next.push(self.after_answer(dispatcher, *call));
+                next.push(self.after_response(dispatcher, *call));
                 next.extend((self.failures_left > 0).then(|| self.after_failure(dispatcher, *call)));
             }
             if self.crashes_left > 0 {
@@ -98,27 +100,28 @@ impl Model {
                 next.push(after);
             }
         }
+
         next
     }
 
-    fn after_begin(&self, dispatcher: usize, call: usize, record: &CallRecord, revision: u64) -> Self {
+    fn after_start(&self, dispatcher: usize, call: usize, record: &CallRecord, revision: u64) -> Self {
         let mut after = self.clone();
         let id = self.ids[call];
         let lease = Some(Lease { node: NodeId(dispatcher as u64), generation: 1 });
-        let begun = CallRecord { lease, ..record.clone() };
-        let writes = begin_writes(id, &begun, revision, QueueName::of(record).row(0, id));
+        let started = CallRecord { lease, ..record.clone() };
+        let writes = start_writes(id, &started, revision, QueueName::of(record).row(0, id));
         let revision = apply(&mut after.state, writes.clone()).expect("the revision is the present one");
         assert_eq!(apply(&mut after.state, writes), None, "the other dispatcher has read the same and comes too late");
-        after.running[dispatcher].insert(call, (begun, revision));
+        after.running[dispatcher].insert(call, (started, revision));
         after
     }
 
-    fn after_answer(&self, dispatcher: usize, call: usize) -> Self {
+    fn after_response(&self, dispatcher: usize, call: usize) -> Self {
         let mut after = self.clone();
         let (record, revision) = after.running[dispatcher].remove(&call).unwrap();
-        let is_present = self.live(call).is_some_and(|(_, present)| present == revision);
+        let is_current = self.live(call).is_some_and(|(_, current)| current == revision);
         let writes = end_writes(self.ids[call], &ended(record, CallEnd::Finished), revision, &RETENTION);
-        assert_eq!(apply(&mut after.state, writes).is_some(), is_present, "only the present attempt ends the call");
+        assert_eq!(apply(&mut after.state, writes).is_some(), is_current, "only the present attempt ends the call");
         after
     }
 
@@ -150,7 +153,7 @@ impl Model {
             let live = self.live(call);
             let revision = live.as_ref().map(|(_, revision)| *revision);
             let state = live.map(|(record, _)| record.lease.map(|lease| lease.node.0));
-            let attempts = self.running.iter().map(|running| running.get(&call).map(|one| Some(one.1) == revision));
+            let attempts = self.running.iter().map(|running| running.get(&call).map(|(_, at)| Some(*at) == revision));
             format!("{state:?}{:?}", attempts.collect::<Vec<_>>())
         });
         let calls: Vec<_> = calls.collect();
@@ -167,6 +170,7 @@ fn no_order_of_events_loses_a_call_or_ends_it_twice() {
         if !seen.insert(model.summary()) {
             continue;
         }
+
         model.check();
         if (0..3).all(|call| model.live(call).is_none()) {
             ends += 1;
@@ -206,6 +210,7 @@ fn the_end_of_a_call_leaves_a_row_for_the_next_one_in_its_order() {
         let revision = apply(&mut state, accept_writes(&call, &RETENTION)).unwrap();
         first.get_or_insert((call.call, revision));
     }
+
     let (call, revision) = first.unwrap();
     let store = calls_store();
     assert_eq!(CallsView { state: &state, store: &store, now_ms: 1 }.first_in_order("ab"), Some(ids[0]));

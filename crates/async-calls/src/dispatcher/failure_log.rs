@@ -1,4 +1,4 @@
-//! Log lines for attempts without a reply, and for dead letters.
+//! Log lines for attempts without a response, and for dead letters.
 
 use onrush_types::InvocationId;
 use tracing::warn;
@@ -24,28 +24,28 @@ impl FailureLog {
         }
     }
 
-    /// Logs an attempt that may have run and has no reply. Replies are not logged, whatever their status.
+    /// Logs an attempt that may have run and has no response. Responses are not logged, whatever their status.
     pub(super) fn log_attempt(&self, id: InvocationId, call: &CallRecord, outcome: &AttemptOutcome) {
-        let has_no_reply = match outcome {
+        let has_no_response = match outcome {
             AttemptOutcome::Failed { .. }
             | AttemptOutcome::Lost(_)
             | AttemptOutcome::Interrupted
             | AttemptOutcome::Unstored { .. } => true,
-            AttemptOutcome::Answered(_)
+            AttemptOutcome::Responded(_)
             | AttemptOutcome::Refused { .. }
             | AttemptOutcome::FunctionGone { .. }
             | AttemptOutcome::Undeliverable { .. } => false,
         };
-        if has_no_reply && self.attempts.admit(&call.function.namespace) {
+        if has_no_response && self.attempts.admit(&call.function.namespace) {
             warn!(
                 %id, function = %call.function, host = url_host(call), step = call.policy.owner,
-                attempt = call.attempts, outcome = outcome.name(), why = outcome.why(),
+                attempt = call.attempts, outcome = outcome.name(), why = outcome.reason(),
                 "attempt of an asynchronous call got no reply"
             );
         }
     }
 
-    /// Logs an end that has been written, unless all went well.
+    /// Logs a committed end if it is a dead letter or its response was not stored.
     pub(super) fn log_end(&self, id: InvocationId, ended: &EndedCall) {
         let EndedCall { call, end, why, .. } = ended;
         if end.is_dead_letter() && self.ends.admit(&call.function.namespace) {

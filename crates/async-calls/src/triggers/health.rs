@@ -1,9 +1,9 @@
 //! The state and the last error of each trigger.
 //!
-//! Any node can see a trigger fail: the leader follows sources and fires schedules, and every gateway gets webhooks.
-//! Each collects its reports in memory and merges them into the trigger's row at intervals, so a flood of failures
-//! costs a bounded number of writes and log lines. A failure that is not reported again expires, because the node that
-//! sees the next success may be another one.
+//! Any node can see a trigger fail: the leader follows sources and fires schedules, and every gateway receives
+//! webhooks. Each node collects its reports in memory and periodically merges them into the trigger's row, so a flood
+//! of failures causes a bounded number of writes and log lines. A failure expires unless it is reported again, because
+//! a different node may see the next success.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -26,10 +26,10 @@ use crate::{
     rows::{CallsView, health_key, health_prefix},
 };
 
-/// The shortest time between two writes of a node for one trigger.
+/// Minimum time between two writes of a node for one trigger.
 const WRITE_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The shortest time between two log lines about one trigger.
+/// Minimum time between two log lines about one trigger.
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
 
 /// How long a failure counts without another report, and how long a node relies on its own last report.
@@ -37,13 +37,13 @@ const REPORT_LIFETIME: Duration = Duration::from_mins(1);
 
 const MAX_ERROR_CHARS: usize = 400;
 
-/// Rows that are read and written together.
+/// Maximum number of rows per read and write.
 const PAGE: usize = 200;
 
-/// Whether a trigger does its work.
+/// The health of a trigger, as operators see it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TriggerState {
-    /// Nothing is known to be wrong.
+    /// No failure is known.
     Active,
     /// The leader has not reached the broker yet.
     Connecting,
@@ -60,7 +60,7 @@ pub enum TriggerState {
 /// The row of a trigger.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct TriggerHealth {
-    /// The revision of the catalog that has last changed the trigger.
+    /// The revision of the catalog that last changed the trigger.
     #[prost(uint64, tag = "1")]
     pub(super) definition: u64,
     /// Empty if there was none.
@@ -68,7 +68,7 @@ pub(super) struct TriggerHealth {
     pub(super) last_error: String,
     #[prost(uint64, tag = "3")]
     pub(super) last_error_ms: u64,
-    /// When it was last seen to fail; none if it has worked since.
+    /// When it was last seen to fail; `None` if it has worked since.
     #[prost(uint64, optional, tag = "4")]
     failed_ms: Option<u64>,
 }
@@ -87,15 +87,29 @@ struct LocalReports {
     logged_at: Option<Instant>,
 }
 
-/// The sum of some reports.
+/// The combined effect of several reports.
 #[derive(Clone, Default)]
 struct HealthChange {
     /// A sender's mistake does not change whether the trigger is failing.
     verdict: Option<Verdict>,
-    /// With its time.
-    error: Option<(String, u64)>,
+    /// The most recent error.
+    error: Option<TimedError>,
     /// Whether a trigger without a row counts as connecting.
     needs_row: bool,
+}
+
+#[derive(Clone)]
+struct TimedError {
+    message: String,
+    at_ms: u64,
+}
+
+/// A change on its way to a trigger's row.
+struct PendingChange {
+    key: Key,
+    /// The revision of the trigger's definition that the reports are about.
+    definition: u64,
+    change: HealthChange,
 }
 
 #[derive(Clone, Copy)]
@@ -135,7 +149,7 @@ impl Stored for TriggerHealth {
 }
 
 impl HealthChange {
-    /// The new row; none if the stored one stays.
+    /// The new row; `None` if the stored one stays.
     fn apply(self, definition: u64, stored: Option<TriggerHealth>) -> Option<TriggerHealth> {
         if stored.as_ref().is_some_and(|stored| stored.definition > definition) {
             return None;
@@ -145,8 +159,8 @@ impl HealthChange {
         let before = stored.unwrap_or_else(|| TriggerHealth { definition, ..TriggerHealth::default() });
 
         let mut health = before.clone();
-        if let Some((error, at_ms)) = self.error {
-            health.last_error = error;
+        if let Some(TimedError { message, at_ms }) = self.error {
+            health.last_error = message;
             health.last_error_ms = at_ms;
         }
         match self.verdict {
@@ -170,14 +184,14 @@ impl EventSink {
         });
     }
 
-    /// Records that events cannot be fetched or stored. Repeat it at least once a minute while that lasts.
-    pub fn report_failure(&self, why: &str) {
+    /// Records that events cannot be fetched or stored. Call it at least once a minute while the failure lasts.
+    pub fn report_failure(&self, reason: &str) {
         metrics::count_trigger_failure(self.source().kind());
-        let error = self.describe_error(why);
+        let error = self.describe_error(reason);
         let must_log = self.update_reports(|reports| {
             reports.is_working = false;
             let change = reports.unwritten.get_or_insert_default();
-            change.verdict = Some(Verdict::Failed { at_ms: error.1 });
+            change.verdict = Some(Verdict::Failed { at_ms: error.at_ms });
             change.error = Some(error);
             let must_log = reports.logged_at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL);
             if must_log {
@@ -186,20 +200,21 @@ impl EventSink {
             must_log
         });
         if must_log {
-            warn!(trigger = %self.name(), function = %self.function(), why, "trigger is failing");
+            warn!(trigger = %self.name(), function = %self.function(), why = reason, "trigger is failing");
         }
     }
 
-    /// Records an event that was refused through its sender's fault. Any client can cause that, so the state stays.
-    pub fn report_refusal(&self, why: &str) {
-        let error = self.describe_error(why);
+    /// Records an event that was refused through its sender's fault. Any client can cause this, so the trigger's state
+    /// does not change.
+    pub fn report_refusal(&self, reason: &str) {
+        let error = self.describe_error(reason);
         self.update_reports(|reports| reports.unwritten.get_or_insert_default().error = Some(error));
     }
 
-    /// The text as terminals can show it, and its time.
-    fn describe_error(&self, why: &str) -> (String, u64) {
-        let printable = why.chars().map(|letter| if letter.is_control() { ' ' } else { letter });
-        (printable.take(MAX_ERROR_CHARS).collect(), self.queue.parts.clock.now_ms())
+    /// Timestamps an error, and makes its text safe for terminals.
+    fn describe_error(&self, reason: &str) -> TimedError {
+        let printable = reason.chars().map(|letter| if letter.is_control() { ' ' } else { letter });
+        TimedError { message: printable.take(MAX_ERROR_CHARS).collect(), at_ms: self.queue.parts.clock.now_ms() }
     }
 
     fn update_reports<T>(&self, update: impl FnOnce(&mut LocalReports) -> T) -> T {
@@ -214,8 +229,8 @@ impl EventSink {
 }
 
 impl HealthReports {
-    /// Takes a page of the changes that are due, each with its key and definition.
-    fn take_due(&self) -> Vec<(Key, u64, HealthChange)> {
+    /// Takes one page of the changes that are due to be written.
+    fn take_due(&self) -> Vec<PendingChange> {
         let mut all = self.0.lock();
         let is_younger = |at: Option<Instant>, age| at.is_some_and(|at: Instant| at.elapsed() < age);
         all.retain(|_, reports| reports.unwritten.is_some() || is_younger(reports.written_at, REPORT_LIFETIME));
@@ -223,15 +238,15 @@ impl HealthReports {
         let taken = due.filter_map(|(key, reports)| {
             let change = reports.unwritten.take()?;
             reports.written_at = Some(Instant::now());
-            Some((key.clone(), reports.definition, change))
+            Some(PendingChange { key: key.clone(), definition: reports.definition, change })
         });
         taken.take(PAGE).collect()
     }
 
-    /// Keeps changes that were not written, unless there are newer ones.
-    fn give_back(&self, changes: Vec<(Key, u64, HealthChange)>) {
+    /// Puts back changes that were not written, unless newer changes exist.
+    fn requeue(&self, changes: Vec<PendingChange>) {
         let mut all = self.0.lock();
-        for (key, definition, change) in changes {
+        for PendingChange { key, definition, change } in changes {
             if let Some(reports) = all.get_mut(&key).filter(|reports| reports.definition == definition) {
                 reports.unwritten.get_or_insert(change);
             }
@@ -249,16 +264,16 @@ impl CallQueue {
             }
             if let Err(error) = self.write_health_page(&changes).await {
                 debug!(%error, "states of triggers were not written, trying again");
-                return self.health.give_back(changes);
+                return self.health.requeue(changes);
             }
         }
     }
 
-    async fn write_health_page(&self, changes: &[(Key, u64, HealthChange)]) -> Result<(), StoreError> {
-        let keys: Vec<_> = changes.iter().map(|(key, ..)| key.clone()).collect();
+    async fn write_health_page(&self, changes: &[PendingChange]) -> Result<(), StoreError> {
+        let keys: Vec<_> = changes.iter().map(|pending| pending.key.clone()).collect();
         let entries = self.parts.keys.get(&self.store, &keys, Consistency::Fresh).await?;
         let mut writes = Vec::new();
-        for ((key, definition, change), entry) in changes.iter().zip(entries) {
+        for (PendingChange { key, definition, change }, entry) in changes.iter().zip(entries) {
             let stored = entry.and_then(|entry| <TriggerHealth as Stored>::decode(&entry.value).ok());
             if let Some(health) = change.clone().apply(*definition, stored) {
                 writes.push(Write::new(key.clone(), Change::Set { value: Stored::encode(&health), expires_ms: None }));
@@ -283,8 +298,10 @@ pub(super) struct HealthSurvey {
 pub(super) fn survey_health(view: CallsView<'_>, catalog: &Catalog) -> HealthSurvey {
     let find_trigger = |key: &Key| {
         let (namespace, name) = key.as_str().get(2..)?.split_once('/')?;
-        Some(catalog.trigger(&namespace.parse::<Label>().ok()?, &name.parse().ok()?)?.1)
+        let (_, trigger) = catalog.trigger(&namespace.parse::<Label>().ok()?, &name.parse().ok()?)?;
+        Some(trigger)
     };
+
     let mut survey = HealthSurvey::default();
     for (key, entry) in view.entries(&health_prefix(None)) {
         let Ok(health) = <TriggerHealth as Stored>::decode(&entry.value) else { continue };

@@ -1,9 +1,9 @@
-//! Rates, concurrency and turns between keys; windows of long calls.
+//! Rates, concurrency limits, fairness between keys, and the adaptive limit for long calls.
 
 use onrush_types::QueueLimits;
 
 use super::*;
-use crate::{KeyBacklog, conservation::check_rows};
+use crate::{KeyBacklog, invariants::check_rows};
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -1,4 +1,4 @@
-//! What a run needs next, as far as its rows tell. Pure.
+//! Decides a run's next action from its rows. Pure.
 
 use std::collections::BTreeSet;
 
@@ -20,11 +20,11 @@ pub(crate) enum NextAction {
     Nothing,
     /// The run has ended.
     CleanUp,
-    /// The step has several calls, which are still to be accepted.
+    /// The calls of a fan-out step still have to be accepted.
     AcceptCalls {
         input: StepData,
-        /// Those that have succeeded in an earlier attempt.
-        answered: BTreeSet<usize>,
+        /// The positions of the calls that succeeded in an earlier attempt.
+        succeeded: BTreeSet<usize>,
     },
     /// The step has succeeded with this result.
     Complete(StepData),
@@ -34,23 +34,25 @@ pub(crate) enum NextAction {
     Fail(StepFailure),
 }
 
-/// Decides what a run needs.
+/// Decides what the leader must do for a run.
 pub(crate) fn next_action(view: &RunsView<'_>, stored: &StoredRun) -> Result<NextAction, StoreError> {
     let StoredRun { id, run, .. } = stored;
-    let Some(step) = run.present_step().filter(|_| run.state == RunState::Running) else {
+    let Some(step) = run.current_step().filter(|_| run.state == RunState::Running) else {
         return Ok(NextAction::CleanUp);
     };
     if view.is_held(*id) {
         return Ok(NextAction::Nothing);
     }
+
     if run.expires_ms <= view.now_ms {
         let why = "the run did not end within its longest time ([tune.workflows] max-time)";
         return Ok(NextAction::Fail(StepFailure::new(CallEnd::TooOld, why)));
     }
+
     match run.phase {
         StepPhase::Accepting { .. } => {
-            let answered = view.outputs(*id, run.position).into_iter().map(|(index, _)| index).collect();
-            Ok(NextAction::AcceptCalls { input: view.data(*id)?, answered })
+            let succeeded = view.outputs(*id, run.position).into_iter().map(|(index, _)| index).collect();
+            Ok(NextAction::AcceptCalls { input: view.data(*id)?, succeeded })
         }
         StepPhase::Calling { calls } => after_calls(view, stored, step, calls),
         StepPhase::Waiting { until_ms } => after_wait(view, stored, step, until_ms),
@@ -65,18 +67,20 @@ fn after_calls(
 ) -> Result<NextAction, StoreError> {
     let StoredRun { id, run, .. } = stored;
     let outputs = view.outputs(*id, run.position);
-    let answered: BTreeSet<usize> = outputs.iter().map(|(index, _)| *index).collect();
+    let succeeded: BTreeSet<usize> = outputs.iter().map(|(index, _)| *index).collect();
     let mut failures = view.failures(*id, run.attempt);
-    failures.retain(|(index, _)| !answered.contains(index));
+    failures.retain(|(index, _)| !succeeded.contains(index));
     if outputs.len() + failures.len() < calls {
         return Ok(NextAction::Nothing);
     }
+
     if let Some((_, first)) = failures.first() {
         let first: StepFailure = decode(&first.value)?;
         let why = format!("{} of {calls} calls have failed, the first one because: {}", failures.len(), first.why);
         let why = if calls == 1 { first.why } else { why };
         return Ok(NextAction::Fail(StepFailure { reason: first.reason, why }));
     }
+
     let read = |(_, entry): (usize, Entry)| StepData::decode(&entry.value);
     let mut outputs = outputs.into_iter().map(read).collect::<Result<Vec<_>, _>>()?;
     match (step, outputs.pop()) {
@@ -99,7 +103,7 @@ fn after_wait(
         return Ok(if is_over { NextAction::Complete(view.data(stored.id)?) } else { NextAction::Nothing });
     };
     Ok(match view.signal(stored.id, name)? {
-        // A signal without a body only lets the run go on.
+        // A signal without a body passes the step's input on.
         Some(signal) if signal.is_empty() => NextAction::Complete(view.data(stored.id)?),
         Some(signal) => NextAction::Complete(signal),
         None if is_over => {
