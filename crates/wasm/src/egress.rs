@@ -3,6 +3,7 @@
 pub(crate) mod config;
 mod connect; // TCP and TLS
 mod exchange; // one request and its reply
+mod pool; // idle connections of a version
 
 use std::{sync::Arc, time::Duration};
 
@@ -11,19 +12,25 @@ use http::{
     header::HOST,
     uri::{PathAndQuery, Scheme},
 };
+use hyper::body::Incoming;
 use onrush_egress::HostConnector;
 use onrush_types::{EgressRule, FunctionSpec};
 use tokio::{sync::Semaphore, time::timeout};
 use tokio_rustls::TlsConnector;
 use wasmtime_wasi_http::{Error as HttpError, RequestOptions, WasiBody};
 
-use self::{config::EgressConfig, exchange::ReplyTimeouts};
+use self::{
+    config::EgressConfig,
+    exchange::{HttpConnection, ResponseResources, SendFailure},
+    pool::ConnectionPool,
+};
 
 /// What all functions of a node share for their outgoing requests.
 pub(crate) struct EgressClient {
     config: EgressConfig,
     tls: TlsConnector,
     connector: HostConnector,
+    idle_capacity: Arc<Semaphore>,
 }
 
 /// The outgoing requests of one version.
@@ -31,6 +38,7 @@ pub(crate) struct FunctionEgress {
     rules: Vec<EgressRule>,
     client: Arc<EgressClient>,
     concurrency: Arc<Semaphore>,
+    pool: Arc<ConnectionPool>,
 }
 
 /// Why an outgoing request has no reply.
@@ -70,7 +78,8 @@ impl EgressClient {
     pub(crate) fn new(config: EgressConfig) -> Result<Arc<Self>, String> {
         let tls = connect::tls_connector(&config)?;
         let connector = HostConnector::new(config.address_rules());
-        Ok(Arc::new(Self { config, tls, connector }))
+        let idle_capacity = Arc::new(Semaphore::new(config.idle_connections.min(Semaphore::MAX_PERMITS)));
+        Ok(Arc::new(Self { config, tls, connector, idle_capacity }))
     }
 }
 
@@ -83,7 +92,8 @@ impl FunctionEgress {
         // Invalid rules were refused when the version was deployed.
         let rules = spec.egress.iter().filter_map(|entry| entry.parse().ok()).collect();
         let concurrency = Arc::new(Semaphore::new(client.config.at_once));
-        Some(Arc::new(Self { rules, client: client.clone(), concurrency }))
+        let pool = ConnectionPool::new(client.config.idle_time, Arc::clone(&client.idle_capacity));
+        Some(Arc::new(Self { rules, client: client.clone(), concurrency, pool }))
     }
 
     /// Sends a request. `sent_before` is the number of requests that the same call has sent already.
@@ -103,17 +113,45 @@ impl FunctionEgress {
             );
             EgressError::new(HttpError::ConnectionLimitReached, reason)
         })?;
-        let connect_timeout = options.connect_timeout.map_or(config.connect_time, |own| own.min(config.connect_time));
-        let connected = timeout(connect_timeout, connect::connect(&target, &self.client)).await;
+
+        let (response, connection) = self.exchange(into_origin_form(request, &target)?, &target, &options).await?;
+        let resources = ResponseResources { connection, pool: Arc::clone(&self.pool), _permit: permit };
+        let between_bytes = shorter_timeout(options.between_bytes_timeout, config.read_timeout);
+        exchange::limit_response(response, config, between_bytes, resources)
+    }
+
+    /// Sends a request over an idle connection or a new one, and waits for the head of the response.
+    async fn exchange(
+        &self,
+        mut request: Request<WasiBody>,
+        target: &EgressTarget,
+        options: &RequestOptions,
+    ) -> Result<(Response<Incoming>, HttpConnection), EgressError> {
+        let first_byte = shorter_timeout(options.first_byte_timeout, self.client.config.read_timeout);
+        let timed_out = || EgressError::new(HttpError::HttpResponseTimeout, format!("no reply within {first_byte:?}"));
+
+        if let Some(mut connection) = self.pool.take(&target.url()) {
+            match timeout(first_byte, connection.send(request)).await.map_err(|_| timed_out())? {
+                Ok(response) => return Ok((response, connection)),
+                // A server may close an idle connection at any moment.
+                Err(SendFailure { retry: Some(retry), .. }) => request = *retry,
+                Err(SendFailure { error, .. }) => return Err(error),
+            }
+        }
+
+        let mut connection = self.connect(target, options).await?;
+        let sent = timeout(first_byte, connection.send(request)).await.map_err(|_| timed_out())?;
+        Ok((sent.map_err(|failure| failure.error)?, connection))
+    }
+
+    async fn connect(&self, target: &EgressTarget, options: &RequestOptions) -> Result<HttpConnection, EgressError> {
+        let config = &self.client.config;
+        let connect_timeout = shorter_timeout(options.connect_timeout, config.connect_time);
+        let connected = timeout(connect_timeout, connect::connect(target, &self.client)).await;
         let stream = connected.map_err(|_| {
             EgressError::new(HttpError::ConnectionTimeout, format!("no connection within {connect_timeout:?}"))
         })??;
-        let read_timeout = |own: Option<Duration>| own.map_or(config.read_timeout, |own| own.min(config.read_timeout));
-        let timeouts = ReplyTimeouts {
-            first_byte: read_timeout(options.first_byte_timeout),
-            between_bytes: read_timeout(options.between_bytes_timeout),
-        };
-        exchange::exchange(stream, into_origin_form(request, &target)?, config, timeouts, permit).await
+        HttpConnection::open(target.url(), stream, config).await
     }
 
     fn check(&self, target: &EgressTarget, method: &Method, sent_before: u32) -> Result<(), EgressError> {
@@ -159,6 +197,11 @@ impl EgressTarget {
         let default_port = if self.is_https { 443 } else { 80 };
         if self.port == default_port { self.host.clone() } else { format!("{}:{}", self.host, self.port) }
     }
+}
+
+/// A guest can shorten the node's timeouts, but not extend them.
+fn shorter_timeout(of_guest: Option<Duration>, of_node: Duration) -> Duration {
+    of_guest.map_or(of_node, |own| own.min(of_node))
 }
 
 /// The path and query of a request line, where an empty path is `/` (RFC 9112, section 3.2.1).

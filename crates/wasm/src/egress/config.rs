@@ -26,6 +26,12 @@ pub struct EgressConfig {
     /// Timeout for the head of a reply, and for each further part of its body.
     #[serde(rename = "silence", with = "humantime_serde")]
     pub read_timeout: Duration,
+    /// How long an idle connection is kept for the next request of the same version; at most a minute. Zero: each
+    /// request has its own connection. The default is below the keep-alive timeouts of common servers.
+    #[serde(with = "humantime_serde")]
+    pub idle_time: Duration,
+    /// Maximum number of idle connections of all functions on this node.
+    pub idle_connections: usize,
     /// Maximum size of a reply's head in bytes; at least 8192.
     #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub head_bytes: usize,
@@ -44,6 +50,8 @@ impl Default for EgressConfig {
             at_once: 256,
             connect_time: Duration::from_secs(10),
             read_timeout: Duration::from_secs(60),
+            idle_time: Duration::from_secs(1),
+            idle_connections: 512,
             head_bytes: 64 << 10,
             body_bytes: 64 << 20,
         }

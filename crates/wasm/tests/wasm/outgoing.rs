@@ -25,6 +25,9 @@ use tokio_rustls::{
 
 use super::fixture::{Guest, WasmFixture, read};
 
+#[path = "outgoing/pooling.rs"]
+mod pooling;
+
 /// An HTTP server that records the heads of its requests.
 struct RecordingServer {
     port: u16,
