@@ -45,9 +45,15 @@ pub struct Config {
     /// Refusals (503 for overload, 429) per second and core that are answered at once. Above this rate, refusals are
     /// delayed for clients that were refused within the last second. Zero: no refusal is delayed.
     pub refusals_per_core: u32,
+    /// Percent of the CPU time that refusals may take. The gateway measures their cost, and lowers the rate of
+    /// `refusals-per-core` to this share. Zero: only that rate applies.
+    pub refusal_share: u32,
     /// Maximum delay of a refusal, which is also at most half of the time until the call's deadline.
     #[serde(with = "humantime_serde")]
     pub refusal_delay: Duration,
+    /// Replaces a shorter `refusal-delay` once the gateway has seen that its clients retry as soon as they are refused.
+    #[serde(with = "humantime_serde")]
+    pub retry_loop_delay: Duration,
     /// Maximum number of refusals that are delayed at the same time, each with its connection. Further ones are
     /// answered at once.
     pub held_refusals: usize,
@@ -93,7 +99,9 @@ impl Default for Config {
             body_min_rate: 240,
             refusal_memory: Duration::from_millis(5),
             refusals_per_core: 3_000,
+            refusal_share: 4,
             refusal_delay: Duration::from_secs(1),
+            retry_loop_delay: Duration::from_secs(5),
             held_refusals: 8_192,
             stream_idle_timeout: Duration::from_secs(60),
             failure_log_rate: 20,

@@ -1,4 +1,4 @@
-//! Delays refusals (503 for overload, 429) above a rate for clients that retry at once.
+//! Delays refusals (503 for overload, 429) above a share of the CPU, for clients that retry immediately.
 //!
 //! Such clients would take the whole CPU, and running calls would wait behind thousands of refusals in the run queue.
 //! Faster refusals would only make these clients faster, so refusals above the rate are delayed instead. Each delayed
@@ -20,6 +20,7 @@ use self::budget::{RefusalBudgets, RefusalRate};
 use crate::Config;
 
 mod budget; // the delay of a refusal (pure)
+mod cost; // the CPU time of a refusal
 mod delay_effect; // whether delays reduce the number of refusals (pure)
 
 /// All refusals that were delayed.
@@ -50,7 +51,7 @@ impl RefusalShaper {
         metrics::describe_counter!(DELAYED, "refusals that were delayed because their clients retry at once");
         metrics::describe_gauge!(HELD, "refusals that are delayed now");
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        let rate = RefusalRate::new(config.refusals_per_core, cores, config.refusal_delay);
+        let rate = RefusalRate::new(config, cores);
         Self {
             budgets: rate.map(|rate| Mutex::new(RefusalBudgets::new(rate, Instant::now()))),
             permits: Semaphore::new(config.held_refusals.min(Semaphore::MAX_PERMITS)),
@@ -81,7 +82,13 @@ impl RefusalShaper {
 
     /// Charges a refusal to its namespace and returns its delay.
     fn charge(&self, call: &RefusedCall<'_>) -> Option<Duration> {
-        let mut budgets = self.budgets.as_ref()?.lock();
+        let budgets = self.budgets.as_ref()?;
+        let cost = cost::sample_cost();
+
+        let mut budgets = budgets.lock();
+        if let Some(cost) = cost {
+            budgets.record_cost(cost);
+        }
         let delay = budgets.charge(call.namespace, call.client_address, Instant::now());
         // The client must still be connected to read the response.
         Some(delay.min(call.deadline.remaining() / 2))

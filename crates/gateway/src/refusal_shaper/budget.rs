@@ -5,7 +5,11 @@ use std::{collections::HashMap, net::IpAddr, time::Duration};
 use onrush_types::Label;
 use tokio::time::Instant;
 
-use super::delay_effect::{DelayEffect, WINDOW};
+use super::{
+    cost::CostEstimate,
+    delay_effect::{DelayEffect, WINDOW},
+};
+use crate::Config;
 
 /// The shortest `Retry-After` of an overload refusal. A client that is refused again within this time did not wait.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
@@ -23,23 +27,38 @@ const MAX_ADDRESSES: usize = 16 << 10;
 /// The rate of refusals that are answered at once.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct RefusalRate {
-    /// Time between two refusals.
-    interval: Duration,
+    /// Time between two refusals, however cheap they are.
+    min_interval: Duration,
+    /// The CPU time that refusals may take, in percent of one core. Zero: no limit.
+    cpu_percent: u32,
     max_delay: Duration,
+    /// The maximum delay for clients that are known to retry immediately.
+    loop_delay: Duration,
 }
 
 impl RefusalRate {
     /// `None` if refusals are never delayed.
-    pub(super) fn new(refusals_per_core: u32, cores: usize, max_delay: Duration) -> Option<Self> {
-        let rate = refusals_per_core.saturating_mul(u32::try_from(cores).unwrap_or(u32::MAX));
-        let interval = Duration::from_secs(1).checked_div(rate)?;
-        (!max_delay.is_zero()).then_some(Self { interval, max_delay: max_delay.min(MAX_DELAY) })
+    pub(super) fn new(config: &Config, cores: usize) -> Option<Self> {
+        let cores = u32::try_from(cores).unwrap_or(u32::MAX);
+        let min_interval = Duration::from_secs(1).checked_div(config.refusals_per_core.saturating_mul(cores))?;
+        let max_delay = config.refusal_delay.min(MAX_DELAY);
+        let loop_delay = config.retry_loop_delay.clamp(max_delay, MAX_DELAY);
+        let cpu_percent = config.refusal_share.saturating_mul(cores);
+        (!max_delay.is_zero()).then_some(Self { min_interval, cpu_percent, max_delay, loop_delay })
+    }
+
+    /// The time between two refusals that each take `cost` of CPU time.
+    fn interval(&self, cost: Duration) -> Duration {
+        (cost * 100).checked_div(self.cpu_percent).unwrap_or_default().max(self.min_interval)
     }
 }
 
 /// The budgets of all namespaces with recent refusals.
 pub(super) struct RefusalBudgets {
     rate: RefusalRate,
+    cost: CostEstimate,
+    /// Time between two refusals at their current cost.
+    interval: Duration,
     /// When the next refusal is due at the allowed rate: GCRA's theoretical arrival time. If it is in the past, the
     /// namespace has budget left.
     due: HashMap<Label, Instant>,
@@ -53,17 +72,30 @@ pub(super) struct RefusalBudgets {
 
 impl RefusalBudgets {
     pub(super) fn new(rate: RefusalRate, now: Instant) -> Self {
-        let effect = DelayEffect::new(rate.max_delay, now);
-        Self { rate, due: HashMap::new(), retry_after: HashMap::new(), over_budget: 0, effect, last_sweep: now }
+        Self {
+            rate,
+            cost: CostEstimate::default(),
+            interval: rate.min_interval,
+            due: HashMap::new(),
+            retry_after: HashMap::new(),
+            over_budget: 0,
+            effect: DelayEffect::new(rate.max_delay, rate.loop_delay, now),
+            last_sweep: now,
+        }
+    }
+
+    /// Adjusts the rate to a sample of the CPU time per refusal.
+    pub(super) fn record_cost(&mut self, sample: Duration) {
+        self.interval = self.rate.interval(self.cost.update(sample));
     }
 
     /// Charges a refusal to its namespace and returns its delay. Only clients that retry too early get one.
     pub(super) fn charge(&mut self, namespace: &Label, client_address: IpAddr, now: Instant) -> Duration {
         self.sweep(now);
-        let RefusalRate { interval, max_delay } = self.rate;
+        let latest = now + self.effect.max_delay();
         let full_budget = now.checked_sub(BURST).unwrap_or(now);
-        let due = self.due.get(namespace).map_or(full_budget, |due| full_budget.max(*due));
-        let next_due = (due + interval * self.over_budget.max(1)).min(now + max_delay);
+        let due = self.due.get(namespace).map_or(full_budget, |due| (*due).clamp(full_budget, latest));
+        let next_due = (due + self.interval * self.over_budget.max(1)).min(latest);
         match self.due.get_mut(namespace) {
             Some(due) => *due = next_due,
             None => drop(self.due.insert(namespace.clone(), next_due)),
@@ -101,8 +133,17 @@ mod tests {
     const LONGEST_DELAY: Duration = Duration::from_secs(1);
     const RATE: u32 = 5_000;
 
+    fn config() -> Config {
+        Config {
+            refusals_per_core: RATE,
+            refusal_delay: LONGEST_DELAY,
+            retry_loop_delay: LONGEST_DELAY,
+            ..Config::default()
+        }
+    }
+
     fn budgets() -> RefusalBudgets {
-        RefusalBudgets::new(RefusalRate::new(RATE, 1, LONGEST_DELAY).unwrap(), Instant::now())
+        RefusalBudgets::new(RefusalRate::new(&config(), 1).unwrap(), Instant::now())
     }
 
     fn address(number: u32) -> IpAddr {
@@ -112,9 +153,12 @@ mod tests {
     /// Simulates clients that retry 100 µs after each refusal: their number by namespace. Returns the refusals of
     /// each namespace in the first three seconds.
     fn refusals_per_second(clients: &[(&str, u32)]) -> Vec<[u32; 3]> {
-        let mut budgets = budgets();
+        simulate(budgets(), clients)
+    }
+
+    fn simulate<const SECONDS: usize>(mut budgets: RefusalBudgets, clients: &[(&str, u32)]) -> Vec<[u32; SECONDS]> {
         let start = Instant::now() + Duration::from_secs(10);
-        let mut refusals = vec![[0; 3]; clients.len()];
+        let mut refusals = vec![[0; SECONDS]; clients.len()];
         let mut calls = BinaryHeap::new();
         for (namespace, (_, count)) in clients.iter().enumerate() {
             calls.extend((0..*count).map(|client| Reverse((start, namespace, client))));
@@ -137,6 +181,20 @@ mod tests {
         let [[first, second, third]] = refusals_per_second(&[("loud", 2_000)])[..] else { panic!() };
         assert!(first <= 2 * RATE + 10, "the rate and one burst: {first}");
         assert!(second.abs_diff(RATE) < 50 && third.abs_diff(RATE) < 50, "{second} {third}");
+    }
+
+    #[test]
+    fn refusals_keep_to_their_share_of_the_cpu_whatever_they_cost() {
+        for micros in [20, 40, 80] {
+            let cost = Duration::from_micros(micros);
+            let rate = RefusalRate::new(&Config { refusal_share: 4, ..Config::default() }, 1).unwrap();
+            let mut budgets = RefusalBudgets::new(rate, Instant::now());
+            (0..20).for_each(|_| budgets.record_cost(cost));
+
+            let [seconds] = simulate::<20>(budgets, &[("loud", 2_000)])[..] else { panic!() };
+            let percent = (cost * seconds[10..].iter().sum::<u32>()).as_secs_f64() * 10.0;
+            assert!((3.5..4.5).contains(&percent), "{percent} % at {cost:?}: {seconds:?}");
+        }
     }
 
     #[test]
@@ -179,8 +237,16 @@ mod tests {
 
     #[test]
     fn a_rate_or_a_delay_of_zero_disables_the_delays() {
-        assert!(RefusalRate::new(0, 4, LONGEST_DELAY).is_none());
-        assert!(RefusalRate::new(RATE, 4, Duration::ZERO).is_none());
-        assert_eq!(RefusalRate::new(RATE, 4, LONGEST_DELAY).unwrap().interval, Duration::from_micros(50));
+        assert!(RefusalRate::new(&Config { refusals_per_core: 0, ..config() }, 4).is_none());
+        assert!(RefusalRate::new(&Config { refusal_delay: Duration::ZERO, ..config() }, 4).is_none());
+    }
+
+    #[test]
+    fn the_rate_is_the_lower_one_of_the_setting_and_the_share() {
+        let interval = |refusal_share, micros| {
+            let rate = RefusalRate::new(&Config { refusal_share, ..config() }, 4).unwrap();
+            rate.interval(Duration::from_micros(micros)).as_micros()
+        };
+        assert_eq!([interval(5, 0), interval(5, 40), interval(0, 40)], [50, 200, 50]);
     }
 }

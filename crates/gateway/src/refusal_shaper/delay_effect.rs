@@ -3,7 +3,7 @@
 //! Clients that retry after each reply (a closed loop) are slowed by a delay. In a flood of many independent clients
 //! (an open loop) a delay changes nothing, and costs a timer and a second wake-up for each refusal. Both look alike
 //! while every delay is at its maximum, so delays are suspended then: if the rate of refusals stays as it was, the
-//! flood is an open loop, and if it rises, delays resume at once.
+//! flood is an open loop, and if it rises, delays resume immediately, with a higher maximum.
 
 use std::time::Duration;
 
@@ -33,15 +33,26 @@ enum Mode {
 /// Whether refusals are delayed at the moment.
 #[derive(Debug)]
 pub(super) struct DelayEffect {
+    /// The maximum delay while the flood may be an open loop.
+    open_loop_delay: Duration,
+    closed_loop_delay: Duration,
+    /// One of the two.
     max_delay: Duration,
     mode: Mode,
     /// Refusals in the current window.
     refusals: u32,
+    /// The start of the last window with refusals.
+    last_refusals: Instant,
 }
 
 impl DelayEffect {
-    pub(super) fn new(max_delay: Duration, now: Instant) -> Self {
-        Self { max_delay, mode: Mode::Delaying { since: now, refusals: 0 }, refusals: 0 }
+    pub(super) fn new(open_loop_delay: Duration, closed_loop_delay: Duration, now: Instant) -> Self {
+        let mode = Mode::Delaying { since: now, refusals: 0 };
+        Self { open_loop_delay, closed_loop_delay, max_delay: open_loop_delay, mode, refusals: 0, last_refusals: now }
+    }
+
+    pub(super) const fn max_delay(&self) -> Duration {
+        self.max_delay
     }
 
     /// Counts a refusal that comes too early, and the delay that the budget gives it. Returns the delay that it gets.
@@ -49,7 +60,10 @@ impl DelayEffect {
         self.refusals = self.refusals.saturating_add(1);
         match self.mode {
             Mode::Suspended { limit } if self.refusals <= limit => return Duration::ZERO,
-            Mode::Suspended { .. } => self.mode = Mode::Delaying { since: now + RETRY_INTERVAL, refusals: 0 },
+            Mode::Suspended { .. } => {
+                self.mode = Mode::Delaying { since: now + RETRY_INTERVAL, refusals: 0 };
+                self.max_delay = self.closed_loop_delay;
+            }
             // The last tenth: the budget's delay shrinks between two refusals.
             Mode::Delaying { since, .. } if delay < self.max_delay / 10 * 9 => {
                 self.mode = Mode::Delaying { since: since.max(now), refusals: 0 };
@@ -62,9 +76,19 @@ impl DelayEffect {
     /// Ends a window, which took `elapsed`.
     pub(super) fn end_window(&mut self, elapsed: Duration, now: Instant) {
         let refusals = std::mem::take(&mut self.refusals);
+        if refusals > 0 {
+            self.last_refusals = now - elapsed;
+        }
+        // The clients of a closed loop may all be waiting. After a longer silence the flood has ended, and the next one
+        // may be of the other kind.
+        let max_silence = if self.max_delay > self.open_loop_delay { self.max_delay } else { Duration::ZERO };
+        let has_gap = refusals == 0 || elapsed > 2 * WINDOW;
+        if has_gap && now - self.last_refusals > max_silence {
+            *self = Self::new(self.open_loop_delay, self.closed_loop_delay, now);
+            return;
+        }
+
         match &mut self.mode {
-            // A flood that has ended: the next one may be a closed loop.
-            mode if refusals == 0 || elapsed > 2 * WINDOW => *mode = Mode::Delaying { since: now, refusals: 0 },
             Mode::Delaying { since, .. } if now < *since + self.max_delay => {}
             Mode::Delaying { since, refusals: total } => {
                 *total = total.saturating_add(refusals);
@@ -100,7 +124,7 @@ mod tests {
     #[test]
     fn delays_that_do_not_reduce_the_refusals_are_suspended() {
         let mut now = Instant::now();
-        let mut effect = DelayEffect::new(MAX_DELAY, now);
+        let mut effect = DelayEffect::new(MAX_DELAY, MAX_DELAY, now);
         let delayed = delayed_windows(&mut effect, &mut now, 100, 400);
         assert!((15..=17).contains(&delayed), "until the rate is known: {delayed}");
         assert_eq!(delayed_windows(&mut effect, &mut now, 50, 600), 0, "arrivals vary");
@@ -109,7 +133,7 @@ mod tests {
     #[test]
     fn delays_resume_within_a_window_when_clients_retry_at_once() {
         let mut now = Instant::now();
-        let mut effect = DelayEffect::new(MAX_DELAY, now);
+        let mut effect = DelayEffect::new(MAX_DELAY, MAX_DELAY, now);
         delayed_windows(&mut effect, &mut now, 20, 400);
         let answered_at_once = (0..10_000).filter(|_| effect.apply(MAX_DELAY, now).is_zero()).count();
         assert!((700..=1_000).contains(&answered_at_once), "{answered_at_once}");
@@ -120,9 +144,24 @@ mod tests {
     }
 
     #[test]
+    fn the_longer_delay_applies_only_to_a_proven_closed_loop_and_ends_with_it() {
+        let mut now = Instant::now();
+        let mut effect = DelayEffect::new(MAX_DELAY, 5 * MAX_DELAY, now);
+        delayed_windows(&mut effect, &mut now, 100, 400);
+        assert_eq!(effect.max_delay(), MAX_DELAY, "an open loop");
+
+        delayed_windows(&mut effect, &mut now, 1, 10_000);
+        assert_eq!(effect.max_delay(), 5 * MAX_DELAY);
+        delayed_windows(&mut effect, &mut now, 40, 0);
+        assert_eq!(effect.max_delay(), 5 * MAX_DELAY, "all clients are waiting");
+        delayed_windows(&mut effect, &mut now, 20, 0);
+        assert_eq!(effect.max_delay(), MAX_DELAY);
+    }
+
+    #[test]
     fn shorter_delays_work_and_are_never_suspended() {
         let mut now = Instant::now();
-        let mut effect = DelayEffect::new(MAX_DELAY, now);
+        let mut effect = DelayEffect::new(MAX_DELAY, MAX_DELAY, now);
         let delay = MAX_DELAY * 2 / 3;
         for _ in 0..100 {
             assert!((0..300).all(|_| effect.apply(delay, now) == delay));
@@ -134,7 +173,7 @@ mod tests {
     #[test]
     fn the_next_flood_is_delayed_again() {
         let mut now = Instant::now();
-        let mut effect = DelayEffect::new(MAX_DELAY, now);
+        let mut effect = DelayEffect::new(MAX_DELAY, MAX_DELAY, now);
         delayed_windows(&mut effect, &mut now, 20, 400);
         assert_eq!(effect.apply(MAX_DELAY, now), Duration::ZERO);
         now += 5 * WINDOW;

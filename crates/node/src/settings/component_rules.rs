@@ -75,6 +75,7 @@ impl Ranges<'_> {
             ("traces.queue", tune.traces.queue.get()),
             ("wasm.compile-queue", tune.wasm.compile_queue),
             ("wasm.egress.at-once", tune.wasm.egress.at_once),
+            ("wasm.egress.idle-connections", tune.wasm.egress.idle_connections),
             ("worker.prepare-parallel", tune.worker.prepare_parallel),
         ];
         for (key, _) in counts.into_iter().filter(|(_, count)| *count > MAX_COUNT) {
@@ -111,6 +112,7 @@ impl Ranges<'_> {
         self.between("worker.function-share", worker.function_share, 1..=100);
         self.between("worker.namespace-share", worker.namespace_share, 1..=100);
         self.between("worker.memory-share", worker.memory_share, 0..=100);
+        self.between("gateway.refusal-share", tune.gateway.refusal_share, 0..=100);
         self.above_zero("worker.slots", worker.slots);
         self.above_zero("worker.max-running", worker.max_running);
         self.between("router.sampled", router.sampled, 0..=7);
