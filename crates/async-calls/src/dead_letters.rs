@@ -114,7 +114,6 @@ impl CallQueue {
         per_second: Option<u32>,
         limit: usize,
     ) -> Result<LetterChange, StoreError> {
-        let interval_ms = per_second.map_or(0, |rate| 1_000 / u64::from(rate.max(1)));
         let mut change = LetterChange::default();
         let mut after = None;
         loop {
@@ -126,7 +125,7 @@ impl CallQueue {
                     return Ok(LetterChange { has_more: true, ..change });
                 }
 
-                let delay_ms = interval_ms.saturating_mul(change.changed as u64);
+                let delay_ms = per_second.map_or(0, |rate| change.changed as u64 * 1_000 / u64::from(rate.max(1)));
                 match self.revive(id, letter.call, delay_ms).await? {
                     Some(revived) => {
                         writes.push(redrive_writes(&revived, revision, &self.config.retention()));

@@ -125,6 +125,29 @@ async fn a_failing_call_is_repeated_and_then_a_dead_letter_that_can_be_sent_agai
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_redrive_keeps_a_rate_that_does_not_divide_a_second() {
+    let invoke = FakeInvoke::new();
+    let bench = Bench::start(invoke.clone()).await;
+    bench.deploy(AsyncPolicy { retries: Some(0), ..AsyncPolicy::default() }).await;
+    let mut ids = Vec::new();
+    for _ in 0..4 {
+        invoke.then(trap()).await;
+        let id = bench.accept("a", CallOptions::default()).await;
+        assert_eq!(bench.end_of(id).await.end, CallEnd::RetriesExhausted);
+        ids.push(id);
+    }
+
+    let filter = LetterFilter { namespace: Some(mail().namespace), ..LetterFilter::default() };
+    assert_eq!(bench.queue.redrive(&filter, Some(600), 10).await.unwrap().changed, 4);
+    let mut longest_delay_ms = 0;
+    for id in ids {
+        let call = bench.end_of(id).await.call;
+        longest_delay_ms = longest_delay_ms.max(call.due_ms.saturating_sub(call.accepted_ms));
+    }
+    assert_eq!(longest_delay_ms, 5, "three intervals of 1/600 s");
+}
+
+#[tokio::test(start_paused = true)]
 async fn without_retries_no_call_runs_twice() {
     let invoke = FakeInvoke::new();
     let bench = Bench::start(invoke.clone()).await;

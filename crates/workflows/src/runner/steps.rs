@@ -150,7 +150,9 @@ impl Workflows {
 
     /// Reads a stored body. The inner error means that the body is permanently unreadable.
     async fn read_body(&self, data: &StepData) -> Result<Result<Bytes, StepFailure>, StoreError> {
-        let max_bytes = usize::try_from(self.parts.rules.calls.max_reply.0).unwrap_or(usize::MAX);
+        // It is the input of the run or the response of a step.
+        let calls = &self.parts.rules.calls;
+        let max_bytes = usize::try_from(calls.max_body.max(calls.max_reply).0).unwrap_or(usize::MAX);
         let read = async {
             let body = self.parts.calls.read_body(&data.body).await?;
             body.collect(max_bytes).await.map_err(|error| StoreError::new(error.code, error.message))
