@@ -193,9 +193,5 @@ pub(crate) fn purge_writes(id: InvocationId, function: &FunctionName) -> Vec<Wri
     [dead_letter_key(id), dead_letter_index(function, id), request_key(id)].map(delete).into()
 }
 
-/// The name under which the golden tests know [`start_writes`].
-#[cfg(test)]
-pub(crate) use start_writes as begin_writes;
-
 #[cfg(test)]
 mod tests;

@@ -17,10 +17,10 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     CallOptions, CallQueue, Config, EventSink, NewCall, Scheduler, calls_store,
-    changes::{begin_writes, end_writes, repeat_writes},
-    conservation::check_rows,
+    changes::{end_writes, repeat_writes, start_writes},
     fake::{format_rows, parse_rows, queue},
-    record::{Answer, CallEnd, CallRecord, EndedCall, LargeBody, Lease, StoredBody},
+    invariants::check_rows,
+    record::{CallEnd, CallRecord, EndedCall, LargeBody, Lease, StoredBody, StoredResponse},
     rows::{QueueName, call_key},
 };
 
@@ -77,7 +77,7 @@ async fn start_call(queue: &CallQueue, id: InvocationId, options: CallOptions) -
     let mut call = queue.find(id).await.unwrap().unwrap().record().clone();
     call.attempts = 1;
     call.lease = Some(Lease { node: NodeId(2), generation: 3 });
-    let writes = begin_writes(id, &call, stored[0].as_ref().unwrap().revision, QueueName::of(&call).row(0, id));
+    let writes = start_writes(id, &call, stored[0].as_ref().unwrap().revision, QueueName::of(&call).row(0, id));
     (call, queue.parts.keys.write(&queue.store, writes).await.unwrap().revision)
 }
 
@@ -102,7 +102,7 @@ async fn a_cluster_of_version_7_writes_the_released_rows_of_calls() {
     ] {
         let (call, revision) = start_call(&queue, id, options).await;
         let headers = vec![("content-type".to_owned(), Bytes::from_static(b"text/plain"))];
-        let answer = Some(Answer { status, headers, body, is_event_error: false, node: "n2".to_owned() });
+        let answer = Some(StoredResponse { status, headers, body, is_event_error: false, node: "n2".to_owned() });
         let ended =
             EndedCall { call: CallRecord { lease: None, ..call }, end, ended_ms: 3_000, answer, why: "w".into() };
         keys.write(&calls_store(), end_writes(id, &ended, revision, &queue.config.retention())).await.unwrap();

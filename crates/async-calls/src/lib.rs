@@ -52,9 +52,6 @@ mod triggers; // schedules and events
 mod upkeep; // the leader's background maintenance
 mod usage; // limits on unfinished calls
 
-/// The former name of [`invariants`].
-#[cfg(any(test, feature = "test-util"))]
-pub use self::invariants as conservation;
 pub use self::{
     accept::NewCall,
     attempt_host::AttemptHost,

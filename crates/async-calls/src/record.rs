@@ -151,10 +151,6 @@ pub struct StoredResponse {
     pub node: String,
 }
 
-/// The name under which the golden tests know [`StoredResponse`].
-#[cfg(test)]
-pub(crate) type Answer = StoredResponse;
-
 /// How a call ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum CallEnd {

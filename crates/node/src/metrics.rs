@@ -80,12 +80,13 @@ mod tests {
 
     #[test]
     fn each_metric_has_a_help_text_and_is_documented() {
-        let documents = ["async", "caching", "clocks", "monitoring", "objects", "overload", "state"];
-        let documents = documents.map(|name| read(&format!("docs/{name}.md"))).concat();
+        let guides = ["async", "caching", "keys", "objects"].map(|name| read(&format!("docs/guides/{name}.md")));
+        let operate = ["clocks", "monitoring", "overload"].map(|name| read(&format!("docs/operate/{name}.md")));
+        let documents = guides.concat() + &operate.concat();
         for file in [
-            "artifacts/src/metrics.rs",
+            "blobs/src/metrics.rs",
             "cache/src/metrics.rs",
-            "calls/src/metrics.rs",
+            "async-calls/src/metrics.rs",
             "clock/src/metrics.rs",
             "gateway/src/metrics.rs",
             "gateway/src/refusal_cache.rs",
@@ -96,7 +97,7 @@ mod tests {
             "raft/src/metrics.rs",
             "router/src/metrics.rs",
             "server/src/metrics.rs",
-            "store/src/metrics.rs",
+            "kv-raft/src/metrics.rs",
             "worker/src/metrics.rs",
             "workflows/src/metrics.rs",
         ] {

@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::{anyhow, bail, ensure};
-use onrush_async_calls::conservation::check_rows;
+use onrush_async_calls::invariants::check_rows;
 use onrush_catalog::Catalog;
 use onrush_catalog_raft::Consensus;
 use onrush_kv::KeySpace;
