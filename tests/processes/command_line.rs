@@ -1,4 +1,7 @@
-//! Commands whose output is closed, or whose output file exists already.
+//! Commands whose output is closed, or whose output file exists already, and the commands of the tutorial.
+
+#[path = "command_line/tutorial.rs"]
+mod tutorial;
 
 use std::{ffi::OsStr, os::unix::ffi::OsStrExt as _, process::Stdio};
 
