@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use onrush_tests::{Cluster, cluster::TIMEOUT, guests, stores::wait_for_voters, wait};
+use onrush_tests::{Cluster, cluster::TIMEOUT, guests, skip, stores::wait_for_voters, wait};
 use reqwest::{Client, header::LOCATION, redirect::Policy};
 use tokio::task::JoinSet;
 
@@ -42,7 +42,7 @@ async fn deploy_example(cluster: &Cluster, node: usize, name: &str, language: &s
 fn has_node_js() -> bool {
     let is_installed = Path::new("/usr/bin/node").is_file();
     if !is_installed {
-        println!("without Node.js, which is not installed");
+        skip::missing_tool("Node.js is not installed");
     }
     is_installed
 }

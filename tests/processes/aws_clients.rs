@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use onrush_tests::{Cluster, guests};
+use onrush_tests::{Cluster, guests, skip};
 use tokio::process::Command;
 
 const EXE: &str = env!("CARGO_BIN_EXE_onrush");
@@ -22,9 +22,7 @@ async fn find_python() -> Option<String> {
             return Some(python);
         }
     }
-    eprintln!(
-        "SKIPPED: no Python with boto3; `python3 -m venv v && v/bin/pip install boto3`, then ONRUSH_PYTHON=v/bin/python"
-    );
+    skip::missing_tool("no Python with boto3; install it, then set ONRUSH_PYTHON");
     None
 }
 

@@ -3,7 +3,7 @@
 
 use std::{fs, path::Path, process::Stdio, time::Duration};
 
-use onrush_tests::{Cluster, guests};
+use onrush_tests::{Cluster, guests, skip};
 use serde_json::Value;
 use tokio::process::Command;
 
@@ -21,7 +21,7 @@ async fn find_python() -> Option<String> {
             return Some(python);
         }
     }
-    eprintln!("SKIPPED: no Python with pillow and zxing-cpp; install them, then set ONRUSH_PYTHON");
+    skip::missing_tool("no Python with pillow and zxing-cpp; install them, then set ONRUSH_PYTHON");
     None
 }
 

@@ -1,7 +1,7 @@
 //! Process isolation with the layers that this host supports.
 #![allow(missing_docs, clippy::unwrap_used, reason = "tests; clippy exempts only the bodies of test functions")]
 
-use onrush_tests::{Cluster, cluster::TIMEOUT, guests, wait};
+use onrush_tests::{Cluster, cluster::TIMEOUT, guests, skip, wait};
 
 const EXE: &str = env!("CARGO_BIN_EXE_onrush");
 
@@ -28,7 +28,7 @@ async fn sandboxed_processes_end_when_their_node_is_killed() {
     let deploy = ["deploy", "shop", "--process", package.path().to_str().unwrap(), "--env", &environment];
     let deployed = cluster.onrush(0, &deploy).await;
     if deployed.stderr.contains("lacks namespaces") {
-        eprintln!("skipped: {}", deployed.stderr);
+        skip::no_sandbox(&deployed.stderr);
         return;
     }
     deployed.success();

@@ -1,7 +1,7 @@
 //! Projects from `onrush new` compile and serve without changes. Templates whose compiler is not installed are
 //! skipped.
 
-#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "tests; clippy exempts only the bodies of test functions")]
+#![allow(clippy::unwrap_used, reason = "tests; clippy exempts only the bodies of test functions")]
 
 use std::{
     path::{Path, PathBuf},
@@ -11,7 +11,7 @@ use std::{
 use onrush_tests::{
     Cluster, ServeProcess,
     comparison::{assert_same, get, post},
-    serve_process,
+    serve_process, skip,
 };
 use tokio::process::Command;
 
@@ -31,13 +31,17 @@ async fn run_command(folder: &Path, command: &[&str]) -> Result<String, String> 
     if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
 }
 
-/// Creates the project `greeter`, appends `extra_source`, and compiles it. Returns the component, or `None` if the
-/// command `compiler` fails, which checks for the compiler.
-async fn build_template(home: &Path, template: &str, compiler: &[&str], extra_source: &str) -> Option<PathBuf> {
-    if let Err(why) = run_command(home, compiler).await {
-        println!("skipped: the template {template} needs `{}` to run: {why}", compiler.join(" "));
-        return None;
+/// Whether a command succeeds that checks for a tool. If not, the test is recorded as skipped.
+async fn has_tool(home: &Path, check: &[&str]) -> bool {
+    let result = run_command(home, check).await;
+    if let Err(error) = &result {
+        skip::missing_tool(&format!("`{}` failed: {error}", check.join(" ")));
     }
+    result.is_ok()
+}
+
+/// Creates the project `greeter`, appends `extra_source`, and compiles it. Returns the component.
+async fn build_template(home: &Path, template: &str, extra_source: &str) -> PathBuf {
     run_command(home, &[EXE, "new", "greeter", "--template", template]).await.unwrap();
     let project = home.join("greeter");
     if !extra_source.is_empty() {
@@ -47,7 +51,7 @@ async fn build_template(home: &Path, template: &str, compiler: &[&str], extra_so
     }
     let built = run_command(&project, &[EXE, "build", "-o", "json"]).await.unwrap();
     let built: serde_json::Value = serde_json::from_str(&built).unwrap();
-    Some(project.join(built[0]["source"].as_str().unwrap()))
+    project.join(built[0]["source"].as_str().unwrap())
 }
 
 /// Sends a `GET` and a `POST`. Returns the content type and the text of the first reply, and the body of the second.
@@ -66,10 +70,10 @@ async fn fetch_replies(served: &ServeProcess) -> (reqwest::header::HeaderValue, 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_function_in_c() {
     let home = tempfile::tempdir().unwrap();
-    let Some(file) = build_template(home.path(), "c", &["python3", "-m", "ziglang", "version"], "").await else {
+    if !has_tool(home.path(), &["python3", "-m", "ziglang", "version"]).await {
         return;
-    };
-    let file = file.display().to_string();
+    }
+    let file = build_template(home.path(), "c", "").await.display().to_string();
     let (kind, text, body) = fetch_replies(&ServeProcess::start(EXE.as_ref(), &[&file]).await).await;
     assert_eq!(
         (kind.to_str().unwrap(), text.as_str()),
@@ -83,11 +87,10 @@ async fn a_function_in_c() {
     let (status, _, greeting) = cluster.call(0, "/function/greeter/there").await.unwrap();
     assert_eq!((status, greeting), (200, text.clone().into()));
     // The same component in wasmtime prints the same text.
-    let in_wasmtime = run_command(home.path(), &["wasmtime", "run", "--env", "PATH_INFO=/there", &file]).await;
-    match in_wasmtime {
-        Ok(printed) => assert_eq!(printed.split_once("\n\n").unwrap().1, text),
-        Err(why) => println!("skipped the comparison: wasmtime does not run: {why}"),
-    }
+    let Some(wasmtime) = serve_process::find_wasmtime() else { return };
+    let command = [wasmtime.to_str().unwrap(), "run", "--env", "PATH_INFO=/there", &file];
+    let printed = run_command(home.path(), &command).await.unwrap();
+    assert_eq!(printed.split_once("\n\n").unwrap().1, text);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -127,10 +130,10 @@ IncomingHandler.handle = handle
 #[tokio::test(flavor = "multi_thread")]
 async fn a_function_in_python() {
     let home = tempfile::tempdir().unwrap();
-    let Some(file) = build_template(home.path(), "python", &["componentize-py", "--version"], FAILURES).await else {
+    if !has_tool(home.path(), &["componentize-py", "--version"]).await {
         return;
-    };
-    let file = file.display().to_string();
+    }
+    let file = build_template(home.path(), "python", FAILURES).await.display().to_string();
     let ours = ServeProcess::start(EXE.as_ref(), &[&file]).await;
     let (_, text, body) = fetch_replies(&ours).await;
     assert_eq!(text, "Hello from greeter at /there!\n");
@@ -158,9 +161,11 @@ async fn functions_in_rust() {
         let home = tempfile::tempdir().unwrap();
         // Fails if the target's standard library is not installed.
         let library = "test -d \"$(rustc --print target-libdir --target \"$0\")\"";
-        let Some(file) = build_template(home.path(), template, &["sh", "-c", library, target], "").await else {
+        if run_command(home.path(), &["sh", "-c", library, target]).await.is_err() {
+            skip::unsupported(&format!("the template {template} needs `rustup target add {target}`"));
             continue;
-        };
+        }
+        let file = build_template(home.path(), template, "").await;
         let served = ServeProcess::start(EXE.as_ref(), &[&file.display().to_string()]).await;
         assert_eq!(reqwest::get(&served.url).await.unwrap().status(), 200);
     }
@@ -181,9 +186,7 @@ async fn the_tests_of_the_wstd_template_pass() {
 /// nodes would not find the interpreter.
 async fn serve_program(template: &str, interpreter: &str, own_test: &[&str]) -> Option<String> {
     let home = tempfile::tempdir().unwrap();
-    if let Err(why) = run_command(home.path(), &["env", "PATH=/usr/local/bin:/usr/bin", interpreter, "--version"]).await
-    {
-        println!("skipped: the template {template} needs {interpreter} on the system: {why}");
+    if !has_tool(home.path(), &["env", "PATH=/usr/local/bin:/usr/bin", interpreter, "--version"]).await {
         return None;
     }
     run_command(home.path(), &[EXE, "new", "greeter", "--template", template]).await.unwrap();

@@ -4,12 +4,11 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    path::PathBuf,
     process::Stdio,
     sync::{Arc, Mutex},
 };
 
-use onrush_tests::{Cluster, cluster::TIMEOUT, guests, ports::Port, stores::wait_for_voters, wait};
+use onrush_tests::{Cluster, cluster::TIMEOUT, guests, ports::Port, skip, stores::wait_for_voters, wait};
 use serde_json::Value;
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader},
@@ -194,21 +193,12 @@ async fn webhooks_and_uploads_start_functions() {
     assert!(events.contains(&"Hello, World!".into()), "{events:?}");
 }
 
-/// Finds `nats-server` in the `PATH`. If there is none, prints that the test is skipped.
-#[allow(clippy::print_stdout, reason = "reports a skipped test")]
-fn find_nats() -> Option<PathBuf> {
-    #[allow(clippy::disallowed_methods, reason = "depends on what is installed")]
-    let path = std::env::var_os("PATH")?;
-    let found = std::env::split_paths(&path).map(|folder| folder.join("nats-server")).find(|file| file.is_file());
-    if found.is_none() {
-        println!("skipped: the test needs nats-server, a package of Debian");
-    }
-    found
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_of_a_broker_start_functions() {
-    let Some(program) = find_nats() else { return };
+    let Some(program) = skip::find_program("nats-server") else {
+        skip::missing_tool("nats-server is not installed");
+        return;
+    };
     let (port, data) = (Port::reserve(), tempfile::tempdir().unwrap());
     let mut broker = Command::new(program);
     broker.args(["--jetstream", "--addr", "127.0.0.1", "--port", &port.number().to_string(), "--store_dir"]);

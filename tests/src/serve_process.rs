@@ -12,18 +12,17 @@ use tokio::{
     process::{Child, Command},
 };
 
+use crate::skip;
+
 /// Includes compiling a large component on a busy machine.
 const START_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Finds `wasmtime` in the `PATH`. If there is none, prints that the comparison is skipped.
+/// Finds `wasmtime` in the `PATH`. If there is none, records that the comparison is skipped: there is no package of it.
 #[must_use]
-#[allow(clippy::print_stdout, reason = "reports a skipped test")]
 pub fn find_wasmtime() -> Option<PathBuf> {
-    #[allow(clippy::disallowed_methods, reason = "depends on what is installed")]
-    let path = std::env::var_os("PATH")?;
-    let found = std::env::split_paths(&path).map(|folder| folder.join("wasmtime")).find(|program| program.is_file());
+    let found = skip::find_program("wasmtime");
     if found.is_none() {
-        println!("skipped: the comparison needs wasmtime: run `cargo install wasmtime-cli --version 48.0.8`");
+        skip::unsupported("the comparison needs wasmtime: run `cargo install wasmtime-cli --version 48.0.8`");
     }
     found
 }

@@ -105,7 +105,7 @@ mod tests {
     fn folders_of_another_user_are_set_aside() {
         let stale = StaleFolder::new();
         if let Err(error) = chown(&stale.inner, Some(12_345), None) {
-            eprintln!("skipped: this user cannot change the owner of a folder ({error})");
+            onrush_tests::skip::unsupported(&format!("this user cannot change the owner of a folder ({error})"));
             return;
         }
         assert_eq!(stale.clear(), 1);

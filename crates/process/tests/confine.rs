@@ -131,6 +131,8 @@ async fn dangerous_system_calls_are_denied() {
 #[tokio::test]
 async fn processes_memory_and_open_files_are_limited() {
     let Some(bench) = Bench::new(|_| {}).await else { return };
+    // Without control groups, resource limits enforce the same bounds. This records that only those are tested.
+    bench.has(IsolationLayer::Cgroups);
     let fork_bomb = r#"perl -e 'for (1..200) { my $pid = fork; defined $pid or do { print $_ - 1; exit }; $pid or do { sleep 100; exit } }'"#;
     let count: u32 = bench.output_of(fork_bomb).await.parse().unwrap();
     assert!((1..=40).contains(&count), "{count} processes");

@@ -3,6 +3,8 @@
 
 use std::{path::Path, process::Command};
 
+use onrush_tests::skip;
+
 fn has_namespaces() -> bool {
     let output = Command::new("unshare").args(["--mount", "--net", "--pid", "--fork", "ip", "link"]).output();
     output.is_ok_and(|output| output.status.success())
@@ -12,8 +14,13 @@ fn has_namespaces() -> bool {
 fn a_cluster_keeps_its_guarantees_when_the_leader_is_killed() {
     let chaos = Path::new(env!("CARGO_BIN_EXE_onrush-chaos"));
     let binary = chaos.with_file_name("onrush");
-    if !has_namespaces() || !binary.is_file() {
-        println!("skipped: this needs root, iproute2 and the program `onrush` beside {}", chaos.display());
+    assert!(binary.is_file(), "{} is missing: run `cargo build -p onrush`", binary.display());
+    if skip::find_program("ip").is_none() {
+        skip::missing_tool("iproute2 is not installed");
+        return;
+    }
+    if !has_namespaces() {
+        skip::unsupported("network and mount namespaces cannot be created; they need root");
         return;
     }
     let logs = tempfile::tempdir().unwrap();

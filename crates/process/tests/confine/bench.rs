@@ -3,6 +3,7 @@
 use std::{path::Path, process::Stdio};
 
 use onrush_process::confine::{Config, Confinement, Isolation, RunningProgram, Sandbox};
+use onrush_tests::skip;
 use onrush_types::{ArtifactRef, Digest, FunctionSpec, IsolationLayer, RuntimeKind};
 use tokio::{io::AsyncReadExt, process::Command};
 
@@ -38,7 +39,7 @@ impl Bench {
             eprintln!("this host lacks {missing}");
         }
         if confinement.refusal_reasons().contains(&IsolationLayer::Namespaces) {
-            eprintln!("skipped: this host does not support sandboxes");
+            skip::no_sandbox("this host does not support namespaces; `./x isolation` tests them");
             return None;
         }
         let folder = tempfile::tempdir().unwrap();
@@ -50,8 +51,13 @@ impl Bench {
         Some(Self { sandbox, confinement, folder })
     }
 
+    /// Whether this host has the layer. If not, the test is recorded as skipped.
     pub(crate) fn has(&self, layer: IsolationLayer) -> bool {
-        !self.confinement.missing_layers().iter().any(|missing| missing.layer == layer)
+        let is_missing = self.confinement.missing_layers().iter().any(|missing| missing.layer == layer);
+        if is_missing {
+            skip::unsupported(&format!("ran without {}, which `./x isolation` tests", layer.name()));
+        }
+        !is_missing
     }
 
     pub(crate) async fn start(

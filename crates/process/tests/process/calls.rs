@@ -116,7 +116,7 @@ async fn a_function_has_its_own_region_and_its_name_of_the_lambda_api() {
 #[tokio::test]
 async fn programs_may_use_huge_pages_although_the_node_does_not() {
     if !std::fs::read_to_string("/proc/self/status").unwrap().contains("THP_enabled:\t1") {
-        eprintln!("skipped: this kernel has no transparent huge pages");
+        onrush_tests::skip::unsupported("this kernel has no transparent huge pages");
         return;
     }
     disable_transparent_huge_pages(true).unwrap();

@@ -138,7 +138,7 @@ async fn a_server_may_refuse_an_upload_without_reading_it() {
 #[tokio::test]
 async fn a_server_may_listen_on_the_ipv6_loopback_only() {
     if std::net::TcpListener::bind("[::1]:0").is_err() {
-        eprintln!("skipped: this host has no IPv6");
+        onrush_tests::skip::unsupported("this host has no IPv6");
         return;
     }
     let ipv6 = |spec: &mut FunctionSpec| drop(spec.environment.insert("ADDRESS".to_owned(), "::1".to_owned()));
@@ -180,7 +180,7 @@ async fn nginx_runs_as_a_function() {
     let Some(nginx) =
         ["/usr/sbin/nginx", "/usr/bin/nginx"].into_iter().find(|path| std::path::Path::new(path).is_file())
     else {
-        eprintln!("skipped: nginx is not installed");
+        onrush_tests::skip::missing_tool("nginx is not installed");
         return;
     };
     let script = r#"#!/bin/sh

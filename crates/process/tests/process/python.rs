@@ -1,5 +1,5 @@
 //! Handlers under `awslambdaric`, AWS's runtime for Python from PyPI, and a Flask app. `./x test` installs a Python
-//! with both; without it these tests are skipped with a message.
+//! with both; without it these tests are skipped.
 
 use std::time::Duration;
 
@@ -7,6 +7,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use futures::future::join_all;
 use onrush_invoke::Body;
 use onrush_process::Config;
+use onrush_tests::skip;
 use onrush_types::FunctionSpec;
 use serde_json::{Value, json};
 
@@ -51,11 +52,11 @@ def handler(event, context):
 "#;
 
 /// The path of a Python with the packages.
-fn find_python(test: &str) -> Option<String> {
+fn find_python() -> Option<String> {
     #[allow(clippy::disallowed_methods, reason = "set by ./x test")]
     let python = std::env::var("ONRUSH_PYTHON").ok();
     if python.is_none() {
-        eprintln!("skipped: {test} needs Python with awslambdaric and flask in $ONRUSH_PYTHON; ./x test makes one");
+        skip::missing_tool("ONRUSH_PYTHON does not name a Python with awslambdaric and flask");
     }
     python
 }
@@ -72,7 +73,7 @@ async fn start(python: String, handler: &str, change_spec: impl FnOnce(&mut Func
 
 #[tokio::test]
 async fn replies_are_returned_unchanged_and_failures_are_explained() {
-    let Some(python) = find_python("awslambdaric") else { return };
+    let Some(python) = find_python() else { return };
     let bench = start(python, "app.handler", |_| ()).await;
     let get = async |path: &str| {
         let request = http::Request::get(format!("http://shop.example{path}"));
@@ -98,7 +99,7 @@ async fn replies_are_returned_unchanged_and_failures_are_explained() {
 
 #[tokio::test]
 async fn a_handler_gets_its_context() {
-    let Some(python) = find_python("awslambdaric's context") else { return };
+    let Some(python) = find_python() else { return };
     let bench = start(python, "app.handler", |_| ()).await;
     let trace = "Root=1-5759e988-bd862e3fe1be46a994272793;Parent=53995c3f42cd8ad8;Sampled=1";
     let request = http::Request::get("http://shop.example/context")
@@ -121,7 +122,7 @@ async fn a_handler_gets_its_context() {
 
 #[tokio::test]
 async fn the_error_of_a_failed_import_names_the_module() {
-    let Some(python) = find_python("awslambdaric's errors of imports") else { return };
+    let Some(python) = find_python() else { return };
     let bench = start(python, "nosuch.handler", |_| ()).await;
     let error = bench.get_root().await.unwrap_err();
     let words = "Runtime.ImportModuleError: Unable to import module 'nosuch': No module named 'nosuch'";
@@ -130,7 +131,7 @@ async fn the_error_of_a_failed_import_names_the_module() {
 
 #[tokio::test]
 async fn a_program_may_have_several_concurrent_calls() {
-    let Some(python) = find_python("awslambdaric with several calls at once") else { return };
+    let Some(python) = find_python() else { return };
     let bench = start(python, "app.handler", |spec| spec.process.calls = Some(3)).await;
     let path = format!("/meet?{}", bench.create_folder("meeting").display());
     let mut parents: Vec<_> =
@@ -141,7 +142,7 @@ async fn a_program_may_have_several_concurrent_calls() {
 
 #[tokio::test]
 async fn a_flask_app_runs_as_a_function() {
-    let Some(python) = find_python("Flask") else { return };
+    let Some(python) = find_python() else { return };
     let app = r#"
 import flask
 app = flask.Flask(__name__)
