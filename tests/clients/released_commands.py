@@ -1,13 +1,14 @@
 #!/usr/bin/env python3
-"""Checks that the commands and requests of the released build, commit 1c3e1bf, work with a later one.
+"""Checks that the commands and requests of a released build work with a later one.
 
-Usage: released_commands.py OLD_ONRUSH NEW_ONRUSH
+Usage: released_commands.py NEW_ONRUSH               compare with the recorded results of commit 8bc6bc6
+       released_commands.py OLD_ONRUSH NEW_ONRUSH    compare with an old build, and also use its command line
+       released_commands.py --record OLD_ONRUSH      write released_results.jsonl, after a change of the steps
 
-The same commands and requests are sent three times, each time to new nodes on loopback: by the old command line to the
-old build, by the old one to the new build, and by the new one to the new build. The last two runs must have the exit
-codes and statuses of the first, and output of the same shape:
+Each run sends the same commands and requests to new nodes on loopback. Runs against the new build must have the exit
+codes and statuses of the old build, and output of the same shape:
 
-- JSON has all fields of the first run, with the same types. It may have more.
+- JSON has all fields of the old build, with the same types. It may have more.
 - Tables begin with the same columns.
 - In other text, the words that scripts look for begin as many lines.
 
@@ -31,6 +32,7 @@ import urllib.parse
 import released_steps as steps
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
+RECORDED = pathlib.Path(__file__).with_name("released_results.jsonl")
 TIMEOUT = 120
 # Words at the beginning of lines that scripts look for.
 PROMISED_WORDS = {"deployed", "unchanged", "error:", "gateway", "api", "peer", "ready", "Serving"}
@@ -178,7 +180,7 @@ def send_request(request, url):
     return Result(response.status, shape, text)
 
 
-def run_all(client, server, directory):
+def run_steps(client, server, directory):
     """Sends everything to new nodes. Returns what was sent, each with its result."""
     component = (ROOT / "examples/prebuilt/hello.wasm").read_bytes()
     steps.write_files(directory, component)
@@ -190,8 +192,10 @@ def run_all(client, server, directory):
 
     with Node(server, directory / "node", "--insecure") as node:
         run(steps.commands(), ONRUSH_API=node.api)
-        for request in steps.requests(hashlib.sha256(component).hexdigest(), component):
-            results.append((request.line, send_request(request, node.gateway if request.to_gateway else node.api)))
+        digest = hashlib.sha256(component).hexdigest()
+        for request in steps.requests(digest, component):
+            result = send_request(request, node.gateway if request.to_gateway else node.api)
+            results.append((request.line.replace(digest, "DIGEST"), result))
         results.append(("onrush start", node.stop()))
     run(steps.commands_without_a_node(), ONRUSH_API=node.api)
     # These read and write the data directory of the node's build.
@@ -202,28 +206,59 @@ def run_all(client, server, directory):
     return results
 
 
-def main():
-    """Compares the three runs."""
-    if len(sys.argv) != 3:
-        sys.exit("usage: released_commands.py OLD_ONRUSH NEW_ONRUSH")
-    old, new = (str(pathlib.Path(path).resolve()) for path in sys.argv[1:])
-    count = 0
+def run_all(client, server):
+    """Runs the steps in a temporary directory."""
+    client, server = (str(pathlib.Path(binary).resolve()) for binary in (client, server))
     with tempfile.TemporaryDirectory(prefix="onrush-released-") as scratch:
+        return run_steps(client, server, pathlib.Path(scratch))
 
-        def run(name, client, server):
-            directory = pathlib.Path(scratch, name)
-            directory.mkdir()
-            return run_all(client, server, directory)
 
-        expected = run("expected", old, old)
-        for name, client in (("old-client", old), ("new-client", new)):
-            for (sent, wanted), (_, result) in zip(expected, run(name, client, new), strict=True):
-                found = [f"code {result.code} instead of {wanted.code}"] if result.code != wanted.code else []
-                found += differences(wanted.shape, result.shape)
-                if found:
-                    count += 1
-                    print(f"{name}: {sent}", *found, result.output.strip()[:500], sep="\n  ", end="\n\n")
-    print(f"{len(expected)} commands and requests with two command lines: {count} differences")
+def write_recorded(results):
+    """Stores codes and shapes, one step per line."""
+    records = ({"sent": sent, "code": result.code, "shape": result.shape} for sent, result in results)
+    RECORDED.write_text("".join(json.dumps(record, sort_keys=True) + "\n" for record in records))
+
+
+def read_recorded():
+    """The stored results. JSON has no tuples, so the columns of tables are converted back."""
+
+    def restore_columns(shape):
+        return (shape | {"columns": tuple(shape["columns"])}) if "columns" in shape else shape
+
+    records = (json.loads(line, object_hook=restore_columns) for line in RECORDED.read_text().splitlines())
+    return [(record["sent"], Result(record["code"], record["shape"], "")) for record in records]
+
+
+def report_differences(name, expected, results):
+    """Prints the steps whose results differ. Returns their number."""
+    if [sent for sent, _ in expected] != [sent for sent, _ in results]:
+        sys.exit(f"{RECORDED.name} has other steps: run released_commands.py --record OLD_ONRUSH")
+
+    count = 0
+    for (sent, wanted), (_, result) in zip(expected, results, strict=True):
+        found = [f"code {result.code} instead of {wanted.code}"] if result.code != wanted.code else []
+        found += differences(wanted.shape, result.shape)
+        if found:
+            count += 1
+            print(f"{name}: {sent}", *found, result.output.strip()[:500], sep="\n  ", end="\n\n")
+    return count
+
+
+def main():
+    """Records the results of an old build, or compares a new build with them."""
+    match sys.argv[1:]:
+        case ["--record", old]:
+            write_recorded(run_all(old, old))
+            return
+        case [old, new]:
+            expected, clients = run_all(old, old), {"old-client": old, "new-client": new}
+        case [new] if not new.startswith("-"):
+            expected, clients = read_recorded(), {"new-client": new}
+        case _:
+            sys.exit(__doc__)
+
+    count = sum(report_differences(name, expected, run_all(client, new)) for name, client in clients.items())
+    print(f"{len(expected)} commands and requests ({', '.join(clients)}): {count} differences")
     sys.exit(count > 0)
 
 
