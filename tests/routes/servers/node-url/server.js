@@ -1,7 +1,7 @@
 // Reads the path with the WHATWG URL parser, as the documentation of Node.js shows.
 const isProtected = (path) => /^\/admin\/|^\/export$|^\/report$|^\/u\/[^/]+\/secret$/.test(path);
 
-require("http")
+require("node:http")
   .createServer((request, response) => {
     const path = URL.canParse(request.url, "http://host") ? new URL(request.url, "http://host").pathname : "";
     if (isProtected(path)) response.setHeader("x-protected", "1");

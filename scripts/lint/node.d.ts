@@ -1,0 +1,6 @@
+// What the type check knows of Node.js and of packages, whose own declarations would need npm. Add names as needed.
+
+declare module "node:*";
+declare module "express";
+
+declare const process: { env: Record<string, string | undefined>; argv: string[]; exit(code?: number): never };
