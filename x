@@ -30,7 +30,7 @@ help() {
   sim [OPTIONS]     simulate load balancing over 1,000 nodes, compare it with queueing theory and other policies, and
                     write tables and plots into docs/internals/simulation
                     (takes minutes; --effort 10 is a quick version)
-  fmt | lint        format the code; check format and lints
+  fmt | lint        format the code; check format and lints, also of Python, shell, JavaScript and TypeScript
   guests [NAME...]  build the example functions from source into examples/prebuilt
   release [--binary FILE] [--out DIR] [--fast]
                     build a static binary, and make a tarball, a .deb and a wheel in target/dist (--fast: compress less)
@@ -47,6 +47,8 @@ help() {
                       compose             a Docker Compose cluster that loses a node
                       service             the systemd unit: killed, short of memory, stopped; in containers
                       upgrade OLD_BINARY  a rolling upgrade from an older onrush, under load
+  isolation         run the tests of process isolation in a virtual machine whose kernel has every layer
+                    (takes minutes)
   fuzz [TARGET... | list] [--seconds N]
                     run the fuzz targets, each for a minute or N seconds; TARGET FILE: run one input again
   mutants [NAME... | list]
@@ -106,6 +108,7 @@ lint() {
   setup_lints
   cargo fmt --all --check
   cargo clippy --workspace --all-targets --locked -- -D warnings
+  "$root/scripts/lint.sh"
 }
 
 bench() {
@@ -132,6 +135,13 @@ fuzz() {
   setup_host
   need_packages "to compile libFuzzer" g++
   exec "$root/tests/fuzz/run.sh" "$@"
+}
+
+isolation() {
+  setup_host
+  # The same build as in the gate: a single package would have other features, and compile its dependencies again.
+  cargo build --workspace --all-targets --locked
+  exec "$root/tests/checks/isolation.sh"
 }
 
 mutants() {
@@ -193,7 +203,8 @@ verb=${1:-help}
 export ONRUSH_X_TARGET=$target ONRUSH_X_CACHE=$cache
 case $verb in
   test) run_test "$@" ;;
-  demo | bench | sim | chaos | fuzz | mutants | help | fmt | lint | guests | release | setup) "$verb" "$@" ;;
+  demo | bench | sim | chaos | isolation | fuzz | mutants) "$verb" "$@" ;;
+  help | fmt | lint | guests | release | setup) "$verb" "$@" ;;
   -h | --help) help ;;
   *) help >&2; exit 2 ;;
 esac

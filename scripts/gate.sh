@@ -1,6 +1,9 @@
 #!/usr/bin/env bash
 # All checks of CI; run by `./x test` after it has installed the tools. A failed step does not stop the later ones.
 # The last line is: N passed, N failed, N skipped. Each test counts, and each step that has none counts as one.
+#
+# Skips are listed before that line. With CI=true, a skip for a missing tool is a failure; a skip for something that no
+# package provides is not. Checks report skips with scripts/lib/skip.sh, tests with tests/src/skip.rs.
 set -euo pipefail
 
 root=$(cd "$(dirname "$0")/.." && pwd)
@@ -9,13 +12,18 @@ target=${ONRUSH_X_TARGET:-${CARGO_TARGET_DIR:-$root/target}}
 cache=${ONRUSH_X_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/onrush}
 readonly root target cache
 
-# shellcheck source=scripts/lib/packages.sh
-source "$root/scripts/lib/packages.sh"
+# shellcheck source=scripts/lib/tools.sh
+source "$root/scripts/lib/tools.sh"
+
+# What tests start: sandboxes, wrong clocks, network namespaces, servers, and the interpreters of programs.
+readonly TEST_PACKAGES=(bubblewrap libfaketime iproute2 nats-server nginx-light curl nodejs perl python3)
 
 passed=0 failed=0 skipped=0
-failures=()
+failures=() skips=()
 log=$(mktemp)
-trap 'rm -f "$log"' EXIT
+ONRUSH_SKIPS=$(mktemp)
+export ONRUSH_SKIPS
+trap 'rm -f "$log" "$ONRUSH_SKIPS"' EXIT
 
 # count PATTERN: sums the numbers before a word, over the summary lines of cargo test and nextest.
 count() {
@@ -23,24 +31,41 @@ count() {
     grep -oE "[0-9]+ (tests? )?($1)" | awk '{ sum += $1 } END { print sum + 0 }' || true
 }
 
+# list_skips STEP: what the last step has skipped and why, one line for each.
+list_skips() {
+  sort -u "$ONRUSH_SKIPS"
+  sed -nE "s/^skipped: /$1: /p; s/^skipped \(unsupported\): /$1: unsupported: /p" "$log"
+}
+
 # step NAME COMMAND...: runs a command, shows its output and adds its results to the totals.
 step() {
   local name=$1 started=$SECONDS verdict=passed status=0
   shift
   printf '\n==> %s\n' "$name"
+  : >"$ONRUSH_SKIPS"
   # Not `... || status=$?`: that would switch errexit off inside the step.
   set +e
   (set -e; "$@") </dev/null 2>&1 | tee "$log"
   status=${PIPESTATUS[0]}
   set -e
-  local good bad ignored
+
+  local good bad ignored returned_early
   good=$(count passed) bad=$(count 'failed|timed out|exec failed') ignored=$(count 'skipped|ignored')
+  # The test runner has counted these tests as passed. A test may have several lines.
+  returned_early=$(sed 's/: .*//' "$ONRUSH_SKIPS" | sort -u | wc -l)
+  good=$((good > returned_early ? good - returned_early : 0)) ignored=$((ignored + returned_early))
+  mapfile -t -O "${#skips[@]}" skips < <(list_skips "$name")
+  if [[ ${CI:-} == true ]] && grep -aq '^skipped: ' "$log"; then
+    echo "a tool is missing, which is a failure in CI"
+    status=1
+  fi
+
   if ((status != 0)); then
     verdict=FAILED
     failures+=("$name")
     # A step may also fail before it runs any test.
     ((bad > 0)) || bad=1
-  elif grep -q '^skipped: ' "$log"; then
+  elif grep -aqE '^skipped( \(unsupported\))?: ' "$log"; then
     verdict=skipped
     ignored=$((ignored + 1))
   elif ((good + bad + ignored == 0)) && [[ $name != *tests* ]]; then
@@ -101,26 +126,12 @@ test_image_service() {
   cargo test --locked --lib --manifest-path examples/image-service/Cargo.toml --target-dir "$target/tmp/image-service"
 }
 
-# A virtual environment with AWS's Python runtime and SDK, and compilers for Python functions.
-make_python() {
-  local dir=$1
-  if [[ -f $dir/complete ]]; then echo "cached: $dir"; return; fi
-  if ! python3 -c 'import ensurepip, venv' 2>/dev/null; then
-    echo "skipped: tests of Python functions need python3 with venv (Debian: python3-venv)"
-    return
-  fi
-  # Not built elsewhere and moved: installed scripts contain the path.
-  rm -rf "$dir"
-  if python3 -m venv "$dir" && "$dir/bin/python" -m pip install --quiet -r tests/programs/python.txt; then
-    touch "$dir/complete"
-  else
-    rm -rf "$dir"
-    echo "skipped: tests of Python functions need packages that could not be installed"
-  fi
+# In a subshell, because it exits if it cannot install.
+install_test_tools() {
+  (need_packages "to run the tests" "${TEST_PACKAGES[@]}") || skip "not all of these are installed: ${TEST_PACKAGES[*]}"
 }
 
 run_tests() {
-  need_packages "to give nodes wrong clocks" libfaketime
   if cargo nextest --version >/dev/null 2>&1; then
     cargo nextest run --workspace --locked --no-fail-fast
   else
@@ -134,11 +145,15 @@ guests_dir=$cache/guests-built/$(guests_key)
 
 step "format" format
 step "lints" cargo clippy --workspace --all-targets --locked -- -D warnings
+step "lints of shell scripts" scripts/lint.sh shell
+step "lints of Python" scripts/lint.sh python
+step "lints of JavaScript and TypeScript" scripts/lint.sh javascript
 step "guests from source" build_guests "$guests_dir"
 if [[ -d $guests_dir ]]; then export ONRUSH_GUESTS_DIR=$guests_dir; fi
-python_dir=$cache/python/$({ cat tests/programs/python.txt; python3 --version 2>&1 || true; } | sha256sum | cut -c 1-16)
 step "programs on lambda_runtime and aws-sdk-lambda" build_programs
-step "Python with awslambdaric, boto3 and compilers" make_python "$python_dir"
+step "Debian packages" install_test_tools
+step "Python with awslambdaric, boto3 and compilers" use_venv python tests/programs/python.txt
+python_dir=$(venv_path python tests/programs/python.txt)
 if [[ -f $python_dir/complete ]]; then export ONRUSH_PYTHON=$python_dir/bin/python; fi
 # Tests start programs of other packages, which have to be built first, with the same features.
 step "build" cargo build --workspace --all-targets --locked
@@ -152,10 +167,12 @@ step "OpenAPI document" tests/checks/openapi.sh "$target/debug/onrush"
 step "dashboard" tests/checks/dashboard.sh "$target/debug/onrush"
 step "page of the image service" tests/checks/image-service.sh "$target/debug/onrush"
 step "Python client" tests/checks/python-client.sh "$target/debug/onrush"
+step "released commands" python3 -B tests/clients/released_commands.py "$target/debug/onrush"
 step "demo" scripts/demo.sh --once --binary "$target/debug/onrush"
 step "compose check" tests/checks/compose.sh "$target/debug/onrush"
 
 printf '\ntotal: %d min %d s\n' "$((SECONDS / 60))" "$((SECONDS % 60))"
+if ((${#skips[@]})); then printf 'skipped: %s\n' "${skips[@]}"; fi
 if ((${#failures[@]})); then printf 'failed: %s\n' "${failures[@]}"; fi
 printf '%d passed, %d failed, %d skipped\n' "$passed" "$failed" "$skipped"
 ((failed == 0))

@@ -6,8 +6,6 @@ unset ONRUSH_API ONRUSH_TOKEN ONRUSH_CA ONRUSH_GATEWAY ONRUSH_NAMESPACE
 work=$(mktemp -d)
 node=
 
-skip() { printf 'skipped: %s\n' "$*"; exit 0; }
-
 # stop_process [PID]: ends a child of this shell, and waits for it.
 stop_process() {
   if [[ -n $1 ]]; then kill "$1" 2>/dev/null || true; wait "$1" 2>/dev/null || true; fi
@@ -31,24 +29,4 @@ start_node() {
   grep -qx ready "$work/out" || { echo "FAILED: the node did not start"; cat "$work/log"; exit 1; }
   api=$(sed -n 's/^api //p' "$work/out")
   gateway=$(sed -n 's/^gateway //p' "$work/out")
-}
-
-# use_venv NAME REQUIREMENTS: sets $venv to a cached virtual environment with these packages, or skips the check.
-use_venv() {
-  local folder=${ONRUSH_X_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/onrush}/$1
-  python3 -c 'import ensurepip, venv' 2>/dev/null || skip "no python3 with venv (Debian: python3-venv)"
-  venv=$folder/$({ cat "$2"; python3 --version; } | sha256sum | cut -c 1-16)
-  if [[ -f $venv/complete ]]; then return; fi
-  rm -rf "$venv"
-  python3 -m venv "$venv"
-  "$venv/bin/python" -m pip install --quiet -r "$2" || skip "the packages of $2 are not available"
-  touch "$venv/complete"
-}
-
-# use_browser REQUIREMENTS: installs Chromium and sets $venv to its driver, or skips the check. Needs packages.sh.
-use_browser() {
-  # In a subshell, because it exits if it cannot install.
-  command -v chromium >/dev/null || (need_packages "to test pages" chromium fonts-dejavu-core) || true
-  command -v chromium >/dev/null || skip "no chromium command"
-  use_venv browser "$1"
 }

@@ -7,7 +7,7 @@
 #
 #   tests/checks/compose.sh [BINARY]
 #
-# Without Docker, prints `skipped: REASON` and exits with 0.
+# Without a running Docker daemon, the check is skipped (scripts/lib/skip.sh).
 set -euo pipefail
 
 root=$(cd "$(dirname "$0")/../.." && pwd)
@@ -26,8 +26,10 @@ unset ONRUSH_API ONRUSH_TOKEN ONRUSH_GATEWAY ONRUSH_NAMESPACE
 # The memory of the private node in bytes, and the time that it has to stop in seconds (docs/reference/settings.md).
 readonly MEMORY=$((512 << 20)) STOP_TIMEOUT=60
 
+# shellcheck source=scripts/lib/tools.sh
+source "$root/scripts/lib/tools.sh"
+
 say() { printf 'compose: %s\n' "$*"; }
-skip() { printf 'skipped: %s\n' "$*"; exit 0; }
 
 fail() {
   say "FAILED: $*"
@@ -37,14 +39,13 @@ fail() {
   exit 1
 }
 
-command -v docker >/dev/null || skip "no docker command"
-timeout 15 docker info >/dev/null 2>&1 || skip "the Docker daemon does not respond"
+# The gate does not set up a daemon.
+timeout 15 docker info >/dev/null 2>&1 || skip_unsupported "no Docker daemon responds"
 if docker compose version >/dev/null 2>&1; then
   compose_command=(docker compose)
-elif command -v docker-compose >/dev/null; then
-  compose_command=(docker-compose)
 else
-  skip "no docker compose"
+  use_command docker-compose "to run a cluster in containers" docker-compose
+  compose_command=(docker-compose)
 fi
 [[ -x $binary ]] || { say "FAILED: $binary does not exist: build it first"; exit 1; }
 

@@ -11,8 +11,8 @@ binary=$(realpath "${1:?usage: tests/checks/image-service.sh ONRUSH [--screensho
 shift
 readonly root binary
 
-# shellcheck source=scripts/lib/packages.sh
-source "$root/scripts/lib/packages.sh"
+# shellcheck source=scripts/lib/tools.sh
+source "$root/scripts/lib/tools.sh"
 # shellcheck source=scripts/lib/node.sh
 source "$root/scripts/lib/node.sh"
 

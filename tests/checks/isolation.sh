@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs the process isolation tests (docs/operate/isolation.md) in a small virtual machine whose kernel supports every
 # isolation layer, for hosts without control groups. Runs them as root and as an unprivileged user, in two minutes.
-# The tests have to be compiled: `cargo build --workspace --all-targets --locked`.
+# `./x isolation` compiles the tests first.
 set -euo pipefail
 
 root=$(cd "$(dirname "$0")/../.." && pwd)
@@ -40,7 +40,7 @@ put() {
 need_packages "to run a virtual machine" qemu-system-x86 cpio busybox-static bubblewrap
 tests=$(find "$target/debug/deps" -name 'confine-*' -perm -u+x -printf '%T@ %p\n' | sort -n | tail -n 1 | cut -d' ' -f2-)
 if [[ -z $tests ]]; then
-  echo "no compiled tests in $target: run 'cargo build --workspace --all-targets --locked' first" >&2
+  echo "no compiled tests in $target: run './x isolation'" >&2
   exit 1
 fi
 
@@ -91,4 +91,4 @@ trap 'rm -rf "$machine" "$machine.disk"' EXIT
 timeout 600 qemu-system-x86_64 -accel tcg,thread=multi -cpu max -smp 2 -m 3000 -nographic -no-reboot \
   -kernel "$(kernel)" -initrd "$machine.disk" -append "console=ttyS0 loglevel=1" </dev/null | tee "$machine/log"
 # Both runs passed, and no test reported a missing isolation layer.
-[[ $(grep -c '^test result: ok' "$machine/log") == 2 ]] && ! grep -q 'this host does without' "$machine/log"
+[[ $(grep -c '^test result: ok' "$machine/log") == 2 ]] && ! grep -q 'this host lacks' "$machine/log"

@@ -11,14 +11,12 @@ binary=${1:+$(realpath "$1")}
 readonly root binary
 cd "$root/deploy/monitoring"
 
-# shellcheck source=scripts/lib/packages.sh
-source "$root/scripts/lib/packages.sh"
+# shellcheck source=scripts/lib/tools.sh
+source "$root/scripts/lib/tools.sh"
 # shellcheck source=scripts/lib/node.sh
 source "$root/scripts/lib/node.sh"
 
-# In a subshell, because it exits if it cannot install.
-command -v promtool >/dev/null || (need_packages "to check metrics and alert rules" prometheus) || true
-command -v promtool >/dev/null || skip "promtool is not installed (Debian: prometheus)"
+use_command promtool "to check metrics and alert rules" prometheus
 
 promtool check rules alerts.yml
 promtool test rules "$root/tests/checks/alerts_test.yml"

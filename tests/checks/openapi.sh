@@ -5,7 +5,7 @@
 #
 # The requests are the same in each run; `--seed N --max-examples 200` tries others. Generated values become callback
 # URLs and addresses of brokers, so the node runs in a network namespace that has only loopback. Without such a
-# namespace or the Python packages, prints `skipped: REASON` and exits with 0.
+# namespace or the Python packages, the check is skipped (scripts/lib/skip.sh).
 set -euo pipefail
 
 root=$(cd "$(dirname "$0")/../.." && pwd)
@@ -13,19 +13,18 @@ binary=$(realpath "${1:?usage: tests/checks/openapi.sh ONRUSH [OPTION...]}")
 shift
 readonly root binary
 
-# shellcheck source=scripts/lib/packages.sh
-source "$root/scripts/lib/packages.sh"
+# shellcheck source=scripts/lib/tools.sh
+source "$root/scripts/lib/tools.sh"
 # shellcheck source=scripts/lib/node.sh
 source "$root/scripts/lib/node.sh"
 
 use_venv openapi "$root/tests/clients/openapi.txt"
 
 if [[ -z ${OPENAPI_IS_ISOLATED:-} ]]; then
-  # In a subshell, because it exits if it cannot install.
-  command -v ip >/dev/null || (need_packages "to set up a network namespace" iproute2) || true
+  use_command ip "to set up a network namespace" iproute2
   isolate=(unshare --net)
   [[ $(id -u) == 0 ]] || isolate+=(--map-root-user)
-  "${isolate[@]}" ip link set lo up || skip "a network namespace cannot be created"
+  "${isolate[@]}" ip link set lo up || skip_unsupported "a network namespace cannot be created"
   clean_up
   OPENAPI_IS_ISOLATED=1 exec "${isolate[@]}" "$0" "$binary" "$@"
 fi

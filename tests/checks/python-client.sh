@@ -1,10 +1,9 @@
 #!/usr/bin/env bash
-# Runs the tests and the example of clients/python on a private cluster of one node, and checks the types if mypy is
-# installed.
+# Runs the tests and the example of clients/python on a private cluster of one node, and checks the types.
 #
 #   tests/checks/python-client.sh ONRUSH      ONRUSH: the binary of the node
 #
-# Without Python 3.11 or newer, prints `skipped: REASON` and exits with 0.
+# Without Python 3.11 or newer, or without mypy, prints `skipped: REASON` and exits with 0.
 set -euo pipefail
 
 root=$(cd "$(dirname "$0")/../.." && pwd)
@@ -13,6 +12,8 @@ cache=${ONRUSH_X_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/onrush}
 readonly root binary cache
 cd "$root/clients/python"
 
+# shellcheck source=scripts/lib/tools.sh
+source "$root/scripts/lib/tools.sh"
 # shellcheck source=scripts/lib/node.sh
 source "$root/scripts/lib/node.sh"
 
@@ -27,9 +28,6 @@ reader=$("$binary" token create reader --allow '*:read' 2>>"$work/log") || fail 
 
 READER_TOKEN=$reader timeout 120 python3 -W error -m unittest discover --start-directory tests || fail "the tests"
 timeout 60 python3 example.py "$root/examples/prebuilt/echo.wasm" || fail "the example"
-if command -v mypy >/dev/null; then
-  mypy --cache-dir "$cache/mypy" || { say "FAILED: mypy"; exit 1; }
-else
-  say "the types were not checked: no mypy command"
-fi
+use_venv lint "$root/scripts/lint/python.txt"
+"$venv/bin/mypy" --cache-dir "$cache/mypy" || { say "FAILED: mypy"; exit 1; }
 say "passed"

@@ -1,16 +1,18 @@
 #!/usr/bin/env bash
 # Checks deploy/onrush.service with `systemd-analyze verify`, which also needs no running systemd.
 #
-# Without systemd, prints `skipped: REASON` and exits with 0.
+# Installs systemd if needed. Without it, prints `skipped: REASON` and exits with 0.
 set -euo pipefail
 
 root=$(cd "$(dirname "$0")/../.." && pwd)
 readonly root
 
-say() { printf 'unit: %s\n' "$*"; }
-skip() { printf 'skipped: %s\n' "$*"; exit 0; }
+# shellcheck source=scripts/lib/tools.sh
+source "$root/scripts/lib/tools.sh"
 
-command -v systemd-analyze >/dev/null || skip "no systemd-analyze command"
+say() { printf 'unit: %s\n' "$*"; }
+
+use_command systemd-analyze "to check the systemd unit" systemd
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
