@@ -27,6 +27,8 @@ help() {
                     (--beside: against another build of onrush, in turns)
   bench save-to-served ONRUSH [TEMPLATE...]
                     the time from saving a file to the new reply under `onrush up --watch`, for each template
+  bench bursts ONRUSH [CASE...] [--beside FILE]
+                    bursts from zero, around a broken node, beside a backlog and under a rate limit (--help)
   sim [OPTIONS]     simulate load balancing over 1,000 nodes, compare it with queueing theory and other policies, and
                     write tables and plots into docs/internals/simulation
                     (takes minutes; --effort 10 is a quick version)
@@ -121,8 +123,13 @@ bench() {
       exec "$root/tests/bench/run.sh" "$@"
       ;;
     save-to-served) exec "$root/tests/bench/save-to-served.sh" "${@:2}" ;;
+    bursts)
+      need_packages "to generate load and pin processes to cores" hey wrk util-linux python3
+      exec python3 -B "$root/tests/bench/bursts/run.py" "${@:2}"
+      ;;
     list | report) exec "$root/tests/bench/run.sh" "$@" ;;
-    *) die "usage: ./x bench [list | run ROW... | all | report | save-to-served ONRUSH] [--quick] [--beside FILE]" ;;
+    *) die "usage: ./x bench [list | run ROW... | all | report | bursts ONRUSH | save-to-served ONRUSH]
+  [--quick] [--beside FILE]" ;;
   esac
 }
 

@@ -1,0 +1,60 @@
+"""Measures how bursts are served: `./x bench bursts ONRUSH [CASE...] [--beside FILE]`."""
+
+import argparse
+import os
+import resource
+import sys
+from collections.abc import Callable
+from pathlib import Path
+
+from cluster import LOAD_CORE
+from components import impatient, outgoing, probes
+from load import Figures
+from programs import broken_node, from_zero, resume
+from queues import backlog, keyed
+
+CASES: dict[str, Callable[[Path], Figures]] = {
+    case.__name__.replace("_", "-"): case
+    for case in [from_zero, resume, broken_node, probes, backlog, keyed, impatient, outgoing]
+}
+
+
+def measure(name: str, binary: Path) -> Figures:
+    """No figures if the case fails, as `keyed` does with a build that has no rate limits."""
+    print(f"bursts: measuring {name} with {binary.name}", file=sys.stderr)
+    try:
+        return CASES[name](binary.resolve())
+    except (RuntimeError, TimeoutError) as error:
+        print(f"bursts: {name} failed: {error}", file=sys.stderr)
+        return {}
+
+
+def main() -> int:
+    cases = "\n".join(f"{name:12} {case.__doc__}" for name, case in CASES.items())
+    parser = argparse.ArgumentParser(description=__doc__, epilog=cases, formatter_class=argparse.RawTextHelpFormatter)
+    parser.add_argument("onrush", type=Path, help="a release build")
+    parser.add_argument("cases", nargs="*", help="default: all; resume and keyed take ten minutes each")
+    parser.add_argument("--beside", type=Path, help="another build, for a second column")
+    arguments = parser.parse_args()
+    if unknown := set(arguments.cases) - set(CASES):
+        parser.error(f"unknown case {min(unknown)}: expected one of {', '.join(CASES)}")
+
+    os.sched_setaffinity(0, {LOAD_CORE})
+    _, max_files = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (max_files, max_files))
+
+    binaries = [binary for binary in [arguments.onrush, arguments.beside] if binary]
+    print(f"| case | figure | {' | '.join(binary.name for binary in binaries)} |")
+    print("|---|---|" + "--:|" * len(binaries))
+    has_failed = False
+    for name in arguments.cases or CASES:
+        columns = [measure(name, binary) for binary in binaries]
+        has_failed |= not columns[0]
+        for figure in columns[0]:
+            cells = [f"{round(column[figure], 3):g}" if figure in column else "-" for column in columns]
+            print(f"| {name} | {figure} | {' | '.join(cells)} |", flush=True)
+    return int(has_failed)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
