@@ -22,7 +22,7 @@ const MAX_BYTES: usize = 64 << 10;
 /// outcome of a refused command: builds that run at the same time must produce the same one.
 pub fn annotation_problem(annotations: &Annotations) -> Option<String> {
     if annotations.keys().any(String::is_empty) {
-        return Some("a name is not empty".to_owned());
+        return Some("a name must not be empty".to_owned());
     }
     if annotations.len() > MAX_ANNOTATIONS {
         return Some(format!("at most {MAX_ANNOTATIONS}, not {}", annotations.len()));

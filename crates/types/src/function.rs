@@ -188,7 +188,7 @@ impl FunctionSpec {
             check(
                 is_valid,
                 "environment",
-                format!("{key:?}: a name is not empty and has no '=' or NUL, a value no NUL"),
+                format!("{key:?}: a name must not be empty or contain '=' or NUL, and a value must not contain NUL"),
             );
         }
         let bytes: usize = self.environment.iter().map(|(key, value)| key.len() + value.len()).sum();
