@@ -152,7 +152,7 @@ fn measure_rows(rows: &[&BenchRow], options: MeasureOptions) -> anyhow::Result<(
                 if beside.is_none() {
                     saved.write(&options.results)?;
                 }
-                println!("{}", report::format_section(&saved));
+                println!("{}", report::format_run(&saved));
                 eprintln!("bench: {} took {} s", row.name, start.elapsed().as_secs());
             }
             Err(error) => {

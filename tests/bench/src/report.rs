@@ -1,4 +1,6 @@
 //! Writes saved results as Markdown, between two markers of a page. The text around the markers stays.
+//!
+//! The page has figures and methods. Verdicts and the machine's load are only printed after a run.
 
 use anyhow::Context as _;
 
@@ -23,16 +25,15 @@ pub(crate) fn update_page(page: &str, results: &[SavedResult]) -> anyhow::Result
 /// A table of all rows, then a section for each row that has results.
 fn format_results(results: &[SavedResult]) -> String {
     let mut text = String::new();
-    add_head(&mut text, &["row", "what", "threshold", "target", "measured", "verdict"]);
+    add_head(&mut text, &["row", "what", "measured"]);
     let mut sections = String::new();
     for row in ALL_ROWS {
         let Some(saved) = results.iter().find(|saved| saved.row == row.name) else {
-            add_line(&mut text, &[row.name, row.title, row.threshold, row.target, "never run", "-"]);
+            add_line(&mut text, &[row.name, row.title, "never run"]);
             continue;
         };
         let link = format!("[{}](#{})", row.name, heading_anchor(row));
-        let verdict = ClaimVerdict::of_all(&saved.result.claims).map_or("-", ClaimVerdict::label);
-        add_line(&mut text, &[&link, row.title, row.threshold, row.target, &summarize_claims(saved), verdict]);
+        add_line(&mut text, &[&link, row.title, &summarize_claims(saved)]);
         sections.push('\n');
         sections.push_str(&format_section(saved));
     }
@@ -59,19 +60,30 @@ fn with_unit(value: f64, unit: &str) -> String {
     format!("{}{space}{unit}", format_number(value))
 }
 
-/// Formats the result of one row: its claims, its table, and how it was measured.
-pub(crate) fn format_section(saved: &SavedResult) -> String {
+/// Formats the result of a run that has just ended, with its verdicts.
+pub(crate) fn format_run(saved: &SavedResult) -> String {
+    let mut text = format_section(saved);
+    let load = &saved.facts;
+    text += &wrap_item(&format!(
+        "Others used {} % of the machine meanwhile (load average at the end {}).",
+        load.others_percent, load.load_average
+    ));
+    let Some(verdict) = ClaimVerdict::of_all(&saved.result.claims) else { return text };
+
+    text.push('\n');
+    add_head(&mut text, &["claim", "threshold", "target", "measured", "verdict"]);
+    for claim in &saved.result.claims {
+        let [threshold, target, value] =
+            [claim.threshold, claim.target, claim.value].map(|value| with_unit(value, &claim.unit));
+        add_line(&mut text, &[&claim.name, &threshold, &target, &value, claim.verdict().label()]);
+    }
+    text + &format!("\n{}: {}\n", saved.row, verdict.label())
+}
+
+/// Formats the result of one row: its table, and how it was measured.
+fn format_section(saved: &SavedResult) -> String {
     let title = ALL_ROWS.iter().find(|row| row.name == saved.row).map_or("", |row| row.title);
     let mut text = format!("### {}\n\n{title}.\n\n", saved.row);
-    if !saved.result.claims.is_empty() {
-        add_head(&mut text, &["claim", "threshold", "target", "measured", "verdict"]);
-        for claim in &saved.result.claims {
-            let [threshold, target, value] =
-                [claim.threshold, claim.target, claim.value].map(|value| with_unit(value, &claim.unit));
-            add_line(&mut text, &[&claim.name, &threshold, &target, &value, claim.verdict().label()]);
-        }
-        text.push('\n');
-    }
     let table = &saved.result.table;
     if !table.lines.is_empty() {
         add_head(&mut text, &as_strs(&table.head));
@@ -90,15 +102,12 @@ fn format_facts(saved: &SavedResult) -> String {
     let facts = &saved.facts;
     let quick = if saved.quick { ", **quick**: short rounds" } else { "" };
     wrap_item(&format!(
-        "{}, commit {}, {} ({} cores), Linux {}{quick}. Others used {} % of the machine meanwhile (load average at \
-         the end {}). {}.",
+        "{}, commit {}, {} ({} cores), Linux {}{quick}. {}.",
         facts.date,
         facts.commit,
         facts.processor,
         facts.cores,
         facts.kernel,
-        facts.others_percent,
-        facts.load_average,
         facts.versions.join("; "),
     ))
 }
@@ -163,9 +172,18 @@ mod tests {
         let updated = update_page(&page, &[saved_result()]).unwrap();
         assert!(updated.starts_with("intro\n") && updated.ends_with("\noutro\n"), "{updated}");
         assert!(!updated.contains("STALE"), "{updated}");
-        assert!(updated.contains("rate 2.51 x (quick)") && updated.contains("threshold met"), "{updated}");
+        assert!(updated.contains("rate 2.51 x (quick)"), "{updated}");
         assert_eq!(updated.matches("never run").count(), ALL_ROWS.len() - 1);
         assert_eq!(update_page(&updated, &[saved_result()]).unwrap(), updated, "a second update changes nothing");
+    }
+
+    #[test]
+    fn only_a_run_shows_verdicts_and_the_load_of_the_machine() {
+        let page = format_results(&[saved_result()]);
+        let run = format_run(&saved_result());
+        for text in ["threshold met", "load average"] {
+            assert!(run.contains(text) && !page.contains(text), "{text}");
+        }
     }
 
     #[test]

@@ -6,8 +6,7 @@ use crate::{context::BenchContext, results::RowResult};
 
 pub(crate) async fn run(context: &BenchContext) -> anyhow::Result<RowResult> {
     let page = context.paths.root.join("docs/internals/load-balancing.md");
-    ensure!(page.is_file(), "docs/internals/load-balancing.md is missing: `./x sim` writes it");
-    let note = "The figures are in [load-balancing.md](load-balancing.md), which `./x sim` writes, beside these \
-                thresholds and targets.";
+    ensure!(page.is_file(), "docs/internals/load-balancing.md is missing");
+    let note = "`./x sim` measures this row. The figures are in [load-balancing.md](load-balancing.md).";
     Ok(RowResult { notes: vec![note.to_owned()], ..RowResult::default() })
 }
