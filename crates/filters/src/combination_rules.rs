@@ -96,7 +96,7 @@ fn check_sharing(name: &str, index: usize, stack: &FilterStack, route: RouteCont
     problems
 }
 
-/// Parameters that `rewrite` uses but the route's path does not have.
+/// Parameters that `rewrite` uses but the route's path does not have, and groups that its pattern does not have.
 pub(crate) fn unknown_path_parameters(filters: &[RouteFilter], path: &str) -> Vec<FilterProblem> {
     let used = filters.iter().enumerate().find(|(_, used)| used.filter == RewriteFilter::NAME);
     let built = used.and_then(|(index, used)| {
@@ -106,11 +106,12 @@ pub(crate) fn unknown_path_parameters(filters: &[RouteFilter], path: &str) -> Ve
     let Some((index, rewrite)) = built else { return Vec::new() };
     let known: Vec<_> = path.split('/').filter_map(parameter_name).collect();
     let unknown = rewrite.parameters().filter(|name| !known.contains(name));
-    unknown
-        .map(|name| {
-            FilterProblem::in_filter(index, "to", format!("the route's path {path:?} has no parameter {{{name}}}"))
-        })
-        .collect()
+    let parameters = unknown.map(|name| format!("the route's path {path:?} has no parameter {{{name}}}"));
+    let groups = rewrite
+        .unknown_groups()
+        .into_iter()
+        .map(|name| format!("the pattern has no group {name:?}; if text follows a group, write it as in ${{1}}_small"));
+    parameters.chain(groups).map(|reason| FilterProblem::in_filter(index, "to", reason)).collect()
 }
 
 /// `size` of `{size}`, `rest` of `{*rest}`.

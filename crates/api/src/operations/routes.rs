@@ -148,7 +148,10 @@ pub(super) fn check_idempotence(catalog: &Catalog, function: &FunctionName, idem
         |qualifier: &Qualifier| known.map_or(*qualifier == Qualifier::Latest, |known| known.follows_newest(qualifier));
     let followers = catalog.routes_to(function).filter(|route| follows(&route.spec.qualifier));
     let problems = followers.flat_map(|route| {
-        let problems = check_route(&route.spec, false);
+        // A route of an older build may have other problems, which must not stop a deploy.
+        let unrelated = check_route(&route.spec, true);
+        let mut problems = check_route(&route.spec, false);
+        problems.retain(|problem| !unrelated.contains(problem));
         problems.into_iter().map(move |problem| format!("route \"{}\": {problem}", route.name.name))
     });
     let problems: Vec<_> = problems.take(MAX_NAMED).collect();

@@ -133,3 +133,17 @@ fn a_rewrite_may_only_use_parameters_of_the_routes_path() {
     let found = places("/t/{size}");
     assert!(found.len() == 1 && found[0].starts_with("filters[0].to: ") && found[0].contains("{rest}"), "{found:?}");
 }
+
+#[test]
+fn a_rewrite_may_only_use_groups_of_its_pattern() {
+    for (to, unknown) in
+        [("/$0/${1}_s/$id/$2/$$3/$", None), ("/$1_s", Some("1_s")), ("/$3", Some("3")), ("/${name}", Some("name"))]
+    {
+        let filter = json!({ "use": "rewrite", "regex": "^/(.)/(?<id>.)", "to": to });
+        let route =
+            serde_json::from_value(json!({ "path": "/{*rest}", "function": "f", "filters": [filter] })).unwrap();
+        let problems = check_route(&route, true);
+        let named: Vec<_> = problems.iter().filter_map(|problem| problem.why.split('"').nth(1)).collect();
+        assert_eq!(named, Vec::from_iter(unknown), "{to}");
+    }
+}

@@ -178,6 +178,10 @@ impl AuthFilter {
         }
         let value = headers.get(&self.header)?.as_bytes();
         let key = if self.header == AUTHORIZATION { bearer_token(headers)?.as_bytes() } else { value };
+        // Hashing an unset shell variable gives the digest of the empty key.
+        if key.is_empty() {
+            return None;
+        }
         let digest: [u8; 32] = sha2::Sha256::digest(key).into();
         let found = self.key_digests.iter().fold(Choice::from(0), |found, known| found | digest.ct_eq(&known.0));
         bool::from(found).then_some(CallerId::Key(digest))

@@ -147,6 +147,23 @@ impl RewriteFilter {
         })
     }
 
+    /// The groups that `to` uses but the pattern does not have. They would be replaced by nothing.
+    pub(crate) fn unknown_groups(&self) -> Vec<&str> {
+        let Self::Regex { regex, to } = self else { return Vec::new() };
+        let is_known = |name: &str| match name.parse::<usize>() {
+            Ok(number) => number < regex.captures_len(),
+            Err(_) => regex.capture_names().any(|known| known == Some(name)),
+        };
+
+        // `$$` is a dollar sign.
+        let after_dollars = to.split("$$").flat_map(|part| part.split('$').skip(1));
+        let names = after_dollars.filter_map(|text| match text.strip_prefix('{') {
+            Some(braced) => braced.split_once('}').map(|(name, _)| name),
+            None => text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_').next(),
+        });
+        names.filter(|name| !name.is_empty() && !is_known(name)).collect()
+    }
+
     /// The new path; `None` if it does not change. `path` is in normal form.
     pub(crate) fn rewrite_path<'a>(
         &self,

@@ -32,7 +32,7 @@ fn hash(key: &str) -> String {
 
 #[test]
 fn only_known_keys_are_accepted() {
-    let auth = auth(&json!({ "keys": [hash("first"), hash("second")] })).unwrap();
+    let auth = auth(&json!({ "keys": [hash("first"), hash("second"), hash("")] })).unwrap();
     let first = auth.authenticate(&headers(&[("x-api-key", "first")])).unwrap();
     let second = auth.authenticate(&headers(&[("x-api-key", "second")])).unwrap();
     assert_ne!(first, second, "limits count them separately");
