@@ -39,17 +39,22 @@ pub(crate) fn is_harmless(content_type: &str) -> bool {
     !may_be_list(content_type) && HARMLESS_TYPES.iter().any(|harmless| harmless.eq_ignore_ascii_case(essence))
 }
 
-/// Whether a browser may read this `content-type` as several types, of which it takes the last. A comma is only safe
-/// in a plainly quoted parameter, as in `codecs="vp8, opus"`: parsers disagree about escapes and stray quotes.
+/// Whether a browser may read this `content-type` as several types, of which it takes the last. A comma is safe in a
+/// plainly quoted parameter, as in `codecs="vp8, opus"` (parsers disagree about escapes and stray quotes), and in a
+/// parameter that no slash follows, as in the `codecs=vp8,opus` of browsers' recordings.
 pub(crate) fn may_be_list(content_type: &str) -> bool {
+    let Some((first, others)) = content_type.split_once(',') else { return false };
+    if first.contains(';') && !others.contains('/') {
+        return false;
+    }
+
     let is_plainly_quoted = |parameter: &str| {
         let Some((name, quoted)) = parameter.trim_ascii().split_once("=\"") else { return false };
         !name.contains(',') && quoted.ends_with('"')
     };
     let has_odd_quoting = |part: &str| part.contains('\\') || !matches!(part.matches('"').count(), 0 | 2);
     let mut parts = content_type.split(';');
-    content_type.contains(',')
-        && parts.any(|part| has_odd_quoting(part) || (part.contains(',') && !is_plainly_quoted(part)))
+    parts.any(|part| has_odd_quoting(part) || (part.contains(',') && !is_plainly_quoted(part)))
 }
 
 #[cfg(test)]
@@ -58,7 +63,13 @@ mod tests {
 
     #[test]
     fn only_listed_types_are_harmless() {
-        for harmless in ["image/png", "IMAGE/Jpeg", "text/plain ; charset=utf-8", "video/webm; codecs=\"vp8, opus\""] {
+        for harmless in [
+            "image/png",
+            "IMAGE/Jpeg",
+            "text/plain ; charset=utf-8",
+            "video/webm; codecs=\"vp8, opus\"",
+            "video/webm;codecs=vp8,opus",
+        ] {
             assert!(is_harmless(harmless), "{harmless}");
         }
         for other in [
@@ -71,6 +82,7 @@ mod tests {
             "multipart/x-mixed-replace; boundary=a",
             "image/png,text/html",
             "image/png;a=b,text/html",
+            "video/webm;codecs=vp8,opus,text/html",
             "image/png;a=\"b\",text/html",
             "image/png;a=\"b\",text/html;c=\"d\"",
             "image/png;a=\"b\\\",text/html;c=\"",

@@ -68,7 +68,9 @@ impl ObjectHeaders {
         };
 
         let stored = String::from_utf8_lossy(stored.as_bytes());
-        let mut directives: Vec<_> = stored.split(',').map(|directive| limit_directive(directive.trim())).collect();
+        // `stale-while-revalidate` and `stale-if-error` would add to the age.
+        let kept = stored.split(',').map(str::trim).filter(|text| !text.to_ascii_lowercase().starts_with("stale-"));
+        let mut directives: Vec<_> = kept.map(&mut limit_directive).collect();
         if !is_limited {
             directives.push(format!("max-age={seconds}"));
         }
@@ -115,6 +117,7 @@ mod tests {
             ("max-age=60", "max-age=60"),
             ("public, Max-Age=31536000, s-maxage=\"900\", immutable", "public, max-age=100, s-maxage=100, immutable"),
             ("private", "private, max-age=100"),
+            ("max-age=3600, stale-while-revalidate=86400, Stale-If-Error=86400", "max-age=100"),
             ("no-store", "no-store"),
             ("no-cache", "no-cache"),
             ("max-age=soon", "max-age=0"),
