@@ -50,10 +50,11 @@ async fn set(context: &CommandContext, args: &SecretSetArgs) -> Result<(), CliEr
         (None, Some(SecretText(from))) => read_value(from)?,
         (None, None) => String::new(),
     };
-    for oddity in find_oddities(&value) {
+    let oddities = find_oddities(&value);
+    let value = SecretValue::new(&value).map_err(CliError::bad_request)?;
+    for oddity in oddities {
         output::print_note(format_args!("warning: the value {oddity}; it is stored like that"));
     }
-    let value = SecretValue::new(&value).map_err(CliError::bad_request)?;
     let client = context.connect().await?;
     let request = SetSecretRequest {
         namespace: name.namespace.to_string(),

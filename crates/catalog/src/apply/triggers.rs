@@ -46,7 +46,11 @@ impl Catalog {
         let namespace = &function.name.namespace;
         let other = self.trigger(namespace, label).filter(|(owner, _)| owner.name != function.name);
         if let Some((owner, _)) = other {
-            let why = format!("function {} has a trigger with this name already; take another one", owner.name);
+            let why = format!(
+                "function {} has a trigger with this name already; remove that trigger or function first, or choose \
+                 another name",
+                owner.name
+            );
             return Err(refuse(Code::Conflict, why));
         }
         if function.reachable(&spec.qualifier).is_empty() {
