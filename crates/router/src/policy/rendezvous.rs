@@ -11,12 +11,13 @@ use super::{Candidates, LatencyModel, PolicyParams};
 const MAX_RANK: usize = 8;
 
 /// The first allowed node in the function's order whose load is within its bound. `None`: choose a node as for any
-/// other call.
+/// other call. `calls_per_process` is how many concurrent calls one process takes.
 pub fn choose_warm_node(
     candidates: &impl Candidates,
     model: &LatencyModel,
     params: &PolicyParams,
     function: u64,
+    calls_per_process: u32,
     now: u64,
 ) -> Option<usize> {
     let mut last_weight = u64::MAX;
@@ -28,11 +29,29 @@ pub fn choose_warm_node(
         let candidate = candidates.candidate(index);
         let load = candidate.stats.estimate_load(candidate.slots, model, params, now);
         let bound = candidate.slots * model.background_load().max(1.0) * params.warm_bound;
-        if load.busy + 1.0 <= bound {
+        // Calls that wait for I/O are not busy, but each needs a place in a process.
+        let calls = f64::from(candidate.stats.in_flight());
+        let has_place = || {
+            calls < candidate.slots * f64::from(calls_per_process)
+                || calls <= candidate.slots * calls_per_slot(candidates) * params.warm_bound
+        };
+        if load.busy + 1.0 <= bound && has_place() {
             return Some(index);
         }
     }
     None
+}
+
+/// This gateway's calls in flight, per slot of the allowed nodes.
+fn calls_per_slot(candidates: &impl Candidates) -> f64 {
+    let mut calls = 0.0;
+    let mut slots = 0.0;
+    for index in (0..candidates.count()).filter(|index| candidates.is_allowed(*index)) {
+        let candidate = candidates.candidate(index);
+        calls += f64::from(candidate.stats.in_flight());
+        slots += candidate.slots;
+    }
+    calls / slots
 }
 
 /// A hash of a version of a function. It is the same on every node, and takes eight bytes at a time, because each call
@@ -58,12 +77,15 @@ fn weight(function: u64, node: u64) -> u64 {
 mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
-    use super::{super::candidates::fake::FakeCandidates, *};
+    use super::{
+        super::{ReportedLoad, candidates::fake::FakeCandidates},
+        *,
+    };
     use crate::Config;
 
     fn warm_node(candidates: &FakeCandidates, function: u64) -> Option<usize> {
         let params = PolicyParams::from(&Config::default());
-        choose_warm_node(candidates, &LatencyModel::new(&params, 1), &params, function, 1)
+        choose_warm_node(candidates, &LatencyModel::new(&params, 1), &params, function, 80, 1)
     }
 
     #[test]
@@ -99,6 +121,27 @@ mod tests {
         for (function, before) in before.into_iter().enumerate() {
             let after = warm_node(&candidates, function as u64).unwrap();
             assert!(after != 3 && (before == 3 || after == before), "{function}");
+        }
+    }
+
+    #[test]
+    fn calls_that_wait_for_io_spread_once_they_need_more_processes_than_a_node_has_slots() {
+        for (calls_per_process, expected) in [(1, 20..=34), (80, 80..=80)] {
+            let candidates = FakeCandidates::new(3);
+            let params = PolicyParams::from(&Config::default());
+            let model = LatencyModel::new(&params, 1);
+            for stats in &candidates.stats {
+                stats.begin_call();
+                stats.record_report(ReportedLoad { in_flight: 1, busy: 0, wait: 0.0 }, 4.0, &model, 1);
+                stats.end_call();
+            }
+
+            for _ in 0..80 {
+                let node = choose_warm_node(&candidates, &model, &params, 5, calls_per_process, 1).unwrap();
+                candidates.stats[node].begin_call();
+            }
+            let most = candidates.stats.iter().map(|stats| stats.in_flight()).max().unwrap();
+            assert!(expected.contains(&most), "{most} calls on one node, {calls_per_process} per process");
         }
     }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use onrush_invoke::CallTarget;
-use onrush_types::{NodeId, RuntimeKind};
+use onrush_types::{NodeId, ProcessSpec, RuntimeKind};
 use tokio::time::Instant;
 
 use super::Router;
@@ -28,8 +28,8 @@ struct CallCandidates<'a> {
     allows_excluded: bool,
     /// The concurrency cap of the function, if it is so low that not every node has a share.
     low_cap: Option<u32>,
-    /// The function runs as processes, so its calls should go where some are warm.
-    has_processes: bool,
+    /// Set if the function runs as processes, so its calls should go where some are warm.
+    calls_per_process: Option<u32>,
     now: u64,
 }
 
@@ -110,11 +110,9 @@ impl Router {
         // A call that has failed before does not wait for probes.
         let call = CallContext { function: candidates.function, now: candidates.now, may_probe: tried.is_empty() };
         let Self { model, params, .. } = self;
-        let warm_node = if candidates.has_processes {
-            policy::choose_warm_node(&candidates, model, params, call.function, call.now)
-        } else {
-            None
-        };
+        let warm_node = candidates
+            .calls_per_process
+            .and_then(|calls| policy::choose_warm_node(&candidates, model, params, call.function, calls, call.now));
         let choice = match warm_node {
             Some(index) => NodeChoice::Send(index),
             None => policy::choose_node(&candidates, model, params, call, &mut || self.entropy.next_u64()),
@@ -167,7 +165,9 @@ impl Router {
             tried,
             allows_excluded: false,
             low_cap: cap.filter(|cap| usize::try_from(*cap).is_ok_and(|cap| cap < endpoints.list.len())),
-            has_processes: version.is_some_and(|version| version.spec.runtime == RuntimeKind::Process),
+            calls_per_process: version
+                .filter(|version| version.spec.runtime == RuntimeKind::Process)
+                .map(|version| calls_per_process(version.spec.process)),
             now: self.micros_since_start(Instant::now()),
         }
     }
@@ -202,6 +202,13 @@ impl Router {
         let index = if tried.is_empty() { endpoints.sample(random) } else { None };
         index.map(|index| Arc::clone(&endpoints.list[index].node))
     }
+}
+
+/// How many concurrent calls one process takes. A worker's own default for HTTP servers may differ, which only changes
+/// how soon calls spread.
+fn calls_per_process(process: ProcessSpec) -> u32 {
+    const OF_HTTP_SERVER: u32 = 80;
+    process.calls.unwrap_or(if process.http { OF_HTTP_SERVER } else { 1 })
 }
 
 /// The key of the latency and of the warm nodes of a version.
