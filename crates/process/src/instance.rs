@@ -21,7 +21,7 @@ use crate::{
     orphan_reaper::{OrphanReaper, TrackedGroup},
     package::{BOOTSTRAP, UnpackedPackage},
     process_command::{EndpointVariable, build_command},
-    process_tree::ProcessTree,
+    process_tree::{ProcessTree, is_alive},
     runtime_api_session::{ProcessPhase, RuntimeApiSession},
     start_clock::{StartClock, StartCost},
 };
@@ -248,8 +248,14 @@ impl ProcessInstance {
     pub(crate) fn freeze(&self) {
         let tree = self.read_tree();
         if !tree.has_workers() {
-            self.frozen.lock().extend(tree.pids().filter(|pid| kill_process(*pid, Signal::STOP).is_ok()));
+            let running = tree.pids().filter(|pid| is_alive(*pid));
+            self.frozen.lock().extend(running.filter(|pid| kill_process(*pid, Signal::STOP).is_ok()));
         }
+    }
+
+    /// Whether one of the frozen processes was killed. Its parent is frozen too, so it cannot report that by exiting.
+    pub(crate) fn was_killed_while_frozen(&self) -> bool {
+        !self.frozen.lock().iter().copied().all(is_alive)
     }
 
     pub(crate) fn resume(&self) {

@@ -82,6 +82,12 @@ impl ProcessTree {
     }
 }
 
+/// Whether the process exists and is not a zombie.
+pub(crate) fn is_alive(pid: Pid) -> bool {
+    // The state follows the name, which may contain anything.
+    read_file(pid, "stat").rsplit_once(") ").is_some_and(|(_, fields)| !fields.starts_with(['Z', 'X']))
+}
+
 fn folder_of(pid: Pid) -> PathBuf {
     PathBuf::from(format!("/proc/{}", pid.as_raw_nonzero()))
 }

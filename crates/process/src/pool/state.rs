@@ -19,7 +19,7 @@ pub(super) trait PooledProcess {
 
 impl PooledProcess for ProcessInstance {
     fn has_ended(&self) -> bool {
-        self.session.end_reason().is_some()
+        self.session.end_reason().is_some() || self.was_killed_while_frozen()
     }
 
     fn set_frozen(&self, is_frozen: bool) {

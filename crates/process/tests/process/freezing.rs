@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use onrush_process::Config;
 use onrush_runtime::Runtime as _;
+use rustix::process::{Pid, Signal, kill_process};
 
 use super::bench::{Bench, HEAD, bench, is_running, wait_until};
 
@@ -29,6 +30,18 @@ async fn the_last_process_is_frozen_with_its_children_and_resumed_by_a_call() {
         wait_until("both processes to freeze", || pids.split(' ').all(is_frozen)).await;
         assert_eq!(bench.get_root().await.unwrap(), pids);
     }
+}
+
+#[tokio::test]
+async fn a_program_that_loses_a_process_while_it_is_frozen_is_replaced() {
+    let bench = bench(config(), &program()).await;
+    let pids = bench.get_root().await.unwrap();
+    wait_until("both processes to freeze", || pids.split(' ').all(is_frozen)).await;
+
+    let (parent, child) = pids.split_once(' ').unwrap();
+    kill_process(Pid::from_raw(child.parse().unwrap()).unwrap(), Signal::KILL).unwrap();
+    wait_until("its parent to be ended", || !is_running(parent)).await;
+    assert_ne!(bench.get_root().await.unwrap(), pids);
 }
 
 #[tokio::test]
