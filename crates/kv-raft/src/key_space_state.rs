@@ -51,6 +51,10 @@ impl StateMachine for KeySpaceState {
         if keys.timeline.is_some() { ClusterVersion::ONE_MEMBERSHIP } else { VERSION }
     }
 
+    fn estimated_bytes(keys: &KeySpace) -> u64 {
+        keys.stored_bytes(None)
+    }
+
     fn encode_snapshot(&self) -> Vec<u8> {
         encode_key_space(Self::version(&self.keys), &self.keys)
     }

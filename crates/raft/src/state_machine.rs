@@ -45,6 +45,11 @@ pub trait StateMachine: Clone + Default + fmt::Debug + Send + Sync + 'static {
     /// The version that each member must support while the group has this state.
     fn version(view: &Self::View) -> ClusterVersion;
 
+    /// About the size that a snapshot would have now. It is asked often; 0 if it is not known cheaply.
+    fn estimated_bytes(_view: &Self::View) -> u64 {
+        0
+    }
+
     /// The whole state, in bytes that name their version. Equal states must have equal bytes on every node.
     fn encode_snapshot(&self) -> Vec<u8>;
 

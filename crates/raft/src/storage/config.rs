@@ -22,7 +22,8 @@ pub struct StorageConfig {
     /// Maximum size of a snapshot from a peer. A larger state could not be sent to a new node, so the catalog is full
     /// at a quarter of this.
     pub max_snapshot: ByteSize,
-    /// Size of the log at which a snapshot replaces its older entries. A log may grow to the size of its snapshot.
+    /// Size of the log at which a snapshot replaces its older entries. A log may grow to the size of its snapshot, or
+    /// to a quarter more than the stored keys.
     pub max_log: ByteSize,
     /// Maximum size of one read of the log. The first entry is returned whatever its size.
     pub max_read: ByteSize,
