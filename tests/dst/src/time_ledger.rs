@@ -24,7 +24,7 @@ struct Credential {
 
 #[derive(Debug, Default)]
 pub(crate) struct TimeLedger {
-    /// Whether most clocks are right, and have been for long enough that every node must know the true time.
+    /// Whether most clocks are right, and have been for long enough that every member must know the true time.
     pub(crate) is_time_right: bool,
     pub(crate) members: BTreeSet<NodeId>,
     /// The oldest first. The next one is issued when the last one has expired.
@@ -41,7 +41,8 @@ impl TimeLedger {
         true_ms: u64,
     ) -> Result<(), String> {
         let error_ms = clock.now_ms().abs_diff(true_ms);
-        if self.is_time_right && error_ms > TOLERANCE_MS {
+        // A node that was down from before its removal until all members were replaced has no clocks left to ask.
+        if self.is_time_right && self.members.contains(&node) && error_ms > TOLERANCE_MS {
             return Err(format!("the time of node {node} is wrong by {error_ms} ms, although most clocks are right"));
         }
 
