@@ -30,10 +30,12 @@ def probes(binary: Path) -> Figures:
 
 
 def impatient(binary: Path) -> Figures:
-    """2,000 clients that retry immediately, beside 8 clients. A call computes for about 17 ms."""
+    """2,000 clients that retry immediately, beside 8 clients. A call computes for 17 ms."""
     with cluster(binary, 1) as [node]:
         node.deploy_component("work", WORK)
-        url = node.url("/function/work?us=17000")
+        # The guest counts steps, so its time depends on the machine. At 17 ms, 2,000 calls do not fit into 30 s.
+        rate = rate_between(successes(hey(node.url("/function/work?us=17000"), "-z", "3s", "-c", "8")), 1, 3)
+        url = node.url(f"/function/work?us={round(17_000 * rate * 0.017)}")
         before = rate_between(successes(hey(url, "-z", "5s", "-c", "8")), 1, 5)
         flood = hey(url, "-z", "20s", "-t", "30", "-c", "2000")
         after = rate_between(successes(hey(url, "-z", "5s", "-c", "8")), 1, 5)
