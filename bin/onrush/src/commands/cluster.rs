@@ -76,10 +76,14 @@ async fn status(context: &CommandContext) -> Result<(), CliError> {
     // An older build reports neither groups nor copies.
     if has_groups {
         output::print_line(format_args!("{:<10}{}", "copies", describe_copies(&status)))?;
-        output::print_line(format_args!("\n{}", group_table(&status)))?;
     }
     let notes = node_notes(&status);
+    let groups = group_table(&status);
+    // Scripts read the first table as the nodes.
     output::print_line(format_args!("\n{}", node_table(status.nodes)))?;
+    if has_groups {
+        output::print_line(format_args!("\n{groups}"))?;
+    }
     if notes.is_empty() { Ok(()) } else { output::print_line(format_args!("\n{}", notes.join("\n"))) }
 }
 
