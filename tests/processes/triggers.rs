@@ -207,7 +207,7 @@ async fn messages_of_a_broker_start_functions() {
     let connect = async || TcpStream::connect(port.address()).await.map_err(|error| error.to_string());
     let (client, _) = wait::until("the broker", TIMEOUT, connect).await;
     let mut client = BufReader::new(client);
-    client.write_all(b"CONNECT {\"verbose\":false}\r\nSUB _INBOX.a 1\r\n").await.unwrap();
+    client.write_all(b"CONNECT {\"verbose\":false,\"headers\":true}\r\nSUB _INBOX.a 1\r\n").await.unwrap();
 
     let settings = format!("{SETTINGS}max-body = \"4KiB\"\n[tune.nats]\nservers = [\"nats://{}\"]\n", port.address());
     let cluster = Cluster::start_with(EXE, 1, &settings).await;
@@ -228,6 +228,14 @@ async fn messages_of_a_broker_start_functions() {
     }
     ask_broker(&mut client, "orders.new", &"x".repeat(5_000)).await;
     wait_for_trigger(&cluster, "active", "nats stream get ORDERS 3").await;
+
+    // The client library closes its connection at such a header.
+    let (head, body) = ("NATS/1.0\r\nOrder Id: 8\r\n\r\n", "{\"order\":8}");
+    let publish = format!("HPUB orders.new {} {}\r\n{head}{body}\r\n", head.len(), head.len() + body.len());
+    client.write_all(publish.as_bytes()).await.unwrap();
+    let events = results.wait_for("the call for a message with an invalid header", |events| events.len() >= 3).await;
+    assert_eq!(events[2], serde_json::json!({ "order": 8 }));
+    wait_for_trigger(&cluster, "active", "message 4 of stream ORDERS has invalid headers").await;
 }
 
 /// Publishes a message, and waits for the answer of JetStream.

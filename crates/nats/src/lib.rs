@@ -5,5 +5,6 @@ mod config;
 mod headers; // headers of messages as headers of requests
 mod metrics;
 mod source; // follows the streams
+mod unreadable; // messages whose headers the client library refuses
 
 pub use self::{config::Config, source::NatsSource};

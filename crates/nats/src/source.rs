@@ -1,13 +1,18 @@
 //! [`NatsSource`] follows a stream for each trigger, with a durable consumer of its own.
 
-use std::{convert::Infallible, future::pending, sync::Arc, time::Duration};
+use std::{
+    convert::Infallible,
+    future::pending,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use async_nats::{
     Client,
     connection::State,
     jetstream::{
-        self, AckKind, Message,
-        consumer::{AckPolicy, pull},
+        self, AckKind, Context, Message,
+        consumer::{AckPolicy, PullConsumer, pull},
         stream::RetentionPolicy,
     },
 };
@@ -25,6 +30,7 @@ use crate::{
     Config,
     headers::{MessageHeaders, convert_headers},
     metrics::{self, ConsumerGauges},
+    unreadable::UnreadableMessages,
 };
 
 /// After this time, the broker sends a message again whose call was refused.
@@ -76,6 +82,7 @@ impl NatsSource {
             filter_subject: subject.unwrap_or_default().to_owned(),
             ..pull::Config::default()
         };
+        let connects = count_connects(&client);
         let consumer = broker.create_consumer_on_stream(consumer, stream).await;
         let consumer = consumer.map_err(|error| format!("stream {stream}: {error}"))?;
         let messages = consumer.messages().await.map_err(|error| format!("stream {stream}: {error}"))?;
@@ -97,8 +104,46 @@ impl NatsSource {
         tokio::select! {
             ended = task => ended.map_err(|error| error.to_string())?,
             never = report_connection(&client, events) => match never {},
+            never = recover_after_reconnects(&broker, &consumer, events, connects) => match never {},
         }
     }
+}
+
+fn count_connects(client: &Client) -> u64 {
+    client.statistics().connects.load(Ordering::Relaxed)
+}
+
+/// A message with unreadable headers shows only as a new connection: see [`crate::unreadable`].
+async fn recover_after_reconnects(
+    broker: &Context,
+    consumer: &PullConsumer,
+    events: &EventSink,
+    mut known_connects: u64,
+) -> Infallible {
+    loop {
+        sleep(CONNECTION_CHECK_INTERVAL).await;
+        let connects = count_connects(&broker.client());
+        if std::mem::replace(&mut known_connects, connects) == connects {
+            continue;
+        }
+        if let Err(error) = accept_unreadable(broker, consumer, events).await {
+            warn!(trigger = %events.name(), error, "cannot check for messages with invalid headers after a reconnect");
+        }
+    }
+}
+
+async fn accept_unreadable(broker: &Context, consumer: &PullConsumer, events: &EventSink) -> Result<(), String> {
+    let info = consumer.get_info().await.map_err(|error| error.to_string())?;
+    let stream = &info.stream_name;
+    let mut unreadable = UnreadableMessages::new(broker, &info);
+    while let Some(message) = unreadable.next().await? {
+        let sequence = message.info().map_err(|error| error.to_string())?.stream_sequence;
+        warn!(trigger = %events.name(), stream, sequence, "message has invalid headers, which are left out");
+        events
+            .report_refusal(&format!("message {sequence} of stream {stream} has invalid headers, which were left out"));
+        accept(events, stream, message).await?;
+    }
+    Ok(())
 }
 
 /// Reports a lost connection, which the stream of messages notices only after half a minute.
