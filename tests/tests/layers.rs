@@ -12,6 +12,7 @@ use std::{
 const LAYERS: &[(&str, u8)] = &[
     ("onrush-types", 0),
     ("onrush-seams", 0),
+    ("onrush-system", 0),
     ("onrush-catalog", 1),
     ("onrush-egress", 1),
     ("onrush-invoke", 1),

@@ -13,7 +13,7 @@ use std::{
     },
 };
 
-use onrush_seams::{DiskReserve, DiskSpace, sync_dir};
+use onrush_system::{DiskReserve, DiskSpace, sync_dir};
 use onrush_types::{ArtifactRef, Digest};
 use tokio::time::Instant;
 use tracing::{debug, error, warn};

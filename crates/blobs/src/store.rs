@@ -12,7 +12,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, future::BoxFuture};
 use onrush_catalog::{ArtifactError, ArtifactPeers, ArtifactStore, ByteStream, Catalog, Inventory, InventoryRequest};
-use onrush_seams::DiskReserve;
+use onrush_system::DiskReserve;
 use onrush_types::{ArtifactRef, ClusterVersion, ClusterView, Digest, NodeId};
 use tokio::{
     sync::{Notify, OwnedSemaphorePermit, Semaphore, SemaphorePermit, watch},

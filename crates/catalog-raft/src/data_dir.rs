@@ -19,7 +19,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use onrush_seams::sync_dir;
+use onrush_system::sync_dir;
 use onrush_types::{ClusterId, Label, NodeId, RequestId};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 

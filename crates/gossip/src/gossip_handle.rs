@@ -12,7 +12,8 @@ use std::{
 };
 
 use chitchat::{Chitchat, ChitchatConfig, ChitchatHandle, ChitchatId, FailureDetectorConfig, spawn_chitchat};
-use onrush_seams::{DatagramSocket, LogLimit, Network};
+use onrush_seams::{DatagramSocket, Network};
+use onrush_system::LogLimit;
 use onrush_types::{ClusterId, ClusterView, NodeAddresses, NodeId, NodeInfo};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};

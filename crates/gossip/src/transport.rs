@@ -21,7 +21,8 @@ use chitchat::{
     transport::{RecvOutcome, SendOutcome, Socket, Transport, UdpSocket},
 };
 use futures::FutureExt as _;
-use onrush_seams::{DatagramSocket, LogLimit};
+use onrush_seams::DatagramSocket;
+use onrush_system::LogLimit;
 use onrush_types::ClusterId;
 use tokio::time::Instant;
 use tracing::warn;

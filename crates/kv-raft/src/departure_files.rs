@@ -8,7 +8,7 @@ use std::{
 };
 
 use onrush_raft::{Departure, GroupId};
-use onrush_seams::sync_dir;
+use onrush_system::sync_dir;
 
 use crate::group_host::group_dir;
 

@@ -161,7 +161,7 @@ async fn open_storage(dir: &Path, group: GroupId, config: &StorageConfig) -> Res
     let open = move || {
         fs::create_dir_all(&path).map_err(|cause| HostError::Directory { path: path.clone(), cause })?;
         if let Some(parent) = path.parent() {
-            let sync = onrush_seams::sync_dir(parent);
+            let sync = onrush_system::sync_dir(parent);
             sync.map_err(|cause| HostError::Directory { path: parent.to_owned(), cause })?;
         }
         Ok(onrush_raft::storage::open(&path, &config)?)

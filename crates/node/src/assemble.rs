@@ -7,7 +7,7 @@ use onrush_catalog_raft::{
     BootstrapOptions, DataDir, JoinContext, NodeIdentity, NodeRegistration, find_identity, join_service, member_service,
 };
 use onrush_gossip::GossipSocket;
-use onrush_seams::{NameCache, Network, OsEntropy, TokioNetwork};
+use onrush_seams::{Network, OsEntropy, TokioNetwork};
 use onrush_stats::CallStats;
 use onrush_types::Label;
 use tokio_util::sync::CancellationToken;
@@ -23,6 +23,7 @@ use crate::{
     health::Health,
     listeners::{ClientListeners, Listeners},
     memory_check::warn_of_quotas_beyond_memory,
+    name_cache::NameCache,
     node_base::NodeBase,
     node_name::default_name,
     own_addresses::OwnAddresses,

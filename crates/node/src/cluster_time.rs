@@ -12,12 +12,13 @@ use std::{
 use onrush_catalog::{Catalog, CatalogStore};
 use onrush_catalog_raft::{DataDir, NodeIdentity};
 use onrush_clock::{ClockSync, ClusterClock, HelloTimeSource, StoredTime, TimeMark, record_rewinds};
-use onrush_seams::{NameCache, Network, SystemClock};
+use onrush_seams::{Network, SystemClock};
 use tokio::{sync::watch, task::spawn_blocking, time::sleep};
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
 use crate::{
+    name_cache::NameCache,
     node_base::NodeBase,
     supervisor::{Stage, Supervisor},
 };

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use onrush_seams::DiskSpace;
+use onrush_system::DiskSpace;
 use rustix::{
     fs::{FallocateFlags, fallocate},
     io::Errno,

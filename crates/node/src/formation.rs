@@ -11,7 +11,7 @@ use std::{
 
 use onrush_catalog::Catalog;
 use onrush_catalog_raft::formation_voters;
-use onrush_seams::sync_dir;
+use onrush_system::sync_dir;
 use onrush_types::NodeId;
 use tokio::sync::watch;
 

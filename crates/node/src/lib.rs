@@ -34,6 +34,7 @@ mod local_state; // stores without a cluster
 mod memory_check; // whether the quotas of the stores fit into memory
 mod metrics;
 mod monitoring; // metrics and log lines about the cluster and the machine
+mod name_cache; // name lookups that survive slow name servers
 mod node_base; // what a node has before it belongs to a cluster
 mod node_name; // the default name
 mod not_ready; // replies to clients before the node is ready

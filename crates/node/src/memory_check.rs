@@ -1,7 +1,7 @@
 //! Reports at the start if the stores may grow beyond this node's memory. A replica keeps its whole group in memory,
 //! and a node that has accepted more than it can hold cannot start again.
 
-use onrush_seams::MemoryLimit;
+use onrush_system::MemoryLimit;
 use tracing::warn;
 
 use crate::{Settings, settings::ComponentSettings};

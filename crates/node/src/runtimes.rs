@@ -7,8 +7,8 @@ use onrush_process::{
     confine::{self, Confinement, Isolation},
 };
 use onrush_runtime::Runtime;
-use onrush_seams::DiskReserve;
 use onrush_store_api::ClusterState;
+use onrush_system::DiskReserve;
 use onrush_wasm::{CompilerProcess, WasmRuntime};
 use tracing::{info, warn};
 

@@ -10,8 +10,8 @@ use onrush_kv::Quota;
 use onrush_kv_raft::{GroupHost, HostContext, ReplicatedStore, StoreGroup, StoredGroups};
 use onrush_objects::{EmbeddedObjects, ObjectsContext, ObservedObjects};
 use onrush_proto::{artifacts::ArtifactClient, stores::StoresClient};
-use onrush_seams::DiskSpace;
 use onrush_store_api::ClusterState;
+use onrush_system::DiskSpace;
 
 use crate::{context::NodeContext, data_paths::data_paths, node_base::NodeBase};
 

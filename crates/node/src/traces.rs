@@ -15,7 +15,7 @@ use std::{
 
 use metrics::Counter;
 use onrush_gateway::{CallRecord, CallSink};
-use onrush_seams::LogLimit;
+use onrush_system::LogLimit;
 use onrush_types::Label;
 use opentelemetry_proto::tonic::trace::v1::Span;
 use tokio::{

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use onrush_egress::AddressRules;
-use onrush_seams::DiskReserve;
+use onrush_system::DiskReserve;
 use serde::{Deserialize, Serialize};
 
 use crate::confine;

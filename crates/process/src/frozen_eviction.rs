@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use onrush_seams::{MemoryHeadroom, MemoryLimit};
+use onrush_system::{MemoryHeadroom, MemoryLimit};
 
 use crate::{Config, metrics, pool::ProcessPool};
 

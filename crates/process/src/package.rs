@@ -15,7 +15,7 @@ use std::{
 };
 
 use onrush_runtime::PrepareError;
-use onrush_seams::DiskSpace;
+use onrush_system::DiskSpace;
 use tempfile::TempDir;
 use zip::{ZipArchive, read::ZipFile, result::ZipError};
 

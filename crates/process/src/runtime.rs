@@ -10,8 +10,9 @@ use std::{
 use async_trait::async_trait;
 use onrush_egress::HostConnector;
 use onrush_runtime::{Artifact, Inspection, PrepareError, Prepared, Runtime};
-use onrush_seams::{MemoryLimit, WallClock};
+use onrush_seams::WallClock;
 use onrush_store_api::ClusterState;
+use onrush_system::MemoryLimit;
 use onrush_types::RuntimeKind;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;

@@ -7,7 +7,7 @@ use std::{fmt::Display, time::Duration};
 
 use bytes::Bytes;
 use http::StatusCode;
-use onrush_seams::LogLimit;
+use onrush_system::LogLimit;
 use onrush_types::{Code, InvocationId, Origin};
 
 use crate::PeerAddress;

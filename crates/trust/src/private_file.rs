@@ -7,7 +7,7 @@ use std::{
     path::Path,
 };
 
-use onrush_seams::sync_dir;
+use onrush_system::sync_dir;
 
 use crate::TrustError;
 

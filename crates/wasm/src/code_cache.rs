@@ -19,7 +19,7 @@ use std::{
 };
 
 use onrush_runtime::CompiledFile;
-use onrush_seams::{DiskReserve, DiskSpace, sync_dir};
+use onrush_system::{DiskReserve, DiskSpace, sync_dir};
 use onrush_types::Digest;
 use sha2::{Digest as _, Sha256};
 use tracing::{debug, warn};

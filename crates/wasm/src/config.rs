@@ -2,7 +2,7 @@
 
 use std::{path::PathBuf, thread::available_parallelism, time::Duration};
 
-use onrush_seams::DiskReserve;
+use onrush_system::DiskReserve;
 use serde::{Deserialize, Serialize};
 
 use crate::EgressConfig;

@@ -17,7 +17,7 @@ use std::{
 };
 
 use onrush_invoke::box_future;
-use rustix::time::{ClockId, clock_gettime};
+use onrush_system::thread_cpu_time;
 use tokio::{
     runtime::Handle,
     task::{AbortHandle, JoinHandle, yield_now},
@@ -164,11 +164,6 @@ impl ComputeClock {
             }
         }
     }
-}
-
-fn thread_cpu_time() -> Duration {
-    let now = clock_gettime(ClockId::ThreadCPUTime);
-    Duration::new(u64::try_from(now.tv_sec).unwrap_or(0), u32::try_from(now.tv_nsec).unwrap_or(0))
 }
 
 /// The moving average after one more call.

@@ -9,8 +9,8 @@ use std::{
 
 use async_trait::async_trait;
 use onrush_runtime::{Artifact, CallPriority, CodePeers, CompiledFile, Inspection, PrepareError, Prepared, Runtime};
-use onrush_seams::MemoryLimit;
 use onrush_store_api::ClusterState;
+use onrush_system::MemoryLimit;
 use onrush_types::{Digest, FunctionName, RuntimeKind};
 use parking_lot::Mutex;
 use tokio::{

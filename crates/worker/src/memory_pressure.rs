@@ -2,7 +2,7 @@
 
 use std::{fs, time::Duration};
 
-use onrush_seams::MemoryLimit;
+use onrush_system::MemoryLimit;
 
 use crate::admission::AdmissionController;
 

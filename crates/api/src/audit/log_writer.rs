@@ -15,7 +15,7 @@ use std::{
     },
 };
 
-use onrush_seams::sync_dir;
+use onrush_system::sync_dir;
 use tokio::sync::oneshot;
 
 use crate::AuditConfig;

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use bytesize::ByteSize;
 use futures::stream;
 use onrush_catalog::{Function, FunctionVersion};
-use onrush_seams::DiskSpace;
+use onrush_system::DiskSpace;
 use onrush_types::{FunctionName, FunctionSpec, Revision, RuntimeKind, VersionNumber};
 
 use super::*;

@@ -6,7 +6,7 @@ use std::{
     path::Path,
 };
 
-use onrush_seams::sync_dir;
+use onrush_system::sync_dir;
 use rustix::fs::{FlockOperation, flock};
 
 use super::{DataDirError, io_error};

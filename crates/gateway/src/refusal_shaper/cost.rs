@@ -5,7 +5,7 @@
 
 use std::{cell::Cell, time::Duration};
 
-use rustix::time::{ClockId, clock_gettime};
+use onrush_system::thread_cpu_time;
 
 /// Refusals in one sample. Delayed refusals are sent in groups, so a single one says little.
 const BATCH: u32 = 16;
@@ -37,10 +37,6 @@ pub(super) fn sample_cost() -> Option<Duration> {
     let now = thread_cpu_time();
     BATCH_OF_THREAD.set(ThreadBatch { refusals: 0, started: now });
     Some(now.saturating_sub(started) / BATCH)
-}
-
-fn thread_cpu_time() -> Duration {
-    Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default()
 }
 
 /// The lower quartile of recent samples. Zero until most of them are known. Pure.

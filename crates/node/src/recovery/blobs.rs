@@ -10,7 +10,7 @@ use std::{
 use anyhow::Context as _;
 use onrush_blobs::blob_path;
 use onrush_catalog::Catalog;
-use onrush_seams::sync_dir;
+use onrush_system::sync_dir;
 use onrush_types::{ArtifactRef, Digest, FunctionName};
 use sha2::{Digest as _, Sha256};
 

@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use onrush_seams::ControlGroup;
+use onrush_system::ControlGroup;
 use parking_lot::Mutex;
 
 /// The child of the node's cgroup for the node itself.

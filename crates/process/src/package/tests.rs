@@ -1,6 +1,6 @@
 use std::io::Write;
 
-use onrush_seams::DiskReserve;
+use onrush_system::DiskReserve;
 use rustix::{fs::Mode, process::umask};
 use zip::{ZipWriter, write::SimpleFileOptions};
 

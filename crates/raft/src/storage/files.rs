@@ -8,7 +8,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use onrush_seams::sync_dir;
+use onrush_system::sync_dir;
 
 use super::{
     disk::{Durability, FileStore},

@@ -7,7 +7,7 @@ use std::{
 };
 
 use onrush_process::confine;
-use onrush_seams::DiskSpace;
+use onrush_system::DiskSpace;
 use rustix::process::{Resource, getrlimit};
 
 use super::Finding;

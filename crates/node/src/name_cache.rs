@@ -13,9 +13,8 @@ use std::{
 };
 
 use async_trait::async_trait;
+use onrush_seams::{Connection, DatagramSocket, Listener, Network};
 use tokio::{sync::watch, time::timeout};
-
-use crate::{Connection, DatagramSocket, Listener, Network};
 
 /// How long a caller waits for a new lookup if it can have the addresses of an earlier one.
 const REFRESH_WAIT: Duration = Duration::from_millis(250);
@@ -41,14 +40,14 @@ struct CachedName {
 type Names = Mutex<BTreeMap<String, CachedName>>;
 
 /// Adds the cache to another network.
-pub struct NameCache {
+pub(crate) struct NameCache {
     network: Arc<dyn Network>,
     names: Arc<Names>,
 }
 
 impl NameCache {
     /// A cache without names.
-    pub fn new(network: Arc<dyn Network>) -> Arc<Self> {
+    pub(crate) fn new(network: Arc<dyn Network>) -> Arc<Self> {
         Arc::new(Self { network, names: Arc::default() })
     }
 
@@ -132,10 +131,10 @@ impl Network for NameCache {
 mod tests {
     use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
+    use onrush_seams::TokioNetwork;
     use tokio::time::Instant;
 
     use super::*;
-    use crate::TokioNetwork;
 
     const NAME: &str = "node1:7071";
     const SECOND: Duration = Duration::from_secs(1);

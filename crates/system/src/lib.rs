@@ -1,0 +1,18 @@
+//! The resources of the machine: memory, disk space and CPU time.
+//!
+//! Knows: control groups, `/proc` and file systems. Does not know: what uses the resources.
+mod control_group; // the control groups of this process
+mod cpu_time; // the CPU time of a thread
+mod disk_reserve; // keeps a part of the disk free
+mod log_limit; // keeps repeated log lines from filling the disk
+mod memory_limit; // how much memory this process may use
+mod sync_dir; // makes the names in a directory durable
+
+pub use self::{
+    control_group::ControlGroup,
+    cpu_time::thread_cpu_time,
+    disk_reserve::{DiskReserve, DiskSpace},
+    log_limit::LogLimit,
+    memory_limit::{MemoryHeadroom, MemoryLimit},
+    sync_dir::sync_dir,
+};
