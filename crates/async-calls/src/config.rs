@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use bytesize::ByteSize;
 use onrush_kv::Quota;
-use onrush_types::AsyncPolicy;
+use onrush_types::{AsyncPolicy, Backoff};
 use serde::{Deserialize, Serialize};
 
-use crate::{changes::Retention, outcome::Backoff, record::CallPolicy, triggers::MissedLimits};
+use crate::{changes::Retention, outcome::RetryBackoffs, record::CallPolicy, triggers::MissedLimits};
 
 /// Settings of asynchronous calls.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -138,12 +138,13 @@ impl Config {
         MissedLimits { after_ms: to_millis(self.missed_after), catch_up: self.catch_up }
     }
 
-    pub(crate) fn backoff(&self) -> Backoff {
-        Backoff {
-            initial: self.retry_pause,
-            max: self.longest_pause,
-            refused_initial: Duration::from_secs(1).min(self.retry_pause),
-            refused_max: Duration::from_mins(5).min(self.longest_pause),
+    pub(crate) fn backoffs(&self) -> RetryBackoffs {
+        RetryBackoffs {
+            after_failure: Backoff { initial: self.retry_pause, max: self.longest_pause },
+            after_refusal: Backoff {
+                initial: Duration::from_secs(1).min(self.retry_pause),
+                max: Duration::from_mins(5).min(self.longest_pause),
+            },
         }
     }
 

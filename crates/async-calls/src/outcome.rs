@@ -14,6 +14,8 @@
 
 use std::time::Duration;
 
+use onrush_types::Backoff;
+
 use crate::record::{CallEnd, CallRecord, StoredResponse, Target};
 
 /// A missing function counts as gone after this many consecutive refusals, which take about a minute.
@@ -22,17 +24,11 @@ const GONE_AFTER: u32 = 6;
 /// After this many consecutive unstored responses, further ones count as attempts, because the function runs each time.
 const MAX_UNSTORED: u32 = 8;
 
-/// The bounds of the exponential backoff between attempts.
+/// The backoffs between the attempts of a call.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Backoff {
-    /// After the first failure. Doubles with each further failure.
-    pub(crate) initial: Duration,
-    /// The cap after failures.
-    pub(crate) max: Duration,
-    /// After the first refusal. Doubles with each further refusal.
-    pub(crate) refused_initial: Duration,
-    /// The cap after refusals.
-    pub(crate) refused_max: Duration,
+pub(crate) struct RetryBackoffs {
+    pub(crate) after_failure: Backoff,
+    pub(crate) after_refusal: Backoff,
 }
 
 /// How an attempt ended.
@@ -146,14 +142,14 @@ pub(crate) enum RetryDecision {
 pub(crate) fn decide_retry(
     call: &CallRecord,
     outcome: &AttemptOutcome,
-    bounds: &Backoff,
+    backoffs: &RetryBackoffs,
     random: u64,
 ) -> RetryDecision {
     let after_failure = |minimum: Duration| {
         if call.attempts > call.policy.retries {
             return RetryDecision::End(CallEnd::RetriesExhausted);
         }
-        let backoff = exponential_backoff(bounds.initial, call.attempts.saturating_sub(1), bounds.max);
+        let backoff = backoffs.after_failure.delay(call.attempts.saturating_sub(1));
         // AWS Lambda clients expect backoff without jitter.
         let backoff = if call.policy.is_event { backoff } else { jitter(backoff, random) };
         RetryDecision::Retry { backoff: minimum + backoff, is_counted: true }
@@ -166,7 +162,7 @@ pub(crate) fn decide_retry(
             ResponseClass::Temporary => after_failure(retry_after(response)),
         },
         AttemptOutcome::Unstored { .. } if call.policy.retries > 0 && call.refusals < MAX_UNSTORED => {
-            let backoff = exponential_backoff(bounds.refused_initial, call.refusals, bounds.refused_max);
+            let backoff = backoffs.after_refusal.delay(call.refusals);
             RetryDecision::Retry { backoff, is_counted: false }
         }
         AttemptOutcome::Failed { .. } | AttemptOutcome::Unstored { .. } => after_failure(Duration::ZERO),
@@ -175,13 +171,13 @@ pub(crate) fn decide_retry(
         AttemptOutcome::Interrupted if call.policy.retries == 0 => RetryDecision::End(CallEnd::RetriesExhausted),
         AttemptOutcome::Interrupted => RetryDecision::Retry { backoff: Duration::ZERO, is_counted: false },
         AttemptOutcome::Refused { retry_after, .. } => {
-            let backoff = exponential_backoff(bounds.refused_initial, call.refusals, bounds.refused_max);
+            let backoff = backoffs.after_refusal.delay(call.refusals);
             let backoff = retry_after.unwrap_or_default() + jitter(backoff, random);
             RetryDecision::Retry { backoff, is_counted: false }
         }
         AttemptOutcome::FunctionGone { .. } if call.refusals >= GONE_AFTER => RetryDecision::End(CallEnd::FunctionGone),
         AttemptOutcome::FunctionGone { .. } => {
-            let backoff = exponential_backoff(bounds.refused_initial, call.refusals, bounds.refused_max);
+            let backoff = backoffs.after_refusal.delay(call.refusals);
             RetryDecision::Retry { backoff, is_counted: false }
         }
         AttemptOutcome::Undeliverable { .. } => RetryDecision::End(CallEnd::Permanent),
@@ -214,10 +210,6 @@ fn retry_after(response: &StoredResponse) -> Duration {
     Duration::from_secs(seconds.unwrap_or_default().min(3_600))
 }
 
-fn exponential_backoff(initial: Duration, exponent: u32, max: Duration) -> Duration {
-    initial.saturating_mul(1 << exponent.min(20)).min(max)
-}
-
 /// Full jitter, so that calls that failed together do not retry together.
 fn jitter(backoff: Duration, random: u64) -> Duration {
     let millis = u64::try_from(backoff.as_millis()).unwrap_or(u64::MAX);
@@ -229,11 +221,9 @@ mod tests {
     use super::*;
     use crate::{fake::call_record, record::StoredBody};
 
-    const BACKOFF: Backoff = Backoff {
-        initial: Duration::from_secs(60),
-        max: Duration::from_secs(3_600),
-        refused_initial: Duration::from_secs(1),
-        refused_max: Duration::from_secs(300),
+    const BACKOFF: RetryBackoffs = RetryBackoffs {
+        after_failure: Backoff { initial: Duration::from_secs(60), max: Duration::from_secs(3_600) },
+        after_refusal: Backoff { initial: Duration::from_secs(1), max: Duration::from_secs(300) },
     };
 
     fn response(status: u16) -> AttemptOutcome {
@@ -307,7 +297,7 @@ mod tests {
         let refused = AttemptOutcome::Refused { reason: String::new(), retry_after: None };
         let many = |call: &mut CallRecord| call.refusals = 99;
         let RetryDecision::Retry { backoff, is_counted: false } = after(99, &refused, many) else { panic!() };
-        assert!(backoff <= BACKOFF.refused_max);
+        assert!(backoff <= BACKOFF.after_refusal.max);
         let backoff = Duration::ZERO;
         let lost = AttemptOutcome::Lost(Loss::Worker);
         assert_eq!(after(1, &lost, |_| {}), RetryDecision::Retry { backoff, is_counted: true });

@@ -3,6 +3,7 @@
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
+use onrush_types::Backoff;
 use tokio::{sync::watch, time::sleep};
 use tracing::{debug, error, info};
 
@@ -14,8 +15,8 @@ const MEMBER_INTERVAL: Duration = Duration::from_secs(5);
 /// The time between a change and its survey, in which gossip spreads it and the holders repair most copies.
 const SETTLE_TIME: Duration = Duration::from_secs(3);
 
-/// The longest time between two surveys while copies are missing.
-const MAX_BACKOFF: Duration = Duration::from_secs(30);
+/// The time between two surveys while copies are missing.
+const BACKOFF: Backoff = Backoff { initial: SETTLE_TIME, max: Duration::from_secs(30) };
 
 impl StoreState {
     /// Publishes each change of the placement.
@@ -59,7 +60,7 @@ impl StoreState {
 
             let interval = self.config.repair_interval;
             let pause = if is_complete { interval } else { backoff.min(interval) };
-            backoff = if is_complete { Duration::ZERO } else { (backoff * 2).clamp(SETTLE_TIME, MAX_BACKOFF) };
+            backoff = if is_complete { Duration::ZERO } else { BACKOFF.next_delay(backoff) };
             tokio::select! {
                 Ok(()) = placements.changed() => backoff = Duration::ZERO,
                 () = sleep(pause) => {}

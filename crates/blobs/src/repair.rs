@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, convert::Infallible, sync::Arc, time::Duration}
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use onrush_catalog::ArtifactError;
-use onrush_types::ArtifactRef;
+use onrush_types::{ArtifactRef, Backoff};
 use tokio::{
     sync::watch,
     time::{Instant, sleep, sleep_until, timeout},
@@ -16,8 +16,7 @@ use crate::{
 };
 
 /// The backoff after a repair that has not finished its work.
-const MIN_BACKOFF: Duration = Duration::from_secs(1);
-const MAX_BACKOFF: Duration = Duration::from_secs(30);
+const BACKOFF: Backoff = Backoff { initial: Duration::from_secs(1), max: Duration::from_secs(30) };
 
 /// What one repair did, in blobs.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -67,7 +66,7 @@ impl StoreState {
 
             let has_failed = !outcome.is_ok_and(|report| report.failed == 0);
             let needs_retry = has_failed || self.space_pressure.is_high();
-            backoff = if needs_retry { (backoff * 2).clamp(MIN_BACKOFF, MAX_BACKOFF) } else { Duration::ZERO };
+            backoff = if needs_retry { BACKOFF.next_delay(backoff) } else { Duration::ZERO };
             let interval = self.config.repair_interval;
             let earliest = Instant::now() + self.config.repair_pause;
             // After a failure, a member that has come back may have the missing blobs.

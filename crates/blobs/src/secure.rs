@@ -15,13 +15,12 @@ use futures::{
     stream::{self, FuturesUnordered},
 };
 use onrush_catalog::ArtifactError;
-use onrush_types::{ArtifactRef, NodeId};
+use onrush_types::{ArtifactRef, Backoff, NodeId};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::{members::Member, placement::Placement, store::StoreState};
 
-const MIN_BACKOFF: Duration = Duration::from_millis(100);
-const MAX_BACKOFF: Duration = Duration::from_millis(1_600);
+const BACKOFF: Backoff = Backoff { initial: Duration::from_millis(100), max: Duration::from_millis(1_600) };
 
 /// How often a waiting upload checks whether the members have changed, or gossip has given up on one.
 const RECHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -199,7 +198,7 @@ impl<'a> BlobCopies<'a> {
             Ok(()) | Err(ArtifactError::TooLarge(_) | ArtifactError::Internal(_)) => {}
             // `Rejected` also means an interrupted stream. The content itself was verified on this node.
             Err(ArtifactError::Rejected(_) | ArtifactError::Missing(_) | ArtifactError::Unavailable(_)) => {
-                self.start_attempt(node, None, (backoff * 2).clamp(MIN_BACKOFF, MAX_BACKOFF));
+                self.start_attempt(node, None, BACKOFF.next_delay(backoff));
             }
         }
         self.nodes.insert(node, outcome.map_or_else(CopyState::Failing, |()| CopyState::Stored));

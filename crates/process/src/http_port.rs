@@ -20,6 +20,7 @@ use hyper_util::{
 };
 use onrush_invoke::Body;
 use onrush_seams::{Entropy as _, OsEntropy};
+use onrush_types::Backoff;
 use tower::Service;
 
 use crate::{confine::ProgramHandle, server_connection::ServerConnection};
@@ -40,9 +41,8 @@ const MIN_PORTS: usize = 1_000;
 /// is sent at that moment fails.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The pause between attempts to connect to a server that is starting; doubles up to the maximum.
-const FIRST_PAUSE: Duration = Duration::from_millis(1);
-const MAX_PAUSE: Duration = Duration::from_millis(50);
+/// The backoff between attempts to connect to a server that is starting.
+const CONNECT_BACKOFF: Backoff = Backoff { initial: Duration::from_millis(1), max: Duration::from_millis(50) };
 
 /// A port that no other program gets.
 pub(crate) struct ReservedPort {
@@ -107,10 +107,10 @@ impl HttpPort {
 
     /// Waits until the server accepts connections.
     pub(crate) async fn wait_until_open(&self) {
-        let mut pause = FIRST_PAUSE;
+        let mut delay = CONNECT_BACKOFF.initial;
         while self.connector.program.connect(self.connector.port).await.is_err() {
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(MAX_PAUSE);
+            tokio::time::sleep(delay).await;
+            delay = CONNECT_BACKOFF.next_delay(delay);
         }
     }
 

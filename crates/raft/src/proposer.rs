@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use onrush_types::{Code, NodeId};
+use onrush_types::{Backoff, Code, NodeId};
 use parking_lot::Mutex;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, mpsc, mpsc::error::TrySendError, oneshot},
@@ -50,19 +50,19 @@ impl<S: StateMachine> ProposalQueue<S> {
 
 /// Growing pauses between attempts, up to eight times the first one.
 pub(crate) struct RetryBackoff {
+    backoff: Backoff,
     next: Duration,
-    max: Duration,
 }
 
 impl RetryBackoff {
     pub(crate) fn new(first: Duration) -> Self {
-        Self { next: first, max: first * 8 }
+        Self { backoff: Backoff { initial: first, max: first * 8 }, next: first }
     }
 
     /// Waits for the next pause; false if `deadline` comes first.
     pub(crate) async fn wait(&mut self, deadline: Instant) -> bool {
         let until = Instant::now() + self.next;
-        self.next = (self.next * 2).min(self.max);
+        self.next = self.backoff.next_delay(self.next);
         sleep_until(until.min(deadline)).await;
         until < deadline
     }

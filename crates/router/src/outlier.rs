@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use onrush_types::Backoff;
 use tokio::time::Instant;
 
 use crate::config::Config;
@@ -95,8 +96,7 @@ impl NodeHealth {
 }
 
 pub(crate) fn ejection_time(earlier_ejections: u32, config: &Config) -> Duration {
-    let factor = 2_u32.saturating_pow(earlier_ejections.min(20));
-    config.ejection.saturating_mul(factor).min(config.ejection_max)
+    Backoff { initial: config.ejection, max: config.ejection_max }.delay(earlier_ejections)
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ use http::{Request, Response};
 use http_body::Body;
 use hyper::{body::Incoming, service::Service};
 use onrush_seams::run_with_deferred;
+use onrush_types::Backoff;
 use tokio::{
     net::TcpListener,
     task::{AbortHandle, Id, JoinError, JoinSet},
@@ -35,10 +36,8 @@ use crate::{
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
-/// The first pause after a failed accept; it doubles up to [`MAX_ACCEPT_BACKOFF`]. Without free file descriptors,
-/// only time helps, and connections that close.
-const MIN_ACCEPT_BACKOFF: Duration = Duration::from_millis(5);
-const MAX_ACCEPT_BACKOFF: Duration = Duration::from_secs(1);
+/// The backoff after a failed accept. Without free file descriptors, only time helps, and connections that close.
+const ACCEPT_BACKOFF: Backoff = Backoff { initial: Duration::from_millis(5), max: Duration::from_secs(1) };
 
 /// Time between two checks whether a connection has become idle and can be evicted for the pending one.
 const EVICTION_RETRY: Duration = Duration::from_millis(50);
@@ -360,10 +359,10 @@ impl AcceptBackoff {
             return;
         }
         metrics.accept_errors.increment(1);
-        if self.length < MAX_ACCEPT_BACKOFF {
+        if self.length < ACCEPT_BACKOFF.max {
             warn!(%error, "accept failed, retrying");
         }
-        self.length = (self.length * 2).clamp(MIN_ACCEPT_BACKOFF, MAX_ACCEPT_BACKOFF);
+        self.length = ACCEPT_BACKOFF.next_delay(self.length);
         self.until = Some(Instant::now() + self.length);
     }
 }

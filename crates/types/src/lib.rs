@@ -6,6 +6,7 @@ mod access;
 mod alias_target;
 mod annotations;
 mod aws_partition;
+mod backoff;
 mod call_outcome;
 mod cluster_version;
 mod code;
@@ -35,6 +36,7 @@ pub use self::{
     alias_target::{AliasTarget, WeightedVersion},
     annotations::{Annotations, LAMBDA_FUNCTION_NAME, LAMBDA_PREFIX, annotation_problem},
     aws_partition::aws_partition,
+    backoff::Backoff,
     call_outcome::CallOutcome,
     cluster_version::{ClusterVersion, ClusterVersionRange},
     code::{Code, CodeProperties, Origin},

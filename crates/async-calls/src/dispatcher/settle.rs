@@ -26,7 +26,7 @@ impl Dispatcher {
         let RunningCall { mut call, revision, request, .. } = running;
         call.lease = None;
         let now_ms = self.now_ms();
-        let decision = decide_retry(&call, &outcome, &self.queue.config.backoff(), OsEntropy.next_u64());
+        let decision = decide_retry(&call, &outcome, &self.queue.config.backoffs(), OsEntropy.next_u64());
         if let (Some(reason), RetryDecision::Retry { .. }) = (outcome.rerun_label(), decision) {
             metrics::count_repeated(reason);
         }

@@ -6,7 +6,7 @@ use std::{
 };
 
 use onrush_invoke::{InvokeError, Reply};
-use onrush_types::{Code, Origin};
+use onrush_types::{Backoff, Code, Origin};
 use serde::Deserialize;
 
 use super::{FieldError, Filter, FilterParameter};
@@ -148,7 +148,7 @@ impl RetryPolicy {
             return None;
         }
         self.budget_left.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(ONE_RETRY)).ok()?;
-        let backoff = self.settings.backoff.0.saturating_mul(1 << u32::from(tried - 1).min(16)).min(MAX_BACKOFF);
+        let backoff = Backoff { initial: self.settings.backoff.0, max: MAX_BACKOFF }.delay(u32::from(tried - 1));
         let half = backoff / 2;
         let jitter = u32::try_from(chance % 1_000).unwrap_or_default();
         let wait = half + half * jitter / 1_000;

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration}
 use futures::TryStreamExt as _;
 use onrush_blobs::{BlobReferences as _, StoreContext};
 use onrush_catalog::ArtifactError;
-use onrush_types::Digest;
+use onrush_types::{Backoff, Digest};
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
@@ -14,8 +14,7 @@ use super::S3Folder;
 use crate::content_references::ContentReferences;
 
 /// The backoff after a round that has failed.
-const MIN_BACKOFF: Duration = Duration::from_secs(5);
-const MAX_BACKOFF: Duration = Duration::from_secs(5 * 60);
+const BACKOFF: Backoff = Backoff { initial: Duration::from_secs(5), max: Duration::from_secs(5 * 60) };
 
 /// How long deletions rely on a check of the folder's owner.
 const OWNER_MAX_AGE: Duration = Duration::from_secs(1);
@@ -46,7 +45,7 @@ impl S3Collector {
         let mut backoff = Duration::ZERO;
         loop {
             if let Err(error) = self.collect(&mut unused).await {
-                backoff = (backoff * 2).clamp(MIN_BACKOFF, MAX_BACKOFF).min(self.collect_after);
+                backoff = BACKOFF.next_delay(backoff).min(self.collect_after);
                 warn!(%error, retry_in = ?backoff, "failed to compare the S3 bucket with the objects");
                 sleep(backoff).await;
             } else {

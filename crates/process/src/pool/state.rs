@@ -2,6 +2,7 @@
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
+use onrush_types::Backoff;
 use tokio::{sync::oneshot, time::Instant};
 
 use super::pacing::StartPacing;
@@ -75,8 +76,7 @@ struct PoolLimits {
     cores: usize,
     idle_timeout: Duration,
     may_freeze: bool,
-    first_backoff: Duration,
-    max_backoff: Duration,
+    backoff: Backoff,
 }
 
 impl PoolLimits {
@@ -89,8 +89,7 @@ impl PoolLimits {
             cores: std::thread::available_parallelism().map_or(1, usize::from),
             idle_timeout: config.idle_timeout,
             may_freeze: config.freeze && template.spec.process.freeze,
-            first_backoff: config.start_backoff,
-            max_backoff: config.start_backoff_max,
+            backoff: Backoff { initial: config.start_backoff, max: config.start_backoff_max },
         }
     }
 }
@@ -134,8 +133,7 @@ impl StartFailures {
         why.clone_into(&mut self.last_error);
         // Processes that were started together fail together, which counts as one failure.
         if self.backoff_left(now).is_none() {
-            let backoff = limits.first_backoff.saturating_mul(1 << self.count.min(16));
-            self.backoff_until = Some(now + backoff.min(limits.max_backoff));
+            self.backoff_until = Some(now + limits.backoff.delay(self.count));
             self.count += 1;
         }
     }

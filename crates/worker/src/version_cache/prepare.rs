@@ -7,7 +7,7 @@ use futures::FutureExt;
 use onrush_catalog::ArtifactError;
 use onrush_invoke::{InvokeError, Reached};
 use onrush_runtime::{Artifact, PrepareError, Prepared};
-use onrush_types::Code;
+use onrush_types::{Backoff, Code};
 use tokio::time::Instant;
 
 use super::{CachedVersion, VersionCache, cached_version::PrepareState};
@@ -140,8 +140,7 @@ impl VersionCache {
     }
 
     fn backoff(&self, earlier_failures: u32) -> Duration {
-        let factor = 2_u32.saturating_pow(earlier_failures.min(20));
-        self.config.prepare_backoff.saturating_mul(factor).min(self.config.prepare_backoff_max)
+        Backoff { initial: self.config.prepare_backoff, max: self.config.prepare_backoff_max }.delay(earlier_failures)
     }
 }
 

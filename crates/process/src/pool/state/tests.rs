@@ -39,8 +39,7 @@ const LIMITS: PoolLimits = PoolLimits {
     cores: 4,
     idle_timeout: SECOND,
     may_freeze: false,
-    first_backoff: SECOND,
-    max_backoff: Duration::from_secs(60),
+    backoff: Backoff { initial: SECOND, max: Duration::from_secs(60) },
 };
 
 /// A start that takes no processor time, and is always worth it.
