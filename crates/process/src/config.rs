@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use onrush_egress::AddressRules;
 use onrush_system::DiskReserve;
+use onrush_types::ProcessSpec;
 use serde::{Deserialize, Serialize};
 
 use crate::confine;
@@ -80,7 +81,7 @@ impl Default for Config {
         Self {
             instances: 64,
             starts: (4 * std::thread::available_parallelism().map_or(1, usize::from)).max(8),
-            server_calls: 80,
+            server_calls: ProcessSpec::DEFAULT_SERVER_CALLS as usize,
             idle_timeout: Duration::from_secs(300),
             freeze: true,
             max_frozen: 256,

@@ -80,6 +80,11 @@ pub struct ProcessSpec {
     pub freeze: bool,
 }
 
+impl ProcessSpec {
+    /// Concurrent calls in one HTTP server, unless the function or the node sets another number.
+    pub const DEFAULT_SERVER_CALLS: u32 = 80;
+}
+
 impl Default for ProcessSpec {
     fn default() -> Self {
         Self { http: false, calls: None, warm: 0, freeze: true }

@@ -2,6 +2,8 @@
 //! a call, so their calls keep to few nodes. The order of nodes is a hash of function and node, so that few functions
 //! move when a node joins or leaves. A node above its bound is skipped, so that a busy function spreads.
 
+use std::cell::LazyCell;
+
 use onrush_types::mix_bits;
 
 use super::{Candidates, LatencyModel, PolicyParams};
@@ -20,6 +22,7 @@ pub fn choose_warm_node(
     calls_per_process: u32,
     now: u64,
 ) -> Option<usize> {
+    let average_calls = LazyCell::new(|| calls_per_slot(candidates));
     let mut last_weight = u64::MAX;
     for _ in 0..MAX_RANK {
         let weighted = (0..candidates.count()).map(|index| (weight(function, candidates.node_id(index)), index));
@@ -33,7 +36,7 @@ pub fn choose_warm_node(
         let calls = f64::from(candidate.stats.in_flight());
         let has_place = || {
             calls < candidate.slots * f64::from(calls_per_process)
-                || calls <= candidate.slots * calls_per_slot(candidates) * params.warm_bound
+                || calls <= candidate.slots * *average_calls * params.warm_bound
         };
         if load.busy + 1.0 <= bound && has_place() {
             return Some(index);

@@ -207,8 +207,7 @@ impl Router {
 /// How many concurrent calls one process takes. A worker's own default for HTTP servers may differ, which only changes
 /// how soon calls spread.
 fn calls_per_process(process: ProcessSpec) -> u32 {
-    const OF_HTTP_SERVER: u32 = 80;
-    process.calls.unwrap_or(if process.http { OF_HTTP_SERVER } else { 1 })
+    process.calls.unwrap_or(if process.http { ProcessSpec::DEFAULT_SERVER_CALLS } else { 1 })
 }
 
 /// The key of the latency and of the warm nodes of a version.
