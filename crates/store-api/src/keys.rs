@@ -1,9 +1,9 @@
 //! Requests for keys.
 
 use bytes::Bytes;
-use http::{HeaderMap, HeaderName, Method, Request, Response, StatusCode, header, request::Parts};
+use http::{HeaderMap, Method, Request, Response, StatusCode, header, request::Parts};
 use onrush_invoke::Body;
-use onrush_kv::{Change, Condition, Consistency, Entry, Key, KeyPage, KeyRange, StoreError, Write, Written};
+use onrush_kv::{Change, Condition, Entry, Key, KeyPage, StoreError, Write, Written};
 use onrush_types::{Code, StoreName};
 use serde::Serialize;
 
@@ -11,7 +11,8 @@ use crate::{
     Preconditions, StateAccess, Validators,
     http_api::{is_read, method_not_allowed, refuse_partial_put},
     object_headers::read_content_encoding,
-    query::{Parameters, bad_request},
+    object_response::{json_response, set_header},
+    query::{Parameters, bad_request, parse_key},
     selection::{Selection, check_list_conditions},
     verify_body,
 };
@@ -50,7 +51,7 @@ pub(crate) async fn answer(
         let listed = list(access, &store, parameters).await?;
         return Ok(check_list_conditions(request.headers())?.unwrap_or(listed));
     };
-    let key: Key = key.parse().map_err(|error| bad_request(format!("invalid key: {error}")))?;
+    let key = parse_key(&key)?;
     let (parts, body) = request.into_parts();
     let change = match parts.method {
         Method::GET | Method::HEAD => return read(access, &store, key, parameters, &parts).await,
@@ -109,7 +110,7 @@ async fn read(
     mut parameters: Parameters,
     request: &Parts,
 ) -> Result<Response<Body>, StoreError> {
-    let consistency = take_consistency(&mut parameters)?;
+    let consistency = parameters.take_consistency()?;
     parameters.finish("consistency")?;
     let entries = access.state.keys.get(store, std::slice::from_ref(&key), consistency).await?;
     let missing = || StoreError::new(Code::NotFound, format!("store {store} has no key {key:?}"));
@@ -122,14 +123,8 @@ async fn list(
     store: &StoreName,
     mut parameters: Parameters,
 ) -> Result<Response<Body>, StoreError> {
-    let consistency = take_consistency(&mut parameters)?;
-    let after = parameters.take("after").map(|after| after.parse()).transpose();
-    let range = KeyRange {
-        prefix: parameters.take("prefix").unwrap_or_default(),
-        after: after.map_err(|error| bad_request(format!("invalid after: {error}")))?,
-        limit: parameters.take_number("limit")?.unwrap_or_default(),
-    };
-    parameters.finish("prefix, after, limit and consistency")?;
+    let consistency = parameters.take_consistency()?;
+    let range = parameters.into_list_range()?;
     let KeyPage { entries, has_more } = access.state.keys.list(store, &range, consistency).await?;
     let keys = entries.into_iter().map(|(key, entry)| ListedKey {
         key: key.to_string(),
@@ -137,17 +132,7 @@ async fn list(
         size: entry.value.len(),
         expires_ms: entry.expires_ms,
     });
-    let listed = ListedKeys { keys: keys.collect(), more: has_more };
-    let json = serde_json::to_vec(&listed).map_err(|error| StoreError::new(Code::Internal, error.to_string()))?;
-    let mut response = Response::new(Body::whole(json));
-    set_header(&mut response, header::CONTENT_TYPE, "application/json");
-    Ok(response)
-}
-
-pub(crate) fn take_consistency(parameters: &mut Parameters) -> Result<Consistency, StoreError> {
-    let Some(name) = parameters.take("consistency") else { return Ok(Consistency::default()) };
-    let consistency = Consistency::from_name(&name);
-    consistency.ok_or_else(|| bad_request(format!("invalid consistency {name:?}: expected fresh or local")))
+    json_response(&ListedKeys { keys: keys.collect(), more: has_more })
 }
 
 /// When a value with the requested time to live expires.
@@ -181,7 +166,7 @@ fn entry_response(entry: &Entry, request: &Parts) -> Result<Response<Body>, Stor
         let part = if let Selection::Part(part) = selection { part } else { 0..size };
         let index = |position: u64| usize::try_from(position).unwrap_or(entry.value.len());
         *response.body_mut() = Body::whole(entry.value.slice(index(part.start)..index(part.end)));
-        set_header(&mut response, header::CONTENT_TYPE, "application/octet-stream");
+        set_header(response.headers_mut(), header::CONTENT_TYPE, "application/octet-stream");
     }
     Ok(response)
 }
@@ -195,17 +180,10 @@ fn written_response(written: &Written) -> Response<Body> {
     if written.counters.is_empty() {
         *response.status_mut() = StatusCode::NO_CONTENT;
     } else {
-        set_header(&mut response, header::CONTENT_TYPE, "text/plain");
+        set_header(response.headers_mut(), header::CONTENT_TYPE, "text/plain");
     }
-    set_header(&mut response, header::ETAG, &format!("\"{}\"", written.revision));
+    set_header(response.headers_mut(), header::ETAG, &format!("\"{}\"", written.revision));
     response
-}
-
-/// `value` is a constant or a number, which are valid in headers.
-fn set_header(response: &mut Response<Body>, name: HeaderName, value: &str) {
-    if let Ok(value) = value.parse() {
-        response.headers_mut().insert(name, value);
-    }
 }
 
 #[cfg(test)]

@@ -10,6 +10,8 @@ use http::{
 };
 use onrush_invoke::Body;
 use onrush_kv::StoreError;
+use onrush_types::Code;
+use serde::Serialize;
 
 use crate::{ObjectInfo, ObjectStore, media_type::is_harmless, selection::Selection, signed_url::forbidden};
 
@@ -73,6 +75,13 @@ fn restrict_browsers(object: &ObjectInfo, headers: &mut HeaderMap) {
     if !is_harmless(&object.content_type) {
         headers.insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static("sandbox"));
     }
+}
+
+pub(crate) fn json_response(document: &impl Serialize) -> Result<Response<Body>, StoreError> {
+    let json = serde_json::to_vec(document).map_err(|error| StoreError::new(Code::Internal, error.to_string()))?;
+    let mut response = Response::new(Body::whole(json));
+    set_header(response.headers_mut(), CONTENT_TYPE, "application/json");
+    Ok(response)
 }
 
 /// Leaves out a value that is not valid in a header.

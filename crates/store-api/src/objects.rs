@@ -5,7 +5,7 @@ use http::{
     header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue},
 };
 use onrush_invoke::Body;
-use onrush_kv::{Key, KeyRange, StoreError};
+use onrush_kv::StoreError;
 use onrush_types::{Code, StoreName};
 use serde::Serialize;
 
@@ -13,10 +13,10 @@ use crate::{
     NewObject, ObjectHeaders, ObjectInfo, ObjectName, ObjectPage, ObjectStore, Preconditions, StateAccess,
     error::precondition_failed,
     http_api::{is_read, method_not_allowed, refuse_partial_put},
-    keys::{expiry, take_consistency},
+    keys::expiry,
     media_type::may_be_list,
-    object_response::{is_cacheable, object_response, set_header, stored_response},
-    query::{Parameters, bad_request},
+    object_response::{is_cacheable, json_response, object_response, stored_response},
+    query::{Parameters, bad_request, parse_key},
     selection::check_list_conditions,
     sign_request::sign,
     upload_type::choose_type,
@@ -71,12 +71,12 @@ pub(crate) async fn answer(
         let listed = list(objects, &store, parameters).await?;
         return Ok(check_list_conditions(request.headers())?.unwrap_or(listed));
     };
-    let key: Key = key.parse().map_err(|error| bad_request(format!("invalid key: {error}")))?;
+    let key = parse_key(&key)?;
     let name = ObjectName { store, key };
     let (parts, body) = request.into_parts();
     match parts.method {
         Method::GET | Method::HEAD => {
-            let consistency = take_consistency(&mut parameters)?;
+            let consistency = parameters.take_consistency()?;
             parameters.finish("consistency")?;
             let object = objects.head(&name, consistency).await?.ok_or_else(|| not_found(&name))?;
             let mut response = object_response(objects, &object, &parts).await?;
@@ -168,27 +168,14 @@ async fn list(
     store: &StoreName,
     mut parameters: Parameters,
 ) -> Result<Response<Body>, StoreError> {
-    let consistency = take_consistency(&mut parameters)?;
-    let after = parameters.take("after").map(|after| after.parse()).transpose();
-    let range = KeyRange {
-        prefix: parameters.take("prefix").unwrap_or_default(),
-        after: after.map_err(|error| bad_request(format!("invalid after: {error}")))?,
-        limit: parameters.take_number("limit")?.unwrap_or_default(),
-    };
-    parameters.finish("prefix, after, limit and consistency")?;
+    let consistency = parameters.take_consistency()?;
+    let range = parameters.into_list_range()?;
     let ObjectPage { objects, has_more } = objects.list(store, &range, consistency).await?;
     let objects = objects.into_iter().map(|(key, object)| {
         let ObjectInfo { digest, size, content_type, modified_ms, expires_ms, .. } = object;
         ListedObject { key: key.to_string(), size, content_type, digest: digest.to_string(), modified_ms, expires_ms }
     });
     json_response(&ListedObjects { objects: objects.collect(), more: has_more })
-}
-
-pub(crate) fn json_response(document: &impl Serialize) -> Result<Response<Body>, StoreError> {
-    let json = serde_json::to_vec(document).map_err(|error| StoreError::new(Code::Internal, error.to_string()))?;
-    let mut response = Response::new(Body::whole(json));
-    set_header(response.headers_mut(), CONTENT_TYPE, "application/json");
-    Ok(response)
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytesize::ByteSize;
-use onrush_kv::StoreError;
+use onrush_kv::{Consistency, Key, KeyRange, StoreError};
 use onrush_types::Code;
 use percent_encoding::percent_decode_str;
 
@@ -38,6 +38,10 @@ impl StatePath {
         };
         Ok((!store.is_empty()).then_some(Self { kind, store: decode(store)?, key }))
     }
+}
+
+pub(crate) fn parse_key(text: &str) -> Result<Key, StoreError> {
+    text.parse().map_err(|error| bad_request(format!("invalid key: {error}")))
 }
 
 fn decode(text: &str) -> Result<String, StoreError> {
@@ -79,6 +83,24 @@ impl Parameters {
         let Some(text) = self.take(name) else { return Ok(None) };
         let number = text.trim().parse();
         number.map(Some).map_err(|_| bad_request(format!("invalid {name} {text:?}: expected a whole number")))
+    }
+
+    pub(crate) fn take_consistency(&mut self) -> Result<Consistency, StoreError> {
+        let Some(name) = self.take("consistency") else { return Ok(Consistency::default()) };
+        let consistency = Consistency::from_name(&name);
+        consistency.ok_or_else(|| bad_request(format!("invalid consistency {name:?}: expected fresh or local")))
+    }
+
+    /// The page of a list of keys or objects. Refuses other parameters, so the consistency must be taken first.
+    pub(crate) fn into_list_range(mut self) -> Result<KeyRange, StoreError> {
+        let after = self.take("after").map(|after| after.parse()).transpose();
+        let range = KeyRange {
+            prefix: self.take("prefix").unwrap_or_default(),
+            after: after.map_err(|error| bad_request(format!("invalid after: {error}")))?,
+            limit: self.take_number("limit")?.unwrap_or_default(),
+        };
+        self.finish("prefix, after, limit and consistency")?;
+        Ok(range)
     }
 
     /// Refuses what no part of the request has read.

@@ -16,7 +16,8 @@ use serde_json::json;
 use crate::{
     ObjectName, ObjectStore,
     media_type::may_be_list,
-    objects::{MAX_TYPE_BYTES, json_response},
+    object_response::json_response,
+    objects::MAX_TYPE_BYTES,
     query::{Parameters, bad_request},
     signed_url::{UrlAction, UrlGrant},
     timestamp::from_seconds,
