@@ -93,7 +93,7 @@ pub struct ComponentSettings {
     /// Raft and the catalog.
     pub consensus: onrush_catalog_raft::Config,
     /// Gossip.
-    #[serde(rename = "cluster")]
+    #[serde(rename = "cluster", alias = "gossip")]
     pub gossip: onrush_gossip::Config,
     /// The cluster's time.
     pub clock: onrush_clock::Config,
@@ -108,7 +108,7 @@ pub struct ComponentSettings {
     /// Calls of functions over HTTP.
     pub gateway: onrush_gateway::Config,
     /// Coalesced calls and cached replies.
-    #[serde(rename = "sharing")]
+    #[serde(rename = "sharing", alias = "cache")]
     pub cache: onrush_cache::Config,
     /// gRPC and REST.
     pub api: onrush_api::Config,

@@ -56,6 +56,7 @@ fn each_component_names_its_own_key() {
         "consensus.membership-interval = '0s'",
         "consensus.queue = 9223372036854775807",
         "cluster.phi = 0.5",
+        "gossip.phi = 0.5",
         "clock.max-peers = 1",
         "artifacts.max-pulls = 0",
         "objects.copies = 0",
