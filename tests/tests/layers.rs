@@ -65,6 +65,7 @@ const DEPENDENCY_OWNERS: &[(&str, &str)] = &[
     ("wasmtime", "onrush-wasm"),
     ("object_store", "onrush-objects"),
     ("async-nats", "onrush-nats"),
+    ("webpki-roots", "onrush-egress"),
 ];
 
 /// Names that do not describe the content of a file.
@@ -279,6 +280,7 @@ fn a_second_or_missing_owner_of_a_dependency_is_found() {
         package("onrush-wasm", &["wasmtime", "wasmtime-wasi"]),
         package("onrush-objects", &["object_store"]),
         package("onrush-nats", &["async-nats"]),
+        package("onrush-egress", &["webpki-roots"]),
     ];
     assert_no_violations(&misplaced_dependencies(&crates));
     crates.push(package("onrush-api", &["wasmtime-wasi-http"]));

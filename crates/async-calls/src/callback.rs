@@ -10,18 +10,11 @@ use http::{HeaderMap, HeaderValue, Request, Uri, header, uri::Scheme};
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
-use onrush_egress::{AddressRules, ConnectError, HostConnector};
+use onrush_egress::{AddressRules, ConnectError, HostConnector, public_tls};
 use onrush_types::{CallDestination, Code, CodedError, InvocationId, Label};
 use sha2::Sha256;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio_rustls::{
-    TlsConnector,
-    rustls::{
-        ClientConfig, RootCertStore,
-        crypto::ring,
-        pki_types::{CertificateDer, ServerName, pem::PemObject as _},
-    },
-};
+use tokio_rustls::{TlsConnector, rustls::pki_types::ServerName};
 
 use crate::{
     outcome::AttemptOutcome,
@@ -62,17 +55,7 @@ impl CallbackClient {
         authorities: Option<&Path>,
         signing_keys: SigningKeys,
     ) -> Result<Arc<Self>, String> {
-        let mut roots = RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() };
-        if let Some(file) = authorities {
-            let invalid = |error: &dyn Display| format!("{}: {error}", file.display());
-            for authority in CertificateDer::pem_file_iter(file).map_err(|error| invalid(&error))? {
-                roots.add(authority.map_err(|error| invalid(&error))?).map_err(|error| invalid(&error))?;
-            }
-        }
-
-        let tls = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
-        let tls = tls.with_safe_default_protocol_versions().map_err(|error| error.to_string())?;
-        let tls = TlsConnector::from(Arc::new(tls.with_root_certificates(roots).with_no_client_auth()));
+        let tls = TlsConnector::from(Arc::new(public_tls(authorities)?));
         Ok(Arc::new(Self { connector: HostConnector::new(rules), tls, signing_keys }))
     }
 

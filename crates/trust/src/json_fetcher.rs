@@ -11,6 +11,7 @@ use http::{Request, StatusCode, Uri, header};
 use http_body_util::{BodyExt as _, Empty, Limited};
 use hyper::{body::Bytes, client::conn::http1};
 use hyper_util::rt::TokioIo;
+use onrush_egress::public_tls;
 use rustls::pki_types::ServerName;
 use serde_json::Value;
 use tokio::{
@@ -19,7 +20,7 @@ use tokio::{
 };
 use tokio_rustls::TlsConnector;
 
-use crate::{TrustError, public_tls::public_tls};
+use crate::TrustError;
 
 /// The timeout of a fetch, from the DNS lookup to the last byte.
 const TIMEOUT: Duration = Duration::from_secs(10);

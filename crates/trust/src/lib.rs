@@ -23,7 +23,6 @@ mod oidc; // tokens of an identity provider
 mod optional_tls; // TLS and plain text on one port
 mod pem_text; // byte order marks in PEM files
 mod private_file; // files that only their owner can read
-mod public_tls; // servers that do not belong to the cluster
 mod rate_limit; // of clients
 mod secret; // 256 random bits that are not printed
 mod shared_keys; // keys that all nodes have, and their rotation
@@ -46,7 +45,6 @@ pub use self::{
     network::{BootstrapTokens, CertificateRenewal, PrivateNetwork},
     oidc::{ClaimRule, OidcConfig, OidcIssuer},
     optional_tls::{OptionalTlsConnection, OptionalTlsListener},
-    public_tls::public_tls,
     secret::Secret,
     shared_keys::SharedKeys,
     tls_listener::{TlsConnection, TlsListener},

@@ -13,7 +13,7 @@ use http::{
     uri::{PathAndQuery, Scheme},
 };
 use hyper::body::Incoming;
-use onrush_egress::HostConnector;
+use onrush_egress::{HostConnector, public_tls};
 use onrush_types::{EgressRule, FunctionSpec};
 use tokio::{sync::Semaphore, time::timeout};
 use tokio_rustls::TlsConnector;
@@ -76,7 +76,8 @@ struct EgressTarget {
 
 impl EgressClient {
     pub(crate) fn new(config: EgressConfig) -> Result<Arc<Self>, String> {
-        let tls = connect::tls_connector(&config)?;
+        let tls = public_tls(config.authorities.as_deref()).map_err(|why| format!("invalid 'authorities' {why}"))?;
+        let tls = TlsConnector::from(Arc::new(tls));
         let connector = HostConnector::new(config.address_rules());
         let idle_capacity = Arc::new(Semaphore::new(config.idle_connections.min(Semaphore::MAX_PERMITS)));
         Ok(Arc::new(Self { config, tls, connector, idle_capacity }))

@@ -3,7 +3,7 @@
 
 use std::{fmt::Display, ops::RangeInclusive, time::Duration};
 
-use onrush_trust::public_tls;
+use onrush_egress::public_tls;
 
 use super::{ComponentSettings, problems::Problems};
 

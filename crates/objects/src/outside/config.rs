@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use onrush_trust::public_tls;
+use onrush_egress::public_tls;
 use serde::{Deserialize, Serialize};
 
 use super::credentials::CredentialsFile;

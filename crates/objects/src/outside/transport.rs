@@ -16,7 +16,7 @@ use object_store::{
         HttpResponseBody, HttpService,
     },
 };
-use onrush_trust::public_tls;
+use onrush_egress::public_tls;
 use tokio::time::timeout;
 
 /// How long the service may take for a request, up to the head of its response. The largest ones send 8 MiB.

@@ -144,7 +144,7 @@ fn files_from_windows_give_the_same_chain() {
     write_files(&dir, &chain, &from_windows(&own.key));
     assert_eq!(open(&dir).unwrap().current.load().cert.len(), 2);
     assert_eq!(Fingerprint::of_pem(chain.as_bytes()).unwrap(), Fingerprint::of(&own.der));
-    let refusal = crate::public_tls(Some(&dir.path().join("fullchain.pem"))).unwrap_err();
+    let refusal = onrush_egress::public_tls(Some(&dir.path().join("fullchain.pem"))).unwrap_err();
     assert!(refusal.contains("byte order mark"), "{refusal}");
 }
 

@@ -1,39 +1,16 @@
 //! Connects to the destination of a request, over TCP or TLS.
 
-use std::sync::Arc;
-
 use onrush_egress::ConnectError;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio_rustls::{
-    TlsConnector,
-    rustls::{
-        self, ClientConfig, RootCertStore,
-        crypto::ring,
-        pki_types::{CertificateDer, ServerName, pem::PemObject},
-    },
-};
+use tokio_rustls::rustls::{self, pki_types::ServerName};
 use wasmtime_wasi_http::Error as HttpError;
 
-use super::{EgressClient, EgressError, EgressTarget, config::EgressConfig};
+use super::{EgressClient, EgressError, EgressTarget};
 
 /// A TCP or TLS connection.
 pub(super) trait EgressStream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> EgressStream for T {}
-
-/// Trusts the public certificate authorities, and those in the operator's file.
-pub(super) fn tls_connector(config: &EgressConfig) -> Result<TlsConnector, String> {
-    let mut roots = RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() };
-    if let Some(file) = &config.authorities {
-        let invalid = |error: &dyn std::fmt::Display| format!("invalid 'authorities' {}: {error}", file.display());
-        for authority in CertificateDer::pem_file_iter(file).map_err(|error| invalid(&error))? {
-            roots.add(authority.map_err(|error| invalid(&error))?).map_err(|error| invalid(&error))?;
-        }
-    }
-    let tls = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
-    let tls = tls.with_safe_default_protocol_versions().map_err(|error| error.to_string())?;
-    Ok(TlsConnector::from(Arc::new(tls.with_root_certificates(roots).with_no_client_auth())))
-}
 
 pub(super) async fn connect(
     target: &EgressTarget,

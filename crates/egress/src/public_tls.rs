@@ -1,13 +1,13 @@
 //! TLS to servers that do not belong to the cluster.
 
-use std::{fmt::Display, path::Path};
+use std::{fmt::Display, path::Path, sync::Arc};
 
+use onrush_types::has_byte_order_mark;
 use rustls::{
     ClientConfig, RootCertStore,
+    crypto::ring,
     pki_types::{CertificateDer, pem::PemObject as _},
 };
-
-use crate::{crypto_provider::provider, pem_text::remove_byte_order_marks};
 
 /// A client that trusts the public certificate authorities, and those in the operator's file.
 ///
@@ -18,8 +18,8 @@ pub fn public_tls(authorities: Option<&Path>) -> Result<ClientConfig, String> {
     if let Some(file) = authorities {
         let failed = |error: &dyn Display| format!("{}: {error}", file.display());
         let text = std::fs::read(file).map_err(|error| failed(&error))?;
-        // Refused and not cleaned, because libraries read the same files.
-        if remove_byte_order_marks(&text) != text {
+        // Refused and not cleaned, because libraries read the same files. Concatenated files have marks in the middle.
+        if has_byte_order_mark(&text) || String::from_utf8_lossy(&text).contains('\u{feff}') {
             return Err(failed(&"has a byte order mark, which hides a certificate: save it as UTF-8 without one"));
         }
         if CertificateDer::pem_slice_iter(&text).next().is_none() {
@@ -29,7 +29,7 @@ pub fn public_tls(authorities: Option<&Path>) -> Result<ClientConfig, String> {
             roots.add(authority.map_err(|error| failed(&error))?).map_err(|error| failed(&error))?;
         }
     }
-    let config = ClientConfig::builder_with_provider(provider());
+    let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
     let config = config.with_safe_default_protocol_versions().map_err(|error| format!("TLS: {error}"))?;
     Ok(config.with_root_certificates(roots).with_no_client_auth())
 }
