@@ -1,5 +1,7 @@
 //! Compiles the protos with protox, so that a build needs no protoc.
 
+use std::path::{Path, PathBuf};
+
 use prost::Message as _;
 
 const PUBLIC: &[&str] = &[
@@ -37,11 +39,27 @@ const REDACTED: &[&str] = &[
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let root = "../../proto";
     println!("cargo:rerun-if-changed={root}");
-    let out = std::path::PathBuf::from(std::env::var_os("OUT_DIR").ok_or("OUT_DIR is not set; cargo sets it")?);
+    let out = PathBuf::from(std::env::var_os("OUT_DIR").ok_or("OUT_DIR is not set; cargo sets it")?);
     let public = protox::compile(PUBLIC, [root])?;
     std::fs::write(out.join("public.bin"), public.encode_to_vec())?;
     let all = protox::compile(PUBLIC.iter().chain(INTERNAL), [root])?;
     std::fs::write(out.join("all.bin"), all.encode_to_vec())?;
     tonic_prost_build::configure().bytes(".").btree_map(".").skip_debug(REDACTED).compile_fds(all)?;
-    Ok(())
+    compile_typed_peer(root, &out.join("released"))
+}
+
+/// The old messages have the package and the names of the current ones, so they get a module of their own. They share
+/// the catalog's messages with the current ones.
+fn compile_typed_peer(root: &str, out: &Path) -> Result<(), Box<dyn std::error::Error>> {
+    println!("cargo:rerun-if-changed=released");
+    std::fs::create_dir_all(out)?;
+    let files = protox::compile(["typed_peer.proto"], ["released", root])?;
+
+    let mut builder = tonic_prost_build::configure().bytes(".").out_dir(out);
+    let imports = files.file.iter().filter(|file| file.name() != "typed_peer.proto");
+    for message in imports.flat_map(|file| &file.message_type) {
+        let name = message.name();
+        builder = builder.extern_path(format!(".onrush.internal.v1.{name}"), format!("crate::internal::{name}"));
+    }
+    Ok(builder.compile_fds(files)?)
 }

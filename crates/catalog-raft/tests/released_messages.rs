@@ -1,18 +1,21 @@
 //! The catalog's group exchanges messages with members of earlier releases, whose messages had typed commands and no
-//! group id. Their side is played by the messages of `onrush-proto`.
+//! group id. Their side is played by the messages of `onrush_proto::released`.
 #![allow(clippy::expect_used, clippy::unwrap_used, missing_docs, reason = "a test")]
 
 use std::{sync::Arc, time::Duration};
 
 use onrush_catalog::{Command, Committed, Outcome, Proposal};
 use onrush_catalog_raft::{CatalogState, CatalogStorage, memory_disk};
-use onrush_proto::internal::{
-    AppendReply, AppendRequest, Ballot, Batch, CommitReply, CommitRequest, Entry, LogId, Membership, Nothing,
-    ReadIndexReply, ReadIndexRequest, SnapshotChunk, SnapshotReply, VoteReply, VoteRequest, VoterSet, append_reply,
-    catalog_server::{Catalog, CatalogServer},
-    entry::Payload,
-    raft_client::RaftClient,
-    raft_server::{Raft, RaftServer},
+use onrush_proto::{
+    internal::Nothing,
+    released::{
+        AppendReply, AppendRequest, Ballot, Batch, CommitReply, CommitRequest, Entry, LogId, Membership,
+        ReadIndexReply, ReadIndexRequest, SnapshotChunk, SnapshotReply, VoteReply, VoteRequest, VoterSet, append_reply,
+        catalog_server::{Catalog, CatalogServer},
+        entry::Payload,
+        raft_client::RaftClient,
+        raft_server::{Raft, RaftServer},
+    },
 };
 use onrush_raft::{
     GroupConfig, GroupId, GroupMember, GroupRegistry, PeerChannel, PeerNetwork, RaftGroup, box_channel,

@@ -15,6 +15,7 @@ pub mod group_snapshots; // the state of a group of stores, for backups
 mod node_report; // recent calls of another node
 pub mod peers; // connections to other nodes
 mod redacted; // messages with secrets, which `Debug` does not print
+pub mod released; // the Raft messages of early releases, for tests
 pub mod stores; // key-value stores, between nodes and on disk
 pub mod worker; // calls between nodes
 

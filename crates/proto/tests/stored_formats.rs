@@ -8,7 +8,7 @@ use onrush_catalog::{
 use onrush_proto::{
     FormatError,
     catalog::{FORMAT, decode_catalog, decode_stored, encode_catalog, encode_stored},
-    internal,
+    internal, released,
 };
 use onrush_types::{
     AliasTarget, Annotations, ArtifactRef, AsyncPolicy, ClusterId, ClusterVersion, Code, CodedError, Digest,
@@ -275,12 +275,12 @@ fn full_catalog() -> Catalog {
     catalog
 }
 
-fn batch(proposals: &[Proposal]) -> internal::Batch {
-    internal::Batch { proposals: proposals.iter().map(Into::into).collect() }
+fn batch(proposals: &[Proposal]) -> released::Batch {
+    released::Batch { proposals: proposals.iter().map(Into::into).collect() }
 }
 
 fn read_batch(bytes: &[u8]) -> Result<Vec<Proposal>, FormatError> {
-    decode_stored::<internal::Batch>("Batch", bytes)?.proposals.into_iter().map(TryInto::try_into).collect()
+    decode_stored::<released::Batch>("Batch", bytes)?.proposals.into_iter().map(TryInto::try_into).collect()
 }
 
 fn golden(name: &str) -> PathBuf {

@@ -25,7 +25,7 @@ mod linearizable_read; // read index: confirmations shared by all waiting reads
 mod log_compaction; // cuts the log by its size
 mod logged_commands; // the commands of an entry, decoded once
 mod membership; // which member becomes a learner or a voter
-mod messages; // protobuf, generated from proto/raft.proto
+mod messages; // protobuf, generated from proto/onrush/internal/v1/raft.proto
 #[cfg(feature = "rocksdb")]
 mod metrics;
 mod peer_client; // openraft's calls to other members

@@ -1,4 +1,4 @@
-//! Generated from `proto/raft.proto`.
+//! Generated from `proto/onrush/internal/v1/raft.proto`.
 #![allow(
     missing_docs,
     unreachable_pub,

@@ -5,7 +5,7 @@ use onrush_catalog::{Catalog, Command, Proposal};
 use onrush_proto::{
     FormatError,
     catalog::{FORMAT, decode_catalog, decode_stored, encode_catalog, encode_stored},
-    internal,
+    released,
 };
 use onrush_types::{ClusterVersion, RequestId};
 use uuid::Uuid;
@@ -47,10 +47,10 @@ fn check_catalog(input: &[u8]) {
 /// A batch of log entries.
 fn check_proposals(input: &[u8]) {
     let decode = |bytes: &[u8]| -> Result<Vec<Proposal>, FormatError> {
-        decode_stored::<internal::Batch>("Batch", bytes)?.proposals.into_iter().map(TryInto::try_into).collect()
+        decode_stored::<released::Batch>("Batch", bytes)?.proposals.into_iter().map(TryInto::try_into).collect()
     };
     let Ok(proposals) = decode(input) else { return };
-    let batch = internal::Batch { proposals: proposals.iter().map(Into::into).collect() };
+    let batch = released::Batch { proposals: proposals.iter().map(Into::into).collect() };
     assert_eq!(decode(&encode_stored(ClusterVersion::NEWEST, &batch)).as_ref(), Ok(&proposals));
     let mut catalog = Catalog::default();
     for proposal in &proposals {

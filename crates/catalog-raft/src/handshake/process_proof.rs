@@ -64,8 +64,8 @@ impl ProcessProof {
     }
 }
 
-fn write_position(position: LogPosition) -> (Option<internal::Ballot>, Option<internal::LogId>) {
-    let vote = position.vote.map(|vote| internal::Ballot {
+fn write_position(position: LogPosition) -> (Option<internal::Vote>, Option<internal::LogId>) {
+    let vote = position.vote.map(|vote| internal::Vote {
         term: vote.leader_id.term,
         node: vote.leader_id.node_id,
         committed: vote.committed,
@@ -78,7 +78,7 @@ fn write_position(position: LogPosition) -> (Option<internal::Ballot>, Option<in
     (vote, last_log)
 }
 
-fn read_position(vote: Option<internal::Ballot>, last_log: Option<internal::LogId>) -> LogPosition {
+fn read_position(vote: Option<internal::Vote>, last_log: Option<internal::LogId>) -> LogPosition {
     let vote = vote.map(|vote| Vote { committed: vote.committed, ..Vote::new(vote.term, vote.node) });
     let last_log = last_log.map(|last| LogId::new(LeaderId::new(last.term, last.node), last.index));
     LogPosition { vote, last_log }
