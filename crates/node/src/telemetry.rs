@@ -47,8 +47,11 @@ pub fn init_logs(filter: &str, format: LogFormat) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Targets that have moved to another crate, and their current names. Filters with the former ones keep working.
-const MOVED_TARGETS: [(&str, &str); 9] = [
+/// Targets that have moved or were renamed, and their current names. Filters with the former ones keep working. The
+/// first match counts, so modules come before their crates.
+const MOVED_TARGETS: [(&str, &str); 11] = [
+    ("onrush_calls::dispatcher::begin", "onrush_async_calls::dispatcher::start"),
+    ("onrush_objects::outside::sync", "onrush_objects::outside::collect"),
     ("onrush_artifacts", "onrush_blobs"),
     ("onrush_calls", "onrush_async_calls"),
     ("onrush_consensus", "onrush_catalog_raft"),
@@ -79,7 +82,7 @@ pub(crate) fn parse_filter(text: &str) -> anyhow::Result<EnvFilter> {
     Ok(EnvFilter::try_new(directives.join(","))?)
 }
 
-/// Replaces the target of a directive if it has moved to another crate.
+/// Replaces the target of a directive if it has moved.
 fn rename_moved_target(directive: &str) -> String {
     let renamed = MOVED_TARGETS.iter().find_map(|(former, current)| {
         let rest = directive.trim_start().strip_prefix(*former)?;
@@ -172,6 +175,8 @@ mod tests {
             ("onrush_runtime::process::pool=warn", "onrush_process::pool=warn"),
             ("onrush_artifacts=debug", "onrush_blobs=debug"),
             ("onrush_calls::dispatcher=debug", "onrush_async_calls::dispatcher=debug"),
+            ("onrush_calls::dispatcher::begin=off", "onrush_async_calls::dispatcher::start=off"),
+            ("onrush_objects::outside::sync=debug", "onrush_objects::outside::collect=debug"),
             ("onrush_consensus=debug", "onrush_catalog_raft=debug"),
             ("onrush_state=debug", "onrush_store_api=debug"),
             ("onrush_store=debug", "onrush_kv_raft=debug"),
