@@ -70,6 +70,17 @@ fn after_calls(
     let succeeded: BTreeSet<usize> = outputs.iter().map(|(index, _)| *index).collect();
     let mut failures = view.failures(*id, run.attempt);
     failures.retain(|(index, _)| !succeeded.contains(index));
+
+    // All elements go to the same function. Calls that run in order would each wait a minute for it to come back.
+    if matches!(step, WorkflowStep::Each { .. }) {
+        for (_, entry) in &failures {
+            let failure: StepFailure = decode(&entry.value)?;
+            if failure.reason == CallEnd::FunctionGone.name() {
+                return Ok(NextAction::Fail(failure));
+            }
+        }
+    }
+
     if outputs.len() + failures.len() < calls {
         return Ok(NextAction::Nothing);
     }

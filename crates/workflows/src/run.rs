@@ -175,7 +175,8 @@ impl Run {
         else {
             return Vec::new();
         };
-        let is_interrupted = [CallEnd::Cancelled, CallEnd::TooOld].iter().any(|end| end.name() == failure.reason);
+        let early_ends = [CallEnd::Cancelled, CallEnd::TooOld, CallEnd::FunctionGone];
+        let is_interrupted = early_ends.iter().any(|end| end.name() == failure.reason);
         let calls = if is_interrupted { *calls } else { 0 };
         let part = |index| StepPart { run: id, step: *step, attempt: *attempt, index };
         (0..calls).map(|index| part(index).call_id(*begun_ms)).collect()

@@ -1,6 +1,7 @@
 //! Workflows over fake stores, with the dispatcher of calls. Time is paused, so hours pass immediately.
 
 mod clock_errors;
+mod removed_functions;
 mod space;
 
 use async_trait::async_trait;
@@ -10,7 +11,7 @@ use onrush_async_calls::{
     fake::{FakeClock, catalog_with, view_of_nodes},
     record::{CallEnd, EndedCall, StoredBody, StoredCall},
 };
-use onrush_catalog::CatalogStore as _;
+use onrush_catalog::{CatalogStore as _, fake::FakeStore};
 use onrush_invoke::{Body, Invocation, Invoke, InvokeError, LoadReport, Reply};
 use onrush_kv::fake::FakeKeyValueStore;
 use onrush_types::{ClusterView, Code, CodedError, FunctionName, WorkflowName};
@@ -78,6 +79,7 @@ impl Invoke for Functions {
 
 struct Bench {
     functions: Arc<Functions>,
+    catalog: Arc<FakeStore>,
     keys: Arc<FakeKeyValueStore>,
     workflows: Arc<Workflows>,
     queue: Arc<CallQueue>,
@@ -101,7 +103,7 @@ impl Bench {
         tokio::spawn(Runner::new(workflows.clone(), keys.clone()).run(CancellationToken::new()));
         let spec = serde_json::from_value(json!({ "steps": steps })).unwrap();
         assert_eq!(workflows.set(&order(), &spec).await, Ok(true));
-        Self { functions, keys, workflows, queue, _nodes: nodes }
+        Self { functions, catalog, keys, workflows, queue, _nodes: nodes }
     }
 
     async fn run(&self, body: &'static str) -> InvocationId {
