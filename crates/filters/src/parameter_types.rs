@@ -16,11 +16,25 @@ pub(crate) struct PositiveDuration(pub(crate) Duration);
 
 impl<'de> Deserialize<'de> for PositiveDuration {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let text = String::deserialize(deserializer)?;
-        let parsed = humantime::parse_duration(&text);
+        deserializer.deserialize_str(PositiveDurationVisitor)
+    }
+}
+
+/// Written by hand, so that the error for a bare number shows a duration instead of asking for a string.
+struct PositiveDurationVisitor;
+
+impl Visitor<'_> for PositiveDurationVisitor {
+    type Value = PositiveDuration;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a duration with a unit, such as \"500ms\"")
+    }
+
+    fn visit_str<E: Error>(self, text: &str) -> Result<PositiveDuration, E> {
+        let parsed = humantime::parse_duration(text);
         let is_in_range = |time: &Duration| !time.is_zero() && *time <= Duration::from_secs(366 * 86_400);
-        parsed.ok().filter(is_in_range).map(Self).ok_or_else(|| {
-            D::Error::custom(format!(
+        parsed.ok().filter(is_in_range).map(PositiveDuration).ok_or_else(|| {
+            E::custom(format!(
                 "invalid duration {text:?}: expected more than 0 and at most a year, such as \"500ms\" or \"2s\""
             ))
         })
