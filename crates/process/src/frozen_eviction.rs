@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use onrush_system::{MemoryHeadroom, MemoryLimit};
 
-use crate::{Config, metrics, pool::ProcessPool};
+use crate::{Config, pool::ProcessPool};
 
 /// Ends those that have been idle longest.
 pub(crate) fn evict_frozen(pools: &[Arc<ProcessPool>], config: &Config, memory: &MemoryLimit) {
@@ -23,7 +23,6 @@ pub(crate) fn evict_frozen(pools: &[Arc<ProcessPool>], config: &Config, memory: 
         missing = missing.saturating_sub(instance.memory_bytes());
         tokio::spawn(instance.stop());
     }
-    metrics::set_frozen(left);
 }
 
 /// The bytes that have to be freed, so that this share of each limit is available.

@@ -17,7 +17,7 @@ use crate::{
     egress::{ProgramEgress, ServedEgress},
     http_port::{HttpPort, ReservedPort},
     local_api::LocalApi,
-    metrics::{self, RunningProcess},
+    metrics::{self, FrozenProcess, RunningProcess},
     orphan_reaper::{OrphanReaper, TrackedGroup},
     package::{BOOTSTRAP, UnpackedPackage},
     process_command::{EndpointVariable, build_command},
@@ -97,8 +97,8 @@ pub(crate) struct ProcessInstance {
     /// Set for an HTTP server.
     pub(crate) http_port: Option<HttpPort>,
     pub(crate) start_cost: StartCost,
-    /// The processes that `SIGSTOP` has frozen.
-    frozen: Mutex<Vec<Pid>>,
+    /// `None` while the program runs, which a pre-fork server always does.
+    frozen: Mutex<Option<FrozenTree>>,
     output: [LineWriter; 2],
     group: ProcessGroup,
     program: Arc<ProgramHandle>,
@@ -247,19 +247,25 @@ impl ProcessInstance {
     /// pause, its master would kill the workers for having missed their heartbeats.
     pub(crate) fn freeze(&self) {
         let tree = self.read_tree();
-        if !tree.has_workers() {
-            let running = tree.pids().filter(|pid| is_alive(*pid));
-            self.frozen.lock().extend(running.filter(|pid| kill_process(*pid, Signal::STOP).is_ok()));
+        if tree.has_workers() {
+            return;
+        }
+
+        let running = tree.pids().filter(|pid| is_alive(*pid));
+        let pids: Vec<_> = running.filter(|pid| kill_process(*pid, Signal::STOP).is_ok()).collect();
+        if !pids.is_empty() {
+            *self.frozen.lock() = Some(FrozenTree { pids, _counted: FrozenProcess::new() });
         }
     }
 
     /// Whether one of the frozen processes was killed. Its parent is frozen too, so it cannot report that by exiting.
     pub(crate) fn was_killed_while_frozen(&self) -> bool {
-        !self.frozen.lock().iter().copied().all(is_alive)
+        self.frozen.lock().as_ref().is_some_and(|frozen| !frozen.pids.iter().copied().all(is_alive))
     }
 
     pub(crate) fn resume(&self) {
-        for pid in self.frozen.lock().drain(..).rev() {
+        let Some(frozen) = self.frozen.lock().take() else { return };
+        for pid in frozen.pids.into_iter().rev() {
             // Fails if it was killed meanwhile.
             kill_process(pid, Signal::CONT).ok();
         }
@@ -282,6 +288,12 @@ impl ProcessInstance {
         // Dropping `self` kills what is left.
         tokio::time::timeout(grace, ended).await.ok();
     }
+}
+
+/// The processes of a program that `SIGSTOP` has frozen.
+struct FrozenTree {
+    pids: Vec<Pid>,
+    _counted: FrozenProcess,
 }
 
 /// A process and all processes that it has started. Dropping it kills them.

@@ -20,6 +20,7 @@ pub(crate) fn describe() {
         counter!(STARTS, "outcome" => outcome).increment(0);
     }
     gauge!(RUNNING).increment(0);
+    gauge!(FROZEN).increment(0);
     counter!(CRASHES).increment(0);
 }
 
@@ -36,8 +37,20 @@ pub(crate) fn record_crash() {
     counter!(CRASHES).increment(1);
 }
 
-pub(crate) fn set_frozen(processes: usize) {
-    gauge!(FROZEN).set(u32::try_from(processes).unwrap_or(u32::MAX));
+/// Counts a process as frozen until it is dropped.
+pub(crate) struct FrozenProcess(());
+
+impl FrozenProcess {
+    pub(crate) fn new() -> Self {
+        gauge!(FROZEN).increment(1);
+        Self(())
+    }
+}
+
+impl Drop for FrozenProcess {
+    fn drop(&mut self) {
+        gauge!(FROZEN).decrement(1);
+    }
 }
 
 /// Counts a process as running until it is dropped.

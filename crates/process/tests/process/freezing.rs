@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use metrics_exporter_prometheus::PrometheusBuilder;
 use onrush_process::Config;
 use onrush_runtime::Runtime as _;
 use rustix::process::{Pid, Signal, kill_process};
@@ -65,4 +66,40 @@ async fn a_process_ends_if_memory_is_short_or_too_many_are_frozen_or_its_functio
         let pids = bench.get_root().await.unwrap();
         wait_until("both processes to end", || pids.split(' ').all(|pid| !is_running(pid))).await;
     }
+}
+
+#[tokio::test]
+async fn the_gauge_counts_only_processes_that_are_frozen_now() {
+    // All tasks of this test run on its thread.
+    let recorder = PrometheusBuilder::new().build_recorder();
+    let _installed = metrics::set_default_local_recorder(&recorder);
+    let gauge = || {
+        let text = recorder.handle().render();
+        text.lines().find_map(|line| line.strip_prefix("onrush_process_frozen ")?.parse::<i32>().ok()).unwrap()
+    };
+
+    // Like the master of a pre-fork server, Perl has a child with the same executable.
+    let fork = r#"read -r < <(perl -e '$| = 1; print "\n" if fork; sleep 1000')"#;
+    let pre_fork = bench(config(), &format!("{HEAD} {fork}; while next; do reply \"\\\"$$\\\"\"; done")).await;
+    let master = pre_fork.get_root().await.unwrap();
+
+    // Its idle timeout ends after the server's. Each call resumes the program, which is then frozen again.
+    let plain = bench(Config { idle_timeout: Duration::from_millis(200), ..config() }, &program()).await;
+    let freeze_plain = async || {
+        let pids = plain.get_root().await.unwrap();
+        wait_until("both processes to freeze", || pids.split(' ').all(is_frozen)).await;
+        assert!(is_running(&master) && !is_frozen(&master));
+        assert_eq!(gauge(), 1);
+        pids
+    };
+    freeze_plain().await;
+    let pids = freeze_plain().await;
+
+    let (parent, _) = pids.split_once(' ').unwrap();
+    kill_process(Pid::from_raw(parent.parse().unwrap()).unwrap(), Signal::KILL).unwrap();
+    wait_until("the killed process to leave the gauge", || gauge() == 0).await;
+
+    freeze_plain().await;
+    plain.runtime.shut_down().await;
+    assert_eq!(gauge(), 0);
 }
