@@ -5,6 +5,7 @@ use std::{
     fs::{self, File},
     io,
     path::{Path, PathBuf},
+    sync::atomic::{AtomicU64, Ordering},
     time::Duration,
 };
 
@@ -21,6 +22,8 @@ use tracing::{error, info};
 const FULL_BELOW: u64 = 16 << 20;
 /// What a starting node writes besides snapshots, such as the write-ahead log.
 const START_BYTES: u64 = 64 << 20;
+/// What RocksDB preallocates for its manifest.
+const MANIFEST_BYTES: u64 = 4 << 20;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const TEST_FILE: &str = "space-test";
 
@@ -29,21 +32,39 @@ pub(crate) const fn restart_bytes(snapshot_bytes: u64) -> u64 {
     START_BYTES + 2 * snapshot_bytes
 }
 
+/// The space that the databases of stopped groups had preallocated. Closing them frees it, but a restart takes it
+/// again, so it does not count as free.
+#[derive(Default)]
+pub(crate) struct ReleasedSpace(AtomicU64);
+
+impl ReleasedSpace {
+    /// A database preallocates its write-ahead log, up to the total size of its write buffers.
+    pub(crate) fn add_databases(&self, count: u64, write_buffers_bytes: u64) {
+        self.0.fetch_add(write_buffers_bytes.saturating_add(MANIFEST_BYTES).saturating_mul(count), Ordering::Relaxed);
+    }
+
+    fn bytes(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
+}
+
 /// Delays the exit of a node while its disk is full, until `needed` bytes fit or `stop` is cancelled. Returns at once
 /// if the disk is not full. `fits` says whether a file of a size fits.
 pub(crate) async fn wait_for_space<F: Future<Output = bool>>(
     fits: impl Fn(u64) -> F,
     needed: u64,
+    released: &ReleasedSpace,
     stop: &CancellationToken,
 ) {
-    if fits(FULL_BELOW).await {
+    let has_space = |bytes: u64| fits(bytes.saturating_add(released.bytes()));
+    if has_space(FULL_BELOW).await {
         return;
     }
     error!(
-        needed_mib = needed >> 20,
+        needed_mib = needed.saturating_add(released.bytes()) >> 20,
         "disk full: this node serves calls but receives no changes, and exits for a restart once there is space"
     );
-    while !fits(needed).await {
+    while !has_space(needed).await {
         if stop.run_until_cancelled(sleep(CHECK_INTERVAL)).await.is_none() {
             return;
         }
@@ -85,14 +106,13 @@ pub(crate) async fn fits_on_disk(dir: PathBuf, bytes: u64) -> bool {
     allocated.await.unwrap_or(true)
 }
 
-/// Reserves the space for a file, and releases it again.
+/// Reserves the space for a file, and releases it again. The catalog and the stores may do so concurrently.
 fn allocate(dir: &Path, bytes: u64) -> io::Result<()> {
     let path = dir.join(TEST_FILE);
     let file = File::create(&path)?;
-    let allocated = fallocate(&file, FallocateFlags::empty(), 0, bytes);
-    drop(file);
-    fs::remove_file(&path)?;
-    Ok(allocated?)
+    // The other check may have removed the name already. That error must not hide a lack of space.
+    let _is_removed = fs::remove_file(&path).is_ok();
+    Ok(fallocate(&file, FallocateFlags::empty(), 0, bytes)?)
 }
 
 fn is_out_of_space(error: &io::Error) -> bool {
@@ -106,17 +126,18 @@ pub(crate) fn free_bytes(dir: &Path) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
-    use std::{cell::Cell, future::ready};
+    use std::{cell::Cell, future::ready, pin::pin};
 
-    use tokio::time::Instant;
+    use tokio::time::{Instant, timeout};
 
     use super::*;
 
     #[tokio::test(start_paused = true)]
     async fn only_a_full_disk_delays_the_exit_and_only_until_a_start_can_succeed() {
         let stop = CancellationToken::new();
+        let released = ReleasedSpace::default();
         let started = Instant::now();
-        wait_for_space(|_| ready(true), START_BYTES, &stop).await;
+        wait_for_space(|_| ready(true), START_BYTES, &released, &stop).await;
         assert_eq!(started.elapsed(), Duration::ZERO, "Raft failed for another reason");
         let free = Cell::new(0);
         let fits = |bytes: u64| {
@@ -124,10 +145,23 @@ mod tests {
             ready(bytes + (32 << 20) <= free.get())
         };
         // The catalog's snapshot has 32 MiB, so 64 MiB are not enough.
-        wait_for_space(fits, restart_bytes(32 << 20), &stop).await;
+        wait_for_space(fits, restart_bytes(32 << 20), &released, &stop).await;
         assert_eq!(started.elapsed(), CHECK_INTERVAL * 3);
         stop.cancel();
-        wait_for_space(|_| ready(false), START_BYTES, &stop).await;
+        wait_for_space(|_| ready(false), START_BYTES, &released, &stop).await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn space_that_closed_databases_have_released_does_not_end_the_wait() {
+        let stop = CancellationToken::new();
+        let released = ReleasedSpace::default();
+        released.add_databases(3, 32 << 20);
+        let free = Cell::new(108 << 20);
+        let mut waiting = pin!(wait_for_space(|bytes| ready(bytes <= free.get()), START_BYTES, &released, &stop));
+        assert!(timeout(CHECK_INTERVAL * 10, &mut waiting).await.is_err(), "the disk is as full as before");
+
+        free.set(free.get() + START_BYTES);
+        timeout(CHECK_INTERVAL * 2, waiting).await.unwrap();
     }
 
     #[tokio::test]
@@ -138,5 +172,16 @@ mod tests {
         assert!(fits_on_disk("/there is no such folder".into(), 1).await, "an error of another kind");
         let is_full = [Errno::NOSPC, Errno::DQUOT, Errno::IO].map(|error| is_out_of_space(&error.into()));
         assert_eq!(is_full, [true, true, false]);
+    }
+
+    #[test]
+    fn concurrent_checks_do_not_fail_each_other() {
+        let dir = tempfile::tempdir().unwrap();
+        std::thread::scope(|scope| {
+            for _ in 0..4 {
+                scope.spawn(|| (0..500).for_each(|_| allocate(dir.path(), 1 << 16).unwrap()));
+            }
+        });
+        assert_eq!(dir.path().read_dir().unwrap().count(), 0);
     }
 }

@@ -26,7 +26,7 @@ use crate::{
     advertise::AdvertisedAddresses,
     bootstrap_tokens::register_bootstrap_tokens,
     call_counting::CountedInvoke,
-    disk_full::{fits_on_disk, restart_bytes, wait_for_space, watch_disk},
+    disk_full::{ReleasedSpace, fits_on_disk, restart_bytes, wait_for_space, watch_disk},
     formation::wait_until_formed,
     function_data::FunctionData,
     health::Phase,
@@ -44,6 +44,9 @@ const HANDOVER_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// How long a stopping node waits for the ends of the attempts that it has cut off to be written.
 const INTERRUPT_GRACE: Duration = Duration::from_secs(2);
+
+/// Keys, objects and calls. If one of these groups fails, all of them stop.
+const STORE_GROUPS: u64 = 3;
 
 /// The components of a node that belongs to a cluster.
 pub(crate) struct RunningNode {
@@ -71,8 +74,9 @@ impl RunningNode {
     pub(crate) fn start_tasks(&self, artifacts: Arc<LocalArtifactStore>, supervisor: &mut Supervisor) {
         let gossip = GossipHandle::clone(&self.gossip).run(supervisor.stop_of(Stage::Membership));
         supervisor.spawn(Stage::Membership, "gossip", async { Ok(gossip.await?) });
-        self.start_consensus(supervisor);
-        self.start_stores(supervisor);
+        let released = Arc::<ReleasedSpace>::default();
+        self.start_consensus(Arc::clone(&released), supervisor);
+        self.start_stores(released, supervisor);
         self.start_address_updates(supervisor);
         let repair = artifacts.run(supervisor.stop_of(Stage::Work));
         supervisor.spawn(Stage::Work, "artifacts", succeed(repair));
@@ -117,22 +121,24 @@ impl RunningNode {
         supervisor.spawn(Stage::Work, "events", succeed(events));
     }
 
-    fn start_consensus(&self, supervisor: &mut Supervisor) {
+    fn start_consensus(&self, released: Arc<ReleasedSpace>, supervisor: &mut Supervisor) {
         let stop = supervisor.stop_of(Stage::Consensus);
         let consensus = self.consensus.clone();
         let dir = self.base.dir.path().to_owned();
+        let write_buffers = self.base.settings.tune.consensus.storage.write_buffers_total;
         supervisor.spawn(Stage::Consensus, "consensus", async move {
             let ended = consensus.clone().run(stop.clone()).await;
             if matches!(ended, Err(RunError::Stopped(_))) {
+                released.add_databases(1, write_buffers.0);
                 let needed = restart_bytes(consensus.snapshot_bytes());
-                wait_for_space(|bytes| fits_on_disk(dir.clone(), bytes), needed, &stop).await;
+                wait_for_space(|bytes| fits_on_disk(dir.clone(), bytes), needed, &released, &stop).await;
             }
             Ok(ended?)
         });
     }
 
     /// Runs the replicas of the stores. Like the catalog, they stop on a full disk, while the node serves on.
-    fn start_stores(&self, supervisor: &mut Supervisor) {
+    fn start_stores(&self, released: Arc<ReleasedSpace>, supervisor: &mut Supervisor) {
         let stop = supervisor.stop_of(Stage::Consensus);
         let dir = self.base.dir.path().to_owned();
         let gossip = self.gossip.clone();
@@ -141,11 +147,13 @@ impl RunningNode {
 
         let groups = self.data.group_host.clone();
         let consensus = self.consensus.clone();
+        let write_buffers = self.base.settings.tune.stores.storage.write_buffers_total;
         supervisor.spawn(Stage::Consensus, "key-value stores", async move {
             let ended = groups.run(stop.clone()).await;
             if ended.is_err() {
+                released.add_databases(STORE_GROUPS, write_buffers.0);
                 let needed = restart_bytes(consensus.snapshot_bytes());
-                wait_for_space(|bytes| fits_on_disk(dir.clone(), bytes), needed, &stop).await;
+                wait_for_space(|bytes| fits_on_disk(dir.clone(), bytes), needed, &released, &stop).await;
             }
             Ok(ended?)
         });
