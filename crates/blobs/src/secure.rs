@@ -25,6 +25,13 @@ const BACKOFF: Backoff = Backoff { initial: Duration::from_millis(100), max: Dur
 /// How often a waiting upload checks whether the members have changed, or gossip has given up on one.
 const RECHECK_INTERVAL: Duration = Duration::from_millis(250);
 
+/// How many uploads may still be sending copies after their response, so that a slow node holds few push slots.
+pub(crate) const MAX_STRAGGLERS: usize = 4;
+/// How long they may do so.
+const STRAGGLER_TIMEOUT: Duration = Duration::from_secs(2);
+
+type CopyAttempts = FuturesUnordered<BoxFuture<'static, CopyAttempt>>;
+
 /// A blob that is secure, and its remaining copies. Dropping it cancels those.
 pub struct BlobCopies<'a> {
     state: &'a Arc<StoreState>,
@@ -32,7 +39,7 @@ pub struct BlobCopies<'a> {
     timeout: Duration,
     /// Each node that was chosen for a copy, and this node.
     nodes: BTreeMap<NodeId, CopyState>,
-    attempts: FuturesUnordered<BoxFuture<'a, CopyAttempt>>,
+    attempts: CopyAttempts,
 }
 
 enum CopyState {
@@ -102,10 +109,19 @@ impl<'a> BlobCopies<'a> {
     /// [`ArtifactError::Unavailable`] if the blob is no longer secure.
     pub async fn finish(mut self) -> Result<(), ArtifactError> {
         let placement = self.wait_until_secure(None, Instant::now() + self.timeout).await?;
-        for member in placement.members.iter().filter(|member| member.is_alive) {
-            if self.nodes.get(&member.id).is_some_and(|copy| !matches!(copy, CopyState::Stored)) {
-                self.state.repair_queue.add(self.artifact, member.id);
+        let lacks_copy = |node: &NodeId| self.nodes.get(node).is_some_and(|copy| !matches!(copy, CopyState::Stored));
+        let alive = placement.members.iter().filter(|member| member.is_alive).map(|member| member.id);
+        let missing: BTreeSet<_> = alive.filter(lacks_copy).collect();
+        if missing.is_empty() {
+            return Ok(());
+        }
+
+        match Arc::clone(&self.state.straggler_slots).try_acquire_owned() {
+            Ok(slot) => {
+                let finish = Arc::clone(self.state).finish_stragglers(self.artifact, self.attempts, missing);
+                tokio::spawn(finish.map(|()| drop(slot)));
             }
+            Err(_) => missing.into_iter().for_each(|node| self.state.repair_queue.add(self.artifact, node)),
         }
         Ok(())
     }
@@ -178,7 +194,8 @@ impl<'a> BlobCopies<'a> {
     }
 
     fn start_attempt(&self, node: NodeId, content: Option<Bytes>, backoff: Duration) {
-        let Self { state, artifact, .. } = *self;
+        let state = Arc::clone(self.state);
+        let artifact = self.artifact;
         let attempt = async move {
             if !backoff.is_zero() {
                 sleep(backoff).await;
@@ -223,6 +240,23 @@ impl<'a> BlobCopies<'a> {
 }
 
 impl StoreState {
+    /// Lets the copies finish that an upload has not waited for: they are usually almost complete, and a cancelled one
+    /// has to be sent again. Those that fail or take long are left to the repair queue.
+    async fn finish_stragglers(
+        self: Arc<Self>,
+        artifact: ArtifactRef,
+        mut attempts: CopyAttempts,
+        mut missing: BTreeSet<NodeId>,
+    ) {
+        let deadline = Instant::now() + STRAGGLER_TIMEOUT;
+        while let Ok(Some(attempt)) = timeout_at(deadline, attempts.next()).await {
+            if attempt.outcome.is_ok() {
+                missing.remove(&attempt.node);
+            }
+        }
+        missing.into_iter().for_each(|node| self.repair_queue.add(artifact, node));
+    }
+
     /// Sends this node's copy to a node that has none.
     pub(crate) async fn copy_to(self: &Arc<Self>, artifact: ArtifactRef, node: NodeId) -> Result<(), ArtifactError> {
         let _permit = self.acquire_push().await?;

@@ -33,7 +33,7 @@ use crate::{
     receive::{ReceivedBlob, disk_failed, receive_blob},
     references::FunctionCode,
     repair_queue::RepairQueue,
-    secure::BlobCopies,
+    secure::{BlobCopies, MAX_STRAGGLERS},
     survey::SurveyCache,
 };
 
@@ -77,6 +77,7 @@ pub(crate) struct StoreState {
     pub(crate) repair_slots: Semaphore,
     upload_slots: Semaphore,
     push_slots: Semaphore,
+    pub(crate) straggler_slots: Arc<Semaphore>,
     read_slots: Arc<Semaphore>,
     /// For small blobs that stay in memory until they are copied.
     buffer_slots: Arc<Semaphore>,
@@ -219,6 +220,7 @@ impl LocalArtifactStore {
             repair_slots: Semaphore::new(config.max_pulls.div_ceil(2)),
             upload_slots: Semaphore::new(config.max_uploads),
             push_slots: Semaphore::new(config.max_pushes),
+            straggler_slots: Arc::new(Semaphore::new(MAX_STRAGGLERS)),
             read_slots: Arc::new(Semaphore::new(config.max_reads)),
             buffer_slots: Arc::new(Semaphore::new(config.max_pushes)),
             pull_table: Mutex::default(),

@@ -63,3 +63,19 @@ async fn the_last_copy_continues_beside_other_work() {
     copies.continue_during(tokio::time::timeout(TIMEOUT, arrived)).await.expect("node 3 gets its copy");
     assert_eq!(copies.into_nodes(), [1, 2, 3].map(NodeId));
 }
+
+#[tokio::test]
+async fn the_last_copy_is_not_cancelled_by_the_response() {
+    let fixture = Fixture::new(Config::default()).await;
+    fixture.set_alive(&[1, 2, 3]);
+    fixture.add_peer(2);
+    let copies = put_on_quorum(&fixture, b"hello").await;
+    let artifact = copies.artifact();
+    // The repair queue does not run, so only the upload's own attempt can reach this node.
+    let three = fixture.add_peer(3);
+    copies.finish().await.unwrap();
+
+    let slots = &fixture.store.state.straggler_slots;
+    wait_until("the last copy has ended", || slots.available_permits() == MAX_STRAGGLERS).await;
+    assert_eq!(three.local_size(artifact.digest).await, Some(5));
+}
