@@ -77,7 +77,8 @@ pub enum CallPriority {
     /// The threads of most guests.
     #[default]
     Normal,
-    /// Threads that the operating system prefers, for namespaces with few calls while others keep the node busy.
+    /// Threads that the operating system prefers, for namespaces with few calls while other namespaces or asynchronous
+    /// calls keep the node busy.
     Express,
 }
 

@@ -207,12 +207,9 @@ impl AdmissionController {
         let mut first: Option<Arc<Ticket>> = None;
         let mut others = Vec::new();
         let start_next = |queue: &mut CallQueue<Arc<Ticket>>| {
-            queue.start_next(&self.counts, now).or_else(|| {
-                let mut started = queue.start_next_on_spare_slot(&function.namespace, &self.counts, now)?;
-                // It must not wait for the threads that asynchronous calls occupy.
-                started.is_sparse |= self.background_calls.load(Ordering::Relaxed) > 0;
-                Some(started)
-            })
+            queue
+                .start_next(&self.counts, now)
+                .or_else(|| queue.start_next_on_spare_slot(&function.namespace, &self.counts, now))
         };
         while let Some(started) = start_next(&mut queue) {
             started.ticket.start(started.charged, started.is_sparse);

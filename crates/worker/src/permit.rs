@@ -126,6 +126,15 @@ impl CallPermit {
         }
     }
 
+    /// Whether this is the only computing call of its namespace, beside asynchronous calls. There are more slots than
+    /// threads, so even with a slot it would wait for the threads that those calls occupy.
+    fn overtakes_background(&self) -> bool {
+        let namespace = &self.function.namespace;
+        !namespace.is_background()
+            && namespace.computing() <= 1
+            && self.admission.background_calls.load(Ordering::Relaxed) > 0
+    }
+
     /// Tries to get a slot for a paused call, or queues it for one.
     fn resume(&mut self) {
         let now = Instant::now();
@@ -140,10 +149,13 @@ impl CallPermit {
 
 impl Permit for CallPermit {
     fn poll_turn(&mut self, cx: &mut Context<'_>) -> Poll<CallPriority> {
-        let PermitState::Waiting { ticket, .. } = &self.state else { return Poll::Ready(CallPriority::Normal) };
-        // `poll_compute` reads the outcome.
-        let _outcome: Result<_, _> = ready!(ticket.poll_outcome(cx));
-        Poll::Ready(if ticket.is_sparse() { CallPriority::Express } else { CallPriority::Normal })
+        let mut is_sparse = false;
+        if let PermitState::Waiting { ticket, .. } = &self.state {
+            // `poll_compute` reads the outcome.
+            let _outcome: Result<_, _> = ready!(ticket.poll_outcome(cx));
+            is_sparse = ticket.is_sparse();
+        }
+        Poll::Ready(if is_sparse || self.overtakes_background() { CallPriority::Express } else { CallPriority::Normal })
     }
 
     fn poll_compute(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), InvokeError>> {

@@ -4,7 +4,7 @@ use std::{
 };
 
 use futures::future::join_all;
-use onrush_runtime::Permit;
+use onrush_runtime::{CallPriority, Permit};
 use onrush_types::Code;
 
 use super::*;
@@ -55,6 +55,22 @@ fn assert_idle(admission: &AdmissionController) {
     assert_eq!((counts.computing(), counts.running(), counts.queued(), counts.resuming()), (0, 0, 0, 0));
     let queue = admission.lock_queue();
     assert_eq!((admission.reserved.load(Ordering::SeqCst), queue.bytes(), queue.backlog()), (0, 0, 0));
+}
+
+#[tokio::test]
+async fn a_synchronous_call_with_a_free_slot_overtakes_asynchronous_calls() {
+    let admission = admission(4, 8);
+    let function = admission.function(&name("f"));
+    let admit = async |function| {
+        let mut permit = admission.admit(&request(function)).unwrap();
+        (poll_fn(|cx| permit.poll_turn(cx)).await, permit)
+    };
+    assert_eq!(admit(&function).await.0, CallPriority::Normal, "without asynchronous calls");
+
+    let (job, _job_permit) = admit(function.background()).await;
+    let (first, _first_permit) = admit(&function).await;
+    let (second, _second_permit) = admit(&function).await;
+    assert_eq!([job, first, second], [CallPriority::Normal, CallPriority::Express, CallPriority::Normal]);
 }
 
 #[tokio::test]
