@@ -5,7 +5,6 @@ mod audit;
 mod backup;
 mod build;
 mod cluster;
-mod code_pages; // `start`: the program's code on huge pages
 mod completion;
 mod deploy;
 mod dev;

@@ -19,7 +19,6 @@ mod headers; // the head of a request, as the gateway and as the function see it
 mod health;
 mod metrics;
 mod path_readings; // what servers can make of a path (pure)
-mod preemption; // the scheduling policy of threads that only repeat refusals
 mod refusal_cache; // repeats refusals during a flood
 mod refusal_shaper; // delays refusals of clients that retry at once
 mod reply_body;

@@ -3,10 +3,7 @@
 //! With ten times as many calls as a cluster can serve, there are nine refusals for each served call. Asking a worker
 //! for each of them, or two on other nodes, would take CPU time from the functions. So once at least four in five
 //! calls of a version are refused, the gateway asks its workers again only every few milliseconds. Their queues hold
-//! more work than that, so no core becomes idle. As long as there are no other calls, threads that repeat refusals
-//! also do not preempt functions: see [`crate::preemption`].
-//!
-//! Measured in turns with and without both, 5.5 % more calls are served in the benchmark row `overload`.
+//! more work than that, so no core becomes idle.
 
 use std::{
     sync::atomic::{AtomicBool, Ordering},
@@ -19,9 +16,6 @@ use onrush_types::Code;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::preemption::set_wakeup_preemption;
-
-/// Refusals that were repeated without asking a worker.
 const REPEATED: &str = "onrush_gateway_repeated_refusals_total";
 
 /// Each refusal adds 1 to the score and each served call subtracts this, so the score rises if more than four in five
@@ -69,13 +63,14 @@ struct CachedRefusal {
     error: InvokeError,
     refused_at: Instant,
     score: u32,
-    /// When a call of something else was last seen. Threads without preemption would delay such calls.
-    last_other_call: Option<Instant>,
 }
 
 impl RefusalCache {
     pub(crate) fn new(ttl: Duration) -> Self {
-        metrics::describe_counter!(REPEATED, "refusals that were repeated without asking a worker");
+        metrics::describe_counter!(
+            REPEATED,
+            "refusals from the gateway's cache; the metrics of the workers do not contain them"
+        );
         Self { ttl, is_active: AtomicBool::new(false), last: Mutex::new(None), repeated: metrics::counter!(REPEATED) }
     }
 
@@ -96,21 +91,15 @@ impl RefusalCache {
         let mut cached = self.last.lock();
         let Some(last) = cached.as_mut() else { return Ok(Some(demand())) };
         let is_same_target = last.demand.target == *target;
-        if !is_same_target {
-            last.last_other_call = Some(now);
-            set_wakeup_preemption(true);
-        }
         let is_expired = now.saturating_duration_since(last.refused_at) >= self.ttl;
         let is_covered = is_same_target && last.demand.is_at_most(timeout, body_size);
         if last.score < FLOOD_SCORE || is_expired || !is_covered {
             return Ok(Some(demand()));
         }
         last.score = (last.score + 1).min(MAX_SCORE);
-        let last_other_call = last.last_other_call;
         let error = last.error.clone();
         drop(cached);
         self.repeated.increment(1);
-        set_wakeup_preemption(last_other_call.is_some_and(|at| now.saturating_duration_since(at) < FLOOD_TIMEOUT));
         Err(error)
     }
 
@@ -118,34 +107,22 @@ impl RefusalCache {
     pub(crate) fn record_outcome(&self, demand: Option<CallDemand>, error: Option<&InvokeError>) {
         let refusal = error.filter(|error| error.code == Code::Overloaded && error.reached == Reached::NotSent);
         match (demand, refusal) {
-            (None, None) => self.record_unchecked_success(),
+            (None, None) => {}
             (None, Some(_)) => self.is_active.store(!self.ttl.is_zero(), Ordering::Relaxed),
             (Some(demand), Some(error)) => self.record_refusal(demand, error.clone()),
             (Some(demand), None) => self.record_success(&demand.target),
         }
     }
 
-    /// A call was served that did not check the cache: the cache is not active, or the call's route does not use it.
-    fn record_unchecked_success(&self) {
-        set_wakeup_preemption(true);
-        if self.is_active.load(Ordering::Relaxed)
-            && let Some(last) = self.last.lock().as_mut()
-        {
-            last.last_other_call = Some(Instant::now());
-        }
-    }
-
     fn record_refusal(&self, demand: CallDemand, error: InvokeError) {
         let refused_at = Instant::now();
         let mut last = self.last.lock();
-        let (score, last_other_call) = match &*last {
-            Some(last) if last.demand.target == demand.target => {
-                ((last.score + 1).min(MAX_SCORE), last.last_other_call)
-            }
+        let score = match &*last {
+            Some(last) if last.demand.target == demand.target => (last.score + 1).min(MAX_SCORE),
             Some(other) if other.refused_at.elapsed() < FLOOD_TIMEOUT => return,
-            _ => (1, None),
+            _ => 1,
         };
-        *last = Some(CachedRefusal { demand, error, refused_at, score, last_other_call });
+        *last = Some(CachedRefusal { demand, error, refused_at, score });
     }
 
     fn record_success(&self, target: &CallTarget) {
@@ -171,7 +148,6 @@ mod tests {
     use onrush_types::{FunctionName, Revision, VersionNumber};
 
     use super::*;
-    use crate::preemption::current_policy;
 
     const TTL: Duration = Duration::from_millis(5);
 
@@ -216,31 +192,6 @@ mod tests {
         tokio::time::advance(TTL).await;
         assert!(call(&cache, &usual, true), "it has expired again");
         assert!(call(&cache, &usual, false) && !call(&cache, &usual, false), "one served call does not end a flood");
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_thread_that_repeats_refusals_preempts_functions_only_while_there_are_other_calls() {
-        let cache = flooded().await;
-        let usual = demand("f", 30, Some(0));
-        assert!(call(&cache, &usual, false) && !call(&cache, &usual, false));
-        assert_eq!(current_policy(), libc::SCHED_BATCH);
-        for other in [Some(demand("g", 30, Some(0))), None] {
-            match &other {
-                Some(other) => assert!(call(&cache, other, true)),
-                None => cache.record_outcome(None, None),
-            }
-            assert_eq!(current_policy(), libc::SCHED_OTHER, "other calls are not delayed");
-            assert!(!call(&cache, &usual, false));
-            assert_eq!(current_policy(), libc::SCHED_OTHER, "further ones may follow: {other:?}");
-            tokio::time::advance(FLOOD_TIMEOUT - TTL).await;
-            assert!(call(&cache, &usual, false));
-            tokio::time::advance(TTL).await;
-            assert!(call(&cache, &usual, false) && !call(&cache, &usual, false));
-            assert_eq!(current_policy(), libc::SCHED_BATCH, "there were no other calls for a second");
-        }
-        tokio::time::advance(FLOOD_TIMEOUT).await;
-        assert!(call(&cache, &usual, true) && call(&cache, &usual, true));
-        assert_eq!(current_policy(), libc::SCHED_OTHER);
     }
 
     #[tokio::test(start_paused = true)]

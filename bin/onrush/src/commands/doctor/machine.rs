@@ -38,7 +38,6 @@ pub(super) async fn check(data_dir: &Path) -> Vec<Finding> {
         check_addresses(getrlimit(Resource::As).current),
         check_sysctl("mappings", "vm.max_map_count", MIN_MAPPINGS),
         check_sysctl("backlog", "net.core.somaxconn", MIN_BACKLOG),
-        check_huge_pages(),
         check_disk(data_dir),
     ];
     findings.extend(check_ports());
@@ -80,16 +79,6 @@ fn check_sysctl(check: &str, name: &str, minimum: u64) -> Finding {
         Some(value) => Finding::ok(check, format!("{name} is {value}")),
         None => Finding::ok(check, format!("{name} cannot be read here")),
     }
-}
-
-fn check_huge_pages() -> Finding {
-    let mode = fs::read_to_string("/sys/kernel/mm/transparent_hugepage/enabled").unwrap_or_default();
-    if mode.is_empty() || mode.contains("[never]") {
-        let remedy = "Small calls are some percent cheaper with them: \
-                      echo madvise > /sys/kernel/mm/transparent_hugepage/enabled";
-        return Finding::note("huge pages", "off", remedy);
-    }
-    Finding::ok("huge pages", "available")
 }
 
 fn check_disk(data_dir: &Path) -> Finding {
