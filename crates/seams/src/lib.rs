@@ -1,14 +1,11 @@
 //! Interfaces that a simulation replaces: the network ([`Network`]), and the wall clock with randomness
 //! ([`WallClock`], [`Entropy`]). The store of Raft's log has openraft's own traits, and tests pause tokio's clock.
-//! Besides, [`defer`] defers work until after a reply.
 //!
 //! Knows: sockets and the operating system's clock. Does not know: any protocol.
 mod clock;
-mod deferred_work;
 mod net;
 
 pub use self::{
     clock::{Entropy, OsEntropy, SystemClock, WallClock},
-    deferred_work::{defer, run_with_deferred},
     net::{Connection, DatagramSocket, Listener, Network, Stream, TokioNetwork},
 };

@@ -12,7 +12,7 @@ use std::{
 use http::{Request, Response};
 use http_body::Body;
 use hyper::{body::Incoming, service::Service};
-use onrush_seams::run_with_deferred;
+use onrush_system::run_with_deferred;
 use onrush_types::Backoff;
 use tokio::{
     net::TcpListener,

@@ -3,6 +3,7 @@
 //! Knows: control groups, `/proc` and file systems. Does not know: what uses the resources.
 mod control_group; // the control groups of this process
 mod cpu_time; // the CPU time of a thread
+mod deferred_work; // runs work when its thread is idle
 mod disk_reserve; // keeps a part of the disk free
 mod log_limit; // keeps repeated log lines from filling the disk
 mod memory_limit; // how much memory this process may use
@@ -11,6 +12,7 @@ mod sync_dir; // makes the names in a directory durable
 pub use self::{
     control_group::ControlGroup,
     cpu_time::thread_cpu_time,
+    deferred_work::{defer, run_with_deferred},
     disk_reserve::{DiskReserve, DiskSpace},
     log_limit::LogLimit,
     memory_limit::{MemoryHeadroom, MemoryLimit},

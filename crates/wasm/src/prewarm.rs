@@ -1,8 +1,5 @@
 //! What is done after the reply of a quick call, when its thread is idle: cleaning up the call's instance, and
 //! creating the next one.
-//!
-//! Measured in turns with and without it and `seams/deferred_work.rs`, a node serves 6.9 % more calls in the benchmark
-//! row `fresh` and 5.2 % more in `warm`, with 4.2 % and 3.4 % less processor time for each.
 
 use std::{
     pin::pin,
@@ -14,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use onrush_seams::defer;
+use onrush_system::defer;
 use tokio::{runtime::Handle, time::Instant};
 
 use crate::{

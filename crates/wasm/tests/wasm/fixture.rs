@@ -9,7 +9,7 @@ use std::{
 use bytes::Bytes;
 use onrush_invoke::{Body, CallTarget, Deadline, Invocation, InvokeError};
 use onrush_runtime::{Artifact, GuestLog, Permit, PrepareError, Prepared, Runtime};
-use onrush_seams::run_with_deferred;
+use onrush_system::run_with_deferred;
 use onrush_types::{
     ArtifactRef, Digest, FunctionName, FunctionSpec, InvocationId, LogStream, Revision, RuntimeKind, VersionNumber,
 };

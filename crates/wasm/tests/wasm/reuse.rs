@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use onrush_invoke::Body;
-use onrush_seams::run_with_deferred;
+use onrush_system::run_with_deferred;
 use onrush_types::Code;
 use onrush_wasm::Config;
 
