@@ -29,9 +29,7 @@ pub(crate) use self::{
     backup::{BackupArgs, RecoverArgs, RestoreArgs},
     completion::CompletionArgs,
     doctor::DoctorArgs,
-    function::{
-        BuildArgs, DeployArgs, DescribeArgs, InvokeArgs, LimitFlags, ListArgs, LogsArgs, NewArgs, RemoveArgs, UpArgs,
-    },
+    function::{BuildArgs, DeployArgs, DescribeArgs, InvokeArgs, ListArgs, LogsArgs, NewArgs, RemoveArgs, UpArgs},
     kv::{KvCommand, KvDeleteArgs, KvGetArgs, KvListArgs, KvSetArgs},
     node::{
         ClusterCommand, ClusterSetting, CompileComponentArgs, DevArgs, DrainArgs, NodeArgs, NodeCommand,

@@ -13,7 +13,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use onrush_types::{ArtifactRef, FunctionSpec, Label, RuntimeKind, WorkflowSpec, function_document};
+use onrush_types::{ArtifactRef, FunctionSpec, Label, RuntimeKind, WorkflowSpec, with_function_settings};
 use serde::Deserialize;
 
 pub(crate) use self::{
@@ -56,9 +56,11 @@ struct ManifestFile {
     workflow: BTreeMap<String, WorkflowSpec>,
 }
 
-function_document! {
+with_function_settings! {
+    serde = true, utoipa = false, clap = false;
     /// A table `[function.NAME]`.
-    #[derive(Debug, Clone)]
+    #[derive(Debug, Clone, Deserialize)]
+    #[serde(deny_unknown_fields)]
     pub(crate) struct ManifestFunction {
         /// `wasm` or `process`.
         #[serde(default = "wasm")]
@@ -77,7 +79,7 @@ const fn wasm() -> RuntimeKind {
 impl ManifestFunction {
     /// The spec of a version with this code.
     pub(crate) fn spec(&self, artifact: ArtifactRef) -> FunctionSpec {
-        self.to_spec(self.runtime, artifact)
+        self.settings().into_spec(self.runtime, artifact)
     }
 }
 

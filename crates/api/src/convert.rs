@@ -11,11 +11,12 @@ mod workflow;
 
 use std::{str::FromStr, time::Duration};
 
+use bytesize::ByteSize;
 use onrush_catalog::{ClusterHealth, ClusterStatus, Function, FunctionVersion, GroupHealth, NodeHealth, NodeStatus};
 use onrush_proto::v1;
 use onrush_types::{
-    ArtifactRef, AsyncPolicy, Code, CodedError, DEFAULT_NAMESPACE, FunctionName, FunctionSpec, Label, Limits, LogLine,
-    LogStream, NodeId, ProcessSpec, RequestId, RuntimeKind,
+    ArtifactRef, Code, CodedError, DEFAULT_NAMESPACE, FunctionName, FunctionSettings, FunctionSpec, Label, LogLine,
+    LogStream, NodeId, RequestId, RuntimeKind,
 };
 use uuid::Uuid;
 
@@ -69,40 +70,37 @@ pub(crate) fn runtime(text: &str) -> Result<RuntimeKind, ApiError> {
 
 /// A function spec with defaults for missing values.
 pub(crate) fn spec_from_wire(wire: v1::FunctionSpec) -> Result<FunctionSpec, ApiError> {
-    let defaults = Limits::default();
     let artifact = ArtifactRef { digest: field("digest", &wire.digest)?, size: wire.size };
-    let timeout = if wire.timeout_ms == 0 { defaults.timeout } else { Duration::from_millis(wire.timeout_ms) };
-    let limits = Limits {
-        timeout,
-        memory: if wire.memory_bytes == 0 { defaults.memory } else { wire.memory_bytes },
+    let runtime = runtime(&wire.runtime)?;
+    queue_limits(wire.queue.clone())?;
+    Ok(settings_from_wire(wire).into_spec(runtime, artifact))
+}
+
+/// Invalid queue limits are left out; [`spec_from_wire`] refuses them.
+pub(crate) fn settings_from_wire(wire: v1::FunctionSpec) -> FunctionSettings {
+    let duration = |milliseconds| (milliseconds > 0).then(|| Duration::from_millis(milliseconds));
+    FunctionSettings {
+        timeout: duration(wire.timeout_ms),
+        memory: (wire.memory_bytes > 0).then_some(ByteSize(wire.memory_bytes)),
         concurrency: Some(wire.concurrency).filter(|calls| *calls > 0),
         reuse: wire.reuse,
         streaming: wire.streaming,
-    };
-    Ok(FunctionSpec {
-        runtime: runtime(&wire.runtime)?,
-        artifact,
-        limits,
+        idempotent: wire.idempotent,
+        http: wire.http,
+        instance_concurrency: Some(wire.instance_concurrency).filter(|calls| *calls > 0),
+        warm: wire.warm,
+        freeze: wire.freeze,
         environment: wire.environment,
         secrets: wire.secrets,
         egress: wire.egress,
         stores: wire.stores,
-        idempotent: wire.idempotent,
-        process: ProcessSpec {
-            http: wire.http,
-            calls: Some(wire.instance_concurrency).filter(|calls| *calls > 0),
-            warm: wire.warm,
-            freeze: wire.freeze.unwrap_or(true),
-        },
-        async_policy: AsyncPolicy {
-            retries: wire.retries,
-            max_age: (wire.max_age_ms > 0).then(|| Duration::from_millis(wire.max_age_ms)),
-            on_success: Some(wire.on_success).filter(|text| !text.is_empty()),
-            on_failure: Some(wire.on_failure).filter(|text| !text.is_empty()),
-            queue: queue_limits(wire.queue)?,
-        },
+        retries: wire.retries,
+        max_age: duration(wire.max_age_ms),
+        on_success: Some(wire.on_success).filter(|text| !text.is_empty()),
+        on_failure: Some(wire.on_failure).filter(|text| !text.is_empty()),
+        queue: queue_limits(wire.queue).unwrap_or_default(),
         annotations: wire.annotations,
-    })
+    }
 }
 
 /// A function spec as the public API has it.

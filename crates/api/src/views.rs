@@ -9,11 +9,10 @@ mod store;
 mod trigger;
 mod workflow;
 
-use std::{collections::BTreeMap, time::Duration};
-
 use onrush_proto::v1;
-use onrush_types::QueueLimits;
+use onrush_types::FunctionSettings;
 use serde::Serialize;
+use utoipa::ToSchema;
 
 pub(crate) use self::stats::round;
 pub use self::{
@@ -30,7 +29,8 @@ pub use self::{
 };
 
 /// A function with its newest version, and with all versions if a single function was requested.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+#[schema(as = Function)]
 pub struct FunctionView {
     /// The name.
     pub name: String,
@@ -53,7 +53,8 @@ pub struct FunctionView {
 }
 
 /// A version of a function.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+#[schema(as = Version)]
 pub struct VersionView {
     /// The version number.
     pub version: u64,
@@ -67,52 +68,9 @@ pub struct VersionView {
     pub digest: String,
     /// Size of the code in bytes.
     pub size: u64,
-    /// Deadline of the whole call, such as `30s`.
-    pub timeout: String,
-    /// Memory of one instance, such as `128MiB`.
-    pub memory: String,
-    /// Maximum concurrent calls in the whole cluster.
-    pub concurrency: Option<u32>,
-    /// Calls per instance before it is dropped.
-    pub reuse: u32,
-    /// Streamed replies: an idle limit replaces the timeout after the response head.
-    pub streaming: bool,
-    /// Running a call twice is harmless.
-    pub idempotent: bool,
-    /// Environment variables.
-    pub environment: BTreeMap<String, String>,
-    /// Names of the secrets that it uses.
-    pub secrets: Vec<String>,
-    /// Hosts that it may call.
-    pub egress: Vec<String>,
-    /// Names of the key-value and object stores that it may use.
-    pub stores: Vec<String>,
-    /// The program is an HTTP server on `$PORT`.
-    pub http: bool,
-    /// Concurrent calls in one process; none is the node's default.
-    pub instance_concurrency: Option<u32>,
-    /// Processes that each node keeps running in advance.
-    pub warm: u32,
-    /// False if the last idle process is ended instead of frozen.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub freeze: Option<bool>,
-    /// How often an asynchronous call is repeated after a failure, if the function sets it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub retries: Option<u32>,
-    /// How long an asynchronous call is tried, if the function sets it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub max_age: Option<String>,
-    /// Gets the results of asynchronous calls.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub on_success: Option<String>,
-    /// Learns of asynchronous calls that have failed for good.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub on_failure: Option<String>,
-    /// Rate and concurrency of asynchronous calls.
-    #[serde(skip_serializing_if = "QueueLimits::is_unlimited")]
-    pub queue: QueueLimits,
-    /// Data that the deployer wants to read back.
-    pub annotations: BTreeMap<String, String>,
+    /// The settings.
+    #[serde(flatten)]
+    pub settings: FunctionSettings,
     /// The release number, if the version is published.
     pub release: Option<u64>,
 }
@@ -138,47 +96,18 @@ impl From<v1::FunctionVersion> for VersionView {
             version: version.version,
             revision: version.revision,
             created_ms: version.created_ms,
-            runtime: spec.runtime,
-            digest: spec.digest,
+            runtime: spec.runtime.clone(),
+            digest: spec.digest.clone(),
             size: spec.size,
-            timeout: humantime::format_duration(Duration::from_millis(spec.timeout_ms)).to_string(),
-            memory: size(spec.memory_bytes),
-            concurrency: Some(spec.concurrency).filter(|calls| *calls > 0),
-            reuse: spec.reuse,
-            streaming: spec.streaming,
-            idempotent: spec.idempotent,
-            environment: spec.environment,
-            secrets: spec.secrets,
-            egress: spec.egress,
-            stores: spec.stores,
-            http: spec.http,
-            instance_concurrency: Some(spec.instance_concurrency).filter(|calls| *calls > 0),
-            warm: spec.warm,
-            freeze: spec.freeze,
-            queue: crate::convert::queue_limits(spec.queue).unwrap_or_default(),
-            retries: spec.retries,
-            max_age: (spec.max_age_ms > 0)
-                .then(|| humantime::format_duration(Duration::from_millis(spec.max_age_ms)).to_string()),
-            on_success: non_empty(spec.on_success),
-            on_failure: non_empty(spec.on_failure),
-            annotations: spec.annotations,
+            settings: crate::convert::settings_from_wire(spec),
             release: Some(version.release).filter(|release| *release > 0),
         }
     }
 }
 
-/// Formats a number of bytes exactly, in the largest possible unit.
-pub fn size(bytes: u64) -> String {
-    let units = [(30, "GiB"), (20, "MiB"), (10, "KiB")];
-    let fits = |shift: &u32| bytes != 0 && bytes.trailing_zeros() >= *shift;
-    match units.into_iter().find(|(shift, _)| fits(shift)) {
-        Some((shift, unit)) => format!("{}{unit}", bytes >> shift),
-        None => format!("{bytes}B"),
-    }
-}
-
 /// The result of a deploy.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+#[schema(as = Deployed)]
 pub struct DeployedView {
     /// The function.
     #[serde(flatten)]
@@ -194,7 +123,8 @@ pub struct DeployedView {
 }
 
 /// A live node that cannot run a version yet.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+#[schema(as = NotReady)]
 pub struct NotReadyView {
     /// Its name.
     pub node: String,
@@ -221,7 +151,8 @@ impl From<v1::DeployDone> for DeployedView {
 }
 
 /// The state of the cluster as one node sees it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+#[schema(as = Cluster)]
 pub struct StatusView {
     /// The cluster's id; none before it is formed.
     pub cluster: Option<String>,
@@ -252,7 +183,8 @@ pub struct StatusView {
 }
 
 /// The state of one Raft group.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+#[schema(as = Group)]
 pub struct GroupView {
     /// `catalog`, `keys`, `objects` or `calls`.
     pub name: String,
@@ -273,7 +205,8 @@ impl From<v1::Group> for GroupView {
 }
 
 /// The state of one node.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+#[schema(as = Node)]
 pub struct NodeView {
     /// The id.
     pub id: u64,
@@ -379,7 +312,8 @@ impl From<v1::Node> for NodeView {
 }
 
 /// A line of a function's log.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+#[schema(as = LogLine)]
 pub struct LogView {
     /// Milliseconds since the epoch.
     pub at_ms: u64,
@@ -416,15 +350,6 @@ fn non_empty(text: String) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn sizes_read_back_exactly() {
-        for bytes in [1, 1023, 1024, 64 << 10, 128 << 20, (128 << 20) + 1, 4 << 30] {
-            let text = size(bytes);
-            assert_eq!(text.parse::<bytesize::ByteSize>().unwrap().as_u64(), bytes, "{text}");
-        }
-        assert_eq!(size(128 << 20), "128MiB");
-    }
 
     #[test]
     fn a_listed_function_has_the_documented_fields() {

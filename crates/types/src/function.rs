@@ -7,9 +7,11 @@ mod queue_limits; // rate and concurrency of asynchronous calls
 use std::{collections::BTreeMap, time::Duration};
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 pub use self::{
     async_policy::{AsyncPolicy, CallDestination},
+    document::FunctionSettings,
     queue_limits::{FlowLimits, QueueLimits},
 };
 use crate::{Annotations, Digest, EgressRule, Label, SECRETS_PER_FUNCTION, annotation_problem, secret, store};
@@ -35,9 +37,11 @@ impl RuntimeKind {
 }
 
 /// A reference to bytes in the artifact store.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize, ToSchema)]
+#[schema(as = Artifact)]
 pub struct ArtifactRef {
     /// sha256 of the bytes.
+    #[schema(value_type = String)]
     pub digest: Digest,
     /// Number of bytes.
     pub size: u64,

@@ -44,8 +44,8 @@ pub use self::{
     digest::{Digest, ParseDigestError},
     egress::EgressRule,
     function::{
-        ArtifactRef, AsyncPolicy, CallDestination, FlowLimits, FunctionSpec, Limits, ProcessSpec, QueueLimits,
-        RuntimeKind, SpecProblem,
+        ArtifactRef, AsyncPolicy, CallDestination, FlowLimits, FunctionSettings, FunctionSpec, Limits, ProcessSpec,
+        QueueLimits, RuntimeKind, SpecProblem,
     },
     id::{ClusterId, InvocationId, NodeId, ReleaseNumber, RequestId, Revision, VersionNumber},
     isolation::IsolationLayer,
@@ -65,8 +65,8 @@ pub use self::{
     store::{STORES_PER_FUNCTION, StoreName},
     text_file::{decode_text, has_byte_order_mark, trim_token},
     trigger::{
-        MissedTicks, NatsSpec, ObjectChange, ObjectsSpec, Overlap, ScheduleSpec, TRIGGERS_PER_FUNCTION, TriggerSource,
-        TriggerSpec, WebhookFormat, WebhookSpec,
+        MissedTicks, NatsSpec, ObjectChange, ObjectsSpec, Overlap, ScheduleSpec, TRIGGERS_PER_FUNCTION,
+        TriggerDocument, TriggerSource, TriggerSpec, WebhookFormat, WebhookSpec,
     },
     workflow::{ITEMS_PER_STEP, STEPS_PER_WORKFLOW, StepFunction, WorkflowName, WorkflowSpec, WorkflowStep},
 };

@@ -6,8 +6,9 @@ mod document; // the form in manifests, in requests and on disk
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
-use self::document::TriggerDocument;
+pub use self::document::TriggerDocument;
 use crate::{ClusterVersion, Label, Qualifier};
 
 /// Maximum number of triggers of one function.
@@ -39,7 +40,7 @@ pub enum TriggerSource {
 }
 
 /// When a function is called, and with what.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ScheduleSpec {
     /// A cron line. Either this or `every` is set.
@@ -47,6 +48,7 @@ pub struct ScheduleSpec {
     pub cron: Option<String>,
     /// The time between two calls, counted from the last change of the schedule.
     #[serde(with = "humantime_serde", skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>)]
     pub every: Option<Duration>,
     /// The time zone of the cron line, such as `Europe/Berlin`. Default UTC.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -66,7 +68,7 @@ pub struct ScheduleSpec {
 }
 
 /// What happens with ticks that the cluster has missed, because it was down.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum MissedTicks {
     /// The last one runs.
@@ -79,7 +81,7 @@ pub enum MissedTicks {
 }
 
 /// What happens if the call of the last tick has not ended.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Overlap {
     /// The next one begins nevertheless.
@@ -92,12 +94,13 @@ pub enum Overlap {
 }
 
 /// Requests of another service, which signs them.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct WebhookSpec {
     /// The name of the secret with which they are signed.
+    #[schema(value_type = String)]
     pub secret: Label,
-    /// How they are signed.
+    /// How they are signed. `svix` is another name of `standard`.
     #[serde(default)]
     pub format: WebhookFormat,
     /// For `hmac`: the header with the signature. Default `x-signature`.
@@ -109,7 +112,7 @@ pub struct WebhookSpec {
 }
 
 /// How a service signs its requests. All use HMAC-SHA256.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum WebhookFormat {
     /// As in Standard Webhooks, with its headers or with those of Svix.
@@ -127,10 +130,11 @@ pub enum WebhookFormat {
 }
 
 /// Changes of an object store in the function's namespace.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ObjectsSpec {
     /// The store.
+    #[schema(value_type = String)]
     pub store: Label,
     /// Only objects whose key begins with this text.
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -141,7 +145,7 @@ pub struct ObjectsSpec {
 }
 
 /// A change of an object.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum ObjectChange {
     /// It was stored or replaced.
@@ -151,7 +155,7 @@ pub enum ObjectChange {
 }
 
 /// Messages of a NATS JetStream, on the server of the operator.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NatsSpec {
     /// The stream.

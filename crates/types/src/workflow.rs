@@ -5,6 +5,7 @@ mod document; // one step as users write it
 use std::{fmt, str::FromStr, time::Duration};
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use crate::{Label, LabelError, Qualifier};
 
@@ -49,8 +50,9 @@ impl fmt::Display for WorkflowName {
 }
 
 /// The definition of a workflow.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
+#[schema(as = SetWorkflow)]
 pub struct WorkflowSpec {
     /// The steps in their order. Each gets the body that the one before has returned.
     pub steps: Vec<WorkflowStep>,

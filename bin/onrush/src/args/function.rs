@@ -1,10 +1,11 @@
 //! Commands for functions.
 
-use std::{path::PathBuf, time::Duration};
+use std::path::PathBuf;
 
-use bytesize::ByteSize;
 use clap::Args;
-use onrush_types::Rate;
+use onrush_types::{
+    ArtifactRef, FlowLimits, FunctionSettings, FunctionSpec, QueueLimits, Rate, RuntimeKind, with_function_settings,
+};
 
 use super::{ClientArgs, OutputArgs, parse_duration, parse_size};
 
@@ -87,75 +88,53 @@ pub(crate) struct DeployArgs {
     #[arg(long, value_name = "DIR_OR_ZIP", requires = "name", group = "code")]
     pub(crate) process: Option<PathBuf>,
     #[command(flatten)]
-    pub(crate) limits: LimitFlags,
+    pub(crate) settings: SettingFlags,
     #[command(flatten)]
     pub(crate) client: ClientArgs,
 }
 
-/// The settings of a function that is deployed without a manifest.
-#[derive(Debug, Default, Args)]
-#[command(next_help_heading = "Without a manifest")]
-pub(crate) struct LimitFlags {
-    /// Environment variable (repeatable)
-    #[arg(short = 'e', long = "env", value_name = "K=V", value_parser = parse_pair, requires = "code")]
-    pub(crate) env: Vec<(String, String)>,
-    /// Secret that the function gets as an environment variable: s3-key as S3_KEY (repeatable)
-    #[arg(long = "secret", value_name = "NAME", requires = "code")]
-    pub(crate) secrets: Vec<String>,
-    /// Time limit of a call, such as 5s [default: 30s]
-    #[arg(long, value_name = "TIME", value_parser = parse_duration, requires = "code")]
-    pub(crate) timeout: Option<Duration>,
-    /// Memory of an instance, such as 64MiB [default: 128MiB]
-    #[arg(long, value_name = "SIZE", value_parser = parse_size, requires = "code")]
-    pub(crate) memory: Option<ByteSize>,
-    /// Maximum concurrent calls in the whole cluster [default: no limit]
-    #[arg(long, value_name = "CALLS", requires = "code", value_parser = clap::value_parser!(u32).range(1..))]
-    pub(crate) concurrency: Option<u32>,
-    /// Number of calls after which an instance is replaced [default: 0, a fresh instance for each call]
-    #[arg(long, value_name = "CALLS", requires = "code")]
-    pub(crate) reuse: Option<u32>,
-    /// Host that the function may call, such as https://images.example.com or https://*.example.com (repeatable)
-    #[arg(long, value_name = "URL", requires = "code")]
-    pub(crate) egress: Vec<String>,
-    /// Key-value or object store of the function's namespace that the function may use (repeatable)
-    #[arg(long = "store", value_name = "NAME", requires = "code")]
-    pub(crate) stores: Vec<String>,
-    /// Running a call twice is harmless, so Onrush may retry it
-    #[arg(long, requires = "code")]
-    pub(crate) idempotent: bool,
-    /// How often an asynchronous call is repeated after a failure; 0 for functions that must not run twice [default: 2]
-    #[arg(long, value_name = "TIMES", requires = "code")]
-    pub(crate) retries: Option<u32>,
-    /// How long an asynchronous call is tried before it becomes a dead letter [default: 6h]
-    #[arg(long, value_name = "TIME", value_parser = parse_duration, requires = "code")]
-    pub(crate) max_age: Option<Duration>,
-    /// Asynchronous calls that start per time, such as 200/s; further ones wait [default: no limit]
-    #[arg(long, value_name = "RATE", requires = "code")]
-    pub(crate) queue_rate: Option<Rate>,
-    /// Asynchronous calls that run concurrently; further ones wait [default: no limit]
-    #[arg(long, value_name = "CALLS", requires = "code", value_parser = clap::value_parser!(u32).range(1..))]
-    pub(crate) queue_concurrency: Option<u32>,
-    /// The rate for each value of the header x-onrush-key
-    #[arg(long, value_name = "RATE", requires = "code")]
-    pub(crate) queue_rate_per_key: Option<Rate>,
-    /// The concurrency for each value of the header x-onrush-key
-    #[arg(long, value_name = "CALLS", requires = "code", value_parser = clap::value_parser!(u32).range(1..))]
-    pub(crate) queue_concurrency_per_key: Option<u32>,
-    /// The function streams its replies: after the response head, an idle limit replaces the timeout
-    #[arg(long, requires = "code")]
-    pub(crate) streaming: bool,
-    /// The program is an HTTP server that listens on $PORT
-    #[arg(long, requires = "process")]
-    pub(crate) http: bool,
-    /// Maximum concurrent calls in a process [default: 1, or 80 with --http]
-    #[arg(long, value_name = "CALLS", requires = "process", value_parser = clap::value_parser!(u32).range(1..))]
-    pub(crate) instance_concurrency: Option<u32>,
-    /// Number of processes that each node keeps running in advance
-    #[arg(long, value_name = "PROCESSES", requires = "process", default_value_t = 0)]
-    pub(crate) warm: u32,
-    /// End the last idle process instead of freezing it
-    #[arg(long, requires = "process")]
-    pub(crate) no_freeze: bool,
+with_function_settings! {
+    serde = false, utoipa = false, clap = true;
+    /// The settings of a function that is deployed without a manifest. The own fields are flags whose form differs from
+    /// their setting.
+    #[derive(Debug, Default, Args)]
+    #[command(next_help_heading = "Without a manifest")]
+    pub(crate) struct SettingFlags {
+        /// Environment variable (repeatable)
+        #[arg(short = 'e', long = "env", value_name = "K=V", value_parser = parse_pair, requires = "code")]
+        env: Vec<(String, String)>,
+        /// Asynchronous calls that start per time, such as 200/s; further ones wait. Default: no limit
+        #[arg(long, value_name = "RATE", requires = "code", display_order = 100)]
+        queue_rate: Option<Rate>,
+        /// Asynchronous calls that run concurrently; further ones wait. Default: no limit
+        #[arg(long, value_name = "CALLS", requires = "code", display_order = 101)]
+        #[arg(value_parser = clap::value_parser!(u32).range(1..))]
+        queue_concurrency: Option<u32>,
+        /// The rate for each value of the header x-onrush-key
+        #[arg(long, value_name = "RATE", requires = "code", display_order = 102)]
+        queue_rate_per_key: Option<Rate>,
+        /// The concurrency for each value of the header x-onrush-key
+        #[arg(long, value_name = "CALLS", requires = "code", display_order = 103)]
+        #[arg(value_parser = clap::value_parser!(u32).range(1..))]
+        queue_concurrency_per_key: Option<u32>,
+        /// End the last idle process instead of freezing it
+        #[arg(long, requires = "process", display_order = 104)]
+        no_freeze: bool,
+    }
+}
+
+impl SettingFlags {
+    /// The spec of a version with this code.
+    pub(crate) fn spec(&self, runtime: RuntimeKind, artifact: ArtifactRef) -> FunctionSpec {
+        let per_key = FlowLimits { rate: self.queue_rate_per_key, concurrency: self.queue_concurrency_per_key };
+        let settings = FunctionSettings {
+            environment: self.env.iter().cloned().collect(),
+            freeze: Some(!self.no_freeze),
+            queue: QueueLimits { rate: self.queue_rate, concurrency: self.queue_concurrency, per_key },
+            ..self.settings()
+        };
+        settings.into_spec(runtime, artifact)
+    }
 }
 
 #[derive(Debug, Args)]

@@ -8,15 +8,12 @@ use onrush_api::{
     views::{DeployedView, NotReadyView, RouteSetView},
 };
 use onrush_proto::v1::{self, DeployRequest, DeployStep, DescribeRequest};
-use onrush_types::{
-    AsyncPolicy, Code, FlowLimits, FunctionName, FunctionSpec, Label, Limits, ProcessSpec, QueueLimits, RequestId,
-    RuntimeKind,
-};
+use onrush_types::{Code, FunctionName, FunctionSpec, Label, RequestId, RuntimeKind};
 use serde::Serialize;
 
 use super::{CommandContext, build, replaced_variables::replaced_variables, routes, triggers, workflows};
 use crate::{
-    args::{DeployArgs, LimitFlags, OutputFormat, UpArgs},
+    args::{DeployArgs, OutputFormat, UpArgs},
     artifact::{self, LocalArtifact},
     client::{ApiClient, parse_function_name, parse_function_ref},
     error::CliError,
@@ -41,7 +38,7 @@ pub(super) async fn run(context: &CommandContext, args: &DeployArgs) -> Result<(
     if let (Some(name), Some((runtime, path))) = (&args.name, code) {
         let name = parse_function_name(name, context.namespace.as_deref())?;
         let artifact = read_artifact(runtime, path)?;
-        let spec = spec_from_flags(runtime, &args.limits, &artifact);
+        let spec = args.settings.spec(runtime, artifact.id);
         let client = context.connect().await?;
         let deployed = deploy_functions(context, &client, vec![FunctionToDeploy { name, artifact, spec }]).await?;
         return print_result(context, deployed, Vec::new(), true);
@@ -107,34 +104,6 @@ fn read_artifact(runtime: RuntimeKind, path: &Path) -> Result<LocalArtifact, Cli
     match runtime {
         RuntimeKind::Wasm => artifact::read(path),
         RuntimeKind::Process => package::read(path),
-    }
-}
-
-fn spec_from_flags(runtime: RuntimeKind, flags: &LimitFlags, artifact: &LocalArtifact) -> FunctionSpec {
-    let defaults = Limits::default();
-    let per_key = FlowLimits { rate: flags.queue_rate_per_key, concurrency: flags.queue_concurrency_per_key };
-    let queue = QueueLimits { rate: flags.queue_rate, concurrency: flags.queue_concurrency, per_key };
-    FunctionSpec {
-        limits: Limits {
-            timeout: flags.timeout.unwrap_or(defaults.timeout),
-            memory: flags.memory.map_or(defaults.memory, |memory| memory.as_u64()),
-            concurrency: flags.concurrency,
-            reuse: flags.reuse.unwrap_or(defaults.reuse),
-            streaming: flags.streaming,
-        },
-        environment: flags.env.iter().cloned().collect(),
-        secrets: flags.secrets.clone(),
-        egress: flags.egress.clone(),
-        stores: flags.stores.clone(),
-        idempotent: flags.idempotent,
-        process: ProcessSpec {
-            http: flags.http,
-            calls: flags.instance_concurrency,
-            warm: flags.warm,
-            freeze: !flags.no_freeze,
-        },
-        async_policy: AsyncPolicy { retries: flags.retries, max_age: flags.max_age, queue, ..AsyncPolicy::default() },
-        ..FunctionSpec::new(runtime, artifact.id)
     }
 }
 
@@ -262,7 +231,7 @@ fn check_queue_limits(function: &FunctionToDeploy) -> Result<(), CliError> {
 
 /// A node with an older build drops the limits without an error.
 fn check_limits_are_kept(function: &FunctionToDeploy, deployed: &DeployedView) -> Result<(), CliError> {
-    if function.spec.async_policy.queue.is_unlimited() || !deployed.function.latest.queue.is_unlimited() {
+    if function.spec.async_policy.queue.is_unlimited() || !deployed.function.latest.settings.queue.is_unlimited() {
         return Ok(());
     }
     let why =

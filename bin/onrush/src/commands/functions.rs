@@ -2,7 +2,8 @@
 
 use onrush_api::views::{FunctionView, VersionView};
 use onrush_proto::v1::{DescribeRequest, ListRequest, RemoveReply, RemoveRequest};
-use serde_json::json;
+use onrush_types::FunctionSettings;
+use serde_json::{Value, json};
 
 use super::CommandContext;
 use crate::{
@@ -64,50 +65,58 @@ pub(super) async fn describe(context: &CommandContext, args: &DescribeArgs) -> R
 }
 
 /// A line for each setting, with aligned values. Those of wasm functions begin at column 14.
-fn format_settings(settings: &[(&str, String)]) -> String {
+fn format_settings(settings: &[(String, String)]) -> String {
     let width = settings.iter().map(|(key, _)| key.len() + 2).fold(14, usize::max);
-    let line = |(key, value): &(&str, String)| format!("{key:<width$}{}", output::replace_control_characters(value));
+    let line = |(key, value): &(String, String)| format!("{key:<width$}{}", output::replace_control_characters(value));
     settings.iter().map(line).collect::<Vec<_>>().join("\n")
 }
 
-/// The settings of the newest version, by key of the manifest.
-fn settings(function: &FunctionView) -> Vec<(&'static str, String)> {
+/// The newest version with its settings, by key of the manifest.
+fn settings(function: &FunctionView) -> Vec<(String, String)> {
     let latest = &function.latest;
+    let line = |key: &str, value: &str| (key.to_owned(), value.to_owned());
     let mut lines = vec![
-        ("name", function.name.clone()),
-        ("namespace", function.namespace.clone()),
-        ("version", latest.version.to_string()),
-        ("runtime", latest.runtime.clone()),
-        ("digest", latest.digest.clone()),
-        ("timeout", latest.timeout.clone()),
-        ("memory", latest.memory.clone()),
-        ("concurrency", latest.concurrency.map_or_else(|| "no cap".to_owned(), |calls| calls.to_string())),
-        ("reuse", latest.reuse.to_string()),
-        ("streaming", latest.streaming.to_string()),
-        ("idempotent", latest.idempotent.to_string()),
+        line("name", &function.name),
+        line("namespace", &function.namespace),
+        line("version", &latest.version.to_string()),
+        line("runtime", &latest.runtime),
+        line("digest", &latest.digest),
     ];
-    if latest.runtime == "process" {
-        let calls = latest.instance_concurrency.map_or_else(|| "default".to_owned(), |calls| calls.to_string());
-        lines.extend([
-            ("http", latest.http.to_string()),
-            ("instance-concurrency", calls),
-            ("warm", latest.warm.to_string()),
-        ]);
-    }
-    lines.extend(latest.freeze.map(|freeze| ("freeze", freeze.to_string())));
-    lines.extend(latest.environment.iter().map(|(key, value)| ("environment", format!("{key}={value}"))));
-    lines.extend(latest.secrets.iter().map(|name| ("secret", name.clone())));
-    lines.extend(latest.egress.iter().map(|host| ("egress", host.clone())));
-    lines.extend(latest.stores.iter().map(|name| ("store", name.clone())));
-    lines.extend(latest.retries.map(|retries| ("retries", retries.to_string())));
-    let texts = [("max-age", &latest.max_age), ("on-success", &latest.on_success), ("on-failure", &latest.on_failure)];
-    lines.extend(texts.into_iter().filter_map(|(key, text)| Some((key, text.clone()?))));
-    lines.extend((!latest.queue.is_unlimited()).then(|| ("queue", latest.queue.to_string())));
-    lines.extend(latest.annotations.iter().map(|(key, value)| ("annotation", format!("{key}={value}"))));
-    lines.extend(function.cap.map(|cap| ("cap", format!("{cap} concurrent calls (set through the AWS Lambda API)"))));
+    lines.extend(setting_lines(latest));
     lines.extend(
-        function.start_failures.iter().map(|failure| ("fails on", format!("{}: {}", failure.node, failure.why))),
+        function.cap.map(|cap| line("cap", &format!("{cap} concurrent calls (set through the AWS Lambda API)"))),
     );
+    let failures = function.start_failures.iter();
+    lines.extend(failures.map(|failure| line("fails on", &format!("{}: {}", failure.node, failure.why))));
+    lines
+}
+
+/// One line for each setting that the version has, and for each element of a list or a map.
+fn setting_lines(version: &VersionView) -> Vec<(String, String)> {
+    const PROGRAM_SETTINGS: [&str; 3] = ["http", "instance_concurrency", "warm"];
+    let format = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    let document = json!(version.settings);
+
+    let mut lines = Vec::new();
+    for &name in FunctionSettings::SETTING_NAMES {
+        let values = match (name, document.get(name)) {
+            (_, None) => continue,
+            _ if version.runtime != "process" && PROGRAM_SETTINGS.contains(&name) => continue,
+            ("queue", _) => vec![version.settings.queue.to_string()],
+            ("concurrency", Some(Value::Null)) => vec!["no cap".to_owned()],
+            (_, Some(Value::Null)) => vec!["default".to_owned()],
+            (_, Some(Value::Array(items))) => items.iter().map(format).collect(),
+            (_, Some(Value::Object(map))) => {
+                map.iter().map(|(key, value)| format!("{key}={}", format(value))).collect()
+            }
+            (_, Some(value)) => vec![format(value)],
+        };
+        let key = match name {
+            "secrets" | "stores" | "annotations" => name.trim_end_matches('s').to_owned(),
+            _ => name.replace('_', "-"),
+        };
+        lines.extend(values.into_iter().map(|value| (key.clone(), value)));
+    }
     lines
 }
 
@@ -144,10 +153,29 @@ mod tests {
 
     #[test]
     fn keys_and_values_of_settings_are_separated() {
-        let settings = [("http", "true".to_owned()), ("instance-concurrency", "default".to_owned())];
+        let line = |key: &str, value: &str| (key.to_owned(), value.to_owned());
+        let settings = [line("http", "true"), line("instance-concurrency", "default")];
         assert_eq!(format_settings(&settings), "http                  true\ninstance-concurrency  default");
         assert_eq!(format_settings(&settings[..1]), "http          true");
-        assert_eq!(format_settings(&[("annotation", "a=\r\nb".to_owned())]), "annotation    a=\u{fffd}\u{fffd}b");
+        assert_eq!(format_settings(&[line("annotation", "a=\r\nb")]), "annotation    a=\u{fffd}\u{fffd}b");
+    }
+
+    #[test]
+    fn settings_are_described_by_their_keys_in_the_manifest() {
+        let spec = v1::FunctionSpec {
+            runtime: "wasm".into(),
+            timeout_ms: 5_000,
+            memory_bytes: 64 << 20,
+            environment: [("A".to_owned(), "1".to_owned())].into(),
+            secrets: vec!["a".into(), "b".into()],
+            max_age_ms: 60_000,
+            ..Default::default()
+        };
+        let lines = setting_lines(&v1::FunctionVersion { spec: Some(spec), ..Default::default() }.into());
+        let lines: Vec<_> = lines.iter().map(|(key, value)| format!("{key} {value}")).collect();
+        let expected = "timeout 5s, memory 64MiB, concurrency no cap, reuse 0, streaming false, idempotent false, \
+                        environment A=1, secret a, secret b, max-age 1m";
+        assert_eq!(lines.join(", "), expected);
     }
 
     #[test]

@@ -2,9 +2,11 @@
 
 use onrush_proto::v1;
 use serde::Serialize;
+use utoipa::ToSchema;
 
 /// An alias.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+#[schema(as = Alias)]
 pub struct AliasView {
     /// The name.
     pub name: String,
@@ -34,7 +36,8 @@ impl From<v1::Alias> for AliasView {
 }
 
 /// The result of setting an alias.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+#[schema(as = AliasSet)]
 pub struct AliasSetView {
     /// The alias.
     #[serde(flatten)]
@@ -52,7 +55,8 @@ impl From<v1::SetAliasReply> for AliasSetView {
 }
 
 /// The result of publishing a version.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+#[schema(as = Published)]
 pub struct PublishedView {
     /// The release number, which is the version number in the Lambda API.
     pub release: u64,

@@ -2,9 +2,11 @@
 
 use onrush_proto::v1;
 use serde::Serialize;
+use utoipa::ToSchema;
 
 /// An asynchronous call without its request and its reply.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+#[schema(as = AsyncCall)]
 pub struct AsyncCallView {
     /// The id.
     pub id: String,
@@ -45,7 +47,8 @@ pub struct AsyncCallView {
 }
 
 /// An attempt that has failed.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+#[schema(as = FailedAttempt)]
 pub struct FailedAttemptView {
     /// When it ended, in milliseconds since the epoch.
     pub at_ms: u64,
@@ -76,7 +79,8 @@ impl From<v1::AsyncCall> for AsyncCallView {
 }
 
 /// Some calls.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+#[schema(as = AsyncCallPage)]
 pub struct AsyncCallPageView {
     /// The calls.
     pub calls: Vec<AsyncCallView>,
@@ -92,7 +96,8 @@ impl From<v1::ListCallsReply> for AsyncCallPageView {
 }
 
 /// The calls of a function that wait or run.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+#[schema(as = Backlog)]
 pub struct BacklogView {
     /// All of them, with a key or without.
     pub calls: u64,
@@ -103,7 +108,8 @@ pub struct BacklogView {
 }
 
 /// The calls of one key that wait or run.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+#[schema(as = KeyBacklog)]
 pub struct KeyBacklogView {
     /// The value of `x-onrush-key`.
     pub key: String,
@@ -119,7 +125,8 @@ impl From<v1::Backlog> for BacklogView {
 }
 
 /// What a change of dead letters has done.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+#[schema(as = DeadLetters)]
 pub struct DeadLettersView {
     /// Dead letters that were sent again or deleted.
     pub changed: u32,
@@ -137,7 +144,8 @@ impl From<v1::DeadLettersReply> for DeadLettersView {
 }
 
 /// What a restored cluster holds, or has released.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+#[schema(as = HeldWork)]
 pub struct HeldWorkView {
     /// Calls that have not ended, including the steps of runs.
     pub calls: u64,

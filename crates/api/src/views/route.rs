@@ -3,11 +3,13 @@
 use onrush_proto::v1;
 use serde::Serialize;
 use serde_json::{Map, Value};
+use utoipa::ToSchema;
 
 use super::non_empty;
 
 /// A route.
-#[derive(Debug, Clone, PartialEq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, ToSchema)]
+#[schema(as = Route)]
 pub struct RouteView {
     /// The name.
     pub name: String,
@@ -24,6 +26,7 @@ pub struct RouteView {
     /// The version: `latest`, a number or an alias.
     pub qualifier: String,
     /// The filters, each an object with `use` and its parameters, as in a manifest.
+    #[schema(value_type = Vec<Object>)]
     pub filters: Vec<Map<String, Value>>,
     /// The revision that last changed the route. Send it as `expected_revision` to change only this state.
     pub revision: u64,
@@ -55,7 +58,8 @@ fn filter_object(filter: v1::RouteFilter) -> Map<String, Value> {
 }
 
 /// The result of setting a route.
-#[derive(Debug, Clone, PartialEq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, ToSchema)]
+#[schema(as = RouteSet)]
 pub struct RouteSetView {
     /// The route.
     #[serde(flatten)]
@@ -73,7 +77,8 @@ impl From<v1::SetRouteReply> for RouteSetView {
 }
 
 /// The documentation of a filter.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+#[schema(as = Filter)]
 pub struct FilterView {
     /// The name, as in `use`.
     pub name: String,
@@ -86,7 +91,8 @@ pub struct FilterView {
 }
 
 /// The documentation of a filter's parameter.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+#[schema(as = FilterParameter)]
 pub struct ParameterView {
     /// The name.
     pub name: String,

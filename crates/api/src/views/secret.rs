@@ -2,9 +2,11 @@
 
 use onrush_proto::v1;
 use serde::Serialize;
+use utoipa::ToSchema;
 
 /// A secret.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+#[schema(as = Secret)]
 pub struct SecretView {
     /// The name.
     pub name: String,
@@ -30,7 +32,8 @@ impl From<v1::Secret> for SecretView {
 }
 
 /// The result of setting a secret.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+#[schema(as = SecretSet)]
 pub struct SecretSetView {
     /// The catalog's revision after the change.
     pub revision: u64,

@@ -2,9 +2,11 @@
 
 use onrush_stats::CallActivity;
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 /// Recent calls of the whole cluster.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[schema(as = Stats)]
 pub struct StatsView {
     /// When the numbers were collected, in milliseconds since the epoch.
     pub at_ms: u64,
@@ -24,7 +26,8 @@ pub struct StatsView {
 }
 
 /// A function whose newest version cannot start on a node.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = StartFailure)]
 pub struct StartFailureView {
     /// `NAME.NAMESPACE`.
     pub function: String,
@@ -35,7 +38,8 @@ pub struct StartFailureView {
 }
 
 /// All calls of the cluster.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[schema(as = ClusterStats)]
 pub struct ClusterStatsView {
     /// The cluster's id.
     pub name: String,
@@ -45,7 +49,8 @@ pub struct ClusterStatsView {
 }
 
 /// The calls that ran on one node, whichever node has taken them from a client.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[schema(as = NodeStats)]
 pub struct NodeStatsView {
     /// The id.
     pub id: u64,
@@ -65,7 +70,8 @@ pub struct NodeStatsView {
 }
 
 /// The calls of one function.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[schema(as = FunctionStats)]
 pub struct FunctionStatsView {
     /// `name.namespace`.
     pub name: String,
@@ -77,7 +83,7 @@ pub struct FunctionStatsView {
 }
 
 /// Rates over the last seconds, and latencies of the last minute. Unknown numbers are `null`.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct CallNumbers {
     /// Calls per second.
     pub calls_per_s: Option<f64>,

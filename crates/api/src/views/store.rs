@@ -2,9 +2,11 @@
 
 use onrush_proto::v1;
 use serde::Serialize;
+use utoipa::ToSchema;
 
 /// A key-value store.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+#[schema(as = Store)]
 pub struct StoreView {
     /// The name.
     pub name: String,

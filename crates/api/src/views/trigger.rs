@@ -3,9 +3,11 @@
 use onrush_proto::v1;
 use serde::Serialize;
 use serde_json::{Map, Value};
+use utoipa::ToSchema;
 
 /// A schedule or another trigger, with what it does next and has done.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+#[schema(as = Trigger)]
 pub struct TriggerView {
     /// The name.
     pub name: String,
@@ -17,6 +19,7 @@ pub struct TriggerView {
     pub kind: String,
     /// The definition, as in a request that sets it. One member has the name of the kind.
     #[serde(flatten)]
+    #[schema(value_type = onrush_types::TriggerDocument)]
     pub spec: Map<String, Value>,
     /// `active`, `connecting`, `failing`, `paused`, `held` or `unknown`; empty if an older node has answered.
     #[serde(skip_serializing_if = "String::is_empty")]

@@ -3,15 +3,18 @@
 use onrush_proto::v1;
 use serde::Serialize;
 use serde_json::Value;
+use utoipa::ToSchema;
 
 /// A workflow.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+#[schema(as = Workflow)]
 pub struct WorkflowView {
     /// The name.
     pub name: String,
     /// The namespace.
     pub namespace: String,
     /// The steps, in the form of the manifest.
+    #[schema(value_type = Vec<onrush_types::WorkflowStep>)]
     pub steps: Vec<Value>,
 }
 
@@ -23,7 +26,8 @@ impl From<v1::Workflow> for WorkflowView {
 }
 
 /// A run of a workflow.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+#[schema(as = WorkflowRun)]
 pub struct WorkflowRunView {
     /// The id.
     pub id: String,
@@ -50,7 +54,8 @@ pub struct WorkflowRunView {
 }
 
 /// A step of a run.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+#[schema(as = WorkflowRunStep)]
 pub struct WorkflowRunStepView {
     /// The number of the step, from 1.
     pub number: u32,
@@ -90,7 +95,8 @@ impl From<v1::WorkflowRunStep> for WorkflowRunStepView {
 }
 
 /// Some runs of a workflow.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+#[schema(as = WorkflowRunPage)]
 pub struct WorkflowRunPageView {
     /// The runs, the newest first.
     pub runs: Vec<WorkflowRunView>,

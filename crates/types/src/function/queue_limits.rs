@@ -3,15 +3,17 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use crate::Rate;
 
 /// Limits that delay asynchronous calls instead of refusing them. They hold for the whole cluster.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct QueueLimits {
-    /// Attempts that start per time.
+    /// Attempts that start per time, such as `200/s`.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>)]
     pub rate: Option<Rate>,
     /// Attempts that run concurrently.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -22,11 +24,12 @@ pub struct QueueLimits {
 }
 
 /// A rate and a concurrency, for the calls of a function or of one key.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct FlowLimits {
-    /// Attempts that start per time.
+    /// Attempts that start per time, such as `200/s`.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>)]
     pub rate: Option<Rate>,
     /// Attempts that run concurrently.
     #[serde(skip_serializing_if = "Option::is_none")]

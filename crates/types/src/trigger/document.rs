@@ -1,13 +1,16 @@
 //! The form of a trigger in manifests, in requests and on disk: exactly one of the kinds, and what all have in common.
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use super::{NatsSpec, ObjectsSpec, ScheduleSpec, TriggerSource, TriggerSpec, WebhookSpec};
 use crate::Qualifier;
 
-#[derive(Debug, Default, Serialize, Deserialize)]
+/// A trigger as users write it, with exactly one of `schedule`, `webhook`, `objects` and `nats`.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct TriggerDocument {
+#[schema(as = TriggerSpec)]
+pub struct TriggerDocument {
     #[serde(skip_serializing_if = "Option::is_none")]
     schedule: Option<ScheduleSpec>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -19,7 +22,7 @@ pub(super) struct TriggerDocument {
     /// A version or an alias; none for the newest version.
     #[serde(skip_serializing_if = "Option::is_none")]
     qualifier: Option<String>,
-    /// Default `/`.
+    /// The path and query that the function sees. Default: `/`.
     #[serde(skip_serializing_if = "Option::is_none")]
     path: Option<String>,
 }

@@ -6,30 +6,53 @@ use serde::{
     Deserialize, Deserializer, Serialize, Serializer,
     de::{Error, MapAccess, Visitor, value::MapAccessDeserializer},
 };
+use utoipa::{
+    PartialSchema, ToSchema,
+    openapi::{OneOfBuilder, RefOr, Schema},
+};
 
 use super::{CONCURRENCY, StepFunction, WorkflowStep};
 
 /// A step as a table. One of the first five keys says what it does.
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Default, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 struct StepTable {
+    /// Calls this function.
     #[serde(skip_serializing_if = "Option::is_none")]
     function: Option<String>,
+    /// Calls this function for each element of a JSON array.
     #[serde(skip_serializing_if = "Option::is_none")]
     each: Option<String>,
+    /// Calls these functions concurrently, each with the same body.
     #[serde(skip_serializing_if = "Option::is_none")]
     all: Option<Vec<String>>,
+    /// Waits for this time, such as `10m`.
     #[serde(skip_serializing_if = "Option::is_none", with = "humantime_serde")]
+    #[schema(value_type = Option<String>)]
     wait: Option<Duration>,
+    /// Waits for the signal with this name.
     #[serde(skip_serializing_if = "Option::is_none")]
     signal: Option<String>,
+    /// Replaces the retries of the function.
     #[serde(skip_serializing_if = "Option::is_none")]
     retries: Option<u32>,
+    /// For `each`: how many calls run concurrently.
     #[serde(skip_serializing_if = "Option::is_none")]
     concurrency: Option<usize>,
+    /// For `signal`: how long to wait at most.
     #[serde(skip_serializing_if = "Option::is_none", with = "humantime_serde")]
+    #[schema(value_type = Option<String>)]
     timeout: Option<Duration>,
 }
+
+impl PartialSchema for WorkflowStep {
+    fn schema() -> RefOr<Schema> {
+        let forms = OneOfBuilder::new().item(String::schema()).item(StepTable::schema());
+        Schema::OneOf(forms.description(Some("The name of a function, or a table.")).build()).into()
+    }
+}
+
+impl ToSchema for WorkflowStep {}
 
 impl TryFrom<StepTable> for WorkflowStep {
     type Error = String;
