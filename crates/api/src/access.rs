@@ -9,7 +9,7 @@ mod authorized_stream; // streams that end when the token does
 mod challenge; // how a client can authenticate
 mod operation; // the permission of each operation
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use axum::{
     extract::{Request, State},
@@ -25,7 +25,7 @@ use onrush_types::{Code, DEFAULT_NAMESPACE, Label};
 use self::challenge::Challenge;
 pub use self::operation::Operation;
 pub(crate) use self::{anonymous::AnonymousRequests, operation::Requirement};
-use crate::{Api, ApiError, audit, dashboard, rest::endpoint::Endpoint};
+use crate::{Api, ApiError, audit, dashboard, rest};
 
 tokio::task_local! {
     static CALLER: Caller;
@@ -73,7 +73,7 @@ impl ReadAccess {
     }
 }
 
-/// gRPC services that need no token; for REST see [`Endpoint::is_public`].
+/// gRPC services that need no token.
 const PUBLIC_SERVICES: [&str; 2] = ["/grpc.health.v1.Health/", "/grpc.reflection."];
 
 /// Middleware: authenticates the caller and stores it for the duration of the request.
@@ -209,11 +209,11 @@ impl Api {
 
 /// Whether a path belongs to a service, endpoint or file that needs no token.
 fn is_public(path: &str) -> bool {
-    if dashboard::owns_path(path) {
-        return true;
-    }
-    let endpoints = Endpoint::ALL.into_iter().filter(|endpoint| endpoint.is_public());
-    endpoints.map(|endpoint| endpoint.spec().path).chain(PUBLIC_SERVICES).any(|public| path.starts_with(public))
+    static PUBLIC_PATHS: LazyLock<Vec<String>> = LazyLock::new(|| {
+        let endpoints = rest::endpoints().filter(|endpoint| endpoint.operation.requirement() == Requirement::Public);
+        endpoints.map(|endpoint| endpoint.path).chain(PUBLIC_SERVICES.map(str::to_owned)).collect()
+    });
+    dashboard::owns_path(path) || PUBLIC_PATHS.iter().any(|public| path.starts_with(public))
 }
 
 /// Whether an identity provider has authenticated the caller.

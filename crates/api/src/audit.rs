@@ -24,11 +24,11 @@ use onrush_server::PeerAddress;
 use onrush_types::{Code, RequestId, Revision};
 use tracing::error;
 
-pub(crate) use self::change::AuditedChange;
+pub(crate) use self::{change::AuditedChange, record::AuditRecord};
 pub use self::{journal::AuditLog, local::LocalChange};
 use self::{
     log_writer::WriteError,
-    record::{AuditRecord, BEGUN, DONE},
+    record::{BEGUN, DONE},
 };
 use crate::{Api, ApiError};
 

@@ -14,6 +14,8 @@ use onrush_trust::AuthError;
 use onrush_types::{Code, CodedError};
 use serde_json::{Value, json};
 
+use crate::openapi::schemas::ErrorDocument;
+
 /// Why a request failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
@@ -54,7 +56,7 @@ impl ApiError {
 
     /// The JSON document of the error.
     pub(crate) fn document(&self) -> Value {
-        json!({ "code": self.code.name(), "message": self.message })
+        json!(ErrorDocument { code: self.code.name(), message: &self.message })
     }
 }
 

@@ -5,10 +5,10 @@ use http::{HeaderMap, Method, Request, Response, StatusCode, header, request::Pa
 use onrush_invoke::Body;
 use onrush_kv::{Change, Condition, Entry, Key, KeyPage, StoreError, Write, Written};
 use onrush_types::{Code, StoreName};
-use serde::Serialize;
 
 use crate::{
     Preconditions, StateAccess, Validators,
+    documents::{ListedKey, ListedKeys},
     http_api::{is_read, method_not_allowed, refuse_partial_put},
     object_headers::read_content_encoding,
     object_response::{json_response, set_header},
@@ -19,23 +19,6 @@ use crate::{
 
 /// Maximum size of a value in bytes. Values are read into memory; larger ones belong into objects.
 pub const MAX_VALUE_BYTES: usize = 1 << 20;
-
-/// One key in a list.
-#[derive(Serialize)]
-struct ListedKey {
-    key: String,
-    revision: u64,
-    size: usize,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    expires_ms: Option<u64>,
-}
-
-/// A page of keys. With `more`, the next page begins `after` the last key.
-#[derive(Serialize)]
-struct ListedKeys {
-    keys: Vec<ListedKey>,
-    more: bool,
-}
 
 pub(crate) async fn answer(
     access: &StateAccess,

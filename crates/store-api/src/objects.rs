@@ -7,10 +7,10 @@ use http::{
 use onrush_invoke::Body;
 use onrush_kv::StoreError;
 use onrush_types::{Code, StoreName};
-use serde::Serialize;
 
 use crate::{
     NewObject, ObjectHeaders, ObjectInfo, ObjectName, ObjectPage, ObjectStore, Preconditions, StateAccess,
+    documents::{ListedObject, ListedObjects},
     error::precondition_failed,
     http_api::{is_read, method_not_allowed, refuse_partial_put},
     keys::expiry,
@@ -33,26 +33,6 @@ pub(crate) struct UploadTerms<'a> {
     pub(crate) media_type: Option<&'a str>,
     pub(crate) max_bytes: Option<u64>,
     pub(crate) expires_ms: Option<u64>,
-}
-
-/// One object in a list.
-#[derive(Serialize)]
-struct ListedObject {
-    key: String,
-    size: u64,
-    #[serde(rename = "type")]
-    content_type: String,
-    digest: String,
-    modified_ms: u64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    expires_ms: Option<u64>,
-}
-
-/// A page of objects. With `more`, the next page begins `after` the last key.
-#[derive(Serialize)]
-struct ListedObjects {
-    objects: Vec<ListedObject>,
-    more: bool,
 }
 
 pub(crate) async fn answer(

@@ -11,10 +11,10 @@ use onrush_invoke::Body;
 use onrush_kv::StoreError;
 use onrush_seams::WallClock;
 use onrush_types::{ClusterVersion, Code};
-use serde_json::json;
 
 use crate::{
     ObjectName, ObjectStore,
+    documents::SignedUrl,
     media_type::may_be_list,
     object_response::json_response,
     objects::MAX_TYPE_BYTES,
@@ -54,7 +54,7 @@ pub(crate) fn sign(
     let keys = objects.url_keys(&grant.name.store);
     let no_keys = || StoreError::new(Code::Unavailable, "this node has no keys for signed URLs yet; try again");
     let url = grant.sign(keys.first().ok_or_else(no_keys)?);
-    json_response(&json!({ "url": url, "expires": format_rfc3339_seconds(from_seconds(grant.until)).to_string() }))
+    json_response(&SignedUrl { url, expires: format_rfc3339_seconds(from_seconds(grant.until)).to_string() })
 }
 
 fn read_grant(clock: &dyn WallClock, name: ObjectName, mut parameters: Parameters) -> Result<UrlGrant, StoreError> {

@@ -9,6 +9,7 @@ use axum::response::Response;
 use onrush_types::Code;
 use serde::{Deserialize, Serialize};
 use tonic::Status;
+use utoipa::ToSchema;
 
 use super::{AuditContext, AuditDetails};
 
@@ -17,27 +18,45 @@ pub(super) const BEGUN: &str = "begun";
 /// The outcome of a change that took effect.
 pub(super) const DONE: &str = "done";
 
-/// The document. docs/operate/security.md describes its members.
-#[derive(Debug, Serialize)]
-pub(super) struct AuditRecord<'a> {
+/// A line of the audit log.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = AuditLine)]
+pub(crate) struct AuditRecord<'a> {
+    /// The time by the node's clock.
+    #[schema(format = DateTime, required = false)]
     at: String,
+    /// The node that wrote the line.
+    #[schema(required = false)]
     node: &'a str,
+    /// The same for the two lines of a change.
     #[serde(skip_serializing_if = "Option::is_none")]
     id: Option<&'a str>,
+    /// The client, such as `token:NAME`; null if it did not authenticate.
     #[serde(rename = "who")]
     principal: Option<&'a str>,
+    /// The name of a token that was used with a wrong secret.
     #[serde(rename = "claims", skip_serializing_if = "Option::is_none")]
     claimed_identity: Option<&'a str>,
+    /// The address of the connection.
+    #[schema(value_type = Option<String>)]
     from: Option<IpAddr>,
+    /// The kind of change, such as `deploy`.
     #[serde(skip_serializing_if = "Option::is_none")]
     change: Option<&'static str>,
+    /// The object of the change.
     #[serde(skip_serializing_if = "Option::is_none")]
     on: Option<&'a str>,
+    /// Method and path of the request.
     #[serde(rename = "asked")]
+    #[schema(required = false)]
     request_line: &'a str,
+    /// The id of the request.
     #[serde(skip_serializing_if = "Option::is_none")]
     request: Option<String>,
+    /// `begun`, `done`, or an error code.
+    #[schema(required = false)]
     outcome: &'a str,
+    /// The revision of the catalog that contains the change.
     #[serde(skip_serializing_if = "Option::is_none")]
     revision: Option<u64>,
 }

@@ -7,18 +7,35 @@ use axum::{
     extract::{Request, State},
 };
 use onrush_types::{Annotations, ReleaseNumber, Revision};
-use serde_json::{Value, json};
 
-use super::input::{AliasDocument, ChangeQuery, PathParams, QueryParams, ReadQuery};
+use super::{
+    endpoint::endpoints,
+    input::{AliasDocument, ChangeQuery, PathParams, QueryParams, ReadQuery},
+    output::{Change, JsonResult},
+};
 use crate::{
-    Api, ApiError, convert,
+    Api, convert,
+    openapi::schemas::Errors,
     operations::{AliasName, AliasRequest, PublishRequest},
     views::{AliasSetView, AliasView, PublishedView},
 };
 
-type JsonResult<T> = Result<Json<T>, ApiError>;
+endpoints! {
+    publish_release => ChangeFunction,
+    remove_release => ChangeFunction,
+    list_aliases => ReadFunctions,
+    set_alias => ChangeFunction,
+    roll_back_alias => ChangeFunction,
+    remove_alias => ChangeFunction,
+}
 
-pub(super) async fn publish(
+/// Publishes the newest version, so that it is retained. Repeating this changes nothing.
+#[utoipa::path(
+    post, path = "/v1/namespaces/{namespace}/functions/{name}/releases",
+    params(ChangeQuery),
+    responses((status = 200, body = PublishedView), Errors<400, 404, 409, 502, 503>),
+)]
+async fn publish_release(
     State(api): State<Arc<Api>>,
     PathParams((namespace, name)): PathParams<(String, String)>,
     QueryParams(query): QueryParams<ChangeQuery>,
@@ -32,18 +49,30 @@ pub(super) async fn publish(
     Ok(Json(convert::published_to_wire(api.publish(request).await?).into()))
 }
 
-pub(super) async fn unpublish(
+/// Withdraws a release. Its version is dropped after later deploys.
+#[utoipa::path(
+    delete, path = "/v1/namespaces/{namespace}/functions/{name}/releases/{release}",
+    params(ChangeQuery),
+    responses((status = 200, body = Change), Errors<400, 404, 409, 502, 503>),
+)]
+async fn remove_release(
     State(api): State<Arc<Api>>,
     PathParams((namespace, name, release)): PathParams<(String, String, String)>,
     QueryParams(query): QueryParams<ChangeQuery>,
-) -> JsonResult<Value> {
+) -> JsonResult<Change> {
     let name = convert::function_name(&namespace, &name)?;
     let release: ReleaseNumber = convert::field("release", &release)?;
     let revision = api.unpublish(name, release, convert::request_id(&query.request_id)?).await?;
-    Ok(Json(json!({ "revision": revision })))
+    Ok(Json(revision.into()))
 }
 
-pub(super) async fn list(
+/// Lists the aliases of a function, by name.
+#[utoipa::path(
+    get, path = "/v1/namespaces/{namespace}/functions/{name}/aliases",
+    params(ReadQuery),
+    responses((status = 200, body = Vec<AliasView>), Errors<400, 404, 503>),
+)]
+async fn list_aliases(
     State(api): State<Arc<Api>>,
     PathParams((namespace, name)): PathParams<(String, String)>,
     QueryParams(query): QueryParams<ReadQuery>,
@@ -56,7 +85,13 @@ pub(super) async fn list(
     Ok(Json(aliases.collect()))
 }
 
-pub(super) async fn set(
+/// Sets the target of an alias: one version, or several by weight.
+#[utoipa::path(
+    put, path = "/v1/namespaces/{namespace}/functions/{name}/aliases/{alias}",
+    request_body = AliasDocument,
+    responses((status = 200, body = AliasSetView), Errors<400, 404, 409, 413, 502, 503>),
+)]
+async fn set_alias(
     State(api): State<Arc<Api>>,
     PathParams((namespace, name, alias)): PathParams<(String, String, String)>,
     request: Request,
@@ -73,7 +108,13 @@ pub(super) async fn set(
     Ok(Json(convert::set_alias_reply(&name, &api.set_alias(request).await?).into()))
 }
 
-pub(super) async fn rollback(
+/// Resets an alias to the last version that had all of its calls.
+#[utoipa::path(
+    post, path = "/v1/namespaces/{namespace}/functions/{name}/aliases/{alias}/rollback",
+    params(ChangeQuery),
+    responses((status = 200, body = AliasSetView), Errors<400, 404, 409, 502, 503>),
+)]
+async fn roll_back_alias(
     State(api): State<Arc<Api>>,
     PathParams((namespace, name, alias)): PathParams<(String, String, String)>,
     QueryParams(query): QueryParams<ChangeQuery>,
@@ -83,12 +124,18 @@ pub(super) async fn rollback(
     Ok(Json(convert::set_alias_reply(&name, &set).into()))
 }
 
-pub(super) async fn remove(
+/// Removes an alias.
+#[utoipa::path(
+    delete, path = "/v1/namespaces/{namespace}/functions/{name}/aliases/{alias}",
+    params(ChangeQuery),
+    responses((status = 200, body = Change), Errors<400, 404, 409, 502, 503>),
+)]
+async fn remove_alias(
     State(api): State<Arc<Api>>,
     PathParams((namespace, name, alias)): PathParams<(String, String, String)>,
     QueryParams(query): QueryParams<ChangeQuery>,
-) -> JsonResult<Value> {
+) -> JsonResult<Change> {
     let name = convert::alias_name(&namespace, &name, &alias)?;
     let revision = api.remove_alias(name, convert::request_id(&query.request_id)?).await?;
-    Ok(Json(json!({ "revision": revision })))
+    Ok(Json(revision.into()))
 }

@@ -13,50 +13,87 @@ use onrush_async_calls::{CallOptions, MAX_WAIT, accepted_response, parse_duratio
 use onrush_invoke::headers::append_via;
 use onrush_proto::v1::DeadLetterFilter;
 use onrush_types::{DEFAULT_NAMESPACE, FunctionRef, InvocationId};
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
 
 use super::{
     calls::{forbid_scripts, request_body},
+    endpoint::endpoints,
     input::{PathParams, QueryParams},
+    output::{AcceptedCall, JsonResult, Paused},
 };
 use crate::{
     Api, ApiError, Operation, convert,
+    openapi::schemas::Errors,
     operations::CallRequest,
     views::{AsyncCallPageView, AsyncCallView, BacklogView, DeadLettersView, HeldWorkView},
 };
 
-#[derive(Debug, Default, Deserialize)]
+endpoints! {
+    start_call => CallFunction,
+    list_calls => ListCalls,
+    describe_call => AccessCall,
+    cancel_call => AccessCall,
+    get_result => AccessCall,
+    list_dead_letters => ListCalls,
+    redrive_dead_letters => ChangeQueue,
+    purge_dead_letters => ChangeQueue,
+    is_queue_paused => ListCalls,
+    get_backlog => ListCalls,
+    pause_queue => ChangeQueue,
+    resume_queue => ChangeQueue,
+    count_held => CountHeld,
+    release_held => ReleaseHeld,
+    get_callback_keys => ReadCallbackKeys,
+}
+
+#[derive(Debug, Default, Deserialize, IntoParams)]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct StartQuery {
+#[into_params(parameter_in = Query)]
+struct StartQuery {
+    /// `NAME[.NAMESPACE][@VERSION_OR_ALIAS]`.
     function: String,
+    /// The path and query that the function sees. Default: `/`.
     path: String,
+    /// The method that the function sees. Default: `POST`.
     method: String,
 }
 
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Default, Deserialize, IntoParams)]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct ResultQuery {
+#[into_params(parameter_in = Query)]
+struct ResultQuery {
+    /// How long to wait for the call to finish, such as `30s`.
     wait: String,
 }
 
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Default, Deserialize, IntoParams)]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct ListQuery {
+#[into_params(parameter_in = Query)]
+struct ListQuery {
+    /// Only this namespace. Default: all that the caller may read.
     namespace: String,
+    /// `next` of the previous page.
     after: String,
+    /// Maximum entries of the page; 0 for the default.
     limit: usize,
 }
 
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Default, Deserialize, IntoParams)]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct LetterQuery {
+#[into_params(parameter_in = Query)]
+struct LetterQuery {
+    /// Only this namespace. Default: all that the caller may read.
     namespace: String,
+    /// Only dead letters of this function.
     function: String,
+    /// Only this call.
     id: String,
+    /// Only dead letters with this reason, such as `too_old`.
     reason: String,
+    /// For lists: `next` of the previous page.
     after: String,
-    /// How many calls begin per second; 0 = all at once.
+    /// For a redrive: calls that start per second; 0 for no limit.
     rate: u32,
 }
 
@@ -68,7 +105,28 @@ impl LetterQuery {
     }
 }
 
-pub(super) async fn start(
+/// The keys that sign the callbacks of a namespace.
+#[derive(Serialize, ToSchema)]
+struct CallbackKeys {
+    /// In the format of Standard Webhooks. There are several while the cluster's key is rotated.
+    keys: Vec<String>,
+}
+
+/// Accepts a call that runs later, and returns its id.
+#[utoipa::path(
+    post, path = "/v1/calls",
+    params(
+        StartQuery,
+        ("idempotency-key" = Option<String>, Header, description = "A repeated request returns the first call"),
+        ("x-callback-url" = Option<String>, Header, description = "A URL that gets the response"),
+        ("x-onrush-delay" = Option<String>, Header, description = "When the call starts, such as 10m"),
+        ("x-onrush-order-key" = Option<String>, Header, description = "Calls with the same key run in order"),
+        ("x-onrush-key" = Option<String>, Header, description = "Calls with the same key share the limits per key"),
+    ),
+    request_body(content = Value, content_type = "application/octet-stream"),
+    responses((status = 202, body = AcceptedCall), Errors<400, 404, 409, 413, 429, 502, 503>),
+)]
+async fn start_call(
     State(api): State<Arc<Api>>,
     QueryParams(query): QueryParams<StartQuery>,
     request: Request,
@@ -88,36 +146,51 @@ pub(super) async fn start(
     Ok(accepted_response(id, &format!("/v1/calls/{id}")).map(HttpBody::new))
 }
 
-pub(super) async fn list(
+/// Lists the asynchronous calls that wait or run, the oldest first.
+#[utoipa::path(
+    get, path = "/v1/calls",
+    params(ListQuery),
+    responses((status = 200, body = AsyncCallPageView), Errors<400, 503>),
+)]
+async fn list_calls(
     State(api): State<Arc<Api>>,
     QueryParams(query): QueryParams<ListQuery>,
-) -> Result<Json<AsyncCallPageView>, ApiError> {
+) -> JsonResult<AsyncCallPageView> {
     let namespace = convert::optional_namespace(&query.namespace)?;
     let after = (!query.after.is_empty()).then(|| convert::field("after", &query.after)).transpose()?;
     let page = api.list_calls(namespace.as_ref(), after, query.limit).await?;
     Ok(Json(convert::page_to_wire(&page).into()))
 }
 
-pub(super) async fn describe(
-    State(api): State<Arc<Api>>,
-    PathParams(id): PathParams<String>,
-) -> Result<Json<AsyncCallView>, ApiError> {
+/// Returns the state of an asynchronous call.
+#[utoipa::path(get, path = "/v1/calls/{id}", responses((status = 200, body = AsyncCallView), Errors<400, 404, 503>))]
+async fn describe_call(State(api): State<Arc<Api>>, PathParams(id): PathParams<String>) -> JsonResult<AsyncCallView> {
     let id = convert::call_id(&id)?;
     let call = api.find_call(id, Duration::ZERO).await?;
     Ok(Json(convert::call_to_wire(id, &call).into()))
 }
 
-pub(super) async fn cancel(
-    State(api): State<Arc<Api>>,
-    PathParams(id): PathParams<String>,
-) -> Result<Json<AsyncCallView>, ApiError> {
+/// Cancels an asynchronous call that waits or runs.
+#[utoipa::path(
+    delete, path = "/v1/calls/{id}",
+    responses((status = 200, body = AsyncCallView), Errors<400, 404, 409, 502, 503>),
+)]
+async fn cancel_call(State(api): State<Arc<Api>>, PathParams(id): PathParams<String>) -> JsonResult<AsyncCallView> {
     let id = convert::call_id(&id)?;
     let call = api.cancel_call(id).await?;
     Ok(Json(convert::call_to_wire(id, &call).into()))
 }
 
-/// The function's reply, if the call has ended with one; see `CallQueue::respond`.
-pub(super) async fn result(
+/// Returns the function's response, or 202 while the call waits or runs.
+#[utoipa::path(
+    get, path = "/v1/calls/{id}/result",
+    params(ResultQuery),
+    responses(
+        (status = 200, description = "The function's response", body = Value, content_type = "*/*"),
+        Errors<400, 404, 503>,
+    ),
+)]
+async fn get_result(
     State(api): State<Arc<Api>>,
     PathParams(id): PathParams<String>,
     QueryParams(query): QueryParams<ResultQuery>,
@@ -131,77 +204,124 @@ pub(super) async fn result(
     Ok(response.map(HttpBody::new))
 }
 
-pub(super) async fn dead_letters(
+/// Lists the asynchronous calls that have failed permanently.
+#[utoipa::path(
+    get, path = "/v1/dead-letters",
+    params(LetterQuery),
+    responses((status = 200, body = AsyncCallPageView), Errors<400, 503>),
+)]
+async fn list_dead_letters(
     State(api): State<Arc<Api>>,
     QueryParams(query): QueryParams<LetterQuery>,
-) -> Result<Json<AsyncCallPageView>, ApiError> {
+) -> JsonResult<AsyncCallPageView> {
     let (filter, after, _) = query.into_parts();
     let page = api.dead_letters(&convert::letter_filter(&filter)?, &after).await?;
     Ok(Json(convert::page_to_wire(&page).into()))
 }
 
-pub(super) async fn redrive(
+/// Queues dead letters again.
+#[utoipa::path(
+    post, path = "/v1/dead-letters/redrive",
+    params(LetterQuery),
+    responses((status = 200, body = DeadLettersView), Errors<400, 404, 409, 502, 503>),
+)]
+async fn redrive_dead_letters(
     State(api): State<Arc<Api>>,
     QueryParams(query): QueryParams<LetterQuery>,
-) -> Result<Json<DeadLettersView>, ApiError> {
+) -> JsonResult<DeadLettersView> {
     let (filter, _, per_second) = query.into_parts();
     let change = api.redrive(convert::letter_filter(&filter)?, per_second).await?;
     Ok(Json(convert::letter_change_to_wire(change).into()))
 }
 
-pub(super) async fn purge(
+/// Deletes dead letters.
+#[utoipa::path(
+    delete, path = "/v1/dead-letters",
+    params(LetterQuery),
+    responses((status = 200, body = DeadLettersView), Errors<400, 404, 409, 502, 503>),
+)]
+async fn purge_dead_letters(
     State(api): State<Arc<Api>>,
     QueryParams(query): QueryParams<LetterQuery>,
-) -> Result<Json<DeadLettersView>, ApiError> {
+) -> JsonResult<DeadLettersView> {
     let change = api.purge(convert::letter_filter(&query.into_parts().0)?).await?;
     Ok(Json(convert::letter_change_to_wire(change).into()))
 }
 
-pub(super) async fn is_paused(
+/// Returns whether the function's asynchronous calls are paused.
+#[utoipa::path(
+    get, path = "/v1/namespaces/{namespace}/functions/{name}/pause",
+    responses((status = 200, body = Paused), Errors<400, 404, 503>),
+)]
+async fn is_queue_paused(
     State(api): State<Arc<Api>>,
     PathParams((namespace, name)): PathParams<(String, String)>,
-) -> Result<Json<Value>, ApiError> {
+) -> JsonResult<Paused> {
     let paused = api.are_calls_paused(&convert::function_name(&namespace, &name)?).await?;
-    Ok(Json(json!({ "paused": paused })))
+    Ok(Json(Paused { paused }))
 }
 
-pub(super) async fn backlog(
+/// Counts the function's asynchronous calls that wait or run, in all and per key.
+#[utoipa::path(
+    get, path = "/v1/namespaces/{namespace}/functions/{name}/backlog",
+    responses((status = 200, body = BacklogView), Errors<400, 404, 503>),
+)]
+async fn get_backlog(
     State(api): State<Arc<Api>>,
     PathParams((namespace, name)): PathParams<(String, String)>,
-) -> Result<Json<BacklogView>, ApiError> {
+) -> JsonResult<BacklogView> {
     let backlog = api.backlog(&convert::function_name(&namespace, &name)?).await?;
     Ok(Json(convert::backlog_to_wire(backlog).into()))
 }
 
-pub(super) async fn pause(
+/// Stops starting the function's asynchronous calls. They are still accepted.
+#[utoipa::path(
+    put, path = "/v1/namespaces/{namespace}/functions/{name}/pause",
+    responses((status = 200, body = Paused), Errors<400, 404, 409, 502, 503>),
+)]
+async fn pause_queue(
     State(api): State<Arc<Api>>,
     PathParams((namespace, name)): PathParams<(String, String)>,
-) -> Result<Json<Value>, ApiError> {
+) -> JsonResult<Paused> {
     api.set_calls_paused(convert::function_name(&namespace, &name)?, true).await?;
-    Ok(Json(json!({ "paused": true })))
+    Ok(Json(Paused { paused: true }))
 }
 
-pub(super) async fn resume(
+/// Starts the function's asynchronous calls again.
+#[utoipa::path(
+    delete, path = "/v1/namespaces/{namespace}/functions/{name}/pause",
+    responses((status = 200, body = Paused), Errors<400, 404, 409, 502, 503>),
+)]
+async fn resume_queue(
     State(api): State<Arc<Api>>,
     PathParams((namespace, name)): PathParams<(String, String)>,
-) -> Result<Json<Value>, ApiError> {
+) -> JsonResult<Paused> {
     api.set_calls_paused(convert::function_name(&namespace, &name)?, false).await?;
-    Ok(Json(json!({ "paused": false })))
+    Ok(Json(Paused { paused: false }))
 }
 
-pub(super) async fn held(State(api): State<Arc<Api>>) -> Result<Json<HeldWorkView>, ApiError> {
+/// Counts the calls, runs and triggers that a restored cluster holds.
+#[utoipa::path(get, path = "/v1/held", responses((status = 200, body = HeldWorkView), Errors<503>))]
+async fn count_held(State(api): State<Arc<Api>>) -> JsonResult<HeldWorkView> {
     Ok(Json(convert::held_work_to_wire(api.count_held().await?).into()))
 }
 
-pub(super) async fn release(State(api): State<Arc<Api>>) -> Result<Json<HeldWorkView>, ApiError> {
+/// Releases the calls, runs and triggers that a restored cluster holds.
+#[utoipa::path(post, path = "/v1/held/release", responses((status = 200, body = HeldWorkView), Errors<502, 503>))]
+async fn release_held(State(api): State<Arc<Api>>) -> JsonResult<HeldWorkView> {
     Ok(Json(convert::held_work_to_wire(api.release_held().await?).into()))
 }
 
-pub(super) async fn callback_keys(
+/// Returns the keys with which receivers verify the signatures of callbacks.
+#[utoipa::path(
+    get, path = "/v1/namespaces/{namespace}/callback-keys",
+    responses((status = 200, body = CallbackKeys), Errors<400>),
+)]
+async fn get_callback_keys(
     State(api): State<Arc<Api>>,
     PathParams(namespace): PathParams<String>,
-) -> Result<Json<Value>, ApiError> {
-    Ok(Json(json!({ "keys": api.callback_keys(&convert::namespace(&namespace)?)? })))
+) -> JsonResult<CallbackKeys> {
+    Ok(Json(CallbackKeys { keys: api.callback_keys(&convert::namespace(&namespace)?)? }))
 }
 
 #[cfg(test)]

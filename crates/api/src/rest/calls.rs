@@ -19,14 +19,32 @@ use onrush_invoke::{
 };
 use onrush_types::{Code, FunctionRef, InvocationId};
 
-use super::input::{CallQuery, PathParams, QueryParams};
+use super::{
+    endpoint::endpoints,
+    input::{CallQuery, PathParams, QueryParams},
+};
 use crate::{
     Api, ApiError, convert,
     error::retry_after_seconds,
+    openapi::schemas::Errors,
     operations::{CallReply, CallRequest},
 };
 
-pub(super) async fn invoke(
+endpoints! {
+    invoke_function => CallFunction,
+}
+
+/// Calls a function, and returns its response.
+#[utoipa::path(
+    post, path = "/v1/namespaces/{namespace}/functions/{name}/invoke",
+    params(CallQuery),
+    request_body(content = Value, content_type = "application/octet-stream"),
+    responses(
+        (status = 200, description = "The function's response", body = Value, content_type = "*/*"),
+        Errors<400, 404, 413, 429, 500, 502, 503, 504>,
+    ),
+)]
+async fn invoke_function(
     State(api): State<Arc<Api>>,
     PathParams((namespace, name)): PathParams<(String, String)>,
     QueryParams(query): QueryParams<CallQuery>,

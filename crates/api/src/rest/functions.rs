@@ -14,43 +14,83 @@ use http::{StatusCode, header};
 use http_body_util::BodyExt as _;
 use onrush_store_api::verify_body;
 use onrush_types::ArtifactRef;
-use serde_json::{Value, json};
+use serde::Serialize;
+use utoipa::ToSchema;
 
 use super::{
     calls::request_body,
+    endpoint::endpoints,
     input::{DeployDocument, LogQuery, PathParams, QueryParams, ReadQuery, RemoveQuery},
+    output::JsonResult,
 };
 use crate::{
     Api, ApiError, convert,
     grpc::functions::deploy_done,
+    openapi::schemas::Errors,
     operations::{AnnouncedArtifact, DEFAULT_TAIL, Progress},
     views::{DeployedView, FunctionView, LogView},
 };
 
-type JsonResult<T> = Result<Json<T>, ApiError>;
+endpoints! {
+    list_all_functions => ReadFunctions,
+    list_functions => ReadFunctions,
+    describe_function => ReadFunctions,
+    deploy_function => ChangeFunction,
+    remove_function => ChangeFunction,
+    read_logs => ReadLogs,
+    download_artifact => TransferCode,
+    upload_artifact => TransferCode,
+}
 
-pub(super) async fn list_all(
+/// A function that was removed.
+#[derive(Serialize, ToSchema)]
+struct Removed {
+    /// The catalog's revision after the change.
+    revision: u64,
+    /// The routes that were removed with it.
+    routes: Vec<String>,
+}
+
+/// Lists the functions of all namespaces, by name.
+#[utoipa::path(
+    get, path = "/v1/functions",
+    params(ReadQuery),
+    responses((status = 200, body = Vec<FunctionView>), Errors<400, 503>),
+)]
+async fn list_all_functions(
     State(api): State<Arc<Api>>,
     QueryParams(query): QueryParams<ReadQuery>,
 ) -> JsonResult<Vec<FunctionView>> {
-    list_functions(&api, None, query.fresh).await
+    find_functions(&api, None, query.fresh).await
 }
 
-pub(super) async fn list(
+/// Lists the functions of a namespace, by name.
+#[utoipa::path(
+    get, path = "/v1/namespaces/{namespace}/functions",
+    params(ReadQuery),
+    responses((status = 200, body = Vec<FunctionView>), Errors<400, 503>),
+)]
+async fn list_functions(
     State(api): State<Arc<Api>>,
     PathParams(namespace): PathParams<String>,
     QueryParams(query): QueryParams<ReadQuery>,
 ) -> JsonResult<Vec<FunctionView>> {
-    list_functions(&api, Some(&namespace), query.fresh).await
+    find_functions(&api, Some(&namespace), query.fresh).await
 }
 
-async fn list_functions(api: &Api, namespace: Option<&str>, fresh: bool) -> JsonResult<Vec<FunctionView>> {
+async fn find_functions(api: &Api, namespace: Option<&str>, fresh: bool) -> JsonResult<Vec<FunctionView>> {
     let namespace = namespace.map(convert::namespace).transpose()?;
     let functions = api.list(namespace, fresh).await?;
     Ok(Json(functions.iter().map(|function| convert::function_to_wire(function).into()).collect()))
 }
 
-pub(super) async fn describe(
+/// Returns a function with its versions.
+#[utoipa::path(
+    get, path = "/v1/namespaces/{namespace}/functions/{name}",
+    params(ReadQuery),
+    responses((status = 200, body = FunctionView), Errors<400, 404, 503>),
+)]
+async fn describe_function(
     State(api): State<Arc<Api>>,
     PathParams((namespace, name)): PathParams<(String, String)>,
     QueryParams(query): QueryParams<ReadQuery>,
@@ -60,7 +100,13 @@ pub(super) async fn describe(
     Ok(Json(convert::function_with_versions(&function, failures).into()))
 }
 
-pub(super) async fn deploy(
+/// Deploys a new version, whose code must be uploaded first.
+#[utoipa::path(
+    put, path = "/v1/namespaces/{namespace}/functions/{name}",
+    request_body = DeployDocument,
+    responses((status = 200, body = DeployedView), Errors<400, 404, 409, 413, 500, 502, 503, 504>),
+)]
+async fn deploy_function(
     State(api): State<Arc<Api>>,
     PathParams((namespace, name)): PathParams<(String, String)>,
     request: Request,
@@ -70,17 +116,29 @@ pub(super) async fn deploy(
     Ok(Json(deploy_done(&deployed).into()))
 }
 
-pub(super) async fn remove(
+/// Removes a function with all its versions.
+#[utoipa::path(
+    delete, path = "/v1/namespaces/{namespace}/functions/{name}",
+    params(RemoveQuery),
+    responses((status = 200, body = Removed), Errors<400, 404, 409, 502, 503>),
+)]
+async fn remove_function(
     State(api): State<Arc<Api>>,
     PathParams((namespace, name)): PathParams<(String, String)>,
     QueryParams(query): QueryParams<RemoveQuery>,
-) -> JsonResult<Value> {
+) -> JsonResult<Removed> {
     let name = convert::function_name(&namespace, &name)?;
     let (revision, routes) = api.remove(name, query.with_routes, convert::request_id(&query.request_id)?).await?;
-    Ok(Json(json!({ "revision": revision, "routes": routes })))
+    Ok(Json(Removed { revision: revision.0, routes }))
 }
 
-pub(super) async fn logs(
+/// Returns the function's log from all nodes, one JSON document per line.
+#[utoipa::path(
+    get, path = "/v1/namespaces/{namespace}/functions/{name}/logs",
+    params(LogQuery),
+    responses((status = 200, body = LogView, content_type = "application/x-ndjson"), Errors<400, 404, 503>),
+)]
+async fn read_logs(
     State(api): State<Arc<Api>>,
     PathParams((namespace, name)): PathParams<(String, String)>,
     QueryParams(query): QueryParams<LogQuery>,
@@ -99,7 +157,12 @@ pub(super) async fn logs(
     Ok(([(header::CONTENT_TYPE, "application/x-ndjson")], Body::from_stream(lines)).into_response())
 }
 
-pub(super) async fn download(
+/// Returns the code of a function that the caller may deploy, if this node has a copy.
+#[utoipa::path(
+    get, path = "/v1/artifacts/{digest}",
+    responses((status = 200, description = "The code", body = Value, content_type = "*/*"), Errors<400, 404, 503>),
+)]
+async fn download_artifact(
     State(api): State<Arc<Api>>,
     PathParams(digest): PathParams<String>,
 ) -> Result<Response, ApiError> {
@@ -111,7 +174,13 @@ pub(super) async fn download(
     Ok((headers, Body::from_stream(bytes)).into_response())
 }
 
-pub(super) async fn upload(
+/// Uploads the code of a function.
+#[utoipa::path(
+    put, path = "/v1/artifacts/{digest}",
+    request_body(content = Value, content_type = "application/octet-stream"),
+    responses((status = 200, body = ArtifactRef), Errors<400, 413, 500, 503>),
+)]
+async fn upload_artifact(
     State(api): State<Arc<Api>>,
     PathParams(digest): PathParams<String>,
     request: Request,

@@ -8,16 +8,18 @@ use axum::{
 };
 use http::request::Parts;
 use onrush_store_api::verify_body;
-use onrush_types::{ArtifactRef, Code, Revision, function_document};
+use onrush_types::{ArtifactRef, Code, Revision, with_function_settings};
 use serde::{
     Deserialize, Deserializer,
     de::{DeserializeOwned, Error as _},
 };
 use serde_json::{Map, Value};
+use utoipa::{IntoParams, ToSchema};
 
 use crate::{
     Api, ApiError,
     convert::{self, RouteText},
+    openapi::schemas::request_id,
     operations::{DeployRequest, RouteRequest},
 };
 
@@ -50,55 +52,74 @@ impl<T: DeserializeOwned + Send, S: Send + Sync> FromRequestParts<S> for PathPar
     }
 }
 
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Default, Deserialize, IntoParams)]
 #[serde(default, deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
 pub(super) struct ReadQuery {
+    /// Includes all committed changes, which needs a quorum. Otherwise the node answers from its own replica.
     pub(super) fresh: bool,
 }
 
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Default, Deserialize, IntoParams)]
 #[serde(default, deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
 pub(super) struct ChangeQuery {
+    #[param(schema_with = request_id)]
     pub(super) request_id: String,
 }
 
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Default, Deserialize, IntoParams)]
 #[serde(default, deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
 pub(super) struct RemoveNodeQuery {
+    #[param(schema_with = request_id)]
     pub(super) request_id: String,
+    /// Removes the node even if data or a quorum is lost.
     pub(super) force: bool,
 }
 
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Default, Deserialize, IntoParams)]
 #[serde(default, deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
 pub(super) struct RemoveQuery {
+    #[param(schema_with = request_id)]
     pub(super) request_id: String,
+    /// Also removes the routes to the function. Otherwise a function with routes is not removed.
     pub(super) with_routes: bool,
 }
 
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Default, Deserialize, IntoParams)]
 #[serde(default, deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
 pub(super) struct LogQuery {
+    /// Number of recent lines.
     pub(super) tail: Option<u32>,
+    /// Keeps the response open, and sends new lines.
     #[serde(deserialize_with = "parse_flag")]
     pub(super) follow: bool,
 }
 
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Default, Deserialize, IntoParams)]
 #[serde(default, deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
 pub(super) struct AuditQuery {
+    /// Number of recent lines.
     pub(super) tail: u32,
+    /// Only lines from this time on, in milliseconds since the epoch.
     pub(super) since_ms: u64,
+    /// Keeps the response open, and sends new lines.
     #[serde(deserialize_with = "parse_flag")]
     pub(super) follow: bool,
 }
 
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Default, Deserialize, IntoParams)]
 #[serde(default, deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
 pub(super) struct StatsQuery {
+    /// Keeps the response open, and sends one document per second.
     #[serde(deserialize_with = "parse_flag")]
     pub(super) follow: bool,
-    /// Names of functions, separated by commas.
+    /// Names of functions, separated by commas. Default: those with the most calls and failures.
     pub(super) functions: String,
 }
 
@@ -111,54 +132,78 @@ fn parse_flag<'de, D: Deserializer<'de>>(value: D) -> Result<bool, D::Error> {
     }
 }
 
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Default, Deserialize, IntoParams)]
 #[serde(default, deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
 pub(super) struct CallQuery {
+    /// The path and query that the function sees. Default: `/`.
     pub(super) path: String,
+    /// The method that the function sees. Default: `POST`.
     pub(super) method: String,
+    /// A version or an alias. Default: `latest`.
     pub(super) qualifier: String,
 }
 
-#[derive(Debug, Deserialize)]
+/// The number of voters.
+#[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
+#[schema(as = SetVoters)]
 pub(super) struct VotersDocument {
+    /// 1, 3, 5 or 7.
     pub(super) wanted: u32,
     #[serde(default)]
+    #[schema(schema_with = request_id)]
     pub(super) request_id: String,
 }
 
-#[derive(Debug, Default, Deserialize)]
+/// How the cluster version is raised.
+#[derive(Debug, Default, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
+#[schema(as = Upgrade)]
 pub(super) struct UpgradeDocument {
+    /// True suspends automatic upgrades; false raises the version as soon as all nodes support it.
     pub(super) hold: bool,
+    #[schema(schema_with = request_id)]
     pub(super) request_id: String,
 }
 
-function_document! {
-    /// A function version as JSON. Defaults are those of the manifest.
-    #[derive(Debug)]
+with_function_settings! {
+    serde = true, utoipa = true, clap = false;
+    /// A function version. Defaults are those of the manifest.
+    #[derive(Debug, Deserialize, ToSchema)]
+    #[serde(deny_unknown_fields)]
+    #[schema(as = Deploy)]
     pub(super) struct DeployDocument {
+        /// `wasm`, the default, or `process`.
         #[serde(default)]
         runtime: String,
+        /// sha256 of the code, which must be uploaded first.
+        #[schema(pattern = "^(sha256:)?[0-9a-fA-F]{64}$")]
         digest: String,
+        /// Size of the code in bytes. Default: that of the upload.
         #[serde(default)]
         size: u64,
+        /// Deploys only if this is still the function's `changed_revision`; otherwise 409.
         #[serde(default)]
         expected_revision: Option<u64>,
         #[serde(default)]
+        #[schema(schema_with = request_id)]
         request_id: String,
     }
 }
 
 /// The target of an alias.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
+#[schema(as = SetAlias)]
 pub(super) struct AliasDocument {
     /// `3`, `3=90,4=10` or `latest`.
     pub(super) to: String,
+    /// Makes the change only if this is still the revision of the object; otherwise 409.
     #[serde(default)]
     pub(super) expected_revision: Option<u64>,
     #[serde(default)]
+    #[schema(schema_with = request_id)]
     pub(super) request_id: String,
 }
 
@@ -166,7 +211,7 @@ impl DeployDocument {
     /// The request that the document stands for.
     pub(super) fn into_request(self, namespace: &str, name: &str) -> Result<DeployRequest, ApiError> {
         let artifact = ArtifactRef { digest: convert::field("digest", &self.digest)?, size: self.size };
-        let spec = self.to_spec(convert::runtime(&self.runtime)?, artifact);
+        let spec = self.settings().into_spec(convert::runtime(&self.runtime)?, artifact);
         Ok(DeployRequest {
             name: convert::function_name(namespace, name)?,
             spec,
@@ -177,23 +222,33 @@ impl DeployDocument {
 }
 
 /// A route as JSON, with the fields of the manifest. The function's version is called `qualifier`.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
+#[schema(as = SetRoute)]
 pub(super) struct RouteDocument {
+    /// The host. Default: all hosts.
     #[serde(default)]
     host: Option<String>,
+    /// The path pattern, such as `/users/{id}`.
     #[serde(default)]
     path: String,
+    /// The methods. Default: all methods.
     #[serde(default)]
     methods: Vec<String>,
+    /// The function, in the same namespace.
     function: String,
+    /// A version or an alias. Default: `latest`.
     #[serde(default)]
     qualifier: String,
+    /// The filters, each an object with `use` and its parameters.
     #[serde(default)]
+    #[schema(value_type = Vec<Object>)]
     filters: Vec<Map<String, Value>>,
+    /// Makes the change only if this is still the revision of the object; otherwise 409.
     #[serde(default)]
     expected_revision: Option<u64>,
     #[serde(default)]
+    #[schema(schema_with = request_id)]
     request_id: String,
 }
 

@@ -6,38 +6,67 @@ use axum::{
     Json,
     extract::{Request, State},
 };
-use serde_json::{Value, json};
 
-use super::input::{ChangeQuery, PathParams, QueryParams, ReadQuery, RouteDocument};
+use super::{
+    endpoint::endpoints,
+    input::{ChangeQuery, PathParams, QueryParams, ReadQuery, RouteDocument},
+    output::{Change, JsonResult},
+};
 use crate::{
-    Api, ApiError, convert,
+    Api, convert,
+    openapi::schemas::Errors,
     views::{FilterView, RouteSetView, RouteView},
 };
 
-type JsonResult<T> = Result<Json<T>, ApiError>;
+endpoints! {
+    list_all_routes => ReadRoutes,
+    list_routes => ReadRoutes,
+    describe_route => ReadRoutes,
+    set_route => SetRoute,
+    remove_route => RemoveRoute,
+    list_filters => CheckHealth,
+}
 
-pub(super) async fn list_all(
+/// Lists the routes of all namespaces, by name.
+#[utoipa::path(
+    get, path = "/v1/routes",
+    params(ReadQuery),
+    responses((status = 200, body = Vec<RouteView>), Errors<400, 503>),
+)]
+async fn list_all_routes(
     State(api): State<Arc<Api>>,
     QueryParams(query): QueryParams<ReadQuery>,
 ) -> JsonResult<Vec<RouteView>> {
-    list_routes(&api, None, query.fresh).await
+    find_routes(&api, None, query.fresh).await
 }
 
-pub(super) async fn list(
+/// Lists the routes of a namespace, by name.
+#[utoipa::path(
+    get, path = "/v1/namespaces/{namespace}/routes",
+    params(ReadQuery),
+    responses((status = 200, body = Vec<RouteView>), Errors<400, 503>),
+)]
+async fn list_routes(
     State(api): State<Arc<Api>>,
     PathParams(namespace): PathParams<String>,
     QueryParams(query): QueryParams<ReadQuery>,
 ) -> JsonResult<Vec<RouteView>> {
-    list_routes(&api, Some(&namespace), query.fresh).await
+    find_routes(&api, Some(&namespace), query.fresh).await
 }
 
-async fn list_routes(api: &Api, namespace: Option<&str>, fresh: bool) -> JsonResult<Vec<RouteView>> {
+async fn find_routes(api: &Api, namespace: Option<&str>, fresh: bool) -> JsonResult<Vec<RouteView>> {
     let namespace = namespace.map(convert::namespace).transpose()?;
     let routes = api.routes(namespace, fresh).await?;
     Ok(Json(routes.iter().map(|route| convert::route_to_wire(route).into()).collect()))
 }
 
-pub(super) async fn describe(
+/// Returns a route.
+#[utoipa::path(
+    get, path = "/v1/namespaces/{namespace}/routes/{name}",
+    params(ReadQuery),
+    responses((status = 200, body = RouteView), Errors<400, 404, 503>),
+)]
+async fn describe_route(
     State(api): State<Arc<Api>>,
     PathParams((namespace, name)): PathParams<(String, String)>,
     QueryParams(query): QueryParams<ReadQuery>,
@@ -46,7 +75,13 @@ pub(super) async fn describe(
     Ok(Json(convert::route_to_wire(&route).into()))
 }
 
-pub(super) async fn set(
+/// Creates or replaces a route.
+#[utoipa::path(
+    put, path = "/v1/namespaces/{namespace}/routes/{name}",
+    request_body = RouteDocument,
+    responses((status = 200, body = RouteSetView), Errors<400, 404, 409, 413, 502, 503>),
+)]
+async fn set_route(
     State(api): State<Arc<Api>>,
     PathParams((namespace, name)): PathParams<(String, String)>,
     request: Request,
@@ -56,17 +91,25 @@ pub(super) async fn set(
     Ok(Json(convert::set_route_reply(&outcome).into()))
 }
 
-pub(super) async fn remove(
+/// Removes a route.
+#[utoipa::path(
+    delete, path = "/v1/namespaces/{namespace}/routes/{name}",
+    params(ChangeQuery),
+    responses((status = 200, body = Change), Errors<400, 404, 409, 502, 503>),
+)]
+async fn remove_route(
     State(api): State<Arc<Api>>,
     PathParams((namespace, name)): PathParams<(String, String)>,
     QueryParams(query): QueryParams<ChangeQuery>,
-) -> JsonResult<Value> {
+) -> JsonResult<Change> {
     let name = convert::route_name(&namespace, &name)?;
     let revision = api.remove_route(name, convert::request_id(&query.request_id)?).await?;
-    Ok(Json(json!({ "revision": revision })))
+    Ok(Json(revision.into()))
 }
 
-pub(super) async fn filters() -> Json<Vec<FilterView>> {
+/// Lists the available filters, in the order in which they run.
+#[utoipa::path(get, path = "/v1/filters", responses((status = 200, body = Vec<FilterView>)))]
+async fn list_filters() -> Json<Vec<FilterView>> {
     let filters = convert::filters_to_wire(onrush_filters::documentation());
     Json(filters.into_iter().map(Into::into).collect())
 }

@@ -9,46 +9,83 @@ use axum::{
 use onrush_proto::v1;
 use onrush_types::Label;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use utoipa::ToSchema;
 
-use super::input::{ChangeQuery, PathParams, QueryParams, ReadQuery};
+use super::{
+    endpoint::endpoints,
+    input::{ChangeQuery, PathParams, QueryParams, ReadQuery},
+    output::{Change, JsonResult},
+};
 use crate::{
-    Api, ApiError, Operation, convert,
+    Api, Operation, convert,
+    openapi::schemas::{Errors, request_id},
     views::{SecretSetView, SecretView},
 };
 
-#[derive(Deserialize)]
+endpoints! {
+    list_all_secrets => ListSecrets,
+    list_secrets => ListSecrets,
+    set_secret => ChangeSecret,
+    remove_secret => ChangeSecret,
+}
+
+/// The value of a secret.
+#[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
+#[schema(as = SetSecret)]
 struct SecretDocument {
+    /// The text that functions get.
+    #[schema(min_length = 1, write_only)]
     value: String,
     #[serde(default)]
+    #[schema(schema_with = request_id)]
     request_id: String,
 }
 
-pub(super) async fn list_all(State(api): State<Arc<Api>>, query: QueryParams<ReadQuery>) -> SecretList {
-    list_secrets(&api, None, query).await
+/// Lists the secrets of all namespaces by name, without their values.
+#[utoipa::path(
+    get, path = "/v1/secrets",
+    params(ReadQuery),
+    responses((status = 200, body = Vec<SecretView>), Errors<400, 503>),
+)]
+async fn list_all_secrets(State(api): State<Arc<Api>>, query: QueryParams<ReadQuery>) -> JsonResult<Vec<SecretView>> {
+    find_secrets(&api, None, query).await
 }
 
-pub(super) async fn list(
+/// Lists the secrets of a namespace by name, without their values.
+#[utoipa::path(
+    get, path = "/v1/namespaces/{namespace}/secrets",
+    params(ReadQuery),
+    responses((status = 200, body = Vec<SecretView>), Errors<400, 503>),
+)]
+async fn list_secrets(
     State(api): State<Arc<Api>>,
     PathParams(namespace): PathParams<String>,
     query: QueryParams<ReadQuery>,
-) -> SecretList {
-    list_secrets(&api, Some(convert::namespace(&namespace)?), query).await
+) -> JsonResult<Vec<SecretView>> {
+    find_secrets(&api, Some(convert::namespace(&namespace)?), query).await
 }
 
-type SecretList = Result<Json<Vec<SecretView>>, ApiError>;
-
-async fn list_secrets(api: &Api, namespace: Option<Label>, QueryParams(query): QueryParams<ReadQuery>) -> SecretList {
+async fn find_secrets(
+    api: &Api,
+    namespace: Option<Label>,
+    QueryParams(query): QueryParams<ReadQuery>,
+) -> JsonResult<Vec<SecretView>> {
     let secrets = api.secrets(namespace, query.fresh).await?;
     Ok(Json(secrets.iter().map(|secret| convert::secret_to_wire(secret).into()).collect()))
 }
 
-pub(super) async fn set(
+/// Sets the value of a secret, which cannot be read back.
+#[utoipa::path(
+    put, path = "/v1/namespaces/{namespace}/secrets/{name}",
+    request_body = SecretDocument,
+    responses((status = 200, body = SecretSetView), Errors<400, 409, 413, 502, 503>),
+)]
+async fn set_secret(
     State(api): State<Arc<Api>>,
     PathParams((namespace, name)): PathParams<(String, String)>,
     request: Request,
-) -> Result<Json<SecretSetView>, ApiError> {
+) -> JsonResult<SecretSetView> {
     api.allow(Some(&convert::namespace(&namespace)?), Operation::ChangeSecret)?;
     let form = r#"{"value": TEXT}, optionally with "request_id""#;
     let SecretDocument { value, request_id } = api.read_secret_document(request, form).await?;
@@ -57,12 +94,18 @@ pub(super) async fn set(
     Ok(Json(SecretSetView { revision: revision.0, laggards }))
 }
 
-pub(super) async fn remove(
+/// Removes a secret that no function uses.
+#[utoipa::path(
+    delete, path = "/v1/namespaces/{namespace}/secrets/{name}",
+    params(ChangeQuery),
+    responses((status = 200, body = Change), Errors<400, 404, 409, 502, 503>),
+)]
+async fn remove_secret(
     State(api): State<Arc<Api>>,
     PathParams((namespace, name)): PathParams<(String, String)>,
     QueryParams(query): QueryParams<ChangeQuery>,
-) -> Result<Json<Value>, ApiError> {
+) -> JsonResult<Change> {
     let name = convert::secret_name(&namespace, &name)?;
     let request = convert::request_id(&query.request_id)?;
-    Ok(Json(json!({ "revision": api.remove_secret(name, request).await? })))
+    Ok(Json(api.remove_secret(name, request).await?.into()))
 }

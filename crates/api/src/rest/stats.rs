@@ -13,10 +13,26 @@ use futures::StreamExt as _;
 use http::header;
 use onrush_types::FunctionRef;
 
-use super::input::{QueryParams, StatsQuery};
-use crate::{Api, ApiError, convert};
+use super::{
+    endpoint::endpoints,
+    input::{QueryParams, StatsQuery},
+};
+use crate::{Api, ApiError, convert, openapi::schemas::Errors, views::StatsView};
 
-pub(super) async fn stats(
+endpoints! {
+    get_stats => ReadCluster,
+}
+
+/// Returns rates and latencies of recent calls, for the cluster, its nodes and its functions.
+#[utoipa::path(
+    get, path = "/v1/stats",
+    params(StatsQuery),
+    responses(
+        (status = 200, content((StatsView = "application/json"), (StatsView = "application/x-ndjson"))),
+        Errors<400, 503>,
+    ),
+)]
+async fn get_stats(
     State(api): State<Arc<Api>>,
     QueryParams(query): QueryParams<StatsQuery>,
 ) -> Result<Response, ApiError> {

@@ -7,7 +7,6 @@ use onrush_types::{ArtifactRef, ClusterVersion, FunctionName, FunctionSpec, Runt
 use serde_json::{Value, json};
 use tower::ServiceExt as _;
 
-use super::{Endpoint, endpoint::RequestBody};
 use crate::{
     Config,
     testing::{Bench, answer, bench, bench_with, commit, private_bench, token},
@@ -429,7 +428,7 @@ async fn the_openapi_document_and_the_router_agree() {
     let (_, document) = json_of(ask(&bench, "GET", "/openapi.json", "").await).await;
     let paths = document["paths"].as_object().unwrap();
     let rows: usize = paths.values().map(|path| path.as_object().unwrap().len()).sum();
-    assert_eq!(rows, Endpoint::ALL.len(), "two endpoints share a method and a path");
+    assert_eq!(rows, super::endpoints().count(), "two endpoints share a method and a path");
     for (path, methods) in paths {
         let real = path.replace(['{', '}'], "");
         let answer = ask(&bench, "TRACE", &real, "").await;
@@ -439,35 +438,6 @@ async fn the_openapi_document_and_the_router_agree() {
         let said: BTreeSet<_> = methods.as_object().unwrap().keys().cloned().collect();
         assert_eq!(served, said, "{path}");
     }
-}
-
-#[test]
-fn the_document_has_formats_for_ids() {
-    let document = crate::openapi::document();
-    for schema in ["Deploy", "SetAlias", "SetRoute", "SetSecret", "SetTriggers", "SetVoters", "Upgrade"] {
-        let id = &document["components"]["schemas"][schema]["properties"]["request_id"];
-        assert_eq!(id["anyOf"][0]["format"], "uuid", "{schema}");
-    }
-}
-
-#[test]
-fn all_references_of_the_document_resolve() {
-    fn walk(value: &Value, document: &Value) {
-        match value {
-            Value::Object(fields) => {
-                if let Some(Value::String(target)) = fields.get("$ref") {
-                    assert!(document.pointer(target.trim_start_matches('#')).is_some(), "{target}");
-                }
-                fields.values().for_each(|value| walk(value, document));
-            }
-            Value::Array(items) => items.iter().for_each(|value| walk(value, document)),
-            Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
-        }
-    }
-    let document = crate::openapi::document();
-    walk(&document, &document);
-    let takes_json = Endpoint::ALL.iter().filter(|endpoint| matches!(endpoint.spec().request, RequestBody::Json(_)));
-    assert_eq!(takes_json.count(), 8);
 }
 
 #[tokio::test]

@@ -8,29 +8,56 @@ use axum::{
 };
 use onrush_types::{Label, TriggerSpec};
 use serde::Deserialize;
-use serde_json::{Value, json};
+use utoipa::{IntoParams, ToSchema};
 
-use super::input::{PathParams, QueryParams};
-use crate::{Api, ApiError, convert, operations::TriggersRequest, views::TriggerView};
+use super::{
+    endpoint::endpoints,
+    input::{PathParams, QueryParams},
+    output::{AcceptedCall, Change, JsonResult, Paused},
+};
+use crate::{
+    Api, ApiError, convert,
+    openapi::schemas::{Errors, request_id},
+    operations::TriggersRequest,
+    views::TriggerView,
+};
 
-type JsonResult<T> = Result<Json<T>, ApiError>;
+endpoints! {
+    list_triggers => ListTriggers,
+    set_triggers => ChangeTriggers,
+    run_schedule => RunSchedule,
+    pause_schedule => ChangeTriggers,
+    resume_schedule => ChangeTriggers,
+}
 
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Default, Deserialize, IntoParams)]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct ListQuery {
+#[into_params(parameter_in = Query)]
+struct ListQuery {
+    /// Only this namespace. Default: all that the caller may read.
     namespace: String,
 }
 
-/// All triggers of a function, by name.
-#[derive(Debug, Deserialize)]
+/// All triggers of a function.
+#[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
+#[schema(as = SetTriggers)]
 struct TriggersDocument {
+    /// The triggers by name.
+    #[schema(value_type = BTreeMap<String, onrush_types::TriggerDocument>)]
     triggers: BTreeMap<Label, TriggerSpec>,
     #[serde(default)]
+    #[schema(schema_with = request_id)]
     request_id: String,
 }
 
-pub(super) async fn list(
+/// Lists schedules and other triggers with their states, by function and name.
+#[utoipa::path(
+    get, path = "/v1/triggers",
+    params(ListQuery),
+    responses((status = 200, body = Vec<TriggerView>), Errors<400, 503>),
+)]
+async fn list_triggers(
     State(api): State<Arc<Api>>,
     QueryParams(query): QueryParams<ListQuery>,
 ) -> JsonResult<Vec<TriggerView>> {
@@ -39,41 +66,62 @@ pub(super) async fn list(
     Ok(Json(triggers.iter().map(|trigger| convert::trigger_to_wire(trigger).into()).collect()))
 }
 
-pub(super) async fn set(
+/// Replaces the schedules and other triggers of a function.
+#[utoipa::path(
+    put, path = "/v1/namespaces/{namespace}/functions/{name}/triggers",
+    request_body = TriggersDocument,
+    responses((status = 200, body = Change), Errors<400, 404, 409, 413, 502, 503>),
+)]
+async fn set_triggers(
     State(api): State<Arc<Api>>,
     PathParams((namespace, name)): PathParams<(String, String)>,
     request: Request,
-) -> JsonResult<Value> {
+) -> JsonResult<Change> {
     let TriggersDocument { triggers, request_id } = api.read_document(request).await?;
     let function = convert::function_name(&namespace, &name)?;
     let request = TriggersRequest { function, triggers, request: convert::request_id(&request_id)? };
-    Ok(Json(json!({ "revision": api.set_triggers(request).await? })))
+    Ok(Json(api.set_triggers(request).await?.into()))
 }
 
-pub(super) async fn run(
+/// Calls the function of a schedule now, and returns the id of the call.
+#[utoipa::path(
+    post, path = "/v1/namespaces/{namespace}/schedules/{name}/run",
+    responses((status = 200, body = AcceptedCall), Errors<400, 404, 409, 429, 502, 503>),
+)]
+async fn run_schedule(
     State(api): State<Arc<Api>>,
     PathParams((namespace, name)): PathParams<(String, String)>,
-) -> JsonResult<Value> {
+) -> JsonResult<AcceptedCall> {
     let (namespace, name) = schedule_name(&namespace, &name)?;
-    Ok(Json(json!({ "id": api.run_schedule(namespace, name).await? })))
+    Ok(Json(AcceptedCall { id: api.run_schedule(namespace, name).await? }))
 }
 
-pub(super) async fn pause(
+/// Stops a schedule until it is resumed.
+#[utoipa::path(
+    put, path = "/v1/namespaces/{namespace}/schedules/{name}/pause",
+    responses((status = 200, body = Paused), Errors<400, 404, 409, 429, 502, 503>),
+)]
+async fn pause_schedule(
     State(api): State<Arc<Api>>,
     PathParams((namespace, name)): PathParams<(String, String)>,
-) -> JsonResult<Value> {
+) -> JsonResult<Paused> {
     let (namespace, name) = schedule_name(&namespace, &name)?;
     api.set_schedule_paused(namespace, name, true).await?;
-    Ok(Json(json!({ "paused": true })))
+    Ok(Json(Paused { paused: true }))
 }
 
-pub(super) async fn resume(
+/// Resumes a schedule with its next tick.
+#[utoipa::path(
+    delete, path = "/v1/namespaces/{namespace}/schedules/{name}/pause",
+    responses((status = 200, body = Paused), Errors<400, 404, 409, 429, 502, 503>),
+)]
+async fn resume_schedule(
     State(api): State<Arc<Api>>,
     PathParams((namespace, name)): PathParams<(String, String)>,
-) -> JsonResult<Value> {
+) -> JsonResult<Paused> {
     let (namespace, name) = schedule_name(&namespace, &name)?;
     api.set_schedule_paused(namespace, name, false).await?;
-    Ok(Json(json!({ "paused": false })))
+    Ok(Json(Paused { paused: false }))
 }
 
 fn schedule_name(namespace: &str, name: &str) -> Result<(Label, Label), ApiError> {

@@ -13,55 +13,99 @@ use onrush_async_calls::{CallOptions, accepted_response};
 use onrush_store_api::verify_body;
 use onrush_types::WorkflowSpec;
 use onrush_workflows::{NewRun, NewSignal};
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
 
 use super::{
     calls::request_body,
+    endpoint::endpoints,
     input::{PathParams, QueryParams},
+    output::{AcceptedCall, JsonResult},
 };
 use crate::{
     Api, ApiError, convert,
+    openapi::schemas::Errors,
     views::{WorkflowRunPageView, WorkflowRunView, WorkflowView},
 };
 
-#[derive(Debug, Default, Deserialize)]
+endpoints! {
+    list_workflows => ListWorkflows,
+    set_workflow => ChangeWorkflow,
+    remove_workflow => ChangeWorkflow,
+    start_run => AccessRun,
+    list_runs => ListWorkflows,
+    describe_run => AccessRun,
+    cancel_run => AccessRun,
+    resume_run => AccessRun,
+    signal_run => AccessRun,
+}
+
+#[derive(Debug, Default, Deserialize, IntoParams)]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct ListQuery {
+#[into_params(parameter_in = Query)]
+struct ListQuery {
+    /// Only this namespace. Default: all that the caller may read.
     namespace: String,
 }
 
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Default, Deserialize, IntoParams)]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct RunsQuery {
+#[into_params(parameter_in = Query)]
+struct RunsQuery {
+    /// `next` of the previous page.
     after: String,
+    /// Maximum entries of the page; 0 for the default.
     limit: usize,
+}
+
+/// The result of setting a workflow.
+#[derive(Serialize, ToSchema)]
+struct WorkflowSet {
+    /// False if the workflow had these steps already.
+    changed: bool,
 }
 
 fn content_type(headers: &HeaderMap) -> Option<String> {
     headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok()).map(str::to_owned)
 }
 
-pub(super) async fn list(
+/// Lists workflows by name.
+#[utoipa::path(
+    get, path = "/v1/workflows",
+    params(ListQuery),
+    responses((status = 200, body = Vec<WorkflowView>), Errors<400, 503>),
+)]
+async fn list_workflows(
     State(api): State<Arc<Api>>,
     QueryParams(query): QueryParams<ListQuery>,
-) -> Result<Json<Vec<WorkflowView>>, ApiError> {
+) -> JsonResult<Vec<WorkflowView>> {
     let namespace = convert::optional_namespace(&query.namespace)?;
     let workflows = api.list_workflows(namespace.as_ref()).await?;
     Ok(Json(workflows.iter().map(|(name, spec)| convert::workflow_to_wire(name, spec).into()).collect()))
 }
 
-pub(super) async fn set(
+/// Creates or replaces a workflow. Runs that have started keep their steps.
+#[utoipa::path(
+    put, path = "/v1/namespaces/{namespace}/workflows/{name}",
+    request_body = WorkflowSpec,
+    responses((status = 200, body = WorkflowSet), Errors<400, 404, 413, 502, 503>),
+)]
+async fn set_workflow(
     State(api): State<Arc<Api>>,
     PathParams((namespace, name)): PathParams<(String, String)>,
     request: Request,
-) -> Result<Json<Value>, ApiError> {
+) -> JsonResult<WorkflowSet> {
     let name = convert::workflow_name(&namespace, &name)?;
     let spec: WorkflowSpec = api.read_document(request).await?;
-    Ok(Json(json!({ "changed": api.set_workflow(name, spec).await? })))
+    Ok(Json(WorkflowSet { changed: api.set_workflow(name, spec).await? }))
 }
 
-pub(super) async fn remove(
+/// Removes a workflow. Runs that have started continue.
+#[utoipa::path(
+    delete, path = "/v1/namespaces/{namespace}/workflows/{name}",
+    responses((status = 204), Errors<400, 404, 409, 502, 503>),
+)]
+async fn remove_workflow(
     State(api): State<Arc<Api>>,
     PathParams((namespace, name)): PathParams<(String, String)>,
 ) -> Result<StatusCode, ApiError> {
@@ -69,7 +113,14 @@ pub(super) async fn remove(
     Ok(StatusCode::NO_CONTENT)
 }
 
-pub(super) async fn start(
+/// Starts a run whose first step gets the body, and returns its id.
+#[utoipa::path(
+    post, path = "/v1/namespaces/{namespace}/workflows/{name}/runs",
+    params(("idempotency-key" = Option<String>, Header, description = "A repeated request returns the first run")),
+    request_body(content = Value, content_type = "application/octet-stream"),
+    responses((status = 202, body = AcceptedCall), Errors<400, 404, 409, 413, 429, 502, 503>),
+)]
+async fn start_run(
     State(api): State<Arc<Api>>,
     PathParams((namespace, name)): PathParams<(String, String)>,
     request: Request,
@@ -87,40 +138,55 @@ pub(super) async fn start(
     Ok(accepted_response(id, &format!("/v1/runs/{id}")).map(HttpBody::new))
 }
 
-pub(super) async fn runs(
+/// Lists the runs of a workflow, the newest first.
+#[utoipa::path(
+    get, path = "/v1/namespaces/{namespace}/workflows/{name}/runs",
+    params(RunsQuery),
+    responses((status = 200, body = WorkflowRunPageView), Errors<400, 503>),
+)]
+async fn list_runs(
     State(api): State<Arc<Api>>,
     PathParams((namespace, name)): PathParams<(String, String)>,
     QueryParams(query): QueryParams<RunsQuery>,
-) -> Result<Json<WorkflowRunPageView>, ApiError> {
+) -> JsonResult<WorkflowRunPageView> {
     let page = api.list_runs(&convert::workflow_name(&namespace, &name)?, &query.after, query.limit).await?;
     Ok(Json(convert::run_page_to_wire(&page).into()))
 }
 
-pub(super) async fn describe(
-    State(api): State<Arc<Api>>,
-    PathParams(id): PathParams<String>,
-) -> Result<Json<WorkflowRunView>, ApiError> {
+/// Returns the state of a run and its steps. Its result is at `/v1/calls/{id}/result`.
+#[utoipa::path(get, path = "/v1/runs/{id}", responses((status = 200, body = WorkflowRunView), Errors<400, 404, 503>))]
+async fn describe_run(State(api): State<Arc<Api>>, PathParams(id): PathParams<String>) -> JsonResult<WorkflowRunView> {
     let id = convert::call_id(&id)?;
     Ok(Json(convert::run_to_wire(id, &api.find_run(id).await?).into()))
 }
 
-pub(super) async fn cancel(
-    State(api): State<Arc<Api>>,
-    PathParams(id): PathParams<String>,
-) -> Result<Json<WorkflowRunView>, ApiError> {
+/// Cancels a run, and its calls soon after.
+#[utoipa::path(
+    delete, path = "/v1/runs/{id}",
+    responses((status = 200, body = WorkflowRunView), Errors<400, 404, 409, 502, 503>),
+)]
+async fn cancel_run(State(api): State<Arc<Api>>, PathParams(id): PathParams<String>) -> JsonResult<WorkflowRunView> {
     let id = convert::call_id(&id)?;
     Ok(Json(convert::run_to_wire(id, &api.cancel_run(id).await?).into()))
 }
 
-pub(super) async fn resume(
-    State(api): State<Arc<Api>>,
-    PathParams(id): PathParams<String>,
-) -> Result<Json<WorkflowRunView>, ApiError> {
+/// Starts the failed step of a run again.
+#[utoipa::path(
+    post, path = "/v1/runs/{id}/resume",
+    responses((status = 200, body = WorkflowRunView), Errors<400, 404, 409, 502, 503>),
+)]
+async fn resume_run(State(api): State<Arc<Api>>, PathParams(id): PathParams<String>) -> JsonResult<WorkflowRunView> {
     let id = convert::call_id(&id)?;
     Ok(Json(convert::run_to_wire(id, &api.resume_run(id).await?).into()))
 }
 
-pub(super) async fn signal(
+/// Sends a signal to a run.
+#[utoipa::path(
+    post, path = "/v1/runs/{id}/signals/{name}",
+    request_body(content = Value, content_type = "application/octet-stream"),
+    responses((status = 204), Errors<400, 404, 409, 413, 502, 503>),
+)]
+async fn signal_run(
     State(api): State<Arc<Api>>,
     PathParams((id, name)): PathParams<(String, String)>,
     request: Request,

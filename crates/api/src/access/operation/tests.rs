@@ -3,7 +3,7 @@
 mod grpc_requests;
 
 use axum::body::Body;
-use http::{Request, header::AUTHORIZATION};
+use http::{Method, Request, header::AUTHORIZATION};
 use http_body_util::BodyExt as _;
 use onrush_types::AccessRule;
 use serde_json::json;
@@ -12,7 +12,8 @@ use tower::ServiceExt as _;
 use self::grpc_requests::grpc_requests;
 use super::*;
 use crate::{
-    rest::endpoint::Endpoint,
+    openapi::describe_operation,
+    rest::{self, endpoint::Endpoint},
     testing::{private_bench, token},
 };
 
@@ -37,7 +38,7 @@ const RULES: [&str; 11] = [
 /// A valid request about objects that do not exist.
 struct TestRequest {
     operation: Operation,
-    method: &'static str,
+    method: Method,
     path: String,
     content_type: &'static str,
     body: Vec<u8>,
@@ -57,7 +58,7 @@ impl TestRequest {
 
     /// The refusal as an HTTP status; none if the request has passed the check of its permission.
     async fn refusal(&self, router: &axum::Router, token: Option<&str>) -> Option<u16> {
-        let mut request = Request::builder().method(self.method).uri(&self.path);
+        let mut request = Request::builder().method(&self.method).uri(&self.path);
         request = request.header("content-type", self.content_type);
         if let Some(token) = token {
             request = request.header(AUTHORIZATION, format!("Bearer {token}"));
@@ -100,28 +101,30 @@ async fn check_permissions(requests: Vec<TestRequest>) {
 }
 
 fn rest_request(endpoint: Endpoint) -> TestRequest {
-    let spec = endpoint.spec();
-    let path = spec.path.replace("{namespace}", NAMESPACE).replace("{store}", "sessions.shop");
+    let (method, description) = describe_operation(&endpoint);
+    let id = description["operationId"].as_str().unwrap();
+    let parameters = description["parameters"].as_array().unwrap();
+    let path = endpoint.path.replace("{namespace}", NAMESPACE).replace("{store}", "sessions.shop");
     let path = path.replace("{id}", ID).replace("{digest}", DIGEST).replace("{release}", "1");
     let path: Vec<_> = path.split('/').map(|part| if part.starts_with('{') { "hello" } else { part }).collect();
-    let query = match endpoint {
-        Endpoint::StartCall => "?function=hello.shop",
-        _ if spec.query.iter().any(|(name, _)| *name == "namespace") => "?namespace=shop",
+    let query = match id {
+        "start_call" => "?function=hello.shop",
+        _ if parameters.iter().any(|one| one["name"] == "namespace" && one["in"] == "query") => "?namespace=shop",
         _ => "",
     };
-    let document = match endpoint {
-        Endpoint::Deploy => json!({ "digest": DIGEST }),
-        Endpoint::SetAlias => json!({ "to": "1" }),
-        Endpoint::SetRoute => json!({ "path": "/", "function": "hello" }),
-        Endpoint::SetSecret => json!({ "value": "1" }),
-        Endpoint::SetTriggers => json!({ "triggers": {} }),
-        Endpoint::SetVoters => json!({ "wanted": 3 }),
-        Endpoint::SetWorkflow => json!({ "steps": ["hello"] }),
+    let document = match id {
+        "deploy_function" => json!({ "digest": DIGEST }),
+        "set_alias" => json!({ "to": "1" }),
+        "set_route" => json!({ "path": "/", "function": "hello" }),
+        "set_secret" => json!({ "value": "1" }),
+        "set_triggers" => json!({ "triggers": {} }),
+        "set_voters" => json!({ "wanted": 3 }),
+        "set_workflow" => json!({ "steps": ["hello"] }),
         _ => json!({}),
     };
     TestRequest {
-        operation: endpoint.operation(),
-        method: spec.method,
+        operation: endpoint.operation,
+        method: method.to_uppercase().parse().unwrap(),
         path: path.join("/") + query,
         content_type: "application/json",
         body: document.to_string().into(),
@@ -130,7 +133,7 @@ fn rest_request(endpoint: Endpoint) -> TestRequest {
 
 #[tokio::test(start_paused = true)]
 async fn each_rest_endpoint_needs_the_permission_of_its_operation() {
-    check_permissions(Endpoint::ALL.map(rest_request).into()).await;
+    check_permissions(rest::endpoints().map(rest_request).collect()).await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -65,7 +65,7 @@ pub(super) fn grpc_requests() -> Vec<TestRequest> {
             let length = u32::try_from(message.len()).unwrap().to_be_bytes();
             requests.push(TestRequest {
                 operation: operation(&name),
-                method: "POST",
+                method: http::Method::POST,
                 path: format!("/onrush.v1.{name}"),
                 content_type: "application/grpc",
                 body: [&[0][..], &length[..], &message[..]].concat(),

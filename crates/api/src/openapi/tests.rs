@@ -1,0 +1,105 @@
+use std::{collections::BTreeSet, fmt::Write as _};
+
+use onrush_reference::{assert_page, table};
+
+use super::*;
+
+/// Calls `visit` with each object in `value`, and its JSON pointer.
+fn walk(value: &Value, pointer: &str, visit: &mut impl FnMut(&Value, &str)) {
+    match value {
+        Value::Object(fields) => {
+            visit(value, pointer);
+            fields.iter().for_each(|(name, field)| walk(field, &format!("{pointer}/{name}"), visit));
+        }
+        Value::Array(items) => items.iter().for_each(|item| walk(item, pointer, visit)),
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
+    }
+}
+
+#[test]
+fn all_references_resolve() {
+    let document = document();
+    walk(&document, "", &mut |object, pointer| {
+        if let Some(target) = object["$ref"].as_str() {
+            assert!(document.pointer(target.trim_start_matches('#')).is_some(), "{pointer}: {target}");
+        }
+    });
+}
+
+#[test]
+fn each_operation_has_a_unique_id_and_a_summary() {
+    let mut ids = BTreeSet::new();
+    for endpoint in rest::endpoints() {
+        let (_, operation) = describe_operation(&endpoint);
+        assert!(ids.insert(operation["operationId"].to_string()), "{}", operation["operationId"]);
+        assert!(operation["summary"].is_string(), "{}", operation["operationId"]);
+    }
+}
+
+#[test]
+fn each_parameter_and_each_field_has_a_description() {
+    let is_described = |value: &Value| {
+        let mut found = false;
+        walk(value, "", &mut |object, _| found |= object["description"].is_string() || object["$ref"].is_string());
+        found
+    };
+    let mut missing = Vec::new();
+    walk(&document(), "", &mut |object, pointer| {
+        let fields = object["properties"].as_object().into_iter().flatten().map(|(name, field)| (json!(name), field));
+        let parameters = object["parameters"].as_array().into_iter().flatten().map(|one| (one["name"].clone(), one));
+        let undescribed = fields.chain(parameters).filter(|(_, value)| !is_described(value));
+        missing.extend(undescribed.map(|(name, _)| format!("{pointer}: {name}")));
+    });
+    assert!(missing.is_empty(), "add doc comments: {missing:#?}");
+}
+
+#[test]
+fn only_public_operations_need_no_token() {
+    let document = document();
+    assert_eq!(document["components"]["securitySchemes"]["token"]["scheme"], "bearer");
+    assert_eq!(document["paths"]["/v1/functions"]["get"]["security"], json!([{ "token": [] }]));
+    assert_eq!(document["paths"]["/healthz"]["get"]["security"], json!([]));
+}
+
+#[test]
+fn flattened_structs_are_one_object() {
+    let schemas = &document()["components"]["schemas"];
+    for field in ["catalog_revision", "name", "digest", "timeout"] {
+        assert!(schemas["Deployed"]["properties"][field].is_object(), "{field}");
+    }
+    assert!(schemas["Trigger"]["properties"]["schedule"].is_object());
+    assert_eq!(schemas["Deploy"]["required"], json!(["digest"]));
+    assert_eq!(schemas["Deploy"]["additionalProperties"], false);
+}
+
+const INTRODUCTION: &str = "\
+# REST API
+
+<!-- Generated from the handlers in crates/api/src/rest. -->
+
+The API listener of every node serves these endpoints. `/openapi.json` describes their parameters, documents and
+[errors](errors.md), and is the input for generators of clients. A private cluster needs `Authorization: Bearer TOKEN`
+with the [permission](../operate/security.md) in the last column. Tokens and backups have only gRPC.
+";
+
+#[test]
+fn the_reference_lists_all_endpoints() {
+    let row = |endpoint: &Endpoint| {
+        let (method, operation) = describe_operation(endpoint);
+        let parameters = operation["parameters"].as_array().unwrap().iter().filter(|one| one["in"] == "query");
+        let query: Vec<_> = parameters.map(|one| format!("`{}`", one["name"].as_str().unwrap())).collect();
+        [
+            format!("`{} {}`", method.to_uppercase(), endpoint.path.replace("{*", "{")),
+            operation["summary"].as_str().unwrap().trim_end_matches('.').to_owned(),
+            query.join(", "),
+            endpoint.operation.requirement().to_string(),
+        ]
+    };
+
+    let mut page = INTRODUCTION.to_owned();
+    for group in rest::endpoint_groups() {
+        let table = table(["request", "effect", "query", "needs"], group.endpoints.iter().map(row));
+        write!(page, "\n## {}\n\n{table}", group.description).unwrap();
+    }
+    assert_page("rest.md", &page);
+}
