@@ -55,6 +55,7 @@ const LAYERS: &[(&str, u8)] = &[
     // Depends on no product crate, so that every crate's tests may use it.
     ("onrush-tests", 0),
     ("onrush-linearizability", 0),
+    ("onrush-reference", 0),
 ];
 
 /// The prefix of a dependency's name, and the only crate that may depend on it.

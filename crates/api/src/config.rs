@@ -10,55 +10,62 @@ use crate::PageOrigin;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Config {
-    /// Maximum size of an artifact, in bytes.
+    /// Maximum size of an uploaded artifact. Raise `[tune.artifacts] max-artifact` with it.
     #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub max_artifact: u64,
-    /// Maximum size of a JSON document, in bytes.
+    /// Maximum size of a JSON document, which must arrive within 30 s.
     #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub max_json: usize,
-    /// Maximum size of a buffered call or reply body, in bytes.
+    /// Maximum size of a call's body; over gRPC and the Lambda API also of its response, which is buffered. REST,
+    /// OpenFaaS and Lambda's response streams return responses of any size.
     #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub max_call_body: usize,
-    /// Maximum concurrent uploads of artifacts; one more is refused as overloaded.
+    /// Maximum number of concurrent uploads of artifacts.
     pub max_uploads: usize,
-    /// Maximum concurrent changes, such as deploys; one more is refused as overloaded.
+    /// Maximum number of concurrent changes of the catalog, such as deploys.
     pub max_changes: usize,
-    /// Maximum concurrent writes to stores, and as many uploads of objects; one more is refused as overloaded.
+    /// Maximum number of concurrent writes of keys and deletes of objects, and as many uploads of objects. A value must
+    /// arrive within 30 s.
     pub max_store_writes: usize,
-    /// Maximum concurrent readers of logs, followers included; one more is refused as overloaded.
+    /// Maximum number of concurrent readers of logs, followers included.
     pub max_log_readers: usize,
-    /// Maximum concurrent readers of live numbers; one more is refused as overloaded.
+    /// Maximum number of concurrent readers of [live numbers](docs/operate/monitoring.md#live-numbers).
     pub max_stats_readers: usize,
     /// Maximum number of existing log lines per node in one response.
     pub max_log_tail: u32,
     /// How long an upload may stall before it is cancelled.
     #[serde(with = "humantime_serde")]
     pub upload_idle: Duration,
-    /// How long a write may take until it is committed.
+    /// Time to commit a change.
     #[serde(with = "humantime_serde")]
     pub commit_timeout: Duration,
-    /// How long a linearizable read may wait for a quorum.
+    /// How long a fresh (linearizable) read may wait for a quorum.
     #[serde(with = "humantime_serde")]
     pub fresh_timeout: Duration,
-    /// How long a request to remove a node waits for the node's handover before the client is asked to repeat it.
+    /// How long a request to [remove a node](docs/operate/nodes.md#remove) waits for its handover before the client is
+    /// asked to repeat it, which the command line does.
     #[serde(with = "humantime_serde")]
     pub remove_timeout: Duration,
-    /// How long fetching, inspecting and compiling an artifact may take.
+    /// Time to fetch, check and compile an artifact.
     #[serde(with = "humantime_serde")]
     pub prepare_timeout: Duration,
-    /// How long replicating an artifact to a majority of the voters may take.
+    /// Time to copy an artifact to a majority of the voters.
     #[serde(with = "humantime_serde")]
     pub secure_timeout: Duration,
-    /// How long a changed secret waits for the live nodes to apply it before the answer names those that have not.
+    /// How long a change of a secret waits for the live nodes to apply it before the response names the nodes that have
+    /// not.
     #[serde(with = "humantime_serde")]
     pub spread_timeout: Duration,
-    /// How long a deploy waits until all live nodes can run the new version before it names those that cannot.
+    /// How long a [deploy](docs/guides/deploys.md) waits until all live nodes can run the version before it names the
+    /// nodes that cannot.
     #[serde(with = "humantime_serde")]
     pub ready_timeout: Duration,
-    /// The hosts that requests may name in `Host`; empty for any. Without tokens, it keeps pages whose name leads to
-    /// the node (DNS rebinding) from reading the cluster.
+    /// Hosts that requests may name in `Host`; empty: any. `onrush dev` allows `localhost` and its addresses, so that
+    /// [other sites](docs/operate/security.md#pages-of-other-sites) cannot read a cluster without tokens by DNS
+    /// rebinding.
     pub allowed_hosts: Vec<String>,
-    /// Further origins whose pages may change the cluster: the dashboard under a name that the nodes do not know.
+    /// Further origins whose pages may change the cluster, such as the dashboard under a name that the nodes do not
+    /// know.
     pub allowed_origins: Vec<PageOrigin>,
     /// The audit log.
     pub audit: AuditConfig,
@@ -99,12 +106,12 @@ impl Default for Config {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct AuditConfig {
-    /// Whether this node refuses changes while it cannot write the log. Otherwise they are then unlogged.
+    /// Whether this node refuses changes while it cannot write the log. Otherwise they succeed without an entry.
     pub required: bool,
-    /// Maximum size of one file of the log, in bytes.
+    /// Maximum size of one file of the log.
     #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub file_bytes: u64,
-    /// Number of files that are kept of changes, and of refused requests.
+    /// Number of files that are kept for changes, and as many for refused requests. The oldest are deleted.
     pub files: NonZeroUsize,
 }
 

@@ -13,21 +13,24 @@ use crate::{changes::Retention, outcome::RetryBackoffs, record::CallPolicy, trig
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Config {
-    /// Memory and disk for all calls and runs, on each node that stores them. The last eighth is reserved for finishing
-    /// accepted calls.
+    /// Memory and disk for [all calls](docs/guides/async.md) and runs on each replica, at most half of
+    /// `[tune.stores] storage.max-snapshot`. The last eighth is reserved for the results of accepted calls. Clients get
+    /// 503 only if namespaces exceed their shares.
     pub total_bytes: ByteSize,
-    /// Maximum size of the calls, runs, results, dead letters and idempotency keys of one namespace, without bodies
-    /// above 64 KiB. A namespace gets less when `total-bytes` is nearly used up.
+    /// Maximum size of the calls, runs, results, dead letters and idempotency keys of a namespace, without bodies above
+    /// 64 KiB. Its [share](docs/guides/async.md#space) shrinks as the store fills up. Beyond it, its oldest results and
+    /// dead letters get 404, and new calls 429.
     pub namespace_bytes: ByteSize,
-    /// Maximum number of unfinished calls per function.
+    /// Maximum number of unfinished calls per function; further ones get 429.
     pub waiting: u32,
-    /// Maximum size of a request's body.
+    /// Maximum size of a request body; a larger one gets 413.
     pub max_body: ByteSize,
-    /// Maximum size of a stored response. For a larger response, only the status and headers are stored.
+    /// Maximum size of the body of a stored response. For a larger one, only the status and headers are kept, and a
+    /// request for the result gets 413.
     pub max_reply: ByteSize,
-    /// Maximum number of asynchronous calls that run concurrently in the cluster.
+    /// Maximum number of running calls in the cluster; others wait.
     pub running: usize,
-    /// Number of retries after a failure, unless the function overrides it.
+    /// Number of retries before a call becomes a dead letter, unless the function overrides it.
     pub retries: u32,
     /// Backoff before the first retry. It doubles with each retry.
     #[serde(with = "humantime_serde")]
@@ -35,36 +38,38 @@ pub struct Config {
     /// Maximum backoff before a retry.
     #[serde(with = "humantime_serde")]
     pub longest_pause: Duration,
-    /// How long a call is retried, unless the function overrides it.
+    /// How long a call is retried before it becomes a dead letter, unless the function overrides it.
     #[serde(with = "humantime_serde")]
     pub max_age: Duration,
-    /// How long results are kept.
+    /// How long results are kept; later requests get 404.
     #[serde(with = "humantime_serde")]
     pub keep_results: Duration,
-    /// How long dead letters are kept.
+    /// How long dead letters are kept; later requests get 404.
     #[serde(with = "humantime_serde")]
     pub keep_dead_letters: Duration,
-    /// How long an idempotency key deduplicates calls.
+    /// How long an idempotency key deduplicates calls; later, it starts a second call.
     #[serde(with = "humantime_serde")]
     pub keep_keys: Duration,
-    /// How long the id of a broker message deduplicates calls. It is only needed until the broker has the
-    /// acknowledgement.
+    /// How long a redelivered NATS message is recognized; later, it starts a second call. A shorter `keep-keys` applies
+    /// instead.
+    ///
+    /// The id is only needed until the broker has the acknowledgement.
     #[serde(with = "humantime_serde")]
     pub keep_message_ids: Duration,
-    /// Time limit for each request to a callback or another URL.
+    /// Time limit for each request to a callback or destination URL.
     #[serde(with = "humantime_serde")]
     pub callback_timeout: Duration,
-    /// Number of retries for a request to a callback or another URL.
+    /// Number of retries before a request to a callback or destination URL becomes a dead letter.
     pub callback_retries: u32,
-    /// Maximum number of requests per node that wait concurrently for a call to end.
+    /// Maximum number of requests on a node that wait for a result; further ones get an early 202.
     pub waiters: usize,
-    /// A schedule's tick counts as missed once it is this late.
+    /// How late a run of a [schedule](docs/guides/schedules.md) can be before it counts as missed.
     #[serde(with = "humantime_serde")]
     pub missed_after: Duration,
-    /// Maximum number of missed ticks that a schedule with `missed = "all"` starts late.
+    /// Maximum number of missed runs that a schedule with `missed = "all"` starts late.
     pub catch_up: u32,
-    /// Log lines per second and namespace for attempts without a response, for dead letters, and for failed runs.
-    /// Further lines are suppressed, and their count is logged.
+    /// Log lines per second and namespace, averaged over ten seconds, for attempts without a response, dead letters and
+    /// failed runs. All namespaces together get five times that. Further lines are only counted.
     pub failure_log_rate: u32,
 }
 

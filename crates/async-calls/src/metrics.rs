@@ -4,31 +4,18 @@ use metrics::{counter, describe_counter, describe_gauge, gauge};
 
 use crate::record::CallEnd;
 
-/// Calls that were accepted through this node.
 const ACCEPTED: &str = "onrush_calls_accepted_total";
-/// Calls that have ended, by `end`.
 const ENDED: &str = "onrush_calls_ended_total";
-/// Attempts that have ended on this node, by `outcome`.
 const ATTEMPTS: &str = "onrush_calls_attempts_total";
-/// Calls that may have run twice, by `why`.
 const REPEATED: &str = "onrush_calls_repeated_total";
-/// Records that were evicted for lack of space.
 const EVICTED: &str = "onrush_calls_evicted_total";
-/// Ticks of schedules, by `outcome`: `fired`, `missed` or `overlapping`.
 const TICKS: &str = "onrush_calls_ticks_total";
-/// Events of triggers, by `outcome`: `accepted` or `refused`.
 const EVENTS: &str = "onrush_calls_events_total";
-/// Events of triggers, by `kind` of trigger and by `outcome`: `accepted`, `repeated`, `refused` or `unauthenticated`.
 const TRIGGER_EVENTS: &str = "onrush_calls_trigger_events_total";
-/// Failures of triggers that this node has seen, by `kind`.
 const TRIGGER_FAILURES: &str = "onrush_calls_trigger_failures_total";
-/// Unfinished calls. Only the leader reports this gauge and the following ones.
 const LIVE: &str = "onrush_calls_live";
-/// Calls with an attempt in progress.
 const RUNNING: &str = "onrush_calls_running";
-/// Seconds since the oldest waiting call became due.
 const OLDEST: &str = "onrush_calls_oldest_due_seconds";
-/// Triggers in the state `failing`, by `kind`.
 const FAILING_TRIGGERS: &str = "onrush_calls_triggers_failing";
 
 /// The values of `kind`.
@@ -47,17 +34,48 @@ pub(crate) enum EventOutcome {
 
 pub(crate) fn describe() {
     describe_counter!(ACCEPTED, "asynchronous calls that were accepted through this node");
-    describe_counter!(ENDED, "asynchronous calls that have ended, by their end");
-    describe_counter!(ATTEMPTS, "attempts of asynchronous calls that this node has sent, by their outcome");
-    describe_counter!(REPEATED, "asynchronous calls that may have run twice, by the reason");
-    describe_counter!(EVICTED, "results and dead letters that were deleted before their time for lack of space");
-    describe_counter!(TICKS, "ticks of schedules that have fired or were left out, by outcome");
-    describe_counter!(EVENTS, "events for triggers that this node has received, by outcome");
-    describe_counter!(TRIGGER_EVENTS, "events for triggers that this node has received, by kind and outcome");
-    describe_counter!(TRIGGER_FAILURES, "failures to fetch or store the events of triggers on this node, by kind");
-    describe_gauge!(FAILING_TRIGGERS, "triggers that are failing, by kind; 0 except on the leader");
-    describe_gauge!(LIVE, "asynchronous calls that have not ended; 0 except on the leader");
-    describe_gauge!(RUNNING, "asynchronous calls that run; 0 except on the leader");
+    describe_counter!(
+        ENDED,
+        "asynchronous calls that have ended, by `end`: `finished`, `cancelled`, or the reason of a dead letter: \
+         `retries_exhausted`, `too_old`, `permanent` or `function_gone`"
+    );
+    describe_counter!(
+        ATTEMPTS,
+        "attempts of asynchronous calls that this node has sent, by `outcome`: `success`, `error`, `failed`, `lost`, \
+         `interrupted`, `unstored`, `refused`, `function_gone` or `undeliverable`"
+    );
+    describe_counter!(
+        REPEATED,
+        "asynchronous calls that may have run twice, by `why`: the worker was lost (`worker_lost`); the sending node \
+         was lost (`node_lost`), restarted (`node_restarted`) or did not report the result in time (`lease_expired`); \
+         or a planned stop cut them off (`node_stopped`)"
+    );
+    describe_counter!(
+        EVICTED,
+        "results and dead letters that were deleted early because their namespace was out of space; the leader's log \
+         names the namespace"
+    );
+    describe_counter!(TICKS, "runs of schedules, by `outcome`: `fired`, `missed`, or skipped as `overlapping`");
+    describe_counter!(
+        EVENTS,
+        "webhooks and other events that this node has received, by `outcome`: `accepted` or `refused`"
+    );
+    describe_counter!(
+        TRIGGER_EVENTS,
+        "events that this node has received, by `kind` of trigger and `outcome`: `accepted`, `repeated`, `refused`, or \
+         `unauthenticated` for a wrong signature"
+    );
+    describe_counter!(
+        TRIGGER_FAILURES,
+        "failures of this node to fetch or store the events of a trigger, by `kind` of trigger"
+    );
+    describe_gauge!(
+        FAILING_TRIGGERS,
+        "triggers in the state `failing`, by `kind`: `schedule`, `webhook`, `objects` or `nats`; 0 except on the \
+         leader"
+    );
+    describe_gauge!(LIVE, "unfinished asynchronous calls; 0 except on the leader");
+    describe_gauge!(RUNNING, "running asynchronous calls; 0 except on the leader");
     describe_gauge!(OLDEST, "time since the oldest waiting asynchronous call was due; 0 except on the leader");
 }
 

@@ -9,53 +9,52 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Config {
-    /// Maximum size of an artifact. Default `64MiB`.
+    /// Maximum size of an artifact.
     pub max_artifact: ByteSize,
-    /// Maximum size of all artifacts on this node, unfinished uploads included. Default `16GiB`.
+    /// Maximum size of all artifacts on the node, unfinished uploads included; further uploads get 503.
     pub max_total: ByteSize,
-    /// Free space on the disk that artifacts leave to the catalog, as do the code and the programs that are made of
-    /// them. At most a tenth of the disk. Default `512MiB`.
+    /// Free space that artifacts, compiled code and unpacked programs leave to the catalog, at most a tenth of the
+    /// disk. With less, uploads get 503 before they are received, and functions that are new to the node run elsewhere.
     pub reserve: ByteSize,
-    /// Concurrent uploads from clients and peers; further ones are refused. Default `16`.
+    /// Concurrent uploads from clients and peers; further ones are refused.
     pub max_uploads: usize,
-    /// Concurrent pulls from peers; further ones wait. Default `4`.
+    /// Concurrent pulls from peers; further ones wait.
     pub max_pulls: usize,
-    /// Concurrent copies to peers; further ones wait. As many blobs below 256 KiB stay in memory until they are
-    /// copied. Default `8`.
+    /// Concurrent copies to peers; further ones wait. As many artifacts below 256 KiB stay in memory until they are
+    /// copied.
     pub max_pushes: usize,
     /// Concurrent reads of local copies, for peers that pull and for copies to peers; further ones are refused.
-    /// Default `32`.
     pub max_reads: usize,
-    /// Chunk size when a local copy is read, rounded up to a multiple of 256 KiB. Default `256KiB`.
+    /// Size of one read of a local copy, rounded up to a multiple of 256 KiB.
     pub chunk: ByteSize,
-    /// How long a sender may send nothing. Default `15s`.
+    /// How long a sender may send nothing.
     #[serde(with = "humantime_serde")]
     pub idle: Duration,
-    /// Time limit of a pull, including all peers that are tried. Default `60s`.
+    /// Time limit of a pull, including all peers that are tried.
     #[serde(with = "humantime_serde")]
     pub pull_timeout: Duration,
-    /// Maximum number of peers that may fail during a pull. Default `8`.
+    /// Maximum number of peers that may fail during a pull.
     pub pull_attempts: usize,
-    /// Nodes that should hold a copy of an artifact, if there are enough nodes. All voters do. Default `3`.
+    /// Nodes with a copy of an artifact, if there are enough nodes. All voters have one.
     pub copies: usize,
-    /// Whether this node pulls the newest version of every function before it is called. Default `false`.
+    /// Whether this node pulls the newest version of every function before it is called.
     pub prefetch: bool,
-    /// How often missing copies are repaired. After a change of the catalog or the members it takes at most
-    /// `repair-pause`. Default `30s`.
+    /// Interval at which missing copies are repaired.
     #[serde(with = "humantime_serde")]
     pub repair_interval: Duration,
-    /// Minimum time between two repairs. Default `1s`.
+    /// Minimum time between two repairs, which applies after a change of the catalog or the members.
     #[serde(with = "humantime_serde")]
     pub repair_pause: Duration,
-    /// How long a node may be dead before other nodes replace its copies. Default `5m`.
+    /// How long a node may be dead before other nodes replace its copies.
     #[serde(with = "humantime_serde")]
     pub replace_after: Duration,
-    /// Bytes per second that are read to find damaged copies; 0 turns that off. Default `256KiB`.
+    /// Bytes per second that a node reads to find [damaged files](docs/guides/objects.md#damaged-files). 0 turns it
+    /// off.
     pub scrub_rate: ByteSize,
-    /// How long a blob without references is kept after its last use. Default `1h`.
+    /// How long an unreferenced artifact is kept after its last use.
     #[serde(with = "humantime_serde")]
     pub collect_after: Duration,
-    /// Maximum number of corrupt blobs that are kept for inspection. Default `8`.
+    /// Maximum number of damaged files that are kept for inspection.
     pub quarantine: usize,
 }
 

@@ -29,11 +29,23 @@ pub(crate) struct CopyMetrics {
 impl CopyMetrics {
     /// Uses the recorder that is installed now.
     pub(crate) fn new(content: StoreContent) -> Self {
-        describe_gauge!(MISSING_COPIES, "files in use with too few copies in the cluster; one node reports them");
-        describe_gauge!(UNAVAILABLE, "files in use without a copy on a responding node; one node reports them");
-        describe_counter!(REPAIRS, "attempts of this node to create a missing copy");
-        describe_counter!(DAMAGED, "files on this node that were found damaged or missing");
-        describe_counter!(SCRUBBED, Unit::Bytes, "size of what the scrub has read on this node");
+        describe_gauge!(
+            MISSING_COPIES,
+            "files in use with too few copies in the cluster, by `content`: `code` or `objects`; 0 except on the live \
+             node with the lowest id"
+        );
+        describe_gauge!(
+            UNAVAILABLE,
+            "files in use without a copy on a responding node, by `content`; 0 except on the live node with the lowest \
+             id"
+        );
+        describe_counter!(
+            REPAIRS,
+            "attempts of this node to fetch a missing copy or send it to S3, by `content` and `outcome`: `ok` or \
+             `failed`"
+        );
+        describe_counter!(DAMAGED, "files on this node that were found damaged or missing, by `content`");
+        describe_counter!(SCRUBBED, Unit::Bytes, "bytes that the scrub has read on this node, by `content`");
         describe_histogram!(SYNC_TIME, Unit::Seconds, "time to sync a new file of code or of an object");
         let content = content.label();
         Self {

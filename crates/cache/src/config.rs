@@ -10,27 +10,27 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Config {
-    /// Bytes of stored replies, headers and bookkeeping included.
+    /// Size of the stored responses, with headers and bookkeeping. The least useful are evicted first.
     pub cache_bytes: ByteSize,
-    /// Bytes of replies that are still being received, whether they will be stored or not. A reply over this budget is
-    /// passed on unshared.
+    /// Size of the responses that are being received, whether they will be stored or not. A response that exceeds this
+    /// budget is not shared.
     pub collecting_bytes: ByteSize,
     /// Concurrent executions that other calls can wait for. Further calls run on their own.
     pub executions: usize,
-    /// Hit-for-miss entries: keys whose last reply was not shareable.
+    /// Maximum number of hit-for-miss entries: keys whose last response could not be shared.
     pub marks: u64,
-    /// Lifetime of a hit-for-miss entry on a route whose cache does not set one.
+    /// Lifetime of a hit-for-miss entry on routes without `cache`.
     #[serde(with = "humantime_serde")]
     pub pass_for: Duration,
-    /// A call that has waited for this many executions in a row which all failed gets the last failure instead of
-    /// leading another one.
+    /// Consecutive failed executions after which a waiting call gets the last failure, instead of leading another
+    /// execution.
     pub failed_leaders: u32,
     /// Concurrent background refreshes. Over this limit, a later call tries again.
     pub refreshes: usize,
-    /// Pause after a failed refresh, during which a stale reply is served where that is allowed.
+    /// How long the function is not called after a stale response has covered a failure.
     #[serde(with = "humantime_serde")]
     pub retry_pause: Duration,
-    /// How long a stale reply with a validator is kept.
+    /// How long a stale response with a validator is kept.
     #[serde(with = "humantime_serde")]
     pub keep_stale: Duration,
 }

@@ -3,18 +3,11 @@
 use metrics::{Counter, Gauge, Unit, describe_counter, describe_gauge};
 use onrush_invoke::SharingScope;
 
-/// Shareable calls, by `scope` (`gateway`, `cluster`) and `result`: `hit` (a fresh stored reply), `stale` (a stale
-/// one), `run` (led an execution), `collapsed` (shared another call's execution), `bypass` (ran on its own).
 pub(crate) const CALLS: &str = "onrush_sharing_calls_total";
-/// Bytes of stored replies.
 pub(crate) const CACHED_BYTES: &str = "onrush_sharing_kept_bytes";
-/// Replies stored.
 pub(crate) const STORED: &str = "onrush_sharing_stored_replies_total";
-/// Background refreshes, by `outcome` (`ok`, `failed`).
 pub(crate) const REFRESHES: &str = "onrush_sharing_refreshes_total";
-/// Failures answered with a stale reply (`stale-if-error`).
 pub(crate) const STALE_IF_ERROR: &str = "onrush_sharing_covered_failures_total";
-/// Executions that failed while other calls waited for them.
 pub(crate) const FAILED_LEADERS: &str = "onrush_sharing_failed_leaders_total";
 
 pub(crate) struct CacheMetrics {
@@ -56,10 +49,15 @@ impl CacheMetrics {
 }
 
 fn describe_metrics() {
-    describe_counter!(CALLS, "calls that may share a reply, by how they got it");
-    describe_gauge!(CACHED_BYTES, Unit::Bytes, "bytes of stored replies");
-    describe_counter!(STORED, "replies that were stored");
-    describe_counter!(REFRESHES, "stored replies that were refreshed in the background, by outcome");
-    describe_counter!(STALE_IF_ERROR, "failures that were answered with a stale reply");
-    describe_counter!(FAILED_LEADERS, "executions that failed while other calls waited for their reply");
+    describe_counter!(
+        CALLS,
+        "calls that may share a reply, by `scope` (`gateway` or `cluster`) and `result`: `hit` (a fresh stored reply), \
+         `stale` (a stale one), `run` (led an execution), `collapsed` (shared another call's execution) or `bypass` \
+         (ran on its own)"
+    );
+    describe_gauge!(CACHED_BYTES, Unit::Bytes, "bytes of stored replies, by `scope`");
+    describe_counter!(STORED, "replies that were stored, by `scope`");
+    describe_counter!(REFRESHES, "background refreshes of stored replies, by `scope` and `outcome`: `ok` or `failed`");
+    describe_counter!(STALE_IF_ERROR, "failures that were answered with a stale reply, by `scope`");
+    describe_counter!(FAILED_LEADERS, "executions that failed while other calls waited for them, by `scope`");
 }

@@ -11,13 +11,13 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Config {
-    /// The interval of a leader's heartbeats.
+    /// The leader's heartbeat interval.
     #[serde(with = "humantime_serde")]
     pub heartbeat: Duration,
-    /// The shortest silence after which a follower campaigns. It waits for the leader's lease in addition.
+    /// The shortest silence after which a follower campaigns, in addition to the leader's lease.
     #[serde(with = "humantime_serde")]
     pub election_min: Duration,
-    /// The longest such silence. Each node has its own part of the range.
+    /// The longest silence after which a follower campaigns. Each node has its own part of the range.
     #[serde(with = "humantime_serde")]
     pub election_max: Duration,
     /// Time limit for sending and installing a snapshot, to which a second is added for each MiB of it.
@@ -34,27 +34,27 @@ pub struct Config {
     /// Maximum size of a message between nodes. A log entry has at most half of it.
     pub largest_message: ByteSize,
 
-    /// Maximum size of a proposal.
+    /// Maximum size of a change; a larger one gets 413.
     pub largest_proposal: ByteSize,
-    /// Maximum number of waiting proposals. More are refused as overloaded.
+    /// Maximum number of waiting changes; further ones get 503.
     pub queue: usize,
-    /// Maximum size of all proposals that wait or are in flight. More are refused as overloaded.
+    /// Maximum size of all changes that wait or are in flight; further ones get 503.
     pub queue_bytes: ByteSize,
-    /// Maximum number of proposals in one log entry.
+    /// Maximum number of changes in one log entry.
     pub batch: usize,
-    /// Maximum size of the proposals in one log entry.
+    /// Maximum size of the changes in one log entry.
     pub batch_bytes: ByteSize,
-    /// Maximum number of log entries that this node proposes at once.
+    /// Maximum number of log entries that a node proposes concurrently.
     pub batches_in_flight: usize,
-    /// Maximum number of waiting linearizable reads. More are refused as overloaded.
+    /// Maximum number of waiting fresh (linearizable) reads; further ones get 503.
     pub reads_in_flight: usize,
-    /// Upper limit for the deadline of a write or a linearizable read.
+    /// Time for a change or a fresh read. Then the client gets 503, or `outcome_unknown`.
     #[serde(with = "humantime_serde")]
     pub longest_wait: Duration,
     /// Time limit for the leader's reply to a forwarded request, before the next attempt.
     #[serde(with = "humantime_serde")]
     pub forward_timeout: Duration,
-    /// The first pause between two attempts. It doubles up to eight times this.
+    /// Backoff before the next attempt, which doubles up to eight times this.
     #[serde(with = "humantime_serde")]
     pub retry_pause: Duration,
 
@@ -70,11 +70,11 @@ pub struct Config {
     /// Time limit for a seed's answer.
     #[serde(with = "humantime_serde")]
     pub seed_timeout: Duration,
-    /// The pause between two rounds of requests to the seeds.
+    /// Time between two rounds of requests to the seeds.
     #[serde(with = "humantime_serde")]
     pub seed_interval: Duration,
-    /// How long a node that is about to form a cluster waits for requests from members of a cluster that it may have
-    /// belonged to: its data directory can be missing.
+    /// How long a node listens for an existing cluster before it forms a new one, in case it has lost its data
+    /// directory.
     #[serde(with = "humantime_serde")]
     pub founding_wait: Duration,
     /// The interval at which a node logs the seeds that it waits for.
@@ -84,12 +84,12 @@ pub struct Config {
     #[serde(with = "humantime_serde")]
     pub admit_timeout: Duration,
 
-    /// How long every node must have supported a higher cluster version before the cluster version is raised. Until
+    /// How long all nodes must support a higher [cluster version](docs/operate/upgrade.md) before it is raised. Until
     /// then, all nodes can return to their previous onrush.
     #[serde(with = "humantime_serde")]
     pub rise_after: Duration,
-    /// The highest cluster version that this node supports. A lower value makes the node behave like an older onrush:
-    /// the cluster version is not raised above it while the node is a member.
+    /// The highest cluster version that this node supports, by default the newest of its build. With a lower value, the
+    /// node behaves like an older onrush: the cluster version is not raised above it while the node is a member.
     pub highest_level: ClusterVersion,
 
     /// Settings of the storage.

@@ -8,11 +8,11 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Config {
-    /// Time between two comparisons with the other members' clocks. Default `1s`.
+    /// Time between two comparisons with the other members' clocks.
     #[serde(with = "humantime_serde")]
     pub interval: Duration,
     /// Maximum number of members that a node asks. In a larger cluster it follows the majority of these members and
-    /// itself. Default `14`.
+    /// itself.
     pub max_peers: usize,
 }
 

@@ -13,62 +13,69 @@ use serde::{Deserialize, Serialize};
 pub struct Config {
     /// Limits of the listener and of its connections.
     pub server: onrush_server::Config,
-    /// Proxies whose `forwarded` and `x-forwarded-*` headers are trusted, as networks (`10.0.0.0/8`) or addresses.
+    /// Networks (`10.0.0.0/8`) or addresses of [proxies](docs/operate/proxy.md) whose `Forwarded` and `X-Forwarded-*`
+    /// headers are trusted.
     pub trusted_proxies: Vec<Cidr>,
-    /// Whether a function that has a route can be called only through its routes. Calls by its name, which pass no
-    /// filters, are then refused.
+    /// Whether [calls by name](docs/guides/routes.md#calls-by-name), which pass no filters, are refused for functions
+    /// that have a route.
     pub routes_only: bool,
-    /// Origins whose pages may use signed URLs of objects, such as `https://www.example.com`. None by default.
+    /// Origins whose pages can use [signed URLs](docs/guides/objects.md#signed-urls), such as
+    /// `https://www.example.com`, written as in the filter [`cors`](docs/reference/filters.md#cors).
     pub object_origins: OriginPolicy,
-    /// Maximum size of a request's body in bytes; no limit if it is not set.
+    /// Maximum size of a request body; a larger one gets 413. A route can set a lower limit.
     #[serde(deserialize_with = "onrush_types::deserialize_optional_size")]
     pub body_limit: Option<u64>,
-    /// Bodies of up to this many bytes are read before the call, so that it can be retried on another node. Larger
-    /// ones and those of unknown length are streamed. A reply that is complete at once is buffered up to the same
-    /// size.
+    /// Request bodies up to this size are buffered before the call, so that it can be retried on another node. Larger
+    /// ones and those of unknown length are streamed. Complete responses up to this size are sent in one piece.
     #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub whole_body_bytes: u64,
-    /// Memory for all request bodies that are read before their calls. When it is used up, further bodies are
-    /// streamed, so that many slow clients cannot use more.
+    /// Memory for all request bodies that are being buffered; further ones are streamed.
+    ///
+    /// It limits what many slow clients can hold.
     pub reading_bytes: ByteSize,
-    /// Time without a byte after which a request's body is refused.
+    /// Time without a byte of a request body after which the client gets 400.
     #[serde(with = "humantime_serde")]
     pub body_idle_timeout: Duration,
-    /// Minimum rate of a streamed request body in bytes per second. It is checked each time that the gateway has
-    /// waited for the client for `body-idle-timeout` in total. Zero: no minimum.
+    /// Minimum rate of a streamed request body in bytes per second, measured while the function waits for the client; a
+    /// slower client gets 400. 0: no minimum.
+    ///
+    /// It is checked each time that the gateway has waited for the client for `body-idle-timeout` in total.
     #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub body_min_rate: u32,
-    /// How long an overload refusal is cached for identical calls, while more than four in five calls of the version
-    /// are refused. More than a quarter of `[tune.worker] overload-wait` may leave cores idle. Zero: no caching.
+    /// How long an overload refusal (503) is cached for identical calls, while more than four in five calls of the
+    /// version are refused. More than a quarter of `[tune.worker] overload-wait` may leave cores idle. `0s`: never.
     #[serde(with = "humantime_serde")]
     pub refusal_memory: Duration,
-    /// Refusals (503 for overload, 429) per second and core that are answered at once. Above this rate, refusals are
-    /// delayed for clients that were refused within the last second. Zero: no refusal is delayed.
+    /// Refusals (503 for overload, 429) per second and core that are sent immediately. Above this rate,
+    /// [clients that retry immediately](docs/operate/overload.md#clients-that-retry-immediately) get their next refusal
+    /// later. 0: no limit.
+    ///
+    /// A refusal is delayed if its client was refused within the last second.
     pub refusals_per_core: u32,
-    /// Percent of the CPU time that refusals may take. The gateway measures their cost, and lowers the rate of
-    /// `refusals-per-core` to this share. Zero: only that rate applies.
+    /// Percentage of the processor time that refusals may take. The gateway measures their cost, and lowers the rate of
+    /// `refusals-per-core` to fit. 0: only that rate applies.
     pub refusal_share: u32,
-    /// Maximum delay of a refusal, which is also at most half of the time until the call's deadline.
+    /// Delay of a refusal above that rate, at most half of the call's remaining time. `0s`: none.
     #[serde(with = "humantime_serde")]
     pub refusal_delay: Duration,
     /// Replaces a shorter `refusal-delay` once the gateway has seen that its clients retry as soon as they are refused.
     #[serde(with = "humantime_serde")]
     pub retry_loop_delay: Duration,
-    /// Maximum number of refusals that are delayed at the same time, each with its connection. Further ones are
-    /// answered at once.
+    /// Maximum number of refusals that are being delayed, each with its connection; on an HTTP/2 connection, half of
+    /// `http2-max-streams`. Further ones are sent immediately.
     pub held_refusals: usize,
-    /// Time without a byte after which the reply of a streaming function is ended, whether the function or the client
-    /// is slow.
+    /// Time without progress after which the response of a streaming function ends early, whether the function or the
+    /// client is slow. Before its head, the client gets 504.
     #[serde(with = "humantime_serde")]
     pub stream_idle_timeout: Duration,
-    /// Maximum number of log lines per second for calls that the platform refuses, loses or times out, or whose
-    /// client disconnects. It applies to each log level (`warn` and `info`). Further lines are left out, and their
-    /// number is logged.
+    /// Log lines per second and level (`warn` and `info`) for calls that the platform refuses, loses or times out, or
+    /// whose client disconnects. Further ones are only counted.
     pub failure_log_rate: u32,
-    /// Whether each call is logged on standard error after the last byte of its reply.
+    /// Format of the [access log](docs/reference/commands.md#logs-of-a-node): `"off"`, `"text"` or `"json"`.
+    ///
+    /// A call is logged on standard error after the last byte of its response.
     pub access_log: AccessLogFormat,
-    /// Maximum number of access log lines that wait to be written. While standard error is read too slowly, further
-    /// lines are dropped, and their number is logged.
+    /// Maximum number of access log lines that wait to be written; further ones are dropped and counted.
     pub access_log_queue: usize,
 }
 

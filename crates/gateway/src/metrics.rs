@@ -9,13 +9,9 @@ use tokio::time::Instant;
 
 use crate::client_connection::RequestRecorders;
 
-/// Requests by the status class of their response: `1xx` to `5xx`, or `cancelled` if the client disconnected before.
 const REQUESTS: &str = "onrush_gateway_requests_total";
-/// Seconds from a request's head to the last byte of its reply.
 const DURATION: &str = "onrush_gateway_request_duration_seconds";
-/// Requests whose reply is not complete yet.
 const IN_FLIGHT: &str = "onrush_gateway_requests_in_flight";
-/// Requests that were refused by a filter of their route, by `filter`.
 const REFUSED: &str = "onrush_gateway_refused_requests_total";
 
 const CLASSES: [&str; 6] = ["cancelled", "1xx", "2xx", "3xx", "4xx", "5xx"];
@@ -29,13 +25,17 @@ pub(crate) struct GatewayMetrics {
 impl GatewayMetrics {
     /// Uses the recorder that is installed now.
     pub(crate) fn new() -> Arc<Self> {
-        metrics::describe_counter!(REQUESTS, "requests by the status class of their response");
+        metrics::describe_counter!(
+            REQUESTS,
+            "requests of clients, by the `class` of their status: `1xx` to `5xx`, or `cancelled` if the client \
+             disconnected before the response"
+        );
         metrics::describe_histogram!(
             DURATION,
             metrics::Unit::Seconds,
-            "from a request's head to the last byte of its reply"
+            "time from a request's head to the last byte of its reply"
         );
-        metrics::describe_counter!(REFUSED, "requests that were refused by a filter of their route");
+        metrics::describe_counter!(REFUSED, "requests that a filter of their route refused, by `filter`");
         metrics::describe_gauge!(IN_FLIGHT, "requests whose reply is not complete yet");
         Arc::new(Self {
             requests_by_class: CLASSES.map(|class| metrics::counter!(REQUESTS, "class" => class)),

@@ -23,9 +23,7 @@ mod budget; // the delay of a refusal (pure)
 mod cost; // the CPU time of a refusal
 mod delay_effect; // whether delays reduce the number of refusals (pure)
 
-/// All refusals that were delayed.
 const DELAYED: &str = "onrush_gateway_delayed_refusals_total";
-/// Refusals that are delayed now.
 const HELD: &str = "onrush_gateway_held_refusals";
 
 /// What a refusal's delay depends on.
@@ -48,8 +46,8 @@ pub(crate) struct RefusalShaper {
 
 impl RefusalShaper {
     pub(crate) fn new(config: &Config) -> Self {
-        metrics::describe_counter!(DELAYED, "refusals that were delayed because their clients retry at once");
-        metrics::describe_gauge!(HELD, "refusals that are delayed now");
+        metrics::describe_counter!(DELAYED, "refusals that were delayed because their clients retry immediately");
+        metrics::describe_gauge!(HELD, "refusals that are being delayed");
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let rate = RefusalRate::new(config, cores);
         Self {

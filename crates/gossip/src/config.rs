@@ -9,21 +9,21 @@ use serde::{Deserialize, Serialize};
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Config {
     /// Time between two rounds of gossip, each with three other nodes. A dead node is detected after about 4.4
-    /// intervals, one that had just started after at most 8. Default `500ms`.
+    /// intervals, one that had just started after at most 8.
     #[serde(with = "humantime_serde")]
     pub interval: Duration,
-    /// Threshold of the phi accrual failure detector: the silence, in mean intervals, after which a node counts as
-    /// dead. Default `8.0`.
+    /// Threshold of the phi accrual failure detector, from 1 to 100: the silence, in mean intervals, after which a node
+    /// counts as dead. Raise it if live nodes are reported as dead.
     pub phi: f64,
-    /// Time after which a dead node is removed from the view. Default `15m`.
+    /// Time after which gossip forgets a dead node; at least 20 intervals.
     #[serde(with = "humantime_serde")]
     pub dead_grace: Duration,
-    /// Maximum number of nodes in the view. A gossip digest lists them all in one datagram, which would be too large
-    /// for more. With more than about 20 nodes, a datagram no longer fits into one packet, and the network must let IP
-    /// fragments through. Default `500`.
+    /// Maximum number of nodes in a cluster; a node ignores further ones and logs that. Above about 20 nodes, the
+    /// network must [pass IP fragments](docs/operate/production.md#network).
+    ///
+    /// A gossip digest lists all nodes in one datagram, which would be too large for more.
     pub max_nodes: usize,
-    /// Time between two DNS lookups of seeds that are host names; a tenth of it while no other node is alive. Default
-    /// `60s`.
+    /// Time between two DNS lookups of seeds that are host names; a tenth of it while no other node is alive.
     #[serde(with = "humantime_serde")]
     pub seed_refresh: Duration,
 }

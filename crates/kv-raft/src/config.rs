@@ -18,24 +18,28 @@ const ENCODING_BYTES: u64 = 512 << 10;
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Config {
-    /// Maximum size of the stores of one namespace.
+    /// Maximum size of all stores of a namespace. Each key counts with its value plus 64 bytes. Beyond it, writes get
+    /// 413; deletes still succeed.
     pub namespace_bytes: ByteSize,
-    /// Maximum size of all stores.
+    /// Maximum size of all stores of the cluster, which replicas keep in memory. Beyond it, writes get 413; deletes
+    /// still succeed.
     pub total_bytes: ByteSize,
-    /// The interval of a leader's heartbeats.
+    /// The leader's heartbeat interval. Raise it for [distant nodes](docs/operate/production.md#network).
     #[serde(with = "humantime_serde")]
     pub heartbeat: Duration,
-    /// The shortest silence after which a follower campaigns.
+    /// The shortest time that a follower waits for a heartbeat before it campaigns. Writes and normal reads wait until
+    /// there is a new leader.
     #[serde(with = "humantime_serde")]
     pub election_min: Duration,
-    /// The longest such silence.
+    /// The longest time that a follower waits for a heartbeat before it campaigns.
     #[serde(with = "humantime_serde")]
     pub election_max: Duration,
-    /// Number of log entries after which a snapshot is built.
+    /// Log entries between two snapshots. A starting node replays the entries after the last one, so a higher number
+    /// makes starts slower.
     pub snapshot_every: u64,
-    /// Maximum number of waiting writes on a node. More are refused as overloaded.
+    /// Maximum number of waiting writes on a node; further ones get 503.
     pub queue: usize,
-    /// Upper limit for the time of a read or a write.
+    /// Time for a read or a write, below 10s. Then the client gets 503, or 502 `outcome_unknown` for a write.
     #[serde(with = "humantime_serde")]
     pub timeout: Duration,
     /// Settings of the storage.

@@ -8,10 +8,17 @@ const KEYS: &str = "onrush_store_keys";
 const VOTERS: &str = "onrush_store_voters";
 
 pub(crate) fn describe() {
-    metrics::describe_counter!(REQUESTS, "reads and writes of key-value stores from this node, by result");
-    metrics::describe_gauge!(BYTES, "size of the keys and values in this node's replica");
-    metrics::describe_gauge!(KEYS, "number of keys in this node's replica");
-    metrics::describe_gauge!(VOTERS, "voters of the stores' Raft group, as this node's replica knows them");
+    metrics::describe_counter!(
+        REQUESTS,
+        "requests from this node, by `group` (`keys`, `objects` or `calls`), `kind` (`read` or `write`) and `result` \
+         (`ok` or an error code)"
+    );
+    metrics::describe_gauge!(BYTES, "size of the keys and values in this node's replica, by `group`");
+    metrics::describe_gauge!(KEYS, "keys in this node's replica, by `group`");
+    metrics::describe_gauge!(
+        VOTERS,
+        "voters of the Raft `group`, as this node's replica knows them; 0 on a former replica"
+    );
 }
 
 pub(crate) fn record_request(group: &'static str, kind: &'static str, error: Option<&StoreError>) {

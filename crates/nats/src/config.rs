@@ -19,12 +19,12 @@ pub struct Config {
     /// A file with `USER:PASSWORD` or a token.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub credentials: Option<PathBuf>,
-    /// A PEM file with the authorities of the servers' certificates. Default: those of the system.
+    /// A PEM file with the authorities of the servers' certificates. Default: the system's.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub authorities: Option<PathBuf>,
-    /// Messages of one trigger that are accepted at the same time.
+    /// Messages of one trigger that are accepted concurrently.
     pub concurrent: usize,
-    /// The broker sends a message again that was not accepted within this time.
+    /// Time after which the server redelivers a message that was not accepted.
     #[serde(with = "humantime_serde")]
     pub accept_within: Duration,
 }

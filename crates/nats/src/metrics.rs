@@ -2,20 +2,20 @@
 
 use metrics::{counter, describe_counter, describe_gauge, gauge};
 
-/// Messages that were received, by `outcome`: `accepted`, `postponed` or `skipped`.
 const MESSAGES: &str = "onrush_nats_messages_total";
-/// Messages that the broker had delivered before.
 const REDELIVERIES: &str = "onrush_nats_redeliveries_total";
-/// Triggers that are connected to their stream.
 const CONSUMERS: &str = "onrush_nats_consumers";
-/// Messages that the broker has not delivered to these triggers yet.
 const PENDING: &str = "onrush_nats_pending_messages";
 
 pub(crate) fn describe() {
-    describe_counter!(MESSAGES, "messages of NATS that this node has received for triggers, by outcome");
-    describe_counter!(REDELIVERIES, "messages of NATS that the broker had delivered before");
+    describe_counter!(
+        MESSAGES,
+        "NATS messages that this node has received for triggers, by `outcome`: `accepted`, `postponed`, or `skipped` \
+         for their size"
+    );
+    describe_counter!(REDELIVERIES, "NATS messages that the broker had delivered before");
     describe_gauge!(CONSUMERS, "NATS triggers that this node follows; 0 except on the leader of the calls");
-    describe_gauge!(PENDING, "messages that wait in NATS for these triggers, as of the last delivered one");
+    describe_gauge!(PENDING, "messages that waited in the broker for this node's triggers when each got its last one");
 }
 
 pub(crate) fn count_message(outcome: &'static str, is_redelivery: bool) {

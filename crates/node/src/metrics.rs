@@ -25,16 +25,19 @@ pub(crate) struct NodeMetrics {
 
 impl NodeMetrics {
     pub(crate) fn new() -> Self {
-        describe_gauge!(MEMBERS, "members of the cluster by state, as this node sees them");
+        describe_gauge!(
+            MEMBERS,
+            "members as this node sees them, by `state`: `alive`, or `dead`, which includes stopped ones"
+        );
         describe_gauge!(HAS_LEADER, "1 if this node knows the leader of the cluster, otherwise 0");
         describe_gauge!(LEADER, "id of the leader, 0 if this node knows none");
         describe_gauge!(HAS_QUORUM, "1 if deploys and other changes are possible through this node, otherwise 0");
         describe_gauge!(TERM, "term of the catalog's Raft group, which increases with each election");
-        describe_gauge!(BUILD, "the version of onrush; the value is always 1");
+        describe_gauge!(BUILD, "always 1, with the `version` of onrush");
         gauge!(BUILD, "version" => env!("CARGO_PKG_VERSION")).set(1.0);
         describe_gauge!(
             APPLIED,
-            "index of the last change that this node has applied; a node that lags behind is late"
+            "index of the last change that this node has applied; a node far below the others is lagging"
         );
         Self {
             alive_members: gauge!(MEMBERS, "state" => "alive"),
@@ -66,7 +69,7 @@ pub(crate) fn certificate_remaining() -> Gauge {
 
 /// Calls whose traces were `sent` to the collector or `dropped`.
 pub(crate) fn traced_calls(outcome: &'static str) -> Counter {
-    describe_counter!(TRACED, "calls whose traces were sent to the collector or dropped, by outcome");
+    describe_counter!(TRACED, "traced calls, by `outcome`: `sent` or `dropped`; only with a collector");
     counter!(TRACED, "outcome" => outcome)
 }
 

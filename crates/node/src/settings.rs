@@ -15,7 +15,7 @@ use onrush_lambda::KeyRing;
 use onrush_process::confine::Isolation;
 use onrush_trust::{AuthorityScope, GatewayCertificate, OidcConfig, OidcIssuer, Token};
 use onrush_types::{Label, Roles};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 pub use self::{sources::SettingSources, variables::warn_of_misspelt_variables};
 use crate::telemetry::LogFormat;
@@ -87,7 +87,9 @@ pub struct AccessSettings {
 }
 
 /// The components' own settings, all of which have defaults.
-#[derive(Debug, Clone, Default, Deserialize)]
+///
+/// The first paragraph of each key's doc comment is its text in `docs/reference/settings.md`.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct ComponentSettings {
     /// Raft and the catalog.
@@ -131,10 +133,11 @@ pub struct ComponentSettings {
 }
 
 /// Threads, connections, starting and stopping.
-#[derive(Debug, Clone, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct NodeConfig {
-    /// How long a starting node tries to catch up with the catalog before it serves the state that it has.
+    /// How long a starting node waits for a majority to learn the changes that it missed. After that, it serves what it
+    /// knows.
     #[serde(with = "humantime_serde")]
     pub catch_up: Duration,
     /// How long a stopping node still accepts calls, while other nodes learn that it is draining.
@@ -146,24 +149,25 @@ pub struct NodeConfig {
     /// How long everything else may take to stop.
     #[serde(with = "humantime_serde")]
     pub stop_grace: Duration,
-    /// Threads for sockets, gRPC, gossip and quick functions. 0 means one for each core.
+    /// Threads for sockets, gRPC, gossip and quick functions. 0: one per core.
     pub io_threads: usize,
-    /// Threads that run guests, and as many again for calls that must not wait behind those of other namespaces.
-    /// 0 means one for each core.
+    /// Threads for other functions, and as many again for calls that must not wait behind calls of other namespaces. 0:
+    /// one per core.
     pub guest_threads: usize,
-    /// The niceness of guests, as in nice(1): from 0, the priority of the node, to 19.
+    /// The `nice` value of the guest threads: from 0, the priority of the node, to 19.
     pub guest_niceness: u8,
-    /// Whether the program's code is copied to pages of 2 MiB at the start, if the system has them. Small calls become
-    /// some percent cheaper. It takes as much memory as the code, about 50 MiB, and profilers do not find the names of
-    /// functions.
+    /// Has no effect. It is accepted, with a warning, so that older settings files stay valid.
     pub large_code_pages: bool,
-    /// The maximum number of connections to the peer listener.
+    /// Maximum number of [connections](docs/reference/settings.md#connections) to the peer port.
     pub peer_connections: NonZeroUsize,
-    /// The maximum number of connections to the API.
+    /// Maximum number of [connections](docs/reference/settings.md#connections) to the API port.
     pub api_connections: NonZeroUsize,
-    /// Functions with statistics and metrics of their own: those with most calls. Others are counted together.
+    /// Functions with their own statistics and [metrics](docs/reference/metrics.md#functions): the most called ones.
+    /// The others are counted together.
     pub counted_functions: usize,
-    /// Whether guests are compiled in a child process, which can be killed. Off in tests that embed a node.
+    /// Whether components are compiled in a child process, which can be killed.
+    ///
+    /// Off in tests that embed a node.
     pub compile_in_child: bool,
 }
 
@@ -177,8 +181,7 @@ impl Default for NodeConfig {
             io_threads: 0,
             guest_threads: 0,
             guest_niceness: 10,
-            // Unoptimised code is several times as large, and its speed does not matter.
-            large_code_pages: !cfg!(debug_assertions),
+            large_code_pages: false,
             peer_connections: onrush_server::Config::for_peers().max_connections,
             api_connections: onrush_server::Config::for_api().max_connections,
             counted_functions: 500,

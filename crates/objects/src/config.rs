@@ -17,32 +17,33 @@ const COPY_GRACE: Duration = Duration::from_secs(30);
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Config {
-    /// Maximum size of an object. Default `5GiB`.
+    /// Maximum size of an object; a larger one gets 413.
     pub max_object: ByteSize,
-    /// Maximum size of all objects on this node, unfinished uploads included. Default `1TiB`.
+    /// Maximum size of all objects on a node, unfinished uploads included. Beyond it, uploads get 503; reads still
+    /// succeed.
     pub max_total: ByteSize,
-    /// Maximum size of the objects of one namespace. Each object counts, even if others have the same content. Default
-    /// `1TiB`.
+    /// Maximum size of all objects of a namespace. Each object counts, even if others have the same content. Beyond it,
+    /// uploads get 413: those of up to 1 MiB after they were received, larger ones earlier.
     pub max_namespace: ByteSize,
-    /// Free space on the disk that objects leave to the catalog and to functions. At most a tenth of the disk. Default
-    /// `2GiB`.
+    /// Free space that objects leave to the catalog and to functions, at most a tenth of the disk. With less, uploads
+    /// get 503; reads still succeed.
     pub reserve: ByteSize,
-    /// Concurrent uploads from clients and other nodes; further ones are refused. Each may take 512 KiB of memory.
-    /// Default `512`.
+    /// Maximum number of concurrent uploads on a node, from clients and other nodes, with up to 512 KiB of memory each;
+    /// further ones get 503. Up to 32 objects below 256 KiB also stay in memory until they are copied.
     pub max_uploads: usize,
-    /// Nodes that hold a copy of an object, if there are enough nodes. At least as many as a majority has voters.
-    /// Default `3`.
+    /// Nodes with a copy of an object, if there are enough nodes; at least the size of a majority of the voters.
     pub copies: usize,
-    /// How often all copies are checked, and content without an object is deleted. A change of the members starts a
-    /// repair immediately. Default `10m`.
+    /// Time between two repairs, which check all copies and delete unused files. A change of the members starts one
+    /// immediately.
     #[serde(with = "humantime_serde")]
     pub repair_interval: Duration,
-    /// How long a node may be dead before other nodes replace its copies. Default `5m`.
+    /// How long a node may be dead before other nodes replace its copies.
     #[serde(with = "humantime_serde")]
     pub replace_after: Duration,
-    /// Bytes per second that are read to find damaged copies; 0 turns that off. Default `4MiB`.
+    /// Bytes per second that a node reads to find damaged files, in at most one pass per `repair-interval`. At 4MiB, 1
+    /// TiB takes three days. 0 turns it off.
     pub scrub_rate: ByteSize,
-    /// How long content without an object is kept after its last use. Default `1h`.
+    /// How long an unreferenced file is kept after its last use. At least 1m, plus 1m for each 120 MiB of `max-object`.
     #[serde(with = "humantime_serde")]
     pub collect_after: Duration,
     /// An S3 service for the content. Default: the disks of the nodes.

@@ -3,17 +3,11 @@
 use metrics::{Counter, Gauge, Unit, describe_counter, describe_gauge};
 use onrush_blobs::BlobUsage;
 
-/// Objects that clients have stored through this node.
 const UPLOADS: &str = "onrush_objects_uploads_total";
-/// Their size.
 const UPLOADED: &str = "onrush_objects_uploaded_bytes_total";
-/// Objects and parts of them that were read through this node.
 const DOWNLOADS: &str = "onrush_objects_downloads_total";
-/// Their size.
 const DOWNLOADED: &str = "onrush_objects_downloaded_bytes_total";
-/// Copies on this node.
 const COPIES: &str = "onrush_objects_copies";
-/// Their size.
 const COPIED: &str = "onrush_objects_copied_bytes";
 
 pub(crate) struct ObjectMetrics {
@@ -30,8 +24,8 @@ impl ObjectMetrics {
     pub(crate) fn new() -> Self {
         describe_counter!(UPLOADS, "objects that were stored through this node");
         describe_counter!(UPLOADED, Unit::Bytes, "size of the objects that were stored through this node");
-        describe_counter!(DOWNLOADS, "objects and parts of objects that were read through this node");
-        describe_counter!(DOWNLOADED, Unit::Bytes, "size of what was read of objects through this node");
+        describe_counter!(DOWNLOADS, "objects and ranges of objects that were read through this node");
+        describe_counter!(DOWNLOADED, Unit::Bytes, "bytes of objects that were read through this node");
         describe_gauge!(COPIES, "copies of objects on the disk of this node");
         describe_gauge!(COPIED, Unit::Bytes, "size of the copies of objects on the disk of this node");
         Self {

@@ -15,44 +15,48 @@ use crate::confine;
 pub struct Config {
     /// Maximum number of processes of one function on this node.
     pub instances: usize,
-    /// Maximum number of processes of one function that start at the same time. Fewer do if they fill the cores.
+    /// Maximum number of processes of one function that start concurrently; fewer if they fill the cores. Default: 4
+    /// per core, at least 8.
     pub starts: usize,
-    /// Maximum number of concurrent calls in one HTTP server, unless the function sets its own.
+    /// Maximum number of concurrent calls per HTTP server, unless the function sets `instance-concurrency`.
     pub server_calls: usize,
-    /// How long an idle process is kept.
+    /// How long an idle process keeps running.
     #[serde(with = "humantime_serde")]
     pub idle_timeout: Duration,
-    /// Whether the last process of a function is frozen after that time, instead of ended.
+    /// Whether the last process of a function is frozen after `idle-timeout`, instead of stopped.
     pub freeze: bool,
-    /// Maximum number of frozen processes on this node.
+    /// Maximum number of frozen processes of all functions on this node.
     pub max_frozen: usize,
-    /// Frozen processes are ended while less than this share of the memory is available.
+    /// Frozen processes are stopped while less than this percentage of the
+    /// [node's memory](docs/reference/settings.md#memory-of-the-node) is available.
     pub free_memory_percent: u8,
-    /// How long a process may take from its start until it asks for its first call, or until its server listens. Time
-    /// in which it waits for a core does not count.
+    /// Time for a process to ask for its first call, or for its server to listen, not counting waits for a core.
+    /// Including them, it has ten times as long.
     #[serde(with = "humantime_serde")]
     pub init_timeout: Duration,
-    /// How long no process is started after a failed start; doubles with each further failure.
+    /// Backoff after a failed start, which doubles with each further failure.
     #[serde(with = "humantime_serde")]
     pub start_backoff: Duration,
-    /// Maximum of that backoff.
+    /// Maximum backoff after a failed start.
     #[serde(with = "humantime_serde")]
     pub start_backoff_max: Duration,
-    /// How long a process may take to end after SIGTERM.
+    /// Time between SIGTERM and SIGKILL.
     #[serde(with = "humantime_serde")]
     pub stop_grace: Duration,
     /// How often idle processes are evicted and missing warm ones are started.
     #[serde(with = "humantime_serde")]
     pub housekeeping: Duration,
-    /// Maximum size of a call's body and of its reply, in bytes. The default is Lambda's limit.
+    /// Maximum size of a request or response body over the Runtime API.
+    ///
+    /// The default is Lambda's limit.
     #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub payload_bytes: usize,
-    /// Maximum size of an unpacked package, in bytes.
+    /// Maximum size of an unpacked package.
     #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub unpacked_bytes: u64,
-    /// Maximum number of files and folders in a package.
+    /// Maximum number of files and directories in a package. A path has at most 64 levels.
     pub unpacked_files: usize,
-    /// Maximum length of a line of output, in bytes; longer ones are cut.
+    /// Maximum length of a line of output; longer ones are truncated.
     #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub line: usize,
     /// Maximum number of concurrent connections of a version's isolated programs to other hosts.
@@ -60,8 +64,9 @@ pub struct Config {
     /// Timeout for the DNS lookup and the TCP connection to another host together.
     #[serde(with = "humantime_serde")]
     pub egress_connect_timeout: Duration,
-    /// How long a connection to another host is kept while neither side sends. Pools of database connections keep them
-    /// for minutes.
+    /// Idle time after which a connection to another host is closed.
+    ///
+    /// Pools of database connections keep them for minutes.
     #[serde(with = "humantime_serde")]
     pub egress_idle_timeout: Duration,
     /// What isolated programs see of their host, and how much they may use.

@@ -11,11 +11,11 @@ const FROZEN: &str = "onrush_process_frozen";
 const CRASHES: &str = "onrush_process_crashes_total";
 
 pub(crate) fn describe() {
-    describe_counter!(STARTS, "starts of functions' processes, by outcome");
-    describe_histogram!(START_TIME, Unit::Seconds, "time until a function's process could be called");
-    describe_gauge!(RUNNING, "processes of functions, including those that are starting");
-    describe_gauge!(FROZEN, "processes of functions that are kept after their idle timeout");
-    describe_counter!(CRASHES, "processes of functions that ended after their start without being asked to");
+    describe_counter!(STARTS, "starts of programs, by `outcome`: `ok` or `failed`");
+    describe_histogram!(START_TIME, Unit::Seconds, "time until the process of a program could be called");
+    describe_gauge!(RUNNING, "processes of programs, including those that are starting");
+    describe_gauge!(FROZEN, "processes of programs that are frozen after their idle timeout");
+    describe_counter!(CRASHES, "processes of programs that exited unexpectedly after their start");
     for outcome in ["ok", "failed"] {
         counter!(STARTS, "outcome" => outcome).increment(0);
     }

@@ -7,7 +7,12 @@ use metrics::{Unit, describe_histogram, histogram};
 const SYNC_TIME: &str = "onrush_raft_sync_seconds";
 
 pub(crate) fn describe() {
-    describe_histogram!(SYNC_TIME, Unit::Seconds, "time to write and sync entries or a vote of a Raft group");
+    describe_histogram!(
+        SYNC_TIME,
+        Unit::Seconds,
+        "time to write and sync entries or a vote of any Raft group; every write to the catalog, a store or a queue \
+         waits for it"
+    );
 }
 
 pub(crate) fn record_sync(duration: Duration) {

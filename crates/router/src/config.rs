@@ -9,61 +9,60 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Config {
-    /// Round-trip time to another node, until it has been measured.
+    /// Assumed round-trip time to another node, until it is measured.
     #[serde(rename = "hop", with = "humantime_serde")]
     pub rtt: Duration,
-    /// How long a call takes, until that has been measured.
+    /// Assumed duration of a call, until it is measured.
     #[serde(rename = "service", with = "humantime_serde")]
     pub service_time: Duration,
     /// Other nodes that are compared for a call, at most 7. In clusters of up to five nodes all are compared.
     pub sampled: usize,
-    /// The same in clusters of more than 200 nodes.
+    /// Replaces `sampled` in clusters of more than 200 nodes.
     pub sampled_large: usize,
-    /// A load report counts fully until it has this age, or that of a quarter of a call if calls take longer.
+    /// Age up to which a load report has full weight, or a quarter of a call if that is longer.
     #[serde(with = "humantime_serde")]
     pub fresh: Duration,
-    /// After that its weight halves in this time, or in that of ten calls if calls take longer.
+    /// Time in which the weight of an older load report halves, or ten calls if that is longer.
     #[serde(with = "humantime_serde")]
     pub half_life: Duration,
     /// A node where calls wait longer than this, and longer than two calls take, is avoided while there are others.
     #[serde(with = "humantime_serde")]
     pub hot_wait: Duration,
-    /// Compute time that a load probe costs on both nodes together.
+    /// Assumed compute time of a load probe, on both nodes together.
     #[serde(rename = "ask-cost", with = "humantime_serde")]
     pub probe_cost: Duration,
-    /// Compute time that may be spent on load probes, in percent of that of the calls.
+    /// Budget for load probes, in percent of the calls' compute time.
     #[serde(rename = "ask-percent")]
     pub probe_percent: u32,
-    /// How long a call waits for the replies to its load probes.
+    /// How long a call waits for its load probes.
     #[serde(rename = "ask-patience", with = "humantime_serde")]
     pub probe_timeout: Duration,
-    /// How long a node that joins, or comes back, gets less than its share of the calls (slow start).
+    /// How long a new or returning node gets less than its share of the calls.
     #[serde(with = "humantime_serde")]
     pub slow_start: Duration,
-    /// Calls of a process function go to the next node in its order when a node has this much of the average load, in
-    /// percent.
+    /// Load of a node, in percent of the average, at which calls of a program spill to the next node.
     pub warm_bound_percent: u32,
     /// Retry budget: retries in percent of the calls that succeed.
     pub retry_percent: u32,
     /// Retry budget: further retries per second.
     pub retry_per_second: u32,
-    /// Nodes that may fail to accept the connection before the call fails. These attempts do not use the retry budget.
+    /// Failed connections after which a call fails. They do not use the retry budget.
     #[serde(rename = "connect-tries")]
     pub connect_attempts: u32,
     /// A call with less time left is not retried.
     #[serde(rename = "least-remaining", with = "humantime_serde")]
     pub min_remaining: Duration,
-    /// Consecutive failed calls that eject a node.
+    /// Consecutive failed calls that [eject a node](docs/guides/deploys.md#a-node-that-cannot-run-a-version).
     pub ejection_failures: u32,
     /// How long a node is ejected the first time; doubles with each further ejection.
     #[serde(with = "humantime_serde")]
     pub ejection: Duration,
-    /// Maximum of that time.
+    /// Maximum duration of an ejection.
     #[serde(with = "humantime_serde")]
     pub ejection_max: Duration,
-    /// Nodes that may be ejected for failed calls at the same time, in percent. A failed connection always ejects.
+    /// Percentage of the nodes that can be ejected for failed calls. A failed connection always ejects.
     pub ejection_percent: u32,
-    /// How often the router looks for ejected nodes whose time is over, and probes them.
+    /// Interval at which nodes are probed once their ejection has expired.
     #[serde(with = "humantime_serde")]
     pub readmission_interval: Duration,
     /// Functions whose latency is tracked. With more, some share an entry.

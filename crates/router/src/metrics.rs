@@ -2,22 +2,13 @@
 
 use metrics::{Counter, describe_counter};
 
-/// Calls sent to a node, retries included, by `to`: `here` or `elsewhere`.
 pub(crate) const SENT: &str = "onrush_router_sent_calls_total";
-/// Calls that went to another node after a failure, by `why`: `refused` uses the retry budget; `connect`,
-/// `not_ready` (the node has not prepared the version yet) and `cannot_start` do not.
 pub(crate) const MOVED: &str = "onrush_router_moved_calls_total";
-/// Calls that were not retried because the retry budget was used up.
 pub(crate) const OVER_BUDGET: &str = "onrush_router_over_budget_calls_total";
-/// Load probes that were sent before a call.
 pub(crate) const ASKED: &str = "onrush_router_asked_nodes_total";
-/// Calls whose load probes did not all get a reply in time.
 pub(crate) const UNANSWERED: &str = "onrush_router_unanswered_asks_total";
-/// Ejections of nodes.
 pub(crate) const EJECTED: &str = "onrush_router_ejected_nodes_total";
-/// Exclusions of a node for one version.
 pub(crate) const EXCLUDED: &str = "onrush_router_excluded_versions_total";
-/// Calls that failed because no node serves calls.
 pub(crate) const NO_WORKER: &str = "onrush_router_no_worker_calls_total";
 
 pub(crate) struct RouterMetrics {
@@ -37,8 +28,15 @@ pub(crate) struct RouterMetrics {
 
 impl RouterMetrics {
     pub(crate) fn new() -> Self {
-        describe_counter!(SENT, "calls sent to a node, retries included: to this one (here) or to another (elsewhere)");
-        describe_counter!(MOVED, "calls that went to another node after a failure, by reason");
+        describe_counter!(
+            SENT,
+            "calls that were sent, retries included, `to` this node (`here`) or another (`elsewhere`)"
+        );
+        describe_counter!(
+            MOVED,
+            "calls that went to another node after a failure, by `why`: `refused` uses the retry budget; `connect`, \
+             `not_ready` (the node has not prepared the version yet) and `cannot_start` do not"
+        );
         describe_counter!(OVER_BUDGET, "calls that were not retried because the retry budget was used up");
         describe_counter!(ASKED, "load probes that were sent before a call");
         describe_counter!(UNANSWERED, "calls whose load probes did not all get a reply in time");

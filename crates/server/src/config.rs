@@ -8,90 +8,98 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Config {
-    /// Maximum number of connections, further limited by the number of files that the process may open. When it is
-    /// reached, a new connection replaces an idle one. If none is idle, it waits in the kernel's queue, where it
-    /// costs the process no memory.
+    /// Maximum number of connections; at most three quarters of the files that the process may open, or half if those
+    /// are fewer than 2,048. The node raises its soft limit to the hard one. At the limit, the longest idle connection
+    /// of the address with the most connections is closed. If none is idle, new connections wait in the kernel's queue.
+    ///
+    /// There they cost the process no memory.
     pub max_connections: NonZeroUsize,
-    /// Maximum number of connections per client address (IPv6: per /64); further ones are closed at once. If it is
-    /// not set, three quarters of `max-connections`, so that one client cannot take them all. Behind a load balancer,
-    /// set it to `max-connections`.
+    /// Maximum number of connections per client address (IPv6: per /64); further ones are closed immediately. Behind a
+    /// load balancer, set it to `max-connections`. Default: three quarters of `max-connections`.
+    ///
+    /// The default keeps one client from taking all connections.
     pub max_connections_per_ip: Option<NonZeroUsize>,
-    /// Maximum number of connections that wait in the kernel to be accepted. The kernel's `net.core.somaxconn` limits
-    /// it too.
+    /// Maximum number of connections that wait in the kernel to be accepted; `net.core.somaxconn` limits them too.
+    /// Further ones get no answer, so the client retries.
     pub backlog: u32,
-    /// Time without traffic after which the kernel sends keep-alive probes. After three probes without an answer, 10
-    /// seconds apart, it ends the connection.
+    /// Time without traffic before the kernel sends 3 probes, 10 s apart. If none is answered, it closes the
+    /// connection.
     #[serde(with = "humantime_serde")]
     pub tcp_keepalive: Duration,
-    /// Time after which the kernel ends a connection whose peer does not acknowledge data or keeps its window closed.
-    /// After this time, the first unanswered keep-alive probe ends a silent connection, so it must not be below
-    /// `tcp-keepalive` and the time of three probes.
+    /// How long data may stay unacknowledged, or the receiver's window closed, before the kernel closes the connection.
+    /// Keep it at least `tcp-keepalive` plus 30 s, or a single lost probe closes a silent connection.
     #[serde(with = "humantime_serde")]
     pub tcp_user_timeout: Duration,
-    /// Bytes of replies that the kernel buffers per connection and has not sent yet.
+    /// Bytes of responses that the kernel buffers per connection, beyond those in flight.
     #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub tcp_unsent_bytes: u32,
-    /// Timeout of a request's head, from its first byte; for the first request from the start of the connection.
+    /// Time for the head of a request, from its first byte; for the first request, from the connect. Then the
+    /// connection is aborted.
     #[serde(with = "humantime_serde")]
     pub header_read_timeout: Duration,
-    /// Time after which a connection without a request is closed. Keep it above the idle timeout of a load balancer
-    /// in front.
+    /// Time without a request after which a connection is closed (HTTP/2: after a GOAWAY). Keep it above the idle
+    /// timeout of a load balancer in front.
     #[serde(with = "humantime_serde")]
     pub keep_alive_idle: Duration,
-    /// Time for which the rest of a request's body is read and discarded after an early response, so that a client that
-    /// is still sending gets that response instead of a reset. Zero: the request is reset immediately.
+    /// How long the rest of a request body is discarded after an early response, such as 413, so that a client that is
+    /// still sending gets the response instead of a reset. A pause of 1 s ends it. `0s`, as on the peer port: the
+    /// request is reset immediately.
     #[serde(with = "humantime_serde")]
     pub discard_timeout: Duration,
-    /// Time after which a connection is ended whose peer reads no byte of a reply.
+    /// How long the client may read nothing of a response before the connection is aborted.
     #[serde(with = "humantime_serde")]
     pub write_stall_timeout: Duration,
-    /// Time after which a connection is ended whose peer reads a reply at less than `reply-min-rate`. Detection takes
-    /// one to two times as long. Zero: no limit.
+    /// How long a chunk of a response may move slower than `reply-min-rate` before the connection is aborted. Detection
+    /// takes one to two times as long. Also applies to HTTP/2 streams with a closed window. `0s`: no limit.
     #[serde(with = "humantime_serde")]
     pub reply_stall_timeout: Duration,
-    /// Bytes per second that a peer must read of each reply while a chunk of it is unsent. Zero: any progress is
+    /// Bytes per second that the client must read of each response while a chunk of it is unsent. 0: any progress is
     /// enough.
     #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub reply_min_rate: u32,
-    /// Maximum number of headers of a request (HTTP/1.1). Values other than 100 cost an allocation per request.
+    /// Maximum number of headers of a request (HTTP/1.1); more get 431.
+    ///
+    /// Values other than 100 cost an allocation per request.
     pub max_headers: usize,
-    /// Maximum size of a request's head, and size of the read buffer, in bytes (HTTP/1.1). At least 8192.
+    /// Maximum size of the head of a request, and size of the read buffer (HTTP/1.1); at least 8KiB. A larger head gets
+    /// 431. A path above 64 KiB gets 414, if this setting allows one.
     #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub max_header_bytes: usize,
-    /// Maximum size of a request's header list in bytes (HTTP/2).
+    /// Maximum size of the header list of a request. A larger one gets 431; if it is far larger or endless
+    /// (CONTINUATION), a connection error.
     #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub http2_max_header_list_bytes: u32,
-    /// Maximum number of concurrent requests per connection (HTTP/2).
+    /// Maximum number of concurrent requests per connection; further ones get REFUSED_STREAM.
     pub http2_max_streams: u32,
-    /// Receive window per request in bytes (HTTP/2).
+    /// Receive window per request.
     #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub http2_stream_window_bytes: u32,
-    /// Receive window per connection in bytes (HTTP/2).
+    /// Receive window per connection.
     #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub http2_connection_window_bytes: u32,
-    /// Maximum size of a received frame in bytes (HTTP/2), from 16 KiB to 16 MiB. A frame is in memory until it is
-    /// complete.
+    /// Maximum size of a received frame, from 16KiB to 16MiB. A frame is in memory until it is complete.
     #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub http2_max_frame_bytes: u32,
-    /// Bytes of a reply that are buffered per request (HTTP/2).
+    /// Bytes of a response that are buffered per request.
     #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub http2_send_buffer_bytes: usize,
-    /// Maximum number of requests that a peer resets before the server has accepted them. More are an attack (rapid
-    /// reset) and end the connection (HTTP/2).
+    /// Maximum number of requests that the client resets before the server has accepted them (rapid reset,
+    /// CVE-2023-44487). More get GOAWAY with ENHANCE_YOUR_CALM.
     pub http2_max_pending_resets: usize,
-    /// Maximum number of requests that the server resets because of a peer's protocol errors. More are an attack and
-    /// end the connection (HTTP/2).
+    /// Maximum number of requests that the server resets because of the client's protocol errors. More get GOAWAY with
+    /// ENHANCE_YOUR_CALM.
     pub http2_max_error_resets: usize,
-    /// Maximum number of requests that a peer resets within `header-read-timeout`, if they are at least half of its
-    /// requests. More are an attack and end the connection (HTTP/2). Zero: no limit.
+    /// Maximum number of running requests that the client resets within `header-read-timeout`, if they are at least
+    /// half of its requests. With more, the connection is aborted. 0: no limit.
     pub http2_max_resets: u32,
-    /// Time without traffic after which a ping is sent (HTTP/2).
+    /// Time without traffic before a ping is sent.
     #[serde(with = "humantime_serde")]
     pub http2_ping_interval: Duration,
-    /// Time after which a connection is ended whose peer does not answer a ping (HTTP/2).
+    /// Time for the answer to a ping before the connection is aborted.
     #[serde(with = "humantime_serde")]
     pub http2_ping_timeout: Duration,
-    /// Time after which a drain ends requests that are still in flight.
+    /// Time for running requests when the node stops, before their connections are aborted. `[tune.node] drain-grace`
+    /// limits it for the whole node, so raise both.
     #[serde(with = "humantime_serde")]
     pub drain_grace: Duration,
 }

@@ -19,10 +19,17 @@ pub(crate) struct ListenerMetrics {
 impl ListenerMetrics {
     /// Uses the recorder that is installed now.
     pub(crate) fn new(listener: &'static str) -> Self {
-        describe_gauge!(OPEN, "open connections of a listener");
-        describe_gauge!(MAX, "connections that a listener may have, by its setting and the limit of open files");
-        describe_counter!(CONNECTIONS, "connections that were served, refused for their address, or evicted");
-        describe_counter!(ACCEPT_ERRORS, "failures to accept a connection, usually for lack of file descriptors");
+        describe_gauge!(OPEN, "open connections, by `listener`: `gateway`, `api` or `peer`");
+        describe_gauge!(MAX, "connections that a `listener` may have, by its setting and the limit of open files");
+        describe_counter!(
+            CONNECTIONS,
+            "connections by `listener` and `event`: `served`, `refused` because their address had too many, or \
+             `evicted` while idle in favour of a new one"
+        );
+        describe_counter!(
+            ACCEPT_ERRORS,
+            "failures of a `listener` to accept a connection, usually for lack of file descriptors"
+        );
         let connections = |event| counter!(CONNECTIONS, "listener" => listener, "event" => event);
         Self {
             open: gauge!(OPEN, "listener" => listener),

@@ -9,9 +9,7 @@ use crate::{
     tally::Tally,
 };
 
-/// Calls that have ended, by function and `code`.
 const CALLS: &str = "onrush_function_calls_total";
-/// How long calls took until the head of their reply, by function.
 const DURATION: &str = "onrush_function_duration_seconds";
 
 /// The buckets of the histogram, in microseconds and in seconds. Each is a limit of [`Durations`](crate::Durations).
@@ -44,8 +42,13 @@ pub(crate) fn render(history: &History, is_visible: &dyn Fn(Option<&Label>) -> b
 }
 
 fn write_metrics(text: &mut String, rows: &[(&str, &str, &FunctionHistory)]) -> fmt::Result {
-    writeln!(text, "# HELP {CALLS} calls that have ended, by function and outcome")?;
-    writeln!(text, "# TYPE {CALLS} counter")?;
+    write_description(
+        text,
+        CALLS,
+        "counter",
+        "calls that this node received from clients, by `namespace`, `function` and `code`: `ok`, `server_error` for a \
+         reply with a status of 500 or above, `cancelled` if the client disconnected, or an error code",
+    )?;
     let codes = CallOutcome::names();
     for (namespace, name, function) in rows {
         for (code, calls) in codes.iter().zip(&function.total.outcomes).filter(|(_, calls)| **calls > 0) {
@@ -53,12 +56,22 @@ fn write_metrics(text: &mut String, rows: &[(&str, &str, &FunctionHistory)]) -> 
             writeln!(text, "{CALLS}{{{labels}}} {calls}")?;
         }
     }
-    writeln!(text, "\n# HELP {DURATION} from a call's request to the head of its reply, by function")?;
-    writeln!(text, "# TYPE {DURATION} histogram")?;
+    writeln!(text)?;
+
+    write_description(
+        text,
+        DURATION,
+        "histogram",
+        "time until the head of the reply, without refused calls, by `namespace` and `function`",
+    )?;
     for (namespace, name, function) in rows {
         write_histogram(text, &format!("namespace=\"{namespace}\",function=\"{name}\""), &function.total)?;
     }
     writeln!(text)
+}
+
+fn write_description(text: &mut String, name: &str, kind: &str, help: &str) -> fmt::Result {
+    writeln!(text, "# HELP {name} {help}\n# TYPE {name} {kind}")
 }
 
 fn write_histogram(text: &mut String, labels: &str, tally: &Tally) -> fmt::Result {

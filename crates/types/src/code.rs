@@ -4,36 +4,42 @@
 use serde::{Deserialize, Serialize};
 
 /// What went wrong: the `code` of error responses.
+///
+/// The first paragraph of each variant's doc comment is its text in `docs/reference/errors.md`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Code {
-    /// The request can never succeed as it was sent.
+    /// The request is invalid, and can never succeed as it was sent.
     BadRequest,
-    /// Missing or wrong credentials.
+    /// Credentials are missing or wrong.
     Unauthenticated,
-    /// The caller is known but lacks the permission.
+    /// The credentials lack the permission.
     Forbidden,
     /// The function, version, node or route does not exist.
     NotFound,
-    /// The state has changed since the caller read it, or the name is taken.
+    /// The state has changed since the client read it, or the name is taken.
     Conflict,
-    /// A body, header list or artifact over its limit.
+    /// A body, header list or artifact exceeds its limit.
     TooLarge,
-    /// The caller's own limit; the platform does not retry on another node.
+    /// The client exceeds its own limit.
+    ///
+    /// The platform does not retry on another node.
     RateLimited,
-    /// The cluster's limit: queues are full, or the deadline cannot be met.
+    /// Queues are full, or the deadline cannot be met. Nothing ran.
     Overloaded,
-    /// The call's deadline passed.
+    /// The call timed out.
     DeadlineExceeded,
-    /// No node can serve this now: no quorum, no worker, draining.
+    /// There is no quorum, or no node accepts the call. Nothing ran.
     Unavailable,
-    /// The request was sent, and whether it took effect is unknown.
+    /// The request was sent to a node that failed, and may have taken effect. Repeat it only if that is harmless.
     OutcomeUnknown,
-    /// The worker's catalog is older than the call's revision; another worker may take the call.
+    /// The node has not yet applied a change that the call needs. Nothing ran.
+    ///
+    /// Its catalog is older than the call's revision; another worker may take the call.
     Behind,
-    /// The function trapped, crashed or sent an invalid reply.
+    /// The function trapped, crashed or sent an invalid response. The status is 500 with `onrush serve`.
     FunctionFailed,
-    /// A bug in the platform.
+    /// A bug in Onrush.
     Internal,
 }
 

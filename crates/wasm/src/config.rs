@@ -14,94 +14,106 @@ const RESIDENT_DIVISOR: u64 = 8;
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Config {
-    /// Maximum number of concurrent instances per engine; WASI 0.2 and 0.3 each have one. 0: 64 per core, at least 256
-    /// and at most 2,048. Fewer where the process has too little address space.
+    /// Maximum number of concurrent instances, for each of WASI 0.2 and 0.3; fewer with
+    /// [little address space](docs/reference/settings.md#memory-of-the-node). Further calls go to another node, then
+    /// get 503. 0: 64 per core, from 256 to 2048.
     pub instances: u32,
-    /// The share of these instances that one function may use, in percent.
+    /// Percentage of the instances that one function can use. Further calls go to another node, then get 503.
     pub function_share: u8,
-    /// The interval of epoch ticks: how often a guest that computes yields to others, and how late it can be stopped.
+    /// Compute time after which a call yields to others, and at which timeouts take effect. The first tick on an idle
+    /// node can take five times as long.
+    ///
+    /// This is the interval of wasmtime's epochs.
     #[serde(with = "humantime_serde")]
     pub tick: Duration,
-    /// Functions whose calls compute for at most this long on average run on the thread that has the request, because
-    /// offloading a call costs as much as a tiny function itself. A call that takes longer moves to the guest threads.
-    /// Zero: all calls are offloaded.
+    /// A function that computes at most this long on average runs on the thread of its request. A call that takes
+    /// longer moves to the guest threads. `0s`: never.
+    ///
+    /// Offloading a call costs as much as a tiny function itself.
     #[serde(with = "humantime_serde")]
     pub quick: Duration,
-    /// Versions whose calls have computed for this long in total, without quick calls, are compiled a second time, to
-    /// code without epoch checks that is up to a tenth faster. Zero: never. Does not apply to functions with `reuse`
-    /// or `streaming`, for WASI 0.3, or to CGI programs.
+    /// Total compute time, without quick calls, after which a version is
+    /// [recompiled](docs/internals/adr/0024-second-compilation-without-epochs.md) to code that is up to a tenth faster.
+    /// Does not apply to functions with `reuse` or `streaming`, to WASI 0.3, or to CGI programs. `0s`: never.
+    ///
+    /// The faster code has no epoch checks.
     #[serde(with = "humantime_serde")]
     pub tier_up: Duration,
-    /// Calls on code without epoch checks do not yield at a tick. One that computes for longer than this without a
-    /// pause loses its compute slot to others, continues beside them, and its function returns to the code with
-    /// epochs for a while.
+    /// How long a call of a recompiled version computes before other calls start beside it.
+    ///
+    /// Code without epoch checks does not yield at a tick. After this time the call loses its compute slot, and its
+    /// function returns to the code with epochs for a while.
     #[serde(rename = "longest-stretch", with = "humantime_serde")]
     pub max_uninterrupted: Duration,
-    /// Maximum linear memory of all instances together, in bytes. 0: half of the memory that this process may use,
-    /// which is read again periodically.
+    /// Maximum linear memory of all instances together; beyond it, `memory.grow` fails. 0: half of
+    /// [the node's memory](docs/reference/settings.md#memory-of-the-node).
     #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub memory_total: u64,
-    /// Maximum number of elements in one table.
+    /// Maximum number of elements in a table; beyond it, `table.grow` fails.
     pub table_elements: usize,
-    /// Maximum number of core instances, of tables and of memories that one component instance may have.
+    /// Maximum number of core instances, of tables and of memories in a component. A component with more cannot start.
     pub core_instances: usize,
-    /// Maximum number of handles that a guest may hold.
+    /// Maximum number of open handles of an instance; beyond it, the function traps.
     pub handles: usize,
-    /// Maximum number of bytes that a guest may pass in one call of the host.
+    /// Maximum size of the data in one host call; beyond it, the function traps.
     #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub host_call_bytes: usize,
-    /// Maximum number of random bytes that a guest may request at once.
+    /// Maximum number of random bytes in one host call; beyond it, the function traps.
     #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub random_bytes: u64,
-    /// Maximum size of a header list in the host's memory, which is about twice its size on the wire.
+    /// Maximum size of a header list in the host's memory, which is about twice its size on the wire. A larger one
+    /// fails the call.
     #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub header_bytes: usize,
-    /// Maximum size of one part of a reply's body, in bytes. Two of them are buffered per call.
+    /// Maximum size of a chunk of a response. Two are buffered per call; then the function waits.
     #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub reply_chunk: usize,
-    /// Replies of at most this many bytes that are complete at once are sent in one piece.
+    /// Complete responses up to this size are sent in one piece.
     #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub whole_reply: usize,
-    /// Maximum length of a line of a guest's output, in bytes; longer ones are truncated.
+    /// Maximum length of a line of output; longer ones are truncated.
     #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub log_line: usize,
-    /// A quick function that is called again within this time has its next instances prewarmed, when its thread is
-    /// idle. Zero: never.
+    /// A quick function that is called again within this time has its next instance prewarmed while its thread is idle.
+    /// `0s`: never.
     #[serde(rename = "ahead", with = "humantime_serde")]
     pub prewarm_within: Duration,
-    /// Maximum number of idle instances per version.
+    /// Maximum number of idle or prewarmed instances per version.
     pub idle_instances: usize,
-    /// How long an idle instance is kept.
+    /// How long an idle or prewarmed instance is kept.
     #[serde(with = "humantime_serde")]
     pub idle_time: Duration,
-    /// With `streaming`: how long a reply may make no progress once its head is sent.
+    /// With `streaming`: how long a response may make no progress after its head before the call is aborted.
     #[serde(with = "humantime_serde")]
     pub stream_idle: Duration,
-    /// Allows wasmtime to find dirty pages with `PAGEMAP_SCAN`. It does so only if a test shows that the kernel
-    /// reports all of them.
+    /// Whether [only the written pages](docs/guides/wasm.md#memory) of a slot are reset, if the kernel reports them
+    /// reliably.
+    ///
+    /// wasmtime finds them with `PAGEMAP_SCAN`, which is used only if a test shows that the kernel reports all of them.
     pub pagemap_scan: bool,
-    /// Linear memory that a slot of the pool keeps resident between two instances, in bytes. Clearing what the
-    /// previous instance wrote costs a fifth of returning the memory to the system and faulting it in again. Applies
-    /// only with a reliable `PAGEMAP_SCAN`; otherwise little is kept. Less where all slots of an engine would keep more
-    /// than an eighth of the node's memory.
+    /// Cleared memory that a slot keeps for its next instance; little is kept unless `pagemap-scan` is in effect. The
+    /// slots for WASI 0.2 and for 0.3 each keep at most an eighth of the node's memory.
+    ///
+    /// Clearing what the previous instance wrote costs a fifth of returning the memory to the system and faulting it in
+    /// again.
     #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub keep_resident: u64,
-    /// The memory of unused slots, per engine and in bytes, from which on a function gets the slot of another function
-    /// instead of a new one. Not a limit: after a burst of calls, each slot that it needed keeps its memory.
+    /// Memory of unused slots, for each of WASI 0.2 and 0.3, above which slots are reused across functions. Not a
+    /// limit: after a burst of calls, each slot that it needed keeps its memory.
     #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub keep_resident_total: u64,
-    /// Maximum size of a component in bytes.
+    /// Maximum size of a component; beyond it, the deploy is refused.
     #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub component_bytes: u64,
-    /// Maximum time to compile one component.
+    /// Maximum time to compile a component; beyond it, the deploy is refused.
     #[serde(with = "humantime_serde")]
     pub compile_time: Duration,
-    /// Maximum address space of the compiler process, in bytes.
+    /// Maximum address space of the compiler process; beyond it, the deploy is refused.
     #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub compile_memory: u64,
     /// Maximum number of components that wait to be compiled.
     pub compile_queue: usize,
-    /// Maximum size of the compiled code on disk, in bytes. The least recently used code is removed first.
+    /// Maximum size of the compiled code on disk. The least recently used code is removed first.
     #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub compiled_bytes: u64,
     /// Outgoing requests of functions.

@@ -9,25 +9,27 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Config {
-    /// Calls that compute at the same time. Defaults to the number of cores, and at least 2, because a call gets its
-    /// slot shortly before it runs on a core. A guest that waits for something returns its slot meanwhile.
+    /// Calls that compute concurrently. A call that waits for something returns its slot meanwhile. Default: one per
+    /// core, at least 2.
+    ///
+    /// At least 2, because a call gets its slot shortly before it runs on a core.
     pub slots: u32,
-    /// Further slots for namespaces without a computing call, so that their calls start although others keep the node
-    /// busy. The operating system shares the cores then.
+    /// Extra slots for namespaces without a computing call, so that their calls start although others keep the node
+    /// busy. The operating system then shares the cores. Default: one per core.
     pub spare_slots: u32,
-    /// Permits: calls that run at the same time, whether their guests compute or wait.
+    /// Permits: running calls, whether they compute or wait. Default: 64 per core, 256 to 2048.
     pub max_running: usize,
-    /// Maximum share of one function in the permits and in the queue, in percent.
+    /// Percentage of the permits and of the queue that one function can use.
     pub function_share: u8,
-    /// Maximum share of all functions of a namespace in the permits and in the queue, in percent.
+    /// Percentage of the permits and of the queue that one namespace can use.
     pub namespace_share: u8,
     /// Lower bound of a function's adaptive limit. A function whose calls run out of time while they wait for
     /// something gets fewer permits, down to this many, and more again when its calls end in time.
     pub late_running: usize,
-    /// Calls in the queue. First attempts are refused at nine tenths of it, which leaves room for calls that another
-    /// node has refused.
+    /// Maximum number of calls in the queue. First attempts are refused at nine tenths of it, which leaves space for
+    /// calls that another node has refused.
     pub queue_calls: usize,
-    /// Bytes of buffered request bodies in the queue.
+    /// Maximum size of the buffered request bodies in the queue.
     pub queue_bytes: ByteSize,
     /// Queueing delay that is always acceptable (CoDel's target).
     #[serde(with = "humantime_serde")]
@@ -36,20 +38,20 @@ pub struct Config {
     /// growing queue is served newest first.
     #[serde(with = "humantime_serde")]
     pub delay_interval: Duration,
-    /// How long a queue may grow before it counts as an overload. A burst that ends earlier is served completely; in
-    /// an overload, `overload-wait` of calls is kept and the rest refused.
+    /// How long a queue may grow before its function counts as overloaded. A burst that ends earlier is served
+    /// completely.
     #[serde(with = "humantime_serde")]
     pub overload_patience: Duration,
-    /// Delay above which a queue that does not shrink is an overload, even if it does not grow.
+    /// Delay above which a queue that does not shrink counts as overloaded, even if it does not grow.
     #[serde(with = "humantime_serde")]
     pub delay_limit: Duration,
-    /// How long calls may wait in the queue of an overloaded function.
+    /// How long calls of an overloaded function may wait in the queue; the rest are refused.
     #[serde(with = "humantime_serde")]
     pub overload_wait: Duration,
-    /// Memory that the process may use before calls with a body are refused, in percent of the machine's memory or of
-    /// the control group's limit if that is lower. 0 disables the check.
+    /// Percentage of the [node's memory](docs/reference/settings.md#memory-of-the-node) above which calls with a body
+    /// are refused. 0: never.
     pub memory_share: u8,
-    /// Interval of the memory check.
+    /// Interval at which `memory-share` is checked.
     #[serde(with = "humantime_serde")]
     pub memory_interval: Duration,
     /// How long a call waits for this node's catalog to reach the revision that the call needs, before it is refused
@@ -60,12 +62,14 @@ pub struct Config {
     /// Calls that allow neither wait until the version is ready.
     #[serde(with = "humantime_serde")]
     pub switch_wait: Duration,
-    /// Prepared versions that are kept; the least recently used one is evicted first. Its memory is freed when no
-    /// calls arrive, or once as many evicted versions wait for that.
+    /// Versions that are kept ready for calls; the least recently used is evicted first. Versions with the same code
+    /// share one loaded copy.
+    ///
+    /// The memory of an evicted version is freed when no calls arrive, or once as many evicted versions wait for that.
     pub prepared_versions: usize,
-    /// Functions that are prepared before their first call: those with the newest versions.
+    /// Number of most recently deployed functions that are prepared before their first call.
     pub prefetch: usize,
-    /// Versions that are prepared at the same time.
+    /// Versions that are prepared concurrently.
     pub prepare_parallel: usize,
     /// Time limit for preparing one version, including the download of its artifact.
     #[serde(with = "humantime_serde")]
@@ -73,7 +77,7 @@ pub struct Config {
     /// Backoff after a version could not be prepared; doubles with each failure.
     #[serde(with = "humantime_serde")]
     pub prepare_backoff: Duration,
-    /// Maximum of that backoff.
+    /// Maximum backoff after a failed preparation.
     #[serde(with = "humantime_serde")]
     pub prepare_backoff_max: Duration,
     /// Limits of the functions' log lines.
@@ -118,20 +122,21 @@ impl Default for Config {
 pub struct LogConfig {
     /// Lines per function.
     pub lines: usize,
-    /// Bytes of text per function.
+    /// Size of the output per function.
     pub function_bytes: ByteSize,
-    /// Bytes of text in total. The function whose last line is oldest is evicted first.
+    /// Size of the output of all functions. The function that has been silent longest is evicted first.
     pub bytes: ByteSize,
-    /// Functions with log lines.
+    /// Maximum number of functions with output.
     pub functions: usize,
-    /// Maximum length of a line in bytes; the rest is cut off.
+    /// Maximum length of a line; longer ones are truncated.
     #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub line: usize,
-    /// Lines that a following reader may be behind before it misses some.
+    /// Lines that a follower may lag before it misses some.
     pub backlog: usize,
-    /// Functions that are followed at the same time.
+    /// Functions that can be followed concurrently.
     pub followed: usize,
-    /// Also writes each line to the node's own log, as `onrush dev` does.
+    /// Whether each line is also written to the [node's log](docs/reference/commands.md#logs-of-a-node), as with
+    /// `onrush dev`.
     pub print: bool,
 }
 

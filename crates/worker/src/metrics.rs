@@ -5,29 +5,17 @@ use onrush_types::Code;
 
 use crate::{call_counts::CountsSnapshot, refusal::RefusalReason};
 
-/// Calls that ended with the head of a reply or with an error, by `code` (`ok` for a reply).
 pub(crate) const CALLS: &str = "onrush_worker_calls_total";
-/// Calls that were refused before the function started, by `reason`.
 pub(crate) const REFUSED: &str = "onrush_worker_refused_calls_total";
-/// Calls that hold a slot.
 pub(crate) const COMPUTING: &str = "onrush_worker_computing_calls";
-/// Running calls that wait for a slot to go on.
 pub(crate) const RESUMING: &str = "onrush_worker_resuming_calls";
-/// Functions whose queue is an overload.
 pub(crate) const OVERLOADS: &str = "onrush_worker_overloaded_functions";
-/// Calls that hold a permit, whether they compute or wait for something.
 pub(crate) const RUNNING: &str = "onrush_worker_running_calls";
-/// Calls in the queue.
 pub(crate) const QUEUED: &str = "onrush_worker_queued_calls";
-/// Bytes of buffered request bodies in the queue.
 pub(crate) const QUEUED_BYTES: &str = "onrush_worker_queued_bytes";
-/// Time in the queue, in seconds. Calls that started at once do not count.
 pub(crate) const WAIT: &str = "onrush_worker_wait_seconds";
-/// How long calls held their permits, in seconds.
 pub(crate) const SERVICE: &str = "onrush_worker_service_seconds";
-/// Prepared versions, by `outcome`.
 pub(crate) const PREPARED: &str = "onrush_worker_prepared_versions_total";
-/// How long preparing a version took, in seconds.
 pub(crate) const PREPARE: &str = "onrush_worker_prepare_seconds";
 
 pub(crate) struct WorkerMetrics {
@@ -100,16 +88,28 @@ impl WorkerMetrics {
 }
 
 fn describe_metrics() {
-    describe_counter!(CALLS, "calls that ended with the head of a reply (code ok) or with an error");
-    describe_counter!(REFUSED, "calls that were refused before the function started, by reason");
-    describe_gauge!(COMPUTING, "calls that hold a slot, which is a core's worth of computing");
+    describe_counter!(
+        CALLS,
+        "calls that ended on this node, by `code`: `ok` for the head of a reply, or an error code"
+    );
+    describe_counter!(
+        REFUSED,
+        "calls that were refused before the function started, by `reason`: `draining`, `no_share` (of the function's \
+         `concurrency`), `calls` or `bytes` (the queue is full), `too_late` (the expected wait exceeds the deadline), \
+         `overload`, `displaced` (by another namespace), `late` (the deadline passed in the queue) or `memory`"
+    );
+    describe_gauge!(COMPUTING, "calls that hold a compute slot");
     describe_gauge!(RESUMING, "running calls that wait for a slot");
     describe_gauge!(OVERLOADS, "functions that get more calls than are served");
-    describe_gauge!(RUNNING, "calls in flight, whether they compute or wait for something");
+    describe_gauge!(RUNNING, "calls that hold a permit, whether they compute or wait");
     describe_gauge!(QUEUED, "calls in the queue");
     describe_gauge!(QUEUED_BYTES, "bytes of buffered request bodies in the queue");
     describe_histogram!(WAIT, Unit::Seconds, "time in the queue, for calls that had to wait");
-    describe_histogram!(SERVICE, Unit::Seconds, "time from the start of a call to the last byte of its reply");
-    describe_counter!(PREPARED, "versions that were fetched and compiled or unpacked, by outcome");
+    describe_histogram!(
+        SERVICE,
+        Unit::Seconds,
+        "time from the start of a call to the last byte of its reply, without the time in the queue"
+    );
+    describe_counter!(PREPARED, "versions that were fetched and compiled or unpacked, by `outcome`: `ok` or `failed`");
     describe_histogram!(PREPARE, Unit::Seconds, "time to prepare a version");
 }

@@ -8,9 +8,9 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Config {
-    /// Maximum number of unfinished runs per namespace.
+    /// Maximum number of unfinished [runs](docs/guides/workflows.md) per namespace; further ones get 429.
     pub runs: u32,
-    /// How long a run may take. After that, it fails.
+    /// How long a run may take before it fails; at most `[tune.calls] keep-results`.
     #[serde(with = "humantime_serde")]
     pub max_time: Duration,
 }

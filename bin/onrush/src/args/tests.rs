@@ -2,6 +2,8 @@ use clap::{CommandFactory as _, error::ErrorKind};
 
 use super::*;
 
+mod reference;
+
 fn parse(line: &str) -> Result<Cli, clap::Error> {
     Cli::try_parse_from(line.split_whitespace())
 }

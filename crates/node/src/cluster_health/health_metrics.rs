@@ -54,12 +54,15 @@ impl HealthCollector {
 }
 
 fn describe() {
-    describe_gauge!(HAS_QUORUM, "1 if the Raft group accepts writes");
-    describe_gauge!(LEADER, "the id of the Raft group's leader; 0 if there is none");
-    describe_gauge!(VOTERS, "number of voters of the Raft group");
-    describe_gauge!(LAG, "log entries that the Raft group's slowest responding voter has not applied");
-    describe_gauge!(MISSING_COPIES, "objects and artifacts with fewer copies than wanted");
-    describe_gauge!(MAY_STOP, "1 if all groups keep their quorum and all objects a copy without this member");
+    describe_gauge!(HAS_QUORUM, "1 if the Raft `group` accepts writes: `catalog`, `keys`, `objects` or `calls`");
+    describe_gauge!(LEADER, "id of the leader of the Raft `group`; 0 if there is none");
+    describe_gauge!(VOTERS, "voters of the Raft `group`");
+    describe_gauge!(LAG, "log entries that the slowest responding voter of the Raft `group` has not applied");
+    describe_gauge!(
+        MISSING_COPIES,
+        "objects and artifacts with too few copies; counted every 30 s, and less often where that takes long"
+    );
+    describe_gauge!(MAY_STOP, "1 if all groups keep their quorum and all objects a copy without this `member`");
 }
 
 #[expect(clippy::cast_precision_loss, reason = "a gauge need not be exact beyond 2^52")]

@@ -1,6 +1,5 @@
 use super::{resolve::parse_address, *};
 
-mod documented;
 mod problems;
 
 fn valid() -> RawSettings {

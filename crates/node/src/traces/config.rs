@@ -3,22 +3,21 @@
 use std::{num::NonZeroUsize, time::Duration};
 
 use http::Uri;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 /// Which calls have a trace, and where it is sent.
-#[derive(Debug, Clone, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct TraceConfig {
     /// An OpenTelemetry collector that accepts OTLP over gRPC, such as `http://127.0.0.1:4317`. There are no traces
     /// without it.
     pub collector: Option<CollectorUrl>,
-    /// Calls that take as long as this have a trace.
+    /// Calls that take at least this long are traced.
     #[serde(with = "humantime_serde")]
     pub slow: Duration,
-    /// One in this number of calls has a trace in any case; 0 for none. If the caller has a trace already, its
-    /// `traceparent` decides.
+    /// One in this many other calls is traced; 0: none. If the caller sends `traceparent`, its flag decides instead.
     pub one_in: u32,
-    /// Maximum number of calls whose traces wait to be sent. Those of further calls are dropped.
+    /// Maximum number of traces that wait to be sent; further ones are dropped.
     pub queue: NonZeroUsize,
 }
 
@@ -34,13 +33,19 @@ impl Default for TraceConfig {
 }
 
 /// The URL of a collector.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-#[serde(try_from = "String")]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
 pub struct CollectorUrl(Uri);
 
 impl CollectorUrl {
     pub(super) const fn uri(&self) -> &Uri {
         &self.0
+    }
+}
+
+impl From<CollectorUrl> for String {
+    fn from(url: CollectorUrl) -> Self {
+        url.0.to_string()
     }
 }
 

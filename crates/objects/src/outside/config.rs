@@ -13,27 +13,28 @@ use super::credentials::CredentialsFile;
 pub struct S3Config {
     /// The bucket, which must exist.
     pub bucket: String,
-    /// The address of the service, such as `https://minio.internal:9000`. Default: Amazon's in `region`.
+    /// The URL of the service, such as `https://minio.internal:9000`. Default: Amazon's in `region`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub endpoint: Option<String>,
-    /// The region. Default `us-east-1`.
+    /// The region of the bucket.
     #[serde(default = "default_region")]
     pub region: String,
-    /// A file with `aws_access_key_id = ...` and `aws_secret_access_key = ...`, as the tools of Amazon write it.
-    /// It may have `aws_session_token`, and is read again every ten seconds.
+    /// A file with `aws_access_key_id = ...`, `aws_secret_access_key = ...` and optionally `aws_session_token`, in the
+    /// profile `default` or else the first one. It is read every ten seconds, so another program can renew temporary
+    /// keys.
     pub credentials: PathBuf,
-    /// The folder in the bucket. Each cluster needs its own. Default `onrush`.
+    /// The folder in the bucket. Each cluster needs its own.
     #[serde(default = "default_folder")]
     pub folder: String,
-    /// A PEM file with authorities that are trusted beside the public ones.
+    /// A PEM file with certificate authorities that are trusted in addition to the public ones.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub authorities: Option<PathBuf>,
-    /// The id of the cluster that owns the folder, if this cluster should replace it as the owner.
+    /// The id of the cluster to replace as the [owner of the folder](docs/guides/objects.md#the-owner-of-the-folder).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub take_over: Option<String>,
-    /// Whether the content moves back to the disks of the nodes: they store new objects, and fetch all others from
-    /// the service. Default `false`.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    /// Whether the content moves [back to the disks](docs/guides/objects.md#back-to-the-disks): the nodes store new
+    /// objects, and fetch all others from the service.
+    #[serde(default)]
     pub read_only: bool,
 }
 

@@ -11,20 +11,21 @@ use serde::{Deserialize, Serialize};
 pub struct Config {
     /// The executable of bubblewrap.
     pub bubblewrap: PathBuf,
-    /// Files and folders of the host that programs may read. Missing ones are skipped.
+    /// Files and directories of the host that programs may read; missing ones are skipped. Your list replaces the
+    /// default.
     pub readable: Vec<PathBuf>,
-    /// Maximum size of `/tmp`, which counts as memory, and of one file, in bytes.
+    /// Maximum size of `/tmp`, which counts towards the function's `memory`, and of one file.
     #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub tmp_bytes: u64,
-    /// Maximum number of processes and threads.
+    /// Maximum number of processes and threads of an instance.
     pub processes: u32,
     /// Maximum number of open files per process.
     pub open_files: u64,
-    /// Maximum processor time, in percent of one core.
+    /// Maximum processor time of an instance, in percent of a core.
     pub cpu_percent: u32,
-    /// If the node runs as root: the first of the host's users that functions run as.
+    /// The first user id for programs, if the node runs as root.
     pub first_user: u32,
-    /// Number of users from `first_user` on.
+    /// Number of user ids for programs, from `first-user` on.
     pub users: u32,
     /// How long it may take to create the sandbox of a process.
     #[serde(with = "humantime_serde")]

@@ -19,15 +19,20 @@ pub struct StorageConfig {
     pub wal_total: ByteSize,
     /// Maximum number of open table files.
     pub open_files: u32,
-    /// Maximum size of a snapshot from a peer. A larger state could not be sent to a new node, so the catalog is full
-    /// at a quarter of this.
+    /// Maximum size of a snapshot from another node; for stores, at least twice `total-bytes`. The
+    /// [catalog](docs/reference/settings.md#catalog) is full at a quarter of it.
+    ///
+    /// A larger state could not be sent to a new node.
     pub max_snapshot: ByteSize,
-    /// Size of the log at which a snapshot replaces its older entries. A log may grow to the size of its snapshot, or
-    /// to a quarter more than the stored keys.
+    /// Size of the Raft log at which a snapshot replaces its older entries. The log may grow to the size of its
+    /// snapshot, or to a quarter more than the stored keys. Snapshots pause for 20 times as long as they take, up to 30
+    /// s, and the log grows meanwhile.
     pub max_log: ByteSize,
-    /// Maximum size of one read of the log. The first entry is returned whatever its size.
+    /// Maximum size of one read of the log.
+    ///
+    /// The first entry is returned whatever its size.
     pub max_read: ByteSize,
-    /// How long to wait for another process to release the data directory.
+    /// How long a starting node waits until another process has released the directory.
     #[serde(with = "humantime_serde")]
     pub lock_wait: Duration,
 }

@@ -9,33 +9,37 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct EgressConfig {
-    /// Networks that functions may reach although they are not public: `["10.1.0.0/16"]`. Every client that may deploy
-    /// can then reach everything in them that this node can reach.
+    /// Non-public networks that components, [programs](docs/guides/programs.md#other-hosts) and callbacks may reach,
+    /// such as `["10.1.0.0/16"]`. Every client that may deploy can then reach everything in them that this node can
+    /// reach.
     pub allow_networks: Vec<IpNetwork>,
-    /// Networks that functions may not reach, even if `allow_networks` contains them.
+    /// Networks that they may not reach, even within `allow-networks`: `destination-IP-prohibited`.
     pub deny_networks: Vec<IpNetwork>,
     /// A PEM file with certificate authorities that are trusted in addition to the public ones.
     pub authorities: Option<PathBuf>,
-    /// Maximum number of requests that one call may send.
+    /// Maximum number of requests per call; further ones fail with `HTTP-request-denied`.
     pub requests: u32,
-    /// Maximum number of concurrent requests of one version on this node.
+    /// Maximum number of concurrent requests of a version on a node; further ones fail with `connection-limit-reached`.
     pub at_once: usize,
-    /// Timeout for the DNS lookup, the TCP connection and the TLS handshake together.
+    /// Timeout for the DNS lookup, the TCP connection and the TLS handshake together: `connection-timeout`.
     #[serde(with = "humantime_serde")]
     pub connect_time: Duration,
-    /// Timeout for the head of a reply, and for each further part of its body.
+    /// Timeout for the head of a response (`HTTP-response-timeout`), and for each part of its body
+    /// (`connection-read-timeout`).
     #[serde(rename = "silence", with = "humantime_serde")]
     pub read_timeout: Duration,
-    /// How long an idle connection is kept for the next request of the same version; at most a minute. Zero: each
-    /// request has its own connection. The default is below the keep-alive timeouts of common servers.
+    /// How long an idle connection is kept for the next request of the same version; at most a minute. `0s`: a
+    /// connection per request.
+    ///
+    /// The default is below the keep-alive timeouts of common servers.
     #[serde(with = "humantime_serde")]
     pub idle_time: Duration,
     /// Maximum number of idle connections of all functions on this node.
     pub idle_connections: usize,
-    /// Maximum size of a reply's head in bytes; at least 8192.
+    /// Maximum size of the head of a response, at least 8KiB: `HTTP-response-header-section-size`.
     #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub head_bytes: usize,
-    /// Maximum size of a reply's body in bytes.
+    /// Maximum size of the body of a response: `HTTP-response-body-size`.
     #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub body_bytes: u64,
 }
