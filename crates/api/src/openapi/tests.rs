@@ -83,7 +83,7 @@ with the [permission](../operate/security.md) in the last column. Tokens and bac
 ";
 
 #[test]
-fn the_reference_lists_all_endpoints() {
+fn the_page_has_every_endpoint() {
     let row = |endpoint: &Endpoint| {
         let (method, operation) = describe_operation(endpoint);
         let parameters = operation["parameters"].as_array().unwrap().iter().filter(|one| one["in"] == "query");
