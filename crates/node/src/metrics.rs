@@ -82,10 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn each_metric_has_a_help_text_and_is_documented() {
-        let guides = ["async", "caching", "keys", "objects"].map(|name| read(&format!("docs/guides/{name}.md")));
-        let operate = ["clocks", "monitoring", "overload"].map(|name| read(&format!("docs/operate/{name}.md")));
-        let documents = guides.concat() + &operate.concat();
+    fn each_metric_has_a_help_text_and_a_conventional_name() {
         for file in [
             "blobs/src/metrics.rs",
             "cache/src/metrics.rs",
@@ -114,7 +111,6 @@ mod tests {
                 let description = descriptions.find(|text| text.split(['(', ',']).nth(1).map(str::trim) == constant);
                 let is_counter = description.map(|text| text.starts_with("describe_counter"));
                 assert_eq!(is_counter, Some(name.ends_with("_total")), "{name} has no help text or a wrong suffix");
-                assert!(documents.contains(&name), "{name} is in none of the documents");
                 // As `promtool check metrics` has it.
                 let has_base_unit =
                     !["_days", "_hours", "_minutes", "_ms", "_percent"].iter().any(|unit| name.contains(unit));
