@@ -14,8 +14,8 @@ use crate::{
 /// The name of the security scheme.
 const TOKEN_SCHEME: &str = "token";
 
-/// The OpenAPI document.
-pub(crate) fn document() -> Value {
+/// The OpenAPI document of a cluster. In an insecure one, no operation needs a token.
+pub(crate) fn document(is_private: bool) -> Value {
     let mut tags = Vec::new();
     let mut paths = Map::new();
     let mut schemas = Map::from_iter([("Error".to_owned(), json!(ErrorDocument::schema()))]);
@@ -24,6 +24,8 @@ pub(crate) fn document() -> Value {
         for endpoint in group.endpoints {
             let (method, mut operation) = describe_operation(&endpoint);
             operation["tags"] = json!([group.tag]);
+            let needs_token = is_private && endpoint.operation.requirement() != Requirement::Public;
+            operation["security"] = if needs_token { json!([{ TOKEN_SCHEME: [] }]) } else { json!([]) };
             // OpenAPI has no form for parameters that may contain `/`.
             paths.entry(endpoint.path.replace("{*", "{")).or_insert_with(|| json!({}))[method] = operation;
             schemas.extend(endpoint.schemas.into_iter().map(|(name, schema)| (name, json!(schema))));
@@ -32,7 +34,7 @@ pub(crate) fn document() -> Value {
     let schemas: Map<_, _> = schemas.iter().map(|(name, schema)| (name.clone(), flatten(schema, &schemas))).collect();
 
     let token = "A token of `onrush token create`, or of the identity provider. Insecure clusters need none.";
-    json!({
+    let mut document = json!({
         "openapi": "3.1.0",
         "info": {
             "title": "Onrush",
@@ -46,7 +48,21 @@ pub(crate) fn document() -> Value {
             "schemas": schemas,
             "securitySchemes": { TOKEN_SCHEME: { "type": "http", "scheme": "bearer", "description": token } },
         },
-    })
+    });
+    widen_unsigned(&mut document);
+    document
+}
+
+/// utoipa describes a `u32` as `int32`, which has only half of its range.
+fn widen_unsigned(value: &mut Value) {
+    if value["format"] == "int32" && value["minimum"] == 0 {
+        value["format"] = "int64".into();
+    }
+    match value {
+        Value::Object(fields) => fields.values_mut().for_each(widen_unsigned),
+        Value::Array(items) => items.iter_mut().for_each(widen_unsigned),
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
+    }
 }
 
 /// The method of an endpoint in lower case, and its operation object.
@@ -73,7 +89,6 @@ pub(crate) fn describe_operation(endpoint: &Endpoint) -> (String, Value) {
         Requirement::AnyToken => &[401],
         Requirement::InNamespace(_) | Requirement::InCluster(_) => &[401, 403],
     };
-    operation["security"] = if refusals.is_empty() { json!([]) } else { json!([{ TOKEN_SCHEME: [] }]) };
     for status in refusals {
         operation["responses"][status.to_string()] = json!(error_response(*status));
     }

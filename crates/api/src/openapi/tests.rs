@@ -18,7 +18,7 @@ fn walk(value: &Value, pointer: &str, visit: &mut impl FnMut(&Value, &str)) {
 
 #[test]
 fn all_references_resolve() {
-    let document = document();
+    let document = document(true);
     walk(&document, "", &mut |object, pointer| {
         if let Some(target) = object["$ref"].as_str() {
             assert!(document.pointer(target.trim_start_matches('#')).is_some(), "{pointer}: {target}");
@@ -44,7 +44,7 @@ fn each_parameter_and_each_field_has_a_description() {
         found
     };
     let mut missing = Vec::new();
-    walk(&document(), "", &mut |object, pointer| {
+    walk(&document(true), "", &mut |object, pointer| {
         let fields = object["properties"].as_object().into_iter().flatten().map(|(name, field)| (json!(name), field));
         let parameters = object["parameters"].as_array().into_iter().flatten().map(|one| (one["name"].clone(), one));
         let undescribed = fields.chain(parameters).filter(|(_, value)| !is_described(value));
@@ -54,16 +54,22 @@ fn each_parameter_and_each_field_has_a_description() {
 }
 
 #[test]
-fn only_public_operations_need_no_token() {
-    let document = document();
+fn only_public_operations_and_insecure_clusters_need_no_token() {
+    assert_eq!(document(false)["paths"]["/v1/functions"]["get"]["security"], json!([]));
+    let document = document(true);
     assert_eq!(document["components"]["securitySchemes"]["token"]["scheme"], "bearer");
     assert_eq!(document["paths"]["/v1/functions"]["get"]["security"], json!([{ "token": [] }]));
     assert_eq!(document["paths"]["/healthz"]["get"]["security"], json!([]));
 }
 
 #[test]
+fn unsigned_numbers_keep_their_range() {
+    assert_eq!(document(true)["components"]["schemas"]["Deploy"]["properties"]["reuse"]["format"], "int64");
+}
+
+#[test]
 fn flattened_structs_are_one_object() {
-    let schemas = &document()["components"]["schemas"];
+    let schemas = &document(true)["components"]["schemas"];
     for field in ["catalog_revision", "name", "digest", "timeout"] {
         assert!(schemas["Deployed"]["properties"][field].is_object(), "{field}");
     }

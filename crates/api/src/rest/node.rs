@@ -22,8 +22,8 @@ endpoints! {
 
 /// Returns the OpenAPI document.
 #[utoipa::path(get, path = "/openapi.json", responses((status = 200, body = AnyJson)))]
-async fn get_openapi() -> Json<Value> {
-    Json(crate::openapi::document())
+async fn get_openapi(State(api): State<Arc<Api>>) -> Json<Value> {
+    Json(crate::openapi::document(api.parts.authority.is_some()))
 }
 
 /// Returns the node's metrics in the text format of Prometheus.
