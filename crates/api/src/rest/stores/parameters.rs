@@ -19,7 +19,7 @@ pub(super) struct Page {
     /// The last key of the previous page.
     after: Option<String>,
     /// Maximum entries of the page.
-    limit: Option<u32>,
+    limit: Option<usize>,
 }
 
 #[derive(IntoParams)]
