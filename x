@@ -9,6 +9,8 @@ cache=${XDG_CACHE_HOME:-$HOME/.cache}/onrush
 readonly root target cache
 readonly MIN_RUST=1.95
 
+# shellcheck source=scripts/lib/build.sh
+source "$root/scripts/lib/build.sh"
 # shellcheck source=scripts/lib/packages.sh
 source "$root/scripts/lib/packages.sh"
 
@@ -168,13 +170,13 @@ chaos() {
       [[ $(id -u) == 0 || " $* " =~ \ (list|--help|--compose)\  ]] ||
         die "network and mount namespaces need root: run 'sudo -E ./x chaos nodes', or './x chaos seeds', which does not"
       need_packages "to inject network, disk and clock faults" iproute2 util-linux libfaketime strace
-      cargo build --quiet --locked -p onrush -p onrush-chaos
+      build_binaries onrush onrush-chaos
       exec "$target/debug/onrush-chaos" --binary "$target/debug/onrush" --logs "$target/chaos" "$@"
       ;;
     routes)
       need_packages "to run servers behind the gateway" \
         python3 python3-flask python3-django gunicorn nodejs node-express golang-go php-cli
-      cargo build --quiet --locked -p onrush
+      build_binaries onrush
       exec python3 -B "$root/tests/routes/run.py" --binary "$target/debug/onrush" "$@"
       ;;
     compose) exec "$root/tests/checks/compose.sh" "$@" ;;

@@ -12,6 +12,9 @@ readonly root target picture
 readonly CALLS=200 SIDE=160
 unset ONRUSH_API ONRUSH_TOKEN ONRUSH_GATEWAY ONRUSH_NAMESPACE
 
+# shellcheck source=scripts/lib/build.sh
+source "$root/scripts/lib/build.sh"
+
 once=no bin=
 while (($#)); do
   case $1 in
@@ -91,7 +94,7 @@ if [[ -z $bin ]]; then
   say "building onrush; the first build compiles RocksDB and wasmtime, which takes 10 to 20 minutes on two cores"
   # The dev profile: dependencies are optimised, and guests are as fast as in a release build, since Cranelift
   # compiles them. Cargo shows the progress.
-  cargo build --package onrush --bin onrush --locked
+  build_binaries onrush
   bin=$target/debug/onrush
 fi
 
