@@ -5,9 +5,10 @@ use std::{io, ops::Range};
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use onrush_catalog::{ArtifactError, ByteStream};
-use onrush_types::{ArtifactRef, Digest};
-use sha2::{Digest as _, Sha256};
+use onrush_types::ArtifactRef;
 use tracing::error;
+
+use crate::checksums::Sha256;
 
 /// The bytes of a stream in this range. Fails if the stream ends before the range does.
 pub(crate) fn slice(bytes: ByteStream, range: Range<u64>) -> ByteStream {
@@ -30,13 +31,13 @@ pub(crate) fn slice(bytes: ByteStream, range: Range<u64>) -> ByteStream {
 /// The bytes of a whole blob. The chunk that completes it is replaced by an error if the digest differs, so that no
 /// reader takes wrong bytes for the blob.
 pub(crate) fn verify_digest(bytes: ByteStream, artifact: ArtifactRef) -> ByteStream {
-    let mut hasher = Sha256::new();
+    let mut hasher = Sha256::default();
     let mut remaining = artifact.size;
     let check = move |chunk: io::Result<Bytes>| {
         let chunk = chunk?;
         hasher.update(&chunk);
         remaining -= chunk.len() as u64;
-        if remaining == 0 && Digest(hasher.finalize_reset().into()) != artifact.digest {
+        if remaining == 0 && hasher.digest() != artifact.digest {
             error!(digest = %artifact.digest, "content from another node or the S3 service is damaged");
             return Err(io::Error::new(io::ErrorKind::InvalidData, "the stored content does not match its sha256"));
         }

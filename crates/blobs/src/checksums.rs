@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use onrush_types::{ArtifactRef, Digest};
-use sha2::{Digest as _, Sha256};
+use ring::digest::{Context, SHA256};
 
 /// The size of a block. Part of the saved format.
 pub(crate) const BLOCK_BYTES: usize = 256 << 10;
@@ -33,6 +33,28 @@ impl BlockChecksums {
         let (checksums, rest) = bytes.as_chunks();
         let is_complete = rest.is_empty() && checksums.len() as u64 == blob_size.div_ceil(BLOCK_BYTES as u64);
         is_complete.then(|| Self(checksums.iter().copied().map(u32::from_le_bytes).collect()))
+    }
+}
+
+/// Computes the digest of a blob. On processors without SHA instructions, `ring` is faster than `sha2`.
+pub(crate) struct Sha256(Context);
+
+impl Default for Sha256 {
+    fn default() -> Self {
+        Self(Context::new(&SHA256))
+    }
+}
+
+impl Sha256 {
+    pub(crate) fn update(&mut self, bytes: &[u8]) {
+        self.0.update(bytes);
+    }
+
+    /// The digest of the bytes so far.
+    pub(crate) fn digest(&self) -> Digest {
+        let mut digest = Digest([0; 32]);
+        digest.0.copy_from_slice(self.0.clone().finish().as_ref());
+        digest
     }
 }
 
@@ -64,7 +86,7 @@ impl BlobHasher {
 
     /// Digest and size of the bytes so far.
     pub(crate) fn artifact(&self) -> ArtifactRef {
-        ArtifactRef { digest: Digest(self.sha256.clone().finalize().into()), size: self.size }
+        ArtifactRef { digest: self.sha256.digest(), size: self.size }
     }
 
     pub(crate) fn checksums(&self) -> BlockChecksums {
@@ -75,6 +97,8 @@ impl BlobHasher {
 
 #[cfg(test)]
 mod tests {
+    use sha2::Digest as _;
+
     use super::*;
 
     #[test]
@@ -83,6 +107,7 @@ mod tests {
         content.extend(b"123456789");
         let mut hasher = BlobHasher::default();
         content.chunks(100_003).for_each(|chunk| hasher.update(chunk));
+        assert_eq!(hasher.artifact().digest, Digest(sha2::Sha256::digest(&content).into()));
         let saved = hasher.checksums().encode();
         // The published check value of CRC-32.
         assert_eq!(saved[8..], 0xcbf4_3926_u32.to_le_bytes());

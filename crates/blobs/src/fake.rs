@@ -22,9 +22,8 @@ use onrush_catalog::{
 use onrush_types::{
     ArtifactRef, ClusterId, ClusterVersion, ClusterVersionRange, Digest, Label, NodeAddresses, NodeId, NodeInfo, Roles,
 };
-use sha2::{Digest as _, Sha256};
 
-use crate::{BlobReference, BlobReferences, ReferenceStream, RefreshCatalog};
+use crate::{BlobReference, BlobReferences, ReferenceStream, RefreshCatalog, checksums::BlobHasher};
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
@@ -32,7 +31,9 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// Digest and size of these bytes.
 pub fn artifact_of(bytes: &[u8]) -> ArtifactRef {
-    ArtifactRef { digest: Digest(Sha256::digest(bytes).into()), size: bytes.len() as u64 }
+    let mut hasher = BlobHasher::default();
+    hasher.update(bytes);
+    hasher.artifact()
 }
 
 /// These bytes as a stream of chunks.

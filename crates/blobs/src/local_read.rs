@@ -6,7 +6,6 @@ use std::{
     fs::File,
     io,
     ops::Range,
-    os::unix::fs::FileExt as _,
     sync::{Arc, Mutex, PoisonError, Weak},
     time::Duration,
 };
@@ -15,6 +14,10 @@ use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 use onrush_catalog::{ArtifactError, ByteStream};
 use onrush_types::{ArtifactRef, Digest};
+use rustix::{
+    buffer::spare_capacity,
+    io::{pread, retry_on_intr},
+};
 use tracing::warn;
 
 use crate::{
@@ -191,8 +194,7 @@ impl BlockReader {
         let end = (start + self.chunk_bytes).min(self.range.end.next_multiple_of(block)).min(self.size);
         let index_of = |offset: u64| usize::try_from(offset - start).map_err(io::Error::other);
 
-        let mut blocks = vec![0; index_of(end)?];
-        self.file.read_exact_at(&mut blocks, start)?;
+        let blocks = read_exactly(&self.file, start, index_of(end)?)?;
         if !self.checksums.matches(start, &blocks) {
             return Err(io::Error::new(io::ErrorKind::InvalidData, format!("the block at byte {start} is damaged")));
         }
@@ -202,4 +204,17 @@ impl BlockReader {
         self.range.start = chunk_end;
         Ok((chunk, self))
     }
+}
+
+/// Unlike `read_exact_at`, this needs no buffer that was filled with zeros first.
+fn read_exactly(file: &File, offset: u64, length: usize) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::with_capacity(length);
+    while bytes.len() < length {
+        let position = offset + bytes.len() as u64;
+        if retry_on_intr(|| pread(file, spare_capacity(&mut bytes), position))? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+    }
+    bytes.truncate(length);
+    Ok(bytes)
 }
