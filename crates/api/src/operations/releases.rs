@@ -135,10 +135,11 @@ impl Api {
             // A repeated request returns its first outcome, whatever the target is.
             None if is_repeated => alias.target.clone(),
             None => {
-                let why = format!(
-                    "alias {} of {} has no previous version that still exists; it points to {}",
-                    name.alias, name.function, alias.target
-                );
+                let state = match alias.previous {
+                    Some(_) => "is at its previous version already",
+                    None => "has no previous version that still exists",
+                };
+                let why = format!("alias {} of {} {state}; it points to {}", name.alias, name.function, alias.target);
                 return Err(ApiError::new(Code::Conflict, why));
             }
         };

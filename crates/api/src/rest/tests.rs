@@ -323,6 +323,8 @@ async fn a_version_is_published_and_an_alias_is_set_and_rolled_back() {
     assert_eq!((&listed[0]["to"], &listed[0]["previous"]), (&json!("1=90,2=10"), &json!(1)));
     let (_, back) = json_of(ask(&bench, "POST", &format!("{live}/rollback"), "").await).await;
     assert_eq!((&back["to"], &back["changed"], &back["function"]), (&json!("1"), &json!(true), &json!("hello")));
+    let (_, again) = json_of(ask(&bench, "POST", &format!("{live}/rollback"), "").await).await;
+    assert!(again["message"].as_str().unwrap().contains("is at its previous version already"), "{again}");
     let answer = ask(&bench, "POST", &format!("{HELLO}/invoke?qualifier=live"), "ping").await;
     assert_eq!(answer.status(), 200);
 
