@@ -1,5 +1,6 @@
 //! `/openapi.json`: the `#[utoipa::path]` of each handler, completed with what follows from its path and permission.
 
+pub(crate) mod enums; // the values of states and kinds
 pub(crate) mod schemas; // what the attributes of handlers refer to
 
 use serde_json::{Map, Value, json};

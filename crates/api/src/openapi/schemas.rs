@@ -82,6 +82,12 @@ pub(super) fn path_parameter(name: &str) -> Value {
 pub(crate) fn request_id() -> Object {
     let description = "A UUID with which the request can be repeated without making the change twice. If it is empty, \
                        the node generates one.";
-    let pattern = "^([0-9a-fA-F]{8}(-?[0-9a-fA-F]{4}){3}-?[0-9a-fA-F]{12})?$";
+    let pattern = "^([0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}|[0-9a-fA-F]{32})?$";
     ObjectBuilder::new().schema_type(Type::String).pattern(Some(pattern)).description(Some(description)).build()
+}
+
+/// The schema of a number of voters.
+pub(crate) fn voter_count() -> Object {
+    let schema = ObjectBuilder::new().schema_type(Type::Integer).enum_values(Some([1, 3, 5, 7]));
+    schema.description(Some("The number of voters.")).build()
 }

@@ -1,6 +1,7 @@
 use std::{collections::BTreeSet, fmt::Write as _};
 
 use onrush_reference::{assert_page, table};
+use regex::Regex;
 
 use super::*;
 
@@ -76,6 +77,25 @@ fn flattened_structs_are_one_object() {
     assert!(schemas["Trigger"]["properties"]["schedule"].is_object());
     assert_eq!(schemas["Deploy"]["required"], json!(["digest"]));
     assert_eq!(schemas["Deploy"]["additionalProperties"], false);
+}
+
+#[test]
+fn states_and_voter_counts_list_their_values() {
+    let document = document(true);
+    let schemas = &document["components"]["schemas"];
+    let state = schemas["AsyncCall"]["properties"]["state"]["$ref"].as_str().unwrap();
+    let states = &document.pointer(state.trim_start_matches('#')).unwrap()["enum"];
+    assert_eq!(*states, json!(["waiting", "running", "finished", "cancelled", "dead"]));
+    assert_eq!(schemas["SetVoters"]["properties"]["wanted"]["enum"], json!([1, 3, 5, 7]));
+}
+
+#[test]
+fn the_pattern_of_request_ids_agrees_with_their_parser() {
+    let pattern = Regex::new(&schemas::request_id().pattern.unwrap()).unwrap();
+    let uuid = "0193f1c2-7b5e-7c3a-9d4f-0A1B2C3D4E5F";
+    for text in ["", uuid, &uuid.replace('-', ""), &uuid.replacen('-', "", 1), &uuid[1..], "first", " "] {
+        assert_eq!(pattern.is_match(text), crate::convert::request_id(text).is_ok(), "{text:?}");
+    }
 }
 
 const INTRODUCTION: &str = "\

@@ -19,7 +19,7 @@ use utoipa::{IntoParams, ToSchema};
 use crate::{
     Api, ApiError,
     convert::{self, RouteText},
-    openapi::schemas::request_id,
+    openapi::schemas::{request_id, voter_count},
     operations::{DeployRequest, RouteRequest},
 };
 
@@ -149,7 +149,7 @@ pub(super) struct CallQuery {
 #[serde(deny_unknown_fields)]
 #[schema(as = SetVoters)]
 pub(super) struct VotersDocument {
-    /// 1, 3, 5 or 7.
+    #[schema(schema_with = voter_count)]
     pub(super) wanted: u32,
     #[serde(default)]
     #[schema(schema_with = request_id)]

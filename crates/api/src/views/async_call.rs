@@ -4,6 +4,8 @@ use onrush_proto::v1;
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use crate::openapi::enums::{CallState, DeadLetterReason};
+
 /// An asynchronous call without its request and its reply.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
 #[schema(as = AsyncCall)]
@@ -14,7 +16,8 @@ pub struct AsyncCallView {
     pub function: String,
     /// Its namespace.
     pub namespace: String,
-    /// `waiting`, `running`, `finished`, `cancelled` or `dead`.
+    /// The state.
+    #[schema(value_type = CallState)]
     pub state: String,
     /// Attempts that have begun.
     pub attempts: u32,
@@ -29,8 +32,9 @@ pub struct AsyncCallView {
     /// The status of the function's last answer.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub status: Option<u32>,
-    /// For dead letters: `retries_exhausted`, `too_old`, `permanent` or `function_gone`.
+    /// Why it has become a dead letter.
     #[serde(skip_serializing_if = "String::is_empty")]
+    #[schema(value_type = DeadLetterReason)]
     pub reason: String,
     /// For people: why the last attempt has failed.
     #[serde(skip_serializing_if = "String::is_empty")]

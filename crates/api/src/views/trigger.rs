@@ -5,6 +5,8 @@ use serde::Serialize;
 use serde_json::{Map, Value};
 use utoipa::ToSchema;
 
+use crate::openapi::enums::{LastCallState, TriggerKind, TriggerState};
+
 /// A schedule or another trigger, with what it does next and has done.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
 #[schema(as = Trigger)]
@@ -15,14 +17,16 @@ pub struct TriggerView {
     pub function: String,
     /// Their namespace.
     pub namespace: String,
-    /// `schedule`, `webhook`, `objects` or `nats`.
+    /// The kind.
+    #[schema(value_type = TriggerKind)]
     pub kind: String,
     /// The definition, as in a request that sets it. One member has the name of the kind.
     #[serde(flatten)]
     #[schema(value_type = onrush_types::TriggerDocument)]
     pub spec: Map<String, Value>,
-    /// `active`, `connecting`, `failing`, `paused`, `held` or `unknown`; empty if an older node has answered.
+    /// The state; missing if an older node has answered.
     #[serde(skip_serializing_if = "String::is_empty")]
+    #[schema(value_type = TriggerState)]
     pub state: String,
     /// The last failure or refused event since the trigger was changed.
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -41,8 +45,9 @@ pub struct TriggerView {
     /// The id of that call.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub last_call: String,
-    /// `waiting`, `running`, `dead` or `ended`.
+    /// The state of that call.
     #[serde(skip_serializing_if = "String::is_empty")]
+    #[schema(value_type = LastCallState)]
     pub last_state: String,
 }
 

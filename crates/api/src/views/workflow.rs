@@ -5,6 +5,8 @@ use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
 
+use crate::openapi::enums::{RunState, StepState};
+
 /// A workflow.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
 #[schema(as = Workflow)]
@@ -35,7 +37,8 @@ pub struct WorkflowRunView {
     pub workflow: String,
     /// Its namespace.
     pub namespace: String,
-    /// `running`, `finished`, `failed` or `cancelled`.
+    /// The state.
+    #[schema(value_type = RunState)]
     pub state: String,
     /// When it began, in milliseconds since the epoch.
     pub started_ms: u64,
@@ -61,7 +64,8 @@ pub struct WorkflowRunStepView {
     pub number: u32,
     /// What it does.
     pub action: String,
-    /// `pending`, `running`, `finished`, `failed` or `cancelled`.
+    /// The state.
+    #[schema(value_type = StepState)]
     pub state: String,
     /// When it began, in milliseconds since the epoch.
     #[serde(skip_serializing_if = "Option::is_none")]
