@@ -123,6 +123,13 @@ async fn a_json_log_has_only_json_lines_also_for_the_warning_of_insecure() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_setting_without_effect_is_accepted_with_a_warning() {
+    let mut cluster = Cluster::start_with(EXE, 1, "[tune.node]\nlarge-code-pages = true\n").await;
+    let log = cluster.members[0].running().log();
+    assert!(log.contains("large-code-pages has no effect"), "{log}");
+}
+
 /// Answers each request as a proxy without a node behind it does: HTTP/2 (RFC 9113) with a page.
 async fn answer_502(mut connection: TcpStream) -> std::io::Result<()> {
     const HEADERS: u8 = 1;
