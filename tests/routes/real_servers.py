@@ -39,6 +39,14 @@ ROUTES = [
     ("files", "/files/{*rest}", "", ["public", '{ use = "rewrite", to = "/pub/{rest}" }']),
 ]
 
+# PHP's built-in server sends a file for all paths below it. A route covers those only if the file has an extension, so
+# the manual asks for these routes.
+PHP_FILE_ROUTES = [
+    ("below-export", "/export/{*rest}", "", [AUTH]),
+    ("below-secret", "/u/{id}/secret/{*rest}", "", [AUTH]),
+    ("below-report", "/report/{*rest}", "GET", [AUTH]),
+]
+
 ORDINARY_PATHS = ["/", "/About/", "/a;jsessionid=1", "/a%2Fb", "/a//b", "/administrator", "/v1/x", "/files/a.txt"]
 
 
@@ -50,10 +58,9 @@ def write_files(directory: Path, files: dict[str, str]) -> None:
 
 def build_package(name: str, directory: Path) -> None:
     files = {"index.html": "public", "pub/a.txt": "public"}
-    files |= dict.fromkeys(["admin/index.html", "admin/users", "salaries.csv"], "PROTECTED")
+    protected = ["admin/index.html", "admin/users", "salaries.csv", "export", "report", "u/7/secret"]
+    files |= dict.fromkeys(protected, "PROTECTED")
     if name == "static":
-        # Not for PHP, which sends a file for all paths below it. Routes cover those only if they have an extension.
-        files |= dict.fromkeys(["export", "report", "u/7/secret"], "PROTECTED")
         write_files(directory / "public", files)
         shutil.copy(HERE.parents[1] / "examples/templates/static/server.py", directory)
     elif name == "php-files":
@@ -72,7 +79,7 @@ def check_server(node: Node, name: str, requests: list[Request], work: Path) -> 
     host = f"{name}.test"
     build_package(name, work / name)
     node.run("deploy", name, "--process", str(work / name), "--http")
-    for route, path, methods, filters in ROUTES:
+    for route, path, methods, filters in ROUTES + (PHP_FILE_ROUTES if name == "php-files" else []):
         node.set_route(f"{name}-{route}", name, host, path, methods, *filters)
     wait_until(lambda: node.send(host, Request("GET", "/admin/users").with_key()).is_protected, f"the server {name}")
 
