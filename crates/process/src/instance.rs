@@ -146,10 +146,8 @@ impl ProcessInstance {
         let output = [LogStream::Stdout, LogStream::Stderr]
             .map(|stream| LineWriter::new(Arc::clone(&template.log), stream, template.config.line));
         let [stdout_lines, stderr_lines] = output.clone();
-        if let (Some(stdout), Some(stderr)) = (child.stdout.take(), child.stderr.take()) {
-            tokio::spawn(copy_output(stdout, stdout_lines));
-            tokio::spawn(copy_output(stderr, stderr_lines));
-        }
+        let stdout = tokio::spawn(copy_output(child.stdout.take(), stdout_lines));
+        let stderr = tokio::spawn(copy_output(child.stderr.take(), stderr_lines));
         let group = ProcessGroup::of(&child);
         let exit = ExitWatcher {
             session: Arc::clone(&session),
@@ -161,7 +159,6 @@ impl ProcessInstance {
             _running: RunningProcess::new(),
         };
         tokio::spawn(exit.run(child));
-        let template = Arc::clone(template);
         let mut instance = Self {
             session,
             http_port,
@@ -172,10 +169,22 @@ impl ProcessInstance {
             program,
             _local_api: local_api,
             _egress: egress,
-            template,
+            template: Arc::clone(template),
         };
-        instance.start_cost = instance.wait_until_ready(clock).await?;
-        Ok(instance)
+        match instance.wait_until_ready(clock).await {
+            Ok(cost) => {
+                instance.start_cost = cost;
+                Ok(instance)
+            }
+            Err(why) => {
+                // The last lines name the cause, and may still be in the pipes. Killing the processes closes those,
+                // unless one has left the group.
+                drop(instance);
+                let copied = async { tokio::join!(stdout, stderr) };
+                tokio::time::timeout(template.config.stop_grace, copied).await.ok();
+                Err(why)
+            }
+        }
     }
 
     async fn wait_until_ready(&self, mut clock: StartClock) -> Result<StartCost, String> {
@@ -360,7 +369,8 @@ impl ExitWatcher {
 
 /// Copies output to the log until the program closes the pipe. The pipe is never closed here, because that would end a
 /// program that writes to it.
-async fn copy_output(mut pipe: impl AsyncRead + Send + Unpin, mut lines: LineWriter) {
+async fn copy_output(pipe: Option<impl AsyncRead + Send + Unpin>, mut lines: LineWriter) {
+    let Some(mut pipe) = pipe else { return };
     // An error ends the output like its normal end.
     tokio::io::copy(&mut pipe, &mut lines).await.ok();
     lines.end();

@@ -44,6 +44,17 @@ async fn a_prewarmed_process_gets_the_first_call_and_a_failed_start_is_explained
 }
 
 #[tokio::test]
+async fn a_failed_start_is_reported_after_its_last_output() {
+    // A process outside of the group writes only when the node has seen the program's exit.
+    let script = r#"#!/bin/bash
+        read -r < <(setsid bash -c 'echo; while kill -0 $0 2>&-; do :; done; echo "last words" >&2' $$); exit 3"#;
+    let bench = bench(Config { stop_grace: LONG, ..Config::default() }, script).await;
+    bench.prepared.start_one().await.unwrap_err();
+    let lines = bench.log.lines();
+    assert_eq!(lines.first().map(String::as_str), Some("last words"), "{lines:?}");
+}
+
+#[tokio::test]
 async fn concurrent_calls_have_a_process_each_up_to_the_limit() {
     let config = Config { instances: 3, ..Config::default() };
     // Each call waits until three processes are running.
