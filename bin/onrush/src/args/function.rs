@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use clap::Args;
+use clap::{Arg, ArgAction, Args};
 use onrush_types::{
     ArtifactRef, FlowLimits, FunctionSettings, FunctionSpec, QueueLimits, Rate, RuntimeKind, with_function_settings,
 };
@@ -93,14 +93,25 @@ pub(crate) struct DeployArgs {
     pub(crate) client: ClientArgs,
 }
 
+/// The description of a list is shared with the manifest, so it cannot say that its flag may be repeated.
+fn mark_repeatable(flag: Arg) -> Arg {
+    match (flag.get_action(), flag.get_help()) {
+        (ArgAction::Append, Some(help)) if !flag.is_positional() => {
+            let help = format!("{help} (repeatable)");
+            flag.help(help)
+        }
+        _ => flag,
+    }
+}
+
 with_function_settings! {
     serde = false, utoipa = false, clap = true;
     /// The settings of a function that is deployed without a manifest. The own fields are flags whose form differs from
     /// their setting.
     #[derive(Debug, Default, Args)]
-    #[command(next_help_heading = "Without a manifest")]
+    #[command(next_help_heading = "Without a manifest", mut_args = mark_repeatable)]
     pub(crate) struct SettingFlags {
-        /// Environment variable (repeatable)
+        /// Environment variable
         #[arg(short = 'e', long = "env", value_name = "K=V", value_parser = parse_pair, requires = "code")]
         env: Vec<(String, String)>,
         /// Asynchronous calls that start per time, such as 200/s; further ones wait. Default: no limit
