@@ -22,9 +22,8 @@ ask() {
 /// # Panics
 /// If it does not exist.
 pub fn component(name: &str) -> PathBuf {
-    let rebuilt = option_env!("ONRUSH_GUESTS_DIR").map(PathBuf::from);
     #[allow(clippy::disallowed_methods, reason = "set by `./x test`")]
-    let rebuilt = std::env::var("ONRUSH_GUESTS_DIR").ok().map(PathBuf::from).or(rebuilt);
+    let rebuilt = std::env::var("ONRUSH_GUESTS_DIR").ok().map(PathBuf::from);
     let crate_dir = Path::new(env!("CARGO_MANIFEST_DIR"));
     let committed = crate_dir.join(if matches!(name, "hostile" | "work" | "caller-p3" | "echo-c" | "spin-app") {
         "guests/prebuilt"
