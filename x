@@ -23,7 +23,7 @@ help() {
 
   demo [--once]     start a cluster of three nodes on loopback, call a function, run until Ctrl-C
                     (--once: stop by itself; the exit code is 0 if all checks passed)
-  test              all checks of CI: format, lints, tests, documentation, guests from source, Docker Compose
+  test              all checks of CI: format, lints, tests, documentation, Docker Compose
   bench [list | run ROW... | all | report] [--quick] [--beside FILE]
                     benchmarks against comparable systems; report writes docs/internals/benchmarks.md
                     (--beside: against another build of onrush, in turns)
@@ -35,7 +35,7 @@ help() {
                     write tables and plots into docs/internals/simulation
                     (takes minutes; --effort 10 is a quick version)
   fmt | lint        format the code; check format and lints, also of Python, shell, JavaScript and TypeScript
-  guests [NAME...]  build the example functions from source into examples/prebuilt
+  guests [NAME...]  build the example functions and the guests of tests into their folders "prebuilt"
   release [--binary FILE] [--out DIR] [--fast]
                     build a static binary, and make a tarball, a .deb and a wheel in target/dist (--fast: compress less)
   release --check   install and run each of them on a clean Debian, in containers

@@ -3,6 +3,7 @@
 #
 #   examples/build.sh [--out DIR] [NAME...]     all guests, or the named ones, into the folder "prebuilt" beside them,
 #                                               or into DIR
+#   examples/build.sh --check [NAME...]         fails if a guest in "prebuilt" was not built from its present source
 #
 # Guests in Rust, two ways, the first that works:
 #   1. a Rust whose wasm32-wasip2 target is installed (`rustup target add wasm32-wasip2`);
@@ -14,6 +15,7 @@ set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 root=$(dirname "$here")
 out=
+check=
 names=()
 
 say() { printf 'guests: %s\n' "$*" >&2; }
@@ -22,7 +24,8 @@ die() { say "$*"; exit 1; }
 while (($#)); do
   case $1 in
     --out) [[ $# -ge 2 ]] || die "--out needs a folder"; mkdir -p "$2"; out=$(cd "$2" && pwd); shift 2 ;;
-    -h | --help) sed -n '2,11s/^# \{0,1\}//p' "$0"; exit 0 ;;
+    --check) check=1; shift ;;
+    -h | --help) sed -n '2,12s/^# \{0,1\}//p' "$0"; exit 0 ;;
     -*) die "unknown option $1; see --help" ;;
     *) names+=("$1"); shift ;;
   esac
@@ -44,7 +47,39 @@ all_names() {
   done
 }
 
+# digest_of NAME: one digest of a guest's source and of its component in "prebuilt". NAME.digest keeps it.
+digest_of() (
+  cd "$(folder_of "$1")"
+  {
+    find . -name target -prune -o -type f \( -name '*.rs' -o -name 'Cargo.*' -o -name config.toml -o -name build.sh \
+      -o -name '*.wit' -o -name '*.c' -o -name '*.h' -o -name '*.ttf' -o -path './page/*' \) -print | LC_ALL=C sort
+    echo "../prebuilt/$1.wasm"
+    # Guests in C use the world of the Python template.
+    [[ -f Cargo.toml ]] || echo ../../../examples/templates/python/wit/function.wit
+  } | xargs -d '\n' sha256sum | sha256sum | cut -d' ' -f1
+)
+
+digest_file_of() { echo "$(dirname "$(folder_of "$1")")/prebuilt/$1.digest"; }
+
+# report_built NAME FOLDER
+report_built() {
+  [[ -n $out ]] || digest_of "$1" >"$(digest_file_of "$1")"
+  say "$2/$1.wasm: $(stat -c %s "$2/$1.wasm") bytes"
+}
+
 ((${#names[@]})) || mapfile -t names < <(all_names)
+
+if [[ -n $check ]]; then
+  outdated=()
+  for name in "${names[@]}"; do
+    folder_of "$name" >/dev/null
+    digest_of "$name" | cmp -s - "$(digest_file_of "$name")" || outdated+=("$name")
+  done
+  ((${#outdated[@]} == 0)) || die "changed since they were built: run './x guests ${outdated[*]}' and commit the result"
+  say "${#names[@]} components match their sources"
+  exit
+fi
+
 target=${ONRUSH_GUEST_TARGET_DIR:-${XDG_CACHE_HOME:-$HOME/.cache}/onrush/guests}
 mkdir -p "$target"
 
@@ -85,7 +120,7 @@ for name in "${names[@]}"; do
   if [[ -f $dir/build.sh ]]; then
     linker
     (cd "$dir" && ./build.sh "$to/$name.wasm")
-    say "$to/$name.wasm: $(stat -c %s "$to/$name.wasm") bytes"
+    report_built "$name" "$to"
     continue
   fi
   flags=$remap
@@ -99,5 +134,5 @@ for name in "${names[@]}"; do
   package=$(sed -n 's/^name = "\(.*\)"/\1/p' "$dir/Cargo.toml" | head -1)
   built=$target/$triple/release/${package//-/_}.wasm
   install -m 644 "$built" "$to/$name.wasm"
-  say "$to/$name.wasm: $(stat -c %s "$to/$name.wasm") bytes"
+  report_built "$name" "$to"
 done

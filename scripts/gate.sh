@@ -9,22 +9,22 @@ set -euo pipefail
 root=$(cd "$(dirname "$0")/.." && pwd)
 cd "$root"
 target=${ONRUSH_X_TARGET:-${CARGO_TARGET_DIR:-$root/target}}
-cache=${ONRUSH_X_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/onrush}
-readonly root target cache
+readonly root target
 
 # shellcheck source=scripts/lib/tools.sh
 source "$root/scripts/lib/tools.sh"
 
-# What tests start: sandboxes, wrong clocks, network namespaces, servers, and the interpreters of programs.
-readonly TEST_PACKAGES=(bubblewrap libfaketime iproute2 nats-server nginx-light curl nodejs perl python3)
+# What tests start: sandboxes, wrong clocks, network namespaces, servers, interpreters, and the C template's compiler.
+readonly TEST_PACKAGES=(
+  bubblewrap libfaketime iproute2 nats-server nginx-light curl nodejs perl python3 clang lld wasi-libc
+)
 
 passed=0 failed=0 skipped=0
 failures=() skips=()
 log=$(mktemp)
-guests_log=$(mktemp) guests_job=
 ONRUSH_SKIPS=$(mktemp)
 export ONRUSH_SKIPS
-trap 'rm -f "$log" "$guests_log" "$ONRUSH_SKIPS"; [[ -z $guests_job ]] || kill -- "-$guests_job" 2>/dev/null' EXIT
+trap 'rm -f "$log" "$ONRUSH_SKIPS"' EXIT
 
 # count PATTERN: sums the numbers before a word, over the summary lines of cargo test and nextest.
 count() {
@@ -85,51 +85,6 @@ format() {
   done
 }
 
-# A cache key for built guests: their sources, build scripts and compilers.
-guests_key() {
-  {
-    find examples tests/guests -type f -not -path '*/target/*' -not -path 'examples/prebuilt/*' \
-      \( -name '*.rs' -o -name '*.toml' -o -name '*.lock' -o -name '*.sh' -o -name '*.wit' -o -name '*.wat' -o -name '*.c' -o -name '*.h' \
-      -o -path '*/page/*' -o -name '*.ttf' \) \
-      -print0 2>/dev/null | sort -z | xargs -0 sha256sum
-    rustc --version
-    /usr/bin/rustc --version 2>/dev/null || true
-  } | sha256sum | cut -c 1-16
-}
-
-install_guest_compilers() {
-  if [[ ! -d $(rustc --print sysroot)/lib/rustlib/wasm32-wasip2/lib ]]; then
-    need_packages "to compile guests" rustc-web cargo-web rust-web-src wasi-libc lld
-  fi
-  need_packages "to compile guests with C" clang lld wasi-libc
-}
-
-# Tests use guests that are built from the present sources, not those in examples/prebuilt.
-build_guests() {
-  local dir=$1 part="$1.part"
-  if [[ -d $dir ]]; then echo "cached: $dir"; return; fi
-  rm -rf "$part"
-  mkdir -p "$part"
-  examples/build.sh --out "$part"
-  mv "$part" "$dir"
-  # Keep the five newest.
-  find "$(dirname "$dir")" -mindepth 1 -maxdepth 1 -type d -printf '%T@ %p\n' | sort -rn | tail -n +6 | cut -d' ' -f2- |
-    xargs -r rm -rf
-}
-
-# Guests compile on one core for most of the time, so they do it beside the next steps, in a process group of their own.
-start_guests() {
-  set -m
-  build_guests "$guests_dir" </dev/null >"$guests_log" 2>&1 &
-  guests_job=$!
-  set +m
-}
-
-report_guests() {
-  cat "$guests_log"
-  [[ -d $guests_dir ]]
-}
-
 # Test programs that use AWS's own Lambda runtime and SDK for Rust. Tests look for them in this directory.
 build_programs() {
   local program
@@ -158,15 +113,12 @@ run_tests() {
 
 document() { RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked; }
 
-guests_dir=$cache/guests-built/$(guests_key)
-
 step "format" format
-step "compilers for guests" install_guest_compilers
-start_guests
 step "lints" cargo clippy --workspace --all-targets --locked -- -D warnings
 step "lints of shell scripts" scripts/lint.sh shell
 step "lints of Python" scripts/lint.sh python
 step "lints of JavaScript and TypeScript" scripts/lint.sh javascript
+step "guests match their sources" examples/build.sh --check
 step "programs on lambda_runtime and aws-sdk-lambda" build_programs
 step "Debian packages" install_test_tools
 step "Python with awslambdaric, boto3 and compilers" use_venv python tests/programs/python.txt
@@ -174,10 +126,6 @@ python_dir=$(venv_path python tests/programs/python.txt)
 if [[ -f $python_dir/complete ]]; then export ONRUSH_PYTHON=$python_dir/bin/python; fi
 # Tests start programs of other packages, which have to be built first, with the same features.
 step "build" cargo build --workspace --all-targets --locked
-wait "$guests_job" || true
-guests_job=
-step "guests from source" report_guests
-if [[ -d $guests_dir ]]; then export ONRUSH_GUESTS_DIR=$guests_dir; fi
 step "tests" run_tests
 step "doc tests" cargo test --workspace --doc --locked --no-fail-fast
 step "unit tests of the image service" test_image_service

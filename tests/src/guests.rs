@@ -1,4 +1,4 @@
-//! Finds compiled functions: those that `./x test` has built from source, or the committed ones.
+//! Finds compiled functions: the committed ones, which `./x test` compares with their sources.
 
 use std::path::{Path, PathBuf};
 
@@ -22,15 +22,13 @@ ask() {
 /// # Panics
 /// If it does not exist.
 pub fn component(name: &str) -> PathBuf {
-    #[allow(clippy::disallowed_methods, reason = "set by `./x test`")]
-    let rebuilt = std::env::var("ONRUSH_GUESTS_DIR").ok().map(PathBuf::from);
     let crate_dir = Path::new(env!("CARGO_MANIFEST_DIR"));
     let committed = crate_dir.join(if matches!(name, "hostile" | "work" | "caller-p3" | "echo-c" | "spin-app") {
         "guests/prebuilt"
     } else {
         "../examples/prebuilt"
     });
-    let path = rebuilt.unwrap_or(committed).join(format!("{name}.wasm"));
+    let path = committed.join(format!("{name}.wasm"));
     assert!(path.is_file(), "{} does not exist: run `./x guests`", path.display());
     path
 }
