@@ -14,10 +14,8 @@ readonly root target
 # shellcheck source=scripts/lib/tools.sh
 source "$root/scripts/lib/tools.sh"
 
-# What tests start: sandboxes, wrong clocks, network namespaces, servers, interpreters, and the C template's compiler.
-readonly TEST_PACKAGES=(
-  bubblewrap libfaketime iproute2 nats-server nginx-light curl nodejs perl python3 clang lld wasi-libc
-)
+# What tests start: sandboxes, wrong clocks, network namespaces, servers, and the interpreters of programs.
+readonly TEST_PACKAGES=(bubblewrap libfaketime iproute2 nats-server nginx-light curl nodejs perl python3)
 
 passed=0 failed=0 skipped=0
 failures=() skips=()
@@ -111,7 +109,12 @@ run_tests() {
   fi
 }
 
-document() { RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked; }
+# With an example, dependencies have the features that they had for the lints, and are not checked again. The other
+# binaries have the names of their libraries.
+document() {
+  RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked --lib --example tour \
+    --bin={onrush,onrush-bench,onrush-chaos,onrush-confine}
+}
 
 step "format" format
 step "lints" cargo clippy --workspace --all-targets --locked -- -D warnings

@@ -26,10 +26,10 @@ async fn find_python() -> Option<String> {
 }
 
 /// Runs the script against the first gateway.
-async fn run_script(python: &str, cluster: &Cluster, options: &[&str]) {
+async fn run_script(python: &str, cluster: &Cluster) {
     let mut command = Command::new(python);
     command.arg(Path::new(ROOT).join("tests/clients/image_service.py")).arg(cluster.members[0].gateway());
-    command.args(options).stdin(Stdio::null()).kill_on_drop(true);
+    command.arg("--fill-quota").stdin(Stdio::null()).kill_on_drop(true);
     let output = tokio::time::timeout(Duration::from_secs(240), command.output()).await;
     let output = output.expect("the script ends in time").expect("the script can be started");
     let out = String::from_utf8_lossy(&output.stdout);
@@ -38,8 +38,8 @@ async fn run_script(python: &str, cluster: &Cluster, options: &[&str]) {
     assert!(output.status.success() && out.contains("all tests passed"), "{out}{err}");
 }
 
-/// Deploys the example's manifest with further settings, and the component that `./x test` has built.
-async fn deploy_from_source(cluster: &Cluster, settings: &str) {
+/// Deploys the example's manifest with further settings.
+async fn deploy_with(cluster: &Cluster, settings: &str) {
     let manifest = cluster.root().join("image-service/onrush.toml");
     let component = cluster.root().join("prebuilt/image-service.wasm");
     for file in [&manifest, &component] {
@@ -77,28 +77,20 @@ async fn uploads_expire_as_the_manifest_says() {
     for (settings, minutes) in
         [(String::new(), Some(30 * 24 * 60)), (setting("1h 30m"), Some(90)), (setting("never"), None)]
     {
-        deploy_from_source(&cluster, &settings).await;
+        deploy_with(&cluster, &settings).await;
         assert_eq!(upload_lifetime(&cluster).await, minutes, "{settings}");
     }
 
-    deploy_from_source(&cluster, &setting("3 moons")).await;
+    deploy_with(&cluster, &setting("3 moons")).await;
     let refusal = sign_upload(&cluster).await;
     assert!(refusal["message"].as_str().unwrap().contains("UPLOAD_TTL"), "{refusal}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_component_from_source_agrees_with_pillow() {
+async fn the_service_agrees_with_pillow_and_reports_a_full_quota() {
     let Some(python) = find_python().await else { return };
-    let cluster = Cluster::start(EXE, 3).await;
-    deploy_from_source(&cluster, "").await;
-    run_script(&python, &cluster, &[]).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_committed_component_agrees_with_pillow_and_reports_a_full_quota() {
-    let Some(python) = find_python().await else { return };
-    let cluster = Cluster::start_with(EXE, 1, "[tune.objects]\nmax-namespace = \"64MiB\"\n").await;
+    let cluster = Cluster::start_with(EXE, 3, "[tune.objects]\nmax-namespace = \"64MiB\"\n").await;
     let manifest = format!("{ROOT}/examples/image-service/onrush.toml");
     cluster.onrush(0, &["up", "-f", &manifest]).await.success();
-    run_script(&python, &cluster, &["--fill-quota"]).await;
+    run_script(&python, &cluster).await;
 }
