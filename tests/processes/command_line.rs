@@ -130,6 +130,27 @@ async fn a_setting_without_effect_is_accepted_with_a_warning() {
     assert!(log.contains("large-code-pages has no effect"), "{log}");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_misspelt_function_causes_a_warning_where_it_is_no_error() {
+    let cluster = Cluster::start(EXE, 1).await;
+    let hello = guests::component("hello").display().to_string();
+    let manifest = format!(
+        "[function.job]\nsource = {hello:?}\non-success = 'notify'\non-failure = 'notfy'\n\
+         [function.notify]\nsource = {hello:?}\n"
+    );
+    std::fs::write(cluster.root().join("onrush.toml"), manifest).unwrap();
+    let warning = "there is no function notfy.default. Did you mean notify?";
+
+    let up = cluster.onrush(0, &["up", "-f", cluster.root().to_str().unwrap()]).await;
+    assert!(up.code == 0 && up.stderr.contains(&format!("on-failure: {warning}")), "{up:?}");
+    assert!(!up.stderr.contains("on-success"), "{up:?}");
+
+    for (function, is_missing) in [("notfy", true), ("notify", false)] {
+        let redrive = cluster.onrush(0, &["dlq", "redrive", function]).await;
+        assert_eq!((redrive.code, redrive.stderr.contains("no function")), (0, is_missing), "{redrive:?}");
+    }
+}
+
 /// Answers each request as a proxy without a node behind it does: HTTP/2 (RFC 9113) with a page.
 async fn answer_502(mut connection: TcpStream) -> std::io::Result<()> {
     const HEADERS: u8 = 1;

@@ -27,9 +27,11 @@ pub(crate) fn read(path: &Path) -> Result<LocalArtifact, CliError> {
     let shown = path.display();
     let bytes = read_with_magic(path, WASM).map_err(|error| match error.kind() {
         io::ErrorKind::NotFound => CliError::bad_request(format!(
-            "{shown} does not exist. If it was not built yet, run `onrush build` or `onrush up`"
+            "{shown} does not exist. Check the path; if the function has a `build` command, `onrush build` runs it"
         )),
-        io::ErrorKind::IsADirectory => CliError::bad_request(format!("{shown} is a directory; expected a component")),
+        io::ErrorKind::IsADirectory => CliError::bad_request(format!(
+            "{shown} is a directory; expected a component. Deploy a program with runtime = \"process\" or --process"
+        )),
         _ => CliError::internal(format!("{shown}: {error}")),
     })?;
     if let Some(why) = find_problem(&bytes) {

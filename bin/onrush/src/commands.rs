@@ -10,6 +10,7 @@ mod deploy;
 mod dev;
 mod doctor;
 mod functions;
+mod ineffective_settings; // `deploy`: warnings about settings without the expected effect
 mod invoke;
 mod io_runtime; // the threads of `start` and `serve`
 mod kv;
@@ -19,7 +20,6 @@ mod new;
 mod object;
 mod recover;
 mod releases;
-mod replaced_variables; // `deploy`: variables of a program that nodes set themselves
 mod restore;
 mod routes;
 mod secret;

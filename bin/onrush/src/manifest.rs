@@ -120,7 +120,7 @@ impl Manifest {
     /// There is no `file`, and no manifest in the current directory or above it.
     pub(crate) fn find_project(file: Option<&Path>) -> Result<PathBuf, CliError> {
         if let Some(file) = file {
-            return Ok(file.to_owned());
+            return Ok(if file.is_dir() { file.join(DEFAULT_NAME) } else { file.to_owned() });
         }
         if find_manifest(Path::new(".")).is_some() {
             return Ok(PathBuf::from(DEFAULT_NAME));

@@ -58,7 +58,7 @@ pub(crate) struct StartArgs {
     /// Settings file
     #[arg(long, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
-    /// Name of the node [default: the host name]
+    /// Name of the node [default: the host name, and the peer port unless it is 7071]
     #[arg(long, value_name = "NAME")]
     pub(crate) name: Option<String>,
     /// Address of the gateway, for calls [default: 0.0.0.0:8080]

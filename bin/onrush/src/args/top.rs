@@ -14,7 +14,7 @@ Examples:
 
 Keys: c, e, r, l and n sort by calls, errors, refused calls, latency and name; the arrows scroll; q quits.")]
 pub(crate) struct TopArgs {
-    /// Only these functions: NAME[.NAMESPACE] [default: those with most calls and most failures]
+    /// Only these functions: NAME[.NAMESPACE] [default: those with most calls and most failures in all namespaces]
     pub(crate) functions: Vec<String>,
     /// Print the present numbers and exit; also without a terminal
     #[arg(long)]

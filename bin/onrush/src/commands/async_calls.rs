@@ -347,7 +347,7 @@ async fn redrive(context: &CommandContext, args: &LetterArgs, rate: Option<u32>)
         add(&mut total, &reply);
         // With a rate, the next ones begin after these.
         if !reply.more || rate.is_some() {
-            return print_change(context, total, "sent again");
+            return print_change(context, &filter, total, "sent again").await;
         }
     }
 }
@@ -360,7 +360,7 @@ async fn purge(context: &CommandContext, args: &LetterArgs) -> Result<(), CliErr
         let reply = client.calls().purge(PurgeRequest { filter: Some(filter.clone()) }).await?.into_inner();
         add(&mut total, &reply);
         if !reply.more {
-            return print_change(context, total, "deleted");
+            return print_change(context, &filter, total, "deleted").await;
         }
     }
 }
@@ -371,7 +371,19 @@ fn add(total: &mut DeadLettersReply, reply: &DeadLettersReply) {
     total.more = reply.more;
 }
 
-fn print_change(context: &CommandContext, total: DeadLettersReply, done: &str) -> Result<(), CliError> {
+async fn print_change(
+    context: &CommandContext,
+    filter: &DeadLetterFilter,
+    total: DeadLettersReply,
+    done: &str,
+) -> Result<(), CliError> {
+    // Not an error, because dead letters outlive their function.
+    if total.changed == 0
+        && let Ok(function) = parse_function_name(&filter.function, Some(&filter.namespace))
+        && let Some(why) = super::missing_function::describe_if_missing(context, &function).await
+    {
+        output::print_note(format_args!("warning: {why}"));
+    }
     if context.format == OutputFormat::Json {
         return output::print_json(&DeadLettersView::from(total));
     }

@@ -8,10 +8,13 @@ use onrush_api::{
     views::{DeployedView, NotReadyView, RouteSetView},
 };
 use onrush_proto::v1::{self, DeployRequest, DeployStep, DescribeRequest};
-use onrush_types::{Code, FunctionName, FunctionSpec, Label, RequestId, RuntimeKind};
+use onrush_types::{CallDestination, Code, FunctionName, FunctionSpec, Label, RequestId, RuntimeKind};
 use serde::Serialize;
 
-use super::{CommandContext, build, replaced_variables::replaced_variables, routes, triggers, workflows};
+use super::{
+    CommandContext, build, ineffective_settings::find_ineffective_settings, missing_function, routes, triggers,
+    workflows,
+};
 use crate::{
     args::{DeployArgs, OutputFormat, UpArgs},
     artifact::{self, LocalArtifact},
@@ -140,24 +143,38 @@ async fn deploy_functions(
 ) -> Result<Vec<DeployedView>, CliError> {
     functions.iter().try_for_each(check_queue_limits)?;
     let mut results = Vec::new();
-    for function in functions {
-        for variable in replaced_variables(&function.spec) {
-            output::print_note(format_args!(
-                "warning: {}: nodes set {variable} themselves, so its value has no effect. Remove it",
-                function.name
-            ));
+    for function in &functions {
+        for warning in find_ineffective_settings(&function.spec) {
+            output::print_note(format_args!("warning: {}: {warning}", function.name));
         }
         let progress = ProgressReporter::new(context.format);
-        upload(client, &function, &progress).await?;
+        upload(client, function, &progress).await?;
         let deployed = deploy(client, &function.name, spec_to_wire(&function.spec), None, &progress).await?;
         drop(progress);
-        check_limits_are_kept(&function, &deployed)?;
+        check_limits_are_kept(function, &deployed)?;
         if context.format == OutputFormat::Table {
             report(client, &function.name, &deployed).await?;
         }
         results.push(deployed);
     }
+    for function in &functions {
+        warn_of_missing_destinations(context, function).await;
+    }
     Ok(results)
+}
+
+/// A missing destination is not an error, because it may be deployed next.
+async fn warn_of_missing_destinations(context: &CommandContext, function: &FunctionToDeploy) {
+    let policy = &function.spec.async_policy;
+    for (key, destination) in [("on-success", &policy.on_success), ("on-failure", &policy.on_failure)] {
+        let Some(Ok(CallDestination::Function(name))) = destination.as_ref().map(|text| text.parse()) else {
+            continue;
+        };
+        let destination = FunctionName::new(function.name.namespace.clone(), name);
+        if let Some(why) = missing_function::describe_if_missing(context, &destination).await {
+            output::print_note(format_args!("warning: {}: {key}: {why}", function.name));
+        }
+    }
 }
 
 async fn upload(client: &ApiClient, function: &FunctionToDeploy, progress: &ProgressReporter) -> Result<(), CliError> {

@@ -19,15 +19,29 @@ pub(super) async fn add_suggestion(context: &CommandContext, function: &str, err
         return error;
     };
     // Without an answer, or without the permission to list functions, the error is shown as it is.
-    let Ok(Ok(known)) = timeout(LIST_TIMEOUT, list_functions(context)).await else { return error };
+    let request = ListRequest { namespace: String::new(), fresh: false };
+    let Ok(Ok(known)) = timeout(LIST_TIMEOUT, list_functions(context, request)).await else { return error };
     match find_similar_function(&function, &known) {
         Some(similar) => CliError::new(Code::NotFound, format!("{message}. Did you mean {}?", gateway_name(similar))),
         None => error,
     }
 }
 
-async fn list_functions(context: &CommandContext) -> Result<Vec<FunctionName>, CliError> {
-    let request = ListRequest { namespace: String::new(), fresh: false };
+/// Says that a function does not exist, for commands that succeed without it. `None` if it exists, or if the client
+/// cannot tell.
+pub(super) async fn describe_if_missing(context: &CommandContext, function: &FunctionName) -> Option<String> {
+    // With the namespace, a token that may not read it gets an error instead of an incomplete list.
+    let request = ListRequest { namespace: function.namespace.to_string(), fresh: true };
+    let known = timeout(LIST_TIMEOUT, list_functions(context, request)).await.ok()?.ok()?;
+    if known.contains(function) {
+        return None;
+    }
+    let similar = find_similar_function(function, &known).map(gateway_name);
+    let suggestion = similar.map(|name| format!(". Did you mean {name}?")).unwrap_or_default();
+    Some(format!("there is no function {function}{suggestion}"))
+}
+
+async fn list_functions(context: &CommandContext, request: ListRequest) -> Result<Vec<FunctionName>, CliError> {
     let functions = context.connect().await?.functions().list(request).await?.into_inner().functions;
     let names = functions
         .iter()

@@ -143,7 +143,13 @@ pub(super) async fn set_routes(
             Ok(set) => done.push(set),
             Err(CliError::Failed { code, message }) => {
                 first_code.get_or_insert(code);
-                refusals.push(message);
+                // Other refusals name the route themselves.
+                let is_forbidden = code == Code::Forbidden;
+                refusals.push(if is_forbidden {
+                    format!("cannot set route {}: {message}", route.name)
+                } else {
+                    message
+                });
             }
             Err(other @ (CliError::Unreachable(_) | CliError::Usage(_) | CliError::OutputClosed)) => {
                 return (done, Err(other));

@@ -150,5 +150,6 @@ fn check_advertised_host(host: &str) -> Result<(), String> {
 }
 
 fn is_host_and_port(text: &str) -> bool {
-    text.rsplit_once(':').is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok_and(|port| port > 0))
+    let is_host = |host: &str| !host.is_empty() && !host.contains(['/', ' ', '\t']);
+    text.rsplit_once(':').is_some_and(|(host, port)| is_host(host) && port.parse::<u16>().is_ok_and(|port| port > 0))
 }

@@ -108,6 +108,17 @@ fn listen_addresses_have_short_forms() {
 }
 
 #[test]
+fn a_seed_is_one_host_and_its_port() {
+    let resolve = |seed: &str| RawSettings { seeds: Some(vec![seed.into()]), ..valid() }.resolve();
+    for seed in ["node1:7071", "10.0.0.1:7071", "[fd00::1]:7071"] {
+        assert!(resolve(seed).is_ok(), "{seed}");
+    }
+    for seed in ["http://node1:7071", "node1:7071 node2:7071", ":7071", "node1"] {
+        assert!(resolve(seed).unwrap_err()[0].to_string().contains("expected HOST:PORT"), "{seed}");
+    }
+}
+
+#[test]
 fn an_advertised_host_has_no_port() {
     for host in ["node1", "10.0.0.1", "fd00::1", "[fd00::1]"] {
         assert!(RawSettings { advertise: Some(host.into()), ..valid() }.resolve().is_ok(), "{host}");
