@@ -12,7 +12,7 @@ pub(super) fn find_ineffective_settings(spec: &FunctionSpec) -> Vec<String> {
     let mut warnings: Vec<_> =
         replaced.map(|name| format!("nodes set {name} themselves, so its value has no effect. Remove it")).collect();
     warnings.extend(spec.environment.keys().filter(|name| !is_shell_name(name)).map(|name| {
-        format!("a `bootstrap` in sh may drop the variable {name}. Use only letters, digits and _ in its name")
+        format!("a `bootstrap` in sh may drop the variable {name}. Use letters, digits and _, and no digit first")
     }));
     if spec.limits.reuse > 0 {
         warnings.push("`reuse` has no effect on a program, whose processes are always reused. Remove it".to_owned());
