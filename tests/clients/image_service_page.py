@@ -5,7 +5,7 @@ import shutil
 from pathlib import Path
 
 from axe_playwright_python.sync_playwright import Axe  # type: ignore[import-untyped]
-from playwright.sync_api import Browser, FilePayload, Page, ViewportSize, expect, sync_playwright
+from playwright.sync_api import Browser, FilePayload, Page, Route, ViewportSize, expect, sync_playwright
 
 PHOTO = Path(__file__).resolve().parents[2] / "examples" / "image" / "sample.jpg"
 HEIC = PHOTO.parents[1] / "image-service" / "samples" / "orientation-6.heic"
@@ -93,8 +93,16 @@ def check_photo_of_a_phone(page: Page) -> None:
 
 
 def check_expired_upload(page: Page) -> None:
-    expired = {"code": "not_found", "message": "it has expired"}
-    page.route("**/process", lambda route: route.fulfill(status=404, json=expired), times=1)
+    refusals = [{"code": "not_found", "message": "it has expired"}]
+
+    def refuse_once(route: Route) -> None:
+        if refusals:
+            route.fulfill(status=404, json=refusals.pop())
+        else:
+            route.continue_()
+
+    # With `times=1`, Playwright stops intercepting just as the page sends its next request, and may not report that.
+    page.route("**/process", refuse_once)
     with page.expect_request("**/uploads"):
         apply(page, "Rotate")
     assert result_sizes(page) == [(67, 75)]
