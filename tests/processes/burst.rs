@@ -92,7 +92,10 @@ async fn ten_thousand_identical_requests_cost_one_execution_per_gateway() {
     let (ids, counts) = executions(&replies);
     assert_eq!(ids.len(), 1, "{counts:?}");
     assert_eq!(counts["forwarded"], 1, "{counts:?}");
-    assert!(counts["collapsed"] > REQUESTS / 2, "most requests should wait for the execution: {counts:?}");
+    // How many arrive during the execution depends on the machine's speed. Later ones find the reply in the cache.
+    let cached = counts.get("hit").copied().unwrap_or_default();
+    assert!(cached < REQUESTS - 1, "no request waited for the execution: {counts:?}");
+    assert_eq!(counts["collapsed"] + cached, REQUESTS - 1, "{counts:?}");
 
     let replies = send_burst(&cluster, &[0, 1, 2], "/shared?id&sleep=1500&three").await;
     let (ids, counts) = executions(&replies);
