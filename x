@@ -37,7 +37,8 @@ help() {
   fmt | lint        format the code; check format and lints, also of Python, shell, JavaScript and TypeScript
   guests [NAME...]  build the example functions and the guests of tests into their folders "prebuilt"
   release [--binary FILE] [--out DIR] [--fast]
-                    build a static binary, and make a tarball, a .deb and a wheel in target/dist (--fast: compress less)
+                    build a static binary, and make a tarball, a .deb and a wheel in target/dist
+                    (--fast: without profile-guided optimisation, and less compressed)
   release --check   install and run each of them on a clean Debian, in containers
   setup             install missing tools and packages
   chaos [seeds | nodes | routes | compose | service | upgrade]

@@ -4,7 +4,8 @@
 #   scripts/release.sh [--binary FILE] [--out DIR] [--fast]     default: builds a static binary; into target/dist
 #   scripts/release.sh --check [--out DIR]                      installs and runs what is in DIR (tests/checks)
 #
-# --fast compresses less. With both --binary and --check, the packages are made and then checked.
+# --fast builds without a profile and compresses less. With both --binary and --check, the packages are made and then
+# checked.
 set -euo pipefail
 umask 022
 
@@ -20,30 +21,18 @@ say() { printf 'release: %s\n' "$*" >&2; }
 die() { say "$*"; exit 1; }
 usage() { say "$USAGE"; exit 2; }
 
-binary='' out=$target/dist level=9 compressor=xz check=false
+binary='' out=$target/dist level=9 compressor=xz fast='' check=false
 while (($#)); do
   case $1 in
     --binary) [[ -n ${2:-} ]] || usage; binary=$2; shift ;;
     --out) [[ -n ${2:-} ]] || usage; out=$2; shift ;;
-    --fast) level=1 compressor=gzip ;;
+    --fast) level=1 compressor=gzip fast=true ;;
     --check) check=true ;;
     -h | --help) echo "$USAGE"; exit ;;
     *) usage ;;
   esac
   shift
 done
-
-# Links all libraries into the binary, so that it runs on systems with any C library. Only the last crate gets the
-# flags, so the others are shared with `cargo build --release`.
-build_static_binary() {
-  local libraries=$target/static-libraries
-  mkdir -p "$libraries"
-  # RocksDB's bindings ask for the shared libstdc++. The linker takes what it finds in the first directory.
-  ln -sf "$(g++ -print-file-name=libstdc++.a)" "$libraries"
-  say "building a static binary"
-  (cd "$root" && cargo rustc --release --locked -p onrush --bin onrush -- -C target-feature=+crt-static -L "$libraries")
-  binary=$target/release/onrush
-}
 
 # Writes the scripts for bash, zsh and fish, if the binary has them.
 make_completions() {
@@ -125,7 +114,7 @@ TEXT
 }
 
 make_packages() {
-  [[ -n $binary ]] || build_static_binary
+  [[ -n $binary ]] || binary=$("$parts/build-binary.sh" ${fast:+--fast})
   [[ -f $binary && -x $binary ]] || die "$binary is not an executable: without --binary, one is built"
   need_packages "to make packages" binutils dpkg-dev python3
   work=$(mktemp -d)

@@ -3,18 +3,15 @@
 //! The speed of a shared machine changes within seconds, so each short turn is compared with the turns of the others
 //! beside it. The reported ratios are medians over these pairs.
 
-mod contender; // a build or a peer that takes turns
 mod stores; // the rows that write to stores
-mod workload; // what each row deploys and calls
 
 use std::path::Path;
 
-use self::{contender::Contender, workload::RowWorkload};
 use crate::{
     claim::{Claim, Goals},
     context::{BenchContext, print_progress},
     load::wrk::WrkResult,
-    methods::{open_loop_flood, overloaded_node::OverloadedNode},
+    methods::{contender::Contender, open_loop_flood, overloaded_node::OverloadedNode, row_workload::RowWorkload},
     number_format::format_number,
     results::{ResultTable, RowResult},
     statistics::median,

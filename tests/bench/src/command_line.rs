@@ -18,6 +18,7 @@ use crate::{
     plain_server, report,
     results::{self, RowResult, SavedResult},
     rows::{self, ALL_ROWS, BenchRow, Measurement},
+    training,
 };
 
 /// Measures Onrush beside comparable systems.
@@ -53,6 +54,15 @@ enum BenchVerb {
         /// The page to update
         #[arg(long)]
         page: PathBuf,
+    },
+    /// Runs the workloads of the rows on an instrumented build, for profile-guided optimisation
+    Train {
+        /// The instrumented `onrush` program
+        #[arg(long)]
+        onrush: PathBuf,
+        /// The root of the repository
+        #[arg(long, default_value = ".")]
+        root: PathBuf,
     },
     /// Runs a plain web server, which some rows compare with or put behind a proxy
     #[command(hide = true)]
@@ -107,6 +117,7 @@ pub(crate) fn run(arguments: BenchArguments) -> anyhow::Result<ExitCode> {
         }
         BenchVerb::All { options } => measure_rows(&ALL_ROWS.iter().collect::<Vec<_>>(), options)?,
         BenchVerb::Report { results, page } => write_report(&results, &page)?,
+        BenchVerb::Train { onrush, root } => train(&onrush, &root)?,
         BenchVerb::Origin { addr, bytes } => build_runtime()?.block_on(plain_server::serve(addr, bytes))?,
     }
     Ok(ExitCode::SUCCESS)
@@ -120,6 +131,19 @@ fn write_report(results: &Path, page: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
+fn train(onrush: &Path, root: &Path) -> anyhow::Result<()> {
+    let paths = BenchPaths { root: find_folder(root)?, onrush: find_program(onrush)?, wasmtime: None, seaweedfs: None };
+    let context = BenchContext::new(paths, assign_cores()?, true, Some(training::WAITING_CALLS))?;
+    build_runtime()?.block_on(training::run(&context))
+}
+
+/// Pins this program to the core of load generators. Must run before any thread is started, because threads inherit it.
+fn assign_cores() -> anyhow::Result<CoreAssignment> {
+    let cores = CoreAssignment::detect()?;
+    machine::pin_to_core(cores.load)?;
+    Ok(cores)
+}
+
 fn build_runtime() -> std::io::Result<tokio::runtime::Runtime> {
     tokio::runtime::Builder::new_current_thread().enable_all().build()
 }
@@ -128,17 +152,18 @@ fn find_program(path: &Path) -> anyhow::Result<PathBuf> {
     path.canonicalize().with_context(|| format!("there is no program at {}", path.display()))
 }
 
+fn find_folder(path: &Path) -> anyhow::Result<PathBuf> {
+    path.canonicalize().with_context(|| format!("there is no folder {}", path.display()))
+}
+
 /// Measures rows one after the other, and saves their results unless two builds are compared. A failed row does not
 /// stop the others.
 fn measure_rows(rows: &[&BenchRow], options: MeasureOptions) -> anyhow::Result<()> {
-    let root = options.root.canonicalize().with_context(|| format!("there is no folder {}", options.root.display()))?;
+    let root = find_folder(&options.root)?;
     let onrush = find_program(&options.onrush)?;
     let beside = options.beside.as_deref().map(find_program).transpose()?;
-    // Before any thread is started, because threads inherit it. Servers are pinned to their own core.
-    let cores = CoreAssignment::detect()?;
-    machine::pin_to_core(cores.load)?;
     let paths = BenchPaths { root, onrush, wasmtime: options.wasmtime, seaweedfs: options.seaweedfs };
-    let context = BenchContext::new(paths, cores, options.quick, options.waiting_calls)?;
+    let context = BenchContext::new(paths, assign_cores()?, options.quick, options.waiting_calls)?;
     std::fs::create_dir_all(&options.results)?;
     let mut failed = Vec::new();
     for row in rows {

@@ -33,6 +33,7 @@ mod build_comparison; // two builds on the workload of a row
 mod command_line;
 mod report; // saved results as Markdown
 mod rows;
+mod training; // the load from which a release is optimised
 
 use std::process::ExitCode;
 

@@ -106,6 +106,14 @@ impl<'a> MeasuredStore<'a> {
         Ok(Self::new(name, cluster.servers(), urls, ""))
     }
 
+    /// Runs a turn of each workload.
+    pub(crate) async fn transfer_each_size(&mut self) -> anyhow::Result<()> {
+        for workload in &WORKLOADS {
+            self.run_turn(workload, 0).await?;
+        }
+        Ok(())
+    }
+
     fn new(
         name: &'static str,
         servers: Vec<&'a ServerProcess>,

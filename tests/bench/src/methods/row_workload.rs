@@ -3,21 +3,21 @@
 use anyhow::Context as _;
 
 /// The workload of a row that measures rates.
-pub(super) struct RowWorkload {
-    pub(super) row: &'static str,
+pub(crate) struct RowWorkload {
+    pub(crate) row: &'static str,
     /// The roles of each node. The last node is called.
-    pub(super) roles: &'static [&'static str],
+    pub(crate) roles: &'static [&'static str],
     /// With certificates and tokens.
-    pub(super) is_private: bool,
-    pub(super) deployment: Deployment,
-    pub(super) path: &'static str,
-    pub(super) query: &'static str,
-    pub(super) connections: usize,
-    pub(super) peer: RowPeer,
+    pub(crate) is_private: bool,
+    pub(crate) deployment: Deployment,
+    pub(crate) path: &'static str,
+    pub(crate) query: &'static str,
+    pub(crate) connections: usize,
+    pub(crate) peer: RowPeer,
 }
 
 /// What is deployed.
-pub(super) enum Deployment {
+pub(crate) enum Deployment {
     Guest {
         name: &'static str,
         options: &'static [&'static str],
@@ -28,7 +28,7 @@ pub(super) enum Deployment {
 
 /// The system that takes turns with both builds.
 #[derive(Clone, Copy)]
-pub(super) enum RowPeer {
+pub(crate) enum RowPeer {
     Wasmtime {
         guest: &'static str,
         flags: &'static [&'static str],
@@ -68,7 +68,7 @@ const CACHED: RowWorkload = RowWorkload {
     ..FRESH
 };
 
-const WORKLOADS: &[RowWorkload] = &[
+pub(crate) const WORKLOADS: &[RowWorkload] = &[
     FRESH,
     REUSE,
     FORWARDED,
@@ -102,7 +102,7 @@ const WORKLOADS: &[RowWorkload] = &[
 ];
 
 impl RowWorkload {
-    pub(super) fn find(row: &str) -> anyhow::Result<&'static Self> {
+    pub(crate) fn find(row: &str) -> anyhow::Result<&'static Self> {
         WORKLOADS.iter().find(|workload| workload.row == row).with_context(|| {
             let rows: Vec<_> = WORKLOADS.iter().map(|workload| workload.row).collect();
             let rows = rows.join(", ");

@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::Context as _;
 use tempfile::TempDir;
 
-use super::workload::{Deployment, RowPeer, RowWorkload};
+use super::row_workload::{Deployment, RowPeer, RowWorkload};
 use crate::{
     cluster::{ClusterSpec, OnrushCluster},
     context::BenchContext,
@@ -19,8 +19,8 @@ use crate::{
 };
 
 /// A build of Onrush, or the peer of a row.
-pub(super) struct Contender {
-    pub(super) label: &'static str,
+pub(crate) struct Contender {
+    pub(crate) label: &'static str,
     servers: ContenderServers,
     url: String,
     /// The bearer token of its requests.
@@ -35,7 +35,7 @@ enum ContenderServers {
 
 impl Contender {
     /// Starts a cluster of a build, and deploys the workload.
-    pub(super) async fn start_build(
+    pub(crate) async fn start_build(
         context: &BenchContext,
         label: &'static str,
         workload: &RowWorkload,
@@ -63,7 +63,7 @@ impl Contender {
     }
 
     /// Starts the system that the row compares Onrush with.
-    pub(super) async fn start_peer(context: &BenchContext, workload: &RowWorkload) -> anyhow::Result<Self> {
+    pub(crate) async fn start_peer(context: &BenchContext, workload: &RowWorkload) -> anyhow::Result<Self> {
         match workload.peer {
             RowPeer::Wasmtime { guest, flags } => {
                 let dir = tempfile::tempdir()?;
@@ -87,7 +87,7 @@ impl Contender {
         Ok(Self { label, servers: ContenderServers::Processes(vec![nginx, origin]), url, token: None, dir })
     }
 
-    pub(super) async fn measure_turn(
+    pub(crate) async fn measure_turn(
         &self,
         context: &BenchContext,
         workload: &RowWorkload,
@@ -117,7 +117,7 @@ impl Contender {
         Ok(Some(script.display().to_string()))
     }
 
-    pub(super) async fn stop(self) {
+    pub(crate) async fn stop(self) {
         match self.servers {
             ContenderServers::Cluster(cluster) => cluster.stop().await,
             ContenderServers::Processes(processes) => {
