@@ -36,7 +36,7 @@ find_profdata() {
   local version found
   version=$(rustc -vV | sed -n -E 's/^LLVM version: ([0-9]+).*/\1/p')
   for found in "$(rustc --print sysroot)/lib/rustlib/$host/bin/llvm-profdata" "$(command -v llvm-profdata || true)"; do
-    if [[ -x $found && $("$found" --version) == *"version $version."* ]]; then echo "$found"; return; fi
+    if [[ -x $found && $("$found" merge --version) == *"version $version."* ]]; then echo "$found"; return; fi
   done
   found=/usr/lib/llvm-$version/bin/llvm-profdata
   (need_packages "to merge profiles" "llvm-$version") || true

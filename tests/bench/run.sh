@@ -36,16 +36,16 @@ while (($#)); do
   esac
 done
 
-# build PACKAGE...: with the profile that is shipped.
+# build PACKAGE...: with --binary, only onrush-bench is built, unless it is beside that file.
 build() {
   if [[ -n $binary ]]; then
     bench=$(dirname "$binary")/onrush-bench
-    [[ -x $bench ]] || die "$bench is missing: build the package onrush-bench beside $binary"
-    return
+    [[ -x $bench ]] && return
+    set -- onrush-bench
   fi
   say "building for release: $*"
   cargo build --release --locked "${@/#/--package=}"
-  binary=$target/release/onrush bench=$target/release/onrush-bench
+  binary=${binary:-$target/release/onrush} bench=$target/release/onrush-bench
 }
 
 case $verb in
