@@ -15,7 +15,10 @@ readonly root target
 source "$root/scripts/lib/tools.sh"
 
 # What tests start: sandboxes, wrong clocks, network namespaces, servers, and the interpreters of programs.
-readonly TEST_PACKAGES=(bubblewrap libfaketime iproute2 nats-server nginx-light curl nodejs perl python3)
+readonly TEST_PACKAGES=(
+  bubblewrap busybox-static docker-registry libfaketime iproute2 nats-server nginx-light curl nodejs perl python3
+  python3-pip
+)
 
 passed=0 failed=0 skipped=0
 failures=() skips=()

@@ -3,4 +3,10 @@
 declare module "node:*";
 declare module "express";
 
-declare const process: { env: Record<string, string | undefined>; argv: string[]; exit(code?: number): never };
+declare const process: {
+  env: Record<string, string | undefined>;
+  argv: string[];
+  execArgv: string[];
+  exit(code?: number): never;
+  on(event: string, listener: (error?: Error) => void): void;
+};

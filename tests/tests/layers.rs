@@ -15,6 +15,7 @@ const LAYERS: &[(&str, u8)] = &[
     ("onrush-system", 0),
     ("onrush-catalog", 1),
     ("onrush-egress", 1),
+    ("onrush-image", 1),
     ("onrush-invoke", 1),
     ("onrush-jwt", 1),
     ("onrush-kv", 1),

@@ -29,7 +29,9 @@ pub(crate) use self::{
     backup::{BackupArgs, RecoverArgs, RestoreArgs},
     completion::CompletionArgs,
     doctor::DoctorArgs,
-    function::{BuildArgs, DeployArgs, DescribeArgs, InvokeArgs, ListArgs, LogsArgs, NewArgs, RemoveArgs, UpArgs},
+    function::{
+        BuildArgs, DeployArgs, DescribeArgs, InitArgs, InvokeArgs, ListArgs, LogsArgs, NewArgs, RemoveArgs, UpArgs,
+    },
     kv::{KvCommand, KvDeleteArgs, KvGetArgs, KvListArgs, KvSetArgs},
     node::{
         ClusterCommand, ClusterSetting, CompileComponentArgs, DevArgs, DrainArgs, NodeArgs, NodeCommand,
@@ -150,6 +152,8 @@ pub(crate) enum CliCommand {
     Serve(ServeArgs),
     /// Create a project from a template
     New(NewArgs),
+    /// Write a manifest for an existing project
+    Init(InitArgs),
     /// Run the build commands of the manifest
     Build(BuildArgs),
     /// Build and deploy the functions of the manifest
@@ -255,6 +259,7 @@ impl Cli {
             CliCommand::Start(args) => args.output.format,
             CliCommand::Serve(args) => args.output.format,
             CliCommand::New(args) => args.output.format,
+            CliCommand::Init(args) => args.output.format,
             CliCommand::Build(args) => args.output.format,
             CliCommand::Restore(args) => args.output.format,
             CliCommand::Recover(args) => args.output.format,
@@ -324,6 +329,7 @@ impl Cli {
             | CliCommand::Start(_)
             | CliCommand::Serve(_)
             | CliCommand::New(_)
+            | CliCommand::Init(_)
             | CliCommand::Build(_)
             | CliCommand::Restore(_)
             | CliCommand::Recover(_)

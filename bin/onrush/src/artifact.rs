@@ -57,8 +57,8 @@ impl LocalArtifact {
     }
 }
 
-/// Bounds what is read from disk. The limit of nodes is a setting, and lower.
-pub(crate) const MAX_ARTIFACT_BYTES: u64 = 1 << 30;
+/// Bounds what is read from disk: the most that a zip without extensions holds. The limit of nodes is a setting.
+pub(crate) const MAX_ARTIFACT_BYTES: u64 = (4 << 30) - 1;
 
 /// Reads a file that starts with `magic`. Of other files it reads only the first bytes, because they may be disk
 /// images or endless.

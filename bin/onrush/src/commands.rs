@@ -11,6 +11,7 @@ mod dev;
 mod doctor;
 mod functions;
 mod ineffective_settings; // `deploy`: warnings about settings without the expected effect
+mod init;
 mod invoke;
 mod io_runtime; // the threads of `start` and `serve`
 mod kv;
@@ -70,6 +71,7 @@ pub(crate) fn run(cli: Cli) -> Result<ExitCode, CliError> {
         CliCommand::CompileComponent(args) => return Ok(serve::compile(args)),
         CliCommand::Completion(args) => completion::run(&args),
         CliCommand::New(args) => new::run(&args, context.format),
+        CliCommand::Init(args) => init::run(&args, context.format),
         CliCommand::Build(args) => build::run(&args, context.format),
         CliCommand::Token(TokenCommand::Reset(args)) => token::reset(&args, context.format),
         CliCommand::Token(command) => client_runtime()?.block_on(token::run(&context, &command)),

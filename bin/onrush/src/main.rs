@@ -13,6 +13,7 @@ mod artifact; // wasm files
 mod client; // the connection to the API
 mod commands; // one file per command, or for a few related ones
 mod error; // why a command failed
+mod image; // finds the image that a user names
 mod manifest; // onrush.toml and spin.toml
 mod output; // tables, JSON, notes
 mod package; // zip files of programs

@@ -13,7 +13,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use onrush_types::{ArtifactRef, FunctionSpec, Label, RuntimeKind, WorkflowSpec, with_function_settings};
+use onrush_types::{
+    ArtifactRef, FunctionSpec, ImageRef, Label, RuntimeKind, RuntimeName, WorkflowSpec, with_function_settings,
+};
 use serde::Deserialize;
 
 pub(crate) use self::{
@@ -62,24 +64,30 @@ with_function_settings! {
     #[derive(Debug, Clone, Deserialize)]
     #[serde(deny_unknown_fields)]
     pub(crate) struct ManifestFunction {
-        /// `wasm` or `process`.
-        #[serde(default = "wasm")]
-        pub(crate) runtime: RuntimeKind,
-        /// The component or the program, relative to the manifest.
+        /// `wasm`, `process`, or a managed runtime. Default: `wasm`, or `process` with `image`.
+        pub(crate) runtime: Option<RuntimeName>,
+        /// The component or the program, relative to the manifest. Default with `command` or `handler`: `.`.
+        #[serde(default)]
         pub(crate) source: PathBuf,
+        /// An image instead of `source`: its name, an archive or a Dockerfile.
+        pub(crate) image: Option<String>,
+        /// The image uses the Lambda Runtime API, although it does not look so.
+        #[serde(default, alias = "runtime-api")]
+        pub(crate) runtime_api: bool,
         /// The command that builds the source.
         pub(crate) build: Option<String>,
     }
 }
 
-const fn wasm() -> RuntimeKind {
-    RuntimeKind::Wasm
-}
-
 impl ManifestFunction {
+    /// What executes the function.
+    pub(crate) fn runtime(&self) -> RuntimeName {
+        self.runtime.unwrap_or(if self.image.is_some() { RuntimeKind::Process } else { RuntimeKind::Wasm }.into())
+    }
+
     /// The spec of a version with this code.
     pub(crate) fn spec(&self, artifact: ArtifactRef) -> FunctionSpec {
-        self.settings().into_spec(self.runtime, artifact)
+        self.settings().into_spec(self.runtime(), artifact)
     }
 }
 
@@ -87,10 +95,9 @@ impl ManifestFunction {
 const DEFAULT_NAME: &str = "onrush.toml";
 
 /// What to do without a manifest.
-const CREATE_MANIFEST: &str = "Create a project with `onrush new NAME`, or deploy without a manifest: a component with \
-                               `onrush deploy NAME --wasm FILE`, an existing web application with `onrush deploy NAME \
-                               --process . --http`. The latter needs an executable file `bootstrap` that starts its \
-                               server on $PORT; `onrush new NAME --template flask` (or node, go) has an example";
+const CREATE_MANIFEST: &str = "Write one for an existing project with `onrush init`, create a project with `onrush new \
+                               NAME`, or deploy without a manifest: `onrush deploy NAME --wasm FILE`, `onrush deploy \
+                               NAME --image IMAGE`, or a program with `onrush deploy NAME --process . --http`";
 
 /// Finds the nearest directory above `directory` that has a manifest. A manifest of another user is ignored, because
 /// `onrush up` runs its build commands.
@@ -169,9 +176,12 @@ impl Manifest {
             return Err("no function; add a table [function.NAME] with its source".to_owned());
         }
         let mut functions = BTreeMap::new();
-        for (name, function) in file.function {
+        for (name, mut function) in file.function {
             let label: Label = name.parse().map_err(|error| format!("[function.{name}]: {error}"))?;
-            function.check().map_err(|why| format!("[function.{name}]: {why}"))?;
+            function
+                .complete_source()
+                .and_then(|()| function.check())
+                .map_err(|why| format!("[function.{name}]: {why}"))?;
             functions.insert(label, function);
         }
         let routes = route::parse_routes(file.route, &functions)?;
@@ -193,10 +203,37 @@ impl Manifest {
 }
 
 impl ManifestFunction {
+    /// Checks that the function names its code once, and sets the default of `source`.
+    fn complete_source(&mut self) -> Result<(), String> {
+        let has_source = !self.source.as_os_str().is_empty();
+        let is_started_by_name = self.command.is_some() || self.runtime().managed().is_some();
+        let problem = match &self.image {
+            Some(_) if has_source => "`image` contains the code; remove `source`",
+            Some(_) if self.runtime() != RuntimeKind::Process.into() => {
+                "`image` contains its runtime; remove `runtime`"
+            }
+            Some(_) if self.runtime_api && self.http => "`runtime-api` and `http` exclude each other",
+            None if self.runtime_api => "`runtime-api` is for images; other programs use that API unless `http` is set",
+            None if !has_source && !is_started_by_name => {
+                "missing field `source`: name the component or the program, or set `image`"
+            }
+            Some(_) | None => {
+                if !has_source {
+                    self.source = ".".into();
+                }
+                return Ok(());
+            }
+        };
+        Err(problem.to_owned())
+    }
+
     /// Checks the settings as the cluster does, before anything is built or uploaded.
     fn check(&self) -> Result<(), String> {
         let placeholder = ArtifactRef { digest: onrush_types::Digest([0; 32]), size: 1 };
-        let problems: Vec<_> = self.spec(placeholder).problems().iter().map(ToString::to_string).collect();
+        let mut spec = self.spec(placeholder);
+        let image = |_| Box::new(ImageRef { reference: String::new(), config: placeholder, layers: vec![placeholder] });
+        spec.process.image = self.image.as_ref().map(image);
+        let problems: Vec<_> = spec.problems().iter().map(ToString::to_string).collect();
         if problems.is_empty() { Ok(()) } else { Err(problems.join("; ")) }
     }
 }

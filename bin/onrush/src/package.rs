@@ -1,7 +1,9 @@
-//! Packages of programs: a zip with an executable file `bootstrap` in its root.
+//! Packages of programs: zips with their files.
 
+mod bytecode; // keeps Python's bytecode valid
 mod entries; // what a directory contributes to its package
 mod ignore_rules; // .gitignore, .onrushignore, .git and .env
+pub(crate) mod python_dependencies; // the requirements of a project, as a zip of their own
 
 use std::{
     fs::{self, File},
@@ -26,7 +28,7 @@ const ZIP_MAGIC: &[u8] = b"PK";
 ///
 /// # Errors
 /// The path does not exist, or is not a package. The message says what is expected.
-pub(crate) fn read(path: &Path) -> Result<LocalArtifact, CliError> {
+pub(crate) fn read(path: &Path, needs_bootstrap: bool) -> Result<LocalArtifact, CliError> {
     let shown = path.display();
     let convert_error = |error: io::Error| match error.kind() {
         io::ErrorKind::NotFound => {
@@ -42,8 +44,11 @@ pub(crate) fn read(path: &Path) -> Result<LocalArtifact, CliError> {
         }
         return LocalArtifact::new(path, bytes);
     }
-    if !path.join(BOOTSTRAP).is_file() {
-        let why = format!("{shown} has no file {BOOTSTRAP:?}, the program that nodes start, as on AWS Lambda");
+    if needs_bootstrap && !path.join(BOOTSTRAP).is_file() {
+        let why = format!(
+            "{shown} has no file {BOOTSTRAP:?}, the program that nodes start, as on AWS Lambda. Add it, or set \
+             `command`; `onrush init` does that for usual projects"
+        );
         return Err(CliError::bad_request(why));
     }
     LocalArtifact::new(path, create_zip(path).map_err(convert_error)?)
@@ -63,8 +68,12 @@ fn create_zip(root: &Path) -> io::Result<Vec<u8>> {
         let file = package.root.join(name);
         let mode = fs::metadata(&file)?.permissions().mode() & 0o777;
         zip.start_file(text, SimpleFileOptions::default().unix_permissions(mode))?;
+        let content: Box<dyn io::Read> = match bytecode::mark_unchecked(&file) {
+            Some(marked) => Box::new(Cursor::new(marked)),
+            None => Box::new(File::open(&file)?),
+        };
         // Bounded, because a file may be endless.
-        bytes_left -= io::copy(&mut File::open(&file)?.take(bytes_left), &mut zip)?;
+        bytes_left -= io::copy(&mut content.take(bytes_left), &mut zip)?;
         if bytes_left == 0 {
             return Err(io::Error::other("its files are larger than any node accepts"));
         }
@@ -81,6 +90,10 @@ mod tests {
     };
 
     use super::*;
+
+    fn read(path: &Path) -> Result<LocalArtifact, CliError> {
+        super::read(path, true)
+    }
 
     #[test]
     fn a_directory_results_in_the_same_zip_each_time() {

@@ -33,13 +33,23 @@ impl ProgressReporter {
         }
     }
 
-    /// An upload of `size` bytes starts.
-    pub(crate) fn start_upload(&self, name: &str, size: u64) {
-        let text = format!("{name}: uploading {}", output::format_bytes(size));
+    /// A function that adds bytes to those of the current upload.
+    pub(crate) fn upload_counter(&self) -> impl Fn(u64) + Send + 'static {
+        let bar = match self {
+            Self::Bar(bar) => Some(bar.clone()),
+            Self::Lines | Self::Silent => None,
+        };
+        move |size| bar.iter().for_each(|bar| bar.inc(size))
+    }
+
+    /// An upload of `size` bytes starts. `part` is shown in front of the size.
+    pub(crate) fn start_upload(&self, name: &str, part: &str, size: u64) {
+        let text = format!("{name}: uploading {part}{}", output::format_bytes(size));
         if let Self::Bar(bar) = self {
             let style = ProgressStyle::with_template("{spinner} {msg} [{bar:30}] {bytes}/{total_bytes}");
             bar.set_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()));
             bar.set_length(size);
+            bar.set_position(0);
         }
         self.show(text);
     }

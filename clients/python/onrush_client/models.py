@@ -33,7 +33,7 @@ class QueueLimits(FlowLimits, total=False):
 class FunctionSettings(TypedDict, total=False):
     """The settings of the manifest, with the same defaults. Times and sizes are text: `5s`, `128MiB`."""
 
-    runtime: Literal["wasm", "process"]
+    runtime: str
     timeout: str
     memory: str
     concurrency: int
@@ -48,6 +48,12 @@ class FunctionSettings(TypedDict, total=False):
     instance_concurrency: int
     warm: int
     freeze: bool
+    command: str
+    handler: str
+    ready: str
+    affinity: dict[Literal["cookie", "header"], str]
+    port: int
+    user: str
     retries: int
     max_age: str
     on_success: str

@@ -108,6 +108,7 @@ interface Version {
   memory: string;
   concurrency: number | null;
   idempotent: boolean;
+  image?: { reference: string; layers: unknown[] };
   environment: Record<string, string>;
   secrets: string[];
   egress: string[];

@@ -1,7 +1,8 @@
 //! Settings of the API.
 
-use std::{num::NonZeroUsize, time::Duration};
+use std::{collections::BTreeMap, num::NonZeroUsize, time::Duration};
 
+use onrush_types::ManagedRuntime;
 use serde::{Deserialize, Serialize};
 
 use crate::PageOrigin;
@@ -10,9 +11,16 @@ use crate::PageOrigin;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Config {
-    /// Maximum size of an uploaded artifact. Raise `[tune.artifacts] max-artifact` with it.
+    /// Another name of `[tune.artifacts] max-artifact`. If both are set, the lower one applies.
     #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub max_artifact: u64,
+    /// The [base image](docs/guides/projects.md#base-images) of each managed runtime: a name in a registry, or the
+    /// absolute path of an archive on this node.
+    pub base_images: BTreeMap<ManagedRuntime, String>,
+    /// Registries from which nodes pull for the Lambda and OpenFaaS APIs, such as `ghcr.io` or `ghcr.io/team`.
+    pub registries: Vec<String>,
+    /// The `egress` of new functions of the Lambda and OpenFaaS APIs. Only public addresses are reached, as always.
+    pub default_egress: Vec<String>,
     /// Maximum size of a JSON document, which must arrive within 30 s.
     #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub max_json: usize,
@@ -77,7 +85,10 @@ pub struct Config {
 impl Default for Config {
     fn default() -> Self {
         Self {
-            max_artifact: 64 << 20,
+            max_artifact: 1 << 30,
+            base_images: BTreeMap::new(),
+            registries: Vec::new(),
+            default_egress: vec!["https://*:*".to_owned(), "http://*:*".to_owned()],
             max_json: 1 << 20,
             max_call_body: 6 << 20,
             max_uploads: 16,

@@ -1,6 +1,7 @@
 //! Conversions between the protobuf messages and domain types. Zero values on the wire stand for defaults.
 
 mod async_call;
+mod program; // images and affinity
 mod queue_limits;
 mod release;
 mod route;
@@ -16,10 +17,11 @@ use onrush_catalog::{ClusterHealth, ClusterStatus, Function, FunctionVersion, Gr
 use onrush_proto::v1;
 use onrush_types::{
     ArtifactRef, Code, CodedError, DEFAULT_NAMESPACE, FunctionName, FunctionSettings, FunctionSpec, Label, LogLine,
-    LogStream, NodeId, RequestId, RuntimeKind,
+    LogStream, NodeId, RequestId, RuntimeKind, RuntimeName,
 };
 use uuid::Uuid;
 
+pub(crate) use self::program::{artifact_from_wire, artifact_to_wire, image_from_wire};
 pub(crate) use self::{
     async_call::{
         backlog_to_wire, call_id, call_to_wire, held_work_to_wire, letter_change_to_wire, letter_filter,
@@ -60,25 +62,29 @@ pub fn request_id(text: &str) -> Result<RequestId, ApiError> {
 }
 
 /// Parses a runtime's name; an empty one is wasm.
-pub(crate) fn runtime(text: &str) -> Result<RuntimeKind, ApiError> {
-    match text {
-        "" | "wasm" => Ok(RuntimeKind::Wasm),
-        "process" => Ok(RuntimeKind::Process),
-        other => Err(ApiError::bad_request(format!("runtime: must be \"wasm\" or \"process\", not {other:?}"))),
-    }
+pub(crate) fn runtime(text: &str) -> Result<RuntimeName, ApiError> {
+    if text.is_empty() { Ok(RuntimeKind::Wasm.into()) } else { field("runtime", text) }
 }
 
 /// A function spec with defaults for missing values.
-pub(crate) fn spec_from_wire(wire: v1::FunctionSpec) -> Result<FunctionSpec, ApiError> {
+pub(crate) fn spec_from_wire(mut wire: v1::FunctionSpec) -> Result<FunctionSpec, ApiError> {
     let artifact = ArtifactRef { digest: field("digest", &wire.digest)?, size: wire.size };
     let runtime = runtime(&wire.runtime)?;
     queue_limits(wire.queue.clone())?;
-    Ok(settings_from_wire(wire).into_spec(runtime, artifact))
+    program::check_settings(&wire)?;
+    let image = wire.image.take().map(image_from_wire).transpose()?;
+    let dependencies = wire.dependencies.take().map(artifact_from_wire).transpose()?;
+
+    let mut spec = settings_from_wire(wire).into_spec(runtime, artifact);
+    spec.process.image = image.map(Box::new);
+    spec.process.dependencies = dependencies;
+    Ok(spec)
 }
 
 /// Invalid queue limits are left out; [`spec_from_wire`] refuses them.
 pub(crate) fn settings_from_wire(wire: v1::FunctionSpec) -> FunctionSettings {
     let duration = |milliseconds| (milliseconds > 0).then(|| Duration::from_millis(milliseconds));
+    let non_empty = |text: String| Some(text).filter(|text| !text.is_empty());
     FunctionSettings {
         timeout: duration(wire.timeout_ms),
         memory: (wire.memory_bytes > 0).then_some(ByteSize(wire.memory_bytes)),
@@ -90,14 +96,20 @@ pub(crate) fn settings_from_wire(wire: v1::FunctionSpec) -> FunctionSettings {
         instance_concurrency: Some(wire.instance_concurrency).filter(|calls| *calls > 0),
         warm: wire.warm,
         freeze: wire.freeze,
+        command: non_empty(wire.command),
+        handler: non_empty(wire.handler),
+        ready: non_empty(wire.ready),
+        affinity: wire.affinity.and_then(program::affinity_from_wire),
+        port: u16::try_from(wire.port).ok().filter(|port| *port > 0),
+        user: non_empty(wire.user),
         environment: wire.environment,
         secrets: wire.secrets,
         egress: wire.egress,
         stores: wire.stores,
         retries: wire.retries,
         max_age: duration(wire.max_age_ms),
-        on_success: Some(wire.on_success).filter(|text| !text.is_empty()),
-        on_failure: Some(wire.on_failure).filter(|text| !text.is_empty()),
+        on_success: non_empty(wire.on_success),
+        on_failure: non_empty(wire.on_failure),
         queue: queue_limits(wire.queue).unwrap_or_default(),
         annotations: wire.annotations,
     }
@@ -106,7 +118,7 @@ pub(crate) fn settings_from_wire(wire: v1::FunctionSpec) -> FunctionSettings {
 /// A function spec as the public API has it.
 pub fn spec_to_wire(spec: &FunctionSpec) -> v1::FunctionSpec {
     v1::FunctionSpec {
-        runtime: spec.runtime.name().to_owned(),
+        runtime: spec.runtime_name().to_string(),
         digest: spec.artifact.digest.to_string(),
         size: spec.artifact.size,
         timeout_ms: u64::try_from(spec.limits.timeout.as_millis()).unwrap_or(u64::MAX),
@@ -123,6 +135,14 @@ pub fn spec_to_wire(spec: &FunctionSpec) -> v1::FunctionSpec {
         instance_concurrency: spec.process.calls.unwrap_or(0),
         warm: spec.process.warm,
         freeze: (!spec.process.freeze).then_some(false),
+        command: spec.process.command.clone().unwrap_or_default(),
+        handler: spec.process.handler.clone().unwrap_or_default(),
+        ready: spec.process.ready.clone().unwrap_or_default(),
+        affinity: spec.process.affinity.clone().map(program::affinity_to_wire),
+        port: spec.process.port.unwrap_or(0).into(),
+        user: spec.process.user.clone().unwrap_or_default(),
+        image: spec.process.image.as_deref().map(program::image_to_wire),
+        dependencies: spec.process.dependencies.map(artifact_to_wire),
         queue: queue_limits::queue_limits_to_wire(&spec.async_policy.queue),
         retries: spec.async_policy.retries,
         max_age_ms: spec.async_policy.max_age.map_or(0, |age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX)),

@@ -12,6 +12,7 @@ mod call;
 mod cluster;
 mod deploy;
 mod idle_limit; // ends uploads that stall
+mod images;
 mod logs;
 mod node_removal;
 mod releases;

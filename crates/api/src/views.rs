@@ -62,12 +62,18 @@ pub struct VersionView {
     pub revision: u64,
     /// Creation time in milliseconds since the epoch.
     pub created_ms: u64,
-    /// `wasm` or `process`.
+    /// `wasm`, `process`, or a managed runtime such as `python3.12`.
     pub runtime: String,
     /// sha256 of the code.
     pub digest: String,
     /// Size of the code in bytes.
     pub size: u64,
+    /// The image that a program runs in.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub image: Option<onrush_types::ImageRef>,
+    /// The zip with the dependencies of a program.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub dependencies: Option<onrush_types::ArtifactRef>,
     /// The settings.
     #[serde(flatten)]
     pub settings: FunctionSettings,
@@ -99,6 +105,8 @@ impl From<v1::FunctionVersion> for VersionView {
             runtime: spec.runtime.clone(),
             digest: spec.digest.clone(),
             size: spec.size,
+            image: spec.image.clone().and_then(|image| crate::convert::image_from_wire(image).ok()),
+            dependencies: spec.dependencies.clone().and_then(|zip| crate::convert::artifact_from_wire(zip).ok()),
             settings: crate::convert::settings_from_wire(spec),
             release: Some(version.release).filter(|release| *release > 0),
         }

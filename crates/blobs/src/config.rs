@@ -9,7 +9,8 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Config {
-    /// Maximum size of an artifact.
+    /// Maximum size of a component, a package or a layer of an image. Unpacked, a package or an image may be four times
+    /// as large.
     pub max_artifact: ByteSize,
     /// Maximum size of all artifacts on the node, unfinished uploads included; further uploads get 503.
     pub max_total: ByteSize,
@@ -61,7 +62,7 @@ pub struct Config {
 impl Default for Config {
     fn default() -> Self {
         Self {
-            max_artifact: ByteSize::mib(64),
+            max_artifact: ByteSize::gib(1),
             max_total: ByteSize::gib(16),
             reserve: ByteSize::mib(512),
             max_uploads: 16,
@@ -70,7 +71,7 @@ impl Default for Config {
             max_reads: 32,
             chunk: ByteSize::kib(256),
             idle: Duration::from_secs(15),
-            pull_timeout: Duration::from_secs(60),
+            pull_timeout: Duration::from_secs(5 * 60),
             pull_attempts: 8,
             copies: 3,
             prefetch: false,
@@ -95,7 +96,6 @@ impl Config {
             (self.pull_attempts > 0, "pull-attempts: must be above 0"),
             (self.copies > 0, "copies: must be above 0"),
             (self.max_artifact.0 > 0, "max-artifact: must be above 0"),
-            (self.max_artifact <= self.max_total, "max-artifact: must not be above max-total"),
             ((1 << 10..=2 << 20).contains(&self.chunk.0), "chunk: must be between 1KiB and 2MiB"),
             (!self.idle.is_zero(), "idle: must be above 0"),
             (!self.pull_timeout.is_zero(), "pull-timeout: must be above 0"),
@@ -125,7 +125,7 @@ mod tests {
 
     #[test]
     fn an_error_names_the_invalid_setting() {
-        let invalid = Config { max_artifact: ByteSize::tib(1), ..Config::default() };
+        let invalid = Config { max_artifact: ByteSize(0), ..Config::default() };
         assert!(invalid.find_error().unwrap().contains("max-artifact"));
     }
 }

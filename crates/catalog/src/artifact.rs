@@ -1,11 +1,11 @@
 //! The interface of the artifact store: blobs named by their sha256.
 
-use std::{io, ops::Range, path::PathBuf, pin::Pin, time::Duration};
+use std::{collections::BTreeMap, io, ops::Range, path::PathBuf, pin::Pin, time::Duration};
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::{Stream, TryStreamExt as _};
-use onrush_types::{ArtifactRef, Code, Digest, NodeId};
+use onrush_types::{ArtifactRef, Code, Digest, FunctionSpec, NodeId};
 
 /// A stream of an artifact's bytes.
 pub type ByteStream = Pin<Box<dyn Stream<Item = io::Result<Bytes>> + Send>>;
@@ -68,6 +68,22 @@ pub struct Inventory {
     pub is_drained: bool,
     /// Whether the node is shutting down.
     pub is_stopping: bool,
+}
+
+/// Local copies of what a version needs beside `spec.artifact`, by digest.
+///
+/// # Errors
+/// As [`ArtifactStore::open`].
+pub async fn open_further_artifacts(
+    store: &dyn ArtifactStore,
+    spec: &FunctionSpec,
+) -> Result<BTreeMap<Digest, PathBuf>, ArtifactError> {
+    let mut files = BTreeMap::new();
+    // One after the other, so that an image leaves concurrent pulls for other functions.
+    for artifact in spec.artifacts().skip(1).collect::<Vec<_>>() {
+        files.insert(artifact.digest, store.open(artifact).await?);
+    }
+    Ok(files)
 }
 
 /// Content-addressed blobs: stored on the node that receives them, replicated to the nodes that should hold them, and

@@ -20,7 +20,10 @@ mod token;
 mod upgrade;
 
 pub use self::{
-    artifact::{ArtifactError, ArtifactPeers, ArtifactStore, ByteStream, Inventory, InventoryRequest, MAX_RANGE_BYTES},
+    artifact::{
+        ArtifactError, ArtifactPeers, ArtifactStore, ByteStream, Inventory, InventoryRequest, MAX_RANGE_BYTES,
+        open_further_artifacts,
+    },
     command::{Command, Committed, ExpectedAnnotations, Outcome, Proposal},
     control::{
         AuditQuery, AuditStream, ClusterStatus, KeyRotation, LogLineStream, LogQuery, NodeControl, NodeNotReady,

@@ -70,7 +70,7 @@ impl Function {
 
 /// The first cluster version whose builds drop no field of this spec.
 fn version_of_fields(spec: &FunctionSpec) -> ClusterVersion {
-    if !spec.process.freeze || !spec.async_policy.queue.is_unlimited() {
+    if !spec.process.is_basic() || !spec.async_policy.queue.is_unlimited() {
         ClusterVersion::ONE_MEMBERSHIP
     } else if !spec.stores.is_empty() || spec.async_policy != AsyncPolicy::default() {
         ClusterVersion(7)

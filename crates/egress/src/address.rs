@@ -14,6 +14,11 @@ pub struct AddressRules {
 }
 
 impl AddressRules {
+    /// Whether functions may reach this address.
+    pub fn allows(&self, ip: IpAddr) -> bool {
+        self.forbidden_reason(ip).is_none()
+    }
+
     /// Why a function may not reach this address, as the end of a sentence that begins with "ADDRESS is". `None` if it
     /// may.
     pub(crate) fn forbidden_reason(&self, ip: IpAddr) -> Option<&'static str> {

@@ -3,6 +3,7 @@
 //! Knows: what a call carries, which headers it passes on, its deadline, how it can fail, and whether a failed call
 //! may be retried.
 //! Does not know: where a call runs, how it gets there, what runs it.
+mod affinity; // how a request names the process that has its session
 mod body;
 mod boxed_future;
 mod contract; // the traits
@@ -21,6 +22,7 @@ mod timing;
 mod trace_context;
 
 pub use self::{
+    affinity::{ProcessRoute, RequestSession, SessionAffinity, SessionRoute},
     body::{Body, BodyError, GuardedBody},
     boxed_future::{InvokeFuture, JoinFuture, box_future},
     contract::{Invoke, LoadProbe, LoadSource},

@@ -56,7 +56,7 @@ pub(crate) async fn build_components(
     let (consensus, context) = join_raft(&base, identity, proven, &gossip).await?;
     let artifacts = open_artifact_store(&base, &context, &consensus).await?;
     let data = FunctionData::open(&base, &context, &consensus, stored_groups).await?;
-    let runtimes = start_runtimes(&base, confinement, &data.state(&context))?;
+    let runtimes = start_runtimes(&base, context.me, confinement, &data.state(&context))?;
     let worker = build_worker(&base, &context, runtimes.clone(), artifacts.clone());
     // Replies that the whole cluster shares are cached in front of one worker, all others at each gateway.
     let cached_worker = build_worker_cache(&base, &context, &worker, &data);
@@ -136,12 +136,14 @@ async fn open_artifact_store(
     consensus: &Arc<Consensus>,
 ) -> anyhow::Result<Arc<LocalArtifactStore>> {
     let store_context = build_store_context(base, context, consensus, ArtifactClient::new(context.connect_peers()));
-    let config = base.settings.tune.artifacts.clone();
+    let mut config = base.settings.tune.artifacts.clone();
+    config.max_artifact.0 = base.settings.tune.max_artifact();
     Ok(LocalArtifactStore::open(config, data_paths(&base.dir).artifacts, store_context).await?)
 }
 
 fn api_config(settings: &Settings) -> onrush_api::Config {
-    onrush_api::Config { lacks_isolation: settings.process_isolation == Isolation::None, ..settings.tune.api.clone() }
+    let lacks_isolation = settings.process_isolation == Isolation::None;
+    onrush_api::Config { lacks_isolation, max_artifact: settings.tune.max_artifact(), ..settings.tune.api.clone() }
 }
 
 fn build_worker(

@@ -9,6 +9,7 @@ use onrush_process::{
 use onrush_runtime::Runtime;
 use onrush_store_api::ClusterState;
 use onrush_system::DiskReserve;
+use onrush_types::NodeId;
 use onrush_wasm::{CompilerProcess, WasmRuntime};
 use tracing::{info, warn};
 
@@ -42,6 +43,7 @@ pub(crate) async fn probe_confinement(base: &NodeBase) -> anyhow::Result<Confine
 /// Starts one runtime for each kind of function.
 pub(crate) fn start_runtimes(
     base: &NodeBase,
+    node: NodeId,
     confinement: Confinement,
     state: &ClusterState,
 ) -> anyhow::Result<Vec<Arc<dyn Runtime>>> {
@@ -55,7 +57,13 @@ pub(crate) fn start_runtimes(
     let wasm = WasmRuntime::new(wasm, base.guest_threads.handles(), paths.compiled_code)?;
     wasm.use_state(state.clone());
     let egress_addresses = tune.wasm.egress.address_rules();
-    let process = onrush_process::Config { disk_reserve, egress_addresses, ..tune.process.clone() };
+    let process = onrush_process::Config {
+        disk_reserve,
+        egress_addresses,
+        node,
+        unpacked_bytes: tune.max_unpacked(),
+        ..tune.process.clone()
+    };
     let process = ProcessRuntime::with_confinement(process, paths.programs, Arc::clone(&base.clock), confinement)?;
     process.use_state(state.clone());
     Ok(vec![wasm, process])

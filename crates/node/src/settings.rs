@@ -1,6 +1,7 @@
 //! The settings of a node. [`RawSettings`] are read from defaults, a file, the environment and flags, the later ones
 //! winning. [`RawSettings::resolve`] checks them before anything is bound or written, and reports all problems at once.
 
+mod artifact_limits; // the limits that follow `max-artifact`
 mod component_rules; // the rules of `[tune.*]`
 mod credentials; // keys, tokens and certificates
 mod file; // the settings file

@@ -188,10 +188,10 @@ impl RunningBackup {
 
     async fn write_code(&mut self, catalog: &Catalog) -> Result<(), StoreError> {
         let versions = catalog.functions.values().flat_map(|function| function.versions.values());
-        let versions: BTreeMap<_, _> = versions.map(|version| (version.spec.artifact.digest, version)).collect();
-        for version in versions.into_values() {
+        let artifacts = versions.flat_map(|version| version.spec.artifacts().map(move |it| (it.digest, (it, version))));
+        for (artifact, version) in artifacts.collect::<BTreeMap<_, _>>().into_values() {
             let source = ContentSource::Code(&*self.source.artifacts);
-            match write_content(&self.writer, source, version.spec.artifact, true).await {
+            match write_content(&self.writer, source, artifact, true).await {
                 Ok(()) => {}
                 Err(ContentError::Unreadable(error)) => {
                     self.skip(format!("the code of {} version {}", version.function, version.number), &error)?;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use onrush_egress::AddressRules;
 use onrush_system::DiskReserve;
-use onrush_types::ProcessSpec;
+use onrush_types::{NodeId, ProcessSpec};
 use serde::{Deserialize, Serialize};
 
 use crate::confine;
@@ -51,10 +51,10 @@ pub struct Config {
     /// The default is Lambda's limit.
     #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub payload_bytes: usize,
-    /// Maximum size of an unpacked package.
+    /// Maximum size of an unpacked package or image. Unless set, it is four times `[tune.artifacts] max-artifact`.
     #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub unpacked_bytes: u64,
-    /// Maximum number of files and directories in a package. A path has at most 64 levels.
+    /// Maximum number of files and directories in a package or an image. A path has at most 64 levels.
     pub unpacked_files: usize,
     /// Maximum length of a line of output; longer ones are truncated.
     #[serde(deserialize_with = "onrush_types::deserialize_size")]
@@ -79,6 +79,9 @@ pub struct Config {
     /// (`[tune.wasm.egress]`).
     #[serde(skip)]
     pub egress_addresses: AddressRules,
+    /// The id of this node, for the routes of sessions. Set by the node.
+    #[serde(skip)]
+    pub node: NodeId,
 }
 
 impl Default for Config {
@@ -97,8 +100,8 @@ impl Default for Config {
             stop_grace: Duration::from_secs(2),
             housekeeping: Duration::from_secs(1),
             payload_bytes: 6 << 20,
-            unpacked_bytes: 250 << 20,
-            unpacked_files: 20_000,
+            unpacked_bytes: 4 << 30,
+            unpacked_files: 250_000,
             line: 64 << 10,
             egress_connections: 1_024,
             egress_connect_timeout: Duration::from_secs(10),
@@ -106,6 +109,7 @@ impl Default for Config {
             confine: confine::Config::default(),
             disk_reserve: DiskReserve::default(),
             egress_addresses: AddressRules::default(),
+            node: NodeId(0),
         }
     }
 }

@@ -11,16 +11,19 @@
 //! the other way round: the init process stays and passes connections to the server's port.
 //!
 //! Reasons and alternatives: `docs/internals/adr/0018-programs-behind-layers.md`,
-//! `docs/internals/adr/0028-egress-of-isolated-programs.md`.
+//! `docs/internals/adr/0028-egress-of-isolated-programs.md`, `docs/internals/adr/0041-images.md`.
 mod bubblewrap; // which files a program sees
 mod cgroups; // limits of memory, processes and processor time
 mod config;
-mod data_limit; // the memory limit without a control group; unsafe
+mod data_limit; // bounds allocations without a control group; unsafe
 mod egress_addresses; // how a program sees the hosts of `egress`
+mod etc_files; // the files of /etc that a sandbox has for itself
+mod image_root; // makes an image the root of a sandbox
 mod init; // what runs inside the sandbox before the program and, for a server, beside it
 mod init_process; // the node's side of it
 mod landlock;
 mod launch; // one process, from its sandbox to the running program
+mod privileges; // how the init process gives them up
 mod probe; // which layers this host supports
 mod protocol; // messages between the node and the init process
 mod sandbox; // what all processes of a version have in common
@@ -34,6 +37,7 @@ use std::{
 };
 
 use onrush_types::IsolationLayer;
+use tokio::sync::OnceCell;
 
 use self::{bubblewrap::BubblewrapOptions, cgroups::ProgramCgroups, probe::HostSupport};
 pub use self::{
@@ -41,8 +45,9 @@ pub use self::{
     egress_addresses::EgressDestination,
     init::run_init,
     launch::{EgressListener, Launch, ProgramHandle, RunningProgram},
-    sandbox::Sandbox,
+    sandbox::{DEPENDENCIES_ROOT, Sandbox, SandboxFiles, SandboxImage, TASK_ROOT},
 };
+pub(crate) use self::{egress_addresses::PATTERN_ADDRESS, etc_files::network_files};
 
 /// The argument that makes the node's executable call [`run_init`] and nothing else.
 pub const INIT_ARGUMENT: &str = "confine";
@@ -108,14 +113,21 @@ pub struct Confinement {
 
 #[derive(Clone)]
 enum Mode {
-    /// Programs run without isolation.
-    Unconfined,
+    /// Programs run without isolation, except for images.
+    Unconfined(Option<Arc<ImageConfinement>>),
     /// Programs run in sandboxes.
     Confined(Arc<Layers>),
     /// Programs are refused, because required layers are missing.
     Refused,
     /// Programs are inspected but not started, because this node runs no functions.
     InspectOnly,
+}
+
+/// The sandboxes of images on a node without isolation. Probed for the first image, because most such nodes have none.
+struct ImageConfinement {
+    config: Config,
+    init: PathBuf,
+    probed: OnceCell<Confinement>,
 }
 
 /// The layers of this host, and what is needed to create sandboxes.
@@ -136,7 +148,7 @@ struct Layers {
 impl Confinement {
     /// Runs programs without isolation.
     pub const fn none() -> Self {
-        Self { isolation: Isolation::None, missing: Vec::new(), mode: Mode::Unconfined }
+        Self { isolation: Isolation::None, missing: Vec::new(), mode: Mode::Unconfined(None) }
     }
 
     /// Inspects programs but never starts them. Programs that no node can run are still refused.
@@ -147,9 +159,29 @@ impl Confinement {
     /// Probes each layer. `init` is the executable that calls [`run_init`] if its argument is [`INIT_ARGUMENT`].
     pub async fn probe(isolation: Isolation, config: Config, init: PathBuf) -> Self {
         if isolation == Isolation::None {
-            return Self::none();
+            let for_images = ImageConfinement { config, init, probed: OnceCell::new() };
+            return Self { mode: Mode::Unconfined(Some(Arc::new(for_images))), ..Self::none() };
         }
-        let HostSupport { missing, cgroups, bubblewrap } = probe::probe_host(&config, &init).await;
+        Self::with_support(isolation, probe::probe_host(&config, &init).await, config, init)
+    }
+
+    /// How images are isolated. They always need namespaces, for their root and their ports.
+    pub(crate) async fn for_images(&self) -> Self {
+        let Mode::Unconfined(Some(images)) = &self.mode else { return self.clone() };
+        let ImageConfinement { config, init, probed } = &**images;
+        let probe = async || {
+            let bubblewrap = probe::probe_bubblewrap(config).await;
+            let missing = probe::probe_sandbox(config, bubblewrap, init).await;
+            let support = HostSupport { missing, cgroups: None, bubblewrap };
+            let confinement = Self::with_support(Isolation::Available, support, config.clone(), init.clone());
+            // A refusal is not kept, so that installing bubblewrap needs no restart.
+            if matches!(confinement.mode, Mode::Refused) { Err(confinement) } else { Ok(confinement) }
+        };
+        probed.get_or_try_init(probe).await.map_or_else(|refused| refused, Self::clone)
+    }
+
+    fn with_support(isolation: Isolation, support: HostSupport, config: Config, init: PathBuf) -> Self {
+        let HostSupport { missing, cgroups, bubblewrap } = support;
         let has = |layer| !missing.iter().any(|missing| missing.layer == layer);
         let layers = Layers {
             is_root: rustix::process::geteuid().is_root(),
@@ -176,7 +208,7 @@ impl Confinement {
     pub fn refusal_reasons(&self) -> Vec<IsolationLayer> {
         match self.mode {
             Mode::Refused => self.missing.iter().map(|missing| missing.layer).collect(),
-            Mode::Unconfined | Mode::Confined(_) | Mode::InspectOnly => Vec::new(),
+            Mode::Unconfined(_) | Mode::Confined(_) | Mode::InspectOnly => Vec::new(),
         }
     }
 }

@@ -4,15 +4,25 @@
 //! the real host, under the same rules as for WebAssembly functions, and copies the bytes both ways. So TLS is between
 //! the program and the host, and any protocol works.
 mod http_proxy; // for hosts without an address in the sandbox
+mod name_server; // DNS for the names of patterns
 mod relay; // copies bytes
+mod server_name; // the host that a TLS handshake names
 
-use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    io,
+    net::{Ipv4Addr, SocketAddr},
+    os::fd::OwnedFd,
+    sync::Arc,
+    time::Duration,
+};
 
 use onrush_egress::{ConnectError, HostConnector};
 use onrush_runtime::GuestLog;
 use onrush_types::{EgressRule, FunctionSpec, LogStream};
 use tokio::{
-    net::{TcpListener, TcpStream},
+    io::AsyncWriteExt as _,
+    net::{TcpListener, TcpStream, UdpSocket},
     sync::Semaphore,
     time::timeout,
 };
@@ -47,6 +57,8 @@ pub(crate) struct ProgramEgress {
 pub(crate) struct ServedEgress {
     /// Tell the program where the HTTP proxy is.
     pub(crate) variables: Vec<EndpointVariable>,
+    /// The ports of 127.0.0.1 on which the node listens.
+    pub(crate) ports: Vec<u16>,
     /// Closes the listeners and their connections when it is dropped.
     pub(crate) stop_guard: DropGuard,
 }
@@ -79,30 +91,70 @@ impl ProgramEgress {
     ) -> ServedEgress {
         let stop = CancellationToken::new();
         let mut variables = Vec::new();
+        let mut ports = Vec::new();
         for EgressListener { destination, socket } in listeners {
-            let Some(socket) = socket else {
-                self.log_event(&format!(
+            let started = socket.ok_or(io::ErrorKind::PermissionDenied.into());
+            match started.and_then(|socket| self.start_listener(socket, destination.clone(), &stop)) {
+                Ok(address) if destination == EgressDestination::HttpProxy => {
+                    variables = proxy_variables(address, environment, self.proxies_loopback());
+                    ports.push(address.port());
+                }
+                Ok(address) => ports.extend((address.ip() == Ipv4Addr::LOCALHOST).then_some(address.port())),
+                Err(_) => self.log_event(&format!(
                     "{destination} can be reached only through $HTTP_PROXY: this host does not let its sandboxes \
                      listen on ports below 1024"
-                ));
-                continue;
-            };
-            if let (EgressDestination::HttpProxy, Ok(address)) = (&destination, socket.local_addr()) {
-                variables = proxy_variables(address, environment);
+                )),
             }
-            tokio::spawn(accept_connections(Arc::clone(self), socket, destination, stop.clone()));
         }
-        ServedEgress { variables, stop_guard: stop.drop_guard() }
+        ServedEgress { variables, ports, stop_guard: stop.drop_guard() }
     }
 
-    /// Adds a line of the platform to the function's log.
+    fn start_listener(
+        self: &Arc<Self>,
+        socket: OwnedFd,
+        destination: EgressDestination,
+        stop: &CancellationToken,
+    ) -> io::Result<SocketAddr> {
+        rustix::io::ioctl_fionbio(&socket, true)?;
+        if destination == EgressDestination::NameServer {
+            let socket = UdpSocket::from_std(socket.into())?;
+            let address = socket.local_addr()?;
+            tokio::spawn(stop.clone().run_until_cancelled_owned(name_server::serve(socket, Arc::clone(self))));
+            return Ok(address);
+        }
+        let listener = TcpListener::from_std(socket.into())?;
+        let address = listener.local_addr()?;
+        tokio::spawn(accept_connections(Arc::clone(self), listener, destination, stop.clone()));
+        Ok(address)
+    }
+
+    /// Whether 127.0.0.1 means the node's machine to clients that use the proxy: `egress` allows all hosts, and the
+    /// operator allows that address. `localhost` remains the sandbox.
+    pub(crate) fn proxies_loopback(&self) -> bool {
+        self.config.egress_addresses.allows(Ipv4Addr::LOCALHOST.into())
+            && self.rules.iter().any(|rule| rule.has_pattern() && rule.allows_connection("127.0.0.1", 1))
+    }
+
+    fn allows_web_host(&self, name: &str) -> bool {
+        self.rules.iter().any(|rule| rule.allows_connection(name, 443) || rule.allows_connection(name, 80))
+    }
+
     fn log_event(&self, text: &str) {
         self.log.line(None, LogStream::Platform, text);
     }
 
-    async fn serve_connection(self: Arc<Self>, program: TcpStream, destination: &EgressDestination) {
+    async fn serve_connection(self: Arc<Self>, mut program: TcpStream, destination: &EgressDestination) {
         match destination {
-            EgressDestination::HttpProxy => http_proxy::serve(program, self).await,
+            EgressDestination::HttpProxy | EgressDestination::HttpByName => http_proxy::serve(program, self).await,
+            EgressDestination::TlsByName => {
+                if let Some((name, received)) = server_name::read_server_name(&mut program).await
+                    && let Ok(mut host) = self.connect(&name, 443).await
+                    && host.write_all(&received).await.is_ok()
+                {
+                    relay(program, host, self.config.egress_idle_timeout).await;
+                }
+            }
+            EgressDestination::NameServer => {}
             EgressDestination::Host { name, port } => {
                 // Without a host, the program sees that its connection is closed.
                 if let Ok(host) = self.connect(name, *port).await {
@@ -177,13 +229,18 @@ async fn accept_connections(
 }
 
 /// The variables for a proxy at this address. None if the function sets its own.
-fn proxy_variables(proxy: SocketAddr, environment: &BTreeMap<String, String>) -> Vec<EndpointVariable> {
+fn proxy_variables(
+    proxy: SocketAddr,
+    environment: &BTreeMap<String, String>,
+    proxies_loopback: bool,
+) -> Vec<EndpointVariable> {
     if PROXY_VARIABLES.iter().chain(&NO_PROXY_VARIABLES).any(|name| environment.contains_key(*name)) {
         return Vec::new();
     }
     let proxied = PROXY_VARIABLES.map(|name| EndpointVariable { name, value: format!("http://{proxy}") });
     // The Runtime API, the function's stores, and the services on loopback that `egress` lists.
-    let direct = NO_PROXY_VARIABLES.map(|name| EndpointVariable { name, value: "localhost,127.0.0.1,::1".to_owned() });
+    let own = if proxies_loopback { "localhost" } else { "localhost,127.0.0.1,::1" };
+    let direct = NO_PROXY_VARIABLES.map(|name| EndpointVariable { name, value: own.to_owned() });
     proxied.into_iter().chain(direct).collect()
 }
 
@@ -194,12 +251,12 @@ mod tests {
     #[test]
     fn a_function_can_set_its_own_proxy() {
         let proxy = "127.0.0.1:4000".parse().unwrap();
-        let variables = proxy_variables(proxy, &BTreeMap::new());
+        let variables = proxy_variables(proxy, &BTreeMap::new(), false);
         let value =
             |name: &str| variables.iter().find(|variable| variable.name == name).map(|variable| &*variable.value);
         assert_eq!(value("https_proxy"), Some("http://127.0.0.1:4000"));
         assert_eq!(value("NO_PROXY"), Some("localhost,127.0.0.1,::1"));
         let own = BTreeMap::from([("http_proxy".to_owned(), "http://proxy.example:3128".to_owned())]);
-        assert!(proxy_variables(proxy, &own).is_empty());
+        assert!(proxy_variables(proxy, &own, false).is_empty());
     }
 }

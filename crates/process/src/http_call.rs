@@ -18,7 +18,8 @@ use http_body::{Frame, SizeHint};
 use hyper::body::Incoming;
 use hyper_util::client::legacy::Error as ClientError;
 use onrush_invoke::{
-    Body, BodyError, Deadline, GuardedBody, Invocation, InvokeError, Reached, UPGRADE, headers::depth::header_depth,
+    Body, BodyError, Deadline, GuardedBody, Invocation, InvokeError, ProcessRoute, Reached, SessionAffinity,
+    SessionRoute, UPGRADE, headers::depth::header_depth,
 };
 use onrush_types::{Code, InvocationId};
 
@@ -46,7 +47,22 @@ pub(crate) async fn send(
     mut permits: CallPermits,
 ) -> Result<http::Response<Body>, InvokeError> {
     let Invocation { id, deadline, mut request, .. } = call;
-    let lease = permits.acquire_process(pool, deadline).await?;
+    let affinity = pool.template.spec.process.affinity.as_ref();
+    let affinity = affinity.map(|affinity| SessionAffinity { affinity, function: &pool.function });
+    let session = affinity.map(|affinity| affinity.untag_request(request.headers_mut()));
+    let route = session.as_ref().and_then(|session| session.route);
+    let lease = match route.and_then(|route| pool.acquire_for_session(route)) {
+        Some(lease) => lease,
+        None => permits.acquire_process(pool, deadline).await?,
+    };
+    let lease = if let Some(SessionRoute::Key(key)) = route { pool.assign_session(key, lease) } else { lease };
+    let own_route = ProcessRoute { node: pool.template.config.node, process: lease.instance().id };
+    let tag_response = |headers: &mut HeaderMap| {
+        if let Some((affinity, session)) = affinity.zip(session.as_ref()) {
+            affinity.tag_response(session, own_route, headers);
+        }
+    };
+
     let lease = lease.at_depth(header_depth(request.headers()));
     if let Ok(id) = HeaderValue::from_str(&id.to_string()) {
         request.headers_mut().insert(INVOCATION_ID, id);
@@ -60,7 +76,8 @@ pub(crate) async fn send(
         Some(protocol) => {
             let (upgrade_request, from_client) = upgrade::to_upgrade_request(request, protocol);
             match deadline.bound(port.send(upgrade_request)).await.map_err(late_after_start)? {
-                Ok(reply) if reply.status() == StatusCode::SWITCHING_PROTOCOLS => {
+                Ok(mut reply) if reply.status() == StatusCode::SWITCHING_PROTOCOLS => {
+                    tag_response(reply.headers_mut());
                     reply_watch.has_ended = true;
                     return upgrade::connect(reply, from_client, (lease, permits)).await;
                 }
@@ -72,6 +89,7 @@ pub(crate) async fn send(
     match sent {
         Ok(mut response) => {
             remove_ignored_length(response.headers_mut());
+            tag_response(response.headers_mut());
             Ok(response.map(|body| Body::stream(GuardedBody::new(Body::stream(ServerBody(body)), (lease, permits)))))
         }
         Err(error) => {

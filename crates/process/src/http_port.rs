@@ -7,7 +7,10 @@ use std::{
     net::{Ipv4Addr, Ipv6Addr, TcpListener, UdpSocket},
     ops::Range,
     pin::Pin,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicU16, Ordering},
+    },
     task::{Context, Poll},
     time::Duration,
 };
@@ -20,7 +23,6 @@ use hyper_util::{
 };
 use onrush_invoke::Body;
 use onrush_seams::{Entropy as _, OsEntropy};
-use onrush_types::Backoff;
 use tower::Service;
 
 use crate::{confine::ProgramHandle, server_connection::ServerConnection};
@@ -40,9 +42,6 @@ const MIN_PORTS: usize = 1_000;
 /// How long an idle connection is kept. Many servers close idle connections after a few seconds, and a request that
 /// is sent at that moment fails.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// The backoff between attempts to connect to a server that is starting.
-const CONNECT_BACKOFF: Backoff = Backoff { initial: Duration::from_millis(1), max: Duration::from_millis(50) };
 
 /// A port that no other program gets.
 pub(crate) struct ReservedPort {
@@ -91,27 +90,27 @@ fn is_free(port: u16) -> bool {
 
 /// A client for the server on a program's port.
 pub(crate) struct HttpPort {
-    pub(crate) port: ReservedPort,
     connector: PortConnector,
     client: Client<PortConnector, Body>,
+    _reserved: Option<ReservedPort>,
 }
 
 impl HttpPort {
-    /// The client for a program that was told to listen on `port`.
-    pub(crate) fn new(port: ReservedPort, program: Arc<ProgramHandle>) -> Self {
-        let connector = PortConnector { port: port.number, program };
+    /// The client for a program that was told to listen on `port`. An image has its own network, and reserves none.
+    pub(crate) fn new(port: u16, reserved: Option<ReservedPort>, program: Arc<ProgramHandle>) -> Self {
+        let connector = PortConnector { port: Arc::new(AtomicU16::new(port)), program };
         let mut client = Client::builder(TokioExecutor::new());
         client.pool_timer(TokioTimer::new()).pool_idle_timeout(IDLE_TIMEOUT);
-        Self { port, client: client.build(connector.clone()), connector }
+        Self { client: client.build(connector.clone()), connector, _reserved: reserved }
     }
 
-    /// Waits until the server accepts connections.
-    pub(crate) async fn wait_until_open(&self) {
-        let mut delay = CONNECT_BACKOFF.initial;
-        while self.connector.program.connect(self.connector.port).await.is_err() {
-            tokio::time::sleep(delay).await;
-            delay = CONNECT_BACKOFF.next_delay(delay);
-        }
+    pub(crate) fn number(&self) -> u16 {
+        self.connector.port.load(Ordering::Relaxed)
+    }
+
+    /// Sets the port that the server has chosen, before the first request.
+    pub(crate) fn set_number(&self, port: u16) {
+        self.connector.port.store(port, Ordering::Relaxed);
     }
 
     /// Sends a request from a gateway. The server sees the host that the client named.
@@ -121,7 +120,7 @@ impl HttpPort {
             request.headers_mut().insert(header::HOST, host);
         }
         let path = request.uri().path_and_query().cloned().unwrap_or(PathAndQuery::from_static("/"));
-        let address = format!("127.0.0.1:{}", self.connector.port);
+        let address = format!("127.0.0.1:{}", self.number());
         let uri = Uri::builder().scheme("http").authority(address).path_and_query(path).build();
         // Cannot fail, because both parts are valid.
         *request.uri_mut() = uri.unwrap_or_default();
@@ -132,7 +131,7 @@ impl HttpPort {
 /// Connects to the port of one program, in a sandbox or not.
 #[derive(Clone)]
 struct PortConnector {
-    port: u16,
+    port: Arc<AtomicU16>,
     program: Arc<ProgramHandle>,
 }
 
@@ -148,7 +147,7 @@ impl Service<Uri> for PortConnector {
     fn call(&mut self, _: Uri) -> Self::Future {
         let Self { port, program } = self.clone();
         Box::pin(async move {
-            let stream = program.connect(port).await?;
+            let stream = program.connect(port.load(Ordering::Relaxed)).await?;
             stream.set_nodelay(true)?;
             Ok(TokioIo::new(ServerConnection::new(stream)))
         })

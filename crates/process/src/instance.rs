@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use onrush_runtime::{GuestLog, LineWriter};
-use onrush_seams::WallClock;
+use onrush_seams::{Entropy as _, OsEntropy, WallClock};
 use onrush_store_api::StateAccess;
 use onrush_types::{FunctionSpec, InvocationId, LAMBDA_FUNCTION_NAME, LAMBDA_PREFIX, LogStream, SecretValue};
 use parking_lot::Mutex;
@@ -15,15 +15,19 @@ use crate::{
     Config,
     confine::{ProgramHandle, RunningProgram, Sandbox},
     egress::{ProgramEgress, ServedEgress},
+    entry_point::EntryPoint,
     http_port::{HttpPort, ReservedPort},
+    image_ports::open_ports,
     local_api::LocalApi,
+    memory_watch,
     metrics::{self, FrozenProcess, RunningProcess},
     orphan_reaper::{OrphanReaper, TrackedGroup},
-    package::{BOOTSTRAP, UnpackedPackage},
-    process_command::{EndpointVariable, build_command},
+    process_command::{build_command, port_variables},
     process_tree::{ProcessTree, is_alive},
+    readiness::ReadinessCheck,
     runtime_api_session::{ProcessPhase, RuntimeApiSession},
     start_clock::{StartClock, StartCost},
+    version_files::VersionFiles,
 };
 
 const HTTP_HINT: &str = "an HTTP server is deployed with `--http`, or with `http = true` in the manifest";
@@ -40,8 +44,8 @@ const DEFAULT_REGION: &str = "us-east-1";
 /// Everything that the processes of a version are started with.
 pub(crate) struct ProcessTemplate {
     pub(crate) config: Arc<Config>,
-    /// The unpacked package, which is deleted after the last process.
-    pub(crate) package: UnpackedPackage,
+    pub(crate) files: VersionFiles,
+    pub(crate) entry: EntryPoint,
     pub(crate) sandbox: Sandbox,
     pub(crate) function: String,
     pub(crate) version: String,
@@ -80,6 +84,15 @@ impl ProcessTemplate {
         if is_lambda { "$LATEST" } else { &self.version }
     }
 
+    /// The value of `$PORT`; none if the program is not a server. Without an image, the port is reserved on the host.
+    fn choose_port(&self) -> Result<(Option<u16>, Option<ReservedPort>), String> {
+        match &self.files.image {
+            _ if !self.spec.process.http => Ok((None, None)),
+            Some(image) => Ok((Some(image.ports.expected), None)),
+            None => ReservedPort::find().map(|reserved| (Some(reserved.number), Some(reserved))),
+        }
+    }
+
     /// Adds a line of the platform to the function's log.
     fn log_event(&self, text: &str) {
         self.log.line(None, LogStream::Platform, text);
@@ -93,6 +106,8 @@ impl ProcessTemplate {
 
 /// A process that can be called.
 pub(crate) struct ProcessInstance {
+    /// The number by which sessions name it.
+    pub(crate) id: u32,
     pub(crate) session: Arc<RuntimeApiSession>,
     /// Set for an HTTP server.
     pub(crate) http_port: Option<HttpPort>,
@@ -129,20 +144,22 @@ impl ProcessInstance {
 
     async fn try_start(template: &Arc<ProcessTemplate>) -> Result<Self, String> {
         let clock = StartClock::new(Instant::now());
-        let session = RuntimeApiSession::new(&template.package.extensions);
+        let session = RuntimeApiSession::new(template.files.extensions());
         let mut launch = template.sandbox.prepare_launch().await?;
-        let LocalApi { mut variables, stop_guard: local_api } =
+        let LocalApi { mut variables, port: api_port, stop_guard: local_api } =
             LocalApi::start(&session, template, &mut launch).await?;
         let listeners = launch.take_egress_listeners();
-        let ServedEgress { variables: proxy, stop_guard: egress } =
+        let ServedEgress { variables: proxy, ports: mut node_ports, stop_guard: egress } =
             template.egress.serve(listeners, &template.spec.environment);
         variables.extend(proxy);
-        let port = if template.spec.process.http { Some(ReservedPort::find()?) } else { None };
-        variables.extend(port.iter().map(|port| EndpointVariable { name: "PORT", value: port.number.to_string() }));
+        node_ports.extend(api_port);
+        let (port, reserved) = template.choose_port()?;
+        variables.extend(port.into_iter().flat_map(|port| port_variables(template, port)));
+
         let started = launch.start(build_command(template, &variables), port.is_some()).await;
         let RunningProgram { mut child, handle: program } =
-            started.map_err(|why| format!("{BOOTSTRAP} cannot be started: {why}"))?;
-        let http_port = port.map(|port| HttpPort::new(port, Arc::clone(&program)));
+            started.map_err(|why| format!("{} cannot be started: {why}", template.entry.name))?;
+        let http_port = port.map(|port| HttpPort::new(port, reserved, Arc::clone(&program)));
         let output = [LogStream::Stdout, LogStream::Stderr]
             .map(|stream| LineWriter::new(Arc::clone(&template.log), stream, template.config.line));
         let [stdout_lines, stderr_lines] = output.clone();
@@ -160,6 +177,7 @@ impl ProcessInstance {
         };
         tokio::spawn(exit.run(child));
         let mut instance = Self {
+            id: u32::try_from(OsEntropy.next_u64() >> 32).unwrap_or_default(),
             session,
             http_port,
             start_cost: StartCost::default(),
@@ -171,9 +189,10 @@ impl ProcessInstance {
             _egress: egress,
             template: Arc::clone(template),
         };
-        match instance.wait_until_ready(clock).await {
+        match instance.wait_until_ready(clock, &node_ports).await {
             Ok(cost) => {
                 instance.start_cost = cost;
+                instance.remember_port();
                 Ok(instance)
             }
             Err(why) => {
@@ -187,12 +206,22 @@ impl ProcessInstance {
         }
     }
 
-    async fn wait_until_ready(&self, mut clock: StartClock) -> Result<StartCost, String> {
+    async fn wait_until_ready(&self, mut clock: StartClock, node_ports: &[u16]) -> Result<StartCost, String> {
+        let check = self.http_port.as_ref().map(|server| ReadinessCheck {
+            server,
+            program: &self.program,
+            path: self.template.spec.process.ready.as_deref(),
+            image_ports: self.template.files.image.as_ref().map(|image| &image.ports),
+            // Four fifths of it, so that another port is taken before the start fails.
+            late_at: Instant::now() + self.template.config.init_timeout / 5 * 4,
+            node_ports,
+            missing: Mutex::default(),
+        });
         let ready = async {
-            match &self.http_port {
+            match &check {
                 None => self.session.wait_until_started().await,
-                Some(port) => tokio::select! {
-                    () = port.wait_until_open() => self.session.set_ready(),
+                Some(check) => tokio::select! {
+                    () = check.wait() => self.session.set_ready(),
                     () = self.session.wait_until_started() => {}
                 },
             }
@@ -209,8 +238,8 @@ impl ProcessInstance {
             time_left = cost.time_left(limit);
         }
 
-        let missing = match (&self.http_port, self.session.extensions.silent().as_slice()) {
-            (Some(http), _) => format!("it did not listen on $PORT ({}) at 127.0.0.1 or ::1", http.port.number),
+        let missing = match (&check, self.session.extensions.silent().as_slice()) {
+            (Some(check), _) => check.missing.lock().clone(),
             (None, []) => {
                 return Err(format!(
                     "it did not ask for a call (GET .../runtime/invocation/next) within {limit:?}; {HTTP_HINT}"
@@ -218,15 +247,44 @@ impl ProcessInstance {
             }
             (None, silent) => format!("its extensions {silent:?} did not ask for an event"),
         };
-        Err(format!("{missing} within {limit:?}"))
+        Err(format!("{missing} within {limit:?}{}", self.describe_other_port(node_ports).await))
+    }
+
+    /// A hint if a server in a sandbox has a fixed port instead of the expected one.
+    async fn describe_other_port(&self, node_ports: &[u16]) -> String {
+        let is_confined = matches!(self.template.sandbox, Sandbox::Confined(_));
+        let (Some(server), Some(pid), true) = (&self.http_port, self.program.pid(), is_confined) else {
+            return String::new();
+        };
+        let open = tokio::task::spawn_blocking(move || open_ports(pid)).await.unwrap_or_default();
+        let other = open.iter().find(|port| !node_ports.contains(port)).filter(|_| !open.contains(&server.number()));
+        let advice =
+            if self.template.spec.is_image() { "check `port`" } else { "read the port from the variable PORT" };
+        other.map(|port| format!("; it listens on port {port}: {advice}")).unwrap_or_default()
+    }
+
+    /// Saves later starts of an image the search for its port, and says so if the port was a guess.
+    fn remember_port(&self) {
+        let Some((server, image)) = self.http_port.as_ref().zip(self.template.files.image.as_ref()) else { return };
+        let port = server.number();
+        if image.ports.known.set(port).is_ok() && ![image.ports.expected, 80].contains(&port) {
+            self.template.log_event(&format!(
+                "calls go to port {port}, because the server did not open port {}; if that is wrong, or to start \
+                 faster, set `port` for the image or use $PORT",
+                image.ports.expected
+            ));
+        }
     }
 
     /// Adds a hint for HTTP servers that were deployed without `--http`: without `$PORT` they exit at once, often
     /// without an error message.
     fn explain_exit(&self, why: &str) -> String {
         let has_exited = why.strip_prefix(PROCESS_ENDED).is_some_and(|status| status.starts_with("exit status"));
-        if self.http_port.is_none() && has_exited {
+        if self.http_port.is_none() && self.template.spec.process.handler.is_none() && has_exited {
             return format!("{why} before it asked for a call; {HTTP_HINT}");
+        }
+        if self.http_port.is_some() && why.ends_with("exit status: 0") {
+            return format!("{why}; a server must stay in the foreground");
         }
         why.to_owned()
     }
@@ -340,11 +398,24 @@ struct ExitWatcher {
 }
 
 impl ExitWatcher {
-    async fn run(self, mut child: Child) {
-        let why = match child.wait().await {
-            Ok(status) => self.program.kill_reason().unwrap_or_else(|| format!("{PROCESS_ENDED}{status}")),
-            Err(error) => format!("lost contact with the process: {error}"),
+    /// Waits until the process has ended or must be killed, and returns the reason.
+    async fn wait_for_end(&self, child: &mut Child) -> String {
+        let exceeded_limit = async {
+            let (root, limit) = self.group.zip(self.template.sandbox.watched_memory())?;
+            memory_watch::wait_until_above(root, limit, &self.session.depths).await;
+            Some(limit)
         };
+        tokio::select! {
+            status = child.wait() => match status {
+                Ok(status) => self.program.kill_reason().unwrap_or_else(|| format!("{PROCESS_ENDED}{status}")),
+                Err(error) => format!("lost contact with the process: {error}"),
+            },
+            Some(limit) = exceeded_limit => format!("it exceeded its memory limit of {} MiB", limit >> 20),
+        }
+    }
+
+    async fn run(self, mut child: Child) {
+        let why = self.wait_for_end(&mut child).await;
         let phase = self.session.end(&*why);
         if phase == ProcessPhase::Ready {
             metrics::record_crash();

@@ -1,9 +1,8 @@
 //! Functions that are programs: AWS Lambda custom runtimes and HTTP servers.
 //!
-//! An artifact is a zip with an executable file `bootstrap`. Each instance is a process that serves many calls. It
-//! fetches them over the Lambda Runtime API (version 2018-06-01), so programs built with `lambda_runtime` and
-//! handlers run by `awslambdaric` work unchanged. If the function's spec says so, it is an HTTP server on `$PORT`
-//! instead.
+//! A version is a zip, a container image, or a zip on a base image. Each instance is a process that serves many calls.
+//! It fetches them over the Lambda Runtime API (version 2018-06-01) or, if the function's spec says so, is an HTTP
+//! server.
 //!
 //! Knows: how a program is unpacked, isolated from its host, started, called and ended.
 //! Does not know: clients, and the other nodes of the cluster.
@@ -12,6 +11,7 @@ mod config;
 pub mod confine; // isolation of programs from their host
 mod direct_invocation; // events that are not HTTP requests
 mod egress; // connections of isolated programs to other hosts
+mod entry_point; // what the processes of a version execute
 mod event_queue;
 mod extensions; // programs beside the function's own
 mod frozen_eviction; // when frozen processes end
@@ -20,8 +20,11 @@ pub mod fuzzing; // entry points for fuzzing
 mod http_call; // the path of a call to an HTTP server
 mod http_event; // HTTP <-> function URL events, payload format 2.0
 mod http_port; // the port of an HTTP server, and requests to it
+mod image_ports; // finds the port of an image's server
 mod instance; // one process
+mod interpreter; // the interpreters of managed runtimes on this node
 mod local_api; // the HTTP server that a process reaches on loopback
+mod memory_watch; // the memory limit without a control group
 mod metrics;
 mod orphan_reaper; // kills the processes of a node that was killed
 mod package; // zips: what they may contain, and their files on disk
@@ -29,6 +32,7 @@ mod pool; // the processes of a version: which one gets a call, when more are st
 mod prepared_program; // the path of a call over the Runtime API
 mod process_command; // how a process is started, and its environment
 mod process_tree; // a process and its descendants
+mod readiness; // when an HTTP server can take calls
 mod runtime; // the implementation of `Runtime`
 mod runtime_api; // the HTTP API that a process calls
 mod runtime_api_session; // the state behind that API: calls, their results, readiness
@@ -37,5 +41,7 @@ mod stale_packages; // packages that an earlier run of the node has unpacked
 mod start_clock; // what a start takes
 mod state_api; // the cluster's state for a process
 mod streamed_reply;
+mod unpack_cache; // one unpacked copy per digest
+mod version_files; // the package, dependencies and image of a version
 
 pub use self::{config::Config, runtime::ProcessRuntime};

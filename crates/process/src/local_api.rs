@@ -9,8 +9,12 @@ use tokio::net::TcpListener;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::{
-    confine::Launch, instance::ProcessTemplate, process_command::EndpointVariable, runtime_api,
-    runtime_api_session::RuntimeApiSession, state_api,
+    confine::{Launch, Sandbox},
+    instance::ProcessTemplate,
+    process_command::EndpointVariable,
+    runtime_api,
+    runtime_api_session::RuntimeApiSession,
+    state_api,
 };
 
 /// Connections for requests to the cluster's state. More wait in the kernel's queue.
@@ -21,6 +25,7 @@ const STATE_CONNECTIONS: usize = 256;
 pub(crate) struct LocalApi {
     /// Tell the program where the server is.
     pub(crate) variables: Vec<EndpointVariable>,
+    pub(crate) port: Option<u16>,
     /// Ends the server when it is dropped. None if the program needs no server.
     pub(crate) stop_guard: Option<DropGuard>,
 }
@@ -43,11 +48,14 @@ impl LocalApi {
         let failed = |error| format!("cannot serve its API on loopback: {error}");
         let listener = launch.take_listener().await.map_err(failed)?;
         let address = listener.local_addr().map_err(failed)?;
+        let port = address.port();
+        let is_proxied = matches!(template.sandbox, Sandbox::Confined(_)) && template.egress.proxies_loopback();
+        let address = if is_proxied { format!("localhost:{port}") } else { address.to_string() };
         let mut router = Router::new();
         let mut variables = Vec::new();
         if fetches_calls {
             router = router.merge(runtime_api::router(session, template));
-            variables.push(EndpointVariable { name: "AWS_LAMBDA_RUNTIME_API", value: address.to_string() });
+            variables.push(EndpointVariable { name: "AWS_LAMBDA_RUNTIME_API", value: address.clone() });
         }
         if uses_state {
             let access = template.state.clone().ok_or("it has `stores`, but this node has no access to them")?;
@@ -58,7 +66,7 @@ impl LocalApi {
         let for_calls = template.max_calls().saturating_mul(2).saturating_add(63);
         let connections = for_calls.saturating_add(if uses_state { STATE_CONNECTIONS } else { 0 });
         let stop_guard = serve(listener, router, connections).map_err(failed)?;
-        Ok(Self { variables, stop_guard: Some(stop_guard) })
+        Ok(Self { variables, port: Some(port), stop_guard: Some(stop_guard) })
     }
 }
 

@@ -3,6 +3,7 @@
 //! A package is checked before a file is written. A package that names files outside of its folder, contains links that
 //! lead there, or devices, or exceeds a limit is refused.
 
+mod bytecode; // keeps Python's bytecode valid
 mod links; // symbolic links
 
 use std::{
@@ -19,8 +20,8 @@ use onrush_system::DiskSpace;
 use tempfile::TempDir;
 use zip::{ZipArchive, read::ZipFile, result::ZipError};
 
-use self::links::PackageLinks;
-use crate::Config;
+use self::{bytecode::PythonFiles, links::PackageLinks};
+use crate::{Config, version_files::delete_in_background};
 
 /// The program that is started.
 pub(crate) const BOOTSTRAP: &str = "bootstrap";
@@ -53,17 +54,14 @@ pub(crate) struct UnpackedPackage {
 
 impl UnpackedPackage {
     /// The folder with the files.
-    pub(crate) fn root(&self) -> PathBuf {
-        self.folder.as_ref().map(|folder| folder.path().to_owned()).unwrap_or_default()
+    pub(crate) fn root(&self) -> &Path {
+        self.folder.as_ref().map_or(Path::new(""), TempDir::path)
     }
 }
 
 impl Drop for UnpackedPackage {
     fn drop(&mut self) {
-        let folder = self.folder.take();
-        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-            drop(runtime.spawn_blocking(move || drop(folder)));
-        }
+        delete_in_background(self.folder.take());
     }
 }
 
@@ -79,6 +77,7 @@ struct CheckedEntries {
 pub(crate) struct PackageArchive<'c> {
     zip: ZipArchive<BufReader<File>>,
     config: &'c Config,
+    needs_bootstrap: bool,
 }
 
 impl<'c> PackageArchive<'c> {
@@ -89,7 +88,12 @@ impl<'c> PackageArchive<'c> {
             let expected = format!("expected a zip with an executable file {BOOTSTRAP:?}");
             PrepareError::Unfit(format!("the package is not a zip ({error}); {expected}"))
         })?;
-        Ok(Self { zip, config })
+        Ok(Self { zip, config, needs_bootstrap: true })
+    }
+
+    /// Sets whether the package is refused without a file `bootstrap`, as it is by default.
+    pub(crate) fn needing_bootstrap(self, needs_bootstrap: bool) -> Self {
+        Self { needs_bootstrap, ..self }
     }
 
     /// Checks that the package can be unpacked and contains a program.
@@ -129,10 +133,10 @@ impl<'c> PackageArchive<'c> {
         }
         self.check_size(bytes)?;
         links.check(&folders)?;
-        if has_bootstrap {
+        if has_bootstrap || !self.needs_bootstrap {
             return Ok(CheckedEntries { links, bytes });
         }
-        let why = format!("the package has no file {BOOTSTRAP:?} at its top; that is the program that is started");
+        let why = format!("the package has no file {BOOTSTRAP:?} at its top; add that program, or set `command`");
         Err(PrepareError::Unfit(why))
     }
 
@@ -142,7 +146,11 @@ impl<'c> PackageArchive<'c> {
         if bytes <= max_bytes {
             return Ok(());
         }
-        let why = format!("the package is too large; the limit is {} MiB unpacked (unpacked-bytes)", max_bytes >> 20);
+        let why = format!(
+            "the package is too large; the limit is {} MiB unpacked, which follows [tune.artifacts] max-artifact \
+             unless unpacked-bytes is set",
+            max_bytes >> 20
+        );
         Err(PrepareError::Unfit(why))
     }
 
@@ -167,6 +175,7 @@ impl<'c> PackageArchive<'c> {
         let root = tempfile::Builder::new().prefix("program-").tempdir_in(parent).map_err(failed)?;
         let mut written = 0;
         let mut extensions = Vec::new();
+        let mut python = PythonFiles::default();
         for index in 0..self.zip.len() {
             let bytes_left = self.config.unpacked_bytes - written;
             let mut entry = self.zip.by_index(index).map_err(damaged)?;
@@ -183,6 +192,7 @@ impl<'c> PackageArchive<'c> {
                 create_folders(root.path(), folder).map_err(failed)?;
             }
             extensions.extend(extension_name(&path));
+            python.add(&path, &entry);
             let is_executable = is_started(&path) || entry.unix_mode().unwrap_or(0) & 0o111 != 0;
             let mut file = File::create(root.path().join(&path)).map_err(failed)?;
             written +=
@@ -192,6 +202,7 @@ impl<'c> PackageArchive<'c> {
             let mode = if is_executable { 0o555 } else { 0o444 };
             file.set_permissions(fs::Permissions::from_mode(mode)).map_err(failed)?;
         }
+        python.restore_times(root.path()).map_err(failed)?;
         let links = links.create(root.path()).map_err(failed)?;
         let linked_files = links.iter().filter(|path| root.path().join(path).is_file());
         extensions.extend(linked_files.filter_map(|path| extension_name(path)));

@@ -5,6 +5,7 @@
 
 mod pacing; // whether a start is worth its cost
 mod running_depths; // of the calls of a process
+mod session_keys; // the processes of sessions that clients name
 mod state; // the decisions, without processes
 
 use std::{
@@ -15,7 +16,7 @@ use std::{
     time::Duration,
 };
 
-use onrush_invoke::InvokeError;
+use onrush_invoke::{InvokeError, SessionRoute};
 use onrush_runtime::Permit;
 use onrush_types::{Code, FunctionName, InvocationId, Origin, VersionNumber};
 use parking_lot::Mutex;
@@ -25,7 +26,7 @@ use tokio::{
 };
 
 pub(crate) use self::running_depths::RunningDepths;
-use self::state::PoolState;
+use self::{session_keys::SessionKeys, state::PoolState};
 use crate::instance::{ProcessInstance, ProcessTemplate};
 
 /// How often a pool with waiting calls decides again whether to start a process.
@@ -39,6 +40,7 @@ pub(crate) struct ProcessPool {
     pub(crate) capacity: usize,
     permits: Arc<Semaphore>,
     state: Mutex<PoolState<ProcessInstance, LeaseSender>>,
+    session_keys: Mutex<SessionKeys>,
     /// Whether the next decision about starts is scheduled.
     has_timer: AtomicBool,
 }
@@ -53,7 +55,16 @@ impl ProcessPool {
         let capacity = state.capacity().min(Semaphore::MAX_PERMITS);
         let permits = Arc::new(Semaphore::new(capacity));
         let state = Mutex::new(state);
-        Arc::new(Self { template, function, version, capacity, permits, state, has_timer: AtomicBool::new(false) })
+        Arc::new(Self {
+            template,
+            function,
+            version,
+            capacity,
+            permits,
+            state,
+            session_keys: Mutex::default(),
+            has_timer: AtomicBool::new(false),
+        })
     }
 
     /// A permit for one more concurrent call.
@@ -90,6 +101,26 @@ impl ProcessPool {
         let lease = lease.await;
         permit.set_awaiting_instance(false);
         lease.unwrap_or_else(|_| Err(shutting_down()))
+    }
+
+    /// The process of a session, if it still takes calls.
+    pub(crate) fn acquire_for_session(self: &Arc<Self>, route: SessionRoute) -> Option<ProcessLease> {
+        let id = match route {
+            SessionRoute::Process(route) => route.process,
+            SessionRoute::Key(key) => self.session_keys.lock().get(key)?,
+        };
+        let instance = self.state.lock().acquire_process(id)?;
+        Some(self.lease(instance))
+    }
+
+    /// Gives the session with this key to the process of the lease, unless a concurrent call has given it to another.
+    pub(crate) fn assign_session(self: &Arc<Self>, key: u64, lease: ProcessLease) -> ProcessLease {
+        let mut keys = self.session_keys.lock();
+        let other = keys.get(key).filter(|id| *id != lease.instance.id);
+        let other = other.and_then(|id| self.state.lock().acquire_process(id));
+        keys.insert(key, other.as_ref().unwrap_or(&lease.instance).id);
+        drop(keys);
+        other.map_or(lease, |instance| self.lease(instance))
     }
 
     /// Whether a process has started, and none has failed to since.

@@ -73,13 +73,25 @@ impl ProcessTree {
 
     /// The memory that all processes use, without files that they have mapped.
     pub(crate) fn anonymous_bytes(&self) -> u64 {
-        let of_process = |pid| {
-            let status = read_file(pid, "status");
-            let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:"))?;
-            line.split_whitespace().next()?.parse::<u64>().ok()
-        };
-        self.pids().filter_map(of_process).sum::<u64>() * 1_024
+        self.pids().filter_map(resident_bytes).sum()
     }
+
+    /// The same, but a page that several processes share counts once. Blocks.
+    pub(crate) fn proportional_bytes(&self) -> u64 {
+        let of_process = |pid| sum_sizes(&read_file(pid, "smaps_rollup"), ["Pss_Anon:", "Pss_Shmem:"]);
+        self.pids().filter_map(|pid| of_process(pid).or_else(|| resident_bytes(pid))).sum()
+    }
+}
+
+fn resident_bytes(pid: Pid) -> Option<u64> {
+    sum_sizes(&read_file(pid, "status"), ["RssAnon:", "RssShmem:"])
+}
+
+/// The sum of the lines with these names, in bytes.
+fn sum_sizes(text: &str, names: [&str; 2]) -> Option<u64> {
+    let size =
+        |name| text.lines().find_map(|line| line.strip_prefix(name))?.split_whitespace().next()?.parse::<u64>().ok();
+    names.into_iter().map(size).sum::<Option<u64>>().map(|kibibytes| kibibytes * 1_024)
 }
 
 /// Whether the process exists and is not a zombie.

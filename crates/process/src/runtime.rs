@@ -13,21 +13,25 @@ use onrush_runtime::{Artifact, Inspection, PrepareError, Prepared, Runtime};
 use onrush_seams::WallClock;
 use onrush_store_api::ClusterState;
 use onrush_system::MemoryLimit;
-use onrush_types::RuntimeKind;
+use onrush_types::{ManagedRuntime, RuntimeKind};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
 use crate::{
-    Config, confine::Confinement, egress::ProgramEgress, frozen_eviction::evict_frozen, instance::ProcessTemplate,
-    orphan_reaper::OrphanReaper, package::PackageArchive, pool::ProcessPool, prepared_program::PreparedProgram,
-    stale_packages, state_api,
+    Config, confine::Confinement, egress::ProgramEgress, entry_point::EntryPoint, frozen_eviction::evict_frozen,
+    instance::ProcessTemplate, interpreter, orphan_reaper::OrphanReaper, package::PackageArchive, pool::ProcessPool,
+    prepared_program::PreparedProgram, stale_packages, state_api, version_files::UnpackFolder,
 };
+
+/// How long unpacked files outlast their last version. A deploy unpacks them for its trial start, and the worker of the
+/// same node needs them again after the commit.
+const KEEP_UNUSED: Duration = Duration::from_secs(15);
 
 /// Runs functions that are programs.
 pub struct ProcessRuntime {
     config: Arc<Config>,
-    /// Contains an unpacked package for each version in use.
-    folder: PathBuf,
+    /// Contains the files of the versions in use.
+    folder: Arc<UnpackFolder>,
     clock: Arc<dyn WallClock>,
     confinement: Confinement,
     /// For isolated programs.
@@ -66,7 +70,8 @@ impl ProcessRuntime {
         stale_packages::clear_folder(&folder)?;
         let pools = Arc::<PoolList>::default();
         let config = Arc::new(config);
-        tokio::spawn(maintain_pools(Arc::downgrade(&pools), Arc::clone(&config)));
+        let folder = Arc::new(UnpackFolder::new(folder, Arc::clone(&config)));
+        tokio::spawn(maintain_pools(Arc::downgrade(&pools), Arc::downgrade(&folder), Arc::clone(&config)));
         Ok(Arc::new(Self {
             connector: HostConnector::new(config.egress_addresses.clone()),
             config,
@@ -87,12 +92,13 @@ impl ProcessRuntime {
 }
 
 /// Evicts idle processes and starts warm ones, until the runtime is dropped.
-async fn maintain_pools(pools: Weak<PoolList>, config: Arc<Config>) {
+async fn maintain_pools(pools: Weak<PoolList>, folder: Weak<UnpackFolder>, config: Arc<Config>) {
     let memory = MemoryLimit::new();
     let mut ticks = tokio::time::interval(config.housekeeping.max(Duration::from_millis(1)));
     loop {
         ticks.tick().await;
-        let Some(pools) = pools.upgrade() else { return };
+        let Some((pools, folder)) = pools.upgrade().zip(folder.upgrade()) else { return };
+        folder.delete_unused(KEEP_UNUSED);
         let in_use = pools_in_use(&pools);
         let mut newest = HashMap::new();
         for pool in &in_use {
@@ -126,22 +132,25 @@ impl Runtime for ProcessRuntime {
     }
 
     async fn prepare(&self, artifact: Artifact) -> Result<Arc<dyn Prepared>, PrepareError> {
-        let config = Arc::clone(&self.config);
-        let confinement = self.confinement.clone();
-        let folder = self.folder.clone();
-        let path = artifact.path.clone();
-        let spec = Arc::clone(&artifact.spec);
+        let has_image = artifact.spec.process.image.is_some();
+        let confinement = if has_image { self.confinement.for_images().await } else { self.confinement.clone() };
+        let folder = Arc::clone(&self.folder);
+        let owned = artifact.clone();
         let unpacked = tokio::task::spawn_blocking(move || {
-            let package = PackageArchive::open(&path, &config)?.unpack(&folder)?;
-            let sandbox = confinement.create_sandbox(&spec, &package.root(), &folder)?;
-            Ok::<_, PrepareError>((package, sandbox))
+            let files = folder.unpack(&owned, confinement.image_owner())?;
+            let sandbox = confinement.create_sandbox(&owned.spec, files.for_sandbox(), &folder.path)?;
+            let entry = EntryPoint::new(&owned.spec, &files, &sandbox)?;
+            Ok::<_, PrepareError>((files, sandbox, entry))
         });
-        let (package, sandbox) = unpacked.await.map_err(|error| PrepareError::Failed(error.to_string()))??;
+        let unpacked = unpacked.await.map_err(|error| PrepareError::Failed(error.to_string()))?;
+        let (files, sandbox, entry) = unpacked.inspect_err(|_| self.folder.delete_unused(Duration::ZERO))?;
+
         let state = self.state.get();
         let egress_log = Arc::clone(&artifact.log);
         let template = ProcessTemplate {
             config: Arc::clone(&self.config),
-            package,
+            files,
+            entry,
             sandbox,
             function: artifact.function.name.to_string(),
             version: artifact.version.to_string(),
@@ -151,11 +160,15 @@ impl Runtime for ProcessRuntime {
             secrets: artifact.secrets,
             log: artifact.log,
             clock: Arc::clone(&self.clock),
-            reaper: self.reaper.get_or_init(|| OrphanReaper::start(&self.folder)).clone(),
+            reaper: self.reaper.get_or_init(|| OrphanReaper::start(&self.folder.path)).clone(),
         };
         let pool = ProcessPool::new(template, artifact.function, artifact.version);
         self.pools.lock().push(Arc::downgrade(&pool));
         Ok(Arc::new(PreparedProgram::new(pool)))
+    }
+
+    async fn find_interpreter(&self, wanted: ManagedRuntime) -> Option<ManagedRuntime> {
+        interpreter::find_version(wanted).await
     }
 
     async fn shut_down(&self) {

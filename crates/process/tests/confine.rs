@@ -136,8 +136,9 @@ async fn processes_memory_and_open_files_are_limited() {
     let fork_bomb = r#"perl -e 'for (1..200) { my $pid = fork; defined $pid or do { print $_ - 1; exit }; $pid or do { sleep 100; exit } }'"#;
     let count: u32 = bench.output_of(fork_bomb).await.parse().unwrap();
     assert!((1..=40).contains(&count), "{count} processes");
-    let ProgramOutput { text, code } = bench.run(r#"perl -e '$x = "a" x 200_000_000; print length $x'"#).await;
-    assert!(code != Some(0) && !text.contains("200000000"), "{text}");
+    // Without control groups, the runtime watches smaller amounts (`tests/processes/projects.rs`).
+    let ProgramOutput { text, code } = bench.run(r#"perl -e '$n = 3e9; $x = "a" x $n; print length $x'"#).await;
+    assert!(code != Some(0) && !text.contains("3000000000"), "{text}");
     assert_eq!(bench.output_of("ulimit -n; ulimit -c").await, "1024\n0\n");
 }
 

@@ -442,7 +442,29 @@ fn specs() -> impl Strategy<Value = FunctionSpec> {
     let texts = || prop::collection::vec(".{0,12}", 0..3);
     let pairs = || prop::collection::btree_map(".{1,8}", ".{0,8}", 0..3);
     let process = (any::<bool>(), prop::option::of(1..u32::MAX), any::<u32>(), any::<bool>());
-    let process = process.prop_map(|(http, calls, warm, freeze)| ProcessSpec { http, calls, warm, freeze });
+    let process =
+        (process, any::<[bool; 3]>()).prop_map(|((http, calls, warm, freeze), [has_texts, has_image, is_cookie])| {
+            let text = |text: &str| has_texts.then(|| text.to_owned());
+            let blob = |byte: u8| ArtifactRef { digest: Digest([byte; 32]), size: byte.into() };
+            let image =
+                onrush_types::ImageRef { reference: "a:1".into(), config: blob(1), layers: vec![blob(3), blob(2)] };
+            let affinity = if is_cookie { onrush_types::Affinity::Cookie } else { onrush_types::Affinity::Header };
+            ProcessSpec {
+                http,
+                calls,
+                warm,
+                freeze,
+                command: text("serve"),
+                handler: text("app.handler"),
+                ready: text("/up"),
+                affinity: text("session").map(affinity),
+                port: has_image.then_some(80),
+                user: text("root"),
+                managed: text("python3.12").and_then(|name| name.parse().ok()),
+                image: has_image.then(|| Box::new(image)),
+                dependencies: has_image.then(|| blob(4)),
+            }
+        });
     let names = (texts(), texts(), texts());
     (any::<bool>(), artifact, limits(), (pairs(), pairs()), names, any::<bool>(), process).prop_map(
         |(wasm, artifact, limits, (environment, annotations), names, idempotent, process)| FunctionSpec {

@@ -14,7 +14,7 @@ use tokio::{
     time::Instant,
 };
 
-use self::{choose_node::hash_target, retry::CallHistory};
+use self::{choose_node::hash_target, retry::CallHistory, session_node::FirstNode};
 use crate::{
     attempt::RetryDecision,
     config::Config,
@@ -32,6 +32,7 @@ mod probes; // asks other nodes for their load
 mod readmission; // ejected nodes that have recovered
 mod retry; // what becomes of a call after a failed attempt
 mod send; // one call to one node, and what its outcome tells
+mod session_node; // calls of functions with affinity
 
 /// The client of another node.
 #[derive(Clone)]
@@ -185,7 +186,8 @@ impl Router {
         let Invocation { id, target, deadline, attempt, sharing, event, mut request } = call;
         let function = hash_target(&target);
         let mut history = CallHistory::new(attempt);
-        let Some(mut node) = self.choose_node_for(sharing.as_deref(), &target, &[]).await else {
+        let first = self.choose_first_node(sharing.as_deref(), &target, request.headers()).await;
+        let Some(FirstNode { mut node, has_session }) = first else {
             self.metrics.no_worker.increment(1);
             return Err(no_worker());
         };
@@ -211,7 +213,8 @@ impl Router {
                 Err(error) => error,
             };
             history.record_failure(node.id, &error);
-            let kept = kept.into_request();
+            // The client can repeat a refused call, but another node would end its session.
+            let kept = kept.into_request().filter(|_| !(has_session && error.code == Code::Overloaded));
             if may_refuse_unready
                 && error.code == Code::Behind
                 && let Some(again) = kept

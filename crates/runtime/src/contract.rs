@@ -5,6 +5,7 @@
 //! a guest has finished: `docs/internals/adr/0004-instances-belong-to-the-runtime.md`.
 
 use std::{
+    collections::BTreeMap,
     path::{Path, PathBuf},
     sync::Arc,
     task::{Context, Poll},
@@ -13,7 +14,8 @@ use std::{
 use async_trait::async_trait;
 use onrush_invoke::{Body, Invocation, InvokeError};
 use onrush_types::{
-    Code, Digest, FunctionName, FunctionSpec, InvocationId, LogStream, RuntimeKind, SecretValue, VersionNumber,
+    Code, Digest, FunctionName, FunctionSpec, InvocationId, LogStream, ManagedRuntime, RuntimeKind, SecretValue,
+    VersionNumber,
 };
 
 /// A version's code, with everything that is needed to prepare it.
@@ -27,6 +29,8 @@ pub struct Artifact {
     pub path: PathBuf,
     /// The code's digest.
     pub digest: Digest,
+    /// Verified local copies of the further artifacts of `spec`, such as the layers of an image.
+    pub files: BTreeMap<Digest, PathBuf>,
     /// The version's limits and settings.
     pub spec: Arc<FunctionSpec>,
     /// Environment variables in addition to those of `spec`.
@@ -163,6 +167,11 @@ pub trait Runtime: Send + Sync {
     /// # Errors
     /// See [`PrepareError`].
     async fn prepare(&self, artifact: Artifact) -> Result<Arc<dyn Prepared>, PrepareError>;
+
+    /// The installed interpreter that serves a managed runtime without a base image, with its real version.
+    async fn find_interpreter(&self, _wanted: ManagedRuntime) -> Option<ManagedRuntime> {
+        None
+    }
 
     /// Sets the nodes to ask for compiled code before compiling. Without this call each node compiles for itself.
     fn use_peers(&self, _peers: Arc<dyn CodePeers>) {}

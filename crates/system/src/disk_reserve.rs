@@ -37,6 +37,12 @@ impl DiskReserve {
         let Some(DiskSpace { free, total }) = space else { return true };
         free >= self.bytes.min(total / SMALL_DISK_DIVISOR).saturating_add(bytes)
     }
+
+    /// How much something else may take of a disk with this space.
+    pub fn spare_bytes(self, space: Option<DiskSpace>) -> u64 {
+        let Some(DiskSpace { free, total }) = space else { return u64::MAX };
+        free.saturating_sub(self.bytes.min(total / SMALL_DISK_DIVISOR))
+    }
 }
 
 #[cfg(test)]

@@ -9,6 +9,9 @@ pub type Annotations = BTreeMap<String, String>;
 /// Begins the annotations of versions that were deployed over the AWS Lambda API.
 pub const LAMBDA_PREFIX: &str = "lambda.";
 
+/// The annotation with the image of a version that was deployed over the OpenFaaS API.
+pub const OPENFAAS_IMAGE: &str = "openfaas.image";
+
 /// The annotation with a function's name in that API, if it is not a label.
 pub const LAMBDA_FUNCTION_NAME: &str = "lambda.FunctionName";
 

@@ -91,6 +91,11 @@ impl EgressRule {
         self.protocol != Protocol::Other
     }
 
+    /// Whether its host has a `*`.
+    pub const fn has_pattern(&self) -> bool {
+        !matches!(self.host, HostPattern::Exact(_))
+    }
+
     /// The host and its ports, if the entry has neither a `*` for hosts nor for ports.
     pub fn exact_host(&self) -> Option<(&str, &[u16])> {
         match &self.host {

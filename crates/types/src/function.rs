@@ -2,7 +2,9 @@
 
 mod async_policy; // retries and destinations of asynchronous calls
 mod document; // its settings as users write them
+mod program; // what only programs have
 mod queue_limits; // rate and concurrency of asynchronous calls
+mod runtime_name; // the values of `runtime`
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -12,7 +14,9 @@ use utoipa::ToSchema;
 pub use self::{
     async_policy::{AsyncPolicy, CallDestination},
     document::FunctionSettings,
+    program::{Affinity, ImageRef, ProcessSpec},
     queue_limits::{FlowLimits, QueueLimits},
+    runtime_name::{Language, ManagedRuntime, RuntimeName},
 };
 use crate::{Annotations, Digest, EgressRule, Label, SECRETS_PER_FUNCTION, annotation_problem, secret, store};
 
@@ -70,37 +74,12 @@ impl Default for Limits {
     }
 }
 
-/// How a program receives calls. Ignored for wasm.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct ProcessSpec {
-    /// The program is an HTTP server on `$PORT`. Otherwise it polls the Lambda Runtime API for calls.
-    pub http: bool,
-    /// Concurrent calls in one process; none means the node's default, which is higher for HTTP servers.
-    pub calls: Option<u32>,
-    /// Processes of the newest version that each node keeps running in advance.
-    pub warm: u32,
-    /// Whether the last idle process is frozen instead of ended.
-    pub freeze: bool,
-}
-
-impl ProcessSpec {
-    /// Concurrent calls in one HTTP server, unless the function or the node sets another number.
-    pub const DEFAULT_SERVER_CALLS: u32 = 80;
-}
-
-impl Default for ProcessSpec {
-    fn default() -> Self {
-        Self { http: false, calls: None, warm: 0, freeze: true }
-    }
-}
-
 /// The immutable definition of a function version.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FunctionSpec {
     /// Which runtime executes it.
     pub runtime: RuntimeKind,
-    /// The code.
+    /// The code: a component, a package, or the configuration of an image that contains the code.
     pub artifact: ArtifactRef,
     /// The resource limits.
     #[serde(default)]
@@ -120,7 +99,7 @@ pub struct FunctionSpec {
     /// Running a call twice is harmless, so the platform may retry a call that may have run.
     #[serde(default)]
     pub idempotent: bool,
-    /// How a program receives calls.
+    /// How a program starts and receives calls.
     #[serde(default)]
     pub process: ProcessSpec,
     /// How asynchronous calls are retried, and who gets their results.
@@ -159,6 +138,22 @@ impl FunctionSpec {
         }
     }
 
+    /// The value of `runtime` in manifests and responses.
+    pub fn runtime_name(&self) -> RuntimeName {
+        self.process.managed.map_or(RuntimeName::Plain(self.runtime), RuntimeName::Managed)
+    }
+
+    /// Everything in the artifact store that the version needs. An artifact may occur twice.
+    pub fn artifacts(&self) -> impl Iterator<Item = ArtifactRef> {
+        let of_image = self.process.image.iter().flat_map(|image| image.artifacts());
+        std::iter::once(self.artifact).chain(self.process.dependencies).chain(of_image)
+    }
+
+    /// Whether the version is an image alone, without a package.
+    pub fn is_image(&self) -> bool {
+        self.process.image.as_ref().is_some_and(|image| image.config.digest == self.artifact.digest)
+    }
+
     /// All problems of the spec; empty means that it may be committed.
     ///
     /// Checked before a command is proposed *and* inside `apply`, so that no replica ever stores a spec that its
@@ -181,16 +176,16 @@ impl FunctionSpec {
         check(in_range, "memory", format!("must be between 64KiB and 4GiB, not {memory} bytes"));
         let positive = concurrency.is_none_or(|calls| calls > 0);
         check(positive, "concurrency", "must be at least 1; leave it out for no cap".to_owned());
-        let ProcessSpec { http, calls, warm, freeze } = self.process;
         let wasm = self.runtime == RuntimeKind::Wasm;
-        let of_programs =
-            [(http, "http"), (calls.is_some(), "instance-concurrency"), (warm > 0, "warm"), (!freeze, "freeze")];
-        for (given, field) in of_programs {
-            check(!(wasm && given), field, "is for programs: runtime = \"process\"".to_owned());
+        if wasm {
+            for field in self.process.given_fields() {
+                check(false, field, "is for programs: runtime = \"process\"".to_owned());
+            }
+        } else {
+            for SpecProblem { field, why } in self.process.problems() {
+                check(false, field, why);
+            }
         }
-        let in_range = calls.is_none_or(|calls| (1..=1_000).contains(&calls));
-        check(in_range, "instance-concurrency", "must be between 1 and 1000".to_owned());
-        check(warm <= 1_000, "warm", format!("at most 1000, not {warm}"));
         check(self.artifact.size > 0, "source", "the artifact is empty".to_owned());
         for (key, value) in &self.environment {
             let is_valid = !key.is_empty() && !key.contains(['=', '\0']) && !value.contains('\0');
@@ -263,10 +258,13 @@ mod tests {
     #[test]
     fn process_settings_are_refused_for_wasm_and_bounded() {
         let fields = |spec: &FunctionSpec| spec.problems().iter().map(|p| p.field).collect::<Vec<_>>();
-        let process = ProcessSpec { http: true, calls: Some(10), warm: 1, freeze: true };
-        let program = FunctionSpec { runtime: RuntimeKind::Process, process, ..spec() };
+        let process = ProcessSpec { http: true, calls: Some(10), warm: 1, ..ProcessSpec::default() };
+        let program = FunctionSpec { runtime: RuntimeKind::Process, process: process.clone(), ..spec() };
         assert!(fields(&program).is_empty());
-        assert_eq!(fields(&FunctionSpec { process, ..spec() }), ["http", "instance-concurrency", "warm"]);
+        assert_eq!(
+            fields(&FunctionSpec { process: process.clone(), ..spec() }),
+            ["http", "instance-concurrency", "warm"]
+        );
         let process = ProcessSpec { calls: Some(0), warm: 1_001, ..process };
         assert_eq!(fields(&FunctionSpec { process, ..program }), ["instance-concurrency", "warm"]);
     }

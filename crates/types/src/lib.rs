@@ -34,7 +34,7 @@ mod workflow;
 pub use self::{
     access::{AccessRule, Permission, RuleError},
     alias_target::{AliasTarget, WeightedVersion},
-    annotations::{Annotations, LAMBDA_FUNCTION_NAME, LAMBDA_PREFIX, annotation_problem},
+    annotations::{Annotations, LAMBDA_FUNCTION_NAME, LAMBDA_PREFIX, OPENFAAS_IMAGE, annotation_problem},
     aws_partition::aws_partition,
     backoff::Backoff,
     call_outcome::CallOutcome,
@@ -44,8 +44,8 @@ pub use self::{
     digest::{Digest, ParseDigestError},
     egress::EgressRule,
     function::{
-        ArtifactRef, AsyncPolicy, CallDestination, FlowLimits, FunctionSettings, FunctionSpec, Limits, ProcessSpec,
-        QueueLimits, RuntimeKind, SpecProblem,
+        Affinity, ArtifactRef, AsyncPolicy, CallDestination, FlowLimits, FunctionSettings, FunctionSpec, ImageRef,
+        Language, Limits, ManagedRuntime, ProcessSpec, QueueLimits, RuntimeKind, RuntimeName, SpecProblem,
     },
     id::{ClusterId, InvocationId, NodeId, ReleaseNumber, RequestId, Revision, VersionNumber},
     isolation::IsolationLayer,

@@ -9,6 +9,7 @@ mod commands; // catalog commands
 #[cfg(feature = "libfuzzer")]
 mod harness; // the entry points for libFuzzer
 mod lambda; // requests to the Lambda API
+mod layers;
 mod repeat; // short notation for repetitive input
 mod stored; // catalogs and proposals in files, snapshots and backups
 mod targets; // the list of targets

@@ -1,6 +1,6 @@
 //! The list of targets.
 
-use crate::{commands, lambda, repeat::expand_repeats, stored, tokens};
+use crate::{commands, lambda, layers, repeat::expand_repeats, stored, tokens};
 
 /// One kind of untrusted input.
 #[derive(Clone, Copy)]
@@ -24,11 +24,12 @@ const fn target(name: &'static str, check: fn(&[u8]), seeds: fn() -> Vec<Vec<u8>
 }
 
 /// Every target. Those with `expand_repeats` accept the notation of `repeat.rs`.
-pub const ALL_TARGETS: [FuzzTarget; 10] = [
+pub const ALL_TARGETS: [FuzzTarget; 11] = [
     target("commands", commands::check, commands::seeds),
     target("gossip", check_gossip, gossip_seeds),
     target("http", |input| check_http(&expand_repeats(input)), http_seeds),
     target("lambda", |input| lambda::check(&expand_repeats(input)), lambda::seeds),
+    target("layers", layers::check, layers::seeds),
     target("packages", onrush_process::fuzzing::check_package, onrush_process::fuzzing::package_seeds),
     target("peers", |input| check_peer_messages(&expand_repeats(input)), peer_message_seeds),
     target(

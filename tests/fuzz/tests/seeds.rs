@@ -72,6 +72,7 @@ target_tests! {
     gossip_is_accepted_from_members_only "gossip"
     http_requests_cannot_forge_platform_headers "http"
     lambda_requests_need_a_valid_signature "lambda"
+    layers_extract_into_their_own_folder "layers"
     packages_extract_into_their_own_folder "packages"
     peer_messages_are_decoded_or_refused "peers"
     replies_of_programs_are_decoded_or_refused "replies"

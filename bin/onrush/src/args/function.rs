@@ -3,9 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Arg, ArgAction, Args};
-use onrush_types::{
-    ArtifactRef, FlowLimits, FunctionSettings, FunctionSpec, QueueLimits, Rate, RuntimeKind, with_function_settings,
-};
+use onrush_types::{Affinity, FlowLimits, FunctionSettings, ManagedRuntime, QueueLimits, Rate, with_function_settings};
 
 use super::{ClientArgs, OutputArgs, parse_duration, parse_size};
 
@@ -24,6 +22,23 @@ pub(crate) struct NewArgs {
     /// c. Programs: flask, fastapi, node, static or go
     #[arg(long, default_value = "rust")]
     pub(crate) template: String,
+    #[command(flatten)]
+    pub(crate) output: OutputArgs,
+}
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  onrush init && onrush up
+  onrush init services/shop --name web
+
+It knows a Dockerfile, a Procfile, Django, FastAPI, Flask, package.json, Go, Lambda handlers and static files.")]
+pub(crate) struct InitArgs {
+    /// The project's directory [default: the current one]
+    pub(crate) directory: Option<PathBuf>,
+    /// Name of the function [default: that of the directory]
+    #[arg(long)]
+    pub(crate) name: Option<String>,
     #[command(flatten)]
     pub(crate) output: OutputArgs,
 }
@@ -71,6 +86,8 @@ Examples:
   onrush deploy hello --wasm hello.wasm               without a manifest
   onrush deploy shop --process ./shop                 a program, see docs/guides/programs.md
   onrush deploy site --process ./site --http          an HTTP server that listens on $PORT
+  onrush deploy mail --image ghcr.io/team/mail:1.4    an image, see docs/guides/images.md
+  onrush deploy job --process job.zip --runtime python3.12 --handler app.handler
   onrush deploy hello --wasm hello.wasm --env GREETING=hi --timeout 5s --memory 64MiB --idempotent
 
 With -o json, the output is an object if you name a function, and an array otherwise.")]
@@ -78,15 +95,24 @@ pub(crate) struct DeployArgs {
     /// Name of the function; with a manifest, only this one is deployed
     pub(crate) name: Option<String>,
     /// The manifest [default: onrush.toml, here or in the nearest directory above]
-    #[arg(short = 'f', long, value_name = "FILE", conflicts_with_all = ["wasm", "process"])]
+    #[arg(short = 'f', long, value_name = "FILE", conflicts_with_all = ["wasm", "process", "image"])]
     pub(crate) file: Option<PathBuf>,
     /// A WebAssembly component, or a module for WASI preview 1
     #[arg(long, value_name = "FILE", requires = "name", group = "code")]
     pub(crate) wasm: Option<PathBuf>,
     /// A program: a directory or zip with an executable file "bootstrap" that uses the Lambda Runtime API, or is an
     /// HTTP server (--http)
-    #[arg(long, value_name = "DIR_OR_ZIP", requires = "name", group = "code")]
+    #[arg(long, value_name = "DIR_OR_ZIP", requires = "name", groups = ["code", "program"])]
     pub(crate) process: Option<PathBuf>,
+    /// A container image: a name in a registry or the local Docker, an archive, an OCI layout, or a Dockerfile
+    #[arg(long, value_name = "NAME_OR_FILE", requires = "name", groups = ["code", "program"])]
+    pub(crate) image: Option<String>,
+    /// The managed runtime of the program, such as python3.12 or nodejs22.x; needs --command or --handler
+    #[arg(long, value_name = "NAME", requires = "process", conflicts_with_all = ["wasm", "image"])]
+    pub(crate) runtime: Option<ManagedRuntime>,
+    /// The image uses the Lambda Runtime API, although it has neither AWS's base image nor a runtime client of AWS
+    #[arg(long, requires = "image", conflicts_with_all = ["wasm", "process", "http"])]
+    pub(crate) runtime_api: bool,
     #[command(flatten)]
     pub(crate) settings: SettingFlags,
     #[command(flatten)]
@@ -129,22 +155,29 @@ with_function_settings! {
         #[arg(value_parser = clap::value_parser!(u32).range(1..))]
         queue_concurrency_per_key: Option<u32>,
         /// End the last idle process instead of freezing it
-        #[arg(long, requires = "process", display_order = 104)]
+        #[arg(long, requires = "program", display_order = 104)]
         no_freeze: bool,
+        /// Keep the calls of a session in one process; the cookie with its id
+        #[arg(long, value_name = "NAME", requires = "program", display_order = 105)]
+        affinity_cookie: Option<String>,
+        /// The same for a session whose id is in a header
+        #[arg(long, value_name = "NAME", requires = "program", conflicts_with = "affinity_cookie", display_order = 106)]
+        affinity_header: Option<String>,
     }
 }
 
 impl SettingFlags {
-    /// The spec of a version with this code.
-    pub(crate) fn spec(&self, runtime: RuntimeKind, artifact: ArtifactRef) -> FunctionSpec {
+    /// All settings, also those whose flags have another form.
+    pub(crate) fn to_settings(&self) -> FunctionSettings {
+        let cookie = self.affinity_cookie.clone().map(Affinity::Cookie);
         let per_key = FlowLimits { rate: self.queue_rate_per_key, concurrency: self.queue_concurrency_per_key };
-        let settings = FunctionSettings {
+        FunctionSettings {
+            affinity: cookie.or_else(|| self.affinity_header.clone().map(Affinity::Header)),
             environment: self.env.iter().cloned().collect(),
             freeze: Some(!self.no_freeze),
             queue: QueueLimits { rate: self.queue_rate, concurrency: self.queue_concurrency, per_key },
             ..self.settings()
-        };
-        settings.into_spec(runtime, artifact)
+        }
     }
 }
 

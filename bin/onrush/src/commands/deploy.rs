@@ -1,6 +1,8 @@
 //! `deploy` and `up`: uploads the code, deploys the functions, and sets the routes and workflows of the manifest.
 
-use std::path::Path;
+mod code; // reads and uploads the code of a function
+
+use std::path::{Path, PathBuf};
 
 use onrush_api::{
     operations::WARNING_STEP,
@@ -8,42 +10,39 @@ use onrush_api::{
     views::{DeployedView, NotReadyView, RouteSetView},
 };
 use onrush_proto::v1::{self, DeployRequest, DeployStep, DescribeRequest};
-use onrush_types::{CallDestination, Code, FunctionName, FunctionSpec, Label, RequestId, RuntimeKind};
+use onrush_types::{CallDestination, Code, FunctionName, Label, RequestId, RuntimeKind, RuntimeName};
 use serde::Serialize;
 
+use self::code::{CodeSource, FunctionToDeploy};
 use super::{
     CommandContext, build, ineffective_settings::find_ineffective_settings, missing_function, routes, triggers,
     workflows,
 };
 use crate::{
     args::{DeployArgs, OutputFormat, UpArgs},
-    artifact::{self, LocalArtifact},
     client::{ApiClient, parse_function_name, parse_function_ref},
     error::CliError,
     manifest::{Manifest, ManifestRoute},
-    output, package,
+    output,
     progress::ProgressReporter,
 };
 
-/// A function to deploy.
-struct FunctionToDeploy {
-    name: FunctionName,
-    artifact: LocalArtifact,
-    spec: FunctionSpec,
-}
-
 pub(super) async fn run(context: &CommandContext, args: &DeployArgs) -> Result<(), CliError> {
-    let code = match (&args.wasm, &args.process) {
-        (Some(file), _) => Some((RuntimeKind::Wasm, file)),
-        (None, Some(package)) => Some((RuntimeKind::Process, package)),
-        (None, None) => None,
+    let files = |runtime: RuntimeName, path: &PathBuf| CodeSource::Files { runtime, path: path.clone() };
+    let runtime = args.runtime.map_or(RuntimeName::Plain(RuntimeKind::Process), RuntimeName::Managed);
+    let source = match (&args.wasm, &args.process, &args.image) {
+        (Some(file), ..) => Some(files(RuntimeKind::Wasm.into(), file)),
+        (_, Some(package), _) => Some(files(runtime, package)),
+        (.., Some(name)) => {
+            Some(CodeSource::Image { name, directory: Path::new(""), uses_runtime_api: args.runtime_api })
+        }
+        (None, None, None) => None,
     };
-    if let (Some(name), Some((runtime, path))) = (&args.name, code) {
+    if let (Some(name), Some(source)) = (&args.name, source) {
         let name = parse_function_name(name, context.namespace.as_deref())?;
-        let artifact = read_artifact(runtime, path)?;
-        let spec = args.settings.spec(runtime, artifact.id);
+        let function = FunctionToDeploy::read(context, name, source, args.settings.to_settings()).await?;
         let client = context.connect().await?;
-        let deployed = deploy_functions(context, &client, vec![FunctionToDeploy { name, artifact, spec }]).await?;
+        let deployed = deploy_functions(context, &client, vec![function]).await?;
         return print_result(context, deployed, Vec::new(), true);
     }
     deploy_manifest(context, &Manifest::read_project(args.file.as_deref())?, args.name.as_deref()).await
@@ -76,9 +75,13 @@ pub(super) async fn deploy_manifest(
 ) -> Result<(), CliError> {
     let mut functions = Vec::new();
     for (label, function) in manifest.select(name)? {
-        let artifact = read_artifact(function.runtime, &manifest.directory.join(&function.source))?;
-        let spec = function.spec(artifact.id);
-        functions.push(FunctionToDeploy { name: function_name(context, label)?, artifact, spec });
+        let directory = &manifest.directory;
+        let source = match &function.image {
+            Some(name) => CodeSource::Image { name, directory, uses_runtime_api: function.runtime_api },
+            None => CodeSource::Files { runtime: function.runtime(), path: directory.join(&function.source) },
+        };
+        functions
+            .push(FunctionToDeploy::read(context, function_name(context, label)?, source, function.settings()).await?);
     }
     let namespace = routes::manifest_namespace(context)?;
     let is_selected = |route: &&ManifestRoute| name.is_none_or(|name| route.spec.function.as_str() == name);
@@ -101,13 +104,6 @@ pub(super) async fn deploy_manifest(
 
 pub(super) fn function_name(context: &CommandContext, name: &Label) -> Result<FunctionName, CliError> {
     Ok(parse_function_ref(name.as_str(), context.namespace.as_deref())?.function)
-}
-
-fn read_artifact(runtime: RuntimeKind, path: &Path) -> Result<LocalArtifact, CliError> {
-    match runtime {
-        RuntimeKind::Wasm => artifact::read(path),
-        RuntimeKind::Process => package::read(path),
-    }
 }
 
 /// The JSON result for a function, with its routes from the manifest.
@@ -148,7 +144,7 @@ async fn deploy_functions(
             output::print_note(format_args!("warning: {}: {warning}", function.name));
         }
         let progress = ProgressReporter::new(context.format);
-        upload(client, function, &progress).await?;
+        function.upload(client, &progress).await?;
         let deployed = deploy(client, &function.name, spec_to_wire(&function.spec), None, &progress).await?;
         drop(progress);
         check_limits_are_kept(function, &deployed)?;
@@ -175,21 +171,6 @@ async fn warn_of_missing_destinations(context: &CommandContext, function: &Funct
             output::print_note(format_args!("warning: {}: {key}: {why}", function.name));
         }
     }
-}
-
-async fn upload(client: &ApiClient, function: &FunctionToDeploy, progress: &ProgressReporter) -> Result<(), CliError> {
-    let LocalArtifact { bytes, id } = &function.artifact;
-    progress.start_upload(&function.name.to_string(), id.size);
-    let bar = match progress {
-        ProgressReporter::Bar(bar) => Some(bar.clone()),
-        ProgressReporter::Lines | ProgressReporter::Silent => None,
-    };
-    let on_sent = move |size: u64| {
-        if let Some(bar) = &bar {
-            bar.inc(size);
-        }
-    };
-    Ok(client.upload(bytes.clone(), id.digest, on_sent).await?)
 }
 
 /// Deploys the code and settings of the previous version again, as a new version.

@@ -44,7 +44,8 @@ fn function_row(function: FunctionView) -> [String; 7] {
 fn version_row(version: VersionView) -> [String; 6] {
     let digest = version.digest.get(..12).unwrap_or(&version.digest).to_owned();
     let release = version.release.map(|release| release.to_string()).unwrap_or_default();
-    let size = output::format_bytes(version.size);
+    let parts = version.image.iter().flat_map(|image| &image.layers).chain(&version.dependencies);
+    let size = output::format_bytes(parts.fold(version.size, |size, part| size.saturating_add(part.size)));
     let age = output::format_age(version.created_ms);
     [version.version.to_string(), release, version.runtime, size, digest, age]
 }
@@ -82,6 +83,7 @@ fn settings(function: &FunctionView) -> Vec<(String, String)> {
         line("runtime", &latest.runtime),
         line("digest", &latest.digest),
     ];
+    lines.extend(latest.image.as_ref().map(|image| line("image", &image.reference)));
     lines.extend(setting_lines(latest));
     lines.extend(
         function.cap.map(|cap| line("cap", &format!("{cap} concurrent calls (set through the AWS Lambda API)"))),
@@ -101,7 +103,7 @@ fn setting_lines(version: &VersionView) -> Vec<(String, String)> {
     for &name in FunctionSettings::SETTING_NAMES {
         let values = match (name, document.get(name)) {
             (_, None) => continue,
-            _ if version.runtime != "process" && PROGRAM_SETTINGS.contains(&name) => continue,
+            _ if version.runtime == "wasm" && PROGRAM_SETTINGS.contains(&name) => continue,
             ("queue", _) => vec![version.settings.queue.to_string()],
             ("concurrency", Some(Value::Null)) => vec!["no cap".to_owned()],
             (_, Some(Value::Null)) => vec!["default".to_owned()],

@@ -5,7 +5,7 @@ use onrush_types::{FunctionSpec, RuntimeKind};
 
 /// A warning for each such setting.
 pub(super) fn find_ineffective_settings(spec: &FunctionSpec) -> Vec<String> {
-    if spec.runtime != RuntimeKind::Process {
+    if spec.runtime != RuntimeKind::Process || spec.is_image() {
         return Vec::new();
     }
     let replaced = replaced_variables(spec).into_iter();

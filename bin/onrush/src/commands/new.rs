@@ -173,7 +173,7 @@ mod tests {
             if let Ok(package) = fs::read_to_string(directory.join("Cargo.toml")) {
                 assert!(function.source.ends_with("function_2_fast.wasm"), "{:?}", function.source);
                 assert!(package.contains("name = \"function-2-fast\""), "{package}");
-            } else if function.runtime == onrush_types::RuntimeKind::Process {
+            } else if function.runtime().kind() == onrush_types::RuntimeKind::Process {
                 let bootstrap = fs::metadata(directory.join("bootstrap"));
                 let is_executable = bootstrap.is_ok_and(|file| file.permissions().mode() & 0o100 != 0);
                 assert!(is_executable || template.name == "go", "{}", template.name);

@@ -85,7 +85,7 @@ async fn put(context: &CommandContext, args: &ObjectPutArgs) -> Result<(), CliEr
     let objects = context.connect().await?.objects(&store.to_string())?;
     let progress = ProgressReporter::new(context.format);
     if let Some(size) = size {
-        progress.start_upload(&args.key, size);
+        progress.start_upload(&args.key, "", size);
     }
     let sent = Arc::new(AtomicU64::new(0));
     let body = Body::wrap_stream(count_bytes(bytes, &sent, &progress));

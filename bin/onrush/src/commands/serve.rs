@@ -146,6 +146,7 @@ async fn prepare(
         runtime.use_state(state.clone());
     }
     let artifact = Artifact {
+        files: Default::default(),
         function,
         version: target.version,
         path: args.file.clone(),

@@ -96,6 +96,7 @@ const describeLimits = ({ rate, concurrency } = {}) =>
 const settings = (version) => [
   facts({
     Runtime: version.runtime,
+    ...(version.image && { Image: `${version.image.reference} (${version.image.layers.length} layers)` }),
     Timeout: version.timeout,
     Memory: version.memory,
     Concurrency: version.concurrency ?? "no limit",

@@ -5,10 +5,10 @@ use std::{io, pin::Pin};
 use futures::{Stream, StreamExt as _, stream};
 use onrush_catalog::ByteStream;
 use onrush_proto::v1::{
-    DeployDone, DeployEvent, DeployRequest, DeployStep, DescribeRequest, Function, ListReply, ListRequest, LogLine,
-    LogsRequest, NodeNotReady, PublishReply, PublishRequest, RemoveReply, RemoveRequest, UnpublishReply,
-    UnpublishRequest, UploadReply, UploadRequest, deploy_event::Event, functions_server::Functions,
-    upload_request::Part,
+    DeployDone, DeployEvent, DeployRequest, DeployStep, DescribePlatformRequest, DescribeRequest, FindMissingReply,
+    FindMissingRequest, Function, ListReply, ListRequest, LogLine, LogsRequest, NodeNotReady, Platform, PublishReply,
+    PublishRequest, RemoveReply, RemoveRequest, UnpublishReply, UnpublishRequest, UploadReply, UploadRequest,
+    deploy_event::Event, functions_server::Functions, upload_request::Part,
 };
 use onrush_types::{ReleaseNumber, Revision};
 use tokio::sync::mpsc;
@@ -16,7 +16,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::GrpcService;
 use crate::{
-    ApiError,
+    ApiError, Operation,
     access::as_caller,
     convert,
     operations::{self, AnnouncedArtifact, DEFAULT_TAIL, Deployed, Progress, Step},
@@ -47,6 +47,22 @@ impl Functions for GrpcService {
         };
         let artifact = self.0.upload(announced, upload_bytes(parts, announced.size)).await?;
         Ok(Response::new(UploadReply { digest: artifact.digest.to_string(), size: artifact.size }))
+    }
+
+    async fn find_missing(&self, request: Request<FindMissingRequest>) -> Result<Response<FindMissingReply>, Status> {
+        let artifacts = request.into_inner().artifacts.into_iter().map(convert::artifact_from_wire);
+        let missing = self.0.find_missing(artifacts.collect::<Result<_, _>>()?).await?;
+        Ok(Response::new(FindMissingReply { artifacts: missing.into_iter().map(convert::artifact_to_wire).collect() }))
+    }
+
+    async fn describe_platform(&self, request: Request<DescribePlatformRequest>) -> Result<Response<Platform>, Status> {
+        self.0.allow_somewhere(Operation::TransferCode)?;
+        let runtime = match convert::runtime(&request.into_inner().runtime)?.managed() {
+            Some(wanted) => self.0.resolve_runtime(wanted).await?.to_string(),
+            None => String::new(),
+        };
+        let architecture = onrush_image::host_architecture().to_owned();
+        Ok(Response::new(Platform { architecture, runtime, max_artifact_bytes: self.0.config.max_artifact }))
     }
 
     type DeployStream = ReplyStream<DeployEvent>;

@@ -1,6 +1,7 @@
 //! Upload and download of artifacts.
 
 use std::{
+    collections::HashSet,
     io,
     sync::{
         Arc,
@@ -15,6 +16,9 @@ use tokio::sync::{Mutex, OwnedSemaphorePermit};
 
 use super::acquire_permit;
 use crate::{Api, ApiError, Operation};
+
+/// Maximum number of artifacts in one query.
+const MAX_QUERIED: usize = 256;
 
 /// What the sender announces before the bytes.
 #[derive(Debug, Clone, Copy, Default)]
@@ -35,7 +39,7 @@ impl Api {
         self.allow_somewhere(Operation::TransferCode)?;
         let catalog = self.catalog(false).await?;
         let uses_it = |function: &Function| {
-            function.versions.values().any(|version| version.spec.artifact.digest == digest)
+            function.versions.values().any(|version| version.spec.artifacts().any(|it| it.digest == digest))
                 && self.may(Some(&function.name.namespace), Operation::TransferCode)
         };
         // An artifact that no function uses is for callers that may deploy in all namespaces.
@@ -48,6 +52,35 @@ impl Api {
     /// An artifact on this node. Without a permission check.
     pub async fn read_artifact(&self, digest: Digest) -> Result<(ArtifactRef, ByteStream), ApiError> {
         Ok(self.parts.artifacts.read(digest).await?)
+    }
+
+    /// The artifacts that the caller has to upload. Those of functions that it may deploy are in the cluster; whether
+    /// others are, it learns only if it may deploy everywhere.
+    pub(crate) async fn find_missing(&self, artifacts: Vec<ArtifactRef>) -> Result<Vec<ArtifactRef>, ApiError> {
+        self.allow_somewhere(Operation::TransferCode)?;
+        if artifacts.len() > MAX_QUERIED {
+            return Err(ApiError::bad_request(format!("artifacts: at most {MAX_QUERIED}, not {}", artifacts.len())));
+        }
+        let catalog = self.catalog(false).await?;
+        let functions = catalog.functions.values();
+        let permitted = functions.filter(|function| self.may(Some(&function.name.namespace), Operation::TransferCode));
+        let used: HashSet<_> = permitted
+            .flat_map(|function| function.versions.values())
+            .flat_map(|version| version.spec.artifacts())
+            .collect();
+        let sees_all = self.may(None, Operation::TransferCode);
+
+        let mut missing = Vec::new();
+        for artifact in artifacts {
+            // A deploy needs a copy on this node anyway. If no peer has one, the upload repairs that.
+            let is_present = if used.contains(&artifact) {
+                self.parts.artifacts.open(artifact).await.is_ok()
+            } else {
+                sees_all && self.parts.artifacts.local_size(artifact.digest).await == Some(artifact.size)
+            };
+            missing.extend((!is_present).then_some(artifact));
+        }
+        Ok(missing)
     }
 
     /// A permit for one more concurrent upload.
@@ -75,7 +108,10 @@ impl Api {
         let limit = self.config.max_artifact;
         let too_large = || {
             let most = bytesize::ByteSize(limit);
-            ApiError::new(Code::TooLarge, format!("the artifact is larger than {most}, the limit of this node"))
+            ApiError::new(
+                Code::TooLarge,
+                format!("the artifact is larger than {most}, the limit of this node ([tune.artifacts] max-artifact)"),
+            )
         };
         if announced.size.is_some_and(|size| size > limit) {
             return Err(too_large());

@@ -12,7 +12,7 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-use onrush_catalog::{Command, Function, FunctionVersion, Outcome, Proposal, VersionName};
+use onrush_catalog::{Command, Function, FunctionVersion, Outcome, Proposal, VersionName, open_further_artifacts};
 use onrush_runtime::{Artifact, GuestLog, PrepareError, Runtime};
 use onrush_trust::open_function_secrets;
 use onrush_types::{
@@ -25,6 +25,9 @@ use crate::{
     Api, ApiError, Operation,
     audit::{self, AuditedChange},
 };
+
+/// Copying an artifact may take `secure-timeout` for each this many bytes.
+const BYTES_PER_SECURE_TIMEOUT: u64 = 64 << 20;
 
 /// A request to deploy a new version of a function.
 #[derive(Debug, Clone)]
@@ -76,7 +79,7 @@ pub(crate) struct Step {
 pub struct Progress(pub(crate) Option<mpsc::Sender<Step>>);
 
 impl Progress {
-    fn report(&self, step: &'static str, detail: impl Into<String>) {
+    pub(super) fn report(&self, step: &'static str, detail: impl Into<String>) {
         if let Some(listener) = &self.0 {
             // A slow listener misses steps, so that it does not delay the deploy.
             drop(listener.try_send(Step { step, detail: detail.into() }));
@@ -99,8 +102,8 @@ impl Api {
 
     async fn run_deploy(&self, mut deploy: DeployRequest, progress: Progress) -> Result<Deployed, ApiError> {
         self.check_isolation(deploy.spec.runtime)?;
-        if self.config.lacks_isolation && deploy.spec.runtime == RuntimeKind::Process && !deploy.spec.egress.is_empty()
-        {
+        let is_unconfined = self.config.lacks_isolation && deploy.spec.process.image.is_none();
+        if is_unconfined && deploy.spec.runtime == RuntimeKind::Process && !deploy.spec.egress.is_empty() {
             let node = &self.parts.node;
             let why =
                 format!("{node} runs with --process-isolation none and does not restrict programs to their egress");
@@ -114,10 +117,14 @@ impl Api {
             // Without a quorum the commit would fail. This read fails before anything is compiled and copied.
             self.catalog(true).await?;
             self.preview_commit(&deploy)?;
+            self.add_base_image(&mut deploy, &progress).await?;
             let preparing = self.prepare(&deploy, &progress);
             tokio::time::timeout(self.config.prepare_timeout, preparing).await.map_err(|_| self.took_too_long())??;
             progress.report("copying", "to a majority of the voters");
-            self.parts.artifacts.secure(deploy.spec.artifact, self.config.secure_timeout).await?;
+            for artifact in deploy.spec.artifacts().collect::<Vec<_>>() {
+                let units = u32::try_from(artifact.size.div_ceil(BYTES_PER_SECURE_TIMEOUT)).unwrap_or(u32::MAX);
+                self.parts.artifacts.secure(artifact, self.config.secure_timeout.saturating_mul(units)).await?;
+            }
         }
         progress.report("committing", "");
         let command = Command::PutFunction { name: deploy.name.clone(), spec: deploy.spec, expected: deploy.expected };
@@ -160,8 +167,11 @@ impl Api {
         let runtime = self.runtime(deploy.spec.runtime)?;
         progress.report("inspecting", format!("sha256 {}", deploy.spec.artifact.digest.short()));
         let path = self.parts.artifacts.open(deploy.spec.artifact).await?;
-        let found = runtime.inspect(path.clone()).await?;
-        report_preparation(progress, deploy.spec.runtime, found.world);
+        let files = open_further_artifacts(&*self.parts.artifacts, &deploy.spec).await?;
+        // A program is checked while it is unpacked.
+        let is_wasm = deploy.spec.runtime == RuntimeKind::Wasm;
+        let world = if is_wasm { runtime.inspect(path.clone()).await?.world } else { String::new() };
+        report_preparation(progress, &deploy.spec, world);
         let catalog = self.catalog(false).await?;
         let newest = catalog.functions.get(&deploy.name).map_or(VersionNumber(0), |function| function.latest.number);
         let is_started = deploy.spec.runtime == RuntimeKind::Process && self.is_worker();
@@ -174,6 +184,7 @@ impl Api {
             version: newest.next(),
             path,
             digest: deploy.spec.artifact.digest,
+            files,
             spec: Arc::new(deploy.spec.clone()),
             secrets,
             log: log.clone(),
@@ -183,17 +194,20 @@ impl Api {
         if is_started {
             progress.report("starting", "the program, once");
             prepared.start_one().await.map_err(|error| log.explain(error))?;
+            if let Some(warning) = log.warning.lock().unwrap_or_else(PoisonError::into_inner).take() {
+                progress.report(WARNING_STEP, warning);
+            }
         }
         Ok(())
     }
 
     /// Whether functions run on this node.
-    fn is_worker(&self) -> bool {
+    pub(super) fn is_worker(&self) -> bool {
         let status = self.parts.control.status();
         status.nodes.iter().any(|node| node.id == status.answered_by && node.roles.worker)
     }
 
-    fn runtime(&self, kind: RuntimeKind) -> Result<&Arc<dyn Runtime>, ApiError> {
+    pub(super) fn runtime(&self, kind: RuntimeKind) -> Result<&Arc<dyn Runtime>, ApiError> {
         self.parts.runtimes.iter().find(|runtime| runtime.kind() == kind).ok_or_else(|| {
             let node = &self.parts.node;
             let why = format!("node {node} runs no {} functions; deploy through another node", kind.name());
@@ -256,16 +270,22 @@ fn check_spec(deploy: &DeployRequest) -> Result<(), ApiError> {
     Err(ApiError::bad_request(format!("{} cannot be deployed: {}", deploy.name, problems.join("; "))))
 }
 
-/// The last lines that a program wrote while it was started, for the error message if it fails.
+/// The first and the last lines that a program wrote while it was started, for the error message if it fails.
 #[derive(Default)]
-struct StartLog(Mutex<VecDeque<String>>);
+struct StartLog {
+    output: Mutex<VecDeque<String>>,
+    /// The last line of the platform. After a failed start it only repeats the error.
+    warning: Mutex<Option<String>>,
+}
 
 impl StartLog {
     /// Enough for a stack trace.
-    const LINES: usize = 20;
+    const LINES: usize = 30;
+    /// Some languages name the cause before the stack trace.
+    const FIRST_LINES: usize = 10;
 
     fn explain(&self, error: PrepareError) -> ApiError {
-        let lines = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let lines = self.output.lock().unwrap_or_else(PoisonError::into_inner);
         let written = lines.iter().map(|line| format!("\n  {line}")).collect::<String>();
         let written = if written.is_empty() { written } else { format!("; it wrote:{written}") };
         ApiError::new(error.code(), format!("{error}{written}"))
@@ -274,23 +294,24 @@ impl StartLog {
 
 impl GuestLog for StartLog {
     fn line(&self, _invocation: Option<InvocationId>, stream: LogStream, text: &str) {
-        // The platform's own lines repeat the error.
         if stream == LogStream::Platform {
+            *self.warning.lock().unwrap_or_else(PoisonError::into_inner) = Some(text.to_owned());
             return;
         }
-        let mut lines = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut lines = self.output.lock().unwrap_or_else(PoisonError::into_inner);
         if lines.len() == Self::LINES {
-            lines.pop_front();
+            lines.remove(Self::FIRST_LINES);
+            "...".clone_into(&mut lines[Self::FIRST_LINES]);
         }
         lines.push_back(text.to_owned());
     }
 }
 
 /// Reports what the runtime does with an artifact. Programs are not compiled, and have no world.
-fn report_preparation(progress: &Progress, runtime: RuntimeKind, world: String) {
-    match runtime {
+fn report_preparation(progress: &Progress, spec: &FunctionSpec, world: String) {
+    match spec.runtime {
         RuntimeKind::Wasm => progress.report("compiling", world),
-        RuntimeKind::Process => progress.report("unpacking", "the package"),
+        RuntimeKind::Process => progress.report("unpacking", if spec.is_image() { "the image" } else { "the package" }),
     }
 }
 

@@ -8,7 +8,7 @@ use axum::{
 };
 use http::request::Parts;
 use onrush_store_api::verify_body;
-use onrush_types::{ArtifactRef, Code, Revision, with_function_settings};
+use onrush_types::{ArtifactRef, Code, ImageRef, Revision, with_function_settings};
 use serde::{
     Deserialize, Deserializer,
     de::{DeserializeOwned, Error as _},
@@ -174,7 +174,7 @@ with_function_settings! {
     #[serde(deny_unknown_fields)]
     #[schema(as = Deploy)]
     pub(super) struct DeployDocument {
-        /// `wasm`, the default, or `process`.
+        /// `wasm`, the default, `process`, or a managed runtime such as `python3.12`.
         #[serde(default)]
         runtime: String,
         /// sha256 of the code, which must be uploaded first.
@@ -183,6 +183,12 @@ with_function_settings! {
         /// Size of the code in bytes. Default: that of the upload.
         #[serde(default)]
         size: u64,
+        /// An image whose parts were uploaded first. For an image without a package, `digest` is that of its `config`.
+        #[serde(default)]
+        image: Option<ImageRef>,
+        /// An uploaded zip that a program sees in /opt/dependencies.
+        #[serde(default)]
+        dependencies: Option<ArtifactRef>,
         /// Deploys only if this is still the function's `changed_revision`; otherwise 409.
         #[serde(default)]
         expected_revision: Option<u64>,
@@ -211,7 +217,9 @@ impl DeployDocument {
     /// The request that the document stands for.
     pub(super) fn into_request(self, namespace: &str, name: &str) -> Result<DeployRequest, ApiError> {
         let artifact = ArtifactRef { digest: convert::field("digest", &self.digest)?, size: self.size };
-        let spec = self.settings().into_spec(convert::runtime(&self.runtime)?, artifact);
+        let mut spec = self.settings().into_spec(convert::runtime(&self.runtime)?, artifact);
+        spec.process.image = self.image.map(Box::new);
+        spec.process.dependencies = self.dependencies;
         Ok(DeployRequest {
             name: convert::function_name(namespace, name)?,
             spec,

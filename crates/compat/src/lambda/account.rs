@@ -60,7 +60,7 @@ pub(super) async fn settings(api: &Arc<Api>) -> LambdaResult {
         &document!({
             "AccountLimit": {
                 "TotalCodeSize": UNLIMITED_BYTES,
-                "CodeSizeZipped": api.config().max_artifact,
+                "CodeSizeZipped": super::package::max_zip_bytes(api),
                 "CodeSizeUnzipped": UNZIPPED_BYTES,
                 "ConcurrentExecutions": UNLIMITED_CALLS,
                 "UnreservedConcurrentExecutions": UNLIMITED_CALLS.saturating_sub(reserved),

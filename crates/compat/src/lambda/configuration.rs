@@ -6,7 +6,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use onrush_async_calls::event_config::convert_qualifier;
 use onrush_catalog::{Alias, Function, FunctionVersion, Release};
 use onrush_lambda::{ClientRegion, LambdaError, QualifiedName, format_timestamp};
-use onrush_types::{Annotations, Label, ReleaseNumber, RuntimeKind};
+use onrush_types::{Annotations, Label, ReleaseNumber, RuntimeKind, RuntimeName};
 use serde_json::{Map, Value, json};
 
 use super::{
@@ -77,9 +77,12 @@ impl VersionView {
         let mut document = json!({
             "FunctionName": name,
             "FunctionArn": place.arn(&name, self.qualifier.as_deref()),
-            "Runtime": match spec.runtime { RuntimeKind::Wasm => "wasm", RuntimeKind::Process => "provided.al2023" },
+            "Runtime": match spec.runtime_name() {
+                RuntimeName::Plain(RuntimeKind::Process) => "provided.al2023".to_owned(),
+                other => other.to_string(),
+            },
             "Role": "arn:aws:iam::000000000000:role/onrush",
-            "Handler": "bootstrap",
+            "Handler": spec.process.handler.as_deref().unwrap_or("bootstrap"),
             "Description": "",
             "CodeSize": spec.artifact.size,
             "CodeSha256": STANDARD.encode(spec.artifact.digest.0),
@@ -102,6 +105,13 @@ impl VersionView {
         }
         let of_release = self.published_as().map(|release| stored_settings(&release.annotations)).unwrap_or_default();
         merge(&mut document, stored_settings(&spec.annotations).into_iter().chain(of_release));
+        if let (true, Some(members)) = (spec.is_image(), document.as_object_mut()) {
+            members.retain(|member, _| member != "Runtime" && member != "Handler");
+            members.insert("PackageType".to_owned(), "Image".into());
+            if let Some(config) = members.remove("ImageConfig") {
+                members.insert("ImageConfigResponse".to_owned(), json!({ "ImageConfig": config }));
+            }
+        }
         document
     }
 }

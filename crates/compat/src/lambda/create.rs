@@ -2,21 +2,20 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use futures::stream;
 use onrush_api::{
     Api,
-    operations::{AnnouncedArtifact, DeployRequest, Progress},
+    operations::{DeployRequest, Progress},
 };
 use onrush_catalog::{Command, Function};
 use onrush_lambda::{ErrorKind, LambdaError, QualifiedName};
-use onrush_types::{ArtifactRef, FunctionSpec, Revision};
+use onrush_types::{ArtifactRef, Digest, FunctionSpec, Revision, RuntimeKind};
 use serde::{Deserialize, de::IgnoredAny};
 use serde_json::{Map, Value};
 
 use super::{
     LambdaResult,
     configuration::{VersionView, lambda_name},
-    package::FunctionPackage,
+    package::{EntrySettings, replace_code},
     reply::{json, to_lambda_error},
     request::{LambdaRequest, onrush_name},
     revision::check_revision,
@@ -24,6 +23,7 @@ use super::{
     tags::tag_changes,
     versions::publish_newest,
 };
+use crate::egress::{EGRESS_KEY, egress_of};
 
 /// The changes that one request makes, in this order. Each has a request id of its own.
 pub(super) const DEPLOY: u8 = 1;
@@ -34,7 +34,7 @@ pub(super) const PUBLISH: u8 = 3;
 #[serde(rename_all = "PascalCase")]
 struct CreateDocument {
     function_name: String,
-    /// Read by [`FunctionPackage::read`], because it is large.
+    /// Read by [`replace_code`], because it is large.
     #[serde(rename = "Code")]
     _code: IgnoredAny,
     #[serde(default)]
@@ -55,13 +55,16 @@ pub(super) async fn create(api: &Arc<Api>, request: &LambdaRequest) -> LambdaRes
     if catalog.functions.contains_key(&name) && !catalog.requests.contains_key(&request_id) {
         return Err(exists());
     }
-    let handler = settings.get("Handler").and_then(Value::as_str).map(str::to_owned);
-    let package = FunctionPackage::read(api, request, handler).await?;
+    let text = |member: &str| settings.get(member).and_then(Value::as_str);
+    let managed = text("Runtime").and_then(|name| name.parse().ok());
+    let entry = EntrySettings { handler: text("Handler").map(str::to_owned), managed };
+    let without_code = FunctionSpec::new(RuntimeKind::Process, ArtifactRef { digest: Digest([0; 32]), size: 0 });
     let mut spec = FunctionSpec {
         limits: default_limits(),
-        ..FunctionSpec::new(package.runtime, store_package(api, &package).await?)
+        egress: egress_of(api, &catalog, tags.get(EGRESS_KEY)),
+        ..without_code
     };
-    package.annotate(&mut spec);
+    replace_code(api, request, entry, &mut spec).await?;
     apply_settings(&settings, &mut spec)?;
     store_identity(&mut spec, &named.name, &request.region);
     let mut changes = tag_changes(&tags)?;
@@ -98,11 +101,9 @@ pub(super) async fn update_code(api: &Arc<Api>, request: &LambdaRequest) -> Lamb
     let function = request.readable_function(api, &named).await?;
     check_revision(&function, revision_id.as_deref())?;
     let mut spec = function.latest.spec.clone();
-    let package =
-        FunctionPackage::read(api, request, spec.annotations.get(&annotation_key("Handler")).cloned()).await?;
-    spec.artifact = store_package(api, &package).await?;
-    spec.runtime = package.runtime;
-    package.annotate(&mut spec);
+    let stored = |member: &str| spec.annotations.get(&annotation_key(member));
+    let managed = spec.process.managed.or_else(|| stored("Runtime")?.parse().ok());
+    replace_code(api, request, EntrySettings { handler: stored("Handler").cloned(), managed }, &mut spec).await?;
     let settings = [("Architectures", architectures), ("PublishTo", publish_to)].into_iter();
     let settings = settings.filter_map(|(member, value)| Some((member.to_owned(), value?)));
     apply_settings(&settings.collect(), &mut spec)?;
@@ -152,10 +153,4 @@ async fn publish_and_show(
         VersionView::newest(&api.describe(&function.name, false).await.map_err(to_lambda_error)?)
     };
     json(status, &shown.configuration(&request.region))
-}
-
-async fn store_package(api: &Api, package: &FunctionPackage) -> Result<ArtifactRef, LambdaError> {
-    let bytes = package.artifact.clone();
-    let announced = AnnouncedArtifact { digest: None, size: Some(bytes.len() as u64), sends_all: true };
-    api.store_artifact(announced, Box::pin(stream::iter([Ok(bytes)]))).await.map_err(to_lambda_error)
 }

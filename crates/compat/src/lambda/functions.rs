@@ -31,6 +31,9 @@ pub(super) async fn get(api: &Arc<Api>, request: &LambdaRequest) -> LambdaResult
         "Configuration": shown.configuration(&request.region),
         "Code": { "RepositoryType": "Onrush", "Location": location },
     });
+    if let Some(image) = shown.version.spec.process.image.as_ref().filter(|_| shown.version.spec.is_image()) {
+        document["Code"] = document!({ "RepositoryType": "ECR", "ImageUri": image.reference });
+    }
     let tags = tags_of(&shown.function);
     if !tags.is_empty() {
         document["Tags"] = document!(tags);

@@ -193,7 +193,8 @@ fn client_region(headers: &HeaderMap, query: &[(String, String)]) -> ClientRegio
 
 async fn read_body(api: &Api, operation: LambdaOperation, body: axum::body::Body) -> Result<Bytes, LambdaError> {
     let config = api.config();
-    let code_limit = usize::try_from(config.max_artifact).unwrap_or(usize::MAX).saturating_mul(4) / 3 + config.max_json;
+    let code_limit = usize::try_from(super::package::max_zip_bytes(api)).unwrap_or(usize::MAX).saturating_mul(4) / 3
+        + config.max_json;
     let (limit, timeout, kind) = match operation {
         // Code is encoded in base64.
         LambdaOperation::CreateFunction | LambdaOperation::UpdateFunctionCode => {

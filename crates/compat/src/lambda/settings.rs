@@ -18,15 +18,21 @@ pub(super) const SETTING_VARIABLES: [&str; 2] = [HANDLER, REGION];
 const STORED_STRINGS: [&str; 5] = ["Runtime", "Role", "Handler", "Description", "KMSKeyArn"];
 
 /// Objects and arrays that are stored and returned unchanged.
-const STORED_DOCUMENTS: [&str; 6] =
-    ["Architectures", "DeadLetterConfig", "EphemeralStorage", "LoggingConfig", "SnapStart", "TracingConfig"];
+const STORED_DOCUMENTS: [&str; 7] = [
+    "Architectures",
+    "DeadLetterConfig",
+    "EphemeralStorage",
+    "ImageConfig",
+    "LoggingConfig",
+    "SnapStart",
+    "TracingConfig",
+];
 
 /// Settings that are refused, with the alternative.
-const UNSUPPORTED: [(&str, &str); 12] = [
+const UNSUPPORTED: [(&str, &str); 11] = [
     ("Layers", "put what is in them into the function's package"),
     ("VpcConfig", "functions have no network of their own"),
     ("FileSystemConfigs", "Onrush has no shared file systems"),
-    ("ImageConfig", "functions come as zips, not as images"),
     ("CodeSigningConfigArn", "code is not checked for signatures"),
     ("CapacityProviderConfig", "functions run on the cluster's own nodes"),
     ("DurableConfig", "calls are not durable"),
@@ -84,9 +90,7 @@ pub(super) fn default_limits() -> Limits {
 /// Applies settings to a spec. Members that are missing stay as they are.
 pub(super) fn apply_settings(settings: &Map<String, Value>, spec: &mut FunctionSpec) -> Result<(), LambdaError> {
     check_supported(settings)?;
-    if let Some(kind) = settings.get("PackageType").and_then(Value::as_str).filter(|kind| *kind != "Zip") {
-        return Err(LambdaError::invalid_parameter(format!("PackageType: expected Zip, not {kind}")));
-    }
+    check_package_type(settings, spec)?;
     if let Some(seconds) = integer(settings, "Timeout", 1..=900)? {
         spec.limits.timeout = Duration::from_secs(seconds);
     }
@@ -118,6 +122,36 @@ pub(super) fn apply_settings(settings: &Map<String, Value>, spec: &mut FunctionS
     if let (Some(handler), RuntimeKind::Process) = (spec.annotations.get(&annotation_key("Handler")), spec.runtime) {
         spec.environment.insert(HANDLER.to_owned(), handler.clone());
     }
+    apply_managed_runtime(settings, spec)
+}
+
+fn check_package_type(settings: &Map<String, Value>, spec: &FunctionSpec) -> Result<(), LambdaError> {
+    let expected = if spec.is_image() { "Image" } else { "Zip" };
+    if let Some(kind) = settings.get("PackageType").and_then(Value::as_str).filter(|kind| *kind != expected) {
+        return Err(LambdaError::invalid_parameter(format!("PackageType: expected {expected}, not {kind}")));
+    }
+    match settings.get("ImageConfig").filter(|config| !is_empty(config)) {
+        Some(_) if !spec.is_image() => {
+            Err(LambdaError::invalid_parameter("ImageConfig: only images have this setting"))
+        }
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// `Runtime` and `Handler` have an effect only if the package has no program of its own.
+fn apply_managed_runtime(settings: &Map<String, Value>, spec: &mut FunctionSpec) -> Result<(), LambdaError> {
+    let process = &mut spec.process;
+    if process.managed.is_none() || process.command.is_some() {
+        return Ok(());
+    }
+    if let Some(name) = settings.get("Runtime").and_then(Value::as_str) {
+        let managed = name.parse().map_err(|why| LambdaError::invalid_parameter(format!("Runtime: {why}")))?;
+        if process.managed.replace(managed) != Some(managed) {
+            // The deploy finds the base image of the new runtime.
+            process.image = None;
+        }
+    }
+    process.handler = spec.annotations.get(&annotation_key("Handler")).cloned().or(process.handler.take());
     Ok(())
 }
 

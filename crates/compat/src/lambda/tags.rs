@@ -5,15 +5,18 @@ use std::{collections::BTreeMap, sync::Arc};
 use onrush_api::Api;
 use onrush_catalog::{Command, Function};
 use onrush_lambda::{LambdaError, QualifiedName};
+use onrush_types::FunctionSpec;
 use serde::Deserialize;
 use serde_json::json as document;
 
 use super::{
     LambdaResult,
+    create::{ANNOTATE, redeploy},
     reply::{json, no_content, to_lambda_error},
     request::LambdaRequest,
     settings::annotation_key,
 };
+use crate::egress::{EGRESS_KEY, egress_of};
 
 const MAX_TAGS: usize = 50;
 
@@ -86,8 +89,14 @@ async fn annotate(
     function: &Function,
     changes: BTreeMap<String, Option<String>>,
 ) -> LambdaResult {
+    let key = tag_key(EGRESS_KEY);
+    if let Some(value) = changes.get(&key).filter(|value| value.is_some() || function.annotations.contains_key(&key)) {
+        let catalog = api.catalog(false).await.map_err(to_lambda_error)?;
+        let spec = FunctionSpec { egress: egress_of(api, &catalog, value.as_ref()), ..function.latest.spec.clone() };
+        redeploy(api, request, function, spec).await?;
+    }
     let command = Command::Annotate { name: function.name.clone(), changes, expected: None };
-    api.change(request.change_id(1), command).await.map_err(to_lambda_error)?;
+    api.change(request.change_id(ANNOTATE), command).await.map_err(to_lambda_error)?;
     no_content()
 }
 

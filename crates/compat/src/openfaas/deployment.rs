@@ -6,7 +6,10 @@ use bytesize::ByteSize;
 use futures::StreamExt as _;
 use onrush_api::{Api, ApiError, frontend::parse_field};
 use onrush_catalog::{ArtifactError, Function, in_namespace};
-use onrush_types::{Annotations, ArtifactRef, Digest, FunctionName, FunctionSpec, Limits, RuntimeKind};
+use onrush_types::{
+    Annotations, ArtifactRef, ClusterVersion, Digest, FunctionName, FunctionSpec, Limits, OPENFAAS_IMAGE as IMAGE,
+    RuntimeKind,
+};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -14,12 +17,15 @@ use super::{
     secret_name::{parse_secret_name, shown_secret_name},
     shown_namespace,
 };
+use crate::egress::{EGRESS_KEY, egress_of};
 
 /// Annotations that store what only OpenFaaS clients read.
-const IMAGE: &str = "openfaas.image";
 const COMMAND: &str = "openfaas.envProcess";
 const LABEL: &str = "openfaas.label.";
 const ANNOTATION: &str = "openfaas.annotation.";
+
+/// The client's annotation with the readiness path.
+const READY_PATH: &str = "com.openfaas.ready.http.path";
 
 /// Variables that tell OpenFaaS's watchdog the command and the maximum duration of a call.
 const COMMAND_VARIABLE: &str = "fprocess";
@@ -54,9 +60,20 @@ impl Deployment {
 
     /// The spec in Onrush. Programs are HTTP servers, as all OpenFaaS functions are.
     pub(super) async fn spec(&self, api: &Api) -> Result<FunctionSpec, ApiError> {
-        let (runtime, artifact) = find_artifact(api, &self.image).await?;
-        let mut spec = FunctionSpec::new(runtime, artifact);
-        spec.process.http = runtime == RuntimeKind::Process;
+        let mut spec = find_code(api, &self.image).await?;
+        let catalog = api.catalog(false).await?;
+        spec.process.http = spec.runtime == RuntimeKind::Process;
+        // Older clusters accept the annotation without an effect.
+        let has_readiness = spec.process.http && catalog.level() >= ClusterVersion::ONE_MEMBERSHIP;
+        spec.process.ready = self.annotation(READY_PATH).filter(|_| has_readiness).cloned();
+        // An update keeps an `egress` that did not come from the annotation.
+        let own_key = format!("{ANNOTATION}{EGRESS_KEY}");
+        let previous = catalog.functions.get(&self.name()?).map(|function| &function.latest.spec);
+        let kept =
+            previous.filter(|it| self.annotation(EGRESS_KEY).is_none() && !it.annotations.contains_key(&own_key));
+        spec.egress =
+            kept.map_or_else(|| egress_of(api, &catalog, self.annotation(EGRESS_KEY)), |kept| kept.egress.clone());
+
         spec.environment = self.env_vars.clone().unwrap_or_default();
         spec.secrets = self.secrets()?;
         spec.limits = self.limits(&spec.environment)?;
@@ -66,6 +83,10 @@ impl Deployment {
         }
         spec.annotations = self.annotations(command);
         Ok(spec)
+    }
+
+    fn annotation(&self, key: &str) -> Option<&String> {
+        self.annotations.as_ref()?.get(key)
     }
 
     /// The names of the secrets in Onrush.
@@ -115,15 +136,23 @@ fn parse_timeout(text: &str) -> Result<Duration, ApiError> {
     Ok(if timeout.is_zero() { MAX_TIMEOUT } else { timeout.min(MAX_TIMEOUT) })
 }
 
-/// The artifact with an image's digest, and its runtime.
-async fn find_artifact(api: &Api, image: &str) -> Result<(RuntimeKind, ArtifactRef), ApiError> {
-    let digest = image.rsplit_once("sha256:").map(|(_, digest)| digest.parse::<Digest>());
-    let Some(Ok(digest)) = digest else {
-        return Err(ApiError::bad_request(format!(
-            "image: {image:?} is a container image, and Onrush runs WebAssembly components and programs. Upload one \
-             with PUT /v1/artifacts/DIGEST, where DIGEST is its sha256, and write sha256:DIGEST here"
-        )));
-    };
+/// A spec with the code that `image` names: an uploaded artifact if it has its digest, otherwise a container image.
+async fn find_code(api: &Api, image: &str) -> Result<FunctionSpec, ApiError> {
+    if let Some((name, Ok(digest))) = image.rsplit_once("sha256:").map(|(name, digest)| (name, digest.parse())) {
+        match read_artifact(api, digest).await {
+            Ok((runtime, artifact)) => return Ok(FunctionSpec::new(runtime, artifact)),
+            Err(error) if name.is_empty() || api.config().registries.is_empty() => return Err(error),
+            Err(_) => {}
+        }
+    }
+    let _permit = api.acquire_upload_permit()?;
+    let image = api.pull_image(image).await?;
+    let mut spec = FunctionSpec::new(RuntimeKind::Process, image.config);
+    spec.process.image = Some(Box::new(image));
+    Ok(spec)
+}
+
+async fn read_artifact(api: &Api, digest: Digest) -> Result<(RuntimeKind, ArtifactRef), ApiError> {
     let (artifact, mut bytes) = api.read_artifact(digest).await?;
     let first = bytes.next().await.transpose().map_err(|error| ArtifactError::Internal(error.to_string()))?;
     let is_wasm = first.is_some_and(|first| first.starts_with(b"\0asm"));

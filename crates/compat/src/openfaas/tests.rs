@@ -101,10 +101,10 @@ async fn timeouts_have_the_format_of_the_watchdog_and_other_limits_are_refused()
 }
 
 #[tokio::test]
-async fn a_container_image_is_refused_with_an_alternative() {
+async fn an_image_of_a_registry_that_is_not_permitted_is_refused_with_an_alternative() {
     let (status, error) = ask(&bench(), "POST", FUNCTIONS, &deployment("ghcr.io/openfaas/figlet:latest")).await;
     assert_eq!(status, 400);
-    assert!(error["message"].as_str().unwrap().contains("/v1/artifacts/"), "{error}");
+    assert!(error["message"].as_str().unwrap().contains("onrush deploy NAME --image"), "{error}");
 }
 
 #[tokio::test]

@@ -41,8 +41,8 @@ impl MissingArtifacts {
     pub(super) fn find(catalog: &Catalog, folders: &[PathBuf]) -> Self {
         let mut missing = Self::default();
         for version in catalog.functions.values().flat_map(|function| function.versions.values()) {
-            if !folders.iter().any(|folder| has_blob(folder, version.spec.artifact)) {
-                missing.artifacts.insert(version.spec.artifact.digest);
+            for artifact in version.spec.artifacts().filter(|it| !folders.iter().any(|folder| has_blob(folder, *it))) {
+                missing.artifacts.insert(artifact.digest);
                 missing.functions.insert(version.function.clone());
             }
         }

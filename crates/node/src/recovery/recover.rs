@@ -176,7 +176,7 @@ impl Recovery {
         let folders = self.artifact_folders();
         let versions = self.catalog.functions.values().flat_map(|function| function.versions.values());
         let code: BTreeMap<_, _> =
-            versions.map(|version| (version.spec.artifact.digest, version.spec.artifact)).collect();
+            versions.flat_map(|version| version.spec.artifacts()).map(|artifact| (artifact.digest, artifact)).collect();
         code.into_values().try_for_each(|artifact| complete_blob(&folders[0], &folders[1..], artifact))?;
 
         let folders = self.object_folders();

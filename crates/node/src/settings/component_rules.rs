@@ -132,6 +132,14 @@ impl Ranges<'_> {
     fn check_api(&mut self, api: &onrush_api::Config) {
         self.above_zero("api.commit-timeout", api.commit_timeout);
         self.above_zero("api.fresh-timeout", api.fresh_timeout);
+        for runtime in api.base_images.keys().filter(|runtime| runtime.version.is_none()) {
+            self.add("api.base-images", format_args!("{runtime} needs its version, as in python3.12 or nodejs22.x"));
+        }
+        for entry in &api.default_egress {
+            if let Err(why) = onrush_types::EgressRule::parse_http(entry) {
+                self.add("api.default-egress", format_args!("{entry:?}: {why}"));
+            }
+        }
         // Requests are compared by their host alone, so such an entry would match none.
         let is_host = |host: &&String| host.parse::<http::uri::Authority>().is_ok_and(|parsed| parsed.host() == *host);
         for host in api.allowed_hosts.iter().filter(|host| !is_host(host) || host.contains('*')) {

@@ -61,7 +61,10 @@ fn add_tables(
         match (find_struct(sources, &settings.module[0], &setting.type_path), default) {
             (Some(inner), Some(Value::Table(defaults))) => add_tables(sources, &inner, &setting.path, defaults, blocks),
             (Some(_), _) => panic!("{} is an optional table: add it to REQUIRED_KEYS", setting.path),
-            (None, Some(Value::Table(_))) => panic!("{}: expected a struct with deny_unknown_fields", setting.path),
+            // An empty one is a map.
+            (None, Some(Value::Table(keys))) if !keys.is_empty() => {
+                panic!("{}: expected a struct with deny_unknown_fields", setting.path)
+            }
             (None, default) => rows.push(setting.row(default, has_defaults)),
         }
     }

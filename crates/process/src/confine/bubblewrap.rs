@@ -3,23 +3,39 @@
 use std::{
     collections::BTreeSet,
     ffi::OsString,
-    fs, io,
-    os::unix::fs::PermissionsExt as _,
+    fs,
     path::{Path, PathBuf},
 };
 
-use tempfile::TempDir;
-
-use super::{Config, INIT_ARGUMENT, egress_addresses::EgressAddresses};
-
-/// Where a program sees its package, as on Lambda.
-pub(super) const TASK_ROOT: &str = "/var/task";
+use super::{
+    Config, DEPENDENCIES_ROOT, INIT_ARGUMENT, SandboxFiles, TASK_ROOT,
+    egress_addresses::EgressAddresses,
+    etc_files::{ETC_FILES, HOST_NAME},
+};
 
 /// Where the executable of the init process is mounted. It contains no secrets, so programs may read it.
 const INIT_PATH: &str = "/run/onrush";
 
-/// Files of `/etc` that each sandbox has for itself.
-const ETC_FILES: [&str; 4] = ["passwd", "group", "hosts", "nsswitch.conf"];
+/// Where the init process finds the files of an image.
+pub(super) const IMAGE_PATH: &str = "/run/image";
+
+/// Where it mounts the image's writable layer.
+pub(super) const SCRATCH_PATH: &str = "/run/scratch";
+
+/// What the init process needs to start, before it enters an image.
+const INIT_LIBRARIES: [&str; 4] = ["/usr", "/lib", "/lib64", "/etc/ld.so.cache"];
+
+/// The capabilities with which the init process mounts an image, and overlayfs then copies its files.
+const IMAGE_CAPABILITIES: [&str; 8] = [
+    "CAP_SYS_ADMIN",
+    "CAP_NET_ADMIN",
+    "CAP_NET_BIND_SERVICE",
+    "CAP_DAC_OVERRIDE",
+    "CAP_FOWNER",
+    "CAP_CHOWN",
+    "CAP_SETPCAP",
+    "CAP_SETFCAP",
+];
 
 /// The user that a program runs as.
 #[derive(Debug, Clone, Copy)]
@@ -54,30 +70,11 @@ impl BubblewrapOptions {
 
 /// What the sandbox of one version has for itself.
 pub(super) struct SandboxContent<'a> {
-    /// The unpacked package.
-    pub(super) package: &'a Path,
-    /// The files from [`write_etc`].
-    pub(super) etc: &'a Path,
+    pub(super) files: SandboxFiles<'a>,
+    /// The folder with the sandbox's own files of `/etc`; none for an image.
+    pub(super) etc: Option<&'a Path>,
     /// On these addresses the init process listens for the node.
     pub(super) egress: &'a EgressAddresses,
-}
-
-/// Writes the sandbox's own files of `/etc` to a new folder in `folder`.
-pub(super) fn write_etc(folder: &Path, user: SandboxUser, egress: &EgressAddresses) -> io::Result<TempDir> {
-    let etc = tempfile::Builder::new().prefix("etc-").tempdir_in(folder)?;
-    let id = user.id;
-    let texts = [
-        format!("root:x:0:0::/:/bin/false\nfunction:x:{id}:{id}::/tmp:/bin/sh\n"),
-        format!("root:x:0:\nfunction:x:{id}:\n"),
-        format!("127.0.0.1 localhost\n::1 localhost\n{}", egress.hosts_file()),
-        "passwd: files\ngroup: files\nhosts: files dns\n".to_owned(),
-    ];
-    for (name, text) in ETC_FILES.into_iter().zip(texts) {
-        let file = etc.path().join(name);
-        fs::write(&file, text)?;
-        fs::set_permissions(file, fs::Permissions::from_mode(0o444))?;
-    }
-    Ok(etc)
 }
 
 /// The arguments that start `init` in a sandbox. Without `content` no program will run in it.
@@ -89,10 +86,11 @@ pub(super) fn arguments(
     tmp_bytes: u64,
     content: Option<&SandboxContent<'_>>,
 ) -> Vec<OsString> {
-    let has_low_port = content.is_some_and(|content| content.egress.has_low_port());
+    let image = content.and_then(|content| content.files.image);
+    let has_low_port = image.is_none() && content.is_some_and(|content| content.egress.has_low_port());
     let mut all = BubblewrapArguments::default();
     all.add(["--unshare-pid", "--unshare-ipc", "--unshare-uts", "--unshare-net", "--unshare-cgroup-try"]);
-    all.add(["--hostname", "function", "--new-session", "--die-with-parent", "--cap-drop", "ALL"]);
+    all.add(["--hostname", HOST_NAME, "--new-session", "--die-with-parent", "--cap-drop", "ALL"]);
     if user.is_host_user {
         // The init process needs these capabilities to become that user, and drops them then.
         for capability in ["CAP_SETUID", "CAP_SETGID", "CAP_SETPCAP", "CAP_CHOWN"] {
@@ -106,32 +104,40 @@ pub(super) fn arguments(
         // The second one lets the init process drop both for good.
         all.add(["--cap-add", "CAP_NET_BIND_SERVICE", "--cap-add", "CAP_SETPCAP"]);
     }
+    if image.is_some() {
+        all.add(IMAGE_CAPABILITIES.into_iter().flat_map(|capability| ["--cap-add", capability]));
+    }
+    if image.is_some_and(|image| image.is_server) {
+        // Images log to `/proc/1/fd/1`, so that process must be one of their user.
+        all.add(["--as-pid-1"]);
+    }
     all.add(["--proc", "/proc"]);
     if has_low_port && !user.is_host_user {
         all.add_devices();
     } else {
         all.add(["--dev", "/dev"]);
     }
-    if options.perms {
-        all.add(["--perms", "1777"]);
+    all.add_tmpfs("/dev/shm", options, tmp_bytes);
+    if let Some(image) = image {
+        INIT_LIBRARIES.iter().for_each(|path| all.bind_from_host(Path::new(path)));
+        all.bind(image.root, IMAGE_PATH);
+        all.add(["--dir", SCRATCH_PATH]);
+    } else {
+        all.add_tmpfs("/tmp", options, tmp_bytes);
+        // Mounted after it, because readable paths may be below the host's `/tmp`.
+        config.readable_paths().iter().for_each(|path| all.bind_from_host(path));
     }
-    if options.size {
-        all.add(["--size", &tmp_bytes.to_string()]);
-    }
-    all.add(["--tmpfs", "/tmp"]);
-    // Mounted after those, because readable paths may be below the host's `/tmp`.
-    config.readable.iter().for_each(|path| all.bind_from_host(path));
     if let Some(content) = content {
-        all.bind(content.package, TASK_ROOT);
-        for name in ETC_FILES {
-            all.bind(&content.etc.join(name), &format!("/etc/{name}"));
+        content.files.folders().for_each(|(folder, path)| all.bind(folder, path));
+        for (etc, name) in content.etc.iter().flat_map(|etc| ETC_FILES.map(|name| (etc, name))) {
+            all.bind(&etc.join(name), &format!("/etc/{name}"));
         }
     }
     all.bind(init, INIT_PATH);
     // Both are file systems in memory, whose size is not limited.
     all.add(["--remount-ro", "/dev", "--remount-ro", "/", "--", INIT_PATH, INIT_ARGUMENT]);
     let listeners = content.iter().flat_map(|content| &content.egress.all);
-    all.words.extend(listeners.map(|egress| egress.address.to_string().into()));
+    all.words.extend(listeners.map(|egress| egress.to_argument().into()));
     all.words
 }
 
@@ -144,6 +150,17 @@ struct BubblewrapArguments {
 impl BubblewrapArguments {
     fn add<'a>(&mut self, words: impl IntoIterator<Item = &'a str>) {
         self.words.extend(words.into_iter().map(OsString::from));
+    }
+
+    /// A file system in memory that everyone may write to.
+    fn add_tmpfs(&mut self, path: &str, options: BubblewrapOptions, bytes: u64) {
+        if options.perms {
+            self.add(["--perms", "1777"]);
+        }
+        if options.size {
+            self.add(["--size", &bytes.to_string()]);
+        }
+        self.add(["--tmpfs", path]);
     }
 
     /// The same as `--dev`, but without pseudo-terminals. For those, bubblewrap runs the program in a second user
@@ -187,8 +204,8 @@ impl BubblewrapArguments {
 
 /// The paths that landlock lets a program read, in addition to `/proc` and `/dev`.
 pub(super) fn readable_paths(config: &Config) -> Vec<PathBuf> {
-    let own = ["/etc", TASK_ROOT].map(PathBuf::from);
-    config.readable.iter().cloned().chain(own).collect()
+    let own = ["/etc", TASK_ROOT, DEPENDENCIES_ROOT].map(PathBuf::from);
+    config.readable_paths().into_iter().chain(own).collect()
 }
 
 #[cfg(test)]
@@ -204,8 +221,7 @@ mod tests {
             ("postgres://a.example", false, false, true),
         ] {
             let addresses = EgressAddresses::new(&[egress.to_owned()]).unwrap();
-            let root = Path::new("/");
-            let content = SandboxContent { package: root, etc: root, egress: &addresses };
+            let content = SandboxContent { files: SandboxFiles::default(), etc: None, egress: &addresses };
             let user = SandboxUser { id: 1, is_host_user };
             let words = arguments(&Config::default(), options, Path::new("/init"), user, 1 << 20, Some(&content));
             let has = |word: &str| words.iter().any(|known| known == word);

@@ -1,4 +1,4 @@
-//! The memory limit of a program that has no control group.
+//! Bounds what a process may allocate if its program has no control group.
 #![allow(unsafe_code, reason = "sets the limit in the new process, before it becomes the program")]
 
 use std::{io, os::unix::process::CommandExt as _, process::Command};

@@ -11,11 +11,23 @@ use onrush_types::EgressRule;
 /// Lower ports need a capability.
 const FIRST_UNPRIVILEGED_PORT: u16 = 1_024;
 
+/// The address of all names that only a pattern allows.
+pub(crate) const PATTERN_ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 100, 255, 1);
+
+/// Marks the argument of the init process that asks for a UDP socket.
+pub(super) const UDP_PREFIX: &str = "udp:";
+
 /// Where the node relays the connections that it accepts on an address of a sandbox.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum EgressDestination {
     /// To the host that each request to the HTTP proxy names.
     HttpProxy,
+    /// To port 80 of the host in each request's header `Host`.
+    HttpByName,
+    /// To port 443 of the host that the TLS handshake names.
+    TlsByName,
+    /// Nowhere: the node answers DNS queries, over UDP.
+    NameServer,
     /// Always to the same host.
     Host {
         /// A name or an IPv4 address.
@@ -29,6 +41,9 @@ impl fmt::Display for EgressDestination {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::HttpProxy => f.write_str("the HTTP proxy"),
+            Self::HttpByName => f.write_str("port 80 of hosts that match a pattern"),
+            Self::TlsByName => f.write_str("port 443 of hosts that match a pattern"),
+            Self::NameServer => f.write_str("DNS"),
             Self::Host { name, port } => write!(f, "{name}:{port}"),
         }
     }
@@ -41,6 +56,14 @@ pub(super) struct EgressAddress {
     pub(super) destination: EgressDestination,
 }
 
+impl EgressAddress {
+    /// How the init process is told to listen on it.
+    pub(super) fn to_argument(&self) -> String {
+        let prefix = if self.destination == EgressDestination::NameServer { UDP_PREFIX } else { "" };
+        format!("{prefix}{}", self.address)
+    }
+}
+
 /// All addresses of a sandbox that stand for other hosts.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct EgressAddresses {
@@ -49,7 +72,8 @@ pub(super) struct EgressAddresses {
 }
 
 impl EgressAddresses {
-    /// Chooses an address for each host in the function's `egress`. Patterns have none; they are for the HTTP proxy.
+    /// Chooses an address for each host in the function's `egress`. Patterns share one, for the usual
+    /// ports of the web; other ports need the HTTP proxy.
     ///
     /// # Errors
     /// An entry that is of no use to an isolated program.
@@ -72,6 +96,8 @@ impl EgressAddresses {
                     "egress: {entry:?}: an isolated program reaches only HTTP servers by a pattern or an address; \
                      write the name of the host, and its port if it is not the usual one"
                 ));
+            } else if rule.has_pattern() {
+                addresses.add_pattern_listeners();
             }
         }
         Ok(addresses)
@@ -99,6 +125,22 @@ impl EgressAddresses {
 
     fn add(&mut self, address: SocketAddrV4, host: &str) {
         let destination = EgressDestination::Host { name: host.to_owned(), port: address.port() };
+        self.add_listener(address, destination);
+    }
+
+    fn add_pattern_listeners(&mut self) {
+        self.add_listener(SocketAddrV4::new(Ipv4Addr::LOCALHOST, 53), EgressDestination::NameServer);
+        self.add_listener(SocketAddrV4::new(PATTERN_ADDRESS, 80), EgressDestination::HttpByName);
+        self.add_listener(SocketAddrV4::new(PATTERN_ADDRESS, 443), EgressDestination::TlsByName);
+    }
+
+    /// A server cannot listen on all addresses if the node listens on its port at one of them. Port 80 is left free
+    /// even if the image does not declare it; plain HTTP then needs the proxy.
+    pub(super) fn leave_ports_to_image(&mut self, ports: &[u16]) {
+        self.all.retain(|egress| egress.address.port() != 80 && !ports.contains(&egress.address.port()));
+    }
+
+    fn add_listener(&mut self, address: SocketAddrV4, destination: EgressDestination) {
         let added = EgressAddress { address, destination };
         if !self.all.contains(&added) {
             self.all.push(added);
@@ -153,9 +195,10 @@ mod tests {
     }
 
     #[test]
-    fn patterns_and_addresses_are_for_the_http_proxy_only() {
+    fn patterns_and_addresses_are_for_the_web_only() {
         let http = addresses(&["https://*.example", "http://a.example:*", "http://10.0.0.7", "http://[fd00::7]"]);
-        assert_eq!(http.unwrap().all.len(), 1);
+        let ports: Vec<_> = http.unwrap().all.iter().map(|egress| egress.address.port()).collect();
+        assert_eq!(ports, [0, 53, 80, 443]);
         for entry in ["tcp://*:9", "postgres://*.example", "tcp://a.example:*", "postgres://10.0.0.7", "nats://[::1]"] {
             let why = addresses(&[entry]).unwrap_err();
             assert!(why.starts_with("egress: ") && why.contains(entry), "{why}");

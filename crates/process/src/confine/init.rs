@@ -3,33 +3,31 @@
 use std::{
     fs,
     io::{self, BufRead as _, BufReader, IoSlice, PipeWriter, Read, Write as _},
-    net::{Ipv4Addr, SocketAddr, TcpListener},
+    net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket},
     os::{
         fd::{AsFd, BorrowedFd, OwnedFd, RawFd},
         unix::{fs::PermissionsExt as _, net::UnixStream, process::CommandExt as _, process::ExitStatusExt as _},
     },
-    process::{Child, Command, ExitCode, Stdio},
+    process::{Child, Command, ExitCode, ExitStatus, Stdio},
 };
 
 use rustix::{
-    event::{PollFd, PollFlags, poll},
+    event::{PollFd, PollFlags, Timespec, poll},
     net::{
         AddressFamily, SendAncillaryBuffer, SendAncillaryMessage, SendFlags, SocketFlags, SocketType, connect, sendmsg,
         socket_with,
     },
     process::{
-        Gid, Pid, PidfdFlags, Resource, Rlimit, Signal, Uid, getrlimit, kill_process, pidfd_open, setpriority_process,
-        setrlimit,
-    },
-    thread::{
-        CapabilitySet, CapabilitySets, capability_is_in_bounding_set, remove_capability_from_bounding_set,
-        set_capabilities, set_thread_groups, set_thread_res_gid, set_thread_res_uid,
+        Pid, PidfdFlags, Resource, Rlimit, Signal, WaitOptions, getpid, getrlimit, kill_process, pidfd_open,
+        set_parent_process_death_signal, setpriority_process, setrlimit, wait,
     },
 };
 
 use super::{
     data_limit::limit_data,
-    landlock,
+    egress_addresses::UDP_PREFIX,
+    image_root, landlock,
+    privileges::{clear_bounding_set, drop_capabilities, switch_user},
     protocol::{
         CONNECTED, InitRequest, NOT_CONNECTED, PortRequest, ProbeResult, ProcessLimits, ProgramCommand, VERSION,
         loopback,
@@ -39,6 +37,12 @@ use super::{
 
 /// The exit status of programs such as `env` and `timeout` when they fail themselves.
 const FAILED: u8 = 125;
+
+/// Where programs without an image may write.
+const TEMPORARY_FOLDERS: [&str; 2] = ["/tmp", "/dev/shm"];
+
+/// How often the first process of a sandbox reaps orphans.
+const REAP_INTERVAL: Timespec = Timespec { tv_sec: 1, tv_nsec: 0 };
 
 /// The same as the default for wasm functions.
 const NICENESS: i32 = 10;
@@ -86,13 +90,19 @@ fn connect_to_node() -> io::Result<(BufReader<UnixStream>, PipeWriter)> {
     send(&control, CONNECTED, &[runtime_api.as_fd(), node_end.as_fd()])?;
     // The first two are the executable and `INIT_ARGUMENT`.
     for argument in std::env::args_os().skip(2) {
-        let address = argument.to_str().and_then(|address| address.parse::<SocketAddr>().ok());
-        match address.map(TcpListener::bind) {
-            Some(Ok(listener)) => send(&control, CONNECTED, &[listener.as_fd()])?,
-            Some(Err(_)) | None => send(&control, NOT_CONNECTED, &[])?,
+        match argument.to_str().and_then(bind) {
+            Some(socket) => send(&control, CONNECTED, &[socket.as_fd()])?,
+            None => send(&control, NOT_CONNECTED, &[])?,
         }
     }
     Ok((BufReader::new(control), result))
+}
+
+fn bind(argument: &str) -> Option<OwnedFd> {
+    match argument.strip_prefix(UDP_PREFIX) {
+        Some(address) => UdpSocket::bind(address.parse::<SocketAddr>().ok()?).ok().map(Into::into),
+        None => TcpListener::bind(argument.parse::<SocketAddr>().ok()?).ok().map(Into::into),
+    }
 }
 
 /// Carries out the node's request. `result` is closed when the program runs.
@@ -109,26 +119,32 @@ fn handle_request(mut control: BufReader<UnixStream>, result: &mut Option<PipeWr
         ));
     }
     if request.program.is_some() {
-        // Old versions of bubblewrap create it for their own user only. Newer ones have done this already.
-        fs::set_permissions("/tmp", fs::Permissions::from_mode(0o1777)).ok();
+        for folder in TEMPORARY_FOLDERS {
+            // Old versions of bubblewrap create it for their own user only. Newer ones have done this already.
+            fs::set_permissions(folder, fs::Permissions::from_mode(0o1777)).ok();
+        }
     }
-    if let Some(user) = request.user {
-        become_user(user).map_err(|error| format!("cannot run as user {user}: {error}"))?;
-    } else if request.program.is_some() {
-        // Fails without the capability for low ports, because there is nothing to drop then. The program could not gain
-        // any of them in either case (`PR_SET_NO_NEW_PRIVS`).
-        clear_bounding_set().ok();
-        drop_capabilities().map_err(|error| format!("cannot drop its capabilities: {error}"))?;
+    if request.limits.data_bytes.is_some() {
+        // If the machine runs out of memory between two checks of the node, the kernel kills programs first.
+        fs::write("/proc/self/oom_score_adj", "1000").ok();
     }
+    give_up_privileges(&request)?;
+
+    let writable: &[&str] = if request.image.is_some() { &["/"] } else { &TEMPORARY_FOLDERS };
     let Some(program) = &request.program else {
-        let probed =
-            ProbeResult { landlock: landlock::restrict(&request.readable).err(), seccomp: seccomp::restrict().err() };
+        let probed = ProbeResult {
+            landlock: landlock::restrict(&request.readable, writable).err(),
+            seccomp: seccomp::restrict().err(),
+        };
         // Returned like an error, because there is no program to run.
         return Err(serde_json::to_string(&probed).unwrap_or_default());
     };
     set_limits(request.limits).map_err(|error| format!("cannot set its resource limits: {error}"))?;
     if request.landlock {
-        landlock::restrict(&request.readable).map_err(|error| format!("cannot apply landlock: {error}"))?;
+        landlock::restrict(&request.readable, writable).map_err(|error| format!("cannot apply landlock: {error}"))?;
+    }
+    if request.seccomp && request.image.is_some() {
+        seccomp::pretend_user_changes().map_err(|error| format!("cannot apply seccomp: {error}"))?;
     }
     if request.seccomp {
         seccomp::restrict().map_err(|error| format!("cannot apply seccomp: {error}"))?;
@@ -138,7 +154,7 @@ fn handle_request(mut control: BufReader<UnixStream>, result: &mut Option<PipeWr
 
 /// Why a program does not start, with the usual causes.
 pub(super) fn describe_start_error(error: &io::Error) -> String {
-    format!("{error} (is it a program for this machine, or a script with #!?)")
+    format!("{error} (is it executable, and a program for this machine or a script with #! and Unix line ends?)")
 }
 
 fn set_limits(limits: ProcessLimits) -> io::Result<()> {
@@ -161,39 +177,21 @@ fn set_limits(limits: ProcessLimits) -> io::Result<()> {
     Ok(())
 }
 
-/// Becomes an ordinary user of the host, without capabilities.
-fn become_user(user: u32) -> io::Result<()> {
-    let uid = Uid::from_raw(user);
-    let gid = Gid::from_raw(user);
-    // Programs open their output by name (`/dev/stdout`), which needs its ownership.
-    for output in [io::stdout().as_fd(), io::stderr().as_fd()] {
-        rustix::fs::fchown(output, Some(uid), Some(gid))?;
+/// Leaves the process with the program's user and no capabilities.
+fn give_up_privileges(request: &InitRequest) -> Result<(), String> {
+    let cannot_drop = |error: io::Error| format!("cannot drop its capabilities: {error}");
+    if let Some(image) = &request.image {
+        image_root::enter(image, request.user)?;
+        clear_bounding_set().map_err(cannot_drop)?;
+    } else if let Some(user) = request.user {
+        let switched = clear_bounding_set().and_then(|()| switch_user(user));
+        switched.map_err(|error| format!("cannot run as user {user}: {error}"))?;
+    } else {
+        // Fails without the capability for low ports, because there is nothing to drop then. The program could not gain
+        // any of them in either case (`PR_SET_NO_NEW_PRIVS`).
+        clear_bounding_set().ok();
     }
-    clear_bounding_set()?;
-    set_thread_groups(&[])?;
-    set_thread_res_gid(gid, gid, gid)?;
-    set_thread_res_uid(uid, uid, uid)?;
-    drop_capabilities()?;
-    Ok(())
-}
-
-/// Removes all capabilities from the bounding set, which limits what programs can gain.
-fn clear_bounding_set() -> rustix::io::Result<()> {
-    for number in 0..u64::BITS {
-        let capability = CapabilitySet::from_bits_retain(1 << number);
-        match capability_is_in_bounding_set(capability) {
-            Ok(true) => remove_capability_from_bounding_set(capability)?,
-            Ok(false) => {}
-            // The kernel has no capabilities from this number on.
-            Err(_) => break,
-        }
-    }
-    Ok(())
-}
-
-fn drop_capabilities() -> rustix::io::Result<()> {
-    let none = CapabilitySet::empty();
-    set_capabilities(None, CapabilitySets { effective: none, permitted: none, inheritable: none })
+    drop_capabilities().map_err(cannot_drop)
 }
 
 fn start_program(
@@ -222,22 +220,33 @@ fn start_program(
 }
 
 /// Opens connections to the program for the node, until the program ends. Returns the program's exit code.
+///
+/// As the first process of its sandbox, it also reaps orphans, and ends the sandbox when the node has gone.
 fn serve_connections(mut child: Child, control: &UnixStream) -> io::Result<ExitCode> {
     let pid = i32::try_from(child.id()).ok().and_then(Pid::from_raw).ok_or(io::ErrorKind::InvalidData)?;
     let program_end = pidfd_open(pid, PidfdFlags::empty())?;
+    let is_first = getpid().is_init();
+    if is_first {
+        // The change of the user has cleared it.
+        set_parent_process_death_signal(Some(Signal::KILL))?;
+    }
+
     let mut has_node = true;
-    loop {
+    while has_node || !is_first {
         let mut events = [PollFd::new(&program_end, PollFlags::IN), PollFd::new(control, PollFlags::IN)];
         // A closed control socket is always readable, so it is not polled any more.
         let watched = if has_node { &mut events[..] } else { &mut events[..1] };
-        match poll(watched, None) {
+        match poll(watched, is_first.then_some(&REAP_INTERVAL)) {
             Ok(_) | Err(rustix::io::Errno::INTR) => {}
             Err(error) => return Err(error.into()),
         }
+        while is_first && let Some((ended, status)) = wait(WaitOptions::NOHANG)? {
+            if ended == pid {
+                return Ok(to_exit_code(ExitStatus::from_raw(status.as_raw())));
+            }
+        }
         if !events[0].revents().is_empty() {
-            let status = child.wait()?;
-            let code = status.code().or_else(|| status.signal().map(|signal| 128 + signal));
-            return Ok(ExitCode::from(code.and_then(|code| u8::try_from(code).ok()).unwrap_or(FAILED)));
+            return child.wait().map(to_exit_code);
         }
         if !events[1].revents().is_empty() {
             let mut request = [0; 3];
@@ -250,6 +259,12 @@ fn serve_connections(mut child: Child, control: &UnixStream) -> io::Result<ExitC
             }
         }
     }
+    Ok(ExitCode::from(FAILED))
+}
+
+fn to_exit_code(status: ExitStatus) -> ExitCode {
+    let code = status.code().or_else(|| status.signal().map(|signal| 128 + signal));
+    ExitCode::from(code.and_then(|code| u8::try_from(code).ok()).unwrap_or(FAILED))
 }
 
 fn send_connection(control: &UnixStream, ipv6: bool, port: u16) -> io::Result<()> {

@@ -12,7 +12,7 @@ use std::{
 use rustix::{
     net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg, sockopt::set_socket_passcred},
     process::Pid,
-    thread::{disable_transparent_huge_pages, transparent_huge_pages_are_disabled},
+    thread::{clear_ambient_capability_set, disable_transparent_huge_pages, transparent_huge_pages_are_disabled},
 };
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _, Interest},
@@ -55,11 +55,10 @@ impl InitProcess {
 
     /// Receives the listeners whose addresses were among the arguments, in their order. None for an address on which
     /// the init process cannot listen.
-    pub(super) async fn receive_listeners(&self, count: usize) -> io::Result<Vec<Option<TcpListener>>> {
+    pub(super) async fn receive_listeners(&self, count: usize) -> io::Result<Vec<Option<OwnedFd>>> {
         let mut listeners = Vec::with_capacity(count);
         for _ in 0..count {
-            let file = receive(&self.control).await?.files.into_iter().next();
-            listeners.push(file.map(to_listener).transpose()?);
+            listeners.push(receive(&self.control).await?.files.into_iter().next());
         }
         Ok(listeners)
     }
@@ -90,13 +89,17 @@ fn spawn_init(program: &Path, arguments: &[OsString]) -> io::Result<(Child, Unix
         .stderr(Stdio::piped())
         .process_group(0)
         .kill_on_drop(true);
-    Ok((spawn_with_huge_pages(&mut command)?, UnixStream::from_std(ours)?))
+    Ok((spawn_program(&mut command)?, UnixStream::from_std(ours)?))
 }
 
 /// Starts a process that may use transparent huge pages. The node runs without them, which its children inherit, but
 /// programs with a large heap need them. The flag belongs to the whole process, so it is changed for as long as the
 /// start takes.
-pub(super) fn spawn_with_huge_pages(command: &mut Command) -> io::Result<Child> {
+///
+/// It does not inherit the capability for low ports that systemd may give a node. Bubblewrap refuses to run with it.
+pub(super) fn spawn_program(command: &mut Command) -> io::Result<Child> {
+    // The set belongs to this thread, and affects only its children. Kernels without it have nothing to clear.
+    clear_ambient_capability_set().ok();
     // Fails if the kernel has no huge pages. The program runs without them then.
     let is_disabled = transparent_huge_pages_are_disabled().unwrap_or(false);
     if is_disabled {

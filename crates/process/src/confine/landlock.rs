@@ -12,17 +12,17 @@ const REQUIRED_ABI: ABI = ABI::V2;
 /// Newer kernels also deny what this version adds.
 const NEWEST_ABI: ABI = ABI::V6;
 
-/// Restricts this thread and the program that it becomes: they can open `readable` paths, `/proc`, `/dev` and `/tmp`,
-/// and write only to `/tmp` and to devices.
-pub(super) fn restrict(readable: &[PathBuf]) -> Result<(), String> {
-    let status = enforce(readable).map_err(|error| error.to_string())?;
+/// Restricts this thread and the program that it becomes: they can open `readable` paths, `/proc` and `/dev`, and
+/// write only to `writable` paths and to devices.
+pub(super) fn restrict(readable: &[PathBuf], writable: &[&str]) -> Result<(), String> {
+    let status = enforce(readable, writable).map_err(|error| error.to_string())?;
     match status {
         RulesetStatus::FullyEnforced | RulesetStatus::PartiallyEnforced => Ok(()),
         RulesetStatus::NotEnforced => Err("the kernel does not enforce it".to_owned()),
     }
 }
 
-fn enforce(readable: &[PathBuf]) -> Result<RulesetStatus, RulesetError> {
+fn enforce(readable: &[PathBuf], writable: &[&str]) -> Result<RulesetStatus, RulesetError> {
     let device_access = AccessFs::ReadFile | AccessFs::WriteFile | AccessFs::ReadDir | AccessFs::IoctlDev;
     let rules = Ruleset::default()
         .set_compatibility(CompatLevel::HardRequirement)
@@ -34,6 +34,6 @@ fn enforce(readable: &[PathBuf]) -> Result<RulesetStatus, RulesetError> {
         .add_rules(path_beneath_rules(readable, AccessFs::from_read(NEWEST_ABI)))?
         .add_rules(path_beneath_rules(["/proc"], AccessFs::from_read(NEWEST_ABI)))?
         .add_rules(path_beneath_rules(["/dev"], device_access))?
-        .add_rules(path_beneath_rules(["/tmp"], AccessFs::from_all(NEWEST_ABI)))?;
+        .add_rules(path_beneath_rules(writable, AccessFs::from_all(NEWEST_ABI)))?;
     Ok(rules.restrict_self()?.ruleset)
 }

@@ -1,6 +1,6 @@
 //! Launches programs in their sandboxes, and gives the node access to them while they run.
 
-use std::{ffi::OsStr, fmt::Display, io, net::Ipv4Addr, path::Path, sync::Arc, time::Duration};
+use std::{ffi::OsStr, fmt::Display, io, net::Ipv4Addr, os::fd::OwnedFd, path::Path, sync::Arc, time::Duration};
 
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::{
@@ -16,7 +16,7 @@ use super::{
     cgroups::ProgramCgroup,
     egress_addresses::EgressDestination,
     init::describe_start_error,
-    init_process::{InitProcess, receive, spawn_with_huge_pages},
+    init_process::{InitProcess, receive, spawn_program},
     protocol::{InitRequest, PortRequest, ProgramCommand, loopback},
     sandbox::ConfinedSandbox,
 };
@@ -38,7 +38,7 @@ pub struct EgressListener {
     /// Where they go.
     pub destination: EgressDestination,
     /// None if the sandbox cannot listen on the port, which can happen for ports below 1024.
-    pub socket: Option<TcpListener>,
+    pub socket: Option<OwnedFd>,
 }
 
 /// A program that was started.
@@ -136,7 +136,7 @@ impl Launch {
     /// Why the program does not start.
     pub async fn start(self, mut command: Command, is_server: bool) -> Result<RunningProgram, String> {
         let Some(PreparedProcess { mut init, cgroup, mut request, timeout: limit, .. }) = self.0 else {
-            let child = spawn_with_huge_pages(&mut command).map_err(|error| describe_start_error(&error))?;
+            let child = spawn_program(&mut command).map_err(|error| describe_start_error(&error))?;
             let pid = child.id().and_then(|id| i32::try_from(id).ok()).and_then(Pid::from_raw);
             let handle = ProgramHandle { pid, port_access: PortAccess::Host, cgroup: None };
             return Ok(RunningProgram { child, handle: Arc::new(handle) });

@@ -9,7 +9,7 @@ use super::{
     Config, INIT_ARGUMENT, MissingLayer,
     bubblewrap::{self, BubblewrapOptions, SandboxUser},
     cgroups::ProgramCgroups,
-    init_process::InitProcess,
+    init_process::{InitProcess, spawn_program},
     protocol::{InitRequest, ProbeResult},
 };
 
@@ -61,8 +61,8 @@ pub(super) async fn probe_sandbox(config: &Config, options: BubblewrapOptions, i
 
 pub(super) async fn probe_bubblewrap(config: &Config) -> BubblewrapOptions {
     let mut command = Command::new(&config.bubblewrap);
-    command.arg("--version").env_clear().stdin(Stdio::null()).kill_on_drop(true);
-    let output = timeout(config.start_timeout, command.output()).await;
+    command.arg("--version").env_clear().stdin(Stdio::null()).stdout(Stdio::piped()).kill_on_drop(true);
+    let output = timeout(config.start_timeout, async { spawn_program(&mut command)?.wait_with_output().await }).await;
     let version = output.ok().and_then(Result::ok).map(|output| output.stdout).unwrap_or_default();
     BubblewrapOptions::of_version(&String::from_utf8_lossy(&version))
 }

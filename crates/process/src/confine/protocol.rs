@@ -70,6 +70,7 @@ pub(super) struct InitRequest {
     /// The paths that landlock lets the program read.
     pub(super) readable: Vec<PathBuf>,
     pub(super) limits: ProcessLimits,
+    pub(super) image: Option<ImageRequest>,
     /// None to probe the layers, which returns a [`ProbeResult`].
     pub(super) program: Option<ProgramCommand>,
 }
@@ -84,9 +85,22 @@ impl InitRequest {
             seccomp: false,
             readable,
             limits: ProcessLimits::default(),
+            image: None,
             program: None,
         }
     }
+}
+
+/// How the init process enters an image.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct ImageRequest {
+    /// The ids that the program sees as its own.
+    pub(super) user: u32,
+    pub(super) group: u32,
+    /// The size of the writable layer.
+    pub(super) writable_bytes: u64,
+    /// Folders of the sandbox that the image gets at the same paths.
+    pub(super) mounts: Vec<String>,
 }
 
 /// Resource limits that the kernel enforces per process (`setrlimit`).
@@ -96,7 +110,7 @@ pub(super) struct ProcessLimits {
     pub(super) file_bytes: u64,
     /// Counts all processes of a user. None if that would include processes of other instances.
     pub(super) processes: Option<u64>,
-    /// Memory of each process. None if a control group limits the memory of all of them together.
+    /// What each process may allocate. None if a control group limits the memory of all of them together.
     pub(super) data_bytes: Option<u64>,
 }
 

@@ -8,17 +8,29 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
+use onrush_image::ImageAccount;
 use onrush_runtime::PrepareError;
 use onrush_types::FunctionSpec;
 use tempfile::TempDir;
 
 use super::{
     Confinement, Isolation, Layers, Mode,
-    bubblewrap::{self, SandboxContent, SandboxUser, TASK_ROOT},
+    bubblewrap::{self, SandboxContent, SandboxUser},
     cgroups::CgroupLimits,
     egress_addresses::EgressAddresses,
-    protocol::{InitRequest, ProcessLimits},
+    etc_files::write_etc,
+    protocol::{ImageRequest, InitRequest, ProcessLimits},
 };
+
+/// Where a program sees its package, as on Lambda.
+pub const TASK_ROOT: &str = "/var/task";
+
+/// Where a program sees its dependencies.
+pub const DEPENDENCIES_ROOT: &str = "/opt/dependencies";
+
+/// Without a control group, a process may reserve this much more than its memory, for the stacks of threads and for
+/// buffers that it does not touch. The limit only stops allocations that outrun the node's checks of resident memory.
+const RESERVED_BYTES: u64 = 2 << 30;
 
 /// Where the processes of a version run.
 pub enum Sandbox {
@@ -30,6 +42,30 @@ pub enum Sandbox {
     InspectOnly,
 }
 
+/// The unpacked files of a version.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct SandboxFiles<'a> {
+    /// The folder with the package.
+    pub package: Option<&'a Path>,
+    /// The folder with the dependencies.
+    pub dependencies: Option<&'a Path>,
+    /// The root file system, instead of the host's programs and libraries.
+    pub image: Option<SandboxImage<'a>>,
+}
+
+/// An unpacked image.
+#[derive(Debug, Clone, Copy)]
+pub struct SandboxImage<'a> {
+    /// Its files, with the mount points of [`SandboxFiles::mounts`].
+    pub root: &'a Path,
+    /// The user that it runs as.
+    pub account: &'a ImageAccount,
+    /// Whether it is an HTTP server, with which the init process stays.
+    pub is_server: bool,
+    /// Ports on which it may listen on all addresses. The sandbox does not use them for other hosts.
+    pub ports: &'a [u16],
+}
+
 /// The parameters with which the processes of a version are isolated.
 pub struct ConfinedSandbox {
     pub(super) layers: Arc<Layers>,
@@ -39,41 +75,78 @@ pub struct ConfinedSandbox {
     pub(super) request: InitRequest,
     pub(super) cgroup_limits: CgroupLimits,
     pub(super) egress: EgressAddresses,
-    /// Bubblewrap mounts these files for each process.
-    _etc: TempDir,
+    /// Bubblewrap mounts these files for each process. An image has its own.
+    _etc: Option<TempDir>,
 }
 
 impl Sandbox {
     /// The path at which a process sees its package, which is unpacked in `package`.
     pub fn task_root<'a>(&self, package: &'a Path) -> &'a Path {
+        if matches!(self, Self::Confined(_)) { Path::new(TASK_ROOT) } else { package }
+    }
+
+    /// The same for its dependencies.
+    pub(crate) fn dependencies_root<'a>(&self, dependencies: &'a Path) -> &'a Path {
+        if matches!(self, Self::Confined(_)) { Path::new(DEPENDENCIES_ROOT) } else { dependencies }
+    }
+
+    /// The limit of resident memory that the node has to enforce, because no control group does.
+    pub(crate) fn watched_memory(&self) -> Option<u64> {
         match self {
-            Self::Unconfined | Self::InspectOnly => package,
-            Self::Confined(_) => Path::new(TASK_ROOT),
+            Self::Confined(sandbox) if sandbox.layers.cgroups.is_none() => Some(sandbox.cgroup_limits.memory),
+            Self::Confined(_) | Self::Unconfined | Self::InspectOnly => None,
         }
     }
 }
 
+impl<'a> SandboxFiles<'a> {
+    /// The folders of the node, each with the path at which programs see it.
+    pub(super) fn folders(&self) -> impl Iterator<Item = (&'a Path, &'static str)> {
+        let package = self.package.map(|folder| (folder, TASK_ROOT));
+        package.into_iter().chain(self.dependencies.map(|folder| (folder, DEPENDENCIES_ROOT)))
+    }
+
+    /// The paths of an image at which something is mounted.
+    pub fn mounts(&self) -> Vec<&'static str> {
+        ["/proc", "/dev"].into_iter().chain(self.folders().map(|(_, path)| path)).collect()
+    }
+}
+
 impl Confinement {
-    /// Creates the sandbox of a version whose package is unpacked in `package`. Other files of the sandbox are
-    /// written to `folder`. Blocks.
+    /// Creates the sandbox of a version. Other files of the sandbox are written to `folder`. Blocks.
     ///
     /// # Errors
     /// The function has an entry in `egress` that is of no use in a sandbox, or this node cannot isolate programs.
-    pub fn create_sandbox(&self, spec: &FunctionSpec, package: &Path, folder: &Path) -> Result<Sandbox, PrepareError> {
+    pub fn create_sandbox(
+        &self,
+        spec: &FunctionSpec,
+        files: SandboxFiles<'_>,
+        folder: &Path,
+    ) -> Result<Sandbox, PrepareError> {
         // Without isolation, programs use the network of the host.
         let egress: &[String] = if self.isolation == Isolation::None { &[] } else { &spec.egress };
-        let egress = EgressAddresses::new(egress).map_err(PrepareError::Unfit)?;
+        let mut egress = EgressAddresses::new(egress).map_err(PrepareError::Unfit)?;
+        if let Some(image) = files.image {
+            egress.leave_ports_to_image(image.ports);
+        }
         match &self.mode {
-            Mode::Unconfined => Ok(Sandbox::Unconfined),
+            Mode::Unconfined(_) if files.image.is_some() => Err(PrepareError::Failed(self.refusal())),
+            Mode::Unconfined(_) => Ok(Sandbox::Unconfined),
             Mode::InspectOnly => Ok(Sandbox::InspectOnly),
             Mode::Refused => Err(PrepareError::Failed(self.refusal())),
             Mode::Confined(layers) => {
-                let confined = ConfinedSandbox::new(layers, spec.limits.memory, egress, package, folder);
+                let confined = ConfinedSandbox::new(layers, spec.limits.memory, egress, files, folder);
                 let confined = confined
                     .map_err(|error| PrepareError::Failed(format!("cannot create the function's sandbox: {error}")))?;
                 Ok(Sandbox::Confined(Box::new(confined)))
             }
         }
+    }
+
+    /// The owner of the files of images; none for the node's own user.
+    pub(crate) fn image_owner(&self) -> Option<u32> {
+        let Mode::Confined(layers) = &self.mode else { return None };
+        layers.is_root.then(|| layers.image_user().id)
     }
 
     fn refusal(&self) -> String {
@@ -87,17 +160,20 @@ impl ConfinedSandbox {
         layers: &Arc<Layers>,
         memory: u64,
         egress: EgressAddresses,
-        package: &Path,
+        files: SandboxFiles<'_>,
         folder: &Path,
     ) -> io::Result<Self> {
-        let user = layers.allocate_user();
-        // The program may run as another user. The folders above the package keep other users of the host out.
-        fs::set_permissions(package, fs::Permissions::from_mode(0o755))?;
-        let etc = bubblewrap::write_etc(folder, user, &egress)?;
+        let is_image = files.image.is_some();
+        let user = if is_image { layers.image_user() } else { layers.allocate_user() };
+        // The program may run as another user. The folders above these keep other users of the host out.
+        files.folders().try_for_each(|(folder, _)| fs::set_permissions(folder, fs::Permissions::from_mode(0o755)))?;
+        let etc = if is_image { None } else { Some(write_etc(folder, user, &egress)?) };
+
         let config = &layers.config;
         let tmp_bytes = config.tmp_bytes.min(memory);
-        let content = SandboxContent { package, etc: etc.path(), egress: &egress };
+        let content = SandboxContent { files, etc: etc.as_ref().map(TempDir::path), egress: &egress };
         let arguments = bubblewrap::arguments(config, layers.bubblewrap, &layers.init, user, tmp_bytes, Some(&content));
+
         let has_cgroups = layers.cgroups.is_some();
         let request = InitRequest {
             landlock: layers.landlock,
@@ -108,8 +184,14 @@ impl ConfinedSandbox {
                 // For a user of the host this limit would count the processes of all instances together; a control
                 // group counts those of one.
                 processes: (!user.is_host_user || !has_cgroups).then_some(config.processes.into()),
-                data_bytes: (!has_cgroups).then_some(memory),
+                data_bytes: (!has_cgroups).then_some(memory + RESERVED_BYTES),
             },
+            image: files.image.map(|image| ImageRequest {
+                user: image.account.user,
+                group: image.account.group,
+                writable_bytes: tmp_bytes,
+                mounts: files.mounts().into_iter().map(str::to_owned).collect(),
+            }),
             ..InitRequest::probe(bubblewrap::readable_paths(config), user)
         };
         let cgroup_limits = CgroupLimits { memory, processes: config.processes, cpu_percent: config.cpu_percent };
@@ -122,5 +204,12 @@ impl Layers {
     fn allocate_user(&self) -> SandboxUser {
         let offset = self.next_user.fetch_add(1, Ordering::Relaxed) % self.config.users.max(1);
         SandboxUser { id: self.config.first_user.saturating_add(offset), is_host_user: self.is_root }
+    }
+
+    /// All images have the same user on the host, because they share the files of their layers. In a user namespace the
+    /// init process is root, which may mount.
+    fn image_user(&self) -> SandboxUser {
+        let id = if self.is_root { self.config.first_user.saturating_add(self.config.users.max(1)) } else { 0 };
+        SandboxUser { id, is_host_user: self.is_root }
     }
 }

@@ -32,6 +32,16 @@ pub(super) fn restrict() -> Result<(), String> {
     seccompiler::apply_filter(&filter).map_err(|error| error.to_string())
 }
 
+/// Lets changes of owners and users succeed without an effect. An image has a single user, but its entry point may give
+/// files to another one and then become it.
+pub(super) fn pretend_user_changes() -> Result<(), String> {
+    let compile = || -> Result<BpfProgram, seccompiler::BackendError> {
+        let rules = USER_CALLS.iter().map(|call| (*call, Vec::new())).collect();
+        SeccompFilter::new(rules, SeccompAction::Allow, SeccompAction::Errno(0), ARCH.try_into()?)?.try_into()
+    };
+    seccompiler::apply_filter(&compile().map_err(|error| error.to_string())?).map_err(|error| error.to_string())
+}
+
 fn compile_filter() -> Result<BpfProgram, seccompiler::BackendError> {
     let unconditional =
         FILE_CALLS.iter().chain(MEMORY_CALLS).chain(PROCESS_CALLS).chain(COMMUNICATION_CALLS).chain(LEGACY_CALLS);
@@ -58,6 +68,14 @@ fn argument(index: u8, operator: SeccompCmpOp, value: u64) -> Result<SeccompCond
     // The kernel uses only the lower half of all arguments that are compared here.
     SeccompCondition::new(index, SeccompCmpArgLen::Dword, operator, value)
 }
+
+#[rustfmt::skip]
+const USER_CALLS: &[c_long] = &[
+    #[cfg(target_arch = "x86_64")] libc::SYS_chown,
+    #[cfg(target_arch = "x86_64")] libc::SYS_lchown,
+    libc::SYS_fchown, libc::SYS_fchownat, libc::SYS_setuid, libc::SYS_setgid, libc::SYS_setreuid, libc::SYS_setregid,
+    libc::SYS_setresuid, libc::SYS_setresgid, libc::SYS_setgroups, libc::SYS_capset,
+];
 
 #[rustfmt::skip]
 const FILE_CALLS: &[c_long] = &[

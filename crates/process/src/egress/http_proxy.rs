@@ -2,7 +2,11 @@
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
-use http::{HeaderValue, Method, Request, Response, StatusCode, Uri, header::CONTENT_TYPE, uri::Scheme};
+use http::{
+    HeaderValue, Method, Request, Response, StatusCode, Uri,
+    header::CONTENT_TYPE,
+    uri::{Authority, Scheme},
+};
 use http_body_util::BodyExt as _;
 use hyper::{
     body::Incoming,
@@ -61,8 +65,11 @@ pub(super) async fn serve(connection: TcpStream, egress: Arc<ProgramEgress>) {
 impl ProxyConnection {
     async fn answer(&self, request: Request<Incoming>) -> Response<Body> {
         let is_tunnel = *request.method() == Method::CONNECT;
-        let is_plain = request.uri().scheme() == Some(&Scheme::HTTP);
-        let Some(authority) = request.uri().authority().filter(|_| is_tunnel || is_plain) else {
+        let is_plain = request.uri().scheme().is_none_or(|scheme| *scheme == Scheme::HTTP);
+        // A client that does not know of the proxy names the host only in the header.
+        let of_header = || Authority::try_from(request.headers().get(http::header::HOST)?.as_bytes()).ok();
+        let Some(authority) = request.uri().authority().cloned().or_else(of_header).filter(|_| is_tunnel || is_plain)
+        else {
             let text = "this is an HTTP proxy: use CONNECT, or request a URL that begins with http://";
             return text_response(StatusCode::BAD_REQUEST, text);
         };

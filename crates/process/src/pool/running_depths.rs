@@ -1,18 +1,30 @@
 //! The depths of the calls that a process is running, which the events of its changes to objects inherit.
 
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 
 /// One entry for each running call.
 #[derive(Default)]
-pub(crate) struct RunningDepths(Mutex<Vec<u32>>);
+pub(crate) struct RunningDepths {
+    depths: Mutex<Vec<u32>>,
+    added: Notify,
+}
 
 impl RunningDepths {
     pub(super) fn add(&self, depth: u32) {
-        self.0.lock().push(depth);
+        self.depths.lock().push(depth);
+        self.added.notify_one();
+    }
+
+    /// Returns while a call runs, or if one has started since the last time.
+    pub(crate) async fn wait_for_call(&self) {
+        if self.depths.lock().is_empty() {
+            self.added.notified().await;
+        }
     }
 
     pub(super) fn remove(&self, depth: u32) {
-        let mut depths = self.0.lock();
+        let mut depths = self.depths.lock();
         if let Some(position) = depths.iter().position(|running| *running == depth) {
             depths.swap_remove(position);
         }
@@ -20,7 +32,7 @@ impl RunningDepths {
 
     /// A request of the process does not say which call it belongs to. The lowest depth never cuts a chain early.
     pub(crate) fn lowest(&self) -> u32 {
-        self.0.lock().iter().copied().min().unwrap_or_default()
+        self.depths.lock().iter().copied().min().unwrap_or_default()
     }
 }
 

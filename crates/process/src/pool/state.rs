@@ -12,6 +12,8 @@ use crate::{
 };
 
 pub(super) trait PooledProcess {
+    /// The number by which sessions name the process.
+    fn id(&self) -> u32;
     /// Whether the process takes no more calls.
     fn has_ended(&self) -> bool;
     /// Freezes the process, or resumes it. Happens under the pool's lock, so that no call gets a frozen process.
@@ -19,6 +21,10 @@ pub(super) trait PooledProcess {
 }
 
 impl PooledProcess for ProcessInstance {
+    fn id(&self) -> u32 {
+        self.id
+    }
+
     fn has_ended(&self) -> bool {
         self.session.end_reason().is_some() || self.was_killed_while_frozen()
     }
@@ -105,6 +111,14 @@ struct PoolMember<P> {
 impl<P: PooledProcess> PoolMember<P> {
     fn is_usable(&self) -> bool {
         self.is_reusable && !self.process.has_ended()
+    }
+
+    fn add_call(&mut self) -> Arc<P> {
+        self.calls += 1;
+        if std::mem::take(&mut self.is_frozen) {
+            self.process.set_frozen(false);
+        }
+        Arc::clone(&self.process)
     }
 
     /// Whether the process has had no calls for at least this time.
@@ -211,12 +225,13 @@ impl<P: PooledProcess, W: WaitingCall> PoolState<P, W> {
         self.remove_ended();
         let max_calls = self.limits.calls;
         let free = self.members.iter_mut().filter(|member| member.is_usable() && member.calls < max_calls);
-        let member = free.min_by_key(|member| member.calls)?;
-        member.calls += 1;
-        if std::mem::take(&mut member.is_frozen) {
-            member.process.set_frozen(false);
-        }
-        Some(Arc::clone(&member.process))
+        free.min_by_key(|member| member.calls).map(PoolMember::add_call)
+    }
+
+    /// Assigns a call to the process of its session, however many calls that has: they may be streams that end only
+    /// after this call. None if the process takes no more calls.
+    pub(super) fn acquire_process(&mut self, id: u32) -> Option<Arc<P>> {
+        self.members.iter_mut().find(|member| member.process.id() == id && member.is_usable()).map(PoolMember::add_call)
     }
 
     /// Removes processes that have ended, unless they have calls that did not notice it yet.

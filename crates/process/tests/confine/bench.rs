@@ -2,7 +2,7 @@
 
 use std::{path::Path, process::Stdio};
 
-use onrush_process::confine::{Config, Confinement, Isolation, RunningProgram, Sandbox};
+use onrush_process::confine::{Config, Confinement, Isolation, RunningProgram, Sandbox, SandboxFiles};
 use onrush_tests::skip;
 use onrush_types::{ArtifactRef, Digest, FunctionSpec, IsolationLayer, RuntimeKind};
 use tokio::{io::AsyncReadExt, process::Command};
@@ -47,7 +47,8 @@ impl Bench {
         std::fs::create_dir(&package).unwrap();
         std::fs::write(package.join("file"), "of the package").unwrap();
         std::fs::write(folder.path().join("secret"), "of the node").unwrap();
-        let sandbox = confinement.create_sandbox(&function_spec(), &package, folder.path()).unwrap();
+        let files = SandboxFiles { package: Some(&package), ..SandboxFiles::default() };
+        let sandbox = confinement.create_sandbox(&function_spec(), files, folder.path()).unwrap();
         Some(Self { sandbox, confinement, folder })
     }
 

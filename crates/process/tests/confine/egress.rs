@@ -62,12 +62,13 @@ async fn the_node_listens_on_low_ports_of_a_sandbox_whose_program_has_no_capabil
     // No connection is made.
     spec.egress.push("https://api.invalid".to_owned());
     let package = bench.folder.path().join("package");
-    bench.sandbox = bench.confinement.create_sandbox(&spec, &package, bench.folder.path()).unwrap();
-    let listeners = bench.sandbox.prepare_launch().await.unwrap().take_egress_listeners();
-    let address = listeners[1].socket.as_ref().unwrap().local_addr().unwrap();
+    let files = onrush_process::confine::SandboxFiles { package: Some(&package), ..Default::default() };
+    bench.sandbox = bench.confinement.create_sandbox(&spec, files, bench.folder.path()).unwrap();
+    let mut listeners = bench.sandbox.prepare_launch().await.unwrap().take_egress_listeners();
+    let address = std::net::TcpListener::from(listeners.remove(1).socket.unwrap()).local_addr().unwrap();
     assert_eq!(address.to_string(), "127.100.0.1:443");
     let script = "cat /etc/hosts; grep ^Cap /proc/self/status | grep -v 0000000000000000
         echo x > /dev/null && ls /dev/fd/1";
     let text = bench.output_of(script).await;
-    assert_eq!(text, "127.0.0.1 localhost\n::1 localhost\n127.100.0.1 api.invalid\n/dev/fd/1\n");
+    assert_eq!(text, "127.0.0.1 localhost\n::1 localhost\n127.0.0.1 function\n127.100.0.1 api.invalid\n/dev/fd/1\n");
 }

@@ -71,6 +71,7 @@ impl SandboxedFunction {
         change_spec(&mut spec);
         let log = Arc::<RecordedLog>::default();
         let artifact = Artifact {
+            files: Default::default(),
             function: function_name(),
             version: VersionNumber(1),
             path,

@@ -1,8 +1,8 @@
 //! What a node reports if it cannot isolate programs. These tests run on every host.
 
-use std::{path::Path, time::Duration};
+use std::time::Duration;
 
-use onrush_process::confine::{Config, Confinement, Isolation, Sandbox};
+use onrush_process::confine::{Config, Confinement, Isolation, Sandbox, SandboxFiles};
 use onrush_runtime::PrepareError;
 use onrush_types::IsolationLayer;
 
@@ -11,7 +11,7 @@ use super::bench::{INIT, function_spec};
 /// Why the node refuses a program.
 fn refusal(confinement: &Confinement) -> String {
     let folder = tempfile::tempdir().unwrap();
-    match confinement.create_sandbox(&function_spec(), Path::new("/"), folder.path()) {
+    match confinement.create_sandbox(&function_spec(), SandboxFiles::default(), folder.path()) {
         Err(PrepareError::Failed(why)) => why,
         Err(PrepareError::Unfit(why)) => panic!("the function is not at fault: {why}"),
         Ok(_) => panic!("not refused"),
@@ -57,9 +57,9 @@ async fn egress_that_a_sandbox_cannot_provide_is_refused_unless_programs_are_not
     spec.egress.push("postgres://*.example.com".to_owned());
     let folder = tempfile::tempdir().unwrap();
     for confinement in [available, Confinement::inspect_only(Isolation::Full)] {
-        let refused = confinement.create_sandbox(&spec, Path::new("/"), folder.path());
+        let refused = confinement.create_sandbox(&spec, SandboxFiles::default(), folder.path());
         assert!(matches!(&refused, Err(PrepareError::Unfit(why)) if why.contains("egress")));
     }
-    let unconfined = Confinement::none().create_sandbox(&spec, Path::new("/"), folder.path());
+    let unconfined = Confinement::none().create_sandbox(&spec, SandboxFiles::default(), folder.path());
     assert!(matches!(unconfined, Ok(Sandbox::Unconfined)));
 }

@@ -174,12 +174,14 @@ async fn prepare(
     }
     zip.finish().unwrap();
     assert_eq!(runtime.inspect(path.clone()).await.unwrap().exports, ["bootstrap"]);
-    let digest = Digest([7; 32]);
+    // Each version has other files.
+    let digest = Digest([u8::try_from(number).unwrap(); 32]);
     let mut spec = FunctionSpec::new(RuntimeKind::Process, ArtifactRef { digest, size: 1 });
     spec.environment.insert("GREETING".to_owned(), "hi".to_owned());
     change_spec(&mut spec);
     assert_eq!(spec.problems(), []);
     let artifact = Artifact {
+        files: Default::default(),
         function: function_name(),
         version: VersionNumber(number),
         path,

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use onrush_types::{
-    ArtifactRef, AsyncPolicy, Digest, FlowLimits, FunctionName, FunctionSpec, Limits, ProcessSpec, QueueLimits,
-    RuntimeKind,
+    Affinity, ArtifactRef, AsyncPolicy, Digest, FlowLimits, FunctionName, FunctionSpec, ImageRef, Limits, ProcessSpec,
+    QueueLimits, RuntimeKind,
 };
 
 use super::invalid;
@@ -41,9 +41,33 @@ impl TryFrom<internal::ArtifactRef> for ArtifactRef {
     }
 }
 
+impl From<&ImageRef> for internal::ImageRef {
+    fn from(image: &ImageRef) -> Self {
+        let layers = image.layers.iter().copied().map(Into::into).collect();
+        Self { reference: image.reference.clone(), config: Some(image.config.into()), layers }
+    }
+}
+
+impl TryFrom<internal::ImageRef> for ImageRef {
+    type Error = FormatError;
+
+    fn try_from(wire: internal::ImageRef) -> Result<Self, FormatError> {
+        Ok(Self {
+            reference: wire.reference,
+            config: wire.config.ok_or_else(|| invalid("ImageRef", "config"))?.try_into()?,
+            layers: wire.layers.into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?,
+        })
+    }
+}
+
 impl From<&FunctionSpec> for internal::FunctionSpec {
     fn from(spec: &FunctionSpec) -> Self {
         let Limits { timeout, memory, concurrency, reuse, streaming } = spec.limits;
+        let (affinity_cookie, affinity_header) = match spec.process.affinity.clone() {
+            Some(Affinity::Cookie(name)) => (name, String::new()),
+            Some(Affinity::Header(name)) => (String::new(), name),
+            None => Default::default(),
+        };
         Self {
             runtime: spec.runtime.name().to_owned(),
             artifact: Some(spec.artifact.into()),
@@ -62,6 +86,16 @@ impl From<&FunctionSpec> for internal::FunctionSpec {
             instance_concurrency: spec.process.calls.unwrap_or(0),
             warm: spec.process.warm,
             no_freeze: !spec.process.freeze,
+            command: spec.process.command.clone().unwrap_or_default(),
+            handler: spec.process.handler.clone().unwrap_or_default(),
+            ready: spec.process.ready.clone().unwrap_or_default(),
+            affinity_cookie,
+            affinity_header,
+            port: spec.process.port.unwrap_or(0).into(),
+            user: spec.process.user.clone().unwrap_or_default(),
+            managed_runtime: spec.process.managed.map(String::from).unwrap_or_default(),
+            image: spec.process.image.as_deref().map(Into::into),
+            dependencies: spec.process.dependencies.map(Into::into),
             // The default is left out, so that older builds can read the spec.
             async_policy: (spec.async_policy != AsyncPolicy::default()).then(|| (&spec.async_policy).into()),
             annotations: spec.annotations.clone(),
@@ -86,7 +120,6 @@ impl TryFrom<internal::AsyncPolicy> for AsyncPolicy {
     type Error = FormatError;
 
     fn try_from(wire: internal::AsyncPolicy) -> Result<Self, FormatError> {
-        let non_empty = |text: String| Some(text).filter(|text| !text.is_empty());
         Ok(Self {
             retries: wire.retries,
             max_age: wire.max_age_ms.map(Duration::from_millis),
@@ -95,6 +128,10 @@ impl TryFrom<internal::AsyncPolicy> for AsyncPolicy {
             queue: QueueLimits::new(decode_flow_limits(wire.total)?, decode_flow_limits(wire.per_key)?),
         })
     }
+}
+
+fn non_empty(text: String) -> Option<String> {
+    Some(text).filter(|text| !text.is_empty())
 }
 
 fn encode_flow_limits(limits: FlowLimits) -> Option<internal::FlowLimits> {
@@ -114,6 +151,9 @@ impl TryFrom<internal::FunctionSpec> for FunctionSpec {
     fn try_from(wire: internal::FunctionSpec) -> Result<Self, FormatError> {
         const WHAT: &str = "FunctionSpec";
         let runtime = [RuntimeKind::Wasm, RuntimeKind::Process].into_iter().find(|kind| kind.name() == wire.runtime);
+        let port = u16::try_from(wire.port).map_err(|_| invalid(WHAT, "port"))?;
+        let managed = non_empty(wire.managed_runtime).map(|name| name.parse()).transpose();
+        let cookie = non_empty(wire.affinity_cookie).map(Affinity::Cookie);
         Ok(Self {
             runtime: runtime.ok_or_else(|| invalid(WHAT, "runtime"))?,
             artifact: wire.artifact.ok_or_else(|| invalid(WHAT, "artifact"))?.try_into()?,
@@ -134,6 +174,15 @@ impl TryFrom<internal::FunctionSpec> for FunctionSpec {
                 calls: (wire.instance_concurrency > 0).then_some(wire.instance_concurrency),
                 warm: wire.warm,
                 freeze: !wire.no_freeze,
+                command: non_empty(wire.command),
+                handler: non_empty(wire.handler),
+                ready: non_empty(wire.ready),
+                affinity: cookie.or(non_empty(wire.affinity_header).map(Affinity::Header)),
+                port: (port > 0).then_some(port),
+                user: non_empty(wire.user),
+                managed: managed.map_err(|_| invalid(WHAT, "managed_runtime"))?,
+                image: wire.image.map(ImageRef::try_from).transpose()?.map(Box::new),
+                dependencies: wire.dependencies.map(TryInto::try_into).transpose()?,
             },
             async_policy: wire.async_policy.map(TryInto::try_into).transpose()?.unwrap_or_default(),
             annotations: wire.annotations,

@@ -167,7 +167,7 @@ impl Router {
             low_cap: cap.filter(|cap| usize::try_from(*cap).is_ok_and(|cap| cap < endpoints.list.len())),
             calls_per_process: version
                 .filter(|version| version.spec.runtime == RuntimeKind::Process)
-                .map(|version| calls_per_process(version.spec.process)),
+                .map(|version| calls_per_process(&version.spec.process)),
             now: self.micros_since_start(Instant::now()),
         }
     }
@@ -206,7 +206,7 @@ impl Router {
 
 /// How many concurrent calls one process takes. A worker's own default for HTTP servers may differ, which only changes
 /// how soon calls spread.
-fn calls_per_process(process: ProcessSpec) -> u32 {
+fn calls_per_process(process: &ProcessSpec) -> u32 {
     process.calls.unwrap_or(if process.http { ProcessSpec::DEFAULT_SERVER_CALLS } else { 1 })
 }
 

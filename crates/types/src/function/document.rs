@@ -7,7 +7,7 @@ use utoipa::{
     openapi::{Object, ObjectBuilder, Type, schema::SchemaType},
 };
 
-use super::{ArtifactRef, AsyncPolicy, FunctionSpec, Limits, ProcessSpec, QueueLimits, RuntimeKind};
+use super::{ArtifactRef, AsyncPolicy, FunctionSpec, Limits, ProcessSpec, QueueLimits, RuntimeName};
 
 /// Defines a struct with the given fields, followed by all settings of a function, and its method `settings()`. The
 /// manifest, the REST documents with their schemas, the flags of `onrush deploy` and `onrush describe` follow from the
@@ -51,20 +51,44 @@ macro_rules! with_function_settings {
             idempotent: bool,
             /// The program is an HTTP server that listens on $PORT.
             #[serde(default)]
-            #[arg(long, requires = "process")]
+            #[arg(long, requires = "program")]
             http: bool,
             /// Maximum concurrent calls in a process. Default: 1, or 80 for an HTTP server.
             #[serde(default, alias = "instance-concurrency")]
-            #[arg(long, value_name = "CALLS", value_parser = clap::value_parser!(u32).range(1..), requires = "process")]
+            #[arg(long, value_name = "CALLS", value_parser = clap::value_parser!(u32).range(1..), requires = "program")]
             instance_concurrency: Option<u32>,
             /// Number of processes that each node keeps running in advance.
             #[serde(default)]
-            #[arg(long, value_name = "PROCESSES", default_value_t = 0, requires = "process")]
+            #[arg(long, value_name = "PROCESSES", default_value_t = 0, requires = "program")]
             warm: u32,
             /// Whether the last idle process is frozen instead of ended. Default: true.
             #[serde(default, skip_serializing_if = "Option::is_none")]
             #[arg(skip)]
             freeze: Option<bool>,
+            /// A shell command that starts the program, instead of `bootstrap` or the image's command.
+            #[serde(default, skip_serializing_if = "Option::is_none")]
+            #[arg(long, value_name = "COMMAND", requires = "program")]
+            command: Option<String>,
+            /// The function that a managed runtime calls with Lambda's events, such as app.handler.
+            #[serde(default, skip_serializing_if = "Option::is_none")]
+            #[arg(long, value_name = "FILE.FUNCTION", requires = "program")]
+            handler: Option<String>,
+            /// A server gets calls only after a GET of this path has succeeded.
+            #[serde(default, skip_serializing_if = "Option::is_none")]
+            #[arg(long, value_name = "PATH", requires = "program")]
+            ready: Option<String>,
+            /// The cookie or header that names a session, whose calls then stay in one process.
+            #[serde(default, skip_serializing_if = "Option::is_none")]
+            #[arg(skip)]
+            affinity: Option<$crate::Affinity>,
+            /// The port of an image's server. Default: it is detected.
+            #[serde(default, skip_serializing_if = "Option::is_none")]
+            #[arg(long, value_name = "PORT", requires = "program")]
+            port: Option<u16>,
+            /// The user that an image runs as, such as root. Default: the image's user, or 1000 instead of root.
+            #[serde(default, skip_serializing_if = "Option::is_none")]
+            #[arg(long, value_name = "USER", requires = "program")]
+            user: Option<String>,
             /// Environment variables.
             #[serde(default)]
             #[arg(skip)]
@@ -155,10 +179,28 @@ with_function_settings! {
 
 impl FunctionSettings {
     /// The spec of a version with this code. Missing settings have their defaults.
-    pub fn into_spec(self, runtime: RuntimeKind, artifact: ArtifactRef) -> FunctionSpec {
+    pub fn into_spec(self, runtime: impl Into<RuntimeName>, artifact: ArtifactRef) -> FunctionSpec {
+        let runtime = runtime.into();
+        let mut process = ProcessSpec {
+            http: self.http,
+            calls: self.instance_concurrency,
+            warm: self.warm,
+            freeze: self.freeze.unwrap_or(true),
+            command: self.command,
+            handler: self.handler,
+            ready: self.ready,
+            affinity: self.affinity,
+            port: self.port,
+            user: self.user,
+            managed: runtime.managed(),
+            image: None,
+            dependencies: None,
+        };
+        process.http |= process.implies_http();
+
         let defaults = Limits::default();
         FunctionSpec {
-            runtime,
+            runtime: runtime.kind(),
             artifact,
             limits: Limits {
                 timeout: self.timeout.unwrap_or(defaults.timeout),
@@ -172,12 +214,7 @@ impl FunctionSettings {
             egress: self.egress,
             stores: self.stores,
             idempotent: self.idempotent,
-            process: ProcessSpec {
-                http: self.http,
-                calls: self.instance_concurrency,
-                warm: self.warm,
-                freeze: self.freeze.unwrap_or(true),
-            },
+            process,
             async_policy: AsyncPolicy {
                 retries: self.retries,
                 max_age: self.max_age,

@@ -117,6 +117,7 @@ impl WasmFixture {
         let mut spec = FunctionSpec::new(RuntimeKind::Wasm, ArtifactRef { digest, size: 1 });
         change(&mut spec);
         Artifact {
+            files: Default::default(),
             function: function(name),
             version: VersionNumber(1),
             path,

@@ -81,6 +81,9 @@ impl VersionCache {
         };
         let work = async {
             let path = self.resources.artifacts.open(definition.spec.artifact).await.map_err(artifact_error)?;
+            let files = onrush_catalog::open_further_artifacts(&*self.resources.artifacts, &definition.spec)
+                .await
+                .map_err(artifact_error)?;
             // Acquired after the download, so that a slow peer does not keep other versions from being compiled.
             let permit = self.parallel.acquire().await.map_err(|_| unavailable("this node is stopping"))?;
             let secrets = self.resources.secrets.decrypt_for(definition).map_err(unavailable)?;
@@ -89,6 +92,7 @@ impl VersionCache {
                 version: definition.number,
                 path,
                 digest: definition.spec.artifact.digest,
+                files,
                 spec: Arc::new(definition.spec.clone()),
                 secrets,
                 log: self.resources.logs.guest_log(definition.function.clone(), definition.number),

@@ -52,7 +52,12 @@ async fn a_deploy_reports_its_steps_in_order_and_returns_the_new_version() {
 #[test]
 fn a_program_is_reported_as_unpacked_and_not_as_compiled() {
     let (steps, mut listener) = mpsc::channel(1);
-    report_preparation(&Progress(Some(steps)), RuntimeKind::Process, "a world".to_owned());
+    let artifact = onrush_types::ArtifactRef { digest: onrush_types::Digest([1; 32]), size: 1 };
+    report_preparation(
+        &Progress(Some(steps)),
+        &FunctionSpec::new(RuntimeKind::Process, artifact),
+        "a world".to_owned(),
+    );
     assert_eq!(listener.try_recv().unwrap().step, "unpacking");
 }
 

@@ -16,6 +16,10 @@ impl FakeMember {
 }
 
 impl PooledProcess for FakeMember {
+    fn id(&self) -> u32 {
+        0
+    }
+
     fn has_ended(&self) -> bool {
         self.has_ended.load(Ordering::SeqCst)
     }

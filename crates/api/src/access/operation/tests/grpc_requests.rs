@@ -33,7 +33,7 @@ fn operation(method: &str) -> Operation {
         | "Aliases/Set"
         | "Aliases/Rollback"
         | "Aliases/Remove" => Operation::ChangeFunction,
-        "Functions/Upload" => Operation::TransferCode,
+        "Functions/Upload" | "Functions/FindMissing" | "Functions/DescribePlatform" => Operation::TransferCode,
         "Routes/Remove" => Operation::RemoveRoute,
         "Secrets/Set" | "Secrets/Remove" => Operation::ChangeSecret,
         "Stores/Set" | "Stores/Delete" => Operation::ChangeStore,

@@ -1,0 +1,206 @@
+//! The code of a function: reads it from its source, and uploads what the cluster lacks.
+
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use futures::{StreamExt as _, future::ready, stream};
+use onrush_proto::v1::{
+    self, DescribePlatformRequest, FindMissingRequest, Platform, UploadHead, UploadRequest, upload_request::Part,
+};
+use onrush_types::{
+    ArtifactRef, Code, FunctionName, FunctionSettings, FunctionSpec, Language, ManagedRuntime, RuntimeKind, RuntimeName,
+};
+use parking_lot::Mutex;
+
+use crate::{
+    artifact::{self, LocalArtifact},
+    client::ApiClient,
+    commands::CommandContext,
+    error::CliError,
+    image::{ImageRequest, LocalImage},
+    output,
+    package::{
+        self,
+        python_dependencies::{self, PythonTarget},
+    },
+    progress::ProgressReporter,
+};
+
+/// Bytes per message of an upload.
+const CHUNK_BYTES: usize = 256 << 10;
+
+/// Where the code of a function is.
+pub(super) enum CodeSource<'a> {
+    /// A component or a package.
+    Files { runtime: RuntimeName, path: PathBuf },
+    /// An image. `uses_runtime_api` overrides what the image suggests.
+    Image { name: &'a str, directory: &'a Path, uses_runtime_api: bool },
+}
+
+/// A function to deploy.
+pub(super) struct FunctionToDeploy {
+    pub(super) name: FunctionName,
+    pub(super) spec: FunctionSpec,
+    files: Vec<LocalArtifact>,
+    image: Option<LocalImage>,
+}
+
+impl FunctionToDeploy {
+    /// Asks the cluster only for what depends on its platform, so that other mistakes show without a cluster.
+    pub(super) async fn read(
+        context: &CommandContext,
+        name: FunctionName,
+        source: CodeSource<'_>,
+        settings: FunctionSettings,
+    ) -> Result<Self, CliError> {
+        match source {
+            CodeSource::Files { runtime, path } => Self::read_files(context, name, runtime, &path, settings).await,
+            CodeSource::Image { name: image_name, directory, uses_runtime_api } => {
+                let platform = describe_platform(context, None).await?;
+                let tag = format!("onrush/{name}");
+                let request =
+                    ImageRequest { name: image_name, directory, architecture: &platform.architecture, tag: &tag };
+                let image = request.open().await?;
+                check_layer_sizes(&image, &platform)?;
+
+                let mut spec = settings.into_spec(RuntimeKind::Process, image.source.image.config);
+                spec.process.http |= !uses_runtime_api && !image.source.config.uses_runtime_api();
+                spec.process.image = Some(Box::new(image.source.image.clone()));
+                Ok(Self { name, spec, files: Vec::new(), image: Some(image) })
+            }
+        }
+    }
+
+    async fn read_files(
+        context: &CommandContext,
+        name: FunctionName,
+        runtime: RuntimeName,
+        path: &Path,
+        settings: FunctionSettings,
+    ) -> Result<Self, CliError> {
+        let needs_bootstrap = settings.command.is_none() && runtime.managed().is_none();
+        let code = match runtime.kind() {
+            RuntimeKind::Wasm => artifact::read(path)?,
+            RuntimeKind::Process => package::read(path, needs_bootstrap)?,
+        };
+        let mut function = Self { name, spec: settings.into_spec(runtime, code.id), files: vec![code], image: None };
+        if function.spec.process.is_basic() {
+            return Ok(function);
+        }
+
+        let platform = describe_platform(context, runtime.managed()).await?;
+        if let Ok(ManagedRuntime { language: Language::Python, version }) = platform.runtime.parse() {
+            let unknown =
+                || CliError::bad_request("runtime: this node does not know the workers' Python; name its version");
+            let target = PythonTarget { minor: version.ok_or_else(unknown)?, architecture: &platform.architecture };
+            let dependencies = python_dependencies::install(path, &target)?;
+            function.spec.process.dependencies = dependencies.as_ref().map(|zip| zip.id);
+            function.files.extend(dependencies);
+        }
+        Ok(function)
+    }
+
+    pub(super) async fn upload(&self, client: &ApiClient, progress: &ProgressReporter) -> Result<(), CliError> {
+        let mut artifacts: Vec<_> = self.spec.artifacts().collect();
+        if artifacts.len() > 1 {
+            artifacts = find_missing(client, &artifacts).await?;
+        }
+        for artifact in artifacts {
+            progress.start_upload(&self.name.to_string(), &self.describe_part(artifact), artifact.size);
+            let on_sent = progress.upload_counter();
+            if let Some(LocalArtifact { bytes, id }) = self.files.iter().find(|file| file.id == artifact) {
+                client.upload(bytes.clone(), id.digest, on_sent).await?;
+            } else if let Some(image) = &self.image {
+                let uploaded = upload_stream(client, artifact, image.source.read(artifact).await?, on_sent).await;
+                let about = format!(
+                    "{}: {}",
+                    image.source.image.reference,
+                    self.describe_part(artifact).trim_end_matches(", ")
+                );
+                uploaded.map_err(|error| match error {
+                    CliError::Failed { code, message } => CliError::new(code, format!("{about}: {message}")),
+                    other => other,
+                })?;
+            }
+        }
+        Ok(())
+    }
+
+    /// What an artifact is, as the beginning of a list; empty for the function's own code.
+    fn describe_part(&self, artifact: ArtifactRef) -> String {
+        let process = &self.spec.process;
+        let layers = process.image.as_ref().map_or(&[][..], |image| &image.layers);
+        match layers.iter().position(|layer| *layer == artifact) {
+            Some(index) => format!("layer {} of {}, ", index + 1, layers.len()),
+            None if process.dependencies == Some(artifact) => "dependencies, ".to_owned(),
+            None if self.spec.is_image() => "configuration, ".to_owned(),
+            None => String::new(),
+        }
+    }
+}
+
+/// Also fails if the node is too old for the newer settings of programs, which it would drop without an error.
+async fn describe_platform(context: &CommandContext, runtime: Option<ManagedRuntime>) -> Result<Platform, CliError> {
+    let request = DescribePlatformRequest { runtime: runtime.map(String::from).unwrap_or_default() };
+    match context.connect().await?.functions().describe_platform(request).await {
+        Err(status) if status.code() == tonic::Code::Unimplemented => Err(CliError::new(
+            Code::Conflict,
+            "the node runs an older onrush, without images, managed runtimes, `command`, `ready`, `affinity` and \
+             `freeze`: upgrade the cluster, and deploy again",
+        )),
+        platform => Ok(platform?.into_inner()),
+    }
+}
+
+/// Refuses before the first layer is uploaded.
+fn check_layer_sizes(image: &LocalImage, platform: &Platform) -> Result<(), CliError> {
+    let image = &image.source.image;
+    let Some(layer) = image.layers.iter().find(|layer| layer.size > platform.max_artifact_bytes) else { return Ok(()) };
+    let why = format!(
+        "{} has a layer of {}; the limit is {} ([tune.artifacts] max-artifact)",
+        image.reference,
+        output::format_bytes(layer.size),
+        output::format_bytes(platform.max_artifact_bytes)
+    );
+    Err(CliError::new(Code::TooLarge, why))
+}
+
+/// Each missing artifact once.
+async fn find_missing(client: &ApiClient, artifacts: &[ArtifactRef]) -> Result<Vec<ArtifactRef>, CliError> {
+    let to_wire = |artifact: &ArtifactRef| v1::Artifact { digest: artifact.digest.to_string(), size: artifact.size };
+    let request = FindMissingRequest { artifacts: artifacts.iter().map(to_wire).collect() };
+    let missing = client.functions().find_missing(request).await?.into_inner().artifacts;
+    let is_first = |index: usize| !artifacts[..index].contains(&artifacts[index]);
+    let indices =
+        (0..artifacts.len()).filter(|index| is_first(*index) && missing.contains(&to_wire(&artifacts[*index])));
+    Ok(indices.map(|index| artifacts[index]).collect())
+}
+
+async fn upload_stream(
+    client: &ApiClient,
+    artifact: ArtifactRef,
+    bytes: onrush_image::BlobStream,
+    on_sent: impl Fn(u64) + Send + 'static,
+) -> Result<(), CliError> {
+    // A request of gRPC can only end, not fail.
+    let read_error = Arc::new(Mutex::new(None));
+    let failed = Arc::clone(&read_error);
+    let chunks = bytes.scan((), move |(), chunk| ready(chunk.map_err(|error| *failed.lock() = Some(error)).ok()));
+    let parts = chunks.flat_map(move |chunk| {
+        on_sent(chunk.len() as u64);
+        stream::iter(chunk.chunks(CHUNK_BYTES).map(|part| Part::Data(chunk.slice_ref(part))).collect::<Vec<_>>())
+    });
+    let head = Part::Head(UploadHead { digest: artifact.digest.to_string(), size: artifact.size });
+    let messages = stream::iter([head]).chain(parts).map(|part| UploadRequest { part: Some(part) });
+
+    let uploaded = client.functions().upload(messages.boxed()).await;
+    let read_error = read_error.lock().take();
+    match read_error {
+        Some(error) => {
+            Err(CliError::new(Code::Unavailable, format!("cannot read it: {error}; deploy again to continue")))
+        }
+        None => Ok(uploaded.map(drop)?),
+    }
+}

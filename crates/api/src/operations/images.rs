@@ -1,0 +1,130 @@
+//! Images that a node fetches itself: base images of managed runtimes, and those that clients of the Lambda and
+//! OpenFaaS APIs name. Other nodes get the layers from their peers.
+
+use std::path::Path;
+
+use onrush_image::{ImageError, ImageReference, SourceImage, host_architecture};
+use onrush_types::{Code, ImageRef, ManagedRuntime, RuntimeKind};
+
+use super::{AnnouncedArtifact, DeployRequest, Progress, WARNING_STEP};
+use crate::{Api, ApiError};
+
+impl From<ImageError> for ApiError {
+    fn from(error: ImageError) -> Self {
+        Self::new(error.code(), error.to_string())
+    }
+}
+
+impl Api {
+    /// Pulls an image from a registry that the operator permits, and stores its parts on this node. The caller has
+    /// checked the permission to deploy, and has an upload permit.
+    pub async fn pull_image(&self, name: &str) -> Result<ImageRef, ApiError> {
+        let reference: ImageReference = name.parse()?;
+        let full_name = reference.to_string();
+        let Some(reference) = reference.restrict_to(&self.config.registries) else {
+            return Err(ApiError::bad_request(format!(
+                "nodes may not pull {full_name}. An operator can add its registry to [tune.api] registries; or deploy \
+                 it with `onrush deploy NAME --image {name}`, which pulls on your machine"
+            )));
+        };
+        self.store_image(SourceImage::pull(reference, host_architecture()).await?).await
+    }
+
+    async fn store_image(&self, source: SourceImage) -> Result<ImageRef, ApiError> {
+        let stored = async {
+            for artifact in source.image.artifacts().collect::<Vec<_>>() {
+                if self.parts.artifacts.local_size(artifact.digest).await == Some(artifact.size) {
+                    continue;
+                }
+                let announced =
+                    AnnouncedArtifact { digest: Some(artifact.digest), size: Some(artifact.size), sends_all: false };
+                self.store_artifact(announced, source.read(artifact).await?).await?;
+            }
+            Ok::<_, ApiError>(())
+        };
+        let limit = self.config.prepare_timeout;
+        let late = |_| {
+            let why = format!("pulling {} took longer than {limit:?}; try again to continue", source.image.reference);
+            ApiError::new(Code::DeadlineExceeded, why)
+        };
+        tokio::time::timeout(limit, stored).await.map_err(late)??;
+        Ok(source.image)
+    }
+
+    /// The version that serves a managed runtime.
+    pub(crate) async fn resolve_runtime(&self, wanted: ManagedRuntime) -> Result<ManagedRuntime, ApiError> {
+        match self.base_image_of(wanted) {
+            Some((runtime, _)) => Ok(runtime),
+            None => self.find_interpreter(wanted).await,
+        }
+    }
+
+    /// The setting for a runtime; without a version, that for the newest one of its language.
+    fn base_image_of(&self, wanted: ManagedRuntime) -> Option<(ManagedRuntime, &str)> {
+        let fits = |known: &ManagedRuntime| {
+            *known == wanted || (known.language == wanted.language && wanted.version.is_none())
+        };
+        let (runtime, image) = self.config.base_images.iter().rfind(|(known, _)| fits(known))?;
+        Some((*runtime, image))
+    }
+
+    async fn find_interpreter(&self, wanted: ManagedRuntime) -> Result<ManagedRuntime, ApiError> {
+        match self.runtime(RuntimeKind::Process)?.find_interpreter(wanted).await {
+            Some(found) => Ok(found),
+            // Only the workers need one.
+            None if !self.is_worker() => Ok(wanted),
+            None => Err(ApiError::bad_request(format!(
+                "runtime: {wanted} has no base image, and node {} has no interpreter for it. Name an image in \
+                 [tune.api] base-images, or install the interpreter on all nodes",
+                self.parts.node
+            ))),
+        }
+    }
+
+    /// Adds the base image to a version with a managed runtime. If there is none, the nodes' interpreter serves it.
+    pub(super) async fn add_base_image(&self, deploy: &mut DeployRequest, progress: &Progress) -> Result<(), ApiError> {
+        let process = &mut deploy.spec.process;
+        let Some(wanted) = process.managed.filter(|_| process.image.is_none()) else { return Ok(()) };
+        let Some((_, name)) = self.base_image_of(wanted) else {
+            let found = self.find_interpreter(wanted).await?;
+            if wanted.version.is_none() || found == wanted {
+                progress.report("using", format!("the nodes' own {found}"));
+            } else {
+                let why =
+                    format!("{wanted} has no base image ([tune.api] base-images), so the nodes' own {found} serves");
+                tracing::warn!(function = %deploy.name, %wanted, %found, "another version of the interpreter serves");
+                progress.report(WARNING_STEP, why);
+            }
+            return Ok(());
+        };
+
+        progress.report("fetching", format!("the base image {name}"));
+        let error = match self.fetch_base_image(name).await {
+            Ok(image) => {
+                process.image = Some(Box::new(image));
+                return Ok(());
+            }
+            Err(error) => error,
+        };
+        // Not that of another function, whose deployer may have chosen it.
+        let catalog = self.catalog(false).await?;
+        let previous = catalog.functions.get(&deploy.name).map(|function| &function.latest.spec.process);
+        process.image = previous.filter(|it| it.managed == Some(wanted)).and_then(|previous| previous.image.clone());
+        let replacement = match &process.image {
+            Some(_) => "that of the previous version".to_owned(),
+            None => format!("the nodes' own {}", self.find_interpreter(wanted).await.map_err(|_| error.clone())?),
+        };
+        tracing::warn!(function = %deploy.name, %error, %replacement, "cannot fetch the base image");
+        progress.report(WARNING_STEP, format!("cannot fetch the base image ({error}), so {replacement} serves"));
+        Ok(())
+    }
+
+    async fn fetch_base_image(&self, name: &str) -> Result<ImageRef, ApiError> {
+        let source = if name.starts_with(['/', '.']) {
+            SourceImage::open(Path::new(name), host_architecture()).await?
+        } else {
+            SourceImage::pull(name.parse()?, host_architecture()).await?
+        };
+        self.store_image(source).await
+    }
+}

@@ -1,0 +1,232 @@
+//! The files of a version on this node: its package, its dependencies and its image.
+
+use std::{
+    fs::{self, File},
+    io::BufReader,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
+
+use onrush_image::{FileTree, ImageAccount, ImageConfig, ImageError, LayerLimits, UnpackedLayer, host_architecture};
+use onrush_runtime::{Artifact, PrepareError};
+use onrush_system::DiskSpace;
+use onrush_types::{ArtifactRef, ImageRef};
+use tempfile::TempDir;
+
+use crate::{
+    Config,
+    confine::{SandboxFiles, SandboxImage, network_files},
+    image_ports::ImagePorts,
+    package::{PackageArchive, UnpackedPackage},
+    unpack_cache::UnpackCache,
+};
+
+/// The folder of a node in which artifacts are unpacked.
+pub(crate) struct UnpackFolder {
+    pub(crate) path: PathBuf,
+    config: Arc<Config>,
+    packages: UnpackCache<UnpackedPackage>,
+    layers: UnpackCache<UnpackedLayer>,
+}
+
+/// Kept until the last process of the version has ended.
+pub(crate) struct VersionFiles {
+    pub(crate) package: Option<Arc<UnpackedPackage>>,
+    pub(crate) dependencies: Option<Arc<UnpackedPackage>>,
+    pub(crate) image: Option<UnpackedImage>,
+}
+
+/// The root file system of a version: hard links to the files of its layers.
+pub(crate) struct UnpackedImage {
+    pub(crate) config: ImageConfig,
+    pub(crate) account: ImageAccount,
+    pub(crate) ports: ImagePorts,
+    pub(crate) has_shell: bool,
+    is_server: bool,
+    root: PathBuf,
+    folder: Option<TempDir>,
+    _layers: Vec<Arc<UnpackedLayer>>,
+}
+
+impl Drop for UnpackedImage {
+    fn drop(&mut self) {
+        delete_in_background(self.folder.take());
+    }
+}
+
+/// Drops folders on a thread for blocking work, because they may have thousands of files.
+pub(crate) fn delete_in_background(folders: impl Send + 'static) {
+    if let Ok(runtime) = tokio::runtime::Handle::try_current() {
+        drop(runtime.spawn_blocking(move || drop(folders)));
+    }
+}
+
+impl VersionFiles {
+    pub(crate) fn for_sandbox(&self) -> SandboxFiles<'_> {
+        SandboxFiles {
+            package: self.package.as_deref().map(UnpackedPackage::root),
+            dependencies: self.dependencies.as_deref().map(UnpackedPackage::root),
+            image: self.image.as_ref().map(|image| SandboxImage {
+                root: &image.root,
+                account: &image.account,
+                is_server: image.is_server,
+                ports: &image.ports.declared,
+            }),
+        }
+    }
+
+    /// The names of the package's external extensions.
+    pub(crate) fn extensions(&self) -> &[String] {
+        self.package.as_ref().map_or(&[], |package| &package.extensions)
+    }
+}
+
+impl UnpackFolder {
+    pub(crate) fn new(path: PathBuf, config: Arc<Config>) -> Self {
+        Self { path, config, packages: UnpackCache::default(), layers: UnpackCache::default() }
+    }
+
+    /// Deletes what no version has used for this long.
+    pub(crate) fn delete_unused(&self, unused_for: Duration) {
+        drop(self.packages.take_unused(unused_for));
+        let layers = self.layers.take_unused(unused_for);
+        if !layers.is_empty() {
+            delete_in_background(layers);
+        }
+    }
+
+    /// Unpacks what is not there yet. `owner` gets the files of an image. Blocks.
+    pub(crate) fn unpack(&self, artifact: &Artifact, owner: Option<u32>) -> Result<VersionFiles, PrepareError> {
+        let process = &artifact.spec.process;
+        let unpack_zip = |digest, path: &Path, needs_bootstrap| {
+            self.packages.get_or_unpack(digest, || {
+                PackageArchive::open(path, &self.config)?.needing_bootstrap(needs_bootstrap).unpack(&self.path)
+            })
+        };
+        let needs_bootstrap = process.command.is_none() && process.handler.is_none();
+        let package = (!artifact.spec.is_image()).then(|| unpack_zip(artifact.digest, &artifact.path, needs_bootstrap));
+        let package = package.transpose()?;
+        let dependencies = process.dependencies.map(|zip| unpack_zip(zip.digest, local_copy(artifact, zip)?, false));
+        let mut files = VersionFiles { package, dependencies: dependencies.transpose()?, image: None };
+
+        if let Some(image) = &process.image {
+            let unpacked = self.unpack_image(artifact, image, &files.for_sandbox().mounts(), owner);
+            files.image = Some(unpacked.map_err(|error| match error {
+                PrepareError::Unfit(why) => PrepareError::Unfit(format!("{} is refused: {why}", image.reference)),
+                PrepareError::Failed(_) => error,
+            })?);
+        }
+        Ok(files)
+    }
+
+    fn unpack_image(
+        &self,
+        artifact: &Artifact,
+        image: &ImageRef,
+        mounts: &[&str],
+        owner: Option<u32>,
+    ) -> Result<UnpackedImage, PrepareError> {
+        let config = read_config(artifact, image)?;
+        let limits = LayerLimits {
+            bytes: self.config.unpacked_bytes,
+            entries: self.config.unpacked_files,
+            free_bytes: u64::MAX,
+            owner,
+        };
+        let layers = self.unpack_layers(artifact, image, &config, limits)?;
+        let mut tree = FileTree::new(limits);
+        layers.iter().try_for_each(|layer| tree.apply(layer)).map_err(to_prepare_error)?;
+
+        let process = &artifact.spec.process;
+        let account =
+            ImageAccount::set_up(&mut tree, &config.user, process.user.as_deref()).map_err(to_prepare_error)?;
+        for (path, text) in network_files(&artifact.spec.egress).map_err(PrepareError::Unfit)? {
+            tree.set_text(&path, text);
+        }
+        tree.ensure_directory("/tmp", 0o1777);
+        if !config.working_directory.is_empty() {
+            tree.ensure_directory(&config.working_directory, 0o755);
+        }
+        mounts.iter().for_each(|path| tree.add_mount_point(path));
+
+        // Only the node may enter the outer folder.
+        let folder = tempfile::Builder::new().prefix("image-").tempdir_in(&self.path).map_err(cannot_unpack)?;
+        let root = folder.path().join("root");
+        tree.write(&root).map_err(to_prepare_error)?;
+        let has_shell = tree.has_file(Path::new("/bin/sh"));
+        let ports = ImagePorts::new(&config, &artifact.spec);
+        Ok(UnpackedImage {
+            config,
+            account,
+            ports,
+            has_shell,
+            is_server: process.http,
+            root,
+            folder: Some(folder),
+            _layers: layers,
+        })
+    }
+
+    fn unpack_layers(
+        &self,
+        artifact: &Artifact,
+        image: &ImageRef,
+        config: &ImageConfig,
+        limits: LayerLimits,
+    ) -> Result<Vec<Arc<UnpackedLayer>>, PrepareError> {
+        let mut layers = Vec::new();
+        let mut bytes = 0;
+        for ((layer, expected), number) in image.layers.iter().zip(&config.layer_digests).zip(1..) {
+            let unpacked = self.layers.get_or_unpack(layer.digest, || {
+                let file = File::open(local_copy(artifact, *layer)?).map_err(cannot_unpack)?;
+                let free_bytes = self.config.disk_reserve.spare_bytes(DiskSpace::of(&self.path));
+                let limits = LayerLimits { free_bytes, ..limits };
+                UnpackedLayer::unpack(BufReader::with_capacity(256 << 10, file), &self.path, limits)
+                    .map_err(|error| to_prepare_error(error.about(format_args!("layer {number}"))))
+            })?;
+            if unpacked.digest != *expected {
+                let why = format!("layer {number} is damaged: expected sha256 {expected}, got {}", unpacked.digest);
+                return Err(PrepareError::Unfit(why));
+            }
+            bytes += unpacked.bytes;
+            limits.check_bytes(bytes).map_err(to_prepare_error)?;
+            layers.push(unpacked);
+        }
+        Ok(layers)
+    }
+}
+
+fn read_config(artifact: &Artifact, image: &ImageRef) -> Result<ImageConfig, PrepareError> {
+    let path = local_copy(artifact, image.config)?;
+    if fs::metadata(path).map_err(cannot_unpack)?.len() > ImageConfig::MAX_BYTES {
+        return Err(PrepareError::Unfit("its configuration is larger than 4 MiB".to_owned()));
+    }
+    let config = ImageConfig::parse(&fs::read(path).map_err(cannot_unpack)?).map_err(to_prepare_error)?;
+    config.check_platform(host_architecture()).map_err(to_prepare_error)?;
+    let listed = config.layer_digests.len();
+    if listed != image.layers.len() {
+        return Err(PrepareError::Unfit(format!(
+            "its configuration lists {listed} layers, not {}",
+            image.layers.len()
+        )));
+    }
+    Ok(config)
+}
+
+fn local_copy(artifact: &Artifact, part: ArtifactRef) -> Result<&Path, PrepareError> {
+    let missing = || PrepareError::Failed(format!("this node has no copy of artifact {}", part.digest));
+    artifact.files.get(&part.digest).map(PathBuf::as_path).ok_or_else(missing)
+}
+
+fn to_prepare_error(error: ImageError) -> PrepareError {
+    match error {
+        ImageError::Invalid(why) => PrepareError::Unfit(why),
+        ImageError::Unavailable(why) => PrepareError::Failed(why),
+    }
+}
+
+#[allow(clippy::needless_pass_by_value, reason = "for map_err")]
+fn cannot_unpack(error: std::io::Error) -> PrepareError {
+    PrepareError::Failed(format!("cannot unpack the image on this node: {error}"))
+}

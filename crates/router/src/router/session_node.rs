@@ -1,0 +1,59 @@
+//! Calls of a session go to the node that has its process.
+
+use std::sync::Arc;
+
+use http::HeaderMap;
+use onrush_invoke::{CallTarget, SessionAffinity, SessionRoute, SharingOptions};
+use onrush_types::mix_bits;
+
+use super::{Router, choose_node::hash_target};
+use crate::node_handle::NodeHandle;
+
+/// The node for the first attempt of a call.
+pub(super) struct FirstNode {
+    pub(super) node: Arc<NodeHandle>,
+    /// Whether the call belongs to a session of this node.
+    pub(super) has_session: bool,
+}
+
+impl Router {
+    /// The node of the call's session if it has one, otherwise the node that suits it best.
+    pub(super) async fn choose_first_node(
+        &self,
+        sharing: Option<&SharingOptions>,
+        target: &CallTarget,
+        headers: &HeaderMap,
+    ) -> Option<FirstNode> {
+        match self.session_node(target, headers) {
+            Some(node) => Some(FirstNode { node, has_session: true }),
+            None => self.choose_node_for(sharing, target, &[]).await.map(|node| FirstNode { node, has_session: false }),
+        }
+    }
+
+    /// None if the call has no session, or its node serves no calls any more. Load and ejection do not count, because
+    /// another node does not have the session.
+    fn session_node(&self, target: &CallTarget, headers: &HeaderMap) -> Option<Arc<NodeHandle>> {
+        let endpoints = self.endpoints();
+        if endpoints.list.len() < 2 {
+            return None;
+        }
+        let function = endpoints.catalog.functions.get(&target.function)?;
+        let version = function.versions.get(&target.version)?;
+        let affinity = version.spec.process.affinity.as_ref()?;
+        let route = SessionAffinity { affinity, function: &target.function }.route(headers)?;
+
+        let cap = function.cap_of(Some(version));
+        let hash = hash_target(target);
+        let mut nodes = endpoints.list.iter().enumerate().filter_map(|(index, endpoint)| {
+            let has_share = cap.is_none_or(|cap| endpoints.has_share(index, &target.function, cap));
+            has_share.then_some(&endpoint.node)
+        });
+        match route {
+            SessionRoute::Process(route) => nodes.find(|node| node.id == route.node).cloned(),
+            SessionRoute::Key(key) => {
+                let working = nodes.filter(|node| !node.versions.is_excluded(hash));
+                working.max_by_key(|node| mix_bits(key ^ mix_bits(node.id.0))).cloned()
+            }
+        }
+    }
+}
