@@ -57,7 +57,7 @@ pub struct Config {
     /// Time to fetch, check and compile an artifact.
     #[serde(with = "humantime_serde")]
     pub prepare_timeout: Duration,
-    /// Time to copy an artifact to a majority of the voters.
+    /// Time to copy an artifact to a majority of the voters, for each 64 MiB of it.
     #[serde(with = "humantime_serde")]
     pub secure_timeout: Duration,
     /// How long a change of a secret waits for the live nodes to apply it before the response names the nodes that have

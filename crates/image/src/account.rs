@@ -60,7 +60,7 @@ impl ImageAccount {
         };
         let home = line.and_then(|line| line.get(5).copied()).filter(|home| home.starts_with('/'));
         let home = home.unwrap_or(if user == 0 { "/root" } else { "/" }).to_owned();
-        // The home stays that of root, because the image's build has installed packages there.
+        // The user keeps root's home, because the image's build has installed packages there.
         let is_replaced = user == 0 && requested.is_none();
         Ok(if is_replaced { Self { user: STAND_IN, group: STAND_IN, home } } else { Self { user, group, home } })
     }

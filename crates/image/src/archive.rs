@@ -117,7 +117,7 @@ impl ImageArchive {
         Ok(ArchivedImage { tag: image.repo_tags.into_iter().flatten().next(), config, layers })
     }
 
-    /// Only a compressed layer has to be read for its digest: the configuration has that of the others.
+    /// Only a compressed layer has to be read for its digest: the configuration has the other digests.
     fn identify_layer(&self, name: &Path, uncompressed: Option<Digest>) -> io::Result<ArtifactRef> {
         let (file, size) = self.open_file(name)?;
         let mut bytes = BufReader::with_capacity(CHUNK_BYTES, file.take(size));

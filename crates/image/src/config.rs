@@ -86,7 +86,7 @@ impl ImageConfig {
         let ports = config.exposed_ports.keys().filter_map(|port| port.trim_end_matches("/tcp").parse().ok());
         let mut exposed_ports: Vec<u16> = ports.filter(|port| *port > 0).collect();
         exposed_ports.sort_unstable();
-        // `ENTRYPOINT [""]` clears that of the base image.
+        // `ENTRYPOINT [""]` clears the base image's entry point.
         let entrypoint = if config.entrypoint == [""] { Vec::new() } else { config.entrypoint };
         Ok(Self {
             platform: format!("{os}/{architecture}"),

@@ -106,7 +106,7 @@ impl Api {
             }
             Err(error) => error,
         };
-        // Not that of another function, whose deployer may have chosen it.
+        // Another function's image is not used, because its deployer may have chosen it.
         let catalog = self.catalog(false).await?;
         let previous = catalog.functions.get(&deploy.name).map(|function| &function.latest.spec.process);
         process.image = previous.filter(|it| it.managed == Some(wanted)).and_then(|previous| previous.image.clone());
