@@ -85,7 +85,7 @@ impl ImageArchive {
             return self.find_saved_image(&list);
         }
         let index = self.read_document(Path::new("index.json"));
-        let why = format!("it has neither manifest.json nor index.json; {EXPECTED}, not that of `docker export`");
+        let why = format!("it has neither manifest.json nor index.json; {EXPECTED}, not of `docker export`");
         let mut document = index.map_err(|_| ImageError::Invalid(why))?;
         for _ in 0..MAX_NESTING {
             match Manifest::parse(&document, architecture)? {

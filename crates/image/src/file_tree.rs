@@ -1,5 +1,5 @@
 //! The files of an image: its layers are merged in memory, and then written as directories and hard links.
-//! The rules are those of <https://github.com/opencontainers/image-spec/blob/main/layer.md>.
+//! The rules are in <https://github.com/opencontainers/image-spec/blob/main/layer.md>.
 
 use std::{
     collections::BTreeMap,

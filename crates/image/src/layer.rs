@@ -3,6 +3,8 @@
 //! No name from the archive is used on the disk: the content of each regular file gets a number, and names stay in a
 //! list in memory. So neither a path nor a link can make the unpacker write outside of its folder.
 
+mod kept; // a layer that outlasts its process
+
 use std::{
     cell::Cell,
     fs::{File, Permissions},
@@ -14,6 +16,7 @@ use std::{
 
 use flate2::bufread::MultiGzDecoder;
 use onrush_types::Digest;
+use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use tar::{Entry, EntryType};
 use tempfile::TempDir;
@@ -44,7 +47,7 @@ pub struct LayerLimits {
     pub free_bytes: u64,
     /// Files, directories and links.
     pub entries: usize,
-    /// The user and the group of all files; none for those of this process.
+    /// The user and the group of all files; `None`: this process's.
     pub owner: Option<u32>,
 }
 
@@ -52,6 +55,7 @@ pub struct LayerLimits {
 #[derive(Debug)]
 pub struct UnpackedLayer {
     folder: TempDir,
+    owner: Option<u32>,
     pub(crate) entries: Vec<LayerEntry>,
     /// The sha256 of the archive without its compression.
     pub digest: Digest,
@@ -59,14 +63,14 @@ pub struct UnpackedLayer {
     pub bytes: u64,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct LayerEntry {
     /// Relative, and without `.` and `..`.
     pub(crate) path: PathBuf,
     pub(crate) kind: EntryKind,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) enum EntryKind {
     Directory { mode: u32 },
     File { number: usize },
@@ -81,8 +85,8 @@ impl UnpackedLayer {
     /// # Errors
     /// The archive is damaged, names a file outside of its root, or exceeds a limit; or the disk fails.
     pub fn unpack(mut bytes: impl BufRead, parent: &Path, limits: LayerLimits) -> Result<Self, ImageError> {
-        let folder = tempfile::Builder::new().prefix("layer-").tempdir_in(parent).map_err(disk_failed)?;
-        let mut layer = Self { folder, entries: Vec::new(), digest: Digest([0; 32]), bytes: 0 };
+        let folder = create_folder(parent).map_err(disk_failed)?;
+        let mut layer = Self { folder, owner: limits.owner, entries: Vec::new(), digest: Digest([0; 32]), bytes: 0 };
         let decoded = Compression::detect(&mut bytes).and_then(|it| it.decode(bytes)).map_err(damaged)?;
         let allowance = Cell::new(MAX_HEADER_BYTES);
         let mut archive =
@@ -102,7 +106,7 @@ impl UnpackedLayer {
             limits.check_bytes(layer.bytes.max(header_bytes))?;
 
             allowance.set(entry.size());
-            layer.add_entry(&mut entry, limits.owner)?;
+            layer.add_entry(&mut entry)?;
             io::copy(&mut entry, &mut io::sink()).map_err(damaged)?;
             allowance.set(MAX_HEADER_BYTES);
         }
@@ -113,7 +117,7 @@ impl UnpackedLayer {
         Ok(layer)
     }
 
-    fn add_entry(&mut self, entry: &mut Entry<'_, impl Read>, owner: Option<u32>) -> Result<(), ImageError> {
+    fn add_entry(&mut self, entry: &mut Entry<'_, impl Read>) -> Result<(), ImageError> {
         let name = entry.path().map_err(damaged)?.into_owned();
         let path = checked_path(&name).map_err(|why| refuse(&name, why))?;
         let target = entry.link_name().map_err(damaged)?.unwrap_or_default().into_owned();
@@ -126,7 +130,7 @@ impl UnpackedLayer {
             EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
                 let number = self.entries.len();
                 let executable = if mode & 0o111 == 0 { 0 } else { 0o100 };
-                write_file(entry, &self.file_path(number), mode & 0o777 | 0o600 | executable, owner)?;
+                write_file(entry, &self.file_path(number), mode & 0o777 | 0o600 | executable, self.owner)?;
                 EntryKind::File { number }
             }
             EntryType::Symlink => {
@@ -167,6 +171,10 @@ impl LayerLimits {
             self.bytes >> 20
         )))
     }
+}
+
+fn create_folder(parent: &Path) -> io::Result<TempDir> {
+    tempfile::Builder::new().prefix("layer-").tempdir_in(parent)
 }
 
 fn write_file(entry: &mut Entry<'_, impl Read>, path: &Path, mode: u32, owner: Option<u32>) -> Result<(), ImageError> {

@@ -16,6 +16,7 @@ use onrush_system::MemoryLimit;
 use onrush_types::{ManagedRuntime, RuntimeKind};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
+use tracing::warn;
 
 use crate::{
     Config, confine::Confinement, egress::ProgramEgress, entry_point::EntryPoint, frozen_eviction::evict_frozen,
@@ -26,6 +27,9 @@ use crate::{
 /// How long unpacked files outlast their last version. A deploy unpacks them for its trial start, and the worker of the
 /// same node needs them again after the commit.
 const KEEP_UNUSED: Duration = Duration::from_secs(15);
+
+/// How long after the node's start a version may still take the layers that were kept at its stop.
+const KEEP_AFTER_START: Duration = Duration::from_mins(10);
 
 /// Runs functions that are programs.
 pub struct ProcessRuntime {
@@ -72,6 +76,7 @@ impl ProcessRuntime {
         let config = Arc::new(config);
         let folder = Arc::new(UnpackFolder::new(folder, Arc::clone(&config)));
         tokio::spawn(maintain_pools(Arc::downgrade(&pools), Arc::downgrade(&folder), Arc::clone(&config)));
+        tokio::spawn(expire_kept_layers(Arc::downgrade(&folder)));
         Ok(Arc::new(Self {
             connector: HostConnector::new(config.egress_addresses.clone()),
             config,
@@ -109,6 +114,14 @@ async fn maintain_pools(pools: Weak<PoolList>, folder: Weak<UnpackFolder>, confi
             pool.maintain(newest.get(&pool.function) == Some(&pool.version));
         }
         evict_frozen(&in_use, &config, &memory);
+    }
+}
+
+async fn expire_kept_layers(folder: Weak<UnpackFolder>) {
+    tokio::time::sleep(KEEP_AFTER_START).await;
+    let Some(folder) = folder.upgrade() else { return };
+    if let Ok(Err(error)) = tokio::task::spawn_blocking(move || folder.delete_kept_layers()).await {
+        warn!(%error, "cannot delete the unused layers in the folder programs.kept");
     }
 }
 
@@ -177,5 +190,10 @@ impl Runtime for ProcessRuntime {
             stopping.spawn(instance.stop());
         }
         stopping.join_all().await;
+
+        let folder = Arc::clone(&self.folder);
+        if let Ok(Err(error)) = tokio::task::spawn_blocking(move || folder.keep_layers()).await {
+            warn!(%error, "cannot keep all layers, the next start unpacks them again");
+        }
     }
 }

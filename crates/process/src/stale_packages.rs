@@ -17,7 +17,8 @@ pub(crate) fn clear_folder(folder: &Path) -> io::Result<()> {
     created.map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", folder.display())))
 }
 
-fn remove(folder: &Path) -> io::Result<()> {
+/// Removes a folder, if it exists.
+pub(crate) fn remove(folder: &Path) -> io::Result<()> {
     let removed = fs::remove_dir_all(folder).or_else(|_| {
         make_writable(folder);
         fs::remove_dir_all(folder)

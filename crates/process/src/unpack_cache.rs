@@ -41,6 +41,12 @@ impl<T> UnpackCache<T> {
         }
     }
 
+    /// All copies, except those that are being unpacked.
+    pub(crate) fn list(&self) -> Vec<(Digest, Arc<T>)> {
+        let entries = self.0.lock();
+        entries.iter().filter_map(|(digest, entry)| Some((*digest, entry.slot.try_lock()?.clone()?))).collect()
+    }
+
     /// Removes the copies that no version has used for this long. Dropping them deletes their files.
     pub(crate) fn take_unused(&self, unused_for: Duration) -> Vec<Arc<T>> {
         let now = Instant::now();

@@ -2,7 +2,8 @@
 
 use std::{
     fs::{self, File},
-    io::BufReader,
+    io::{self, BufReader},
+    os::unix::fs::DirBuilderExt as _,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -19,12 +20,15 @@ use crate::{
     confine::{SandboxFiles, SandboxImage, network_files},
     image_ports::ImagePorts,
     package::{PackageArchive, UnpackedPackage},
+    stale_packages,
     unpack_cache::UnpackCache,
 };
 
 /// The folder of a node in which artifacts are unpacked.
 pub(crate) struct UnpackFolder {
     pub(crate) path: PathBuf,
+    /// Has the layers from before the last stop, named by their digests.
+    kept_layers: PathBuf,
     config: Arc<Config>,
     packages: UnpackCache<UnpackedPackage>,
     layers: UnpackCache<UnpackedLayer>,
@@ -84,7 +88,26 @@ impl VersionFiles {
 
 impl UnpackFolder {
     pub(crate) fn new(path: PathBuf, config: Arc<Config>) -> Self {
-        Self { path, config, packages: UnpackCache::default(), layers: UnpackCache::default() }
+        let kept_layers = path.with_extension("kept");
+        Self { path, kept_layers, config, packages: UnpackCache::default(), layers: UnpackCache::default() }
+    }
+
+    /// Keeps the unpacked layers for the next start of the node. Blocks.
+    pub(crate) fn keep_layers(&self) -> io::Result<()> {
+        let layers = self.layers.list();
+        if layers.is_empty() {
+            return Ok(());
+        }
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.kept_layers)?;
+        // The machine may lose power before that start.
+        rustix::fs::syncfs(File::open(&self.path)?)?;
+        let kept = layers.iter().map(|(digest, layer)| layer.keep_at(&self.kept_layers.join(digest.to_string())));
+        kept.fold(Ok(()), Result::and)
+    }
+
+    /// Deletes the kept layers that no version has taken. Blocks.
+    pub(crate) fn delete_kept_layers(&self) -> io::Result<()> {
+        stale_packages::remove(&self.kept_layers)
     }
 
     /// Deletes what no version has used for this long.
@@ -179,6 +202,10 @@ impl UnpackFolder {
         let mut bytes = 0;
         for ((layer, expected), number) in image.layers.iter().zip(&config.layer_digests).zip(1..) {
             let unpacked = self.layers.get_or_unpack(layer.digest, || {
+                let kept_path = self.kept_layers.join(layer.digest.to_string());
+                if let Some(kept) = UnpackedLayer::take_kept(&kept_path, &self.path, limits.owner) {
+                    return Ok(kept);
+                }
                 let file = File::open(local_copy(artifact, *layer)?).map_err(cannot_unpack)?;
                 let free_bytes = self.config.disk_reserve.spare_bytes(DiskSpace::of(&self.path));
                 let limits = LayerLimits { free_bytes, ..limits };
@@ -227,6 +254,6 @@ fn to_prepare_error(error: ImageError) -> PrepareError {
 }
 
 #[allow(clippy::needless_pass_by_value, reason = "for map_err")]
-fn cannot_unpack(error: std::io::Error) -> PrepareError {
+fn cannot_unpack(error: io::Error) -> PrepareError {
     PrepareError::Failed(format!("cannot unpack the image on this node: {error}"))
 }

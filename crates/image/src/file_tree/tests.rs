@@ -127,6 +127,15 @@ fn bombs_and_damaged_archives_are_refused() {
 }
 
 #[test]
+fn a_full_disk_is_blamed_on_the_node_and_nothing_is_left() {
+    let folder = tempfile::tempdir().unwrap();
+    let archive = layer().file("first", [1; 4_000]).file("second", [2; 4_000]).finish();
+    let refused = UnpackedLayer::unpack(&archive[..], folder.path(), LayerLimits { free_bytes: 6_000, ..LIMITS });
+    assert!(matches!(&refused, Err(ImageError::Unavailable(why)) if why.contains("almost full")), "{refused:?}");
+    assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
+}
+
+#[test]
 fn the_digest_of_a_layer_is_that_of_its_uncompressed_archive() {
     let tar = layer().file("a", "1").finish();
     let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
