@@ -235,6 +235,22 @@ async fn a_single_node_that_starts_with_wrong_clocks_recovers_and_revives_nothin
 }
 
 /// The nodes of a private cluster, whose logs are printed if the test fails.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_script_that_was_deployed_under_a_wrong_clock_keeps_nothing_of_it() {
+    let mut cluster = start_plain_cluster(1).await;
+    restart_plain(&mut cluster, 0, YEAR).await;
+    let script = cluster.root().join("now.js");
+    fs::write(&script, "export default { fetch: () => Response.json(Math.floor(Date.now() / 1000)) }").unwrap();
+    cluster.onrush(0, &["deploy", "now", "--js", script.to_str().unwrap()]).await.success();
+
+    for error_seconds in [YEAR, 0] {
+        restart_plain(&mut cluster, 0, error_seconds).await;
+        let response = send(cluster.http.get(format!("{}/function/now", cluster.members[0].gateway()))).await;
+        let seen: i64 = response.json().await.unwrap();
+        assert!((seen - real_seconds() - error_seconds).abs() < HOUR, "{seen} with an error of {error_seconds}");
+    }
+}
+
 async fn start_private_cluster(count: usize, error_seconds: i64) -> (Cluster, String) {
     let mut cluster = Cluster::new(EXE, count, "");
     for node in 0..count {

@@ -1,6 +1,8 @@
 //! Container images as functions, from archives and from a registry.
 #![allow(missing_docs, clippy::unwrap_used, reason = "tests; clippy exempts only the bodies of test functions")]
 
+#[path = "images/life_cycle.rs"]
+mod life_cycle;
 #[path = "images/registry.rs"]
 mod registry;
 

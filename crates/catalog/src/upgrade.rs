@@ -168,8 +168,8 @@ pub(crate) mod tests {
     use std::sync::Arc;
 
     use onrush_types::{
-        ArtifactRef, ClusterId, ClusterVersionRange, Digest, FunctionName, NodeAddresses, NodeId, NodeInfo, RequestId,
-        Roles, RuntimeKind,
+        ArtifactRef, ClusterId, ClusterVersionRange, Digest, FunctionName, ImageRef, NodeAddresses, NodeId, NodeInfo,
+        RequestId, Roles, RuntimeKind,
     };
 
     use super::*;
@@ -254,6 +254,15 @@ pub(crate) mod tests {
     #[test]
     fn javascript_needs_version_8() {
         let spec = FunctionSpec::new(RuntimeKind::Js, ArtifactRef { digest: Digest([1; 32]), size: 1 });
+        let name = FunctionName::new(label("default"), label("shop"));
+        assert_eq!(Command::PutFunction { name, spec, expected: None }.required_version(), ClusterVersion(8));
+    }
+
+    #[test]
+    fn an_image_needs_version_8() {
+        let config = ArtifactRef { digest: Digest([1; 32]), size: 1 };
+        let mut spec = FunctionSpec::new(RuntimeKind::Process, config);
+        spec.process.image = Some(Box::new(ImageRef { reference: "nginx".to_owned(), config, layers: vec![config] }));
         let name = FunctionName::new(label("default"), label("shop"));
         assert_eq!(Command::PutFunction { name, spec, expected: None }.required_version(), ClusterVersion(8));
     }
