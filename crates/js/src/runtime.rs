@@ -1,9 +1,9 @@
 //! The runtime for JavaScript.
 
-use std::{borrow::Cow, path::PathBuf, sync::Arc};
+use std::{borrow::Cow, sync::Arc};
 
 use async_trait::async_trait;
-use onrush_runtime::{Artifact, Inspection, PrepareError, Prepared, Runtime};
+use onrush_runtime::{Artifact, PrepareError, Prepared, Runtime};
 use onrush_types::RuntimeKind;
 use onrush_wasm::{Interpreter, InterpreterSource, WasmRuntime};
 
@@ -33,11 +33,6 @@ impl JsRuntime {
 impl Runtime for JsRuntime {
     fn kind(&self) -> RuntimeKind {
         RuntimeKind::Js
-    }
-
-    /// Only evaluating a program shows what it is, which `prepare` does.
-    async fn inspect(&self, _path: PathBuf) -> Result<Inspection, PrepareError> {
-        Ok(Inspection { world: "JavaScript".to_owned(), exports: Vec::new() })
     }
 
     async fn prepare(&self, artifact: Artifact) -> Result<Arc<dyn Prepared>, PrepareError> {

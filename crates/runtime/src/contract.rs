@@ -46,7 +46,7 @@ pub trait GuestLog: Send + Sync {
 }
 
 /// What an artifact contains.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Inspection {
     /// The world that it targets, such as `wasi:http/proxy@0.2`.
     pub world: String,
@@ -155,11 +155,13 @@ pub trait Runtime: Send + Sync {
     /// The kind of functions that it executes.
     fn kind(&self) -> RuntimeKind;
 
-    /// Examines an artifact without running it.
+    /// Examines an artifact without running it. Finds nothing if only [`Runtime::prepare`] can tell what it is.
     ///
     /// # Errors
     /// [`PrepareError::Unfit`] says what is wrong with it.
-    async fn inspect(&self, path: PathBuf) -> Result<Inspection, PrepareError>;
+    async fn inspect(&self, _path: PathBuf) -> Result<Inspection, PrepareError> {
+        Ok(Inspection::default())
+    }
 
     /// Compiles or unpacks a version. Slow, so it runs once per version and off the threads that serve sockets. Later
     /// calls with the same digest load what the first one left on disk.

@@ -26,7 +26,7 @@ pub(super) const MEMORY_EXPORT: &str = "memory";
 pub(super) struct SplitInterpreter {
     /// The memory of a new instance.
     pub(super) image: MemoryImage,
-    /// The sections of a function's component after those of its memory.
+    /// The sections of a function's component after its memory's sections.
     sections: Vec<u8>,
 }
 
