@@ -224,6 +224,7 @@ async fn a_function_in_typescript() {
     // Naming the file keeps the function's name and its store.
     let deploy = [EXE, "deploy", "index.ts", "--api", &cluster.members[0].api()];
     run_command(&home.path().join("greeter"), &deploy).await.unwrap();
+    let saved = std::fs::read(&manifest).unwrap();
     std::fs::write(&manifest, "[function.greeter").unwrap();
     assert!(run_command(&home.path().join("greeter"), &deploy).await.is_err(), "a broken manifest is not ignored");
     let replies =
@@ -232,4 +233,10 @@ async fn a_function_in_typescript() {
         let (status, _, body) = cluster.call(0, &format!("/function/greeter/{path}")).await.unwrap();
         assert_eq!((status, body), (200, expected.into()));
     }
+
+    std::fs::write(&manifest, saved).unwrap();
+    let mut by_flags = Command::new(EXE);
+    by_flags.args(["deploy", "greeter", "--js", "index.ts", "--api", &cluster.members[0].api()]);
+    let output = by_flags.current_dir(home.path().join("greeter")).output().await.unwrap();
+    assert!(String::from_utf8_lossy(&output.stderr).contains("settings in the manifest are not used"), "{output:?}");
 }

@@ -62,6 +62,7 @@ pub(super) async fn run(context: &CommandContext, args: &DeployArgs) -> Result<(
             Some(ScriptTarget::Standalone(name)) => function_name(context, &name)?,
             None => parse_function_name(name, context.namespace.as_deref())?,
         };
+        warn_of_unused_manifest(&name);
         let function = FunctionToDeploy::read(context, name, source, settings, &mut SourceCache::default()).await?;
         let client = context.connect().await?;
         let deployed = deploy_functions(context, &client, vec![function]).await?;
@@ -69,6 +70,16 @@ pub(super) async fn run(context: &CommandContext, args: &DeployArgs) -> Result<(
     }
     let manifest = Manifest::read_project(args.file.as_deref(), None)?;
     deploy_manifest(context, &manifest, args.name.as_deref(), ReleaseFlags::default()).await
+}
+
+/// The new version has only the settings of the flags, so it would silently lose its stores and secrets.
+fn warn_of_unused_manifest(name: &FunctionName) {
+    let label = &name.name;
+    if Manifest::read_project(None, None).is_ok_and(|manifest| manifest.functions.contains_key(label)) {
+        output::print_note(format_args!(
+            "warning: {name}: its settings in the manifest are not used; `onrush up {label}` deploys it with them"
+        ));
+    }
 }
 
 pub(super) async fn up(context: &CommandContext, args: &UpArgs) -> Result<(), CliError> {
