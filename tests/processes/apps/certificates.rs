@@ -142,6 +142,8 @@ async fn a_host_gets_its_certificate_once_the_authority_and_dns_work() {
     change_dns("add-a").await;
     up(&cluster, SITE, &[]).await.success();
     wait_for(&cluster, 0, "the wrong address", |it| has_error(it, "DNS records must point to gateways")).await;
+    let doctor = cluster.onrush(0, &["doctor"]).await;
+    assert!(doctor.code == 1 && doctor.stdout.contains("wrong certificate     shop.test: "), "{doctor:?}");
     change_dns("clear-a").await;
     wait_for(&cluster, 0, "the certificate", |it| it["state"] == "valid").await;
 

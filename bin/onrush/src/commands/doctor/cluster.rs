@@ -7,7 +7,7 @@ use std::{
 
 use futures::future::join_all;
 use http::{Request, header::DATE};
-use onrush_api::views::{NodeView, StatusView};
+use onrush_api::views::{CertificateView, NodeView, StatusView};
 use onrush_proto::v1::{DescribeHeldRequest, HeldWork};
 use reqwest::Body;
 use tokio::time::timeout;
@@ -89,6 +89,7 @@ fn check_status(status: &StatusView) -> Vec<Finding> {
     };
     let mut findings = vec![quorum, version];
     findings.extend(check_data(status));
+    findings.extend(status.certificates.iter().filter_map(check_certificate));
     let ready = status.nodes.iter().filter(|node| node.state() == "ready").count();
     if ready == status.nodes.len() {
         findings.push(Finding::ok("nodes", format!("{ready} ready")));
@@ -110,6 +111,11 @@ fn check_status(status: &StatusView) -> Vec<Finding> {
         });
     }
     findings
+}
+
+fn check_certificate(certificate: &CertificateView) -> Option<Finding> {
+    let found = format!("{}: {}", certificate.host, certificate.error.as_ref()?);
+    Some(Finding::wrong("certificate", found, "`onrush cluster status` shows its expiry and the next try"))
 }
 
 /// Work from a backup that was never released. Nothing is reported if the token may not ask.
