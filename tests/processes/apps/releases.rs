@@ -82,6 +82,23 @@ async fn a_renamed_function_stops_and_a_rollback_returns_it_after_prune_and_a_re
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn earlier_releases_and_grants_outlast_the_replacement_of_their_node() {
+    let mut cluster = Cluster::start(EXE, 1).await;
+    up(&cluster, &shop(1, &billed_by("billing")), &[]).await.success();
+    up(&cluster, &shop(2, "source = ECHO"), &["--prune"]).await.success();
+    cluster.onrush(0, &["host", "grant", "pay.test", "-n", "default"]).await.success();
+
+    let successor = cluster.join("n2").await;
+    cluster.onrush(successor, &["node", "drain", "n1"]).await.success();
+    cluster.members[0].kill().await;
+    cluster.onrush(successor, &["node", "remove", "n1"]).await.success();
+
+    cluster.onrush(successor, &["rollback", "--app", "shop"]).await.success();
+    assert!(cluster.onrush(successor, &["invoke", "billing"]).await.success().contains("Hello"));
+    assert!(cluster.onrush(successor, &["host", "list"]).await.success().contains("pay.test"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_restored_cluster_has_the_grants_and_the_code_of_earlier_releases() {
     let original = Cluster::start(EXE, 1).await;
     up(&original, &shop(1, &billed_by("billing")), &[]).await.success();
