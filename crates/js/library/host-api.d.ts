@@ -70,7 +70,7 @@ export interface Host {
   // url.rs
   parseUrl(input: string, base: string | undefined): UrlParts | undefined;
   /** Applies the setter of a part other than `href` and `origin`. */
-  updateUrl(href: string, part: string, value: string): UrlParts;
+  updateUrl(href: string, part: string, value: string): UrlParts | undefined;
 
   // compression.rs. Both functions throw a TypeError for bad input.
   newCodec(format: string, compresses: boolean): (bytes: Uint8Array, isLast: boolean) => Bytes;

@@ -17,6 +17,13 @@ export default suite({
     equal(url.port, "1");
   },
 
+  "an ASCII host need not be valid Punycode"() {
+    const url = new URL("/XN--q0q--", "https://XN--a.test");
+    url.searchParams.set("b", "xn--");
+    equal([url.origin, url.href], ["https://xn--a.test", "https://xn--a.test/XN--q0q--?b=xn--"]);
+    equal(URL.canParse("https://xn--a.é"), false);
+  },
+
   "the URL and its parameters follow each other"() {
     const url = new URL("http://h/?a=1");
     const params = url.searchParams;

@@ -1,8 +1,8 @@
 // URL of the URL Standard. The engine parses, and this class keeps the parts.
 // biome-ignore-all lint/complexity/noArguments: Web IDL tells a missing argument from `undefined`.
 
-import { host } from "../../host.js";
 import { defineInterface, requireArguments } from "../idl.js";
+import { parseUrl, updateUrl } from "./parser.js";
 import { HASH, HOST, HOSTNAME, HREF, ORIGIN, PASSWORD, PATHNAME, PORT, PROTOCOL, SEARCH, USERNAME } from "./parts.js";
 import { bindSearchParams, pairsOf, URLSearchParams } from "./search-params.js";
 import { serializeUrlencoded } from "./urlencoded.js";
@@ -32,7 +32,7 @@ export class URL {
    */
   static canParse(url, base = undefined) {
     requireArguments(arguments.length, 1, "URL.canParse");
-    return host.parseUrl(`${url}`, toBase(base)) !== undefined;
+    return parseUrl(`${url}`, toBase(base)) !== undefined;
   }
 
   /**
@@ -41,7 +41,7 @@ export class URL {
    */
   static parse(url, base = undefined) {
     requireArguments(arguments.length, 1, "URL.parse");
-    const parts = host.parseUrl(`${url}`, toBase(base));
+    const parts = parseUrl(`${url}`, toBase(base));
     return parts ? new URL(parts[HREF]) : null;
   }
 
@@ -149,7 +149,8 @@ export class URL {
 
   #currentParts() {
     if (this.#changedParams) {
-      this.#parts = host.updateUrl(this.#parts[HREF], "search", serializeUrlencoded(pairsOf(this.#changedParams)));
+      const search = serializeUrlencoded(pairsOf(this.#changedParams));
+      this.#parts = updateUrl(this.#parts[HREF], "search", search) ?? this.#parts;
       this.#changedParams = undefined;
     }
     return this.#parts;
@@ -161,7 +162,7 @@ export class URL {
    */
   #update(part, value) {
     const text = `${value}`;
-    this.#parts = host.updateUrl(this.#currentParts()[HREF], part, text) ?? this.#parts;
+    this.#parts = updateUrl(this.#currentParts()[HREF], part, text) ?? this.#parts;
   }
 
   #resetParams() {
@@ -180,9 +181,9 @@ defineInterface(URL);
  * @param {string | undefined} base
  */
 export function parseOrThrow(url, base) {
-  const parts = host.parseUrl(url, base);
+  const parts = parseUrl(url, base);
   if (parts) return parts;
-  const detail = base === undefined ? ": expected an absolute URL, such as https://host/path" : ` with base "${base}"`;
+  const detail = base === undefined ? ": expected an absolute URL with a valid host" : ` with base "${base}"`;
   // Packages recognize the error by Node's code, or by the first two words.
   throw Object.assign(new TypeError(`Invalid URL "${url}"${detail}`), { code: "ERR_INVALID_URL" });
 }
