@@ -24,6 +24,13 @@ pub(crate) struct WaitEstimate {
 }
 
 impl WaitEstimate {
+    /// Whether the call would wait for a permit, and might then have too little of `time_left` to finish. That is
+    /// assumed until a call of the function has ended.
+    pub(crate) fn may_time_out(&self, time_left: Duration) -> bool {
+        let needed = self.expected_wait().saturating_add(self.residence_time.saturating_mul(2));
+        !self.is_permit_free && (self.residence_time.is_zero() || needed >= time_left)
+    }
+
     /// The longer of the waits for a slot and for a permit.
     pub(crate) fn expected_wait(&self) -> Duration {
         let calls = to_factor(self.calls_ahead + 1);

@@ -580,3 +580,18 @@ fn a_synchronous_call_does_not_wait_for_an_asynchronous_one_that_computes() {
     node.enqueue(&function, 2).unwrap();
     assert_eq!(node.start_on_spare_slot(&function), Some(2));
 }
+
+#[test]
+fn an_asynchronous_call_waits_for_a_permit_only_if_it_can_still_finish() {
+    // The deadline is in a minute.
+    for (seconds_per_call, is_queued) in [(None, false), (Some(25), false), (Some(1), true)] {
+        let mut node = TestQueue::new(LIMITS);
+        let function = node.function("a", "f", MS);
+        let background = function.background();
+        seconds_per_call.inspect(|seconds| background.residence_time.add(Duration::from_secs(*seconds)));
+        background.set_concurrency_cap(1);
+        node.enqueue(background, 1).unwrap();
+        assert_eq!(node.start_next(), Some(1));
+        assert_eq!(node.enqueue(background, 2).is_ok(), is_queued, "{seconds_per_call:?}");
+    }
+}
