@@ -41,9 +41,12 @@ pub(crate) fn next_failure(
     let to_millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     let count = record.failure.as_ref().map_or(0, |failure| failure.count).saturating_add(1);
     let doubled_ms = to_millis(config.backoff).saturating_mul(2_u64.saturating_pow(count - 1)).min(MAX_BACKOFF_MS);
-    // A certificate that is about to expire gets several more tries.
-    let left_ms = record.issued.as_ref().and_then(|issued| issued.not_after_ms.checked_sub(now_ms));
-    let backoff_ms = left_ms.map_or(doubled_ms, |left_ms| doubled_ms.min((left_ms / 4).max(1_000)));
+    // A certificate that is about to expire gets several more tries. They must not lengthen the waits after its expiry.
+    let longest_ms = record.issued.as_ref().map_or(u64::MAX, |issued| match issued.not_after_ms.checked_sub(now_ms) {
+        Some(left_ms) => (left_ms / 4).max(1_000),
+        None => (now_ms - issued.not_after_ms).max(to_millis(config.backoff)),
+    });
+    let backoff_ms = doubled_ms.min(longest_ms);
 
     let wait_ms = backoff_ms.max(to_millis(retry_after).min(MAX_RETRY_AFTER_MS));
     let why = why.chars().filter(|letter| !letter.is_control()).take(MAX_REASON_CHARS).collect();
@@ -103,5 +106,18 @@ mod tests {
 
         let expiring = next_failure(&valid_from_1000_to_91000(), &config(), "no", Duration::ZERO, 71_000);
         assert_eq!(expiring.retry_ms, 76_000);
+    }
+
+    #[test]
+    fn after_the_expiry_the_backoff_starts_again() {
+        let mut record = valid_from_1000_to_91000();
+        let mut now_ms = 61_000;
+        let mut waits = Vec::new();
+        while waits.len() < 4 {
+            let failure = next_failure(&record, &config(), "no", Duration::ZERO, now_ms);
+            waits.extend((now_ms > 91_000).then_some((failure.retry_ms - now_ms) / 60_000));
+            now_ms = record.failure.insert(failure).retry_ms;
+        }
+        assert_eq!(waits, [1, 1, 2, 4], "in minutes");
     }
 }
