@@ -122,6 +122,11 @@ impl Function {
         }
     }
 
+    /// Whether it has aliases or published versions, which no release of an application records.
+    pub fn is_published(&self) -> bool {
+        !self.releases.is_empty() || !self.aliases.is_empty()
+    }
+
     /// All versions that calls with this qualifier can get; empty if there is no such version or alias.
     pub fn reachable(&self, qualifier: &Qualifier) -> Vec<&Arc<FunctionVersion>> {
         match qualifier {

@@ -134,6 +134,33 @@ async fn a_rollback_undoes_a_hotfix_and_prune_spares_published_versions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_rollback_keeps_an_added_function_with_published_versions() {
+    let cluster = Cluster::start(EXE, 1).await;
+    up(&cluster, &shop(1, ""), &[]).await.success();
+    up(&cluster, &shop(2, "[function.pay]\n[function.mail]"), &[]).await.success();
+    cluster.onrush(0, &["publish", "pay"]).await.success();
+    cluster.onrush(0, &["rollback", "--app", "shop"]).await.success();
+    assert_eq!(live(&cluster, 0).await, "pay=2 web=1");
+    assert!(cluster.onrush(0, &["invoke", "pay@1"]).await.success().contains("Hello"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_release_names_what_it_takes_from_others() {
+    let cluster = Cluster::start(EXE, 1).await;
+    up(&cluster, &shop(1, &billed_by("billing")), &[]).await.success();
+    up(&cluster, "app = 'blog'\n[function.blog]\nsource = HELLO\ncalls = ['billing']", &[]).await.success();
+    let pruned = up(&cluster, &shop(2, ""), &["--prune", "--dry-run"]).await;
+    assert!(pruned.stderr.contains("it still needs billing.default"), "{pruned:?}");
+
+    let staging = shop(2, "[[route]]\nhost = 'pay.test'\npath = '/cart'\nfunction = 'web'");
+    let shared = up(&cluster, &staging, &["-n", "staging", "--dry-run"]).await;
+    assert!(shared.code == 0 && shared.stderr.contains("which namespace default serves"), "{shared:?}");
+    cluster.onrush(0, &["host", "grant", "pay.test", "-n", "default"]).await.success();
+    let granted = up(&cluster, &staging, &["-n", "staging"]).await;
+    assert!(granted.code == 1 && granted.stderr.contains("is granted to namespace default"), "{granted:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn concurrent_releases_never_mix() {
     let cluster = Cluster::start(EXE, 1).await;
     let releases = (1..=4).map(async |release| {

@@ -11,7 +11,7 @@ use onrush_filters::check_route;
 use onrush_types::{Code, FunctionName, Label, RequestId, Revision, RouteName, WorkflowName};
 
 pub(crate) use self::changes::ReleaseChange;
-use self::safeguards::{previous_release, refuse_pruning_of_published, warn_of_missing_targets, warn_of_owners};
+use self::safeguards::{previous_release, refuse_hosts_of_others, refuse_pruning_of_published, warn_of_effects};
 use super::{DeployRequest, Deployed, Progress, SetRouteOutcome};
 use crate::{
     Api, ApiError, Operation,
@@ -142,8 +142,7 @@ impl Api {
         }
         let checked = self.check_plan(&plan, options.request).await?;
         if options.is_dry_run {
-            warn_of_missing_targets(&checked.after, &plan, &progress);
-            warn_of_owners(&checked.before, &plan, &progress);
+            warn_of_effects(&checked.before, &checked.after, &plan, &progress);
             return Ok(checked.into_released(&plan));
         }
 
@@ -175,6 +174,7 @@ impl Api {
         match self.preview_plan(before, &expected, request) {
             Ok(preview) => {
                 problems.extend(refuse_pruning_of_published(&preview.before, &preview.after, plan));
+                problems.extend(refuse_hosts_of_others(&preview.before, plan));
                 if problems.is_empty() {
                     return Ok(preview);
                 }
@@ -219,8 +219,7 @@ impl Api {
         }
         progress.report("committing", "");
         let (revision, _) = self.commit(request, Command::ApplyRelease(Box::new(plan.clone()))).await?;
-        warn_of_missing_targets(&preview.after, &plan, &progress);
-        warn_of_owners(&preview.before, &plan, &progress);
+        warn_of_effects(&preview.before, &preview.after, &plan, &progress);
         progress.report("preparing", "on all nodes; the versions before serve until then");
         let mut released = Released { revision, ..preview.into_released(&plan) };
         let current = self.catalog(false).await?;

@@ -1,5 +1,7 @@
 //! What a rollback restores, and the refusals and warnings of a release beyond those of the catalog.
 
+use std::collections::BTreeSet;
+
 use onrush_catalog::{App, Catalog, ReleasePlan};
 use onrush_types::{Code, FunctionName, Label};
 
@@ -23,7 +25,7 @@ pub(super) fn previous_release(catalog: &Catalog, app: &App) -> Option<u64> {
 
 /// A rollback could not restore aliases and published versions.
 pub(super) fn refuse_pruning_of_published(before: &Catalog, after: &Catalog, plan: &ReleasePlan) -> Vec<ApiError> {
-    let published = before.functions.values().filter(|it| !it.releases.is_empty() || !it.aliases.is_empty());
+    let published = before.functions.values().filter(|function| function.is_published());
     let removed = published.map(|function| &function.name).filter(|name| !after.functions.contains_key(*name));
     let refuse = |name| {
         let why = format!(
@@ -35,8 +37,62 @@ pub(super) fn refuse_pruning_of_published(before: &Catalog, after: &Catalog, pla
     removed.filter(|_| plan.prune).map(refuse).collect()
 }
 
+/// The routes that a release adds or moves to a host, each with that host.
+fn routes_on_new_hosts<'a>(
+    before: &'a Catalog,
+    plan: &'a ReleasePlan,
+) -> impl Iterator<Item = (&'a Label, &'a String)> {
+    let with_hosts =
+        plan.content.bindings.routes.iter().filter_map(|(name, route)| Some((name, route.spec.host.as_ref()?)));
+    with_hosts.filter(|(_, host)| before.routes_in(&plan.namespace).all(|own| own.spec.host.as_ref() != Some(*host)))
+}
+
+/// An environment whose `hosts` lacks an entry would take requests of another one. The catalog refuses this only if
+/// the token is limited to its namespace.
+pub(super) fn refuse_hosts_of_others(before: &Catalog, plan: &ReleasePlan) -> Vec<ApiError> {
+    let refuse = |(name, host): (&Label, &String)| {
+        let owner = before.hosts.get(host).filter(|owner| **owner != plan.namespace)?;
+        let why = format!(
+            "route \"{name}\": {host} is granted to namespace {owner}. Replace it in `hosts` of the manifest's \
+             environment, or run `onrush host revoke {host}`"
+        );
+        Some(ApiError::new(Code::Conflict, why))
+    };
+    routes_on_new_hosts(before, plan).filter_map(refuse).collect()
+}
+
+/// Reports what a release does that its author may not expect.
+pub(super) fn warn_of_effects(before: &Catalog, after: &Catalog, plan: &ReleasePlan, progress: &Progress) {
+    warn_of_missing_targets(after, plan, progress);
+    warn_of_owners(before, plan, progress);
+    warn_of_shared_hosts(before, plan, progress);
+    warn_of_dependants(before, after, plan, progress);
+}
+
+fn warn_of_shared_hosts(before: &Catalog, plan: &ReleasePlan, progress: &Progress) {
+    for (name, host) in routes_on_new_hosts(before, plan) {
+        let Some(other) = before.routes.values().find(|other| other.spec.host.as_ref() == Some(host)) else { continue };
+        let why = format!("route \"{name}\" takes requests of {host}, which namespace {} serves", other.name.namespace);
+        progress.report(WARNING_STEP, why);
+    }
+}
+
+/// Names the functions outside of the release that still send work to one that it removes.
+fn warn_of_dependants(before: &Catalog, after: &Catalog, plan: &ReleasePlan, progress: &Progress) {
+    let is_removed = |name: &FunctionName| before.functions.contains_key(name) && !after.functions.contains_key(name);
+    for function in after.functions_in(&plan.namespace) {
+        let spec = &function.latest.spec;
+        let calls = spec.calls.iter().filter(|_| !plan.content.functions.contains_key(&function.name.name));
+        let targets = calls.chain(&spec.async_policy.on_success).chain(&spec.async_policy.on_failure);
+        let targets = targets.filter_map(|name| Some(FunctionName::new(plan.namespace.clone(), name.parse().ok()?)));
+        for target in targets.filter(is_removed).collect::<BTreeSet<_>>() {
+            progress.of_function(&function.name).report(WARNING_STEP, format!("it still needs {target}"));
+        }
+    }
+}
+
 /// Names the functions of an application that change without a release of it.
-pub(super) fn warn_of_owners(before: &Catalog, plan: &ReleasePlan, progress: &Progress) {
+fn warn_of_owners(before: &Catalog, plan: &ReleasePlan, progress: &Progress) {
     for app in before.apps_in(&plan.namespace).filter(|_| plan.app.is_none()) {
         let Some(newest) = app.releases.last() else { continue };
         for name in plan.content.functions.keys().filter(|name| newest.functions.contains_key(*name)) {
@@ -47,7 +103,7 @@ pub(super) fn warn_of_owners(before: &Catalog, plan: &ReleasePlan, progress: &Pr
 }
 
 /// A listed function or workflow that does not exist is not an error, because another manifest may add it.
-pub(super) fn warn_of_missing_targets(after: &Catalog, plan: &ReleasePlan, progress: &Progress) {
+fn warn_of_missing_targets(after: &Catalog, plan: &ReleasePlan, progress: &Progress) {
     let in_namespace = |name: Label| FunctionName::new(plan.namespace.clone(), name);
     for (name, spec) in &plan.content.functions {
         let callees = spec.calls.iter().filter_map(|callee| callee.parse().ok()).map(in_namespace);

@@ -209,8 +209,9 @@ impl<'a> ReleaseDraft<'a> {
     fn remove_resources(&mut self, removed: &BTreeSet<Resource>) {
         for Resource { kind, name } in removed {
             let function = self.function_name(name);
-            // A route that was set by hand must not stand in the way of a rollback.
-            let is_kept = !self.plan.prune && self.catalog.routes_to(&function).next().is_some();
+            // What was added by hand must neither stand in the way of a rollback nor be lost by it.
+            let is_published = self.catalog.functions.get(&function).is_some_and(|known| known.is_published());
+            let is_kept = !self.plan.prune && (is_published || self.catalog.routes_to(&function).next().is_some());
             let outcome = match kind {
                 ResourceKind::Function if !is_kept => self.catalog.remove_function(&function, false),
                 ResourceKind::Workflow => {
