@@ -101,8 +101,10 @@ pub(super) fn context(command: &ContextCommand, format: OutputFormat) -> Result<
 fn print_current(format: OutputFormat, contexts: &Contexts) -> Result<(), CliError> {
     let name = contexts.current_name();
     let SavedContext { api, namespace, .. } = contexts.find(name)?;
-    if std::env::var_os("ONRUSH_API").is_some_and(|api| !api.is_empty()) {
-        output::print_note("warning: ONRUSH_API is set, and overrides the context");
+    for variable in ["ONRUSH_API", "ONRUSH_TOKEN", "ONRUSH_CA"] {
+        if std::env::var_os(variable).is_some_and(|value| !value.is_empty()) {
+            output::print_note(format_args!("warning: {variable} is set, and overrides the context"));
+        }
     }
     match format {
         OutputFormat::Json => {
