@@ -32,6 +32,10 @@ pub struct Config {
     /// Offloading a call costs as much as a tiny function itself.
     #[serde(with = "humantime_serde")]
     pub quick: Duration,
+    /// Interval at which an asynchronous call offers its core to other threads, unless its function is `quick`. `0s`:
+    /// never; synchronous calls then sometimes wait for the kernel's next timer tick.
+    #[serde(with = "humantime_serde")]
+    pub async_yield: Duration,
     /// Total compute time, without quick calls, after which a version is
     /// [recompiled](docs/internals/adr/0024-second-compilation-without-epochs.md) to code that is up to a tenth faster.
     /// Does not apply to functions with `reuse` or `streaming`, to WASI 0.3, or to CGI programs. `0s`: never.
@@ -148,6 +152,7 @@ impl Default for Config {
             function_share: 90,
             tick: Duration::from_millis(5),
             quick: Duration::from_micros(500),
+            async_yield: Duration::from_micros(500),
             tier_up: Duration::from_secs(2),
             max_uninterrupted: Duration::from_millis(200),
             memory_total: 0,

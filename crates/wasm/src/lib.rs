@@ -33,6 +33,7 @@ mod streamed_reply; // a body whose guest still runs
 mod tiering; // tier-up: compute-heavy functions are compiled a second time; unsafe
 mod version; // implements `Prepared`
 mod wasi_drafts; // wasi:config and wasi:logging
+mod yield_timer; // asynchronous calls offer their core to other threads; unsafe
 
 pub use onrush_egress::IpNetwork;
 

@@ -30,6 +30,7 @@ use crate::{
     prewarm::CallInterval,
     streamed_reply::{AbortOnDrop, ReplyState, StreamedBody},
     tiering::{OptimizedCode, TierState, TierUp},
+    yield_timer::YieldingGuest,
 };
 
 /// See [`Prepared`].
@@ -65,6 +66,8 @@ struct CallJob {
     optimized: Option<Arc<OptimizedCode>>,
     /// Whether the call starts on the thread that writes the reply.
     is_quick: bool,
+    /// How often its thread offers the core to others; zero for never.
+    yield_interval: Duration,
 }
 
 /// The request for the guest, and where its reply goes.
@@ -92,7 +95,10 @@ impl Prepared for WasmVersion {
         // A quick call has not waited since it arrived.
         let state = ReplyState::new(if is_quick { arrived } else { Instant::now() });
         let driver = self.new_driver(&call, caller, state.clone());
-        let job = CallJob { id: call.id, request: with_authority(call.request), driver, permit, optimized, is_quick };
+        let is_yielding = !is_quick && call.is_background();
+        let yield_interval = if is_yielding { self.template.config.async_yield } else { Duration::ZERO };
+        let request = with_authority(call.request);
+        let job = CallJob { id: call.id, request, driver, permit, optimized, is_quick, yield_interval };
         let task = self.offload.start_call(|| version.run(job), is_quick, self.guest_handles.get(priority)).await;
         if task.is_none() {
             self.offload.yield_if_tiny().await;
@@ -142,7 +148,7 @@ impl WasmVersion {
 
     /// Runs one call. The task may be aborted at any point, and then drops everything that it holds.
     async fn run(self: Arc<Self>, job: CallJob) {
-        let CallJob { id, request, mut driver, permit, optimized, is_quick } = job;
+        let CallJob { id, request, mut driver, permit, optimized, is_quick, yield_interval } = job;
         let (mut permit, interruptible) = self.make_interruptible(permit, optimized.as_deref(), &driver);
         let concurrency_permit = match self.wait_for_start(&mut *permit).await {
             Ok(concurrency_permit) => concurrency_permit,
@@ -151,7 +157,7 @@ impl WasmVersion {
         let call = GuestCall { id, deadline: driver.deadline, request, reply: driver.reply.clone() };
         let mut instance = None;
         let end = {
-            let guest = self.serve(&mut instance, optimized.as_deref(), call);
+            let guest = YieldingGuest::new(self.serve(&mut instance, optimized.as_deref(), call), yield_interval);
             driver.run(pin!(InterruptibleGuest::new(guest, interruptible.clone())), &mut *permit).await
         };
         if interruptible.as_ref().is_some_and(|call| call.has_lost_slot()) {

@@ -121,6 +121,11 @@ impl Ranges<'_> {
         self.between("router.sampled-large", router.sampled_large, 0..=7);
         self.between("router.ejection-percent", router.ejection_percent, 0..=100);
         self.between("wasm.function-share", wasm.function_share, 1..=100);
+        // With less, the thread would only handle its signals.
+        let yield_range = Duration::from_micros(100)..=Duration::from_secs(1);
+        if !wasm.async_yield.is_zero() && !yield_range.contains(&wasm.async_yield) {
+            self.add("wasm.async-yield", "must be 0s, or between 100us and 1s");
+        }
         self.between("wasm.table-elements", wasm.table_elements, 1..=u32::MAX as usize);
         self.above_zero("wasm.core-instances", wasm.core_instances);
         self.above_zero("wasm.handles", wasm.handles);

@@ -75,6 +75,7 @@ fn each_component_names_its_own_key() {
         "api.allowed-hosts = ['localhost:7070']",
         "api.allowed-origins = ['localhost']",
         "node.guest-niceness = 20",
+        "wasm.async-yield = \"1us\"",
     ] {
         let (table, key) = line.split_once(" = ").unwrap().0.rsplit_once('.').unwrap();
         let reported = invalid_settings(file(&format!("[tune]\n{line}")).merge(valid()));
