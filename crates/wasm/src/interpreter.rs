@@ -99,6 +99,7 @@ impl Interpreter {
         .map_err(invalid_interpreter)?;
 
         let code = self.runtime.compiler.load_module(module).await?;
+        map_pages(code.text());
         let mut linker = component_linker(code.engine(), World::P2).map_err(invalid_interpreter)?;
         linker.root().module(CODE_IMPORT, &code).map_err(invalid_interpreter)?;
         Ok(Arc::new(LoadedInterpreter { digest, split, code, linker, base_image: OnceCell::new() }))
@@ -152,6 +153,13 @@ impl Interpreter {
     fn snapshot_limits(&self, memory: u64) -> SnapshotLimits {
         let config = Arc::clone(&self.runtime.config);
         SnapshotLimits { memory, config, budget: Arc::clone(&self.runtime.memory_budget) }
+    }
+}
+
+/// Reads each page of mapped code, whose page faults would otherwise take a quarter of the first call.
+fn map_pages(code: &[u8]) {
+    for byte in code.iter().step_by(rustix::param::page_size()) {
+        std::hint::black_box(*byte);
     }
 }
 
