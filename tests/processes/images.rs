@@ -80,6 +80,14 @@ async fn run_script(cluster: &Cluster, name: &str, script: &str) -> String {
     cluster.http.post(url).body(script.to_owned()).send().await.unwrap().text().await.unwrap()
 }
 
+/// The state of a process of this machine with this command line, such as `T` for a stopped one.
+fn process_state(command: &[&str]) -> Option<char> {
+    let line = format!("{}\0", command.join("\0"));
+    let mut folders = fs::read_dir("/proc").unwrap().flatten().map(|process| process.path());
+    let folder = folders.find(|folder| fs::read_to_string(folder.join("cmdline")).is_ok_and(|own| own == line))?;
+    fs::read_to_string(folder.join("stat")).ok()?.rsplit_once(") ")?.1.chars().next()
+}
+
 /// The number of unpacked layers or trees of a node.
 fn count_unpacked(cluster: &Cluster, node: usize, prefix: &str) -> usize {
     let entries = fs::read_dir(cluster.members[node].dir().join("programs")).unwrap().flatten();
@@ -122,9 +130,7 @@ async fn an_image_runs_with_its_own_settings_in_a_small_writable_root() {
     let seconds = format!("1000.{}", std::process::id());
     run_script(&cluster, "site", &format!("setsid sleep {seconds} >/dev/null 2>&1 &")).await;
     let is_running = async |expected: bool| {
-        let processes = fs::read_dir("/proc").unwrap().flatten();
-        let mut lines = processes.filter_map(|process| fs::read_to_string(process.path().join("cmdline")).ok());
-        (lines.any(|line| line == format!("sleep\0{seconds}\0")) == expected).then_some(()).ok_or_else(String::new)
+        (process_state(&["sleep", &seconds]).is_some() == expected).then_some(()).ok_or_else(String::new)
     };
     wait::until("the background process", TIMEOUT, async || is_running(true).await).await;
     cluster.members[0].kill().await;

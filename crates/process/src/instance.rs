@@ -31,6 +31,8 @@ use crate::{
 
 const HTTP_HINT: &str = "an HTTP server is deployed with `--http`, or with `http = true` in the manifest";
 
+const SLOW_START_HINT: &str = "if it only needs more time, raise `init-timeout` in the nodes' `[tune.process]`";
+
 /// Begins the reason of a process that has ended; its exit status follows.
 pub(crate) const PROCESS_ENDED: &str = "the process ended: ";
 
@@ -245,25 +247,25 @@ impl ProcessInstance {
             (Some(check), _) => check.missing.lock().clone(),
             (None, []) => {
                 return Err(format!(
-                    "it did not ask for a call (GET .../runtime/invocation/next) within {limit:?}; {HTTP_HINT}"
+                    "it did not ask for a call (GET .../runtime/invocation/next) within {limit:?}; {HTTP_HINT}; \
+                     {SLOW_START_HINT}"
                 ));
             }
             (None, silent) => format!("its extensions {silent:?} did not ask for an event"),
         };
-        Err(format!("{missing} within {limit:?}{}", self.describe_other_port(node_ports).await))
+        let hint = self.describe_other_port(node_ports).await;
+        Err(format!("{missing} within {limit:?}; {}", hint.as_deref().unwrap_or(SLOW_START_HINT)))
     }
 
     /// A hint if a server in a sandbox has a fixed port instead of the expected one.
-    async fn describe_other_port(&self, node_ports: &[u16]) -> String {
+    async fn describe_other_port(&self, node_ports: &[u16]) -> Option<String> {
         let is_confined = matches!(self.template.sandbox, Sandbox::Confined(_));
-        let (Some(server), Some(pid), true) = (&self.http_port, self.program.pid(), is_confined) else {
-            return String::new();
-        };
+        let (Some(server), Some(pid), true) = (&self.http_port, self.program.pid(), is_confined) else { return None };
         let open = tokio::task::spawn_blocking(move || open_ports(pid)).await.unwrap_or_default();
         let other = open.iter().find(|port| !node_ports.contains(port)).filter(|_| !open.contains(&server.number()));
         let advice =
             if self.template.spec.is_image() { "check `port`" } else { "read the port from the variable PORT" };
-        other.map(|port| format!("; it listens on port {port}: {advice}")).unwrap_or_default()
+        other.map(|port| format!("it listens on port {port}: {advice}"))
     }
 
     /// Saves later starts of an image the search for its port, and says so if the port was a guess.
@@ -314,14 +316,15 @@ impl ProcessInstance {
     }
 
     /// Stops all processes of the program until [`ProcessInstance::resume`]. A pre-fork server keeps running: after a
-    /// pause, its master would kill the workers for having missed their heartbeats.
+    /// pause, its master would kill the workers for having missed their heartbeats. So does the init process of a
+    /// sandbox, which has to end the sandbox if the node is killed.
     pub(crate) fn freeze(&self) {
         let tree = self.read_tree();
         if tree.has_workers() {
             return;
         }
 
-        let running = tree.pids().filter(|pid| is_alive(*pid));
+        let running = tree.pids().filter(|pid| Some(*pid) != self.program.init_pid() && is_alive(*pid));
         let pids: Vec<_> = running.filter(|pid| kill_process(*pid, Signal::STOP).is_ok()).collect();
         if !pids.is_empty() {
             *self.frozen.lock() = Some(FrozenTree { pids, _counted: FrozenProcess::new() });

@@ -6,7 +6,9 @@ use onrush_image::fake::{FakeLayer, saved_image};
 use onrush_tests::{Cluster, cluster::TIMEOUT, process, wait};
 use rustix::process::Signal;
 
-use crate::{EXE, ISOLATED, base_layer, count_unpacked, deploy_archive, digest_of, get, page_layer, web_server};
+use crate::{
+    EXE, ISOLATED, base_layer, count_unpacked, deploy_archive, digest_of, get, page_layer, process_state, web_server,
+};
 
 const SCRIPT: &str = "export default { fetch: () => new Response('script') }";
 
@@ -30,6 +32,33 @@ async fn stop_and_start(cluster: &mut Cluster, meanwhile: impl FnOnce(&Path)) {
     assert_eq!(node.running().ended(TIMEOUT).await, 0);
     meanwhile(node.dir());
     cluster.restart(0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_frozen_image_resumes_and_ends_with_its_node() {
+    let Some(base) = base_layer().await else { return };
+    let settings = format!("{ISOLATED}[tune.process]\nidle-timeout = \"100ms\"\nfree-memory-percent = 0\n");
+    let mut cluster = Cluster::start_with(EXE, 1, &settings).await;
+    // Unique, to find the process by.
+    let realm = format!("frozen-{}", std::process::id());
+    let command = ["httpd", "-f", "-p", "80", "-r", &realm];
+    let server = serde_json::json!({ "Cmd": command, "WorkingDir": "/www" });
+    deploy_archive(&cluster, "site", &saved_image(&server, &[base, page_layer("one")]), &[]).await.success();
+    let has_state = async |expected: Option<char>| {
+        let state = process_state(&command);
+        if state == expected { Ok(()) } else { Err(format!("{state:?}")) }
+    };
+
+    for signal in [Signal::KILL, Signal::TERM] {
+        for _ in 0..2 {
+            expect_reply(&cluster, 0, "site", "one").await;
+            wait::until("the server to freeze", TIMEOUT, async || has_state(Some('T')).await).await;
+        }
+        cluster.members[0].running().signal(signal);
+        wait::until("its end with the node", TIMEOUT, async || has_state(None).await).await;
+        cluster.members[0].kill().await;
+        cluster.restart(0).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -227,7 +227,8 @@ fn serve_connections(mut child: Child, control: &UnixStream) -> io::Result<ExitC
     let program_end = pidfd_open(pid, PidfdFlags::empty())?;
     let is_first = getpid().is_init();
     if is_first {
-        // The change of the user has cleared it.
+        // The change of the user has cleared it. Bubblewrap may not signal another user of the host, so on a node that
+        // runs as root only the end of the control socket ends the sandbox.
         set_parent_process_death_signal(Some(Signal::KILL))?;
     }
 

@@ -214,6 +214,14 @@ impl ProgramHandle {
         self.pid
     }
 
+    /// The init process, if it has stayed with the program.
+    pub const fn init_pid(&self) -> Option<Pid> {
+        match self.port_access {
+            PortAccess::Init(_) => self.pid,
+            PortAccess::Host | PortAccess::Unavailable => None,
+        }
+    }
+
     /// Asks the program to end (`SIGTERM`).
     pub async fn terminate(&self) {
         match (&self.port_access, self.pid) {
