@@ -106,7 +106,7 @@ impl Default for Config {
             body_min_rate: 240,
             refusal_memory: Duration::from_millis(5),
             refusals_per_core: 3_000,
-            refusal_share: 4,
+            refusal_share: 2,
             refusal_delay: Duration::from_secs(1),
             retry_loop_delay: Duration::from_secs(5),
             held_refusals: 8_192,

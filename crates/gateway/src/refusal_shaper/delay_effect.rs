@@ -22,12 +22,16 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 /// The rate without delays may be higher by this factor, since arrivals vary.
 const TOLERANCE: u32 = 2;
 
+/// Unused refusals are saved up to the limit of this many windows. After a short stall of the network or the node, the
+/// calls of several windows arrive together, which must not look like a closed loop.
+const SAVED_WINDOWS: u32 = 2;
+
 #[derive(Debug, Clone, Copy)]
 enum Mode {
     /// Refusals are delayed. `since`: from when on all delays were at their maximum.
     Delaying { since: Instant, refusals: u32 },
-    /// Refusals are answered at once, up to `limit` per window.
-    Suspended { limit: u32 },
+    /// Refusals are answered immediately while they have `credit`. Each window adds `limit`.
+    Suspended { limit: u32, credit: u32 },
 }
 
 /// Whether refusals are delayed at the moment.
@@ -59,7 +63,7 @@ impl DelayEffect {
     pub(super) fn apply(&mut self, delay: Duration, now: Instant) -> Duration {
         self.refusals = self.refusals.saturating_add(1);
         match self.mode {
-            Mode::Suspended { limit } if self.refusals <= limit => return Duration::ZERO,
+            Mode::Suspended { credit, .. } if self.refusals <= credit => return Duration::ZERO,
             Mode::Suspended { .. } => {
                 self.mode = Mode::Delaying { since: now + RETRY_INTERVAL, refusals: 0 };
                 self.max_delay = self.closed_loop_delay;
@@ -95,10 +99,14 @@ impl DelayEffect {
                 let measured = now - (*since + self.max_delay);
                 if measured >= SETTLING_TIME {
                     let windows = u32::try_from(measured.as_millis() / WINDOW.as_millis()).unwrap_or(u32::MAX);
-                    self.mode = Mode::Suspended { limit: (*total / windows.max(1)).saturating_mul(TOLERANCE) };
+                    let limit = (*total / windows.max(1)).saturating_mul(TOLERANCE);
+                    self.mode = Mode::Suspended { limit, credit: limit };
                 }
             }
-            Mode::Suspended { .. } => {}
+            Mode::Suspended { limit, credit } => {
+                let unused = credit.saturating_sub(refusals);
+                *credit = unused.saturating_add(*limit).min(limit.saturating_mul(SAVED_WINDOWS));
+            }
         }
     }
 }
@@ -131,12 +139,23 @@ mod tests {
     }
 
     #[test]
+    fn a_short_stall_does_not_look_like_a_closed_loop() {
+        let mut now = Instant::now();
+        let mut effect = DelayEffect::new(MAX_DELAY, 5 * MAX_DELAY, now);
+        delayed_windows(&mut effect, &mut now, 30, 400);
+        for per_window in [10, 1_200, 400, 400] {
+            assert_eq!(delayed_windows(&mut effect, &mut now, 1, per_window), 0);
+        }
+        assert_eq!(effect.max_delay(), MAX_DELAY);
+    }
+
+    #[test]
     fn delays_resume_within_a_window_when_clients_retry_at_once() {
         let mut now = Instant::now();
         let mut effect = DelayEffect::new(MAX_DELAY, MAX_DELAY, now);
         delayed_windows(&mut effect, &mut now, 20, 400);
         let answered_at_once = (0..10_000).filter(|_| effect.apply(MAX_DELAY, now).is_zero()).count();
-        assert!((700..=1_000).contains(&answered_at_once), "{answered_at_once}");
+        assert!((1_400..=2_000).contains(&answered_at_once), "{answered_at_once}");
         now += WINDOW;
         effect.end_window(WINDOW, now);
         let delayed = delayed_windows(&mut effect, &mut now, 200, 400);
