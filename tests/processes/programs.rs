@@ -120,6 +120,9 @@ async fn a_node_that_cannot_start_a_program_is_named_and_its_calls_go_to_another
         assert!(failure["node"] == *cluster.members[1].name && failure["why"].as_str().unwrap().contains("127"));
     }
 
+    let refused = cluster.onrush(1, &["deploy", "other", "--process", package.path().to_str().unwrap()]).await;
+    assert!(refused.stderr.contains(&format!("(on node {}; other nodes", cluster.members[1].name)), "{refused:?}");
+
     let calls = join_all((0..64).map(|call| cluster.call(call % 2, "/function/shop"))).await;
     let failed: Vec<_> = calls.iter().filter(|call| !matches!(call, Ok((201, _, _)))).collect();
     assert!(failed.is_empty(), "{} failed: {:?}", failed.len(), failed.first());

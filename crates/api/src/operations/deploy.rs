@@ -16,7 +16,7 @@ use onrush_catalog::{Command, Function, FunctionVersion, Outcome, Proposal, Vers
 use onrush_runtime::{Artifact, GuestLog, PrepareError, Runtime};
 use onrush_trust::open_function_secrets;
 use onrush_types::{
-    Code, FunctionName, FunctionSpec, InvocationId, IsolationLayer, LogStream, RequestId, Revision, RuntimeKind,
+    Code, FunctionName, FunctionSpec, InvocationId, IsolationLayer, Label, LogStream, RequestId, Revision, RuntimeKind,
     VersionNumber,
 };
 use tokio::sync::mpsc;
@@ -231,7 +231,7 @@ impl Api {
         let prepared = runtime.prepare(artifact).await?;
         if is_started {
             progress.report("starting", "the program, once");
-            prepared.start_one().await.map_err(|error| log.explain(error))?;
+            prepared.start_one().await.map_err(|error| log.explain(error, self.name_among_workers()))?;
         } else {
             let output = log.output.lock().unwrap_or_else(PoisonError::into_inner);
             output.iter().for_each(|line| progress.report("printed", line.clone()));
@@ -246,6 +246,12 @@ impl Api {
     pub(super) fn is_worker(&self) -> bool {
         let status = self.parts.control.status();
         status.nodes.iter().any(|node| node.id == status.answered_by && node.roles.worker)
+    }
+
+    /// This node's name, if functions run on other nodes too.
+    fn name_among_workers(&self) -> Option<&Label> {
+        let status = self.parts.control.status();
+        status.nodes.iter().any(|node| node.id != status.answered_by && node.roles.worker).then_some(&self.parts.node)
     }
 
     pub(super) fn runtime(&self, kind: RuntimeKind) -> Result<&Arc<dyn Runtime>, ApiError> {
@@ -325,11 +331,13 @@ impl StartLog {
     /// Some languages name the cause before the stack trace.
     const FIRST_LINES: usize = 10;
 
-    fn explain(&self, error: PrepareError) -> ApiError {
+    /// `node` is where the program was started, if the cause may be something that only this node lacks.
+    fn explain(&self, error: PrepareError, node: Option<&Label>) -> ApiError {
+        let place = node.map(|node| format!(" (on node {node}; other nodes have not tried it)")).unwrap_or_default();
         let lines = self.output.lock().unwrap_or_else(PoisonError::into_inner);
         let written = lines.iter().map(|line| format!("\n  {line}")).collect::<String>();
         let written = if written.is_empty() { written } else { format!("; it wrote:{written}") };
-        ApiError::new(error.code(), format!("{error}{written}"))
+        ApiError::new(error.code(), format!("{error}{place}{written}"))
     }
 }
 
