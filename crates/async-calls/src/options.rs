@@ -95,6 +95,9 @@ fn parse_delay(text: &str) -> Result<Duration, CodedError> {
 
 fn read_text(headers: &HeaderMap, name: &HeaderName) -> Result<Option<String>, CodedError> {
     let Some(value) = headers.get(name) else { return Ok(None) };
+    if headers.get_all(name).iter().any(|other| other != value) {
+        return Err(invalid(name, "the request has several different values: send only one"));
+    }
     let text = value.to_str().ok().filter(|text| (1..=MAX_KEY_BYTES).contains(&text.len()));
     let text = text.ok_or_else(|| invalid(name, &format!("expected 1 to {MAX_KEY_BYTES} characters of ASCII")))?;
     Ok(Some(text.to_owned()))
@@ -148,6 +151,15 @@ mod tests {
         for (name, value) in [("x-onrush-delay", "soon"), ("x-onrush-delay", "1year"), ("idempotency-key", &*long)] {
             let error = CallOptions::from_headers(&headers(&[(name, value)])).unwrap_err();
             assert!(error.why.starts_with(name), "{error}");
+        }
+    }
+
+    #[test]
+    fn an_option_may_be_repeated_only_with_the_same_value() {
+        for name in ["x-onrush-key", "x-onrush-order-key", "idempotency-key", "x-onrush-delay"] {
+            assert!(CallOptions::from_headers(&headers(&[(name, "1"), (name, "1")])).is_ok(), "{name}");
+            let error = CallOptions::from_headers(&headers(&[(name, "1"), (name, "2")])).unwrap_err();
+            assert_eq!(error.why, format!("{name}: the request has several different values: send only one"));
         }
     }
 

@@ -53,6 +53,9 @@ impl FromStr for Rate {
             ))
         };
         let (count, per) = text.split_once('/').ok_or_else(form)?;
+        if count.trim().split_once('.').is_some_and(|(_, fraction)| fraction.parse::<u8>().is_ok()) {
+            return Err(RateError("invalid rate: the number must be whole, such as \"1/2s\" for 0.5/s".to_owned()));
+        }
         let count: u32 = count.trim().parse().map_err(|_| form())?;
         let count = NonZeroU32::new(count)
             .filter(|count| count.get() <= MAX_COUNT)
@@ -131,6 +134,7 @@ mod tests {
         {
             assert!(text.parse::<Rate>().is_err(), "{text}");
         }
+        assert!("2.5/s".parse::<Rate>().unwrap_err().to_string().contains("must be whole"));
     }
 
     proptest::proptest! {

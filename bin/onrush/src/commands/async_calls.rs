@@ -226,12 +226,13 @@ async fn print_backlog(context: &CommandContext, name: &str) -> Result<(), CliEr
     }
 
     output::print_line(format_args!("calls of {name} that wait or run: {}", backlog.calls))?;
-    if !backlog.keys.is_empty() {
+    let listed = backlog.keys.len();
+    if listed > 0 {
         let rows = backlog.keys.into_iter().map(|one| [one.key, one.calls.to_string()]);
         output::print_line(output::format_table(["KEY", "CALLS"], rows))?;
     }
     if backlog.more {
-        output::print_note("further keys have calls");
+        output::print_note(format_args!("further keys have calls; these are the {listed} with the most"));
     }
     Ok(())
 }
