@@ -178,7 +178,7 @@ async fn a_copy_of_a_member_is_refused_while_the_original_runs() {
     let stopped = nodes.pop().unwrap();
     let machine = cluster.machine_of(&stopped);
     cluster.kill(stopped).await;
-    cluster.copy_dir(machine, 3);
+    cluster.copy_dir(machine, 3).await;
     let original = cluster.start(machine).await.unwrap();
     let refused = cluster.start(3).await.err().expect("the copy is refused").to_string();
     assert!(refused.contains("another process runs as node 3"), "{refused}");
@@ -195,12 +195,12 @@ async fn a_member_whose_disk_was_set_back_is_refused_and_the_leader_continues() 
     let stopped = nodes.pop().unwrap();
     let machine = cluster.machine_of(&stopped);
     cluster.kill(stopped).await;
-    cluster.copy_dir(machine, 3);
+    cluster.copy_dir(machine, 3).await;
     let again = cluster.start(machine).await.unwrap();
     again.cordon(NodeId(1), true).await.unwrap();
     cluster.kill(again).await;
     cluster.wipe(machine).await;
-    cluster.copy_dir(3, machine);
+    cluster.copy_dir(3, machine).await;
     let refused = cluster.start(machine).await.err().expect("the old disk is refused").to_string();
     assert!(refused.contains("onrush node remove 3"), "{refused}");
     nodes[0].cordon(NodeId(1), false).await.unwrap();

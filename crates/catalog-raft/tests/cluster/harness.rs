@@ -79,9 +79,12 @@ impl TestCluster {
         self.temp.path().join(format!("node-{machine}"))
     }
 
-    /// Copies a data directory to another machine. Its node must not run.
-    pub(crate) fn copy_dir(&self, from: usize, to: usize) {
-        copy_directory(&self.dir(from), &self.dir(to));
+    /// Copies a data directory to another machine. Its node must not run. RocksDB may still be compacting, so this
+    /// waits until its files are closed.
+    pub(crate) async fn copy_dir(&self, from: usize, to: usize) {
+        let source = self.dir(from).canonicalize().unwrap();
+        wait_for("the files to be closed", || async { (!has_open_files(&source)).then_some(()) }).await;
+        copy_directory(&source, &self.dir(to));
     }
 
     /// Deletes a data directory. RocksDB's threads may close its files a moment after the node has stopped.
@@ -149,6 +152,11 @@ impl TestCluster {
         let _ended = node.run.await;
         node.consensus.shutdown().await;
     }
+}
+
+fn has_open_files(directory: &Path) -> bool {
+    let mut descriptors = std::fs::read_dir("/proc/self/fd").unwrap().flatten();
+    descriptors.any(|descriptor| std::fs::read_link(descriptor.path()).is_ok_and(|file| file.starts_with(directory)))
 }
 
 fn copy_directory(from: &Path, to: &Path) {
