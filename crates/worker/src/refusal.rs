@@ -22,7 +22,7 @@ pub(crate) enum RefusalReason {
     QueueFull,
     /// Too many bytes of request bodies are queued.
     QueueBytes,
-    /// The expected wait is longer than the time until the call's deadline.
+    /// The expected wait leaves the call too little time to run.
     WaitTooLong,
     /// The function gets more calls than are served.
     Overload,
@@ -77,7 +77,7 @@ impl RefusalReason {
             }
             Self::WaitTooLong => (
                 Code::Overloaded,
-                "the expected wait in the queue of this node exceeds the call's deadline; retry later",
+                "the expected wait in the queue of this node leaves too little time for the call; retry later",
             ),
             Self::Overload => (Code::Overloaded, "the function gets more calls than this node can serve; retry later"),
             Self::MemoryPressure => {

@@ -31,6 +31,12 @@ impl WaitEstimate {
         !self.is_permit_free && (self.residence_time.is_zero() || needed >= time_left)
     }
 
+    /// Whether the call would start with too little of `time_left` to finish.
+    pub(crate) fn starts_too_late(&self, time_left: Duration) -> bool {
+        let wait = self.expected_wait();
+        is_too_late(wait, time_left.saturating_sub(wait), self.residence_time)
+    }
+
     /// The longer of the waits for a slot and for a permit.
     pub(crate) fn expected_wait(&self) -> Duration {
         let calls = to_factor(self.calls_ahead + 1);
@@ -48,6 +54,12 @@ impl WaitEstimate {
         };
         for_slot.max(for_permit)
     }
+}
+
+/// Whether a call that has waited for `waited` is unlikely to finish within `time_left`. That is never assumed in the
+/// first half of its time, because a call that streams its reply may hold its permit for longer than its timeout.
+pub(crate) fn is_too_late(waited: Duration, time_left: Duration, residence_time: Duration) -> bool {
+    time_left <= residence_time.min(waited)
 }
 
 fn to_factor(count: usize) -> u32 {
@@ -81,6 +93,17 @@ mod tests {
         assert_eq!(full.expected_wait(), Duration::from_millis(50), "ten calls of 10 ms, two at a time");
         assert_eq!(WaitEstimate { sharers: 2, ..full }.expected_wait(), Duration::from_millis(100));
         assert_eq!(WaitEstimate { sharers: 1_000, ..full }.expected_wait(), Duration::from_millis(505));
+    }
+
+    #[test]
+    fn a_call_needs_time_to_run_after_its_wait_unless_that_takes_less_than_half_of_its_time() {
+        let is_too_late = |calls_ahead, millis| {
+            let capped = WaitEstimate { permit_limit: 2, is_permit_free: false, calls_ahead, ..IDLE };
+            capped.starts_too_late(Duration::from_millis(millis))
+        };
+        assert!(is_too_late(4, 90) && is_too_late(4, 139) && !is_too_late(4, 141), "it waits for 100 ms");
+        assert!(is_too_late(0, 39) && !is_too_late(0, 41), "it waits for 20 ms");
+        assert!(IDLE.starts_too_late(Duration::ZERO) && !IDLE.starts_too_late(Duration::from_millis(1)));
     }
 
     #[test]

@@ -34,7 +34,7 @@ impl<T> CallQueue<T> {
         let time_left = request.deadline.saturating_duration_since(now);
         // An asynchronous call can wait in the cluster's queue instead, where it uses neither its timeout nor a retry.
         let should_wait_outside = request.function.namespace.is_background() && estimate.may_time_out(time_left);
-        if time_left.is_zero() || should_wait_outside || expected_wait >= time_left && !request.is_retry {
+        if should_wait_outside || estimate.starts_too_late(time_left) {
             return Err(QueueRefusal::WaitTooLong(expected_wait));
         }
         Ok(())

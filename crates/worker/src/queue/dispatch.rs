@@ -116,7 +116,7 @@ impl<T> CallQueue<T> {
         let newest_first = mode == QueueMode::Growing || surplus > MAX_DROPPED_AT_ONCE;
         loop {
             let queue = self.functions.get(&function_id)?;
-            let next = if newest_first { queue.queued.last_key_value() } else { queue.queued.first_key_value() };
+            let next = if newest_first { queue.queued.last_key_value() } else { queue.oldest_in_time(now) };
             let (number, is_late) = next.map(|(number, call)| (*number, call.deadline <= now))?;
             if is_late {
                 self.drop_call(function_id, number, DropReason::DeadlinePassed, counts);

@@ -7,7 +7,11 @@ use tokio::time::Instant;
 use crate::{
     function_table::FunctionState,
     overload::{OverloadDetector, OverloadThresholds, QueueMode},
+    wait_estimate::is_too_late,
 };
+
+/// How many of the oldest calls are examined for one that can still finish.
+const MAX_EXAMINED: usize = 64;
 
 /// A call that waits for a permit and a slot.
 pub(super) struct QueuedCall<T> {
@@ -44,6 +48,18 @@ impl<T> FunctionQueue<T> {
 
     pub(super) fn is_empty(&self) -> bool {
         self.resuming.is_empty() && self.queued.is_empty()
+    }
+
+    /// The oldest call that can still finish in time, or else the newest. In strict order, each call of a queue that
+    /// has fallen behind would start too late, and none would finish. A call whose deadline has passed is not skipped,
+    /// so that it gets dropped.
+    pub(super) fn oldest_in_time(&self, now: Instant) -> Option<(&u64, &QueuedCall<T>)> {
+        let residence_time = self.function.residence_time.get();
+        let is_skipped = |call: &QueuedCall<T>| {
+            call.deadline > now && is_too_late(now - call.queued_at, call.deadline - now, residence_time)
+        };
+        let mut oldest = self.queued.iter().take(MAX_EXAMINED);
+        oldest.find(|(_, call)| !is_skipped(call)).or_else(|| self.queued.last_key_value())
     }
 
     pub(super) fn update_mode(&mut self, thresholds: &OverloadThresholds, now: Instant) -> QueueMode {

@@ -265,7 +265,7 @@ fn a_namespace_without_computing_calls_may_use_a_spare_slot() {
 fn a_call_that_would_miss_its_deadline_is_refused_at_once() {
     let mut node = TestQueue::new(LIMITS);
     let function = node.function("a", "f", 100 * MS);
-    let short = |node: &TestQueue, function| QueueRequest { deadline: node.now + 250 * MS, ..node.request(function) };
+    let short = |node: &TestQueue, function| QueueRequest { deadline: node.now + 350 * MS, ..node.request(function) };
     for ticket in 0..3 {
         node.enqueue_request(&short(&node, &function), ticket).unwrap();
         if ticket == 0 {
@@ -274,9 +274,25 @@ fn a_call_that_would_miss_its_deadline_is_refused_at_once() {
     }
     assert_eq!(node.enqueue_request(&short(&node, &function), 9), Err(QueueRefusal::WaitTooLong(300 * MS)));
     let retry = QueueRequest { is_retry: true, ..short(&node, &function) };
-    node.enqueue_request(&retry, 9).expect("a call that another node has refused is accepted");
+    assert_eq!(node.enqueue_request(&retry, 9), Err(QueueRefusal::WaitTooLong(300 * MS)));
     let late = QueueRequest { deadline: node.now, ..retry };
     assert!(matches!(node.enqueue_request(&late, 9), Err(QueueRefusal::WaitTooLong(_))));
+}
+
+#[test]
+fn a_call_that_has_too_little_time_left_starts_only_after_those_that_can_finish() {
+    let mut node = TestQueue::new(LIMITS);
+    let function = node.function("a", "f", 100 * MS);
+    for (ticket, timeout) in [(0, 500), (1, 1_000), (2, 1_000)] {
+        let request = QueueRequest { deadline: node.now + timeout * MS, ..node.request(&function) };
+        node.enqueue_request(&request, ticket).unwrap();
+    }
+    node.now += 450 * MS;
+    for expected in [1, 2, 0] {
+        assert_eq!(node.start_next(), Some(expected));
+        node.finish(&function, Duration::ZERO);
+    }
+    node.assert_empty();
 }
 
 #[test]
