@@ -186,7 +186,7 @@ impl Router {
     }
 
     fn last_resort(&self, candidates: CallCandidates<'_>) -> Option<Arc<NodeHandle>> {
-        let CallCandidates { endpoints, tried, function, now, .. } = candidates;
+        let CallCandidates { endpoints, tried, function, low_cap, now, .. } = candidates;
         let candidates = CallCandidates { allows_excluded: true, ..candidates };
         let call = CallContext { function, now, may_probe: false };
         let choice = policy::choose_node(&candidates, &self.model, &self.params, call, &mut || self.entropy.next_u64());
@@ -194,6 +194,10 @@ impl Router {
             return Some(Arc::clone(&endpoints.list[index].node));
         }
 
+        // Without a share of the cap, this node would refuse the call, and its reason would replace the true one.
+        if low_cap.is_some() && !tried.is_empty() {
+            return None;
+        }
         if let Some(local) = self.local.as_ref().filter(|local| !tried.contains(&local.node.id)) {
             return Some(Arc::clone(&local.node));
         }

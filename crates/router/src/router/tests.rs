@@ -473,6 +473,16 @@ async fn calls_with_a_low_cap_go_to_a_node_that_has_a_share() {
 }
 
 #[tokio::test]
+async fn a_refused_call_is_not_retried_on_a_node_without_a_share() {
+    let cluster = cluster(5, true, many_retries());
+    cluster.deploy(|spec| spec.limits.concurrency = Some(1)).await;
+    cluster.nodes.iter().for_each(|node| node.set(overloaded()));
+    cluster.call(Body::from("x")).await.unwrap_err();
+    assert_eq!(cluster.calls_of_used_nodes(), [1]);
+    assert_eq!(cluster.nodes[0].calls(), 0, "the test needs a gateway without a share");
+}
+
+#[tokio::test]
 async fn the_cap_of_a_function_overrides_that_of_its_version() {
     let cluster = cluster(5, true, Config::default());
     cluster.deploy(|_| ()).await;
