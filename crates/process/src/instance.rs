@@ -39,6 +39,9 @@ pub(crate) const PROCESS_ENDED: &str = "the process ended: ";
 /// How often the times of a starting process are sampled.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 
+/// How often processes that are not the node's children are checked for their end.
+const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(10);
+
 /// The region of functions that do not set their own.
 const DEFAULT_REGION: &str = "us-east-1";
 
@@ -352,6 +355,7 @@ impl ProcessInstance {
         self.resume();
         self.session.extensions.notify_shutdown(self.template.clock.now_ms().saturating_add(grace_ms));
         let ended = async {
+            self.terminate_behind_shells().await;
             if !self.group.has_ended.is_cancelled() {
                 // May wait for ever, because a program in a sandbox can stop the init process that stays with it.
                 self.program.terminate().await;
@@ -360,6 +364,19 @@ impl ProcessInstance {
         };
         // Dropping `self` kills what is left.
         tokio::time::timeout(grace, ended).await.ok();
+    }
+
+    /// Asks the programs that a shell runs to end, and waits for them. The shell would not pass SIGTERM on, and they
+    /// would be killed as soon as it has ended. Extensions have their own event for that.
+    async fn terminate_behind_shells(&self) {
+        if !self.template.files.extensions().is_empty() {
+            return;
+        }
+        let mut pids = self.read_tree().behind_shells(self.program.init_pid());
+        pids.retain(|pid| kill_process(*pid, Signal::TERM).is_ok());
+        while pids.iter().copied().any(is_alive) {
+            tokio::time::sleep(EXIT_POLL_INTERVAL).await;
+        }
     }
 }
 
@@ -430,7 +447,7 @@ impl ExitWatcher {
             // The process was asked to end, and its extensions were notified. They get the same time as the process.
             let group_ended = async {
                 while self.group.is_some_and(|group| test_kill_process_group(group).is_ok()) {
-                    tokio::time::sleep(Duration::from_millis(10)).await;
+                    tokio::time::sleep(EXIT_POLL_INTERVAL).await;
                 }
             };
             tokio::time::timeout(self.template.config.stop_grace, group_ended).await.ok();

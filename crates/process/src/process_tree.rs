@@ -2,7 +2,7 @@
 
 use std::{fs, path::PathBuf, time::Duration};
 
-use rustix::process::Pid;
+use rustix::process::{Pid, Signal};
 
 /// Maximum number of threads that are looked at.
 const MAX_THREADS: usize = 1_024;
@@ -63,12 +63,25 @@ impl ProcessTree {
     /// Whether a process has a child that runs the same executable, as the master of a pre-fork server does. Shells
     /// do not count: they only wait for their children.
     pub(crate) fn has_workers(&self) -> bool {
-        let executable = |pid| fs::read_link(folder_of(pid).join("exe")).ok();
-        let is_shell = |path: &PathBuf| ["sh", "dash", "bash", "busybox"].iter().any(|shell| path.ends_with(shell));
         self.0.iter().any(|process| {
-            let own = executable(process.pid);
-            process.parent.is_some_and(|parent| executable(parent) == own) && !own.as_ref().is_some_and(is_shell)
+            process.parent.is_some_and(|parent| executable(parent) == executable(process.pid)) && !is_shell(process.pid)
         })
+    }
+
+    /// The processes that SIGTERM for the program would miss, because only shells without a handler for it are above
+    /// them. `init` is the root, if that is not the program itself.
+    pub(crate) fn behind_shells(&self, init: Option<Pid>) -> Vec<Pid> {
+        let mut shells = Vec::new();
+        let mut behind = Vec::new();
+        for &TreeProcess { pid, parent, .. } in &self.0 {
+            let is_behind_shell = parent.is_some_and(|parent| shells.contains(&parent));
+            if (is_behind_shell || parent == init) && is_shell(pid) && !handles_sigterm(pid) {
+                shells.push(pid);
+            } else if is_behind_shell {
+                behind.push(pid);
+            }
+        }
+        behind
     }
 
     /// The memory that all processes use, without files that they have mapped.
@@ -81,6 +94,20 @@ impl ProcessTree {
         let of_process = |pid| sum_sizes(&read_file(pid, "smaps_rollup"), ["Pss_Anon:", "Pss_Shmem:"]);
         self.pids().filter_map(|pid| of_process(pid).or_else(|| resident_bytes(pid))).sum()
     }
+}
+
+fn executable(pid: Pid) -> Option<PathBuf> {
+    fs::read_link(folder_of(pid).join("exe")).ok()
+}
+
+fn is_shell(pid: Pid) -> bool {
+    executable(pid).is_some_and(|path| ["sh", "dash", "bash", "busybox"].iter().any(|shell| path.ends_with(shell)))
+}
+
+fn handles_sigterm(pid: Pid) -> bool {
+    let status = read_file(pid, "status");
+    let caught = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigCgt:")?.trim(), 16).ok());
+    caught.is_some_and(|signals| signals & (1 << (Signal::TERM.as_raw() - 1)) != 0)
 }
 
 fn resident_bytes(pid: Pid) -> Option<u64> {

@@ -56,6 +56,17 @@ async fn a_frozen_process_can_handle_sigterm() {
 }
 
 #[tokio::test]
+async fn a_program_behind_shells_can_handle_sigterm() {
+    let inner = format!("{HEAD} trap 'sleep 0.1; echo goodbye; exit' TERM; while next; do reply \"\\\"$$\\\"\"; done");
+    let files = [("bootstrap", "#!/bin/sh\nsh -c 'cd . && bash inner; true'\ntrue\n"), ("inner", &*inner)];
+    let bench = Bench::start(Config { stop_grace: Duration::from_secs(30), ..config() }, &files, |_| ()).await;
+    let pid = bench.get_root().await.unwrap();
+    wait_until("the process to freeze", || is_frozen(&pid)).await;
+    bench.runtime.shut_down().await;
+    wait_until("its last line", || bench.log.contains("goodbye")).await;
+}
+
+#[tokio::test]
 async fn a_process_ends_if_memory_is_short_or_too_many_are_frozen_or_its_function_says_so() {
     for (config, freeze) in [
         (Config { free_memory_percent: 100, ..config() }, true),
