@@ -54,7 +54,11 @@ def recording_server(arrivals: dict[str, list[float]]) -> Iterator[str]:
             self.send_response_only(204)
             self.end_headers()
 
-    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+    class Server(http.server.ThreadingHTTPServer):
+        # With the default of 5, the kernel drops concurrent connects, and their calls arrive seconds late.
+        request_queue_size = 1024
+
+    with Server(("127.0.0.1", 0), Handler) as server:
         threading.Thread(target=server.serve_forever).start()
         try:
             yield f"http://127.0.0.1:{server.server_port}"
