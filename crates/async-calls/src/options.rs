@@ -61,12 +61,13 @@ impl CallOptions {
     /// `bad_request`, with the name of the invalid header.
     pub fn from_headers(headers: &HeaderMap) -> Result<Self, CodedError> {
         let delay = read_text(headers, &DELAY)?.map(|text| parse_delay(&text)).transpose()?;
+        let callback = read_value(headers, &CALLBACK)?;
         Ok(Self {
             idempotency_key: read_text(headers, &IDEMPOTENCY_KEY)?,
             order_key: read_text(headers, &ORDER_KEY)?,
             key: read_text(headers, &FLOW_KEY)?,
             delay: delay.unwrap_or_default(),
-            callback: headers.get(&CALLBACK).map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned()),
+            callback: callback.map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned()),
             policy: AsyncPolicy::default(),
             depth: requested_depth(headers)?.unwrap_or_default(),
         })
@@ -93,11 +94,17 @@ fn parse_delay(text: &str) -> Result<Duration, CodedError> {
     }
 }
 
-fn read_text(headers: &HeaderMap, name: &HeaderName) -> Result<Option<String>, CodedError> {
-    let Some(value) = headers.get(name) else { return Ok(None) };
-    if headers.get_all(name).iter().any(|other| other != value) {
+/// A header may be repeated, but only with the same value.
+fn read_value<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Result<Option<&'a HeaderValue>, CodedError> {
+    let first = headers.get(name);
+    if headers.get_all(name).iter().any(|other| Some(other) != first) {
         return Err(invalid(name, "the request has several different values: send only one"));
     }
+    Ok(first)
+}
+
+fn read_text(headers: &HeaderMap, name: &HeaderName) -> Result<Option<String>, CodedError> {
+    let Some(value) = read_value(headers, name)? else { return Ok(None) };
     let text = value.to_str().ok().filter(|text| (1..=MAX_KEY_BYTES).contains(&text.len()));
     let text = text.ok_or_else(|| invalid(name, &format!("expected 1 to {MAX_KEY_BYTES} characters of ASCII")))?;
     Ok(Some(text.to_owned()))
@@ -156,7 +163,7 @@ mod tests {
 
     #[test]
     fn an_option_may_be_repeated_only_with_the_same_value() {
-        for name in ["x-onrush-key", "x-onrush-order-key", "idempotency-key", "x-onrush-delay"] {
+        for name in ["x-onrush-key", "x-onrush-order-key", "idempotency-key", "x-onrush-delay", "x-callback-url"] {
             assert!(CallOptions::from_headers(&headers(&[(name, "1"), (name, "1")])).is_ok(), "{name}");
             let error = CallOptions::from_headers(&headers(&[(name, "1"), (name, "2")])).unwrap_err();
             assert_eq!(error.why, format!("{name}: the request has several different values: send only one"));
