@@ -283,9 +283,10 @@ impl NodeEnvironment for NamespaceCluster {
         }
         let url = format!("http://{}:8080/healthz", node_address(node));
         let started = Instant::now();
+        let hint = "libfaketime needs a dynamically linked binary, such as one from `cargo build`";
         while observed_skew(&self.http.get(&url).send().await?).is_none_or(|skew| skew.abs_diff(seconds) > 5) {
             let is_in_time = started.elapsed() < SKEW_CACHE * 10;
-            ensure!(is_in_time, "the clock of {} did not change", node_name(node));
+            ensure!(is_in_time, "the clock of {} did not change: {hint}", node_name(node));
             sleep(Duration::from_millis(100)).await;
         }
         Ok(())
