@@ -10,7 +10,7 @@ use futures::{StreamExt as _, stream};
 use onrush_catalog::{Catalog, CatalogStore, Command, NodeControl, Proposal, SECRETS_PER_NAMESPACE};
 use onrush_seams::WallClock;
 use onrush_trust::Vault;
-use onrush_types::{ClusterVersion, RequestId, Revision, SecretName, SecretValue};
+use onrush_types::{Feature, RequestId, Revision, SecretName, SecretValue};
 use serde::Serialize;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -101,7 +101,7 @@ impl Issuer {
     fn is_leader(&self) -> bool {
         let status = self.parts.control.status();
         // Older builds would let clients use the namespace of the records.
-        status.quorum && status.leader == Some(status.answered_by) && status.level >= ClusterVersion::ONE_MEMBERSHIP
+        status.quorum && status.leader == Some(status.answered_by) && status.level.supports(Feature::Certificates)
     }
 
     async fn check(&self, state: &mut IssuerState) {

@@ -25,7 +25,10 @@ use onrush_types::{Code, RequestId, Revision};
 use tracing::error;
 
 pub(crate) use self::{change::AuditedChange, record::AuditRecord};
-pub use self::{journal::AuditLog, local::LocalChange};
+pub use self::{
+    journal::{AuditForwarder, AuditLog},
+    local::LocalChange,
+};
 use self::{
     log_writer::WriteError,
     record::{BEGUN, DONE},

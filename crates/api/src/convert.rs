@@ -204,6 +204,8 @@ pub(crate) fn status_to_wire(status: &ClusterStatus) -> v1::StatusReply {
         behind: status.behind.iter().map(ToString::to_string).collect(),
         groups: Vec::new(),
         objects_missing_copies: None,
+        objects_lost: None,
+        warnings: Vec::new(),
         certificates: Vec::new(),
     }
 }
@@ -220,6 +222,8 @@ pub(crate) fn with_health(mut status: v1::StatusReply, health: &ClusterHealth) -
     status.quorum &= health.has_quorum();
     status.groups = health.groups.iter().map(group_to_wire).collect();
     status.objects_missing_copies = health.missing_copies;
+    status.objects_lost = health.lost_copies;
+    status.warnings.clone_from(&health.warnings);
     for node in &mut status.nodes {
         if let Some(reported) = health.nodes.get(&NodeId(node.id)) {
             node.may_stop = reported.may_stop();
@@ -248,7 +252,7 @@ fn node_to_wire(node: &NodeStatus) -> v1::Node {
         leader: node.leader,
         draining: node.draining,
         cordoned: node.cordoned,
-        roles: node.roles.to_string(),
+        roles: node.roles.effective().to_string(),
         zone: node.zone.clone().unwrap_or_default(),
         version: node.version.clone(),
         levels: node.levels.map(|levels| levels.to_string()).unwrap_or_default(),

@@ -26,7 +26,7 @@ pub mod views;
 pub use self::{
     access::Operation,
     api::{Api, ApiDependencies},
-    audit::{AuditLog, LocalChange},
+    audit::{AuditForwarder, AuditLog, LocalChange},
     config::{AuditConfig, Config},
     convert::spec_to_wire,
     cross_site::PageOrigin,

@@ -174,7 +174,7 @@ impl NodeControl for FakeControl {
         let is_consumed = age == HealthAge::Fresh && checks.len() > 1;
         let health = if is_consumed { checks.pop_front() } else { checks.front().cloned() }.unwrap_or_default();
         let nodes = self.store.watch().borrow().nodes.keys().map(|id| (*id, health.clone())).collect();
-        ClusterHealth { groups: Vec::new(), missing_copies: Some(0), nodes }
+        ClusterHealth { missing_copies: Some(0), lost_copies: Some(0), nodes, ..ClusterHealth::default() }
     }
 
     async fn set_draining(&self, node: NodeId, draining: bool) -> Result<(), CodedError> {

@@ -194,6 +194,10 @@ pub struct StatusView {
     pub groups: Vec<GroupView>,
     /// Objects and artifacts with fewer copies than wanted; none while they cannot be counted.
     pub objects_missing_copies: Option<u64>,
+    /// Objects and artifacts without a copy on any running node; none while they cannot be counted.
+    pub objects_lost: Option<u64>,
+    /// Weaknesses that have cost nothing yet, such as a zone with most voters.
+    pub warnings: Vec<String>,
     /// The certificates from ACME for the hosts whose routes the caller may read.
     pub certificates: Vec<CertificateView>,
 }
@@ -263,6 +267,11 @@ pub struct NodeView {
 }
 
 impl NodeView {
+    /// Whether the node holds nothing, and may vanish at any time.
+    pub fn is_ephemeral(&self) -> bool {
+        self.roles.iter().any(|role| role == "ephemeral")
+    }
+
     /// How the machine's clock deviates from the cluster's time, such as `2h ahead`; none if by less than two seconds.
     pub fn clock_deviation(&self) -> Option<String> {
         let offset_ms = self.clock_offset_ms.filter(|offset| offset.unsigned_abs() >= 2_000)?;
@@ -298,6 +307,8 @@ impl From<v1::StatusReply> for StatusView {
             nodes: status.nodes.into_iter().map(Into::into).collect(),
             groups: status.groups.into_iter().map(Into::into).collect(),
             objects_missing_copies: status.objects_missing_copies,
+            objects_lost: status.objects_lost,
+            warnings: status.warnings,
             certificates: status.certificates.into_iter().map(Into::into).collect(),
         }
     }

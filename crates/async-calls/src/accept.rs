@@ -5,7 +5,7 @@ use std::time::Duration;
 use http::{Request, uri::PathAndQuery};
 use onrush_invoke::{Body, EventCall, headers::depth::check_depth};
 use onrush_kv::{Change, Conflict, StoreError, Write};
-use onrush_types::{ClusterVersion, Code, CodedError, Digest, FunctionName, FunctionRef, InvocationId, Qualifier};
+use onrush_types::{Code, CodedError, Digest, Feature, FunctionName, FunctionRef, InvocationId, Qualifier};
 use sha2::{Digest as _, Sha256};
 
 use crate::{
@@ -153,7 +153,7 @@ impl CallQueue {
         let mut policy = self.config.call_policy(&version.spec.async_policy, &options.policy);
         policy.max_age_ms = policy.max_age_ms.saturating_add(to_millis(options.delay));
         policy.flow = options.key.clone().map(FlowKey::Client);
-        if catalog.level() < ClusterVersion::ONE_MEMBERSHIP {
+        if !catalog.level().supports(Feature::FairCalls) {
             // No function has limits yet.
             policy.flow = None;
             policy.on_success = policy.on_success.and_then(to_destination_of_version_7);

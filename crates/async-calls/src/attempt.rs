@@ -15,7 +15,7 @@ use onrush_invoke::{
 };
 use onrush_kv::StoreError;
 use onrush_seams::{Entropy as _, OsEntropy};
-use onrush_types::{Code, InvocationId, Label, Origin, Qualifier};
+use onrush_types::{Code, Feature, InvocationId, Label, Origin, Qualifier};
 
 use crate::{
     CallQueue,
@@ -160,7 +160,7 @@ impl AttemptRunner {
         };
 
         // Below cluster version 8, a worker may have no `AttemptHost` in front of it.
-        let lease = call.lease.filter(|_| self.queue.is_at_version_8());
+        let lease = call.lease.filter(|_| self.queue.supports(Feature::FairCalls));
         let lease = lease.and_then(|lease| SentLease { sender: lease.node, revision }.to_header());
         let is_hosted = lease.is_some();
         if let Some(lease) = lease {

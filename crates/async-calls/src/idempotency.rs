@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use onrush_kv::{Change, Condition, Consistency, Key, StoreError, Write};
-use onrush_types::{Code, CodedError, Digest, FunctionName, InvocationId, Label};
+use onrush_types::{Code, CodedError, Digest, Feature, FunctionName, InvocationId, Label};
 use uuid::Uuid;
 
 use crate::{
@@ -73,7 +73,7 @@ impl FirstRequest {
 impl CallQueue {
     /// The write that maps a key to this id and request. It conflicts if the key is in use.
     pub fn claim_key(&self, key: &IdempotencyKey, id: InvocationId, request: &Digest) -> Write {
-        let value = if self.is_at_version_8() {
+        let value = if self.supports(Feature::FairCalls) {
             let digest = &request.0[..DIGEST_BYTES];
             [&[COMPACT_VERSION][..], id.0.as_bytes(), digest, key.namespace.as_str().as_bytes()].concat().into()
         } else {

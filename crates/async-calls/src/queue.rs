@@ -6,7 +6,7 @@ use onrush_catalog::Catalog;
 use onrush_invoke::Body;
 use onrush_kv::{Consistency, Entry, Key, KeyRange, KeyValueStore, StoreError};
 use onrush_seams::WallClock;
-use onrush_types::{ClusterVersion, Code, InvocationId, Label, StoreName};
+use onrush_types::{Code, Feature, InvocationId, Label, StoreName};
 use tokio::{
     sync::{Semaphore, watch},
     time::{Instant, sleep},
@@ -198,9 +198,9 @@ impl CallQueue {
         Err(StoreError::new(Code::Unavailable, "the call changes all the time; try again"))
     }
 
-    /// Whether the rows, headers and rules of cluster version 8 may be used.
-    pub fn is_at_version_8(&self) -> bool {
-        self.parts.catalog.borrow().level() >= ClusterVersion::ONE_MEMBERSHIP
+    /// Whether the cluster version allows a feature.
+    pub fn supports(&self, feature: Feature) -> bool {
+        self.parts.catalog.borrow().level().supports(feature)
     }
 
     /// The other features that have rows in the store of calls.

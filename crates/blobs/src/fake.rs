@@ -77,6 +77,7 @@ pub fn catalog_of(members: &[u64]) -> Catalog {
         peer: String::new(),
         roles: Roles::default(),
         cordoned: false,
+        zone: None,
     };
     let nodes = members.iter().map(|id| (NodeId(*id), Arc::new(record(*id)))).collect();
     let cluster = ClusterIdentity { id: ClusterId::new(), voters: 3, level: Some(ClusterVersion::NEWEST), held: false };

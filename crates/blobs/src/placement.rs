@@ -1,7 +1,7 @@
 //! Placement of blobs on the members of the cluster, by rendezvous hashing.
 
 use onrush_catalog::Catalog;
-use onrush_types::{ClusterVersion, Digest, NodeId, mix_bits};
+use onrush_types::{Digest, Feature, NodeId, mix_bits};
 
 use crate::{StoreContent, members::Member};
 
@@ -35,7 +35,7 @@ impl Placement {
             min_copies,
             copies: if is_code { min_copies.max(voters) } else { min_copies },
             ranks_voters_first: is_code,
-            uploads_to_voters: is_code || catalog.level() < ClusterVersion::ONE_MEMBERSHIP,
+            uploads_to_voters: is_code || !catalog.level().supports(Feature::PlacedCopies),
         }
     }
 

@@ -78,6 +78,7 @@ impl CatalogState {
                     snapshot.groups = head.groups;
                     snapshot.era = head.era;
                     snapshot.era_ends_ms = head.era_ends_ms;
+                    snapshot.dismissed = head.dismissed;
                 }
                 Some(NODE) => snapshot.nodes.push(decode_row("NodeRow", row)?),
                 Some(FUNCTION) => snapshot.functions.push(decode_row("FunctionRow", row)?),
@@ -236,6 +237,7 @@ fn take_head(snapshot: &mut internal::CatalogSnapshot) -> internal::CatalogSnaps
         groups: mem::take(&mut snapshot.groups),
         era: snapshot.era,
         era_ends_ms: mem::take(&mut snapshot.era_ends_ms),
+        dismissed: mem::take(&mut snapshot.dismissed),
         ..Default::default()
     }
 }

@@ -260,7 +260,7 @@ impl NodeAdmission {
         let token = catalog.join_token(&name, Secret::from(secret).hash(), now_ms);
         let token = token.map_err(|refusal| refused(&refusal.why))?;
         match token.grant {
-            Grant::Join(_) => Ok(()),
+            Grant::Join(_) | Grant::JoinEphemeral(_) => Ok(()),
             Grant::Access(_) => {
                 Err(refused("the token is for clients; `onrush token create --join` makes one for nodes"))
             }

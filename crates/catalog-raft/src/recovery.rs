@@ -145,7 +145,14 @@ impl DataDir {
 
 /// The address is corrected when the node starts.
 fn new_record(id: NodeId, name: &Label) -> NodeRecord {
-    NodeRecord { id, name: name.clone(), peer: "localhost:7071".to_owned(), roles: Roles::default(), cordoned: false }
+    NodeRecord {
+        id,
+        name: name.clone(),
+        peer: "localhost:7071".to_owned(),
+        roles: Roles::default(),
+        cordoned: false,
+        zone: None,
+    }
 }
 
 #[cfg(test)]

@@ -5,24 +5,21 @@
 //! a refusal is stored with it (`Catalog::requests`), but no rule reads it, so builds may word it differently.
 //! The golden files of `proto` contain a few of these texts.
 
-use std::sync::Arc;
+use onrush_types::{ClusterId, ClusterVersion, Code, CodedError, Feature};
 
-use onrush_types::{ClusterId, ClusterVersion, Code, CodedError, Label, NodeId, Roles};
-
-use crate::{Catalog, ClusterIdentity, Command, Committed, NodeRecord, Outcome, Proposal, REQUESTS_REMEMBERED};
+use self::nodes::NewNode;
+use crate::{Catalog, ClusterIdentity, Command, Committed, Outcome, Proposal, REQUESTS_REMEMBERED};
 
 mod apps;
 mod functions;
 mod groups;
 mod hosts;
+mod nodes;
 mod releases;
 mod routes;
 mod secrets;
 mod tokens;
 mod triggers;
-
-/// Maximum length of a peer address: a DNS name and a port.
-const MAX_ADDRESS_BYTES: usize = 262;
 
 impl Catalog {
     /// Applies a proposal and returns its outcome. A request id that was applied before returns its first outcome.
@@ -71,13 +68,9 @@ impl Catalog {
                 let node = NewNode { name, peer, roles: *roles };
                 self.allocate(node, token.as_ref(), proposal.at_ms)
             }
-            Command::UpdateNode { node, peer, roles } => {
-                check_address(peer)?;
-                self.edit_node(*node, |record| {
-                    record.peer.clone_from(peer);
-                    record.roles = *roles;
-                })
-            }
+            Command::UpdateNode { node, peer, roles } => self.update_node(*node, peer, *roles),
+            Command::SetZone { node, zone } => self.set_zone(*node, zone.as_deref()),
+            Command::ExpireNode { node } => self.expire_node(*node),
             Command::SetCordoned { node, cordoned } => self.edit_node(*node, |record| record.cordoned = *cordoned),
             Command::RemoveNode { node } => self.remove_node(*node),
             Command::SetVoters { wanted } => self.set_voters(*wanted),
@@ -124,57 +117,9 @@ impl Catalog {
             return Err(refuse(Code::Conflict, format!("this cluster is formed already, as {}", cluster.id)));
         }
         check_voters(voters)?;
-        check_address(founder.peer)?;
+        founder.check()?;
         self.cluster = Some(ClusterIdentity { id, voters, level: None, held: false });
         Ok(Effect::Changed(Outcome::NodeAllocated(self.add_node(founder))))
-    }
-
-    fn allocate(&mut self, node: NewNode<'_>, token: Option<&Label>, at_ms: u64) -> Result<Effect, CodedError> {
-        let NewNode { name, peer, .. } = node;
-        check_address(peer)?;
-        if let Some(known) = self.node_named(name) {
-            return Err(refuse(
-                Code::Conflict,
-                format!(
-                    "the cluster has a node named {name} already (id {id}, at {peer}). If that node lost its data \
-                     directory, run `onrush node remove {name}` and start it again: it gets a new id. If it is another \
-                     machine, start this one with a --name of its own",
-                    id = known.id,
-                    peer = known.peer,
-                ),
-            ));
-        }
-        if let Some(token) = token {
-            self.use_token(token, at_ms)?;
-        }
-        Ok(Effect::Changed(Outcome::NodeAllocated(self.add_node(node))))
-    }
-
-    fn add_node(&mut self, NewNode { name, peer, roles }: NewNode<'_>) -> NodeId {
-        let id = self.last_node.next();
-        self.last_node = id;
-        let record = NodeRecord { id, name: name.clone(), peer: peer.to_owned(), roles, cordoned: false };
-        self.nodes.insert(id, Arc::new(record));
-        id
-    }
-
-    fn edit_node(&mut self, id: NodeId, edit: impl FnOnce(&mut NodeRecord)) -> Result<Effect, CodedError> {
-        let known = self.nodes.get(&id).ok_or_else(|| no_node(id))?;
-        let mut record = NodeRecord::clone(known);
-        edit(&mut record);
-        if record == **known {
-            return Ok(Effect::Unchanged(Outcome::Done));
-        }
-        self.nodes.insert(id, Arc::new(record));
-        Ok(Effect::Changed(Outcome::Done))
-    }
-
-    fn remove_node(&mut self, id: NodeId) -> Result<Effect, CodedError> {
-        if self.nodes.len() == 1 && self.nodes.contains_key(&id) {
-            return Err(refuse(Code::Conflict, "the last node of a cluster cannot be removed; stop it instead"));
-        }
-        self.nodes.remove(&id).ok_or_else(|| no_node(id))?;
-        Ok(Effect::Changed(Outcome::Done))
     }
 
     fn set_voters(&mut self, wanted: u8) -> Result<Effect, CodedError> {
@@ -194,6 +139,9 @@ impl Catalog {
             let why = format!("the cluster is at level {now} and never goes back to {level}");
             return Err(refuse(Code::Conflict, why));
         }
+        if level.supports(Feature::StorageRoles) && !now.supports(Feature::StorageRoles) {
+            self.inherit_storage();
+        }
         match &mut self.cluster {
             Some(cluster) if (cluster.level, cluster.held) != (Some(level), held) => {
                 cluster.level = Some(level);
@@ -211,20 +159,8 @@ enum Effect {
     Unchanged(Outcome),
 }
 
-/// A node that joins.
-#[derive(Clone, Copy)]
-struct NewNode<'a> {
-    name: &'a Label,
-    peer: &'a str,
-    roles: Roles,
-}
-
 fn refuse(code: Code, why: impl Into<String>) -> CodedError {
     CodedError { code, why: why.into() }
-}
-
-fn no_node(id: NodeId) -> CodedError {
-    refuse(Code::NotFound, format!("there is no node {id}; `onrush node list` shows those there are"))
 }
 
 fn check_voters(wanted: u8) -> Result<(), CodedError> {
@@ -232,14 +168,6 @@ fn check_voters(wanted: u8) -> Result<(), CodedError> {
         return Ok(());
     }
     Err(refuse(Code::BadRequest, format!("voters: must be 1, 3, 5 or 7, not {wanted}")))
-}
-
-fn check_address(peer: &str) -> Result<(), CodedError> {
-    let port = peer.rsplit_once(':').and_then(|(host, port)| port.parse::<u16>().ok().filter(|_| !host.is_empty()));
-    if port.is_some() && peer.len() <= MAX_ADDRESS_BYTES {
-        return Ok(());
-    }
-    Err(refuse(Code::BadRequest, format!("a peer address is HOST:PORT, not {peer:?}")))
 }
 
 #[cfg(test)]

@@ -58,6 +58,18 @@ pub enum Command {
         /// The node.
         node: NodeId,
     },
+    /// Removes an ephemeral node that has stopped or is silent. It may join again, with a new id.
+    ExpireNode {
+        /// The node.
+        node: NodeId,
+    },
+    /// Updates the zone of a node; proposed by the node itself.
+    SetZone {
+        /// The node.
+        node: NodeId,
+        /// The zone.
+        zone: Option<String>,
+    },
     /// Changes the number of voters.
     SetVoters {
         /// 1, 3, 5 or 7.
@@ -304,6 +316,8 @@ impl Command {
             | Self::UpdateNode { .. }
             | Self::SetCordoned { .. }
             | Self::RemoveNode { .. }
+            | Self::ExpireNode { .. }
+            | Self::SetZone { .. }
             | Self::SetVoters { .. }
             | Self::SetLevel { .. }
             | Self::FormGroup { .. }

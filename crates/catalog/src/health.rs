@@ -11,6 +11,10 @@ pub struct ClusterHealth {
     pub groups: Vec<GroupHealth>,
     /// Objects and artifacts with fewer copies than wanted; none while they cannot be counted.
     pub missing_copies: Option<u64>,
+    /// Objects and artifacts without a copy on any running node; none while they cannot be counted.
+    pub lost_copies: Option<u64>,
+    /// Weaknesses that have cost nothing yet, as sentences for operators.
+    pub warnings: Vec<String>,
     /// All nodes of the catalog.
     pub nodes: BTreeMap<NodeId, NodeHealth>,
 }
@@ -48,6 +52,8 @@ pub struct NodeHealth {
     pub blockers: Vec<String>,
     /// What a drained node is still handing over or finishing. This needs no operator, and may remove blockers.
     pub pending: Vec<String>,
+    /// Whether another node could take over a vote or a copy that blocks the stop.
+    pub has_successor: bool,
     /// How far the machine's clock is ahead of the cluster's time; none if the node does not report it.
     pub clock_offset_ms: Option<i64>,
 }

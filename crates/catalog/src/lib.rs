@@ -37,7 +37,7 @@ pub use self::{
     eras::{ERAS_KEPT, Eras},
     function::{Alias, Function, FunctionVersion, Release, Trigger},
     health::{ClusterHealth, GroupHealth, HealthAge, NodeHealth},
-    placement::{owner_of, serves, serving, share_of_cap},
+    placement::{MIN_REPLICAS, owner_of, replica_nodes, serves, serving, share_of_cap, storage_nodes},
     secret::{ActiveKeys, SECRETS_IN_ALL, SECRETS_PER_NAMESPACE, SecretRecord, in_namespace},
     state::{
         ALIASES_PER_FUNCTION, Catalog, ClusterIdentity, GroupRecord, HIGHEST_GROUP, HOSTS_IN_ALL, NodeRecord,

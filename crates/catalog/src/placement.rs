@@ -1,9 +1,37 @@
-//! Placement: which nodes serve calls, and how a function's cluster-wide cap is divided among them. Router and worker
-//! compute it independently; the division is exact while their cluster views agree.
+//! Placement: which nodes hold data, which serve calls, and how a function's cluster-wide cap is divided among them.
+//! Router and worker compute it independently; the division is exact while their cluster views agree.
 
-use onrush_types::{ClusterView, FunctionName, NodeId, NodeInfo, mix_bits, stable_hash};
+use std::collections::BTreeSet;
+
+use onrush_types::{ClusterView, Feature, FunctionName, NodeId, NodeInfo, mix_bits, stable_hash};
 
 use crate::Catalog;
+
+/// With fewer voters, other nodes with the role `control` make up this number of replicas, so that `recover` has a
+/// survivor.
+pub const MIN_REPLICAS: usize = 3;
+
+/// The nodes with replicas of the stores: the voters, then the oldest spare nodes with the role `control`. Removed
+/// nodes are left out, although they vote for a moment longer.
+pub fn replica_nodes(catalog: &Catalog, voters: &BTreeSet<NodeId>) -> Vec<NodeId> {
+    let mut nodes: Vec<_> = voters.iter().copied().filter(|node| !catalog.was_removed(*node)).collect();
+    let spares = catalog.nodes.values().filter(|node| node.roles.control && !voters.contains(&node.id));
+    let missing = MIN_REPLICAS.saturating_sub(nodes.len());
+    nodes.extend(spares.map(|node| node.id).take(missing));
+    nodes
+}
+
+/// The nodes whose copies of objects and code count. All others only cache.
+pub fn storage_nodes(catalog: &Catalog, voters: &BTreeSet<NodeId>, view: &ClusterView) -> BTreeSet<NodeId> {
+    let has_roles = catalog.level().supports(Feature::StorageRoles);
+    let mut nodes: BTreeSet<_> = replica_nodes(catalog, voters).into_iter().collect();
+    for node in catalog.nodes.values() {
+        if (node.roles.has_storage() || !has_roles) && !node.is_ephemeral(view) {
+            nodes.insert(node.id);
+        }
+    }
+    nodes
+}
 
 /// Whether calls may be sent to this node. Gossip alone is not enough: a removed node gossips until it learns of that.
 pub fn serves(node: &NodeInfo, catalog: &Catalog) -> bool {

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use imbl::{OrdMap, Vector};
 use onrush_types::{
-    ClusterId, ClusterVersion, FunctionName, Label, NodeId, ReleaseNumber, RequestId, Revision, Roles, RouteName,
-    RouteSpec, SecretName, VersionNumber, WorkflowName, WorkflowSpec,
+    ClusterId, ClusterVersion, ClusterView, FunctionName, Label, NodeId, ReleaseNumber, RequestId, Revision, Roles,
+    RouteName, RouteSpec, SecretName, VersionNumber, WorkflowName, WorkflowSpec,
 };
 
 use crate::{ActiveKeys, App, AppName, Committed, Eras, Function, FunctionVersion, SecretRecord, TokenRecord, Trigger};
@@ -67,6 +67,15 @@ pub struct NodeRecord {
     pub roles: Roles,
     /// Whether the node is excluded from scheduling.
     pub cordoned: bool,
+    /// The failure domain that the node has registered. Voters and copies are spread over zones.
+    pub zone: Option<String>,
+}
+
+impl NodeRecord {
+    /// Whether the node is ephemeral. Below cluster version 9, only gossip can say so.
+    pub fn is_ephemeral(&self, view: &ClusterView) -> bool {
+        self.roles.ephemeral || view.get(self.id).is_some_and(|info| info.roles.ephemeral)
+    }
 }
 
 /// A Raft group beside the catalog's own.
@@ -112,6 +121,8 @@ pub struct Catalog {
     pub last_node: NodeId,
     /// Nodes by id.
     pub nodes: OrdMap<NodeId, Arc<NodeRecord>>,
+    /// The latest ephemeral nodes that an operator has removed, and that may therefore not join again.
+    pub dismissed: Vector<NodeId>,
     /// Further Raft groups by id, from 1 to [`HIGHEST_GROUP`].
     pub groups: OrdMap<u64, GroupRecord>,
     /// Functions by name.

@@ -27,6 +27,8 @@ pub struct TokenRecord {
 pub enum Grant {
     /// Lets so many more nodes into the cluster.
     Join(u32),
+    /// Lets so many more ephemeral nodes into the cluster, and no others.
+    JoinEphemeral(u32),
     /// Lets clients do this.
     Access(Vec<AccessRule>),
 }
@@ -36,7 +38,7 @@ impl TokenRecord {
     pub fn allows(&self, namespace: Option<&Label>, permission: Permission) -> bool {
         match &self.grant {
             Grant::Access(rules) => rules.iter().any(|rule| rule.allows(namespace, permission)),
-            Grant::Join(_) => false,
+            Grant::Join(_) | Grant::JoinEphemeral(_) => false,
         }
     }
 
@@ -44,7 +46,7 @@ impl TokenRecord {
     pub fn allows_somewhere(&self, permission: Permission) -> bool {
         match &self.grant {
             Grant::Access(rules) => rules.iter().any(|rule| rule.allows(rule.namespace.as_ref(), permission)),
-            Grant::Join(_) => false,
+            Grant::Join(_) | Grant::JoinEphemeral(_) => false,
         }
     }
 }

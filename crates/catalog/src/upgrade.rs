@@ -2,47 +2,53 @@
 //! (docs/internals/adr/0025).
 
 use onrush_types::{
-    AsyncPolicy, ClusterVersion, ClusterView, Code, CodedError, EgressRule, FunctionSpec, Label, RuntimeKind,
+    AsyncPolicy, ClusterVersion, ClusterView, Code, CodedError, EgressRule, Feature, FunctionSpec, Label, RuntimeKind,
     TriggerSpec,
 };
 
-use crate::{ActiveKeys, Catalog, Command, Function, NodeRecord};
+use crate::{ActiveKeys, Catalog, Command, Function, Grant};
 
 impl Command {
     /// The first cluster version that supports this command with all its fields. A new command or field needs an entry
     /// here.
     pub fn required_version(&self) -> ClusterVersion {
-        match self {
-            Self::SetLevel { level, .. } => (*level).max(ClusterVersion(6)),
-            Self::EndEra { .. }
-            | Self::ApplyRelease(_)
-            | Self::ForgetApp { .. }
-            | Self::SetWorkflow { .. }
-            | Self::GrantHost { .. } => ClusterVersion::ONE_MEMBERSHIP,
+        let feature = match self {
+            Self::SetLevel { level, .. } => return (*level).max(Feature::AgreedVersion.since()),
             Self::SetTriggers { triggers, .. } => {
-                triggers.values().map(TriggerSpec::required_version).fold(ClusterVersion(7), Ord::max)
-            }
-            Self::FormGroup { .. } | Self::ConfirmGroup { .. } | Self::Annotate { expected: Some(_), .. } => {
-                ClusterVersion(7)
+                return triggers.values().map(TriggerSpec::required_version).fold(Feature::Triggers.since(), Ord::max);
             }
             Self::PutFunction { spec, .. } if version_of_fields(spec) > ClusterVersion::FIRST => {
-                version_of_fields(spec)
+                return version_of_fields(spec);
             }
+            Self::FormCluster { roles, .. } | Self::AllocateNode { roles, .. } | Self::UpdateNode { roles, .. }
+                if *roles != roles.basic() =>
+            {
+                Feature::StorageRoles
+            }
+            Self::SetZone { .. } | Self::ExpireNode { .. } | Self::AddToken { grant: Grant::JoinEphemeral(_), .. } => {
+                Feature::StorageRoles
+            }
+            Self::EndEra { .. } => Feature::ClusterTime,
+            Self::ApplyRelease(_) | Self::ForgetApp { .. } | Self::SetWorkflow { .. } | Self::GrantHost { .. } => {
+                Feature::Releases
+            }
+            Self::FormGroup { .. } | Self::ConfirmGroup { .. } => Feature::Stores,
+            Self::Annotate { expected: Some(_), .. } => Feature::ConditionalAnnotations,
             // Older builds refuse such a spec in `apply`, so their catalogs would differ.
             Self::PutFunction { spec, .. } if spec.egress.iter().any(|entry| EgressRule::has_other_scheme(entry)) => {
-                ClusterVersion(7)
+                Feature::EgressProtocols
             }
-            Self::PutFunction { spec, .. } if !spec.secrets.is_empty() => ClusterVersion(5),
+            Self::PutFunction { spec, .. } if !spec.secrets.is_empty() => Feature::Secrets,
             Self::AddToken { rate: Some(_), .. }
             | Self::SetSecret { .. }
             | Self::RemoveSecret { .. }
             | Self::AnnounceKey { .. }
             | Self::ActivateKey { .. }
             | Self::ReencryptSecret { .. }
-            | Self::RetireKey { .. } => ClusterVersion(5),
+            | Self::RetireKey { .. } => Feature::Secrets,
             Self::AllocateNode { token: Some(_), .. }
             | Self::AddToken { rate: None, .. }
-            | Self::RemoveToken { .. } => ClusterVersion(4),
+            | Self::RemoveToken { .. } => Feature::Tokens,
             Self::FormCluster { .. }
             | Self::AllocateNode { token: None, .. }
             | Self::UpdateNode { .. }
@@ -58,8 +64,9 @@ impl Command {
             | Self::SetCap { .. }
             | Self::Annotate { expected: None, .. }
             | Self::SetRoute { .. }
-            | Self::RemoveRoute { .. } => ClusterVersion::FIRST,
-        }
+            | Self::RemoveRoute { .. } => return ClusterVersion::FIRST,
+        };
+        feature.since()
     }
 }
 
@@ -76,10 +83,12 @@ impl Function {
 /// The first cluster version whose builds drop no field of this spec.
 fn version_of_fields(spec: &FunctionSpec) -> ClusterVersion {
     let is_js = spec.runtime == RuntimeKind::Js;
-    if is_js || !spec.process.is_basic() || !spec.async_policy.queue.is_unlimited() || spec.starts_work() {
-        ClusterVersion::ONE_MEMBERSHIP
+    if is_js || !spec.process.is_basic() || spec.starts_work() {
+        Feature::MoreRuntimes.since()
+    } else if !spec.async_policy.queue.is_unlimited() {
+        Feature::FairCalls.since()
     } else if !spec.stores.is_empty() || spec.async_policy != AsyncPolicy::default() {
-        ClusterVersion(7)
+        Feature::Stores.since()
     } else {
         ClusterVersion::FIRST
     }
@@ -105,9 +114,9 @@ impl Catalog {
         let of_content = || {
             let has_secrets = !self.secrets.is_empty() || self.keys != ActiveKeys::default();
             match (self.groups.is_empty(), has_secrets, self.tokens.is_empty()) {
-                (false, _, _) => ClusterVersion(7),
-                (true, true, _) => ClusterVersion(5),
-                (true, false, false) => ClusterVersion(4),
+                (false, _, _) => Feature::Stores.since(),
+                (true, true, _) => Feature::Secrets.since(),
+                (true, false, false) => Feature::Tokens.since(),
                 (true, false, true) => ClusterVersion::FIRST,
             }
         };
@@ -151,15 +160,22 @@ impl Catalog {
     /// # Errors
     /// The members that block the upgrade: they support no newer version, or the failure detector considers them dead.
     pub fn next_level(&self, view: &ClusterView) -> Result<ClusterVersion, Vec<Label>> {
-        let newest = |node: &NodeRecord| view.get(node.id).filter(|info| info.alive).map(|info| info.levels.newest);
         let current = self.level();
-        let supported = || self.nodes.values().map(|node| newest(node));
-        if supported().flatten().all(|newest| newest <= current) {
-            return Ok(current);
+        let mut newer = Vec::new();
+        let mut behind = Vec::new();
+        for node in self.nodes.values() {
+            match view.get(node.id).filter(|info| info.alive) {
+                Some(info) if info.levels.newest > current => newer.push(info.levels.newest),
+                // It would return as a new node, which has to support the version.
+                None if node.is_ephemeral(view) => {}
+                Some(_) | None => behind.push(node.name.clone()),
+            }
         }
-        let is_behind = |node: &&std::sync::Arc<NodeRecord>| newest(node).is_none_or(|newest| newest <= current);
-        let behind: Vec<_> = self.nodes.values().filter(is_behind).map(|node| node.name.clone()).collect();
-        if behind.is_empty() { Ok(supported().flatten().min().unwrap_or(current)) } else { Err(behind) }
+        match newer.into_iter().min() {
+            None => Ok(current),
+            Some(next) if behind.is_empty() => Ok(next),
+            Some(_) => Err(behind),
+        }
     }
 }
 

@@ -8,7 +8,7 @@ use std::sync::{
 use onrush_catalog::{Catalog, Eras};
 use onrush_proto::internal::TimeReport;
 use onrush_seams::WallClock;
-use onrush_types::ClusterVersion;
+use onrush_types::Feature;
 use parking_lot::Mutex;
 use tokio::{
     sync::{Notify, watch},
@@ -148,7 +148,7 @@ impl ClusterClock {
 
     /// Takes the eras from the catalog, and stops following the system clock when the first other member joins.
     pub(crate) fn follow_catalog(&self, catalog: &Catalog) {
-        self.has_eras.store(catalog.level() >= ClusterVersion::ONE_MEMBERSHIP, SeqCst);
+        self.has_eras.store(catalog.level().supports(Feature::ClusterTime), SeqCst);
         self.eras.lock().clone_from(&catalog.eras);
         if self.era.swap(catalog.eras.current, SeqCst) != catalog.eras.current {
             self.latest_ms.store(self.agreed_ms(), SeqCst);

@@ -2,7 +2,7 @@
 
 use onrush_api::Api;
 use onrush_catalog::Catalog;
-use onrush_types::ClusterVersion;
+use onrush_types::Feature;
 
 /// The tag or annotation that replaces the nodes' default.
 pub(crate) const EGRESS_KEY: &str = "onrush.egress";
@@ -15,7 +15,7 @@ pub(crate) fn egress_of(api: &Api, catalog: &Catalog, value: Option<&String>) ->
             entries.filter(|entry| !entry.eq_ignore_ascii_case("none")).map(str::to_owned).collect()
         }
         // Older nodes refuse isolated programs with `egress`.
-        None if catalog.level() < ClusterVersion(7) => Vec::new(),
+        None if !catalog.level().supports(Feature::EgressProtocols) => Vec::new(),
         None => api.config().default_egress.clone(),
     }
 }

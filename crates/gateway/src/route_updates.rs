@@ -178,7 +178,7 @@ mod tests {
             };
             view.nodes.insert(id, Arc::new(info));
             if let Some(cordoned) = cordoned {
-                let record = NodeRecord { id, name, peer: String::new(), roles, cordoned };
+                let record = NodeRecord { id, name, peer: String::new(), roles, cordoned, zone: None };
                 catalog.nodes.insert(id, Arc::new(record));
             }
         }

@@ -36,7 +36,10 @@ const NAME: &str = "name";
 const GATEWAY: &str = "gateway";
 const API: &str = "api";
 const PEER: &str = "peer";
+/// The roles that every build can parse.
 const ROLES: &str = "roles";
+/// Missing if [`ROLES`] has them all.
+const ALL_ROLES: &str = "all-roles";
 const SLOTS: &str = "slots";
 const SPEED: &str = "speed";
 const ZONE: &str = "zone";
@@ -126,13 +129,16 @@ pub(crate) fn encode_metadata(info: &NodeInfo, left: bool) -> Vec<(String, Strin
         (GATEWAY, info.addresses.gateway.to_string()),
         (API, info.addresses.api.to_string()),
         (PEER, info.addresses.peer.to_string()),
-        (ROLES, info.roles.to_string()),
+        (ROLES, info.roles.basic().to_string()),
         (SLOTS, info.slots.to_string()),
         (SPEED, info.speed.to_string()),
         (VERSION, info.version.clone()),
         (LEVELS, info.levels.to_string()),
         (DISK, if info.disk_full { DISK_FULL } else { "ok" }.to_owned()),
     ];
+    if info.roles != info.roles.basic() {
+        pairs.push((ALL_ROLES, info.roles.to_string()));
+    }
     pairs.extend(info.zone.clone().map(|zone| (ZONE, zone)));
     let lacks: Vec<_> = info.lacks.iter().map(|layer| layer.name()).collect();
     pairs.extend(Some((LACKS, lacks.join(","))).filter(|_| !lacks.is_empty()));
@@ -169,6 +175,7 @@ pub(crate) fn parse_metadata(
         }
         _ => return Err(invalid(STATE, text(STATE)?)),
     };
+    let roles = text(ALL_ROLES).or_else(|_| text(ROLES))?;
     let zone = metadata.value(ZONE);
     let texts = [(VERSION, Some(text(VERSION)?)), (ZONE, zone)];
     if let Some((key, Some(value))) = texts.into_iter().find(|(_, text)| text.is_some_and(|text| !is_printable(text))) {
@@ -178,7 +185,7 @@ pub(crate) fn parse_metadata(
         id,
         name: text(NAME).and_then(|name| name.parse().map_err(|_| invalid(NAME, name)))?,
         addresses: NodeAddresses { gateway: address(GATEWAY)?, api: address(API)?, peer: address(PEER)? },
-        roles: text(ROLES).and_then(|roles| roles.parse().map_err(|_| invalid(ROLES, roles)))?,
+        roles: roles.parse().map_err(|_| invalid(ROLES, roles))?,
         slots: number(SLOTS)?,
         speed: number(SPEED)?,
         zone: zone.map(str::to_owned),
@@ -261,6 +268,9 @@ pub(crate) mod tests {
             assert_eq!(parse_metadata("n7", 1, true, &metadata(&info)), Ok(info));
         }
         let info = NodeInfo { zone: None, lacks: Vec::new(), disk_full: true, ..node_info(7) };
+        assert_eq!(parse_metadata("n7", 1, true, &metadata(&info)), Ok(info));
+        let info = NodeInfo { roles: Roles::EPHEMERAL, ..node_info(7) };
+        assert_eq!(metadata(&info)[ROLES], "gateway,worker");
         assert_eq!(parse_metadata("n7", 1, true, &metadata(&info)), Ok(info));
         let mut newer = metadata(&node_info(7));
         newer.insert(LACKS.into(), "landlock,unknown layer".into());

@@ -219,6 +219,8 @@ fn assess(
     ClusterHealth {
         groups: groups.iter().map(ObservedGroup::health).collect(),
         missing_copies: None,
+        lost_copies: None,
+        warnings: Vec::new(),
         nodes: catalog.nodes.keys().map(|node| (*node, assess_node(*node, &groups, catalog, reports))).collect(),
     }
 }
@@ -244,6 +246,7 @@ fn assess_node(node: NodeId, groups: &[ObservedGroup<'_>], catalog: &Catalog, re
         is_draining: draining.is_some(),
         blockers: dependencies.into_iter().map(|(reason, groups)| format!("{}: {reason}", groups.join(", "))).collect(),
         pending,
+        has_successor: false,
         clock_offset_ms: report.map(|report| report.clock_offset_ms),
     }
 }

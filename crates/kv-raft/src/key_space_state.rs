@@ -9,11 +9,11 @@ use onrush_proto::{
     stores::{decode_key_space, encode_key_space},
 };
 use onrush_raft::{FormatError, RowFormat, StateMachine};
-use onrush_types::ClusterVersion;
+use onrush_types::{ClusterVersion, Feature};
 use prost::Message;
 
 /// The first version with key-value stores, and the format of their records without stamps.
-pub(crate) const VERSION: ClusterVersion = ClusterVersion(7);
+pub(crate) const VERSION: ClusterVersion = Feature::Stores.since();
 
 /// The most that a write adds to its key and its value when it is encoded.
 const FIELDS_BYTES: usize = 64;
@@ -48,7 +48,7 @@ impl StateMachine for KeySpaceState {
     }
 
     fn version(keys: &KeySpace) -> ClusterVersion {
-        if keys.timeline.is_some() { ClusterVersion::ONE_MEMBERSHIP } else { VERSION }
+        if keys.timeline.is_some() { Feature::ClusterTime.since() } else { VERSION }
     }
 
     fn estimated_bytes(keys: &KeySpace) -> u64 {
@@ -64,7 +64,7 @@ impl StateMachine for KeySpaceState {
     }
 
     fn required_version(proposal: &Proposal) -> ClusterVersion {
-        if proposal.stamp.is_some() { ClusterVersion::ONE_MEMBERSHIP } else { VERSION }
+        if proposal.stamp.is_some() { Feature::ClusterTime.since() } else { VERSION }
     }
 
     fn encode_command(proposal: &Proposal) -> Vec<u8> {

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use onrush_catalog::Catalog;
 use onrush_raft::{GroupId, MembershipTarget};
-use onrush_types::{ClusterVersion, ClusterView, NodeId, mix_bits};
+use onrush_types::{ClusterVersion, ClusterView, Feature, NodeId, mix_bits};
 
 /// With fewer voters, learners make up this number of replicas, so that `recover` has a survivor.
 const MIN_REPLICAS: usize = 3;
@@ -26,7 +26,7 @@ pub(crate) struct Placement<'a> {
 impl Placement<'_> {
     /// Whether the groups follow the catalog's voters.
     pub(crate) fn follows_catalog(self) -> bool {
-        self.catalog.level() >= ClusterVersion::ONE_MEMBERSHIP
+        self.catalog.level().supports(Feature::OneMembership)
     }
 
     /// The nodes that should hold a group, the preferred ones first.

@@ -142,4 +142,8 @@ impl LocalNode for LocalControl {
     fn audit(&self, query: AuditQuery) -> AuditStream {
         self.audit.read(query)
     }
+
+    async fn append_audit(&self, record: String) -> Result<(), CodedError> {
+        self.audit.append_forwarded(record).await
+    }
 }

@@ -13,7 +13,7 @@ pub use onrush_catalog_raft::{NodeIdentity, RecoveredNode};
 use onrush_kv::KeySpace;
 use onrush_kv_raft::StoreGroup;
 pub use onrush_trust::{AuthorityScope, SharedKeys};
-use onrush_types::ClusterVersion;
+use onrush_types::{ClusterVersion, Feature};
 
 pub use self::{
     blobs::MissingArtifacts,
@@ -24,7 +24,7 @@ pub use self::{
 pub use crate::state_backup::{ARTIFACTS, BackupManifest, CATALOG, MANIFEST, OBJECTS, ObjectCoverage};
 
 /// The first cluster version with stores.
-const WITH_STORES: ClusterVersion = ClusterVersion(7);
+const WITH_STORES: ClusterVersion = Feature::Stores.since();
 
 /// The least distance between the revisions of a lost cluster and its successor.
 const REVISION_GAP: u64 = 1 << 32;

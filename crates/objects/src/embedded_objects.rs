@@ -13,7 +13,7 @@ use onrush_store_api::{
     NewObject, ObjectHeaders, ObjectInfo, ObjectName, ObjectPage, ObjectStore, Preconditions, UrlKey,
 };
 use onrush_trust::Vault;
-use onrush_types::{ArtifactRef, ClusterVersion, Code, NodeId, StoreName};
+use onrush_types::{ArtifactRef, ClusterVersion, Code, Feature, NodeId, StoreName};
 use tokio::{
     sync::{Notify, watch},
     time::timeout,
@@ -200,7 +200,7 @@ impl EmbeddedObjects {
     /// The headers that are stored. Older builds cannot read metadata with any.
     fn admit_headers(&self, headers: ObjectHeaders) -> Result<ObjectHeaders, StoreError> {
         let feature = "an object with content-disposition, content-encoding or cache-control";
-        match self.require_version(ClusterVersion::ONE_MEMBERSHIP, feature) {
+        match self.require_version(Feature::ObjectHeaders.since(), feature) {
             Ok(()) => Ok(headers),
             Err(_) if headers.is_incidental() => Ok(ObjectHeaders::default()),
             Err(error) => Err(error),

@@ -68,18 +68,33 @@ pub struct ArtifactsService {
     cluster: ClusterId,
     me: NodeId,
     timeouts: ArtifactTimeouts,
+    is_cache: bool,
 }
 
 impl ArtifactsService {
     /// Serves `artifacts` to members of `cluster`.
     pub fn new(artifacts: Arc<dyn ArtifactStore>, cluster: ClusterId, me: NodeId) -> Self {
-        Self { artifacts, objects: None, cluster, me, timeouts: ArtifactTimeouts::default() }
+        Self { artifacts, objects: None, cluster, me, timeouts: ArtifactTimeouts::default(), is_cache: false }
     }
 
     /// Also serves the content of objects.
     #[must_use]
     pub fn with_objects(self, objects: Arc<dyn ArtifactStore>) -> Self {
         Self { objects: Some(objects), ..self }
+    }
+
+    /// Neither accepts nor confirms copies, so that no node relies on them, whichever build it runs.
+    #[must_use]
+    pub fn only_as_cache(self) -> Self {
+        Self { is_cache: true, ..self }
+    }
+
+    /// Refuses with a code that senders do not retry.
+    fn check_holds_copies(&self) -> Result<(), Status> {
+        if self.is_cache {
+            return Err(code_status(Code::Internal, "an ephemeral node holds no copies"));
+        }
+        Ok(())
     }
 
     fn objects(&self) -> Result<&Arc<dyn ArtifactStore>, Status> {
@@ -113,6 +128,7 @@ impl artifacts_server::Artifacts for ArtifactsService {
 
     async fn size(&self, request: Request<ArtifactDigest>) -> Result<Response<ArtifactSize>, Status> {
         check_identity(&request, self.cluster, self.me)?;
+        self.check_holds_copies()?;
         let (store, digest) = self.find_store(request.get_ref())?;
         let size = store.local_size(digest).await;
         Ok(Response::new(ArtifactSize { size }))
@@ -120,6 +136,7 @@ impl artifacts_server::Artifacts for ArtifactsService {
 
     async fn push(&self, request: Request<Streaming<ArtifactChunk>>) -> Result<Response<Nothing>, Status> {
         check_identity(&request, self.cluster, self.me)?;
+        self.check_holds_copies()?;
         let mut chunks = request.into_inner();
         let first = timeout(self.timeouts.idle, chunks.message()).await;
         let first =
@@ -166,6 +183,7 @@ impl artifacts_server::Artifacts for ArtifactsService {
         request: Request<ArtifactInventoryRequest>,
     ) -> Result<Response<ArtifactInventory>, Status> {
         check_identity(&request, self.cluster, self.me)?;
+        self.check_holds_copies()?;
         let ArtifactInventoryRequest { blobs, are_objects, pull_missing } = request.into_inner();
         let blobs = blobs.into_iter().map(ArtifactRef::try_from).collect::<Result<_, _>>()?;
         let inventory = self.select_store(are_objects)?.inventory(InventoryRequest { blobs, pull_missing }).await;

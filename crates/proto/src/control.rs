@@ -55,6 +55,12 @@ pub trait LocalNode: Send + Sync {
     /// This node's audit log.
     fn audit(&self, query: AuditQuery) -> AuditStream;
 
+    /// Adds a record of an ephemeral node to this node's audit log.
+    ///
+    /// # Errors
+    /// The record is not on this node's disk.
+    async fn append_audit(&self, record: String) -> Result<(), CodedError>;
+
     /// This node's recent calls.
     fn report(&self) -> NodeReport;
 
@@ -159,6 +165,13 @@ impl node_control_server::NodeControl for ControlService {
         Ok(Response::new(Box::pin(lines)))
     }
 
+    async fn append_audit(&self, request: Request<wire::AuditLine>) -> Result<Response<wire::Nothing>, Status> {
+        check_identity(&request, self.cluster, self.me)?;
+        let appended = self.node.append_audit(request.into_inner().text).await;
+        appended.map_err(|error| code_status(error.code, error.why))?;
+        Ok(Response::new(wire::Nothing {}))
+    }
+
     async fn report(&self, request: Request<wire::ReportRequest>) -> Result<Response<wire::NodeReport>, Status> {
         check_identity(&request, self.cluster, self.me)?;
         Ok(Response::new(encode_report(self.node.report())))
@@ -258,6 +271,16 @@ impl ControlClient {
             }
             Err(status) => Err(status.message().to_owned()),
         }
+    }
+
+    /// See [`LocalNode::append_audit`].
+    ///
+    /// # Errors
+    /// The node cannot write the record, cannot be reached, or serves with an older build.
+    pub async fn append_audit(&self, node: NodeId, text: String, timeout: Duration) -> Result<(), CodedError> {
+        let mut request = Request::new(wire::AuditLine { text });
+        request.set_timeout(timeout);
+        self.client(node)?.append_audit(request).await.map(drop).map_err(|status| control_error(node, &status))
     }
 
     /// See [`LocalNode::report`].

@@ -108,6 +108,8 @@ impl PeerChannels {
         }
         let channel = dial(&self.inner.network, &address, Some(node), self.inner.connect_timeout)?;
         let channel = PeerChannel::new(channel, RecipientInterceptor::new(self.inner.cluster, node)?);
+        // Ids are never reused, so the channels of former members would pile up.
+        channels.retain(|known, _| self.inner.find.find(*known).is_some());
         channels.insert(node, (address, channel.clone()));
         Ok(channel)
     }

@@ -51,7 +51,7 @@ fn spec(seed: u8) -> FunctionSpec {
 fn proposals_1() -> Vec<Proposal> {
     let thumbnail = FunctionName::new(label("shop"), label("thumbnail"));
     let plain = FunctionSpec::new(RuntimeKind::Wasm, ArtifactRef { digest: Digest([7; 32]), size: 1 });
-    let worker = Roles { gateway: false, worker: true, control: false };
+    let worker = Roles { worker: true, ..Roles::NONE };
     let peer = "10.0.0.1:7071".to_owned();
     let commands = [
         Command::FormCluster {
@@ -230,6 +230,28 @@ fn proposals_7() -> Vec<Proposal> {
     [proposals_6(), numbered(600, commands)].concat()
 }
 
+/// The same, and the commands and fields that format 9 added.
+fn proposals_9() -> Vec<Proposal> {
+    let join = |name: &str, roles: &str| Command::AllocateNode {
+        name: label(name),
+        peer: "10.0.0.9:7071".to_owned(),
+        roles: roles.parse().expect("roles"),
+        token: None,
+    };
+    let grant = Grant::JoinEphemeral(5);
+    let commands = vec![
+        Command::SetLevel { level: ClusterVersion(9), held: false },
+        join("disk", "storage"),
+        join("stopped", "worker,ephemeral"),
+        join("removed", "worker,ephemeral"),
+        Command::SetZone { node: NodeId(5), zone: Some("rack 1".to_owned()) },
+        Command::ExpireNode { node: NodeId(6) },
+        Command::RemoveNode { node: NodeId(7) },
+        Command::AddToken { name: label("burst"), hash: Digest([9; 32]), grant, life_ms: 1_000, rate: None },
+    ];
+    [proposals_7(), numbered(900, commands)].concat()
+}
+
 fn triggers() -> BTreeMap<Label, TriggerSpec> {
     let documents = [
         ("nightly", serde_json::json!({ "schedule": { "cron": "0 7 * * *", "timezone": "Europe/Berlin" } })),
@@ -332,15 +354,20 @@ fn files_of_format_6_are_read() {
 }
 
 #[test]
-fn files_of_format_7_are_read_and_written() {
+fn files_of_format_7_are_read() {
     let read = |name: &str| std::fs::read(golden(name)).unwrap();
     assert_eq!(read_batch(&read("format-7/proposals.bin")).unwrap(), proposals_7());
     assert_eq!(decode_catalog(&read("format-7/catalog.bin")).unwrap(), full_catalog());
-    // Until there is a newer format, the encoding must be the same byte by byte.
-    if FORMAT == 7 {
-        assert_eq!(encode_stored(ClusterVersion::NEWEST, &batch(&proposals_7())), read("format-7/proposals.bin"));
-        assert_eq!(encode_catalog(&full_catalog()), read("format-7/catalog.bin"));
-    }
+    assert_eq!(encode_catalog(&full_catalog()), read("format-7/catalog.bin"));
+}
+
+#[test]
+fn files_of_format_9_are_read() {
+    let read = |name: &str| std::fs::read(golden(name)).unwrap();
+    let catalog = decode_catalog(&read("format-9/catalog.bin")).unwrap();
+    assert_eq!(read_batch(&read("format-9/proposals.bin")).unwrap(), proposals_9());
+    assert_eq!(catalog, apply(&proposals_9()));
+    assert_eq!((catalog.dismissed.len(), catalog.nodes[&NodeId(5)].zone.as_deref()), (1, Some("rack 1")));
 }
 
 #[test]
@@ -358,8 +385,8 @@ fn a_cluster_that_was_not_upgraded_writes_what_older_builds_read() {
 fn write_golden_files() {
     let dir = golden(&format!("format-{FORMAT}"));
     std::fs::create_dir_all(&dir).unwrap();
-    std::fs::write(dir.join("proposals.bin"), encode_stored(ClusterVersion::NEWEST, &batch(&proposals_7()))).unwrap();
-    std::fs::write(dir.join("catalog.bin"), encode_catalog(&full_catalog())).unwrap();
+    std::fs::write(dir.join("proposals.bin"), encode_stored(ClusterVersion::NEWEST, &batch(&proposals_9()))).unwrap();
+    std::fs::write(dir.join("catalog.bin"), encode_catalog(&apply(&proposals_9()))).unwrap();
 }
 
 #[test]
@@ -424,7 +451,10 @@ fn names() -> impl Strategy<Value = FunctionName> {
 }
 
 fn roles() -> impl Strategy<Value = Roles> {
-    any::<(bool, bool, bool)>().prop_map(|(gateway, worker, control)| Roles { gateway, worker, control })
+    use onrush_types::StorageRole::{Configured, Declined, Inherited, Unset};
+    (any::<[bool; 4]>(), prop::sample::select(vec![Unset, Configured, Inherited, Declined])).prop_map(
+        |([gateway, worker, control, ephemeral], storage)| Roles { gateway, worker, control, storage, ephemeral },
+    )
 }
 
 fn limits() -> impl Strategy<Value = Limits> {
@@ -579,6 +609,8 @@ fn commands() -> impl Strategy<Value = Command> {
         (node(), peer(), roles()).prop_map(|(node, peer, roles)| Command::UpdateNode { node, peer, roles }),
         (node(), any::<bool>()).prop_map(|(node, cordoned)| Command::SetCordoned { node, cordoned }),
         node().prop_map(|node| Command::RemoveNode { node }),
+        node().prop_map(|node| Command::ExpireNode { node }),
+        (node(), prop::option::of(peer())).prop_map(|(node, zone)| Command::SetZone { node, zone }),
         any::<u8>().prop_map(|wanted| Command::SetVoters { wanted }),
         (0..=FORMAT, any::<bool>()).prop_map(|(level, held)| Command::SetLevel { level: ClusterVersion(level), held }),
         (any::<u64>(), node()).prop_map(|(group, founder)| Command::FormGroup { group, founder }),

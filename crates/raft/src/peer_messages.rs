@@ -50,7 +50,7 @@ impl ProtobufRecord for AppendReply {
             Self::Conflict => append_reply::Result::Conflict(messages::Empty {}),
             Self::HigherVote(vote) => append_reply::Result::HigherVote(vote.to_message()),
         };
-        messages::AppendReply { result: Some(result) }
+        messages::AppendReply { result: Some(result), leader_unreachable: false }
     }
 
     fn from_message(message: messages::AppendReply) -> Result<Self, FormatError> {

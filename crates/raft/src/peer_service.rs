@@ -138,6 +138,10 @@ impl Catalog for PeerService {
     ) -> Result<Response<messages::MembersReply>, Status> {
         self.groups.find(request.into_inner().group)?.members().await.map(Response::new)
     }
+
+    async fn ping(&self, _: Request<messages::Empty>) -> Result<Response<messages::Empty>, Status> {
+        Ok(Response::new(messages::Empty {}))
+    }
 }
 
 impl<S: StateMachine> RaftGroup<S> {

@@ -130,6 +130,7 @@ mod tests {
             peer: String::new(),
             roles: Roles::default(),
             cordoned: true,
+            zone: None,
         };
         catalog.nodes.insert(NodeId(7), Arc::new(record));
         let infos = vec![

@@ -10,7 +10,7 @@ use humantime::format_rfc3339_seconds;
 use onrush_invoke::Body;
 use onrush_kv::StoreError;
 use onrush_seams::WallClock;
-use onrush_types::{ClusterVersion, Code};
+use onrush_types::{Code, Feature};
 
 use crate::{
     ObjectName, ObjectStore,
@@ -48,7 +48,7 @@ pub(crate) fn sign(
     let grant = read_grant(clock, name, parameters)?;
     if grant.filename.is_some() || grant.ttl_seconds.is_some() {
         // Older builds refuse URLs with these parameters.
-        objects.require_version(ClusterVersion::ONE_MEMBERSHIP, "a signed URL with filename or ttl")?;
+        objects.require_version(Feature::ObjectHeaders.since(), "a signed URL with filename or ttl")?;
     }
 
     let keys = objects.url_keys(&grant.name.store);

@@ -5,12 +5,7 @@ use std::{fmt, str::FromStr};
 use serde::{Deserialize, Serialize};
 
 /// The formats that the cluster's log, catalog and messages may use. A change that older builds cannot read gets a new
-/// number.
-///
-/// 1: nodes, functions, requests. 2: routes. 3: releases, aliases, annotations. 4: tokens. 5: secrets. 6: levels.
-/// 7: stores and further Raft groups, egress of other protocols than HTTP, settings of asynchronous calls.
-/// 8: one membership for all groups, the cluster's time, images and managed runtimes, releases of applications,
-/// calls between functions.
+/// number, and a [`Feature`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct ClusterVersion(pub u8);
@@ -20,11 +15,83 @@ impl ClusterVersion {
     pub const FIRST: Self = Self(3);
     /// The newest version that builds without cluster versions can read, and the version of clusters that they formed.
     pub const WITHOUT_VERSIONS: Self = Self(5);
-    /// The first version in which all groups have the catalog's voters, copies follow the members, and time is the
-    /// majority's.
-    pub const ONE_MEMBERSHIP: Self = Self(8);
     /// The newest version that this build supports.
-    pub const NEWEST: Self = Self(8);
+    pub const NEWEST: Self = Self(9);
+
+    /// Whether a cluster at this version may use a feature.
+    pub const fn supports(self, feature: Feature) -> bool {
+        self.0 >= feature.since().0
+    }
+}
+
+/// A format or rule that all nodes must share, and that a cluster therefore uses only from some version on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Feature {
+    /// Tokens in the catalog.
+    Tokens,
+    /// Secrets, their keys, and rate limits of tokens.
+    Secrets,
+    /// The cluster version in the catalog.
+    AgreedVersion,
+    /// Further Raft groups, for keys, objects and asynchronous calls.
+    Stores,
+    /// Schedules, webhooks and other sources of events.
+    Triggers,
+    /// Protocols other than HTTP in `egress`.
+    EgressProtocols,
+    /// Changes of annotations that name the expected values.
+    ConditionalAnnotations,
+    /// All groups have the catalog's voters, and a drain moves votes and copies.
+    OneMembership,
+    /// Uploads go only to their holders, and copies have block checksums.
+    PlacedCopies,
+    /// The time is that of the majority of the clocks, and has eras.
+    ClusterTime,
+    /// Releases of applications, their workflows, and granted hosts.
+    Releases,
+    /// Certificates from ACME.
+    Certificates,
+    /// Name constraints in the cluster's certificate authority.
+    ConstrainedAuthority,
+    /// JavaScript, images, managed runtimes, settings of programs, and calls between functions.
+    MoreRuntimes,
+    /// Stored headers of objects, and signed URLs with `filename` or `ttl`.
+    ObjectHeaders,
+    /// Limits by key, shares of the store of calls, and takeover of attempts.
+    FairCalls,
+    /// Lambda destinations that are versions or aliases, or have their own configuration.
+    QualifiedDestinations,
+    /// States of triggers, Stripe and Slack webhooks, and the wider syntax of schedules.
+    TriggerStates,
+    /// Paths, stored inputs and long waits in workflows.
+    WorkflowInputs,
+    /// The role `storage`, ephemeral nodes, and zones in the catalog.
+    StorageRoles,
+}
+
+impl Feature {
+    /// The first cluster version with the feature.
+    pub const fn since(self) -> ClusterVersion {
+        ClusterVersion(match self {
+            Self::Tokens => 4,
+            Self::Secrets => 5,
+            Self::AgreedVersion => 6,
+            Self::Stores | Self::Triggers | Self::EgressProtocols | Self::ConditionalAnnotations => 7,
+            Self::OneMembership
+            | Self::PlacedCopies
+            | Self::ClusterTime
+            | Self::Releases
+            | Self::Certificates
+            | Self::ConstrainedAuthority
+            | Self::MoreRuntimes
+            | Self::ObjectHeaders
+            | Self::FairCalls
+            | Self::QualifiedDestinations
+            | Self::TriggerStates
+            | Self::WorkflowInputs => 8,
+            Self::StorageRoles => 9,
+        })
+    }
 }
 
 impl fmt::Display for ClusterVersion {

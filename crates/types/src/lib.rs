@@ -22,6 +22,7 @@ mod member_report;
 mod name;
 mod node;
 mod rate;
+mod roles;
 mod route;
 mod secret;
 mod size;
@@ -38,7 +39,7 @@ pub use self::{
     aws_partition::aws_partition,
     backoff::Backoff,
     call_outcome::CallOutcome,
-    cluster_version::{ClusterVersion, ClusterVersionRange},
+    cluster_version::{ClusterVersion, ClusterVersionRange, Feature},
     code::{Code, CodeProperties, Origin},
     coded_error::CodedError,
     digest::{Digest, ParseDigestError},
@@ -53,8 +54,9 @@ pub use self::{
     log::{LogLine, LogStream},
     member_report::{MemberReport, ReplicaReport},
     name::{FunctionName, FunctionRef, Qualifier, RefError},
-    node::{ClusterView, NodeAddresses, NodeInfo, Role, Roles},
+    node::{ClusterView, NodeAddresses, NodeInfo},
     rate::{Rate, RateError},
+    roles::{Roles, StorageRole},
     route::{
         PathSegment, RESERVED_PATHS, ROUTE_METHODS, RouteConflict, RouteFilter, RouteName, RouteProblem, RouteSpec,
         route_host_problem, segments,

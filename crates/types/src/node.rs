@@ -1,79 +1,10 @@
 //! Node metadata, and the cluster view that gossip builds from it.
 
-use std::{collections::BTreeMap, fmt, net::SocketAddr, str::FromStr, sync::Arc};
+use std::{collections::BTreeMap, net::SocketAddr, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{ClusterVersion, ClusterVersionRange, IsolationLayer, Label, NodeId};
-
-/// A role of a node in the cluster.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Role {
-    /// Accepts function calls.
-    Gateway,
-    /// Runs functions.
-    Worker,
-    /// May become a Raft voter.
-    Control,
-}
-
-/// A set of roles; written `gateway,worker,control`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
-pub struct Roles {
-    /// Accepts function calls.
-    pub gateway: bool,
-    /// Runs functions.
-    pub worker: bool,
-    /// May become a Raft voter.
-    pub control: bool,
-}
-
-impl Default for Roles {
-    fn default() -> Self {
-        Self { gateway: true, worker: true, control: true }
-    }
-}
-
-impl fmt::Display for Roles {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let names = [(self.gateway, "gateway"), (self.worker, "worker"), (self.control, "control")];
-        let enabled: Vec<_> = names.iter().filter(|(is_set, _)| *is_set).map(|(_, name)| *name).collect();
-        f.write_str(&enabled.join(","))
-    }
-}
-
-impl FromStr for Roles {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let mut roles = Self { gateway: false, worker: false, control: false };
-        for name in text.split(',').map(str::trim) {
-            match name {
-                "gateway" => roles.gateway = true,
-                "worker" => roles.worker = true,
-                "control" => roles.control = true,
-                other => return Err(format!("unknown role {other:?}: expected gateway, worker or control")),
-            }
-        }
-        Ok(roles)
-    }
-}
-
-impl TryFrom<String> for Roles {
-    type Error = String;
-
-    fn try_from(text: String) -> Result<Self, Self::Error> {
-        text.parse()
-    }
-}
-
-impl From<Roles> for String {
-    fn from(roles: Roles) -> Self {
-        roles.to_string()
-    }
-}
+use crate::{ClusterVersionRange, Feature, IsolationLayer, Label, NodeId, Roles};
 
 /// The addresses under which other nodes and clients reach a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -125,7 +56,7 @@ impl NodeInfo {
     /// Whether an operator has drained the node. It may leave for good, so its votes and copies move to other nodes.
     pub const fn is_drained(&self) -> bool {
         // Older builds announce a shutdown in the same way.
-        self.alive && self.draining && self.ready && self.levels.newest.0 >= ClusterVersion::ONE_MEMBERSHIP.0
+        self.alive && self.draining && self.ready && self.levels.newest.supports(Feature::OneMembership)
     }
 
     /// Whether the process is shutting down. It is expected back, so it keeps its votes and copies.
@@ -162,18 +93,5 @@ impl ClusterView {
     /// Whether the failure detector considers this node alive.
     pub fn is_alive(&self, id: NodeId) -> bool {
         self.get(id).is_some_and(|node| node.alive)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn roles_read_back_and_unknown_ones_are_named() {
-        for text in ["gateway,worker,control", "worker", "gateway,control"] {
-            assert_eq!(text.parse::<Roles>().unwrap().to_string(), text);
-        }
-        assert!("gateway,king".parse::<Roles>().unwrap_err().contains("king"));
     }
 }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 pub use self::document::TriggerDocument;
-use crate::{ClusterVersion, Label, Qualifier};
+use crate::{ClusterVersion, Feature, Label, Qualifier};
 
 /// Maximum number of triggers of one function.
 pub const TRIGGERS_PER_FUNCTION: usize = 100;
@@ -184,8 +184,10 @@ impl TriggerSpec {
     /// The first cluster version whose builds can decode it.
     pub fn required_version(&self) -> ClusterVersion {
         match self.webhook().map(|webhook| webhook.format) {
-            Some(WebhookFormat::Stripe | WebhookFormat::Slack) => ClusterVersion::ONE_MEMBERSHIP,
-            Some(WebhookFormat::Standard | WebhookFormat::Github | WebhookFormat::Hmac) | None => ClusterVersion(7),
+            Some(WebhookFormat::Stripe | WebhookFormat::Slack) => Feature::TriggerStates.since(),
+            Some(WebhookFormat::Standard | WebhookFormat::Github | WebhookFormat::Hmac) | None => {
+                Feature::Triggers.since()
+            }
         }
     }
 }

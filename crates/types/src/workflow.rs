@@ -7,7 +7,7 @@ use std::{fmt, str::FromStr, time::Duration};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::{ClusterVersion, Label, LabelError, Qualifier};
+use crate::{ClusterVersion, Feature, Label, LabelError, Qualifier};
 
 /// Maximum number of steps of a workflow.
 pub const STEPS_PER_WORKFLOW: usize = 100;
@@ -172,7 +172,7 @@ impl WorkflowSpec {
             matches!(step, WorkflowStep::Signal { into: Some(_), .. })
                 || step.functions().iter().any(|function| function.path.is_some())
         };
-        if self.steps.iter().any(is_new) { ClusterVersion::ONE_MEMBERSHIP } else { ClusterVersion(7) }
+        if self.steps.iter().any(is_new) { Feature::WorkflowInputs.since() } else { Feature::Stores.since() }
     }
 }
 

@@ -168,7 +168,7 @@ impl<'a> RunChange<'a> {
 
     /// Whether the cluster version supports flows.
     pub(crate) fn may_use_flows(&self) -> bool {
-        self.rules.is_at_version_8()
+        self.rules.supports_inputs()
     }
 
     fn allowed_ms(&self) -> u64 {
@@ -184,7 +184,7 @@ impl<'a> RunChange<'a> {
     pub(crate) fn record_input(&mut self, input: &StepData) {
         let retention = self.rules.retention();
         let expires_ms = self.now_ms.saturating_add(retention.results_ms.min(retention.dead_letters_ms));
-        if self.rules.is_at_version_8() {
+        if self.rules.supports_inputs() {
             self.writes.push(set(input_key(self.id, self.run.position), input.encode(), Some(expires_ms)));
         }
     }

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use onrush_async_calls::Pressure;
 use onrush_kv::{Consistency, KeyRange, StoreError};
-use onrush_types::{ClusterVersion, Code, CodedError, Label, WorkflowName, WorkflowSpec, WorkflowStep};
+use onrush_types::{Code, CodedError, Feature, Label, WorkflowName, WorkflowSpec, WorkflowStep};
 
 use crate::{
     Workflows,
@@ -90,7 +90,7 @@ impl Workflows {
 
     fn check(&self, name: &WorkflowName, spec: &WorkflowSpec) -> Result<(), CodedError> {
         let mut problems = spec.problems();
-        if !self.parts.rules.is_at_version_8() {
+        if !self.parts.rules.supports_inputs() {
             problems.extend(self.problem_before_version_8(spec));
         }
         if !problems.is_empty() {
@@ -106,7 +106,7 @@ impl Workflows {
     }
 
     fn problem_before_version_8(&self, spec: &WorkflowSpec) -> Option<String> {
-        if spec.required_version() >= ClusterVersion::ONE_MEMBERSHIP {
+        if spec.required_version() >= Feature::WorkflowInputs.since() {
             return Some("steps: `path` and `into` need level 8; see `onrush cluster status`".to_owned());
         }
         let waits = spec.steps.iter().map(WorkflowStep::declared_wait).fold(Duration::ZERO, Duration::saturating_add);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use onrush_async_calls::{changes::Retention, record::CallPolicy};
 use onrush_catalog::Catalog;
-use onrush_types::{AsyncPolicy, ClusterVersion, FunctionName, WorkflowStep};
+use onrush_types::{AsyncPolicy, Feature, FunctionName, WorkflowStep};
 use tokio::sync::watch;
 
 use crate::{Config, config::to_millis};
@@ -33,13 +33,13 @@ impl StepRules {
     }
 
     /// Whether the cluster version supports flows, stored inputs of steps, and waits beyond `max-time`.
-    pub(crate) fn is_at_version_8(&self) -> bool {
-        self.catalog.borrow().level() >= ClusterVersion::ONE_MEMBERSHIP
+    pub(crate) fn supports_inputs(&self) -> bool {
+        self.catalog.borrow().level().supports(Feature::WorkflowInputs)
     }
 
     /// How long a run with these steps may take, in milliseconds: `max-time`, and the waits that the steps declare.
     pub(crate) fn allowed_ms(&self, steps: &[WorkflowStep]) -> u64 {
-        let waits = steps.iter().filter(|_| self.is_at_version_8()).map(|step| to_millis(step.declared_wait()));
+        let waits = steps.iter().filter(|_| self.supports_inputs()).map(|step| to_millis(step.declared_wait()));
         waits.fold(self.max_time_ms(), u64::saturating_add)
     }
 

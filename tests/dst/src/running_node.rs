@@ -182,6 +182,10 @@ impl LocalNode for RunningNode {
         stream::empty().boxed()
     }
 
+    async fn append_audit(&self, _: String) -> Result<(), CodedError> {
+        Err(CodedError { code: Code::Unavailable, why: "the audit log is not simulated".to_owned() })
+    }
+
     fn report(&self) -> NodeReport {
         NodeReport::default()
     }

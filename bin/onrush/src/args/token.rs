@@ -27,6 +27,7 @@ Examples:
   onrush token create site --allow shop:invoke --expires 1y
   onrush token create bot --allow shop:invoke --rate 100/s
   onrush token create --join 3    three nodes can join within a day: onrush start --join-token TOKEN
+  onrush token create --join 1000000 --ephemeral --expires 1y    for an autoscaler
   onrush token create --aws --keys aws.key    an access key for clients of the AWS Lambda API
 
 The permissions are read, invoke, logs, deploy and admin. The namespace * stands for all namespaces, and for nodes and \
@@ -45,6 +46,9 @@ pub(crate) struct TokenCreateArgs {
     #[arg(long, value_name = "NODES", num_args = 0..=1, default_missing_value = "1", conflicts_with = "allow",
           value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) join: Option<u32>,
+    /// Admit only nodes that start with --ephemeral
+    #[arg(long, requires = "join", conflicts_with = "allow")]
+    pub(crate) ephemeral: bool,
     /// Lifetime [default: 90d for clients, 1d for nodes]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) expires: Option<Duration>,

@@ -13,7 +13,7 @@ use onrush_api::{
 };
 use onrush_js_bundle::is_script;
 use onrush_proto::v1::{self, DeployRequest, DeployStep, DescribeRequest};
-use onrush_types::{CallDestination, ClusterVersion, Code, FunctionName, Label, RequestId, RuntimeKind, RuntimeName};
+use onrush_types::{CallDestination, Code, Feature, FunctionName, Label, RequestId, RuntimeKind, RuntimeName};
 use serde::Serialize;
 
 pub(super) use self::release::{ReleaseFlags, roll_back_app};
@@ -124,7 +124,7 @@ pub(super) async fn deploy_manifest(
 
     let client = context.connect().await?;
     let level = client.status().await?.level;
-    if level >= u32::from(ClusterVersion::ONE_MEMBERSHIP.0) {
+    if level >= u32::from(Feature::Releases.since().0) {
         return release::run(context, &client, manifest, functions, name, flags).await;
     }
     if manifest.app.is_some() || flags != ReleaseFlags::default() {

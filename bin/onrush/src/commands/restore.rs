@@ -12,6 +12,7 @@ use onrush_node::recovery::{
     BackupManifest, BackupRestore, CATALOG, MANIFEST, OBJECTS, RestoreOptions, RestoreReport, SharedKeys,
 };
 use onrush_proto::catalog::decode_catalog;
+use onrush_types::Feature;
 use serde_json::json;
 use zip::{ZipArchive, result::ZipError};
 
@@ -55,7 +56,7 @@ pub(super) fn run(args: &RestoreArgs, format: OutputFormat) -> Result<(), CliErr
     let manifest = manifest.map(|bytes| serde_json::from_slice::<BackupManifest>(&bytes)).transpose();
     let manifest = manifest.map_err(|error| invalid(&format_args!("{MANIFEST}: {error}")))?;
 
-    if !args.authority_names.is_empty() && catalog.level() < onrush_types::ClusterVersion::ONE_MEMBERSHIP {
+    if !args.authority_names.is_empty() && !catalog.level().supports(Feature::ConstrainedAuthority) {
         let why =
             "--authority-name: needs a backup of cluster version 8; with an older one, the authority has no limits";
         return Err(CliError::Usage(why.to_owned()));

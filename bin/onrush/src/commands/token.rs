@@ -45,6 +45,7 @@ async fn create(context: &CommandContext, args: &TokenCreateArgs) -> Result<(), 
         name: name.clone(),
         allow: args.allow.clone(),
         join: args.join.unwrap_or(0),
+        ephemeral: args.ephemeral,
         life_ms: args.expires.map_or(0, |lifetime| u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX)),
         request_id: request_id.to_string(),
         rate: args.rate.map(|rate| rate.to_string()).unwrap_or_default(),
@@ -75,7 +76,7 @@ async fn list(context: &CommandContext) -> Result<(), CliError> {
         OutputFormat::Json => {
             let document = |token: &Token| {
                 json!({
-                    "name": token.name, "allow": token.allow, "join": token.join,
+                    "name": token.name, "allow": token.allow, "join": token.join, "ephemeral": token.ephemeral,
                     "created_ms": token.created_ms, "expires_ms": token.expires_ms,
                     "rate": Some(&token.rate).filter(|rate| !rate.is_empty()),
                 })
@@ -86,7 +87,8 @@ async fn list(context: &CommandContext) -> Result<(), CliError> {
 }
 
 fn token_row(token: Token) -> [String; 5] {
-    let allows = if token.join > 0 { format!("{} nodes may join", token.join) } else { token.allow.join(" ") };
+    let nodes = if token.ephemeral { "ephemeral nodes" } else { "nodes" };
+    let allows = if token.join > 0 { format!("{} {nodes} may join", token.join) } else { token.allow.join(" ") };
     let age = output::format_age(token.created_ms);
     [token.name, allows, token.rate, age, output::format_time(token.expires_ms)]
 }

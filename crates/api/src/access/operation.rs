@@ -149,6 +149,8 @@ impl Operation {
             Command::AllocateNode { .. }
             | Command::UpdateNode { .. }
             | Command::SetCordoned { .. }
+            | Command::SetZone { .. }
+            | Command::ExpireNode { .. }
             | Command::RemoveNode { .. } => (Self::ManageNodes, None),
             Command::AddToken { .. } | Command::RemoveToken { .. } => (Self::ManageTokens, None),
             Command::FormCluster { .. }

@@ -61,7 +61,7 @@ impl AuditedChange {
             Command::RetireKey { key } => ("key drop", key.to_string()),
             Command::SetCordoned { node, cordoned: true } => ("cordon", format!("node {node}")),
             Command::SetCordoned { node, cordoned: false } => ("uncordon", format!("node {node}")),
-            Command::RemoveNode { node } => ("node remove", format!("node {node}")),
+            Command::RemoveNode { node } | Command::ExpireNode { node } => ("node remove", format!("node {node}")),
             Command::SetVoters { wanted } => ("voters", wanted.to_string()),
             Command::SetLevel { level, held: true } => ("level hold", level.to_string()),
             Command::SetLevel { level, held: false } => ("level", level.to_string()),
@@ -70,7 +70,7 @@ impl AuditedChange {
             Command::EndEra { era, .. } => ("time set back", format!("era {era}")),
             Command::FormCluster { name, .. } => ("form", name.to_string()),
             Command::AllocateNode { name, .. } => ("join", name.to_string()),
-            Command::UpdateNode { node, .. } => ("move", format!("node {node}")),
+            Command::UpdateNode { node, .. } | Command::SetZone { node, .. } => ("move", format!("node {node}")),
         };
         Self { what, on, request: Some(request) }
     }

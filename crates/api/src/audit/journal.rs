@@ -1,8 +1,12 @@
 //! The audit log of one node.
 
-use std::{collections::HashSet, path::PathBuf, sync::Arc};
+use std::{
+    collections::HashSet,
+    path::PathBuf,
+    sync::{Arc, OnceLock},
+};
 
-use futures::{StreamExt as _, stream};
+use futures::{StreamExt as _, future::BoxFuture, stream};
 use onrush_catalog::{AuditQuery, AuditStream};
 use onrush_types::{Code, CodedError};
 use tokio::sync::broadcast::{self, error::RecvError};
@@ -24,21 +28,60 @@ pub struct AuditLog {
     /// push changes out of the log.
     refused: Arc<RollingLog>,
     followers: broadcast::Sender<Arc<str>>,
+    /// Set on a node whose disk may vanish.
+    forwarder: OnceLock<AuditForwarder>,
 }
+
+/// Stores a record in the audit log of another node. Returns whether it is on that node's disk.
+pub type AuditForwarder = Box<dyn Fn(String) -> BoxFuture<'static, bool> + Send + Sync>;
 
 impl AuditLog {
     /// A log in this folder, which is created by the first write.
     pub fn new(config: &AuditConfig, folder: PathBuf) -> Arc<Self> {
         let changes = RollingLog::new(folder.clone(), "changes", config.clone());
         let refused = RollingLog::new(folder, "refused", config.clone());
-        Arc::new(Self { changes, refused, followers: broadcast::Sender::new(FOLLOWER_BUFFER) })
+        Arc::new(Self {
+            changes,
+            refused,
+            followers: broadcast::Sender::new(FOLLOWER_BUFFER),
+            forwarder: OnceLock::new(),
+        })
+    }
+
+    /// From now on, records go to another node. Only those that it does not take stay here.
+    pub fn forward_to(&self, forwarder: AuditForwarder) {
+        // A node has one cluster.
+        let _is_first = self.forwarder.set(forwarder).is_ok();
+    }
+
+    /// Appends a record that another node has forwarded. The record of a change is flushed.
+    ///
+    /// # Errors
+    /// The text is not a record, or cannot be written.
+    pub async fn append_forwarded(&self, text: String) -> Result<(), CodedError> {
+        let header = serde_json::from_str::<RecordHeader>(&text).ok().filter(|_| !text.contains('\n'));
+        let invalid = || CodedError { code: Code::BadRequest, why: "not a record of the audit log".to_owned() };
+        let written = if header.ok_or_else(invalid)?.is_refusal() {
+            self.append(&self.refused, text).await
+        } else {
+            self.append(&self.changes, text).await.and(self.flush().await)
+        };
+        written.map_err(|error| CodedError { code: Code::Unavailable, why: error.to_string() })
     }
 
     /// Appends a record. Returns when it is in the file, which is not flushed yet.
     pub(super) async fn write(&self, record: &AuditRecord<'_>) -> Result<(), WriteError> {
         let text = serde_json::to_string(record).unwrap_or_default();
+        if let Some(forward) = self.forwarder.get()
+            && forward(text.clone()).await
+        {
+            return Ok(());
+        }
+        self.append(if record.is_refusal() { &self.refused } else { &self.changes }, text).await
+    }
+
+    async fn append(&self, log: &Arc<RollingLog>, text: String) -> Result<(), WriteError> {
         let line = Arc::from(text.as_str());
-        let log = if record.is_refusal() { &self.refused } else { &self.changes };
         log.write(text).await?;
         // Fails if there are no followers.
         drop(self.followers.send(line));

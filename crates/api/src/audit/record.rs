@@ -102,6 +102,13 @@ pub(super) struct RecordHeader {
     pub(super) outcome: String,
 }
 
+impl RecordHeader {
+    /// As [`AuditRecord::is_refusal`].
+    pub(super) fn is_refusal(&self) -> bool {
+        self.id.is_none() && self.outcome != DONE
+    }
+}
+
 /// The last millisecond of the year 9999, which is the latest that the format supports.
 const MAX_TIMESTAMP_MS: u64 = 253_402_300_799_999;
 

@@ -33,7 +33,9 @@ impl Tokens for GrpcService {
 
 fn token_request(request: &CreateTokenRequest) -> Result<TokenRequest, ApiError> {
     let grant = match (request.join, request.allow.as_slice()) {
+        (0, _) if request.ephemeral => return Err(ApiError::bad_request("ephemeral: only with join, for nodes")),
         (0, rules) => Grant::Access(rules.iter().map(|rule| convert::field("allow", rule)).collect::<Result<_, _>>()?),
+        (uses, []) if request.ephemeral => Grant::JoinEphemeral(uses),
         (uses, []) => Grant::Join(uses),
         (_, _) => return Err(ApiError::bad_request("join: a token is for nodes or for clients, not for both")),
     };
@@ -50,9 +52,10 @@ fn token_request(request: &CreateTokenRequest) -> Result<TokenRequest, ApiError>
 fn token_to_wire(token: &TokenRecord) -> Token {
     let (allow, join) = match &token.grant {
         Grant::Access(rules) => (rules.iter().map(ToString::to_string).collect(), 0),
-        Grant::Join(uses) => (Vec::new(), *uses),
+        Grant::Join(uses) | Grant::JoinEphemeral(uses) => (Vec::new(), *uses),
     };
     let name = token.name.to_string();
     let rate = token.rate.map(|rate| rate.to_string()).unwrap_or_default();
-    Token { name, allow, join, created_ms: token.created_ms, expires_ms: token.expires_ms, rate }
+    let ephemeral = matches!(token.grant, Grant::JoinEphemeral(_));
+    Token { name, allow, join, created_ms: token.created_ms, expires_ms: token.expires_ms, rate, ephemeral }
 }

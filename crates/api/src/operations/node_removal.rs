@@ -140,7 +140,7 @@ mod tests {
             is_draining,
             blockers: texts(blockers),
             pending: texts(pending),
-            clock_offset_ms: None,
+            ..NodeHealth::default()
         }
     }
 

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use onrush_catalog::{Catalog, Command, Grant, Proposal, TokenRecord};
 use onrush_trust::{Secret, Token, TokenKind};
-use onrush_types::{ClusterVersion, Code, Label, Permission, Rate, RequestId, Revision};
+use onrush_types::{Code, Feature, Label, Permission, Rate, RequestId, Revision};
 use tokio::time::{Instant, sleep};
 
 use crate::{Api, ApiError, Operation, access::is_oidc_user};
@@ -40,10 +40,10 @@ impl Api {
             ApiError::new(Code::BadRequest, "this cluster runs with --insecure and does not use tokens")
         })?;
         let (kind, default_life) = match grant {
-            Grant::Join(_) => (TokenKind::Join, NODE_LIFETIME),
+            Grant::Join(_) | Grant::JoinEphemeral(_) => (TokenKind::Join, NODE_LIFETIME),
             Grant::Access(_) => (TokenKind::Access, CLIENT_LIFETIME),
         };
-        if rate.is_some() && matches!(grant, Grant::Join(_)) {
+        if rate.is_some() && kind == TokenKind::Join {
             return Err(ApiError::bad_request("rate: only tokens for clients have a rate limit"));
         }
         let life = life.unwrap_or(default_life);
@@ -110,7 +110,7 @@ impl Api {
 pub(super) fn spare_other_tokens(proposal: &mut Proposal, catalog: &Catalog) {
     let Command::AddToken { life_ms, .. } = &mut proposal.command else { return };
     // Older builds do not report their clocks, so the time is rarely confirmed during an upgrade.
-    if catalog.level() < ClusterVersion::ONE_MEMBERSHIP {
+    if !catalog.level().supports(Feature::ClusterTime) {
         return;
     }
 
@@ -135,7 +135,7 @@ mod tests {
             Command::AddToken { name, hash: Digest([7; 32]), grant: Grant::Join(1), life_ms: 100, rate: None }
         };
         let mut catalog = Catalog::clone(&FakeStore::new().watch().borrow());
-        let upgrade = Command::SetLevel { level: ClusterVersion::ONE_MEMBERSHIP, held: false };
+        let upgrade = Command::SetLevel { level: Feature::ClusterTime.since(), held: false };
         for command in [upgrade, add("earlier")] {
             catalog.apply(&propose(1_000, command)).accepted().unwrap();
         }

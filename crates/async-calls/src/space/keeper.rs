@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use onrush_kv::{Change, KeySpace, Write};
-use onrush_types::Label;
+use onrush_types::{Feature, Label};
 
 use super::{
     Pressure, RowAccounting,
@@ -49,8 +49,11 @@ impl SpaceKeeper {
         let view = CallsView { state, store: &queue.store, now_ms: 0 };
         let usages: Vec<_> = ledger.accounts.values().map(|account| account.usage).collect();
         let share = space.share(&usages);
-        let pressures =
-            if queue.is_at_version_8() { self.pressure_writes(view, &ledger, space, share) } else { Vec::new() };
+        let pressures = if queue.supports(Feature::FairCalls) {
+            self.pressure_writes(view, &ledger, space, share)
+        } else {
+            Vec::new()
+        };
         tokio::join!(queue.write_changes(pressures), self.evict(queue, view, &ledger, share));
 
         self.log.flush();

@@ -8,7 +8,7 @@ use http::{HeaderMap, HeaderValue, Method, Request, Uri};
 use onrush_catalog::{Catalog, Function, Trigger};
 use onrush_invoke::Body;
 use onrush_types::{
-    Code, CodedError, FunctionName, FunctionRef, InvocationId, Label, Revision, TriggerSource, TriggerSpec,
+    Code, CodedError, Feature, FunctionName, FunctionRef, InvocationId, Label, Revision, TriggerSource, TriggerSpec,
 };
 
 use super::triggered_call::{TRIGGER, function_uri};
@@ -177,7 +177,7 @@ impl EventSink {
 
     /// Whether an older build may have accepted the event under its former id, or may get it next.
     async fn must_use(&self, former: &FormerId) -> Result<bool, CodedError> {
-        let has_older_builds = !self.queue.is_at_version_8();
+        let has_older_builds = !self.queue.supports(Feature::TriggerStates);
         if !has_older_builds && !former.is_redelivery {
             return Ok(false);
         }

@@ -7,7 +7,7 @@ use http::uri::PathAndQuery;
 use onrush_catalog::Trigger;
 use onrush_kv::{Change, Condition, Consistency, Key, KeyRange, StoreError, Write};
 use onrush_types::{
-    Code, CodedError, FunctionName, InvocationId, Label, Revision, ScheduleSpec, TriggerSource, TriggerSpec,
+    Code, CodedError, Feature, FunctionName, InvocationId, Label, Revision, ScheduleSpec, TriggerSource, TriggerSpec,
 };
 use tracing::debug;
 
@@ -156,7 +156,7 @@ impl CallQueue {
     }
 
     async fn read_health(&self, namespace: Option<&Label>, triggers: &mut [TriggerStatus]) -> Result<(), StoreError> {
-        let is_reported = self.is_at_version_8();
+        let is_reported = self.supports(Feature::TriggerStates);
         let rows = self.read_rows(health_prefix(namespace)).await?;
         let held = self.read_rows(HELD_TRIGGERS.to_owned()).await?;
         let now_ms = self.parts.clock.now_ms();

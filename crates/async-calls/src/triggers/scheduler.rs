@@ -7,7 +7,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use futures::future::join_all;
 use onrush_catalog::Catalog;
 use onrush_kv::{Change, Condition, KeySpace, StoreError, StoreReplica, Write};
-use onrush_types::{InvocationId, Overlap};
+use onrush_types::{Feature, InvocationId, Overlap};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, error, warn};
@@ -136,7 +136,7 @@ impl Scheduler {
         clean_until: Option<u64>,
     ) -> Round<'a> {
         let view = CallsView { state, store: &self.queue.store, now_ms: clock.now_ms };
-        let corrects_clock = self.queue.is_at_version_8();
+        let corrects_clock = self.queue.supports(Feature::ClusterTime);
         let limits = self.queue.config.missed_limits();
         let mut round = Round::default();
 

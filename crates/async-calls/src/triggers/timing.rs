@@ -5,7 +5,7 @@
 use std::iter;
 
 use jiff::Timestamp;
-use onrush_types::{ClusterVersion, ScheduleSpec};
+use onrush_types::{ClusterVersion, Feature, ScheduleSpec};
 
 use super::{
     cron_line::{CronLine, is_line_of_version_7},
@@ -82,7 +82,7 @@ impl Timing {
 /// # Errors
 /// Names the syntax that is too new, and what to write instead.
 pub(super) fn check_schedule_version(spec: &ScheduleSpec, version: ClusterVersion) -> Result<(), String> {
-    let needed = ClusterVersion::ONE_MEMBERSHIP;
+    let needed = Feature::TriggerStates.since();
     let too_new = |key: &str, text: &str, remedy: &str| {
         Err(format!("{key}: {text:?} needs level {needed}, and the cluster is at {version}; until then, {remedy}"))
     };

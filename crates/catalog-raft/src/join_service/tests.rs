@@ -59,6 +59,7 @@ impl FirstMember {
             peer: format!("{name}.example:7071"),
             roles: Roles::default().to_string(),
             levels: ClusterVersionRange::SUPPORTED.to_string(),
+            ..Default::default()
         };
         self.service.admit(Request::new(request)).await.map(Response::into_inner)
     }

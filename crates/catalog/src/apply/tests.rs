@@ -1,13 +1,17 @@
+use std::sync::Arc;
+
 use onrush_types::{
-    ArtifactRef, Digest, FunctionName, FunctionSpec, Qualifier, RequestId, Revision, RuntimeKind, VersionNumber,
+    ArtifactRef, Digest, FunctionName, FunctionSpec, Label, NodeId, Qualifier, RequestId, Revision, Roles, RuntimeKind,
+    VersionNumber,
 };
 use proptest::prelude::*;
 
 use super::*;
-use crate::VERSIONS_KEPT;
+use crate::{NodeRecord, VERSIONS_KEPT};
 
 mod apps;
 mod groups;
+mod nodes;
 mod releases;
 mod routes;
 mod secrets;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use onrush_types::{Code, CodedError, Digest, Label, Rate};
+use onrush_types::{Code, CodedError, Digest, Label, Rate, Roles};
 
 use super::{Effect, refuse};
 use crate::{Catalog, Grant, Outcome, TOKENS_KEPT, TokenRecord};
@@ -28,11 +28,11 @@ impl Catalog {
             ));
         }
         match grant {
-            Grant::Join(0) => return Err(refuse(Code::BadRequest, "uses: at least 1")),
+            Grant::Join(0) | Grant::JoinEphemeral(0) => return Err(refuse(Code::BadRequest, "uses: at least 1")),
             Grant::Access(rules) if rules.is_empty() || rules.len() > RULES => {
                 return Err(refuse(Code::BadRequest, format!("allow: 1 to {RULES} rules")));
             }
-            Grant::Join(_) | Grant::Access(_) => {}
+            Grant::Join(_) | Grant::JoinEphemeral(_) | Grant::Access(_) => {}
         }
         // Those whose time is over make room.
         let past: Vec<_> = self.tokens.values().filter(|token| over(token)).map(|token| token.name.clone()).collect();
@@ -73,13 +73,24 @@ impl Catalog {
     }
 
     /// Lets one node in.
-    pub(super) fn use_token(&mut self, name: &Label, at_ms: u64) -> Result<(), CodedError> {
+    pub(super) fn use_token(&mut self, name: &Label, roles: Roles, at_ms: u64) -> Result<(), CodedError> {
         let token = self.tokens.get(name).filter(|token| at_ms < token.expires_ms);
-        let Some(Grant::Join(uses @ 1..)) = token.map(|token| &token.grant) else {
-            let why = format!("the token {name} admits no more nodes; `onrush token create --join` creates another");
-            return Err(refuse(Code::Unauthenticated, why));
+        let grant = match token.map(|token| &token.grant) {
+            Some(Grant::Join(uses @ 1..)) => Grant::Join(uses - 1),
+            Some(Grant::JoinEphemeral(uses @ 1..)) if roles.ephemeral => Grant::JoinEphemeral(uses - 1),
+            Some(Grant::JoinEphemeral(1..)) => {
+                let why = format!(
+                    "the token {name} admits only ephemeral nodes; start this one with --ephemeral, or with a token \
+                     from `onrush token create --join`"
+                );
+                return Err(refuse(Code::Unauthenticated, why));
+            }
+            Some(Grant::Join(0) | Grant::JoinEphemeral(0) | Grant::Access(_)) | None => {
+                let why =
+                    format!("the token {name} admits no more nodes; `onrush token create --join` creates another");
+                return Err(refuse(Code::Unauthenticated, why));
+            }
         };
-        let grant = Grant::Join(uses - 1);
         if let Some(token) = self.tokens.get(name) {
             self.tokens.insert(name.clone(), Arc::new(TokenRecord { grant, ..TokenRecord::clone(token) }));
         }

@@ -6,7 +6,7 @@ use std::{
 use async_trait::async_trait;
 use onrush_catalog::{CatalogStore as _, Command, Proposal, fake::FakeStore};
 use onrush_seams::WallClock;
-use onrush_types::{ClusterVersion, RequestId, Roles};
+use onrush_types::{ClusterVersion, Feature, RequestId, Roles};
 use tokio::{task::JoinHandle, time::Instant};
 
 use super::*;
@@ -76,7 +76,7 @@ struct Cluster {
 
 impl Cluster {
     async fn start(size: usize) -> Self {
-        Self::start_at(size, ClusterVersion::ONE_MEMBERSHIP).await
+        Self::start_at(size, Feature::ClusterTime.since()).await
     }
 
     async fn start_at(size: usize, level: ClusterVersion) -> Self {

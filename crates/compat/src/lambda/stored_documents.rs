@@ -5,13 +5,13 @@ use std::{collections::BTreeMap, sync::Arc};
 use onrush_api::Api;
 use onrush_catalog::{Command, ExpectedAnnotations, Function};
 use onrush_lambda::LambdaError;
-use onrush_types::ClusterVersion;
+use onrush_types::{ClusterVersion, Feature};
 use serde_json::Value;
 
 use super::{reply::to_lambda_error, request::LambdaRequest, settings::annotation_key};
 
 /// The first cluster version whose nodes know changes that depend on the present annotations.
-const CONDITIONAL_CHANGES: ClusterVersion = ClusterVersion(7);
+const CONDITIONAL_CHANGES: ClusterVersion = Feature::ConditionalAnnotations.since();
 
 /// The documents of one kind, which are stored as annotations.
 pub(super) struct StoredDocuments(pub(super) &'static str);

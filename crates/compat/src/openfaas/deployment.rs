@@ -7,8 +7,7 @@ use futures::StreamExt as _;
 use onrush_api::{Api, ApiError, frontend::parse_field};
 use onrush_catalog::{ArtifactError, Function, in_namespace};
 use onrush_types::{
-    Annotations, ArtifactRef, ClusterVersion, Digest, FunctionName, FunctionSpec, Limits, OPENFAAS_IMAGE as IMAGE,
-    RuntimeKind,
+    Annotations, ArtifactRef, Digest, Feature, FunctionName, FunctionSpec, Limits, OPENFAAS_IMAGE as IMAGE, RuntimeKind,
 };
 use serde::{Deserialize, Serialize};
 
@@ -64,7 +63,7 @@ impl Deployment {
         let catalog = api.catalog(false).await?;
         spec.process.http = spec.runtime == RuntimeKind::Process;
         // Older clusters accept the annotation without an effect.
-        let has_readiness = spec.process.http && catalog.level() >= ClusterVersion::ONE_MEMBERSHIP;
+        let has_readiness = spec.process.http && catalog.level().supports(Feature::MoreRuntimes);
         spec.process.ready = self.annotation(READY_PATH).filter(|_| has_readiness).cloned();
         // An update keeps an `egress` that did not come from the annotation.
         let own_key = format!("{ANNOTATION}{EGRESS_KEY}");

@@ -6,7 +6,7 @@ use onrush_catalog::Catalog;
 use onrush_kv::{Consistency, EntryKey, KeyPage, KeySpace, Outcome, Proposal, StampClock, StoreError};
 use onrush_proto::stores::{StoreOperation, StoreReply, StoreRequest};
 use onrush_raft::{Leadership, ProposeError, RaftGroup};
-use onrush_types::{ClusterVersion, Code, DEFAULT_NAMESPACE, Label, RequestId, StoreName};
+use onrush_types::{Code, DEFAULT_NAMESPACE, Feature, Label, RequestId, StoreName};
 use tokio::{sync::watch, time::Instant};
 
 use super::HostedGroup;
@@ -31,7 +31,7 @@ pub(super) fn stamp_proposals(group: &RaftGroup<KeySpaceState>, context: &HostCo
 
 /// Whether the cluster has reached version 8. The group may show that before this node's catalog does.
 fn uses_stamps(state: &KeySpace, catalog: &watch::Receiver<Arc<Catalog>>) -> bool {
-    state.timeline.is_some() || catalog.borrow().level() >= ClusterVersion::ONE_MEMBERSHIP
+    state.timeline.is_some() || catalog.borrow().level().supports(Feature::ClusterTime)
 }
 
 impl HostedGroup {

@@ -16,7 +16,7 @@ use onrush_kv_raft::{GroupBackup, StoreGroup, apply_writes, install_group};
 use onrush_objects::content_of;
 use onrush_seams::{SystemClock, TokioNetwork, WallClock as _};
 use onrush_trust::{AuthorityScope, PrivateNetwork, SharedKeys};
-use onrush_types::{ClusterId, ClusterVersion, Digest, Label, RequestId, Revision};
+use onrush_types::{ClusterId, Digest, Feature, Label, RequestId, Revision};
 use onrush_workflows::hold_runs;
 
 use super::{
@@ -172,7 +172,7 @@ impl BackupRestore {
                 state = apply_writes(state, &calls_store(), writes);
             }
             state.revision = continued_revision(state.revision, now_ms);
-            if catalog.level() < ClusterVersion::ONE_MEMBERSHIP {
+            if !catalog.level().supports(Feature::ClusterTime) {
                 // Such a cluster cannot set a group's time back, so it must not inherit a time that is ahead.
                 state.time_ms = state.time_ms.min(now_ms);
             }
@@ -210,7 +210,7 @@ impl BackupRestore {
 
 /// The addresses of the new nodes are not known yet. They are likely those of the old ones, or this machine's name.
 fn authority_scope(catalog: &Catalog, domains: &[String]) -> AuthorityScope {
-    if catalog.level() < ClusterVersion::ONE_MEMBERSHIP {
+    if !catalog.level().supports(Feature::ConstrainedAuthority) {
         return AuthorityScope::Unlimited;
     }
     let mut peers: Vec<_> = catalog.nodes.values().take(MAX_AUTHORITY_PEERS).map(|node| node.peer.clone()).collect();
@@ -221,7 +221,7 @@ fn authority_scope(catalog: &Catalog, domains: &[String]) -> AuthorityScope {
 /// If the time of the backup is ahead, the restore sets the cluster's time back. Signed URLs that had expired by then
 /// must stay expired, as after a step in a running cluster.
 fn keep_urls_expired(catalog: &mut Catalog, backup_ms: u64, now_ms: u64) {
-    if backup_ms > now_ms && catalog.level() >= ClusterVersion::ONE_MEMBERSHIP {
+    if backup_ms > now_ms && catalog.level().supports(Feature::ClusterTime) {
         let command = Command::EndEra { era: catalog.eras.current, latest_ms: backup_ms };
         catalog.apply(&Proposal { request: RequestId::new(), at_ms: now_ms, command });
     }
@@ -250,7 +250,7 @@ mod tests {
     fn what_had_expired_at_the_time_of_the_backup_stays_expired_on_an_earlier_clock() {
         for (backup_ms, expired_until_ms) in [(900, 900), (100, 0)] {
             let mut catalog = crate::formation::tests::catalog(1);
-            catalog.cluster.as_mut().unwrap().level = Some(ClusterVersion::ONE_MEMBERSHIP);
+            catalog.cluster.as_mut().unwrap().level = Some(Feature::ClusterTime.since());
             keep_urls_expired(&mut catalog, backup_ms, 500);
             assert_eq!(catalog.eras.latest_ms_since(0), expired_until_ms);
         }

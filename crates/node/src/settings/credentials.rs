@@ -9,7 +9,7 @@ use std::{
 use onrush_catalog_raft::DataDir;
 use onrush_lambda::KeyRing;
 use onrush_trust::{AuthorityScope, GatewayCertificate, OidcIssuer, Token, TokenKind, TrustError};
-use onrush_types::{ClusterVersion, decode_text, has_byte_order_mark};
+use onrush_types::{Feature, decode_text, has_byte_order_mark};
 use tracing::warn;
 
 use super::{AccessSettings, ComponentSettings, problems::Problems};
@@ -79,7 +79,7 @@ pub(super) fn resolve_authority_scope(
 ) -> AuthorityScope {
     let parse = |name: &String| problems.check("authority-names", AuthorityScope::parse_domain(name));
     let domains = names.iter().filter_map(parse).collect();
-    if tune.consensus.highest_level < ClusterVersion::ONE_MEMBERSHIP {
+    if !tune.consensus.highest_level.supports(Feature::ConstrainedAuthority) {
         if !names.is_empty() {
             problems.add("authority-names", "needs cluster version 8, which [tune.consensus] highest-level rules out");
         }

@@ -48,6 +48,8 @@ impl From<&Command> for WireCommand {
                 Self::SetCordoned(internal::SetCordoned { node: node.0, cordoned: *cordoned })
             }
             Command::RemoveNode { node } => Self::RemoveNode(internal::RemoveNode { node: node.0 }),
+            Command::ExpireNode { node } => Self::ExpireNode(internal::RemoveNode { node: node.0 }),
+            Command::SetZone { node, zone } => Self::SetZone(internal::SetZone { node: node.0, zone: zone.clone() }),
             Command::SetVoters { wanted } => Self::SetVoters(internal::SetVoters { wanted: u32::from(*wanted) }),
             Command::SetLevel { level, held } => Self::SetLevel(set_level(*level, *held)),
             Command::FormGroup { group, founder } => {
@@ -141,6 +143,8 @@ impl TryFrom<WireCommand> for Command {
             }
             WireCommand::SetCordoned(set) => Self::SetCordoned { node: NodeId(set.node), cordoned: set.cordoned },
             WireCommand::RemoveNode(node) => Self::RemoveNode { node: NodeId(node.node) },
+            WireCommand::ExpireNode(node) => Self::ExpireNode { node: NodeId(node.node) },
+            WireCommand::SetZone(set) => Self::SetZone { node: NodeId(set.node), zone: set.zone },
             WireCommand::SetVoters(set) => Self::SetVoters { wanted: voters("SetVoters", set.wanted)? },
             WireCommand::SetLevel(set) => Self::SetLevel { level: level("SetLevel", set.level)?, held: set.held },
             WireCommand::FormGroup(form) => Self::FormGroup { group: form.group, founder: NodeId(form.founder) },

@@ -28,7 +28,7 @@ pub(super) fn level(what: &'static str, number: u32) -> Result<ClusterVersion, F
 /// A node without roles is encoded as an empty text, which `Roles` itself refuses to parse.
 pub(super) fn roles(what: &'static str, text: &str) -> Result<Roles, FormatError> {
     if text.is_empty() {
-        return Ok(Roles { gateway: false, worker: false, control: false });
+        return Ok(Roles::NONE);
     }
     text.parse().map_err(|_| invalid(what, "roles"))
 }

@@ -68,6 +68,7 @@ pub fn head_row(catalog: &Catalog) -> internal::CatalogSnapshot {
         groups: catalog.groups.iter().map(|(group, record)| group_row(*group, record)).collect(),
         era: catalog.eras.current,
         era_ends_ms: catalog.eras.ends_ms.clone(),
+        dismissed: catalog.dismissed.iter().map(|node| node.0).collect(),
     }
 }
 
@@ -94,6 +95,7 @@ impl From<&NodeRecord> for internal::NodeRow {
             peer: node.peer.clone(),
             roles: node.roles.to_string(),
             cordoned: node.cordoned,
+            zone: node.zone.clone(),
         }
     }
 }
@@ -104,7 +106,7 @@ impl TryFrom<internal::NodeRow> for NodeRecord {
     fn try_from(row: internal::NodeRow) -> Result<Self, FormatError> {
         let name = label("NodeRow", &row.name)?;
         let roles = roles("NodeRow", &row.roles)?;
-        Ok(Self { id: NodeId(row.id), name, peer: row.peer, roles, cordoned: row.cordoned })
+        Ok(Self { id: NodeId(row.id), name, peer: row.peer, roles, cordoned: row.cordoned, zone: row.zone })
     }
 }
 
@@ -141,6 +143,7 @@ impl TryFrom<internal::CatalogSnapshot> for Catalog {
             cluster: wire.cluster.take().map(TryInto::try_into).transpose()?,
             revision: Revision(wire.revision),
             last_node: NodeId(wire.last_node),
+            dismissed: wire.dismissed.iter().copied().map(NodeId).collect(),
             keys: secret::keys(wire.keys.take()),
             eras: Eras { current: wire.era, ends_ms: std::mem::take(&mut wire.era_ends_ms) },
             ..Self::default()

@@ -9,8 +9,9 @@ use crate::{FormatError, internal};
 impl From<&Grant> for internal::Grant {
     fn from(grant: &Grant) -> Self {
         match grant {
-            Grant::Join(uses) => Self { join: Some(*uses), rules: Vec::new() },
-            Grant::Access(rules) => Self { join: None, rules: rules.iter().map(ToString::to_string).collect() },
+            Grant::Join(uses) => Self { join: Some(*uses), ..Self::default() },
+            Grant::JoinEphemeral(uses) => Self { join: Some(*uses), ephemeral: true, ..Self::default() },
+            Grant::Access(rules) => Self { rules: rules.iter().map(ToString::to_string).collect(), ..Self::default() },
         }
     }
 }
@@ -20,7 +21,7 @@ impl TryFrom<internal::Grant> for Grant {
 
     fn try_from(wire: internal::Grant) -> Result<Self, FormatError> {
         if let Some(uses) = wire.join {
-            return Ok(Self::Join(uses));
+            return Ok(if wire.ephemeral { Self::JoinEphemeral(uses) } else { Self::Join(uses) });
         }
         let rules = wire.rules.iter().map(|rule| rule.parse().map_err(|_| invalid("Grant", "rules")));
         Ok(Self::Access(rules.collect::<Result<_, _>>()?))
