@@ -41,12 +41,13 @@ help() {
                     (--fast: without profile-guided optimisation, and less compressed)
   release --check   install and run each of them on a clean Debian, in containers
   setup             install missing tools and packages
-  chaos [seeds | nodes | routes | compose | service | certificates | upgrade]
+  chaos [seeds | nodes | workers | routes | compose | service | certificates | upgrade]
                     fault injection:
                       seeds [--kind faults | operator]
                                           deterministic simulation of whole clusters, from seeds
                       nodes [SCENARIO... | list | all] [--rounds N] [--calls N] [--call-rate N]
                                           real nodes with process, network, disk and clock faults; needs root
+                      workers             3 -> 30 -> 3 nodes, ten times; the workers vanish with their disks
                       routes [--old BINARY] [--server NAME] [--requests N] [--seed N]
                                           requests that try to get past the filters of routes, to real servers
                       compose             a Docker Compose cluster that loses a node
@@ -175,6 +176,7 @@ chaos() {
       build_binaries onrush onrush-chaos
       exec "$target/debug/onrush-chaos" --binary "$target/debug/onrush" --logs "$target/chaos" "$@"
       ;;
+    workers) exec cargo test --locked --workspace --test machines -- --ignored --nocapture thirty_nodes ;;
     routes)
       need_packages "to run servers behind the gateway" \
         python3 python3-flask python3-django gunicorn nodejs node-express golang-go php-cli
@@ -195,7 +197,7 @@ chaos() {
       ONRUSH_OLD_BINARY=$(realpath "$1") exec cargo test --locked -p onrush --test upgrade -- --nocapture \
         --test-threads 1 ${only:+"$only"}
       ;;
-    *) die "usage: ./x chaos [seeds | nodes | routes | compose | service | certificates | upgrade]; see ./x help" ;;
+    *) die "usage: ./x chaos [seeds | nodes | workers | routes | compose | service | certificates | upgrade]; see ./x help" ;;
   esac
 }
 

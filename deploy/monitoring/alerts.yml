@@ -45,6 +45,14 @@ groups:
           summary: "Objects and artifacts with too few copies: {{ $value }}."
           description: Start or remove the nodes that are down. If the number does not fall, check the disks.
 
+      - alert: OnrushLostObjects
+        expr: min by (job) (onrush_objects_lost) > 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "Objects and artifacts without a copy on any running node: {{ $value }}."
+          description: Start the nodes that are down. If their disks are gone, upload or deploy these again.
+
       - alert: OnrushDamagedCopies
         expr: increase(onrush_artifacts_damaged_total[1h]) > 0
         labels: { severity: warning }

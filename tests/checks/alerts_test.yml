@@ -132,6 +132,7 @@ tests:
       - { series: 'onrush_group_lag_entries{job="onrush", instance="n1", group="calls"}', values: 9000x6 }
       - { series: 'onrush_objects_missing_copies{job="onrush", instance="n1"}', values: 12x6 }
       - { series: 'onrush_objects_missing_copies{job="onrush", instance="n2"}', values: NaN NaN NaN NaN NaN NaN NaN }
+      - { series: 'onrush_objects_lost{job="onrush", instance="n1"}', values: 2x6 }
       - { series: 'onrush_member_may_stop{job="onrush", instance="n1", member="n1"}', values: 1x6 }
       - { series: 'onrush_member_may_stop{job="onrush", instance="n1", member="n3"}', values: 0x6 }
       - { series: 'onrush_node_members{job="onrush", instance="n1", state="alive"}', values: 3x6 }
@@ -157,6 +158,13 @@ tests:
             exp_annotations:
               summary: "Objects and artifacts with too few copies: 12."
               description: Start or remove the nodes that are down. If the number does not fall, check the disks.
+      - alertname: OnrushLostObjects
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: onrush }
+            exp_annotations:
+              summary: "Objects and artifacts without a copy on any running node: 2."
+              description: Start the nodes that are down. If their disks are gone, upload or deploy these again.
       - alertname: OnrushMemberNeeded
         eval_time: 20m
         exp_alerts:

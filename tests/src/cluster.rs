@@ -33,6 +33,8 @@ pub struct Member {
     pub exe: Option<PathBuf>,
     /// Its settings file.
     pub config: PathBuf,
+    /// Further arguments of `onrush start`.
+    pub flags: Vec<String>,
     gateway: Port,
     api: Port,
     peer: Port,
@@ -51,6 +53,7 @@ impl Member {
             process: None,
             exe: None,
             config,
+            flags: Vec::new(),
             gateway: Port::reserve(),
             api: Port::reserve(),
             peer: Port::reserve(),
@@ -92,6 +95,7 @@ impl Member {
         for (flag, value) in options.into_iter().chain(seeds) {
             arguments.extend([flag.to_owned(), value]);
         }
+        arguments.extend_from_slice(&self.flags);
         arguments
     }
 
@@ -129,6 +133,16 @@ impl Member {
             Ok(()) | Err(_) => Ok(()),
         };
         wait::until("an empty directory", TIMEOUT, remove).await;
+    }
+
+    /// Sends `SIGTERM`, and returns the exit code.
+    ///
+    /// # Panics
+    /// If it does not run, or does not end in time.
+    pub async fn terminate(&mut self) -> i32 {
+        let mut process = self.process.take().expect("the node runs");
+        process.signal(rustix::process::Signal::TERM);
+        process.ended(TIMEOUT).await
     }
 
     /// Sends `SIGKILL`.
@@ -231,6 +245,15 @@ impl Cluster {
         let index = self.members.len() - 1;
         self.restart(index).await;
         index
+    }
+
+    /// Starts a node with further arguments that is not in the seed list, without waiting. Returns its index.
+    pub fn launch_new(&mut self, name: &str, flags: &[&str]) -> usize {
+        let mut member = Member::new(name, self.root.path());
+        member.flags = flags.iter().map(ToString::to_string).collect();
+        self.members.push(member);
+        self.launch(self.members.len() - 1);
+        self.members.len() - 1
     }
 
     /// The program under test.

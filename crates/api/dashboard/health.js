@@ -32,7 +32,9 @@ export function findProblems(stats, cluster, before) {
     const groups = cluster.groups.filter(({ name, quorum }) => !quorum && name !== "catalog").map(({ name }) => name);
     add(`The cluster has had no quorum for changes${groups.length ? ` of ${groups.join(", ")}` : ""}`, "#/nodes");
   }
-  for (const { name, state } of stats.nodes) {
+  if (cluster?.objects_lost) add("Some objects have had no copy on any running node", "#/nodes");
+  const ephemeral = cluster?.nodes.filter(({ roles }) => roles.includes("ephemeral")).map(({ name }) => name) ?? [];
+  for (const { name, state } of stats.nodes.filter(({ name }) => !ephemeral.includes(name))) {
     if (state === "dead") add(`Node ${name} has been down`, "#/nodes");
     else if (stats.missing_nodes.includes(name)) add(`Node ${name} has not answered`, "#/nodes");
   }

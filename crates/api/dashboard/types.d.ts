@@ -83,6 +83,8 @@ interface Cluster {
   nodes: ClusterNode[];
   groups: ClusterGroup[];
   objects_missing_copies: number | null;
+  objects_lost?: number | null;
+  warnings?: string[];
   certificates?: Certificate[];
 }
 interface Certificate {

@@ -79,7 +79,12 @@ impl StoreState {
     }
 
     async fn is_on_all_holders(&self, artifact: ArtifactRef, placement: &Placement) -> bool {
-        let holders: Vec<_> = placement.holders(artifact.digest).collect();
+        let mut holders: Vec<_> = placement.holders(artifact.digest).collect();
+        let alive = holders.iter().filter(|holder| holder.is_alive).count();
+        if !placement.is_storage(self.links.me) && alive >= placement.quorum.max(2) {
+            // A cache must not fill its disk while a holder is down.
+            holders.retain(|holder| holder.is_alive);
+        }
         if holders.is_empty() || holders.iter().any(|holder| !holder.is_alive || holder.id == self.links.me) {
             return false;
         }

@@ -19,7 +19,7 @@ const SETTLE_TIME: Duration = Duration::from_secs(3);
 const BACKOFF: Backoff = Backoff { initial: SETTLE_TIME, max: Duration::from_secs(30) };
 
 impl StoreState {
-    /// Publishes each change of the placement.
+    /// Publishes each change of the storage nodes. Other members come and go without a repair or a survey.
     pub(crate) async fn watch_members(&self, placements: &watch::Sender<Placement>) -> Infallible {
         let mut links = self.links.clone();
         loop {
@@ -30,7 +30,7 @@ impl StoreState {
                 () = sleep(MEMBER_INTERVAL) => {}
             }
             let placement = self.placement();
-            if *placements.borrow() != placement {
+            if !placements.borrow().has_same_storage(&placement) {
                 placements.send_replace(placement);
             }
         }
@@ -41,7 +41,7 @@ impl StoreState {
         let mut backoff = Duration::ZERO;
         loop {
             sleep(SETTLE_TIME.min(self.config.repair_interval)).await;
-            let first = placements.borrow_and_update().members.iter().find(|member| member.is_alive).copied();
+            let first = placements.borrow_and_update().storage().find(|member| member.is_alive).copied();
             let outcome = if first.is_some_and(|member| member.id == self.links.me) {
                 self.survey_copies(Duration::ZERO).await
             } else {

@@ -21,6 +21,7 @@ use onrush_catalog::{
 };
 use onrush_types::{
     ArtifactRef, ClusterId, ClusterVersion, ClusterVersionRange, Digest, Label, NodeAddresses, NodeId, NodeInfo, Roles,
+    StorageRole,
 };
 
 use crate::{BlobReference, BlobReferences, ReferenceStream, RefreshCatalog, checksums::BlobHasher};
@@ -69,13 +70,13 @@ pub fn node_info(id: u64) -> NodeInfo {
     }
 }
 
-/// The catalog of a new cluster with these members and up to three voters.
+/// The catalog of a new cluster with these storage nodes and up to three voters.
 pub fn catalog_of(members: &[u64]) -> Catalog {
     let record = |id| NodeRecord {
         id: NodeId(id),
         name: node_name(id),
         peer: String::new(),
-        roles: Roles::default(),
+        roles: Roles { storage: StorageRole::Configured, ..Roles::default() },
         cordoned: false,
         zone: None,
     };

@@ -6,8 +6,8 @@ use std::{
     time::Duration,
 };
 
-use onrush_catalog::Catalog;
-use onrush_types::{ClusterView, NodeId};
+use onrush_catalog::{Catalog, storage_nodes};
+use onrush_types::{ClusterView, NodeId, stable_hash};
 use tokio::time::Instant;
 
 /// Whether a member should hold copies. Later variants hold some only if there are too few other members.
@@ -21,9 +21,23 @@ pub(crate) enum MemberStatus {
     Lost,
 }
 
+/// What a copy on a member is worth.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum MemberKind {
+    /// It counts.
+    Storage,
+    /// It does not count, but may be the last one, as on a former voter.
+    Cache,
+    /// It may vanish at any time, so surveys do not ask for it.
+    Ephemeral,
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Member {
     pub(crate) id: NodeId,
+    pub(crate) kind: MemberKind,
+    /// A hash of the zone in the catalog.
+    pub(crate) zone: Option<u64>,
     pub(crate) status: MemberStatus,
     pub(crate) is_voter: bool,
     /// By gossip, which may be wrong.
@@ -32,14 +46,18 @@ pub(crate) struct Member {
 }
 
 impl Member {
-    /// Whether a copy on this member can be relied on to stay in the cluster.
-    pub(crate) fn is_lasting(&self) -> bool {
-        self.status < MemberStatus::Drained
+    pub(crate) fn is_storage(&self) -> bool {
+        self.kind == MemberKind::Storage
     }
 
-    /// For a member that responds: whether it is neither drained nor stopping.
+    /// Whether a copy on this member can be relied on to stay in the cluster.
+    pub(crate) fn is_lasting(&self) -> bool {
+        self.is_storage() && self.status < MemberStatus::Drained
+    }
+
+    /// For a member that responds: whether its copies count, and it is neither drained nor stopping.
     pub(crate) fn is_staying(&self) -> bool {
-        self.status != MemberStatus::Drained && !self.is_stopping
+        self.is_storage() && self.status != MemberStatus::Drained && !self.is_stopping
     }
 }
 
@@ -70,6 +88,7 @@ impl MemberTracker {
         now: Instant,
     ) -> Vec<Member> {
         self.history.retain(|id, _| catalog.nodes.contains_key(id));
+        let storage = storage_nodes(catalog, voters, view);
         let records = catalog.nodes.values().map(|record| (record.id, record.cordoned));
         // A process without a cluster has an empty catalog.
         let only_voters = voters.iter().filter(|_| catalog.nodes.is_empty()).map(|id| (*id, false));
@@ -91,7 +110,16 @@ impl MemberTracker {
                 (false, false, false) => MemberStatus::Active,
             };
             let is_stopping = info.is_some_and(|info| info.is_stopping());
-            Member { id, status, is_voter: voters.contains(&id), is_alive, is_stopping }
+            let record = catalog.nodes.get(&id);
+            let kind = if storage.contains(&id) {
+                MemberKind::Storage
+            } else if record.is_some_and(|record| record.is_ephemeral(view)) {
+                MemberKind::Ephemeral
+            } else {
+                MemberKind::Cache
+            };
+            let zone = record.and_then(|record| record.zone.as_ref()).map(|zone| stable_hash(zone.bytes()));
+            Member { id, kind, zone, status, is_voter: voters.contains(&id), is_alive, is_stopping }
         };
         records.chain(only_voters).map(to_member).collect()
     }

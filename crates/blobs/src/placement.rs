@@ -1,4 +1,6 @@
-//! Placement of blobs on the members of the cluster, by rendezvous hashing.
+//! Placement of blobs on the storage nodes of the cluster, by rendezvous hashing and across zones.
+
+use std::collections::BTreeMap;
 
 use onrush_catalog::Catalog;
 use onrush_types::{Digest, Feature, NodeId, mix_bits};
@@ -23,11 +25,11 @@ pub(crate) struct Placement {
 
 impl Placement {
     pub(crate) fn new(members: Vec<Member>, catalog: &Catalog, content: StoreContent, copies: usize) -> Self {
-        // During a change of the voters, the old and the new ones vote.
+        // While a leader hands over, there may be more voters than wanted.
         let max_voters = catalog.cluster.as_ref().map_or(usize::MAX, |cluster| cluster.voters.into());
         let voters = members.iter().filter(|member| member.is_voter).count().min(max_voters);
         let quorum = voters / 2 + 1;
-        let min_copies = copies.max(quorum).min(members.len());
+        let min_copies = copies.max(quorum).min(members.iter().filter(|member| member.is_storage()).count());
         let is_code = content == StoreContent::Code;
         Self {
             members,
@@ -43,13 +45,35 @@ impl Placement {
         self.members.iter().find(|member| member.id == id)
     }
 
-    /// All members, in the order in which they should hold a blob.
+    /// The members whose copies count.
+    pub(crate) fn storage(&self) -> impl Iterator<Item = &Member> {
+        self.members.iter().filter(|member| member.is_storage())
+    }
+
+    pub(crate) fn is_storage(&self, node: NodeId) -> bool {
+        self.member(node).is_some_and(Member::is_storage)
+    }
+
+    /// All members, in the order in which they should hold a blob. Those that only cache come last.
     pub(crate) fn rank(&self, digest: Digest) -> Vec<&Member> {
         let mut ranking: Vec<_> = self.members.iter().collect();
-        ranking.sort_by_cached_key(|member| {
-            (member.status, self.ranks_voters_first && !member.is_voter, rendezvous_weight(digest, &[member.id]))
-        });
-        ranking
+        let class = |member: &Member| (member.kind, member.status, self.ranks_voters_first && !member.is_voter);
+        ranking.sort_by_cached_key(|member| (class(member), rendezvous_weight(digest, &[member.id])));
+
+        // The first member of each zone precedes the second one of any zone.
+        let mut seen_in_zone = BTreeMap::<u64, usize>::new();
+        let mut spread = Vec::with_capacity(ranking.len());
+        for member in ranking {
+            let mut earlier = 0;
+            if let Some(zone) = member.zone {
+                let seen = seen_in_zone.entry(zone).or_default();
+                earlier = *seen;
+                *seen += 1;
+            }
+            spread.push((earlier, member));
+        }
+        spread.sort_by_key(|(earlier, member)| (class(member), *earlier));
+        spread.into_iter().map(|(_, member)| member).collect()
     }
 
     /// The members that should hold a blob.
@@ -63,8 +87,14 @@ impl Placement {
 
     /// Whether each blob has the same holders in both placements.
     pub(crate) fn has_same_holders(&self, other: &Self) -> bool {
-        let rank_key = |member: &Member| (member.id, member.status, self.ranks_voters_first && member.is_voter);
-        self.copies == other.copies && self.members.iter().map(rank_key).eq(other.members.iter().map(rank_key))
+        let rank_key =
+            |member: &Member| (member.id, member.status, member.zone, self.ranks_voters_first && member.is_voter);
+        self.copies == other.copies && self.storage().map(rank_key).eq(other.storage().map(rank_key))
+    }
+
+    /// Whether the placements differ at most in members that only cache.
+    pub(crate) fn has_same_storage(&self, other: &Self) -> bool {
+        self.has_same_holders(other) && self.storage().eq(other.storage())
     }
 
     /// The members that `me` asks for a blob, in this order:
@@ -100,17 +130,28 @@ fn splitmix64(seed: u64, position: u64) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::{BTreeMap, BTreeSet};
+    use std::collections::BTreeSet;
 
     use proptest::prelude::*;
 
     use super::*;
-    use crate::{fake::catalog_of, members::MemberStatus};
+    use crate::{
+        fake::catalog_of,
+        members::{MemberKind, MemberStatus},
+    };
 
     /// Nodes 1 to 3 vote.
     fn members(count: u64) -> Vec<Member> {
         let status = MemberStatus::Active;
-        let member = |id| Member { id: NodeId(id), status, is_voter: id <= 3, is_alive: true, is_stopping: false };
+        let member = |id| Member {
+            id: NodeId(id),
+            kind: MemberKind::Storage,
+            zone: None,
+            status,
+            is_voter: id <= 3,
+            is_alive: true,
+            is_stopping: false,
+        };
         (1..=count).map(member).collect()
     }
 
@@ -139,6 +180,30 @@ mod tests {
             members[drained].status = MemberStatus::Drained;
             let drained = members[drained].id;
             prop_assert!(!place_objects(members).is_holder(drained, Digest(digest)));
+        }
+
+        #[test]
+        fn nodes_that_only_cache_change_no_holder(digest: [u8; 32], storage in 1_usize..6) {
+            let mut members = members(30);
+            members[0].status = MemberStatus::Lost;
+            let before = place_objects(members[..storage].to_vec());
+            for member in &mut members[storage..] {
+                member.kind = if member.id.0 % 2 == 0 { MemberKind::Cache } else { MemberKind::Ephemeral };
+                member.is_voter = false;
+            }
+            let after = place_objects(members);
+            prop_assert_eq!(holders(&after, digest), holders(&before, digest));
+            prop_assert!(after.has_same_storage(&before));
+        }
+
+        #[test]
+        fn holders_are_in_as_many_zones_as_possible(digest: [u8; 32], zones in prop::collection::vec(0_u64..4, 3..12)) {
+            let mut members = members(zones.len() as u64);
+            for (member, zone) in members.iter_mut().zip(&zones) {
+                member.zone = Some(*zone);
+            }
+            let used: BTreeSet<_> = place_objects(members).holders(Digest(digest)).map(|holder| holder.zone).collect();
+            prop_assert_eq!(used.len(), BTreeSet::from_iter(zones).len().min(3));
         }
 
         #[test]

@@ -89,6 +89,10 @@ impl StoreState {
         // Before the references are listed: a blob that gets its first reference meanwhile was stored or used since.
         let mut idle = self.find_idle_blobs();
         (self.links.refresh_catalog)().await?;
+        if self.content == StoreContent::Objects && idle.is_empty() && !self.placement().is_storage(self.links.me) {
+            // Nothing to pull and nothing to delete, so the workers of a burst do not list all names.
+            return Ok(RepairReport::default());
+        }
 
         let mut report = RepairReport::default();
         let mut batches = self.references.list();

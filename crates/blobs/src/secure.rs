@@ -1,5 +1,6 @@
 //! Copies an upload to its holders before anything refers to it. It is secure with as many copies as a majority has
-//! voters, so the cluster can lose as many nodes as Raft can. Other members stand in for holders that are down.
+//! voters, so the cluster can lose as many nodes as Raft can. Other storage nodes stand in for holders that are
+//! down. The copy on the receiving node counts only if that is a storage node.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -164,6 +165,7 @@ impl<'a> BlobCopies<'a> {
     /// dead, because it may be wrong.
     fn choose_nodes(&self, placement: &Placement) -> BTreeSet<NodeId> {
         let mut ranking = placement.rank(self.artifact.digest);
+        ranking.retain(|member| member.is_storage());
         let mut chosen: BTreeSet<_> = ranking.iter().take(placement.copies).map(|member| member.id).collect();
 
         let is_failing = |member: &Member| matches!(self.nodes.get(&member.id), Some(CopyState::Failing(_)));
@@ -187,7 +189,7 @@ impl<'a> BlobCopies<'a> {
             count_stored(class) >= placement.quorum
                 || !placement.members.iter().any(|member| class(member) && member.is_alive && is_sending(member))
         };
-        count_stored(|_| true) >= placement.quorum
+        count_stored(Member::is_storage) >= placement.quorum
             && has_all_it_can_get(Member::is_lasting)
             && (count_stored(Member::is_lasting) > 0 || !placement.members.iter().any(Member::is_lasting))
             && (!placement.uploads_to_voters || has_all_it_can_get(|member| member.is_voter))
@@ -227,8 +229,8 @@ impl<'a> BlobCopies<'a> {
             CopyState::Failing(error) => Some(format!("node {} ({error})", member.id)),
             CopyState::Stored => None,
         };
-        let missing: Vec<_> = placement.members.iter().filter_map(describe).collect();
-        let chosen = placement.members.iter().filter(|member| self.nodes.contains_key(&member.id)).count();
+        let missing: Vec<_> = placement.storage().filter_map(describe).collect();
+        let chosen = placement.storage().filter(|member| self.nodes.contains_key(&member.id)).count();
         ArtifactError::Unavailable(format!(
             "the {} is on {} of {chosen} nodes and must be on {}, not only on drained ones; missing: {}",
             self.state.content.noun(),

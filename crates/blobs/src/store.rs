@@ -47,7 +47,7 @@ pub struct StoreContext {
     pub me: NodeId,
     /// The nodes that gossip knows.
     pub view: watch::Receiver<Arc<ClusterView>>,
-    /// The current voters.
+    /// The voters after their last complete change.
     pub voters: watch::Receiver<Arc<BTreeSet<NodeId>>>,
     /// The catalog. Its members hold the copies, and its functions refer to artifacts.
     pub catalog: watch::Receiver<Arc<Catalog>>,

@@ -19,7 +19,7 @@ use tokio::{
 };
 
 use crate::{
-    members::{Member, MemberStatus},
+    members::{Member, MemberKind, MemberStatus},
     placement::Placement,
     receive::access_disk,
     store::{LocalArtifactStore, StoreState},
@@ -34,11 +34,12 @@ const DEAD_MEMBER_TIMEOUT: Duration = Duration::from_millis(500);
 /// The copies of all blobs in use. Blobs in a backing store need none and are not counted. The maps have no zeros.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct CopySurvey {
-    /// Blobs with fewer copies on responding members than the setting `copies`, or than there are members.
+    /// Blobs with fewer copies on responding storage nodes than the setting `copies`, or than there are such nodes.
     pub missing_copies: u64,
     /// Blobs without a copy on any responding member.
     pub unavailable: u64,
-    /// For each node: blobs that it has, and that no other responding member has that is neither drained nor stopping.
+    /// For each node: blobs that it has, and that no other responding storage node has that is neither drained nor
+    /// stopping.
     pub last_copies: BTreeMap<NodeId, u64>,
     /// For each drained node: blobs that it has, and that a responding member which should take them over still lacks.
     pub to_hand_over: BTreeMap<NodeId, u64>,
@@ -215,7 +216,8 @@ impl Survey {
     /// Counts a blob that is on `nodes`. Returns the members that should pull it.
     fn count_blob(&mut self, digest: Digest, nodes: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
         let Self { placement, result, .. } = self;
-        result.missing_copies += u64::from(nodes.len() < placement.min_copies);
+        let counted = nodes.iter().filter(|node| placement.is_storage(**node)).count();
+        result.missing_copies += u64::from(counted < placement.min_copies);
         if nodes.is_empty() {
             result.unavailable += 1;
             if self.unavailable_examples.len() < MAX_EXAMPLES {
@@ -249,6 +251,7 @@ impl Survey {
 /// The placement, with what each member says about itself: gossip takes a moment to spread a drain.
 async fn probe_members(state: &StoreState) -> Placement {
     let mut placement = state.placement();
+    placement.members.retain(|member| member.kind != MemberKind::Ephemeral);
     let mut probes = Vec::new();
     for member in &mut placement.members {
         probes.push(probe_member(state, member));

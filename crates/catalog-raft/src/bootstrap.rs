@@ -47,7 +47,10 @@ pub async fn find_identity(
     let bootstrap = Bootstrap { config, dir, context, network, clients, options };
     let identity = match dir.identity()? {
         Some(identity) => bootstrap.check_identity(identity).await?,
-        None => bootstrap.join_or_form().await?,
+        None => {
+            dir.check_never_started()?;
+            bootstrap.join_or_form().await?
+        }
     };
     context.set_identity(&identity);
     Ok(identity)
@@ -64,7 +67,8 @@ struct Bootstrap<'a> {
 }
 
 impl Bootstrap<'_> {
-    /// Checks the identity on disk: a seed of another cluster, or one with the same identity, shows a mistake.
+    /// Checks the identity on disk against the seeds. They only help a member to find others, so a seed that now
+    /// belongs to another cluster is ignored.
     async fn check_identity(&self, identity: NodeIdentity) -> Result<NodeIdentity, BootstrapError> {
         let name = &self.options.registration.name;
         if identity.name != *name {
@@ -73,8 +77,7 @@ impl Bootstrap<'_> {
         for (seed, answer) in self.options.seeds.iter().zip(self.ask_seeds().await) {
             match answer {
                 SeedAnswer::Member { cluster: other, .. } if other != identity.cluster => {
-                    let own = identity.cluster;
-                    return Err(BootstrapError::ForeignCluster { own, other, seed: seed.clone() });
+                    warn!(seed, own = %identity.cluster, %other, "seed belongs to another cluster and is ignored");
                 }
                 SeedAnswer::Member { node, .. } if node == identity.node => {
                     return Err(BootstrapError::DuplicateNode { node, seed: seed.clone() });
@@ -97,6 +100,9 @@ impl Bootstrap<'_> {
                     Ok(identity) => return Ok(identity),
                     Err(missing) => missing,
                 },
+                JoinDecision::Form if self.options.registration.roles.ephemeral => {
+                    return Err(BootstrapError::EphemeralFounder);
+                }
                 JoinDecision::Form if self.dir.pending_join()?.is_none() => {
                     self.check_not_expected().await?;
                     return self.form_cluster();

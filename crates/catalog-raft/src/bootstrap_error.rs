@@ -25,7 +25,10 @@ pub enum BootstrapError {
     /// The seeds belong to different clusters.
     #[error(transparent)]
     SeedConflict(#[from] SeedConflict),
-    /// The seeds belong to another cluster than this node.
+    /// An ephemeral node would have to form the cluster.
+    #[error("--ephemeral: such a node cannot form a cluster; give it only nodes with the role control as --seed")]
+    EphemeralFounder,
+    /// The seeds belong to another cluster than the one that this node has asked to join.
     #[error(
         "this data directory belongs to cluster {own}, but seed {seed} to {other}. Start the node with the seeds of \
          its own cluster, or with an empty data directory to join the other one"

@@ -1,6 +1,10 @@
 //! The catalog's Raft group on one node.
 
-use std::{collections::BTreeSet, path::Path, sync::Arc};
+use std::{
+    collections::BTreeSet,
+    path::Path,
+    sync::{Arc, atomic::AtomicBool},
+};
 
 use bytesize::ByteSize;
 use onrush_catalog::Catalog;
@@ -112,6 +116,8 @@ pub struct Consensus {
     pub(crate) network: Arc<dyn Network>,
     pub(crate) handshakes: Arc<Handshakes>,
     pub(crate) tasks: TaskTracker,
+    /// This node has asked for its own removal, so that is not an error.
+    pub(crate) is_leaving: AtomicBool,
     groups: Arc<GroupRegistry>,
 }
 
@@ -162,6 +168,7 @@ impl Consensus {
             groups,
             handshakes,
             tasks,
+            is_leaving: AtomicBool::new(false),
         }))
     }
 

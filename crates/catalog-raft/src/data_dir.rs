@@ -9,6 +9,7 @@
 //! joining.json       the request for admission, written before it is sent
 //! identity.json      cluster, node id and name, written before Raft starts
 //! incarnations.json  the latest starts of this node and of its peers
+//! ephemeral.json     the directory is that of an ephemeral node, with the id that it had last
 //! raft/              log, vote, catalog and snapshot
 //! raft.started       Raft has run here: from now on an empty raft/ is a loss
 //! ```
@@ -24,6 +25,7 @@ use onrush_types::{ClusterId, Label, NodeId, RequestId};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 mod durable_file;
+mod ephemeral;
 
 /// The format of the directory and of each file in it.
 const FORMAT: u32 = 1;
@@ -138,6 +140,32 @@ pub enum DataDirError {
         /// The node.
         node: NodeId,
     },
+    /// Raft has run here, and the node's identity is missing.
+    #[error(
+        "{}: this file is missing, but the directory has a node's log. Restore the file, or run `onrush node remove` \
+         for this node on another one and start it with an empty data directory",
+        path.display()
+    )]
+    IdentityLost {
+        /// The file.
+        path: PathBuf,
+    },
+    /// The node has joined without `--ephemeral`, and is started with it.
+    #[error(
+        "--ephemeral: {} belongs to a lasting node, which may hold votes and copies. Run `onrush node remove` for it \
+         and empty the directory, or start it without --ephemeral",
+        path.display()
+    )]
+    NotEphemeral {
+        /// The directory.
+        path: PathBuf,
+    },
+    /// The node has joined with `--ephemeral`, and is started without it.
+    #[error("{}: this is the directory of an ephemeral node; add --ephemeral, or empty it", path.display())]
+    Ephemeral {
+        /// The directory.
+        path: PathBuf,
+    },
 }
 
 #[derive(Serialize, Deserialize)]
@@ -226,10 +254,8 @@ impl DataDir {
         let path = self.path.join(GENERATION_FILE);
         let last = match durable_file::read(&path)? {
             None => 0,
-            Some(bytes) => String::from_utf8_lossy(&bytes).trim().parse().map_err(|error| DataDirError::Damaged {
-                path: path.clone(),
-                why: format!("not a generation: {error}"),
-            })?,
+            // The clock stands in for a damaged file, as for a missing one.
+            Some(bytes) => String::from_utf8_lossy(&bytes).trim().parse().unwrap_or(0),
         };
         let next = now_ms.max(u64::saturating_add(last, 1));
         durable_file::write(&path, next.to_string().as_bytes())?;
@@ -262,6 +288,14 @@ impl DataDir {
             return Err(DataDirError::LogLost { path: self.path.clone(), node });
         }
         Ok(raft)
+    }
+
+    /// For a directory without an identity: refuses if it has had one.
+    pub(crate) fn check_never_started(&self) -> Result<(), DataDirError> {
+        match durable_file::read(&self.path.join(STARTED_FILE))? {
+            Some(_) => Err(DataDirError::IdentityLost { path: self.path.join(IDENTITY_FILE) }),
+            None => Ok(()),
+        }
     }
 
     /// Records that Raft has run here. Before that, this node has acknowledged nothing.

@@ -124,6 +124,14 @@ impl Handshakes {
         self.rollback_detectors.lock().insert(group, detector);
     }
 
+    /// Forgets former members. Each burst leaves some, and their ids are never used again.
+    pub(crate) fn forget_peers(&self, is_former: impl Fn(NodeId) -> bool) {
+        match self.store.forget_peers(is_former) {
+            Ok(former) => self.sessions.lock().retain(|node, _| !former.contains(node)),
+            Err(error) => debug!(%error, "former members stay recorded"),
+        }
+    }
+
     /// Waits for pending handshakes.
     pub(crate) async fn shutdown(&self) {
         self.tasks.close();

@@ -13,10 +13,12 @@ use uuid::Uuid;
 
 use crate::{DataDir, DataDirError, data_dir::write_versioned};
 
-const FILE: &str = "incarnations.json";
+pub(crate) const FILE: &str = "incarnations.json";
 
 /// The number of starts that a node can prove. A peer that was away for more of them accepts the node without a proof.
 const PROVABLE_STARTS: usize = 64;
+
+const FORGOTTEN_TOGETHER: usize = 32;
 
 /// A node's latest starts.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -107,6 +109,17 @@ impl IncarnationStore {
             content.peers.retain(|known| known.node != start.node);
             content.peers.push(start);
         })
+    }
+
+    /// Forgets former members, once there are enough of them to be worth a write. Returns them.
+    pub(crate) fn forget_peers(&self, is_former: impl Fn(NodeId) -> bool) -> Result<Vec<NodeId>, DataDirError> {
+        let peers: Vec<_> = self.content.lock().peers.iter().map(|start| start.node).collect();
+        let former: Vec<_> = peers.into_iter().filter(|node| is_former(*node)).collect();
+        if former.len() < FORGOTTEN_TOGETHER {
+            return Ok(Vec::new());
+        }
+        self.update(|content| content.peers.retain(|start| !former.contains(&start.node)))?;
+        Ok(former)
     }
 
     fn update(&self, change: impl FnOnce(&mut StoredIncarnations)) -> Result<(), DataDirError> {

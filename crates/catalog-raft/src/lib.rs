@@ -8,6 +8,7 @@
 //! The path of a node: [`DataDir::open`] → [`JoinContext`] served by [`join_service`] and [`member_service`] →
 //! [`find_identity`] → [`DataDir::open_storage`] → [`prove_identity`] → [`Consensus::start`] → [`Consensus::services`]
 //! served → [`Consensus::run`] until it stops → [`Consensus::shutdown`].
+mod admission; // admits nodes to the cluster
 mod bootstrap; // how a node gets its identity
 mod bootstrap_error; // why a node gets no identity
 mod catalog_state; // the catalog as the state machine of a Raft group
@@ -21,8 +22,9 @@ mod handshake; // which process may act as a node
 mod identity_proof; // a process that starts asks the members to accept it
 mod incarnation; // the starts of this node and of its peers, on disk
 mod join_messages; // fields of the messages for joining a cluster
-mod join_service; // answers seeds and admits nodes
+mod join_service; // answers seeds and requests for admission
 mod member_service; // answers handshakes
+mod node_expiry; // ephemeral nodes leave without an operator
 mod node_registration; // what a node tells the cluster about itself
 mod peer_network; // other members, as Raft reaches them
 #[cfg(feature = "rocksdb")]

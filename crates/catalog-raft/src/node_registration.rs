@@ -11,4 +11,6 @@ pub struct NodeRegistration {
     pub peer: String,
     /// What it does.
     pub roles: Roles,
+    /// Its failure domain.
+    pub zone: Option<String>,
 }

@@ -1,9 +1,9 @@
-//! A node's own record in the catalog: formation of the cluster, changed addresses and roles, and the node's removal.
+//! A node's own record in the catalog: formation of the cluster, changed addresses, roles and zones, and the node's removal.
 
 use std::{convert::Infallible, time::Duration};
 
-use onrush_catalog::{Command, Outcome, Proposal};
-use onrush_types::{ClusterVersion, Code, RequestId};
+use onrush_catalog::{Command, NodeRecord, Outcome, Proposal};
+use onrush_types::{ClusterVersion, Code, Feature, RequestId};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, info};
 
@@ -27,6 +27,13 @@ pub(crate) async fn run(consensus: &Consensus) -> RunError {
     }
 }
 
+/// Whether a record has all of the registration that the catalog can store at this version.
+fn is_registered(record: &NodeRecord, registration: &NodeRegistration, level: ClusterVersion) -> bool {
+    record.peer == registration.peer
+        && record.roles == registration.roles.supported_at(level).replacing(record.roles)
+        && (record.zone == registration.zone || !level.supports(Feature::StorageRoles))
+}
+
 impl Consensus {
     async fn stay_registered(&self) -> Result<Infallible, RunError> {
         if let Some(formation) = &self.identity.formation {
@@ -43,8 +50,13 @@ impl Consensus {
             }
             let record = catalog.borrow_and_update().nodes.get(&self.identity.node).cloned();
             let registration = registrations.borrow_and_update().clone();
-            let is_current =
-                record.is_some_and(|known| known.peer == registration.peer && known.roles == registration.roles);
+            let level = catalog.borrow().level();
+            if record.is_none() && registration.roles != registration.roles.basic() {
+                // Until its record arrives, the node does not know which of its roles the cluster version allows.
+                let _changed = timeout(CHECK_INTERVAL, catalog.changed()).await.is_ok();
+                continue;
+            }
+            let is_current = record.is_some_and(|known| is_registered(&known, &registration, level));
             let has_quorum = self.has_quorum();
             if !is_current && !catalog.borrow().nodes.is_empty() {
                 info!(peer = %registration.peer, roles = %registration.roles, "updating the registration");
@@ -82,7 +94,8 @@ impl Consensus {
             voters: formation.voters,
             name: self.identity.name.clone(),
             peer: registration.peer,
-            roles: registration.roles,
+            // Further roles follow once the cluster has a version.
+            roles: registration.roles.basic(),
         };
         let mut proposals = vec![self.proposal(formation.request, command)];
         // There is no other member yet that might not support it. Older builds can join if this node is limited to
@@ -98,9 +111,15 @@ impl Consensus {
     }
 
     async fn update_registration(&self) -> Result<(), RunError> {
-        let NodeRegistration { peer, roles, .. } = self.registration.borrow().clone();
-        let command = Command::UpdateNode { node: self.identity.node, peer, roles };
-        self.propose_registration(vec![self.proposal(RequestId::new(), command)]).await
+        let NodeRegistration { peer, roles, zone, .. } = self.registration.borrow().clone();
+        let node = self.identity.node;
+        let level = self.catalog.borrow().level();
+        let mut commands = vec![Command::UpdateNode { node, peer, roles: roles.supported_at(level) }];
+        if level.supports(Feature::StorageRoles) {
+            commands.push(Command::SetZone { node, zone });
+        }
+        let proposals = commands.into_iter().map(|command| self.proposal(RequestId::new(), command));
+        self.propose_registration(proposals.collect()).await
     }
 
     pub(crate) fn proposal(&self, request: RequestId, command: Command) -> Proposal {

@@ -1,6 +1,9 @@
 //! The tasks that keep a node registered and its Raft group in order, as long as the node may take part.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, atomic::Ordering},
+};
 
 use onrush_catalog::{Catalog, CatalogStore as _};
 use onrush_raft::{GroupError, Liveness, MembershipTarget};
@@ -27,7 +30,11 @@ impl Consensus {
                 GroupError::Stopped(why) => RunError::Stopped(why),
                 GroupError::AlreadyRunning => RunError::AlreadyRunning,
             }),
-            why = registration::run(&self) => Err(why),
+            why = registration::run(&self) => match why {
+                RunError::Removed(_) if self.is_leaving.load(Ordering::Relaxed) => Ok(()),
+                why => Err(why),
+            },
+            never = self.expire_nodes() => match never {},
             why = self.group.wait_until_unsupported() => Err(RunError::UnsupportedVersion(why)),
             why = self.wait_until_refused() => Err(RunError::IdentityRefused(why)),
             ended = &mut membership => Err(RunError::Stopped(format!("the membership task ended: {ended:?}"))),
@@ -73,5 +80,6 @@ fn membership_target(catalog: &Catalog, view: &ClusterView, members: &BTreeSet<N
         follows_other_group: false,
         removed: members.iter().copied().filter(|node| catalog.was_removed(*node)).collect(),
         drained: view.alive().filter(|node| node.is_drained()).map(|node| node.id).collect(),
+        zones: catalog.nodes.values().filter_map(|node| Some((node.id, node.zone.clone()?))).collect(),
     })
 }

@@ -298,17 +298,19 @@ async fn a_node_corrects_its_record_in_the_catalog() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_whose_seeds_belong_to_another_cluster_is_refused() {
+async fn a_member_ignores_a_seed_that_belongs_to_another_cluster() {
     let mut cluster = TestCluster::new(2, 1).await;
     let first = cluster.start(0).await.unwrap();
     first.cordon(NodeId(1), true).await.unwrap();
     let joined = cluster.start(1).await.unwrap();
+    let identity = joined.identity().clone();
     cluster.kill(joined).await;
     cluster.kill(first).await;
     cluster.wipe(0).await;
-    let _other_cluster = cluster.start(0).await.unwrap();
-    let error = cluster.start(1).await.err().expect("two clusters are not mixed");
-    assert!(matches!(error, BootstrapError::ForeignCluster { .. }), "{error}");
+    let other = cluster.start(0).await.unwrap();
+    let restarted = cluster.start(1).await.unwrap();
+    assert_eq!(*restarted.identity(), identity);
+    assert_ne!(other.identity().cluster, identity.cluster);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

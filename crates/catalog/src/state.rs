@@ -11,7 +11,9 @@ use onrush_types::{
     RouteName, RouteSpec, SecretName, VersionNumber, WorkflowName, WorkflowSpec,
 };
 
-use crate::{ActiveKeys, App, AppName, Committed, Eras, Function, FunctionVersion, SecretRecord, TokenRecord, Trigger};
+use crate::{
+    ActiveKeys, App, AppName, Command, Committed, Eras, Function, FunctionVersion, SecretRecord, TokenRecord, Trigger,
+};
 
 /// Number of requests whose outcomes are remembered, for repeated request ids. More than a cluster commits during the
 /// 9 s in which clients repeat a request, at several thousand writes a second.
@@ -75,6 +77,11 @@ impl NodeRecord {
     /// Whether the node is ephemeral. Below cluster version 9, only gossip can say so.
     pub fn is_ephemeral(&self, view: &ClusterView) -> bool {
         self.roles.ephemeral || view.get(self.id).is_some_and(|info| info.roles.ephemeral)
+    }
+
+    /// The command that removes this ephemeral node and lets it join again.
+    pub const fn expiry(&self) -> Command {
+        if self.roles.ephemeral { Command::ExpireNode { node: self.id } } else { Command::RemoveNode { node: self.id } }
     }
 }
 

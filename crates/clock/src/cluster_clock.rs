@@ -155,7 +155,7 @@ impl ClusterClock {
         }
 
         let was_alone = self.is_confirmed() && self.offset_ms.load(SeqCst) == FOLLOWS_SYSTEM;
-        if was_alone && catalog.nodes.len() > 1 {
+        if was_alone && catalog.nodes.values().filter(|node| !node.roles.ephemeral).count() > 1 {
             self.set(self.estimate(self.system_offset()), false);
             self.raise_agreed(TimeMark { era: self.era(), latest_ms: self.raise_latest() });
         }

@@ -113,11 +113,13 @@ impl ClockSync {
     }
 
     /// The members that follow this node in a ring of ids, so that each member is asked equally often. None while the
-    /// catalog lacks this node: an earlier state of the cluster may have had another majority.
+    /// catalog lacks this node: an earlier state of the cluster may have had another majority. Ephemeral nodes are not
+    /// asked, since they may be most members, and all vanish at once.
     fn choose_members(&self) -> Option<Vec<TimePeer>> {
         let catalog = self.catalog.borrow();
         catalog.nodes.get(&self.me)?;
         let ring = catalog.nodes.range(self.me..).skip(1).chain(catalog.nodes.range(..self.me));
+        let ring = ring.filter(|(_, record)| !record.roles.ephemeral);
         let peers = ring.map(|(id, record)| TimePeer { node: Some(*id), address: record.peer.clone() });
         Some(peers.take(self.config.max_peers).collect())
     }

@@ -22,7 +22,10 @@ use tokio::{sync::watch, task::JoinSet};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use crate::{Config, HostContext, departure_files, hosted_group::HostedGroup, key_space_state::KeySpaceState, metrics};
+use crate::{
+    Config, HostContext, departure_files, hosted_group::HostedGroup, key_space_state::KeySpaceState, metrics,
+    started_replicas,
+};
 
 /// How long the leader of the calls waits for the batches of other nodes. See [`GroupConfig::linger`].
 const CALLS_LINGER: Duration = Duration::from_millis(2);
@@ -71,6 +74,19 @@ pub enum HostError {
         path: PathBuf,
         /// The operating system's error.
         cause: io::Error,
+    },
+    /// A replica has run here, and its files are missing.
+    #[error(
+        "{}: this node has lost its replica of the {group}. Without what it has acknowledged, the cluster could lose \
+         writes, so it must not continue: run `onrush node remove` for it on another node, empty the data directory \
+         and start again. If no other node has the data, restore a backup, or keep the rest with `onrush recover`",
+        path.display()
+    )]
+    ReplicaLost {
+        /// The replica's directory.
+        path: PathBuf,
+        /// The group's name.
+        group: &'static str,
     },
     /// Raft did not start.
     #[error(transparent)]
@@ -125,7 +141,21 @@ impl StoredGroups {
 /// [`HostError`]; each says what to do.
 pub async fn open_groups(dir: &Path, config: &StorageConfig) -> Result<StoredGroups, HostError> {
     let departures = departure_files::read_departures(dir);
-    let departures = departures.map_err(|cause| HostError::Directory { path: dir.to_owned(), cause })?;
+    let mut departures = departures.map_err(|cause| HostError::Directory { path: dir.to_owned(), cause })?;
+    let started = started_replicas::read(dir);
+    for (group, at_start) in
+        started.map_err(|cause| HostError::Directory { path: started_replicas::path(dir), cause })?
+    {
+        let path = group_dir(dir, group);
+        let has_files = path.read_dir().is_ok_and(|mut entries| entries.next().is_some());
+        if !has_files && started_replicas::is_lost(at_start, departures.get(&group).copied()) {
+            return Err(HostError::ReplicaLost { path, group: StoreGroup::name(group) });
+        }
+        if let Some(departure) = at_start {
+            departures.entry(group).or_insert(departure);
+        }
+    }
+
     let mut groups = StoredGroups { departures, ..StoredGroups::default() };
     for group in list_groups(dir)? {
         groups.open.insert(group, open_storage(dir, group, config).await?);
@@ -285,6 +315,7 @@ impl GroupHost {
             None => open_storage(dir, group, &self.config.storage).await?,
         };
         storage.departure = self.stored.lock().departures.get(&group).copied();
+        self.record_start(group, storage.departure).await?;
         let member = GroupMember { group, node: *me };
         let linger = if group == StoreGroup::Calls.id() { CALLS_LINGER } else { Duration::ZERO };
         let config = GroupConfig { linger, ..self.config.group_config(*versions) };
@@ -293,6 +324,17 @@ impl GroupHost {
         registry.add(&raft);
         info!(group = StoreGroup::name(group), "this node holds a replica of the key-value stores");
         Ok(Arc::new(HostedGroup::new(raft, self.config.clone(), self.context.clone())))
+    }
+
+    async fn record_start(&self, group: GroupId, departure: Option<Departure>) -> Result<(), HostError> {
+        #[cfg(feature = "test-util")]
+        if self.stored.lock().simulated_disk.is_some() {
+            return Ok(());
+        }
+        let dir = self.context.dir.clone();
+        let added = tokio::task::spawn_blocking(move || started_replicas::add(&dir, group, departure)).await;
+        let added = added.unwrap_or_else(|error| Err(error.into()));
+        added.map_err(|cause| HostError::Directory { path: started_replicas::path(&self.context.dir), cause })
     }
 
     /// The replica of a group on this node, if it runs.

@@ -142,6 +142,9 @@ impl<'a> ObservedGroup<'a> {
     /// Why the group depends on a node; none if it does not. Nodes that drain or have a full disk are not counted
     /// on, unless the node is down already: then its removal takes nothing from the group.
     fn find_dependency(&self, node: NodeId, catalog: &Catalog) -> Option<String> {
+        if catalog.nodes.get(&node).is_some_and(|record| record.roles.ephemeral) {
+            return None;
+        }
         let is_up = self.reports.contains_key(&node);
         if !self.has_quorum() {
             let may_have_data = !is_up || replicas_of(self.id, self.reports).any(|(holder, _)| holder == node);
@@ -192,15 +195,19 @@ impl<'a> ObservedGroup<'a> {
         self.leader == Some(node) && self.voters().into_iter().any(|other| self.is_staying(other))
     }
 
+    /// Whether a node without a vote could take one over.
+    fn has_replacement(&self) -> bool {
+        self.has_quorum() && self.eligible.difference(&self.voters()).any(|other| self.is_staying(*other))
+    }
+
     /// Whether the leader is going to take the vote from a drained node. This mirrors the rule in `onrush-raft`.
     fn will_move_vote(&self, node: NodeId) -> bool {
         let voters = self.voters();
-        let has_replacement = self.eligible.difference(&voters).any(|other| self.is_staying(*other));
         let is_surplus = !self.eligible.contains(&node) && self.eligible.is_subset(&voters);
         let undrained = voters.iter().filter(|other| !is_draining(**other, self.reports)).count();
         let staying = voters.iter().filter(|other| self.is_staying(**other)).count();
         let will_shrink = !self.follows_catalog && undrained * 2 <= voters.len() && staying * 2 > undrained;
-        self.has_quorum() && voters.contains(&node) && (has_replacement || is_surplus || will_shrink)
+        self.has_quorum() && voters.contains(&node) && (self.has_replacement() || is_surplus || will_shrink)
     }
 }
 
@@ -228,8 +235,11 @@ fn assess(
 fn assess_node(node: NodeId, groups: &[ObservedGroup<'_>], catalog: &Catalog, reports: &MemberReports) -> NodeHealth {
     let report = reports.get(&node).and_then(Option::as_ref);
     let mut dependencies: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+    let mut has_successor = false;
     for group in groups {
         if let Some(reason) = group.find_dependency(node, catalog) {
+            // The other groups follow the catalog's voters.
+            has_successor |= group.has_replacement() || groups.first().is_some_and(ObservedGroup::has_replacement);
             dependencies.entry(reason).or_default().push(group.name());
         }
     }
@@ -246,7 +256,7 @@ fn assess_node(node: NodeId, groups: &[ObservedGroup<'_>], catalog: &Catalog, re
         is_draining: draining.is_some(),
         blockers: dependencies.into_iter().map(|(reason, groups)| format!("{}: {reason}", groups.join(", "))).collect(),
         pending,
-        has_successor: false,
+        has_successor,
         clock_offset_ms: report.map(|report| report.clock_offset_ms),
     }
 }

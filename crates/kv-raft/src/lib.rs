@@ -23,6 +23,7 @@ mod remote; // requests to nodes with a replica
 mod replicated_store; // implements `KeyValueStore`
 #[cfg(feature = "test-util")]
 pub mod simulation; // groups on simulated disks
+mod started_replicas; // notices a replica that was lost
 
 pub use self::{
     backup::{GroupBackup, apply_writes, encode_backup_parts},

@@ -5,12 +5,9 @@
 
 use std::collections::BTreeSet;
 
-use onrush_catalog::Catalog;
+use onrush_catalog::{Catalog, replica_nodes};
 use onrush_raft::{GroupId, MembershipTarget};
-use onrush_types::{ClusterVersion, ClusterView, Feature, NodeId, mix_bits};
-
-/// With fewer voters, learners make up this number of replicas, so that `recover` has a survivor.
-const MIN_REPLICAS: usize = 3;
+use onrush_types::{ClusterView, Feature, NodeId, mix_bits};
 
 /// Nodes with a replica beside the voters, in the placement by hash.
 const SPARE_REPLICAS: usize = 2;
@@ -36,10 +33,7 @@ impl Placement<'_> {
             nodes.truncate(self.wanted_voters() + SPARE_REPLICAS);
             return nodes;
         }
-        let mut nodes: Vec<_> = self.catalog_voters().collect();
-        let learners = MIN_REPLICAS.saturating_sub(nodes.len());
-        nodes.extend(self.control_nodes().filter(|node| !self.voters.contains(node)).take(learners));
-        nodes
+        replica_nodes(self.catalog, self.voters)
     }
 
     /// The nodes that may vote in a group.
@@ -65,8 +59,8 @@ impl Placement<'_> {
             eligible,
             follows_other_group: self.follows_catalog(),
             removed: members.iter().copied().filter(|node| self.catalog.was_removed(*node)).collect(),
-            // The catalog moves the votes of drained nodes, and the group follows.
-            drained: BTreeSet::new(),
+            // The catalog moves the votes of drained nodes and spreads them over zones, and the group follows.
+            ..MembershipTarget::default()
         };
         if !self.follows_catalog() {
             target.voters = self.wanted_voters();
@@ -105,7 +99,7 @@ const fn mix(seed: u64) -> u64 {
 #[cfg(test)]
 pub(crate) mod tests {
     use onrush_catalog::{Command, Proposal};
-    use onrush_types::{ClusterId, RequestId, Roles};
+    use onrush_types::{ClusterId, ClusterVersion, RequestId, Roles};
 
     use super::*;
 

@@ -15,6 +15,7 @@ use crate::{
     group_host::{group_dir, list_groups},
     key_space_state::KeySpaceState,
     placement::Placement,
+    started_replicas,
 };
 
 /// What a stopped node has of a group.
@@ -95,6 +96,7 @@ pub fn install_group(
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(failed(error)),
         Ok(()) | Err(_) => {}
     }
+    started_replicas::clear(dir).map_err(failed)?;
     catalog.groups.insert(group.id().0, GroupRecord { founder: node, is_formed: false });
     Ok(())
 }

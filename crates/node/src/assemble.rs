@@ -4,12 +4,13 @@
 use std::sync::Arc;
 
 use onrush_catalog_raft::{
-    BootstrapOptions, DataDir, JoinContext, NodeIdentity, NodeRegistration, find_identity, join_service, member_service,
+    BootstrapOptions, DataDir, JoinContext, NodeIdentity, NodeRegistration, RunError, find_identity, join_service,
+    member_service,
 };
 use onrush_gossip::GossipSocket;
 use onrush_seams::{Network, OsEntropy, TokioNetwork};
 use onrush_stats::CallStats;
-use onrush_types::Label;
+use onrush_types::{Feature, Label};
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 use tracing::warn;
@@ -19,6 +20,7 @@ use crate::{
     advertise::{AddressFinder, find_source_address},
     cluster_time::open_clock,
     components::build_components,
+    ephemeral::{MembershipExpired, prepare_directory},
     guest_threads::GuestThreads,
     health::Health,
     listeners::{ClientListeners, Listeners},
@@ -51,7 +53,9 @@ impl Node {
         // Before all components: they register their metrics with the recorder that is installed at that time.
         let metrics = telemetry::install_metrics_recorder();
         let data_dir = settings.data_dir.clone();
-        let dir = tokio::task::spawn_blocking(move || DataDir::open(&data_dir)).await??;
+        let is_ephemeral = settings.roles.ephemeral;
+        let open = move || DataDir::open(&data_dir).and_then(|dir| prepare_directory(&dir, is_ephemeral).map(|()| dir));
+        let dir = tokio::task::spawn_blocking(open).await??;
         warn_of_quotas_beyond_memory(&settings);
         let cluster_clock = open_clock(&dir);
         let trust = open_private_network(&settings, &dir, cluster_clock.clone())?;
@@ -124,7 +128,8 @@ impl Node {
     /// Finds the cluster, serves, and stops in order when `stop` is cancelled.
     ///
     /// # Errors
-    /// The cluster refuses this node, or one of its tasks failed; the message says what to do.
+    /// The cluster refuses this node, one of its tasks failed, or it could not hand over in time; the message says what
+    /// to do. An ephemeral node that was removed ends with [`MembershipExpired`].
     pub async fn run(self, stop: CancellationToken) -> anyhow::Result<()> {
         let Self { base, listeners, .. } = self;
         let mut supervisor = Supervisor::new(base.settings.tune.node.stop_grace);
@@ -146,8 +151,16 @@ impl Node {
         };
         let mut node = Box::pin(build_components(base, identity, &mut supervisor)).await?;
         let outcome = serve(&mut node, listeners, &mut supervisor, &stop).await;
-        node.shut_down(&mut supervisor, outcome.is_ok()).await;
-        outcome
+        // Below that version, the cluster cannot tell whether an operator has removed the node.
+        let may_return = node.base.settings.roles.ephemeral
+            && node.control.local.catalog.borrow().level().supports(Feature::StorageRoles);
+        let stopped = node.shut_down(&mut supervisor, outcome.is_ok()).await;
+        match outcome {
+            Err(error) if may_return && matches!(error.downcast_ref(), Some(RunError::Removed(_))) => {
+                Err(MembershipExpired.into())
+            }
+            outcome => outcome.and(stopped),
+        }
     }
 }
 
@@ -174,7 +187,8 @@ async fn find_cluster(base: &NodeBase) -> anyhow::Result<NodeIdentity> {
     let own_address = base.own_addresses.current().registered_peer;
     // Without seeds, the node is its own only seed and forms a cluster; other nodes then name it as theirs.
     let seeds = if settings.seeds.is_empty() { vec![own_address.clone()] } else { settings.seeds.clone() };
-    let registration = NodeRegistration { name: base.name.clone(), peer: own_address, roles: settings.roles };
+    let zone = settings.zone.clone();
+    let registration = NodeRegistration { name: base.name.clone(), peer: own_address, roles: settings.roles, zone };
     let applicant = BootstrapOptions { registration, seeds, voters: settings.voters, trust: base.trust.clone() };
     let search = find_identity(&settings.tune.consensus, &base.dir, &base.introduction, &base.network, applicant);
     tokio::select! {

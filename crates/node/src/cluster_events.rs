@@ -58,7 +58,9 @@ pub(crate) fn observe_members(
         None if !is_settled => MemberState::Unknown,
         Some(_) | None => MemberState::Dead,
     };
-    catalog.nodes.keys().map(|id| (*id, state(*id))).collect()
+    // An ephemeral node may vanish at any time, which is no event.
+    let members = catalog.nodes.values().filter(|node| view.is_alive(node.id) || !node.is_ephemeral(view));
+    members.map(|node| (node.id, state(node.id))).collect()
 }
 
 /// What was observed before.

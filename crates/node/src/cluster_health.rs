@@ -2,11 +2,12 @@
 
 mod copies; // which nodes the copies depend on
 mod health_metrics;
+mod warnings; // weaknesses that have cost nothing yet
 
 use std::{sync::Arc, time::Duration};
 
 use futures::future::join_all;
-use onrush_catalog::{ClusterHealth, HealthAge};
+use onrush_catalog::{ClusterHealth, HealthAge, storage_nodes};
 use onrush_kv_raft::MemberReports;
 use onrush_proto::control::{ControlClient, LocalNode as _};
 use onrush_types::{ClusterView, NodeId};
@@ -16,7 +17,10 @@ use tokio::{
 };
 
 pub(crate) use self::copies::CopyCounter;
-use self::copies::add_copies;
+use self::{
+    copies::{CopyHolders, add_copies},
+    warnings::find_warnings,
+};
 use crate::local_control::LocalControl;
 
 /// A node that takes longer to report counts as down.
@@ -65,13 +69,21 @@ impl HealthCollector {
         let reports = self.collect_reports(copies_age.is_none()).await;
         let mut health = self.local.groups.assess(&reports).await;
 
-        let has_names = health.groups.iter().all(|group| group.has_quorum || group.name != "objects");
+        let lacks_quorum = |name| health.groups.iter().any(|group| !group.has_quorum && group.name == name);
         let copies = match copies_age {
-            _ if !has_names => Err("the names of objects have no quorum".to_owned()),
+            _ if lacks_quorum("objects") => Err("the names of objects have no quorum".to_owned()),
+            _ if lacks_quorum("catalog") => Err("the catalog has no quorum".to_owned()),
             Some(age) => self.copies.recent(age).await,
             None => self.copies.count().await,
         };
-        add_copies(&mut health, &copies);
+
+        let catalog = self.local.catalog.borrow().clone();
+        let view = self.view.borrow().clone();
+        let voters = self.local.consensus.settled_voters().borrow().clone();
+        let storage = storage_nodes(&catalog, &voters, &view);
+        let ephemeral = catalog.nodes.values().filter(|node| node.is_ephemeral(&view)).map(|node| node.id).collect();
+        add_copies(&mut health, &copies, &CopyHolders { storage: &storage, ephemeral: &ephemeral });
+        health.warnings = find_warnings(&health, &catalog, &view, &voters);
         health
     }
 
@@ -81,8 +93,10 @@ impl HealthCollector {
         // Right after a start, gossip knows no other node.
         let may_respond =
             |node: NodeId| view.get(node).map_or_else(|| self.local.consensus.is_voter(node), |info| info.alive);
-        let others =
-            catalog.nodes.keys().copied().filter(|node| *node != view.me && (asks_dead_nodes || may_respond(*node)));
+        // Nothing depends on an ephemeral node, so no decision waits for one that is gone.
+        let others = catalog.nodes.values().filter(|node| node.id != view.me);
+        let others = others.filter(|node| may_respond(node.id) || (asks_dead_nodes && !node.is_ephemeral(&view)));
+        let others = others.map(|node| node.id);
         let reports = others.map(|node| async move {
             let report = timeout(REPORT_TIMEOUT, self.peers.inspect(node, REPORT_TIMEOUT)).await;
             Some((node, report.ok()?.ok()?))

@@ -23,7 +23,7 @@ use crate::{
     supervisor::{Stage, Supervisor},
 };
 
-const MARK_FILE: &str = "time";
+pub(crate) const MARK_FILE: &str = "time";
 const MARK_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a process may have run after its last mark, if it was killed.
 const MARK_LAG_MS: u64 = 750;

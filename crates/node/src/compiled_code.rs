@@ -3,6 +3,7 @@
 use std::{fs::File, io::Read as _, path::Path, sync::Arc};
 
 use async_trait::async_trait;
+use onrush_catalog::Catalog;
 use onrush_proto::compiled_code::{CompiledCode, CompiledCodePeers, ProvenCode};
 use onrush_runtime::{CodePeers, Runtime};
 use onrush_seams::{Entropy as _, OsEntropy};
@@ -37,19 +38,31 @@ impl CompiledCode for LocalCode {
 pub(crate) struct PeerCode {
     pub(crate) me: NodeId,
     pub(crate) view: watch::Receiver<Arc<ClusterView>>,
+    pub(crate) catalog: watch::Receiver<Arc<Catalog>>,
     pub(crate) peers: CompiledCodePeers,
     pub(crate) seal: CodeSeal,
+}
+
+impl PeerCode {
+    /// The workers to ask, the lasting ones first: in a burst, most others are as new as this one.
+    fn rank_sources(&self) -> Vec<NodeId> {
+        let view = self.view.borrow().clone();
+        let catalog = self.catalog.borrow().clone();
+        let workers = catalog.nodes.values().filter(|node| node.roles.worker && node.id != self.me);
+        // Right after a start, gossip reports no other node as alive.
+        let mut others: Vec<_> = workers.filter(|node| node.roles.control || view.is_alive(node.id)).collect();
+        // A random start spreads the load.
+        let first = usize::try_from(OsEntropy.next_u64() % (others.len().max(1) as u64)).unwrap_or_default();
+        others.rotate_left(first);
+        others.sort_by_key(|node| (!view.is_alive(node.id), node.roles.ephemeral));
+        others.into_iter().map(|node| node.id).collect()
+    }
 }
 
 #[async_trait]
 impl CodePeers for PeerCode {
     async fn fetch(&self, name: &str, target: &Path) -> bool {
-        let view = self.view.borrow().clone();
-        let mut others: Vec<_> = view.alive().map(|node| node.id).filter(|id| *id != self.me).collect();
-        // A random start spreads the load.
-        let first = usize::try_from(OsEntropy.next_u64() % (others.len().max(1) as u64)).unwrap_or_default();
-        others.rotate_left(first);
-        for node in others.into_iter().take(MAX_ATTEMPTS) {
+        for node in self.rank_sources().into_iter().take(MAX_ATTEMPTS) {
             let proof = match self.peers.fetch(node, name, target).await {
                 Ok(Some(proof)) => proof,
                 Ok(None) => continue,

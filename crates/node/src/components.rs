@@ -24,10 +24,10 @@ use crate::{
     acme::start_acme,
     call_counting::CountedInvoke,
     calls::build_webhooks,
-    cluster_control::ClusterControl,
     cluster_time::start_time_records,
     context::NodeContext,
     data_paths::data_paths,
+    ephemeral::forward_audit_log,
     function_data::FunctionData,
     health::Health,
     join::{join_gossip, join_raft, prove_node},
@@ -62,7 +62,7 @@ pub(crate) async fn build_components(
     let cached_worker = build_worker_cache(&base, &context, &worker, &data);
     let router = build_router(&base, &context, &worker, &cached_worker);
     let cached_router = CachingInvoke::new(base.settings.tune.cache.clone(), router.clone(), SharingScope::Gateway);
-    let audit = AuditLog::new(&base.settings.tune.api.audit, data_paths(&base.dir).audit_log);
+    let audit = open_audit_log(&base, &context);
     let local_control =
         context.build_local_control(&base, consensus.clone(), worker.clone(), gossip.clone(), audit.clone(), &data);
     // Shared, so that a client's request rate applies to the gateway and the API together.
@@ -90,11 +90,11 @@ pub(crate) async fn build_components(
         authority: base.trust.as_ref().and_then(|trust| trust.fingerprint()),
     };
     let node = RunningNode {
-        me: context.me,
         api: Api::new(api_config(&base.settings), api),
         gateway: Some(build_gateway(&base, &context, &cached_router, authenticator, &data)),
         key_sync: local_control.key_sync.clone(),
         certificates: start_acme(&base, &control, supervisor),
+        control,
         base,
         consensus,
         data,
@@ -106,19 +106,23 @@ pub(crate) async fn build_components(
         cached_worker,
     };
     serve_peers(&node, &context, &artifacts, &local_control);
-    start_operator_tasks(&node, &context, &control, supervisor);
+    start_operator_tasks(&node, &context, supervisor);
     node.start_tasks(artifacts, supervisor);
     Ok(node)
 }
 
+fn open_audit_log(base: &NodeBase, context: &NodeContext) -> Arc<AuditLog> {
+    let audit = AuditLog::new(&base.settings.tune.api.audit, data_paths(&base.dir).audit_log);
+    if base.settings.roles.ephemeral {
+        forward_audit_log(&audit, context);
+    }
+    audit
+}
+
 /// Starts the tasks that inform operators or replace their work: monitoring, records of the time and, except with
 /// `--insecure`, the renewal of the node's certificate and requested admin tokens.
-fn start_operator_tasks(
-    node: &RunningNode,
-    context: &NodeContext,
-    control: &ClusterControl,
-    supervisor: &mut Supervisor,
-) {
+fn start_operator_tasks(node: &RunningNode, context: &NodeContext, supervisor: &mut Supervisor) {
+    let control = &node.control;
     start_monitoring(node, context, supervisor);
     let health_metrics = Arc::clone(&control.health).export_metrics(supervisor.stop_of(Stage::Work));
     supervisor.spawn(Stage::Work, "health metrics", health_metrics);

@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use crate::health::Health;
 
 /// The marker's name in the data directory.
-const MARKER_FILE: &str = "formed";
+pub(crate) const MARKER_FILE: &str = "formed";
 
 /// Waits until the cluster is complete, unless it was before, and writes the marker.
 ///

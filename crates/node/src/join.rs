@@ -56,7 +56,7 @@ pub(crate) async fn prove_node(
 /// This node's entry in the catalog.
 fn build_registration(base: &NodeBase, identity: &NodeIdentity) -> NodeRegistration {
     let peer = base.own_addresses.current().registered_peer;
-    NodeRegistration { name: identity.name.clone(), peer, roles: base.settings.roles }
+    NodeRegistration { name: identity.name.clone(), peer, roles: base.settings.roles, zone: base.settings.zone.clone() }
 }
 
 /// Announces this node to the others, and learns of them.

@@ -22,6 +22,7 @@ mod context; // what the components share
 mod data_paths; // the components' directories
 mod day_file; // the numbers of the last day, across restarts
 mod disk_full;
+mod ephemeral; // what only an ephemeral node does
 mod formation; // when a new cluster is complete
 mod function_data; // stores, objects, calls and workflows
 mod guest_threads;
@@ -51,6 +52,7 @@ mod running_node; // serves, and stops in order
 mod runtimes;
 pub mod settings;
 mod state_backup; // the files of a backup
+mod stop_handover; // votes and last copies move before a stop
 mod stores; // key-value stores
 mod supervisor; // owns the tasks
 pub mod telemetry;
@@ -61,6 +63,7 @@ mod workflows;
 
 pub use self::{
     assemble::Node,
+    ephemeral::MembershipExpired,
     listen_addresses::ListenAddresses,
     local_state::open_local_state,
     settings::{RawSettings, Settings, SettingsProblem},

@@ -34,9 +34,15 @@ pub(crate) fn serve_peers(
 ) {
     let RunningNode { base, consensus, worker, cached_worker, .. } = node;
     let NodeContext { me, cluster, .. } = *context;
-    base.introduction.enable_admission(consensus.clone(), Arc::clone(&context.clock), base.trust.clone());
+    base.introduction.enable_admission(
+        consensus.clone(),
+        context.view.clone(),
+        Arc::clone(&context.clock),
+        base.trust.clone(),
+    );
     let (raft, catalog) = consensus.services();
     let artifacts = ArtifactsService::new(artifacts.clone(), cluster, me).with_objects(node.data.objects.content());
+    let artifacts = if base.settings.roles.ephemeral { artifacts.only_as_cache() } else { artifacts };
     let mut routes = Routes::new(join_service(base.introduction.clone()))
         .add_service(member_service(base.introduction.clone()))
         .add_service(GroupSnapshotsService::server(node.data.group_host.clone(), cluster, me))
@@ -63,6 +69,7 @@ fn share_compiled_code(
     let peers: Arc<dyn CodePeers> = Arc::new(PeerCode {
         me: context.me,
         view: context.view.clone(),
+        catalog: context.catalog.clone(),
         peers: CompiledCodePeers::new(context.connect_peers()),
         seal: seal.clone(),
     });

@@ -27,13 +27,16 @@ use crate::{
     advertise::AdvertisedAddresses,
     bootstrap_tokens::register_bootstrap_tokens,
     call_counting::CountedInvoke,
+    cluster_control::ClusterControl,
     disk_full::{ReleasedSpace, fits_on_disk, restart_bytes, wait_for_space, watch_disk},
+    ephemeral::prewarm,
     formation::wait_until_formed,
     function_data::FunctionData,
     health::Phase,
     key_sync::KeySync,
     listeners::{ClientListener, ClientListeners},
     node_base::NodeBase,
+    stop_handover::hand_over,
     supervisor::{Stage, Supervisor},
     telemetry,
 };
@@ -52,8 +55,8 @@ const STORE_GROUPS: u64 = 3;
 /// The components of a node that belongs to a cluster.
 pub(crate) struct RunningNode {
     pub(crate) base: NodeBase,
-    pub(crate) me: NodeId,
     pub(crate) consensus: Arc<Consensus>,
+    pub(crate) control: Arc<ClusterControl>,
     pub(crate) data: FunctionData,
     pub(crate) gossip: Arc<GossipHandle>,
     pub(crate) worker: Arc<Worker>,
@@ -172,7 +175,7 @@ impl RunningNode {
         };
         let own_addresses = self.base.own_addresses.clone();
         let stop = supervisor.stop_of(Stage::Work);
-        let updates = own_addresses.run(self.me, self.consensus.watch(), announce, stop);
+        let updates = own_addresses.run(self.control.me, self.consensus.watch(), announce, stop);
         supervisor.spawn(Stage::Work, "own addresses", succeed(updates));
     }
 
@@ -187,6 +190,10 @@ impl RunningNode {
         let voters = self.consensus.voters();
         wait_until_formed(dir.path(), settings.seeds.len(), catalog, voters, health).await?;
         self.catch_up().await;
+        if settings.roles.ephemeral && settings.roles.worker {
+            health.set_starting("this node is preparing the most called functions".to_owned());
+            prewarm(&self.control).await;
+        }
         Ok(())
     }
 
@@ -240,19 +247,30 @@ impl RunningNode {
         }
         self.base.health.set(Phase::Serving);
         self.gossip.set_ready(true);
-        info!(node = %self.me, "ready");
+        info!(node = %self.control.me, "ready");
         Ok(())
     }
 
-    /// Stops stage by stage. A graceful shutdown first announces itself to the other nodes and finishes the calls in
-    /// flight; after a failure neither is possible.
-    pub(crate) async fn shut_down(self, supervisor: &mut Supervisor, is_graceful: bool) {
+    /// Stops stage by stage. A graceful shutdown first announces itself to the other nodes, finishes the calls in
+    /// flight, and hands over what the cluster needs; after a failure none of that is possible.
+    ///
+    /// # Errors
+    /// The handover did not end in time. The node has stopped nevertheless.
+    pub(crate) async fn shut_down(self, supervisor: &mut Supervisor, is_graceful: bool) -> anyhow::Result<()> {
         // Background refreshes have no waiting client.
         self.cached_router.stop();
         self.cached_worker.stop();
+        let mut handed_over = Ok(());
         if is_graceful {
             self.announce_shutdown().await;
-            self.finish_requests(supervisor).await;
+            let deadline = Instant::now() + self.base.settings.tune.node.drain_grace;
+            if self.base.settings.roles.ephemeral {
+                self.finish_requests(supervisor, deadline).await;
+                self.consensus.leave_if_ephemeral().await;
+            } else {
+                let finished = self.finish_requests(supervisor, deadline);
+                ((), handed_over) = tokio::join!(finished, Box::pin(hand_over(&self.control, deadline)));
+            }
         }
         supervisor.stop(Stage::Ingress).await;
         supervisor.stop(Stage::Work).await;
@@ -265,6 +283,7 @@ impl RunningNode {
             warn!("catalog did not stop in time: the disk is slow or hangs");
         }
         supervisor.stop_all().await;
+        Ok(handed_over?)
     }
 
     /// Tells the other nodes to send no more calls, before this node begins to refuse them.
@@ -273,7 +292,7 @@ impl RunningNode {
         // Before `draining`, which without it tells the other nodes to take over votes and copies.
         self.gossip.set_ready(false);
         self.gossip.set_draining(true);
-        let is_alone = self.gossip.view().borrow().alive().all(|node| node.id == self.me);
+        let is_alone = self.gossip.view().borrow().alive().all(|node| node.id == self.control.me);
         if !is_alone {
             sleep(self.base.settings.tune.node.drain_notice).await;
             self.worker.drain();
@@ -291,17 +310,16 @@ impl RunningNode {
             let view = self.gossip.view().borrow().clone();
             let can_take_over = |node: &NodeId| view.get(*node).is_some_and(|info| info.alive && !info.draining);
             let mut replicas = self.data.group_host.report().into_iter().chain([self.consensus.report()]);
-            if !replicas
-                .any(|replica| replica.leader == Some(self.me) && replica.voters.iter().flatten().any(can_take_over))
-            {
+            if !replicas.any(|replica| {
+                replica.leader == Some(self.control.me) && replica.voters.iter().flatten().any(can_take_over)
+            }) {
                 return;
             }
         }
     }
 
     /// Closes the listeners for clients, and waits for accepted changes and calls.
-    async fn finish_requests(&self, supervisor: &mut Supervisor) {
-        let deadline = Instant::now() + self.base.settings.tune.node.drain_grace;
+    async fn finish_requests(&self, supervisor: &mut Supervisor, deadline: Instant) {
         // With the time of calls, not that of a stage: calls that came in here may run on other nodes.
         supervisor.stop_until(Stage::Ingress, deadline).await;
         if timeout_at(deadline, self.api.drained()).await.is_err() {

@@ -51,9 +51,11 @@ pub struct RawSettings {
     pub advertise: Option<String>,
     /// How many nodes vote, for a new cluster: 1, 3, 5 or 7. Default 3.
     pub voters: Option<u8>,
-    /// What the node does. Default `gateway,worker,control`.
+    /// What the node does: `gateway`, `worker`, `control` and `storage`. Default `gateway,worker,control`.
     pub roles: Option<String>,
-    /// The node's location, such as a rack or a data centre.
+    /// Makes the node a gateway and worker that holds nothing, and [leaves by itself](docs/operate/autoscaling.md).
+    pub ephemeral: Option<bool>,
+    /// The node's failure domain, such as a rack or a data centre. Voters and copies are spread over zones.
     pub zone: Option<String>,
     /// Uses no encryption and no authentication, between nodes or for clients.
     pub insecure: Option<bool>,
@@ -146,7 +148,8 @@ pub struct NodeConfig {
     /// How long a stopping node still accepts calls, while other nodes learn that it is draining.
     #[serde(with = "humantime_serde")]
     pub drain_notice: Duration,
-    /// How long accepted calls and changes may take to finish when the node stops.
+    /// How long accepted calls and changes may take to finish when the node stops, and how long it may take to hand
+    /// over a vote or last copies that the cluster needs.
     #[serde(with = "humantime_serde")]
     pub drain_grace: Duration,
     /// How long everything else may take to stop.

@@ -75,7 +75,7 @@ pub(crate) fn build_store_context(
     StoreContext {
         me: context.me,
         view: context.view.clone(),
-        voters: consensus.voters(),
+        voters: consensus.settled_voters(),
         catalog: context.catalog.clone(),
         refresh_catalog: Arc::new(move || refresh_catalog(Arc::clone(&catalog_store)).boxed()),
         peers: Arc::new(peers),

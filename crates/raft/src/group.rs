@@ -26,6 +26,7 @@ use crate::{
     peer_client::PeerClients,
     proposer::{self, ProposalQueue, Stamper},
     raft_types::{LogId, RaftHandle},
+    reachability::Reachability,
     storage::{IoWorker, LogSize, RowStore, Storage, StoredSnapshot},
 };
 
@@ -68,6 +69,7 @@ pub struct RaftGroup<S: StateMachine> {
     /// When this node last left the group and deleted its state.
     pub(crate) departure: Option<Departure>,
     pub(crate) is_handing_over: AtomicBool,
+    pub(crate) reachability: Arc<Reachability>,
     /// Checks snapshots from the leader.
     pub(crate) snapshot_worker: IoWorker,
     pub(crate) network: Arc<dyn PeerNetwork>,
@@ -111,7 +113,9 @@ impl<S: StateMachine> RaftGroup<S> {
         let snapshot = state.stored_snapshot();
         let snapshot_worker = state.snapshot_worker();
         let removed = watch::Sender::new(false);
+        let reachability = Arc::<Reachability>::default();
         let clients = PeerClients {
+            reachability: Arc::clone(&reachability),
             member,
             network: Arc::clone(&network),
             max_message_bytes: config.max_message_bytes(),
@@ -132,6 +136,7 @@ impl<S: StateMachine> RaftGroup<S> {
             open_rows,
             departure,
             is_handing_over: AtomicBool::new(false),
+            reachability,
             snapshot_worker,
             network,
             proposals: ProposalQueue::new(&config),
@@ -183,6 +188,7 @@ impl<S: StateMachine> RaftGroup<S> {
             () = stop.cancelled() => Ok(()),
             why = self.watch_metrics() => Err(GroupError::Stopped(why)),
             why = self.limit_log() => Err(GroupError::Stopped(why)),
+            never = self.watch_leader() => match never {},
             ended = &mut proposer => Err(GroupError::Stopped(format!("the proposer ended: {ended:?}"))),
             ended = &mut reads => Err(GroupError::Stopped(format!("the task of linearizable reads ended: {ended:?}"))),
         }

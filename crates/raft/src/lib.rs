@@ -35,6 +35,7 @@ mod peer_service; // answers other members, for all groups of a node
 mod pending_proposal; // a proposal on its way, and whether it can be in the log
 mod proposer; // batches proposals into entries and repeats them until they have an outcome
 mod raft_types; // openraft's types for a state machine
+mod reachability; // a leader that its followers cannot reach
 mod records; // messages to and from openraft's types: what is also stored
 mod rollback; // whether a peer's disk lacks what the peer has acknowledged
 mod seeded_runtime; // openraft's runtime with random numbers that a simulation can seed

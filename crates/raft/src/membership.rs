@@ -6,6 +6,7 @@
 //! - A voter that is ineligible, drained or dead for long loses its vote only in the step that promotes its
 //!   replacement. The number of voters falls only if a voter was removed from the cluster, if there are more than
 //!   wanted, or if drained voters are so many that the group would stop with them.
+//! - Voters are spread over zones. A healthy voter gives way only to a node in a zone with fewer voters.
 //! - A leader never demotes itself, and a leader that drains hands over before any other change.
 //! - A change whose new voters lack an alive majority is not begun: it could never be completed.
 
@@ -35,6 +36,8 @@ pub struct MembershipTarget {
     pub removed: BTreeSet<NodeId>,
     /// Nodes that may leave for good, and so should not vote.
     pub drained: BTreeSet<NodeId>,
+    /// The zones of the nodes that have one.
+    pub zones: BTreeMap<NodeId, String>,
 }
 
 /// What the failure detector knows.
@@ -96,7 +99,7 @@ impl MembershipSituation<'_> {
 /// One step towards the target.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum MembershipChange {
-    AddLearner(NodeId),
+    AddLearners(BTreeSet<NodeId>),
     /// Replaces all voters. Former ones become learners.
     SetVoters(BTreeSet<NodeId>),
     RemoveLearners(BTreeSet<NodeId>),
@@ -127,8 +130,9 @@ pub(crate) fn next_change(now: &MembershipSituation<'_>) -> Option<MembershipCha
     }
 
     let target = now.target?;
-    if let Some(node) = target.nodes.iter().find(|node| !now.members.contains(node)) {
-        return Some(MembershipChange::AddLearner(*node));
+    let joined: BTreeSet<_> = target.nodes.difference(now.members).copied().collect();
+    if !joined.is_empty() {
+        return Some(MembershipChange::AddLearners(joined));
     }
     if let Some(change) = best_voters(now, target, voters).and_then(|best| step_towards(now, voters, best)) {
         return Some(change);
@@ -160,13 +164,43 @@ fn best_voters(
         false => odd_voter_count(available),
     };
     let count = if available >= target.voters { target.voters } else { voters.len().max(grown) };
-    let mut best: BTreeSet<_> = fit.into_iter().chain(candidates).chain(unfit).take(count).collect();
+    let mut best: BTreeSet<_> =
+        spread_over_zones(now, target, &fit, &candidates).into_iter().chain(unfit).take(count).collect();
 
     let staying: BTreeSet<_> = best.difference(&target.drained).copied().collect();
     if staying.len() * 2 <= best.len() && has_alive_majority(now, &staying) {
         best = staying;
     }
     has_alive_majority(now, &best).then_some(best)
+}
+
+/// Orders voters and candidates so that the first node of each zone precedes the second one of any zone. Within that,
+/// voters precede candidates. A candidate without a zone could be in any, and comes last.
+fn spread_over_zones(
+    now: &MembershipSituation<'_>,
+    target: &MembershipTarget,
+    voters: &[NodeId],
+    candidates: &[NodeId],
+) -> Vec<NodeId> {
+    let mut seen_in_zone = BTreeMap::<&str, usize>::new();
+    let mut nodes = Vec::new();
+    for node in voters.iter().chain(candidates) {
+        let earlier = match target.zones.get(node) {
+            Some(zone) => {
+                let seen = seen_in_zone.entry(zone).or_default();
+                *seen += 1;
+                *seen - 1
+            }
+            None if voters.contains(node) => 0,
+            None => usize::MAX,
+        };
+        nodes.push((earlier, *node));
+    }
+    // With a voter down, fewer voters must keep the live ones, and a rebalance can wait.
+    if voters.iter().all(|node| now.is_alive(*node)) {
+        nodes.sort_by_key(|(earlier, _)| *earlier);
+    }
+    nodes.into_iter().map(|(_, node)| node).collect()
 }
 
 fn has_alive_majority(now: &MembershipSituation<'_>, voters: &BTreeSet<NodeId>) -> bool {

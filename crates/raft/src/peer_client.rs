@@ -23,6 +23,7 @@ use crate::{
     messages::{SnapshotChunk, SnapshotHead, raft_client::RaftClient, snapshot_chunk::Part},
     peer_messages::describe_snapshot,
     raft_types::{AppendReply, AppendRequest, Snapshot, TypeConfig, Vote, VoteReply, VoteRequest},
+    reachability::Reachability,
     records::{ProtobufRecord as _, read_required, to_u64},
 };
 
@@ -44,6 +45,7 @@ pub(crate) struct PeerClients<S: StateMachine> {
     /// Set when a peer reports that this node was removed.
     pub(crate) removed: watch::Sender<bool>,
     pub(crate) append_timeouts: Arc<AppendTimeouts>,
+    pub(crate) reachability: Arc<Reachability>,
 }
 
 impl<S: StateMachine> Clone for PeerClients<S> {
@@ -55,6 +57,7 @@ impl<S: StateMachine> Clone for PeerClients<S> {
             view: self.view.clone(),
             removed: self.removed.clone(),
             append_timeouts: Arc::clone(&self.append_timeouts),
+            reachability: Arc::clone(&self.reachability),
         }
     }
 }
@@ -112,6 +115,7 @@ impl<S: StateMachine> RaftNetwork<TypeConfig<S>> for PeerClient<S> {
         match timeout(limit, append).await {
             Ok(Ok(reply)) => {
                 timeouts.record(self.peer, bytes, started.elapsed());
+                self.clients.reachability.record_follower(self.peer, reply.get_ref().leader_unreachable);
                 AppendReply::from_message(reply.into_inner()).map_err(|error| invalid_reply(&error).into())
             }
             Ok(Err(unreachable)) => Err(unreachable.into()),

@@ -194,6 +194,7 @@ impl<S: StateMachine> GroupEndpoint for RaftGroup<S> {
         self.check_version(request.version)?;
         let request = AppendRequest::<S>::from_message(request)?;
         self.check_leader(&request.vote)?;
+        let leader_unreachable = self.reachability.is_unreachable(NodeId(request.vote.leader_id.node_id));
         // openraft's inbox is unbounded. A leader that stops waiting sends again, while its first request is still in
         // the inbox of a follower whose disk hangs. So the permit belongs to the request, not to the caller.
         let permit = Arc::clone(&self.pending_appends).try_acquire_owned();
@@ -209,7 +210,7 @@ impl<S: StateMachine> GroupEndpoint for RaftGroup<S> {
         if !matches!(reply, AppendEntriesResponse::HigherVote(_)) {
             self.record_leader_contact();
         }
-        Ok(reply.to_message())
+        Ok(messages::AppendReply { leader_unreachable, ..reply.to_message() })
     }
 
     async fn vote(&self, request: messages::VoteRequest) -> Result<messages::VoteReply, Status> {
@@ -224,6 +225,10 @@ impl<S: StateMachine> GroupEndpoint for RaftGroup<S> {
         }
         if self.departure.is_some_and(|departure| departure.is_after_log(request.last_log_id)) {
             return Err(outdated_member());
+        }
+        // A node becomes a voter only after it has caught up. If it is asked with an empty log, it has lost one.
+        if self.last_log().is_none() {
+            return Err(coded_status(Code::Unavailable, "this node has no log of the group, and so does not vote"));
         }
         let reply = self.answer_candidate(request).await.map_err(|error| raft_stopped(&error))?;
         Ok(reply.to_message())

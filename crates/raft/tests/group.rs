@@ -32,6 +32,8 @@ struct MemoryNetwork {
     services: Arc<Mutex<BTreeMap<NodeId, Routes>>>,
     round_trip: Duration,
     draining: Arc<Mutex<BTreeSet<NodeId>>>,
+    /// Nodes that get no requests, while their own are answered.
+    firewalled: Arc<Mutex<BTreeSet<NodeId>>>,
     /// The wanted members; nodes 1 to 3 if there are none.
     wanted: Arc<Mutex<BTreeSet<NodeId>>>,
 }
@@ -40,7 +42,7 @@ impl PeerNetwork for MemoryNetwork {
     fn channel(&self, peer: NodeId) -> Result<PeerChannel, Status> {
         let services = self.services.lock().get(&peer).cloned();
         let services = services.ok_or_else(|| Status::unavailable(format!("node {peer} is down")))?;
-        let round_trip = self.round_trip;
+        let round_trip = if self.firewalled.lock().contains(&peer) { Duration::from_hours(1) } else { self.round_trip };
         Ok(box_channel(tower::service_fn(move |request: http::Request<Body>| {
             let services = services.clone();
             async move {
@@ -336,4 +338,39 @@ async fn the_log_is_cut_by_its_size() {
     };
     timeout(TIMEOUT, cut).await.unwrap_or_else(|_| panic!("the log has {} bytes", log_bytes()));
     assert!(disk.snapshot().is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_its_followers_cannot_reach_hands_over() {
+    let network = MemoryNetwork { round_trip: Duration::from_millis(2), ..MemoryNetwork::default() };
+    let [first, second, third] = start_three(&[(); 3].map(|()| MemoryDisk::new()), &network).await;
+    assert_eq!(first.add(1, 1).await, 1);
+    assert_eq!(first.group.leadership(), Leadership::Leader);
+
+    network.firewalled.lock().insert(NodeId(1));
+    let replaced = async {
+        while second.group.leader().is_none_or(|leader| leader == NodeId(1)) {
+            sleep(Duration::from_millis(100)).await;
+        }
+    };
+    timeout(Duration::from_secs(15), replaced).await.expect("another leader");
+    assert_eq!((second.add(2, 1).await, third.total().await), (2, 2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_voter_that_has_lost_its_log_elects_no_leader() {
+    let network = MemoryNetwork { round_trip: Duration::from_millis(2), ..MemoryNetwork::default() };
+    let disks = [(); 3].map(|()| MemoryDisk::new());
+    let [first, second, third] = start_three(&disks, &network).await;
+    assert_eq!(third.total().await, 0);
+    third.stop(&network).await;
+    assert_eq!(first.add(1, 5).await, 5);
+    first.stop(&network).await;
+    second.stop(&network).await;
+
+    let _emptied = start_node(NodeId(2), &MemoryDisk::new(), &network).await;
+    let third = start_node(NodeId(3), &disks[2], &network).await;
+    assert!(!third.group.wait_for_quorum(TIMEOUT).await, "node 3 lacks an acknowledged write");
+    let _first = start_node(NodeId(1), &disks[0], &network).await;
+    assert_eq!(third.total().await, 5);
 }

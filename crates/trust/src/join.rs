@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// Written before the first request, so that an interrupted node repeats the request with the same key.
-const KEY_FILE: &str = "newcomer.pem";
+pub(crate) const KEY_FILE: &str = "newcomer.pem";
 
 /// How many bytes of a request id are random. The other 12 are a hash: at 96 bits, finding a second key with the same
 /// hash is infeasible.

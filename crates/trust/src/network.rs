@@ -100,6 +100,9 @@ impl Membership {
 }
 
 impl PrivateNetwork {
+    /// The files in the data directory that belong to one membership.
+    pub const MEMBER_FILES: [&str; 2] = [KEYS_FILE, crate::join::KEY_FILE];
+
     /// As [`open_with_clock`](Self::open_with_clock), with the system clock.
     ///
     /// # Errors

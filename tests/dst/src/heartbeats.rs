@@ -24,8 +24,8 @@ struct Heartbeat {
 
 impl Heartbeat {
     fn encode(sender: &NodeInfo, sequence: u64) -> String {
-        let NodeInfo { id, name, generation, alive, draining, ready, levels, .. } = sender;
-        format!("{id} {name} {generation} {alive} {draining} {ready} {levels} {sequence}")
+        let NodeInfo { id, name, generation, alive, draining, ready, levels, roles, .. } = sender;
+        format!("{id} {name} {generation} {alive} {draining} {ready} {levels} {roles} {sequence}")
     }
 
     /// All nodes are alike otherwise, so the rest is copied from this node.
@@ -39,6 +39,7 @@ impl Heartbeat {
             draining: words.next()?.parse().ok()?,
             ready: words.next()?.parse().ok()?,
             levels: words.next()?.parse().ok()?,
+            roles: words.next()?.parse().ok()?,
             ..own_info.clone()
         };
         sender.addresses.peer = from;

@@ -24,6 +24,7 @@ pub(crate) async fn run(node: &Arc<RunningNode>, requests: mpsc::Receiver<NodeRe
     let stop_consensus = CancellationToken::new();
     let work = async {
         run_work(node, requests).await;
+        node.consensus.leave_if_ephemeral().await;
         stop_consensus.cancel();
         anyhow::Ok(())
     };

@@ -2,6 +2,7 @@
 //! wrong, a namespace floods, and some crashes and partitions happen.
 
 mod accidents; // crashes and partitions during commands
+mod bursts; // ephemeral workers come and vanish
 mod clock_steps; // wrong clocks, and what the cluster promises meanwhile
 mod commands; // what the operator does, drawn from the seed
 mod departures; // drains, stops and removals

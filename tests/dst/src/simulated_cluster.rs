@@ -46,6 +46,8 @@ pub(crate) struct SimulatedMachine {
     pub(crate) dir: PathBuf,
     /// The next node starts with an empty disk and an empty directory.
     pub(crate) needs_wipe: AtomicBool,
+    /// The next node is an ephemeral gateway and worker.
+    pub(crate) is_ephemeral: AtomicBool,
     /// The error of the wall clock, in milliseconds.
     pub(crate) clock_skew_ms: Arc<AtomicI64>,
     /// The latest time of the cluster, for the next process.
@@ -71,6 +73,7 @@ impl SimulatedMachine {
             max_write_ms: Arc::default(),
             dir,
             needs_wipe: AtomicBool::new(false),
+            is_ephemeral: AtomicBool::new(false),
             clock_skew_ms: Arc::default(),
             time_mark: Mutex::default(),
             seed_nodes: Mutex::default(),

@@ -3,7 +3,7 @@
 use std::{
     net::{Ipv4Addr, SocketAddr},
     path::Path,
-    sync::Arc,
+    sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
@@ -138,7 +138,8 @@ pub(crate) async fn join_cluster(
     tokio::spawn(serve_peers(listener, Arc::clone(&routes), Arc::clone(cluster)));
 
     let peer = format!("{}:{PEER_PORT}", resources.name);
-    let me = NodeRegistration { name: resources.name.parse()?, peer, roles: Roles::default() };
+    let roles = if machine.is_ephemeral.load(Ordering::Relaxed) { Roles::EPHEMERAL } else { Roles::default() };
+    let me = NodeRegistration { name: resources.name.parse()?, peer, roles, zone: None };
     let applicant = BootstrapOptions { registration: me.clone(), seeds, voters: 3, trust: None };
     let config = consensus_config(machine);
     let identity = find_identity(&config, &dir, &introduction, &network, applicant).await?;
@@ -213,7 +214,7 @@ pub(crate) async fn run_node(index: usize, cluster: Arc<SimulatedCluster>) -> an
     });
 
     *routes.lock() = all_routes(&node, &introduction, attempt_host);
-    introduction.enable_admission(node.consensus.clone(), node.clock.clone(), None);
+    introduction.enable_admission(node.consensus.clone(), node.view.clone(), node.clock.clone(), None);
     machine.set_running_node(Some(Arc::clone(&node)));
     tokio::select! {
         result = node_tasks::run(&node, received_requests) => result,

@@ -90,10 +90,14 @@ pub(crate) struct StartArgs {
     /// Number of voters of a new cluster: 1, 3, 5 or 7 [default: 3]
     #[arg(long, value_name = "N")]
     pub(crate) voters: Option<u8>,
-    /// Roles of the node [default: gateway,worker,control]
+    /// Roles of the node: gateway, worker, control (may vote) and storage (holds objects and code without a vote)
+    /// [default: gateway,worker,control]
     #[arg(long, value_name = "LIST")]
     pub(crate) roles: Option<String>,
-    /// Location of the node, such as a rack or a data centre
+    /// Be a gateway and worker that holds nothing and leaves by itself, for machines that an autoscaler may delete
+    #[arg(long)]
+    pub(crate) ephemeral: bool,
+    /// Failure domain of the node, such as a rack or a data centre; voters and copies are spread over zones
     #[arg(long, value_name = "ZONE")]
     pub(crate) zone: Option<String>,
     /// Disable encryption and authentication

@@ -115,6 +115,10 @@ fn describe_quorum(status: &StatusView) -> String {
 
 fn describe_copies(status: &StatusView) -> String {
     match status.objects_missing_copies {
+        Some(missing) if status.objects_lost > Some(0) => format!(
+            "{missing} objects or artifacts have too few, and {} of them none on any running node",
+            status.objects_lost.unwrap_or_default()
+        ),
         Some(0) => "complete".to_owned(),
         Some(missing) => format!("{missing} objects or artifacts have too few"),
         None => "not counted".to_owned(),
@@ -131,9 +135,9 @@ fn group_table(status: &StatusView) -> String {
     output::format_table(["GROUP", "LEADER", "QUORUM", "LAG", "VOTERS"], status.groups.iter().map(row))
 }
 
-/// Why nodes may not be stopped, and which clocks deviate.
+/// Warnings, why nodes may not be stopped, and which clocks deviate.
 fn node_notes(status: &StatusView) -> Vec<String> {
-    let mut notes = Vec::new();
+    let mut notes: Vec<_> = status.warnings.iter().map(|warning| format!("warning: {warning}")).collect();
     for node in &status.nodes {
         if status.nodes.len() > 1 && !node.stop_blockers.is_empty() {
             let verb = if node.alive { "stopped" } else { "removed" };

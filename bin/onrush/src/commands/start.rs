@@ -1,7 +1,9 @@
 //! `start`: runs a node.
 
+use std::{os::unix::process::CommandExt as _, process::Command};
+
 use onrush_node::{
-    Node, RawSettings, Settings,
+    MembershipExpired, Node, RawSettings, Settings,
     settings::warn_of_misspelt_variables,
     telemetry::{self, LogFormat},
 };
@@ -79,6 +81,7 @@ fn settings_from_flags(args: StartArgs) -> RawSettings {
         advertise: args.advertise,
         voters: args.voters,
         roles: args.roles,
+        ephemeral: args.ephemeral.then_some(true),
         zone: args.zone,
         insecure: args.insecure.then_some(true),
         process_isolation: args.process_isolation,
@@ -108,7 +111,16 @@ async fn serve(settings: Settings, log_format: LogFormat) -> Result<(), CliError
     let mut is_ready = false;
     loop {
         tokio::select! {
-            outcome = &mut running => return Ok(outcome?),
+            outcome = &mut running => match outcome {
+                Err(error) if error.is::<MembershipExpired>() => {
+                    if stop.is_cancelled() {
+                        return Ok(());
+                    }
+                    announce(log_format, "this node is no longer a member; joining again");
+                    return Err(restart());
+                }
+                outcome => return Ok(outcome?),
+            },
             () = &mut ready, if !is_ready => {
                 is_ready = true;
                 print_state("ready");
@@ -125,7 +137,15 @@ async fn serve(settings: Settings, log_format: LogFormat) -> Result<(), CliError
     }
 }
 
-/// Tells the operator what a signal has caused, as text or as a line of a JSON log.
+/// Replaces this process by a new one with the same arguments. Returns only if that fails.
+fn restart() -> CliError {
+    // The path is gone if a package has replaced the executable.
+    let program = std::env::current_exe().ok().filter(|path| path.is_file()).unwrap_or_else(|| "/proc/self/exe".into());
+    let error = Command::new(program).args(std::env::args_os().skip(1)).exec();
+    CliError::internal(format!("the node cannot restart itself to join again: {error}"))
+}
+
+/// Tells the operator why the node stops, as text or as a line of a JSON log.
 fn announce(log_format: LogFormat, text: &str) {
     match log_format {
         LogFormat::Text => output::print_note(text),

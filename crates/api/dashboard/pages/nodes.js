@@ -11,7 +11,7 @@ import { badge, card, facts, heading, hint, loaded, table } from "../widgets.js"
 export const nodesPage = ({ signal }) => [heading("Nodes"), loaded(signal, () => get("cluster", signal), draw)];
 
 /** @param {Cluster} cluster */
-const draw = ({ quorum, level, nodes, groups, objects_missing_copies }) => [
+const draw = ({ quorum, level, nodes, groups, objects_missing_copies, objects_lost, warnings = [] }) => [
   h(
     "div",
     { class: "card" },
@@ -20,8 +20,10 @@ const draw = ({ quorum, level, nodes, groups, objects_missing_copies }) => [
       Leader: nodes.find((node) => node.leader)?.name ?? "none",
       Voters: nodes.filter((node) => node.voter).length,
       "Objects with too few copies": objects_missing_copies ?? "not counted",
+      "Objects without any copy": objects_lost ?? "not counted",
       "Cluster version": level,
     }),
+    ...warnings.map((warning) => h("p", {}, badge("warning", "warn"), ` ${warning}`)),
   ),
   h(
     "div",

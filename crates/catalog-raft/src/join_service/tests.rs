@@ -1,9 +1,11 @@
 //! Which nodes get a certificate, and how often.
 
-use onrush_catalog::fake::FakeStore;
+use std::time::Duration;
+
+use onrush_catalog::{Command, Grant, Proposal, fake::FakeStore};
 use onrush_seams::{OsEntropy, TokioNetwork};
 use onrush_trust::{JoinCredentials, Token, bind_request_id};
-use onrush_types::Roles;
+use onrush_types::{ClusterVersionRange, RequestId, Roles};
 
 use super::*;
 
@@ -37,7 +39,8 @@ impl FirstMember {
         let hash = token.secret.hash();
         commit(&store, Command::AddToken { name, hash, grant: Grant::Join(9), life_ms: 1_000, rate: None }).await;
         let context = JoinContext::new(&DataDir::open(dirs[1].path()).unwrap(), &[], &OsEntropy).unwrap();
-        context.enable_admission(store.clone(), Arc::new(FixedClock), Some(trust));
+        let view = watch::Sender::new(Arc::new(ClusterView::empty(NodeId(1)))).subscribe();
+        context.enable_admission(store.clone(), view, Arc::new(FixedClock), Some(trust));
         Self { service: JoinService { context }, store, token, dirs }
     }
 

@@ -130,7 +130,7 @@ impl TestCluster {
         let routes = Arc::new(Mutex::new(routes.add_service(member_service(Arc::clone(&join_context)))));
         let server = tokio::spawn(serve(listener, Arc::clone(&routes)));
         let name = format!("node-{machine}").parse().unwrap();
-        let registration = NodeRegistration { name, peer: address.to_string(), roles: Roles::default() };
+        let registration = NodeRegistration { name, peer: address.to_string(), roles: Roles::default(), zone: None };
         let options = BootstrapOptions { registration, seeds: self.seeds.clone(), voters: 3, trust: None };
         let config = self.config.clone();
         StartingNode { config, dir, join_context, routes, server, options, alive: self.alive.clone() }
@@ -217,13 +217,13 @@ impl StartingNode {
         };
         let find: Arc<dyn FindPeer> = Arc::new(|_: NodeId| None);
         let clock = Arc::new(SystemClock);
-        let dependencies = ConsensusDependencies { network, find, clock, view, registration, handshakes };
+        let dependencies = ConsensusDependencies { network, find, clock, view: view.clone(), registration, handshakes };
         let consensus = Consensus::start(self.config, identity.clone(), dependencies, storage).await.unwrap();
         let (raft, catalog) = consensus.services();
         let routes = self.routes.lock().clone().add_service(raft).add_service(catalog);
         *self.routes.lock() = routes;
         let store = Arc::clone(&consensus) as Arc<dyn CatalogStore>;
-        self.join_context.enable_admission(store, Arc::new(SystemClock), None);
+        self.join_context.enable_admission(store, view, Arc::new(SystemClock), None);
         self.alive.send_modify(|nodes| {
             nodes.insert(identity.node, Arc::new(info(identity.node, address)));
         });

@@ -1,6 +1,6 @@
 //! Counts the copies of objects and code, and tells which nodes they depend on.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures::future::join;
 use onrush_blobs::{CopySurvey, LocalArtifactStore};
@@ -85,18 +85,27 @@ impl CopyCounter {
     }
 }
 
+/// Whose copies count, and whose never matter.
+pub(super) struct CopyHolders<'a> {
+    pub(super) storage: &'a BTreeSet<NodeId>,
+    pub(super) ephemeral: &'a BTreeSet<NodeId>,
+}
+
 /// Adds the missing copies, and what each node's copies mean for its stop.
-pub(super) fn add_copies(health: &mut ClusterHealth, copies: &Copies) {
-    health.missing_copies =
-        copies.as_ref().ok().map(|surveys| surveys.iter().map(|survey| survey.missing_copies).sum());
-    let staying = |node: &NodeHealth| node.is_responding && !node.is_draining;
-    let has_recipient = health.nodes.values().any(staying);
-    for (id, node) in &mut health.nodes {
+pub(super) fn add_copies(health: &mut ClusterHealth, copies: &Copies, holders: &CopyHolders<'_>) {
+    if let Ok(surveys) = copies {
+        health.missing_copies = Some(surveys.iter().map(|survey| survey.missing_copies).sum());
+        health.lost_copies = Some(surveys.iter().map(|survey| survey.unavailable).sum());
+    }
+    let is_staying = |id: &NodeId| health.nodes.get(id).is_some_and(|node| node.is_responding && !node.is_draining);
+    let has_recipient = holders.storage.iter().any(is_staying);
+    for (id, node) in health.nodes.iter_mut().filter(|(id, _)| !holders.ephemeral.contains(id)) {
         match copies {
             Err(why) => node.blockers.push(format!("copies of objects cannot be counted: {why}")),
             Ok(surveys) => {
                 for (survey, content) in surveys.iter().zip(CONTENTS) {
                     node.blockers.extend(find_dependency(*id, node, survey, content));
+                    node.has_successor |= has_recipient && survey.last_copies.contains_key(id);
                     let pending = survey.to_hand_over.get(id).copied().unwrap_or(0);
                     let is_copying = pending > 0 && node.is_draining && has_recipient;
                     node.pending.extend(is_copying.then(|| format!("copying {pending} {content} to other nodes")));
@@ -129,7 +138,8 @@ mod tests {
         let node = |is_responding, is_draining| NodeHealth { is_responding, is_draining, ..NodeHealth::default() };
         let nodes = [(NodeId(1), node(true, false)), (NodeId(2), node(true, true)), (NodeId(3), node(false, false))];
         let mut health = ClusterHealth { nodes: nodes.into(), ..ClusterHealth::default() };
-        add_copies(&mut health, copies);
+        let storage = health.nodes.keys().copied().collect();
+        add_copies(&mut health, copies, &CopyHolders { storage: &storage, ephemeral: &BTreeSet::new() });
         health
     }
 
@@ -143,7 +153,8 @@ mod tests {
             examples: vec!["photos/cat".to_owned()],
         };
         let health = assess(&Ok([Arc::new(objects), Arc::default()]));
-        assert_eq!(health.missing_copies, Some(7));
+        assert_eq!((health.missing_copies, health.lost_copies), (Some(7), Some(1)));
+        assert!(health.nodes[&NodeId(2)].has_successor);
         assert!(health.nodes[&NodeId(1)].has_handed_over());
         assert_eq!(health.nodes[&NodeId(2)].blockers, ["it has the last copy of 4 objects"]);
         assert_eq!(health.nodes[&NodeId(2)].pending, ["copying 6 objects to other nodes"]);

@@ -19,6 +19,7 @@ const LEADER: &str = "onrush_group_leader";
 const VOTERS: &str = "onrush_group_voters";
 const LAG: &str = "onrush_group_lag_entries";
 const MISSING_COPIES: &str = "onrush_objects_missing_copies";
+const LOST_COPIES: &str = "onrush_objects_lost";
 const MAY_STOP: &str = "onrush_member_may_stop";
 
 /// The gauges that have a value, by name and the value of their label.
@@ -62,6 +63,7 @@ fn describe() {
         MISSING_COPIES,
         "objects and artifacts with too few copies; counted every 30 s, and less often where that takes long"
     );
+    describe_gauge!(LOST_COPIES, "objects and artifacts without a copy on any running node");
     describe_gauge!(MAY_STOP, "1 if all groups keep their quorum and all objects a copy without this `member`");
 }
 
@@ -83,8 +85,11 @@ fn set_gauges(health: &ClusterHealth, catalog: &Catalog) -> Gauges {
     if let Some(missing) = health.missing_copies {
         set(MISSING_COPIES, None, missing);
     }
+    if let Some(lost) = health.lost_copies {
+        set(LOST_COPIES, None, lost);
+    }
     for (id, node) in &health.nodes {
-        if let Some(record) = catalog.nodes.get(id) {
+        if let Some(record) = catalog.nodes.get(id).filter(|record| !record.roles.ephemeral) {
             set(MAY_STOP, Some(("member", record.name.as_str())), node.may_stop().into());
         }
     }

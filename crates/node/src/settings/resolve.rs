@@ -24,8 +24,8 @@ impl RawSettings {
         self.check_plain_values(&mut problems);
         self.check_combinations(&mut problems);
         let addresses = self.resolve_addresses(&mut problems);
+        let roles = self.resolve_roles(&mut problems);
         let name = problems.check("name", self.name.map(|name| name.parse::<Label>()).transpose());
-        let roles = problems.check("roles", self.roles.map(|roles| roles.parse::<Roles>()).transpose());
         let isolation = self.process_isolation.map(|level| level.parse::<Isolation>()).transpose();
         let isolation = problems.check("process-isolation", isolation);
 
@@ -34,7 +34,9 @@ impl RawSettings {
         let gateway_certificate = resolve_certificate(&mut problems, self.tls_cert, self.tls_key, insecure);
         let aws_keys = problems.check("aws-keys", self.aws_keys.as_deref().map(read_aws_keys).transpose());
         let join_token = self.join_token.filter(|_| !insecure);
-        let join_token = join_token.map_or(Ok(None), |token| read_join_token(&token, self.data_dir.as_deref()));
+        // An ephemeral node joins at each start.
+        let member_dir = self.data_dir.as_deref().filter(|_| !roles.ephemeral);
+        let join_token = join_token.map_or(Ok(None), |token| read_join_token(&token, member_dir));
         let join_token = problems.check("join-token", join_token);
 
         let tune = self.tune.unwrap_or_default();
@@ -55,7 +57,7 @@ impl RawSettings {
                 peer,
                 advertise: self.advertise,
                 voters: self.voters.unwrap_or(3),
-                roles: roles.flatten().unwrap_or_default(),
+                roles,
                 zone: self.zone,
                 process_isolation: isolation.flatten().unwrap_or_default(),
                 aws_keys: aws_keys.flatten(),
@@ -100,6 +102,22 @@ impl RawSettings {
         if self.tls_api == Some(true) && self.tls_cert.is_none() && self.tls_key.is_none() {
             problems.add_missing("tls-cert", "is required with --tls-api, as is --tls-key");
         }
+    }
+
+    fn resolve_roles(&self, problems: &mut Problems) -> Roles {
+        let named = problems.check("roles", self.roles.as_deref().map(str::parse::<Roles>).transpose()).flatten();
+        if self.ephemeral != Some(true) && !named.is_some_and(|roles| roles.ephemeral) {
+            return named.unwrap_or_default();
+        }
+
+        let roles = Roles { ephemeral: true, ..named.unwrap_or(Roles::EPHEMERAL) };
+        if roles.control || roles.has_storage() || !(roles.gateway || roles.worker) {
+            problems.add("roles", "an ephemeral node holds nothing: expected gateway, worker or both");
+        }
+        if self.seeds.as_ref().is_none_or(Vec::is_empty) {
+            problems.add("ephemeral", "such a node cannot form a cluster: name a node with the role control as --seed");
+        }
+        roles
     }
 
     fn resolve_addresses(&self, problems: &mut Problems) -> Option<ListenAddresses> {

@@ -5,7 +5,7 @@ use tracing::warn;
 const PREFIX: &str = "ONRUSH_";
 
 /// The variables that `onrush start` reads.
-pub(super) const NODE_VARIABLES: [&str; 19] = [
+pub(super) const NODE_VARIABLES: [&str; 20] = [
     "ONRUSH_NAME",
     "ONRUSH_DATA_DIR",
     "ONRUSH_SEEDS",
@@ -15,6 +15,7 @@ pub(super) const NODE_VARIABLES: [&str; 19] = [
     "ONRUSH_ADVERTISE",
     "ONRUSH_VOTERS",
     "ONRUSH_ROLES",
+    "ONRUSH_EPHEMERAL",
     "ONRUSH_ZONE",
     "ONRUSH_INSECURE",
     "ONRUSH_AWS_KEYS",

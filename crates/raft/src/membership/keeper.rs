@@ -46,6 +46,7 @@ impl<S: StateMachine> RaftGroup<S> {
             if self.leadership() != Leadership::Leader {
                 // The next leader observes for itself: what this node saw before it was cut off proves nothing.
                 observed = Observations::default();
+                self.reachability.forget_followers();
                 continue;
             }
             let has_own_lease = observed.since.get_or_insert_with(Instant::now).elapsed() < self.config.election_max;
@@ -79,6 +80,9 @@ impl<S: StateMachine> RaftGroup<S> {
         let members: BTreeSet<NodeId> = membership.nodes().map(|(id, _)| NodeId(*id)).collect();
 
         liveness.alive.insert(self.member.node);
+        if voters.first().is_some_and(|voters| self.reachability.is_unreachable_for_most(voters)) {
+            liveness.draining.insert(self.member.node);
+        }
         let now = Instant::now();
         observed.dead.update(&members, &liveness.alive, now);
         next_change(&MembershipSituation {
@@ -122,7 +126,10 @@ impl<S: StateMachine> RaftGroup<S> {
         let to_ids = |nodes: BTreeSet<NodeId>| nodes.into_iter().map(|node| node.0).collect();
         let changed = match change {
             MembershipChange::HandOver(successors) => return self.hand_over_to_any(&successors, observed).await,
-            MembershipChange::AddLearner(node) => self.raft.add_learner(node.0, EmptyNode {}, false).await,
+            MembershipChange::AddLearners(nodes) => {
+                let nodes = nodes.into_iter().map(|node| (node.0, EmptyNode {})).collect();
+                self.raft.change_membership(ChangeMembers::AddNodes(nodes), true).await
+            }
             MembershipChange::SetVoters(voters) => {
                 self.raft.change_membership(ChangeMembers::ReplaceAllVoters(to_ids(voters)), true).await
             }

@@ -79,10 +79,10 @@ impl TestGroup {
         for _ in 0..30 {
             match self.next() {
                 None => return history,
-                Some(MembershipChange::AddLearner(node)) => {
-                    self.members.insert(node);
-                    self.caught_up.insert(node);
-                    self.liveness.alive.insert(node);
+                Some(MembershipChange::AddLearners(nodes)) => {
+                    self.members.extend(&nodes);
+                    self.caught_up.extend(&nodes);
+                    self.liveness.alive.extend(&nodes);
                 }
                 Some(MembershipChange::SetVoters(voters)) => {
                     assert!(voters.contains(&self.leader), "the leader has demoted itself");
@@ -129,9 +129,9 @@ fn following(voters: &[u64]) -> MembershipTarget {
 }
 
 #[test]
-fn every_target_node_becomes_a_learner() {
-    let group = TestGroup::new(target(2, 3), &[1], &[1]);
-    assert_eq!(group.next(), Some(MembershipChange::AddLearner(NodeId(2))));
+fn all_new_nodes_become_learners_together() {
+    let group = TestGroup::new(target(3, 3), &[1], &[1]);
+    assert_eq!(group.next(), Some(MembershipChange::AddLearners(ids(&[2, 3]))));
 }
 
 #[test]
@@ -305,4 +305,30 @@ fn the_time_of_death_is_reset_when_a_member_returns() {
     dead.update(&members, &ids(&[1, 2]), at(201));
     dead.update(&members, &ids(&[1]), at(202));
     assert_eq!(dead.dead_for(Duration::from_secs(200), at(400)), ids(&[]));
+}
+
+/// Nodes 1 to 3 vote. Each letter is the zone of a node, and `-` stands for none.
+fn in_zones(zones: &str, voters: usize) -> TestGroup {
+    let mut target = target(zones.len() as u64, voters);
+    let zones = (1..).map(NodeId).zip(zones.chars()).filter(|(_, zone)| *zone != '-');
+    target.zones = zones.map(|(node, zone)| (node, zone.to_string())).collect();
+    let members: Vec<_> = target.nodes.iter().map(|node| node.0).collect();
+    TestGroup::new(target, &[1, 2, 3], &members)
+}
+
+#[test]
+fn a_vote_moves_only_to_a_zone_with_fewer_voters() {
+    for (zones, voters, expected) in [
+        ("aabbc", 3, &[1, 3, 5][..]),
+        ("aaabc", 3, &[1, 4, 5]),
+        ("aabb-", 3, &[1, 2, 3]),
+        ("---abc", 3, &[1, 2, 3]),
+        ("abcdabc", 3, &[1, 2, 3]),
+        ("aaaabbc", 5, &[1, 2, 5, 6, 7]),
+    ] {
+        let mut group = in_zones(zones, voters);
+        group.settle();
+        assert_eq!(group.voters, [ids(expected)], "{zones}");
+    }
+    assert_eq!(in_zones("aabc", 3).with_dead(&[3]).next(), None, "not while a voter is down");
 }

@@ -70,7 +70,12 @@ impl OperatorRun {
     }
 
     fn start_accident(&mut self) {
-        let machines = self.machines_in(&[MachineState::Running, MachineState::Stopping, MachineState::Removed]);
+        let machines = self.machines_in(&[
+            MachineState::Running,
+            MachineState::Stopping,
+            MachineState::Removed,
+            MachineState::Ephemeral,
+        ]);
         let leaders: Vec<_> = self.membership.leading_machines().filter(|leader| machines.contains(leader)).collect();
         let hits_leader = !leaders.is_empty() && self.random.random_bool(0.6);
         let Some(machine) = if hits_leader { &leaders } else { &machines }.choose(&mut self.random) else { return };

@@ -19,6 +19,11 @@ pub(super) enum OperatorCommand {
     },
     /// Starts a new node with a slow disk, whose machine fails soon after the cluster has admitted it.
     FailingJoin,
+    /// Starts this many ephemeral workers and deletes them, this many times.
+    Burst {
+        workers: usize,
+        waves: usize,
+    },
     Drain(usize, AfterDrain),
     /// Stops a node gracefully, if the status says that it may be stopped.
     Stop(usize),
@@ -101,14 +106,21 @@ impl OperatorRun {
         let is_due = |event| self.version_8_since.is_some() && self.cluster.coverage().get(event) == 0;
         let is_flood_due = self.plan.has_flood && is_due("floods");
         let is_restore_due = self.plan.has_restore && is_due("restores");
-        match self.random.random_range(0..5) {
+        let is_burst_due = is_due("workers that vanished");
+        match self.random.random_range(0..7) {
             0 | 1 if is_flood_due => {
                 Some(OperatorCommand::Flood { delayed_percent: *[0, 30, 70].choose(&mut self.random)? })
             }
             2 if is_restore_due => Some(OperatorCommand::Restore),
             3 | 4 if !self.has_had_wrong_majority => self.draw_majority_step(),
+            5 | 6 if is_burst_due => self.draw_burst(),
             _ => None,
         }
+    }
+
+    fn draw_burst(&mut self) -> Option<OperatorCommand> {
+        let workers = self.random.random_range(1..=5).min(self.machines_in(&[MachineState::Unused]).len());
+        (workers > 0).then_some(OperatorCommand::Burst { workers, waves: self.random.random_range(1..=2) })
     }
 
     fn shuffled_members(&mut self) -> Vec<usize> {

@@ -20,6 +20,7 @@ impl OperatorRun {
         match command {
             OperatorCommand::Join { count, clock_error_ms } => self.join(*count, *clock_error_ms)?,
             OperatorCommand::FailingJoin => self.fail_join()?,
+            OperatorCommand::Burst { workers, waves } => self.burst(*workers, *waves)?,
             OperatorCommand::Drain(machine, after) => self.drain(*machine, *after)?,
             OperatorCommand::Stop(machine) => self.stop_if_allowed(*machine)?,
             OperatorCommand::Start(machine) => {
@@ -52,7 +53,7 @@ impl OperatorRun {
     }
 
     /// Starts nodes on unused machines, and returns the machines.
-    fn install_nodes(&mut self, count: usize) -> Vec<usize> {
+    pub(super) fn install_nodes(&mut self, count: usize) -> Vec<usize> {
         let mut machines = self.machines_in(&[MachineState::Unused]);
         machines.truncate(count);
         let mut seeds = self.machines_in(&[MachineState::Running]);

@@ -6,13 +6,17 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail};
 use onrush_catalog_raft::RunError;
 use onrush_types::NodeId;
 use parking_lot::Mutex;
 
 use super::{MAX_MACHINES, OperatorRun};
-use crate::{faults::cut_power, running_node::RunningNode, simulated_node::run_node};
+use crate::{
+    faults::cut_power,
+    running_node::RunningNode,
+    simulated_node::{is_identity_refused, run_node},
+};
 
 /// What the operator wants of a machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,6 +30,8 @@ pub(super) enum MachineState {
     Stopped,
     /// Its node was removed from the cluster, and has not exited yet.
     Removed,
+    /// Its node is ephemeral. The machine is destroyed when that has ended.
+    Ephemeral,
 }
 
 /// The processes that have ended by themselves in the last step, with their machines.
@@ -128,6 +134,7 @@ impl OperatorRun {
         let machine = &self.cluster.machines[index];
         machine.seed_nodes.lock().clear();
         machine.last_node_id.store(0, Ordering::Relaxed);
+        machine.is_ephemeral.store(false, Ordering::Relaxed);
         machine.clock_skew_ms.store(0, Ordering::Relaxed);
         machine.max_write_ms.store(0, Ordering::Relaxed);
         Ok(machine.wipe()?)
@@ -142,11 +149,15 @@ impl OperatorRun {
             self.sim.crash(machine.name.as_str());
             self.log_event(&format!("{} exited", machine.name));
             if let Err(error) = result {
-                let is_leaving = self.states[index] == MachineState::Removed || self.removing.contains(&index);
                 let is_removed = matches!(error.downcast_ref(), Some(RunError::Removed(_)));
-                ensure!(is_leaving && is_removed, "{} exited: {error:#}", machine.name);
-                if self.states[index] != MachineState::Removed {
-                    self.states[index] = MachineState::Stopped;
+                match self.states[index] {
+                    MachineState::Removed if is_removed => {}
+                    MachineState::Ephemeral if is_removed || is_identity_refused(&error) => {
+                        self.accidents.record(self.now());
+                        self.cluster.count_event("workers that expired while they ran");
+                    }
+                    _ if is_removed && self.removing.contains(&index) => self.states[index] = MachineState::Stopped,
+                    _ => bail!("{} exited: {error:#}", machine.name),
                 }
             }
             self.handle_ended_process(index)?;
@@ -163,7 +174,7 @@ impl OperatorRun {
         match self.states[machine] {
             MachineState::Running => self.start(machine),
             MachineState::Stopping => self.states[machine] = MachineState::Stopped,
-            MachineState::Removed => self.destroy(machine)?,
+            MachineState::Removed | MachineState::Ephemeral => self.destroy(machine)?,
             MachineState::Unused | MachineState::Stopped => {}
         }
         Ok(())

@@ -90,11 +90,17 @@ fn check_status(status: &StatusView) -> Vec<Finding> {
     let mut findings = vec![quorum, version];
     findings.extend(check_data(status));
     findings.extend(status.certificates.iter().filter_map(check_certificate));
-    let ready = status.nodes.iter().filter(|node| node.state() == "ready").count();
-    if ready == status.nodes.len() {
+    for warning in &status.warnings {
+        let (found, remedy) = warning.split_once(". ").unwrap_or((warning, "See docs/operate/nodes.md"));
+        findings.push(Finding::note("cluster", found, remedy));
+    }
+    // Ephemeral nodes come and go by themselves.
+    let nodes: Vec<_> = status.nodes.iter().filter(|node| node.state() == "ready" || !node.is_ephemeral()).collect();
+    let ready = nodes.iter().filter(|node| node.state() == "ready").count();
+    if ready == nodes.len() {
         findings.push(Finding::ok("nodes", format!("{ready} ready")));
     }
-    for node in status.nodes.iter().filter(|node| node.state() != "ready") {
+    for node in nodes.into_iter().filter(|node| node.state() != "ready") {
         let NodeView { name, .. } = node;
         findings.push(match node.state() {
             "dead" => {
@@ -143,6 +149,11 @@ fn check_data(status: &StatusView) -> Vec<Finding> {
     }
     findings.extend(status.objects_missing_copies.map(|missing| match missing {
         0 => Finding::ok("copies", "complete"),
+        _ if status.objects_lost > Some(0) => Finding::wrong(
+            "copies",
+            format!("{} objects or artifacts have none on any running node", status.objects_lost.unwrap_or_default()),
+            "Start the nodes that are down. If their disks are gone, upload or deploy these again, or delete them",
+        ),
         _ => Finding::wrong(
             "copies",
             format!("{missing} objects or artifacts have too few"),

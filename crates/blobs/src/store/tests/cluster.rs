@@ -62,6 +62,18 @@ impl Cluster {
         self.launch(id).await;
     }
 
+    /// Adds a member with other roles than `storage`.
+    pub(super) async fn join_as(&mut self, id: u64, roles: &str) {
+        let mut record = onrush_catalog::NodeRecord::clone(&catalog_of(&[id]).nodes[&NodeId(id)]);
+        record.roles = roles.parse().unwrap();
+        self.catalog.send_modify(|catalog| drop(Arc::make_mut(catalog).nodes.insert(record.id, Arc::new(record))));
+        self.launch(id).await;
+    }
+
+    pub(super) fn set_voters(&self, ids: &[u64]) {
+        self.voters.send_replace(Arc::new(ids.iter().copied().map(NodeId).collect()));
+    }
+
     /// Starts the store of a member with the files that it has.
     pub(super) async fn launch(&mut self, id: u64) {
         let links = StoreContext {

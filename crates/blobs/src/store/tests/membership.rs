@@ -228,3 +228,54 @@ async fn a_survey_names_the_function_whose_code_is_unavailable() {
     fixture.has_quorum.store(false, Ordering::Relaxed);
     assert!(fixture.store.survey_copies(Duration::ZERO).await.is_err());
 }
+
+#[tokio::test(start_paused = true)]
+async fn nodes_without_a_vote_or_the_role_storage_may_all_vanish() {
+    let mut cluster = Cluster::start(3).await;
+    cluster.upload(1, 6).await;
+    for (id, roles) in [(4, "worker"), (5, "worker,ephemeral"), (6, "worker,control"), (7, "worker")] {
+        cluster.join_as(id, roles).await;
+    }
+    sleep(cluster.config.collect_after * 3).await;
+    assert_eq!(cluster.count_files(), [6, 6, 6, 0, 0, 0, 0], "joining moves nothing");
+
+    for id in 4..=7 {
+        cluster.upload(id, 3).await;
+        cluster.stop(id);
+        assert!(cluster.fewest_copies() >= 2, "after node {id}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cache_neither_secures_an_upload_nor_hides_a_missing_copy() {
+    let mut cluster = Cluster::start(3).await;
+    cluster.join_as(4, "worker").await;
+    cluster.join_as(5, "worker").await;
+    cluster.stop(2);
+    cluster.upload_content(4, b"hello".to_vec()).await;
+    assert_eq!((cluster.nodes_with(b"hello"), cluster.survey(1).await.missing_copies), (vec![1, 3, 4], 1));
+
+    sleep(cluster.config.collect_after * 3).await;
+    assert_eq!(cluster.nodes_with(b"hello"), [1, 3], "the cached copy is deleted although a holder is down");
+
+    cluster.stop(3);
+    assert!(cluster.store(4).put_on_quorum(stream_of(b"other"), |_| TIMEOUT).await.is_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_former_voter_is_needed_until_its_copies_exist_elsewhere() {
+    let mut cluster = Cluster::start(0).await;
+    cluster.set_voters(&[1]);
+    cluster.join_as(1, "worker").await;
+    cluster.join_as(2, "worker").await;
+    cluster.upload_content(1, b"hello".to_vec()).await;
+
+    cluster.stop(2);
+    cluster.set_voters(&[2]);
+    sleep(cluster.config.collect_after * 3).await;
+    assert_eq!(cluster.survey(1).await.last_copies, [(NodeId(1), 1)].into());
+
+    cluster.launch(2).await;
+    sleep(cluster.config.collect_after * 3).await;
+    assert_eq!(cluster.nodes_with(b"hello"), [2]);
+}

@@ -1,0 +1,69 @@
+//! A stop that would cost a quorum or a last copy first hands them to another node, as a drain does. Any other stop
+//! moves nothing, because the node is expected back.
+
+use std::time::Duration;
+
+use onrush_api::StallDetector;
+use onrush_catalog::{HealthAge, NodeHealth};
+use tokio::time::{Instant, sleep, timeout_at};
+use tracing::{info, warn};
+
+use crate::cluster_control::ClusterControl;
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The stop's grace has ended while the cluster still needed this node.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "this node has stopped before other nodes took over: {}. Keep its data directory and start it again; `onrush node \
+     drain` then waits as long as necessary",
+    .0.join("; ")
+)]
+pub(crate) struct UnfinishedHandover(Vec<String>);
+
+/// Must follow the announcement of the stop, so that nodes which stop together do not rely on each other.
+pub(crate) async fn hand_over(control: &ClusterControl, deadline: Instant) -> Result<(), UnfinishedHandover> {
+    if !has_staying_peer(control) || !control.local.consensus.has_quorum() {
+        return Ok(());
+    }
+    let Ok(mut health) = timeout_at(deadline, check(control)).await else {
+        warn!("stopping without knowing whether this node has last copies: counting them takes too long");
+        return Ok(());
+    };
+
+    if health.has_successor {
+        info!(needed = health.blockers.join("; "), "handing over before the stop");
+        // A node that is ready and draining counts as drained.
+        control.local.gossip.set_ready(true);
+        let ended = timeout_at(deadline, wait_for_handover(control, &mut health)).await;
+        control.local.gossip.set_ready(false);
+        if ended.is_err() && !health.may_stop() {
+            return Err(UnfinishedHandover([health.blockers, health.pending].concat()));
+        }
+    }
+    if !health.may_stop() {
+        warn!(
+            needed = health.blockers.join("; "),
+            "stopping although the cluster needs this node: no other can take over"
+        );
+    }
+    Ok(())
+}
+
+/// Returns when everything is handed over, or nothing moves any more. Leaves the latest check in `health`.
+async fn wait_for_handover(control: &ClusterControl, health: &mut NodeHealth) {
+    let mut stall = StallDetector::default();
+    while !health.has_handed_over() && has_staying_peer(control) && !stall.has_stalled(!health.pending.is_empty()) {
+        sleep(CHECK_INTERVAL).await;
+        *health = check(control).await;
+    }
+}
+
+async fn check(control: &ClusterControl) -> NodeHealth {
+    control.health.collect(HealthAge::Fresh).await.nodes.remove(&control.me).unwrap_or_default()
+}
+
+/// False if the whole cluster stops.
+fn has_staying_peer(control: &ClusterControl) -> bool {
+    control.view.borrow().alive().any(|node| node.id != control.me && !node.draining && !node.roles.ephemeral)
+}

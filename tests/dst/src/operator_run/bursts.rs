@@ -1,0 +1,56 @@
+//! An autoscaler adds ephemeral workers, and deletes them with their disks. It gives no command and waits for nothing.
+
+use std::{sync::atomic::Ordering, time::Duration};
+
+use onrush_catalog::CatalogStore as _;
+use rand::RngExt as _;
+
+use super::{MachineState, OperatorRun};
+
+impl OperatorRun {
+    /// Each wave takes the names of the previous one, whose nodes may still be members.
+    pub(super) fn burst(&mut self, workers: usize, waves: usize) -> anyhow::Result<()> {
+        for _ in 0..waves {
+            self.add_workers(workers)?;
+            self.delete_workers()?;
+        }
+        self.probe_any_node()?;
+        self.wait_for("the removal of all vanished workers", |run| !run.has_ephemeral_member())
+    }
+
+    /// A quarter of the time, the workers are deleted while they join.
+    fn add_workers(&mut self, count: usize) -> anyhow::Result<()> {
+        let machines = self.install_nodes(count);
+        for machine in &machines {
+            self.states[*machine] = MachineState::Ephemeral;
+            self.cluster.machines[*machine].is_ephemeral.store(true, Ordering::Relaxed);
+        }
+        if self.random.random_bool(0.75) {
+            self.wait_for("the workers to be ready", |run| {
+                run.machines_in(&[MachineState::Ephemeral]).into_iter().all(|machine| run.ready_node(machine).is_some())
+            })?;
+        }
+        self.advance_up_to(Duration::from_secs(1))
+    }
+
+    fn delete_workers(&mut self) -> anyhow::Result<()> {
+        let share_with_signal = [0.0, 0.5, 1.0][self.random.random_range(0..3)];
+        for machine in self.machines_in(&[MachineState::Ephemeral]) {
+            let has_signal = self.random.random_bool(share_with_signal);
+            if has_signal && self.ready_node(machine).inspect(|node| node.terminate.cancel()).is_some() {
+                self.cluster.count_event("workers that got a signal");
+            } else {
+                self.destroy(machine)?;
+                self.accidents.record(self.now());
+                self.cluster.count_event("workers that vanished");
+            }
+        }
+        self.wait_for("the workers to exit", |run| run.machines_in(&[MachineState::Ephemeral]).is_empty())
+    }
+
+    fn has_ephemeral_member(&self) -> bool {
+        let nodes = self.serving_nodes();
+        let mut catalogs = nodes.iter().map(|node| node.consensus.watch().borrow().clone());
+        nodes.is_empty() || catalogs.any(|catalog| catalog.nodes.values().any(|record| record.roles.ephemeral))
+    }
+}
