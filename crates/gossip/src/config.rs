@@ -18,10 +18,9 @@ pub struct Config {
     /// Time after which gossip forgets a dead node; at least 20 intervals.
     #[serde(with = "humantime_serde")]
     pub dead_grace: Duration,
-    /// Maximum number of nodes in a cluster; a node ignores further ones and logs that. Above about 20 nodes, the
-    /// network must [pass IP fragments](docs/operate/production.md#network).
+    /// Maximum number of nodes in a cluster; a node ignores further ones and logs that.
     ///
-    /// A gossip digest lists all nodes in one datagram, which would be too large for more.
+    /// A gossip digest lists all nodes in one message of 64 KiB, which would be too large for more.
     pub max_nodes: usize,
     /// Time between two DNS lookups of seeds that are host names; a tenth of it while no other node is alive.
     #[serde(with = "humantime_serde")]

@@ -15,6 +15,7 @@ pub mod fuzzing; // entry points for fuzzing
 mod gossip_handle; // joins, publishes the view, leaves
 mod membership_view; // gossip state -> view (pure)
 mod node_metadata; // a node's metadata as keys and values (pure)
+mod pieces; // large frames without IP fragments (pure)
 mod transport; // chitchat's sockets over the network seam
 
 pub use self::{

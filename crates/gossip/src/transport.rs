@@ -10,7 +10,7 @@ use std::{
     io,
     net::{Ipv4Addr, SocketAddr},
     panic::AssertUnwindSafe,
-    sync::Arc,
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
@@ -27,7 +27,10 @@ use onrush_types::ClusterId;
 use tokio::time::Instant;
 use tracing::warn;
 
-use crate::frame::{MAX_DATAGRAM, decode_frame, encode_frame, find_size_problem};
+use crate::{
+    frame::{MAX_DATAGRAM, decode_frame, encode_frame, find_size_problem},
+    pieces::{self, Reassembly},
+};
 
 /// The protocol version that every node writes. It compresses digests, so that a datagram holds more nodes.
 pub(crate) const PROTOCOL: ProtocolVersion = ProtocolVersion::V1;
@@ -39,10 +42,14 @@ const CODEC_TIMEOUT: Duration = Duration::from_secs(1);
 /// After this number of consecutive receive errors the socket counts as broken.
 const MAX_RECEIVE_ERRORS: u32 = 100;
 
+/// Tells whether all members can reassemble [`pieces`]. They cannot while it is unset.
+pub(crate) type SplitCondition = Arc<OnceLock<Box<dyn Fn() -> bool + Send + Sync>>>;
+
 /// Gives the socket that was bound before to chitchat.
 pub(crate) struct SeamTransport {
     pub(crate) cluster: ClusterId,
     pub(crate) datagrams: Arc<dyn DatagramSocket>,
+    pub(crate) may_split: SplitCondition,
 }
 
 #[async_trait]
@@ -57,6 +64,9 @@ impl SeamTransport {
         Ok(SeamSocket {
             cluster: self.cluster,
             datagrams: Arc::clone(&self.datagrams),
+            may_split: Arc::clone(&self.may_split),
+            frame_number: 0,
+            reassembly: Reassembly::default(),
             codec: LoopbackCodec::open().await?,
             buffer: vec![0; MAX_DATAGRAM + 1],
             decoding: None,
@@ -71,6 +81,9 @@ impl SeamTransport {
 struct SeamSocket {
     cluster: ClusterId,
     datagrams: Arc<dyn DatagramSocket>,
+    may_split: SplitCondition,
+    frame_number: u8,
+    reassembly: Reassembly,
     codec: LoopbackCodec,
     buffer: Vec<u8>,
     decoding: Option<PendingMessage>,
@@ -104,12 +117,13 @@ impl Socket for SeamSocket {
             return Ok(SendOutcome { num_bytes_sent: 0 });
         };
         let frame = encode_frame(self.cluster, payload);
+        let num_bytes_sent = frame.len();
         if let Some(problem) = find_size_problem(&frame) {
             self.log_unsent(to, &problem);
-        } else if let Err(error) = self.datagrams.send_to(&frame, to).await {
+        } else if let Err(error) = self.send_frame(frame, to).await {
             self.log_unsent(to, &error.to_string());
         }
-        Ok(SendOutcome { num_bytes_sent: frame.len() })
+        Ok(SendOutcome { num_bytes_sent })
     }
 
     async fn recv(&mut self) -> anyhow::Result<RecvOutcome> {
@@ -131,6 +145,15 @@ impl Socket for SeamSocket {
 }
 
 impl SeamSocket {
+    async fn send_frame(&mut self, frame: Vec<u8>, to: SocketAddr) -> io::Result<()> {
+        self.frame_number = self.frame_number.wrapping_add(1);
+        let may_split = self.may_split.get().is_some_and(|may_split| may_split());
+        for datagram in if may_split { pieces::split(frame, self.frame_number) } else { vec![frame] } {
+            self.datagrams.send_to(&datagram, to).await?;
+        }
+        Ok(())
+    }
+
     /// Receives one datagram and passes it to the codec if it is valid.
     async fn receive_datagram(&mut self) -> anyhow::Result<()> {
         let (length, from) = match self.datagrams.recv_from(&mut self.buffer).await {
@@ -143,7 +166,11 @@ impl SeamSocket {
             Err(error) => return Err(error).context("the gossip socket is broken"),
         };
         self.receive_errors = 0;
-        match decode_frame(self.cluster, self.buffer.get(..length).unwrap_or_default()) {
+        let Some(frame) = self.reassembly.add(from, self.buffer.get(..length).unwrap_or_default()) else {
+            return Ok(());
+        };
+        let length = frame.len();
+        match decode_frame(self.cluster, &frame) {
             Ok(payload) if self.codec.submit(payload)? => {
                 self.decoding = Some(PendingMessage { from, length, deadline: Instant::now() + CODEC_TIMEOUT });
             }
@@ -306,7 +333,7 @@ mod tests {
     async fn pair(cluster: ClusterId) -> (Box<dyn Socket>, Arc<dyn DatagramSocket>) {
         let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         let datagrams = TokioNetwork.datagrams(loopback).await.unwrap();
-        let transport = SeamTransport { cluster, datagrams: Arc::clone(&datagrams) };
+        let transport = SeamTransport { cluster, datagrams: Arc::clone(&datagrams), may_split: Arc::default() };
         (transport.open(loopback).await.unwrap(), datagrams)
     }
 
@@ -342,6 +369,28 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_large_message_is_sent_in_small_datagrams_once_all_members_support_that() {
+        let cluster = ClusterId::new();
+        let message = || ChitchatMessage::Syn { cluster_id: "c".repeat(5_000), digest: Default::default() };
+        let large = || ChitchatEnvelope { version: PROTOCOL, message: message() };
+        let (_, datagrams) = pair(cluster).await;
+        let transport = SeamTransport { cluster, datagrams, may_split: Arc::default() };
+        let mut sender = transport.open_socket().await.unwrap();
+        let (mut receiver, raw) = pair(cluster).await;
+        let to = raw.local_addr().unwrap();
+        let mut buffer = vec![0; MAX_DATAGRAM];
+
+        sender.send(to, large()).await.unwrap();
+        assert!(raw.recv_from(&mut buffer).await.unwrap().0 > 5_000);
+
+        assert!(transport.may_split.set(Box::new(|| true)).is_ok());
+        sender.send(to, large()).await.unwrap();
+        assert!(raw.recv_from(&mut buffer).await.unwrap().0 < 1_200);
+        sender.send(to, large()).await.unwrap();
+        assert_eq!(timeout(Duration::from_secs(5), receiver.recv()).await.unwrap().unwrap().envelope, large());
+    }
+
+    #[tokio::test]
     async fn a_new_codec_accepts_messages_at_once() {
         for _ in 0..200 {
             let mut codec = LoopbackCodec::open().await.unwrap();
@@ -358,7 +407,7 @@ mod tests {
         let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         let cluster = ClusterId::new();
         let datagrams = TokioNetwork.datagrams(loopback).await.unwrap();
-        let mut socket = SeamTransport { cluster, datagrams }.open_socket().await.unwrap();
+        let mut socket = SeamTransport { cluster, datagrams, may_split: Arc::default() }.open_socket().await.unwrap();
         // The codec was given a message that never arrives there.
         socket.decoding = Some(PendingMessage { from: loopback, length: 9, deadline: Instant::now() + CODEC_TIMEOUT });
         let (mut other, _) = pair(cluster).await;

@@ -67,6 +67,8 @@ pub enum Feature {
     WorkflowInputs,
     /// The role `storage`, ephemeral nodes, and zones in the catalog.
     StorageRoles,
+    /// Gossip messages that exceed an IP packet are sent in pieces.
+    SplitGossip,
 }
 
 impl Feature {
@@ -89,7 +91,7 @@ impl Feature {
             | Self::QualifiedDestinations
             | Self::TriggerStates
             | Self::WorkflowInputs => 8,
-            Self::StorageRoles => 9,
+            Self::StorageRoles | Self::SplitGossip => 9,
         })
     }
 }
