@@ -40,7 +40,7 @@ help() {
                     build a static binary, and make a tarball, a .deb and a wheel in target/dist
                     (--fast: without profile-guided optimisation, and less compressed)
   release --check   install and run each of them on a clean Debian, in containers
-  setup             install missing tools and packages
+  setup             install the packages that a build needs; the other verbs install their own
   chaos [seeds | nodes | workers | routes | compose | service | certificates | upgrade]
                     fault injection:
                       seeds [--kind faults | operator]
@@ -62,7 +62,7 @@ help() {
                     mutation tests: apply known bugs to a copy of the tree; a test must catch each
   help              this text
 
-Missing Debian packages are installed with apt-get. Without root, the command to run is printed instead.
+Missing Debian packages are installed with apt-get, through sudo unless you are root.
 CARGO_TARGET_DIR is honoured. Do not set RUSTFLAGS: it would replace the flags in .cargo/config.toml.
 
   ./x demo                              see it work
@@ -71,7 +71,7 @@ CARGO_TARGET_DIR is honoured. Do not set RUSTFLAGS: it would replace the flags i
 TEXT
 }
 
-# Checks the Rust version and installs what a build needs.
+# setup_host [PACKAGE...]: checks the Rust version, and installs what a build needs together with these packages.
 setup_host() {
   command -v cargo >/dev/null || die "Rust was not found: install $MIN_RUST or newer from https://rustup.rs"
   local have
@@ -82,7 +82,7 @@ setup_host() {
     say "ignoring RUSTFLAGS, which would replace the flags in .cargo/config.toml"
     unset RUSTFLAGS
   fi
-  need_packages "to compile RocksDB and its bindings" libclang-dev g++ make pkg-config
+  need_packages "to build and run Onrush" libclang-dev g++ make pkg-config "$@"
 }
 
 setup_lints() {
@@ -102,7 +102,7 @@ setup_guests() {
     rustc-web cargo-web rust-web-src wasi-libc lld
 }
 
-demo() { setup_host; need_packages "to call functions" curl ca-certificates; exec "$root/scripts/demo.sh" "$@"; }
+demo() { setup_host curl ca-certificates; exec "$root/scripts/demo.sh" "$@"; }
 fmt() { setup_lints; cargo fmt --all; }
 guests() { setup_host; setup_guests; "$root/examples/build.sh" "$@"; }
 release() {
@@ -203,10 +203,7 @@ chaos() {
 
 setup() {
   setup_host
-  setup_lints
-  setup_guests
-  need_packages "to call functions" curl ca-certificates
-  say "all tools and packages are installed"
+  say "everything for a build is installed"
 }
 
 run_test() {

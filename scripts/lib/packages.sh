@@ -15,13 +15,13 @@ need_packages() {
   done
   ((${#missing[@]})) || return 0
   local command="apt-get install -y --no-install-recommends ${missing[*]}"
-  if [[ $(id -u) != 0 ]]; then
-    printf 'x: packages are missing (%s). Run: sudo %s\n' "$purpose" "$command" >&2
+  local as_root=()
+  [[ $(id -u) == 0 ]] || as_root=(sudo)
+  printf 'x: installing packages %s: %s\n' "$purpose" "${as_root[*]:+sudo }$command" >&2
+  # Fresh images have no package lists, or old ones.
+  if ! "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive sh -c "apt-get update -qq && $command -qq" >/dev/null </dev/null
+  then
+    printf 'x: packages are missing (%s). Run as root: %s\n' "$purpose" "$command" >&2
     exit 1
   fi
-  printf 'x: installing packages %s: %s\n' "$purpose" "$command" >&2
-  # Fresh images have no package lists, or old ones.
-  DEBIAN_FRONTEND=noninteractive apt-get update -qq >&2
-  # shellcheck disable=SC2086 # $command is split into words
-  DEBIAN_FRONTEND=noninteractive $command -qq >/dev/null </dev/null
 }
