@@ -8,6 +8,8 @@ mod data_directory;
 #[path = "machines/lasting_nodes.rs"]
 mod lasting_nodes;
 
+use std::collections::BTreeSet;
+
 use onrush_tests::{Cluster, cluster::TIMEOUT, wait};
 use serde_json::Value;
 
@@ -51,7 +53,7 @@ fn nodes(status: &Value) -> &[Value] {
     status["nodes"].as_array().unwrap()
 }
 
-fn voters(status: &Value) -> Vec<&str> {
+fn voters(status: &Value) -> BTreeSet<&str> {
     nodes(status).iter().filter(|node| node["voter"] == true).map(|node| node["name"].as_str().unwrap()).collect()
 }
 

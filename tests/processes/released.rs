@@ -152,3 +152,17 @@ async fn a_backup_of_8bc6bc6_is_restored_and_says_what_it_lacks() {
     node.start().await;
     node.check_stores_of_8bc6bc6().await;
 }
+
+/// The archive leaves out the layer of the image `site`.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_data_directory_of_39fae0af_opens_and_is_upgraded() {
+    let mut node = Node::unpack("39fae0af").await;
+    node.use_directory("private");
+    node.start().await;
+    node.run(&["cluster", "upgrade", "--finalize"]).await;
+    node.check_stores_of_8bc6bc6().await;
+    node.check_calls_of_8bc6bc6().await;
+    node.assert_lists(&["list", "-n", "shop"], &["api", "site"]).await;
+    node.assert_lists(&["host", "list", "-n", "shop"], &["shop.example.com"]).await;
+    node.assert_lists(&["app", "list", "-n", "shop"], &["shop"]).await;
+}

@@ -234,7 +234,10 @@ async fn groups_move_to_the_voters_of_the_catalog_with_all_their_data() {
     let has_moved = |status: &Value| {
         let groups = status["groups"].as_array().expect("groups");
         let follows = |group: &Value| group["voters"] == groups[0]["voters"];
-        status["level"] == 8 && is_complete(status) && groups.len() == 4 && groups.iter().all(follows)
+        status["level"] == ClusterVersion::NEWEST.0
+            && is_complete(status)
+            && groups.len() == 4
+            && groups.iter().all(follows)
     };
     cluster.status_until(0, "one membership", TIMEOUT, has_moved).await;
     let are_deleted = async || {

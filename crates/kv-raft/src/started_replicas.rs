@@ -1,8 +1,8 @@
 //! The file `groups.started` beside the directory of the groups: the replicas that have run on this node.
 //!
 //! A voter that starts again without its replica has forgotten what it acknowledged, and could elect a leader that
-//! lacks it. Each line has a group, and the [`Departure`] that the node knew when the replica started. A later
-//! departure shows that the node has deleted the replica itself, which builds without this file do too.
+//! lacks it. Each line has a group's name, and the [`Departure`] that the node knew when the replica started. A
+//! later departure shows that the node has deleted the replica itself, which builds without this file do too.
 
 use std::{
     collections::BTreeMap,
@@ -13,6 +13,10 @@ use std::{
 
 use onrush_raft::{Departure, GroupId};
 use onrush_system::sync_dir;
+
+use crate::StoreGroup;
+
+const GROUPS: [StoreGroup; 3] = [StoreGroup::Keys, StoreGroup::Objects, StoreGroup::Calls];
 
 pub(crate) type StartedReplicas = BTreeMap<GroupId, Option<Departure>>;
 
@@ -28,9 +32,9 @@ pub(crate) fn read(groups_dir: &Path) -> io::Result<StartedReplicas> {
     };
     let mut started = StartedReplicas::new();
     for line in String::from_utf8_lossy(&bytes).lines() {
-        let (group, departure) = line.split_once(' ').unwrap_or((line, ""));
-        if let Ok(group) = group.parse() {
-            started.insert(GroupId(group), departure.parse().ok());
+        let (name, departure) = line.split_once(' ').unwrap_or((line, ""));
+        if let Some(group) = GROUPS.map(StoreGroup::id).into_iter().find(|id| StoreGroup::name(*id) == name) {
+            started.insert(group, departure.parse().ok());
         }
     }
     Ok(started)
@@ -56,8 +60,8 @@ fn write(groups_dir: &Path, started: &StartedReplicas) -> io::Result<()> {
     let mut file = File::create(&unfinished)?;
     for (group, departure) in started {
         match departure {
-            Some(departure) => writeln!(file, "{} {departure}", group.0)?,
-            None => writeln!(file, "{}", group.0)?,
+            Some(departure) => writeln!(file, "{} {departure}", StoreGroup::name(*group))?,
+            None => writeln!(file, "{}", StoreGroup::name(*group))?,
         }
     }
     file.sync_all()?;

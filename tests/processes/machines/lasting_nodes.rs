@@ -33,7 +33,7 @@ async fn three_voters_are_replaced_by_sigterm_alone() {
         assert_eq!(cluster.members[old].terminate().await, 0);
         cluster.members[old].wipe().await;
         if old == 0 {
-            assert_eq!(voters(&cluster.status(5).await), ["n1", "n2", "n3"], "it may only be restarting");
+            assert_eq!(voters(&cluster.status(5).await), ["n1", "n2", "n3"].into(), "it may only be restarting");
         }
     }
     assert_readable(&cluster, 5, &written).await;
@@ -65,7 +65,7 @@ async fn the_data_outlives_a_zone() {
     assert!(warnings.contains("zone a has 2 of 3 voters"), "{warnings}");
 
     let last = join_ready(&mut cluster, "n4", &["--zone", "c"]).await;
-    cluster.status_until(last, "a voter in each zone", TIMEOUT, |status| voters(status).contains(&"n4")).await;
+    cluster.status_until(last, "a voter in each zone", TIMEOUT, |status| voters(status).contains("n4")).await;
     let warnings = wait_until_settled(&cluster, last, 3).await["warnings"].to_string();
     assert!(!warnings.contains("zone"), "{warnings}");
     cluster.members[0].kill().await;

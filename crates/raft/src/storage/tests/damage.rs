@@ -119,10 +119,10 @@ async fn a_state_that_the_log_does_not_cover_is_refused() {
 #[tokio::test]
 async fn a_row_of_a_newer_build_is_reported_as_such() {
     let disk = disk_with_ten_entries().await;
-    disk.put_row(Table::State, b"a".to_vec(), vec![9, 1, 2]);
+    disk.put_row(Table::State, b"a".to_vec(), vec![99, 1, 2]);
     let error = memory_disk::open::<Counter>(&disk, &StorageConfig::default()).unwrap_err();
     let newest = u32::from(onrush_types::ClusterVersion::NEWEST.0);
-    assert!(matches!(error, StorageOpenError::Newer { found: 9, known, .. } if known == newest), "{error:?}");
+    assert!(matches!(error, StorageOpenError::Newer { found: 99, known, .. } if known == newest), "{error:?}");
 }
 
 proptest::proptest! {
