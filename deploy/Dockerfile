@@ -11,9 +11,9 @@ ARG BASE=debian:bookworm-slim
 
 FROM ${BASE} AS base
 # The image of deploy/base-image.sh has the packages already. curl is for the health check. tini reaps orphaned
-# processes of functions, which would remain as zombies if the node was PID 1.
-RUN if ! command -v curl >/dev/null || ! command -v tini >/dev/null; then \
-      apt-get update && apt-get install -y --no-install-recommends ca-certificates curl iproute2 tini && \
+# processes of functions, which would remain as zombies if the node was PID 1. bubblewrap is the sandbox of programs.
+RUN if ! command -v curl >/dev/null || ! command -v tini >/dev/null || ! command -v bwrap >/dev/null; then \
+      apt-get update && apt-get install -y --no-install-recommends bubblewrap ca-certificates curl iproute2 tini && \
       rm -rf /var/lib/apt/lists/*; \
     fi && \
     useradd --system --uid 10001 --home-dir /data --shell /usr/sbin/nologin onrush && \

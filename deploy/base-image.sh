@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds the image `onrush-base:bookworm-2` from Debian packages, for machines without a registry.
+# Builds the image `onrush-base:bookworm-3` from Debian packages, for machines without a registry.
 # Needs root, debootstrap and Docker. Uses the Debian mirror that apt is configured with.
 set -euo pipefail
 
@@ -7,10 +7,10 @@ set -euo pipefail
 source "$(dirname "$0")/../scripts/lib/packages.sh"
 
 # Change the number together with the packages: existing images are reused by tag.
-readonly TAG="${ONRUSH_BASE_IMAGE:-onrush-base:bookworm-2}"
+readonly TAG="${ONRUSH_BASE_IMAGE:-onrush-base:bookworm-3}"
 readonly SUITE=bookworm
-# ip(8) is for the network tests, curl for the health check, tini reaps orphaned processes.
-readonly PACKAGES=ca-certificates,curl,iproute2,tini
+# Programs need bubblewrap. ip(8) is for the network tests, curl for the health check, tini reaps orphaned processes.
+readonly PACKAGES=bubblewrap,ca-certificates,curl,iproute2,tini
 
 say() { printf 'base-image: %s\n' "$*" >&2; }
 die() { say "$*"; exit 1; }

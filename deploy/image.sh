@@ -11,7 +11,7 @@ here=$(cd "$(dirname "$0")" && pwd)
 root=$(dirname "$here")
 readonly here root
 readonly IMAGE="${ONRUSH_IMAGE:-onrush:local}"
-readonly LOCAL_BASE=onrush-base:bookworm-2
+readonly LOCAL_BASE=onrush-base:bookworm-3
 readonly PUBLIC_BASE=debian:bookworm-slim
 
 say() { printf 'image: %s\n' "$*" >&2; }

@@ -10,7 +10,7 @@ set -euo pipefail
 
 root=$(cd "$(dirname "$0")/../.." && pwd)
 dist=$(realpath -m "${1:?usage: tests/checks/release.sh DIR}")
-readonly root dist project=onrushrelease$$ base=${ONRUSH_BASE_IMAGE:-onrush-base:bookworm-2}
+readonly root dist project=onrushrelease$$ base=${ONRUSH_BASE_IMAGE:-onrush-base:bookworm-3}
 
 say() { printf 'release: %s\n' "$*"; }
 fail() { say "FAILED: $*"; exit 1; }

@@ -82,7 +82,7 @@ build_image() {
   strip -o "$work/onrush" "$binary" 2>/dev/null || cp "$binary" "$work/onrush"
   cp deploy/onrush.service "$work/"
   cat >"$work/Dockerfile" <<DOCKERFILE
-FROM ${ONRUSH_BASE_IMAGE:-onrush-base:bookworm-2}
+FROM ${ONRUSH_BASE_IMAGE:-onrush-base:bookworm-3}
 RUN apt-get update && apt-get install -y --no-install-recommends systemd && \
     useradd --system --home-dir /var/lib/onrush --shell /usr/sbin/nologin onrush
 COPY onrush /usr/local/bin/
