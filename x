@@ -41,7 +41,7 @@ help() {
                     (--fast: without profile-guided optimisation, and less compressed)
   release --check   install and run each of them on a clean Debian, in containers
   setup             install the packages that a build needs; the other verbs install their own
-  chaos [seeds | nodes | workers | routes | compose | service | certificates | upgrade]
+  chaos [seeds | nodes | workers | routes | compose | kubernetes | service | certificates | upgrade]
                     fault injection:
                       seeds [--kind faults | operator]
                                           deterministic simulation of whole clusters, from seeds
@@ -51,6 +51,8 @@ help() {
                       routes [--old BINARY] [--server NAME] [--requests N] [--seed N]
                                           requests that try to get past the filters of routes, to real servers
                       compose             a Docker Compose cluster that loses a node
+                      kubernetes [BINARY] the Helm chart on a real Kubernetes: workers scale, pods are replaced;
+                                          needs root and Docker
                       service             the systemd unit: killed, short of memory, stopped; in containers
                       certificates        ten renewals by ACME while leaders are killed; takes 11 minutes
                       upgrade OLD_BINARY  a rolling upgrade from an older onrush, under load
@@ -184,6 +186,10 @@ chaos() {
       exec python3 -B "$root/tests/routes/run.py" --binary "$target/debug/onrush" "$@"
       ;;
     compose) exec "$root/tests/checks/compose.sh" "$@" ;;
+    kubernetes)
+      (($#)) || build_binaries onrush
+      exec "$root/tests/checks/kubernetes.sh" "${1:-$target/debug/onrush}"
+      ;;
     service) exec "$root/tests/checks/service.sh" "$@" ;;
     certificates)
       need_packages "to run a certificate authority" pebble curl
@@ -197,7 +203,8 @@ chaos() {
       ONRUSH_OLD_BINARY=$(realpath "$1") exec cargo test --locked -p onrush --test upgrade -- --nocapture \
         --test-threads 1 ${only:+"$only"}
       ;;
-    *) die "usage: ./x chaos [seeds | nodes | workers | routes | compose | service | certificates | upgrade]; see ./x help" ;;
+    *) die "usage: ./x chaos [seeds | nodes | workers | routes | compose | kubernetes | service | certificates
+  | upgrade]; see ./x help" ;;
   esac
 }
 
