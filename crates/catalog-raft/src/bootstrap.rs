@@ -68,7 +68,7 @@ struct Bootstrap<'a> {
 
 impl Bootstrap<'_> {
     /// Checks the identity on disk against the seeds. They only help a member to find others, so a seed that now
-    /// belongs to another cluster is ignored.
+    /// belongs to another cluster is ignored, unless that has replaced this one: both would accept writes.
     async fn check_identity(&self, identity: NodeIdentity) -> Result<NodeIdentity, BootstrapError> {
         let name = &self.options.registration.name;
         if identity.name != *name {
@@ -76,6 +76,9 @@ impl Bootstrap<'_> {
         }
         for (seed, answer) in self.options.seeds.iter().zip(self.ask_seeds().await) {
             match answer {
+                SeedAnswer::Member { cluster: other, replaces: Some(own), .. } if own == identity.cluster => {
+                    return Err(BootstrapError::Replaced { own, other, seed: seed.clone() });
+                }
                 SeedAnswer::Member { cluster: other, .. } if other != identity.cluster => {
                     warn!(seed, own = %identity.cluster, %other, "seed belongs to another cluster and is ignored");
                 }
@@ -147,7 +150,7 @@ impl Bootstrap<'_> {
         let registration = &self.options.registration;
         let formation = Some(ClusterFormation { request: RequestId::new(), voters: self.options.voters });
         let name = registration.name.clone();
-        let identity = NodeIdentity { cluster: ClusterId::new(), node: NodeId(1), name, formation };
+        let identity = NodeIdentity { cluster: ClusterId::new(), node: NodeId(1), name, formation, replaces: None };
         if let Some(trust) = &self.options.trust {
             trust.form_cluster(identity.cluster, identity.node, &registration.peer, SystemClock.now_ms())?;
         }

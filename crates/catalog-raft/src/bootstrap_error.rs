@@ -41,6 +41,19 @@ pub enum BootstrapError {
         /// The seed.
         seed: String,
     },
+    /// A seed was recovered or restored from this node's cluster.
+    #[error(
+        "seed {seed} has replaced this node's cluster {own} by {other}, in a recovery or a restore. Start the node \
+         with an empty data directory to join that, or without this seed to continue the old cluster"
+    )]
+    Replaced {
+        /// The cluster in the data directory.
+        own: ClusterId,
+        /// The seed's cluster.
+        other: ClusterId,
+        /// The seed.
+        seed: String,
+    },
     /// Another process has this node's identity.
     #[error(
         "another process runs as node {node} already, at {seed}: this data directory is a copy of that node's. Start \

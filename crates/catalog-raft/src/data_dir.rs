@@ -52,6 +52,9 @@ pub struct NodeIdentity {
     /// Set on the node that has formed the cluster.
     #[serde(rename = "founding")]
     pub formation: Option<ClusterFormation>,
+    /// The cluster from whose data this node has made its own, by a recovery or a restore.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replaces: Option<ClusterId>,
 }
 
 /// What a node needs to form its cluster, however often it is interrupted.

@@ -45,6 +45,7 @@ struct KnownIdentity {
     cluster: Option<ClusterId>,
     node: NodeId,
     name: String,
+    replaces: Option<ClusterId>,
 }
 
 impl JoinContext {
@@ -119,7 +120,8 @@ impl JoinContext {
 
     pub(crate) fn set_identity(&self, identity: &NodeIdentity) {
         let name = identity.name.to_string();
-        *self.identity.lock() = KnownIdentity { cluster: Some(identity.cluster), node: identity.node, name };
+        *self.identity.lock() =
+            KnownIdentity { cluster: Some(identity.cluster), node: identity.node, name, replaces: identity.replaces };
     }
 
     /// This node has asked to join this cluster, so it must not be counted as a new node for the formation of another
@@ -176,6 +178,7 @@ impl Join for JoinService {
             node: identity.node.0,
             name: identity.name,
             time: self.context.time_reporter.get().map(|report| report()),
+            replaced_cluster: identity.replaces.map(write_cluster).unwrap_or_default(),
             sender_removed: self.context.was_removed(NodeId(request.get_ref().node)),
         }))
     }

@@ -75,7 +75,7 @@ impl DataDir {
     /// [`RecoveryError`].
     pub fn recover(&self, config: &StorageConfig, mut catalog: Catalog) -> Result<RecoveredNode, RecoveryError> {
         let old = self.identity()?.ok_or_else(|| RecoveryError::NoNode(self.path().to_owned()))?;
-        let identity = NodeIdentity { cluster: ClusterId::new(), formation: None, ..old };
+        let identity = NodeIdentity { cluster: ClusterId::new(), formation: None, replaces: Some(old.cluster), ..old };
         let record = catalog.nodes.get(&identity.node).map(|record| NodeRecord::clone(record));
         let record = record.unwrap_or_else(|| new_record(identity.node, &identity.name));
         catalog.reset_cluster(identity.cluster, NodeRecord { cordoned: false, ..record });
@@ -118,14 +118,12 @@ impl DataDir {
         if let Some(identity) = self.identity()? {
             return Err(RecoveryError::NotEmpty { path: self.path().to_owned(), cluster: identity.cluster });
         }
-        if backup.cluster.is_none() {
-            return Err(RecoveryError::EmptyBackup);
-        }
+        let old = backup.cluster.as_ref().ok_or(RecoveryError::EmptyBackup)?.id;
         let cluster = ClusterId::new();
         let node = backup.last_node.next();
         backup.tokens.clear();
         backup.reset_cluster(cluster, new_record(node, &name));
-        Ok((NodeIdentity { cluster, node, name, formation: None }, backup))
+        Ok((NodeIdentity { cluster, node, name, formation: None, replaces: Some(old) }, backup))
     }
 
     /// Replaces the catalog on disk and makes this node its only voter.
@@ -167,7 +165,8 @@ mod tests {
         let home = tempfile::tempdir().unwrap();
         let dir = DataDir::open(home.path()).unwrap();
         let name = "a".parse().unwrap();
-        let identity = NodeIdentity { cluster: ClusterId::new(), node: NodeId(1), name, formation: None };
+        let identity =
+            NodeIdentity { cluster: ClusterId::new(), node: NodeId(1), name, formation: None, replaces: None };
         dir.write_identity(&identity).unwrap();
         let config = StorageConfig::default();
         let mut storage: CatalogStorage = storage::open(&dir.raft_dir(NodeId(1)).unwrap(), &config).unwrap();

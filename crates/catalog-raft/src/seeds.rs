@@ -20,6 +20,8 @@ pub(crate) enum SeedAnswer {
     Member {
         cluster: ClusterId,
         node: NodeId,
+        /// The cluster from which the seed's was recovered or restored.
+        replaces: Option<ClusterId>,
     },
     Unreachable {
         why: String,
@@ -88,7 +90,7 @@ fn find_cluster(seeds: &[String], answers: &[SeedAnswer]) -> Result<Option<Known
     let mut clusters = BTreeMap::new();
     let mut members = Vec::new();
     for (position, (seed, answer)) in seeds.iter().zip(answers).enumerate() {
-        let SeedAnswer::Member { cluster, node } = answer else { continue };
+        let SeedAnswer::Member { cluster, node, .. } = answer else { continue };
         clusters.entry(*cluster).or_insert(seed);
         if node.0 != 0 {
             members.push(position);
@@ -162,10 +164,10 @@ mod tests {
     #[test]
     fn a_known_cluster_is_joined_although_seeds_are_missing() {
         let cluster = ClusterId::new();
-        let member = SeedAnswer::Member { cluster, node: NodeId(2) };
+        let member = SeedAnswer::Member { cluster, node: NodeId(2), replaces: None };
         let decision = decide(&seeds(), &[SeedAnswer::ThisProcess, unreachable(), member.clone()]).unwrap();
         assert_eq!(decision, JoinDecision::Join { cluster, seeds: vec![2] });
-        let joining = SeedAnswer::Member { cluster, node: NodeId(0) };
+        let joining = SeedAnswer::Member { cluster, node: NodeId(0), replaces: None };
         let answers = [SeedAnswer::ThisProcess, UNCLUSTERED, joining.clone()];
         assert!(wait_reason(&answers).contains(&cluster.to_string()));
         let decision = decide(&seeds(), &[joining, member, unreachable()]).unwrap();
@@ -174,7 +176,8 @@ mod tests {
 
     #[test]
     fn the_error_for_two_clusters_names_a_seed_of_each() {
-        let [first, second] = [1, 2].map(|node| SeedAnswer::Member { cluster: ClusterId::new(), node: NodeId(node) });
+        let [first, second] =
+            [1, 2].map(|node| SeedAnswer::Member { cluster: ClusterId::new(), node: NodeId(node), replaces: None });
         let error = decide(&seeds(), &[SeedAnswer::ThisProcess, first, second]).unwrap_err().to_string();
         assert!(error.contains("b:1") && error.contains("c:1"), "{error}");
     }

@@ -142,6 +142,6 @@ impl Bootstrap<'_> {
             };
             trust.install_identity(join.cluster, node, &issued)?;
         }
-        Ok(Ok(NodeIdentity { cluster: join.cluster, node, name: join.name.clone(), formation: None }))
+        Ok(Ok(NodeIdentity { cluster: join.cluster, node, name: join.name.clone(), formation: None, replaces: None }))
     }
 }

@@ -62,7 +62,10 @@ impl Bootstrap<'_> {
             return self.check_unique_address(seed).await;
         }
         match read_cluster("HelloReply", &reply.cluster) {
-            Ok(Some(cluster)) => SeedAnswer::Member { cluster, node: NodeId(reply.node) },
+            Ok(Some(cluster)) => {
+                let replaces = read_cluster("HelloReply", &reply.replaced_cluster).unwrap_or_default();
+                SeedAnswer::Member { cluster, node: NodeId(reply.node), replaces }
+            }
             Ok(None) => SeedAnswer::Unclustered { has_same_seeds: self.context.has_same_seeds(&reply.seeds_hash) },
             Err(error) => SeedAnswer::Unreachable { why: error.to_string() },
         }

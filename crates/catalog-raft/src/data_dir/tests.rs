@@ -1,7 +1,13 @@
 use super::*;
 
 fn identity() -> NodeIdentity {
-    NodeIdentity { cluster: ClusterId::new(), node: NodeId(3), name: "c".parse().unwrap(), formation: None }
+    NodeIdentity {
+        cluster: ClusterId::new(),
+        node: NodeId(3),
+        name: "c".parse().unwrap(),
+        formation: None,
+        replaces: None,
+    }
 }
 
 #[test]
