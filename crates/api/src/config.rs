@@ -54,7 +54,7 @@ pub struct Config {
     /// asked to repeat it, which the command line does.
     #[serde(with = "humantime_serde")]
     pub remove_timeout: Duration,
-    /// Time to fetch, check and compile an artifact.
+    /// Time to fetch the code of a deploy from other nodes, or an image from its registry.
     #[serde(with = "humantime_serde")]
     pub prepare_timeout: Duration,
     /// Time to copy an artifact to a majority of the voters, for each 64 MiB of it.

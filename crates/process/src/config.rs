@@ -31,7 +31,7 @@ pub struct Config {
     /// [node's memory](docs/reference/settings.md#memory-of-the-node) is available.
     pub free_memory_percent: u8,
     /// Time for a process to ask for its first call, or for its server to listen, not counting waits for a core.
-    /// Including them, it has ten times as long.
+    /// A process that computes for all of this time has ten times as long, including those waits.
     #[serde(with = "humantime_serde")]
     pub init_timeout: Duration,
     /// Backoff after a failed start, which doubles with each further failure.

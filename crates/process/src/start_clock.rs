@@ -6,7 +6,8 @@ use tokio::time::Instant;
 
 use crate::process_tree::ThreadTimes;
 
-/// However long a process waits for a core, its start takes at most this many times the timeout.
+/// A start that has computed for the whole timeout takes at most this many times as long, because a process with many
+/// threads causes its own waits for a core.
 const MAX_STRETCH: u32 = 10;
 
 /// What the start of a process took.
@@ -27,7 +28,11 @@ impl StartCost {
 
     /// How much longer the start may take.
     pub(crate) fn time_left(self, timeout: Duration) -> Duration {
-        timeout.saturating_sub(self.own_time()).min(timeout.saturating_mul(MAX_STRETCH).saturating_sub(self.elapsed))
+        let left = timeout.saturating_sub(self.own_time());
+        if self.computing < timeout {
+            return left;
+        }
+        left.min(timeout.saturating_mul(MAX_STRETCH).saturating_sub(self.elapsed))
     }
 }
 
@@ -81,8 +86,9 @@ mod tests {
     }
 
     #[test]
-    fn a_start_that_never_gets_a_core_ends_too() {
-        let cost = StartCost { elapsed: 100 * SECOND, computing: Duration::ZERO, run_delay: 100 * SECOND };
-        assert_eq!(cost.time_left(10 * SECOND), Duration::ZERO);
+    fn a_start_that_waits_for_a_core_ends_only_if_it_also_computes_much() {
+        let starved = StartCost { elapsed: 600 * SECOND, computing: SECOND, run_delay: 599 * SECOND };
+        assert_eq!(starved.time_left(10 * SECOND), 9 * SECOND);
+        assert_eq!(StartCost { computing: 10 * SECOND, ..starved }.time_left(10 * SECOND), Duration::ZERO);
     }
 }

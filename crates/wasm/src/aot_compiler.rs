@@ -14,7 +14,6 @@ use tokio::{
     fs,
     sync::{Mutex, OwnedSemaphorePermit, Semaphore, SemaphorePermit, oneshot},
     task::spawn_blocking,
-    time::timeout,
 };
 use tracing::{debug, warn};
 use wasmtime::{Engine, Module};
@@ -23,7 +22,7 @@ use crate::{
     CompilerProcess, Config,
     background::{COMPILER_NICENESS, lower_priority, run_in_background},
     code_cache::{CodeCache, LoadedCode, remove_if_exists},
-    compile_process::{compile_in_child, compile_to_file, time_limit_error},
+    compile_process::{compile_in_child, compile_to_file},
     engines::{Engines, InterruptMethod, World},
     inspect,
 };
@@ -271,15 +270,11 @@ impl AotCompiler {
                 inspect::read_artifact(&source, max_bytes).and_then(|bytes| compile_to_file(&engine, &bytes, &target));
             // Held until the work ends, even if its caller has given up: the thread cannot be stopped.
             let _permit = permit;
-            result_sender.send(compiled).unwrap_or_else(|_| debug!("compiled after the time limit"));
+            result_sender.send(compiled).unwrap_or_else(|_| debug!("compiled after the caller gave up"));
         };
         let thread = thread::Builder::new().name("wasm-compile".to_owned()).spawn(work);
         thread.map_err(|error| PrepareError::Failed(format!("cannot start the compiler thread: {error}")))?;
-        match timeout(self.config.compile_time, result).await {
-            Ok(Ok(compiled)) => compiled,
-            Ok(Err(_)) => Err(PrepareError::Failed("the compiler panicked".to_owned())),
-            Err(_) => Err(time_limit_error(&self.config)),
-        }
+        result.await.map_err(|_| PrepareError::Failed("the compiler panicked".to_owned()))?
     }
 }
 

@@ -15,7 +15,7 @@ use crate::engines::GUEST_THREAD_STACK;
 /// The default niceness of guests. Work inside the node goes no lower, because it takes locks that calls need.
 const PREPARATION_NICENESS: i32 = 10;
 
-/// Beside guests that never pause, the compiler still gets a quarter of each core, so that a deploy ends in time.
+/// Beside guests that never pause, the compiler still gets a quarter of each core, so that a deploy proceeds.
 pub(crate) const COMPILER_NICENESS: i32 = 15;
 
 /// Lowers the priority of this thread, and so of the threads that it starts.

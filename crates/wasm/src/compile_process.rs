@@ -15,7 +15,7 @@ use std::{
 
 use onrush_runtime::PrepareError;
 use rustix::process::{Resource, Rlimit, setrlimit};
-use tokio::{io::AsyncReadExt, process::Command, time::timeout};
+use tokio::{io::AsyncReadExt, process::Command};
 use tracing::warn;
 use wasmtime::Engine;
 
@@ -23,6 +23,7 @@ use crate::{
     Config,
     background::{COMPILER_NICENESS, lower_priority},
     code_cache,
+    compile_clock::wait_until_used,
     engines::{InterruptMethod, World, compiler_engine},
     inspect,
 };
@@ -56,6 +57,7 @@ pub(crate) async fn compile_in_child(
         .kill_on_drop(true)
         .spawn()
         .map_err(|error| failed(format!("cannot start the compiler {}: {error}", program.display())))?;
+    let process = child.id().unwrap_or_default();
     let mut stderr = child.stderr.take().map(|stderr| stderr.take(8 << 10));
     let mut text = String::new();
     let wait = async {
@@ -64,7 +66,11 @@ pub(crate) async fn compile_in_child(
         }
         child.wait().await
     };
-    let Ok(ended) = timeout(config.compile_time, wait).await else {
+    let ended = tokio::select! {
+        ended = wait => Some(ended),
+        () = wait_until_used(process, config.compile_time) => None,
+    };
+    let Some(ended) = ended else {
         child.kill().await.unwrap_or_else(|error| warn!(%error, "cannot kill the compiler"));
         return Err(time_limit_error(config));
     };
@@ -91,8 +97,11 @@ fn cpu_seconds(compile_time: Duration, cores: usize) -> u64 {
     compile_time.as_secs().saturating_add(1).saturating_mul(cores)
 }
 
-pub(crate) fn time_limit_error(config: &Config) -> PrepareError {
-    failed(format!("compiling took longer than {:?} ([tune.wasm] compile-time)", config.compile_time))
+fn time_limit_error(config: &Config) -> PrepareError {
+    failed(format!(
+        "compiling took longer than {:?}, not counting waits for a core ([tune.wasm] compile-time)",
+        config.compile_time
+    ))
 }
 
 /// The main function of the child process, with the arguments `IN OUT [BYTES OF MEMORY] [SECONDS OF CPU TIME] [bare]`.

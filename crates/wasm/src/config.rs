@@ -109,7 +109,7 @@ pub struct Config {
     /// Maximum size of a component; beyond it, the deploy is refused.
     #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub component_bytes: u64,
-    /// Maximum time to compile a component; beyond it, the deploy is refused.
+    /// Maximum time to compile a component, not counting waits for a core; beyond it, the deploy is refused.
     #[serde(with = "humantime_serde")]
     pub compile_time: Duration,
     /// Maximum processor time of the top level of a JavaScript function; beyond it, the deploy is refused.
@@ -137,7 +137,7 @@ pub struct Config {
 /// The process that compiles components.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub enum CompilerProcess {
-    /// This process, on a thread with low priority that cannot be stopped. For tests, and for trusted components.
+    /// This process, on a thread with low priority and without a time limit. For tests, and for trusted components.
     #[default]
     InProcess,
     /// A child process with low priority, killed when it takes too long: `PROGRAM compile-component IN OUT`. See

@@ -7,6 +7,7 @@ mod background; // the priorities at which new code is prepared
 mod call_driver; // one call from outside of its guest: deadline, head and body
 mod cgi; // programs that read standard input and write their reply to standard output
 mod code_cache; // compiled code on disk; unsafe
+mod compile_clock; // a compiler's time, without its waits for a core
 mod compile_process; // the compiler in a child process
 mod config;
 mod dirty_scan; // whether the kernel finds all dirty pages; unsafe

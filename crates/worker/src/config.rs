@@ -71,9 +71,9 @@ pub struct Config {
     pub prepared_versions: usize,
     /// Number of most recently deployed functions that are prepared before their first call.
     pub prefetch: usize,
-    /// Versions that are prepared concurrently.
+    /// Versions of each runtime that are prepared concurrently.
     pub prepare_parallel: usize,
-    /// Time limit for preparing one version, including the download of its artifact.
+    /// Time limit for downloading the artifacts of one version.
     #[serde(with = "humantime_serde")]
     pub prepare_timeout: Duration,
     /// Backoff after a version could not be prepared; doubles with each failure.

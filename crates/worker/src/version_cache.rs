@@ -50,8 +50,9 @@ pub(crate) struct VersionCache {
     pub(crate) config: Config,
     resources: PrepareResources,
     table: RwLock<VersionTable>,
-    /// Limits how many versions are prepared at the same time.
-    parallel: Semaphore,
+    /// For each of the runtimes, limits how many versions are prepared at the same time. Separate limits, because
+    /// scripts that wait for their engine would hold up programs.
+    parallel: Vec<Semaphore>,
     tasks: TaskTracker,
     stop: CancellationToken,
     /// Uses of all versions so far: orders versions by their last use, and shows whether the node is idle.
@@ -65,7 +66,7 @@ impl VersionCache {
     pub(crate) fn new(config: Config, resources: PrepareResources) -> Arc<Self> {
         let initial_revision = resources.secrets.catalog.borrow().revision;
         Arc::new(Self {
-            parallel: Semaphore::new(config.prepare_parallel.max(1)),
+            parallel: resources.runtimes.iter().map(|_| Semaphore::new(config.prepare_parallel.max(1))).collect(),
             config,
             resources,
             table: RwLock::default(),

@@ -256,7 +256,7 @@ impl Api {
                     self.add_base_image(&mut deploy, &progress).await?;
                 }
                 if catalog.functions.get(&deploy.name).is_none_or(|known| known.latest.spec != deploy.spec) {
-                    self.prepare_in_time(&deploy, &progress).await?;
+                    self.prepare(&deploy, &progress).await?;
                 }
                 self.secure_code(&deploy.spec, &progress).await
             };

@@ -19,7 +19,7 @@ use onrush_types::{
     Code, FunctionName, FunctionSpec, InvocationId, IsolationLayer, Label, LogStream, RequestId, Revision, RuntimeKind,
     VersionNumber,
 };
-use tokio::sync::mpsc;
+use tokio::{sync::mpsc, time::timeout};
 
 use crate::{
     Api, ApiError, Operation,
@@ -130,7 +130,7 @@ impl Api {
             self.catalog(true).await?;
             self.preview_commit(&deploy)?;
             self.add_base_image(&mut deploy, &progress).await?;
-            self.prepare_in_time(&deploy, &progress).await?;
+            self.prepare(&deploy, &progress).await?;
             self.secure_code(&deploy.spec, &progress).await?;
         }
         progress.report("committing", "");
@@ -164,11 +164,6 @@ impl Api {
         }
     }
 
-    pub(super) async fn prepare_in_time(&self, deploy: &DeployRequest, progress: &Progress) -> Result<(), ApiError> {
-        let preparing = self.prepare(deploy, progress);
-        tokio::time::timeout(self.config.prepare_timeout, preparing).await.map_err(|_| self.took_too_long())?
-    }
-
     /// Copies all artifacts of a version to a majority of the voters.
     pub(super) async fn secure_code(&self, spec: &FunctionSpec, progress: &Progress) -> Result<(), ApiError> {
         progress.report("copying", "to a majority of the voters");
@@ -200,12 +195,17 @@ impl Api {
         Ok(())
     }
 
-    /// Inspects and compiles the artifact on this node, so that code that can never run is refused.
-    async fn prepare(&self, deploy: &DeployRequest, progress: &Progress) -> Result<(), ApiError> {
+    /// Inspects and compiles the artifact on this node, so that code that can never run is refused. Only the download
+    /// has a time limit here: the rest waits for a core on a busy node, and the runtimes bound it.
+    pub(super) async fn prepare(&self, deploy: &DeployRequest, progress: &Progress) -> Result<(), ApiError> {
         let runtime = self.runtime(deploy.spec.runtime)?;
         progress.report("inspecting", format!("sha256 {}", deploy.spec.artifact.digest.short()));
-        let path = self.parts.artifacts.open(deploy.spec.artifact).await?;
-        let files = open_further_artifacts(&*self.parts.artifacts, &deploy.spec).await?;
+        let download = async {
+            let path = self.parts.artifacts.open(deploy.spec.artifact).await?;
+            Ok::<_, ApiError>((path, open_further_artifacts(&*self.parts.artifacts, &deploy.spec).await?))
+        };
+        let (path, files) =
+            timeout(self.config.prepare_timeout, download).await.map_err(|_| self.took_too_long())??;
         // A program is checked while it is unpacked.
         let is_wasm = deploy.spec.runtime == RuntimeKind::Wasm;
         let world = if is_wasm { runtime.inspect(path.clone()).await?.world } else { String::new() };
@@ -304,7 +304,8 @@ impl Api {
     }
 
     fn took_too_long(&self) -> ApiError {
-        let why = format!("checking and compiling took longer than {:?}", self.config.prepare_timeout);
+        let limit = self.config.prepare_timeout;
+        let why = format!("fetching the code took longer than {limit:?} ([tune.api] prepare-timeout); try again");
         ApiError::new(Code::DeadlineExceeded, why)
     }
 }

@@ -75,10 +75,12 @@ async fn a_child_process_compiles_and_the_code_is_cached() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_compiler_process_is_killed_when_it_takes_too_long() {
-    let config = Config { compile_time: Duration::from_millis(200), ..Config::default() };
-    let (fixture, _folder) = child_fixture(|folder| write_compiler(folder, "exec sleep 600"), config);
-    let error = fixture.try_prepare(fixture.artifact("hello", |_| {})).await.err().unwrap();
-    assert!(matches!(&error, PrepareError::Failed(text) if text.contains("longer than 200ms")), "{error}");
+    for script in ["exec sleep 600", "while :; do :; done"] {
+        let config = Config { compile_time: Duration::from_millis(200), ..Config::default() };
+        let (fixture, _folder) = child_fixture(|folder| write_compiler(folder, script), config);
+        let error = fixture.try_prepare(fixture.artifact("hello", |_| {})).await.err().unwrap();
+        assert!(matches!(&error, PrepareError::Failed(text) if text.contains("longer than 200ms")), "{error}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

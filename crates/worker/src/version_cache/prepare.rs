@@ -4,11 +4,11 @@
 use std::{panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
 use futures::FutureExt;
-use onrush_catalog::ArtifactError;
+use onrush_catalog::{ArtifactError, open_further_artifacts};
 use onrush_invoke::{InvokeError, Reached};
 use onrush_runtime::{Artifact, PrepareError, Prepared};
 use onrush_types::{Backoff, Code};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::{CachedVersion, VersionCache, cached_version::PrepareState};
 
@@ -67,51 +67,51 @@ impl VersionCache {
                     outcome = work => outcome.unwrap_or_else(|_| Err(unavailable("preparing the version panicked"))),
                     () = cache.stop.cancelled() => Err(unavailable("this node is stopping")),
                 };
+                cache.resources.metrics.prepare.record(now.elapsed());
                 cache.finish_preparation(&version, outcome);
             });
         }
     }
 
+    /// Only the download has a time limit here. The rest waits for a core on a busy node, and the runtimes bound it.
     async fn run_preparation(&self, version: &CachedVersion) -> Result<Arc<dyn Prepared>, InvokeError> {
         let definition = &version.definition;
         let kind = definition.spec.runtime;
-        let runtime = self.resources.runtimes.iter().find(|runtime| runtime.kind() == kind);
-        let Some(runtime) = runtime else {
+        let mut runtimes = self.resources.runtimes.iter().zip(&self.parallel);
+        let Some((runtime, parallel)) = runtimes.find(|(runtime, _)| runtime.kind() == kind) else {
             return Err(unavailable(format!("this node does not run {} functions", kind.name())));
         };
-        let work = async {
-            let path = self.resources.artifacts.open(definition.spec.artifact).await.map_err(artifact_error)?;
-            let files = onrush_catalog::open_further_artifacts(&*self.resources.artifacts, &definition.spec)
-                .await
-                .map_err(artifact_error)?;
-            // Acquired after the download, so that a slow peer does not keep other versions from being compiled.
-            let permit = self.parallel.acquire().await.map_err(|_| unavailable("this node is stopping"))?;
-            let secrets = self.resources.secrets.decrypt_for(definition).map_err(unavailable)?;
-            let artifact = Artifact {
-                function: definition.function.clone(),
-                version: definition.number,
-                path,
-                digest: definition.spec.artifact.digest,
-                files,
-                spec: Arc::new(definition.spec.clone()),
-                secrets,
-                log: self.resources.logs.guest_log(definition.function.clone(), definition.number),
-            };
-            let prepared = runtime.prepare(artifact).await.map_err(prepare_error)?;
-            drop(permit);
-            // While an earlier version serves the calls, none of them has to wait for the first instance.
-            if self.ready_before(version).is_some() {
-                prepared.start_one().await.map_err(prepare_error)?;
-            }
-            Ok(prepared)
+
+        let artifacts = &*self.resources.artifacts;
+        let download = async {
+            let path = artifacts.open(definition.spec.artifact).await?;
+            Ok::<_, ArtifactError>((path, open_further_artifacts(artifacts, &definition.spec).await?))
         };
-        let started_at = Instant::now();
-        let time_limit = self.config.prepare_timeout;
-        let outcome = tokio::time::timeout(time_limit, work).await;
-        self.resources.metrics.prepare.record(started_at.elapsed());
-        outcome.unwrap_or_else(|_| {
-            Err(unavailable(format!("preparing the version took longer than {time_limit:?} (`prepare-timeout`)")))
-        })
+        let limit = self.config.prepare_timeout;
+        let late = |_| unavailable(format!("the download took longer than {limit:?} ([tune.worker] prepare-timeout)"));
+        let (path, files) = timeout(limit, download).await.map_err(late)?.map_err(artifact_error)?;
+
+        // Acquired after the download, so that a slow peer does not keep other versions from being compiled.
+        let permit = parallel.acquire().await.map_err(|_| unavailable("this node is stopping"))?;
+        let secrets = self.resources.secrets.decrypt_for(definition).map_err(unavailable)?;
+        let artifact = Artifact {
+            function: definition.function.clone(),
+            version: definition.number,
+            path,
+            digest: definition.spec.artifact.digest,
+            files,
+            spec: Arc::new(definition.spec.clone()),
+            secrets,
+            log: self.resources.logs.guest_log(definition.function.clone(), definition.number),
+        };
+        let prepared = runtime.prepare(artifact).await.map_err(prepare_error)?;
+        drop(permit);
+
+        // While an earlier version serves the calls, none of them has to wait for the first instance.
+        if self.ready_before(version).is_some() {
+            prepared.start_one().await.map_err(prepare_error)?;
+        }
+        Ok(prepared)
     }
 
     fn finish_preparation(&self, version: &CachedVersion, outcome: Result<Arc<dyn Prepared>, InvokeError>) {

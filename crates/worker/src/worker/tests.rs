@@ -20,6 +20,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::*;
 
+mod busy_node;
 mod deploys;
 mod prefetch;
 
@@ -66,6 +67,10 @@ struct TestNode {
 }
 
 fn test_node(config: Config) -> TestNode {
+    test_node_with(config, None)
+}
+
+fn test_node_with(config: Config, other_runtime: Option<Arc<dyn Runtime>>) -> TestNode {
     let store = FakeStore::new();
     let runtime = FakeRuntime::new();
     let artifacts = Arc::new(TestArtifacts {
@@ -78,7 +83,7 @@ fn test_node(config: Config) -> TestNode {
         log_directory: None,
         node_name: "node-1".into(),
         me: NodeId(1),
-        runtimes: vec![Arc::clone(&runtime) as Arc<dyn Runtime>],
+        runtimes: other_runtime.into_iter().chain([Arc::clone(&runtime) as Arc<dyn Runtime>]).collect(),
         artifacts: Arc::clone(&artifacts) as Arc<dyn ArtifactStore>,
         vault: Vault::insecure(),
         catalog: store.watch(),
