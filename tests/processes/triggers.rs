@@ -236,6 +236,28 @@ async fn messages_of_a_broker_start_functions() {
     let events = results.wait_for("the call for a message with an invalid header", |events| events.len() >= 3).await;
     assert_eq!(events[2], serde_json::json!({ "order": 8 }));
     wait_for_trigger(&cluster, "active", "message 4 of stream ORDERS has invalid headers").await;
+
+    check_backlog_stays_in_broker(&cluster, &mut client, &results).await;
+}
+
+async fn check_backlog_stays_in_broker(cluster: &Cluster, client: &mut BufReader<TcpStream>, results: &Results) {
+    cluster.onrush(0, &["queue", "pause", "echo"]).await.success();
+    for _ in 0..700 {
+        ask_broker(client, "orders.new", "{}").await;
+    }
+    let is_divided = async || {
+        let metrics = cluster.http.get(format!("{}/metrics", cluster.members[0].api())).send().await.unwrap();
+        let metrics = metrics.text().await.unwrap();
+        let read = |name| metrics.lines().find_map(|line| line.strip_prefix(name)?.parse::<u32>().ok());
+        match read("onrush_calls_live ").zip(read("onrush_nats_pending_messages ")) {
+            Some((live @ 250..600, pending)) if live + pending == 700 => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
+    };
+    wait::until("a part of the messages to stay in the broker", TIMEOUT, is_divided).await;
+
+    cluster.onrush(0, &["queue", "resume", "echo"]).await.success();
+    results.wait_for("the calls for the backlog", |events| events.len() == 703).await;
 }
 
 /// Publishes a message, and waits for the answer of JetStream.

@@ -47,6 +47,7 @@ interface Stats {
   functions: FunctionStats[];
   functions_omitted: number;
   missing_nodes: string[];
+  wanted_workers: number;
   start_failures: { function: string; node: string; why: string }[];
 }
 

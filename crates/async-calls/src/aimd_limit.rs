@@ -32,6 +32,8 @@ pub(crate) struct AimdLimit {
     backoff: Duration,
     backoff_until: Option<Instant>,
     refused_at: Option<Instant>,
+    /// When the receiver itself last answered that it is overloaded.
+    throttled_at: Option<Instant>,
     /// The last start or probe.
     changed_at: Option<Instant>,
     /// Alternates with each start, so that new and delayed calls both make progress even at a limit of one.
@@ -47,6 +49,7 @@ impl Default for AimdLimit {
             backoff: INITIAL_BACKOFF,
             backoff_until: None,
             refused_at: None,
+            throttled_at: None,
             changed_at: None,
             turn: Turn::New,
         }
@@ -105,6 +108,17 @@ impl AimdLimit {
         } else if self.limit < 2 * self.peak {
             self.limit += 1;
         }
+    }
+
+    /// Records a refusal by the receiver itself, not by a worker.
+    pub(crate) fn record_throttling(&mut self, now: Instant) {
+        self.throttled_at = Some(now);
+        self.record_refusal(now);
+    }
+
+    /// Whether the receiver has recently asked for fewer calls.
+    pub(crate) fn is_throttled(&self, now: Instant) -> bool {
+        self.throttled_at.is_some_and(|at| now < at + CAUTION_TIME)
     }
 
     /// Records a refusal: halves the limit, and backs off.

@@ -28,8 +28,10 @@ pub struct Config {
     /// Maximum size of the body of a stored response. For a larger one, only the status and headers are kept, and a
     /// request for the result gets 413.
     pub max_reply: ByteSize,
-    /// Maximum number of running calls in the cluster; others wait.
-    pub running: usize,
+    /// Maximum number of running calls in the cluster; others wait. Default: 128 for each slot of the workers, from
+    /// 1,024 to 65,536.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub running: Option<usize>,
     /// Number of retries before a call becomes a dead letter, unless the function overrides it.
     pub retries: u32,
     /// Backoff before the first retry. It doubles with each retry.
@@ -81,7 +83,7 @@ impl Default for Config {
             waiting: 500_000,
             max_body: ByteSize::mib(6),
             max_reply: ByteSize::mib(6),
-            running: 1_024,
+            running: None,
             retries: 2,
             retry_pause: Duration::from_mins(1),
             longest_pause: Duration::from_hours(1),
@@ -111,7 +113,7 @@ impl Config {
                 "total-bytes: must be at most half of [tune.stores] storage.max-snapshot",
             ),
             (self.total_bytes >= ByteSize::mib(16), "total-bytes: must be at least 16MiB"),
-            (self.running > 0, "running: must be above 0"),
+            (self.running != Some(0), "running: must be above 0"),
             (self.waiting > 0, "waiting: must be above 0"),
             (!self.retry_pause.is_zero(), "retry-pause: must be above 0"),
             (
@@ -121,6 +123,11 @@ impl Config {
             (self.retry_pause <= self.longest_pause, "longest-pause: must not be below retry-pause"),
         ];
         rules.into_iter().filter(|(holds, _)| !holds).map(|(_, problem)| problem.to_owned()).collect()
+    }
+
+    /// How many calls may run in a cluster whose workers have this many slots.
+    pub(crate) fn max_running(&self, slots: usize) -> usize {
+        self.running.unwrap_or_else(|| slots.saturating_mul(128).clamp(1_024, 65_536))
     }
 
     /// The quota for new calls. The remaining space is reserved for finishing accepted calls.
@@ -186,6 +193,13 @@ mod tests {
         assert_eq!(config.problems(ByteSize::gib(1)), Vec::<String>::new());
         assert_eq!(toml::from_str::<Config>(&toml::to_string(&config).unwrap()).unwrap(), config);
         assert!(toml::from_str::<Config>("retry = 1").is_err());
+    }
+
+    #[test]
+    fn the_limit_of_running_calls_grows_with_the_workers_unless_it_is_configured() {
+        let limits = |config: Config| [0, 6, 60, 100_000].map(|slots| config.max_running(slots));
+        assert_eq!(limits(Config::default()), [1_024, 1_024, 7_680, 65_536]);
+        assert_eq!(limits(toml::from_str("running = 10").unwrap()), [10; 4]);
     }
 
     #[test]

@@ -6,6 +6,7 @@
 
 mod attempts; // this node's attempts
 mod commit; // writes the transitions of a round
+mod demand; // the backlogs that more workers would shorten
 mod failure_log; // lines for lost attempts and dead letters
 mod growth; // raises the concurrency limits of long calls
 mod limits; // rates and concurrency
@@ -92,6 +93,7 @@ struct DispatcherState {
     /// Attempts that run on behalf of other nodes.
     observed: BTreeMap<InvocationId, ObservedAttempt>,
     last_recovery: Option<Instant>,
+    last_survey: Option<Instant>,
     reminders: Reminders,
     clock_step_detector: ClockStepDetector,
     /// The last clock step.
@@ -207,6 +209,7 @@ impl Dispatcher {
 
             if store_state.is_none() && leading_at.is_some() {
                 metrics::set_gauges(QueueGauges::default());
+                self.queue.demand.set_backlogs(Vec::new());
                 state.missing.clear();
                 state.observed.clear();
             }
@@ -279,6 +282,7 @@ impl Dispatcher {
         let view = CallsView { state: store_state, store: &self.queue.store, now_ms };
         let changing = transitions.iter().map(|transition| transition.id).collect();
         transitions.extend(self.recover(view, state, &changing));
+        self.survey_backlogs(view, state);
         if self.may_start() {
             transitions.extend(self.start_due(view, state, &ended));
         }

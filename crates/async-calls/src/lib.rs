@@ -21,6 +21,7 @@ pub mod changes; // each change of a call as one batch (pure)
 mod clock_steps; // steps of the wall clock
 mod config;
 mod dead_letters;
+mod demand; // what waits for workers
 mod dispatcher; // runs calls that are due
 mod encoding; // the stored form
 mod ending; // the batch that ends a call
@@ -62,6 +63,7 @@ pub use self::{
     clock_steps::{CLOCK_TOLERANCE_MS, ClockStep, ClockStepDetector, corrected_end_ms, skipped_ms},
     config::Config,
     dead_letters::{LetterChange, LetterFilter, LetterPage},
+    demand::SourceBacklog,
     dispatcher::Dispatcher,
     encoding::Stored,
     ending::EndObserver,

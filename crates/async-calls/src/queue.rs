@@ -16,6 +16,7 @@ use crate::{
     CallbackClient, Config,
     batch_writer::BatchWriter,
     bodies::{BodyName, BodyStore, load_body},
+    demand::KnownDemand,
     encoding::Stored,
     ending::EndObserver,
     local_attempts::LocalAttempts,
@@ -65,6 +66,7 @@ pub struct CallQueue {
     pub(crate) writes_in_flight: WritesInFlight,
     pub(crate) attempts: LocalAttempts,
     pub(crate) health: HealthReports,
+    pub(crate) demand: KnownDemand,
 }
 
 impl CallQueue {
@@ -80,6 +82,7 @@ impl CallQueue {
             writes_in_flight: WritesInFlight::default(),
             attempts: LocalAttempts::new(),
             health: HealthReports::default(),
+            demand: KnownDemand::default(),
             store,
             config,
             parts,

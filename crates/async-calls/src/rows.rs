@@ -170,6 +170,15 @@ impl QueueName {
         Self { namespace: call.function.namespace.to_string(), receiver }
     }
 
+    pub(crate) fn of_function(function: &FunctionName) -> Self {
+        Self { namespace: function.namespace.to_string(), receiver: function.name.to_string() }
+    }
+
+    /// The prefix of the rows of calls without a key or a delay.
+    pub(crate) fn new_calls_prefix(&self) -> String {
+        format!("{}{IMMEDIATELY:012x}/", self.prefix())
+    }
+
     fn prefix(&self) -> String {
         format!("w/{}/{}/", self.namespace, self.receiver)
     }
@@ -328,6 +337,11 @@ impl<'a> CallsView<'a> {
         let prefix = queue.prefix();
         let first = key(format!("{prefix}{due_ms:012x}"));
         self.waiting_rows(&prefix, first).take_while(|row| row.flow.is_none())
+    }
+
+    /// The rows of a queue whose delay or backoff has not elapsed.
+    pub(crate) fn later_rows(self, queue: &QueueName) -> impl Iterator<Item = WaitingRow<'a>> + use<'a> {
+        self.rows_from(queue, self.now_ms.saturating_add(1))
     }
 
     fn waiting_rows(self, prefix: &str, first: Key) -> impl Iterator<Item = WaitingRow<'a>> + use<'a> {

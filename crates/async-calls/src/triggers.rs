@@ -2,6 +2,7 @@
 //! the catalog, and their state is in rows beside the calls.
 
 mod announced; // events that are stored before they happen
+mod backpressure; // leaves a backlog in its source
 #[cfg(test)]
 mod bench;
 mod clock_errors; // schedules under a clock that was wrong (pure)

@@ -2,6 +2,7 @@
 //!
 //! Knows: the broker, and when a message is acknowledged. Does not know: how a call is stored, which node leads.
 mod config;
+mod fetch; // only as fast as the function takes messages
 mod headers; // headers of messages as headers of requests
 mod metrics;
 mod source; // follows the streams

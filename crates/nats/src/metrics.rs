@@ -15,7 +15,7 @@ pub(crate) fn describe() {
     );
     describe_counter!(REDELIVERIES, "NATS messages that the broker had delivered before");
     describe_gauge!(CONSUMERS, "NATS triggers that this node follows; 0 except on the leader of the calls");
-    describe_gauge!(PENDING, "messages that waited in the broker for this node's triggers when each got its last one");
+    describe_gauge!(PENDING, "messages that wait in the broker for this node's triggers");
 }
 
 pub(crate) fn count_message(outcome: &'static str, is_redelivery: bool) {

@@ -28,8 +28,9 @@ use tracing::warn;
 
 use crate::{
     Config,
+    fetch::{PendingMessages, fetch_messages},
     headers::{MessageHeaders, convert_headers},
-    metrics::{self, ConsumerGauges},
+    metrics,
     unreadable::UnreadableMessages,
 };
 
@@ -85,7 +86,6 @@ impl NatsSource {
         let connects = count_connects(&client);
         let consumer = broker.create_consumer_on_stream(consumer, stream).await;
         let consumer = consumer.map_err(|error| format!("stream {stream}: {error}"))?;
-        let messages = consumer.messages().await.map_err(|error| format!("stream {stream}: {error}"))?;
         events.report_working();
 
         // A task of its own, which finishes the messages in progress when this future is dropped, as it is when the
@@ -94,15 +94,15 @@ impl NatsSource {
         let sink = events.clone();
         let stream = stream.to_owned();
         let concurrent = self.config.concurrent;
+        let pending = Arc::new(PendingMessages::new(events));
+        let messages = fetch_messages(consumer.clone(), events.clone(), Arc::clone(&pending));
         let task = tokio::spawn(async move {
-            let mut gauges = ConsumerGauges::new();
             let messages = messages.take_until(dropped).map_err(|error| format!("stream {stream}: {error}"));
-            let messages =
-                messages.inspect_ok(|message| gauges.set_pending(message.info().map_or(0, |info| info.pending)));
             messages.try_for_each_concurrent(concurrent, |message| accept(&sink, &stream, message)).await
         });
         tokio::select! {
             ended = task => ended.map_err(|error| error.to_string())?,
+            why = pending.follow(&consumer) => Err(why),
             never = report_connection(&client, events) => match never {},
             never = recover_after_reconnects(&broker, &consumer, events, connects) => match never {},
         }

@@ -4,8 +4,9 @@ use std::{collections::BTreeMap, time::Duration};
 
 use async_trait::async_trait;
 use futures::future::join_all;
+use onrush_catalog::serves;
 use onrush_proto::control::LocalNode as _;
-use onrush_stats::{DayHistory, NodeReport, ReportSource};
+use onrush_stats::{DayHistory, NodeReport, ReportSource, ServingWorker};
 use onrush_types::{Label, NodeId};
 use tokio::time::timeout;
 
@@ -26,6 +27,13 @@ impl ReportSource for ClusterControl {
         let mut reports: BTreeMap<_, _> = join_all(reports).await.into_iter().flatten().collect();
         reports.insert(self.me, self.local.report());
         reports
+    }
+
+    fn serving_workers(&self) -> BTreeMap<NodeId, ServingWorker> {
+        let view = self.view.borrow().clone();
+        let catalog = self.local.catalog.borrow().clone();
+        let workers = view.nodes.values().filter(|node| serves(node, &catalog));
+        workers.map(|node| (node.id, ServingWorker { slots: node.slots, is_ephemeral: node.roles.ephemeral })).collect()
     }
 
     async fn collect_days(&self) -> BTreeMap<NodeId, DayHistory> {

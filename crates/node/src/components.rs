@@ -36,6 +36,7 @@ use crate::{
     peer_services::serve_peers,
     running_node::RunningNode,
     runtimes::{probe_confinement, start_runtimes},
+    scaling_signal::export_wanted_workers,
     state_backup::StateBackup,
     stores::build_store_context,
     supervisor::{Stage, Supervisor},
@@ -126,6 +127,10 @@ fn start_operator_tasks(node: &RunningNode, context: &NodeContext, supervisor: &
     start_monitoring(node, context, supervisor);
     let health_metrics = Arc::clone(&control.health).export_metrics(supervisor.stop_of(Stage::Work));
     supervisor.spawn(Stage::Work, "health metrics", health_metrics);
+    if node.base.settings.roles.control {
+        let signal = export_wanted_workers(control.clone(), supervisor.stop_of(Stage::Work));
+        supervisor.spawn(Stage::Work, "signal for autoscalers", signal);
+    }
     start_time_records(&node.base, node.consensus.clone(), supervisor);
     if let Some(renewer) = context.build_certificate_renewer(&node.base) {
         supervisor.spawn(Stage::Work, "certificate renewal", renewer.run(supervisor.stop_of(Stage::Work)));

@@ -50,6 +50,7 @@ mod process_metrics; // processor, memory and open files
 pub mod recovery;
 mod running_node; // serves, and stops in order
 mod runtimes;
+mod scaling_signal; // the gauge for autoscalers
 pub mod settings;
 mod state_backup; // the files of a backup
 mod stop_handover; // votes and last copies move before a stop

@@ -98,7 +98,15 @@ impl LocalNode for LocalControl {
         let (_, executed) = self.worker.stats().activity(now_ms);
         let load = self.worker.load();
         let load = f64::from(load.busy) / f64::from(load.slots.max(1));
-        NodeReport { functions, other, executed, load, start_failures: self.worker.start_failures() }
+        NodeReport {
+            functions,
+            other,
+            executed,
+            load,
+            start_failures: self.worker.start_failures(),
+            worker: Some(self.worker.recent_load()),
+            backlogs: self.queue.backlogs(),
+        }
     }
 
     fn report_day(&self) -> DayHistory {

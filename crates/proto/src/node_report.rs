@@ -1,6 +1,9 @@
 //! Reports of nodes about their recent calls and their replicas.
 
-use onrush_stats::{CallActivity, Durations, FunctionActivity, NodeReport, StartFailure};
+use onrush_stats::{
+    CallActivity, CallCost, Durations, FunctionActivity, FunctionBacklog, FunctionLoad, NodeReport, StartFailure,
+    WorkerLoad,
+};
 use onrush_types::{MemberReport, NodeId, ReplicaReport, VersionNumber};
 
 use crate::{
@@ -23,6 +26,8 @@ pub(crate) fn encode_report(report: NodeReport) -> wire::NodeReport {
         functions: report.functions.into_iter().map(encode_function).collect(),
         other: Some(encode_activity(&report.other)),
         executed: Some(encode_activity(&report.executed)),
+        worker: report.worker.map(encode_worker_load),
+        backlogs: report.backlogs.into_iter().map(encode_backlog).collect(),
         load: report.load,
     }
 }
@@ -42,6 +47,8 @@ pub(crate) fn decode_report(report: wire::NodeReport) -> NodeReport {
         functions: report.functions.into_iter().filter_map(decode_function).collect(),
         other: decode_activity(report.other),
         executed: decode_activity(report.executed),
+        worker: report.worker.map(decode_worker_load),
+        backlogs: report.backlogs.into_iter().filter_map(decode_backlog).collect(),
         load: report.load,
     }
 }
@@ -87,6 +94,48 @@ pub(crate) fn decode_member_report(report: wire::MemberReport) -> MemberReport {
     }
 }
 
+fn encode_worker_load(worker: WorkerLoad) -> wire::WorkerLoad {
+    let encode_cost = |CallCost { compute_seconds, run_seconds }| wire::CallCost { compute_seconds, run_seconds };
+    let functions = worker.functions.into_iter().map(|load| wire::FunctionLoad {
+        name: Some(encode_name(&load.name)),
+        computing: load.computing,
+        running: load.running,
+        cost: load.cost.map(encode_cost),
+        permit_share: load.permit_share,
+        concurrency: load.concurrency,
+        stalled: load.is_stalled,
+        has_refusals: load.has_refusals,
+    });
+    wire::WorkerLoad { slots: worker.slots, permits: worker.permits, functions: functions.collect() }
+}
+
+fn decode_worker_load(worker: wire::WorkerLoad) -> WorkerLoad {
+    let decode_cost = |wire::CallCost { compute_seconds, run_seconds }| CallCost { compute_seconds, run_seconds };
+    let functions = worker.functions.into_iter().filter_map(|load| {
+        Some(FunctionLoad {
+            name: decode_name(load.name).ok()?,
+            computing: load.computing,
+            running: load.running,
+            cost: load.cost.map(decode_cost),
+            permit_share: load.permit_share,
+            concurrency: load.concurrency,
+            is_stalled: load.stalled,
+            has_refusals: load.has_refusals,
+        })
+    });
+    WorkerLoad { slots: worker.slots, permits: worker.permits, functions: functions.collect() }
+}
+
+fn encode_backlog(backlog: FunctionBacklog) -> wire::FunctionBacklog {
+    let FunctionBacklog { name, due, running, max_per_s, max_running } = backlog;
+    wire::FunctionBacklog { name: Some(encode_name(&name)), due, running, max_per_s, max_running }
+}
+
+fn decode_backlog(backlog: wire::FunctionBacklog) -> Option<FunctionBacklog> {
+    let wire::FunctionBacklog { name, due, running, max_per_s, max_running } = backlog;
+    Some(FunctionBacklog { name: decode_name(name).ok()?, due, running, max_per_s, max_running })
+}
+
 fn encode_activity(activity: &CallActivity) -> wire::CallActivity {
     // Buckets at the end are often empty.
     let buckets = activity.durations.buckets();
@@ -95,6 +144,7 @@ fn encode_activity(activity: &CallActivity) -> wire::CallActivity {
         calls_per_s: activity.calls_per_s,
         errors_per_s: activity.errors_per_s,
         refusals_per_s: activity.refusals_per_s,
+        unserved_per_s: activity.unserved_per_s,
         calls: activity.calls,
         failures: activity.failures,
         durations: buckets.iter().take(used).copied().collect(),
@@ -112,6 +162,7 @@ fn decode_activity(activity: Option<wire::CallActivity>) -> CallActivity {
         calls_per_s: activity.calls_per_s,
         errors_per_s: activity.errors_per_s,
         refusals_per_s: activity.refusals_per_s,
+        unserved_per_s: activity.unserved_per_s,
         calls: activity.calls,
         failures: activity.failures,
         durations,
@@ -134,6 +185,7 @@ mod tests {
             calls_per_s: 1.5,
             errors_per_s: 0.5,
             refusals_per_s: 0.25,
+            unserved_per_s: 0.125,
             calls: 7,
             failures: 2,
             durations,
@@ -141,7 +193,21 @@ mod tests {
         };
         let name = FunctionName::new("shop".parse().unwrap(), "cart".parse().unwrap());
         let failure = StartFailure { function: name.clone(), version: VersionNumber(2), why: "exit status: 1".into() };
+        let load = FunctionLoad {
+            name: name.clone(),
+            computing: 1.5,
+            running: 20.0,
+            cost: Some(CallCost { compute_seconds: 0.1, run_seconds: 2.0 }),
+            permit_share: 0.75,
+            concurrency: Some(0),
+            is_stalled: true,
+            has_refusals: true,
+        };
+        let backlog =
+            FunctionBacklog { name: name.clone(), due: 9, running: 2, max_per_s: Some(0.5), max_running: Some(3) };
         let report = NodeReport {
+            worker: Some(WorkerLoad { slots: 2, permits: 256, functions: vec![load] }),
+            backlogs: vec![backlog],
             start_failures: vec![failure],
             functions: vec![FunctionActivity { name, activity: activity.clone() }],
             other: CallActivity::default(),

@@ -7,7 +7,7 @@ use std::{
 
 use onrush_types::FunctionName;
 
-use crate::{CallActivity, Durations, FunctionActivity, sharded_counter::CountedCalls, tally::Tally};
+use crate::{CallActivity, DEMAND_SECONDS, Durations, FunctionActivity, sharded_counter::CountedCalls, tally::Tally};
 
 /// How many seconds are kept.
 const KEPT_SECONDS: u64 = 300;
@@ -50,6 +50,7 @@ struct CountedSecond {
     calls: u64,
     errors: u64,
     refusals: u64,
+    unserved: u64,
     /// The buckets with calls, and their numbers: few of all buckets.
     durations: Vec<(usize, u64)>,
 }
@@ -120,6 +121,7 @@ struct SecondsSum {
     calls: u64,
     errors: u64,
     refusals: u64,
+    unserved: u64,
     durations: Durations,
 }
 
@@ -138,13 +140,14 @@ impl FunctionHistory {
             self.last_error_ms = Some(at.now_ms);
         }
         if self.seconds.back().is_none_or(|newest| newest.number != number) {
-            let second = CountedSecond { number, calls: 0, errors: 0, refusals: 0, durations: Vec::new() };
+            let second = CountedSecond { number, calls: 0, errors: 0, refusals: 0, unserved: 0, durations: Vec::new() };
             self.seconds.push_back(second);
         }
         if let Some(second) = self.seconds.back_mut() {
             second.calls += calls;
             second.errors += tally.errors;
             second.refusals += tally.refusals;
+            second.unserved += tally.unserved;
             second.add_durations(&tally.durations);
         }
     }
@@ -157,6 +160,7 @@ impl FunctionHistory {
             sum.calls += second.calls;
             sum.errors += second.errors;
             sum.refusals += second.refusals;
+            sum.unserved += second.unserved;
             for (bucket, count) in &second.durations {
                 sum.durations.add_to_bucket(*bucket, *count);
             }
@@ -167,11 +171,13 @@ impl FunctionHistory {
     pub(crate) fn activity(&self, at: Moment) -> CallActivity {
         let recent = self.sum_of(RATE_SECONDS + 1, at);
         let all = self.sum_of(KEPT_SECONDS, at);
-        let seconds = RATE_SECONDS as f64 + f64::from(at.elapsed.subsec_nanos()) / 1e9;
+        let fraction = f64::from(at.elapsed.subsec_nanos()) / 1e9;
+        let seconds = RATE_SECONDS as f64 + fraction;
         CallActivity {
             calls_per_s: recent.calls as f64 / seconds,
             errors_per_s: recent.errors as f64 / seconds,
             refusals_per_s: recent.refusals as f64 / seconds,
+            unserved_per_s: self.sum_of(DEMAND_SECONDS + 1, at).unserved as f64 / (DEMAND_SECONDS as f64 + fraction),
             calls: all.calls,
             failures: all.errors + all.refusals,
             durations: self.sum_of(LATENCY_SECONDS, at).durations,
@@ -230,6 +236,16 @@ mod tests {
         assert!((rate(at(19_999)) - 10.0).abs() < 0.1, "{}", rate(at(19_999)));
         assert!((rate(at(22_000)) - 5.0).abs() < 0.1, "{}", rate(at(22_000)));
         assert!(rate(at(60_000)) < 0.1);
+    }
+
+    #[test]
+    fn only_refusals_for_lack_of_capacity_count_as_unserved_and_only_for_ten_seconds() {
+        let mut history = History::new(10);
+        for code in [Code::Overloaded, Code::Unavailable, Code::RateLimited, Code::BadRequest] {
+            history.add(counted(&[("a", 10)], CallOutcome::Refused(code)), at(1_000));
+        }
+        let unserved = |millis| activity_of(&history, "a", at(millis)).unwrap().unserved_per_s;
+        assert_eq!([unserved(11_000), unserved(12_000)], [2.0, 0.0]);
     }
 
     #[test]

@@ -5,6 +5,7 @@
 //! Does not know: what a call is, where it runs, how nodes exchange their reports.
 mod call_stats; // the calls of one node; start reading here
 mod day; // the last 24 hours by function (pure)
+mod demand; // what nodes report of the work that is asked of them
 mod durations; // a histogram with fixed buckets (pure)
 #[cfg(feature = "test-util")]
 pub mod fake;
@@ -13,10 +14,13 @@ mod metrics_text; // Prometheus' text format (pure)
 mod report; // what nodes tell each other
 mod sharded_counter; // the part that every call passes
 mod tally; // counts of calls (pure)
+mod wanted_workers; // the signal for autoscalers (pure)
 
 pub use self::{
     call_stats::CallStats,
     day::{DAY_INTERVAL_MS, DAY_INTERVALS, DayHistory, IntervalCounts},
+    demand::{CallCost, DEMAND_SECONDS, FunctionBacklog, FunctionLoad, WorkerLoad},
     durations::Durations,
     report::{CallActivity, FunctionActivity, NodeReport, ReportSource, StartFailure},
+    wanted_workers::{ServingWorker, wanted_workers},
 };

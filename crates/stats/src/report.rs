@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use async_trait::async_trait;
 use onrush_types::{FunctionName, Label, NodeId, VersionNumber};
 
-use crate::Durations;
+use crate::{Durations, FunctionBacklog, ServingWorker, WorkerLoad};
 
 /// Recent calls of a function, or of a node.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -16,6 +16,8 @@ pub struct CallActivity {
     pub errors_per_s: f64,
     /// Refused calls per second.
     pub refusals_per_s: f64,
+    /// Calls per second that were refused for lack of capacity, over [`DEMAND_SECONDS`](crate::DEMAND_SECONDS).
+    pub unserved_per_s: f64,
     /// Calls in the last five minutes.
     pub calls: u64,
     /// Failed and refused calls in the last five minutes.
@@ -32,6 +34,7 @@ impl CallActivity {
         self.calls_per_s += other.calls_per_s;
         self.errors_per_s += other.errors_per_s;
         self.refusals_per_s += other.refusals_per_s;
+        self.unserved_per_s += other.unserved_per_s;
         self.calls = self.calls.saturating_add(other.calls);
         self.failures = self.failures.saturating_add(other.failures);
         self.durations.add(&other.durations);
@@ -72,6 +75,10 @@ pub struct NodeReport {
     pub load: f64,
     /// Versions that cannot start on this node.
     pub start_failures: Vec<StartFailure>,
+    /// `None` from older builds.
+    pub worker: Option<WorkerLoad>,
+    /// Empty except on the leader of the asynchronous calls.
+    pub backlogs: Vec<FunctionBacklog>,
 }
 
 /// Reports of the cluster's nodes.
@@ -79,6 +86,9 @@ pub struct NodeReport {
 pub trait ReportSource: Send + Sync {
     /// Asks all live nodes. Those that do not answer in time are missing.
     async fn collect(&self) -> BTreeMap<NodeId, NodeReport>;
+
+    /// The nodes to which calls are sent now.
+    fn serving_workers(&self) -> BTreeMap<NodeId, ServingWorker>;
 
     /// The last 24 hours of the same nodes.
     async fn collect_days(&self) -> BTreeMap<NodeId, crate::DayHistory>;

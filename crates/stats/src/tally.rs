@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use onrush_types::CallOutcome;
+use onrush_types::{CallOutcome, Code};
 
 use crate::Durations;
 
@@ -13,6 +13,8 @@ pub(crate) struct Tally {
     pub(crate) outcomes: [u64; CallOutcome::NAMES],
     pub(crate) errors: u64,
     pub(crate) refusals: u64,
+    /// Refusals for lack of capacity. Rate limits and invalid requests have other codes.
+    pub(crate) unserved: u64,
     /// Only of calls that ran: refusals take no time, and would hide how slow the others are.
     pub(crate) durations: Durations,
     /// The sum of the durations.
@@ -24,6 +26,9 @@ impl Tally {
         self.outcomes[outcome.name_index()] += 1;
         self.errors += u64::from(outcome.is_error());
         self.refusals += u64::from(matches!(outcome, CallOutcome::Refused(_)));
+        if let CallOutcome::Refused(Code::Overloaded | Code::DeadlineExceeded | Code::Unavailable) = outcome {
+            self.unserved += 1;
+        }
         if outcome.has_run() {
             self.durations.record(duration);
             let micros = u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
@@ -37,6 +42,7 @@ impl Tally {
         }
         self.errors += other.errors;
         self.refusals += other.refusals;
+        self.unserved += other.unserved;
         self.durations.add(&other.durations);
         self.total_us = self.total_us.saturating_add(other.total_us);
     }
@@ -48,8 +54,6 @@ impl Tally {
 
 #[cfg(test)]
 mod tests {
-    use onrush_types::Code;
-
     use super::*;
 
     #[test]

@@ -130,6 +130,7 @@ impl AdmissionController {
             return Err(self.refuse(RefusalReason::NoShare, Duration::ZERO));
         }
         if request.has_body && self.is_memory_short.load(Ordering::Relaxed) {
+            function.record_refusal();
             return Err(self.refuse(RefusalReason::MemoryPressure, Duration::ZERO));
         }
         function.set_concurrency_cap(cap);
@@ -154,7 +155,10 @@ impl AdmissionController {
         self.start_waiting_calls(queue, function, now);
         match queued {
             Ok(number) => Ok(CallPermit::queued(self, request, now, ticket, number)),
-            Err(refusal) => Err(self.refuse_queueing(refusal)),
+            Err(refusal) => {
+                function.record_refusal();
+                Err(self.refuse_queueing(refusal))
+            }
         }
     }
 

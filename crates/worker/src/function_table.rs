@@ -5,7 +5,7 @@ use std::{
     hash::Hash,
     sync::{
         Arc, OnceLock, Weak,
-        atomic::{AtomicU64, AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
     },
 };
 
@@ -28,6 +28,10 @@ pub(crate) struct FunctionState {
     /// This node's share of the function's concurrency cap, as of the newest call.
     concurrency_cap: AtomicUsize,
     pub(crate) adaptive_limit: AdaptiveLimit,
+    /// Nanoseconds that calls have computed since the load was last sampled.
+    pub(crate) unsampled_compute: AtomicU64,
+    /// Whether a call was refused since then, or has left the queue without running.
+    pub(crate) was_refused: AtomicBool,
     /// How long a call computes in total.
     pub(crate) compute_time: MovingAverage,
     /// How long a call computes until it pauses.
@@ -127,6 +131,8 @@ impl FunctionState {
             background: OnceLock::new(),
             concurrency_cap: AtomicUsize::new(usize::MAX),
             adaptive_limit: AdaptiveLimit::default(),
+            unsampled_compute: AtomicU64::new(0),
+            was_refused: AtomicBool::new(false),
             compute_time: MovingAverage::default(),
             slice_time: MovingAverage::default(),
             residence_time: MovingAverage::default(),
@@ -140,6 +146,11 @@ impl FunctionState {
             let namespace = NamespaceState { id: self.namespace.id | BACKGROUND_BIT, calls };
             Self::new(self.id | BACKGROUND_BIT, Arc::new(namespace), Arc::clone(&self.running))
         })
+    }
+
+    /// This kind of calls, and the asynchronous ones if there were any.
+    pub(crate) fn kinds(&self) -> impl Iterator<Item = &Self> {
+        std::iter::once(self).chain(self.background.get().map(Arc::as_ref))
     }
 
     /// The id of the function's other kind of calls.
@@ -156,6 +167,12 @@ impl FunctionState {
         // Each call sets it. An unchanged value is not written, so that cores do not contend for the cache line.
         if self.concurrency_cap.load(Ordering::Relaxed) != cap {
             self.concurrency_cap.store(cap, Ordering::Relaxed);
+        }
+    }
+
+    pub(crate) fn record_refusal(&self) {
+        if !self.was_refused.load(Ordering::Relaxed) {
+            self.was_refused.store(true, Ordering::Relaxed);
         }
     }
 

@@ -30,6 +30,7 @@ mod version_cache; // prepared versions
 mod version_fallback; // what runs a call while its version is being prepared
 
 mod config;
+mod load_meter; // what each function uses, for autoscalers
 mod logs; // what functions print
 mod memory_pressure;
 mod metrics;

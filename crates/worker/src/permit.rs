@@ -114,6 +114,7 @@ impl CallPermit {
         let slice = now.saturating_duration_since(began);
         self.compute_time += slice;
         self.function.slice_time.add(slice);
+        self.function.unsampled_compute.fetch_add(to_nanos(slice), Ordering::Relaxed);
         let to_signed = |nanos: u64| i64::try_from(nanos).unwrap_or(i64::MAX);
         to_signed(to_nanos(slice)).saturating_sub(to_signed(charged))
     }
@@ -188,6 +189,7 @@ impl Permit for CallPermit {
                         }
                         Err(reason) => {
                             self.state = PermitState::Refused;
+                            self.function.record_refusal();
                             return Poll::Ready(Err(self.admission.refuse(reason.into(), self.since.elapsed())));
                         }
                     }
@@ -238,7 +240,10 @@ impl Drop for CallPermit {
                     Some(Ok(charged)) => (true, 0_i64.saturating_sub_unsigned(charged)),
                     None | Some(Err(_)) if is_resuming => (false, 0),
                     // The call never had a permit, and its place in the queue is free already.
-                    None | Some(Err(_)) => return self.admission.notify_if_idle(),
+                    None | Some(Err(_)) => {
+                        self.function.record_refusal();
+                        return self.admission.notify_if_idle();
+                    }
                 }
             }
             PermitState::Refused => return self.admission.notify_if_idle(),

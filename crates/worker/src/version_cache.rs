@@ -146,6 +146,15 @@ impl VersionCache {
         Some(Arc::clone(newest))
     }
 
+    /// For each function, the newest version that has had a call.
+    pub(crate) fn called_versions(&self) -> Vec<Arc<CachedVersion>> {
+        let newest_called = |function: &FunctionVersions| {
+            let called = function.versions.iter().filter(|version| version.function_state.get().is_some());
+            called.max_by_key(|version| version.definition.number).cloned()
+        };
+        self.table.read().values().filter_map(newest_called).collect()
+    }
+
     /// The failures of the most recently deployed versions.
     pub(crate) fn start_failures(&self) -> Vec<StartFailure> {
         let table = self.table.read();

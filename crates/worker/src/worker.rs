@@ -12,7 +12,7 @@ use onrush_invoke::{
 };
 use onrush_runtime::{Prepared, Runtime};
 use onrush_seams::WallClock;
-use onrush_stats::{CallStats, StartFailure};
+use onrush_stats::{CallStats, StartFailure, WorkerLoad};
 use onrush_trust::Vault;
 use onrush_types::{ClusterView, Code, FunctionName, NodeId, Origin, VersionNumber};
 use tokio::{sync::watch, time::Instant};
@@ -21,6 +21,8 @@ use crate::{
     admission::{AdmissionController, AdmissionRequest, QueueReservation, is_recursive, nested_depth},
     cap_share::ServingNodes,
     config::Config,
+    limits::AdmissionLimits,
+    load_meter::LoadMeter,
     logs::{LogDirectory, LogRing},
     metrics::WorkerMetrics,
     permit::CallPermit,
@@ -70,6 +72,7 @@ pub struct Worker {
     view: watch::Receiver<Arc<ClusterView>>,
     serving_nodes: ServingNodes,
     admission: Arc<AdmissionController>,
+    load_meter: LoadMeter,
     versions: Arc<VersionCache>,
     logs: Arc<LogRing>,
     metrics: Arc<WorkerMetrics>,
@@ -98,6 +101,7 @@ impl Worker {
             view: parts.view,
             serving_nodes: ServingNodes::new(parts.me),
             admission: AdmissionController::new(&config, Arc::clone(&metrics)),
+            load_meter: LoadMeter::new(AdmissionLimits::new(&config)),
             versions: VersionCache::new(config, resources),
             logs,
             metrics,
@@ -136,6 +140,11 @@ impl Worker {
     /// This node's load, as it is in every reply.
     pub fn load(&self) -> LoadReport {
         self.admission.load()
+    }
+
+    /// The slots and permits that each function has used in the last seconds.
+    pub fn recent_load(&self) -> WorkerLoad {
+        self.load_meter.report()
     }
 
     /// The calls that ran on this node or were refused by it.

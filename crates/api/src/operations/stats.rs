@@ -8,7 +8,7 @@ use std::{
 
 use futures::{Stream, stream};
 use onrush_catalog::Function;
-use onrush_stats::{CallActivity, NodeReport, ReportSource};
+use onrush_stats::{CallActivity, NodeReport, ReportSource, wanted_workers};
 use onrush_types::{FunctionName, NodeId, RuntimeKind};
 use tokio::{
     sync::{Mutex, OwnedSemaphorePermit},
@@ -165,6 +165,7 @@ impl StatsReader {
             functions,
             functions_omitted,
             missing_nodes,
+            wanted_workers: wanted_workers(&reports, &self.api.reports.source.serving_workers()),
             start_failures: self.api.start_failures(&reports, |name| self.access.includes(&name.namespace)),
         }
     }

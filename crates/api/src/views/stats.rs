@@ -23,6 +23,9 @@ pub struct StatsView {
     /// Nodes that have tried the newest version of a function and cannot run it.
     #[serde(default)]
     pub start_failures: Vec<StartFailureView>,
+    /// For autoscalers: the ephemeral workers that the demand needs beside the lasting ones; 0 if those suffice.
+    #[serde(default)]
+    pub wanted_workers: u32,
 }
 
 /// A function whose newest version cannot start on a node.

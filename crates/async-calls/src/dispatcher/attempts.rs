@@ -138,7 +138,7 @@ impl DispatcherState {
         match &outcome {
             AttemptOutcome::Refused { .. } => aimd_limit.record_refusal(Instant::now()),
             AttemptOutcome::Responded(response) if response.status == 429 || response.status == 503 => {
-                aimd_limit.record_refusal(Instant::now());
+                aimd_limit.record_throttling(Instant::now());
             }
             AttemptOutcome::Responded(_) => aimd_limit.record_response(load),
             AttemptOutcome::Failed { .. }

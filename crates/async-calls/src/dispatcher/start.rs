@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use onrush_catalog::Catalog;
+use onrush_catalog::{Catalog, serves};
 use onrush_kv::{Key, StoreError};
 use onrush_types::InvocationId;
 use tokio::time::Instant;
@@ -72,12 +72,12 @@ impl Dispatcher {
         state: &mut DispatcherState,
         ended: &BTreeSet<InvocationId>,
     ) -> Vec<Transition> {
-        let slots = self.queue.config.running.saturating_sub(state.running.len()).min(MAX_STARTS);
+        let catalog = Arc::clone(&self.queue.parts.catalog.borrow());
+        let slots = self.max_running(&catalog).saturating_sub(state.running.len()).min(MAX_STARTS);
         if slots == 0 {
             return Vec::new();
         }
 
-        let catalog = Arc::clone(&self.queue.parts.catalog.borrow());
         let mut round = Round {
             view,
             catalog: &catalog,
@@ -112,6 +112,12 @@ impl Dispatcher {
         let next_stall = round.next_stall.filter(|_| self.load_probe.is_some());
         state.wake_at = round.limits.next_start_ms().map(to_instant).into_iter().chain(next_stall).min();
         round.transitions
+    }
+
+    fn max_running(&self, catalog: &Catalog) -> usize {
+        let nodes = self.nodes.borrow();
+        let workers = nodes.nodes.values().filter(|node| serves(node, catalog));
+        self.queue.config.max_running(workers.map(|node| node.slots as usize).sum())
     }
 
     /// Starts an attempt, or ends a call that has become too old.

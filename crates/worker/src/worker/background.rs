@@ -33,6 +33,7 @@ impl Worker {
             error = self.follow_view() => Err(error),
             () = monitor_memory(self.memory_share, self.memory_interval, &self.admission) => Ok(()),
             () = self.versions.free_evicted() => Ok(()),
+            () = self.load_meter.run(&self.versions) => Ok(()),
             () = self.logs.keep_writing() => Ok(()),
         };
         self.versions.shut_down().await;

@@ -165,3 +165,58 @@ async fn long_calls_fill_an_idle_cluster_within_a_second_and_leave_a_busy_one_al
     sleep(SECOND).await;
     assert_eq!(cluster.starts("").len(), 500);
 }
+
+#[tokio::test(start_paused = true)]
+async fn only_calls_that_wait_for_capacity_count_as_backlog() {
+    let delayed = CallOptions { delay: LONG / 48, ..CallOptions::default() };
+    for (limits, key, options, calls, due) in [
+        ("", "", CallOptions::default(), 30, Some(26)),
+        ("", "", CallOptions::default(), 9_000, Some(8_996)),
+        ("", "", delayed, 30, None),
+        ("per-key = { concurrency = 1 }", "a", CallOptions::default(), 30, None),
+    ] {
+        let cluster = LimitedBench::new(limits, 20 * SECOND).await;
+        cluster.function.load.lock().queued = 1;
+        cluster.send(key, calls, &options).await;
+        let _leader = cluster.lead_as(1);
+        sleep(3 * SECOND).await;
+        let backlogs = cluster.bench.queue.backlogs();
+        assert_eq!(backlogs.first().map(|backlog| backlog.due), due, "{limits} {calls}: {backlogs:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backlog_includes_its_source_names_its_limits_and_ends_with_a_pause() {
+    let cluster = LimitedBench::new("rate = '2/s'\nconcurrency = 1", 20 * SECOND).await;
+    let queue = &cluster.bench.queue;
+    let source = queue.demand.add_source(&mail());
+    source.set(1_000);
+    cluster.send("", 10, &CallOptions::default()).await;
+    let _leader = cluster.lead_as(1);
+    sleep(3 * SECOND).await;
+    let backlog = queue.backlogs().remove(0);
+    assert_eq!((backlog.due, backlog.running, backlog.max_per_s, backlog.max_running), (1_009, 1, Some(2.0), Some(1)));
+
+    drop(source);
+    sleep(3 * SECOND).await;
+    assert_eq!(queue.backlogs()[0].due, 9);
+    queue.set_paused(&mail(), true).await.unwrap();
+    sleep(3 * SECOND).await;
+    assert_eq!(queue.backlogs(), []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn refusals_of_workers_leave_a_backlog_but_those_of_the_function_do_not() {
+    for is_function in [false, true] {
+        let invoke = FakeInvoke::new();
+        for _ in 0..100 {
+            let throttled = Response::builder().status(429).body(Body::empty()).unwrap();
+            let no_worker = InvokeError::refused(Code::Unavailable, "no worker");
+            invoke.then(if is_function { Ok(throttled) } else { Err(no_worker) }).await;
+        }
+        let bench = Bench::start(invoke).await;
+        bench.accept("a", CallOptions::default()).await;
+        sleep(10 * SECOND).await;
+        assert_eq!(bench.queue.backlogs().is_empty(), is_function);
+    }
+}
