@@ -104,6 +104,37 @@ groups:
           summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B of free disk space left."
           description: Soon it accepts no artifacts, and finally no changes.
 
+      - alert: OnrushInodesLow
+        expr: onrush_node_free_disk_inodes / onrush_node_disk_inodes < 0.2
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of its inodes left."
+          description: Each object takes one. Delete objects, or enlarge the disk.
+
+      - alert: OnrushStoresCannotGrow
+        expr: onrush_node_disk_low == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: The disk of {{ $labels.instance }} has no space for the stores to grow.
+          description: Without a majority that has space, only deletes are accepted. Delete data, or enlarge the disk.
+
+      - alert: OnrushQuotaAlmostUsed
+        expr: max by (job, setting) (onrush_node_quota_used_ratio) > 0.8
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the quota {{ $labels.setting }} is used."
+          description: At the limit, writes are refused. Delete data, or raise the setting on all nodes.
+
+      - alert: OnrushTokenExpires
+        expr: min by (job) (onrush_cluster_token_remaining_seconds) < 14 * 86400
+        labels: { severity: warning }
+        annotations:
+          summary: A token expires in {{ $value | humanizeDuration }}.
+          description: "`onrush token list` names it. Create another one, and revoke it once it is replaced."
+
       - alert: OnrushCertificateExpires
         expr: onrush_node_certificate_remaining_seconds < 7 * 86400
         labels: { severity: warning }

@@ -199,3 +199,44 @@ tests:
             exp_annotations:
               summary: The listener api of n1 is almost out of connections.
               description: Add nodes, or raise its limit. See docs/reference/settings.md.
+
+  - name: what runs out causes alerts before it is gone
+    interval: 1m
+    input_series:
+      - { series: 'onrush_node_free_disk_inodes{job="onrush", instance="n1"}', values: 100000x30 }
+      - { series: 'onrush_node_disk_inodes{job="onrush", instance="n1"}', values: 1000000x30 }
+      - { series: 'onrush_node_disk_low{job="onrush", instance="n1"}', values: 0x30 }
+      - { series: 'onrush_node_disk_low{job="onrush", instance="n2"}', values: 1x30 }
+      - { series: 'onrush_node_quota_used_ratio{job="onrush", instance="n1", setting="stores.total-bytes"}', values: 0.9x30 }
+      - { series: 'onrush_node_quota_used_ratio{job="onrush", instance="n2", setting="stores.total-bytes"}', values: 0x30 }
+      - { series: 'onrush_node_quota_used_ratio{job="onrush", instance="n1", setting="objects.max-total"}', values: 0.5x30 }
+      - { series: 'onrush_cluster_token_remaining_seconds{job="onrush", instance="n1"}', values: 86400x30 }
+    alert_rule_test:
+      - alertname: OnrushInodesLow
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: onrush, instance: n1 }
+            exp_annotations:
+              summary: n1 has 10% of its inodes left.
+              description: Each object takes one. Delete objects, or enlarge the disk.
+      - alertname: OnrushStoresCannotGrow
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: onrush, instance: n2 }
+            exp_annotations:
+              summary: The disk of n2 has no space for the stores to grow.
+              description: Without a majority that has space, only deletes are accepted. Delete data, or enlarge the disk.
+      - alertname: OnrushQuotaAlmostUsed
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: onrush, setting: stores.total-bytes }
+            exp_annotations:
+              summary: 90% of the quota stores.total-bytes is used.
+              description: At the limit, writes are refused. Delete data, or raise the setting on all nodes.
+      - alertname: OnrushTokenExpires
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: onrush }
+            exp_annotations:
+              summary: A token expires in 1d 0h 0m 0s.
+              description: "`onrush token list` names it. Create another one, and revoke it once it is replaced."

@@ -72,3 +72,52 @@ async fn top_and_doctor_describe_the_cluster() {
         assert!(state_of(check).is_some(), "{check}: {findings}");
     }
 }
+
+async fn read_metric(cluster: &Cluster, name: &str) -> Option<f64> {
+    let metrics = cluster.http.get(format!("{}/metrics", cluster.members[0].api())).send().await.unwrap();
+    metrics.text().await.unwrap().lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backlog_of_calls_that_wait_wants_workers_until_it_is_paused() {
+    let cluster = Cluster::start_with(EXE, 1, "[tune.worker]\nmax-running = 4\n").await;
+    cluster.deploy(0, "work", "work", &[]).await;
+    assert_eq!(stats(&cluster, 0).await["wanted_workers"], 0);
+
+    let url = format!("{}/async-function/work?sleep=1000", cluster.members[0].gateway());
+    for _ in 0..600 {
+        assert_eq!(cluster.http.post(&url).send().await.unwrap().status(), 202);
+    }
+    // About ten calls must run to end them in a minute, and a worker should run 2.4 calls of one function.
+    let wants = async |expected: std::ops::RangeInclusive<f64>| {
+        let field = stats(&cluster, 0).await["wanted_workers"].as_f64();
+        let both = [field, read_metric(&cluster, "onrush_cluster_wanted_workers ").await];
+        if both.iter().all(|it| it.is_some_and(|it| expected.contains(&it))) {
+            Ok(())
+        } else {
+            Err(format!("{both:?}"))
+        }
+    };
+    wait::until("further workers to be wanted", TIMEOUT, async || wants(3.0..=8.0).await).await;
+
+    cluster.onrush(0, &["queue", "pause", "work"]).await.success();
+    wait::until("no worker to be wanted", TIMEOUT, async || wants(0.0..=0.0).await).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn doctor_warns_of_a_quota_and_the_refusal_names_its_setting() {
+    let cluster = Cluster::start_with(EXE, 1, "[tune.stores]\nnamespace-bytes = \"10KiB\"\n").await;
+    let put = async |key: &str| {
+        let url = format!("{}/v1/keys/s/{key}", cluster.members[0].api());
+        cluster.http.put(url).body(vec![0; 9_000]).send().await.unwrap()
+    };
+    assert_eq!(put("a").await.status(), 204);
+    let warns = async || {
+        let text = cluster.onrush(0, &["doctor"]).await.stdout;
+        if text.contains("88 % of [tune.stores] namespace-bytes") { Ok(()) } else { Err(text) }
+    };
+    wait::until("the warning of doctor", TIMEOUT, warns).await;
+
+    let refusal = put("b").await.text().await.unwrap();
+    assert!(refusal.contains("[tune.stores] namespace-bytes"), "{refusal}");
+}

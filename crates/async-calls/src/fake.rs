@@ -220,6 +220,7 @@ pub fn view_of_nodes(nodes: &[(u64, u64, bool)]) -> ClusterView {
         ready: true,
         alive: *alive,
         disk_full: false,
+        disk_low: false,
         version: String::new(),
         levels: ClusterVersionRange::SUPPORTED,
         lacks: Vec::new(),

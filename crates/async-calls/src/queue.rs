@@ -7,6 +7,7 @@ use onrush_invoke::Body;
 use onrush_kv::{Consistency, Entry, Key, KeyRange, KeyValueStore, StoreError};
 use onrush_seams::WallClock;
 use onrush_types::{Code, Feature, InvocationId, Label, StoreName};
+use parking_lot::Mutex;
 use tokio::{
     sync::{Semaphore, watch},
     time::{Instant, sleep},
@@ -63,6 +64,7 @@ pub struct CallQueue {
     pub(crate) usage: UsageLimits,
     waiters: Semaphore,
     pub(crate) pressures: KnownPressures,
+    pub(crate) fullest_share: Mutex<f64>,
     pub(crate) writes_in_flight: WritesInFlight,
     pub(crate) attempts: LocalAttempts,
     pub(crate) health: HealthReports,
@@ -79,6 +81,7 @@ impl CallQueue {
             usage: UsageLimits::new(&config),
             waiters: Semaphore::new(config.waiters),
             pressures: KnownPressures::default(),
+            fullest_share: Mutex::default(),
             writes_in_flight: WritesInFlight::default(),
             attempts: LocalAttempts::new(),
             health: HealthReports::default(),

@@ -27,6 +27,7 @@ pub(crate) async fn run_upkeep(queue: Arc<CallQueue>, replica: Arc<dyn StoreRepl
     let mut led_at = Instant::now();
     loop {
         let Some(state) = replica.leading_state() else {
+            *queue.fullest_share.lock() = 0.0;
             if led_at.elapsed() > KEEP_ACCOUNTS {
                 space = SpaceKeeper::default();
             }

@@ -74,6 +74,8 @@ pub(crate) enum SpaceShortage {
     StoreFull,
     /// The rest of the disk is reserved for the catalog.
     DiskFull,
+    /// So are its remaining inodes.
+    NoInodes,
 }
 
 /// The result of comparing a file with its digest.
@@ -301,10 +303,17 @@ impl BlobDir {
         index.reserved_bytes = index.reserved_bytes.saturating_sub(bytes);
     }
 
-    fn lock_with_space(&self, bytes: u64) -> Result<MutexGuard<'_, BlobIndex>, SpaceShortage> {
-        if !self.limits.reserve.allows((self.limits.read_disk_space)(), bytes) {
-            return Err(SpaceShortage::DiskFull);
+    /// Whether the disk can take a file of this size, whatever the limit of the store is.
+    fn check_disk(&self, bytes: u64) -> Result<(), SpaceShortage> {
+        let space = (self.limits.read_disk_space)();
+        if self.limits.reserve.spare_files(space) == 0 {
+            return Err(SpaceShortage::NoInodes);
         }
+        if self.limits.reserve.allows(space, bytes) { Ok(()) } else { Err(SpaceShortage::DiskFull) }
+    }
+
+    fn lock_with_space(&self, bytes: u64) -> Result<MutexGuard<'_, BlobIndex>, SpaceShortage> {
+        self.check_disk(bytes)?;
         let index = self.lock_index();
         let wanted = index.stored_bytes.saturating_add(index.reserved_bytes).saturating_add(bytes);
         if wanted > self.limits.max_total { Err(SpaceShortage::StoreFull) } else { Ok(index) }

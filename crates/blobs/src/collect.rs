@@ -23,6 +23,9 @@ const PRESSURE_DURATION: Duration = Duration::from_secs(10 * 60);
 const MIN_GRACE: Duration = Duration::from_secs(60);
 const MIN_UPLOAD_RATE: u64 = 2 << 20;
 
+/// The same for code, which is compiled between its upload and its commit.
+const MIN_CODE_GRACE: Duration = Duration::from_secs(5 * 60);
+
 /// An eviction frees up to this much more than is needed, so that not every write has to evict.
 const MAX_EVICTION_SURPLUS: u64 = 64 << 20;
 
@@ -48,9 +51,12 @@ impl SpacePressure {
 impl StoreState {
     /// The blobs that were not used for a while.
     pub(crate) fn find_idle_blobs(&self) -> IdleBlobs {
-        let is_space_short = self.space_pressure.is_high();
+        // Also while the disk keeps the stores from growing, so that deleting objects and functions frees it.
+        let is_disk_low = self.links.view.borrow().get(self.links.me).is_some_and(|me| me.disk_low);
+        let is_space_short = self.space_pressure.is_high() || is_disk_low;
+        let min_grace = if self.content == StoreContent::Code { MIN_CODE_GRACE } else { MIN_GRACE };
         let is_idle = |blob: &BlobInfo| {
-            let short_grace = MIN_GRACE + Duration::from_secs(blob.size / MIN_UPLOAD_RATE);
+            let short_grace = min_grace + Duration::from_secs(blob.size / MIN_UPLOAD_RATE);
             let unused_for = blob.last_used.elapsed();
             unused_for >= self.config.collect_after || (is_space_short && unused_for >= short_grace)
         };
@@ -119,13 +125,10 @@ impl StoreState {
         {
             return true;
         }
-        // Not for code, whose deploy may follow long after its upload.
-        if self.content == StoreContent::Objects {
-            if !self.space_pressure.is_high() {
-                self.repair_request.notify_one();
-            }
-            *self.space_pressure.last_refusal.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        if !self.space_pressure.is_high() {
+            self.repair_request.notify_one();
         }
+        *self.space_pressure.last_refusal.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
         false
     }
 

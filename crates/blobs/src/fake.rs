@@ -64,6 +64,7 @@ pub fn node_info(id: u64) -> NodeInfo {
         ready: true,
         alive: true,
         disk_full: false,
+        disk_low: false,
         version: String::new(),
         levels: ClusterVersionRange::SUPPORTED,
         lacks: Vec::new(),

@@ -214,6 +214,9 @@ fn no_space(content: StoreContent, shortage: SpaceShortage) -> ArtifactError {
     let advice = content.advice();
     ArtifactError::Unavailable(match shortage {
         SpaceShortage::StoreFull => format!("this node's {noun} store is full: raise {section}.max-total, or {advice}"),
+        SpaceShortage::NoInodes => format!(
+            "this node's disk is almost out of inodes, and the rest is for the catalog: enlarge the disk, or {advice}"
+        ),
         SpaceShortage::DiskFull => format!(
             "this node's disk is almost full, and the rest is for the catalog ({section}.reserve): enlarge the disk, \
              or {advice}"

@@ -230,6 +230,7 @@ pub(crate) mod tests {
             ready: true,
             alive: newest > 0,
             disk_full: false,
+            disk_low: false,
             version: String::new(),
             levels: ClusterVersionRange { oldest: ClusterVersion(1), newest: ClusterVersion(newest) },
             lacks: Vec::new(),

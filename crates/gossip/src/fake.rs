@@ -71,6 +71,7 @@ pub fn node(id: u64) -> NodeInfo {
         ready: true,
         alive: true,
         disk_full: false,
+        disk_low: false,
         version: "0.0.0".to_owned(),
         levels: onrush_types::ClusterVersionRange::SUPPORTED,
         lacks: Vec::new(),

@@ -162,6 +162,11 @@ impl GossipHandle {
         self.inner.update_own(|own| own.disk_full = disk_full);
     }
 
+    /// Tells the other nodes whether this one's disk has no space for stores to grow.
+    pub fn set_disk_low(&self, disk_low: bool) {
+        self.inner.update_own(|own| own.disk_low = disk_low);
+    }
+
     /// Tells the other nodes that this one has new addresses.
     pub fn set_addresses(&self, addresses: NodeAddresses) {
         self.inner.update_own(|own| own.addresses = addresses);

@@ -48,9 +48,10 @@ const VERSION: &str = "version";
 const LEVELS: &str = "levels";
 /// Names separated by commas; missing if there are none.
 const LACKS: &str = "lacks";
-/// [`DISK_FULL`] or `ok`. Missing in older builds.
+/// [`DISK_FULL`], [`DISK_LOW`] or `ok`. Missing in older builds.
 const DISK: &str = "disk";
 const DISK_FULL: &str = "full";
+const DISK_LOW: &str = "low";
 /// Three digits, each `0` or `1`: ready, draining, left.
 pub(crate) const STATE: &str = "state";
 
@@ -104,6 +105,7 @@ impl NodeMetadata {
             ready: false,
             alive: true,
             disk_full: false,
+            disk_low: false,
             version: self.version.clone(),
             levels: self.levels,
             lacks: self.lacks.clone(),
@@ -134,7 +136,17 @@ pub(crate) fn encode_metadata(info: &NodeInfo, left: bool) -> Vec<(String, Strin
         (SPEED, info.speed.to_string()),
         (VERSION, info.version.clone()),
         (LEVELS, info.levels.to_string()),
-        (DISK, if info.disk_full { DISK_FULL } else { "ok" }.to_owned()),
+        (
+            DISK,
+            if info.disk_full {
+                DISK_FULL
+            } else if info.disk_low {
+                DISK_LOW
+            } else {
+                "ok"
+            }
+            .to_owned(),
+        ),
     ];
     if info.roles != info.roles.basic() {
         pairs.push((ALL_ROLES, info.roles.to_string()));
@@ -194,6 +206,7 @@ pub(crate) fn parse_metadata(
         ready: ready && !left,
         alive: alive && !left,
         disk_full: metadata.value(DISK) == Some(DISK_FULL),
+        disk_low: matches!(metadata.value(DISK), Some(DISK_FULL | DISK_LOW)),
         version: text(VERSION)?.to_owned(),
         levels: match metadata.value(LEVELS) {
             Some(levels) => levels.parse().map_err(|_| invalid(LEVELS, levels))?,
@@ -267,7 +280,7 @@ pub(crate) mod tests {
             let info = NodeInfo { ready, draining, ..node_info(7) };
             assert_eq!(parse_metadata("n7", 1, true, &metadata(&info)), Ok(info));
         }
-        let info = NodeInfo { zone: None, lacks: Vec::new(), disk_full: true, ..node_info(7) };
+        let info = NodeInfo { zone: None, lacks: Vec::new(), disk_full: true, disk_low: true, ..node_info(7) };
         assert_eq!(parse_metadata("n7", 1, true, &metadata(&info)), Ok(info));
         let info = NodeInfo { roles: Roles::EPHEMERAL, ..node_info(7) };
         assert_eq!(metadata(&info)[ROLES], "gateway,worker");

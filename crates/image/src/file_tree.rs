@@ -209,6 +209,11 @@ impl<'a> FileTree<'a> {
         self.write_directory(path, DIRECTORY_MODE, &self.root).map_err(disk_failed)
     }
 
+    /// At most how many inodes [`Self::write`] takes. Hard links count, as they do on tmpfs.
+    pub const fn entry_count(&self) -> usize {
+        self.added
+    }
+
     /// Every parent was created here as a directory, so no link is followed.
     fn write_directory(&self, path: &Path, mode: u32, children: &Directory<'_>) -> io::Result<()> {
         fs::create_dir(path)?;

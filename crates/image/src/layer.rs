@@ -45,6 +45,8 @@ pub struct LayerLimits {
     pub bytes: u64,
     /// What the disk can still take.
     pub free_bytes: u64,
+    /// The inodes that the disk can still spare.
+    pub free_files: u64,
     /// Files, directories and links.
     pub entries: usize,
     /// The user and the group of all files; `None`: this process's.
@@ -101,6 +103,7 @@ impl UnpackedLayer {
             if counted > limits.entries {
                 return Err(too_many_entries(limits.entries));
             }
+            limits.check_files(layer.entries.len() + 1)?;
             header_bytes += MAX_HEADER_BYTES - allowance.get();
             layer.bytes = layer.bytes.saturating_add(entry.size());
             limits.check_bytes(layer.bytes.max(header_bytes))?;
@@ -156,6 +159,17 @@ impl UnpackedLayer {
 }
 
 impl LayerLimits {
+    /// # Errors
+    /// The disk cannot spare this many inodes.
+    pub fn check_files(&self, files: usize) -> Result<(), ImageError> {
+        if files as u64 <= self.free_files {
+            return Ok(());
+        }
+        let why = "this node's disk has too few inodes for the image: the rest is for the catalog. Delete objects or \
+                   functions, or enlarge the disk";
+        Err(ImageError::Unavailable(why.to_owned()))
+    }
+
     /// # Errors
     /// This is more than the limit.
     pub fn check_bytes(&self, bytes: u64) -> Result<(), ImageError> {

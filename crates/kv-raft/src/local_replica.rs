@@ -21,6 +21,14 @@ impl LocalReplica {
     }
 }
 
+impl GroupHost {
+    /// The state of this node's replica of a group, which may lag.
+    pub fn local_state(&self, group: StoreGroup) -> Option<Arc<KeySpace>> {
+        let view = self.hosted(group.id())?.group.view();
+        Some(Arc::clone(&view.borrow()))
+    }
+}
+
 #[async_trait]
 impl StoreReplica for LocalReplica {
     fn leading_state(&self) -> Option<Arc<KeySpace>> {

@@ -76,6 +76,10 @@ impl KeyValueStore for ReplicatedStore {
         match self.execute(StoreOperation::Write(proposal), Consistency::Fresh).await? {
             StoreReply::Outcome(Outcome::Written(written)) => Ok(written),
             StoreReply::Outcome(Outcome::Conflict(conflict)) => Err(conflict.into()),
+            // Not part of the outcome, which replicas of all builds store alike.
+            StoreReply::Outcome(Outcome::Refused { code: Code::TooLarge, message }) => {
+                Err(StoreError::new(Code::TooLarge, format!("{message} ({})", quota_settings(self.group))))
+            }
             StoreReply::Outcome(Outcome::Refused { code, message }) => Err(StoreError::new(code, message)),
             StoreReply::Entries(..) | StoreReply::Stores(_) => Err(unexpected_reply()),
         }
@@ -87,6 +91,14 @@ impl KeyValueStore for ReplicatedStore {
             StoreReply::Stores(stores) => Ok(stores),
             StoreReply::Entries(..) | StoreReply::Outcome(_) => Err(unexpected_reply()),
         }
+    }
+}
+
+const fn quota_settings(group: StoreGroup) -> &'static str {
+    match group {
+        StoreGroup::Keys => "[tune.stores] namespace-bytes, total-bytes",
+        StoreGroup::Objects => "[tune.objects] max-namespace; for names, [tune.stores] namespace-bytes, total-bytes",
+        StoreGroup::Calls => "[tune.calls] total-bytes",
     }
 }
 

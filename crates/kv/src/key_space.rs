@@ -162,6 +162,11 @@ impl KeySpace {
         self.namespace_usage.get(namespace).map_or(0, |totals| totals.content_bytes)
     }
 
+    /// The namespaces that have entries.
+    pub fn namespaces(&self) -> impl Iterator<Item = &Label> {
+        self.namespace_usage.keys()
+    }
+
     /// The copy of a store's name that all its entries share. That saves memory, and makes comparisons of keys quick.
     pub(crate) fn shared_name(&self, store: &StoreName) -> StoreName {
         self.usage.get_key_value(store).map_or(store, |(name, _)| name).clone()

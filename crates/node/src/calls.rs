@@ -15,7 +15,7 @@ use onrush_store_api::{CALL_BODIES_STORE, NewObject, ObjectHeaders, ObjectInfo, 
 use onrush_trust::open_secret;
 use onrush_types::{Code, Label, SecretName, StoreName};
 
-use crate::{context::NodeContext, node_base::NodeBase, workflows::build_step_observer};
+use crate::{context::NodeContext, node_base::NodeBase, store_guard::VoterDisks, workflows::build_step_observer};
 
 /// The purpose of the derived keys that sign callbacks.
 const CALLBACK_KEYS: &str = "callbacks";
@@ -25,6 +25,7 @@ pub(crate) fn build_call_queue(
     base: &NodeBase,
     context: &NodeContext,
     host: &Arc<GroupHost>,
+    disks: &VoterDisks,
     objects: &Arc<EmbeddedObjects>,
 ) -> anyhow::Result<Arc<CallQueue>> {
     let tune = &base.settings.tune;
@@ -40,7 +41,8 @@ pub(crate) fn build_call_queue(
         .context("[tune.wasm.egress] authorities")?;
     let parts = CallQueueParts {
         keys: ReplicatedStore::with_quota(Arc::clone(host), StoreGroup::Calls, config.quota()),
-        accepts: ReplicatedStore::with_quota(Arc::clone(host), StoreGroup::Calls, config.accept_quota()),
+        // Accepted calls still finish on a low disk, which frees their space.
+        accepts: disks.guard(ReplicatedStore::with_quota(Arc::clone(host), StoreGroup::Calls, config.accept_quota())),
         bodies: Some(Arc::new(ObjectBodies(objects.clone()))),
         catalog: context.catalog.clone(),
         callbacks,

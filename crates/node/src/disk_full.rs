@@ -9,14 +9,14 @@ use std::{
     time::Duration,
 };
 
-use onrush_system::DiskSpace;
+use onrush_system::{DiskLevel, DiskSpace};
 use rustix::{
     fs::{FallocateFlags, fallocate},
     io::Errno,
 };
 use tokio::{task::spawn_blocking, time::sleep};
 use tokio_util::sync::CancellationToken;
-use tracing::{error, info};
+use tracing::{error, info, warn};
 
 /// If a file of this size does not fit, a full disk is taken for the cause of Raft's failure.
 const FULL_BELOW: u64 = 16 << 20;
@@ -24,7 +24,11 @@ const FULL_BELOW: u64 = 16 << 20;
 const START_BYTES: u64 = 64 << 20;
 /// What RocksDB preallocates for its manifest.
 const MANIFEST_BYTES: u64 = 4 << 20;
+/// The files that a starting node creates.
+const START_INODES: u64 = 32;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// For a disk that writes to the stores could fill between two usual checks.
+const QUICK_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 const TEST_FILE: &str = "space-test";
 
 /// The space with which a node can start and catch up. A snapshot is written beside the old one, and then installed.
@@ -72,38 +76,70 @@ pub(crate) async fn wait_for_space<F: Future<Output = bool>>(
     info!("disk has space again, exiting for a restart");
 }
 
-/// Calls `announce` whenever the disk of `dir` has become full, or has space again, until `stop` is cancelled. Raft
-/// fails only later, when the space that its database has reserved is used up.
-pub(crate) async fn watch_disk(dir: PathBuf, announce: impl Fn(bool), stop: CancellationToken) {
-    let mut was_full = false;
+/// Calls `announce` whenever the level of the disk of `dir` changes, until `stop` is cancelled. Raft fails only later,
+/// when the space that its database has reserved is used up. `snapshot_bytes` is the size of the largest store group.
+pub(crate) async fn watch_disk(
+    dir: PathBuf,
+    snapshot_bytes: impl Fn() -> u64,
+    announce: impl Fn(DiskLevel),
+    stop: CancellationToken,
+) {
+    let mut level = DiskLevel::Normal;
     loop {
         let checked = dir.clone();
         // A disk that hangs must not occupy a thread that serves sockets.
-        let Some(free) = stop.run_until_cancelled(spawn_blocking(move || free_bytes(&checked))).await else { return };
-        let needed = if was_full { 2 * FULL_BELOW } else { FULL_BELOW };
-        let is_full = free.ok().flatten().map_or(was_full, |free| free < needed);
-        if std::mem::replace(&mut was_full, is_full) != is_full {
-            match is_full {
-                true => error!("disk full: this node hands over its leaderships, and no quorum counts on it"),
-                false => info!("disk has space again"),
+        let Some(space) = stop.run_until_cancelled(spawn_blocking(move || DiskSpace::of(&checked))).await else {
+            return;
+        };
+
+        let mut interval = CHECK_INTERVAL;
+        if let Ok(Some(space)) = space {
+            let snapshot_bytes = snapshot_bytes();
+            let current = space.level(snapshot_bytes, level);
+            if std::mem::replace(&mut level, current) != current {
+                log_level(current, space);
+                announce(current);
             }
-            announce(is_full);
+            if space.free < 4 * space.store_reserve(snapshot_bytes) {
+                interval = QUICK_CHECK_INTERVAL;
+            }
         }
-        if stop.run_until_cancelled(sleep(CHECK_INTERVAL)).await.is_none() {
+        if stop.run_until_cancelled(sleep(interval)).await.is_none() {
             return;
         }
     }
 }
 
-/// Whether a file of this size fits into the directory. Free bytes alone do not say so: a quota, the number of files or
-/// the metadata of btrfs may be used up. Other errors are not a matter of space.
+fn log_level(level: DiskLevel, space: DiskSpace) {
+    let free_mib = space.free >> 20;
+    let free_inodes = space.inodes.map(|inodes| inodes.free);
+    match level {
+        DiskLevel::Normal => info!(free_mib, free_inodes, "disk has space again"),
+        DiskLevel::Low => warn!(free_mib, free_inodes, "disk almost full: the rest is for deletes and the catalog"),
+        DiskLevel::Full => {
+            error!(
+                free_mib,
+                free_inodes, "disk full: this node hands over its leaderships, and no quorum counts on it"
+            );
+        }
+    }
+}
+
+/// Whether a file of this size fits into the directory, beside the other files of a start. Free bytes alone do not say
+/// so: a quota or the metadata of btrfs may be used up. Other errors are not a matter of space.
 pub(crate) async fn fits_on_disk(dir: PathBuf, bytes: u64) -> bool {
-    let allocated = spawn_blocking(move || match allocate(&dir, bytes) {
-        // Not every file system can reserve space.
-        Err(error) if error.kind() == io::ErrorKind::Unsupported => free_bytes(&dir).is_none_or(|free| free >= bytes),
-        allocated => !allocated.is_err_and(|error| is_out_of_space(&error)),
+    let fits = spawn_blocking(move || {
+        let space = DiskSpace::of(&dir);
+        if space.and_then(|space| space.inodes).is_some_and(|inodes| inodes.free < START_INODES) {
+            return false;
+        }
+        match allocate(&dir, bytes) {
+            // Not every file system can reserve space.
+            Err(error) if error.kind() == io::ErrorKind::Unsupported => space.is_none_or(|space| space.free >= bytes),
+            allocated => !allocated.is_err_and(|error| is_out_of_space(&error)),
+        }
     });
-    allocated.await.unwrap_or(true)
+    fits.await.unwrap_or(true)
 }
 
 /// Reserves the space for a file, and releases it again. The catalog and the stores may do so concurrently.
@@ -117,11 +153,6 @@ fn allocate(dir: &Path, bytes: u64) -> io::Result<()> {
 
 fn is_out_of_space(error: &io::Error) -> bool {
     matches!(Errno::from_io_error(error), Some(Errno::NOSPC | Errno::DQUOT))
-}
-
-/// The free bytes on the disk of `dir`; none if the system does not say.
-pub(crate) fn free_bytes(dir: &Path) -> Option<u64> {
-    DiskSpace::of(dir).map(|space| space.free)
 }
 
 #[cfg(test)]

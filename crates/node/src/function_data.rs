@@ -13,6 +13,7 @@ use crate::{
     calls::build_call_queue,
     context::NodeContext,
     node_base::NodeBase,
+    store_guard::VoterDisks,
     stores::{build_cluster_state, build_group_host, open_object_store},
     workflows::build_workflows,
 };
@@ -20,6 +21,7 @@ use crate::{
 pub(crate) struct FunctionData {
     /// The replicas of key-value stores.
     pub(crate) group_host: Arc<GroupHost>,
+    disks: VoterDisks,
     pub(crate) objects: Arc<EmbeddedObjects>,
     /// Functions and clients change objects here, so that triggers learn of it.
     pub(crate) observed_objects: Arc<ObservedObjects>,
@@ -38,15 +40,16 @@ impl FunctionData {
     ) -> anyhow::Result<Self> {
         let group_host = build_group_host(base, context, consensus, stored);
         let objects = open_object_store(base, context, consensus, &group_host).await?;
-        let calls = build_call_queue(base, context, &group_host, &objects)?;
+        let disks = VoterDisks::new(context, consensus);
+        let calls = build_call_queue(base, context, &group_host, &disks, &objects)?;
         let workflows = build_workflows(base, context, &group_host, &calls);
         let observed_objects =
             ObservedObjects::new(objects.clone(), calls.clone(), context.catalog.clone(), Arc::clone(&context.clock));
-        Ok(Self { group_host, objects, observed_objects, calls, workflows, platform: PlatformHandle::default() })
+        Ok(Self { group_host, disks, objects, observed_objects, calls, workflows, platform: PlatformHandle::default() })
     }
 
     /// What functions and operators see.
     pub(crate) fn state(&self, context: &NodeContext) -> ClusterState {
-        build_cluster_state(&self.group_host, &self.observed_objects, context, self.platform.clone())
+        build_cluster_state(&self.group_host, &self.disks, &self.observed_objects, context, self.platform.clone())
     }
 }

@@ -18,6 +18,7 @@ mod cluster_status;
 mod cluster_time; // the clock that the members' majority steers
 mod compiled_code; // exchanged between nodes
 mod components; // builds the components
+mod connection_budget; // divides the open files among the listeners
 mod context; // what the components share
 mod data_paths; // the components' directories
 mod day_file; // the numbers of the last day, across restarts
@@ -47,6 +48,7 @@ mod peer_server; // authentication and routes of the peer listener
 mod peer_services; // what a member offers to the others
 mod private_network; // TLS and tokens, or --insecure
 mod process_metrics; // processor, memory and open files
+mod quota_metrics; // quotas and tokens that run out
 pub mod recovery;
 mod running_node; // serves, and stops in order
 mod runtimes;
@@ -54,6 +56,7 @@ mod scaling_signal; // the gauge for autoscalers
 pub mod settings;
 mod state_backup; // the files of a backup
 mod stop_handover; // votes and last copies move before a stop
+mod store_guard; // only deletes while the voters' disks are almost full
 mod stores; // key-value stores
 mod supervisor; // owns the tasks
 pub mod telemetry;

@@ -10,6 +10,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     ListenAddresses, Settings,
     acme::PlainHttpListener,
+    connection_budget::ConnectionBudget,
     node_base::NodeBase,
     not_ready, peer_server,
     supervisor::{Stage, Supervisor},
@@ -74,16 +75,24 @@ impl ClientListener {
 impl Listeners {
     pub(crate) fn bind(settings: &Settings) -> anyhow::Result<Self> {
         // Every connection is an open file. With many connections, opening other files must not fail.
-        onrush_server::raise_open_file_limit();
-        let node = &settings.tune.node;
-        let gateway = settings.tune.gateway.server.clone();
-        let api = onrush_server::Config { max_connections: node.api_connections, ..onrush_server::Config::for_api() };
-        let peer =
-            onrush_server::Config { max_connections: node.peer_connections, ..onrush_server::Config::for_peers() };
+        let open_files = onrush_server::raise_open_file_limit();
         let acme = &settings.tune.acme;
-        let bind_plain_http = || BoundServer::bind(gateway.clone(), acme.http).context("[tune.acme] http");
+        let server = &settings.tune.gateway.server;
+        let configured = ConnectionBudget {
+            gateway: server.max_connections,
+            api: settings.tune.node.api_connections,
+            peer: settings.tune.node.peer_connections,
+            plain_http: (acme.enabled && settings.roles.gateway).then_some(server.max_connections),
+        };
+        let budget = configured.fit_into(open_files);
+
+        let like_gateway = |max_connections| onrush_server::Config { max_connections, ..server.clone() };
+        let gateway = like_gateway(budget.gateway);
+        let api = onrush_server::Config { max_connections: budget.api, ..onrush_server::Config::for_api() };
+        let peer = onrush_server::Config { max_connections: budget.peer, ..onrush_server::Config::for_peers() };
+        let bind_plain_http = |limit| BoundServer::bind(like_gateway(limit), acme.http).context("[tune.acme] http");
         Ok(Self {
-            plain_http: (acme.enabled && settings.roles.gateway).then(bind_plain_http).transpose()?,
+            plain_http: budget.plain_http.map(bind_plain_http).transpose()?,
             gateway: BoundServer::bind(gateway, settings.gateway).context("--gateway")?.with_metrics("gateway"),
             api: BoundServer::bind(api, settings.api).context("--api")?.with_metrics("api"),
             peer: BoundServer::bind(peer, settings.peer).context("--peer")?.with_metrics("peer"),

@@ -1,6 +1,7 @@
 //! Metrics of the cluster and the machine, as this node sees them. Handles are looked up once.
 
 use metrics::{Counter, Gauge, counter, describe_counter, describe_gauge, gauge};
+use onrush_system::DiskSpace;
 
 const MEMBERS: &str = "onrush_node_members";
 const HAS_LEADER: &str = "onrush_node_has_leader";
@@ -11,6 +12,9 @@ const APPLIED: &str = "onrush_node_applied_index";
 const BUILD: &str = "onrush_build_info";
 const TRACED: &str = "onrush_node_traced_calls_total";
 const FREE_DISK: &str = "onrush_node_free_disk_bytes";
+const FREE_INODES: &str = "onrush_node_free_disk_inodes";
+const INODES: &str = "onrush_node_disk_inodes";
+const DISK_LOW: &str = "onrush_node_disk_low";
 const CERTIFICATE: &str = "onrush_node_certificate_remaining_seconds";
 
 pub(crate) struct NodeMetrics {
@@ -21,6 +25,7 @@ pub(crate) struct NodeMetrics {
     pub(crate) has_quorum: Gauge,
     pub(crate) term: Gauge,
     pub(crate) applied: Gauge,
+    pub(crate) disk_low: Gauge,
 }
 
 impl NodeMetrics {
@@ -39,7 +44,9 @@ impl NodeMetrics {
             APPLIED,
             "index of the last change that this node has applied; a node far below the others is lagging"
         );
+        describe_gauge!(DISK_LOW, "1 if the disk of the data directory has no space for the stores to grow");
         Self {
+            disk_low: gauge!(DISK_LOW),
             alive_members: gauge!(MEMBERS, "state" => "alive"),
             dead_members: gauge!(MEMBERS, "state" => "dead"),
             has_leader: gauge!(HAS_LEADER),
@@ -51,10 +58,16 @@ impl NodeMetrics {
     }
 }
 
-/// Free space on the disk of the data directory.
-pub(crate) fn free_disk() -> Gauge {
+/// Exports the space of the data directory's disk.
+pub(crate) fn set_disk_space(space: DiskSpace) {
     describe_gauge!(FREE_DISK, "free bytes on the disk of the data directory");
-    gauge!(FREE_DISK)
+    gauge!(FREE_DISK).set(space.free as f64);
+    if let Some(inodes) = space.inodes {
+        describe_gauge!(FREE_INODES, "free inodes on the disk of the data directory, if its file system counts them");
+        describe_gauge!(INODES, "all inodes on the disk of the data directory, if its file system counts them");
+        gauge!(FREE_INODES).set(inodes.free as f64);
+        gauge!(INODES).set(inodes.total as f64);
+    }
 }
 
 /// Time until the node's certificate expires.

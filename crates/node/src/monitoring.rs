@@ -6,6 +6,7 @@ use onrush_catalog::Catalog;
 use onrush_catalog_raft::Consensus;
 use onrush_proto::control::ControlClient;
 use onrush_seams::WallClock;
+use onrush_system::DiskSpace;
 use onrush_trust::PrivateNetwork;
 use onrush_types::{ClusterView, Revision};
 use tokio::{
@@ -19,8 +20,8 @@ use crate::{
     call_counting::CallCounting,
     cluster_events::{ClusterHistory, ClusterObservation, EventLog, MemberState, observe_members},
     context::NodeContext,
-    disk_full::free_bytes,
-    metrics::{NodeMetrics, certificate_remaining, free_disk},
+    metrics::{NodeMetrics, certificate_remaining, set_disk_space},
+    quota_metrics::QuotaMonitor,
     running_node::RunningNode,
     supervisor::{Stage, Supervisor},
     udp_check::UdpCheck,
@@ -59,6 +60,7 @@ pub(crate) fn start_monitoring(node: &RunningNode, context: &NodeContext, superv
         clock: Arc::clone(&context.clock),
     };
     supervisor.spawn(Stage::Work, "disk monitoring", machine.run(stop.clone()));
+    supervisor.spawn(Stage::Work, "quota monitoring", QuotaMonitor::new(node, context).run(stop.clone()));
     let peers = ControlClient::new(context.connect_peers());
     let answers = move |member| {
         let peers = peers.clone();
@@ -111,6 +113,8 @@ impl ClusterMonitor {
         self.metrics.has_leader.set(f64::from(u8::from(observed.leader.is_some())));
         self.metrics.leader.set(observed.leader.map_or(0, |leader| leader.0) as f64);
         self.metrics.has_quorum.set(f64::from(u8::from(observed.has_quorum)));
+        let view = self.view.borrow().clone();
+        self.metrics.disk_low.set(u8::from(view.get(view.me).is_some_and(|me| me.disk_low)));
         self.metrics.term.set(self.consensus.term() as f64);
         self.metrics.applied.set(self.consensus.applied_index() as f64);
     }
@@ -124,17 +128,15 @@ struct MachineMonitor {
 }
 
 impl MachineMonitor {
-    #[allow(clippy::cast_precision_loss, reason = "a gauge need not be exact beyond 2^52")]
     async fn run(self, stop: CancellationToken) -> anyhow::Result<()> {
-        let disk = free_disk();
         let mut certificate = None;
         let mut ticks = interval(MACHINE_INTERVAL);
         while stop.run_until_cancelled(ticks.tick()).await.is_some() {
             let dir = self.dir.clone();
             // A disk that hangs must not occupy a thread that serves sockets.
-            let free = stop.run_until_cancelled(spawn_blocking(move || free_bytes(&dir))).await;
-            if let Some(Ok(Some(free))) = free {
-                disk.set(free as f64);
+            let space = stop.run_until_cancelled(spawn_blocking(move || DiskSpace::of(&dir))).await;
+            if let Some(Ok(Some(space))) = space {
+                set_disk_space(space);
             }
             if let Some(seconds) = self.certificate_seconds() {
                 certificate.get_or_insert_with(certificate_remaining).set(seconds);

@@ -16,6 +16,7 @@ use onrush_kv_raft::{LocalReplica, StoreGroup};
 use onrush_nats::NatsSource;
 use onrush_router::Router;
 use onrush_runtime::Runtime;
+use onrush_system::DiskLevel;
 use onrush_types::NodeId;
 use onrush_worker::Worker;
 use onrush_workflows::Runner;
@@ -37,6 +38,7 @@ use crate::{
     listeners::{ClientListener, ClientListeners},
     node_base::NodeBase,
     stop_handover::hand_over,
+    store_guard::largest_group_bytes,
     supervisor::{Stage, Supervisor},
     telemetry,
 };
@@ -148,7 +150,12 @@ impl RunningNode {
         let stop = supervisor.stop_of(Stage::Consensus);
         let dir = self.base.dir.path().to_owned();
         let gossip = self.gossip.clone();
-        let watch = watch_disk(dir.clone(), move |is_full| gossip.set_disk_full(is_full), stop.clone());
+        let announce = move |level| {
+            gossip.set_disk_low(level >= DiskLevel::Low);
+            gossip.set_disk_full(level == DiskLevel::Full);
+        };
+        let host = self.data.group_host.clone();
+        let watch = watch_disk(dir.clone(), move || largest_group_bytes(&host), announce, stop.clone());
         supervisor.spawn(Stage::Consensus, "free disk space", succeed(watch));
 
         let groups = self.data.group_host.clone();

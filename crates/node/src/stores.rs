@@ -13,7 +13,7 @@ use onrush_proto::{artifacts::ArtifactClient, stores::StoresClient};
 use onrush_store_api::{ClusterState, PlatformHandle};
 use onrush_system::DiskSpace;
 
-use crate::{context::NodeContext, data_paths::data_paths, node_base::NodeBase};
+use crate::{context::NodeContext, data_paths::data_paths, node_base::NodeBase, store_guard::VoterDisks};
 
 /// How long a repair or a survey of copies waits for the catalog's quorum.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(5);
@@ -53,8 +53,9 @@ pub(crate) async fn open_object_store(
     let groups = Arc::clone(host);
     let tune = &base.settings.tune;
     let quota = Quota { content_bytes: tune.objects.max_namespace.0, ..tune.stores.quota() };
+    let names = ReplicatedStore::with_quota(Arc::clone(host), StoreGroup::Objects, quota);
     let objects = ObjectsContext {
-        metadata: ReplicatedStore::with_quota(Arc::clone(host), StoreGroup::Objects, quota),
+        metadata: VoterDisks::new(context, consensus).guard(names),
         has_metadata: Arc::new(move || groups.exists(StoreGroup::Objects)),
         vault: base.vault(),
         clock: Arc::clone(&context.clock),
@@ -94,12 +95,13 @@ async fn refresh_catalog(consensus: Arc<Consensus>) -> Result<(), ArtifactError>
 /// What functions and operators see.
 pub(crate) fn build_cluster_state(
     host: &Arc<GroupHost>,
+    disks: &VoterDisks,
     objects: &Arc<ObservedObjects>,
     context: &NodeContext,
     platform: PlatformHandle,
 ) -> ClusterState {
     ClusterState {
-        keys: ReplicatedStore::new(Arc::clone(host), StoreGroup::Keys),
+        keys: disks.guard(ReplicatedStore::new(Arc::clone(host), StoreGroup::Keys)),
         objects: Some(objects.clone()),
         clock: Arc::clone(&context.clock),
         platform,

@@ -126,6 +126,11 @@ impl EmbeddedObjects {
         self.content.clone()
     }
 
+    /// The size of the content on this node.
+    pub fn stored_bytes(&self) -> u64 {
+        self.content.usage().bytes
+    }
+
     /// Whether an S3 service is configured.
     pub const fn is_in_service(&self) -> bool {
         self.service.is_some()
@@ -194,7 +199,8 @@ impl EmbeddedObjects {
         if needed <= self.max_namespace {
             return Ok(());
         }
-        Err(StoreError::new(Code::TooLarge, exceeded_content_quota(namespace, needed, self.max_namespace)))
+        let why = exceeded_content_quota(namespace, needed, self.max_namespace);
+        Err(StoreError::new(Code::TooLarge, format!("{why} ([tune.objects] max-namespace)")))
     }
 
     /// The headers that are stored. Older builds cannot read metadata with any.

@@ -71,6 +71,8 @@ struct CheckedEntries {
     links: PackageLinks,
     /// The size of all files, as the zip states it.
     bytes: u64,
+    /// Files, links and folders.
+    inodes: u64,
 }
 
 /// An open zip.
@@ -134,7 +136,7 @@ impl<'c> PackageArchive<'c> {
         self.check_size(bytes)?;
         links.check(&folders)?;
         if has_bootstrap || !self.needs_bootstrap {
-            return Ok(CheckedEntries { links, bytes });
+            return Ok(CheckedEntries { links, bytes, inodes: (files + folders.count()) as u64 });
         }
         let why = format!("the package has no file {BOOTSTRAP:?} at its top; add that program, or set `command`");
         Err(PrepareError::Unfit(why))
@@ -155,7 +157,13 @@ impl<'c> PackageArchive<'c> {
     }
 
     /// Refuses to unpack into the space that the catalog needs.
-    fn check_disk(&self, space: Option<DiskSpace>, bytes: u64) -> Result<(), PrepareError> {
+    fn check_disk(&self, space: Option<DiskSpace>, bytes: u64, inodes: u64) -> Result<(), PrepareError> {
+        if inodes >= self.config.disk_reserve.spare_files(space) {
+            return Err(PrepareError::Failed(format!(
+                "the package has {inodes} files and folders, and this node's disk has too few inodes: the rest is for \
+                 the catalog. Delete objects or functions, or enlarge the disk"
+            )));
+        }
         if self.config.disk_reserve.allows(space, bytes) {
             return Ok(());
         }
@@ -170,8 +178,8 @@ impl<'c> PackageArchive<'c> {
     /// Unpacks the package into a new folder below `parent`. After an error nothing is left of it.
     pub(crate) fn unpack(mut self, parent: &Path) -> Result<UnpackedPackage, PrepareError> {
         let failed = |error: io::Error| PrepareError::Failed(format!("cannot unpack the package: {error}"));
-        let CheckedEntries { links, bytes } = self.check_entries()?;
-        self.check_disk(DiskSpace::of(parent), bytes)?;
+        let CheckedEntries { links, bytes, inodes } = self.check_entries()?;
+        self.check_disk(DiskSpace::of(parent), bytes, inodes)?;
         let root = tempfile::Builder::new().prefix("program-").tempdir_in(parent).map_err(failed)?;
         let mut written = 0;
         let mut extensions = Vec::new();

@@ -155,6 +155,7 @@ impl UnpackFolder {
             bytes: self.config.unpacked_bytes,
             entries: self.config.unpacked_files,
             free_bytes: u64::MAX,
+            free_files: u64::MAX,
             owner,
         };
         let layers = self.unpack_layers(artifact, image, &config, limits)?;
@@ -172,6 +173,8 @@ impl UnpackFolder {
             tree.ensure_directory(&config.working_directory, 0o755);
         }
         mounts.iter().for_each(|path| tree.add_mount_point(path));
+
+        self.within_disk(limits).check_files(tree.entry_count()).map_err(to_prepare_error)?;
 
         // Only the node may enter the outer folder.
         let folder = tempfile::Builder::new().prefix("image-").tempdir_in(&self.path).map_err(cannot_unpack)?;
@@ -191,6 +194,13 @@ impl UnpackFolder {
         })
     }
 
+    /// Adds what the disk can spare now.
+    fn within_disk(&self, limits: LayerLimits) -> LayerLimits {
+        let reserve = self.config.disk_reserve;
+        let space = DiskSpace::of(&self.path);
+        LayerLimits { free_bytes: reserve.spare_bytes(space), free_files: reserve.spare_files(space), ..limits }
+    }
+
     fn unpack_layers(
         &self,
         artifact: &Artifact,
@@ -207,8 +217,7 @@ impl UnpackFolder {
                     return Ok(kept);
                 }
                 let file = File::open(local_copy(artifact, *layer)?).map_err(cannot_unpack)?;
-                let free_bytes = self.config.disk_reserve.spare_bytes(DiskSpace::of(&self.path));
-                let limits = LayerLimits { free_bytes, ..limits };
+                let limits = self.within_disk(limits);
                 UnpackedLayer::unpack(BufReader::with_capacity(256 << 10, file), &self.path, limits)
                     .map_err(|error| to_prepare_error(error.about(format_args!("layer {number}"))))
             })?;

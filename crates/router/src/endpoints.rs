@@ -104,6 +104,7 @@ mod tests {
             ready: true,
             alive: true,
             disk_full: false,
+            disk_low: false,
             version: String::new(),
             levels: onrush_types::ClusterVersionRange::SUPPORTED,
             lacks: Vec::new(),

@@ -8,9 +8,9 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Config {
-    /// Maximum number of connections; at most three quarters of the files that the process may open, or half if those
-    /// are fewer than 2,048. The node raises its soft limit to the hard one. At the limit, the longest idle connection
-    /// of the address with the most connections is closed. If none is idle, new connections wait in the kernel's queue.
+    /// Maximum number of connections; fewer if the process has too few
+    /// [open files](docs/operate/production.md#disk-and-open-files). At the limit, the longest idle connection of the
+    /// address with the most connections is closed. If none is idle, new connections wait in the kernel's queue.
     ///
     /// There they cost the process no memory.
     pub max_connections: NonZeroUsize,

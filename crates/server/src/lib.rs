@@ -24,7 +24,7 @@ mod tls_flag; // whether a connection has chosen TLS
 pub use self::{
     bind::{Accept, BindError},
     config::Config,
-    open_file_limit::{open_file_limit, raise_open_file_limit},
+    open_file_limit::{max_connections_for, open_file_limit, open_files_for, raise_open_file_limit},
     request_body::{IncomingBody, IncompleteBody},
     serve::{BoundServer, Server, ServerSummary},
     service::{PeerAddress, Unauthenticated, adapt_tower},

@@ -21,12 +21,12 @@ pub fn raise_open_file_limit() -> usize {
 
 /// Number of connections for a limit of open files. A quarter of the files stays for other listeners, peers and the
 /// disk; of a small limit up to half.
-pub(crate) fn max_connections_for(files: usize) -> usize {
+pub fn max_connections_for(files: usize) -> usize {
     files - (files / 4).max((files / 2).min(SMALL_RESERVE))
 }
 
 /// A limit of open files that allows this many connections.
-pub(crate) fn open_files_for(connections: usize) -> usize {
+pub fn open_files_for(connections: usize) -> usize {
     connections.saturating_add(connections.div_ceil(3).max(connections.min(SMALL_RESERVE)))
 }
 

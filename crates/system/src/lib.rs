@@ -4,7 +4,7 @@
 mod control_group; // the control groups of this process
 mod cpu_time; // the CPU time of a thread
 mod deferred_work; // runs work when its thread is idle
-mod disk_reserve; // keeps a part of the disk free
+mod disk_reserve; // keeps bytes and inodes free for Raft
 mod log_limit; // keeps repeated log lines from filling the disk
 mod memory_limit; // how much memory this process may use
 mod sync_dir; // makes the names in a directory durable
@@ -13,7 +13,7 @@ pub use self::{
     control_group::ControlGroup,
     cpu_time::thread_cpu_time,
     deferred_work::{defer, run_with_deferred},
-    disk_reserve::{DiskReserve, DiskSpace},
+    disk_reserve::{DiskLevel, DiskReserve, DiskSpace, Inodes},
     log_limit::LogLimit,
     memory_limit::{MemoryHeadroom, MemoryLimit},
     sync_dir::sync_dir,

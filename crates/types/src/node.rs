@@ -44,6 +44,8 @@ pub struct NodeInfo {
     pub alive: bool,
     /// The node still serves calls, but its replicas are about to stop or have stopped.
     pub disk_full: bool,
+    /// Its disk has no space for stores to grow. Also set while it is full.
+    pub disk_low: bool,
     /// The version of its onrush build.
     pub version: String,
     /// The cluster versions that it supports.

@@ -68,7 +68,8 @@ impl CodeCache {
         if self.disk_reserve.allows((self.read_disk_space)(&self.folder), bytes) {
             return Ok(());
         }
-        let why = "this node's disk is almost full, and the rest is for the catalog ([tune.artifacts] reserve)";
+        let why = "this node's disk is almost out of bytes or inodes, and the rest is for the catalog \
+                   ([tune.artifacts] reserve)";
         Err(io::Error::new(io::ErrorKind::StorageFull, why))
     }
 
@@ -323,7 +324,7 @@ mod tests {
     fn new_code_leaves_the_catalog_its_reserve_of_the_disk() {
         let mut test = test_cache(u64::MAX);
         let old = test.add(1);
-        test.cache.read_disk_space = |_| Some(DiskSpace { free: 99, total: 10_000 });
+        test.cache.read_disk_space = |_| Some(DiskSpace { free: 99, total: 10_000, inodes: None });
         let path = test.cache.code_path(&Digest([2; 32]), &test.engine);
         let scratch = test.cache.scratch_path(&path);
         fs::write(&scratch, "code").unwrap();

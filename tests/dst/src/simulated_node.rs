@@ -286,6 +286,7 @@ fn node_info(id: NodeId, me: &NodeRegistration, generation: u64, config: &Config
         ready: false,
         alive: true,
         disk_full: false,
+        disk_low: false,
         version: "0".to_owned(),
         levels: config.supported_versions(),
         lacks: Vec::new(),

@@ -4,7 +4,8 @@ use std::{fs, os::unix::fs::MetadataExt as _, path::Path};
 
 use onrush_image::{FileTree, LayerLimits, UnpackedLayer, fake::FakeLayer};
 
-const LIMITS: LayerLimits = LayerLimits { bytes: 64 << 10, free_bytes: u64::MAX, entries: 16, owner: None };
+const LIMITS: LayerLimits =
+    LayerLimits { bytes: 64 << 10, free_bytes: u64::MAX, free_files: u64::MAX, entries: 16, owner: None };
 
 /// Checks that a layer is refused without a trace, or becomes a tree within the limits, also above a layer whose links
 /// lead outside. Headers get valid checksums first, so that mutations reach the unpacker.

@@ -1,6 +1,7 @@
 //! `doctor`: checks whether this machine can run a node, and whether the cluster is well.
 
 mod cluster;
+mod limits;
 mod machine;
 mod triggers;
 

@@ -49,6 +49,7 @@ impl SpaceKeeper {
         let view = CallsView { state, store: &queue.store, now_ms: 0 };
         let usages: Vec<_> = ledger.accounts.values().map(|account| account.usage).collect();
         let share = space.share(&usages);
+        *queue.fullest_share.lock() = usages.iter().map(|usage| usage.pinned_ratio(share)).fold(0.0, f64::max);
         let pressures = if queue.supports(Feature::FairCalls) {
             self.pressure_writes(view, &ledger, space, share)
         } else {
@@ -102,6 +103,14 @@ impl SpaceKeeper {
             *(if eviction.is_dead_letter { &mut events.dead_letters } else { &mut events.results }) += 1;
             eviction.feature.map_or_else(metrics::count_evicted, RowAccounting::count_eviction);
         }
+    }
+}
+
+impl CallQueue {
+    /// The part of its share that the fullest namespace needs for unfinished calls and idempotency keys. 0 unless this
+    /// node leads the calls, and while all namespaces are far from their limits.
+    pub fn fullest_share(&self) -> f64 {
+        *self.fullest_share.lock()
     }
 }
 

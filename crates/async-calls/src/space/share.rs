@@ -62,6 +62,11 @@ impl Usage {
         share.max(self.keys + share / 4)
     }
 
+    /// The part of its limit that cannot be evicted. At about 1, new calls are refused.
+    pub(crate) fn pinned_ratio(self, share: u64) -> f64 {
+        self.pinned() as f64 / self.allowance(share).max(1) as f64
+    }
+
     /// What remains after eviction.
     fn kept(self, share: u64) -> u64 {
         self.total.min(self.allowance(share)).max(self.pinned())

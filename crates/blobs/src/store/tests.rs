@@ -8,7 +8,7 @@ use bytes::Bytes;
 use bytesize::ByteSize;
 use futures::stream;
 use onrush_catalog::{Function, FunctionVersion};
-use onrush_system::DiskSpace;
+use onrush_system::{DiskSpace, Inodes};
 use onrush_types::{FunctionName, FunctionSpec, Revision, RuntimeKind, VersionNumber};
 
 use super::*;
@@ -46,7 +46,7 @@ impl Fixture {
         let view = watch::Sender::new(Arc::new(ClusterView::empty(NodeId(1))));
         let voters = watch::Sender::new(Arc::new([1, 2, 3].map(NodeId).into()));
         let catalog = watch::Sender::new(Arc::new(Catalog::default()));
-        let disk = Arc::new(Mutex::new(DiskSpace { free: 1 << 40, total: 1 << 40 }));
+        let disk = Arc::new(Mutex::new(DiskSpace { free: 1 << 40, total: 1 << 40, inodes: None }));
         let space = Arc::clone(&disk);
         let has_quorum = Arc::new(AtomicBool::new(true));
         let quorum = Arc::clone(&has_quorum);
@@ -233,6 +233,17 @@ async fn an_upload_over_a_size_limit_is_refused_early() {
     assert!(matches!(error, ArtifactError::Unavailable(why) if why.contains("full")));
     // The refused upload has released its space.
     fixture.put(&[3; 5]).await.unwrap();
+}
+
+#[tokio::test]
+async fn artifacts_leave_the_catalog_its_inodes() {
+    let fixture = Fixture::new(Config::default()).await;
+    let set_free = |free| fixture.disk.lock().unwrap().inodes = Some(Inodes { free, total: 400 });
+    set_free(100);
+    let error = fixture.put(b"hello").await.unwrap_err();
+    assert!(matches!(&error, ArtifactError::Unavailable(why) if why.contains("inodes")), "{error}");
+    set_free(101);
+    fixture.put(b"hello").await.unwrap();
 }
 
 #[tokio::test]

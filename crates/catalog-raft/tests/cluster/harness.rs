@@ -262,6 +262,7 @@ fn info(id: NodeId, peer: SocketAddr) -> NodeInfo {
         ready: true,
         alive: true,
         disk_full: false,
+        disk_low: false,
         version: "0".to_owned(),
         levels: onrush_types::ClusterVersionRange::SUPPORTED,
         lacks: Vec::new(),

@@ -348,6 +348,7 @@ impl TestGateway {
                 ready: true,
                 alive: true,
                 disk_full: false,
+                disk_low: false,
                 version: String::new(),
                 levels: onrush_types::ClusterVersionRange::SUPPORTED,
                 lacks: Vec::new(),

@@ -9,7 +9,8 @@ use crate::{
     source::digest_of,
 };
 
-const LIMITS: LayerLimits = LayerLimits { bytes: 1 << 20, free_bytes: u64::MAX, entries: 100, owner: None };
+const LIMITS: LayerLimits =
+    LayerLimits { bytes: 1 << 20, free_bytes: u64::MAX, free_files: u64::MAX, entries: 100, owner: None };
 
 fn layer() -> FakeLayer {
     FakeLayer::default()
@@ -130,6 +131,8 @@ fn bombs_and_damaged_archives_are_refused() {
 fn a_full_disk_is_blamed_on_the_node_and_nothing_is_left() {
     let folder = tempfile::tempdir().unwrap();
     let archive = layer().file("first", [1; 4_000]).file("second", [2; 4_000]).finish();
+    let refused = UnpackedLayer::unpack(&archive[..], folder.path(), LayerLimits { free_files: 0, ..LIMITS });
+    assert!(matches!(refused, Err(ImageError::Unavailable(why)) if why.contains("inodes")));
     let refused = UnpackedLayer::unpack(&archive[..], folder.path(), LayerLimits { free_bytes: 6_000, ..LIMITS });
     assert!(matches!(&refused, Err(ImageError::Unavailable(why)) if why.contains("almost full")), "{refused:?}");
     assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);

@@ -47,7 +47,8 @@ mod tests {
     use super::*;
     use crate::{FileTree, LayerLimits, fake::FakeLayer};
 
-    const LIMITS: LayerLimits = LayerLimits { bytes: 1 << 20, free_bytes: u64::MAX, entries: 100, owner: None };
+    const LIMITS: LayerLimits =
+        LayerLimits { bytes: 1 << 20, free_bytes: u64::MAX, free_files: u64::MAX, entries: 100, owner: None };
 
     #[test]
     fn a_kept_layer_is_taken_once_by_the_same_owner_with_a_whole_index() {

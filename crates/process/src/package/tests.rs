@@ -1,6 +1,6 @@
 use std::io::Write;
 
-use onrush_system::DiskReserve;
+use onrush_system::{DiskReserve, Inodes};
 use rustix::{fs::Mode, process::umask};
 use zip::{ZipWriter, write::SimpleFileOptions};
 
@@ -177,9 +177,10 @@ fn a_package_leaves_the_catalog_its_reserve_of_the_disk() {
     let config = Config { disk_reserve: DiskReserve { bytes: 100 }, ..Config::default() };
     let file = create_zip(&[("bootstrap", 0o755, b"x")]);
     let package = PackageArchive::open(file.path(), &config).unwrap();
-    let space = Some(DiskSpace { free: 110, total: 10_000 });
-    assert_eq!(package.check_disk(space, 10), Ok(()));
-    let error = package.check_disk(space, 11).unwrap_err();
+    let space = Some(DiskSpace { free: 110, total: 10_000, inodes: Some(Inodes { free: 30, total: 100 }) });
+    assert_eq!(package.check_disk(space, 10, 4), Ok(()));
+    assert!(package.check_disk(space, 10, 5).unwrap_err().to_string().contains("inodes"));
+    let error = package.check_disk(space, 11, 4).unwrap_err();
     assert!(matches!(&error, PrepareError::Failed(why) if why.contains("reserve")), "{error}");
 }
 

@@ -147,6 +147,7 @@ fn info(id: u64) -> Arc<NodeInfo> {
         ready: true,
         alive: true,
         disk_full: false,
+        disk_low: false,
         version: String::new(),
         levels: onrush_types::ClusterVersionRange::SUPPORTED,
         lacks: Vec::new(),

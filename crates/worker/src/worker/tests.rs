@@ -297,6 +297,7 @@ async fn a_functions_cap_is_divided_over_the_nodes_that_serve() {
         ready: true,
         alive: true,
         disk_full: false,
+        disk_low: false,
         version: String::new(),
         levels: onrush_types::ClusterVersionRange::SUPPORTED,
         lacks: Vec::new(),

@@ -12,7 +12,7 @@ use onrush_proto::v1::{DescribeHeldRequest, HeldWork};
 use reqwest::Body;
 use tokio::time::timeout;
 
-use super::Finding;
+use super::{Finding, limits};
 use crate::{client::ConnectionOptions, error::CliError, output::join_names};
 
 /// How long a node may take to answer.
@@ -37,6 +37,8 @@ struct NodeReport {
     free_disk: Option<f64>,
     /// Only of nodes that cannot renew an expired certificate.
     certificate_seconds: Option<f64>,
+    /// In Prometheus' text format.
+    metrics: String,
 }
 
 pub(super) async fn check(connection: &ConnectionOptions) -> Vec<Finding> {
@@ -66,6 +68,7 @@ pub(super) async fn check(connection: &ConnectionOptions) -> Vec<Finding> {
         }
     }
     findings.extend(check_reports(&reached));
+    findings.extend(limits::check_tokens(connection, reached.first().map_or("", |report| &report.metrics)).await);
     findings
 }
 
@@ -127,9 +130,10 @@ fn check_certificate(certificate: &CertificateView) -> Option<Finding> {
 /// Work from a backup that was never released. Nothing is reported if the token may not ask.
 async fn check_held_work(connection: &ConnectionOptions) -> Option<Finding> {
     let held = connection.connect().await.ok()?.calls().describe_held(DescribeHeldRequest {}).await.ok()?;
-    let HeldWork { calls, runs, triggers, .. } = held.into_inner();
+    let HeldWork { calls, runs, triggers, more } = held.into_inner();
     (calls + runs + triggers > 0).then(|| {
-        let found = format!("{calls} calls, {runs} runs and {triggers} triggers from a backup are held");
+        let at_least = if more { "at least " } else { "" };
+        let found = format!("{at_least}{calls} calls, {runs} runs and {triggers} triggers from a backup are held");
         Finding::note("restore", found, "Once the old cluster has stopped: onrush queue release")
     })
 }
@@ -191,7 +195,9 @@ fn check_reports(reports: &[NodeReport]) -> Vec<Finding> {
             Finding::ok("clocks", found)
         });
     }
-    for NodeReport { name, free_disk, certificate_seconds, .. } in reports {
+    findings.extend(limits::check_quotas(reports.iter().map(|report| report.metrics.as_str())));
+    for NodeReport { name, free_disk, certificate_seconds, metrics, .. } in reports {
+        findings.extend(limits::check_node(name, metrics));
         if let Some(free) = free_disk.filter(|free| *free < MIN_DISK_BYTES) {
             let found = format!("{:.0} MB of disk space left", free / 1e6);
             findings.push(Finding::wrong(
@@ -229,11 +235,12 @@ async fn read_report(connection: &ConnectionOptions, node: &NodeView) -> Result<
         clock_difference: date.map(|date| now.duration_since(date).unwrap_or_else(|error| error.duration())),
         free_disk: read_metric(&metrics, "onrush_node_free_disk_bytes"),
         certificate_seconds: read_metric(&metrics, "onrush_node_certificate_remaining_seconds"),
+        metrics,
     })
 }
 
 /// The value of a metric without labels.
-fn read_metric(metrics: &str, name: &str) -> Option<f64> {
+pub(super) fn read_metric(metrics: &str, name: &str) -> Option<f64> {
     metrics.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.trim().parse().ok())
 }
 
@@ -303,6 +310,7 @@ mod tests {
             clock_difference: Some(Duration::from_secs(90)),
             free_disk: read_metric(metrics, "onrush_node_free_disk_bytes"),
             certificate_seconds: Some(7_200.0),
+            metrics: String::new(),
         };
         let lines = lines(&check_reports(&[report, NodeReport::default()]));
         assert_eq!(lines.len(), 3, "{lines:?}");

@@ -7,14 +7,14 @@ use std::{
 };
 
 use onrush_process::confine;
-use onrush_system::DiskSpace;
+use onrush_system::{DiskSpace, Inodes};
 use rustix::process::{Resource, getrlimit};
 
-use super::Finding;
+use super::{Finding, limits::check_inodes};
 use crate::output::format_bytes;
 
-/// Open files for the default number of connections, of which each needs one: docs/reference/settings.md.
-const MIN_FILES: u64 = 21_846;
+/// Open files for the default number of connections of all listeners, and a quarter for other purposes.
+const MIN_FILES: u64 = 30_038;
 
 /// Memory mappings for the default number of instances on a large machine, and as many for the node itself.
 const MIN_MAPPINGS: u64 = 57_344;
@@ -40,6 +40,7 @@ pub(super) async fn check(data_dir: &Path) -> Vec<Finding> {
         check_sysctl("backlog", "net.core.somaxconn", MIN_BACKLOG),
         check_disk(data_dir),
     ];
+    findings.extend(read_inodes(data_dir).map(|inodes| check_inodes("inodes", inodes)));
     findings.extend(check_ports());
     findings.extend(check_isolation().await);
     findings.push(check_control_groups(&fs::read_to_string("/sys/fs/cgroup/cgroup.controllers").unwrap_or_default()));
@@ -81,9 +82,17 @@ fn check_sysctl(check: &str, name: &str, minimum: u64) -> Finding {
     }
 }
 
+/// The data directory may not exist yet.
+fn nearest_directory(data_dir: &Path) -> &Path {
+    data_dir.ancestors().find(|path| path.is_dir()).unwrap_or(data_dir)
+}
+
+fn read_inodes(data_dir: &Path) -> Option<Inodes> {
+    DiskSpace::of(nearest_directory(data_dir))?.inodes
+}
+
 fn check_disk(data_dir: &Path) -> Finding {
-    // The directory may not exist yet.
-    let existing = data_dir.ancestors().find(|path| path.is_dir()).unwrap_or(data_dir);
+    let existing = nearest_directory(data_dir);
     let found = |free| format!("{} free for {}", format_bytes(free), data_dir.display());
     match DiskSpace::of(existing) {
         Some(DiskSpace { free, .. }) if free < MIN_DISK => {

@@ -1,0 +1,122 @@
+//! Stops the stores from growing before they fill the voters' disks, so that deletes still succeed.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use async_trait::async_trait;
+use onrush_catalog_raft::Consensus;
+use onrush_kv::{
+    Change, Consistency, Entry, Key, KeyPage, KeyRange, KeyValueStore, StoreError, StoreUsage, Write, Written,
+};
+use onrush_kv_raft::{GroupHost, StoreGroup};
+use onrush_types::{ClusterView, Code, Label, NodeId, StoreName};
+use tokio::sync::watch;
+
+use crate::context::NodeContext;
+
+/// The size of the largest group of which this node has a replica.
+pub(crate) fn largest_group_bytes(host: &GroupHost) -> u64 {
+    let groups = [StoreGroup::Keys, StoreGroup::Objects, StoreGroup::Calls];
+    let states = groups.into_iter().filter_map(|group| host.local_state(group));
+    states.map(|state| state.stored_bytes(None)).max().unwrap_or_default()
+}
+
+/// What gossip says about the disks of the voters.
+#[derive(Clone)]
+pub(crate) struct VoterDisks {
+    view: watch::Receiver<Arc<ClusterView>>,
+    voters: watch::Receiver<Arc<BTreeSet<NodeId>>>,
+}
+
+impl VoterDisks {
+    pub(crate) fn new(context: &NodeContext, consensus: &Consensus) -> Self {
+        Self { view: context.view.clone(), voters: consensus.voters() }
+    }
+
+    /// A store that accepts only deletes while no majority has space.
+    pub(crate) fn guard(&self, store: Arc<dyn KeyValueStore>) -> Arc<dyn KeyValueStore> {
+        Arc::new(GuardedStore { store, disks: self.clone() })
+    }
+
+    /// A minority may fill up: the cluster goes on without it.
+    fn check_space(&self) -> Result<(), StoreError> {
+        let view = self.view.borrow();
+        let voters = self.voters.borrow();
+        let known = || voters.iter().filter_map(|id| view.get(*id));
+        let low: Vec<_> = known().filter(|node| node.alive && node.disk_low).map(|node| node.name.as_str()).collect();
+        if low.is_empty() {
+            return Ok(());
+        }
+
+        let with_space = voters.len() - low.len() - known().filter(|node| !node.alive).count();
+        if with_space > voters.len() / 2 {
+            return Ok(());
+        }
+        let why = format!(
+            "the disk is almost full on {}, so only deletes are accepted: delete keys, objects or functions, or \
+             enlarge the disk",
+            low.join(", ")
+        );
+        Err(StoreError::new(Code::Unavailable, why))
+    }
+}
+
+struct GuardedStore {
+    store: Arc<dyn KeyValueStore>,
+    disks: VoterDisks,
+}
+
+#[async_trait]
+impl KeyValueStore for GuardedStore {
+    async fn get(&self, store: &StoreName, keys: &[Key], level: Consistency) -> Result<Vec<Option<Entry>>, StoreError> {
+        self.store.get(store, keys, level).await
+    }
+
+    async fn list(&self, store: &StoreName, range: &KeyRange, level: Consistency) -> Result<KeyPage, StoreError> {
+        self.store.list(store, range, level).await
+    }
+
+    async fn write(&self, store: &StoreName, writes: Vec<Write>) -> Result<Written, StoreError> {
+        if writes.iter().any(|write| write.change != Change::Delete) {
+            self.disks.check_space()?;
+        }
+        self.store.write(store, writes).await
+    }
+
+    async fn stores(&self, namespace: Option<&Label>) -> Result<Vec<StoreUsage>, StoreError> {
+        self.store.stores(namespace).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use onrush_async_calls::{calls_store, fake::view_of_nodes};
+    use onrush_kv::fake::FakeKeyValueStore;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn stores_grow_while_a_majority_has_space_and_always_accept_deletes() {
+        // Nodes 1 to 3 vote.
+        for (low, dead, may_grow) in [
+            (&[][..], None, true),
+            (&[1, 4], None, true),
+            (&[1, 2], None, false),
+            (&[1], Some(2), false),
+            (&[2], Some(2), true),
+        ] {
+            let mut view = view_of_nodes(&[1, 2, 3, 4].map(|id| (id, 1, dead != Some(id))));
+            for (id, node) in &mut view.nodes {
+                Arc::make_mut(node).disk_low = low.contains(&id.0);
+            }
+            let voters = watch::channel(Arc::new([1, 2, 3].map(NodeId).into())).1;
+            let disks = VoterDisks { view: watch::channel(Arc::new(view)).1, voters };
+            let store = disks.guard(Arc::new(FakeKeyValueStore::default()));
+            let write =
+                async |change| store.write(&calls_store(), vec![Write::new("k".parse().unwrap(), change)]).await;
+
+            let set = write(Change::Set { value: "v".into(), expires_ms: None }).await;
+            assert_eq!(set.is_ok(), may_grow, "{low:?} {dead:?}: {set:?}");
+            write(Change::Delete).await.unwrap();
+        }
+    }
+}
