@@ -3,20 +3,22 @@
 use std::{
     fs::File,
     io::{self, Read as _},
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 use bytes::Bytes;
 use onrush_types::{ArtifactRef, Code, Digest};
 use sha2::Digest as _;
 
-use crate::{error::CliError, output};
+use crate::{error::CliError, output, package::inspection};
 
 /// The code of a function, ready for the upload.
 #[derive(Debug, Clone)]
 pub(crate) struct LocalArtifact {
     pub(crate) bytes: Bytes,
     pub(crate) id: ArtifactRef,
+    /// The files that a bundle was made from.
+    pub(crate) sources: Vec<PathBuf>,
 }
 
 /// Reads a component, or a module for WASI preview 1.
@@ -53,7 +55,8 @@ pub(crate) fn read(path: &Path) -> Result<LocalArtifact, CliError> {
 pub(crate) fn bundle(path: &Path) -> Result<LocalArtifact, CliError> {
     let bundle = onrush_js_bundle::bundle(path).map_err(|error| CliError::bad_request(error.to_string()))?;
     bundle.warnings.iter().for_each(|warning| output::print_note(format_args!("warning: {warning}")));
-    LocalArtifact::new(path, bundle.bytes)
+    inspection::check_imports(path, &bundle.files);
+    Ok(LocalArtifact { sources: bundle.files, ..LocalArtifact::new(path, bundle.bytes)? })
 }
 
 impl LocalArtifact {
@@ -69,7 +72,7 @@ impl LocalArtifact {
         }
         let digest = Digest(sha2::Sha256::digest(&bytes).into());
         let id = ArtifactRef { digest, size: bytes.len() as u64 };
-        Ok(Self { bytes: bytes.into(), id })
+        Ok(Self { bytes: bytes.into(), id, sources: Vec::new() })
     }
 }
 

@@ -8,7 +8,7 @@ use std::{
 use onrush_image::{ImageError, SourceImage, host_architecture};
 use tempfile::TempDir;
 
-use crate::{error::CliError, output};
+use crate::{error::CliError, output, package::inspection};
 
 /// Programs that build and save images, with the same arguments.
 const ENGINES: [&str; 2] = ["docker", "podman"];
@@ -99,9 +99,10 @@ impl ImageRequest<'_> {
         if self.architecture != host_architecture() {
             build.arg(format!("--platform=linux/{}", self.architecture));
         }
-        let context = dockerfile.parent().filter(|parent| !parent.as_os_str().is_empty());
+        let context = dockerfile.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        inspection::check_build_context(dockerfile, context);
         output::print_note(format_args!("building {shown} with {engine}"));
-        run_engine(build.arg(context.unwrap_or(Path::new("."))), &format!("{engine} cannot build {shown}"))?;
+        run_engine(build.arg(context), &format!("{engine} cannot build {shown}"))?;
         self.save(engine, self.tag).await
     }
 

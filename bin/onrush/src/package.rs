@@ -1,8 +1,10 @@
 //! Packages of programs: zips with their files.
 
 mod bytecode; // keeps Python's bytecode valid
+mod credentials; // files that may hold secrets
 mod entries; // what a directory contributes to its package
-mod ignore_rules; // .gitignore, .onrushignore, .git and .env
+mod ignore_rules; // .gitignore, .onrushignore and .git
+pub(crate) mod inspection; // what zips, bundles and build contexts contain
 pub(crate) mod python_dependencies; // the requirements of a project, as a zip of their own
 
 use std::{
@@ -42,6 +44,8 @@ pub(crate) fn read(path: &Path, needs_bootstrap: bool) -> Result<LocalArtifact, 
             let why = format!("{shown} is not a zip; expected a zip or a directory with the program {BOOTSTRAP:?}");
             return Err(CliError::bad_request(why));
         }
+        let remedy = "A zip is deployed as it is: remove them, and use `secrets`";
+        inspection::warn_of_credentials(&shown, &inspection::find_credentials_in_zip(&bytes), remedy);
         return LocalArtifact::new(path, bytes);
     }
     if needs_bootstrap && !path.join(BOOTSTRAP).is_file() {
@@ -51,12 +55,12 @@ pub(crate) fn read(path: &Path, needs_bootstrap: bool) -> Result<LocalArtifact, 
         );
         return Err(CliError::bad_request(why));
     }
-    LocalArtifact::new(path, create_zip(path).map_err(convert_error)?)
+    let package = PackageEntries::collect(path).map_err(convert_error)?;
+    package.report();
+    LocalArtifact::new(path, create_zip(&package).map_err(convert_error)?)
 }
 
-fn create_zip(root: &Path) -> io::Result<Vec<u8>> {
-    let package = PackageEntries::collect(root)?;
-    package.report_omissions();
+fn create_zip(package: &PackageEntries) -> io::Result<Vec<u8>> {
     let mut zip = ZipWriter::new(Cursor::new(Vec::new()));
     let mut bytes_left = MAX_ARTIFACT_BYTES;
     for PackageEntry { name, link_target } in &package.entries {

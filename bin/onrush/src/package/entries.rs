@@ -7,10 +7,15 @@ use std::{
     path::{Component, Path, PathBuf},
 };
 
-use super::ignore_rules::{Exclusion, IgnoreRules};
+use super::{
+    credentials::{self, CredentialPolicy},
+    ignore_rules::{Exclusion, IgnoreRules, Inclusion},
+    inspection::warn_of_credentials,
+};
 use crate::output;
 
 /// What is packaged of a directory, and what is not.
+#[derive(Default)]
 pub(super) struct PackageEntries {
     pub(super) root: PathBuf,
     /// Sorted by name.
@@ -19,8 +24,10 @@ pub(super) struct PackageEntries {
     skipped: Vec<String>,
     /// Entries that `.gitignore` excludes.
     ignored: Vec<String>,
-    /// Files that may contain credentials.
-    credentials: Vec<String>,
+    /// Files that are left out because they may contain credentials.
+    pub(super) credentials: Vec<String>,
+    /// Files that are packaged although they may contain credentials.
+    suspicious: Vec<String>,
 }
 
 /// A file, or a link to another entry.
@@ -37,8 +44,7 @@ impl PackageEntries {
         // `./.` and `.` are the same directory, but not for the rules of `.gitignore`.
         let root: PathBuf = root.components().collect();
         let canonical_root = root.canonicalize()?;
-        let package =
-            Self { root, entries: Vec::new(), skipped: Vec::new(), ignored: Vec::new(), credentials: Vec::new() };
+        let package = Self { root, ..Self::default() };
         let mut walk = DirectoryWalk { package, canonical_root, parents: Vec::new(), rules: IgnoreRules::default() };
         walk.add_directory(Path::new(""))?;
         walk.package.remove_dangling_links();
@@ -64,9 +70,9 @@ impl PackageEntries {
         }
     }
 
-    /// Says what is missing in the package, and how to include it.
-    pub(super) fn report_omissions(&self) {
-        let Self { root, skipped, ignored, credentials, .. } = self;
+    /// Says what is missing in the package and how to include it, and what may not belong there.
+    pub(super) fn report(&self) {
+        let Self { root, skipped, ignored, credentials, suspicious, .. } = self;
         let root = root.display();
         if !skipped.is_empty() {
             output::print_note(format_args!("warning: {root}: skipped {}", output::join_names(skipped)));
@@ -84,6 +90,13 @@ impl PackageEntries {
                  `onrush secret import`. To include the file, add the line !{first} to {root}/.onrushignore",
                 output::join_names(credentials)
             ));
+        }
+        if let Some(first) = suspicious.first() {
+            let remedy = format!(
+                "Add the line {first} to {root}/.onrushignore to leave the file out, or !{first} to package it without \
+                 this warning"
+            );
+            warn_of_credentials(&root, suspicious, &remedy);
         }
     }
 }
@@ -141,14 +154,30 @@ impl DirectoryWalk {
         }
         match metadata {
             Ok(_) if is_directory => self.add_directory(&name)?,
-            Ok(metadata) if metadata.is_file() => {
-                self.package.entries.push(PackageEntry { name, link_target: None });
-            }
+            Ok(metadata) if metadata.is_file() => self.add_file(&path, name),
             Ok(_) => self.skip(&name, "neither a file nor a directory"),
             Err(error) if is_link => self.skip(&name, &format!("a broken link: {error}")),
             Err(error) => return Err(error),
         }
         Ok(())
+    }
+
+    fn add_file(&mut self, path: &Path, name: PathBuf) {
+        let mut policy = credentials::classify_file(&name, path);
+        if policy.is_none() && path.is_symlink() {
+            // The copy hides the name of the link's target.
+            let target = path.canonicalize().ok();
+            policy = target.and_then(|target| credentials::classify_name(&target)).map(|_| CredentialPolicy::Warn);
+        }
+        match (policy, self.rules.inclusion(path)) {
+            (None, _) | (_, Some(Inclusion::ByName)) => {}
+            (Some(CredentialPolicy::LeaveOut), None) => {
+                self.package.credentials.push(name.display().to_string());
+                return;
+            }
+            (Some(_), _) => self.package.suspicious.push(name.display().to_string()),
+        }
+        self.package.entries.push(PackageEntry { name, link_target: None });
     }
 
     /// The target of a link that can be kept, because it leads to another entry of the package. Other links are
@@ -245,6 +274,29 @@ mod tests {
         assert_eq!(links, expected);
         assert_eq!(package.credentials, [".env"]);
         assert_eq!(package.skipped.len(), 2, "{:?}", package.skipped);
+    }
+
+    #[test]
+    fn credentials_are_left_out_or_named_unless_a_rule_has_their_name() {
+        let home = tempfile::tempdir().unwrap();
+        // The folders above the package do not count.
+        let root = home.path().join(".azure/shop");
+        for directory in ["config", ".aws"] {
+            fs::create_dir_all(root.join(directory)).unwrap();
+        }
+        for name in ["app.py", "Production.ENV", "wanted.env", "a.key", "wanted.key", "config/b.env", ".aws/config"] {
+            fs::write(root.join(name), "").unwrap();
+        }
+        fs::write(root.join("ci"), format!("onrush-token.ci.{}\n", "a".repeat(80))).unwrap();
+        fs::write(home.path().join("outer.env"), "").unwrap();
+        symlink(home.path().join("outer.env"), root.join("settings")).unwrap();
+        fs::write(root.join(".onrushignore"), "!wanted.env\n!/wanted.key\n!config/*\n").unwrap();
+
+        let package = PackageEntries::collect(&root).unwrap();
+        assert_eq!(package.credentials, [".aws/config", "Production.ENV", "ci"]);
+        assert_eq!(package.suspicious, ["a.key", "config/b.env", "settings"]);
+        let packaged = [".onrushignore", "a.key", "app.py", "config/b.env", "settings", "wanted.env", "wanted.key"];
+        assert_eq!(names(&package), packaged);
     }
 
     #[test]

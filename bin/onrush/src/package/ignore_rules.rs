@@ -1,17 +1,26 @@
 //! Which files of a directory are left out of its package.
 
-use std::{io, path::Path};
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
 
-use ignore::{Match, gitignore::Gitignore};
+use ignore::{
+    Match,
+    gitignore::{Gitignore, Glob},
+};
 
-use super::BOOTSTRAP;
+use super::{
+    BOOTSTRAP,
+    credentials::{self, CredentialPolicy},
+};
 
 /// The history of version control is never packaged.
 const HISTORY: [&str; 4] = [".git", ".hg", ".jj", ".svn"];
 
 /// Folders with installed dependencies. Projects have them in `.gitignore`, because they can be installed again, but
 /// nodes do not install anything.
-const DEPENDENCIES: [&str; 3] = ["node_modules", "site-packages", "vendor"];
+pub(super) const DEPENDENCIES: [&str; 3] = ["node_modules", "site-packages", "vendor"];
 
 /// Why an entry is left out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,6 +31,14 @@ pub(crate) enum Exclusion {
     Gitignore,
     /// It is named like a file with credentials.
     Credentials,
+}
+
+/// The kind of line with `!` that matches a file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Inclusion {
+    ByName,
+    /// The line may not have been meant for this file.
+    ByWildcard,
 }
 
 /// The rules of the package's directory and of those from there to the current one.
@@ -64,17 +81,13 @@ impl IgnoreRules {
         if has_name(path, &HISTORY) {
             return Some(Exclusion::Intended);
         }
-        // The nearest file with a matching line decides.
-        let decide = |rules: fn(&DirectoryRules) -> &Gitignore| {
-            let mut matches = self.0.iter().rev().map(|directory| rules(directory).matched(path, is_directory));
-            matches.find(|found| !found.is_none()).unwrap_or(Match::None)
-        };
-        match decide(|directory| &directory.onrushignore) {
+        match self.find_rule(path, is_directory, |directory| &directory.onrushignore) {
             Match::Ignore(_) => return Some(Exclusion::Intended),
             Match::Whitelist(_) => return None,
             Match::None => {}
         }
-        if !is_directory && is_credentials_file(path) {
+        if !is_directory && credentials::classify_name(&self.name_in_package(path)) == Some(CredentialPolicy::LeaveOut)
+        {
             return Some(Exclusion::Credentials);
         }
         let is_installed = self.0.last().is_some_and(|directory| directory.is_installed);
@@ -82,18 +95,31 @@ impl IgnoreRules {
         if is_installed || is_program || (is_directory && has_name(path, &DEPENDENCIES)) {
             return None;
         }
-        decide(|directory| &directory.gitignore).is_ignore().then_some(Exclusion::Gitignore)
+        self.find_rule(path, is_directory, |directory| &directory.gitignore).is_ignore().then_some(Exclusion::Gitignore)
+    }
+
+    /// How `.onrushignore` includes a file of the current directory.
+    pub(super) fn inclusion(&self, path: &Path) -> Option<Inclusion> {
+        let Match::Whitelist(rule) = self.find_rule(path, false, |directory| &directory.onrushignore) else {
+            return None;
+        };
+        let has_wildcard = rule.original().rsplit('/').next().is_some_and(|name| name.contains('*'));
+        Some(if has_wildcard { Inclusion::ByWildcard } else { Inclusion::ByName })
+    }
+
+    /// The nearest file with a matching line decides.
+    fn find_rule(&self, path: &Path, is_directory: bool, rules: fn(&DirectoryRules) -> &Gitignore) -> Match<&Glob> {
+        let mut matches = self.0.iter().rev().map(|directory| rules(directory).matched(path, is_directory));
+        matches.find(|found| !found.is_none()).unwrap_or(Match::None)
+    }
+
+    fn name_in_package(&self, path: &Path) -> PathBuf {
+        path.iter().skip(path.iter().count().saturating_sub(self.0.len())).collect()
     }
 }
 
 fn has_name(path: &Path, names: &[&str]) -> bool {
     path.file_name().is_some_and(|name| names.iter().any(|known| name == *known))
-}
-
-/// Whether the name is that of a file with variables for development: `.env`, `.env.local`, `.env.production`.
-fn is_credentials_file(path: &Path) -> bool {
-    let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-    name == ".env" || name.starts_with(".env.")
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use std::{
 use onrush_types::{Digest, decode_text};
 use sha2::{Digest as _, Sha256};
 
-use super::create_zip;
+use super::{create_zip, entries::PackageEntries};
 use crate::{artifact::LocalArtifact, error::CliError, image::succeeds, output};
 
 const REQUIREMENTS: &str = "requirements.txt";
@@ -67,7 +67,7 @@ pub(crate) fn install(project: &Path, target: &PythonTarget<'_>) -> Result<Optio
     run_installer(project, &list.canonicalize()?, &installed, target)?;
     adapt_to_nodes(&installed, target)?;
 
-    let zip = create_zip(&root)?;
+    let zip = create_zip(&PackageEntries::collect(&root)?)?;
     if let Some(path) = cached {
         // Without the cache, the next deploy installs again.
         store(&path, &zip).ok();

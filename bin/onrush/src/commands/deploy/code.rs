@@ -13,6 +13,7 @@ use onrush_types::{
     ArtifactRef, Code, FunctionName, FunctionSettings, FunctionSpec, Language, ManagedRuntime, RuntimeKind, RuntimeName,
 };
 use parking_lot::Mutex;
+use serde::Serialize;
 
 use crate::{
     artifact::{self, LocalArtifact},
@@ -22,7 +23,7 @@ use crate::{
     image::{ImageRequest, LocalImage},
     output,
     package::{
-        self,
+        self, inspection,
         python_dependencies::{self, PythonTarget},
     },
     progress::ProgressReporter,
@@ -70,6 +71,15 @@ pub(super) struct FunctionToDeploy {
     pub(super) spec: FunctionSpec,
     files: Vec<LocalArtifact>,
     image: Option<LocalImage>,
+}
+
+/// What a function's code consists of.
+#[derive(Serialize)]
+pub(super) struct PackageListing {
+    pub(super) function: String,
+    pub(super) files: Vec<String>,
+    /// Installed Python packages, with their versions.
+    pub(super) dependencies: Vec<String>,
 }
 
 impl FunctionToDeploy {
@@ -133,6 +143,14 @@ impl FunctionToDeploy {
         Ok(function)
     }
 
+    /// None for a component or an image.
+    pub(super) fn list_package(&self) -> Option<PackageListing> {
+        let (code, dependencies) = self.files.split_first()?;
+        let files = inspection::list_files(code);
+        let dependencies = dependencies.iter().flat_map(inspection::list_distributions).collect();
+        (!files.is_empty()).then(|| PackageListing { function: self.name.name.to_string(), files, dependencies })
+    }
+
     /// Uploads what is not in `uploaded`, and adds it there.
     pub(super) async fn upload(
         &self,
@@ -148,7 +166,7 @@ impl FunctionToDeploy {
         for artifact in artifacts {
             progress.start_upload(&self.name.to_string(), &self.describe_part(artifact), artifact.size);
             let on_sent = progress.upload_counter();
-            if let Some(LocalArtifact { bytes, id }) = self.files.iter().find(|file| file.id == artifact) {
+            if let Some(LocalArtifact { bytes, id, .. }) = self.files.iter().find(|file| file.id == artifact) {
                 client.upload(bytes.clone(), id.digest, on_sent).await?;
             } else if let Some(image) = &self.image {
                 let uploaded = upload_stream(client, artifact, image.source.read(artifact).await?, on_sent).await;

@@ -14,9 +14,10 @@ use onrush_proto::v1::{
     TriggerDefinition, Workflow, release_event::Event,
 };
 use onrush_types::{Code, FunctionName, Label, RequestId, RouteName};
+use serde::Serialize;
 use tonic::Streaming;
 
-use super::{FunctionToDeploy, check_queue_limits, print_result, report, show_step};
+use super::{FunctionToDeploy, check_queue_limits, code::PackageListing, print_result, report, show_step};
 use crate::{
     args::{OutputFormat, RollbackArgs, UpArgs},
     client::{ApiClient, parse_function_name},
@@ -63,7 +64,8 @@ pub(super) async fn run(
     let planned = follow(check, flags.is_dry_run.then_some(&progress)).await.map_err(note_no_change)?;
     if flags.is_dry_run {
         drop(progress);
-        return print_plan(context, &planned, only.is_none());
+        let packages: Vec<_> = functions.iter().filter_map(FunctionToDeploy::list_package).collect();
+        return print_plan(context, &planned, &packages, only.is_none());
     }
 
     let mut uploaded = Vec::new();
@@ -180,14 +182,32 @@ fn describe_change(change: &ReleaseChange) -> String {
     format!("{} {}{detail}", change.kind, change.name)
 }
 
+/// The result of `--dry-run` as JSON.
+#[derive(Serialize)]
+struct PlanView<'a> {
+    #[serde(flatten)]
+    release: ReleaseView,
+    packages: &'a [PackageListing],
+}
+
 /// The result of `--dry-run`. A plan for a single function says nothing about the others.
-fn print_plan(context: &CommandContext, planned: &ReleaseDone, is_whole: bool) -> Result<(), CliError> {
+fn print_plan(
+    context: &CommandContext,
+    planned: &ReleaseDone,
+    packages: &[PackageListing],
+    is_whole: bool,
+) -> Result<(), CliError> {
     let mut planned = planned.clone();
     planned.changes.retain(|change| is_whole || change.action != "other");
     if context.format == OutputFormat::Json {
-        return output::print_json(&ReleaseView::from(&planned));
+        return output::print_json(&PlanView { release: ReleaseView::from(&planned), packages });
     }
 
+    for PackageListing { function, files, dependencies } in packages {
+        output::print_line(format_args!("the package of {function} has:"))?;
+        files.iter().try_for_each(|name| output::print_line(format_args!("  {name}")))?;
+        dependencies.iter().try_for_each(|name| output::print_line(format_args!("  dependency {name}")))?;
+    }
     for change in &planned.changes {
         let verb = match change.action.as_str() {
             "added" => "add",
@@ -282,7 +302,7 @@ pub(crate) async fn roll_back_app(context: &CommandContext, args: &RollbackArgs)
     drop(progress);
 
     match context.format {
-        _ if args.dry_run => print_plan(&context, &done, true),
+        _ if args.dry_run => print_plan(&context, &done, &[], true),
         OutputFormat::Json => output::print_json(&ReleaseView::from(&done)),
         OutputFormat::Table => {
             print_changes(&client, &name.namespace, &done, None).await?;

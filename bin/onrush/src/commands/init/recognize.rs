@@ -148,7 +148,6 @@ fn recognize_node(directory: &Path, web: Option<&str>) -> Result<Option<Project>
 fn recognize_site(directory: &Path) -> Option<Project> {
     let folder = SITE_FOLDERS.into_iter().find(|folder| directory.join(folder).join("index.html").is_file())?;
     let project = Project::new("static files").with("runtime", "python").with("source", folder);
-    let note =
-        "every file of this directory will be public, except for .env and what .gitignore or .onrushignore lists";
+    let note = "every file of this directory will be public, except for files such as .env and what .gitignore or .onrushignore lists";
     Some(project.with("command", "python3 -m http.server $PORT").noting((folder == ".").then(|| note.to_owned())))
 }

@@ -1,0 +1,226 @@
+//! Recognises files that may hold credentials, by their name and by their first bytes.
+
+use std::{
+    fs::File,
+    io::{self, Read},
+    path::Path,
+};
+
+use onrush_types::{decode_text, trim_token};
+
+use super::ignore_rules::DEPENDENCIES;
+
+/// How much of a file is searched. A key may follow a chain of certificates.
+const HEAD_BYTES: u64 = 64 << 10;
+
+/// Files in which tools keep variables or logins.
+const TOOL_FILES: [&str; 17] = [
+    ".boto",
+    ".dev.vars",
+    ".dockercfg",
+    ".env",
+    ".envrc",
+    ".git-credentials",
+    ".my.cnf",
+    ".netrc",
+    ".npmrc",
+    ".pgpass",
+    ".pypirc",
+    ".s3cfg",
+    ".secrets",
+    ".terraformrc",
+    ".vault-token",
+    "_netrc",
+    "application_default_credentials.json",
+];
+const TOOL_PREFIXES: [&str; 4] = [".dev.vars.", ".env-", ".env.", ".env_"];
+const TOOL_EXTENSIONS: [&str; 3] = ["env", "tfstate", "tfvars"];
+const TOOL_FOLDERS: [&str; 8] = [".aws", ".azure", ".env", ".envs", ".gnupg", ".kube", ".oci", ".ssh"];
+const TOOL_PATHS: [&str; 3] = ["/.config/gcloud/", "/.config/onrush/", "/.docker/config.json"];
+
+/// Endings of copies and variants, as in `production.env.bak`.
+const VARIANTS: [&str; 12] =
+    ["backup", "bak", "dev", "development", "local", "old", "orig", "prod", "production", "save", "staging", "test"];
+
+/// Keys in formats that the search of the content does not find.
+const KEY_EXTENSIONS: [&str; 7] = ["jks", "kdbx", "key", "keystore", "p12", "pfx", "ppk"];
+
+/// Words that make the name of a data file suspicious, as in `client_secret.json`.
+const SECRET_WORDS: [&str; 8] =
+    ["apikey", "credentials", "env", "kubeconfig", "passwords", "secret", "secrets", "token"];
+const DATA_EXTENSIONS: [&str; 9] = ["cfg", "conf", "csv", "ini", "json", "toml", "txt", "yaml", "yml"];
+
+const CLUSTER_TOKEN_PREFIXES: [&str; 2] = ["onrush-token.", "onrush-join."];
+/// The secret and the fingerprint in a token of a cluster are longer than this.
+const CLUSTER_TOKEN_LENGTH: usize = 64;
+
+/// How the tokens of AWS, GitHub, Slack and Stripe start, and how many characters follow at least.
+const SERVICE_TOKENS: [(&str, usize); 5] =
+    [("AKIA", 16), ("ghp_", 36), ("github_pat_", 36), ("xoxb-", 36), ("sk_live_", 24)];
+
+/// What happens to a file that may hold credentials, unless `.onrushignore` names it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum CredentialPolicy {
+    /// It belongs to the developer's tools.
+    LeaveOut,
+    /// The program may need it, so it is packaged with a warning.
+    Warn,
+}
+
+/// Judges a file by its path in the package.
+pub(super) fn classify_name(name: &Path) -> Option<CredentialPolicy> {
+    let path = format!("/{}", name.to_string_lossy().to_lowercase());
+    let (folders, file) = path.trim_end_matches('~').rsplit_once('/')?;
+    // A virtual environment may be called `.env`.
+    let mut folders = folders.rsplit('/').take_while(|folder| !DEPENDENCIES.contains(folder));
+    let is_of_tool = is_tool_file(file)
+        || folders.any(|folder| TOOL_FOLDERS.contains(&folder))
+        || TOOL_PATHS.iter().any(|known| path.contains(known));
+    if is_installed(name) {
+        // Libraries read their own data files, and have many with suspicious names.
+        let policy = if file.starts_with('.') { CredentialPolicy::LeaveOut } else { CredentialPolicy::Warn };
+        return is_of_tool.then_some(policy);
+    }
+    if is_of_tool {
+        return Some(CredentialPolicy::LeaveOut);
+    }
+    has_suspicious_name(file).then_some(CredentialPolicy::Warn)
+}
+
+/// Judges a file by its path in the package and by its content. An unreadable file is judged by its name.
+pub(super) fn classify<R: Read>(name: &Path, open: impl FnOnce() -> io::Result<R>) -> Option<CredentialPolicy> {
+    let by_name = classify_name(name);
+    let extension = name.extension().unwrap_or_default().to_ascii_lowercase();
+    // The sources of libraries have keys as examples.
+    let is_library_file = is_installed(name) && extension != "pem" && extension != "key";
+    if by_name == Some(CredentialPolicy::LeaveOut) || is_library_file {
+        return by_name;
+    }
+
+    let mut head = Vec::new();
+    if open().and_then(|file| file.take(HEAD_BYTES).read_to_end(&mut head)).is_err() {
+        return by_name;
+    }
+    let text = decode_text(head.clone()).unwrap_or_else(|_| String::from_utf8_lossy(&head).into_owned());
+    classify_text(&text).or(by_name)
+}
+
+/// Judges the file at `path`, whose path in the package is `name`.
+pub(super) fn classify_file(name: &Path, path: &Path) -> Option<CredentialPolicy> {
+    classify(name, || File::open(path))
+}
+
+fn is_installed(name: &Path) -> bool {
+    name.iter().any(|folder| DEPENDENCIES.iter().any(|known| folder == *known))
+}
+
+fn is_tool_file(file: &str) -> bool {
+    if TOOL_FILES.contains(&file) || TOOL_PREFIXES.iter().any(|prefix| file.starts_with(prefix)) {
+        return true;
+    }
+    let Some((stem, extension)) = file.rsplit_once('.') else { return false };
+    TOOL_EXTENSIONS.contains(&extension) || (VARIANTS.contains(&extension) && (stem == "env" || is_tool_file(stem)))
+}
+
+fn has_suspicious_name(file: &str) -> bool {
+    let file = file.trim_start_matches('.');
+    let is_secret_word = |word: &str| SECRET_WORDS.contains(&word);
+    match file.rsplit_once('.') {
+        Some((_, extension)) if KEY_EXTENSIONS.contains(&extension) || is_secret_word(extension) => true,
+        Some((stem, extension)) => {
+            DATA_EXTENSIONS.contains(&extension) && stem.split(['.', '-', '_']).any(is_secret_word)
+        }
+        None => file.split(['-', '_']).any(is_secret_word),
+    }
+}
+
+fn classify_text(text: &str) -> Option<CredentialPolicy> {
+    let is_token_part = |char: char| char.is_ascii_alphanumeric() || "._-".contains(char);
+    let has_token = |prefix: &str, length: usize| {
+        let mut tokens = text.split(prefix).skip(1).filter_map(|rest| rest.split(|char| !is_token_part(char)).next());
+        tokens.any(|token| token.len() >= length && !token.contains("EXAMPLE"))
+    };
+    if CLUSTER_TOKEN_PREFIXES.iter().any(|prefix| has_token(prefix, CLUSTER_TOKEN_LENGTH)) {
+        let is_token_file = trim_token(text).chars().all(is_token_part);
+        return Some(if is_token_file { CredentialPolicy::LeaveOut } else { CredentialPolicy::Warn });
+    }
+
+    // A prefix in the middle of a word is a coincidence in encoded data.
+    let has_service_token = |(prefix, length): &(&str, usize)| {
+        let starts_word = |at: usize| !text[..at].ends_with(|char| is_token_part(char) || "+/\n".contains(char));
+        text.match_indices(prefix).any(|(at, _)| starts_word(at)) && has_token(prefix, *length)
+    };
+    (has_private_key(text) || SERVICE_TOKENS.iter().any(has_service_token)).then_some(CredentialPolicy::Warn)
+}
+
+/// Whether a header of PEM is followed by a line of Base64. Code that only parses keys has the header alone.
+fn has_private_key(text: &str) -> bool {
+    const LINE_LENGTH: usize = 40;
+    const MAX_DISTANCE: usize = 256;
+    text.split("-----BEGIN ").skip(1).filter_map(|rest| rest.split_once("-----")).any(|(label, body)| {
+        let start = &body.as_bytes()[..body.len().min(MAX_DISTANCE)];
+        let mut lines = start.split(|byte| !byte.is_ascii_alphanumeric() && !b"+/".contains(byte));
+        label.contains("PRIVATE KEY") && lines.any(|line| line.len() >= LINE_LENGTH)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{
+        CredentialPolicy::{LeaveOut, Warn},
+        *,
+    };
+
+    fn judge(name: &str, content: &str) -> Option<CredentialPolicy> {
+        classify(Path::new(name), || Ok(content.as_bytes()))
+    }
+
+    #[test]
+    fn names_are_recognised_in_any_case_and_folder() {
+        let of_tools = ".env .env.local .env-prod production.env production.env.bak staging.env~ env.production .envrc \
+                        .dev.vars .dev.vars.staging .npmrc .netrc .pypirc .aws/credentials .ssh/id_rsa .kube/config \
+                        .docker/config.json .config/gcloud/a.db .envs/.production/.django a.tfstate.backup";
+        let suspicious = "server.key a.p12 credentials.json client_secret_1.json secrets.toml api-token github.token \
+                          token.txt env.json";
+        let harmless = "env.py app.env.ts env.d.ts environment.yml token.py tokens.json secrets.js .flaskenv ca.pem \
+                        .docker/Dockerfile keyboard.json";
+        for (names, expected) in [(of_tools, Some(LeaveOut)), (suspicious, Some(Warn)), (harmless, None)] {
+            for name in names.split_whitespace() {
+                for name in [name.to_owned(), name.to_uppercase(), format!("a/b/{name}")] {
+                    assert_eq!(judge(&name, ""), expected, "{name}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn keys_and_tokens_are_recognised_under_any_name() {
+        let line = "A1b2".repeat(16);
+        let pem = |label: &str| format!("-----BEGIN {label}-----\r\n{line}\r\n-----END {label}-----\r\n");
+        let token = format!("onrush-token.ci.{line}.{line}");
+        for (content, expected) in [
+            (pem("CERTIFICATE"), None),
+            (pem("CERTIFICATE") + &pem("EC PRIVATE KEY"), Some(Warn)),
+            (format!("{{\"private_key\": {:?}}}", pem("PRIVATE KEY")), Some(Warn)),
+            ("HEADER = '-----BEGIN PRIVATE KEY-----'".to_owned(), None),
+            (format!("\u{feff}{token}\r\n"), Some(LeaveOut)),
+            (format!("TOKEN = '{token}'"), Some(Warn)),
+            ("a token starts with onrush-token.NAME".to_owned(), None),
+            (format!("id = AKIA{}", "B".repeat(16)), Some(Warn)),
+            (format!("{line}AKIA{line}"), None),
+        ] {
+            assert_eq!(judge("notes", &content), expected, "{content}");
+        }
+    }
+
+    #[test]
+    fn libraries_keep_the_files_that_they_may_read() {
+        let key = format!("-----BEGIN PRIVATE KEY-----\n{}", "A".repeat(64));
+        assert_eq!(judge("node_modules/a/.npmrc", ""), Some(LeaveOut));
+        assert_eq!(judge("site-packages/a/default.env", ""), Some(Warn));
+        assert_eq!(judge("site-packages/a/test.pem", &key), Some(Warn));
+        assert_eq!(judge("site-packages/a/example.py", &key), None);
+        assert_eq!(judge("site-packages/a/credentials.json", ""), None);
+        assert_eq!(judge(".env/lib/site-packages/a.py", ""), None);
+    }
+}
