@@ -17,7 +17,7 @@ source "$root/scripts/lib/tools.sh"
 # What tests start: sandboxes, wrong clocks, network namespaces, servers, and the interpreters of programs.
 readonly TEST_PACKAGES=(
   bubblewrap busybox-static docker-registry libfaketime iproute2 nats-server nginx-light curl nodejs pebble perl
-  gunicorn openssl python3 python3-flask python3-pil python3-pip
+  git gunicorn openssl python3 python3-flask python3-pil python3-pip
 )
 
 passed=0 failed=0 skipped=0
@@ -138,6 +138,9 @@ step "Debian packages" install_test_tools
 step "Python with awslambdaric, boto3 and compilers" use_venv python tests/programs/python.txt
 python_dir=$(venv_path python tests/programs/python.txt)
 if [[ -f $python_dir/complete ]]; then export ONRUSH_PYTHON=$python_dir/bin/python; fi
+step "uv, Poetry and Pipenv" use_venv python-tools tests/programs/python-tools.txt
+tools_dir=$(venv_path python-tools tests/programs/python-tools.txt)
+if [[ -f $tools_dir/complete ]]; then export ONRUSH_PYTHON_TOOLS=$tools_dir/bin; fi
 # Tests start programs of other packages, which have to be built first, with the same features.
 step "build" cargo build --workspace --all-targets --locked
 step "tests" run_tests

@@ -1,6 +1,9 @@
 //! Projects that were not written for Onrush: Lambda handlers, servers with sessions, and what they expect of Linux.
 #![allow(missing_docs, clippy::unwrap_used, reason = "tests; clippy exempts only the bodies of test functions")]
 
+#[path = "projects/dependencies.rs"]
+mod dependencies;
+
 use std::{
     collections::BTreeSet,
     fs,
@@ -248,4 +251,45 @@ async fn init_and_up_install_the_requirements_and_keep_their_bytecode() {
     fs::write(directory.join("requirements.txt"), "--no-index\nabsent\n").unwrap();
     let refused = up().await;
     assert!(refused.stderr.contains("absent") && refused.stderr.contains("needs a wheel"), "{refused:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn python_is_on_the_path_and_has_the_version_that_the_project_pins() {
+    let Some(cluster) = start(1, "").await else { return };
+    let directory = write_project(&cluster, "app", &[("server.py", SERVER.as_bytes()), (".python-version", b"3.99\n")]);
+    let deploy = async |runtime: &str| {
+        let path = directory.to_str().unwrap();
+        cluster
+            .onrush(0, &["deploy", "app", "--process", path, "--runtime", runtime, "--command", "python server.py"])
+            .await
+    };
+    let refused = deploy("python").await;
+    assert!(refused.code == 1 && refused.stderr.contains(".python-version asks for Python 3.99"), "{refused:?}");
+
+    // As the message suggests.
+    let warned = deploy(refused.stderr.split('"').nth(1).unwrap()).await;
+    assert!(warned.code == 0 && warned.stderr.contains("3.99, but it runs on"), "{warned:?}");
+    assert_eq!(evaluate(&cluster, "result = 6 * 7").await, "42");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn credentials_are_left_out_or_named_in_directories_and_zips() {
+    let Some(cluster) = start(1, "").await else { return };
+    let zip = create_zip(&[("job.py", ""), ("config/Staging.env", "A=1")]);
+    let manifest = b"[function.app]\nruntime = 'python'\ncommand = 'python3 server.py'\n\
+                     [function.job]\nruntime = 'python'\nhandler = 'job.run'\nsource = '../job.zip'\n";
+    let files =
+        [("server.py", SERVER.as_bytes()), ("onrush.toml", manifest), ("production.env", b"A=1"), ("signing.key", b"")];
+    let directory = write_project(&cluster, "app", &files);
+    fs::write(cluster.root().join("job.zip"), zip).unwrap();
+    let path = directory.to_str().unwrap();
+
+    let plan = cluster.onrush(0, &["up", "-f", path, "--dry-run", "-o", "json"]).await;
+    for text in ["may have credentials: production.env", "download: signing.key", "download: config/Staging.env"] {
+        assert!(plan.stderr.contains(text), "{plan:?}");
+    }
+    assert_eq!(plan.json()["packages"][0]["files"], json!(["onrush.toml", "server.py", "signing.key"]));
+
+    cluster.onrush(0, &["up", "app", "-f", path]).await.success();
+    assert_eq!(evaluate(&cluster, "result = os.path.exists('production.env')").await, "False");
 }

@@ -5,7 +5,8 @@ mod credentials; // files that may hold secrets
 mod entries; // what a directory contributes to its package
 mod ignore_rules; // .gitignore, .onrushignore and .git
 pub(crate) mod inspection; // what zips, bundles and build contexts contain
-pub(crate) mod python_dependencies; // the requirements of a project, as a zip of their own
+pub(crate) mod node_modules; // whether they match the project and its lock
+pub(crate) mod python; // the dependencies of a project, as a zip of their own
 
 use std::{
     fs::{self, File},

@@ -23,8 +23,8 @@ use crate::{
     image::{ImageRequest, LocalImage},
     output,
     package::{
-        self, inspection,
-        python_dependencies::{self, PythonTarget},
+        self, inspection, node_modules,
+        python::{self, PythonProject, VersionPin},
     },
     progress::ProgressReporter,
 };
@@ -124,7 +124,13 @@ impl FunctionToDeploy {
         let code = cached(&mut cache.code, &key, || match runtime.kind() {
             RuntimeKind::Wasm => artifact::read(path),
             RuntimeKind::Js => artifact::bundle(path),
-            RuntimeKind::Process => package::read(path, needs_bootstrap),
+            RuntimeKind::Process => {
+                let package = package::read(path, needs_bootstrap)?;
+                if runtime.managed().is_some_and(|managed| managed.language == Language::Node) {
+                    node_modules::check(path)?;
+                }
+                Ok(package)
+            }
         })?;
         let mut function = Self { name, spec: settings.into_spec(runtime, code.id), files: vec![code], image: None };
         if function.spec.process.is_basic() && !function.spec.starts_work() && runtime.kind() != RuntimeKind::Js {
@@ -133,14 +139,47 @@ impl FunctionToDeploy {
 
         let platform = describe_platform(context, runtime.managed()).await?;
         if let Ok(ManagedRuntime { language: Language::Python, version }) = platform.runtime.parse() {
-            let unknown =
-                || CliError::bad_request("runtime: this node does not know the workers' Python; name its version");
-            let target = PythonTarget { minor: version.ok_or_else(unknown)?, architecture: &platform.architecture };
-            let dependencies = cached(&mut cache.dependencies, &key, || python_dependencies::install(path, &target))?;
+            let project = PythonProject::read(path)?;
+            let minor = function.choose_python(context, &project, version).await?;
+            let install = || python::install(&project, minor, &platform.architecture);
+            let mut dependencies = cached(&mut cache.dependencies, &key, install)?;
+            if dependencies.is_none() && function.spec.process.command.is_some() {
+                dependencies = Some(python::create_launcher(minor)?);
+            }
             function.spec.process.dependencies = dependencies.as_ref().map(|zip| zip.id);
             function.files.extend(dependencies);
         }
         Ok(function)
+    }
+
+    /// The minor version of Python that will run the function. `served` is what the nodes have for its `runtime`. If
+    /// that names no version, the project's pin becomes its version.
+    async fn choose_python(
+        &mut self,
+        context: &CommandContext,
+        project: &PythonProject,
+        served: Option<u8>,
+    ) -> Result<u8, CliError> {
+        let unknown =
+            || CliError::bad_request("runtime: this node does not know the workers' Python; name its version");
+        let Some(pin) = project.pinned_version()?.filter(|pin| served.is_none() || pin.minor != served) else {
+            return served.ok_or_else(unknown);
+        };
+        let default = ManagedRuntime { language: Language::Python, version: served };
+        if self.spec.process.managed.is_some_and(|named| named.version.is_some()) {
+            let VersionPin { file, text, .. } = pin;
+            let name = &self.name;
+            output::print_note(format_args!(
+                "warning: {name}: {file} asks for Python {text}, but it runs on {default}"
+            ));
+            return served.ok_or_else(unknown);
+        }
+
+        let pinned = ManagedRuntime { version: pin.minor, ..default };
+        let is_served = describe_platform(context, Some(pinned)).await?.runtime == pinned.to_string();
+        let minor = pin.minor.filter(|_| is_served).ok_or_else(|| pin.refuse(&default.to_string()))?;
+        self.spec.process.managed = Some(pinned);
+        Ok(minor)
     }
 
     /// None for a component or an image.

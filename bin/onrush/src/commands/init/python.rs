@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::recognize::{MEMORY, Project, is_word, read_text};
-use crate::{error::CliError, package::python_dependencies::read_requirements};
+use crate::{error::CliError, package::python::PythonProject};
 
 /// Modules that usually have the application, before all others.
 const USUAL_MODULES: [&str; 4] = ["app", "main", "wsgi", "server"];
@@ -23,9 +23,12 @@ struct PythonModule {
 /// `web` is the command of the project's Procfile.
 pub(super) fn recognize(directory: &Path, web: Option<&str>) -> Result<Option<Project>, CliError> {
     let modules = read_modules(directory);
-    let requirements = read_requirements(directory)?;
-    let lists = |package: &str| requirements.iter().any(|line| line.to_lowercase().starts_with(package));
-    let project = |kind| Project::new(kind).with("runtime", "python");
+    let files = PythonProject::read(directory)?;
+    let requirements = files.list_dependencies()?;
+    let lists = |package: &str| requirements.iter().any(|line| line.starts_with(package));
+    let pinned = files.pinned_version()?.and_then(|pin| pin.minor);
+    let runtime = pinned.map_or_else(|| "python".to_owned(), |minor| format!("python3.{minor}"));
+    let project = |kind| Project::new(kind).with("runtime", runtime.as_str());
     let wsgi_server = |kind, application: &str, fallback: String| {
         if lists("gunicorn") {
             // Without `--preload`, Gunicorn listens before it imports, so a broken application would be deployed.
@@ -59,7 +62,8 @@ pub(super) fn recognize(directory: &Path, web: Option<&str>) -> Result<Option<Pr
         return Ok(None);
     };
 
-    let note = "there is no requirements.txt, so only the packages of the nodes' Python can be imported";
+    let note = "found no list of dependencies, such as requirements.txt; without one, only the packages of the nodes' \
+                Python can be imported";
     Ok(Some(found.with("memory", MEMORY).noting(requirements.is_empty().then(|| note.to_owned()))))
 }
 

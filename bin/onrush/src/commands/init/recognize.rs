@@ -5,7 +5,7 @@ use std::{fs, path::Path};
 use serde_json::Value;
 
 use super::{fetch_handler, python};
-use crate::{error::CliError, image::find_dockerfile};
+use crate::{error::CliError, image::find_dockerfile, package::node_modules::find_lock};
 
 /// Interpreters with a framework need more than the default.
 pub(super) const MEMORY: &str = "256MiB";
@@ -136,7 +136,8 @@ fn recognize_node(directory: &Path, web: Option<&str>) -> Result<Option<Project>
     let is_installed = directory.join("node_modules").is_dir();
     let has_build = package["scripts"]["build"].is_string();
     let needs_install = !is_installed && (has_entries("dependencies") || (has_build && has_entries("devDependencies")));
-    let steps = [needs_install.then_some("npm install"), has_build.then_some("npm run build")];
+    let install = find_lock(directory).map_or("npm install", |lock| lock.install);
+    let steps = [needs_install.then_some(install), has_build.then_some("npm run build")];
     let build = steps.into_iter().flatten().collect::<Vec<_>>().join(" && ");
     if !build.is_empty() {
         project = project.with("build", build);

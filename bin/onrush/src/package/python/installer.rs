@@ -1,0 +1,209 @@
+//! Runs uv or pip for another platform than this machine's.
+
+use std::{
+    fs,
+    io::{self, Write as _},
+    path::{Path, PathBuf},
+    process::{Command, Stdio},
+};
+
+use super::{
+    PythonTarget,
+    plan::{InstallPlan, InstallStep, LockTool, RequirementList},
+};
+use crate::{error::CliError, image::succeeds, output};
+
+/// Wheels may need glibc 2.28, which Debian has since version 10, and RHEL since version 8.
+const GLIBC_MINOR: u8 = 28;
+
+/// What uv and pip print if an index does not answer.
+const NETWORK_ERRORS: [&str; 4] =
+    ["Retrying (Retry", "Could not fetch URL", "Failed to fetch", "error sending request"];
+
+enum Installer {
+    Uv,
+    /// With the path of its interpreter.
+    Pip(PathBuf),
+}
+
+/// Installs into the directory `installed`.
+pub(super) fn run(project: &Path, plan: &InstallPlan, target: &PythonTarget, installed: &Path) -> Result<(), CliError> {
+    let installer = Installer::find(project, plan)?;
+    check_lock(project, plan)?;
+    let PythonTarget { minor, machine, .. } = target;
+    output::print_note(format_args!(
+        "installing the requirements of {} for Python 3.{minor} on {machine}",
+        plan.origin
+    ));
+
+    for step in &plan.steps {
+        // pip skips folders that exist, but namespace packages share theirs.
+        let folder = tempfile::tempdir()?;
+        let output = folder.path().join(super::SITE_PACKAGES);
+        fs::create_dir(&output)?;
+        let mut command = installer.command(plan, target, folder.path())?;
+        add_step(&mut command, step, folder.path())?;
+        command.arg("--target").arg(&output).current_dir(project).stdin(Stdio::null()).stdout(io::stderr());
+
+        let result = command.output()?;
+        io::stderr().write_all(&result.stderr).ok();
+        if !result.status.success() {
+            return Err(explain_failure(&String::from_utf8_lossy(&result.stderr), plan, target));
+        }
+        merge(&output, installed)?;
+    }
+    Ok(())
+}
+
+/// Fails without uv. `subject` is what pip cannot read.
+pub(super) fn require_uv(subject: &str) -> Result<(), CliError> {
+    if has_uv() {
+        return Ok(());
+    }
+    Err(CliError::bad_request(format!(
+        "pip cannot honour {subject}; install uv (`pip install uv`), or write a requirements.txt"
+    )))
+}
+
+fn has_uv() -> bool {
+    succeeds(Command::new("uv").arg("--version"))
+}
+
+impl Installer {
+    fn find(project: &Path, plan: &InstallPlan) -> Result<Self, CliError> {
+        if let Some(subject) = &plan.needs_uv {
+            return require_uv(subject).map(|()| Self::Uv);
+        }
+        if has_uv() {
+            return Ok(Self::Uv);
+        }
+        // With pyenv, `python3` fails in a project whose `.python-version` is not installed.
+        for directory in [project, Path::new("/")] {
+            let mut probe = Command::new("python3");
+            probe.args(["-c", "import pip, sys; print(sys.executable)"]).current_dir(directory).stdin(Stdio::null());
+            if let Some(found) = probe.output().ok().filter(|found| found.status.success()) {
+                return Ok(Self::Pip(String::from_utf8_lossy(&found.stdout).trim_end().into()));
+            }
+        }
+        Err(CliError::bad_request("installing the project's requirements needs uv or pip; install one of them"))
+    }
+
+    fn command(&self, plan: &InstallPlan, target: &PythonTarget, scratch: &Path) -> io::Result<Command> {
+        let PythonTarget { minor, patch, machine } = target;
+        let mut command;
+        match self {
+            Self::Uv => {
+                command = Command::new("uv");
+                command.args(["pip", "install", "--compile-bytecode"]).env("UV_NO_EDITABLE", "1");
+                command.arg(format!("--python-platform={machine}-manylinux_2_{GLIBC_MINOR}"));
+                // Unlike pip, uv applies `--only-binary` to directories and repositories too. It would also reuse the
+                // wheel of a directory until its pyproject.toml changes.
+                command.arg(if plan.builds_sources { "--reinstall" } else { "--only-binary=:all:" });
+            }
+            Self::Pip(python) => {
+                let script = scratch.join("pip_for_target.py");
+                fs::write(&script, include_str!("pip_for_target.py"))?;
+                command = Command::new(python);
+                command.arg(script).arg(describe_markers(target)).env("PIP_ROOT_USER_ACTION", "ignore");
+                command.args(["install", "--disable-pip-version-check", "--no-warn-conflicts", "--implementation=cp"]);
+                command.arg("--only-binary=:all:").arg(format!("--platform=manylinux2014_{machine}"));
+                command.args((5..=GLIBC_MINOR).map(|glibc| format!("--platform=manylinux_2_{glibc}_{machine}")));
+            }
+        }
+        command.arg("--quiet").arg(format!("--python-version=3.{minor}.{patch}"));
+        Ok(command)
+    }
+}
+
+/// The values of the markers of PEP 508 on the nodes, as JSON.
+fn describe_markers(PythonTarget { minor, patch, machine }: &PythonTarget) -> String {
+    let version = format!("3.{minor}.{patch}");
+    let markers = serde_json::json!({
+        "implementation_name": "cpython",
+        "implementation_version": version,
+        "os_name": "posix",
+        "platform_machine": machine,
+        "platform_python_implementation": "CPython",
+        "platform_release": "0",
+        "platform_system": "Linux",
+        "platform_version": "unknown",
+        "python_full_version": version,
+        "python_version": format!("3.{minor}"),
+        "sys_platform": "linux",
+    });
+    markers.to_string()
+}
+
+fn add_step(command: &mut Command, step: &InstallStep, scratch: &Path) -> io::Result<()> {
+    let write = |name: &str, text: &str| {
+        let path = scratch.join(name);
+        fs::write(&path, text).map(|()| path)
+    };
+    let list = match &step.list {
+        RequirementList::File(name) => PathBuf::from(name),
+        RequirementList::Pylock(text) => write("pylock.toml", text)?,
+        RequirementList::Lines(lines) => {
+            // In the file, the installer expands variables such as `${TOKEN}`.
+            let index = step.index.iter().map(|index| format!("--index-url {index}"));
+            write("requirements.txt", &index.chain(lines.iter().cloned()).collect::<Vec<_>>().join("\n"))?
+        }
+    };
+    command.arg("--requirement").arg(list);
+
+    if step.index.is_some() {
+        // For uv, they would override the file.
+        command.env_remove("UV_DEFAULT_INDEX").env_remove("UV_INDEX_URL");
+    }
+    if !step.constraints.is_empty() {
+        command.arg("--constraint").arg(write("constraints.txt", &step.constraints.join("\n"))?);
+    }
+    if step.is_complete {
+        command.arg("--no-deps");
+    }
+    Ok(())
+}
+
+/// Asks the tool of the lock, if it is installed. It also notices new extras and other revisions.
+fn check_lock(project: &Path, plan: &InstallPlan) -> Result<(), CliError> {
+    let Some(tool) = plan.lock_tool else { return Ok(()) };
+    // Its exit code also stands for unrelated problems, such as a missing README.
+    let (arguments, complaint) = match tool {
+        LockTool::Poetry => (&["check", "--lock"][..], "changed significantly"),
+        LockTool::Pipenv => (&["verify"][..], "out-of-date"),
+    };
+    let result = Command::new(tool.program()).args(arguments).current_dir(project).stdin(Stdio::null()).output();
+    let printed = result.map(|result| [result.stdout, result.stderr].concat()).unwrap_or_default();
+    if String::from_utf8_lossy(&printed).contains(complaint) {
+        return Err(plan.refuse_outdated(&format!("`{} {}` fails", tool.program(), arguments.join(" "))));
+    }
+    Ok(())
+}
+
+fn explain_failure(printed: &str, plan: &InstallPlan, target: &PythonTarget) -> CliError {
+    let PythonTarget { minor, machine, .. } = target;
+    let mut remedy = format!(
+        "the output above names the package. Each needs a wheel for Python 3.{minor} on Linux ({machine}): choose a \
+         release that has one, or build an image from a Dockerfile"
+    );
+    if NETWORK_ERRORS.iter().any(|error| printed.contains(error)) {
+        "a download has failed, as the output above shows. Check the network, and the address and login of the index"
+            .clone_into(&mut remedy);
+    } else if let Some(tool) = plan.lock_tool {
+        remedy += &format!(". If versions conflict or a hash differs, run `{} lock`", tool.program());
+    }
+    CliError::bad_request(format!("the requirements of {} cannot be installed; {remedy}", plan.origin))
+}
+
+/// Moves the content of a directory into another.
+fn merge(from: &Path, to: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(from)? {
+        let entry = entry?;
+        let destination = to.join(entry.file_name());
+        if entry.file_type()?.is_dir() && destination.is_dir() {
+            merge(&entry.path(), &destination)?;
+        } else {
+            fs::rename(entry.path(), destination)?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,324 @@
+//! The files of a Python project, and which of them decide what is installed.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
+
+use onrush_types::decode_text;
+use toml::{Table, Value};
+
+use super::{
+    PythonTarget,
+    pipenv::{self, PIPFILE},
+    plan::InstallPlan,
+    poetry,
+    requirement::{Lookup as _, Requirement, normalize, to_url},
+    requirements_file::{REQUIREMENTS, RequirementsFile},
+    uv,
+    version::{self, VersionPin},
+};
+use crate::{error::CliError, output};
+
+pub(super) const PYPROJECT: &str = "pyproject.toml";
+const PYTHON_VERSION: &str = ".python-version";
+
+/// Locks that are not read, each with a way to get a `requirements.txt`.
+const OTHER_LOCKS: [(&str, &str); 4] = [
+    ("pdm.lock", "write one with `pdm export --prod -o requirements.txt`"),
+    ("requirements.lock", "write one with the line `-r requirements.lock`"),
+    ("pixi.lock", "write one, or build an image from a Dockerfile"),
+    ("conda-lock.yml", "write one, or build an image from a Dockerfile"),
+];
+
+/// Lists of dependencies that are not read. They matter only if the project has no other list.
+const OTHER_LISTS: [&str; 9] = [
+    "Requirements.txt",
+    "environment.yaml",
+    "environment.yml",
+    "requirements-prod.txt",
+    "requirements.in",
+    "requirements/base.txt",
+    "requirements/prod.txt",
+    "requirements/production.txt",
+    "requirements/requirements.txt",
+];
+
+/// The directory of a function in Python. A zip counts as a project without files.
+pub(crate) struct PythonProject {
+    /// Canonical.
+    pub(super) directory: PathBuf,
+    /// Empty if the file is missing, and so is `pipfile`.
+    pub(super) pyproject: Value,
+    pub(super) pipfile: Value,
+    /// The root of the uv workspace above it.
+    workspace: Option<PathBuf>,
+}
+
+impl PythonProject {
+    /// # Errors
+    /// A file that decides is invalid.
+    pub(crate) fn read(directory: &Path) -> Result<Self, CliError> {
+        let directory = directory.canonicalize()?;
+        let read = |name: &str| match read_toml(&directory.join(name)) {
+            Err(_) if directory.join(REQUIREMENTS).is_file() => Ok(Value::Table(Table::new())),
+            document => document,
+        };
+        let workspace = if directory.join(PYPROJECT).is_file() { uv::find_workspace(&directory) } else { None };
+        Ok(Self { pyproject: read(PYPROJECT)?, pipfile: read(PIPFILE)?, workspace, directory })
+    }
+
+    /// The version in `.python-version` or else in `Pipfile`.
+    pub(crate) fn pinned_version(&self) -> Result<Option<VersionPin>, CliError> {
+        for folder in [self.directory.as_path(), self.root()] {
+            if let Some(text) = read_text(&folder.join(PYTHON_VERSION))? {
+                return Ok(VersionPin::parse(PYTHON_VERSION, &text));
+            }
+        }
+        let version =
+            self.pipfile.text("requires.python_version").or(self.pipfile.text("requires.python_full_version"));
+        Ok(version.filter(|_| !self.has(REQUIREMENTS)).and_then(|version| VersionPin::parse(PIPFILE, version)))
+    }
+
+    /// The direct dependencies in lower case, each starting with its name and its extras.
+    pub(crate) fn list_dependencies(&self) -> Result<Vec<String>, CliError> {
+        if self.has(REQUIREMENTS) {
+            return Ok(RequirementsFile::read(&self.directory)?.lines.iter().map(|line| line.to_lowercase()).collect());
+        }
+        let mut lines = self.pyproject.texts("project.dependencies");
+        for (name, entry) in poetry::list_entries(&self.pyproject).into_iter().chain(self.pipfile.entries("packages")) {
+            lines.push(Requirement { extras: entry.texts("extras"), ..Requirement::new(name) }.to_line());
+        }
+        Ok(lines.iter().map(|line| line.to_lowercase()).collect())
+    }
+
+    /// The lowest patch version of Python 3.`minor` that the project allows.
+    pub(super) fn lowest_patch(&self, minor: u8) -> Result<u8, CliError> {
+        let keys = ["project.requires-python", "tool.poetry.dependencies.python"];
+        let specifier = keys.into_iter().find_map(|key| self.pyproject.text(key)).unwrap_or_default();
+        if let Some(patch) = version::find_lowest_patch(specifier, minor) {
+            return Ok(patch);
+        }
+        let error = version::refuse_range(PYPROJECT, specifier, minor);
+        if !self.has(REQUIREMENTS) {
+            return Err(error);
+        }
+        // `pip install -r` does not mind either.
+        output::print_note(format_args!("warning: {}", error.message()));
+        Ok(0)
+    }
+
+    pub(super) fn plan(&self, target: &PythonTarget) -> Result<InstallPlan, CliError> {
+        let mut locks: Vec<_> = [poetry::LOCK, pipenv::LOCK].into_iter().filter(|lock| self.has(lock)).collect();
+        locks.extend(self.root().join(uv::LOCK).is_file().then_some(uv::LOCK));
+        // Beside another lock, it is an export of that.
+        locks.extend((locks.is_empty() && self.has(uv::PYLOCK)).then_some(uv::PYLOCK));
+
+        let mut plan = match locks[..] {
+            _ if self.has(REQUIREMENTS) => {
+                locks.extend(OTHER_LOCKS.iter().map(|(lock, _)| *lock).filter(|lock| self.has(lock)));
+                locks.iter().for_each(|lock| warn_of_unused(lock, REQUIREMENTS));
+                RequirementsFile::read(&self.directory)?.into_plan()
+            }
+            [] => self.plan_unlocked(target)?,
+            [poetry::LOCK] => poetry::plan_locked(self, target)?,
+            [pipenv::LOCK] => pipenv::plan_locked(self)?,
+            // These two name the source of each package.
+            [uv::LOCK] => return uv::plan_locked(self, target),
+            [uv::PYLOCK] => {
+                let lock = read_toml(&self.directory.join(uv::PYLOCK))?;
+                return uv::plan_pylock(uv::PYLOCK, lock, &self.directory, target);
+            }
+            _ => {
+                let locks = locks.join(" and ");
+                return Err(CliError::bad_request(format!("the project has {locks}; delete all but the one in use")));
+            }
+        };
+        self.add_own_sources(&mut plan);
+        if plan.origin != REQUIREMENTS {
+            plan.inputs.extend([
+                self.root().join(PYPROJECT),
+                self.directory.join(PYPROJECT),
+                self.directory.join(PIPFILE),
+            ]);
+        }
+        Ok(plan)
+    }
+
+    fn plan_unlocked(&self, target: &PythonTarget) -> Result<InstallPlan, CliError> {
+        if let Some((lock, remedy)) = OTHER_LOCKS.iter().find(|(lock, _)| self.has(lock)) {
+            return Err(refuse_unread(lock, remedy));
+        }
+        if self.pyproject.at("tool.pdm.source").is_some() {
+            return Err(refuse_unread("[[tool.pdm.source]]", OTHER_LOCKS[0].1));
+        }
+
+        let is_poetry =
+            !poetry::list_entries(&self.pyproject).is_empty() || self.pyproject.at("tool.poetry.source").is_some();
+        let plan = if is_poetry { poetry::plan_unlocked(self, target)? } else { uv::plan_unlocked(self)? };
+        let has_pipfile = !self.pipfile.entries("packages").is_empty();
+        if !plan.steps.is_empty() {
+            if has_pipfile {
+                warn_of_unused(PIPFILE, PYPROJECT);
+            }
+            return Ok(plan);
+        }
+        if has_pipfile {
+            return pipenv::plan_unlocked(self);
+        }
+
+        if self.pyproject.texts("project.dynamic").iter().any(|key| key == "dependencies") && !is_poetry {
+            return Ok(uv::plan_dynamic(self, PYPROJECT));
+        }
+        for name in ["setup.py", "setup.cfg"] {
+            if read_text(&self.directory.join(name))
+                .ok()
+                .flatten()
+                .is_some_and(|text| text.contains("install_requires"))
+            {
+                return Ok(uv::plan_dynamic(self, name));
+            }
+        }
+        match OTHER_LISTS.iter().find(|list| self.has(list)) {
+            Some(list) if list.starts_with("environment") => Err(refuse_unread(list, OTHER_LOCKS[2].1)),
+            Some(list) => Err(refuse_unread(list, &format!("write one with a line such as `-r {list}`"))),
+            None => Ok(plan),
+        }
+    }
+
+    /// Records the packages for which the project, or one of its local dependencies, has a source other than an index.
+    fn add_own_sources(&self, plan: &mut InstallPlan) {
+        let mut add = |entries: Vec<(&str, &Value)>, setting: &'static str| {
+            for (name, entry) in entries {
+                let has = |keys: &[&str]| keys.iter().any(|key| entry.at(key).is_some());
+                let is_conditional = has(&["marker", "markers", "python", "platform", "extra", "group"]);
+                if has(&["path", "file", "git", "url", "workspace"]) && !is_conditional {
+                    plan.own_sources.insert(normalize(name), setting);
+                }
+            }
+        };
+        add(self.pipfile.entries("packages"), PIPFILE);
+        let folders = plan.inputs.iter().map(PathBuf::as_path).chain([self.root(), self.directory.as_path()]);
+        for pyproject in folders.filter_map(|folder| read_toml(&folder.join(PYPROJECT)).ok()) {
+            add(pyproject.entries("tool.uv.sources"), "[tool.uv.sources]");
+            add(poetry::list_entries(&pyproject), "[tool.poetry.dependencies]");
+        }
+    }
+
+    /// `[project] dependencies`, with absolute URLs.
+    pub(super) fn read_standard_dependencies(&self) -> Result<Vec<Requirement>, CliError> {
+        let key = "project.dependencies";
+        let is_list = |value: &Value| value.as_array().is_some_and(|items| items.iter().all(Value::is_str));
+        if !self.pyproject.at(key).is_none_or(is_list) {
+            return Err(CliError::bad_request(format!("{PYPROJECT}: {key} must be a list such as [\"flask>=3\"]")));
+        }
+        let mut requirements: Vec<_> = self.pyproject.texts(key).iter().map(|line| Requirement::parse(line)).collect();
+        for url in requirements.iter_mut().filter_map(|requirement| requirement.url.as_mut()) {
+            // The placeholders of PDM, uv and Hatch.
+            let relative = ["file:///${PROJECT_ROOT}", "file://${PROJECT_ROOT}", "${PROJECT_ROOT}", "{root:uri}"]
+                .into_iter()
+                .find_map(|root| Some(format!(".{}", url.strip_prefix(root)?)));
+            *url = to_url(&self.directory, relative.as_deref().unwrap_or(url.as_str()))?;
+        }
+        Ok(requirements)
+    }
+
+    /// The root of the workspace, or else the project itself.
+    pub(super) fn root(&self) -> &Path {
+        self.workspace.as_deref().unwrap_or(&self.directory)
+    }
+
+    fn has(&self, name: &str) -> bool {
+        self.directory.join(name).is_file()
+    }
+}
+
+fn warn_of_unused(unused: &str, used: &str) {
+    output::print_note(format_args!(
+        "warning: {unused} is not used, because {used} comes first; keep them in step, or remove one of them"
+    ));
+}
+
+fn refuse_unread(found: &str, remedy: &str) -> CliError {
+    CliError::bad_request(format!(
+        "the deploy cannot install from {found}, and the project has no {REQUIREMENTS}; {remedy}. An empty one \
+         installs nothing"
+    ))
+}
+
+/// None if the file does not exist.
+pub(super) fn read_text(path: &Path) -> Result<Option<String>, CliError> {
+    let text = path.is_file().then(|| fs::read(path).and_then(decode_text)).transpose();
+    text.map_err(|error| CliError::bad_request(format!("{}: {error}", path.display())))
+}
+
+/// Empty if the file does not exist.
+pub(super) fn read_toml(path: &Path) -> Result<Value, CliError> {
+    let table = toml::from_str(&read_text(path)?.unwrap_or_default()).map(Value::Table);
+    table.map_err(|error| CliError::bad_request(format!("{} is invalid: {error}", path.display())))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The plan for Python 3.11 as text, or the error.
+    fn plan(files: &[(&str, &str)]) -> String {
+        let home = tempfile::tempdir().unwrap();
+        for (name, text) in files {
+            fs::create_dir_all(home.path().join(name).parent().unwrap()).unwrap();
+            fs::write(home.path().join(name), text).unwrap();
+        }
+        let plan = PythonProject::read(home.path()).and_then(|project| {
+            project.plan(&PythonTarget { minor: 11, patch: project.lowest_patch(11)?, machine: "x86_64" })
+        });
+        plan.map_or_else(|error| format!("refused: {}", error.message()), |plan| format!("{plan:?}"))
+    }
+
+    #[test]
+    fn what_cannot_be_honoured_is_refused_with_a_remedy() {
+        let poetry = (PYPROJECT, "[tool.poetry.dependencies]\na = '^1'");
+        let explicit = "[[tool.poetry.source]]\nname = 'a'\nurl = 'https://a.test'\npriority = 'explicit'";
+        let indexes = "source = [{name = 'a', url = 'https://a.test'}, {name = 'b', url = 'https://b.test'}]\n\
+                       packages = {c = {index = 'b'}}";
+        for (files, remedy) in [
+            (&[(poetry::LOCK, ""), (uv::LOCK, "")][..], "delete all but"),
+            (&[("pdm.lock", ""), (PYPROJECT, "project.dependencies = ['a']")], "pdm export"),
+            (&[("requirements/base.txt", "a")], "`-r requirements/base.txt`"),
+            (&[("environment.yml", "")], "Dockerfile"),
+            (&[(PYPROJECT, "project.requires-python = '>=3.12'")], "Set `runtime`"),
+            (&[(PYPROJECT, "project.dependencies = 'a'")], "must be a list"),
+            (&[(uv::PYLOCK, "requires-python = '>=3.12'")], "Set `runtime`"),
+            (&[(PYPROJECT, "[tool.poetry.dependencies]\na = '1 || 3'")], "poetry lock"),
+            (&[(PYPROJECT, "[tool.poetry.dependencies]\na = {path = 'absent'}")], "does not exist"),
+            (&[(PYPROJECT, explicit)], "poetry lock"),
+            (&[poetry, (poetry::LOCK, "metadata.lock-version = '2.1'")], "it lacks a. Run `poetry lock`"),
+            (&[poetry, (poetry::LOCK, "metadata.lock-version = '3.0'")], "unknown format"),
+            (&[(PIPFILE, indexes)], "pipenv lock"),
+            (&[(PIPFILE, "packages.a = '*'"), (pipenv::LOCK, "{}")], "it lacks a. Run `pipenv lock`"),
+        ] {
+            let result = plan(files);
+            assert!(result.starts_with("refused") && result.contains(remedy), "{files:?}: {result}");
+        }
+    }
+
+    #[test]
+    fn tables_become_requirements() {
+        let poetry = "[tool.poetry.dependencies]\npython = '^3.9'\nA_a = {version = '^1.2', extras = ['x']}\n\
+                      b = [{version = '1', python = '<3.10'}, {version = '2', python = '>=3.10'}]\n\
+                      c = {version = '*', optional = true}\nd = {git = 'https://a.test/d', tag = 'v1'}";
+        let pipfile = "[packages]\na = '*'\nb = {version = '>=1', os_name = \"== 'nt'\"}\n[dev-packages]\nc = '*'";
+        let for_development = "project.dependencies = ['a']\ntool.uv.sources.b.path = 'b'\ntool.uv.package = false";
+        for (files, expected) in [
+            (&[(PYPROJECT, poetry)][..], r#"["a-a[x]>=1.2,<2", "b==2", "d @ git+https://a.test/d@v1"]"#),
+            (&[(PIPFILE, pipfile)], r#"["a", "b>=1 ; (os_name == 'nt')"]"#),
+            (&[(PYPROJECT, for_development)], "needs_uv: None"),
+            (&[("setup.py", "setup(install_requires=['a'])")], r#"File("setup.py")"#),
+            (&[(REQUIREMENTS, "a"), (PYPROJECT, "["), (uv::LOCK, "")], r#"File("requirements.txt")"#),
+            (&[(REQUIREMENTS, "# none"), ("pdm.lock", "")], "steps: []"),
+        ] {
+            let result = plan(files);
+            assert!(result.contains(expected), "{files:?}: {result}");
+        }
+    }
+}

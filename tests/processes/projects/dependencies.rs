@@ -1,0 +1,340 @@
+//! A function gets the packages that the project's own tool installs, from a local index.
+
+use std::{
+    env, fs,
+    os::unix::fs::symlink,
+    path::{Path, PathBuf},
+    process::Stdio,
+};
+
+use onrush_tests::{
+    Cluster,
+    process::{self, Output},
+    skip,
+};
+use tokio::{
+    io::{AsyncBufReadExt as _, BufReader},
+    process::{Child, Command},
+};
+
+use super::{EXE, create_zip, start};
+
+/// Reports the versions that can be imported, as a handler and as a script.
+const APP: &str = r#"
+def run(event=None, context=None):
+    found = []
+    for name in ["backport", "greeter", "helper", "linter", "shared", "windows"]:
+        try:
+            found.append(f"{name}={__import__(name).VERSION}")
+        except ImportError:
+            pass
+    return " ".join(found)
+if __name__ == "__main__":
+    print(run())
+"#;
+
+/// Builds the local package without any download. As with real backends, an editable wheel has only a path.
+const BACKEND: &str = r#"
+import os, zipfile
+def build(folder, name, text):
+    with zipfile.ZipFile(f"{folder}/shared-1-py3-none-any.whl", "w") as wheel:
+        wheel.writestr(name, text)
+        wheel.writestr("shared-1.dist-info/METADATA", "Metadata-Version: 2.1\nName: shared\nVersion: 1\n")
+        wheel.writestr("shared-1.dist-info/WHEEL", "Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n")
+        wheel.writestr("shared-1.dist-info/RECORD", "")
+    return "shared-1-py3-none-any.whl"
+def build_wheel(folder, config_settings=None, metadata_directory=None):
+    return build(folder, "shared.py", open("shared.py").read())
+def build_editable(folder, config_settings=None, metadata_directory=None):
+    return build(folder, "shared.pth", os.getcwd())
+"#;
+
+const LIBRARY: &str = "[project]\nname = 'shared'\nversion = '1'\n\
+                       [build-system]\nrequires = []\nbuild-backend = 'backend'\nbackend-path = ['.']\n";
+
+const PROJECT: &str = "[project]\nname = 'shop'\nversion = '1'\nrequires-python = '>=3.9'\n";
+
+/// What a project has that was locked before the second releases.
+const LOCKED: &str = "greeter=1 helper=1 shared=local";
+
+/// Which installer a deploy finds.
+#[derive(Debug, Clone, Copy)]
+enum Tools {
+    OnlyPip,
+    All,
+}
+
+/// A cluster, a project, its local library, and two indexes: `public` is the installers' default.
+struct Fixture {
+    cluster: Cluster,
+    project: PathBuf,
+    server_url: String,
+    _server: Child,
+}
+
+impl Fixture {
+    async fn start() -> Option<Self> {
+        let Some(tools) = env::var_os("ONRUSH_PYTHON_TOOLS") else {
+            skip::missing_tool("ONRUSH_PYTHON_TOOLS does not name a folder with uv, poetry and pipenv");
+            return None;
+        };
+        let cluster = start(1, "").await?;
+        let root = cluster.root().to_owned();
+        for folder in ["tools", "indexes"] {
+            fs::create_dir(root.join(folder)).unwrap();
+        }
+        for tool in ["uv", "poetry", "pipenv"] {
+            symlink(Path::new(&tools).join(tool), root.join("tools").join(tool)).unwrap();
+        }
+
+        let mut server = Command::new("/usr/bin/python3");
+        server.args(["-u", "-m", "http.server", "--bind", "127.0.0.1", "0"]).current_dir(root.join("indexes"));
+        let mut server = server.stdout(Stdio::piped()).stderr(Stdio::null()).kill_on_drop(true).spawn().unwrap();
+        let mut line = String::new();
+        BufReader::new(server.stdout.as_mut().unwrap()).read_line(&mut line).await.unwrap();
+        let server_url = line.split(['(', ')']).nth(1).unwrap().to_owned();
+
+        let fixture = Self { cluster, project: root.join("code/shop"), server_url, _server: server };
+        fixture.write("app.py", APP);
+        fixture.write("onrush.toml", "[function.shop]\nruntime = 'python'\nhandler = 'app.run'\n");
+        fixture.write(".onrushignore", ".venv\n");
+        fixture.write("../library/pyproject.toml", LIBRARY);
+        fixture.write("../library/backend.py", BACKEND);
+        fixture.write("../library/shared.py", "VERSION = 'local'");
+        fixture.publish("public", "shared", 9, &[]);
+        Some(fixture)
+    }
+
+    fn write(&self, name: &str, text: &str) {
+        let path = self.project.join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, text.replace("SERVER/", &self.server_url)).unwrap();
+    }
+
+    fn replace(&self, name: &str, from: &str, to: &str) {
+        let text = fs::read_to_string(self.project.join(name)).unwrap();
+        assert!(text.contains(from), "{text}");
+        self.write(name, &text.replace(from, to));
+    }
+
+    fn publish(&self, index: &str, name: &str, version: u8, needs: &[&str]) {
+        let needs: String = needs.iter().map(|line| format!("Requires-Dist: {line}\n")).collect();
+        let info = |file: &str| format!("{name}-{version}.dist-info/{file}");
+        let wheel = create_zip(&[
+            (&format!("{name}.py"), &format!("VERSION = {version}")),
+            (&info("METADATA"), &format!("Metadata-Version: 2.1\nName: {name}\nVersion: {version}\n{needs}")),
+            (&info("WHEEL"), "Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n"),
+            (&info("RECORD"), ""),
+        ]);
+        let folder = self.cluster.root().join("indexes").join(index).join(name);
+        fs::create_dir_all(&folder).unwrap();
+        fs::write(folder.join(format!("{name}-{version}-py3-none-any.whl")), wheel).unwrap();
+    }
+
+    fn publish_all(&self, index: &str, version: u8) {
+        self.publish(index, "greeter", version, &["helper", "windows; sys_platform == 'win32'"]);
+        for name in ["helper", "linter", "windows"] {
+            self.publish(index, name, version, &[]);
+        }
+    }
+
+    /// Runs a command in the project, without the machine's settings.
+    async fn run(&self, tools: Tools, command: &[&str]) -> Output {
+        let root = self.cluster.root().display();
+        let variables = [
+            match tools {
+                Tools::OnlyPip => "PATH=/usr/bin:/bin".to_owned(),
+                Tools::All => format!("PATH={root}/tools:/usr/bin:/bin"),
+            },
+            format!("HOME={root}/home-{tools:?}"),
+            format!("ONRUSH_API={}", self.cluster.members[0].api()),
+            format!("PIP_INDEX_URL={}public", self.server_url),
+            format!("UV_DEFAULT_INDEX={}public", self.server_url),
+        ];
+        let mut arguments = vec!["-i", "-C", self.project.to_str().unwrap(), "LANG=C.UTF-8"];
+        arguments.extend(["UV_PYTHON_DOWNLOADS=never", "VIRTUALENV_NO_PERIODIC_UPDATE=1", "PIPENV_VENV_IN_PROJECT=1"]);
+        arguments.extend(["POETRY_VIRTUALENVS_IN_PROJECT=true", "POETRY_KEYRING_ENABLED=false"]);
+        arguments.extend(["PIP_DISABLE_PIP_VERSION_CHECK=1", "PYTHONDONTWRITEBYTECODE=1"]);
+        arguments.extend(variables.iter().map(String::as_str).chain(command.iter().copied()));
+        process::run(Path::new("env"), &arguments).await
+    }
+
+    /// What the project has after a tool has installed it.
+    async fn install_with(&self, command: &[&str]) -> String {
+        self.run(Tools::All, command).await.success();
+        self.run(Tools::All, &[".venv/bin/python", "app.py"]).await.success().trim().to_owned()
+    }
+
+    /// What the function has after a deploy.
+    async fn deploy(&self, tools: Tools) -> String {
+        self.run(tools, &[EXE, "up"]).await.success();
+        self.cluster.onrush(0, &["invoke", "shop"]).await.success().trim().to_owned()
+    }
+
+    async fn assert_refused(&self, tools: Tools, reason: &str) {
+        let refused = self.run(tools, &[EXE, "up"]).await;
+        assert!(refused.code == 1 && refused.stderr.contains(reason), "{tools:?}: {refused:?}");
+    }
+
+    async fn commit_library(&self) {
+        let script =
+            "cd ../library && git init -q && git add . && git -c user.name=a -c user.email=a@a.test commit -qma";
+        self.run(Tools::All, &["sh", "-c", script]).await.success();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_project_of_uv_gets_its_sources_and_its_lock() {
+    let Some(shop) = Fixture::start().await else { return };
+    shop.publish_all("public", 1);
+    let tables = "dependencies = ['greeter', 'shared']\n[dependency-groups]\ndev = ['linter']\n\
+                  [tool.uv.sources]\nshared = { path = '../library', editable = true }\n";
+    shop.write("pyproject.toml", &format!("{PROJECT}{tables}"));
+    shop.assert_refused(Tools::OnlyPip, "[tool.uv.sources]").await;
+    assert_eq!(shop.deploy(Tools::All).await, LOCKED);
+
+    shop.run(Tools::All, &["uv", "lock"]).await.success();
+    shop.publish_all("public", 2);
+    assert_eq!(shop.install_with(&["uv", "sync", "--locked", "--no-dev"]).await, LOCKED);
+    assert_eq!(shop.deploy(Tools::All).await, LOCKED);
+    shop.assert_refused(Tools::OnlyPip, "install uv").await;
+
+    shop.write("../library/shared.py", "VERSION = 'edited'");
+    assert_eq!(shop.deploy(Tools::All).await, "greeter=1 helper=1 shared=edited");
+
+    shop.run(Tools::All, &["uv", "export", "--no-dev", "--no-editable", "-o", "pylock.toml"]).await.success();
+    shop.replace("pyproject.toml", "'greeter'", "'greeter>=2'");
+    shop.assert_refused(Tools::All, "uv lock").await;
+    fs::remove_file(shop.project.join("uv.lock")).unwrap();
+    assert_eq!(shop.deploy(Tools::All).await, "greeter=1 helper=1 shared=edited", "from pylock.toml");
+
+    shop.write("requirements.txt", "shared");
+    shop.assert_refused(Tools::OnlyPip, "leads to the package of an index").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_of_a_uv_workspace_gets_the_lock_of_the_root() {
+    let Some(shop) = Fixture::start().await else { return };
+    shop.publish_all("public", 1);
+    shop.write("../pyproject.toml", "[tool.uv]\nworkspace.members = ['*']\nsources.shared.workspace = true\n");
+    shop.write("pyproject.toml", &format!("{PROJECT}dependencies = ['greeter', 'shared']\n"));
+    shop.assert_refused(Tools::OnlyPip, "[tool.uv.sources]").await;
+    assert_eq!(shop.deploy(Tools::All).await, LOCKED);
+
+    shop.run(Tools::All, &["uv", "lock"]).await.success();
+    shop.publish_all("public", 2);
+    assert_eq!(shop.deploy(Tools::All).await, LOCKED);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_project_of_poetry_gets_what_poetry_installs() {
+    let Some(shop) = Fixture::start().await else { return };
+    shop.publish_all("private", 1);
+    shop.publish_all("public", 9);
+    let tables = "[tool.poetry]\npackage-mode = false\n\
+                  source = [{ name = 'private', url = 'SERVER/private' }]\n\
+                  [tool.poetry.dependencies]\npython = '^3.9'\ngreeter = '>=1'\n\
+                  shared = { path = '../library', develop = true }\nlinter = { version = '*', optional = true }\n\
+                  [tool.poetry.extras]\ncheck = ['linter']\n[tool.poetry.group.dev.dependencies]\nlinter = '*'\n";
+    shop.write("pyproject.toml", tables);
+    assert_eq!(shop.deploy(Tools::OnlyPip).await, LOCKED);
+
+    shop.run(Tools::All, &["poetry", "lock"]).await.success();
+    shop.publish_all("private", 2);
+    assert_eq!(shop.install_with(&["poetry", "install", "--only", "main"]).await, LOCKED);
+    for tools in [Tools::OnlyPip, Tools::All] {
+        assert_eq!(shop.deploy(tools).await, LOCKED, "{tools:?}");
+    }
+
+    shop.replace("pyproject.toml", "greeter = '>=1'", "greeter = '>=2'");
+    shop.assert_refused(Tools::OnlyPip, "poetry lock").await;
+    shop.assert_refused(Tools::All, "poetry.lock is out of date").await;
+
+    shop.write("pyproject.toml", tables);
+    shop.replace("poetry.lock", "lock-version = \"2.1\"", "lock-version = \"2.0\"");
+    for tools in [Tools::OnlyPip, Tools::All] {
+        assert_eq!(shop.deploy(tools).await, LOCKED, "the format of Poetry 1, {tools:?}");
+    }
+    shop.replace("poetry.lock", "name = \"helper\"", "name = \"other\"");
+    shop.assert_refused(Tools::OnlyPip, "which version of helper").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_project_of_pipenv_gets_what_pipenv_installs() {
+    let Some(shop) = Fixture::start().await else { return };
+    shop.publish_all("private", 1);
+    shop.publish_all("public", 9);
+    shop.commit_library().await;
+    let library = shop.project.with_file_name("library");
+    let pipfile = format!(
+        "[[source]]\nname = 'private'\nurl = 'SERVER/private'\nverify_ssl = false\n\
+         [packages]\ngreeter = '*'\nshared = {{ git = 'file://{}' }}\n[dev-packages]\nlinter = '*'\n",
+        library.display()
+    );
+    shop.write("Pipfile", &pipfile);
+    assert_eq!(shop.deploy(Tools::OnlyPip).await, LOCKED);
+
+    shop.run(Tools::All, &["pipenv", "lock"]).await.success();
+    shop.write("../library/shared.py", "VERSION = 'later'");
+    shop.commit_library().await;
+    shop.publish_all("private", 2);
+    assert_eq!(shop.install_with(&["pipenv", "sync"]).await, LOCKED);
+    for tools in [Tools::OnlyPip, Tools::All] {
+        assert_eq!(shop.deploy(tools).await, LOCKED, "{tools:?}");
+    }
+
+    shop.replace("Pipfile", "greeter = '*'", "greeter = '>=2'");
+    shop.assert_refused(Tools::OnlyPip, "pipenv lock").await;
+    shop.assert_refused(Tools::All, "Pipfile.lock is out of date").await;
+
+    // The index serves other bytes under the locked version.
+    shop.write("Pipfile", &format!("{pipfile}\n"));
+    shop.publish("private", "helper", 1, &["windows"]);
+    shop.assert_refused(Tools::OnlyPip, "DO NOT MATCH THE HASHES").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_cache_follows_included_files_local_sources_and_branches() {
+    let Some(shop) = Fixture::start().await else { return };
+    shop.publish_all("public", 1);
+    shop.publish_all("public", 2);
+    for tools in [Tools::OnlyPip, Tools::All] {
+        shop.write("requirements.txt", "-r lists/base.txt\r\n-e ../library\r\n");
+        shop.write("lists/base.txt", "-c pins.txt\nhelper\n");
+        shop.write("lists/pins.txt", "helper==1\n");
+        shop.write("../library/shared.py", "VERSION = 'local'");
+        assert_eq!(shop.deploy(tools).await, "helper=1 shared=local");
+        let again = shop.run(tools, &[EXE, "up"]).await;
+        assert!(again.stdout.contains("unchanged") && !again.stderr.contains("installing"), "{again:?}");
+
+        shop.write("lists/pins.txt", "helper==2\n");
+        assert_eq!(shop.deploy(tools).await, "helper=2 shared=local");
+        shop.write("../library/shared.py", "VERSION = 'other'");
+        assert_eq!(shop.deploy(tools).await, "helper=2 shared=other");
+
+        let library = shop.project.with_file_name("library");
+        shop.write("requirements.txt", &format!("shared @ git+file://{}", library.display()));
+        for version in ["first", "second"] {
+            shop.write("../library/shared.py", &format!("VERSION = '{version}'"));
+            shop.commit_library().await;
+            assert_eq!(shop.deploy(tools).await, format!("shared={version}"), "{tools:?}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn markers_are_evaluated_for_the_nodes() {
+    let Some(shop) = Fixture::start().await else { return };
+    // The nodes may have an older patch version than the machine that deploys, whose own would not match.
+    let script = "import sys; print(f'3.{sys.version_info.minor}.0')";
+    let oldest = shop.run(Tools::OnlyPip, &["python3", "-c", script]).await.success();
+    shop.publish("public", "greeter", 1, &[&format!("backport; python_full_version <= '{}'", oldest.trim())]);
+    shop.publish("public", "backport", 1, &[]);
+    shop.write("requirements.txt", "greeter\nabsent; sys_platform != 'linux'\n");
+    for tools in [Tools::OnlyPip, Tools::All] {
+        assert_eq!(shop.deploy(tools).await, "backport=1 greeter=1", "{tools:?}");
+    }
+
+    let plan = shop.run(Tools::OnlyPip, &[EXE, "up", "--dry-run"]).await.success();
+    assert!(plan.contains("  app.py\n") && plan.contains("  dependency backport 1\n"), "{plan}");
+}
