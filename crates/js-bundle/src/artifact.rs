@@ -10,7 +10,7 @@ use serde::Serialize;
 use crate::{
     BundleError,
     compile::Format,
-    graph::{ENTRY, Module, Target},
+    graph::{ENTRY, Module, ModuleId, Target},
     lines::LineMap,
     scan::RequestKind,
 };
@@ -19,11 +19,14 @@ const FORMAT_VERSION: u32 = 1;
 const REQUIRE_SPECIFIER: &str = "onrush-bundle:/require";
 
 #[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
 struct Artifact<'a> {
     /// The engine recognises a bundle by this first key.
     #[serde(rename = "onrush-bundle")]
     version: u32,
     entry: Cow<'a, str>,
+    /// Always set. Stored bundles without it keep the order in which their cycles have run so far.
+    standard_order: bool,
     modules: Vec<BundledModule<'a>>,
 }
 
@@ -50,23 +53,31 @@ struct BundledModule<'a> {
 
 pub(crate) fn write(modules: &[Module]) -> Result<Vec<u8>, BundleError> {
     let mut bundled = Vec::new();
+    let mut node_views = BTreeSet::new();
     for module in modules {
-        let mut converted = convert(module, modules);
+        let mut converted = convert(module, modules, &mut node_views);
         let require_module = needs_require(module).then(|| provide_require(&mut converted));
         bundled.push(converted);
         bundled.extend(require_module);
     }
-    let artifact = Artifact { version: FORMAT_VERSION, entry: engine_name(&modules[ENTRY]), modules: bundled };
+    bundled.extend(node_views.into_iter().flat_map(|id| provide_node_view(&modules[id])));
+    let entry = engine_name(&modules[ENTRY]);
+    let artifact = Artifact { version: FORMAT_VERSION, entry, standard_order: true, modules: bundled };
     serde_json::to_vec(&artifact).map_err(|error| BundleError(format!("cannot write the bundle: {error}")))
 }
 
-fn convert<'a>(module: &'a Module, modules: &'a [Module]) -> BundledModule<'a> {
+/// Adds the modules that need [`provide_node_view`] to `node_views`.
+fn convert<'a>(module: &'a Module, modules: &'a [Module], node_views: &mut BTreeSet<ModuleId>) -> BundledModule<'a> {
+    let viewed: BTreeSet<_> = find_node_views(module, modules).collect();
+    node_views.extend(&viewed);
     let links = |is_wanted: fn(RequestKind) -> bool| {
         let mut seen = HashSet::new();
         let wanted = module.requests().filter(|(request, _)| is_wanted(request.kind));
-        let links = wanted.filter_map(|(request, target)| match target {
-            Target::Module(id) => Some((request.specifier.as_str(), engine_name(&modules[id]))),
-            Target::Engine | Target::Unresolved => None,
+        let links = wanted.filter_map(|(request, target)| {
+            let Target::Module(id) = target else { return None };
+            let is_viewed = viewed.contains(&id) && !matches!(request.kind, RequestKind::Require(_));
+            let name = if is_viewed { node_view_name(&modules[id]) } else { engine_name(&modules[id]) };
+            Some((request.specifier.as_str(), name))
         });
         links.filter(|(specifier, _)| seen.insert(*specifier)).collect()
     };
@@ -101,4 +112,39 @@ fn provide_require<'a>(module: &mut BundledModule<'a>) -> BundledModule<'a> {
     module.imports.insert(0, (REQUIRE_SPECIFIER, name.clone()));
     let requires = std::mem::take(&mut module.requires);
     BundledModule { name, format: "cjs", code: "module.exports = require;".into(), requires, ..Default::default() }
+}
+
+/// The CommonJS modules whose default export this module must see as Node does: `module.exports`, even if that has
+/// `__esModule`. Other importers get `exports.default` then, as compiled code expects.
+fn find_node_views<'a>(module: &'a Module, modules: &'a [Module]) -> impl Iterator<Item = ModuleId> {
+    module.requests().filter_map(move |(request, target)| {
+        let Target::Module(id) = target else { return None };
+        let sees_default = request.members.is_some() || request.names.iter().any(|it| it.name == "default");
+        let is_commonjs_file = modules[id].compiled.format == Format::CommonJs && !modules[id].text.is_empty();
+        (module.compiled.is_declared_module && sees_default && is_commonjs_file).then_some(id)
+    })
+}
+
+fn node_view_name(module: &Module) -> Cow<'static, str> {
+    format!("{}?node", engine_name(module)).into()
+}
+
+/// An ES module with the names of a CommonJS module, and `module.exports` as its default. As ordinary modules, these
+/// also work on nodes of earlier versions.
+fn provide_node_view(module: &Module) -> [BundledModule<'_>; 2] {
+    let whole = BundledModule {
+        name: format!("{}?exports", engine_name(module)).into(),
+        format: "cjs",
+        code: r#"module.exports = { __esModule: true, default: require("module") };"#.into(),
+        requires: vec![("module", engine_name(module))],
+        ..Default::default()
+    };
+    let view = BundledModule {
+        name: node_view_name(module),
+        format: "esm",
+        code: r#"export * from "names"; export { default } from "whole";"#.into(),
+        imports: vec![("names", engine_name(module)), ("whole", whole.name.clone())],
+        ..Default::default()
+    };
+    [view, whole]
 }

@@ -1,7 +1,10 @@
 //! Turns one file into JavaScript that the engine can compile.
 
+mod classes; // fields and decorators as TypeScript lowers them
 mod data; // JSON and text
 mod decorators; // what lowered decorators call
+mod imports; // imports that name no value
+mod options; // what tsconfig.json asks for
 mod parse; // syntax and module format
 mod transform; // TypeScript and JSX
 
@@ -16,7 +19,7 @@ pub(crate) use self::{
     decorators::find_helper,
 };
 use crate::{
-    file_kind::{is_jsx, is_typescript},
+    file_kind::{extension, is_jsx, is_typescript},
     lines::LineMap,
     problems::{MAX_SHOWN, SourceFile},
     resolve::TsConfig,
@@ -39,6 +42,8 @@ pub(crate) struct Compiled {
     /// `None` if the code has the positions of the file.
     pub(crate) lines: Option<LineMap>,
     pub(crate) scan: Scan,
+    /// Whether its extension or package.json makes it an ES module for Node too.
+    pub(crate) is_declared_module: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -49,6 +54,16 @@ pub(crate) struct Script<'a> {
     /// Whether package.json says `"type": "module"`.
     pub(crate) is_type_module: bool,
     pub(crate) is_package: bool,
+}
+
+impl Script<'_> {
+    fn is_declared_module(self) -> bool {
+        match extension(self.path).as_str() {
+            "mjs" | "mts" => true,
+            "cjs" | "cts" => false,
+            _ => self.is_type_module,
+        }
+    }
 }
 
 /// The errors are complete descriptions.
@@ -77,22 +92,23 @@ fn compile_unedited(script: Script<'_>) -> Result<Compiled, Vec<String>> {
 
     let checked = SemanticBuilder::new().with_check_syntax_error(true).with_enum_eval(is_transformed).build(&program);
     check_diagnostics(script.file, checked.diagnostics.errors())?;
-    let mut scoping = checked.semantic.into_scoping();
-    let declared = declared_exports(&program, &scoping);
+    let mut symbols = transform::Symbols { scoping: checked.semantic.into_scoping(), has_renamed: false };
+    let declared = declared_exports(&program, &symbols.scoping);
     if is_transformed {
-        scoping = transform::lower(&allocator, &mut program, scoping, script)?;
+        symbols = transform::lower(&allocator, &mut program, symbols.scoping, script)?;
     }
 
-    let mut scan = scan(&program, &scoping, script.is_package);
+    let mut scan = scan(&program, &symbols.scoping, script.is_package);
     scan.type_exports = &declared - &scan.exports;
     if let Some(syntax) = scan.unsupported.first() {
         return Err(vec![script.file.describe(syntax.offset, syntax.message)]);
     }
+    let is_declared_module = script.is_declared_module();
     if !is_transformed {
-        return Ok(Compiled { format, code: script.file.text.to_owned(), lines: None, scan });
+        return Ok(Compiled { format, code: script.file.text.to_owned(), lines: None, scan, is_declared_module });
     }
-    let (code, lines) = transform::generate(&program, script.file.name);
-    Ok(Compiled { format, code, lines, scan })
+    let (code, lines) = transform::generate(&program, symbols, script.file.name);
+    Ok(Compiled { format, code, lines, scan, is_declared_module })
 }
 
 fn check_diagnostics<'d>(

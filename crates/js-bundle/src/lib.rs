@@ -69,6 +69,11 @@ fn build(source: &Path, node_path: Vec<PathBuf>) -> Result<Bundle, BundleError> 
     let mut problems = problems::Problems::default();
     let mut graph = graph::follow_imports(entry, &resolver, &mut problems)?;
     link::link(&mut graph.modules, &mut problems);
+    for base in resolver.missing_tsconfigs() {
+        problems.add_warning(|| {
+            format!("tsconfig.json extends {base:?}, which is not installed, so its options do not apply; install it")
+        });
+    }
 
     let warnings = problems.into_warnings()?;
     graph.files.extend(resolver.config_files());

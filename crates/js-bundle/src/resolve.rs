@@ -11,6 +11,7 @@ mod package; // package.json
 mod tsconfig; // tsconfig.json
 
 use std::{
+    collections::BTreeSet,
     path::{Path, PathBuf},
     rc::Rc,
 };
@@ -100,6 +101,11 @@ impl Resolver {
     /// Each package.json and tsconfig.json that has been read.
     pub(crate) fn config_files(&self) -> Vec<PathBuf> {
         [self.packages.files(), self.tsconfigs.files()].concat()
+    }
+
+    /// The packages that a tsconfig.json extends, but that are not installed.
+    pub(crate) fn missing_tsconfigs(&self) -> BTreeSet<String> {
+        self.tsconfigs.missing_bases()
     }
 
     fn resolve_bare(&self, directory: &Path, specifier: &str, syntax: Syntax) -> Resolved {

@@ -4,6 +4,7 @@ mod commonjs;
 mod errors;
 mod output;
 mod resolution;
+mod tsconfig;
 
 use std::path::{Path, PathBuf};
 

@@ -22,5 +22,5 @@ pub(crate) fn compile_text(text: &str) -> Compiled {
 
 fn export_value(expression: &str, exports: BTreeSet<String>) -> Compiled {
     let scan = Scan { exports, ..Scan::default() };
-    Compiled { format: Format::Data, code: format!("module.exports = {expression};"), lines: None, scan }
+    Compiled { format: Format::Data, code: format!("module.exports = {expression};"), scan, ..Compiled::default() }
 }

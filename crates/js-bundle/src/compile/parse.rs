@@ -6,7 +6,7 @@ use oxc_parser::{ParseOptions, Parser};
 use oxc_span::SourceType;
 
 use super::{Script, check_diagnostics};
-use crate::file_kind::{extension, is_jsx, is_typescript};
+use crate::file_kind::{is_jsx, is_typescript};
 
 /// Far more than the engine compiles, and far less than overflows the stack here.
 const MAX_OPEN_BRACKETS: usize = 10_000;
@@ -19,11 +19,7 @@ pub(super) fn parse<'a>(allocator: &'a Allocator, script: Script<'a>) -> Result<
     let options = ParseOptions { preserve_parens: false, ..ParseOptions::default() };
     let parse_as = |source_type| Parser::new(allocator, script.file.text, source_type).with_options(options).parse();
 
-    let is_declared_module = match extension(script.path).as_str() {
-        "mjs" | "mts" => true,
-        "cjs" | "cts" => false,
-        _ => script.is_type_module,
-    };
+    let is_declared_module = script.is_declared_module();
     let mut parsed =
         parse_as(if is_declared_module { language.with_module(true) } else { language.with_unambiguous(true) });
     if parsed.diagnostics.has_errors() && !parsed.program.source_type.is_module() {

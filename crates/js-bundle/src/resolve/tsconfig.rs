@@ -2,7 +2,7 @@
 
 use std::{
     cell::RefCell,
-    collections::HashMap,
+    collections::{BTreeSet, HashMap},
     path::{Path, PathBuf},
     rc::Rc,
 };
@@ -21,6 +21,8 @@ pub(crate) struct TsConfig {
     directory: PathBuf,
     options: HashMap<String, CompilerOption>,
     files: Vec<PathBuf>,
+    /// The packages in `extends` that are not installed.
+    missing_bases: Vec<String>,
 }
 
 struct CompilerOption {
@@ -36,6 +38,15 @@ impl TsConfig {
 
     pub(crate) fn flag(&self, key: &str) -> Option<bool> {
         if let Json::Bool(flag) = self.options.get(key)?.value { Some(flag) } else { None }
+    }
+
+    pub(crate) fn is_set(&self, key: &str) -> bool {
+        self.flag(key) == Some(true)
+    }
+
+    /// TypeScript ignores the case of such values.
+    pub(crate) fn is_one_of(&self, key: &str, values: &[&str]) -> bool {
+        self.string(key).is_some_and(|value| values.iter().any(|other| other.eq_ignore_ascii_case(value)))
     }
 
     /// Where `paths` and `baseUrl` say that a bare specifier may be.
@@ -76,7 +87,7 @@ impl TsConfig {
                     return Err(format!("{}: \"extends\" names {base}, which does not exist", file.display()));
                 }
                 // Shared configurations are development dependencies, which a production install leaves out.
-                None => {}
+                None => self.missing_bases.push(base.to_owned()),
             }
         }
         for (key, value) in json.get("compilerOptions").map(Json::entries).unwrap_or_default() {
@@ -125,6 +136,10 @@ impl TsConfigs {
         };
         self.by_directory.borrow_mut().insert(directory.to_owned(), found.clone());
         found
+    }
+
+    pub(super) fn missing_bases(&self) -> BTreeSet<String> {
+        self.by_directory.borrow().values().flatten().flat_map(|config| config.missing_bases.clone()).collect()
     }
 
     pub(super) fn files(&self) -> Vec<PathBuf> {

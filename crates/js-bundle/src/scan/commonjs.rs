@@ -33,6 +33,11 @@ impl Scanner<'_> {
 
     fn scan_exported_value(&mut self, value: &Expression<'_>) {
         match value {
+            Expression::CallExpression(call) if call.callee.is_specific_member_access("Object", "assign") => {
+                for argument in call.arguments.iter().filter_map(|argument| argument.as_expression()) {
+                    self.scan_exported_value(argument);
+                }
+            }
             Expression::CallExpression(call) => self.star_requires.extend([call.span.start]),
             Expression::AssignmentExpression(assignment) => self.scan_exported_value(&assignment.right),
             Expression::ObjectExpression(object) => {

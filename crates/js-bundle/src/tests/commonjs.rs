@@ -42,7 +42,7 @@ fn a_star_export_of_commonjs_has_the_names_that_its_syntax_shows() {
     let project = Project::new(&[
         ("index.js", "export * from './c'; export default {}"),
         ("c.js", assigned),
-        ("d.js", "module.exports = { c, ...require('./e') }"),
+        ("d.js", "module.exports = Object.assign(f, { c, ...require('./e') })"),
         ("e.js", "module.exports.d = 1"),
     ]);
     assert_eq!(project.module("c.js")["exports"], json!(["a", "b", "c", "d"]));
@@ -98,4 +98,16 @@ fn packages_are_built_for_production_but_own_code_reads_the_variable() {
     assert_eq!(project.names(), ["node_modules/p/index.js", "node_modules/p/b.js"]);
     assert!(project.code("node_modules/p/index.js").starts_with("if (\"production\"         !== "));
     assert_contains(&project.code("index.js"), &["process.env.NODE_ENV"]);
+}
+
+#[test]
+fn only_a_declared_module_gets_nodes_view_of_a_default_export() {
+    let project = Project::new(&[
+        ("index.js", "import c from './c.cjs'; import './a.mjs'; import './b.mjs'; export default c"),
+        ("a.mjs", "import c from './c.cjs'"),
+        ("b.mjs", "import { name } from './c.cjs'"),
+        ("c.cjs", "exports.name = 1"),
+    ]);
+    let targets = ["index.js", "a.mjs", "b.mjs"].map(|name| project.module(name)["imports"][0][1].clone());
+    assert_eq!(targets, ["c.cjs", "c.cjs?node", "c.cjs"]);
 }

@@ -114,6 +114,7 @@ fn tsconfig_paths_are_inherited_and_may_have_comments() {
     ]);
     assert_eq!(project.names(), ["src/lib/a.ts", "src/b.ts"]);
     assert!(project.bundle().files.contains(&project.path("config/base.json")));
+    assert_contains(&project.bundle().warnings[0], &["@tsconfig/absent", "not installed"]);
 
     project.write("config/base.json", r#"{"extends":"../tsconfig.json"}"#);
     assert_contains(&project.error(), &["leads back"]);

@@ -14,6 +14,12 @@
  *   by commas. Columns and lines count from 1, and `SOURCE` is an index into `sources`.
  */
 
+/**
+ * @typedef {object} Program
+ * @property {string} entry The name of its first module.
+ * @property {boolean} [standardOrder] Whether cycles run in the order of the standard. Early bundles lack this.
+ */
+
 const BUNDLE_START = '{"onrush-bundle":';
 const FORMAT_VERSION = 1;
 const PLAIN_MODULE_NAME = "index.js";
@@ -28,21 +34,21 @@ export const COMMONJS_PREFIX = "(function (exports, require, module, __filename,
 export const modules = new Map();
 
 /**
- * Adds the artifact's modules to `modules`, and returns the name of its entry.
+ * Adds the artifact's modules to `modules`.
  * @param {string} artifact
- * @returns {string}
+ * @returns {Program}
  */
 export function openArtifact(artifact) {
   if (!artifact.startsWith(BUNDLE_START)) {
     modules.set(PLAIN_MODULE_NAME, { name: PLAIN_MODULE_NAME, format: "esm", code: artifact });
-    return PLAIN_MODULE_NAME;
+    return { entry: PLAIN_MODULE_NAME };
   }
 
-  /** @type {{ "onrush-bundle": number, entry: string, modules: BundledModule[] }} */
+  /** @type {Program & { "onrush-bundle": number, modules: BundledModule[] }} */
   const bundle = JSON.parse(artifact);
   if (bundle["onrush-bundle"] !== FORMAT_VERSION) {
     throw new Error("the bundle was written by a newer onrush: upgrade the cluster, or deploy with its version");
   }
   for (const module of bundle.modules) modules.set(module.name, module);
-  return bundle.entry;
+  return bundle;
 }

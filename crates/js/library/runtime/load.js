@@ -6,7 +6,8 @@
 import { host } from "../host.js";
 import { modules, openArtifact } from "./bundle.js";
 import { deferHandlers, prepareCalls, useHandlers } from "./call.js";
-import { compileModules, evaluationOrder } from "./modules.js";
+import { cyclesLastOrder, evaluationOrder } from "./module-order.js";
+import { compileModules } from "./modules.js";
 import { buildRouters, watchRouters } from "./routers.js";
 import { applySettings } from "./settings.js";
 import { describeException } from "./stack-trace.js";
@@ -32,11 +33,11 @@ export function loadProgram(input, hint) {
   try {
     const lineEnd = input.indexOf("\n");
     applySettings(JSON.parse(input.slice(0, lineEnd)));
-    const entry = openArtifact(input.slice(lineEnd + 1));
+    const { entry, standardOrder } = openArtifact(input.slice(lineEnd + 1));
     compileModules();
     prepareCalls();
 
-    const order = evaluationOrder(entry);
+    const order = standardOrder ? evaluationOrder(entry) : cyclesLastOrder(entry);
     if (hint > 0) deferHandlers(entry);
     const nextHint = evaluate(hint > 0 ? order.slice(0, hint - 1) : order, entry);
     for (const module of modules.values()) module.code = "";

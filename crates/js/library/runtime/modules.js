@@ -7,6 +7,7 @@ import path from "../node/path.js";
 import process from "../node/process.js";
 import util from "../node/util.js";
 import { COMMONJS_PREFIX, modules } from "./bundle.js";
+import { linkRequiredModules, requireEsModule } from "./require-esm.js";
 
 /** @typedef {import("./bundle.js").BundledModule} BundledModule */
 
@@ -37,6 +38,7 @@ export function compileModules() {
       host.compileModule(module.name);
     }
   }
+  linkRequiredModules();
 }
 
 /**
@@ -94,37 +96,6 @@ export function requireModule(name) {
 }
 
 /**
- * The modules to import one after the other to evaluate the entry, which comes last. The members of a cycle are
- * evaluated with the first of them, as an import of the entry would.
- * @param {string} entry
- * @returns {string[]}
- */
-export function evaluationOrder(entry) {
-  /** @type {string[]} */
-  const order = [];
-  /**
-   * For each visited module, the depth of the outermost unfinished module that it reaches.
-   * @type {Map<string, number>}
-   */
-  const reach = new Map();
-
-  /** @type {(name: string, depth: number) => number} */
-  const visit = (name, depth) => {
-    const known = reach.get(name);
-    if (known !== undefined) return known;
-    reach.set(name, depth);
-    const imports = modules.get(name)?.imports ?? [];
-    const outermost = Math.min(depth, ...imports.map(([, target]) => visit(target, depth + 1)));
-    reach.set(name, outermost < depth ? outermost : Infinity);
-    if (outermost < depth) return outermost;
-    order.push(name);
-    return Infinity;
-  };
-  visit(entry, 0);
-  return order;
-}
-
-/**
  * @param {string} importer
  * @param {string} specifier
  * @returns {unknown}
@@ -132,16 +103,6 @@ export function evaluationOrder(entry) {
 function requireFrom(importer, specifier) {
   const name = findTarget(modules.get(importer)?.requires ?? [], specifier);
   return name ? requireModule(name) : NODE_MODULES.get(nodeModuleName(importer, specifier, "MODULE_NOT_FOUND"));
-}
-
-/**
- * @param {string} name
- * @returns {unknown}
- */
-function requireEsModule(name) {
-  const namespace = host.importNow(name);
-  if (!namespace) throw new Error(`cannot require ${name}, which awaits at its top level; import it`);
-  return Object.defineProperty({ ...namespace }, "__esModule", { value: true });
 }
 
 /**

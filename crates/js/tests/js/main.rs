@@ -4,6 +4,7 @@
 mod calls; // requests, responses and failures
 mod fixture;
 mod library; // runs the tests in `tests/library`
+mod modules; // the order of modules, and links between their formats
 mod outgoing; // `fetch` to a real server
 mod refusals; // what a deploy refuses
 mod snapshots; // what a snapshot may contain
