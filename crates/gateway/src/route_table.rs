@@ -1,12 +1,13 @@
-//! Finds the route of a request by host, path and method. Pure; rebuilt when the routes in the catalog change.
+//! Finds the route of a request by host, path and method. Pure; rebuilt when the catalog's routes or grants change.
 //!
 //! A route for the exact host has priority over one for `*.` and its parent domain, and that over one for every host.
 //! Within a path, literal segments have priority over `{name}`, and that over `{*name}`. The first route in this order
-//! that accepts the method serves the request.
+//! that accepts the method serves the request. On a granted host, only the routes of its owner take part.
 
 mod entry; // a route with its filters
 mod function_pattern; // the paths that a route's function sees
 mod function_routes; // the routes of a function, by those paths
+mod grants; // the namespaces that may serve a host
 mod segment_tree; // patterns -> all matches of a path
 
 use std::{
@@ -18,16 +19,20 @@ use std::{
 
 use http::{HeaderValue, Method};
 use imbl::OrdMap;
-use onrush_catalog::Route;
+use onrush_catalog::{Catalog, Route};
 use onrush_filters::GatewayCount;
-use onrush_types::{FunctionName, RouteName, RouteSpec, segments};
+use onrush_types::{FunctionName, Label, RouteName, RouteSpec, segments};
 
 pub(crate) use self::{
     entry::RouteEntry,
     function_pattern::Specificity,
     function_routes::{FunctionRoutes, PatternMatch},
 };
-use self::{function_routes::FunctionTree, segment_tree::SegmentTree};
+use self::{
+    function_routes::FunctionTree,
+    grants::{CatalogGrants, Grants, HostAccess},
+    segment_tree::SegmentTree,
+};
 
 type CatalogRoutes = OrdMap<RouteName, Arc<Route>>;
 
@@ -49,6 +54,7 @@ pub(crate) struct RouteTable {
     /// By parent domain, without `*.`.
     wildcard_hosts: HashMap<String, HostRoutes>,
     every_host: HostRoutes,
+    grants: Grants,
 }
 
 /// The routes of one host.
@@ -58,6 +64,7 @@ struct HostRoutes {
     paths: SegmentTree<Arc<RouteEntry>>,
     /// Only functions that have a route with restrictions, on any host.
     functions: HashMap<FunctionName, FunctionTree>,
+    namespaces: HashSet<Label>,
 }
 
 /// How a route matches a host, in ascending priority.
@@ -68,8 +75,12 @@ pub(crate) enum HostPriority {
     Exact,
 }
 
-/// The routes that match a request's host, in descending priority.
-pub(crate) struct SiteRoutes<'t>([(HostPriority, Option<&'t HostRoutes>); 3]);
+/// The routes that match a request's host.
+pub(crate) struct SiteRoutes<'t> {
+    /// In descending priority.
+    hosts: [(HostPriority, Option<&'t HostRoutes>); 3],
+    access: HostAccess<'t>,
+}
 
 pub(crate) struct RouteMatch<'t> {
     pub(crate) entry: &'t Arc<RouteEntry>,
@@ -92,6 +103,7 @@ pub(crate) enum RouteMiss {
 
 impl HostRoutes {
     fn insert(&mut self, entry: &Arc<RouteEntry>, has_restricted_function: bool) -> Result<(), String> {
+        self.namespaces.insert(entry.name.namespace.clone());
         // Also if the path conflicts: the route's restrictions are still wanted for its handler.
         if has_restricted_function {
             self.functions.entry(entry.function.clone()).or_default().insert(entry);
@@ -135,6 +147,11 @@ impl RouteTable {
         table
     }
 
+    /// Leaves each granted host to the routes of its owner.
+    pub(crate) fn with_grants(self, grants: &CatalogGrants) -> Self {
+        Self { grants: Grants::new(grants), ..self }
+    }
+
     fn routes_of_host(&mut self, host: Option<&str>) -> &mut HostRoutes {
         match (host, host.and_then(|host| host.strip_prefix("*."))) {
             (None, _) => &mut self.every_host,
@@ -143,14 +160,15 @@ impl RouteTable {
         }
     }
 
-    /// Whether the table was built from these routes.
-    pub(crate) fn is_built_from(&self, routes: &CatalogRoutes) -> bool {
-        self.source.ptr_eq(routes) || (self.source.is_empty() && routes.is_empty())
+    /// Whether the table was built from the routes and grants of this catalog.
+    pub(crate) fn is_built_from(&self, catalog: &Catalog) -> bool {
+        let has_routes = self.source.ptr_eq(&catalog.routes) || (self.source.is_empty() && catalog.routes.is_empty());
+        has_routes && self.grants.is_built_from(&catalog.hosts)
     }
 
-    /// Whether any route is limited to a host.
+    /// Whether the choice of a route may depend on the host.
     pub(crate) fn has_hosts(&self) -> bool {
-        !(self.exact_hosts.is_empty() && self.wildcard_hosts.is_empty())
+        !(self.exact_hosts.is_empty() && self.wildcard_hosts.is_empty() && self.grants.is_empty())
     }
 
     pub(crate) fn has_route_to(&self, function: &FunctionName) -> bool {
@@ -176,11 +194,13 @@ impl RouteTable {
             Cow::Borrowed(host)
         };
         let parent = host.split_once('.').filter(|(label, _)| !label.is_empty()).map(|(_, parent)| parent);
-        SiteRoutes([
-            (HostPriority::Exact, self.exact_hosts.get(&*host)),
+        let exact = self.exact_hosts.get(&*host);
+        let hosts = [
+            (HostPriority::Exact, exact),
             (HostPriority::Wildcard, parent.and_then(|parent| self.wildcard_hosts.get(parent))),
             (HostPriority::Every, Some(&self.every_host)),
-        ])
+        ];
+        SiteRoutes { hosts, access: self.grants.access(&host, parent, exact.map(|routes| &routes.namespaces)) }
     }
 }
 
@@ -191,15 +211,19 @@ impl<'t> SiteRoutes<'t> {
         let mut first = None;
         let mut direct = None;
         let mut passed_guards = Vec::new();
-        for (host_priority, routes) in self.0 {
+        for (host_priority, routes) in self.hosts {
             let Some(routes) = routes else { continue };
             let mut has_seen_best = false;
             let _stopped_early = routes.paths.visit(path.split('/'), &mut |matched| {
+                let entries = self.permitted(matched.values, host_priority);
+                if entries.clone().next().is_none() {
+                    return ControlFlow::Continue(());
+                }
                 let is_best = !matched.has_empty_rest && !has_seen_best;
                 has_seen_best |= is_best;
-                let accepting = find_accepting(matched.values, method);
+                let accepting = find_accepting(entries.clone(), method);
                 if accepting.is_none() && (first.is_none() || is_best) {
-                    passed_guards.extend(matched.values.iter().filter(|entry| entry.is_guarded));
+                    passed_guards.extend(entries.filter(|entry| entry.is_guarded));
                 }
                 first = first.or(accepting.map(|entry| (entry, host_priority)));
                 if is_best {
@@ -222,11 +246,22 @@ impl<'t> SiteRoutes<'t> {
         Ok(RouteMatch { entry, host_priority, is_direct, passed_guards })
     }
 
+    fn permitted(
+        &self,
+        entries: &'t [Arc<RouteEntry>],
+        priority: HostPriority,
+    ) -> impl Iterator<Item = &'t Arc<RouteEntry>> + Clone + use<'t> {
+        let access = self.access;
+        entries.iter().filter(move |entry| access.permits(&entry.name.namespace, priority))
+    }
+
     fn explain_miss(&self, path: &str) -> RouteMiss {
         let mut names: Vec<&str> = Vec::new();
-        for routes in self.0.iter().filter_map(|(_, routes)| *routes) {
+        for (priority, routes) in self.hosts {
+            let Some(routes) = routes else { continue };
             let _visited_all = routes.paths.visit(path.split('/'), &mut |matched| {
-                names.extend(matched.values.iter().flat_map(|entry| &entry.methods).map(Method::as_str));
+                let entries = self.permitted(matched.values, priority);
+                names.extend(entries.flat_map(|entry| &entry.methods).map(Method::as_str));
                 ControlFlow::Continue(())
             });
         }
@@ -243,18 +278,20 @@ impl<'t> SiteRoutes<'t> {
 
     /// The routes of the same function as `own`. `None` if no other one has restrictions, as for most requests.
     pub(crate) fn function_routes(&self, own: &RouteEntry) -> Option<FunctionRoutes<'t>> {
-        let trees =
-            self.0.map(|(priority, routes)| (priority, routes.and_then(|routes| routes.functions.get(&own.function))));
+        let trees = self
+            .hosts
+            .map(|(priority, routes)| (priority, routes.and_then(|routes| routes.functions.get(&own.function))));
         FunctionRoutes::new(trees, own)
     }
 }
 
 /// The route of one pattern for a method. One that lists HEAD has priority over one for GET.
-fn find_accepting<'t>(entries: &'t [Arc<RouteEntry>], method: &Method) -> Option<&'t Arc<RouteEntry>> {
-    entries
-        .iter()
-        .find(|entry| entry.lists_method(method))
-        .or_else(|| entries.iter().find(|entry| entry.accepts(method)))
+fn find_accepting<'t>(
+    mut entries: impl Iterator<Item = &'t Arc<RouteEntry>> + Clone,
+    method: &Method,
+) -> Option<&'t Arc<RouteEntry>> {
+    let listing = entries.clone().find(|entry| entry.lists_method(method));
+    listing.or_else(|| entries.find(|entry| entry.accepts(method)))
 }
 
 #[cfg(test)]

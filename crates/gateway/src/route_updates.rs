@@ -53,10 +53,10 @@ impl RouteUpdates {
     /// The table of the current catalog, so that a route works as soon as its change is confirmed.
     pub(crate) async fn current_table(&self) -> Arc<RouteTable> {
         let table = self.table.borrow().clone();
-        if table.is_built_from(&self.catalog.borrow().routes) {
+        if table.is_built_from(&self.catalog.borrow()) {
             return table;
         }
-        let is_current = |table: &Arc<RouteTable>| table.is_built_from(&self.catalog.borrow().routes);
+        let is_current = |table: &Arc<RouteTable>| table.is_built_from(&self.catalog.borrow());
         self.rebuild_needed.notify_one();
         let mut tables = self.table.subscribe();
         let rebuilt = tokio::time::timeout(REBUILD_TIMEOUT, tables.wait_for(is_current)).await;
@@ -71,7 +71,7 @@ impl RouteUpdates {
     pub(crate) fn has_route_to(&self, function: &FunctionName) -> bool {
         let table = self.table.borrow().clone();
         let catalog = self.catalog.borrow();
-        if table.is_built_from(&catalog.routes) {
+        if table.is_built_from(&catalog) {
             return table.has_route_to(function);
         }
         catalog.routes_to(function).next().is_some()
@@ -84,7 +84,7 @@ impl RouteUpdates {
         loop {
             let current = catalog.borrow_and_update().clone();
             self.context.gateways.set(count_gateways(&current, &view.borrow_and_update()));
-            if !self.table.borrow().is_built_from(&current.routes) {
+            if !self.table.borrow().is_built_from(&current) {
                 let _needed_now = tokio::time::timeout(REBUILD_DELAY, self.rebuild_needed.notified()).await.is_ok();
                 let current = catalog.borrow_and_update().clone();
                 self.rebuild_table(current).await;
@@ -106,7 +106,7 @@ impl RouteUpdates {
         let previous = self.table.borrow().clone();
         let context = self.context.clone();
         let kept = Arc::clone(&previous);
-        let build = move || RouteTable::build(&catalog.routes, &kept, &context);
+        let build = move || RouteTable::build(&catalog.routes, &kept, &context).with_grants(&catalog.hosts);
         match tokio::task::spawn_blocking(build).await {
             Ok(table) => {
                 if self.has_open_names {

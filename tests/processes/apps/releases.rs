@@ -158,6 +158,10 @@ async fn a_release_names_what_it_takes_from_others() {
     cluster.onrush(0, &["host", "grant", "pay.test", "-n", "default"]).await.success();
     let granted = up(&cluster, &staging, &["-n", "staging"]).await;
     assert!(granted.code == 1 && granted.stderr.contains("is granted to namespace default"), "{granted:?}");
+
+    cluster.onrush(0, &["host", "grant", "other.test", "-n", "staging"]).await.success();
+    let set = cluster.onrush(0, &["route", "set", "x", "--host", "other.test", "--function", "billing"]).await;
+    assert!(set.code == 1 && set.stderr.contains("is granted to namespace staging"), "{set:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -60,6 +60,9 @@ impl Api {
             // local catalog has no objection, `apply` has the last word anyway.
             check_route_request(&*self.catalog(true).await?, &name, &spec)?;
         }
+        if !known.requests.contains_key(&request) && check_host_owner(&known, &name, &spec).is_err() {
+            check_host_owner(&*self.catalog(true).await?, &name, &spec)?;
+        }
         let needs_idempotence = !check_route(&spec, false).is_empty();
         let command = Command::SetRoute { name: name.clone(), spec, needs_idempotence, expected };
         let (revision, outcome) = self.commit(request, command).await?;
@@ -102,6 +105,17 @@ impl Api {
     ) -> Result<Revision, ApiError> {
         self.change(request, Command::RemoveRoute { name }).await
     }
+}
+
+/// Refuses a route that gateways would never serve.
+fn check_host_owner(catalog: &Catalog, name: &RouteName, spec: &RouteSpec) -> Result<(), ApiError> {
+    let Some(host) = &spec.host else { return Ok(()) };
+    let Some(owner) = catalog.hosts.get(host).filter(|owner| **owner != name.namespace) else { return Ok(()) };
+    let why = format!(
+        "route \"{}\": {host} is granted to namespace {owner}. Choose another host, or run `onrush host revoke {host}`",
+        name.name
+    );
+    Err(ApiError::new(Code::Conflict, why))
 }
 
 /// Refuses an invalid route with all its problems.

@@ -160,3 +160,72 @@ fn a_route_with_needless_encoding_matches_unless_another_has_the_same_path_witho
     assert_eq!(find(&table, "h", "/v1/a:b", "GET"), "c-plain");
     assert_eq!(find(&table, "h", "/v1/a:b", "PUT"), "405 GET, HEAD");
 }
+
+/// Each route is a namespace, a host and a path, and has the name `NAMESPACE-INDEX`.
+fn catalog(routes: &[(&str, Option<&str>, &str)], grants: &[(&str, &str)]) -> Catalog {
+    let mut catalog = Catalog::default();
+    for (index, (namespace, host, path)) in routes.iter().enumerate() {
+        let (name, route) =
+            route(&format!("{namespace}-{index}"), json!({ "host": host, "path": path, "methods": ["GET"] }));
+        let name = RouteName { namespace: namespace.parse().unwrap(), ..name };
+        catalog.routes.insert(name.clone(), Arc::new(Route { name, ..Route::clone(&route) }));
+    }
+    for (host, owner) in grants {
+        catalog.hosts.insert((*host).to_owned(), owner.parse().unwrap());
+    }
+    catalog
+}
+
+fn granted_table(catalog: &Catalog) -> RouteTable {
+    RouteTable::build(&catalog.routes, &RouteTable::default(), &TableContext::default()).with_grants(&catalog.hosts)
+}
+
+#[test]
+fn a_granted_host_is_served_only_by_the_routes_of_its_owner() {
+    let routes = [
+        ("shop", Some("shop.example.com"), "/api/{*rest}"),
+        ("preview", Some("*.example.com"), "/{*rest}"),
+        ("admin", None, "/status/all"),
+        ("admin", Some("shop.example.com"), "/api/older"),
+        ("shop", None, "/own"),
+        ("blog", Some("blog.example.com"), "/posts"),
+        ("preview", Some("one.example.com"), "/one"),
+        ("preview", Some("blog.example.com"), "/draft"),
+    ];
+    let grants = [("shop.example.com", "shop"), ("unused.example.com", "shop"), ("*.example.com", "preview")];
+    let table = granted_table(&catalog(&routes, &grants));
+    for (host, path, method, expected) in [
+        ("shop.example.com", "/api/cart", "GET", "shop-0"),
+        ("shop.example.com", "/api/older", "GET", "shop-0"),
+        ("shop.example.com", "/own", "GET", "shop-4"),
+        ("shop.example.com", "/login", "GET", "404"),
+        ("SHOP.example.com.", "/login", "GET", "404"),
+        ("shop.example.com", "/login", "POST", "404"),
+        ("shop.example.com", "/status/all", "GET", "404"),
+        ("unused.example.com", "/login", "GET", "404"),
+        ("one.example.com", "/login", "GET", "preview-1"),
+        ("two.example.com", "/login", "GET", "preview-1"),
+        // The wildcard's grant does not cover a host on which another namespace has routes.
+        ("blog.example.com", "/posts", "GET", "blog-5"),
+        ("blog.example.com", "/login", "GET", "404"),
+        ("blog.example.com", "/draft", "GET", "preview-7"),
+        ("blog.example.com", "/status/all", "GET", "admin-2"),
+        ("other.example", "/status/all", "GET", "admin-2"),
+    ] {
+        assert_eq!(find(&table, host, path, method), expected, "{host} {path} {method}");
+    }
+    assert!(table.site("shop.example.com").find("/api/older", &Method::GET).unwrap().is_direct);
+}
+
+#[test]
+fn a_grant_outdates_the_table_and_applies_to_routes_without_a_host() {
+    let mut catalog = catalog(&[("admin", None, "/")], &[]);
+    let before = granted_table(&catalog);
+    assert!(before.is_built_from(&catalog) && !before.has_hosts());
+
+    catalog.hosts.insert("*.example.com".to_owned(), "preview".parse().unwrap());
+    assert!(!before.is_built_from(&catalog));
+    let after = granted_table(&catalog);
+    assert!(after.is_built_from(&catalog) && after.has_hosts());
+    assert_eq!(["a.example.com", "example.com"].map(|host| find(&after, host, "/", "GET")), ["404", "admin-0"]);
+}
