@@ -215,7 +215,7 @@ async fn a_bad_image_is_refused_and_leaves_no_files() {
     for (archive, flags, cause) in [
         (saved_image(&json!({}), std::slice::from_ref(&base)), &[][..], "has no command"),
         (with_layer(layer().file("../escaped", "1")), &[], "outside of the image's root"),
-        (with_layer(layer().symlink("out", "/etc").file("out/passwd", "1")), &[], "below the link"),
+        (with_layer(layer().symlink("out", "../etc").file("out/passwd", "1")), &[], "below the link"),
         (with_layer(layer().file("zeros", vec![0; 5 << 20])), &[], "larger than 4 MiB unpacked"),
         (with_layer(layer()), &["--user", "ada"], "no \"ada\" in /etc/passwd"),
         (saved_image(&web_server(80), &[page_layer("")]), &["--command", "serve"], "needs /bin/sh"),

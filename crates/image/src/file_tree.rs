@@ -2,7 +2,7 @@
 //! The rules are in <https://github.com/opencontainers/image-spec/blob/main/layer.md>.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, HashMap},
     ffi::{OsStr, OsString},
     fs::{self, File, Permissions},
     io::{self, Read as _},
@@ -15,7 +15,7 @@ use std::{
 
 use crate::{
     ImageError, LayerLimits, UnpackedLayer,
-    layer::{EntryKind, LayerEntry, disk_failed, normalize_path, refuse, too_many_entries},
+    layer::{EntryKind, LayerEntry, checked_path, disk_failed, normalize_path, refuse, too_many_entries},
 };
 
 /// An entry with this prefix deletes what lower layers have under the rest of its name.
@@ -66,36 +66,35 @@ impl<'a> FileTree<'a> {
     /// Applies the next layer.
     ///
     /// # Errors
-    /// An entry is below a link of its own layer, a hard link has no target, or the tree has too many entries.
+    /// An entry is below a link that leaves the root, a hard link has no target, or the tree has too many entries.
     pub fn apply(&mut self, layer: &'a UnpackedLayer) -> Result<(), ImageError> {
         // Whiteouts affect only lower layers, wherever they are in the archive.
         let (whiteouts, entries): (Vec<_>, Vec<_>) = layer.entries.iter().partition(|entry| is_whiteout(&entry.path));
         whiteouts.into_iter().for_each(|entry| self.apply_whiteout(&entry.path));
 
-        let mut own_links = std::collections::HashSet::new();
+        let mut own_links = OwnLinks::new();
         for LayerEntry { path, kind } in entries {
-            if let Some(link) = path.ancestors().skip(1).find(|above| own_links.contains(above)) {
-                return Err(refuse(path, &format!("is below the link {link:?}, which may leave the image's root")));
-            }
+            let path = &follow_links(path, &own_links)?;
             let node = match kind {
                 EntryKind::Directory { mode } => TreeNode::directory(*mode),
                 EntryKind::File { number } => TreeNode::File { layer, number: *number },
                 EntryKind::Symlink { target } => TreeNode::Symlink(target),
-                EntryKind::HardLink { target } => match self.find(target) {
-                    Some(node @ (TreeNode::File { .. } | TreeNode::Symlink(_))) => node.clone(),
-                    Some(_) | None => {
-                        return Err(refuse(
-                            path,
-                            &format!("is a hard link to {target:?}, which is not a file of the image"),
-                        ));
+                EntryKind::HardLink { target } => {
+                    match follow_links(target, &own_links).ok().and_then(|it| self.find(&it)) {
+                        Some(node @ (TreeNode::File { .. } | TreeNode::Symlink(_))) => node.clone(),
+                        Some(_) | None => {
+                            return Err(refuse(
+                                path,
+                                &format!("is a hard link to {target:?}, which is not a file of the image"),
+                            ));
+                        }
                     }
-                },
+                }
             };
-            if matches!(node, TreeNode::Symlink(_)) {
-                own_links.insert(path.as_path());
-            } else {
-                own_links.remove(path.as_path());
-            }
+            match node {
+                TreeNode::Symlink(target) => own_links.insert(path.clone(), target),
+                _ => own_links.remove(path),
+            };
             self.insert(path, node);
             if self.added > self.limits.entries {
                 return Err(too_many_entries(self.limits.entries));
@@ -237,6 +236,23 @@ impl<'a> FileTree<'a> {
     fn set_owner(&self, path: &Path) -> io::Result<()> {
         self.limits.owner.map_or(Ok(()), |id| lchown(path, Some(id), Some(id)))
     }
+}
+
+/// The symbolic links that a layer has created so far, with their targets.
+type OwnLinks<'a> = HashMap<PathBuf, &'a Path>;
+
+/// Where an entry lands if its layer is unpacked in order, as with `lib -> usr/lib` and then `lib/libc.so`. An absolute
+/// target starts at the image's root.
+fn follow_links(entry: &Path, links: &OwnLinks<'_>) -> Result<PathBuf, ImageError> {
+    let mut path = entry.to_owned();
+    for _ in 0..MAX_LINKS {
+        let outermost = path.ancestors().skip(1).filter_map(|above| links.get_key_value(above)).last();
+        let Some((link, target)) = outermost else { return Ok(path) };
+        let followed = link.with_file_name("").join(target).join(path.strip_prefix(link).unwrap_or(&path));
+        let invalid = |why| refuse(entry, &format!("is below the link {link:?}, so its real path {why}"));
+        path = checked_path(&followed).map_err(invalid)?;
+    }
+    Err(refuse(entry, "is below links that form a loop"))
 }
 
 fn is_whiteout(path: &Path) -> bool {

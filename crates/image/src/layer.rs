@@ -220,7 +220,7 @@ pub(crate) fn normalize_path(path: &Path) -> Option<PathBuf> {
     Some(normal)
 }
 
-fn checked_path(name: &Path) -> Result<PathBuf, &'static str> {
+pub(crate) fn checked_path(name: &Path) -> Result<PathBuf, &'static str> {
     let path = normalize_path(name).ok_or("is outside of the image's root")?;
     let bytes = path.as_os_str().as_encoded_bytes();
     let is_valid = bytes.len() <= MAX_PATH_BYTES

@@ -30,7 +30,7 @@ struct ManifestDocument {
     config: Option<Descriptor>,
     #[serde(default, deserialize_with = "or_default")]
     layers: Vec<Descriptor>,
-    manifests: Option<Vec<Descriptor>>,
+    manifests: Option<Vec<IndexEntry>>,
 }
 
 /// `urls` is not read, so an image cannot make a node fetch from other hosts.
@@ -38,13 +38,27 @@ struct ManifestDocument {
 struct Descriptor {
     digest: Digest,
     size: u64,
+}
+
+#[derive(Deserialize)]
+struct IndexEntry {
+    /// Parsed only for the chosen entry, because others may use another algorithm.
+    digest: String,
     platform: Option<Platform>,
+}
+
+impl IndexEntry {
+    fn parse_digest(&self) -> Result<Digest, ImageError> {
+        let unsupported = || ImageError::Invalid("its index names the image by a digest that is not a sha256".into());
+        self.digest.parse().map_err(|_| unsupported())
+    }
 }
 
 #[derive(Deserialize)]
 struct Platform {
     os: String,
     architecture: String,
+    variant: Option<String>,
 }
 
 impl Descriptor {
@@ -67,16 +81,22 @@ impl Manifest {
 }
 
 /// The entry for the platform or, as in the index of an OCI layout, the only one that names none.
-fn choose_entry(entries: &[Descriptor], architecture: &str) -> Result<Digest, ImageError> {
-    let fits = |platform: &Platform| platform.os == "linux" && platform.architecture == architecture;
-    if let Some(entry) = entries.iter().find(|entry| entry.platform.as_ref().is_some_and(fits)) {
-        return Ok(entry.digest);
+///
+/// Of several variants, such as `v1` and `v3`, the lowest runs on most processors.
+fn choose_entry(entries: &[IndexEntry], architecture: &str) -> Result<Digest, ImageError> {
+    let platforms = entries.iter().filter_map(|entry| Some((entry, entry.platform.as_ref()?)));
+    let fitting = platforms.filter(|(_, platform)| platform.os == "linux" && platform.architecture == architecture);
+    let best = fitting.min_by_key(|(entry, platform)| (entry.parse_digest().is_err(), platform.variant.clone()));
+    if let Some((entry, _)) = best {
+        return entry.parse_digest();
     }
 
-    let mut unspecified = entries.iter().filter(|entry| entry.platform.is_none()).map(|entry| entry.digest);
+    let mut unspecified = entries.iter().filter(|entry| entry.platform.is_none());
     if let Some(first) = unspecified.next() {
-        let several = || ImageError::Invalid("it contains several images; expected one".to_owned());
-        return unspecified.all(|other| other == first).then_some(first).ok_or_else(several);
+        if unspecified.any(|other| other.digest != first.digest) {
+            return Err(ImageError::Invalid("it contains several images; expected one".to_owned()));
+        }
+        return first.parse_digest();
     }
 
     // Attestations have the platform `unknown/unknown`.
@@ -111,5 +131,22 @@ mod tests {
         assert!(choose(&["", ""]).unwrap_err().contains("several images"));
         let why = choose(&["linux/amd64", "unknown/unknown", "windows/arm64"]).unwrap_err();
         assert!(why.contains("is for linux/amd64, windows/arm64, but the nodes run linux/arm64"), "{why}");
+    }
+
+    #[test]
+    fn the_lowest_variant_is_chosen_and_only_its_digest_must_be_a_sha256() {
+        let entry = |digest: String, architecture: &str, variant: Option<&str>| json!({ "digest": digest, "platform": { "os": "linux", "architecture": architecture, "variant": variant } });
+        let sha256 = |number| format!("sha256:{}", Digest([number; 32]));
+        let entries = [
+            entry(format!("sha512:{}", "0".repeat(128)), "s390x", None),
+            entry(sha256(1), "amd64", Some("v4")),
+            entry(sha256(2), "amd64", None),
+            entry(sha256(3), "arm64", Some("v9")),
+            entry(sha256(4), "arm64", Some("v8")),
+        ];
+        let choose = |cpu| Manifest::parse(json!({ "manifests": entries }).to_string().as_bytes(), cpu);
+        assert_eq!(choose("amd64"), Ok(Manifest::Index(Digest([2; 32]))));
+        assert_eq!(choose("arm64"), Ok(Manifest::Index(Digest([4; 32]))));
+        assert!(choose("s390x").unwrap_err().to_string().contains("not a sha256"));
     }
 }

@@ -2,25 +2,35 @@
 //!
 //! The reasons against a library are in `docs/internals/adr/0041-images.md`.
 
-mod credentials;
+mod credentials; // challenges, and requests for tokens
+mod download; // layers, resumed after a broken connection
+mod helper; // runs a credential helper
+mod logins; // where Docker and Podman keep credentials
+mod retry; // when a request is repeated
+#[cfg(test)]
+mod tests;
 mod transport;
+
+use std::{collections::HashMap, time::SystemTime};
 
 use bytes::Bytes;
 use http::{
-    Request, Response, StatusCode, Uri,
-    header::{ACCEPT, AUTHORIZATION, LOCATION, USER_AGENT, WWW_AUTHENTICATE},
+    Request, Response, StatusCode,
+    header::{ACCEPT, AUTHORIZATION, LOCATION, RANGE, USER_AGENT, WWW_AUTHENTICATE},
 };
-use http_body_util::{BodyExt as _, Full, Limited};
+use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
 use hyper::body::Incoming;
 use onrush_types::{ArtifactRef, Digest};
 use serde_json::Value;
 use tokio::sync::Mutex;
+use url::{Origin, Url};
 
-pub(crate) use self::transport::IDLE_TIMEOUT;
 use self::{
     credentials::{Challenge, Credentials},
-    transport::Transport,
+    retry::{FailedAttempt, Retries, read_retry_after},
+    transport::{IDLE_TIMEOUT, Transport},
 };
+pub(crate) use self::{download::download_layer, logins::LoginStore};
 use crate::{
     ImageConfig, ImageError, ImageReference,
     manifest::{MAX_NESTING, MEDIA_TYPES, Manifest, too_deep},
@@ -28,26 +38,31 @@ use crate::{
 };
 
 const MAX_REDIRECTS: usize = 5;
+/// Of a message from a registry or a credential helper.
+const MAX_MESSAGE_CHARS: usize = 300;
 
 /// The client of one repository.
 pub(crate) struct Repository {
     reference: ImageReference,
     transport: Transport,
-    /// The scheme and the host.
-    origin: String,
-    /// The value of `Authorization` after the last challenge.
-    authorization: Mutex<Option<String>>,
+    logins: LoginStore,
+    /// Of the repository, with a final slash.
+    base: Url,
+    /// The value of `Authorization` for each origin, after its last challenge.
+    authorizations: Mutex<HashMap<Origin, String>>,
 }
 
 impl Repository {
-    pub(crate) async fn connect(reference: ImageReference) -> Result<Self, ImageError> {
+    pub(crate) async fn connect(reference: ImageReference, logins: LoginStore) -> Result<Self, ImageError> {
         let transport = Transport::new().await?;
         let secure = format!("https://{}", reference.api_host());
         // As in Docker, a registry on this machine does not need TLS.
         let is_plain = reference.is_plain_http
-            || (reference.is_local() && transport.send(get_request(&format!("{secure}/v2/"), None)?).await.is_err());
+            || (reference.is_local() && transport.send(get_request(&format!("{secure}/v2/"), None, 0)?).await.is_err());
         let origin = if is_plain { format!("http://{}", reference.api_host()) } else { secure };
-        Ok(Self { reference, transport, origin, authorization: Mutex::default() })
+        let base = Url::parse(&format!("{origin}/v2/{}/", reference.repository));
+        let base = base.map_err(|error| ImageError::Invalid(format!("its registry is not a host: {error}")))?;
+        Ok(Self { reference, transport, logins, base, authorizations: Mutex::default() })
     }
 
     /// The configuration and the layers of the image for this processor.
@@ -55,12 +70,12 @@ impl Repository {
         let mut name = self.reference.manifest_name();
         let mut expected = self.reference.digest;
         for _ in 0..MAX_NESTING {
-            let document = read_document(self.get(&format!("manifests/{name}")).await?).await?;
+            let document = self.get_document(&format!("manifests/{name}")).await?;
             expected.map_or(Ok(()), |digest| check_digest(&document, digest))?;
             match Manifest::parse(&document, architecture)? {
                 Manifest::Index(next) => (name, expected) = (format!("sha256:{next}"), Some(next)),
                 Manifest::Image { config, layers } => {
-                    let bytes = read_document(self.get_blob(config.digest).await?).await?;
+                    let bytes = self.get_document(&format!("blobs/sha256:{}", config.digest)).await?;
                     return check_digest(&bytes, config.digest).map(|()| (bytes, layers));
                 }
             }
@@ -68,118 +83,183 @@ impl Repository {
         Err(too_deep())
     }
 
-    pub(crate) async fn get_blob(&self, digest: Digest) -> Result<Response<Incoming>, ImageError> {
-        self.get(&format!("blobs/sha256:{digest}")).await
-    }
-
-    /// A successful response. Authenticates when the registry asks for it, which it does again once a token expires.
-    async fn get(&self, path: &str) -> Result<Response<Incoming>, ImageError> {
-        let url = format!("{}/v2/{}/{path}", self.origin, self.reference.repository);
-        let mut authorization = self.authorization.lock().await;
-        let mut response = self.follow_redirects(url.clone(), authorization.as_deref()).await?;
-        if response.status() == StatusCode::UNAUTHORIZED {
-            let credentials = Credentials::find(self.reference.credential_key()).await;
-            *authorization = self.authenticate(&response, &credentials).await?;
-            response = self.follow_redirects(url, authorization.as_deref()).await?;
-            if matches!(response.status(), StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) {
-                return Err(self.denied(&credentials));
+    async fn get_document(&self, path: &str) -> Result<Bytes, ImageError> {
+        let mut retries = Retries::new();
+        loop {
+            let attempt = async { Ok(read_document(self.get(path, 0).await?).await?) };
+            match attempt.await {
+                Ok(document) => return Ok(document),
+                Err(failed) => retries.wait(failed).await?,
             }
         }
-        if response.status().is_success() { Ok(response) } else { Err(explain_status(response, path).await) }
     }
 
-    /// Registries send blobs from storage services, which must not get the credentials.
-    async fn follow_redirects(
-        &self,
-        mut url: String,
-        authorization: Option<&str>,
-    ) -> Result<Response<Incoming>, ImageError> {
-        for _ in 0..=MAX_REDIRECTS {
-            let is_registry = url.strip_prefix(&self.origin).is_some_and(|path| path.starts_with('/'));
-            let request = get_request(&url, authorization.filter(|_| is_registry))?;
-            let origin = origin_of(request.uri());
-            let response = self.transport.send(request).await?;
-            let location = response.headers().get(LOCATION).and_then(|location| location.to_str().ok());
-            url = match location.filter(|_| response.status().is_redirection()) {
-                Some(path) if path.starts_with('/') => format!("{origin}{path}"),
-                Some(location) => location.to_owned(),
-                None => return Ok(response),
-            };
+    /// Asks for the bytes from `start`. The registry may send all of them.
+    async fn open_blob(&self, digest: Digest, start: u64) -> Result<Response<Incoming>, ImageError> {
+        let mut retries = Retries::new();
+        loop {
+            match self.get(&format!("blobs/sha256:{digest}"), start).await {
+                Ok(response) => return Ok(response),
+                Err(failed) => retries.wait(failed).await?,
+            }
         }
-        Err(ImageError::Unavailable(format!("the registry redirected more than {MAX_REDIRECTS} times")))
     }
 
+    /// One attempt to get a successful response.
+    async fn get(&self, path: &str, start: u64) -> Result<Response<Incoming>, FailedAttempt> {
+        let mut url = self.base.join(path).map_err(invalid_url)?;
+        for _ in 0..=MAX_REDIRECTS {
+            let response = self.get_authorized(&url, start).await?;
+            let status = response.status();
+            match response.headers().get(LOCATION).and_then(|location| location.to_str().ok()) {
+                Some(location) if status.is_redirection() => url = url.join(location).map_err(invalid_url)?,
+                _ if status.is_success() => return Ok(response),
+                _ if status == StatusCode::NOT_FOUND && path.starts_with("manifests/") => {
+                    let why = "not found in the registry; check the repository and the tag";
+                    return Err(ImageError::Invalid(why.to_owned()).into());
+                }
+                _ => return Err(explain_status(response, path).await),
+            }
+        }
+        Err(ImageError::Invalid(format!("the registry redirected more than {MAX_REDIRECTS} times")).into())
+    }
+
+    /// Authenticates when the host asks for it, which it does again once a token expires.
+    ///
+    /// A registry may redirect to any host, so only its own origin gets the login, and each origin only its own token.
+    async fn get_authorized(&self, url: &Url, start: u64) -> Result<Response<Incoming>, FailedAttempt> {
+        let origin = url.origin();
+        // Held throughout, so that concurrent downloads run a credential helper only once.
+        let mut authorizations = self.authorizations.lock().await;
+        let refusal = self.transport.send(get_request(url.as_str(), authorizations.get(&origin), start)?).await?;
+        if refusal.status() != StatusCode::UNAUTHORIZED {
+            return Ok(refusal);
+        }
+
+        let credentials =
+            if self.is_registry(url) { self.logins.find(&self.reference).await } else { Credentials::default() };
+        let Some(authorization) = self.authenticate(url, read_challenge(&refusal), &credentials).await? else {
+            return Err(self.denied(url, &credentials, refusal).await);
+        };
+        let response = self.transport.send(get_request(url.as_str(), Some(&authorization), start)?).await?;
+        authorizations.insert(origin, authorization);
+        if matches!(response.status(), StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) {
+            return Err(self.denied(url, &credentials, response).await);
+        }
+        Ok(response)
+    }
+
+    fn is_registry(&self, url: &Url) -> bool {
+        url.origin() == self.base.origin()
+    }
+
+    /// The value of `Authorization` that meets a challenge from `url`, if there is one.
     async fn authenticate(
         &self,
-        refusal: &Response<Incoming>,
+        url: &Url,
+        challenge: Option<Challenge>,
         credentials: &Credentials,
-    ) -> Result<Option<String>, ImageError> {
-        let header = refusal.headers().get(WWW_AUTHENTICATE).and_then(|header| header.to_str().ok());
-        let Some(Challenge::Bearer { realm, service }) = header.and_then(Challenge::parse) else {
-            return Ok(credentials.basic());
-        };
-        if self.origin.starts_with("https:") && !realm.starts_with("https:") {
-            return Err(ImageError::Invalid(format!("the registry asks for credentials without TLS, at {realm}")));
+    ) -> Result<Option<String>, FailedAttempt> {
+        let Some(Challenge::Bearer { realm, service, scope }) = challenge else { return Ok(credentials.basic()) };
+        if url.scheme() == "https" && !realm.starts_with("https:") {
+            let why = format!("the registry asks for credentials without TLS, at {realm}");
+            return Err(ImageError::Invalid(why).into());
         }
 
-        let request = credentials.token_request(&realm, &service, &self.reference.repository).map_err(invalid_url)?;
+        // Another host may have another name for the repository.
+        let scope = scope.filter(|_| !self.is_registry(url));
+        let scope = scope.unwrap_or_else(|| format!("repository:{}:pull", self.reference.repository));
+        let request = credentials.token_request(&realm, &service, &scope).map_err(invalid_url)?;
         let response = self.transport.send(request).await?;
-        if response.status().is_client_error() && response.status() != StatusCode::TOO_MANY_REQUESTS {
-            return Err(self.denied(credentials));
-        }
         let status = response.status();
+        if is_transient(status) {
+            return Err(explain_status(response, "the request for a token").await);
+        }
+        if status.is_client_error() {
+            return Err(self.denied(url, credentials, response).await);
+        }
+
         let document: Value = serde_json::from_slice(&read_document(response).await?).unwrap_or_default();
         let token = document["token"].as_str().or(document["access_token"].as_str());
         let token = token.ok_or_else(|| ImageError::Unavailable(format!("{realm} sent no token ({status})")))?;
         Ok(Some(format!("Bearer {token}")))
     }
 
-    fn denied(&self, credentials: &Credentials) -> ImageError {
-        let registry = &self.reference.registry;
-        let cause = if credentials.is_anonymous() {
-            "it needs credentials"
+    async fn denied(&self, url: &Url, credentials: &Credentials, response: Response<Incoming>) -> FailedAttempt {
+        let login = format!("run `docker login {}`", self.reference.registry);
+        let problems = credentials.problems.join("; ");
+        let missing = "either the repository does not exist, or";
+        let cause = if !self.is_registry(url) {
+            let other = url.origin().ascii_serialization();
+            format!("the registry redirects to {other}, which gets no credentials; pull the image by its name there")
+        } else if credentials.login.is_some() {
+            let others = if problems.is_empty() { problems } else { format!(". Not readable: {problems}") };
+            format!("{missing} the stored credentials are wrong or may not pull it; {login}{others}")
+        } else if problems.is_empty() {
+            format!("{missing} it needs credentials; {login}")
         } else {
-            "the stored credentials are wrong or may not pull it"
+            format!("{missing} it needs credentials, which cannot be read: {problems}")
         };
-        ImageError::Invalid(format!(
-            "access denied: either the repository does not exist, or {cause}; run `docker login {registry}`"
-        ))
+        let message = read_message(response).await.map(|message| format!(" ({message})")).unwrap_or_default();
+        ImageError::Invalid(format!("access denied{message}: {cause}")).into()
     }
 }
 
-fn origin_of(uri: &Uri) -> String {
-    format!("{}://{}", uri.scheme_str().unwrap_or_default(), uri.authority().map_or("", |host| host.as_str()))
+/// Prefers a token if the registry offers several schemes.
+fn read_challenge(refusal: &Response<Incoming>) -> Option<Challenge> {
+    let headers = refusal.headers().get_all(WWW_AUTHENTICATE).iter();
+    let challenges = headers.filter_map(|header| Challenge::parse(header.to_str().ok()?));
+    challenges.min_by_key(|challenge| *challenge == Challenge::Basic)
 }
 
-fn get_request(url: &str, authorization: Option<&str>) -> Result<Request<Full<Bytes>>, ImageError> {
-    let request = Request::get(url).header(ACCEPT, MEDIA_TYPES).header(USER_AGENT, "onrush");
-    let request = authorization.into_iter().fold(request, |request, value| request.header(AUTHORIZATION, value));
+fn get_request(url: &str, authorization: Option<&String>, start: u64) -> Result<Request<Full<Bytes>>, ImageError> {
+    let mut request = Request::get(url).header(ACCEPT, MEDIA_TYPES).header(USER_AGENT, "onrush");
+    if let Some(authorization) = authorization {
+        request = request.header(AUTHORIZATION, authorization);
+    }
+    if start > 0 {
+        request = request.header(RANGE, format!("bytes={start}-"));
+    }
     request.body(Full::default()).map_err(invalid_url)
 }
 
-#[allow(clippy::needless_pass_by_value, reason = "for map_err")]
-fn invalid_url(error: http::Error) -> ImageError {
-    ImageError::Unavailable(format!("the registry sent an invalid URL or token: {error}"))
+fn invalid_url(error: impl std::error::Error) -> ImageError {
+    ImageError::Invalid(format!("the registry sent an invalid URL or token: {error}"))
 }
 
 async fn read_document(response: Response<Incoming>) -> Result<Bytes, ImageError> {
     let limit = usize::try_from(ImageConfig::MAX_BYTES).unwrap_or(usize::MAX);
-    let body = tokio::time::timeout(IDLE_TIMEOUT, Limited::new(response.into_body(), limit).collect()).await;
-    let body = body.map_err(|late| late.to_string()).and_then(|body| body.map_err(|error| error.to_string()));
-    body.map(|body| body.to_bytes())
-        .map_err(|why| ImageError::Unavailable(format!("cannot read the registry's response: {why}")))
+    let why = match tokio::time::timeout(IDLE_TIMEOUT, Limited::new(response.into_body(), limit).collect()).await {
+        Ok(Ok(body)) => return Ok(body.to_bytes()),
+        Ok(Err(error)) if error.is::<LengthLimitError>() => {
+            return Err(ImageError::Invalid(format!("its manifest or configuration exceeds {} MiB", limit >> 20)));
+        }
+        Ok(Err(error)) => error.to_string(),
+        Err(late) => late.to_string(),
+    };
+    Err(ImageError::Unavailable(format!("cannot read the registry's response: {why}")))
 }
 
-async fn explain_status(response: Response<Incoming>, path: &str) -> ImageError {
-    let status = response.status();
-    if status == StatusCode::NOT_FOUND && path.starts_with("manifests/") {
-        return ImageError::Invalid("not found in the registry; check the repository and the tag".to_owned());
-    }
+fn is_transient(status: StatusCode) -> bool {
+    status.is_server_error() || matches!(status, StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_MANY_REQUESTS)
+}
 
-    let body = read_document(response).await.unwrap_or_default();
-    let document: Value = serde_json::from_slice(&body).unwrap_or_default();
-    let message: String = document["errors"][0]["message"].as_str().unwrap_or("no reason").chars().take(200).collect();
-    let why = format!("the registry responded to {path} with {status}: {message}");
-    let is_permanent = status.is_client_error() && status != StatusCode::TOO_MANY_REQUESTS;
-    if is_permanent { ImageError::Invalid(why) } else { ImageError::Unavailable(why) }
+async fn explain_status(response: Response<Incoming>, request: &str) -> FailedAttempt {
+    let status = response.status();
+    let retry_after = read_retry_after(response.headers(), SystemTime::now());
+    let message = read_message(response).await.unwrap_or_else(|| "no reason".to_owned());
+    let why = format!("the registry responded to {request} with {status}: {message}");
+    let error = if is_transient(status) { ImageError::Unavailable(why) } else { ImageError::Invalid(why) };
+    FailedAttempt { error, retry_after }
+}
+
+/// The registry's own words in an error response.
+async fn read_message(response: Response<Incoming>) -> Option<String> {
+    let document: Value = serde_json::from_slice(&read_document(response).await.ok()?).ok()?;
+    document["errors"][0]["message"].as_str().map(shorten)
+}
+
+/// The start of a message, as one line.
+fn shorten(message: &str) -> String {
+    message.split_whitespace().collect::<Vec<_>>().join(" ").chars().take(MAX_MESSAGE_CHARS).collect()
 }

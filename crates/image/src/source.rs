@@ -4,15 +4,13 @@ use std::{io, path::Path, pin::Pin, sync::Arc};
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _, stream};
-use http_body_util::BodyExt as _;
-use hyper::body::Incoming;
 use onrush_types::{ArtifactRef, Digest, ImageRef};
 use sha2::{Digest as _, Sha256};
 
 use crate::{
     ImageConfig, ImageError, ImageReference,
     archive::ImageArchive,
-    registry::{IDLE_TIMEOUT, Repository},
+    registry::{LoginStore, Repository, download_layer},
 };
 
 /// The bytes of a layer or a configuration. The artifact store checks them against their digest.
@@ -29,7 +27,7 @@ pub struct SourceImage {
 }
 
 enum LayerSource {
-    Registry(Box<Repository>),
+    Registry(Arc<Repository>),
     Archive(Arc<ImageArchive>),
 }
 
@@ -41,9 +39,9 @@ impl SourceImage {
     pub async fn pull(reference: ImageReference, architecture: &str) -> Result<Self, ImageError> {
         let name = reference.to_string();
         let pulled = async {
-            let repository = Repository::connect(reference).await?;
+            let repository = Repository::connect(reference, LoginStore::new(|name| std::env::var_os(name))).await?;
             let (config, layers) = repository.resolve(architecture).await?;
-            Self::new(&name, config, layers, LayerSource::Registry(Box::new(repository)), architecture)
+            Self::new(&name, config, layers, LayerSource::Registry(Arc::new(repository)), architecture)
         };
         pulled.await.map_err(|error| error.about(&name))
     }
@@ -90,20 +88,10 @@ impl SourceImage {
         }
         let bytes = match &self.layers {
             LayerSource::Archive(archive) => archive.stream_layer(artifact.digest),
-            LayerSource::Registry(repository) => {
-                repository.get_blob(artifact.digest).await.map(|response| stream_body(response.into_body()))
-            }
+            LayerSource::Registry(repository) => download_layer(Arc::clone(repository), artifact).await,
         };
         bytes.map_err(|error| error.about(&self.image.reference))
     }
-}
-
-fn stream_body(body: Incoming) -> BlobStream {
-    let chunks = stream::try_unfold(body, |mut body| async move {
-        let Some(frame) = tokio::time::timeout(IDLE_TIMEOUT, body.frame()).await? else { return Ok(None) };
-        Ok(Some((frame.map_err(io::Error::other)?.into_data().unwrap_or_default(), body)))
-    });
-    chunks.boxed()
 }
 
 pub(crate) fn digest_of(bytes: &[u8]) -> Digest {

@@ -91,20 +91,45 @@ fn upper_layers_replace_delete_and_link_to_what_lower_ones_have() {
 
 #[test]
 fn paths_and_links_that_leave_the_root_are_refused() {
-    let outside = tempfile::tempdir().unwrap();
-    let outside_path = outside.path().to_str().unwrap();
     for (layer, cause) in [
         (layer().file("a/../../escaped", "1"), "is outside of the image's root"),
         (layer().hard_link("stolen", "../../etc/passwd"), "is outside of the image's root"),
         (layer().hard_link("stolen", "/etc/passwd"), "is not a file of the image"),
         (layer().symlink("etc", "/etc").hard_link("stolen", "etc/passwd"), "is not a file of the image"),
-        (layer().symlink("out", outside_path).file("out/escaped", "1"), "is below the link"),
-        (layer().symlink("a", outside_path).hard_link("b", "a").file("b/escaped", "1"), "is below the link"),
+        (layer().symlink("out", "../etc").file("out/escaped", "1"), "is below the link"),
+        (layer().symlink("a", "..").hard_link("b", "a").file("b/escaped", "1"), "is below the link"),
+        (layer().symlink("a", "b").symlink("b", "a").file("a/file", "1"), "form a loop"),
     ] {
         let why = unpack(&[layer.finish()]).unwrap_err();
         assert!(why.contains(cause), "{why}");
     }
+}
+
+#[test]
+fn entries_below_a_link_of_their_layer_land_at_its_target_inside_of_the_image() {
+    let outside = tempfile::tempdir().unwrap();
+    let outside_path = outside.path().to_str().unwrap();
+    let layer = layer()
+        .symlink("lib", "usr/lib")
+        .file("lib/libc", "1")
+        .symlink("lib/up", "../share")
+        .hard_link("lib/up/copy", "lib/libc")
+        .symlink("out", outside_path)
+        .file("out/kept", "2");
+    let lines = list(&unpack(&[layer.finish()]).unwrap());
+    let kept = format!("{}/kept: 2", outside_path.trim_start_matches('/'));
+    for line in ["lib -> usr/lib", "usr/lib/libc: 1", "usr/share/copy: 1", &kept] {
+        assert!(lines.iter().any(|known| known == line), "{lines:?}");
+    }
     assert_eq!(fs::read_dir(outside.path()).unwrap().count(), 0);
+}
+
+#[test]
+fn links_cannot_make_a_path_deeper_than_its_limit() {
+    let deep = ["a"; 40].join("/");
+    let layer = layer().symlink("one", &deep).symlink("one/two", &deep).file("one/two/file", "1");
+    let why = unpack(&[layer.finish()]).unwrap_err();
+    assert!(why.contains("deep"), "{why}");
 }
 
 #[test]

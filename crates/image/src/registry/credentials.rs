@@ -4,15 +4,36 @@ use std::collections::BTreeMap;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
-use docker_credential::DockerCredential;
 use http::{
     Request,
     header::{AUTHORIZATION, CONTENT_TYPE},
 };
 use http_body_util::Full;
 
+/// The outcome of the search for a login. The default is anonymous.
+#[derive(Default)]
+pub(super) struct Credentials {
+    pub(super) login: Option<Login>,
+    /// Why places that may have a login could not be read.
+    pub(super) problems: Vec<String>,
+}
+
 /// What `docker login` or `podman login` has stored for a registry.
-pub(super) struct Credentials(Option<DockerCredential>);
+pub(super) enum Login {
+    Password {
+        user: String,
+        password: String,
+    },
+    /// A refresh token of OAuth 2.
+    IdentityToken(String),
+}
+
+impl Login {
+    /// Some helpers return an empty user for a registry that they do not know.
+    pub(super) fn with_password(user: &str, password: &str) -> Option<Self> {
+        (!user.is_empty()).then(|| Self::Password { user: user.to_owned(), password: password.to_owned() })
+    }
+}
 
 /// The header `WWW-Authenticate` of a registry.
 #[derive(Debug, PartialEq, Eq)]
@@ -22,6 +43,7 @@ pub(super) enum Challenge {
     Bearer {
         realm: String,
         service: String,
+        scope: Option<String>,
     },
 }
 
@@ -40,41 +62,26 @@ impl Challenge {
             rest = remaining;
         }
         let service = parameters.remove("service").unwrap_or_default();
-        Some(Self::Bearer { realm: parameters.remove("realm")?, service })
+        Some(Self::Bearer { realm: parameters.remove("realm")?, service, scope: parameters.remove("scope") })
     }
 }
 
 impl Credentials {
-    /// Runs the user's credential helper, if there is one.
-    pub(super) async fn find(registry: &str) -> Self {
-        let registry = registry.to_owned();
-        let found = tokio::task::spawn_blocking(move || {
-            docker_credential::get_credential(&registry)
-                .or_else(|_| docker_credential::get_podman_credential(&registry))
-        });
-        Self(found.await.ok().and_then(Result::ok))
-    }
-
-    pub(super) const fn is_anonymous(&self) -> bool {
-        self.0.is_none()
-    }
-
     /// The value of `Authorization` with a user and a password.
     pub(super) fn basic(&self) -> Option<String> {
-        let Some(DockerCredential::UsernamePassword(user, password)) = &self.0 else { return None };
+        let Some(Login::Password { user, password }) = &self.login else { return None };
         Some(format!("Basic {}", STANDARD.encode(format!("{user}:{password}"))))
     }
 
-    /// The request for a token that may pull a repository.
     pub(super) fn token_request(
         &self,
         realm: &str,
         service: &str,
-        repository: &str,
+        scope: &str,
     ) -> Result<Request<Full<Bytes>>, http::Error> {
         let mut form = form_urlencoded::Serializer::new(String::new());
-        form.append_pair("service", service).append_pair("scope", &format!("repository:{repository}:pull"));
-        if let Some(DockerCredential::IdentityToken(token)) = &self.0 {
+        form.append_pair("service", service).append_pair("scope", scope);
+        if let Some(Login::IdentityToken(token)) = &self.login {
             form.extend_pairs([("grant_type", "refresh_token"), ("client_id", "onrush"), ("refresh_token", token)]);
             let request = Request::post(realm).header(CONTENT_TYPE, "application/x-www-form-urlencoded");
             return request.body(form.finish().into());
@@ -92,10 +99,12 @@ mod tests {
 
     #[test]
     fn challenges_are_read_with_and_without_quotes() {
-        let bearer = Some(Challenge::Bearer { realm: "https://a.example/token?x=1".into(), service: "a".into() });
+        let scope = Some("repository:b:pull,push".into());
+        let bearer =
+            Some(Challenge::Bearer { realm: "https://a.example/token?x=1".into(), service: "a".into(), scope });
         for header in [
             r#"Bearer scope="repository:b:pull,push",realm="https://a.example/token?x=1",service="a""#,
-            r#"bearer Realm="https://a.example/token?x=1", service=a"#,
+            r#"bearer Realm="https://a.example/token?x=1", service=a, scope="repository:b:pull,push""#,
         ] {
             assert_eq!(Challenge::parse(header), bearer, "{header}");
         }
