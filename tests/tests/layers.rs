@@ -16,7 +16,6 @@ const LAYERS: &[(&str, u8)] = &[
     ("onrush-js-bundle", 0),
     ("onrush-catalog", 1),
     ("onrush-egress", 1),
-    ("onrush-image", 1),
     ("onrush-invoke", 1),
     ("onrush-jwt", 1),
     ("onrush-kv", 1),
@@ -25,6 +24,7 @@ const LAYERS: &[(&str, u8)] = &[
     ("onrush-stats", 1),
     ("onrush-async-calls", 2),
     ("onrush-filters", 2),
+    ("onrush-image", 2),
     ("onrush-proto", 2),
     ("onrush-raft", 2),
     ("onrush-runtime", 2),
@@ -73,6 +73,7 @@ const DEPENDENCY_OWNERS: &[(&str, &str)] = &[
     ("async-nats", "onrush-nats"),
     ("instant-acme", "onrush-acme"),
     ("webpki-roots", "onrush-egress"),
+    ("hyper-rustls", "onrush-egress"),
 ];
 
 /// Names that do not describe the content of a file.

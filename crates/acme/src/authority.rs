@@ -11,15 +11,10 @@ use std::{
 };
 
 use bytes::Bytes;
-use http::{HeaderMap, Request, StatusCode, header};
+use http::{HeaderMap, Request, StatusCode, header, uri::Scheme};
 use http_body_util::Limited;
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::{
-    client::legacy::{Client, connect::HttpConnector},
-    rt::TokioExecutor,
-};
 use instant_acme::{Account, BodyWrapper, BytesResponse, HttpClient, NewAccount};
-use onrush_egress::public_tls;
+use onrush_egress::{Transport, public_tls};
 
 use crate::{Config, records::AccountRecord};
 
@@ -62,7 +57,7 @@ impl From<instant_acme::Error> for OrderError {
 /// The connection to the authority, for one order.
 #[derive(Clone)]
 pub(crate) struct AuthorityClient {
-    client: Client<HttpsConnector<HttpConnector>, BodyWrapper<Bytes>>,
+    client: onrush_egress::HttpClient<BodyWrapper<Bytes>>,
     /// The `Retry-After` of the last refusal in seconds, which `instant-acme` does not pass on.
     retry_after: Arc<AtomicU64>,
 }
@@ -70,8 +65,7 @@ pub(crate) struct AuthorityClient {
 impl AuthorityClient {
     pub(crate) fn new(config: &Config) -> Result<Self, OrderError> {
         let tls = public_tls(config.authorities.as_deref()).map_err(OrderError::Unreachable)?;
-        let connector = HttpsConnectorBuilder::new().with_tls_config(tls).https_only().enable_http1().build();
-        Ok(Self { client: Client::builder(TokioExecutor::new()).build(connector), retry_after: Arc::default() })
+        Ok(Self { client: Transport::Configured(config.proxy.clone()).into_client(tls), retry_after: Arc::default() })
     }
 
     /// How long the authority has asked to wait; zero if it has not.
@@ -103,6 +97,9 @@ impl HttpClient for AuthorityClient {
         &self,
         request: Request<BodyWrapper<Bytes>>,
     ) -> Pin<Box<dyn Future<Output = Result<BytesResponse, instant_acme::Error>> + Send>> {
+        if request.uri().scheme() != Some(&Scheme::HTTPS) {
+            return Box::pin(async { Err(instant_acme::Error::Str("it has sent a URL without https")) });
+        }
         let sent = self.client.request(request);
         let retry_after = Arc::clone(&self.retry_after);
         Box::pin(async move {
@@ -120,4 +117,22 @@ fn read_retry_after(headers: &HeaderMap) -> Option<u64> {
     let text = headers.get(header::RETRY_AFTER)?.to_str().ok()?;
     let date = || httpdate::parse_http_date(text).ok()?.duration_since(SystemTime::now()).ok();
     text.parse().ok().or_else(|| date().map(|wait| wait.as_secs()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn requests_use_the_proxy_and_need_https() {
+        let proxy = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}", proxy.local_addr().unwrap());
+        tokio::spawn(async move { proxy.accept().await.map(drop) });
+        for (scheme, expected) in [("http", "without https"), ("https", url.as_str())] {
+            let directory = format!("{scheme}://acme.invalid/");
+            let config = Config { directory, proxy: Some(url.clone().try_into().unwrap()), ..Config::default() };
+            let error = AuthorityClient::new(&config).unwrap().create_account(&config).await.err();
+            assert!(matches!(&error, Some(OrderError::Unreachable(why)) if why.contains(expected)), "{error:?}");
+        }
+    }
 }

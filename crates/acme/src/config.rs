@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use onrush_egress::ProxyUrl;
 use onrush_types::route_host_problem;
 use serde::{Deserialize, Serialize};
 
@@ -28,6 +29,8 @@ pub struct Config {
     pub https_port: u16,
     /// A PEM file with further authorities that are trusted for `directory`.
     pub authorities: Option<PathBuf>,
+    /// An HTTP [proxy](docs/operate/production.md#network) for requests to the authority, such as `http://proxy:3128`.
+    pub proxy: Option<ProxyUrl>,
     /// Backoff after a failed order; doubles with each failure, up to 6 hours.
     #[serde(with = "humantime_serde")]
     pub backoff: Duration,
@@ -43,6 +46,7 @@ impl Default for Config {
             http: (Ipv4Addr::UNSPECIFIED, 80).into(),
             https_port: 0,
             authorities: None,
+            proxy: None,
             // Let's Encrypt permits 5 failed validations of a host per hour.
             backoff: Duration::from_secs(150),
         }

@@ -1,20 +1,18 @@
 //! Delivers the result of a call to a URL. Connects only to addresses that functions may reach, follows no redirects,
 //! and signs requests according to the Standard Webhooks specification.
 
-use std::{fmt::Display, path::Path, sync::Arc, time::Duration};
+use std::{path::Path, sync::Arc, time::Duration};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use hmac::{Hmac, KeyInit as _, Mac as _};
-use http::{HeaderMap, HeaderValue, Request, Uri, header, uri::Scheme};
+use http::{HeaderMap, HeaderValue, Method, Request, Uri, header};
 use http_body_util::{BodyExt as _, Full, Limited};
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
-use onrush_egress::{AddressRules, ConnectError, HostConnector, public_tls};
+use onrush_egress::{
+    AddressRules, ConnectError, HostConnector, HttpClient, Transport, host_and_port, public_tls, root_cause,
+};
 use onrush_types::{CallDestination, Code, CodedError, InvocationId, Label};
 use sha2::Sha256;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio_rustls::{TlsConnector, rustls::pki_types::ServerName};
 
 use crate::{
     outcome::AttemptOutcome,
@@ -33,16 +31,8 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 /// Sends signed requests to callback and destination URLs.
 pub struct CallbackClient {
     connector: HostConnector,
-    tls: TlsConnector,
+    http: HttpClient<Full<Bytes>>,
     signing_keys: SigningKeys,
-}
-
-/// The host of a URL.
-struct Host {
-    /// Without the brackets of an IPv6 address.
-    name: String,
-    port: u16,
-    is_https: bool,
 }
 
 impl CallbackClient {
@@ -55,8 +45,9 @@ impl CallbackClient {
         authorities: Option<&Path>,
         signing_keys: SigningKeys,
     ) -> Result<Arc<Self>, String> {
-        let tls = TlsConnector::from(Arc::new(public_tls(authorities)?));
-        Ok(Arc::new(Self { connector: HostConnector::new(rules), tls, signing_keys }))
+        let connector = HostConnector::new(rules);
+        let http = Transport::Restricted(connector.clone()).into_client(public_tls(authorities)?);
+        Ok(Arc::new(Self { connector, http, signing_keys }))
     }
 
     /// The keys with which receivers verify a namespace's callbacks, in Standard Webhooks format.
@@ -73,11 +64,11 @@ impl CallbackClient {
             Err(why) => return Err(refused(why)),
         }
 
-        let host = url.parse().ok().as_ref().and_then(Host::of);
-        let host = host.ok_or_else(|| refused(format!("{url:?} has no host")))?;
+        let uri = parse_url(url).ok_or_else(|| refused(format!("{url:?} has no host")))?;
+        let (host, port) = host_and_port(&uri);
 
         // A host that does not resolve in time is accepted, because it may resolve later.
-        let checked = tokio::time::timeout(CHECK_TIMEOUT, self.connector.check(&host.name, host.port)).await;
+        let checked = tokio::time::timeout(CHECK_TIMEOUT, self.connector.check(host, port)).await;
         checked.unwrap_or(Ok(())).map_err(|error| {
             refused(format!("{error}, and callbacks go to public addresses only, unless the operator allows others"))
         })
@@ -93,37 +84,43 @@ impl CallbackClient {
         now_ms: u64,
         time_limit: Duration,
     ) -> AttemptOutcome {
-        let undeliverable =
-            || AttemptOutcome::Undeliverable { reason: format!("{:?} is not a valid URL", request.uri) };
-        let Ok(uri) = request.uri.parse::<Uri>() else { return undeliverable() };
-        let Some(host) = Host::of(&uri) else { return undeliverable() };
-
+        let Some(uri) = parse_url(&request.uri) else {
+            return AttemptOutcome::Undeliverable { reason: format!("{:?} is not a valid URL", request.uri) };
+        };
         let mut headers = restore_headers(&request.headers);
         self.sign(&mut headers, namespace, id, &body, now_ms / 1_000);
-        let Some(request) = build_request(&uri, headers, body) else { return undeliverable() };
+        headers.insert(header::USER_AGENT, HeaderValue::from_static("onrush"));
+        // The client derives it from the URL.
+        headers.remove(header::HOST);
+        let mut request = Request::new(Full::new(body));
+        *request.method_mut() = Method::POST;
+        *request.uri_mut() = uri;
+        *request.headers_mut() = headers;
 
-        let exchanged = tokio::time::timeout(time_limit, self.exchange(&host, request)).await;
-        exchanged
-            .unwrap_or_else(|_| Ok(AttemptOutcome::Failed { reason: format!("no answer within {time_limit:?}") }))
-            .unwrap_or_else(|reason| AttemptOutcome::Failed { reason })
+        let outcome = tokio::time::timeout(time_limit, self.exchange(request)).await;
+        outcome.unwrap_or_else(|_| AttemptOutcome::Failed { reason: format!("no answer within {time_limit:?}") })
     }
 
-    async fn exchange(&self, host: &Host, request: Request<Full<Bytes>>) -> Result<AttemptOutcome, String> {
-        let stream = match self.connector.connect(&host.name, host.port).await {
-            Ok(stream) => stream,
-            Err(error @ ConnectError::Forbidden { .. }) => {
-                return Ok(AttemptOutcome::Undeliverable { reason: error.to_string() });
+    async fn exchange(&self, request: Request<Full<Bytes>>) -> AttemptOutcome {
+        let (head, body) = match self.http.request(request).await {
+            Ok(response) => response.into_parts(),
+            Err(error) => {
+                let reason = root_cause(&error).to_string();
+                return match root_cause(&error).downcast_ref() {
+                    Some(ConnectError::Forbidden { .. }) => AttemptOutcome::Undeliverable { reason },
+                    Some(_) | None => AttemptOutcome::Failed { reason },
+                };
             }
-            Err(error) => return Err(error.to_string()),
         };
-
-        let response = if host.is_https {
-            let name = ServerName::try_from(host.name.clone()).map_err(to_text)?;
-            post(self.tls.connect(name, stream).await.map_err(to_text)?, request).await?
-        } else {
-            post(stream, request).await?
-        };
-        Ok(AttemptOutcome::Responded(response))
+        // Only the status matters. The body is kept for diagnostics.
+        let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await;
+        AttemptOutcome::Responded(StoredResponse {
+            status: head.status.as_u16(),
+            headers: store_headers(&head.headers),
+            body: StoredBody::Inline(body.map(|body| body.to_bytes()).unwrap_or_default()),
+            is_event_error: false,
+            node: String::new(),
+        })
     }
 
     /// Adds the Standard Webhooks headers. After a key rotation there is one signature per key.
@@ -148,56 +145,8 @@ impl CallbackClient {
     }
 }
 
-impl Host {
-    fn of(uri: &Uri) -> Option<Self> {
-        let is_https = uri.scheme() == Some(&Scheme::HTTPS);
-        let host = uri.host().filter(|host| !host.is_empty())?;
-        let name = host.trim_matches(['[', ']']).to_owned();
-        Some(Self { name, port: uri.port_u16().unwrap_or(if is_https { 443 } else { 80 }), is_https })
-    }
-}
-
-/// The request in origin form.
-fn build_request(uri: &Uri, mut headers: HeaderMap, body: Bytes) -> Option<Request<Full<Bytes>>> {
-    let path = uri.path_and_query().map_or("/", |path| path.as_str());
-    let path = if path.starts_with('/') { path.to_owned() } else { format!("/{path}") };
-    headers.insert(header::HOST, HeaderValue::from_str(uri.authority()?.as_str()).ok()?);
-    headers.insert(header::USER_AGENT, HeaderValue::from_static("onrush"));
-    let mut request = Request::post(path).body(Full::new(body)).ok()?;
-    *request.headers_mut() = headers;
-    Some(request)
-}
-
-async fn post(
-    stream: impl AsyncRead + AsyncWrite + Unpin,
-    request: Request<Full<Bytes>>,
-) -> Result<StoredResponse, String> {
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(to_text)?;
-    let response = async move {
-        let (head, body) = sender.send_request(request).await.map_err(to_text)?.into_parts();
-        // Only the status matters. The body is kept for diagnostics.
-        let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await;
-        let body = body.map(|body| body.to_bytes()).unwrap_or_default();
-        Ok(StoredResponse {
-            status: head.status.as_u16(),
-            headers: store_headers(&head.headers),
-            body: StoredBody::Inline(body),
-            is_event_error: false,
-            node: String::new(),
-        })
-    };
-
-    tokio::pin!(response);
-    tokio::select! {
-        biased;
-        response = &mut response => response,
-        // The response may still be buffered when the connection closes.
-        _ = connection => response.await,
-    }
-}
-
-fn to_text(error: impl Display) -> String {
-    error.to_string()
+fn parse_url(url: &str) -> Option<Uri> {
+    url.parse().ok().filter(|uri| !host_and_port(uri).0.is_empty())
 }
 
 #[cfg(test)]
@@ -228,7 +177,7 @@ mod tests {
     #[tokio::test]
     async fn a_receiver_gets_a_signed_request() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let url = format!("http://{}/done?a=b", listener.local_addr().unwrap());
+        let url = format!("http://{}?a=b", listener.local_addr().unwrap());
         let receive = async {
             let (mut stream, _) = listener.accept().await.unwrap();
             let mut received = Vec::new();
@@ -242,12 +191,13 @@ mod tests {
         let (outcome, received) = tokio::join!(send(&client, url), receive);
         let AttemptOutcome::Responded(response) = outcome else { panic!("{outcome:?}") };
         assert_eq!(response.status, 302, "redirects are not followed");
-        assert!(received.starts_with("POST /done?a=b HTTP/1.1\r\n"), "{received}");
+        assert!(received.starts_with("POST /?a=b HTTP/1.1\r\n"), "{received}");
         let header = |name: &str| {
             let line = received.lines().find_map(|line| line.strip_prefix(name)).unwrap_or_else(|| panic!("{name}"));
             line.trim_start_matches(": ").to_owned()
         };
         assert_eq!((header("webhook-timestamp"), header("x-call-id")), ("7".to_owned(), "a".to_owned()));
+        assert_eq!(header("host"), listener.local_addr().unwrap().to_string());
         let mac = Hmac::<Sha256>::new_from_slice(&[7; 32]).unwrap();
         let mac = mac.chain_update(format!("{}.7.hello", header("webhook-id"))).finalize().into_bytes();
         assert!(header("webhook-signature").starts_with(&format!("v1,{} v1,", STANDARD.encode(mac))), "{received}");

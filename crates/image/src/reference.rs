@@ -1,8 +1,9 @@
 //! Names of images in registries: `[REGISTRY/]REPOSITORY[:TAG][@DIGEST]`, with Docker's defaults.
 
-use std::{fmt, net::IpAddr, str::FromStr};
+use std::{fmt, str::FromStr};
 
 use http::uri::Authority;
+use onrush_egress::is_loopback;
 use onrush_types::Digest;
 
 use crate::ImageError;
@@ -53,10 +54,6 @@ impl ImageReference {
             .find(|(_, prefix)| name.starts_with(&format!("{}/", prefix.trim_end_matches('/').to_ascii_lowercase())))?;
         Some(Self { is_plain_http: entry.0, ..self })
     }
-}
-
-pub(crate) fn is_loopback(host: &str) -> bool {
-    host == "localhost" || host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
 }
 
 /// Whether the text begins with `http://`, and the text without a scheme.

@@ -28,7 +28,7 @@ use url::{Origin, Url};
 use self::{
     credentials::{Challenge, Credentials},
     retry::{FailedAttempt, Retries, read_retry_after},
-    transport::{IDLE_TIMEOUT, Transport},
+    transport::{IDLE_TIMEOUT, RegistryTransport},
 };
 pub(crate) use self::{download::download_layer, logins::LoginStore};
 use crate::{
@@ -44,7 +44,7 @@ const MAX_MESSAGE_CHARS: usize = 300;
 /// The client of one repository.
 pub(crate) struct Repository {
     reference: ImageReference,
-    transport: Transport,
+    transport: RegistryTransport,
     logins: LoginStore,
     /// Of the repository, with a final slash.
     base: Url,
@@ -54,7 +54,7 @@ pub(crate) struct Repository {
 
 impl Repository {
     pub(crate) async fn connect(reference: ImageReference, logins: LoginStore) -> Result<Self, ImageError> {
-        let transport = Transport::new().await?;
+        let transport = RegistryTransport::new().await?;
         let secure = format!("https://{}", reference.api_host());
         // As in Docker, a registry on this machine does not need TLS.
         let is_plain = reference.is_plain_http

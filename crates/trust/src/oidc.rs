@@ -9,6 +9,7 @@ mod unknown_keys; // keys that tokens name and the provider may not have
 use std::{collections::HashMap, fmt, path::PathBuf, sync::Arc, time::Duration};
 
 use arc_swap::ArcSwap;
+use onrush_egress::ProxyUrl;
 use onrush_jwt::{AcceptedAlgorithms, ClaimRequirements, TokenError, TokenVerifier, VerificationKeys};
 use onrush_types::{AccessRule, Code, Label, Permission, Rate};
 use parking_lot::Mutex;
@@ -51,6 +52,8 @@ pub struct OidcConfig {
     pub jwks_url: Option<String>,
     /// A PEM file with certificate authorities to trust for the provider's URLs, besides the public ones.
     pub authorities: Option<PathBuf>,
+    /// An HTTP proxy for requests to the provider.
+    pub proxy: Option<ProxyUrl>,
     /// The claim with the user's name for the audit log. Default `sub`.
     #[serde(default = "default_name_claim")]
     pub name: String,
@@ -136,10 +139,12 @@ impl OidcIssuer {
         let mut problems = Vec::new();
         let mut invalid = |what: &'static str, why: &str| problems.push(TrustError { what, why: why.to_owned() });
         let discovery_url = format!("{}/.well-known/openid-configuration", config.issuer.trim_end_matches('/'));
-        let discovery_url = DocumentUrl::parse(&discovery_url).map_err(|why| invalid("access.oidc.issuer", &why));
-        let keys_url = config.jwks_url.as_deref().map(DocumentUrl::parse).transpose();
+        let proxy = config.proxy.as_ref();
+        let discovery_url =
+            DocumentUrl::parse(&discovery_url, proxy).map_err(|why| invalid("access.oidc.issuer", &why));
+        let keys_url = config.jwks_url.as_deref().map(|url| DocumentUrl::parse(url, proxy)).transpose();
         let keys_url = keys_url.map_err(|why| invalid("access.oidc.jwks-url", &why));
-        let fetcher = JsonFetcher::new(config.authorities.as_deref()).map_err(|error| invalid(error.what, &error.why));
+        let fetcher = JsonFetcher::new(&config).map_err(|error| invalid(error.what, &error.why));
         if config.audience.is_empty() {
             invalid("access.oidc.audience", "is required: without it, tokens for other services would be accepted");
         }
@@ -234,7 +239,8 @@ impl OidcIssuer {
         if issuer != self.config.issuer {
             return Err(format!("{} is for the issuer {issuer:?}, not {:?}", self.discovery_url, self.config.issuer));
         }
-        DocumentUrl::parse(field("jwks_uri")).map_err(|why| format!("jwks_uri in {}: {why}", self.discovery_url))
+        DocumentUrl::parse(field("jwks_uri"), self.config.proxy.as_ref())
+            .map_err(|why| format!("jwks_uri in {}: {why}", self.discovery_url))
     }
 
     /// Verifies a token and finds its user's permissions.

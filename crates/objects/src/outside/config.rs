@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use onrush_egress::public_tls;
+use onrush_egress::{ProxyUrl, public_tls};
 use serde::{Deserialize, Serialize};
 
 use super::credentials::CredentialsFile;
@@ -29,6 +29,9 @@ pub struct S3Config {
     /// A PEM file with certificate authorities that are trusted in addition to the public ones.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub authorities: Option<PathBuf>,
+    /// An HTTP [proxy](docs/operate/production.md#network) for requests to the service, such as `http://proxy:3128`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub proxy: Option<ProxyUrl>,
     /// The id of the cluster to replace as the [owner of the folder](docs/guides/objects.md#the-owner-of-the-folder).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub take_over: Option<String>,

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::warn;
 
-use super::{config::S3Config, credentials::CredentialsFile, transport::Transport};
+use super::{config::S3Config, credentials::CredentialsFile, transport::S3Transport};
 
 /// How often and how long a failed request is repeated. A client waits meanwhile.
 const RETRIES: usize = 5;
@@ -69,7 +69,7 @@ impl S3Content {
             .with_allow_http(true)
             // Not all services have it.
             .with_disable_bulk_delete(true)
-            .with_http_connector(Transport::new(config.authorities.as_deref())?);
+            .with_http_connector(S3Transport::new(config)?);
         if let Some(endpoint) = &config.endpoint {
             builder = builder.with_endpoint(endpoint);
         }

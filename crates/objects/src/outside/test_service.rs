@@ -60,6 +60,7 @@ impl TestService {
             credentials,
             folder: "onrush".to_owned(),
             authorities: None,
+            proxy: None,
             take_over: None,
             read_only: false,
         };

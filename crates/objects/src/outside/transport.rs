@@ -1,14 +1,9 @@
 //! HTTP requests of the S3 client, with the node's own implementation of TLS.
 
-use std::{path::Path, time::Duration};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use http_body_util::BodyExt as _;
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::{
-    client::legacy::{Client, connect::HttpConnector as TcpConnector},
-    rt::TokioExecutor,
-};
 use object_store::{
     ClientOptions,
     client::{
@@ -16,35 +11,32 @@ use object_store::{
         HttpResponseBody, HttpService,
     },
 };
-use onrush_egress::public_tls;
+use onrush_egress::{Transport, public_tls};
 use tokio::time::timeout;
+
+use super::config::S3Config;
 
 /// How long the service may take for a request, up to the head of its response. The largest ones send 8 MiB.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Connects the S3 client.
-#[derive(Debug)]
-pub(super) struct Transport(HttpClient);
+#[derive(Debug, Clone)]
+pub(super) struct S3Transport(onrush_egress::HttpClient<HttpRequestBody>);
 
-impl Transport {
-    pub(super) fn new(authorities: Option<&Path>) -> Result<Self, String> {
-        let tls = HttpsConnectorBuilder::new().with_tls_config(public_tls(authorities)?);
-        let connector = tls.https_or_http().enable_http1().build();
-        Ok(Self(HttpClient::new(HyperService(Client::builder(TokioExecutor::new()).build(connector)))))
+impl S3Transport {
+    pub(super) fn new(config: &S3Config) -> Result<Self, String> {
+        Ok(Self(Transport::Configured(config.proxy.clone()).into_client(public_tls(config.authorities.as_deref())?)))
     }
 }
 
-impl HttpConnector for Transport {
+impl HttpConnector for S3Transport {
     fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(self.0.clone())
+        Ok(HttpClient::new(self.clone()))
     }
 }
-
-#[derive(Debug)]
-struct HyperService(Client<HttpsConnector<TcpConnector>, HttpRequestBody>);
 
 #[async_trait]
-impl HttpService for HyperService {
+impl HttpService for S3Transport {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let response = timeout(TIMEOUT, self.0.request(request)).await;
         let response = response.map_err(|error| HttpError::new(HttpErrorKind::Timeout, error))?;

@@ -252,3 +252,15 @@ async fn insecure_settings_and_foreign_documents_are_refused() {
     let why = other.fetch_keys().await.unwrap_err();
     assert!(why.contains("is for the issuer"), "{why}");
 }
+
+#[tokio::test]
+async fn keys_are_fetched_through_the_proxy() {
+    let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", proxy.local_addr().unwrap());
+    let rules = json!([{ "claim": "groups", "value": "ops", "allow": ["*:admin"] }]);
+    let config = json!({ "issuer": "https://id.invalid", "audience": "onrush", "rules": rules, "proxy": url });
+    let issuer = OidcIssuer::new(serde_json::from_value(config).unwrap()).unwrap();
+    tokio::spawn(async move { proxy.accept().await.map(drop) });
+    let Err(problem) = issuer.fetch_keys().await else { panic!("the proxy has closed the connection") };
+    assert!(problem.contains(&format!("proxy {url}")), "{problem}");
+}

@@ -1,6 +1,10 @@
 //! Objects whose content is in an outside S3 service.
 
 use futures::TryStreamExt as _;
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _, copy_bidirectional},
+    net::{TcpListener, TcpStream},
+};
 
 use super::*;
 use crate::{
@@ -241,4 +245,26 @@ async fn missing_credentials_are_named() {
     std::fs::write(&service.config.credentials, "aws_access_key_id = id").unwrap();
     let error = S3Folder::new(&service.config, store_context(FakePeers::new()).catalog).err().unwrap();
     assert!(error.contains("aws_secret_access_key"), "{error}");
+}
+
+#[tokio::test]
+async fn a_service_is_reached_through_its_proxy() {
+    let service = TestService::start().await;
+    let mut cluster = S3Cluster::new(&service);
+    let endpoint = cluster.s3().endpoint.replace("http://s3.invalid".to_owned()).unwrap();
+    let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    cluster.s3().proxy = Some(format!("http://{}", proxy.local_addr().unwrap()).try_into().unwrap());
+    tokio::spawn(async move {
+        while let Ok((mut client, _)) = proxy.accept().await {
+            let mut head = Vec::new();
+            while !head.ends_with(b"\r\n\r\n") && client.read_buf(&mut head).await.unwrap() > 0 {}
+            client.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.unwrap();
+            let mut target = TcpStream::connect(endpoint.trim_start_matches("http://")).await.unwrap();
+            tokio::spawn(async move { copy_bidirectional(&mut client, &mut target).await });
+        }
+    });
+
+    let stored = cluster.open_node().await.put("a", "hello").await.unwrap();
+    assert!(service.keys().contains(&key_of(&stored)));
+    assert_eq!(cluster.open_node().await.read("a", None).await, "hello");
 }
