@@ -161,7 +161,16 @@ impl ApiClient {
     /// # Errors
     /// [`ClientError`].
     pub async fn status(&self) -> Result<StatusReply, ClientError> {
-        Ok(self.cluster().status(StatusRequest {}).await?.into_inner())
+        Ok(self.cluster().status(StatusRequest { brief: false }).await?.into_inner())
+    }
+
+    /// The cluster version and the nodes, without what other nodes report. Unlike [`status`](Self::status), this does
+    /// not wait for them.
+    ///
+    /// # Errors
+    /// [`ClientError`].
+    pub async fn brief_status(&self) -> Result<StatusReply, ClientError> {
+        Ok(self.cluster().status(StatusRequest { brief: true }).await?.into_inner())
     }
 
     /// The URL of a gateway: that of the answering node, or else of another live one.
@@ -169,7 +178,7 @@ impl ApiClient {
     /// # Errors
     /// [`ClientError`]; `unavailable` while no gateway is known.
     pub async fn gateway(&self) -> Result<String, ClientError> {
-        let status = self.status().await?;
+        let status = self.brief_status().await?;
         let is_usable = |node: &&Node| !node.gateway.is_empty() && node.alive;
         let own = status.nodes.iter().find(|node| node.id == status.answered_by && !node.gateway.is_empty());
         let node = own.or_else(|| status.nodes.iter().find(is_usable)).ok_or_else(|| {

@@ -52,7 +52,7 @@ struct Tunnel {
 
 pub(super) async fn run(context: &CommandContext, args: &DashboardArgs) -> Result<(), CliError> {
     let client = context.connect().await?;
-    client.status().await?;
+    client.brief_status().await?;
     let address = (Ipv4Addr::LOCALHOST, args.port.unwrap_or(0)).into();
     let server = BoundServer::bind(onrush_server::Config::for_api(), address);
     let server = server.map_err(|error| CliError::Usage(format!("--port: {error}")))?;

@@ -95,7 +95,7 @@ pub(super) async fn up(context: &CommandContext, args: &UpArgs) -> Result<(), Cl
 
 /// Checks that a node answers, before a build that may take minutes.
 pub(super) async fn check_cluster(context: &CommandContext) -> Result<(), CliError> {
-    match context.connect().await?.status().await.map_err(CliError::from) {
+    match context.connect().await?.brief_status().await.map_err(CliError::from) {
         // A token that may deploy does not have to allow this.
         Ok(_) | Err(CliError::Failed { code: Code::Forbidden, .. }) => Ok(()),
         Err(error) => Err(error),
@@ -123,7 +123,7 @@ pub(super) async fn deploy_manifest(
     }
 
     let client = context.connect().await?;
-    let level = client.status().await?.level;
+    let level = client.brief_status().await?.level;
     if level >= u32::from(Feature::Releases.since().0) {
         return release::run(context, &client, manifest, functions, name, flags).await;
     }

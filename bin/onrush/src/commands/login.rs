@@ -50,7 +50,7 @@ pub(super) async fn login(context: &CommandContext, args: &LoginArgs) -> Result<
 }
 
 async fn check_access(connection: &ConnectionOptions) -> Result<(), CliError> {
-    let status = async { Ok(connection.connect().await?.status().await?) };
+    let status = async { Ok(connection.connect().await?.brief_status().await?) };
     status.await.map(drop).map_err(|error| connection.explain(error))
 }
 

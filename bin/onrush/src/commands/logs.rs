@@ -54,7 +54,7 @@ pub(super) async fn run(context: &CommandContext, args: &LogsArgs) -> Result<(),
         .map_err(|error| explain_namespace(error, context.namespace.as_deref()))?;
     let mut lines = stream::select_all(streams);
     // Only a hint, so an error is ignored.
-    let nodes = client.status().await.map(|status| status.nodes).unwrap_or_default();
+    let nodes = client.brief_status().await.map(|status| status.nodes).unwrap_or_default();
     for node in nodes.iter().filter(|node| !node.alive) {
         output::print_note(format_args!("note: node {} is down, so its lines are missing", node.name));
     }

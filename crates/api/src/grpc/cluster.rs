@@ -27,7 +27,10 @@ fn backup_pieces(chunks: BackupStream) -> Response<ReplyStream<BackupPiece>> {
 
 #[async_trait::async_trait]
 impl Cluster for GrpcService {
-    async fn status(&self, _request: Request<StatusRequest>) -> Result<Response<StatusReply>, Status> {
+    async fn status(&self, request: Request<StatusRequest>) -> Result<Response<StatusReply>, Status> {
+        if request.into_inner().brief {
+            return Ok(Response::new(self.0.brief_status()?));
+        }
         Ok(Response::new(self.0.status_with_health().await?))
     }
 

@@ -86,6 +86,16 @@ async fn refusals_have_an_error_code() {
 }
 
 #[tokio::test]
+async fn a_brief_status_has_the_version_and_the_nodes_but_no_reports() {
+    let bench = bench();
+    let mut cluster = ClusterClient::new(connect(&bench).await);
+    let full = cluster.status(StatusRequest { brief: false }).await.unwrap().into_inner();
+    let brief = cluster.status(StatusRequest { brief: true }).await.unwrap().into_inner();
+    assert_eq!((brief.level, &brief.nodes[0].name, brief.nodes[0].alive), (full.level, &full.nodes[0].name, true));
+    assert_eq!((full.objects_missing_copies, brief.objects_missing_copies), (Some(0), None));
+}
+
+#[tokio::test]
 async fn nodes_are_found_by_name_and_by_id() {
     let bench = bench();
     let mut cluster = ClusterClient::new(connect(&bench).await);
@@ -94,7 +104,7 @@ async fn nodes_are_found_by_name_and_by_id() {
     assert_eq!(*bench.control.draining.lock().unwrap(), [(NodeId(1), true), (NodeId(1), false)]);
     let cordon = |node: &str| CordonRequest { node: node.to_owned(), ..CordonRequest::default() };
     cluster.cordon(cordon("1")).await.unwrap();
-    let status = cluster.status(StatusRequest {}).await.unwrap().into_inner();
+    let status = cluster.status(StatusRequest::default()).await.unwrap().into_inner();
     assert!(status.nodes[0].cordoned);
     let refused = cluster.cordon(cordon("node-7")).await.unwrap_err();
     assert_eq!(status_code(&refused), Code::NotFound);

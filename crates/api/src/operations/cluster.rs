@@ -19,11 +19,16 @@ impl Api {
         Ok(self.parts.control.status())
     }
 
-    /// The state of the cluster, with what all nodes report of their replicas and copies.
-    pub(crate) async fn status_with_health(&self) -> Result<v1::StatusReply, ApiError> {
+    /// The state of the cluster as far as it is known without asking other nodes.
+    pub(crate) fn brief_status(&self) -> Result<v1::StatusReply, ApiError> {
         let mut status = convert::status_to_wire(&self.status()?);
         status.certificates = self.certificates().into_iter().map(convert::certificate_to_wire).collect();
-        Ok(convert::with_health(status, &self.parts.control.health(HealthAge::Recent).await))
+        Ok(status)
+    }
+
+    /// The state of the cluster, with what all nodes report of their replicas and copies.
+    pub(crate) async fn status_with_health(&self) -> Result<v1::StatusReply, ApiError> {
+        Ok(convert::with_health(self.brief_status()?, &self.parts.control.health(HealthAge::Recent).await))
     }
 
     /// Changes the number of voters.

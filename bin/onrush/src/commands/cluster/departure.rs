@@ -46,7 +46,7 @@ pub(super) async fn drain(client: &ApiClient, args: &DrainArgs) -> Result<(Chang
             if started.elapsed() >= args.timeout {
                 return Err(timed_out(node, &pending));
             }
-        } else if client.status().await?.nodes.len() == 1 {
+        } else if client.brief_status().await?.nodes.len() == 1 {
             return Ok((reply, "is drained. It is the only node, so the cluster is down while it is stopped"));
         } else if has_stalled {
             let why = format!(
