@@ -182,6 +182,10 @@ impl BlobDir {
         self.root.join(TEMPORARY).join(number.to_string())
     }
 
+    pub(crate) fn scrub_position_path(&self) -> PathBuf {
+        self.root.join("scrub-position")
+    }
+
     fn checksums_path(&self, digest: Digest) -> PathBuf {
         self.root.join(format!("{digest}{CHECKSUMS_SUFFIX}"))
     }

@@ -40,8 +40,8 @@ pub struct Config {
     /// How long a node may be dead before other nodes replace its copies.
     #[serde(with = "humantime_serde")]
     pub replace_after: Duration,
-    /// Bytes per second that a node reads to find damaged files, in at most one pass per `repair-interval`. At 4MiB, 1
-    /// TiB takes three days. 0 turns it off.
+    /// Maximum bytes per second that a node reads to find [damaged files](docs/guides/objects.md#damaged-files). A pass
+    /// takes three weeks; at 4MiB, longer above about 7 TiB. 0 turns it off.
     pub scrub_rate: ByteSize,
     /// How long an unreferenced file is kept after its last use. At least 1m, plus 1m for each 120 MiB of `max-object`.
     #[serde(with = "humantime_serde")]

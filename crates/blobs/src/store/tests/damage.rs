@@ -9,7 +9,11 @@ use super::{
     cluster::{Cluster, MOMENT},
     *,
 };
-use crate::{ReadCaching, blob_dir::QUICKLY_HASHED_BYTES};
+use crate::{
+    ReadCaching,
+    blob_dir::QUICKLY_HASHED_BYTES,
+    scrub::{SLICE_TIME, slice_of},
+};
 
 fn damage_at(path: &Path, offset: u64) {
     fs::File::options().write(true).open(path).unwrap().write_all_at(b"XXXX", offset).unwrap();
@@ -61,6 +65,7 @@ async fn the_scrub_replaces_a_damaged_file_at_its_rate() {
     let mut cluster = Cluster::start(3).await;
     let artifact = cluster.upload_content(1, megabyte()).await;
     cluster.config.scrub_rate = ByteSize::kib(16);
+    fs::write(cluster.store(1).state.blobs.scrub_position_path(), slice_of(artifact.digest).to_string()).unwrap();
     cluster.restart(1).await;
     // Computes the checksums, so that the scrub reads block by block.
     cluster.store(1).open(artifact).await.unwrap();
@@ -69,6 +74,28 @@ async fn the_scrub_replaces_a_damaged_file_at_its_rate() {
     assert_eq!(cluster.nodes_with(&megabyte()), [2, 3], "three blocks take 48 s, after a delay of 10 s");
     sleep(Duration::from_secs(12)).await;
     assert_eq!(cluster.nodes_with(&megabyte()), [1, 2, 3]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_scrub_rests_between_slices_and_continues_after_a_restart() {
+    let mut cluster = Cluster::start(3).await;
+    let artifact = cluster.upload_content(1, megabyte()).await;
+    cluster.config.scrub_rate = ByteSize::gib(1);
+    let position = cluster.store(1).state.blobs.scrub_position_path();
+    fs::write(&position, (slice_of(artifact.digest) - 2).to_string()).unwrap();
+    damage_at(&cluster.path(1, artifact), 0);
+
+    cluster.restart(1).await;
+    sleep(SLICE_TIME + Duration::from_mins(1)).await;
+    assert_eq!(cluster.nodes_with(&megabyte()), [2, 3], "only the two slices before it were read");
+    cluster.restart(1).await;
+    sleep(Duration::from_mins(1)).await;
+    assert_eq!(cluster.nodes_with(&megabyte()), [1, 2, 3]);
+
+    fs::write(&position, "65535").unwrap();
+    cluster.restart(1).await;
+    sleep(Duration::from_mins(1)).await;
+    assert!(fs::read_to_string(&position).unwrap().trim().parse::<u16>().unwrap() < 1_024);
 }
 
 #[tokio::test]
