@@ -27,6 +27,14 @@ impl JsRuntime {
     pub fn new(wasm: Arc<WasmRuntime>, source: InterpreterSource) -> Arc<Self> {
         Arc::new(Self { engine: Interpreter::new(wasm, source) })
     }
+
+    /// Compiles the engine and loads its library, which the first function would otherwise wait for.
+    ///
+    /// # Errors
+    /// The engine cannot be compiled, or does not start.
+    pub async fn warm_up(&self) -> Result<(), PrepareError> {
+        self.engine.warm_up().await
+    }
 }
 
 #[async_trait]

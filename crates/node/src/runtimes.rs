@@ -68,5 +68,12 @@ pub(crate) fn start_runtimes(
     let process = ProcessRuntime::with_confinement(process, paths.programs, Arc::clone(&base.clock), confinement)?;
     process.use_state(state.clone());
     let js = JsRuntime::new(Arc::clone(&wasm), onrush_js::engine_source());
+    if tune.node.warms_up_engine {
+        let js = Arc::clone(&js);
+        // After a failure, the first script tries again and gets the error.
+        tokio::spawn(async move {
+            js.warm_up().await.inspect_err(|error| warn!(%error, "cannot prepare the JavaScript engine"))
+        });
+    }
     Ok(vec![wasm, process, js])
 }

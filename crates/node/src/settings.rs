@@ -175,6 +175,9 @@ pub struct NodeConfig {
     ///
     /// Off in tests that embed a node.
     pub compile_in_child: bool,
+    /// Whether the JavaScript engine is prepared at the start, instead of for the first script. Set for `onrush dev`.
+    #[serde(skip)]
+    pub warms_up_engine: bool,
 }
 
 impl Default for NodeConfig {
@@ -192,6 +195,7 @@ impl Default for NodeConfig {
             api_connections: onrush_server::Config::for_api().max_connections,
             counted_functions: 500,
             compile_in_child: true,
+            warms_up_engine: false,
         }
     }
 }

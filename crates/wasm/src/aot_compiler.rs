@@ -25,6 +25,7 @@ use crate::{
     compile_process::{compile_in_child, compile_to_file},
     engines::{Engines, InterruptMethod, World},
     inspect,
+    user_cache::UserCacheEntry,
 };
 
 pub(crate) struct AotCompiler {
@@ -238,16 +239,26 @@ impl AotCompiler {
         run_blocking(prepare_write).await?.map_err(cannot_keep)?;
         let target = self.cache.code_path(&digest, engine);
         let scratch = self.cache.scratch_path(&target);
-        match &self.config.compiler {
-            // `permit` is held here too, until the code is in the cache. Otherwise the next call in the queue could
-            // compile the same artifact again.
-            CompilerProcess::InProcess => {
-                self.compile_in_thread(engine, source, &scratch, Arc::clone(&permit)).await?;
+        let compile = async {
+            match &self.config.compiler {
+                // `permit` is held here too, until the code is in the cache. Otherwise the next call in the queue could
+                // compile the same artifact again.
+                CompilerProcess::InProcess => {
+                    self.compile_in_thread(engine, source, &scratch, Arc::clone(&permit)).await
+                }
+                CompilerProcess::Child(program) => {
+                    compile_in_child(program, method, source, &scratch, &self.config).await
+                }
             }
-            CompilerProcess::Child(program) => {
-                compile_in_child(program, method, source, &scratch, &self.config).await?;
-            }
+        };
+        let compile = Box::pin(compile);
+        if let Some(folder) = self.config.user_cache.clone() {
+            let name = target.file_name().unwrap_or_default().to_string_lossy().into_owned();
+            UserCacheEntry { folder, name }.copy_or_compile(&scratch, self.config.compile_time, compile).await?;
+        } else {
+            compile.await?;
         }
+
         let cache = self.cache.clone();
         run_in_background(move || cache.commit(&scratch, &target)).await?.map_err(cannot_keep)
     }

@@ -132,6 +132,9 @@ pub struct Config {
     /// artifact store.
     #[serde(skip)]
     pub disk_reserve: DiskReserve,
+    /// A folder in which the nodes of a user share compiled code. Set for `onrush dev`.
+    #[serde(skip)]
+    pub user_cache: Option<PathBuf>,
 }
 
 /// The process that compiles components.
@@ -181,6 +184,7 @@ impl Default for Config {
             egress: EgressConfig::default(),
             compiler: CompilerProcess::InProcess,
             disk_reserve: DiskReserve::default(),
+            user_cache: None,
         }
     }
 }

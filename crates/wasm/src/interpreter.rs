@@ -70,9 +70,18 @@ struct LoadedInterpreter {
 }
 
 impl Interpreter {
-    /// Does no work until the first [`Interpreter::prepare`].
+    /// Does no work until the first [`Interpreter::prepare`] or [`Interpreter::warm_up`].
     pub fn new(runtime: Arc<WasmRuntime>, source: InterpreterSource) -> Self {
         Self { runtime, source: Arc::new(source), loaded: OnceCell::new() }
+    }
+
+    /// Does the work that the first program would otherwise wait for.
+    ///
+    /// # Errors
+    /// The interpreter cannot be compiled, or does not start.
+    pub async fn warm_up(&self) -> Result<(), PrepareError> {
+        let loaded = self.loaded.get_or_try_init(|| self.load()).await?;
+        loaded.base_image.get_or_try_init(|| self.load_library(loaded)).await.map(drop)
     }
 
     /// Prepares the program in `artifact`. `settings` is one line that the interpreter gets with it, and becomes part

@@ -32,6 +32,7 @@ mod runtime; // implements `Runtime`
 mod spin_variables; // fermyon:spin/variables and spin:variables
 mod streamed_reply; // a body whose guest still runs
 mod tiering; // tier-up: compute-heavy functions are compiled a second time; unsafe
+mod user_cache; // compiled code that the nodes of `onrush dev` share
 mod version; // implements `Prepared`
 mod wasi_drafts; // wasi:config and wasi:logging
 mod yield_timer; // asynchronous calls offer their core to other threads; unsafe

@@ -13,6 +13,7 @@ Examples:
   onrush dev                       three nodes; the first gateway is http://127.0.0.1:8080
   onrush dev --nodes 1
   onrush dev --data-dir ./dev      keeps functions for the next start
+  onrush dev --config node.toml    with the limits of your production nodes
 
 Node i (from 0) listens on the ports 8080+i (gateway), 7070+10i (API) and 7071+10i (peers), on loopback only. Ctrl-C \
 stops all nodes.")]
@@ -26,10 +27,12 @@ pub(crate) struct DevArgs {
     /// Added to every port, to run several clusters side by side
     #[arg(long, default_value_t = 0, value_name = "N", value_parser = clap::value_parser!(u16).range(..=40_000))]
     pub(crate) port_offset: u16,
-    /// Isolation of programs from this machine: full, available or none, see `onrush start --help`
-    #[arg(long, default_value = "none", value_name = "LEVEL", value_parser = ["full", "available", "none"])]
-    #[arg(hide_possible_values = true)]
-    pub(crate) process_isolation: String,
+    /// Isolation of programs from this machine: full, available or none, see `onrush start --help` [default: none]
+    #[arg(long, value_name = "LEVEL", value_parser = ["full", "available", "none"], hide_possible_values = true)]
+    pub(crate) process_isolation: Option<String>,
+    /// Settings file for all nodes, as for `onrush start`, without their names, addresses and directories
+    #[arg(long, value_name = "FILE")]
+    pub(crate) config: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) output: OutputArgs,
 }

@@ -162,14 +162,6 @@ fn format_and_api_are_accepted_before_and_after_the_command() {
 }
 
 #[test]
-fn the_nodes_of_dev_run_programs_without_isolation() {
-    for (line, expected) in [("onrush dev", "none"), ("onrush dev --process-isolation full", "full")] {
-        let CliCommand::Dev(dev) = parse(line).unwrap().command else { panic!() };
-        assert_eq!(dev.process_isolation, expected);
-    }
-}
-
-#[test]
 fn start_does_not_take_the_clients_api_for_its_own_address() {
     let cli = parse("onrush --api http://h:1 start --api :9").unwrap();
     let CliCommand::Start(start) = &cli.command else { panic!() };

@@ -2,6 +2,7 @@
 
 mod node_process;
 mod ports;
+mod settings;
 
 use std::{
     path::{Path, PathBuf},
@@ -9,7 +10,6 @@ use std::{
 };
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
-use onrush_node::telemetry::DEFAULT_FILTER;
 use onrush_types::Code;
 use tokio::{
     signal::unix::{SignalKind, signal},
@@ -20,6 +20,7 @@ use tokio::{
 use self::{
     node_process::{NodeOptions, NodeProcess},
     ports::NodePorts,
+    settings::DevSettings,
 };
 use crate::{
     args::{DevArgs, OutputFormat},
@@ -27,25 +28,11 @@ use crate::{
     output,
 };
 
-/// Nodes print each call when it has ended, and what functions print. Functions can reach services on this machine that
-/// their `egress` lists.
-const DEV_SETTINGS: &str = r#"[tune.gateway]
-access-log = "text"
-
-[tune.api]
-allowed-hosts = ["localhost", "127.0.0.1", "[::1]"]
-
-[tune.worker.logs]
-print = true
-
-[tune.wasm.egress]
-allow-networks = ["127.0.0.0/8", "::1"]
-"#;
-
 /// Time limit for the nodes to form their cluster.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) async fn run(args: DevArgs, format: OutputFormat) -> Result<(), CliError> {
+    let settings = DevSettings::new(args.config.as_deref(), args.process_isolation)?;
     let ports: Vec<NodePorts> = (0..args.nodes).map(|node| NodePorts::new(node, args.port_offset)).collect();
     ports.iter().try_for_each(NodePorts::check_free)?;
     if ports.iter().any(NodePorts::is_blocked_by_browsers) {
@@ -54,15 +41,12 @@ pub(super) async fn run(args: DevArgs, format: OutputFormat) -> Result<(), CliEr
     // The guard deletes a temporary directory when it is dropped, after all nodes have stopped.
     let (directory, _guard) = open_directory(args.data_dir)?;
     check_node_count(&directory, args.nodes)?;
-    let settings = directory.join("dev.toml");
-    std::fs::write(&settings, node_settings(&args.process_isolation))
-        .map_err(|error| CliError::internal(format!("cannot write {}: {error}", settings.display())))?;
     let options = NodeOptions {
+        settings: settings.write_into(&directory)?,
         directory,
-        settings,
         seeds: ports.iter().take(3).map(|ports| ports.peer().to_string()).collect(),
         voters: if ports.len() < 3 { 1 } else { 3 },
-        process_isolation: args.process_isolation,
+        process_isolation: settings.process_isolation,
     };
 
     let mut interrupts = signal(SignalKind::interrupt())?;
@@ -93,14 +77,11 @@ pub(super) async fn run(args: DevArgs, format: OutputFormat) -> Result<(), CliEr
     outcome
 }
 
-/// The settings file of all nodes.
-fn node_settings(process_isolation: &str) -> String {
-    // Each node would warn that programs are not isolated. `run` says it once.
-    let log = match process_isolation {
-        "none" => format!("log = \"{DEFAULT_FILTER},onrush_node::runtimes=error\"\n\n"),
-        _ => String::new(),
-    };
-    format!("{log}{DEV_SETTINGS}")
+/// Where the nodes keep compiled code for later starts. None without a home directory.
+pub(super) fn code_cache_folder() -> Option<PathBuf> {
+    let absolute = |name| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
+    let cache = absolute("XDG_CACHE_HOME").or_else(|| Some(absolute("HOME")?.join(".cache")))?;
+    Some(cache.join("onrush/compiled"))
 }
 
 /// Waits until all nodes are ready, prints their addresses, and waits until all nodes have ended.
@@ -197,23 +178,7 @@ fn open_directory(data_dir: Option<PathBuf>) -> Result<(PathBuf, Option<tempfile
 
 #[cfg(test)]
 mod tests {
-    use onrush_node::RawSettings;
-    use onrush_wasm::IpNetwork;
-
     use super::*;
-
-    #[test]
-    fn functions_can_reach_services_on_this_machine() {
-        for isolation in ["none", "full"] {
-            let file = tempfile::NamedTempFile::new().unwrap();
-            std::fs::write(file.path(), node_settings(isolation)).unwrap();
-            let settings = RawSettings::from_file(file.path());
-            RawSettings { data_dir: Some("/data".into()), ..settings.clone() }.resolve().unwrap();
-            let allowed = settings.tune.unwrap().wasm.egress.allow_networks;
-            assert_eq!(allowed, ["127.0.0.0/8", "::1"].map(|network| network.parse::<IpNetwork>().unwrap()));
-            assert_eq!(settings.log.is_some(), isolation == "none");
-        }
-    }
 
     #[test]
     fn a_cluster_is_not_restarted_with_fewer_nodes() {

@@ -30,10 +30,14 @@ pub(super) fn run(args: StartArgs) -> Result<(), CliError> {
     telemetry::init_logs(raw.log.as_deref().unwrap_or(telemetry::DEFAULT_FILTER), log_format)
         .or_else(|_| telemetry::init_logs(telemetry::DEFAULT_FILTER, log_format))?;
     warn_of_misspelt_variables();
-    let settings = raw.resolve().map_err(|problems| {
+    let mut settings = raw.resolve().map_err(|problems| {
         let problems: Vec<_> = problems.iter().map(ToString::to_string).collect();
         CliError::Usage(problems.join("\n       "))
     })?;
+    if is_dev_node {
+        settings.tune.wasm.user_cache = super::dev::code_cache_folder();
+        settings.tune.node.warms_up_engine = true;
+    }
     if settings.insecure && !is_dev_node {
         warn_of_insecure(log_format);
     }

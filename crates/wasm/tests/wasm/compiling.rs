@@ -142,3 +142,14 @@ async fn versions_with_the_same_code_share_one_mapping() {
     let _second = fixture.prepare("hello-lean").await;
     assert!(of_one > 0 && count_mappings() == of_one);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_with_an_empty_directory_takes_code_from_the_users_cache() {
+    let home = tempfile::tempdir().unwrap();
+    let config = Config { user_cache: Some(home.path().join("compiled")), ..Config::default() };
+    let (first, _folder) = child_fixture(write_real_compiler, config.clone());
+    first.prepare("hello").await;
+
+    let (second, _folder) = child_fixture(|folder| write_compiler(folder, "exit 1"), config);
+    assert!(second.prepare("hello").await.text("/").await.starts_with("Hello from Onrush"));
+}
