@@ -14,6 +14,7 @@ const LAYERS: &[(&str, u8)] = &[
     ("onrush-seams", 0),
     ("onrush-system", 0),
     ("onrush-js-bundle", 0),
+    ("onrush-commit", 0),
     ("onrush-catalog", 1),
     ("onrush-egress", 1),
     ("onrush-invoke", 1),

@@ -4,6 +4,7 @@ mod app;
 mod async_calls;
 mod audit;
 mod backup;
+mod command_groups;
 mod completion;
 mod context;
 mod doctor;
@@ -21,10 +22,11 @@ mod top;
 mod triggers;
 mod workflow;
 
-use std::{path::PathBuf, time::Duration};
+use std::{path::PathBuf, sync::LazyLock, time::Duration};
 
 use bytesize::ByteSize;
 use clap::{Args, Parser, Subcommand, ValueEnum};
+use onrush_types::ClusterVersion;
 
 pub(crate) use self::{
     app::{AppCommand, HostCommand},
@@ -56,12 +58,18 @@ pub(crate) use self::{
 /// Where the first node of `onrush dev` and a node on this machine answer.
 pub(crate) const DEFAULT_API: &str = "http://127.0.0.1:7070";
 
+/// What `--version` prints after the name. The cluster version is the highest that this build supports.
+static VERSION: LazyLock<String> = LazyLock::new(|| {
+    let commit = onrush_commit::commit!();
+    format!("{} (commit {commit}, cluster version {})", env!("CARGO_PKG_VERSION"), ClusterVersion::NEWEST.0)
+});
+
 /// Functions on a cluster of your own machines.
 ///
 /// Onrush is a single binary that turns machines into a function cluster. It starts nodes, and it is the client of the
 /// cluster.
 #[derive(Debug, Parser)]
-#[command(name = "onrush", version, propagate_version = true, disable_help_subcommand = false)]
+#[command(name = "onrush", version = VERSION.as_str(), propagate_version = true, disable_help_subcommand = false)]
 #[command(after_help = "\
 First steps:
   onrush dev                          start a cluster on this machine

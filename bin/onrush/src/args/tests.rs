@@ -9,6 +9,15 @@ fn parse(line: &str) -> Result<Cli, clap::Error> {
 }
 
 #[test]
+fn the_version_has_the_commit_and_the_cluster_version() {
+    let text = Cli::command().render_version();
+    let rest = text.strip_prefix(concat!("onrush ", env!("CARGO_PKG_VERSION"), " (commit ")).unwrap();
+    let (commit, rest) = rest.split_once(", ").unwrap();
+    assert!(commit == "unknown" || commit.len() == 12 && u64::from_str_radix(commit, 16).is_ok(), "{text}");
+    assert_eq!(rest, format!("cluster version {})\n", ClusterVersion::NEWEST.0));
+}
+
+#[test]
 fn definitions_are_consistent_and_every_visible_command_has_examples() {
     Cli::command().debug_assert();
     for command in Cli::command().get_subcommands().filter(|command| !command.is_hide_set()) {

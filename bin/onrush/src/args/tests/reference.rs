@@ -5,20 +5,20 @@ use std::collections::BTreeMap;
 use clap::{Arg, ArgAction, Command, CommandFactory as _};
 use onrush_reference::{assert_blocks, table};
 
-use crate::args::Cli;
+use crate::args::{Cli, command_groups::COMMAND_GROUPS};
 
 #[test]
 fn the_page_has_every_command_and_flag() {
     let mut root = Cli::command();
     root.build();
 
-    let index = subcommands(&root).map(|command| {
-        let name = command.get_name();
-        [format!("[`{name}`](#onrush-{name})"), about(command)]
+    let index = COMMAND_GROUPS.map(|(title, names)| {
+        let links: Vec<_> = names.iter().map(|name| format!("[`{name}`](#onrush-{name})")).collect();
+        [title.to_owned(), links.join(", ")]
     });
     let sections = subcommands(&root).map(|command| format!("### onrush {}\n\n{}", command.get_name(), entry(command)));
     let blocks = [
-        ("index", table(["command", "what it does"], index)),
+        ("index", table(["task", "commands"], index)),
         ("common flags", table(["flag", "meaning"], arguments(&root).map(row))),
         ("commands", sections.collect()),
     ];
