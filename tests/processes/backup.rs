@@ -50,6 +50,27 @@ async fn deploy_manifest(cluster: &Cluster, rest: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_backup_over_rest_can_be_restored() {
+    let mut original = Cluster::start(EXE, 1).await;
+    deploy_manifest(&original, "").await;
+    let api = original.members[0].api();
+    let stored = original.http.put(format!("{api}/v1/objects/files/a")).body("content").send().await.unwrap();
+    assert!(stored.status().is_success());
+    let backup = original.http.post(format!("{api}/v1/backup?objects")).send().await.unwrap();
+    let file = original.root().join("backup.onrush");
+    fs::write(&file, backup.bytes().await.unwrap()).unwrap();
+    assert!(original.onrush(0, &["audit"]).await.success().contains("POST /v1/backup"));
+    original.members[0].kill().await;
+
+    let mut restored = Cluster::new(EXE, 1, "");
+    restore(&file, &restored.members[0], &["--insecure"]).await.success();
+    restored.start_all().await;
+    assert_eq!(restored.onrush(0, &["invoke", "echo", "-d", "ping"]).await.success().trim(), "ping");
+    let object = restored.http.get(format!("{}/v1/objects/files/a", restored.members[0].api())).send().await.unwrap();
+    assert_eq!(object.text().await.unwrap(), "content");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn calls_and_runs_are_restored_and_wait_for_their_release() {
     let mut original = Cluster::start(EXE, 1).await;
     deploy_manifest(&original, "[workflow.order]\nsteps = [{ signal = 'paid' }, 'echo']\n").await;

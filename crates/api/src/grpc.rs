@@ -11,7 +11,7 @@ mod progress; // streams the steps of a deploy or a release
 mod routes;
 mod secrets;
 mod stores;
-mod tokens;
+pub(crate) mod tokens;
 mod triggers;
 mod workflows;
 

@@ -40,7 +40,7 @@ pub(crate) fn document(is_private: bool) -> Value {
         "info": {
             "title": "Onrush",
             "version": env!("CARGO_PKG_VERSION"),
-            "description": "Deploys and calls functions, and manages the cluster. Tokens and backups have only gRPC.",
+            "description": "Deploys and calls functions, and manages the cluster.",
             "license": { "name": "Apache-2.0", "identifier": "Apache-2.0" },
         },
         "tags": tags,

@@ -37,7 +37,7 @@ pub(crate) use self::{
     apps::{ReleaseChange, ReleaseOptions, ReleaseRequest, Released},
     async_calls::CallPage,
     call::CallOrigin,
-    deploy::Step,
+    deploy::{STEP_BUFFER, Step},
     images::ArchivedImages,
     routes::{RouteRequest, SetRouteOutcome},
     stats::ReportCache,

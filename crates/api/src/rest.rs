@@ -3,6 +3,7 @@
 mod aliases;
 mod apps;
 pub(crate) mod async_calls;
+mod backup;
 pub(crate) mod calls;
 mod cluster;
 pub(crate) mod endpoint;
@@ -14,6 +15,7 @@ mod routes;
 mod secrets;
 mod stats;
 mod stores;
+mod tokens;
 mod triggers;
 pub(crate) mod workflows;
 
@@ -46,6 +48,8 @@ pub(crate) fn endpoint_groups() -> Vec<EndpointGroup> {
         group("triggers", "Schedules and other triggers", triggers::endpoints()),
         group("workflows", "Workflows and their runs", workflows::endpoints()),
         group("cluster", "The cluster and its nodes", cluster::endpoints()),
+        group("tokens", "Tokens", tokens::endpoints()),
+        group("backup", "Backups", backup::endpoints()),
         group("stats", "Live numbers", stats::endpoints()),
         group("node", "Health and metrics of a node", node::endpoints()),
     ]

@@ -91,6 +91,10 @@ pub(super) fn is_change(method: &Method, path: &str, is_frontend_call: fn(&Metho
     if [Method::GET, Method::HEAD, Method::OPTIONS].contains(method) || path.starts_with("/grpc.") {
         return false;
     }
+    // A read with a body.
+    if path == "/v1/missing-artifacts" {
+        return false;
+    }
     if let Some((_, method)) = path.strip_prefix("/onrush.v1.").and_then(|path| path.split_once('/')) {
         let reads =
             ["CheckNode", "Describe", "DescribeHeld", "Get", "GetRequest", "GetResult", "Status", "Logs", "Audit"]
@@ -119,6 +123,8 @@ mod tests {
             ("DELETE /v1/namespaces/shop/functions/invoke", true),
             ("POST /v1/namespaces/shop/functions/hello/invoke", false),
             ("POST /v1/calls", false),
+            ("POST /v1/missing-artifacts", false),
+            ("POST /v1/backup", true),
             ("POST /v1/namespaces/shop/workflows/order/runs", false),
             ("POST /v1/runs/0190163d-8694-739b-aea5-966c26f8ad91/resume", true),
             ("DELETE /v1/calls/0190163d-8694-739b-aea5-966c26f8ad91", true),

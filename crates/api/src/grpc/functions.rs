@@ -15,7 +15,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::{GrpcService, progress::stream_progress};
 use crate::{
-    ApiError, Operation, convert,
+    ApiError, convert,
     operations::{self, AnnouncedArtifact, DEFAULT_TAIL, Deployed, Step},
 };
 
@@ -50,13 +50,7 @@ impl Functions for GrpcService {
     }
 
     async fn describe_platform(&self, request: Request<DescribePlatformRequest>) -> Result<Response<Platform>, Status> {
-        self.0.allow_somewhere(Operation::TransferCode)?;
-        let runtime = match convert::runtime(&request.into_inner().runtime)?.managed() {
-            Some(wanted) => self.0.resolve_runtime(wanted).await?.to_string(),
-            None => String::new(),
-        };
-        let architecture = onrush_image::host_architecture().to_owned();
-        Ok(Response::new(Platform { architecture, runtime, max_artifact_bytes: self.0.config.max_artifact }))
+        Ok(Response::new(self.0.describe_platform(&request.into_inner().runtime).await?))
     }
 
     type DeployStream = ReplyStream<DeployEvent>;

@@ -10,11 +10,8 @@ use super::functions::ReplyStream;
 use crate::{
     Api, ApiError,
     access::as_caller,
-    operations::{Progress, Step},
+    operations::{Progress, STEP_BUFFER, Step},
 };
-
-/// More steps than a change reports without waiting, so that a slow reader misses none.
-const STEP_BUFFER: usize = 256;
 
 struct RunningChange<E> {
     steps: mpsc::Receiver<Step>,

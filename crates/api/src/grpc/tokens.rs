@@ -31,7 +31,7 @@ impl Tokens for GrpcService {
     }
 }
 
-fn token_request(request: &CreateTokenRequest) -> Result<TokenRequest, ApiError> {
+pub(crate) fn token_request(request: &CreateTokenRequest) -> Result<TokenRequest, ApiError> {
     let grant = match (request.join, request.allow.as_slice()) {
         (0, _) if request.ephemeral => return Err(ApiError::bad_request("ephemeral: only with join, for nodes")),
         (0, rules) => Grant::Access(rules.iter().map(|rule| convert::field("allow", rule)).collect::<Result<_, _>>()?),
@@ -49,7 +49,7 @@ fn token_request(request: &CreateTokenRequest) -> Result<TokenRequest, ApiError>
     })
 }
 
-fn token_to_wire(token: &TokenRecord) -> Token {
+pub(crate) fn token_to_wire(token: &TokenRecord) -> Token {
     let (allow, join) = match &token.grant {
         Grant::Access(rules) => (rules.iter().map(ToString::to_string).collect(), 0),
         Grant::Join(uses) | Grant::JoinEphemeral(uses) => (Vec::new(), *uses),

@@ -105,7 +105,7 @@ const INTRODUCTION: &str = "\
 
 The API listener of every node serves these endpoints. `/openapi.json` describes their parameters, documents and
 [errors](errors.md), and is the input for generators of clients. A private cluster needs `Authorization: Bearer TOKEN`
-with the [permission](../operate/security.md) in the last column. Tokens and backups have only gRPC.
+with the [permission](../operate/security.md) in the last column.
 ";
 
 #[test]

@@ -11,11 +11,12 @@ use std::{
 
 use futures::{StreamExt as _, stream};
 use onrush_catalog::{ArtifactError, ByteStream, Function};
+use onrush_proto::v1::Platform;
 use onrush_types::{ArtifactRef, Code, Digest};
 use tokio::sync::{Mutex, OwnedSemaphorePermit};
 
 use super::acquire_permit;
-use crate::{Api, ApiError, Operation};
+use crate::{Api, ApiError, Operation, convert};
 
 /// Maximum number of artifacts in one query.
 const MAX_QUERIED: usize = 256;
@@ -89,6 +90,17 @@ impl Api {
             missing.extend((!is_present).then_some(artifact));
         }
         Ok(missing)
+    }
+
+    /// What a client must know to build code for this node. `runtime` may be empty.
+    pub(crate) async fn describe_platform(&self, runtime: &str) -> Result<Platform, ApiError> {
+        self.allow_somewhere(Operation::TransferCode)?;
+        let runtime = match convert::runtime(runtime)?.managed() {
+            Some(wanted) => self.resolve_runtime(wanted).await?.to_string(),
+            None => String::new(),
+        };
+        let architecture = onrush_image::host_architecture().to_owned();
+        Ok(Platform { architecture, runtime, max_artifact_bytes: self.config.max_artifact })
     }
 
     /// A permit for one more concurrent upload.

@@ -67,6 +67,9 @@ pub struct NotReady {
 /// The name of steps that are warnings about the function, not progress.
 pub const WARNING_STEP: &str = "warning";
 
+/// More steps than a change reports without waiting, so that a slow reader misses none.
+pub(crate) const STEP_BUFFER: usize = 256;
+
 /// A step of a deploy, as users see it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Step {

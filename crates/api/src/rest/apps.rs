@@ -1,28 +1,36 @@
-//! Applications and granted hosts over REST. Releases themselves are made over gRPC.
+//! Applications, their releases, and granted hosts.
+
+mod release_document;
 
 use std::sync::Arc;
 
-use axum::{Json, extract::State, http::StatusCode};
+use axum::{
+    Json,
+    extract::{Request, State},
+    http::StatusCode,
+};
 use onrush_catalog::Command;
-use onrush_types::RequestId;
-use serde::Deserialize;
-use utoipa::IntoParams;
+use serde::{Deserialize, Serialize};
+use tokio::sync::mpsc;
+use utoipa::{IntoParams, ToSchema};
 
+use self::release_document::ReleaseDocument;
 use super::{
     endpoint::endpoints,
-    input::{PathParams, QueryParams},
+    input::{ChangeQuery, PathParams, QueryParams},
     output::JsonResult,
     workflows::ListQuery,
 };
 use crate::{
     Api, ApiError, convert,
-    openapi::schemas::Errors,
-    operations::{Progress, ReleaseOptions},
-    views::{AppView, HostView, ReleaseView},
+    openapi::schemas::{Errors, request_id},
+    operations::{Progress, ReleaseOptions, Released, STEP_BUFFER, Step, WARNING_STEP},
+    views::{AppView, DeployedView, HostView, ReleaseView},
 };
 
 endpoints! {
     list_apps => ReadFunctions,
+    create_release => ChangeFunction,
     roll_back_app => ChangeFunction,
     forget_app => ChangeFunction,
     list_hosts => ReadRoutes,
@@ -36,6 +44,12 @@ endpoints! {
 struct RollbackQuery {
     /// The number of the release. Default: the last one that differs from what is live.
     release: Option<u64>,
+    /// Reports the changes without making them.
+    dry_run: bool,
+    /// The author of the new release, in a cluster without tokens.
+    user: String,
+    #[param(schema_with = request_id)]
+    request_id: String,
 }
 
 #[derive(Debug, Default, Deserialize, IntoParams)]
@@ -44,6 +58,20 @@ struct RollbackQuery {
 struct GrantQuery {
     /// The namespace that gets the host. Default: `default`.
     namespace: String,
+    #[param(schema_with = request_id)]
+    request_id: String,
+}
+
+/// The result of a release or a rollback.
+#[derive(Serialize, ToSchema)]
+#[schema(as = Released)]
+struct ReleaseResult {
+    #[serde(flatten)]
+    summary: ReleaseView,
+    /// The functions of the release, with the nodes that cannot run them yet.
+    functions: Vec<DeployedView>,
+    /// What may not work as intended, for people.
+    warnings: Vec<String>,
 }
 
 /// Lists applications with their releases.
@@ -60,33 +88,78 @@ async fn list_apps(
     Ok(Json(apps.iter().map(|app| convert::app_to_wire(app).into()).collect()))
 }
 
+/// Sets functions, triggers, routes and workflows together, or none of them. Their code must be uploaded first.
+///
+/// A refusal has all problems, one per line. If the client disconnects before the commit, nothing changes.
+#[utoipa::path(
+    post, path = "/v1/namespaces/{namespace}/releases",
+    request_body = ReleaseDocument,
+    responses((status = 200, body = ReleaseResult), Errors<400, 404, 409, 413, 500, 502, 503, 504>),
+)]
+async fn create_release(
+    State(api): State<Arc<Api>>,
+    PathParams(namespace): PathParams<String>,
+    request: Request,
+) -> JsonResult<ReleaseResult> {
+    let document: ReleaseDocument = api.read_document(request).await?;
+    let request = document.into_request(&namespace)?;
+    run_release(|progress| api.release(request, progress)).await
+}
+
+/// Runs a release, and keeps the warnings among its steps.
+async fn run_release<F: Future<Output = Result<Released, ApiError>>>(
+    start: impl FnOnce(Progress) -> F,
+) -> JsonResult<ReleaseResult> {
+    let (sender, mut steps) = mpsc::channel::<Step>(STEP_BUFFER);
+    let read_warnings = async {
+        let mut warnings = Vec::new();
+        // Ends with the release, which has the senders.
+        while let Some(step) = steps.recv().await {
+            match step.step {
+                WARNING_STEP if step.function.is_empty() => warnings.push(step.detail),
+                WARNING_STEP => warnings.push(format!("{}: {}", step.function, step.detail)),
+                _ => {}
+            }
+        }
+        Ok(warnings)
+    };
+    let (released, warnings) = tokio::try_join!(Box::pin(start(Progress::new(sender))), read_warnings)?;
+
+    let done = convert::release_done(&released);
+    let summary = ReleaseView::from(&done);
+    Ok(Json(ReleaseResult { summary, functions: done.functions.into_iter().map(Into::into).collect(), warnings }))
+}
+
 /// Restores an earlier release of an application, as a new one.
 #[utoipa::path(
     post, path = "/v1/namespaces/{namespace}/apps/{name}/rollback",
     params(RollbackQuery),
-    responses((status = 200, body = ReleaseView), Errors<400, 404, 409, 502, 503>),
+    responses((status = 200, body = ReleaseResult), Errors<400, 404, 409, 502, 503>),
 )]
 async fn roll_back_app(
     State(api): State<Arc<Api>>,
     PathParams((namespace, name)): PathParams<(String, String)>,
     QueryParams(query): QueryParams<RollbackQuery>,
-) -> JsonResult<ReleaseView> {
+) -> JsonResult<ReleaseResult> {
     let name = convert::app_name(&namespace, &name)?;
-    let options = ReleaseOptions { user: String::new(), is_dry_run: false, request: RequestId::new() };
-    let released = api.roll_back_app(name, query.release, options, Progress::default()).await?;
-    Ok(Json((&convert::release_done(&released)).into()))
+    let RollbackQuery { release, dry_run, user, request_id } = query;
+    let options = ReleaseOptions { user, is_dry_run: dry_run, request: convert::request_id(&request_id)? };
+    run_release(|progress| api.roll_back_app(name, release, options, progress)).await
 }
 
 /// Removes an application with its releases. Its functions, routes and workflows stay.
 #[utoipa::path(
     delete, path = "/v1/namespaces/{namespace}/apps/{name}",
+    params(ChangeQuery),
     responses((status = 204), Errors<400, 404, 409, 502, 503>),
 )]
 async fn forget_app(
     State(api): State<Arc<Api>>,
     PathParams((namespace, name)): PathParams<(String, String)>,
+    QueryParams(query): QueryParams<ChangeQuery>,
 ) -> Result<StatusCode, ApiError> {
-    api.change(RequestId::new(), Command::ForgetApp { name: convert::app_name(&namespace, &name)? }).await?;
+    let command = Command::ForgetApp { name: convert::app_name(&namespace, &name)? };
+    api.change(convert::request_id(&query.request_id)?, command).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -115,16 +188,24 @@ async fn grant_host(
     PathParams(host): PathParams<String>,
     QueryParams(query): QueryParams<GrantQuery>,
 ) -> Result<StatusCode, ApiError> {
-    api.grant_host(&host, Some(convert::namespace(&query.namespace)?), RequestId::new()).await?;
+    api.grant_host(&host, Some(convert::namespace(&query.namespace)?), convert::request_id(&query.request_id)?).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
 /// Revokes the grant of a host. Its routes stay.
-#[utoipa::path(delete, path = "/v1/hosts/{host}", responses((status = 204), Errors<400, 404, 409, 502, 503>))]
+#[utoipa::path(
+    delete, path = "/v1/hosts/{host}",
+    params(ChangeQuery),
+    responses((status = 204), Errors<400, 404, 409, 502, 503>),
+)]
 async fn revoke_host(
     State(api): State<Arc<Api>>,
     PathParams(host): PathParams<String>,
+    QueryParams(query): QueryParams<ChangeQuery>,
 ) -> Result<StatusCode, ApiError> {
-    api.grant_host(&host, None, RequestId::new()).await?;
+    api.grant_host(&host, None, convert::request_id(&query.request_id)?).await?;
     Ok(StatusCode::NO_CONTENT)
 }
+
+#[cfg(test)]
+mod tests;

@@ -14,8 +14,8 @@ use http::{StatusCode, header};
 use http_body_util::BodyExt as _;
 use onrush_store_api::verify_body;
 use onrush_types::ArtifactRef;
-use serde::Serialize;
-use utoipa::ToSchema;
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
 
 use super::{
     calls::request_body,
@@ -40,6 +40,8 @@ endpoints! {
     read_logs => ReadLogs,
     download_artifact => TransferCode,
     upload_artifact => TransferCode,
+    find_missing_artifacts => TransferCode,
+    describe_platform => TransferCode,
 }
 
 /// A function that was removed.
@@ -49,6 +51,33 @@ struct Removed {
     revision: u64,
     /// The routes that were removed with it.
     routes: Vec<String>,
+}
+
+/// Packages, layers of images and other code.
+#[derive(Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct ArtifactList {
+    /// The digest and the size of each.
+    artifacts: Vec<ArtifactRef>,
+}
+
+#[derive(Debug, Default, Deserialize, IntoParams)]
+#[serde(default, deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+struct PlatformQuery {
+    /// A managed runtime, such as `python3.12`.
+    runtime: String,
+}
+
+/// What code must be built for.
+#[derive(Serialize, ToSchema)]
+struct Platform {
+    /// The node's processor, as images name it: `amd64` or `arm64`.
+    architecture: String,
+    /// The version that serves the requested runtime, such as `python3.11`.
+    runtime: Option<String>,
+    /// Maximum size of a package or a layer.
+    max_artifact_bytes: u64,
 }
 
 /// Lists the functions of all namespaces, by name.
@@ -197,4 +226,33 @@ async fn upload_artifact(
     let bytes = body.into_data_stream().map(|chunk| chunk.map_err(io::Error::other));
     let artifact = api.upload(announced, Box::pin(bytes)).await?;
     Ok((StatusCode::OK, Json(artifact)))
+}
+
+/// Returns which of these artifacts must be uploaded before a deploy.
+#[utoipa::path(
+    post, path = "/v1/missing-artifacts",
+    request_body = ArtifactList,
+    responses((status = 200, body = ArtifactList), Errors<400, 413, 503>),
+)]
+async fn find_missing_artifacts(State(api): State<Arc<Api>>, request: Request) -> JsonResult<ArtifactList> {
+    let ArtifactList { artifacts } = api.read_document(request).await?;
+    Ok(Json(ArtifactList { artifacts: api.find_missing(artifacts).await? }))
+}
+
+/// Returns the processor and the interpreter for which code must be built.
+#[utoipa::path(
+    get, path = "/v1/platform",
+    params(PlatformQuery),
+    responses((status = 200, body = Platform), Errors<400, 503>),
+)]
+async fn describe_platform(
+    State(api): State<Arc<Api>>,
+    QueryParams(query): QueryParams<PlatformQuery>,
+) -> JsonResult<Platform> {
+    let platform = api.describe_platform(&query.runtime).await?;
+    Ok(Json(Platform {
+        architecture: platform.architecture,
+        runtime: Some(platform.runtime).filter(|runtime| !runtime.is_empty()),
+        max_artifact_bytes: platform.max_artifact_bytes,
+    }))
 }

@@ -130,7 +130,7 @@ pub(super) struct StatsQuery {
 }
 
 /// A flag may stand without a value: `?follow`.
-fn parse_flag<'de, D: Deserializer<'de>>(value: D) -> Result<bool, D::Error> {
+pub(super) fn parse_flag<'de, D: Deserializer<'de>>(value: D) -> Result<bool, D::Error> {
     match String::deserialize(value)?.as_str() {
         "" | "true" => Ok(true),
         "false" => Ok(false),
@@ -197,10 +197,10 @@ with_function_settings! {
         dependencies: Option<ArtifactRef>,
         /// Deploys only if this is still the function's `changed_revision`; otherwise 409.
         #[serde(default)]
-        expected_revision: Option<u64>,
+        pub(super) expected_revision: Option<u64>,
         #[serde(default)]
         #[schema(schema_with = request_id)]
-        request_id: String,
+        pub(super) request_id: String,
     }
 }
 
@@ -260,10 +260,10 @@ pub(super) struct RouteDocument {
     filters: Vec<Map<String, Value>>,
     /// Makes the change only if this is still the revision of the object; otherwise 409.
     #[serde(default)]
-    expected_revision: Option<u64>,
+    pub(super) expected_revision: Option<u64>,
     #[serde(default)]
     #[schema(schema_with = request_id)]
-    request_id: String,
+    pub(super) request_id: String,
 }
 
 impl RouteDocument {

@@ -12,12 +12,12 @@ use crate::{
     testing::{Bench, answer, bench, bench_with, commit, private_bench, token},
 };
 
-async fn ask(bench: &Bench, method: &str, path: &str, body: impl Into<Body>) -> Response<Body> {
+pub(super) async fn ask(bench: &Bench, method: &str, path: &str, body: impl Into<Body>) -> Response<Body> {
     let request = Request::builder().method(method).uri(path).body(body.into()).unwrap();
     bench.api.router().unwrap().oneshot(request).await.unwrap()
 }
 
-async fn json_of(response: Response<Body>) -> (u16, Value) {
+pub(super) async fn json_of(response: Response<Body>) -> (u16, Value) {
     let status = response.status().as_u16();
     let bytes = to_bytes(response.into_body(), 1 << 20).await.unwrap();
     (status, serde_json::from_slice(&bytes).unwrap_or_else(|_| panic!("no JSON: {bytes:?}")))

@@ -46,7 +46,7 @@ pub struct AppReleaseView {
 
 /// The result of a release or a rollback.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
-#[schema(as = Released)]
+#[schema(as = ReleaseSummary)]
 pub struct ReleaseView {
     /// The number of the application's newest release; none without an application.
     pub release: Option<u64>,

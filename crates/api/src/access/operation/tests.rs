@@ -113,7 +113,10 @@ fn rest_request(endpoint: Endpoint) -> TestRequest {
         _ => "",
     };
     let document = match id {
+        "create_release" => json!({ "functions": { "hello": { "digest": DIGEST } } }),
+        "create_token" => json!({ "name": "hello", "join": 1 }),
         "deploy_function" => json!({ "digest": DIGEST }),
+        "find_missing_artifacts" => json!({ "artifacts": [] }),
         "set_alias" => json!({ "to": "1" }),
         "set_route" => json!({ "path": "/", "function": "hello" }),
         "set_secret" => json!({ "value": "1" }),
@@ -139,6 +142,13 @@ async fn each_rest_endpoint_needs_the_permission_of_its_operation() {
 #[tokio::test(start_paused = true)]
 async fn each_grpc_method_needs_the_permission_of_its_operation() {
     check_permissions(grpc_requests()).await;
+}
+
+#[test]
+fn each_operation_has_a_rest_endpoint() {
+    for (operation, _) in Operation::ALL {
+        assert!(rest::endpoints().any(|endpoint| endpoint.operation == *operation), "{operation:?}");
+    }
 }
 
 #[test]

@@ -1,0 +1,103 @@
+//! A release as JSON. Its parts are the documents of the requests that set them one by one.
+
+use std::collections::BTreeMap;
+
+use onrush_catalog::{ReleaseContent, ReleaseRoute};
+use onrush_filters::check_route;
+use onrush_types::{Label, TriggerSpec, WorkflowSpec};
+use serde::Deserialize;
+use utoipa::ToSchema;
+
+use crate::{
+    ApiError, convert,
+    openapi::schemas::request_id,
+    operations::{ReleaseOptions, ReleaseRequest},
+    rest::input::{DeployDocument, RouteDocument},
+};
+
+/// The content of a manifest. Functions and routes have no `expected_revision` or `request_id` of their own here.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(as = CreateRelease)]
+pub(super) struct ReleaseDocument {
+    /// The application that owns the content. Without one, nothing else changes, and no release is recorded.
+    #[serde(default)]
+    #[schema(value_type = Option<String>)]
+    app: Option<Label>,
+    /// The functions by name.
+    #[schema(value_type = BTreeMap<String, DeployDocument>)]
+    functions: BTreeMap<Label, DeployDocument>,
+    /// The triggers by function and name. A function of the release without an entry has none.
+    #[serde(default)]
+    #[schema(value_type = BTreeMap<String, BTreeMap<String, onrush_types::TriggerDocument>>)]
+    triggers: BTreeMap<Label, BTreeMap<Label, TriggerSpec>>,
+    /// The routes by name.
+    #[serde(default)]
+    #[schema(value_type = BTreeMap<String, RouteDocument>)]
+    routes: BTreeMap<Label, RouteDocument>,
+    /// The workflows by name.
+    #[serde(default)]
+    #[schema(value_type = BTreeMap<String, WorkflowSpec>)]
+    workflows: BTreeMap<Label, WorkflowSpec>,
+    /// The commit of the source.
+    #[serde(default)]
+    commit: String,
+    /// The author, in a cluster without tokens.
+    #[serde(default)]
+    user: String,
+    /// Removes what the application owns and this release lacks. Otherwise only its triggers are removed.
+    #[serde(default)]
+    prune: bool,
+    /// Checks everything except the code, and reports the changes without making them. Code that is not uploaded yet
+    /// needs its `size`.
+    #[serde(default)]
+    dry_run: bool,
+    #[serde(default)]
+    #[schema(schema_with = request_id)]
+    request_id: String,
+}
+
+impl ReleaseDocument {
+    pub(super) fn into_request(self, namespace: &str) -> Result<ReleaseRequest, ApiError> {
+        let mut content = ReleaseContent::default();
+        for (name, function) in self.functions {
+            let about = |error: ApiError| ApiError::new(error.code, format!("functions.{name}: {}", error.message));
+            refuse_own_options(function.expected_revision, &function.request_id).map_err(about)?;
+            let spec = function.into_request(namespace, name.as_str()).map_err(about)?.spec;
+            content.functions.insert(name, spec);
+        }
+        for (name, route) in self.routes {
+            let about = |error: ApiError| ApiError::new(error.code, format!("routes.{name}: {}", error.message));
+            refuse_own_options(route.expected_revision, &route.request_id).map_err(about)?;
+            let spec = route.into_request(namespace, name.as_str()).map_err(about)?.spec;
+            let needs_idempotence = !check_route(&spec, false).is_empty();
+            content.bindings.routes.insert(name, ReleaseRoute { spec, needs_idempotence });
+        }
+        for (function, triggers) in self.triggers {
+            if !content.functions.contains_key(&function) {
+                return Err(ApiError::bad_request(format!("triggers.{function}: add this function to `functions`")));
+            }
+            if !triggers.is_empty() {
+                content.bindings.triggers.insert(function, triggers);
+            }
+        }
+        content.bindings.workflows = self.workflows;
+
+        let request = convert::request_id(&self.request_id)?;
+        Ok(ReleaseRequest {
+            namespace: convert::namespace(namespace)?,
+            app: self.app,
+            content,
+            commit: self.commit,
+            prune: self.prune,
+            options: ReleaseOptions { user: self.user, is_dry_run: self.dry_run, request },
+        })
+    }
+}
+
+fn refuse_own_options(expected_revision: Option<u64>, request_id: &str) -> Result<(), ApiError> {
+    if expected_revision.is_some() || !request_id.is_empty() {
+        return Err(ApiError::bad_request("remove `expected_revision` and `request_id`: a release is a single change"));
+    }
+    Ok(())
+}
