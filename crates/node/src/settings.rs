@@ -91,7 +91,7 @@ pub struct AccessSettings {
 
 /// The components' own settings, all of which have defaults.
 ///
-/// The first paragraph of each key's doc comment is its text in `docs/reference/settings.md`.
+/// The first paragraph of each key's doc comment is its text in the manual.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct ComponentSettings {
@@ -164,9 +164,9 @@ pub struct NodeConfig {
     pub guest_niceness: u8,
     /// Has no effect. It is accepted, with a warning, so that older settings files stay valid.
     pub large_code_pages: bool,
-    /// Maximum number of [connections](docs/reference/settings.md#connections) to the peer port.
+    /// Maximum number of [connections](docs/internals/tuning.md#connections) to the peer port.
     pub peer_connections: NonZeroUsize,
-    /// Maximum number of [connections](docs/reference/settings.md#connections) to the API port.
+    /// Maximum number of [connections](docs/internals/tuning.md#connections) to the API port.
     pub api_connections: NonZeroUsize,
     /// Functions with their own statistics and [metrics](docs/reference/metrics.md#functions): the most called ones.
     /// The others are counted together.

@@ -7,6 +7,6 @@ mod page; // compares or rewrites a page, or its marked blocks
 mod table; // Markdown tables
 
 pub use self::{
-    page::{assert_blocks, assert_page},
+    page::{assert_blocks, assert_page, block_names},
     table::table,
 };

@@ -42,6 +42,13 @@ pub fn assert_blocks(page: &str, blocks: BTreeMap<String, String>) {
     }
 }
 
+/// The names of the blocks that a page has, for a page that chooses its own content.
+#[track_caller]
+pub fn block_names(page: &str) -> Vec<String> {
+    let written = fs::read_to_string(path(page)).unwrap_or_else(|error| panic!("docs/reference/{page}: {error}"));
+    written.split(BLOCK_START).skip(1).filter_map(|part| Some(part.split_once(" -->")?.0.to_owned())).collect()
+}
+
 fn path(page: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference").join(page)
 }

@@ -3,11 +3,13 @@
 //!
 //! The meaning is the first paragraph of a field's doc comment. For an optional key, or one of [`VARYING_DEFAULTS`],
 //! that paragraph can end with `Default: TEXT.`, which becomes the default in the table.
+//!
+//! Each marker of `settings.md` names a table and the keys that it shows. All other keys go to `tuning.md`.
 
 use std::collections::BTreeMap;
 
 use onrush_node::settings::ComponentSettings;
-use onrush_reference::{assert_blocks, table};
+use onrush_reference::{assert_blocks, block_names, table};
 use syn::{Attribute, Expr, Field, GenericArgument, Item, ItemStruct, PathArguments, Token, Type};
 use toml::{Table, Value};
 
@@ -20,6 +22,14 @@ const VARYING_DEFAULTS: [&str; 4] =
 /// The required keys of optional tables, without which those tables have no defaults.
 const REQUIRED_KEYS: &str = "objects.s3 = { bucket = '', credentials = '' }";
 
+/// The reference stays short enough to read. Above this number, a new key replaces one that operators need less.
+const MAX_LISTED_KEYS: usize = 125;
+
+const HEADER: [&str; 3] = ["key", "default", "meaning"];
+
+/// The rows of each table of the settings file, by its path.
+type TableRows = BTreeMap<String, Vec<[String; 3]>>;
+
 #[test]
 fn the_page_has_every_key_with_its_default() {
     let settings: ComponentSettings = toml::from_str(REQUIRED_KEYS).unwrap();
@@ -30,9 +40,43 @@ fn the_page_has_every_key_with_its_default() {
 
     let sources = parse_sources(&["deny_unknown_fields"]);
     let root = find_struct(&sources, "node", &["ComponentSettings".to_owned()]).unwrap();
+    let mut tables = TableRows::new();
+    add_tables(&sources, &root, "tune", defaults, &mut tables);
+    assert_blocks("settings.md", take_listed_keys(&mut tables));
+    assert_blocks("../internals/tuning.md", BTreeMap::from([("tables".to_owned(), tuning_sections(tables))]));
+}
+
+/// The blocks of `settings.md`. Their rows are removed from `tables`.
+fn take_listed_keys(tables: &mut TableRows) -> BTreeMap<String, String> {
     let mut blocks = BTreeMap::new();
-    add_tables(&sources, &root, "tune", defaults, &mut blocks);
-    assert_blocks("settings.md", blocks);
+    let mut count = 0;
+    for marker in block_names("settings.md") {
+        let mut words = marker.split_whitespace();
+        let path = words.next().unwrap_or_default();
+        let rows = tables.get_mut(path).unwrap_or_else(|| panic!("settings.md: there is no table [{path}]"));
+        let mut listed = Vec::new();
+        for key in words {
+            let Some(index) = rows.iter().position(|[name, ..]| name.trim_matches('`') == key) else {
+                panic!("settings.md: [{path}] has no key {key}, or it is listed twice: remove it from the marker");
+            };
+            listed.push(rows.remove(index).map(|cell| cell.replace("](settings.md#", "](#")));
+        }
+        assert!(!listed.is_empty(), "settings.md: name the keys for operators in the marker, after {path}");
+        count += listed.len();
+        blocks.insert(marker, table(HEADER, listed));
+    }
+    assert!(count <= MAX_LISTED_KEYS, "settings.md lists {count} keys: remove some from its markers");
+    blocks
+}
+
+fn tuning_sections(tables: TableRows) -> String {
+    let mut sections = Vec::new();
+    for (path, rows) in tables.into_iter().filter(|(_, rows)| !rows.is_empty()) {
+        sections.push(format!("## `[{path}]`\n\n{}", table(HEADER, rows)));
+    }
+    // The links are relative to `docs/reference`.
+    let text = sections.join("\n").replace("](", "](../reference/");
+    text.replace("](../reference/../", "](../").replace("](../reference/http", "](http")
 }
 
 /// A struct that is a table of the settings file.
@@ -41,13 +85,13 @@ struct SettingsStruct<'a> {
     definition: &'a ItemStruct,
 }
 
-/// Adds the block of the table `path`, and the blocks of the tables inside it.
+/// Adds the rows of the table `path`, and the rows of the tables inside it.
 fn add_tables(
     sources: &[SourceFile],
     settings: &SettingsStruct<'_>,
     path: &str,
     mut defaults: Table,
-    blocks: &mut BTreeMap<String, String>,
+    tables: &mut TableRows,
 ) {
     let has_defaults = serde_options(&settings.definition.attrs).contains_key("default");
     let mut rows = Vec::new();
@@ -59,7 +103,7 @@ fn add_tables(
 
         let default = defaults.remove(&setting.key);
         match (find_struct(sources, &settings.module[0], &setting.type_path), default) {
-            (Some(inner), Some(Value::Table(defaults))) => add_tables(sources, &inner, &setting.path, defaults, blocks),
+            (Some(inner), Some(Value::Table(defaults))) => add_tables(sources, &inner, &setting.path, defaults, tables),
             (Some(_), _) => panic!("{} is an optional table: add it to REQUIRED_KEYS", setting.path),
             // An empty one is a map.
             (None, Some(Value::Table(keys))) if !keys.is_empty() => {
@@ -70,9 +114,7 @@ fn add_tables(
     }
     assert!(defaults.is_empty(), "[{path}] has keys without a field: {defaults:?}");
 
-    if !rows.is_empty() {
-        blocks.insert(path.to_owned(), table(["key", "default", "meaning"], rows));
-    }
+    tables.insert(path.to_owned(), rows);
 }
 
 /// Resolves a type such as `onrush_wasm::Config`, `confine::Config` or `StorageConfig` to a struct of settings.
@@ -122,7 +164,7 @@ impl Setting {
             _ => Vec::new(),
         };
         let path = format!("{table}.{key}");
-        let text = first_paragraph(&field.attrs).replace("](settings.md#", "](#");
+        let text = first_paragraph(&field.attrs);
         Self { key, path, text, type_path, is_optional: optional.is_some(), options }
     }
 

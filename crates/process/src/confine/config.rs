@@ -18,7 +18,8 @@ pub struct Config {
     /// Files and directories of the host that programs may read; missing ones are skipped, and a name may end with `*`.
     /// Your list replaces the default: the system's programs and libraries, and their files in `/etc`.
     pub readable: Vec<PathBuf>,
-    /// Further such paths, in addition to `readable`.
+    /// Files and directories of the host that programs may read, besides the system's (`readable`). Missing ones are
+    /// skipped, and a name may end with `*`.
     pub also_readable: Vec<PathBuf>,
     /// Maximum size of one file, and of each of `/tmp`, `/dev/shm` and the changes to an image; these are also at most
     /// the function's `memory`.
