@@ -11,6 +11,7 @@ mod functions;
 pub(crate) mod input;
 mod node;
 mod output;
+mod paging;
 mod routes;
 mod secrets;
 mod stats;

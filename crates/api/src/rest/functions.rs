@@ -22,6 +22,7 @@ use super::{
     endpoint::endpoints,
     input::{DeployDocument, LogQuery, PathParams, QueryParams, ReadQuery, RemoveQuery},
     output::JsonResult,
+    paging::PageQuery,
 };
 use crate::{
     Api, ApiError, convert,
@@ -83,33 +84,35 @@ struct Platform {
 /// Lists the functions of all namespaces, by name.
 #[utoipa::path(
     get, path = "/v1/functions",
-    params(ReadQuery),
+    params(PageQuery),
     responses((status = 200, body = Vec<FunctionView>), Errors<400, 503>),
 )]
 async fn list_all_functions(
     State(api): State<Arc<Api>>,
-    QueryParams(query): QueryParams<ReadQuery>,
+    QueryParams(query): QueryParams<PageQuery>,
 ) -> JsonResult<Vec<FunctionView>> {
-    find_functions(&api, None, query.fresh).await
+    find_functions(&api, None, &query).await
 }
 
 /// Lists the functions of a namespace, by name.
 #[utoipa::path(
     get, path = "/v1/namespaces/{namespace}/functions",
-    params(ReadQuery),
+    params(PageQuery),
     responses((status = 200, body = Vec<FunctionView>), Errors<400, 503>),
 )]
 async fn list_functions(
     State(api): State<Arc<Api>>,
     PathParams(namespace): PathParams<String>,
-    QueryParams(query): QueryParams<ReadQuery>,
+    QueryParams(query): QueryParams<PageQuery>,
 ) -> JsonResult<Vec<FunctionView>> {
-    find_functions(&api, Some(&namespace), query.fresh).await
+    find_functions(&api, Some(&namespace), &query).await
 }
 
-async fn find_functions(api: &Api, namespace: Option<&str>, fresh: bool) -> JsonResult<Vec<FunctionView>> {
+async fn find_functions(api: &Api, namespace: Option<&str>, query: &PageQuery) -> JsonResult<Vec<FunctionView>> {
     let namespace = namespace.map(convert::namespace).transpose()?;
-    let functions = api.list(namespace, fresh).await?;
+    let functions = api.list(namespace.clone(), query.fresh).await?;
+    let functions =
+        query.select(namespace.as_ref(), &functions, |function| (&function.name.namespace, &function.name.name))?;
     Ok(Json(functions.iter().map(|function| convert::function_to_wire(function).into()).collect()))
 }
 

@@ -11,6 +11,7 @@ use super::{
     endpoint::endpoints,
     input::{ChangeQuery, PathParams, QueryParams, ReadQuery, RouteDocument},
     output::{Change, JsonResult},
+    paging::PageQuery,
 };
 use crate::{
     Api, convert,
@@ -30,33 +31,34 @@ endpoints! {
 /// Lists the routes of all namespaces, by name.
 #[utoipa::path(
     get, path = "/v1/routes",
-    params(ReadQuery),
+    params(PageQuery),
     responses((status = 200, body = Vec<RouteView>), Errors<400, 503>),
 )]
 async fn list_all_routes(
     State(api): State<Arc<Api>>,
-    QueryParams(query): QueryParams<ReadQuery>,
+    QueryParams(query): QueryParams<PageQuery>,
 ) -> JsonResult<Vec<RouteView>> {
-    find_routes(&api, None, query.fresh).await
+    find_routes(&api, None, &query).await
 }
 
 /// Lists the routes of a namespace, by name.
 #[utoipa::path(
     get, path = "/v1/namespaces/{namespace}/routes",
-    params(ReadQuery),
+    params(PageQuery),
     responses((status = 200, body = Vec<RouteView>), Errors<400, 503>),
 )]
 async fn list_routes(
     State(api): State<Arc<Api>>,
     PathParams(namespace): PathParams<String>,
-    QueryParams(query): QueryParams<ReadQuery>,
+    QueryParams(query): QueryParams<PageQuery>,
 ) -> JsonResult<Vec<RouteView>> {
-    find_routes(&api, Some(&namespace), query.fresh).await
+    find_routes(&api, Some(&namespace), &query).await
 }
 
-async fn find_routes(api: &Api, namespace: Option<&str>, fresh: bool) -> JsonResult<Vec<RouteView>> {
+async fn find_routes(api: &Api, namespace: Option<&str>, query: &PageQuery) -> JsonResult<Vec<RouteView>> {
     let namespace = namespace.map(convert::namespace).transpose()?;
-    let routes = api.routes(namespace, fresh).await?;
+    let routes = api.routes(namespace.clone(), query.fresh).await?;
+    let routes = query.select(namespace.as_ref(), &routes, |route| (&route.name.namespace, &route.name.name))?;
     Ok(Json(routes.iter().map(|route| convert::route_to_wire(route).into()).collect()))
 }
 

@@ -13,8 +13,9 @@ use utoipa::ToSchema;
 
 use super::{
     endpoint::endpoints,
-    input::{ChangeQuery, PathParams, QueryParams, ReadQuery},
+    input::{ChangeQuery, PathParams, QueryParams},
     output::{Change, JsonResult},
+    paging::PageQuery,
 };
 use crate::{
     Api, Operation, convert,
@@ -45,23 +46,23 @@ struct SecretDocument {
 /// Lists the secrets of all namespaces by name, without their values.
 #[utoipa::path(
     get, path = "/v1/secrets",
-    params(ReadQuery),
+    params(PageQuery),
     responses((status = 200, body = Vec<SecretView>), Errors<400, 503>),
 )]
-async fn list_all_secrets(State(api): State<Arc<Api>>, query: QueryParams<ReadQuery>) -> JsonResult<Vec<SecretView>> {
+async fn list_all_secrets(State(api): State<Arc<Api>>, query: QueryParams<PageQuery>) -> JsonResult<Vec<SecretView>> {
     find_secrets(&api, None, query).await
 }
 
 /// Lists the secrets of a namespace by name, without their values.
 #[utoipa::path(
     get, path = "/v1/namespaces/{namespace}/secrets",
-    params(ReadQuery),
+    params(PageQuery),
     responses((status = 200, body = Vec<SecretView>), Errors<400, 503>),
 )]
 async fn list_secrets(
     State(api): State<Arc<Api>>,
     PathParams(namespace): PathParams<String>,
-    query: QueryParams<ReadQuery>,
+    query: QueryParams<PageQuery>,
 ) -> JsonResult<Vec<SecretView>> {
     find_secrets(&api, Some(convert::namespace(&namespace)?), query).await
 }
@@ -69,9 +70,11 @@ async fn list_secrets(
 async fn find_secrets(
     api: &Api,
     namespace: Option<Label>,
-    QueryParams(query): QueryParams<ReadQuery>,
+    QueryParams(query): QueryParams<PageQuery>,
 ) -> JsonResult<Vec<SecretView>> {
-    let secrets = api.secrets(namespace, query.fresh).await?;
+    let secrets = api.secrets(namespace.clone(), query.fresh).await?;
+    let secrets =
+        query.select(namespace.as_ref(), &secrets, |entry| (&entry.record.name.namespace, &entry.record.name.name))?;
     Ok(Json(secrets.iter().map(|secret| convert::secret_to_wire(secret).into()).collect()))
 }
 
