@@ -117,7 +117,7 @@ impl Api {
         };
 
         progress.report("fetching", format!("the base image {name}"));
-        let error = match self.fetch_base_image(name).await {
+        let error = match Box::pin(self.fetch_base_image(name)).await {
             Ok(image) => {
                 process.image = Some(Box::new(image));
                 return Ok(());
