@@ -43,7 +43,8 @@ impl SourceImage {
             let (config, layers) = repository.resolve(architecture).await?;
             Self::new(&name, config, layers, LayerSource::Registry(Arc::new(repository)), architecture)
         };
-        pulled.await.map_err(|error| error.about(&name))
+        // Boxed, because the retries would enlarge the future of every deploy.
+        Box::pin(pulled).await.map_err(|error| error.about(&name))
     }
 
     /// Opens the output of `docker save`, or an OCI layout as a directory or a tar. A tar may be compressed.
@@ -88,7 +89,7 @@ impl SourceImage {
         }
         let bytes = match &self.layers {
             LayerSource::Archive(archive) => archive.stream_layer(artifact.digest),
-            LayerSource::Registry(repository) => download_layer(Arc::clone(repository), artifact).await,
+            LayerSource::Registry(repository) => Box::pin(download_layer(Arc::clone(repository), artifact)).await,
         };
         bytes.map_err(|error| error.about(&self.image.reference))
     }
