@@ -72,7 +72,7 @@ impl LoadMeter {
         let nanos: u64 = function.kinds().map(|kind| kind.unsampled_compute.swap(0, Ordering::Relaxed)).sum();
         let refused_kinds = function.kinds().filter(|kind| kind.was_refused.swap(false, Ordering::Relaxed)).count();
         let running = function.running.get();
-        if nanos == 0 && running == 0 {
+        if nanos == 0 && running == 0 && refused_kinds == 0 {
             return None;
         }
 
