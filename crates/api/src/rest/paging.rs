@@ -1,6 +1,6 @@
 //! Pages of the catalog's lists, which are ordered by namespace and name.
 
-use std::num::NonZeroUsize;
+use std::num::NonZeroU16;
 
 use onrush_types::Label;
 use serde::Deserialize;
@@ -17,8 +17,8 @@ pub(super) struct PageQuery {
     /// The last entry of the previous page, as `NAME.NAMESPACE`. In the list of one namespace, `NAME` is enough.
     after: String,
     /// The maximum number of entries; all without it. A shorter page is the last one.
-    #[param(value_type = Option<u64>, minimum = 1)]
-    limit: Option<NonZeroUsize>,
+    #[param(value_type = Option<u16>, minimum = 1, maximum = 65535)]
+    limit: Option<NonZeroU16>,
 }
 
 impl PageQuery {
@@ -40,7 +40,7 @@ impl PageQuery {
             start = entries.partition_point(|entry| key(entry) <= (&after.namespace, &after.name));
         }
         let rest = &entries[start..];
-        Ok(&rest[..self.limit.map_or(rest.len(), |limit| limit.get().min(rest.len()))])
+        Ok(&rest[..self.limit.map_or(rest.len(), |limit| usize::from(limit.get()).min(rest.len()))])
     }
 }
 
