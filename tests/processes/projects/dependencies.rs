@@ -268,7 +268,7 @@ async fn a_project_of_pipenv_gets_what_pipenv_installs() {
     let library = shop.project.with_file_name("library");
     let pipfile = format!(
         "[[source]]\nname = 'private'\nurl = 'SERVER/private'\nverify_ssl = false\n\
-         [packages]\ngreeter = '*'\nshared = {{ git = 'file://{}' }}\n[dev-packages]\nlinter = '*'\n",
+         [packages]\ngreeter = '*'\nshared = {{ git = 'file://localhost{}' }}\n[dev-packages]\nlinter = '*'\n",
         library.display()
     );
     shop.write("Pipfile", &pipfile);
@@ -313,7 +313,7 @@ async fn the_cache_follows_included_files_local_sources_and_branches() {
         assert_eq!(shop.deploy(tools).await, "helper=2 shared=other");
 
         let library = shop.project.with_file_name("library");
-        shop.write("requirements.txt", &format!("shared @ git+file://{}", library.display()));
+        shop.write("requirements.txt", &format!("shared @ git+file://localhost{}", library.display()));
         for version in ["first", "second"] {
             shop.write("../library/shared.py", &format!("VERSION = '{version}'"));
             shop.commit_library().await;
