@@ -7,7 +7,6 @@ use onrush_catalog_raft::{
     BootstrapOptions, DataDir, JoinContext, NodeIdentity, NodeRegistration, RunError, find_identity, join_service,
     member_service,
 };
-use onrush_gossip::GossipSocket;
 use onrush_seams::{Network, OsEntropy, TokioNetwork};
 use onrush_stats::CallStats;
 use onrush_types::{Feature, Label};
@@ -69,9 +68,8 @@ impl Node {
             Some(trust) => Arc::clone(trust) as Arc<dyn Network>,
             None => Arc::new(TokioNetwork),
         });
-        let listeners = Listeners::bind(&settings)?;
+        let (listeners, gossip_socket) = Listeners::bind_with_gossip(&settings, &network).await?;
         let addresses = listeners.addresses();
-        let gossip_socket = GossipSocket::bind(Arc::clone(&network), addresses.peer).await?;
         let finder = AddressFinder {
             bound: addresses,
             advertise: settings.advertise.clone(),

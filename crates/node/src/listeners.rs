@@ -1,7 +1,11 @@
 //! The node's listeners. The one for peers is served from the start; those for clients only report that the node is
 //! not ready until it is.
 
+use std::sync::Arc;
+
 use anyhow::Context as _;
+use onrush_gossip::{GossipError, GossipSocket};
+use onrush_seams::Network;
 use onrush_server::{BoundServer, Server};
 use onrush_trust::{GatewayCertificate, OptionalTlsListener, TlsListener};
 use tokio::net::TcpListener;
@@ -15,6 +19,8 @@ use crate::{
     not_ready, peer_server,
     supervisor::{Stage, Supervisor},
 };
+
+const PORT_RETRIES: u32 = 8;
 
 pub(crate) struct Listeners {
     gateway: BoundServer,
@@ -73,7 +79,23 @@ impl ClientListener {
 }
 
 impl Listeners {
-    pub(crate) fn bind(settings: &Settings) -> anyhow::Result<Self> {
+    /// Also binds gossip's UDP port, which has the number of the peer listener's TCP port. If the system has chosen
+    /// that, it may be taken for UDP.
+    pub(crate) async fn bind_with_gossip(
+        settings: &Settings,
+        network: &Arc<dyn Network>,
+    ) -> anyhow::Result<(Self, GossipSocket)> {
+        let mut retries = if settings.peer.port() == 0 { PORT_RETRIES } else { 0 };
+        loop {
+            let listeners = Self::bind(settings)?;
+            match GossipSocket::bind(Arc::clone(network), listeners.peer.local_addr()).await {
+                Err(GossipError::PortInUse(_)) if retries > 0 => retries -= 1,
+                socket => return Ok((listeners, socket?)),
+            }
+        }
+    }
+
+    fn bind(settings: &Settings) -> anyhow::Result<Self> {
         // Every connection is an open file. With many connections, opening other files must not fail.
         let open_files = onrush_server::raise_open_file_limit();
         let acme = &settings.tune.acme;
