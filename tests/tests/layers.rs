@@ -289,7 +289,7 @@ fn a_second_or_missing_owner_of_a_dependency_is_found() {
         package("onrush-wasm", &["wasmtime", "wasmtime-wasi"]),
         package("onrush-objects", &["object_store"]),
         package("onrush-nats", &["async-nats"]),
-        package("onrush-egress", &["webpki-roots"]),
+        package("onrush-egress", &["webpki-roots", "hyper-rustls"]),
         package("onrush-acme", &["instant-acme"]),
         package("onrush-js-bundle", &["oxc_parser"]),
     ];

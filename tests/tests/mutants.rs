@@ -52,7 +52,9 @@ fn each_mutant_applies_and_names_an_existing_test() {
         let package = arguments.iter().skip_while(|argument| **argument != "-p").nth(1).expect("-p PACKAGE");
         let folder = folders.get(*package).unwrap_or_else(|| panic!("{name}: unknown package {package}"));
         let test = arguments.last().and_then(|path| path.rsplit("::").next()).expect("a test");
-        assert!(has_test(folder, test), "{name}: {package} has no test {test}");
+        // The tests of the binary with real processes are outside its folder.
+        let is_process_test = *package == "onrush" && has_test(&root.join("tests/processes"), test);
+        assert!(is_process_test || has_test(folder, test), "{name}: {package} has no test {test}");
         let check = Command::new("git").args(["apply", "--check"]).arg(&path).current_dir(&root).output().expect("git");
         let error = String::from_utf8_lossy(&check.stderr);
         assert!(check.status.success(), "{name}: the patch does not apply, update it: {error}");

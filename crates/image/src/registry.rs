@@ -2,9 +2,9 @@
 //!
 //! The reasons against a library are in `docs/internals/adr/0041-images.md`.
 
+mod credential_program; // runs a credential helper
 mod credentials; // challenges, and requests for tokens
 mod download; // layers, resumed after a broken connection
-mod helper; // runs a credential helper
 mod logins; // where Docker and Podman keep credentials
 mod retry; // when a request is repeated
 #[cfg(test)]

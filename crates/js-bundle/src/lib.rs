@@ -16,6 +16,7 @@ mod problems; // errors and warnings with file and line
 mod resolve; // a specifier to a file
 mod scan; // what a module imports and exports
 mod source_map; // the maps of finished bundles
+mod steps; // from the entry to the artifact
 #[cfg(test)]
 mod tests;
 mod text; // reads and decodes files
@@ -57,25 +58,8 @@ pub fn bundle(source: &Path) -> Result<Bundle, BundleError> {
 fn bundle_with_node_path(source: &Path, node_path: Vec<PathBuf>) -> Result<Bundle, BundleError> {
     std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().name("js-bundle".into()).stack_size(STACK_BYTES);
-        let running = thread.spawn_scoped(scope, || build(source, node_path));
+        let running = thread.spawn_scoped(scope, || steps::build(source, node_path));
         let running = running.map_err(|error| BundleError(format!("cannot start the bundler's thread: {error}")))?;
         running.join().map_err(|_| BundleError(format!("{}: internal error in the bundler", source.display())))?
     })
-}
-
-fn build(source: &Path, node_path: Vec<PathBuf>) -> Result<Bundle, BundleError> {
-    let resolver = resolve::Resolver::new(node_path);
-    let entry = entry::find_entry(source, &resolver).map_err(BundleError)?;
-    let mut problems = problems::Problems::default();
-    let mut graph = graph::follow_imports(entry, &resolver, &mut problems)?;
-    link::link(&mut graph.modules, &mut problems);
-    for base in resolver.missing_tsconfigs() {
-        problems.add_warning(|| {
-            format!("tsconfig.json extends {base:?}, which is not installed, so its options do not apply; install it")
-        });
-    }
-
-    let warnings = problems.into_warnings()?;
-    graph.files.extend(resolver.config_files());
-    Ok(Bundle { bytes: artifact::write(&graph.modules)?, files: graph.files.into_iter().collect(), warnings })
 }

@@ -53,7 +53,7 @@ pub use self::{
     label::{Label, LabelError},
     log::{LogLine, LogStream},
     member_report::{MemberReport, ReplicaReport},
-    name::{FunctionName, FunctionRef, Qualifier, RefError},
+    name::{ACME_NAMESPACE, DEFAULT_NAMESPACE, FunctionName, FunctionRef, Qualifier, RefError},
     node::{ClusterView, NodeAddresses, NodeInfo},
     rate::{Rate, RateError},
     roles::{Roles, StorageRole},
@@ -74,9 +74,3 @@ pub use self::{
     },
     workflow::{ITEMS_PER_STEP, STEPS_PER_WORKFLOW, StepFunction, WorkflowName, WorkflowSpec, WorkflowStep},
 };
-
-/// The namespace of names that do not contain one.
-pub const DEFAULT_NAMESPACE: &str = "default";
-
-/// The namespace whose secrets are the cluster's ACME account and certificates. No client may use it.
-pub const ACME_NAMESPACE: &str = "onrush-acme";

@@ -4,7 +4,13 @@ use std::{fmt, str::FromStr};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{DEFAULT_NAMESPACE, Label, LabelError, VersionNumber};
+use crate::{Label, LabelError, VersionNumber};
+
+/// The namespace of names that do not contain one.
+pub const DEFAULT_NAMESPACE: &str = "default";
+
+/// The namespace whose secrets are the cluster's ACME account and certificates. No client may use it.
+pub const ACME_NAMESPACE: &str = "onrush-acme";
 
 /// A function's full name; written `name.namespace`.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]

@@ -12,8 +12,8 @@ use base64::{Engine as _, engine::general_purpose::STANDARD_NO_PAD};
 use serde::Deserialize;
 
 use super::{
+    credential_program::ask_helper,
     credentials::{Credentials, Login},
-    helper::ask_helper,
 };
 use crate::{ImageReference, config::or_default};
 
