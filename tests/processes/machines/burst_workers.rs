@@ -45,7 +45,10 @@ async fn delete_machine(number: usize, worker: &mut Member) {
 
 /// Workers with these flags join three voters, take writes, and are deleted while the voters take further writes.
 async fn run_bursts(flags: &[&str], workers: usize, rounds: usize) -> Cluster {
-    let mut cluster = Cluster::start_with(EXE, 3, &settings()).await;
+    // Dozens of unoptimised nodes on few cores miss the usual heartbeats.
+    let elections = "heartbeat = '1s'\nelection-min = '4s'\nelection-max = '8s'\n";
+    let patience = if workers > 10 { format!("{elections}[tune.stores]\n{elections}") } else { String::new() };
+    let mut cluster = Cluster::start_with(EXE, 3, &format!("{}{patience}", settings())).await;
     cluster.deploy(0, "job", "hello-lean", &[]).await;
     cluster.onrush(0, &["queue", "pause", "job"]).await.success();
     let mut written = vec!["before".to_owned()];
