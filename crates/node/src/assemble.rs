@@ -149,9 +149,12 @@ impl Node {
         };
         let mut node = Box::pin(build_components(base, identity, &mut supervisor)).await?;
         let outcome = serve(&mut node, listeners, &mut supervisor, &stop).await;
-        // Below that version, the cluster cannot tell whether an operator has removed the node.
-        let may_return = node.base.settings.roles.ephemeral
-            && node.control.local.catalog.borrow().level().supports(Feature::StorageRoles);
+        // Below that version, the cluster cannot tell whether an operator has removed the node. A node that has expired
+        // before its catalog arrived does not know the version.
+        let catalog = node.control.local.catalog.borrow().clone();
+        let is_outdated = catalog.last_node < node.control.me;
+        let may_return =
+            node.base.settings.roles.ephemeral && (is_outdated || catalog.level().supports(Feature::StorageRoles));
         let stopped = node.shut_down(&mut supervisor, outcome.is_ok()).await;
         match outcome {
             Err(error) if may_return && matches!(error.downcast_ref(), Some(RunError::Removed(_))) => {
