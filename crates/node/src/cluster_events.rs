@@ -58,7 +58,7 @@ pub(crate) fn observe_members(
         None if !is_settled => MemberState::Unknown,
         Some(_) | None => MemberState::Dead,
     };
-    // An ephemeral node may vanish at any time, which is no event.
+    // Ephemeral nodes are expected to vanish, so they are not reported as dead.
     let members = catalog.nodes.values().filter(|node| view.is_alive(node.id) || !node.is_ephemeral(view));
     members.map(|node| (node.id, state(node.id))).collect()
 }

@@ -142,7 +142,7 @@ impl FunctionDemand<'_> {
             wanted += self.unserved_per_s * cost.run_seconds;
         }
         if let Some(backlog) = self.backlog {
-            // A backlog fills any number of workers, so what it runs now is no measure of what it needs.
+            // A backlog keeps any number of workers busy, so its running calls do not show its demand.
             let draining = running.min(backlog.running as f64);
             wanted += running_to_drain(backlog, cost).max(draining * TARGET_UTILIZATION) - draining;
         }
