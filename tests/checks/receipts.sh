@@ -68,12 +68,9 @@ run_unit_tests() {
 
 # start_member NUMBER [FLAG...]: a node of the private cluster. Its output is in $work/nNUMBER/out.
 start_member() {
-  local folder=$work/n$1
-  mkdir "$folder"
-  "$binary" start --name "n$1" --data-dir "$folder/data" --process-isolation available \
-    --gateway 127.0.0.1:0 --api 127.0.0.1:0 --peer 127.0.0.1:0 "${@:2}" >"$folder/out" 2>"$folder/log" &
-  nodes+=($!)
-  wait_until "node n$1" grep -qx ready "$folder/out"
+  launch_node "$work/n$1" "$binary" --name "n$1" --process-isolation available "${@:2}"
+  nodes+=("$node")
+  node=
 }
 
 address() { sed -n "s/^$2 //p" "$work/n$1/out"; }

@@ -20,7 +20,6 @@ import dataclasses
 import hashlib
 import http.client
 import json
-import os
 import pathlib
 import shlex
 import signal
@@ -30,6 +29,9 @@ import tempfile
 import urllib.parse
 
 import released_steps as steps
+
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
+from node_process import NodeProcess, environment
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 RECORDED = pathlib.Path(__file__).with_name("released_results.jsonl")
@@ -48,46 +50,8 @@ class Result:
     output: str
 
 
-class Node:
-    """A node on free ports of loopback."""
-
-    def __init__(self, binary, directory, options):
-        ports = "--gateway 127.0.0.1:0 --api 127.0.0.1:0 --peer 127.0.0.1:0"
-        line = f"start --name released --data-dir {directory} {ports} --process-isolation none {options}"
-        with open(f"{directory}.log", "wb") as log:
-            self.process = subprocess.Popen(
-                [binary, *line.split()], stdout=subprocess.PIPE, stderr=log, text=True, env=environment()
-            )
-        self.output = ""
-        for line in self.process.stdout:
-            self.output += line
-            if line == "ready\n":
-                break
-        else:
-            sys.exit(f"{binary} did not start: {pathlib.Path(f'{directory}.log').read_text()}")
-        addresses = dict(line.split() for line in self.output.splitlines() if " " in line)
-        self.gateway, self.api = addresses["gateway"], addresses["api"]
-
-    def __enter__(self):
-        return self
-
-    def __exit__(self, *_):
-        """Leaves no process behind after an error."""
-        if self.process.poll() is None:
-            self.process.kill()
-            self.process.wait()
-
-    def stop(self):
-        """Stops the node as systemd does."""
-        self.process.send_signal(signal.SIGTERM)
-        code = self.process.wait(TIMEOUT)
-        return Result(code, shape_of_output(self.output), self.output)
-
-
-def environment(**variables):
-    """The environment without the user's own settings."""
-    kept = {name: value for name, value in os.environ.items() if not name.startswith("ONRUSH_")}
-    return kept | variables
+def stop_node(node):
+    return Result(node.stop(), shape_of_output(node.output()), node.output())
 
 
 def shape_of(value):
@@ -190,19 +154,21 @@ def run_steps(client, server, directory):
         for command in commands:
             results.append((f"onrush {command.line}", run_command(binary, command, directory, **variables)))
 
-    with Node(server, directory / "node", "--insecure") as node:
-        run(steps.commands(), ONRUSH_API=node.api)
+    with NodeProcess(server, directory / "node", "--insecure", name="released") as node:
+        node.start()
+        run(steps.commands(), ONRUSH_API=node.addresses["api"])
         digest = hashlib.sha256(component).hexdigest()
         for request in steps.requests(digest, component):
-            result = send_request(request, node.gateway if request.to_gateway else node.api)
+            result = send_request(request, node.addresses["gateway" if request.to_gateway else "api"])
             results.append((request.line.replace(digest, "DIGEST"), result))
-        results.append(("onrush start", node.stop()))
-    run(steps.commands_without_a_node(), ONRUSH_API=node.api)
+        results.append(("onrush start", stop_node(node)))
+    run(steps.commands_without_a_node(), ONRUSH_API=node.addresses["api"])
     # These read and write the data directory of the node's build.
     run(steps.recovery_commands(), binary=server)
-    with Node(server, directory / "private", "") as node:
-        run(steps.private_commands(), ONRUSH_API=node.api, ONRUSH_TOKEN="@private/admin-token")
-        results.append(("onrush start, private", node.stop()))
+    with NodeProcess(server, directory / "private", name="released") as node:
+        node.start()
+        run(steps.private_commands(), ONRUSH_API=node.addresses["api"], ONRUSH_TOKEN="@private/admin-token")
+        results.append(("onrush start, private", stop_node(node)))
     return results
 
 

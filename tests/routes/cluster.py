@@ -2,11 +2,13 @@
 
 import hashlib
 import socket
-import subprocess
-import time
-from collections.abc import Callable
+import sys
 from dataclasses import dataclass
 from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+from node_process import NodeProcess
+from node_process import wait_until as wait_until
 
 KEY = "key for tests"
 AUTH = f'{{ use = "auth", keys = ["sha256:{hashlib.sha256(KEY.encode()).hexdigest()}"] }}'
@@ -33,51 +35,9 @@ class Response:
     is_protected: bool
 
 
-def wait_until(condition: Callable[[], bool], what: str) -> None:
-    deadline = time.monotonic() + 120
-    while not condition():
-        if time.monotonic() > deadline:
-            raise TimeoutError(f"timed out waiting for {what}")
-        time.sleep(0.1)
-
-
-class Node:
-    """A node that runs until `stop`. It keeps its data and its peer address when it is started again."""
-
-    def __init__(self, directory: Path) -> None:
-        self.directory = directory
-        self.addresses = {"peer": "127.0.0.1:0"}
-        self.binary = Path()
-        self.process: subprocess.Popen[bytes] | None = None
-
-    def start(self, binary: Path, *flags: str) -> None:
-        self.binary = binary
-        output = self.directory.with_suffix(".out")
-        log = self.directory.with_suffix(".log")
-        command = [str(binary), "start", "--insecure", "--process-isolation", "none", "--name", self.directory.name]
-        command += ["--data-dir", str(self.directory), "--gateway", "127.0.0.1:0", "--api", "127.0.0.1:0"]
-        with output.open("wb") as stdout, log.open("ab") as stderr:
-            process = subprocess.Popen(
-                [*command, "--peer", self.addresses["peer"], *flags], stdout=stdout, stderr=stderr
-            )
-        self.process = process
-
-        wait_until(lambda: "ready" in output.read_text().split("\n") or process.poll() is not None, "a node")
-        if process.poll() is not None:
-            raise RuntimeError(f"the node did not start:\n{log.read_text()}")
-        self.addresses = dict(line.split(" ", 1) for line in output.read_text().splitlines() if " " in line)
-
-    def stop(self) -> None:
-        if self.process:
-            self.process.terminate()
-            self.process.wait()
-            self.process = None
-
-    def run(self, *arguments: str) -> None:
-        command = [str(self.binary), *arguments, "--api", self.addresses["api"]]
-        result = subprocess.run(command, capture_output=True, text=True, check=False)
-        if result.returncode != 0:
-            raise RuntimeError(f"onrush {' '.join(arguments)} failed:\n{result.stderr}")
+class Node(NodeProcess):
+    def __init__(self, binary: Path, directory: Path) -> None:
+        super().__init__(binary, directory, "--insecure")
 
     def set_route(self, name: str, function: str, host: str, path: str, methods: str, *filters: str) -> None:
         """Empty texts stand for all hosts, for the whole site and for all methods."""

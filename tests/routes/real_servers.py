@@ -104,9 +104,9 @@ def check_server(node: Node, name: str, requests: list[Request], work: Path) -> 
 
 def check_servers(binary: Path, names: list[str], requests: list[Request], work: Path) -> int:
     """Returns the number of faults."""
-    node = Node(work / "gateway")
+    node = Node(binary, work / "gateway")
     try:
-        node.start(binary)
+        node.start()
         print("server     requests  refused    leaks unanswered ordinary refused")
         return sum(check_server(node, name, requests, work) for name in names)
     finally:

@@ -53,10 +53,10 @@ def compare(label: str, before: dict[Case, int], node: Node) -> int:
 
 def check_upgrade(binary: Path, old_binary: Path, work: Path) -> int:
     """Returns the number of faults."""
-    first = Node(work / "first")
-    second = Node(work / "second")
+    first = Node(old_binary, work / "first")
+    second = Node(binary, work / "second")
     try:
-        first.start(old_binary)
+        first.start()
         for function in ["one", "two"]:
             first.run("deploy", function, "--wasm", str(HELLO))
         for number, route in enumerate(ROUTES):
@@ -64,7 +64,7 @@ def check_upgrade(binary: Path, old_binary: Path, work: Path) -> int:
         first.set_route("last", "one", "last.test", "/x", "")
         before = collect_statuses(first)
 
-        second.start(binary, "--seed", first.addresses["peer"])
+        second.start("--seed", first.addresses["peer"])
         faults = compare("new build beside the old one", before, second)
         second.set_route("site", "one", "site.test", "", "", AUTH)
         for node in [second, first]:
@@ -72,7 +72,8 @@ def check_upgrade(binary: Path, old_binary: Path, work: Path) -> int:
         faults += compare("old build beside the new one", before, first)
 
         first.stop()
-        first.start(binary)
+        first.binary = binary
+        first.start()
         return faults + compare("new build on the old data", before, first)
     finally:
         second.stop()

@@ -2,70 +2,27 @@
 
 import json
 import os
-import subprocess
+import sys
 import tempfile
-import time
 import urllib.request
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
+
+sys.path.append(str(Path(__file__).resolve().parents[2]))
+from node_process import NodeProcess, wait_until
 
 ROOT = Path(__file__).resolve().parents[3]
 SERVER_CORE = max(os.sched_getaffinity(0))
 LOAD_CORE = min(os.sched_getaffinity(0))
 
 
-def wait_until(condition: Callable[[], object], what: str) -> None:
-    deadline = time.monotonic() + 120
-    while not condition():
-        if time.monotonic() > deadline:
-            raise TimeoutError(f"timed out waiting for {what}")
-        time.sleep(0.05)
-
-
-class Node:
+class Node(NodeProcess):
     def __init__(self, binary: Path, directory: Path, settings: str, core: int) -> None:
-        self.binary = binary
-        self.directory = directory
-        self.core = core
-        self.addresses = {"peer": "127.0.0.1:0"}
-        self.process: subprocess.Popen[bytes] | None = None
-        directory.with_suffix(".toml").write_text(settings)
-
-    def start(self, *flags: str) -> None:
-        output = self.directory.with_suffix(".out")
-        log = self.directory.with_suffix(".log")
-        command = ["taskset", "-c", str(self.core), str(self.binary), "start", "--insecure"]
-        command += ["--process-isolation", "none", "--config", str(self.directory.with_suffix(".toml"))]
-        command += ["--name", self.directory.name, "--data-dir", str(self.directory)]
-        command += ["--gateway", "127.0.0.1:0", "--api", "127.0.0.1:0", "--peer", self.addresses["peer"], *flags]
-        with output.open("wb") as stdout, log.open("ab") as stderr:
-            process = subprocess.Popen(command, stdout=stdout, stderr=stderr)
-        self.process = process
-
-        wait_until(lambda: "ready" in output.read_text().split("\n") or process.poll() is not None, "a node")
-        if process.poll() is not None:
-            raise RuntimeError(f"the node did not start:\n{log.read_text()}")
-        self.addresses = dict(line.split(" ", 1) for line in output.read_text().splitlines() if " " in line)
-
-    def pid(self) -> int:
-        if not self.process:
-            raise RuntimeError("the node is not running")
-        return self.process.pid
-
-    def kill(self) -> None:
-        if self.process:
-            self.process.kill()
-            self.process.wait()
-            self.process = None
-
-    def run(self, *arguments: str) -> str:
-        command = [str(self.binary), *arguments, "--api", self.addresses["api"]]
-        result = subprocess.run(command, capture_output=True, text=True, check=False)
-        if result.returncode != 0:
-            raise RuntimeError(f"onrush {' '.join(arguments)} failed: {result.stderr.strip()}")
-        return result.stdout
+        file = directory.with_suffix(".toml")
+        file.write_text(settings)
+        super().__init__(binary, directory, "--insecure", "--config", str(file), wrapper=["taskset", "-c", str(core)])
 
     def status(self) -> Any:
         return json.loads(self.run("cluster", "status", "-o", "json"))
