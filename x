@@ -24,9 +24,9 @@ help() {
   demo [--once]     start a cluster of three nodes on loopback, call a function, run until Ctrl-C
                     (--once: stop by itself; the exit code is 0 if all checks passed)
   test              all checks of CI: format, lints, tests, documentation, Docker Compose
-  bench [list | run ROW... | all | report] [--quick] [--beside FILE]
+  bench [list | run ROW... | all | report] [--quick] [--binary FILE] [--beside FILE]
                     benchmarks against comparable systems; report writes docs/internals/benchmarks.md
-                    (--beside: against another build of onrush, in turns)
+                    (measures the build of `cargo install`, or --binary FILE; --beside: against another build, in turns)
   bench save-to-served ONRUSH [TEMPLATE...]
                     the time from saving a file to the new reply under `onrush up --watch`, for each template
   bench bursts ONRUSH [CASE...] [--beside FILE]
@@ -38,7 +38,8 @@ help() {
   guests [NAME...]  build the example functions and the guests of tests into their folders "prebuilt"
   release [--binary FILE] [--out DIR] [--fast]
                     build a static binary, and make a tarball, a .deb and a wheel in target/dist
-                    (--fast: without profile-guided optimisation, and less compressed)
+                    (--fast: without profile-guided optimisation and the rebuild of the JavaScript engine, and less
+                    compressed)
   release --check   install and run each of them on a clean Debian, in containers
   setup             install the packages that a build needs; the other verbs install their own
   chaos [seeds | nodes | workers | routes | compose | kubernetes | service | certificates | upgrade]

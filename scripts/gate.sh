@@ -132,6 +132,7 @@ wait
 step "lints of shell scripts" scripts/lint.sh shell
 step "lints of Python" scripts/lint.sh python
 step "lints of JavaScript and TypeScript" scripts/lint.sh javascript
+step "licenses" tests/checks/licenses.sh
 step "guests match their sources" examples/build.sh --check
 step "programs on lambda_runtime and aws-sdk-lambda" build_programs
 step "Debian packages" install_test_tools

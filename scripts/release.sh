@@ -4,8 +4,8 @@
 #   scripts/release.sh [--binary FILE] [--out DIR] [--fast]     default: builds a static binary; into target/dist
 #   scripts/release.sh --check [--out DIR]                      installs and runs what is in DIR (tests/checks)
 #
-# --fast builds without a profile and compresses less. With both --binary and --check, the packages are made and then
-# checked.
+# --fast builds without a profile, trusts the committed JavaScript engine, and compresses less. With both --binary and
+# --check, the packages are made and then checked. The notices describe this checkout, so FILE must be a build of it.
 set -euo pipefail
 umask 022
 
@@ -59,7 +59,8 @@ make_tarball() {
   name=onrush-$version-$(uname -m)-linux
   local tree=$work/$name
   install -D "$work/onrush" "$tree/bin/onrush"
-  install -D -m 0644 -t "$tree/share/doc/onrush" "$root/LICENSE" "$root/deploy/onrush.service" "$root/deploy/onrush.toml"
+  install -D -m 0644 -t "$tree/share/doc/onrush" "$root/LICENSE" "$notices" "$root/deploy/onrush.service" \
+    "$root/deploy/onrush.toml"
   install_completions "$tree" site-functions
   tar -C "$work" --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" -c "$name" |
     gzip -n "-$level" >"$work/dist/$name.tar.gz"
@@ -84,6 +85,7 @@ make_deb() {
   install -D "$work/onrush" "$tree/usr/bin/onrush"
   install -D -m 0640 "$root/deploy/onrush.toml" "$tree/etc/onrush.toml"
   install -D -m 0644 "$root/LICENSE" "$tree/usr/share/doc/onrush/copyright"
+  install -m 0644 -t "$tree/usr/share/doc/onrush" "$notices"
   install_completions "$tree/usr" vendor-completions
   # The unit's first paragraph describes an installation by hand.
   mkdir -p "$tree/lib/systemd/system"
@@ -113,7 +115,18 @@ TEXT
     "$work/dist/onrush_${deb_version}_$architecture.deb" >/dev/null
 }
 
+# The gate compares only a digest that the committer has written. This shows that the engine came from its source.
+compare_engine() {
+  local rebuilt=$target/rebuilt-engine
+  say "rebuilding the JavaScript engine"
+  "$root/x" guests --out "$rebuilt" engine
+  cmp -s "$rebuilt/engine.wasm" "$root/crates/js/prebuilt/engine.wasm" ||
+    die "crates/js/prebuilt/engine.wasm differs from $rebuilt/engine.wasm, which was built from its source. Other
+versions of the compilers cause that too. To release your own build, run './x guests engine' and commit the result"
+}
+
 make_packages() {
+  [[ -n $binary || -n $fast ]] || compare_engine
   [[ -n $binary ]] || binary=$("$parts/build-binary.sh" ${fast:+--fast})
   [[ -f $binary && -x $binary ]] || die "$binary is not an executable: without --binary, one is built"
   need_packages "to make packages" binutils dpkg-dev python3
@@ -128,8 +141,10 @@ make_packages() {
   version=$("$work/onrush" --version | sed -n -E '1s/^onrush ([0-9][^ ]*).*/\1/p')
   [[ -n $version ]] || die "$binary is not onrush: expected 'onrush VERSION' from --version"
   make_completions
+  notices=$work/THIRD-PARTY-NOTICES
+  python3 "$parts/make_notices.py" >"$notices"
   # The wheel is first, because it refuses binaries that need unusual libraries.
-  python3 "$parts/make_wheel.py" "$work/onrush" "$version" "$root/LICENSE" "$work/dist" "$level"
+  python3 "$parts/make_wheel.py" "$work/onrush" "$version" "$work/dist" "$level" "$root/LICENSE" "$notices"
   make_tarball
   make_deb
   (cd "$work/dist" && sha256sum onrush* >SHA256SUMS)

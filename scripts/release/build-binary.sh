@@ -4,14 +4,16 @@
 #   scripts/release/build-binary.sh [--fast]
 #
 # An instrumented build runs the workloads of the benchmarks, and a second build is optimised for what it recorded.
-# --fast builds once, without a profile.
+# --fast builds once, without training.
 set -euo pipefail
 
 root=$(cd "$(dirname "$0")/../.." && pwd)
 cd "$root"
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 host=$(rustc --print host-tuple)
-readonly root target host binary=$target/$host/release/onrush profiles=$target/profiles
+# Cargo would put the build scripts of the profile "dist" among the packages in target/dist.
+readonly root target host builds=$target/static profiles=$target/profiles
+readonly binary=$builds/$host/dist/onrush
 
 # shellcheck source=scripts/lib/packages.sh
 source scripts/lib/packages.sh
@@ -26,8 +28,8 @@ build() {
   # RocksDB's bindings ask for the shared libstdc++. The linker takes what it finds in the first directory.
   ln -sf "$(g++ -print-file-name=libstdc++.a)" "$libraries"
   # With --target, macros and build scripts do not get FLAG. Packages are stripped, so debug information is left out.
-  cargo rustc --release --locked -p onrush --bin onrush --target "$host" \
-    --config profile.release.debug=false --config "build.rustflags=[${1:+"'$1'"}]" \
+  cargo rustc --profile dist --locked -p onrush --bin onrush --target "$host" --target-dir "$builds" \
+    --config profile.dist.debug=false --config "build.rustflags=[${1:+"'$1'"}]" \
     -- -C target-feature=+crt-static -L "$libraries"
 }
 

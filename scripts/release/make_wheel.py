@@ -1,6 +1,6 @@
 """Makes a wheel that installs a binary as a script. Run by scripts/release.sh.
 
-    make_wheel.py BINARY VERSION LICENSE DIRECTORY COMPRESSION_LEVEL
+    make_wheel.py BINARY VERSION DIRECTORY COMPRESSION_LEVEL LICENSE_FILE...
 """
 
 import base64
@@ -67,7 +67,7 @@ def record_line(path: str, content: bytes) -> str:
     return f"{path},sha256={digest},{len(content)}\n"
 
 
-def make_wheel(binary: Path, version: str, license_file: Path, directory: Path, level: int) -> None:
+def make_wheel(binary: Path, version: str, directory: Path, level: int, license_files: list[Path]) -> None:
     needed = needed_symbols(binary)
     symbols = ", ".join(f"{library}_{'.'.join(map(str, newest))}" for library, newest in sorted(needed.items()))
     print(f"release: the binary needs {symbols or 'no shared library'}", file=sys.stderr)
@@ -76,7 +76,7 @@ def make_wheel(binary: Path, version: str, license_file: Path, directory: Path, 
     script = f"{name}.data/scripts/onrush"
     files = {
         script: binary.read_bytes(),
-        f"{name}.dist-info/LICENSE": license_file.read_bytes(),
+        **{f"{name}.dist-info/{file.name}": file.read_bytes() for file in license_files},
         f"{name}.dist-info/METADATA": (
             f"Metadata-Version: 2.1\nName: onrush\nVersion: {version}\n"
             "Summary: The node and the command line of Onrush, a function platform\nLicense: Apache-2.0\n"
@@ -98,4 +98,5 @@ def make_wheel(binary: Path, version: str, license_file: Path, directory: Path, 
 
 
 if __name__ == "__main__":
-    make_wheel(Path(sys.argv[1]), python_version(sys.argv[2]), Path(sys.argv[3]), Path(sys.argv[4]), int(sys.argv[5]))
+    licenses = [Path(file) for file in sys.argv[5:]]
+    make_wheel(Path(sys.argv[1]), python_version(sys.argv[2]), Path(sys.argv[3]), int(sys.argv[4]), licenses)

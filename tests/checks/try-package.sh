@@ -30,6 +30,7 @@ check_completions() {
 try_tarball() {
   tar -xzf "$package" -C /usr/local --strip-components=1 --no-overwrite-dir
   check_completions /usr/local site-functions
+  [[ -s /usr/local/share/doc/onrush/THIRD-PARTY-NOTICES ]]
   serve_a_call /tmp/data onrush start --data-dir /tmp/data
 }
 
