@@ -5,6 +5,9 @@ use std::{io, net::SocketAddr, sync::Arc};
 use async_trait::async_trait;
 use tokio::io::{AsyncRead, AsyncWrite};
 
+/// The largest TCP segment that fits, with its headers, into the 1,280 bytes that IPv6 guarantees.
+const MAX_SEGMENT_BYTES: u32 = 1_220;
+
 /// A connected byte stream.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
@@ -144,7 +147,7 @@ impl Network for TokioNetwork {
     }
 
     async fn connect(&self, address: SocketAddr) -> io::Result<Connection> {
-        let stream = tokio::net::TcpStream::connect(address).await?;
+        let stream = socket_for(address)?.connect(address).await?;
         stream.set_nodelay(true)?;
         Ok(Box::new(stream))
     }
@@ -156,6 +159,17 @@ impl Network for TokioNetwork {
     async fn resolve(&self, name: &str) -> io::Result<Vec<SocketAddr>> {
         Ok(tokio::net::lookup_host(name).await?.collect())
     }
+}
+
+/// A path that silently drops large packets stalls a connection at its first large message, while gossip and heartbeats
+/// report it as healthy. So segments are small, in both directions: the other side learns the limit in the handshake.
+fn socket_for(address: SocketAddr) -> io::Result<tokio::net::TcpSocket> {
+    let socket = if address.is_ipv4() { tokio::net::TcpSocket::new_v4()? } else { tokio::net::TcpSocket::new_v6()? };
+    if !address.ip().to_canonical().is_loopback() {
+        // Some sandboxes lack the option, and must still connect.
+        let _is_limited = socket2::SockRef::from(&socket).set_tcp_mss(MAX_SEGMENT_BYTES).is_ok();
+    }
+    Ok(socket)
 }
 
 #[cfg(test)]
@@ -184,5 +198,19 @@ mod tests {
         let mut buffer = [0; 2];
         client.read_exact(&mut buffer).await.unwrap();
         assert_eq!(&buffer, b"hi");
+    }
+
+    #[tokio::test]
+    async fn both_ends_of_a_connection_between_machines_send_small_segments() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        for (meant_for, is_small) in [("192.0.2.1:7071", true), ("127.0.0.1:7071", false)] {
+            let socket = socket_for(meant_for.parse().unwrap()).unwrap();
+            let client = socket.connect(listener.local_addr().unwrap()).await.unwrap();
+            let (server, _) = listener.accept().await.unwrap();
+            for end in [client, server] {
+                let bytes = socket2::SockRef::from(&end).tcp_mss().unwrap();
+                assert_eq!(bytes <= MAX_SEGMENT_BYTES, is_small, "{meant_for}: {bytes}");
+            }
+        }
     }
 }
