@@ -94,7 +94,7 @@ impl PrivateNetwork {
         })
     }
 
-    /// Renews this node's certificate if two thirds of its lifetime have passed or if it is not for the address
+    /// Renews this node's certificate if at most a third of a lifetime remains or if it is not for the address
     /// `peer`. A node with the role `control` that lacks the authority's key, because it joined without the role, asks
     /// for it in the same way. A time that has gone back causes no renewal: it may be wrong, and the new certificate
     /// would then have expired.
@@ -110,10 +110,13 @@ impl PrivateNetwork {
         let Some(keys) = self.membership.load().keys.clone() else { return Ok(CertificateRenewal::NotDue) };
         let lifetime_ms = u64::try_from(CERTIFICATE_LIFETIME.whole_milliseconds()).unwrap_or(0);
         let roots = tls::root_store(&keys)?;
+        // By the certificate's own date, since its signer may have had another time than this node.
+        let soon = to_unix_time(now_ms.saturating_add(lifetime_ms / 3 + 1_000));
+        let expires_soon = expired_at(&keys.certificate(), &roots, soon).is_some();
         let is_current = |(signed_ms, host): &(u64, String)| {
             // Certificates of builds before cluster version 8 are valid only from the time of their signature.
             let is_early = now_ms < *signed_ms && is_not_valid_yet(&keys.certificate(), &roots, to_unix_time(now_ms));
-            host == peer && now_ms < signed_ms.saturating_add(lifetime_ms / 3 * 2) && !is_early
+            host == peer && !expires_soon && !is_early
         };
         let lacks_key = has_control_role && keys.authority_key.is_none();
         if !lacks_key && keys.signed.as_ref().is_some_and(is_current) {

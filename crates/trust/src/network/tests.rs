@@ -119,6 +119,10 @@ async fn certificates_are_renewed_with_the_authoritys_key() {
     let foreign = founder.sign_certificate(NodeId(2), peer, &founder.join_key.public_key, start).unwrap();
     assert!(worker.install_certificate(&foreign, None, peer, start).is_err(), "a certificate for another key");
     let renewed = founder.sign_certificate(NodeId(2), peer, &public_key, start).unwrap();
+    let short = founder.sign_certificate(NodeId(2), peer, &public_key, start - 22 * DAY_MS).unwrap();
+    worker.install_certificate(&short, None, peer, start).unwrap();
+    let renewal = worker.renew_certificate(peer, false, start).unwrap();
+    assert_ne!(renewal, CertificateRenewal::NotDue, "its signer's time was behind, so only eight days remain");
     worker.install_certificate(&renewed, None, peer, start).unwrap();
     assert_eq!(worker.renew_certificate(peer, false, start + 19 * DAY_MS).unwrap(), CertificateRenewal::NotDue);
     let with_role = worker.renew_certificate(peer, true, start).unwrap();
