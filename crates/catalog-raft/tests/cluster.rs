@@ -97,6 +97,7 @@ async fn writes_continue_after_the_leader_fails_and_are_refused_without_a_quorum
     assert!(start.elapsed() < SECONDS(10), "{:?}", start.elapsed());
     // A leader that has just lost its quorum may have appended the write before it could know.
     assert!(matches!(error, CommitError::Unavailable(_) | CommitError::OutcomeUnknown(_)), "{error:?}");
+    assert!(!error.to_string().contains("stopped"), "the node still runs: {error}");
     let error = last.cordon(NodeId(2), true).await.unwrap_err();
     assert!(matches!(error, CommitError::Unavailable(_)), "refused before it is appended: {error:?}");
     assert!(last.consensus.fresh(SECONDS(2)).await.is_err());

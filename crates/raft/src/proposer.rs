@@ -186,8 +186,13 @@ impl<S: StateMachine> RaftGroup<S> {
             Ok(Err(_)) | Err(_) if log_presence.abandon() => {
                 Err(ProposeError::Unavailable(self.no_quorum_reason()).into())
             }
-            Ok(Err(_)) => Err(ProposeError::outcome_unknown("this node stopped while the write was in flight").into()),
-            Err(_) => Err(ProposeError::outcome_unknown("the cluster did not confirm the write in time").into()),
+            // After the deadline, a running node also drops the proposal.
+            Ok(Err(_)) if Instant::now() < deadline => {
+                Err(ProposeError::outcome_unknown("this node stopped while the write was in flight").into())
+            }
+            Ok(Err(_)) | Err(_) => {
+                Err(ProposeError::outcome_unknown("the cluster did not confirm the write in time").into())
+            }
         }
     }
 
