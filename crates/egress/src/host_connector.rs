@@ -7,7 +7,12 @@ use std::{
     sync::Arc,
 };
 
-use tokio::{net::TcpStream, sync::Semaphore, task::spawn_blocking};
+use onrush_system::OpenFiles;
+use tokio::{
+    net::{TcpSocket, TcpStream},
+    sync::Semaphore,
+    task::spawn_blocking,
+};
 use tracing::debug;
 
 use crate::AddressRules;
@@ -43,7 +48,7 @@ pub enum ConnectError {
         /// What the address is.
         reason: &'static str,
     },
-    /// The host's last address did not accept the connection.
+    /// The host's last address did not accept the connection, or the node has no open file to spare.
     #[error("{address}: {error}")]
     Refused {
         /// The address and the port.
@@ -126,7 +131,7 @@ async fn connect_to_any(
             last_error = ConnectError::Forbidden { address: address.ip(), reason };
             continue;
         }
-        match TcpStream::connect(address).await {
+        match connect_within_budget(address).await {
             Ok(stream) => {
                 // A request is written in a few pieces; without this each would wait for the previous one's ACK.
                 stream.set_nodelay(true).unwrap_or_else(|error| debug!(%error, "cannot set TCP_NODELAY"));
@@ -136,6 +141,16 @@ async fn connect_to_any(
         }
     }
     Err(last_error)
+}
+
+async fn connect_within_budget(address: SocketAddr) -> io::Result<TcpStream> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
+    if !OpenFiles::below(&socket).allows_egress() {
+        return Err(io::Error::other(
+            "this node has used three quarters of its open files; an operator can raise the limit (LimitNOFILE=)",
+        ));
+    }
+    socket.connect(address).await
 }
 
 fn forbidden_or_own(ip: IpAddr, rules: &AddressRules) -> Option<&'static str> {

@@ -2,13 +2,13 @@
 
 use std::{
     fs::{self, File},
-    io::{self, Write as _},
+    io,
     os::unix::fs::FileExt as _,
     path::{Path, PathBuf},
 };
 
 use bytes::Bytes;
-use onrush_system::sync_dir;
+use onrush_system::{replace_file, sync_dir};
 
 use super::{
     disk::{Durability, FileStore},
@@ -45,7 +45,7 @@ impl FileStore for FileDirectory {
     }
 
     fn replace_snapshot(&self, snapshot: &Bytes) -> io::Result<()> {
-        replace_file(&self.dir, SNAPSHOT, snapshot)
+        replace_file(&self.dir.join(SNAPSHOT), snapshot)
     }
 
     fn set_snapshot_aside(&self) -> io::Result<()> {
@@ -64,17 +64,6 @@ impl FileStore for FileDirectory {
             Durability::Ordered => Ok(()),
         }
     }
-}
-
-/// Replaces a file atomically: writes and syncs a temporary one, renames it, and syncs the directory.
-pub(crate) fn replace_file(dir: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
-    let temporary = dir.join(format!("{name}.new"));
-    let mut file = File::create(&temporary)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    drop(file);
-    fs::rename(&temporary, dir.join(name))?;
-    sync_dir(dir)
 }
 
 #[cfg(test)]

@@ -2,7 +2,9 @@
 
 use std::{ffi::OsStr, fs, io, path::Path};
 
-use super::{error::StorageOpenError, files::replace_file};
+use onrush_system::replace_file;
+
+use super::error::StorageOpenError;
 use crate::StateMachine;
 
 /// The version of the directory's layout. Rows have versions of their own.
@@ -33,7 +35,7 @@ pub(crate) fn claim_directory<S: StateMachine>(dir: &Path) -> Result<(), Storage
             if let Some(name) = first_foreign_entry(dir).map_err(failed)? {
                 return Err(not_ours(format!("it has no file {MARKER_FILE}, but {name}")));
             }
-            replace_file(dir, MARKER_FILE, format!("{title}{LAYOUT_VERSION}\n").as_bytes()).map_err(failed)
+            replace_file(&dir.join(MARKER_FILE), format!("{title}{LAYOUT_VERSION}\n").as_bytes()).map_err(failed)
         }
         Err(error) if error.kind() == io::ErrorKind::InvalidData => Err(wrong_marker()),
         Err(error) => Err(failed(error)),
