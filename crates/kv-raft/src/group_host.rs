@@ -42,6 +42,9 @@ pub enum StoreGroup {
 }
 
 impl StoreGroup {
+    /// All groups, in the order of their ids.
+    pub const ALL: [Self; 3] = [Self::Keys, Self::Objects, Self::Calls];
+
     pub(crate) const fn id(self) -> GroupId {
         match self {
             Self::Keys => GroupId(1),

@@ -6,17 +6,15 @@
 
 use std::{
     collections::BTreeMap,
-    fs::{self, File},
+    fs,
     io::{self, Write as _},
     path::{Path, PathBuf},
 };
 
 use onrush_raft::{Departure, GroupId};
-use onrush_system::sync_dir;
+use onrush_system::replace_file;
 
 use crate::StoreGroup;
-
-const GROUPS: [StoreGroup; 3] = [StoreGroup::Keys, StoreGroup::Objects, StoreGroup::Calls];
 
 pub(crate) type StartedReplicas = BTreeMap<GroupId, Option<Departure>>;
 
@@ -33,7 +31,7 @@ pub(crate) fn read(groups_dir: &Path) -> io::Result<StartedReplicas> {
     let mut started = StartedReplicas::new();
     for line in String::from_utf8_lossy(&bytes).lines() {
         let (name, departure) = line.split_once(' ').unwrap_or((line, ""));
-        if let Some(group) = GROUPS.map(StoreGroup::id).into_iter().find(|id| StoreGroup::name(*id) == name) {
+        if let Some(group) = StoreGroup::ALL.map(StoreGroup::id).into_iter().find(|id| StoreGroup::name(*id) == name) {
             started.insert(group, departure.parse().ok());
         }
     }
@@ -56,17 +54,14 @@ pub(crate) fn clear(groups_dir: &Path) -> io::Result<()> {
 }
 
 fn write(groups_dir: &Path, started: &StartedReplicas) -> io::Result<()> {
-    let unfinished = groups_dir.with_extension("started.tmp");
-    let mut file = File::create(&unfinished)?;
+    let mut text = Vec::new();
     for (group, departure) in started {
         match departure {
-            Some(departure) => writeln!(file, "{} {departure}", StoreGroup::name(*group))?,
-            None => writeln!(file, "{}", StoreGroup::name(*group))?,
+            Some(departure) => writeln!(text, "{} {departure}", StoreGroup::name(*group))?,
+            None => writeln!(text, "{}", StoreGroup::name(*group))?,
         }
     }
-    file.sync_all()?;
-    fs::rename(&unfinished, path(groups_dir))?;
-    groups_dir.parent().map_or(Ok(()), sync_dir)
+    replace_file(&path(groups_dir), &text)
 }
 
 /// Whether a replica without files was lost, and not deleted after the node had left its group.

@@ -15,8 +15,7 @@ use crate::context::NodeContext;
 
 /// The size of the largest group of which this node has a replica.
 pub(crate) fn largest_group_bytes(host: &GroupHost) -> u64 {
-    let groups = [StoreGroup::Keys, StoreGroup::Objects, StoreGroup::Calls];
-    let states = groups.into_iter().filter_map(|group| host.local_state(group));
+    let states = StoreGroup::ALL.into_iter().filter_map(|group| host.local_state(group));
     states.map(|state| state.stored_bytes(None)).max().unwrap_or_default()
 }
 

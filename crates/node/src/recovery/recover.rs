@@ -79,7 +79,7 @@ impl Recovery {
         let catalog = Arc::clone(&survivors[best].stored.catalog);
 
         let mut recovery = Self { survivors, reports: vec![report], catalog, states: BTreeMap::new() };
-        for group in [StoreGroup::Keys, StoreGroup::Objects, StoreGroup::Calls] {
+        for group in StoreGroup::ALL {
             recovery.compare_replicas(group);
         }
         Ok(recovery)

@@ -4,13 +4,12 @@ use std::{collections::BTreeSet, time::Duration};
 
 use anyhow::{Context as _, ensure};
 use futures::future::join_all;
+use onrush_catalog::MIN_REPLICAS;
 use onrush_kv_raft::{StoreGroup, simulation::is_empty};
 
 use super::{MachineState, OperatorRun, membership::CATALOG, requests::OperatorRequest};
 use crate::{simulated_calls::read_call, simulation::final_checks::describe_oldest_calls, workflow_clients::read_run};
 
-/// With fewer voters, the oldest other nodes make up this number of replicas.
-const MIN_REPLICAS: usize = 3;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 impl OperatorRun {
