@@ -9,7 +9,7 @@ use onrush_catalog::{Catalog, ClusterHealth, GroupHealth, NodeHealth};
 use onrush_kv::Consistency;
 use onrush_proto::stores::StoreOperation;
 use onrush_raft::GroupId;
-use onrush_types::{DEFAULT_NAMESPACE, MemberReport, NodeId, ReplicaReport};
+use onrush_types::{ClusterView, DEFAULT_NAMESPACE, MemberReport, NodeId, ReplicaReport};
 use tokio::time::timeout;
 
 use crate::{GroupHost, StoreGroup, placement::Placement};
@@ -33,8 +33,9 @@ impl GroupHost {
                 }
             }
         }
-        let full_disks = self.context.view.borrow().alive().filter(|node| node.disk_full).map(|node| node.id).collect();
-        assess(Placement { catalog: &catalog, voters: &voters }, reports, &probed, &full_disks)
+        let view = self.context.view.borrow().clone();
+        let full_disks = view.alive().filter(|node| node.disk_full).map(|node| node.id).collect();
+        assess(Placement { catalog: &catalog, voters: &voters }, reports, &probed, &full_disks, &view)
     }
 
     async fn probe(&self, group: GroupId) -> bool {
@@ -142,9 +143,6 @@ impl<'a> ObservedGroup<'a> {
     /// Why the group depends on a node; none if it does not. Nodes that drain or have a full disk are not counted
     /// on, unless the node is down already: then its removal takes nothing from the group.
     fn find_dependency(&self, node: NodeId, catalog: &Catalog) -> Option<String> {
-        if catalog.nodes.get(&node).is_some_and(|record| record.roles.ephemeral) {
-            return None;
-        }
         let is_up = self.reports.contains_key(&node);
         if !self.has_quorum() {
             let may_have_data = !is_up || replicas_of(self.id, self.reports).any(|(holder, _)| holder == node);
@@ -217,18 +215,26 @@ fn assess(
     reports: &MemberReports,
     probed: &BTreeSet<GroupId>,
     full_disks: &BTreeSet<NodeId>,
+    view: &ClusterView,
 ) -> ClusterHealth {
     let catalog = placement.catalog;
     let mut groups = vec![ObservedGroup::new(GroupId::DEFAULT, placement, reports, full_disks, false)];
     for group in used_groups(catalog, reports) {
         groups.push(ObservedGroup::new(group, placement, reports, full_disks, probed.contains(&group)));
     }
+
+    let mut nodes = BTreeMap::new();
+    for record in catalog.nodes.values() {
+        // No group depends on an ephemeral node, even without a quorum.
+        let groups = if record.is_ephemeral(view) { &[] } else { groups.as_slice() };
+        nodes.insert(record.id, assess_node(record.id, groups, catalog, reports));
+    }
     ClusterHealth {
         groups: groups.iter().map(ObservedGroup::health).collect(),
         missing_copies: None,
         lost_copies: None,
         warnings: Vec::new(),
-        nodes: catalog.nodes.keys().map(|node| (*node, assess_node(*node, &groups, catalog, reports))).collect(),
+        nodes,
     }
 }
 

@@ -3,13 +3,14 @@
 
 use std::sync::Arc;
 
+use futures::future::LocalBoxFuture;
 use onrush_catalog_raft::{
     BootstrapOptions, DataDir, JoinContext, NodeIdentity, NodeRegistration, RunError, find_identity, join_service,
     member_service,
 };
 use onrush_seams::{Network, OsEntropy, TokioNetwork};
 use onrush_stats::CallStats;
-use onrush_types::{Feature, Label};
+use onrush_types::Label;
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 use tracing::warn;
@@ -19,7 +20,7 @@ use crate::{
     advertise::{AddressFinder, find_source_address},
     cluster_time::open_clock,
     components::build_components,
-    ephemeral::{MembershipExpired, prepare_directory},
+    ephemeral::{MembershipExpired, may_join_again, prepare_directory},
     guest_threads::GuestThreads,
     health::Health,
     listeners::{ClientListeners, Listeners},
@@ -48,7 +49,13 @@ impl Node {
     ///
     /// # Errors
     /// The data directory or a port cannot be used; the message says what to do.
-    pub async fn start(settings: Settings) -> anyhow::Result<Self> {
+    // Boxed, like `run`, so that the future is compiled in this crate and not again in the caller's.
+    #[inline(never)]
+    pub fn start(settings: Settings) -> LocalBoxFuture<'static, anyhow::Result<Self>> {
+        Box::pin(Self::bind(settings))
+    }
+
+    async fn bind(settings: Settings) -> anyhow::Result<Self> {
         // Before all components: they register their metrics with the recorder that is installed at that time.
         let metrics = telemetry::install_metrics_recorder();
         let data_dir = settings.data_dir.clone();
@@ -128,7 +135,12 @@ impl Node {
     /// # Errors
     /// The cluster refuses this node, one of its tasks failed, or it could not hand over in time; the message says what
     /// to do. An ephemeral node that was removed ends with [`MembershipExpired`].
-    pub async fn run(self, stop: CancellationToken) -> anyhow::Result<()> {
+    #[inline(never)]
+    pub fn run(self, stop: CancellationToken) -> LocalBoxFuture<'static, anyhow::Result<()>> {
+        Box::pin(self.run_until(stop))
+    }
+
+    async fn run_until(self, stop: CancellationToken) -> anyhow::Result<()> {
         let Self { base, listeners, .. } = self;
         let mut supervisor = Supervisor::new(base.settings.tune.node.stop_grace);
         let listeners = listeners.open(&base, &mut supervisor)?;
@@ -149,13 +161,9 @@ impl Node {
         };
         let mut node = Box::pin(build_components(base, identity, &mut supervisor)).await?;
         let outcome = serve(&mut node, listeners, &mut supervisor, &stop).await;
-        // Below that version, the cluster cannot tell whether an operator has removed the node. A node that has expired
-        // before its catalog arrived does not know the version.
-        let catalog = node.control.local.catalog.borrow().clone();
-        let is_outdated = catalog.last_node < node.control.me;
         let may_return =
-            node.base.settings.roles.ephemeral && (is_outdated || catalog.level().supports(Feature::StorageRoles));
-        let stopped = node.shut_down(&mut supervisor, outcome.is_ok()).await;
+            node.base.settings.roles.ephemeral && may_join_again(&node.control.local.catalog.borrow(), node.control.me);
+        let stopped = Box::pin(node.shut_down(&mut supervisor, outcome.is_ok())).await;
         match outcome {
             Err(error) if may_return && matches!(error.downcast_ref(), Some(RunError::Removed(_))) => {
                 Err(MembershipExpired.into())

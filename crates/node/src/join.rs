@@ -8,6 +8,7 @@ use onrush_catalog_raft::{
     CatalogStorage, Consensus, ConsensusDependencies, Handshakes, IdentityClaim, NodeIdentity, NodeRegistration,
     prove_identity,
 };
+use onrush_clock::ClockSync;
 use onrush_gossip::{GossipHandle, NodeMetadata};
 use onrush_kv_raft::{StoredGroups, open_groups};
 use onrush_types::{ClusterView, Feature, IsolationLayer, NodeId};
@@ -23,6 +24,7 @@ use crate::{
 pub(crate) struct ProvenNode {
     storage: CatalogStorage,
     handshakes: Arc<Handshakes>,
+    clock_sync: Arc<ClockSync>,
     /// The Raft groups beside the catalog's that this node has on disk.
     pub(crate) stored_groups: StoredGroups,
 }
@@ -40,7 +42,7 @@ pub(crate) async fn prove_node(
     let mut stored_groups = open_groups(&data_paths(dir).groups, &settings.tune.stores.storage).await?;
     let positions = stored_groups.positions().await.map_err(anyhow::Error::msg)?;
     // Before the first connection that checks a certificate.
-    synchronize_clock(base, identity, storage.view.clone(), supervisor).await;
+    let clock_sync = synchronize_clock(base, identity, storage.view.clone(), supervisor).await;
     let claim = IdentityClaim {
         config,
         identity,
@@ -50,7 +52,7 @@ pub(crate) async fn prove_node(
         other_groups: positions.into_iter().collect(),
     };
     let handshakes = prove_identity(claim, dir, &mut storage).await?;
-    Ok(ProvenNode { storage, handshakes, stored_groups })
+    Ok(ProvenNode { storage, handshakes, clock_sync, stored_groups })
 }
 
 /// This node's entry in the catalog.
@@ -96,6 +98,7 @@ pub(crate) async fn join_raft(
     let cluster = identity.cluster;
     let name = identity.name.clone();
     let view = gossip.view();
+    proven.clock_sync.follow_view(view.clone());
     let address_book = AddressBook::new(view.clone());
     let parts = ConsensusDependencies {
         network: Arc::clone(&base.network),

@@ -59,6 +59,7 @@ impl TestCluster {
             &self.reports,
             &BTreeSet::new(),
             &self.full_disks,
+            &ClusterView::empty(NodeId(1)),
         )
     }
 
@@ -176,7 +177,9 @@ fn a_group_on_older_builds_has_a_quorum_if_it_answers_and_spares_one_node() {
     let mut cluster = TestCluster::new(5, &[1, 2, 3], &[4, 5]);
     cluster.reports.extend([(NodeId(4), None), (NodeId(5), None)]);
     let placement = Placement { catalog: &cluster.catalog, voters: &ids(&[4, 5]) };
-    let assess = |reports: &MemberReports| assess(placement, reports, &[GroupId(KEYS)].into(), &BTreeSet::new());
+    let assess = |reports: &MemberReports| {
+        assess(placement, reports, &[GroupId(KEYS)].into(), &BTreeSet::new(), &ClusterView::empty(NodeId(1)))
+    };
     assert!(assess(&cluster.reports).has_quorum() && assess(&cluster.reports).nodes[&NodeId(4)].may_stop());
     cluster.reports.remove(&NodeId(5));
     assert!(!assess(&cluster.reports).nodes[&NodeId(4)].may_stop());
