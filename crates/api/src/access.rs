@@ -29,6 +29,8 @@ use crate::{Api, ApiError, audit, dashboard, rest};
 
 tokio::task_local! {
     static CALLER: Caller;
+    /// The cluster token that has authorized a change which runs as the platform.
+    static AUTHOR: Option<Arc<str>>;
 }
 
 /// The sender of a request. Not `Debug`, because it contains the client's token.
@@ -117,7 +119,25 @@ pub(crate) fn as_platform<F: Future>(work: F) -> impl Future<Output = F::Output>
     CALLER.scope(Caller::Platform, work)
 }
 
+/// Remembers the present caller's cluster token for [`Api::confirm_author`].
+pub(crate) fn with_author<F: Future>(work: F) -> impl Future<Output = F::Output> {
+    let author = CALLER.try_with(|caller| match caller {
+        Caller::Client { principal, credentials } if !principal.is_oidc_user() => Some(Arc::clone(credentials)),
+        Caller::Client { .. } | Caller::Platform | Caller::Signed | Caller::Anonymous => None,
+    });
+    AUTHOR.scope(author.ok().flatten(), work)
+}
+
 impl Api {
+    /// Verifies the token of a change again, by the catalog of the majority. A node that was paused or cut off may not
+    /// know yet that it is revoked.
+    pub(crate) async fn confirm_author(&self) -> Result<(), ApiError> {
+        let Ok(Some(token)) = AUTHOR.try_with(Clone::clone) else { return Ok(()) };
+        let catalog = self.parts.store.fresh(self.config.commit_timeout).await?;
+        self.parts.authenticator.authenticate(&catalog, &token, self.parts.clock.latest_ms())?;
+        Ok(())
+    }
+
     async fn run_authenticated(&self, request: Request, next: Next) -> Result<Response, ApiError> {
         let caller = self.find_caller(request.headers(), request.uri())?;
         match caller {

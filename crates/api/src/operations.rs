@@ -10,6 +10,7 @@ mod async_calls;
 mod audit_log;
 mod backup;
 mod call;
+mod channels;
 mod cluster;
 mod day;
 mod deploy;
@@ -29,6 +30,7 @@ mod workflows;
 
 use std::sync::Arc;
 
+pub use onrush_catalog::SECRETS_PER_NAMESPACE;
 use onrush_catalog::{Catalog, Command, Function, Outcome, Proposal};
 use onrush_types::{Code, FunctionName, Label, RequestId, Revision};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -56,7 +58,7 @@ pub use self::{
 };
 use crate::{
     Api, ApiError, Operation,
-    access::as_platform,
+    access::{as_platform, with_author},
     audit::{self, AuditedChange},
 };
 
@@ -136,6 +138,7 @@ impl Api {
     }
 
     async fn commit(&self, request: RequestId, command: Command) -> Result<(Revision, Outcome), ApiError> {
+        self.confirm_author().await?;
         let is_time_confirmed = self.parts.clock.is_confirmed();
         let mut proposal = Proposal { request, at_ms: self.parts.clock.now_ms(), command };
         if !is_time_confirmed {
@@ -154,7 +157,7 @@ impl Api {
         work: impl Future<Output = Result<T, ApiError>> + Send + 'static,
     ) -> Result<T, ApiError> {
         let permit = acquire_permit(&self.changes, "changes")?;
-        self.run_owned(permit, work).await
+        self.run_owned(permit, with_author(work)).await
     }
 
     /// The same for a change that has its permit already.

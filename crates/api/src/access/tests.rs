@@ -43,6 +43,20 @@ async fn a_token_shows_its_own_namespaces_until_it_is_revoked() {
 }
 
 #[tokio::test]
+async fn a_token_that_was_accepted_by_an_outdated_catalog_changes_nothing() {
+    let bench = private_bench();
+    token(&bench, "admin", &["*:admin"]).await;
+    token(&bench, "reader", &["*:read"]).await;
+    let former = format!("Bearer {}", token(&bench, "former", &["*:admin"]).await);
+    let request = Request::builder().header("authorization", former).body(()).unwrap();
+    let caller = bench.api.find_caller(request.headers(), request.uri()).unwrap();
+    commit(&bench, Command::RemoveToken { name: "former".parse().unwrap() }).await;
+
+    let change = super::CALLER.scope(caller, bench.api.revoke_token("reader".parse().unwrap(), RequestId::new()));
+    assert_eq!(change.await.err().map(|error| error.code), Some(Code::Unauthenticated));
+}
+
+#[tokio::test]
 async fn the_last_administrator_token_cannot_be_revoked() {
     let bench = private_bench();
     token(&bench, "admin", &["*:admin"]).await;
