@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use async_trait::async_trait;
 use futures::future::join_all;
+use metrics::{describe_gauge, gauge};
 use onrush_catalog::serves;
 use onrush_proto::control::LocalNode as _;
 use onrush_stats::{DayHistory, NodeReport, ReportSource, ServingWorker};
@@ -11,6 +12,8 @@ use onrush_types::{Label, NodeId};
 use tokio::time::timeout;
 
 use crate::cluster_control::ClusterControl;
+
+const WANTED_WORKERS: &str = "onrush_cluster_wanted_workers";
 
 /// How long a node may take to report. Reports are collected every second.
 const REPORT_TIMEOUT: Duration = Duration::from_millis(800);
@@ -34,6 +37,14 @@ impl ReportSource for ClusterControl {
         let catalog = self.local.catalog.borrow().clone();
         let workers = view.nodes.values().filter(|node| serves(node, &catalog));
         workers.map(|node| (node.id, ServingWorker { slots: node.slots, is_ephemeral: node.roles.ephemeral })).collect()
+    }
+
+    fn record_wanted_workers(&self, count: u32) {
+        describe_gauge!(
+            WANTED_WORKERS,
+            "ephemeral workers that the demand needs beside the lasting ones; only on control nodes"
+        );
+        gauge!(WANTED_WORKERS).set(count);
     }
 
     async fn collect_days(&self) -> BTreeMap<NodeId, DayHistory> {

@@ -79,6 +79,8 @@ pub struct NodeReport {
     pub worker: Option<WorkerLoad>,
     /// Empty except on the leader of the asynchronous calls.
     pub backlogs: Vec<FunctionBacklog>,
+    /// Subscribers that its gateway holds, by the function that admitted them.
+    pub held_connections: Vec<(FunctionName, u64)>,
 }
 
 /// Reports of the cluster's nodes.
@@ -89,6 +91,9 @@ pub trait ReportSource: Send + Sync {
 
     /// The nodes to which calls are sent now.
     fn serving_workers(&self) -> BTreeMap<NodeId, ServingWorker>;
+
+    /// Sets the gauge for autoscalers.
+    fn record_wanted_workers(&self, _count: u32) {}
 
     /// The last 24 hours of the same nodes.
     async fn collect_days(&self) -> BTreeMap<NodeId, crate::DayHistory>;

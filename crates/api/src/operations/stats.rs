@@ -21,7 +21,8 @@ use crate::{
     access::ReadAccess,
     convert,
     views::{
-        CallNumbers, ClusterStatsView, FunctionStatsView, NodeStatsView, NodeView, StartFailureView, StatsView, round,
+        CallNumbers, ClusterStatsView, FunctionStatsView, HeldConnectionsView, NodeStatsView, NodeView,
+        StartFailureView, StatsView, round,
     },
 };
 
@@ -39,6 +40,9 @@ const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Streams share reports up to this age. Less than the interval, so that each document has new ones.
 const SHARED_FOR: Duration = Duration::from_millis(900);
+
+/// Scrapes share reports up to this age.
+const SCRAPED_FOR: Duration = Duration::from_secs(2);
 
 /// Minimum time between two collections, however many clients ask.
 const MIN_PAUSE: Duration = Duration::from_millis(200);
@@ -91,6 +95,17 @@ impl Api {
     /// The present numbers. They include all calls that ended before.
     pub(crate) async fn stats(self: &Arc<Self>, selected: BTreeSet<FunctionName>) -> Result<StatsView, ApiError> {
         Ok(self.stats_reader(selected)?.read(Instant::now()).await)
+    }
+
+    /// Updates the gauge for autoscalers before a scrape. Only control nodes have it, since it asks all nodes.
+    pub(crate) async fn refresh_wanted_workers(&self) {
+        let catalog = self.parts.store.watch().borrow().clone();
+        if catalog.node_named(&self.parts.node).is_some_and(|node| node.roles.control) {
+            let now = Instant::now();
+            let reports = self.reports.get(now.checked_sub(SCRAPED_FOR).unwrap_or(now)).await;
+            let source = &self.reports.source;
+            source.record_wanted_workers(wanted_workers(&reports, &source.serving_workers()));
+        }
     }
 
     /// New numbers every second, while the caller's token is valid.
@@ -166,6 +181,7 @@ impl StatsReader {
             functions_omitted,
             missing_nodes,
             wanted_workers: wanted_workers(&reports, &self.api.reports.source.serving_workers()),
+            held_connections: HeldConnectionsView::new(reports.values(), |name| self.access.includes(&name.namespace)),
             start_failures: self.api.start_failures(&reports, |name| self.access.includes(&name.namespace)),
         }
     }

@@ -30,6 +30,7 @@ async fn get_openapi(State(api): State<Arc<Api>>) -> Json<Value> {
 #[utoipa::path(get, path = "/metrics", responses((status = 200, body = String)))]
 async fn get_metrics(State(api): State<Arc<Api>>) -> Result<impl IntoResponse, ApiError> {
     api.allow(None, Operation::ReadCluster)?;
+    api.refresh_wanted_workers().await;
     let mut text = (api.parts.metrics)();
     text.push_str(&api.parts.reports.render_metrics(&|namespace| api.may(namespace, Operation::ReadFunctions)));
     Ok(([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text))
