@@ -100,13 +100,21 @@ impl NodeProcess {
     /// # Panics
     /// If the process exits first, or after `limit`; with its log.
     pub async fn ready(&mut self, limit: Duration) -> Vec<String> {
+        self.read_until("ready", limit).await
+    }
+
+    /// Waits for a line on standard output that ends with `text`. Returns the lines before it.
+    ///
+    /// # Panics
+    /// If the process exits first, or after `limit`; with its log.
+    pub async fn read_until(&mut self, text: &str, limit: Duration) -> Vec<String> {
         let mut before = Vec::new();
         loop {
             match tokio::time::timeout(limit, self.lines.next_line()).await {
-                Ok(Ok(Some(line))) if line == "ready" => return before,
+                Ok(Ok(Some(line))) if line.ends_with(text) => return before,
                 Ok(Ok(Some(line))) => before.push(line),
-                Ok(Ok(None) | Err(_)) => panic!("the node exited before it was ready:\n{}", self.log()),
-                Err(_) => panic!("the node was not ready after {limit:?}:\n{}", self.log()),
+                Ok(Ok(None) | Err(_)) => panic!("the node exited before it printed {text:?}:\n{}", self.log()),
+                Err(_) => panic!("the node has not printed {text:?} after {limit:?}:\n{}", self.log()),
             }
         }
     }

@@ -1,12 +1,12 @@
 //! The log subscriber and the metrics recorder: state of the whole process, installed once.
 
 use std::{
-    io,
+    io::{self, IsTerminal as _},
     sync::{Arc, OnceLock},
 };
 
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
-use tracing_subscriber::{EnvFilter, filter::LevelFilter, fmt};
+use tracing_subscriber::{EnvFilter, filter::LevelFilter, fmt, fmt::writer::MakeWriterExt as _};
 
 use crate::process_metrics;
 
@@ -21,6 +21,18 @@ pub enum LogFormat {
     Json,
 }
 
+/// Where the lines go that functions print, if `[tune.worker.logs] print` is set.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FunctionOutput {
+    /// Among the node's own lines.
+    StandardError,
+    /// Apart from them, for a collector.
+    StandardOutput,
+}
+
+/// The target with which the worker logs the lines of functions.
+const FUNCTION_TARGET: &str = "onrush::function";
+
 /// The filter without other settings. openraft logs warnings and errors in every healthy election; the node logs
 /// what matters of it itself (leaders, voters, disk errors). `openraft=info` shows everything. wasmtime warns at each
 /// call if memory is reset without a scan for dirty pages, which the runtime has reported by then.
@@ -32,9 +44,20 @@ pub const DEFAULT_FILTER: &str = "info,openraft=off,chitchat=warn,wasmtime=error
 /// # Errors
 /// The filter is invalid.
 pub fn init_logs(filter: &str, format: LogFormat) -> anyhow::Result<()> {
+    init_node_logs(filter, format, FunctionOutput::StandardError)
+}
+
+/// Like [`init_logs`], with a choice of where the lines of functions go.
+///
+/// # Errors
+/// The filter is invalid.
+pub fn init_node_logs(filter: &str, format: LogFormat, functions: FunctionOutput) -> anyhow::Result<()> {
     let filter = parse_filter(filter).map_err(|error| anyhow::anyhow!("log filter {filter:?}: {error}"))?;
-    let has_colours = io::IsTerminal::is_terminal(&io::stderr());
-    let subscriber = fmt().with_env_filter(filter).with_writer(io::stderr).with_target(true).with_ansi(has_colours);
+    let uses_stdout = functions == FunctionOutput::StandardOutput;
+    let has_colours = io::stderr().is_terminal() && (!uses_stdout || io::stdout().is_terminal());
+    let writer =
+        io::stdout.with_filter(move |event| uses_stdout && event.target() == FUNCTION_TARGET).or_else(io::stderr);
+    let subscriber = fmt().with_env_filter(filter).with_writer(writer).with_target(true).with_ansi(has_colours);
     // A line that cannot be written is lost. The subscriber would otherwise report that on standard error too, and
     // panic in the task that logs.
     let subscriber = subscriber.log_internal_errors(false);

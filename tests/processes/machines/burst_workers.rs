@@ -135,6 +135,23 @@ async fn a_departed_worker_does_not_block_the_upgrade_to_the_version_that_stores
     assert_readable(&cluster, 0, &["a".to_owned()]).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn an_ephemeral_worker_prints_the_lines_of_functions_to_standard_output() {
+    let mut cluster = Cluster::new(EXE, 1, "[tune.worker.logs]\nprint = true\n");
+    cluster.members[0].flags = vec!["--roles".to_owned(), "gateway,control".to_owned()];
+    cluster.start_all().await;
+    let worker = cluster.launch_new("w1", &["--ephemeral"]);
+    cluster.members[worker].running().ready(TIMEOUT).await;
+    let has_worker = |status: &Value| nodes(status).iter().filter(|node| node["ready"] == true).count() == 2;
+    cluster.status_until(0, "the worker", TIMEOUT, has_worker).await;
+    cluster.deploy(0, "hostile", "hostile", &[]).await;
+
+    assert_eq!(cluster.call(worker, "/function/hostile/log").await.unwrap().0, 200);
+    let process = cluster.members[worker].running();
+    process.read_until("out line function=hostile.default", TIMEOUT).await;
+    assert!(!process.log().contains("out line"), "{}", process.log());
+}
+
 async fn id_of(first: &Member, admin: &str, name: &str) -> Option<u64> {
     let status = onrush(first, admin, &["cluster", "status", "-o", "json"]).await.json();
     nodes(&status).iter().find(|node| node["name"] == name)?["id"].as_u64()

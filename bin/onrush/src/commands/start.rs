@@ -5,8 +5,9 @@ use std::{os::unix::process::CommandExt as _, process::Command};
 use onrush_node::{
     MembershipExpired, Node, RawSettings, Settings,
     settings::warn_of_misspelt_variables,
-    telemetry::{self, LogFormat},
+    telemetry::{self, FunctionOutput, LogFormat},
 };
+use onrush_types::Roles;
 use rustix::process::{Signal, set_parent_process_death_signal};
 use tokio_util::sync::CancellationToken;
 
@@ -26,9 +27,10 @@ pub(super) fn run(args: StartArgs) -> Result<(), CliError> {
     let is_dev_node = args.die_with_parent;
     let raw = merge_settings(args);
     let log_format = raw.log_format.unwrap_or_default();
+    let functions = choose_function_output(&raw);
     // An invalid filter is reported together with the other problems.
-    telemetry::init_logs(raw.log.as_deref().unwrap_or(telemetry::DEFAULT_FILTER), log_format)
-        .or_else(|_| telemetry::init_logs(telemetry::DEFAULT_FILTER, log_format))?;
+    telemetry::init_node_logs(raw.log.as_deref().unwrap_or(telemetry::DEFAULT_FILTER), log_format, functions)
+        .or_else(|_| telemetry::init_node_logs(telemetry::DEFAULT_FILTER, log_format, functions))?;
     warn_of_misspelt_variables();
     let mut settings = raw.resolve().map_err(|problems| {
         let problems: Vec<_> = problems.iter().map(ToString::to_string).collect();
@@ -51,6 +53,16 @@ pub(super) fn run(args: StartArgs) -> Result<(), CliError> {
     }
     let runtime = super::io_runtime::create(settings.tune.node.io_threads)?;
     runtime.block_on(serve(settings, log_format))
+}
+
+/// The stored logs of an ephemeral node vanish with it, so a collector takes them from standard output.
+fn choose_function_output(raw: &RawSettings) -> FunctionOutput {
+    let roles = raw.roles.as_deref().and_then(|roles| roles.parse::<Roles>().ok());
+    if raw.ephemeral == Some(true) || roles.is_some_and(|roles| roles.ephemeral) {
+        FunctionOutput::StandardOutput
+    } else {
+        FunctionOutput::StandardError
+    }
 }
 
 /// Text is printed whatever the log's filter is. Programs that read JSON expect no other lines.
