@@ -105,7 +105,7 @@ async fn a_backlog_of_calls_that_wait_wants_workers_until_it_is_paused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn doctor_warns_of_a_quota_and_the_refusal_names_its_setting() {
+async fn doctor_and_status_warn_of_a_quota_and_the_refusal_names_its_setting() {
     let cluster = Cluster::start_with(EXE, 1, "[tune.stores]\nnamespace-bytes = \"10KiB\"\n").await;
     let put = async |key: &str| {
         let url = format!("{}/v1/keys/s/{key}", cluster.members[0].api());
@@ -117,6 +117,8 @@ async fn doctor_warns_of_a_quota_and_the_refusal_names_its_setting() {
         if text.contains("88 % of [tune.stores] namespace-bytes") { Ok(()) } else { Err(text) }
     };
     wait::until("the warning of doctor", TIMEOUT, warns).await;
+    let status = cluster.onrush(0, &["cluster", "status"]).await.success();
+    assert!(status.contains("warning: quota: 88 % of [tune.stores] namespace-bytes"), "{status}");
 
     let refusal = put("b").await.text().await.unwrap();
     assert!(refusal.contains("[tune.stores] namespace-bytes"), "{refusal}");

@@ -7,7 +7,7 @@ use onrush_proto::v1::{ChangeReply, CordonRequest, DrainRequest, RotateKeysReque
 use onrush_types::RequestId;
 use serde_json::json;
 
-use super::CommandContext;
+use super::{CommandContext, doctor::find_limit_warnings};
 use crate::{
     args::{ClusterCommand, ClusterSetting, NodeArgs, NodeCommand, OutputFormat, UndoableArgs, UpgradeArgs},
     error::CliError,
@@ -57,7 +57,10 @@ pub(super) async fn cluster(context: &CommandContext, command: ClusterCommand) -
 }
 
 async fn status(context: &CommandContext) -> Result<(), CliError> {
-    let status = StatusView::from(context.connect().await?.status().await?);
+    let client = context.connect().await?;
+    let (status, limit_warnings) = tokio::join!(client.status(), find_limit_warnings(&client));
+    let mut status = StatusView::from(status?);
+    status.warnings.extend(limit_warnings);
     if context.format == OutputFormat::Json {
         return output::print_json(&status);
     }
@@ -97,10 +100,11 @@ fn node_name(status: &StatusView, id: u64) -> String {
 fn certificate_table(certificates: Vec<onrush_api::views::CertificateView>) -> String {
     let rows = certificates.into_iter().map(|certificate| {
         let [expires, retry] = [certificate.expires_ms, certificate.retry_ms].map(|ms| ms.map(output::format_time));
-        let error = certificate.error.map(|error| format!("{error} (next try: {})", retry.unwrap_or_default()));
+        let retry = retry.map(|retry| format!(" (next try: {retry})")).unwrap_or_default();
+        let error = certificate.reason.or(certificate.error).map(|reason| format!("{reason}{retry}"));
         [certificate.host, certificate.state, expires.unwrap_or_default(), error.unwrap_or_default()]
     });
-    output::format_table(["HOST", "CERTIFICATE", "EXPIRES", "LAST ERROR"], rows)
+    output::format_table(["HOST", "CERTIFICATE", "EXPIRES", "REASON"], rows)
 }
 
 fn describe_quorum(status: &StatusView) -> String {

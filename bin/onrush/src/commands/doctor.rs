@@ -7,6 +7,7 @@ mod triggers;
 
 use serde::Serialize;
 
+pub(super) use self::limits::find_limit_warnings;
 use super::CommandContext;
 use crate::{
     args::{DoctorArgs, OutputFormat},

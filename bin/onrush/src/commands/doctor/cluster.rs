@@ -13,7 +13,11 @@ use reqwest::Body;
 use tokio::time::timeout;
 
 use super::{Finding, limits};
-use crate::{client::ConnectionOptions, error::CliError, output::join_names};
+use crate::{
+    client::{ApiClient, ConnectionOptions},
+    error::CliError,
+    output::join_names,
+};
 
 /// How long a node may take to answer.
 const NODE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -214,17 +218,18 @@ fn check_reports(reports: &[NodeReport]) -> Vec<Finding> {
     findings
 }
 
-/// Reads the metrics and the time of a node.
+/// A node's metrics, and its time when it sent them.
+pub(super) async fn fetch_metrics(client: &ApiClient) -> Result<(Option<SystemTime>, String), CliError> {
+    let request = Request::builder().uri("/metrics").body(Body::default());
+    let response = client.send(request.map_err(|error| CliError::internal(error.to_string()))?).await?;
+    let date = response.headers().get(DATE).and_then(|date| httpdate::parse_http_date(date.to_str().ok()?).ok());
+    let text = response.text().await.map_err(|error| CliError::internal(error.to_string()))?;
+    Ok((date, text))
+}
+
 async fn read_report(connection: &ConnectionOptions, node: &NodeView) -> Result<NodeReport, String> {
     let Some(address) = &node.api else { return Err("its address is not known yet".to_owned()) };
-    let request = async {
-        let client = connection.with_api(address).connect().await?;
-        let request = Request::builder().uri("/metrics").body(Body::default());
-        let response = client.send(request.map_err(|error| CliError::internal(error.to_string()))?).await?;
-        let date = response.headers().get(DATE).and_then(|date| httpdate::parse_http_date(date.to_str().ok()?).ok());
-        let text = response.text().await.map_err(|error| CliError::internal(error.to_string()))?;
-        Ok::<_, CliError>((date, text))
-    };
+    let request = async { fetch_metrics(&connection.with_api(address).connect().await?).await };
     let (date, metrics) = match timeout(NODE_TIMEOUT, request).await {
         Ok(answer) => answer.map_err(|error| error.message().to_owned())?,
         Err(_) => return Err(format!("no answer within {NODE_TIMEOUT:?}")),

@@ -1,18 +1,27 @@
 //! What is about to run out: inodes, open files, quotas and tokens.
 
-use std::{collections::BTreeMap, time::SystemTime};
+use std::{
+    collections::BTreeMap,
+    time::{Duration, SystemTime},
+};
 
 use onrush_proto::v1::{ListTokensRequest, Token};
 use onrush_system::Inodes;
+use tokio::time::timeout;
 
-use super::{Finding, FindingState, cluster::read_metric};
-use crate::client::ConnectionOptions;
+use super::{
+    Finding, FindingState,
+    cluster::{fetch_metrics, read_metric},
+};
+use crate::client::{ApiClient, ConnectionOptions};
 
 /// From this used part on, a limit is mentioned.
 const WARNING_RATIO: f64 = 0.8;
 
 /// From this used part on, a quota refuses writes or is about to.
 const FULL_RATIO: f64 = 0.98;
+
+const METRICS_TIMEOUT: Duration = Duration::from_secs(2);
 
 const DAY_MS: u64 = 24 * 3_600 * 1_000;
 
@@ -80,10 +89,23 @@ pub(super) async fn check_tokens(connection: &ConnectionOptions, metrics: &str) 
         return listed.into_inner().tokens.iter().filter_map(|token| check_token(token, now_ms)).collect();
     }
 
+    check_next_expiry(metrics).into_iter().collect()
+}
+
+fn check_next_expiry(metrics: &str) -> Option<Finding> {
     let days = read_metric(metrics, "onrush_cluster_token_remaining_seconds").map(|seconds| seconds / 86_400.0);
     let soon = days.filter(|days| *days < TOKEN_WARNING_DAYS as f64);
     let remedy = "`onrush token list` names it, with an admin token";
-    soon.map(|days| Finding::note("token", format!("one expires in {days:.1} days"), remedy)).into_iter().collect()
+    soon.map(|days| Finding::note("token", format!("one expires in {days:.1} days"), remedy))
+}
+
+/// Warnings of quotas and tokens for `cluster status`, as far as the node of `client` knows them. Without its metrics,
+/// there are none.
+pub(in crate::commands) async fn find_limit_warnings(client: &ApiClient) -> Vec<String> {
+    let Ok(Ok((_, metrics))) = timeout(METRICS_TIMEOUT, fetch_metrics(client)).await else { return Vec::new() };
+    let findings = check_quotas([metrics.as_str()].into_iter()).into_iter().chain(check_next_expiry(&metrics));
+    let describe = |Finding { check, found, remedy, .. }| format!("{check}: {found}. {}", remedy.unwrap_or_default());
+    findings.map(describe).collect()
 }
 
 /// A token that was created for a day or less is meant to expire.
