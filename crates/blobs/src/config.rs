@@ -49,8 +49,8 @@ pub struct Config {
     /// How long a node may be dead before other nodes replace its copies.
     #[serde(with = "humantime_serde")]
     pub replace_after: Duration,
-    /// Bytes per second that a node reads to find [damaged files](docs/guides/objects.md#damaged-files). 0 turns it
-    /// off.
+    /// Bytes per second that a node reads to find [damaged files](docs/operate/object-storage.md#damaged-files). 0
+    /// turns it off.
     pub scrub_rate: ByteSize,
     /// How long an unreferenced artifact is kept after its last use.
     #[serde(with = "humantime_serde")]

@@ -40,8 +40,9 @@ pub struct Config {
     /// How long a node may be dead before other nodes replace its copies.
     #[serde(with = "humantime_serde")]
     pub replace_after: Duration,
-    /// Maximum bytes per second that a node reads to find [damaged files](docs/guides/objects.md#damaged-files). A pass
-    /// takes three weeks; at 4MiB, longer above about 7 TiB. 0 turns it off.
+    /// Maximum bytes per second that a node reads to find
+    /// [damaged files](docs/operate/object-storage.md#damaged-files). A pass takes three weeks; at 4MiB, longer above
+    /// about 7 TiB. 0 turns it off.
     pub scrub_rate: ByteSize,
     /// How long an unreferenced file is kept after its last use. At least 1m, plus 1m for each 120 MiB of `max-object`.
     #[serde(with = "humantime_serde")]

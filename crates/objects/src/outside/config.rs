@@ -32,11 +32,12 @@ pub struct S3Config {
     /// An HTTP [proxy](docs/operate/production.md#network) for requests to the service, such as `http://proxy:3128`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub proxy: Option<ProxyUrl>,
-    /// The id of the cluster to replace as the [owner of the folder](docs/guides/objects.md#the-owner-of-the-folder).
+    /// The id of the cluster to replace as the
+    /// [owner of the folder](docs/operate/object-storage.md#the-owner-of-the-folder).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub take_over: Option<String>,
-    /// Whether the content moves [back to the disks](docs/guides/objects.md#back-to-the-disks): the nodes store new
-    /// objects, and fetch all others from the service.
+    /// Whether the content moves [back to the disks](docs/operate/object-storage.md#back-to-the-disks): the nodes store
+    /// new objects, and fetch all others from the service.
     #[serde(default)]
     pub read_only: bool,
 }
