@@ -42,7 +42,7 @@ help() {
                     compressed)
   release --check   install and run each of them on a clean Debian, in containers
   setup             install the packages that a build needs; the other verbs install their own
-  chaos [seeds | nodes | workers | routes | compose | kubernetes | service | certificates | upgrade]
+  chaos [seeds | nodes | workers | routes | crowd | compose | kubernetes | service | certificates | upgrade]
                     fault injection:
                       seeds [--kind faults | operator]
                                           deterministic simulation of whole clusters, from seeds
@@ -51,6 +51,8 @@ help() {
                       workers             3 -> 30 -> 3 nodes, ten times; the workers vanish with their disks
                       routes [--old BINARY] [--server NAME] [--requests N] [--seed N]
                                           requests that try to get past the filters of routes, to real servers
+                      crowd [--binary FILE] [--visitors N] [--viewers N] [--rate N]
+                                          20,000 visitors buy tickets, through two deploys and a killed node
                       compose             a Docker Compose cluster that loses a node
                       kubernetes [BINARY] the Helm chart on a real Kubernetes: workers scale, pods are replaced;
                                           needs root and Docker
@@ -186,6 +188,11 @@ chaos() {
       build_binaries onrush
       exec python3 -B "$root/tests/routes/run.py" --binary "$target/debug/onrush" "$@"
       ;;
+    crowd)
+      need_packages "to play the visitors" python3
+      [[ " $* " == *" --binary "* ]] || cargo build --release --locked -p onrush
+      exec python3 -B "$root/tests/crowd/run.py" --binary "$target/release/onrush" "$@"
+      ;;
     compose) exec "$root/tests/checks/compose.sh" "$@" ;;
     kubernetes)
       (($#)) || build_binaries onrush
@@ -204,7 +211,7 @@ chaos() {
       ONRUSH_OLD_BINARY=$(realpath "$1") exec cargo test --locked -p onrush --test upgrade -- --nocapture \
         --test-threads 1 ${only:+"$only"}
       ;;
-    *) die "usage: ./x chaos [seeds | nodes | workers | routes | compose | kubernetes | service | certificates
+    *) die "usage: ./x chaos [seeds | nodes | workers | routes | crowd | compose | kubernetes | service | certificates
   | upgrade]; see ./x help" ;;
   esac
 }
