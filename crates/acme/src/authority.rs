@@ -13,7 +13,7 @@ use std::{
 use bytes::Bytes;
 use http::{HeaderMap, Request, StatusCode, header, uri::Scheme};
 use http_body_util::Limited;
-use instant_acme::{Account, BodyWrapper, BytesResponse, HttpClient, NewAccount};
+use instant_acme::{Account, BodyWrapper, BytesResponse, HttpClient, NewAccount, Problem};
 use onrush_egress::{Transport, public_tls};
 
 use crate::{Config, records::AccountRecord};
@@ -26,7 +26,7 @@ const MAX_RESPONSE_BYTES: usize = 1 << 20;
 pub(crate) enum OrderError {
     /// The authority has refused; this order is of no more use.
     Refused(String),
-    /// The authority no longer has the account, as after a reset of its database.
+    /// The account was deactivated, or the authority no longer has it, as after a reset of its database.
     UnknownAccount,
     /// The authority did not answer; the order can continue later.
     Unreachable(String),
@@ -37,11 +37,7 @@ pub(crate) enum OrderError {
 impl From<instant_acme::Error> for OrderError {
     fn from(error: instant_acme::Error) -> Self {
         match &error {
-            instant_acme::Error::Api(problem)
-                if problem.r#type.as_deref() == Some("urn:ietf:params:acme:error:accountDoesNotExist") =>
-            {
-                Self::UnknownAccount
-            }
+            instant_acme::Error::Api(problem) if is_account_gone(problem) => Self::UnknownAccount,
             instant_acme::Error::Api(problem) if problem.status.is_none_or(|status| status < 500) => {
                 Self::Refused(format!("the authority refuses: {problem}"))
             }
@@ -51,6 +47,31 @@ impl From<instant_acme::Error> for OrderError {
                 Self::Unreachable(format!("the authority does not answer: {}", causes.join(": ")))
             }
         }
+    }
+}
+
+fn has_type(problem: &Problem, name: &str) -> bool {
+    problem.r#type.as_deref().and_then(|text| text.strip_prefix("urn:ietf:params:acme:error:")) == Some(name)
+}
+
+/// RFC 8555, 7.3.6 prescribes 401 for a deactivated account. Pebble sends 403, as for other refusals, and says why.
+fn is_account_gone(problem: &Problem) -> bool {
+    let is_deactivated =
+        problem.status == Some(401) || problem.detail.as_ref().is_some_and(|it| it.contains("deactivated"));
+    has_type(problem, "accountDoesNotExist") || (has_type(problem, "unauthorized") && is_deactivated)
+}
+
+/// Never [`OrderError::UnknownAccount`], because there is no account yet.
+fn explain_account_refusal(error: instant_acme::Error) -> OrderError {
+    match &error {
+        instant_acme::Error::Api(problem) if has_type(problem, "externalAccountRequired") => OrderError::Refused(
+            "the authority requires an external account binding: set eab-key-id and eab-key-file in [tune.acme]"
+                .to_owned(),
+        ),
+        instant_acme::Error::Api(problem) if problem.status.is_none_or(|status| status < 500) => {
+            OrderError::Refused(format!("the authority refuses a new account; check [tune.acme]: {problem}"))
+        }
+        _ => error.into(),
     }
 }
 
@@ -78,7 +99,9 @@ impl AuthorityClient {
         let contact: Vec<_> = contact.as_deref().into_iter().collect();
         let new = NewAccount { contact: &contact, terms_of_service_agreed: true, only_return_existing: false };
         let builder = Account::builder_with_http(Box::new(self.clone()));
-        let (account, credentials) = builder.create(&new, config.directory.clone(), None).await?;
+        let binding = config.external_account().map_err(OrderError::Refused)?;
+        let created = builder.create(&new, config.directory.clone(), binding.as_ref()).await;
+        let (account, credentials) = created.map_err(explain_account_refusal)?;
         Ok(AccountRecord {
             directory: config.directory.clone(),
             thumbprint: account.key_thumbprint().to_owned(),
@@ -122,6 +145,22 @@ fn read_retry_after(headers: &HeaderMap) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_lost_or_deactivated_account_is_replaced() {
+        for (kind, status, detail, expected) in [
+            ("accountDoesNotExist", 400, "", true),
+            ("unauthorized", 401, "", true),
+            ("unauthorized", 403, "Account has been deactivated", true),
+            ("unauthorized", 403, "The order belongs to another account", false),
+            ("malformed", 400, "The authorization is deactivated", false),
+        ] {
+            let kind = format!("urn:ietf:params:acme:error:{kind}");
+            let problem = serde_json::json!({ "type": kind, "status": status, "detail": detail });
+            let error = OrderError::from(instant_acme::Error::Api(serde_json::from_value(problem).unwrap()));
+            assert_eq!(matches!(error, OrderError::UnknownAccount), expected, "{kind} {status}");
+        }
+    }
 
     #[tokio::test]
     async fn requests_use_the_proxy_and_need_https() {

@@ -6,6 +6,8 @@ use std::{
     time::Duration,
 };
 
+use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use instant_acme::ExternalAccountKey;
 use onrush_egress::ProxyUrl;
 use onrush_types::route_host_problem;
 use serde::{Deserialize, Serialize};
@@ -21,6 +23,10 @@ pub struct Config {
     pub directory: String,
     /// An email address for the account.
     pub contact: Option<String>,
+    /// The key id of an external account binding, for authorities that require one. Needs `eab-key-file`.
+    pub eab_key_id: Option<String>,
+    /// A file with the HMAC key of that binding, in base64url as authorities issue it.
+    pub eab_key_file: Option<PathBuf>,
     /// Only these domains and the hosts below them get certificates. Empty: all hosts of routes.
     pub domains: Vec<String>,
     /// The address on which gateways answer challenges and redirect to HTTPS. Authorities connect to port 80.
@@ -42,6 +48,8 @@ impl Default for Config {
             enabled: false,
             directory: "https://acme-v02.api.letsencrypt.org/directory".to_owned(),
             contact: None,
+            eab_key_id: None,
+            eab_key_file: None,
             domains: Vec::new(),
             http: (Ipv4Addr::UNSPECIFIED, 80).into(),
             https_port: 0,
@@ -68,19 +76,40 @@ impl Config {
             (self.domains.iter().all(is_domain), "domains: must be names in lower case, such as example.com"),
             (!self.backoff.is_zero(), "backoff: must be above 0"),
         ];
-        rules.into_iter().filter(|(holds, _)| !holds).map(|(_, problem)| problem.to_owned()).collect()
+        let problems = rules.into_iter().filter(|(holds, _)| !holds).map(|(_, problem)| problem.to_owned());
+        problems.chain(self.external_account().err()).collect()
     }
 
-    /// Whether a route's host gets a certificate. HTTP-01 cannot prove a wildcard, and no authority certifies
-    /// `localhost` or, without being asked for that, an address.
-    pub(crate) fn covers(&self, host: &str) -> bool {
-        let is_public_name = host.contains('.')
-            && !host.starts_with('*')
-            && !host.ends_with(".localhost")
-            && host.parse::<Ipv4Addr>().is_err();
+    /// Reads the key of the external account binding (RFC 8555, 7.3.4), if there is one.
+    pub(crate) fn external_account(&self) -> Result<Option<ExternalAccountKey>, String> {
+        let (id, file) = match (&self.eab_key_id, &self.eab_key_file) {
+            (None, None) => return Ok(None),
+            (Some(id), Some(file)) => (id, file),
+            (Some(_), None) => return Err("eab-key-id: needs eab-key-file".to_owned()),
+            (None, Some(_)) => return Err("eab-key-file: needs eab-key-id".to_owned()),
+        };
+        let text = std::fs::read_to_string(file)
+            .map_err(|error| format!("eab-key-file: cannot read {}: {error}", file.display()))?;
+        let text = text.trim_start_matches('\u{feff}').trim().trim_end_matches('=').replace('+', "-").replace('/', "_");
+        let key = URL_SAFE_NO_PAD.decode(text).ok().filter(|key| !key.is_empty());
+        let key =
+            key.ok_or_else(|| format!("eab-key-file: {} must contain only the key, in base64url", file.display()))?;
+        Ok(Some(ExternalAccountKey::new(id.trim().to_owned(), &key)))
+    }
+
+    /// Why a route's host gets no certificate; none if it does.
+    pub(crate) fn exclusion(&self, host: &str) -> Option<&'static str> {
         let is_below =
             |domain: &String| host.strip_suffix(domain).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'));
-        is_public_name && (self.domains.is_empty() || self.domains.iter().any(is_below))
+        if host.starts_with('*') {
+            Some("HTTP challenges cannot prove a wildcard: give each host its own route, or set tls-cert")
+        } else if !host.contains('.') || host.ends_with(".localhost") || host.parse::<Ipv4Addr>().is_ok() {
+            Some("authorities certify only public DNS names: use one, or set tls-cert")
+        } else if !self.domains.is_empty() && !self.domains.iter().any(is_below) {
+            Some("the host is outside of the domains in [tune.acme]: add its domain there")
+        } else {
+            None
+        }
     }
 }
 
@@ -92,10 +121,23 @@ mod tests {
     fn only_exact_names_within_the_domains_are_covered() {
         let all = Config::default();
         let hosts = ["shop.example", "*.shop.example", "localhost", "a.localhost", "10.0.0.1"];
-        assert_eq!(hosts.map(|host| all.covers(host)), [true, false, false, false, false]);
+        assert_eq!(hosts.map(|host| all.exclusion(host).is_none()), [true, false, false, false, false]);
 
         let some = Config { domains: vec!["shop.example".to_owned()], ..all };
         let hosts = ["shop.example", "www.shop.example", "myshop.example"];
-        assert_eq!(hosts.map(|host| some.covers(host)), [true, true, false]);
+        assert_eq!(hosts.map(|host| some.exclusion(host).is_none()), [true, true, false]);
+    }
+
+    #[test]
+    fn an_external_account_needs_its_id_and_a_readable_key() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let problems = |id: Option<&str>, key: &str| {
+            std::fs::write(file.path(), key).unwrap();
+            let eab_key_file = Some(file.path().to_owned());
+            Config { eab_key_id: id.map(str::to_owned), eab_key_file, ..Config::default() }.problems().concat()
+        };
+        assert_eq!(problems(Some("id"), "\u{feff}a2V5+/8=\r\n"), "");
+        assert_eq!(problems(None, "a2V5"), "eab-key-file: needs eab-key-id");
+        assert!(problems(Some("id"), "key: a2V5").contains("in base64url"));
     }
 }

@@ -8,7 +8,7 @@ use onrush_trust::{HostCertificates, Vault};
 use tokio::{sync::watch, time::timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::{metrics, plain_http, records::Records};
+use crate::{Config, metrics, plain_http, records::Records};
 
 /// How often records are tried again while this node lacks their key.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
@@ -16,6 +16,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// Gives the gateway its certificates, and answers challenges. Needs no quorum.
 #[derive(Clone)]
 pub struct CertificateFollower {
+    config: Arc<Config>,
     catalog: watch::Receiver<Arc<Catalog>>,
     vault: Vault,
     certificates: Arc<HostCertificates>,
@@ -23,9 +24,17 @@ pub struct CertificateFollower {
 
 impl CertificateFollower {
     /// Loads the certificates that the catalog has now.
-    pub fn new(catalog: watch::Receiver<Arc<Catalog>>, vault: Vault, certificates: Arc<HostCertificates>) -> Self {
+    pub fn new(
+        config: Config,
+        catalog: watch::Receiver<Arc<Catalog>>,
+        vault: Vault,
+        certificates: Arc<HostCertificates>,
+    ) -> Self {
         metrics::describe();
-        let follower = Self { catalog, vault, certificates };
+        if let Some((chain, key)) = create_placeholder() {
+            certificates.set_placeholder(&chain, &key);
+        }
+        let follower = Self { config: Arc::new(config), catalog, vault, certificates };
         let current = follower.catalog.borrow().clone();
         follower.apply(&current);
         follower
@@ -33,12 +42,26 @@ impl CertificateFollower {
 
     /// The routes of the listener on port 80. Redirects name `https_port`.
     pub fn plain_http(&self, https_port: u16) -> Router {
+        plain_http::router(self.thumbprint(), https_port)
+    }
+
+    /// For the gateway's own port: returns the response to a challenge, by host and path. Excluded hosts get none,
+    /// because another ACME client may be in charge of them.
+    pub fn challenges(&self) -> impl Fn(&str, &str) -> Option<String> + Send + Sync + use<> {
+        let thumbprint = self.thumbprint();
+        let config = Arc::clone(&self.config);
+        move |host: &str, path: &str| {
+            let is_covered = config.exclusion(&host.to_ascii_lowercase()).is_none();
+            plain_http::key_authorization(path, &thumbprint).filter(|_| is_covered)
+        }
+    }
+
+    fn thumbprint(&self) -> plain_http::Thumbprint {
         let follower = self.clone();
-        let thumbprint = move || {
+        Arc::new(move || {
             let catalog = follower.catalog.borrow().clone();
             Records::read_account(&catalog, &follower.vault).map(|account| account.thumbprint)
-        };
-        plain_http::router(Arc::new(thumbprint), https_port)
+        })
     }
 
     /// Follows the catalog until `stop` is cancelled.
@@ -69,4 +92,10 @@ impl CertificateFollower {
         metrics::set_state(&records.hosts.values().filter(|record| hosts.contains(&record.host)).collect::<Vec<_>>());
         true
     }
+}
+
+/// A self-signed certificate and its key, in PEM. An authority that follows a redirect to HTTPS accepts any.
+fn create_placeholder() -> Option<(String, String)> {
+    let created = rcgen::generate_simple_self_signed(["no-certificate-yet.invalid".to_owned()]).ok()?;
+    Some((created.cert.pem(), created.signing_key.serialize_pem()))
 }

@@ -1,13 +1,9 @@
 //! [`Issuer`]: orders the certificates that are due, while this node leads the catalog.
 
-use std::{
-    collections::{BTreeSet, HashMap},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, stream};
-use onrush_catalog::{Catalog, CatalogStore, Command, NodeControl, Proposal, SECRETS_PER_NAMESPACE};
+use onrush_catalog::{Catalog, CatalogStore, Command, NodeControl, Proposal};
 use onrush_seams::WallClock;
 use onrush_trust::Vault;
 use onrush_types::{Feature, RequestId, Revision, SecretName, SecretValue};
@@ -20,16 +16,14 @@ use crate::{
     Config,
     authority::{AuthorityClient, OrderError},
     metrics,
-    order::{complete_order, create_order, suggested_renewal_ms},
+    order::{RenewalAdvice, ask_for_renewal, complete_order, create_order},
     records::{AccountRecord, HostRecord, Records, account_secret, host_secret},
-    schedule::{is_due, next_failure},
+    schedule::{advice_interval, is_due, next_failure},
+    status::{HostPlan, routed_hosts},
 };
 
 /// How often the leader looks for orders that are due.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-
-/// How often the authority is asked when it wants a certificate renewed.
-const SUGGESTION_INTERVAL: Duration = Duration::from_hours(6);
 
 /// Time limit of a try. An order that takes longer continues with the next one.
 const ORDER_TIMEOUT: Duration = Duration::from_secs(60);
@@ -38,9 +32,6 @@ const ORDER_TIMEOUT: Duration = Duration::from_secs(60);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 const CONCURRENT_ORDERS: usize = 4;
-
-/// Each host has a secret, and so has the account.
-const MAX_HOSTS: usize = SECRETS_PER_NAMESPACE - 1;
 
 /// What the issuer needs from the node.
 pub struct IssuerParts {
@@ -63,11 +54,10 @@ pub struct Issuer {
 /// What the leader remembers between two checks.
 #[derive(Default)]
 struct IssuerState {
-    /// The revision that `records` and `wanted` are from.
+    /// The revision that `records` and `plan` are from.
     revision: Option<Revision>,
     records: Records,
-    /// The hosts that need a certificate.
-    wanted: BTreeSet<String>,
+    plan: HostPlan,
     /// By host: the authority's time for the renewal, and the expiry of the certificate that it is about.
     suggestions: HashMap<String, Suggestion>,
 }
@@ -75,7 +65,9 @@ struct IssuerState {
 struct Suggestion {
     not_after_ms: u64,
     renew_ms: Option<u64>,
-    asked: Instant,
+    /// Failed requests in a row.
+    failures: u32,
+    ask_again: Instant,
 }
 
 impl Issuer {
@@ -134,22 +126,15 @@ impl Issuer {
             return true;
         }
         let Some(records) = Records::read(catalog, &self.parts.vault) else { return false };
-        let hosts = catalog.routes.values().filter_map(|route| route.spec.host.clone());
-        let mut wanted: BTreeSet<_> = hosts.filter(|host| self.config.covers(host)).collect();
-
-        let mut free = MAX_HOSTS.saturating_sub(records.hosts.len());
-        let before = wanted.len();
-        wanted.retain(|host| {
-            records.hosts.contains_key(host) || free.checked_sub(1).inspect(|rest| free = *rest).is_some()
-        });
-        if wanted.len() < before {
-            warn!(hosts = before - wanted.len(), limit = MAX_HOSTS, "hosts get no certificate: there are too many");
+        let plan = HostPlan::new(&routed_hosts(catalog), &records, &self.config);
+        if plan.over_limit.len() > state.plan.over_limit.len() {
+            warn!(hosts = plan.over_limit.len(), "hosts get no certificate: there are too many");
         }
 
-        state.suggestions.retain(|host, _| wanted.contains(host));
+        state.suggestions.retain(|host, _| plan.wanted.contains(host));
         state.revision = Some(catalog.revision);
         state.records = records;
-        state.wanted = wanted;
+        state.plan = plan;
         true
     }
 
@@ -158,7 +143,7 @@ impl Issuer {
         let now_ms = self.parts.clock.now_ms();
         let new = |host: &String| HostRecord { host: host.clone(), ..HostRecord::default() };
         let records =
-            state.wanted.iter().map(|host| state.records.hosts.get(host).cloned().unwrap_or_else(|| new(host)));
+            state.plan.wanted.iter().map(|host| state.records.hosts.get(host).cloned().unwrap_or_else(|| new(host)));
         let is_due = |record: &HostRecord| {
             let suggested_ms = state.suggestion_for(record).and_then(|suggestion| suggestion.renew_ms);
             is_due(record, &self.config.directory, suggested_ms, now_ms)
@@ -171,29 +156,40 @@ impl Issuer {
     /// Asks about one certificate per check.
     async fn ask_for_suggestion(&self, state: &mut IssuerState) {
         let is_stale = |record: &&HostRecord| {
-            state.suggestion_for(record).is_none_or(|suggestion| suggestion.asked.elapsed() > SUGGESTION_INTERVAL)
+            state.suggestion_for(record).is_none_or(|suggestion| suggestion.ask_again <= Instant::now())
         };
-        let records = state.wanted.iter().filter_map(|host| state.records.hosts.get(host)).filter(is_stale);
-        let stale = records.filter_map(|record| Some((&record.host, record.issued.as_ref()?))).next();
-        let Some(((host, issued), account)) = stale.zip(state.records.account.as_ref()) else { return };
+        let records = state.plan.wanted.iter().filter_map(|host| state.records.hosts.get(host)).filter(is_stale);
+        let stale = records.filter_map(|record| Some((record, record.issued.as_ref()?))).next();
+        let Some(((record, issued), account)) = stale.zip(state.records.account.as_ref()) else { return };
 
         let ask = async {
             let account = AuthorityClient::new(&self.config).ok()?.open_account(account).await.ok()?;
-            suggested_renewal_ms(&account, issued).await
+            Some(ask_for_renewal(&account, issued).await)
         };
-        let renew_ms = timeout(REQUEST_TIMEOUT, ask).await.ok().flatten();
-        let suggestion = Suggestion { not_after_ms: issued.not_after_ms, renew_ms, asked: Instant::now() };
-        state.suggestions.insert(host.clone(), suggestion);
+        let advice = timeout(REQUEST_TIMEOUT, ask).await.ok().flatten().unwrap_or(RenewalAdvice::Unavailable);
+
+        let (renew_ms, failures) = match (advice, state.suggestion_for(record)) {
+            (RenewalAdvice::At { renew_ms, .. }, _) => (Some(renew_ms), 0),
+            (RenewalAdvice::Unsupported, _) => (None, 0),
+            (RenewalAdvice::Unavailable, Some(previous)) => (previous.renew_ms, previous.failures + 1),
+            (RenewalAdvice::Unavailable, None) => (None, 1),
+        };
+        let ask_again = Instant::now() + advice_interval(advice, failures);
+        let suggestion = Suggestion { not_after_ms: issued.not_after_ms, renew_ms, failures, ask_again };
+        state.suggestions.insert(record.host.clone(), suggestion);
     }
 
-    /// The certificate of a host without routes stays until it expires, so that a route that returns needs no order.
+    /// The certificate of a host without routes stays until it expires or another host needs its record, so that a
+    /// route that returns needs no order.
     async fn remove_unused(&self, state: &IssuerState) {
         let now_ms = self.parts.clock.now_ms();
         let is_valid = |record: &HostRecord| record.issued.as_ref().is_some_and(|issued| issued.not_after_ms > now_ms);
-        let unused = |record: &&HostRecord| !state.wanted.contains(&record.host) && !is_valid(record);
-        if let Some(record) = state.records.hosts.values().find(unused) {
+        let unused = |record: &&HostRecord| !state.plan.wanted.contains(&record.host) && !is_valid(record);
+        let expired = state.records.hosts.values().filter(unused).map(|record| &record.host);
+        let removed: Vec<_> = state.plan.evicted.iter().chain(expired).take(CONCURRENT_ORDERS).collect();
+        for host in removed {
             // Tried again with the next check.
-            self.commit(Command::RemoveSecret { name: host_secret(&record.host) }).await.ok();
+            self.commit(Command::RemoveSecret { name: host_secret(host) }).await.ok();
         }
     }
 
@@ -217,7 +213,7 @@ impl Issuer {
                 // If this fails, the next order gets the same refusal.
                 self.commit(Command::RemoveSecret { name: account_secret() }).await.ok();
                 record.order = None;
-                "the authority has lost the account; the next order creates a new one".to_owned()
+                "the authority has lost or deactivated the account; the next order creates a new one".to_owned()
             }
             Err(OrderError::Refused(why)) => {
                 record.order = None;
@@ -264,7 +260,8 @@ impl Issuer {
             }
         };
 
-        let issued = complete_order(&account, &record.host, &pending, &self.config.directory).await?;
+        let mut issued = complete_order(&account, &record.host, &pending, &self.config.directory).await?;
+        issued.obtained_ms = Some(self.parts.clock.now_ms());
         let renewed = HostRecord { host: record.host.clone(), issued: Some(issued), order: None, failure: None };
         self.save(host_secret(&record.host), &renewed).await.map(drop)
     }

@@ -15,10 +15,11 @@ mod order; // one order, from any state to its certificate
 mod plain_http; // port 80: challenges and redirects
 mod records; // what the catalog has for the account and each host
 mod schedule; // when to order (pure)
+mod status; // which hosts get a certificate, and why others do not (pure)
 
 pub use self::{
     config::Config,
     follower::CertificateFollower,
     issuer::{Issuer, IssuerParts},
-    records::{CertificateStatus, read_certificates},
+    status::{CertificateStatus, read_certificates},
 };

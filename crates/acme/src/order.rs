@@ -96,8 +96,8 @@ async fn explain_invalid(order: &mut Order, host: &str) -> OrderError {
     }
     let detail = problem.and_then(|problem| problem.detail).unwrap_or_else(|| "no reason given".to_owned());
     OrderError::Refused(format!(
-        "the authority could not validate {host}. Its DNS records must point to gateways, whose port 80 must be open: \
-         {detail}"
+        "the authority could not validate {host}. Its DNS records must point to gateways, whose port 80 must be open \
+         or redirect to their HTTPS port: {detail}"
     ))
 }
 
@@ -120,6 +120,7 @@ fn read_chain(chain: String, pending: &PendingOrder, directory: &str) -> Result<
     Ok(IssuedCertificate {
         not_before_ms: seconds_to_millis(validity.not_before.timestamp()),
         not_after_ms: seconds_to_millis(validity.not_after.timestamp()),
+        obtained_ms: None,
         directory: directory.to_owned(),
         key: pending.key.clone(),
         chain,
@@ -135,9 +136,26 @@ fn identify(certificate: &IssuedCertificate) -> Option<CertificateIdentifier<'st
     CertificateIdentifier::try_from(&leaf).ok().map(CertificateIdentifier::into_owned)
 }
 
-/// The middle of the window in which the authority wants a certificate renewed (RFC 9773); none if it does not say.
-pub(crate) async fn suggested_renewal_ms(account: &Account, certificate: &IssuedCertificate) -> Option<u64> {
-    let (information, _) = account.renewal_info(&identify(certificate)?).await.ok()?;
-    let window = information.suggested_window;
-    Some(seconds_to_millis(window.start.unix_timestamp().midpoint(window.end.unix_timestamp())))
+/// What an authority says about the renewal of a certificate (RFC 9773).
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum RenewalAdvice {
+    /// The middle of its window, and when to ask again.
+    At { renew_ms: u64, retry_after: Duration },
+    /// It offers no such information.
+    Unsupported,
+    /// The request has failed.
+    Unavailable,
+}
+
+pub(crate) async fn ask_for_renewal(account: &Account, certificate: &IssuedCertificate) -> RenewalAdvice {
+    let Some(identifier) = identify(certificate) else { return RenewalAdvice::Unsupported };
+    match account.renewal_info(&identifier).await {
+        Ok((information, retry_after)) => {
+            let window = information.suggested_window;
+            let renew_ms = seconds_to_millis(window.start.unix_timestamp().midpoint(window.end.unix_timestamp()));
+            RenewalAdvice::At { renew_ms, retry_after }
+        }
+        Err(instant_acme::Error::Unsupported(_)) => RenewalAdvice::Unsupported,
+        Err(_) => RenewalAdvice::Unavailable,
+    }
 }

@@ -19,20 +19,21 @@ pub(crate) type Thumbprint = Arc<dyn Fn() -> Option<String> + Send + Sync>;
 
 pub(crate) fn router(thumbprint: Thumbprint, https_port: u16) -> Router {
     Router::new().fallback(move |request: Request| {
-        std::future::ready(match request.uri().path().strip_prefix(CHALLENGE_PATH) {
-            Some(token) => answer_challenge(token, &thumbprint),
+        let path = request.uri().path();
+        std::future::ready(match key_authorization(path, &thumbprint) {
+            Some(answer) => answer.into_response(),
+            None if path.starts_with(CHALLENGE_PATH) => (StatusCode::NOT_FOUND, "unknown challenge\n").into_response(),
             None => redirect(&request, https_port),
         })
     })
 }
 
-fn answer_challenge(token: &str, thumbprint: &Thumbprint) -> Response {
+/// The answer to the challenge at this path; none for other paths, and without an account.
+pub(crate) fn key_authorization(path: &str, thumbprint: &Thumbprint) -> Option<String> {
+    let token = path.strip_prefix(CHALLENGE_PATH)?;
     // The token is echoed, so it must not be markup.
     let is_token = !token.is_empty() && token.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
-    match thumbprint().filter(|_| is_token) {
-        Some(thumbprint) => format!("{token}.{thumbprint}").into_response(),
-        None => (StatusCode::NOT_FOUND, "unknown challenge\n").into_response(),
-    }
+    thumbprint().filter(|_| is_token).map(|thumbprint| format!("{token}.{thumbprint}"))
 }
 
 fn redirect(request: &Request, https_port: u16) -> Response {

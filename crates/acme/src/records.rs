@@ -39,6 +39,8 @@ pub(crate) struct IssuedCertificate {
     pub(crate) key: String,
     pub(crate) not_before_ms: u64,
     pub(crate) not_after_ms: u64,
+    /// By the cluster's clock, because authorities backdate `not_before_ms`. Older builds neither write nor read it.
+    pub(crate) obtained_ms: Option<u64>,
 }
 
 /// Committed before the order is finalized, so that another leader can fetch the certificate and has its key.
@@ -105,40 +107,4 @@ pub(crate) fn host_secret(host: &str) -> SecretName {
 fn secret_name(name: &str) -> SecretName {
     let label = |text: &str| text.parse().expect("the names of records are DNS labels");
     SecretName::new(label(ACME_NAMESPACE), label(name))
-}
-
-/// The state of a host's certificate, for operators.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct CertificateStatus {
-    /// The host of a route.
-    pub host: String,
-    /// `valid`, `ordering`, `failing` or `expired`.
-    pub state: &'static str,
-    /// In milliseconds since the epoch; none before the first certificate.
-    pub expires_ms: Option<u64>,
-    /// Why the last order has failed; empty if it has not.
-    pub error: String,
-    /// When the next order starts after that.
-    pub retry_ms: Option<u64>,
-}
-
-impl HostRecord {
-    fn status(self, now_ms: u64) -> CertificateStatus {
-        let expires_ms = self.issued.map(|issued| issued.not_after_ms);
-        let state = match (expires_ms, &self.failure) {
-            (Some(expires_ms), _) if expires_ms <= now_ms => "expired",
-            (_, Some(_)) => "failing",
-            (Some(_), None) => "valid",
-            (None, None) => "ordering",
-        };
-        let retry_ms = self.failure.as_ref().map(|failure| failure.retry_ms);
-        let error = self.failure.map(|failure| failure.why).unwrap_or_default();
-        CertificateStatus { host: self.host, state, expires_ms, error, retry_ms }
-    }
-}
-
-/// The state of all hosts that have a record, by name.
-pub fn read_certificates(catalog: &Catalog, vault: &Vault, now_ms: u64) -> Vec<CertificateStatus> {
-    let hosts = Records::read(catalog, vault).unwrap_or_default().hosts;
-    hosts.into_values().map(|record| record.status(now_ms)).collect()
 }

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use crate::{
     Config,
-    records::{HostRecord, OrderFailure},
+    order::RenewalAdvice,
+    records::{HostRecord, IssuedCertificate, OrderFailure},
 };
 
 /// The longest backoff.
@@ -12,6 +13,14 @@ const MAX_BACKOFF_MS: u64 = 6 * 3_600_000;
 
 /// The longest `Retry-After` that is honoured: weekly rate limits need days.
 const MAX_RETRY_AFTER_MS: u64 = 7 * 86_400_000;
+
+/// The shortest time between two certificates of a host, unless they are too short-lived for that.
+const RENEWAL_FLOOR_MS: u64 = 12 * 3_600_000;
+
+/// How often an authority without `Retry-After` is asked about a renewal, and the limits of that header.
+const ADVICE_INTERVAL: Duration = Duration::from_hours(6);
+const MIN_ADVICE_INTERVAL: Duration = Duration::from_mins(1);
+const MAX_ADVICE_INTERVAL: Duration = Duration::from_hours(24);
 
 /// Longer reasons are truncated, because a record has the size limit of a secret.
 const MAX_REASON_CHARS: usize = 600;
@@ -27,7 +36,28 @@ pub(crate) fn is_due(record: &HostRecord, directory: &str, suggested_ms: Option<
     let life_ms = issued.not_after_ms.saturating_sub(issued.not_before_ms);
     let latest_ms = issued.not_after_ms.saturating_sub(life_ms / 10);
     let renew_ms = suggested_ms.map_or(issued.not_after_ms.saturating_sub(life_ms / 3), |at_ms| at_ms.min(latest_ms));
-    record.order.is_some() || renew_ms <= now_ms
+    record.order.is_some() || (renew_ms <= now_ms && !is_too_new(issued, now_ms))
+}
+
+/// Keeps an authority whose window is always in the past, or whose clock is wrong, from causing endless renewals.
+fn is_too_new(issued: &IssuedCertificate, now_ms: u64) -> bool {
+    let Some(obtained_ms) = issued.obtained_ms else { return false };
+    let floor_ms = match issued.not_after_ms.saturating_sub(obtained_ms) {
+        0 => MAX_BACKOFF_MS,
+        left_ms => RENEWAL_FLOOR_MS.min(left_ms / 3),
+    };
+    (obtained_ms..obtained_ms.saturating_add(floor_ms)).contains(&now_ms)
+}
+
+/// When to ask about a renewal again (RFC 9773, 4.3), after this many failed requests in a row.
+pub(crate) fn advice_interval(advice: RenewalAdvice, failures: u32) -> Duration {
+    match advice {
+        RenewalAdvice::At { retry_after, .. } => retry_after.clamp(MIN_ADVICE_INTERVAL, MAX_ADVICE_INTERVAL),
+        RenewalAdvice::Unsupported => ADVICE_INTERVAL,
+        RenewalAdvice::Unavailable => {
+            MIN_ADVICE_INTERVAL.saturating_mul(2_u32.saturating_pow(failures.saturating_sub(1))).min(ADVICE_INTERVAL)
+        }
+    }
 }
 
 /// The failure after one more order has failed.
@@ -62,7 +92,6 @@ pub(crate) fn next_failure(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::records::IssuedCertificate;
 
     const DIRECTORY: &str = "https://ca.example/directory";
 
@@ -77,6 +106,7 @@ mod tests {
             key: String::new(),
             not_before_ms: 1_000,
             not_after_ms: 91_000,
+            obtained_ms: None,
         };
         HostRecord { issued: Some(issued), ..HostRecord::default() }
     }
@@ -88,6 +118,32 @@ mod tests {
         assert_eq!([None, Some(5_000), Some(500_000)].map(first_due), [Some(61_000), Some(5_000), Some(82_000)]);
         assert!(is_due(&record, "https://other.example", None, 0));
         assert!(is_due(&HostRecord::default(), DIRECTORY, None, 0));
+    }
+
+    #[test]
+    fn a_window_in_the_past_does_not_renew_a_new_certificate() {
+        for (obtained_ms, not_after_ms, expected_ms) in [
+            (31_000, 91_000, 51_000),
+            (5_000, 1 << 40, 5_000 + RENEWAL_FLOOR_MS),
+            (95_000, 91_000, 95_000 + MAX_BACKOFF_MS),
+        ] {
+            let mut record = valid_from_1000_to_91000();
+            record.issued = record.issued.map(|issued| IssuedCertificate {
+                obtained_ms: Some(obtained_ms),
+                not_after_ms,
+                ..issued
+            });
+            let due =
+                [obtained_ms, expected_ms - 1, expected_ms].map(|now_ms| is_due(&record, DIRECTORY, Some(0), now_ms));
+            assert_eq!(due, [false, false, true], "{obtained_ms}");
+        }
+    }
+
+    #[test]
+    fn the_authority_is_asked_when_it_says_and_soon_after_a_failure() {
+        let told = |seconds| RenewalAdvice::At { renew_ms: 0, retry_after: Duration::from_secs(seconds) };
+        assert_eq!([1, 600, 999_999].map(|it| advice_interval(told(it), 0).as_secs()), [60, 600, 86_400]);
+        assert_eq!([1, 2, 99].map(|it| advice_interval(RenewalAdvice::Unavailable, it).as_secs()), [60, 120, 21_600]);
     }
 
     #[test]

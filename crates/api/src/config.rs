@@ -80,6 +80,9 @@ pub struct Config {
     /// Whether this node runs programs without isolation. Set by the node.
     #[serde(skip)]
     pub lacks_isolation: bool,
+    /// The settings of automatic certificates, which explain the state of a host. Set by the node.
+    #[serde(skip)]
+    pub acme: onrush_acme::Config,
 }
 
 impl Default for Config {
@@ -109,6 +112,7 @@ impl Default for Config {
             allowed_origins: Vec::new(),
             audit: AuditConfig::default(),
             lacks_isolation: false,
+            acme: onrush_acme::Config::default(),
         }
     }
 }

@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use onrush_acme::{CertificateFollower, Issuer, IssuerParts};
 use onrush_catalog::CatalogStore as _;
-use onrush_server::{BoundServer, adapt_tower};
-use tokio_util::sync::CancellationToken;
+use onrush_server::BoundServer;
 
 use crate::{
     cluster_control::ClusterControl,
@@ -21,7 +20,8 @@ pub(crate) fn start_acme(
 ) -> Option<CertificateFollower> {
     let config = Some(base.settings.tune.acme.clone()).filter(|config| config.enabled)?;
     let store = control.local.consensus.clone();
-    let follower = CertificateFollower::new(store.watch(), base.vault(), Arc::clone(&base.host_certificates));
+    let follower =
+        CertificateFollower::new(config.clone(), store.watch(), base.vault(), Arc::clone(&base.host_certificates));
     let parts = IssuerParts { store, control: control.clone(), vault: base.vault(), clock: Arc::clone(&base.clock) };
 
     let following = follower.clone().run(supervisor.stop_of(Stage::Work));
@@ -42,10 +42,10 @@ pub(crate) struct PlainHttpListener {
 
 impl PlainHttpListener {
     pub(crate) fn serve(self, follower: &CertificateFollower, supervisor: &mut Supervisor) {
-        let routes = adapt_tower(follower.plain_http(self.https_port));
+        let routes = follower.plain_http(self.https_port);
         let drain = supervisor.stop_of(Stage::Ingress);
         supervisor.spawn(Stage::Ingress, "http listener", async move {
-            self.server.serve(routes, drain, CancellationToken::new()).await;
+            self.server.into_any().serve_router(routes, drain).await;
             Ok(())
         });
     }

@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, fmt, sync::Arc};
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use rustls::{
     ServerConfig,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
@@ -16,7 +16,10 @@ use crate::{OptionalTlsListener, TlsListener, TrustError, crypto_provider::provi
 
 /// The certificates of the hosts of routes.
 #[derive(Debug, Default)]
-pub struct HostCertificates(ArcSwap<HashMap<String, Arc<CertifiedKey>>>);
+pub struct HostCertificates {
+    by_host: ArcSwap<HashMap<String, Arc<CertifiedKey>>>,
+    placeholder: ArcSwapOption<CertifiedKey>,
+}
 
 impl HostCertificates {
     /// Replaces all certificates. Each item has a host, its chain and its key, both in PEM. Open connections keep their
@@ -29,7 +32,12 @@ impl HostCertificates {
             }
             Some((host.to_owned(), Arc::new(loaded?)))
         };
-        self.0.store(Arc::new(certificates.filter_map(load).collect()));
+        self.by_host.store(Arc::new(certificates.filter_map(load).collect()));
+    }
+
+    /// Sets the certificate for names that would get none, so that a challenge over HTTPS completes its handshake.
+    pub fn set_placeholder(&self, chain: &str, key: &str) {
+        self.placeholder.store(load_certificate(chain, key).map(Arc::new));
     }
 
     /// For a private cluster: other names get the certificate that `listener` presents.
@@ -57,7 +65,7 @@ impl HostCertificates {
         Ok(OptionalTlsListener { inner, config: self.server_config(Some(Arc::new(move || Arc::clone(&config))))? })
     }
 
-    /// For `--insecure` without one: plain text is still accepted, and handshakes for other names fail.
+    /// For `--insecure` without one: plain text is still accepted, and other names get the placeholder.
     ///
     /// # Errors
     /// TLS cannot be configured.
@@ -83,8 +91,9 @@ struct HostResolver {
 
 impl ResolvesServerCert for HostResolver {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        let own = hello.server_name().and_then(|name| self.certificates.0.load().get(name).cloned());
-        own.or_else(|| self.fallback.as_ref()?().cert_resolver.resolve(hello))
+        let own = hello.server_name().and_then(|name| self.certificates.by_host.load().get(name).cloned());
+        let found = own.or_else(|| self.fallback.as_ref()?().cert_resolver.resolve(hello));
+        found.or_else(|| self.certificates.placeholder.load_full())
     }
 }
 

@@ -11,6 +11,9 @@ use crate::{EXE, up};
 /// A certificate for `localhost`, its key and its authority.
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../crates/wasm/tests/wasm/tls");
 
+/// The key of the external account that Pebble requires, in base64url.
+const EAB_KEY: &str = "b25ydXNoIHRlc3RzOiBhbiBleHRlcm5hbCBhY2NvdW50";
+
 const SITE: &str = "[function.web]\nsource = HELLO\n[[route]]\nhost = 'shop.test'\nfunction = 'web'\n";
 
 /// Pebble, and a DNS server for it that resolves every name to loopback. Both end when this is dropped.
@@ -62,6 +65,8 @@ impl Authority {
             "httpPort": self.challenges.number(),
             "tlsPort": self.challenges.number(),
             "certificateValidityPeriod": validity,
+            "externalAccountBindingRequired": true,
+            "externalAccountMACKeys": { "tests": EAB_KEY },
         }});
         fs::write(self.file("pebble.json"), config.to_string()).unwrap();
         let (dns, management) = (self.dns.address(), self.dns_management.address());
@@ -81,12 +86,15 @@ impl Authority {
     /// Only the first node answers challenges, as if DNS named only that one.
     async fn start_cluster(&self, nodes: usize) -> Cluster {
         let mut cluster = Cluster::new(EXE, nodes, "");
+        let eab_file = self.file("eab-key");
+        fs::write(&eab_file, format!("{EAB_KEY}\n")).unwrap();
         for (index, member) in cluster.members.iter_mut().enumerate() {
             let http = if index == 0 { self.challenges.address() } else { "127.0.0.1:0".to_owned() };
             member.config = self.file(&format!("{index}.toml")).into();
             let settings = format!(
                 "[tune.acme]\nenabled = true\ndirectory = 'https://localhost:{}/dir'\nhttp = '{http}'\n\
-                 authorities = '{FIXTURES}/ca.pem'\nbackoff = '500ms'",
+                 authorities = '{FIXTURES}/ca.pem'\nbackoff = '500ms'\n\
+                 eab-key-id = 'tests'\neab-key-file = '{eab_file}'",
                 self.directory.number()
             );
             fs::write(&member.config, settings).unwrap();
@@ -144,6 +152,7 @@ async fn a_host_gets_its_certificate_once_the_authority_and_dns_work() {
     wait_for(&cluster, 0, "the wrong address", |it| has_error(it, "DNS records must point to gateways")).await;
     let doctor = cluster.onrush(0, &["doctor"]).await;
     assert!(doctor.code == 1 && doctor.stdout.contains("wrong certificate     shop.test: "), "{doctor:?}");
+    assert_challenges_on_both_ports(&authority, &cluster).await;
     change_dns("clear-a").await;
     wait_for(&cluster, 0, "the certificate", |it| it["state"] == "valid").await;
 
@@ -160,6 +169,18 @@ async fn a_host_gets_its_certificate_once_the_authority_and_dns_work() {
     authority.start(3_600).await;
     up(&cluster, &SITE.replace("shop.test", "later.test"), &[]).await.success();
     wait_for(&cluster, 0, "a new account", |it| it["host"] == "later.test" && it["state"] == "valid").await;
+
+    up(&cluster, &SITE.replace("shop.test", "*.shop.test"), &[]).await.success();
+    let wildcard = wait_for(&cluster, 0, "the wildcard", |it| it["state"] == "excluded").await;
+    assert!(wildcard["error"].is_null() && wildcard["reason"].as_str().unwrap().contains("wildcard"), "{wildcard}");
+}
+
+/// The host has no certificate yet, and authorities do not check the one that they get instead.
+async fn assert_challenges_on_both_ports(authority: &Authority, cluster: &Cluster) {
+    let path = "/.well-known/acme-challenge/token";
+    let plain = curl(&["-f", &format!("http://{}{path}", authority.challenges.address())]).await.success();
+    let target = format!("::{}", cluster.members[0].gateway().rsplit('/').next().unwrap());
+    assert_eq!(curl(&["-k", "--connect-to", &target, &format!("https://shop.test{path}")]).await.success(), plain);
 }
 
 /// Kills the leader before each renewal, and visits all other gateways meanwhile.

@@ -31,10 +31,10 @@ impl Api {
         Ok(shown.map(|(host, owner)| (host.clone(), owner.clone())).collect())
     }
 
-    /// The certificates from ACME for the hosts of the routes that the caller may read.
+    /// The state of the certificates from ACME for the hosts of the routes that the caller may read.
     pub(super) fn certificates(&self) -> Vec<CertificateStatus> {
         let catalog = self.parts.store.watch().borrow().clone();
-        let mut certificates = read_certificates(&catalog, &self.parts.vault, self.now_ms());
+        let mut certificates = read_certificates(&catalog, &self.parts.vault, &self.config.acme, self.now_ms());
         certificates.retain(|certificate| {
             let mut routes =
                 catalog.routes.values().filter(|route| route.spec.host.as_ref() == Some(&certificate.host));
