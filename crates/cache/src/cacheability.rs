@@ -72,10 +72,12 @@ impl ReplyHead {
         self.headers.contains_key(header::ETAG) || self.headers.contains_key(header::LAST_MODIFIED)
     }
 
-    /// Server-sent events have no end, so no other call can wait for the complete reply.
+    /// Server-sent events have no end, so no other call can wait for the complete reply. `grip-hold` starts such
+    /// events, for the one client that the function has admitted.
     fn is_event_stream(&self) -> bool {
         let content_type = self.headers.get(header::CONTENT_TYPE).map_or(&[][..], |value| value.as_bytes());
         content_type.get(..17).is_some_and(|prefix| prefix.eq_ignore_ascii_case(b"text/event-stream"))
+            || self.headers.contains_key("grip-hold")
     }
 
     /// Updates a stored head from the headers of a `304` (RFC 9111, 3.2). Headers that describe the body stay,
@@ -163,7 +165,7 @@ mod tests {
 
     #[test]
     fn personal_partial_and_endless_replies_are_not_shareable() {
-        let table: [(u16, Pairs<'_>, bool); 16] = [
+        let table: [(u16, Pairs<'_>, bool); 17] = [
             (200, &[], true),
             (200, &[("cache-control", "public, max-age=9")], true),
             (200, &[("cache-control", "max-age=0")], true),
@@ -172,6 +174,7 @@ mod tests {
             (500, &[], true),
             (200, &[("vary", "accept")], true),
             (200, &[("cache-control", "no-store")], false),
+            (200, &[("grip-hold", "stream")], false),
             (200, &[("cache-control", "private")], false),
             (200, &[("cache-control", "private=\"x\", max-age=9")], false),
             (200, &[("set-cookie", "id=1"), ("cache-control", "public, s-maxage=9")], false),

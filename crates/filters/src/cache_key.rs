@@ -7,12 +7,17 @@ use http::{
     HeaderMap, HeaderName, HeaderValue, Method,
     header::{AUTHORIZATION, CONTENT_ENCODING, CONTENT_TYPE, COOKIE, VARY},
     request::Parts,
+    uri::PathAndQuery,
 };
 use onrush_invoke::{Body, CacheOptions, CallTarget, CoalesceOptions, SharingKey, SharingOptions, SharingScope};
 use onrush_types::Digest;
 
 use crate::{
-    filter::FieldError,
+    dropped_parts::{CookiePolicy, QueryPatterns},
+    filter::{
+        FieldError,
+        waiting_room::{TICKET_HEADER, TicketId},
+    },
     parameter_types::{FilterScope, HeaderParameter, OneOrMany},
 };
 
@@ -40,6 +45,8 @@ pub(crate) struct KeyOptions {
     largest: Option<u64>,
     body: Option<bool>,
     host: Option<bool>,
+    cookies: Option<CookiePolicy>,
+    drop_query: Option<QueryPatterns>,
 }
 
 impl KeyOptions {
@@ -63,7 +70,17 @@ impl KeyOptions {
         if largest.is_some_and(|size| !(1..=MAX_LARGEST).contains(&size)) {
             return Err(vec![FieldError::new("largest", "must be between 1 byte and 64MiB")]);
         }
-        Ok(Self { vary, scope, largest, body, host })
+        Ok(Self { vary, scope, largest, body, host, cookies: None, drop_query: None })
+    }
+
+    /// Adds `cookies` and `drop-query`.
+    pub(crate) fn with_dropped(
+        self,
+        cookies: Option<CookiePolicy>,
+        drop_query: Option<OneOrMany<String>>,
+    ) -> Result<Self, Vec<FieldError>> {
+        let drop_query = drop_query.map(|patterns| QueryPatterns::build(&patterns.0)).transpose();
+        Ok(Self { cookies, drop_query: drop_query.map_err(|error| vec![error])?, ..self })
     }
 
     /// The fields that both filters set, to different values.
@@ -77,6 +94,8 @@ impl KeyOptions {
             ("largest", differ(self.largest.as_ref(), other.largest.as_ref())),
             ("body", differ(self.body.as_ref(), other.body.as_ref())),
             ("host", differ(self.host.as_ref(), other.host.as_ref())),
+            ("cookies", differ(self.cookies.as_ref(), other.cookies.as_ref())),
+            ("drop-query", differ(self.drop_query.as_ref(), other.drop_query.as_ref())),
         ];
         table.into_iter().filter(|(_, differ)| *differ).map(|(name, _)| name).collect()
     }
@@ -90,6 +109,8 @@ pub(crate) struct SharingPlan {
     largest: u64,
     body: bool,
     host: bool,
+    pub(crate) drops_cookies: bool,
+    drop_query: QueryPatterns,
     cache: Option<CacheOptions>,
     coalesce: Option<CoalesceOptions>,
     /// A digest of what the route adds to requests, because replies may depend on it.
@@ -151,6 +172,8 @@ impl SharingPlan {
             largest: one.largest.or(other.largest).unwrap_or(DEFAULT_LARGEST),
             body: one.body.or(other.body).unwrap_or(false),
             host: one.host.or(other.host).unwrap_or(true),
+            drops_cookies: one.cookies.or(other.cookies) == Some(CookiePolicy::Drop),
+            drop_query: one.drop_query.clone().or_else(|| other.drop_query.clone()).unwrap_or_default(),
             cache: cache.map(|(caching, _)| caching.clone()),
             coalesce: coalesce.map(|(coalesce, _)| coalesce.clone()),
             salt,
@@ -165,12 +188,33 @@ impl SharingPlan {
         self.vary.iter().any(onrush_invoke::headers::is_added_header)
     }
 
+    /// Removes what the function must not see, from a request whose method can be shared.
+    pub(crate) fn drop_parts(&self, parts: &mut Parts, target: &mut PathAndQuery) {
+        if !self.body && !matches!(parts.method, Method::GET | Method::HEAD) {
+            return;
+        }
+        if self.drops_cookies {
+            parts.headers.remove(COOKIE);
+        }
+        if let Some(shorter) = self.drop_query.remove_from(target) {
+            *target = shorter;
+        }
+        // A reply that contains the id would reach other clients.
+        if !parts.extensions.is_empty() && !self.varies_by(&TICKET_HEADER) {
+            parts.extensions.remove::<TicketId>();
+        }
+    }
+
     /// Whether requests with a body may share replies.
     pub(crate) fn includes_body(&self) -> bool {
         self.body
     }
 
     pub(crate) fn share(&self, request: &ShareRequest<'_>) -> ShareDecision {
+        // The handshake of a WebSocket that the gateway would hold; it has the URL of a page.
+        if request.parts.headers.contains_key("grip-transport") {
+            return ShareDecision::Bypass(HeaderValue::from_static("onrush; fwd=bypass"));
+        }
         let is_read_only = matches!(request.parts.method, Method::GET | Method::HEAD);
         let is_repeatable = request.idempotent && self.body;
         if !is_read_only && !is_repeatable {

@@ -1,13 +1,13 @@
 //! What filters require of each other, of their route and of its function.
 
-use http::header::HeaderName;
-use onrush_types::RouteFilter;
+use http::header::{COOKIE, HeaderName};
+use onrush_types::{RouteFilter, RouteSpec};
 
 use crate::{
     GatewayCount,
     filter::{
         Filter, auth::AuthFilter, build_filter, cache::CacheFilter, coalesce::CoalesceFilter, rate_limit::RateLimit,
-        retry::RetryPolicy, rewrite::RewriteFilter, spin::SpinFilter,
+        redirect::RedirectFilter, retry::RetryPolicy, rewrite::RewriteFilter, spin::SpinFilter,
     },
     problem::FilterProblem,
     stack::FilterStack,
@@ -81,9 +81,17 @@ fn check_sharing(name: &str, index: usize, stack: &FilterStack, route: RouteCont
         let reason = "requests with a body are shared only for functions that are declared idempotent = true";
         problems.push(FilterProblem::in_filter(index, "body", reason));
     }
+    if plan.drops_cookies && plan.varies_by(&COOKIE) {
+        let reason = "lists cookie, but cookies = \"drop\" removes that header: use one of the two";
+        problems.push(FilterProblem::in_filter(index, "vary", reason));
+    }
     if let Some(auth) = stack.auth.as_ref().filter(|auth| auth.forwards_credentials()) {
-        let missing: Vec<_> =
-            auth.credential_headers().filter(|name| !plan.varies_by(name)).map(HeaderName::as_str).collect();
+        let is_dropped = |name: &HeaderName| plan.drops_cookies && *name == COOKIE;
+        let missing: Vec<_> = auth
+            .credential_headers()
+            .filter(|name| !plan.varies_by(name) && !is_dropped(name))
+            .map(HeaderName::as_str)
+            .collect();
         if !missing.is_empty() {
             let reason = format!(
                 "the function sees the caller's credentials in {}, so one caller's reply could go to another: list the \
@@ -112,6 +120,30 @@ pub(crate) fn unknown_path_parameters(filters: &[RouteFilter], path: &str) -> Ve
         .into_iter()
         .map(|name| format!("the pattern has no group {name:?}; if text follows a group, write it as in ${{1}}_small"));
     parameters.chain(groups).map(|reason| FilterProblem::in_filter(index, "to", reason)).collect()
+}
+
+/// Filters that have no effect without a call, parameters that the path lacks, and a redirect to the route itself.
+pub(crate) fn check_redirect(route: &RouteSpec) -> Vec<FilterProblem> {
+    const COMPATIBLE: [&str; 7] = ["redirect", "ip-allow", "cors", "rate-limit", "auth", "public", "headers"];
+    let Some(index) = route.filters.iter().position(|used| used.filter == RedirectFilter::NAME) else {
+        return Vec::new();
+    };
+    let others = route.filters.iter().enumerate().filter(|(_, used)| !COMPATIBLE.contains(&used.filter.as_str()));
+    let reason = "not together with redirect, which answers without a call of the function";
+    let mut problems: Vec<_> = others.map(|(other, _)| FilterProblem::in_filter(other, "use", reason)).collect();
+
+    let Ok(redirect) = build_filter::<RedirectFilter>(index, &route.filters[index], &GatewayCount::default()) else {
+        return problems;
+    };
+    let known: Vec<_> = route.path.split('/').filter_map(parameter_name).collect();
+    for name in redirect.parameters().filter(|name| !known.contains(name)) {
+        let reason = format!("the route's path {:?} has no parameter {{{name}}}", route.path);
+        problems.push(FilterProblem::in_filter(index, "to", reason));
+    }
+    if redirect.leads_to(route) {
+        problems.push(FilterProblem::in_filter(index, "to", "leads back to this route: name another host or path"));
+    }
+    problems
 }
 
 /// `size` of `{size}`, `rest` of `{*rest}`.

@@ -13,10 +13,12 @@ pub(crate) mod headers;
 pub(crate) mod ip_allow;
 pub(crate) mod public;
 pub(crate) mod rate_limit;
+pub(crate) mod redirect;
 pub(crate) mod retry;
 pub(crate) mod rewrite;
 pub(crate) mod spin;
 pub(crate) mod timeout;
+pub(crate) mod waiting_room;
 
 use onrush_types::RouteFilter;
 use serde::{Serialize, de::DeserializeOwned};

@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use bytes::Bytes;
 use http::{HeaderName, HeaderValue, Response, request::Parts};
 use onrush_invoke::InvokeError;
 
@@ -28,8 +29,26 @@ pub enum FilterRejection {
         /// The name of the filter that refused it; `None` if it was not a filter.
         by: Option<&'static str>,
     },
-    /// A filter answers the request itself.
+    /// A filter answers the request itself. A body is in the extension [`AnswerBody`].
     Answered(Box<Response<()>>),
+}
+
+/// The body of a filter's own response.
+#[derive(Debug, Clone, Default)]
+pub struct AnswerBody {
+    /// Sent unless `page` replaces it.
+    pub content: Bytes,
+    /// The path of an HTML file among the function's assets, to be sent through [`Self::fill`].
+    pub page: Option<String>,
+    pub(crate) placeholders: Vec<(&'static str, String)>,
+}
+
+impl AnswerBody {
+    /// A page with its placeholders replaced. One that is not UTF-8 stays as it is.
+    pub fn fill(&self, page: &[u8]) -> Bytes {
+        let Ok(text) = str::from_utf8(page) else { return Bytes::copy_from_slice(page) };
+        self.placeholders.iter().fold(text.to_owned(), |text, (name, value)| text.replace(name, value)).into()
+    }
 }
 
 impl From<InvokeError> for FilterRejection {

@@ -5,6 +5,7 @@
 mod cache_key; // what `cache` and `coalesce` treat as the same request
 mod caller_key; // what limits are counted by
 mod combination_rules; // what filters require of each other, of their route and of its function
+mod dropped_parts; // cookies and query parameters that do not split the cache
 mod filter; // one file per filter, and the trait that they implement
 mod filter_docs; // `onrush filter list` and docs/reference/filters.md
 mod filter_request; // a request as filters see it
@@ -19,11 +20,15 @@ mod stack; // a route's filters in order, and the path of a request through them
 pub use self::{
     cache_key::{ShareDecision, ShareRequest},
     filter::{
-        FilterDoc, ParameterDoc, concurrency_limit::ConcurrencyPermit, headers::is_same_variable, retry::RetryPolicy,
+        FilterDoc, ParameterDoc,
+        concurrency_limit::ConcurrencyPermit,
+        headers::is_same_variable,
+        retry::RetryPolicy,
         rewrite::RewrittenPaths,
+        waiting_room::{QueueReport, RoomDecision, RoomRequest, TicketId, TicketQueue, TicketSigner, WaitingRoom},
     },
     filter_docs::{documentation, markdown},
-    filter_request::{FilterRejection, FilterRequest},
+    filter_request::{AnswerBody, FilterRejection, FilterRequest},
     gateway_count::GatewayCount,
     origin_policy::OriginPolicy,
     problem::FilterProblem,

@@ -4,7 +4,7 @@ use onrush_types::{RouteFilter, RouteSpec};
 
 use crate::{
     FilterProblem, GatewayCount,
-    combination_rules::{RouteContext, check_combination, unknown_path_parameters},
+    combination_rules::{RouteContext, check_combination, check_redirect, unknown_path_parameters},
     stack::build_stack,
 };
 
@@ -19,5 +19,6 @@ pub(crate) fn check_filters(filters: &[RouteFilter], route: RouteContext<'_>) ->
 pub fn check_route(route: &RouteSpec, idempotent: bool) -> Vec<FilterProblem> {
     let mut problems = check_filters(&route.filters, RouteContext { idempotent, methods: &route.methods });
     problems.extend(unknown_path_parameters(&route.filters, &route.path));
+    problems.extend(check_redirect(route));
     problems
 }

@@ -6,7 +6,7 @@ mod inheritance; // filters of other routes that apply as well
 use std::sync::Arc;
 
 use http::{
-    HeaderMap, HeaderValue, Request, Response,
+    HeaderMap, HeaderName, HeaderValue, Request, Response,
     header::{AUTHORIZATION, ORIGIN},
     request::Parts,
     uri::PathAndQuery,
@@ -37,11 +37,13 @@ use crate::{
         ip_allow::IpAllow,
         public::PublicFilter,
         rate_limit::RateLimit,
+        redirect::RedirectFilter,
         retry::RetryPolicy,
         rewrite::RewriteFilter,
         spin::SpinFilter,
         suggest,
         timeout::TimeoutFilter,
+        waiting_room::{TICKET_HEADER, TicketId, WaitingRoom},
     },
     problem::FilterProblem,
 };
@@ -51,15 +53,18 @@ use crate::{
 ///
 /// - Cheap checks come first, so that a refused request costs little.
 /// - `cors` comes before `auth`, because browsers send preflight requests without credentials.
+/// - `waiting-room` comes after `auth`, so that refused clients take no place in its queue.
 /// - `concurrency-limit` comes after everything that can refuse a request, so that refused ones take no permit.
 /// - `cache` and `coalesce` come after all that changes the request, because their key is made from what the function
 ///   sees.
-pub(crate) const FILTER_ORDER: [fn() -> FilterDoc; 17] = [
+pub(crate) const FILTER_ORDER: [fn() -> FilterDoc; 19] = [
     describe::<IpAllow>,
     describe::<CorsFilter>,
     describe::<RateLimit>,
     describe::<AuthFilter>,
     describe::<PublicFilter>,
+    describe::<RedirectFilter>,
+    describe::<WaitingRoom>,
     describe::<ConcurrencyLimit>,
     describe::<BodyLimit>,
     describe::<TimeoutFilter>,
@@ -82,6 +87,8 @@ pub struct FilterStack {
     pub(crate) rate_limit: Option<Arc<RateLimit>>,
     pub(crate) auth: Option<Arc<AuthFilter>>,
     pub(crate) public: Option<Arc<PublicFilter>>,
+    pub(crate) redirect: Option<Arc<RedirectFilter>>,
+    pub(crate) waiting_room: Option<Arc<WaitingRoom>>,
     pub(crate) concurrency_limit: Option<Arc<ConcurrencyLimit>>,
     pub(crate) body_limit: Option<Arc<BodyLimit>>,
     pub(crate) timeout: Option<Arc<TimeoutFilter>>,
@@ -174,6 +181,8 @@ impl FilterStack {
             RateLimit::NAME => fill_slot(&mut self.rate_limit, index, used, gateways),
             AuthFilter::NAME => fill_slot(&mut self.auth, index, used, gateways),
             PublicFilter::NAME => fill_slot(&mut self.public, index, used, gateways),
+            RedirectFilter::NAME => fill_slot(&mut self.redirect, index, used, gateways),
+            WaitingRoom::NAME => fill_slot(&mut self.waiting_room, index, used, gateways),
             ConcurrencyLimit::NAME => fill_slot(&mut self.concurrency_limit, index, used, gateways),
             BodyLimit::NAME => fill_slot(&mut self.body_limit, index, used, gateways),
             TimeoutFilter::NAME => fill_slot(&mut self.timeout, index, used, gateways),
@@ -228,6 +237,41 @@ impl FilterStack {
         self.rewrite.as_ref().map_or(Ok(None), |rewrite| rewrite.rewrite_path(path, query, parameter))
     }
 
+    /// Whether the route has `redirect`, and so never calls its function.
+    pub const fn redirects(&self) -> bool {
+        self.redirect.is_some()
+    }
+
+    /// The response of `redirect`, after `headers`. The arguments are those of [`Self::path`].
+    ///
+    /// # Errors
+    /// `bad_request` if the result is not a valid location.
+    pub fn redirect<'a>(
+        &self,
+        path: &str,
+        query: Option<&str>,
+        parameter: impl Fn(&str) -> Option<&'a str>,
+    ) -> Result<Option<Response<()>>, InvokeError> {
+        let Some(redirect) = &self.redirect else { return Ok(None) };
+        let mut response = redirect.answer(path, query, parameter)?;
+        if let Some(headers) = &self.headers {
+            headers.response.apply(response.headers_mut());
+        }
+        Ok(Some(response))
+    }
+
+    /// The route's own `waiting-room`. The gateway runs it, because its queue is shared with other routes and nodes.
+    pub const fn waiting_room(&self) -> Option<&Arc<WaitingRoom>> {
+        self.waiting_room.as_ref()
+    }
+
+    /// Removes what `cache` and `coalesce` drop. Call it after the guards, and before anything looks into the cache.
+    pub fn drop_parts(&self, parts: &mut Parts, target: &mut PathAndQuery) {
+        if let Some(plan) = &self.sharing {
+            plan.drop_parts(parts, target);
+        }
+    }
+
     /// The paths that the function can see, for a route with this path.
     pub fn rewritten_paths(&self, route_path: &str) -> RewrittenPaths {
         self.rewrite.as_ref().map_or(RewrittenPaths::UNCHANGED, |rewrite| rewrite.rewritten_paths(route_path))
@@ -241,6 +285,9 @@ impl FilterStack {
     /// Changes the request's headers to what the function sees. The URI must be the function's already.
     pub fn shape(&self, parts: &mut Parts) {
         self.remove_credentials(&mut parts.headers);
+        if let Some(TicketId(id)) = parts.extensions.remove() {
+            parts.headers.insert(TICKET_HEADER, id);
+        }
         if let Some(spin) = &self.spin {
             spin.set_headers(parts);
         }
@@ -265,6 +312,11 @@ impl FilterStack {
     /// Whether the route has `cache` or `coalesce`.
     pub const fn shares_replies(&self) -> bool {
         self.sharing.is_some()
+    }
+
+    /// Whether the key of shared replies includes this request header.
+    pub fn varies_by(&self, name: &HeaderName) -> bool {
+        self.sharing.as_ref().is_some_and(|plan| plan.varies_by(name))
     }
 
     /// Whether a request may share a reply with identical ones.

@@ -1,13 +1,26 @@
 //! Requests that match a route: its filters admit them, then its function is called.
 
-use std::{sync::Arc, time::Duration};
+mod challenge; // of ACME authorities
+mod route_metrics; // of shared replies and waiting rooms
+mod tickets; // of waiting rooms
 
-use http::{HeaderMap, request::Parts};
+use std::{net::IpAddr, sync::Arc, time::Duration};
+
+use http::{
+    HeaderMap, Response,
+    header::{AUTHORIZATION, COOKIE},
+    request::Parts,
+};
 use onrush_filters::{FilterRejection, FilterRequest, FilterStack, ReplyContext, preflight_method};
 use onrush_invoke::{Deadline, InvokeError};
 use onrush_seams::Entropy;
 use onrush_server::IncomingBody;
 
+pub(crate) use self::{
+    challenge::{ChallengeResponder, answer_challenge},
+    route_metrics::RouteMetrics,
+};
+use self::{route_metrics::PersonalHeader, tickets::RequestTickets};
 use crate::{
     authorization::{challenge, check_permission, remove_token, remove_unchecked_token},
     call::{CallReply, FunctionCall, RouteContext, call_function},
@@ -17,7 +30,7 @@ use crate::{
     gateway::{ClusterContext, Gateway},
     headers,
     refusal_shaper::RefusedCall,
-    route_choice::{CoveringRoute, NoRoute, RouteChoice, choose_route},
+    route_choice::{AdmittedRequest, CoveringRoute, NoRoute, RouteChoice, choose_route},
     route_table::RouteEntry,
     target::{ResolvedTarget, resolve_target},
 };
@@ -29,12 +42,21 @@ pub(crate) struct MatchedRoute {
     function_uri: FunctionUri,
     covering: Vec<CoveringRoute>,
     reply_context: ReplyContext,
+    redirect: Option<Box<Response<()>>>,
+    tickets: RequestTickets,
+    personal_header: Option<PersonalHeader>,
 }
 
 pub(crate) async fn match_route(cluster: &ClusterContext, parts: &Parts) -> Result<MatchedRoute, NoRoute> {
     let table = cluster.routes.current_table().await;
-    let RouteChoice { entry, filters, function_uri, covering } = choose_route(&table, parts)?;
-    Ok(MatchedRoute { entry, reply_context: filters.note(parts), filters, function_uri, covering })
+    let RouteChoice { entry, filters, function_uri, covering, redirect } = choose_route(&table, parts)?;
+
+    let mut tickets = RequestTickets::default();
+    for route in covering.iter().map(|other| &other.entry).chain([&entry]) {
+        tickets.require(&table, route);
+    }
+    let reply_context = filters.note(parts);
+    Ok(MatchedRoute { entry, filters, function_uri, covering, reply_context, redirect, tickets, personal_header: None })
 }
 
 impl MatchedRoute {
@@ -59,34 +81,91 @@ impl MatchedRoute {
         })?;
         let client_address = log.client_address();
         let chance = onrush_seams::OsEntropy.next_u64();
-        let admitted = match self.filters.admit(FilterRequest { parts: &parts, client: client_address, chance }) {
+        let passed = self.check_client(cluster, client, client_address, chance, &mut parts);
+        let passing = FilterRequest { parts: &parts, client: client_address, chance };
+        let admitted = match passed.and_then(|()| self.filters.reserve(passing)) {
             Ok(admitted) => admitted,
             Err(rejection) => {
                 if let FilterRejection::Refused { error, .. } = &rejection {
-                    // The function's own timeout is not known yet.
-                    let timeout = headers::client_timeout(&parts.headers).ok().flatten().unwrap_or(Duration::MAX);
-                    let refused = RefusedCall {
-                        namespace: &self.entry.name.namespace,
-                        client_address,
-                        deadline: Deadline::after(timeout),
-                        connection_permits: &client.delayed_refusals,
-                    };
-                    gateway.refusal_shaper.wait_until_due(error, &refused, &gateway.drain).await;
+                    self.delay_refusal(gateway, client, passing, error).await;
                 }
                 return Err(rejection);
             }
         };
+
+        let target = resolve_route_target(cluster, &self.entry, admitted.qualifier)?;
+        if target.assets.is_some() {
+            let Self { entry: route, covering, function_uri, .. } = &*self;
+            let request = AdmittedRequest { passing, route, covering, target: &target, function_uri };
+            for guard in request.check_file_guards(gateway, cluster).await? {
+                self.tickets.require(&*cluster.routes.current_table().await, &guard);
+            }
+            let passed = self.tickets.check(cluster, client, client_address, &mut parts);
+            passed.map_err(|rejection| self.seal_answer(rejection))?;
+        }
+
         if needs_token {
             remove_token(cluster, &mut parts.headers);
         } else {
             remove_unchecked_token(cluster, &mut parts.headers, &self.filters);
         }
-        let target = resolve_route_target(cluster, &self.entry, admitted.qualifier)?;
+        self.tickets.remove_cookies(&mut parts.headers);
+        if self.filters.shares_replies() {
+            self.filters.drop_parts(&mut parts, &mut self.function_uri.path_and_query);
+            self.personal_header = find_personal_header(&self.filters, &parts.headers);
+        }
         let entry = &*self.entry;
         let filters = &*self.filters;
         let route = Some(RouteContext { entry, filters, reply_context: &mut self.reply_context, admitted });
         let call = Box::new(FunctionCall { target, function_uri: self.function_uri.clone(), parts, body, route });
         Ok(call_function(gateway, client, call, log).await?)
+    }
+
+    /// Runs the filters up to `waiting-room`.
+    fn check_client(
+        &mut self,
+        cluster: &ClusterContext,
+        connection: &ClientConnection,
+        client: IpAddr,
+        chance: u64,
+        parts: &mut Parts,
+    ) -> Result<(), FilterRejection> {
+        self.filters.check_client(FilterRequest { parts, client, chance })?;
+        let outcome = match self.redirect.take() {
+            Some(response) => Err(FilterRejection::Answered(response)),
+            None => self.tickets.check(cluster, connection, client, parts),
+        };
+        outcome.map_err(|rejection| self.seal_answer(rejection))
+    }
+
+    /// Unlike the answer to a preflight request, those of `redirect` and `waiting-room` pass `cors`.
+    fn seal_answer(&self, mut rejection: FilterRejection) -> FilterRejection {
+        if let FilterRejection::Answered(response) = &mut rejection {
+            self.seal_response(response.headers_mut());
+        }
+        rejection
+    }
+
+    async fn delay_refusal(
+        &self,
+        gateway: &Gateway,
+        client: &ClientConnection,
+        request: FilterRequest<'_>,
+        error: &InvokeError,
+    ) {
+        // The function's own timeout is not known yet.
+        let timeout = headers::client_timeout(&request.parts.headers).ok().flatten().unwrap_or(Duration::MAX);
+        let refused = RefusedCall {
+            namespace: &self.entry.name.namespace,
+            client_address: request.client,
+            deadline: Deadline::after(timeout),
+            connection_permits: &client.delayed_refusals,
+        };
+        gateway.refusal_shaper.wait_until_due(error, &refused, &gateway.drain).await;
+    }
+
+    pub(crate) fn entry(&self) -> &RouteEntry {
+        &self.entry
     }
 
     /// Checks the cluster's token for this route and the covering ones. Returns whether any of them requires it.
@@ -111,7 +190,21 @@ impl MatchedRoute {
     /// Applies the filters that every response passes, errors included.
     pub(crate) fn seal_response(&self, headers: &mut HeaderMap) {
         self.filters.seal(&self.reply_context, headers);
+        self.tickets.set_cookies(headers);
     }
+
+    /// Counts whether the response was shared, or why not.
+    pub(crate) fn count_sharing(&self, cluster: &ClusterContext, response: &HeaderMap) {
+        cluster.routes.metrics.count_sharing(response, self.personal_header);
+    }
+}
+
+fn find_personal_header(filters: &FilterStack, request: &HeaderMap) -> Option<PersonalHeader> {
+    let is_personal = |name: &http::HeaderName| request.contains_key(name) && !filters.varies_by(name);
+    if is_personal(&COOKIE) {
+        return Some(PersonalHeader::Cookie);
+    }
+    is_personal(&AUTHORIZATION).then_some(PersonalHeader::Authorization)
 }
 
 /// Resolves the version that the filter `canary` has chosen, if it exists, else that of the route.

@@ -15,6 +15,7 @@ use onrush_invoke::InvokeError;
 use onrush_types::Code;
 
 use self::covering_routes::RoutedRequest;
+pub(crate) use self::covering_routes::file_guards::AdmittedRequest;
 use crate::{
     function_uri::FunctionUri,
     headers,
@@ -29,6 +30,8 @@ pub(crate) struct RouteChoice {
     pub(crate) filters: Arc<FilterStack>,
     pub(crate) function_uri: FunctionUri,
     pub(crate) covering: Vec<CoveringRoute>,
+    /// The response of the filter `redirect`, for clients that the other filters admit.
+    pub(crate) redirect: Option<Box<Response<()>>>,
 }
 
 /// Another route whose filters a request must pass.
@@ -80,6 +83,7 @@ pub(crate) fn choose_route(table: &RouteTable, parts: &Parts) -> Result<RouteCho
     check_separators(&site, &path, parts, entry)?;
 
     let own_filters = usable_filters(entry)?;
+    let redirect = own_filters.redirect(&path, target.query(), |name| entry.parameter(&path, name))?.map(Box::new);
     let rewritten = own_filters.path(&path, target.query(), |name| entry.parameter(&path, name))?;
     let is_rewritten = rewritten.is_some();
     let function_uri = match rewritten {
@@ -95,12 +99,17 @@ pub(crate) fn choose_route(table: &RouteTable, parts: &Parts) -> Result<RouteCho
     }
     let function_path = function_uri.path_and_query.path();
     let request = RoutedRequest { parts, route: entry, host_priority, function_path, ignores_hosts: is_rewritten };
-    request.find_covering_routes(site.function_routes(entry).as_ref(), &mut covering)?;
+    if redirect.is_some() {
+        // No handler runs, so there is none to guard.
+        covering.clear();
+    } else {
+        request.find_covering_routes(site.function_routes(entry).as_ref(), &mut covering)?;
+    }
     let mut filters = Arc::clone(own_filters);
     for other in &covering {
         Arc::make_mut(&mut filters).inherit(&other.entry.name, usable_filters(&other.entry)?, other.inheritance);
     }
-    Ok(RouteChoice { entry: Arc::clone(entry), filters, function_uri, covering })
+    Ok(RouteChoice { entry: Arc::clone(entry), filters, function_uri, covering, redirect })
 }
 
 fn usable_filters(entry: &RouteEntry) -> Result<&Arc<FilterStack>, InvokeError> {

@@ -9,6 +9,7 @@ mod function_pattern; // the paths that a route's function sees
 mod function_routes; // the routes of a function, by those paths
 mod grants; // the namespaces that may serve a host
 mod segment_tree; // patterns -> all matches of a path
+mod waiting_rooms; // the queues of routes
 
 use std::{
     borrow::Cow,
@@ -27,6 +28,7 @@ pub(crate) use self::{
     entry::RouteEntry,
     function_pattern::Specificity,
     function_routes::{FunctionRoutes, PatternMatch},
+    waiting_rooms::{SharedRoom, TicketContext, WaitingRooms},
 };
 use self::{
     function_routes::FunctionTree,
@@ -42,6 +44,9 @@ pub(crate) struct TableContext {
     pub(crate) gateways: GatewayCount,
     /// Whether routes with neither `auth` nor `public` require a token of the cluster.
     pub(crate) is_private: bool,
+    pub(crate) tickets: TicketContext,
+    /// The routes at the start of this gateway. Their waiting rooms may have a queue already.
+    pub(crate) first_routes: CatalogRoutes,
 }
 
 #[derive(Default)]
@@ -55,6 +60,7 @@ pub(crate) struct RouteTable {
     wildcard_hosts: HashMap<String, HostRoutes>,
     every_host: HostRoutes,
     grants: Grants,
+    pub(crate) waiting_rooms: WaitingRooms,
 }
 
 /// The routes of one host.
@@ -131,7 +137,8 @@ impl RouteTable {
         let restricted: HashSet<_> =
             entries.iter().filter(|entry| entry.is_restricted).map(|entry| &entry.function).collect();
 
-        let mut table = Self { source: routes.clone(), ..Self::default() };
+        let waiting_rooms = WaitingRooms::build(&entries, &previous.waiting_rooms, context);
+        let mut table = Self { source: routes.clone(), waiting_rooms, ..Self::default() };
         for entry in &entries {
             let name = &entry.name;
             if let Err(reason) = &entry.filters {

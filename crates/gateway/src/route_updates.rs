@@ -1,13 +1,17 @@
 //! Rebuilds the route table when the catalog changes, and counts the gateways of the cluster, in the background.
 
+mod room_reports; // what gateways tell each other about waiting rooms
+
 use std::{sync::Arc, time::Duration};
 
+use bytes::Bytes;
 use onrush_catalog::Catalog;
 use onrush_types::{ClusterView, FunctionName};
 use tokio::sync::{Notify, watch};
 
 use crate::{
     Config,
+    route_call::{ChallengeResponder, RouteMetrics},
     route_table::{RouteTable, TableContext},
 };
 
@@ -28,7 +32,12 @@ pub(crate) struct RouteUpdates {
     table: watch::Sender<Arc<RouteTable>>,
     /// Notified when a request waits for a rebuild.
     rebuild_needed: Notify,
-    context: TableContext,
+    pub(crate) context: TableContext,
+    pub(crate) metrics: RouteMetrics,
+    /// `None` without ACME.
+    pub(crate) challenges: Option<ChallengeResponder>,
+    /// The newest messages about this gateway's waiting rooms.
+    room_reports: watch::Sender<Vec<Bytes>>,
     /// Whether any client can call a function by its name, past the guards of its routes.
     has_open_names: bool,
 }
@@ -40,12 +49,16 @@ impl RouteUpdates {
         config: &Config,
         is_private: bool,
     ) -> Self {
+        let first_routes = catalog.borrow().routes.clone();
         Self {
             catalog,
             view,
             table: watch::Sender::default(),
             rebuild_needed: Notify::new(),
-            context: TableContext { is_private, ..TableContext::default() },
+            context: TableContext { is_private, first_routes, ..TableContext::default() },
+            metrics: RouteMetrics::new(),
+            challenges: None,
+            room_reports: watch::Sender::default(),
             has_open_names: !is_private && !config.routes_only,
         }
     }
@@ -77,8 +90,15 @@ impl RouteUpdates {
         catalog.routes_to(function).next().is_some()
     }
 
-    /// Follows the catalog and the cluster view until it is dropped.
+    /// Follows the catalog and the cluster view, and advances the waiting rooms, until it is dropped.
     pub(crate) async fn run(&self) -> std::convert::Infallible {
+        tokio::select! {
+            never = self.follow_cluster() => never,
+            never = self.advance_rooms() => never,
+        }
+    }
+
+    async fn follow_cluster(&self) -> std::convert::Infallible {
         let mut catalog = self.catalog.clone();
         let mut view = self.view.clone();
         loop {

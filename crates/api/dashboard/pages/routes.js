@@ -1,9 +1,9 @@
-// The addresses of functions, and the certificates and grants of hosts.
+// The addresses of functions, how often the cache answers, and the certificates and grants of hosts.
 
-import { get, getChosen, token } from "../api.js";
+import { check, get, getChosen, send, token } from "../api.js";
 import { h } from "../dom.js";
-import { chosenNamespace, fullName, functionOf, isChosen, time } from "../format.js";
-import { badge, below, card, functionLink, heading, loaded, panel, table } from "../widgets.js";
+import { chosenNamespace, fullName, functionOf, isChosen, number, percent, time } from "../format.js";
+import { badge, below, card, functionLink, heading, hint, loaded, panel, table } from "../widgets.js";
 
 /** As in the alert `OnrushDomainCertificateExpires`. */
 const EXPIRING_MS = 7 * 86_400_000;
@@ -14,12 +14,68 @@ const EXPIRING_MS = 7 * 86_400_000;
 export const routesPage = ({ signal }) => [
   heading("Routes"),
   panel(addressList(signal)),
+  card("Cache", loaded(signal, cacheReader(signal), cacheTable, 5_000)),
   card(
     "Certificates",
     loaded(signal, () => readCertificates(signal), certificateTable, 10_000),
   ),
   loaded(signal, () => getChosen("hosts", signal), grants),
 ];
+
+/** The results of `onrush_gateway_cache_requests_total` that needed a call. @type {Record<string, string>} */
+const MISS_REASONS = {
+  "new-url": "A new URL. If links carry tracking parameters, set drop-query",
+  cookie: 'The request has cookies. If the reply does not depend on them, set cookies = "drop"',
+  authorization: "The request has credentials",
+  "not-storable": "The reply sets a cookie, is private or too large, or has no lifetime",
+  expired: "The stored reply has expired. stale-while-revalidate hides this",
+  vary: "Another value of a header in Vary",
+  method: "The method is not GET or HEAD",
+  request: "The client demands a new reply",
+  "no-cache": "The route only coalesces",
+  bypass: "A range, a precondition or a body",
+};
+
+/** This node's counts: the new ones if there are any, else all. @param {AbortSignal} signal */
+function cacheReader(signal) {
+  /** @type {Record<string, number> | undefined} */
+  let first;
+  return async () => {
+    const text = await (await check(await send("../metrics", { signal }))).text();
+    const lines = text.matchAll(/^onrush_gateway_cache_requests_total\{result="([a-z-]+)"\} (\S+)$/gm);
+    const all = [...lines].map(([, result, count]) => ({ result, count: Number(count) }));
+    first ??= Object.fromEntries(all.map(({ result, count }) => [result, count]));
+    const recent = all.map(({ result, count }) => ({ result, count: count - (first?.[result] ?? 0) }));
+    const isRecent = recent.some(({ count }) => count > 0) && recent.every(({ count }) => count >= 0);
+    return { isRecent, rows: (isRecent ? recent : all).filter(({ count }) => count > 0) };
+  };
+}
+
+/** @param {{isRecent: boolean, rows: {result: string, count: number}[]}} counts */
+function cacheTable({ isRecent, rows }) {
+  const sum = (/** @type {typeof rows} */ some) => some.reduce((total, { count }) => total + count, 0);
+  const total = sum(rows);
+  if (!total) return hint("This node's gateway has had no request on a route with `cache` or `coalesce`.");
+  const misses = rows.filter(({ result }) => result in MISS_REASONS).sort((a, b) => b.count - a.count);
+  const period = isRecent ? "since this page was opened" : "since it started";
+  return [
+    h(
+      "p",
+      {},
+      h("strong", {}, `Hit rate ${percent(1 - sum(misses) / total)}`),
+      ` of ${number(total)} requests to this node's gateway ${period}, in all namespaces.`,
+    ),
+    table(
+      misses,
+      [
+        { title: "Reason for a miss", class: "prose", cell: ({ result }) => MISS_REASONS[result] },
+        { title: "Requests", class: "number", cell: ({ count }) => number(count) },
+        { title: "Share", class: "number", cell: ({ count }) => percent(count / total) },
+      ],
+      "No request has needed a call.",
+    ),
+  ];
+}
 
 /** Those of the chosen namespace. A valid one can be `expiring`. @param {AbortSignal} signal */
 export async function readCertificates(signal) {
@@ -41,9 +97,12 @@ const certificateTable = (certificates) =>
       { title: "State", cell: ({ state }) => badge(state) },
       { title: "Expires", cell: ({ expires_ms }) => time(expires_ms) },
       {
-        title: "Last error",
+        title: "Reason",
         class: "prose",
-        cell: ({ error, retry_ms }) => [error ?? "–", retry_ms && below(`next order: ${time(retry_ms)}`)],
+        cell: ({ reason, error, retry_ms }) => [
+          reason ?? error ?? "–",
+          retry_ms && below(`next order: ${time(retry_ms)}`),
+        ],
       },
     ],
     "None. With `[tune.acme] enabled = true`, the hosts of routes get certificates.",
@@ -90,7 +149,7 @@ export function addressList(signal, name) {
     if (name) rows.push({ kind: "by name", function: "", namespace: "", path: pathFor("function", name) });
     const usable = cluster.nodes.filter((node) => node.gateway && node.alive);
     const gateway = (usable.find(({ id }) => id === cluster.answered_by) ?? usable[0])?.gateway ?? "";
-    return { rows, gateway, hasCertificates: Boolean(cluster.certificates?.length) };
+    return { rows, gateway, hasCertificates: Boolean(cluster.certificates?.some((it) => it.expires_ms)) };
   };
   return loaded(signal, read, ({ rows, gateway, hasCertificates }) => {
     /** @type {Column<Address>[]} */

@@ -10,6 +10,7 @@ use super::{FieldError, Filter, FilterParameter};
 use crate::{
     GatewayCount,
     cache_key::KeyOptions,
+    dropped_parts::CookiePolicy,
     parameter_types::{FilterScope, HeaderParameter, OneOrMany, PositiveDuration},
 };
 
@@ -28,6 +29,8 @@ pub(crate) struct CacheSettings {
     largest: Option<ByteSize>,
     body: Option<bool>,
     host: Option<bool>,
+    cookies: Option<CookiePolicy>,
+    drop_query: Option<OneOrMany<String>>,
 }
 
 fn default_hit_for_miss() -> PositiveDuration {
@@ -68,6 +71,19 @@ pub(crate) const HOST: FilterParameter = FilterParameter {
     default: Some("true"),
     meaning: "whether the host is part of the key. Set it to false only if replies do not depend on the host, which \
         the function still sees",
+};
+pub(crate) const COOKIES: FilterParameter = FilterParameter {
+    name: "cookies",
+    form: r#""keep" or "drop""#,
+    default: Some("keep"),
+    meaning: "whether cookies are removed from requests whose method can be shared, so that they are identical. Other \
+        filters still see the cookies; the function does not",
+};
+pub(crate) const DROP_QUERY: FilterParameter = FilterParameter {
+    name: "drop-query",
+    form: r#"["utm_*", "fbclid"]"#,
+    default: Some("[]"),
+    meaning: "query parameters that are removed from the same requests: up to 64 names, or prefixes that end with `*`",
 };
 
 #[derive(Debug)]
@@ -123,12 +139,15 @@ impl Filter for CacheFilter {
         LARGEST,
         BODY,
         HOST,
+        COOKIES,
+        DROP_QUERY,
     ];
     type Settings = CacheSettings;
 
     fn build(settings: CacheSettings, _: &GatewayCount) -> Result<Self, Vec<FieldError>> {
         let CacheSettings { vary, scope, largest, body, host, .. } = settings;
         let options = KeyOptions::build(vary, scope, largest, body, host)?;
+        let options = options.with_dropped(settings.cookies, settings.drop_query)?;
         let duration = |time: Option<PositiveDuration>| time.map(|time| time.0);
         let caching = CacheOptions {
             obey_request: settings.obey_request,

@@ -9,11 +9,12 @@ use serde::Deserialize;
 
 use super::{
     FieldError, Filter, FilterParameter,
-    cache::{BODY, HOST, LARGEST, SCOPE, VARY},
+    cache::{BODY, COOKIES, DROP_QUERY, HOST, LARGEST, SCOPE, VARY},
 };
 use crate::{
     GatewayCount,
     cache_key::KeyOptions,
+    dropped_parts::CookiePolicy,
     parameter_types::{FilterScope, HeaderParameter, OneOrMany, PositiveDuration},
 };
 
@@ -31,6 +32,8 @@ pub(crate) struct CoalesceSettings {
     largest: Option<ByteSize>,
     body: Option<bool>,
     host: Option<bool>,
+    cookies: Option<CookiePolicy>,
+    drop_query: Option<OneOrMany<String>>,
 }
 
 fn default_waiters() -> u32 {
@@ -76,15 +79,18 @@ impl Filter for CoalesceFilter {
         LARGEST,
         BODY,
         HOST,
+        COOKIES,
+        DROP_QUERY,
     ];
     type Settings = CoalesceSettings;
 
     fn build(settings: CoalesceSettings, _: &GatewayCount) -> Result<Self, Vec<FieldError>> {
-        let CoalesceSettings { waiters, share_errors, lock_age, vary, scope, largest, body, host } = settings;
+        let CoalesceSettings { waiters, share_errors, lock_age, vary, scope, largest, body, host, .. } = settings;
         if !(1..=1_000_000).contains(&waiters) {
             return Err(vec![FieldError::new("waiters", format!("must be between 1 and 1000000, not {waiters}"))]);
         }
         let options = KeyOptions::build(vary, scope, largest, body, host)?;
+        let options = options.with_dropped(settings.cookies, settings.drop_query)?;
         Ok(Self { coalescing: CoalesceOptions { waiters, share_errors, lock_age: lock_age.0 }, options })
     }
 }

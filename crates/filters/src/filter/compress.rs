@@ -209,7 +209,8 @@ fn allows_transform(_: StatusCode, _: Version, headers: &HeaderMap, _: &Extensio
         let mut directives = value.as_bytes().split(|byte| *byte == b',').map(<[u8]>::trim_ascii);
         directives.any(|directive| directive.eq_ignore_ascii_case(b"no-transform"))
     };
-    !headers.get_all(CACHE_CONTROL).iter().any(forbids)
+    // The gateway continues a held response with uncompressed events.
+    !headers.get_all(CACHE_CONTROL).iter().any(forbids) && !headers.contains_key("grip-hold")
 }
 
 /// A strong entity tag identifies exact bytes (RFC 9110, 8.8.1), which compression changes.

@@ -111,7 +111,7 @@ impl Filter for RewriteFilter {
     }
 }
 
-fn parse_template(to: &str) -> Result<Vec<TemplatePart>, String> {
+pub(super) fn parse_template(to: &str) -> Result<Vec<TemplatePart>, String> {
     if !to.starts_with('/') {
         return Err("must begin with /".to_owned());
     }

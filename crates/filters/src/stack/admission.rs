@@ -35,16 +35,32 @@ fn attribute_to<F: Filter, T, E: Into<FilterRejection>>(outcome: Result<T, E>) -
 }
 
 impl FilterStack {
-    /// Runs the filters that can refuse a request. None of its body has been read at this point.
+    /// Runs the filters that can refuse a request, except `waiting-room`. None of its body has been read at this point.
     ///
     /// # Errors
     /// The response, if the request ends here.
     pub fn admit(&self, passing: FilterRequest<'_>) -> Result<Admitted<'_>, FilterRejection> {
+        self.check_client(passing)?;
+        self.reserve(passing)
+    }
+
+    /// The first half of [`Self::admit`]: the filters before `redirect` and `waiting-room`.
+    ///
+    /// # Errors
+    /// The response, if the request ends here.
+    pub fn check_client(&self, passing: FilterRequest<'_>) -> Result<(), FilterRejection> {
         self.try_with_inherited(|stack| stack.check_address(&passing))?;
         if let Some(response) = self.cors.as_ref().and_then(|cors| cors.answer_preflight(passing.parts)) {
             return Err(FilterRejection::Answered(Box::new(response)));
         }
-        self.try_with_inherited(|stack| stack.check_caller(&passing))?;
+        self.try_with_inherited(|stack| stack.check_caller(&passing))
+    }
+
+    /// The second half of [`Self::admit`]: the limits of the call, and its version.
+    ///
+    /// # Errors
+    /// The refusal of `concurrency-limit`.
+    pub fn reserve(&self, passing: FilterRequest<'_>) -> Result<Admitted<'_>, FilterRejection> {
         if let Some(retry) = &self.retry {
             retry.record_call();
         }

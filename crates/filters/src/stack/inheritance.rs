@@ -9,7 +9,7 @@ use crate::FilterRejection;
 /// Which filters of another route apply. Each level includes the ones before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Inheritance {
-    /// `ip-allow` and `auth`, with the `rate-limit` that keeps clients from guessing credentials.
+    /// `ip-allow`, `waiting-room` and `auth`, with the `rate-limit` that keeps clients from guessing credentials.
     Guards,
     /// Also `rate-limit`, `concurrency-limit`, `body-limit` and `timeout`.
     Limits,
@@ -36,9 +36,9 @@ impl InheritedFilters {
 }
 
 impl FilterStack {
-    /// Whether the route has `auth` or `ip-allow`.
+    /// Whether the route has `auth`, `ip-allow` or `waiting-room`.
     pub const fn has_guards(&self) -> bool {
-        self.auth.is_some() || self.ip_allow.is_some()
+        self.auth.is_some() || self.ip_allow.is_some() || self.waiting_room.is_some()
     }
 
     /// Whether the route has a filter that other requests can inherit.
@@ -66,7 +66,7 @@ impl FilterStack {
         }
 
         // The reply may depend on the caller or on headers, which are not part of this route's cache key.
-        if filters.has_guards() || filters.headers.is_some() {
+        if other.has_guards() || filters.headers.is_some() {
             self.sharing = None;
         }
         self.inherited.push(InheritedFilters { route: route.clone(), filters });

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use http::Method;
 use onrush_catalog::Route;
-use onrush_filters::FilterStack;
+use onrush_filters::{FilterStack, WaitingRoom};
 use onrush_types::{FunctionName, FunctionRef, PathSegment, Qualifier, RouteFilter, RouteName, RouteSpec, segments};
 
 use super::{TableContext, function_pattern::FunctionPattern};
@@ -20,12 +20,12 @@ pub(crate) struct RouteEntry {
     pub(crate) filters: Result<Arc<FilterStack>, String>,
     /// Whether its filter `rewrite` replaces the beginning of the path.
     pub(crate) replaces_prefix: bool,
-    /// Whether it admits only certain clients: by `auth`, by `ip-allow`, or by the tokens of a private cluster. Unknown
-    /// filters count as guards.
+    /// Whether it admits only certain clients: by `auth`, `ip-allow`, `waiting-room` or the tokens of a private
+    /// cluster. Unknown filters count as guards.
     pub(crate) is_guarded: bool,
     /// Whether it is guarded, or has limits or `headers`.
     pub(crate) is_restricted: bool,
-    /// The paths that its function sees.
+    /// The paths that its function sees. A redirect has none, so it neither guards nor exempts a handler.
     pub(crate) function_patterns: Vec<FunctionPattern>,
 }
 
@@ -37,6 +37,7 @@ impl RouteEntry {
         let is_guarded = stack.is_none_or(|stack| stack.has_guards() || needs_token(stack));
         let path = &route.spec.path;
         let rewritten = stack.unwrap_or(&FilterStack::default()).rewritten_paths(path);
+        let redirects = stack.is_some_and(FilterStack::redirects);
         Self {
             name: route.name.clone(),
             function: route.spec.target(&route.name.namespace),
@@ -44,10 +45,14 @@ impl RouteEntry {
             replaces_prefix: find_rewrite(&route.spec).is_some_and(|rewrite| rewrite.parameters.contains_key("prefix")),
             is_guarded,
             is_restricted: is_guarded || stack.is_some_and(FilterStack::has_restrictions),
-            function_patterns: FunctionPattern::for_route(path, &rewritten),
+            function_patterns: if redirects { Vec::new() } else { FunctionPattern::for_route(path, &rewritten) },
             filters,
             route: Arc::clone(route),
         }
+    }
+
+    pub(crate) fn waiting_room(&self) -> Option<&Arc<WaitingRoom>> {
+        self.filters.as_ref().ok()?.waiting_room()
     }
 
     /// The version that the route calls, or that with another qualifier.

@@ -6,6 +6,7 @@ mod aliases;
 mod async_calls;
 mod bodies;
 mod calls;
+mod crowds;
 mod filters;
 mod harness;
 mod logs;
