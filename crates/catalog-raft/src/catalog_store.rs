@@ -4,14 +4,14 @@ use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use onrush_catalog::{Catalog, CatalogStore, CommitError, Committed, Outcome, Proposal};
-use onrush_raft::{ProposeError, StateMachine as _};
+use onrush_raft::ProposeError;
 use onrush_types::{Code, CodedError, Revision};
 use tokio::{
     sync::watch,
     time::{Instant, timeout},
 };
 
-use crate::{Consensus, catalog_state::CatalogState};
+use crate::Consensus;
 
 #[async_trait]
 impl CatalogStore for Consensus {
@@ -39,6 +39,11 @@ impl CatalogStore for Consensus {
         )))
     }
 
+    async fn check_limits(&self, proposal: &Proposal) -> Result<(), CodedError> {
+        self.check_proposal_size(proposal)?;
+        self.check_catalog_size(proposal).await
+    }
+
     async fn fresh(&self, timeout: Duration) -> Result<Arc<Catalog>, CommitError> {
         let deadline = Instant::now() + timeout.min(self.config.longest_wait);
         self.group.read(deadline).await.map_err(to_commit_error)
@@ -58,13 +63,10 @@ impl Consensus {
         if let Some(first) = catalog.requests.get(&proposal.request) {
             return Some(first.clone());
         }
-        let size = CatalogState::encoded_len(proposal);
-        let largest = self.config.largest_proposal;
         let refusal = if let Err(refusal) = catalog.allows(&proposal.command) {
             Some(refusal)
-        } else if size as u64 > largest.0 {
-            let why = format!("this change has {size} bytes; the catalog takes at most {largest}");
-            Some(CodedError { code: Code::TooLarge, why })
+        } else if let Err(refusal) = self.check_proposal_size(proposal) {
+            Some(refusal)
         } else {
             match catalog.preview(proposal).outcome {
                 Outcome::Refused(refusal) if refusal.code == Code::BadRequest => Some(refusal),

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use onrush_types::Code;
+use onrush_types::{Code, CodedError};
 use tokio::sync::watch;
 
 use crate::{Catalog, Committed, Proposal};
@@ -47,6 +47,14 @@ pub trait CatalogStore: Send + Sync {
     /// [`CommitError`] tells whether the write may have taken effect. A violated rule is not an error but
     /// [`Outcome::Refused`](crate::Outcome::Refused).
     async fn commit(&self, proposal: Proposal, timeout: Duration) -> Result<Committed, CommitError>;
+
+    /// Applies the size limits of [`commit`](Self::commit), without proposing anything.
+    ///
+    /// # Errors
+    /// The proposal is too large, or adds to a full catalog.
+    async fn check_limits(&self, _proposal: &Proposal) -> Result<(), CodedError> {
+        Ok(())
+    }
 
     /// A catalog that contains every write that was acknowledged before the call (a linearizable read).
     ///

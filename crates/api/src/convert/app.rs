@@ -53,6 +53,7 @@ pub(crate) fn release_request(wire: v1::ReleaseAppRequest) -> Result<ReleaseRequ
         content,
         commit: wire.commit,
         prune: wire.prune,
+        expected: wire.expected_release,
         options: ReleaseOptions { user: wire.user, is_dry_run: wire.dry_run, request: request_id(&wire.request_id)? },
     })
 }
@@ -74,6 +75,7 @@ pub(crate) fn release_done(released: &Released) -> v1::ReleaseDone {
     };
     v1::ReleaseDone {
         release: released.number,
+        restores: released.restores,
         revision: released.revision.0,
         changed: released.is_changed,
         changes: released.changes.iter().map(change).collect(),
@@ -103,5 +105,8 @@ pub(crate) fn app_to_wire(app: &App) -> v1::App {
 
 pub(crate) fn certificate_to_wire(status: CertificateStatus) -> v1::Certificate {
     let CertificateStatus { host, state, expires_ms, error, retry_ms } = status;
-    v1::Certificate { host, state: state.to_owned(), expires_ms, error, retry_ms }
+    let reason = error;
+    // An excluded host may have the operator's own certificate, so nothing has failed.
+    let error = if state == "excluded" { String::new() } else { reason.clone() };
+    v1::Certificate { host, state: state.to_owned(), expires_ms, error, retry_ms, reason }
 }

@@ -5,13 +5,16 @@ mod safeguards; // what a rollback restores; refusals and warnings beyond those 
 
 use std::sync::Arc;
 
+use bytesize::ByteSize;
 use futures::future::try_join_all;
 use onrush_catalog::{App, AppName, Catalog, Command, Proposal, ReleaseContent, ReleaseOrigin, ReleasePlan};
 use onrush_filters::check_route;
 use onrush_types::{Code, FunctionName, Label, RequestId, Revision, RouteName, WorkflowName};
 
 pub(crate) use self::changes::ReleaseChange;
-use self::safeguards::{previous_release, refuse_hosts_of_others, refuse_pruning_of_published, warn_of_effects};
+use self::safeguards::{
+    previous_release, refuse_hosts_of_others, refuse_pruning_of_published, warn_of_effects, warn_of_rollback,
+};
 use super::{DeployRequest, Deployed, Progress, SetRouteOutcome};
 use crate::{
     Api, ApiError, Operation,
@@ -29,6 +32,8 @@ pub(crate) struct ReleaseRequest {
     pub(crate) content: ReleaseContent,
     pub(crate) commit: String,
     pub(crate) prune: bool,
+    /// The newest release when the client began; none means the newest one now.
+    pub(crate) expected: Option<u64>,
     pub(crate) options: ReleaseOptions,
 }
 
@@ -46,6 +51,8 @@ pub(crate) struct ReleaseOptions {
 pub(crate) struct Released {
     /// Of the application's newest release; 0 without an application.
     pub(crate) number: u64,
+    /// For a rollback: the release that it restores.
+    pub(crate) restores: Option<u64>,
     pub(crate) revision: Revision,
     pub(crate) is_changed: bool,
     pub(crate) changes: Vec<ReleaseChange>,
@@ -60,18 +67,24 @@ impl Api {
         request: ReleaseRequest,
         progress: Progress,
     ) -> Result<Released, ApiError> {
-        let ReleaseRequest { namespace, app, content, commit, prune, options } = request;
+        let ReleaseRequest { namespace, app, content, commit, prune, expected, options } = request;
         let subject = format!("{namespace}/{}", app.as_ref().map_or("*", Label::as_str));
         audit::about(AuditedChange::new("release", subject, Some(options.request)));
         self.allow(Some(&namespace), Operation::ChangeFunction)?;
         if prune && app.is_none() {
             return Err(ApiError::bad_request("--prune needs `app` in the manifest, which says what belongs to it"));
         }
+        if expected.is_some() && app.is_none() {
+            return Err(ApiError::bad_request(
+                "`expected_release` needs `app`, because only applications have releases",
+            ));
+        }
 
         let catalog = self.catalog(true).await?;
         let name = app.clone().map(|name| AppName { namespace: namespace.clone(), name });
+        let newest = name.and_then(|name| catalog.apps.get(&name)).map_or(0, |app| app.release_number());
         let plan = ReleasePlan {
-            expected: name.and_then(|name| catalog.apps.get(&name)).map_or(0, |app| app.release_number()),
+            expected: expected.unwrap_or(newest),
             may_use_any_host: self.may(None, Operation::SetRoute),
             origin: release_origin(&options, &commit, None),
             namespace,
@@ -111,6 +124,7 @@ impl Api {
             };
             return Err(ApiError::new(Code::Conflict, why));
         };
+        warn_of_rollback(&catalog, app, release, &progress);
         let plan = ReleasePlan {
             namespace: name.namespace.clone(),
             app: Some(name.name.clone()),
@@ -170,6 +184,7 @@ impl Api {
         for triggers in plan.content.bindings.triggers.values() {
             problems.extend(self.check_triggers(triggers).await.err());
         }
+        problems.extend(self.check_sizes(&expected, request).await);
 
         match self.preview_plan(before, &expected, request) {
             Ok(preview) => {
@@ -182,6 +197,30 @@ impl Api {
             Err(refusal) => problems.push(refusal),
         }
         Err(join_problems(&problems))
+    }
+
+    /// The limits that the upload and the commit would apply.
+    async fn check_sizes(&self, plan: &ReleasePlan, request: RequestId) -> Vec<ApiError> {
+        let limit = self.config.max_artifact;
+        let mut problems = Vec::new();
+        // What a rollback restores is on the cluster already.
+        for (name, spec) in plan.content.functions.iter().filter(|_| plan.origin.restores.is_none()) {
+            let own = [Some(spec.artifact), spec.process.dependencies, spec.assets].into_iter().flatten();
+            if let Some(artifact) = own.max_by_key(|artifact| artifact.size).filter(|largest| largest.size > limit) {
+                let why = format!(
+                    "{name}.{}: its code has {}; the limit is {} ([tune.artifacts] max-artifact)",
+                    plan.namespace,
+                    ByteSize(artifact.size),
+                    ByteSize(limit)
+                );
+                problems.push(ApiError::new(Code::TooLarge, why));
+            }
+        }
+
+        let command = Command::ApplyRelease(Box::new(plan.clone()));
+        let proposal = Proposal { request, at_ms: self.parts.clock.now_ms(), command };
+        problems.extend(self.parts.store.check_limits(&proposal).await.err().map(ApiError::from));
+        problems
     }
 
     fn preview_plan(
@@ -246,6 +285,7 @@ impl Api {
     ) -> Result<(), ApiError> {
         let catalog = self.catalog(false).await?;
         let mut problems = Vec::new();
+        let mut base_images = std::collections::HashMap::new();
         for (name, spec) in &mut plan.content.functions {
             let name = FunctionName::new(plan.namespace.clone(), name.clone());
             let progress = progress.of_function(&name);
@@ -253,7 +293,7 @@ impl Api {
             let prepared = async {
                 self.warn_if_unconfined(&deploy.spec, &progress);
                 if plan.origin.restores.is_none() {
-                    self.add_base_image(&mut deploy, &progress).await?;
+                    self.add_base_image_of_release(&mut deploy, &mut base_images, &progress).await?;
                 }
                 if catalog.functions.get(&deploy.name).is_none_or(|known| known.latest.spec != deploy.spec) {
                     self.prepare(&deploy, &progress).await?;
@@ -300,6 +340,7 @@ impl ReleasePreview {
         let app = after.apps_in(&plan.namespace).find(|app| Some(&app.name.name) == plan.app.as_ref());
         Released {
             number: app.map_or(0, |app| app.release_number()),
+            restores: plan.origin.restores,
             revision,
             is_changed: revision != before.revision,
             changes: changes::list_changes(&before, &after, plan),

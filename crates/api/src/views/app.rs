@@ -50,6 +50,8 @@ pub struct AppReleaseView {
 pub struct ReleaseView {
     /// The number of the application's newest release; none without an application.
     pub release: Option<u64>,
+    /// For a rollback: the release that it restores.
+    pub restores: Option<u64>,
     /// The catalog's revision after the change.
     pub catalog_revision: u64,
     /// False if everything was in place already.
@@ -88,7 +90,8 @@ pub struct HostView {
 pub struct CertificateView {
     /// The host of a route.
     pub host: String,
-    /// `valid`, `ordering` (the first one), `failing` (the last order has failed) or `expired`.
+    /// `valid`, `ordering` (the first one), `failing` (the last order has failed), `expired`, `waiting` (too many
+    /// hosts) or `excluded` (no order is tried, as for a wildcard).
     pub state: String,
     /// In milliseconds since the epoch; none before the first certificate.
     pub expires_ms: Option<u64>,
@@ -96,6 +99,8 @@ pub struct CertificateView {
     pub error: Option<String>,
     /// When the next order starts after a failure.
     pub retry_ms: Option<u64>,
+    /// Explains the state: the error, or why the host is excluded.
+    pub reason: Option<String>,
 }
 
 impl From<v1::App> for AppView {
@@ -125,6 +130,7 @@ impl From<&v1::ReleaseDone> for ReleaseView {
         };
         Self {
             release: Some(done.release).filter(|number| *number != 0),
+            restores: done.restores,
             catalog_revision: done.revision,
             changed: done.changed,
             changes: done.changes.iter().cloned().map(change).collect(),
@@ -134,7 +140,7 @@ impl From<&v1::ReleaseDone> for ReleaseView {
 
 impl From<v1::Certificate> for CertificateView {
     fn from(certificate: v1::Certificate) -> Self {
-        let v1::Certificate { host, state, expires_ms, error, retry_ms } = certificate;
-        Self { host, state, expires_ms, error: non_empty(error), retry_ms }
+        let v1::Certificate { host, state, expires_ms, error, retry_ms, reason } = certificate;
+        Self { host, state, expires_ms, error: non_empty(error), retry_ms, reason: non_empty(reason) }
     }
 }

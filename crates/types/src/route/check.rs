@@ -64,6 +64,9 @@ pub fn route_host_problem(host: &str) -> Option<String> {
     if host.len() > MAX_HOST_BYTES {
         return Some(format!("has at most {MAX_HOST_BYTES} bytes, not {}", host.len()));
     }
+    if !host.is_ascii() {
+        return Some(format!("{}; write an international name in punycode, which begins with xn--", form()));
+    }
     let name = host.strip_prefix("*.").unwrap_or(host);
     name.split('.').any(|label| label.parse::<Label>().is_err()).then(form)
 }

@@ -135,7 +135,17 @@ fn changed_settings(old: &FunctionSpec, new: &FunctionSpec) -> String {
     let keys: BTreeSet<_> = old_settings.keys().chain(new_settings.keys()).collect();
     let settings = keys.into_iter().filter(|key| old_settings.get(*key) != new_settings.get(*key));
 
-    let code = (!old.artifacts().eq(new.artifacts())).then(|| "code".to_owned());
+    let without_assets = |spec: &FunctionSpec| {
+        let assets = spec.assets.as_ref().map(|assets| assets.digest);
+        spec.artifacts().filter(|artifact| Some(artifact.digest) != assets).collect::<Vec<_>>()
+    };
+    let code = (without_assets(old) != without_assets(new)).then(|| "code".to_owned());
+    let assets = (old.assets != new.assets).then(|| "assets".to_owned());
     let runtime = (old.runtime_name() != new.runtime_name()).then(|| "runtime".to_owned());
-    code.into_iter().chain(runtime).chain(settings.map(|key| key.replace('_', "-"))).collect::<Vec<_>>().join(", ")
+    code.into_iter()
+        .chain(assets)
+        .chain(runtime)
+        .chain(settings.map(|key| key.replace('_', "-")))
+        .collect::<Vec<_>>()
+        .join(", ")
 }

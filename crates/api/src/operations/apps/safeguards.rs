@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use onrush_catalog::{App, Catalog, ReleasePlan};
+use onrush_catalog::{App, AppRelease, Catalog, ReleasePlan};
 use onrush_types::{Code, FunctionName, Label};
 
 use crate::{
@@ -21,6 +21,30 @@ pub(super) fn previous_release(catalog: &Catalog, app: &App) -> Option<u64> {
     });
     let previous = if is_live { app.releases.iter().rfind(|release| release.content() != content)? } else { newest };
     Some(previous.number)
+}
+
+/// Reports a rollback that undoes another one, and the secrets that differ from those the restored release began with.
+pub(super) fn warn_of_rollback(catalog: &Catalog, app: &App, restored: &AppRelease, progress: &Progress) {
+    if let [.., undone, newest] = app.releases.as_slice()
+        && newest.origin.restores.is_some()
+        && undone.number == restored.number
+    {
+        let why = format!("this brings back release {}, which the last rollback has undone", restored.number);
+        progress.report(WARNING_STEP, why);
+    }
+
+    let used: BTreeSet<_> =
+        restored.functions.values().flat_map(|version| &version.spec.secrets).map(String::as_str).collect();
+    let newer = catalog.secrets_in(&app.name.namespace).filter(|secret| secret.changed > restored.revision);
+    let names: Vec<_> = newer.map(|secret| secret.name.name.as_str()).filter(|name| used.contains(name)).collect();
+    if !names.is_empty() {
+        let why = format!(
+            "these secrets were set after release {}, and keep their current values: {}",
+            restored.number,
+            names.join(", ")
+        );
+        progress.report(WARNING_STEP, why);
+    }
 }
 
 /// A rollback could not restore aliases and published versions.

@@ -191,8 +191,15 @@ async fn a_release_whose_client_has_gone_is_not_committed() {
     let DeployRequest { name, spec, request, .. } = request_for(bench.artifacts.add(b"component"));
     let content = onrush_catalog::ReleaseContent { functions: [(name.name, spec)].into(), ..Default::default() };
     let options = ReleaseOptions { user: String::new(), is_dry_run: false, request };
-    let release =
-        ReleaseRequest { namespace: name.namespace, app: None, content, commit: String::new(), prune: false, options };
+    let release = ReleaseRequest {
+        namespace: name.namespace,
+        app: None,
+        content,
+        commit: String::new(),
+        prune: false,
+        expected: None,
+        options,
+    };
 
     let (steps, _) = mpsc::channel(1);
     let error = bench.api.release(release, Progress::new(steps)).await.unwrap_err();

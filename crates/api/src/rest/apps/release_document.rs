@@ -48,6 +48,9 @@ pub(super) struct ReleaseDocument {
     /// Removes what the application owns and this release lacks. Otherwise only its triggers are removed.
     #[serde(default)]
     prune: bool,
+    /// Refuses the release unless this is the number of the application's newest one; 0 if it has none yet.
+    #[serde(default)]
+    expected_release: Option<u64>,
     /// Checks everything except the code, and reports the changes without making them. Code that is not uploaded yet
     /// needs its `size`.
     #[serde(default)]
@@ -90,6 +93,7 @@ impl ReleaseDocument {
             content,
             commit: self.commit,
             prune: self.prune,
+            expected: self.expected_release,
             options: ReleaseOptions { user: self.user, is_dry_run: self.dry_run, request },
         })
     }
