@@ -19,6 +19,9 @@ pub struct Config {
     /// Whether [calls by name](docs/guides/routes.md#calls-by-name), which pass no filters, are refused for functions
     /// that have a route.
     pub routes_only: bool,
+    /// Whether the host `NAME[.NAMESPACE].localhost` calls that function by its name, unless a route names the host.
+    /// `onrush dev` sets it.
+    pub function_hosts: bool,
     /// Origins whose pages can use [signed URLs](docs/guides/objects.md#signed-urls), such as
     /// `https://www.example.com`, written as in the filter [`cors`](docs/reference/filters.md#cors).
     pub object_origins: OriginPolicy,
@@ -98,6 +101,7 @@ impl Default for Config {
             server: onrush_server::Config::default(),
             trusted_proxies: Vec::new(),
             routes_only: false,
+            function_hosts: false,
             object_origins: OriginPolicy::default(),
             body_limit: None,
             whole_body_bytes: 256 << 10,

@@ -16,6 +16,7 @@ use crate::{error::CliError, temporary_file::create_beside};
 /// their `egress` lists.
 const DEFAULTS: &str = r#"[tune.gateway]
 access-log = "text"
+function-hosts = true
 
 [tune.api]
 allowed-hosts = ["localhost", "127.0.0.1", "[::1]"]
