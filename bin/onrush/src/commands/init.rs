@@ -1,20 +1,36 @@
 //! `init`: writes a manifest for the project in a directory.
 
 mod fetch_handler; // projects for Workers, or with Hono
-mod python; // Django, FastAPI, Flask and Lambda handlers
-mod recognize; // the kinds of projects
+mod go; // Go modules
+mod node; // servers and Lambda handlers in Node.js
+mod procfile; // the `web` command
+mod project; // what a manifest has to say
+mod python; // WSGI and ASGI applications, other servers, and Lambda handlers
+mod recognize; // the order in which the kinds are tried
+mod site; // front ends and static files
+mod worker; // projects with a Wrangler file
 
 use std::{fs, io::Write as _, path::Path};
 
 use onrush_types::{Code, Label};
 
-use self::recognize::{Project, recognize};
+use self::{
+    project::{Project, read_text},
+    recognize::{list_marker_files, recognize},
+};
 use crate::{
     args::{InitArgs, OutputFormat},
     derived_name::derive_name,
     error::CliError,
+    manifest::wrangler::WranglerFile,
     output,
 };
+
+/// The end of a manifest that `onrush up` refuses until one of these lines is filled in.
+const CHOICES: &str = r#"# Fill in one of these, and uncomment it:
+# command = "..."         # starts a server that listens on $PORT; the nodes must have what it runs
+# image = "Dockerfile"    # or builds an image, so that the nodes need nothing; then remove `runtime`
+"#;
 
 pub(super) fn run(args: &InitArgs, format: OutputFormat) -> Result<(), CliError> {
     let directory = args.directory.as_deref().unwrap_or(Path::new("."));
@@ -27,26 +43,37 @@ pub(super) fn run(args: &InitArgs, format: OutputFormat) -> Result<(), CliError>
         return Err(CliError::new(Code::Conflict, why));
     }
 
+    let wrangler = worker::read_file(directory)?;
     let name = match &args.name {
         Some(name) => name.parse().map_err(|error| CliError::bad_request(format!("--name: {error}")))?,
-        None => name_of(&absolute)?,
+        None => wrangler.as_ref().and_then(WranglerFile::name).map_or_else(|| name_of(&absolute), Ok)?,
     };
-    let project = recognize(directory)?;
-    let manifest = format_manifest(&name, &project);
+    let (project, manifest) = match &wrangler {
+        Some(file) => worker::translate(directory, file, &name)?,
+        None => {
+            let project = recognize(directory)?;
+            let manifest = format_manifest(&name, &project);
+            (project, manifest)
+        }
+    };
     fs::File::create_new(&path)?.write_all(manifest.as_bytes())?;
-    ignore_virtual_environments(directory)?;
+    write_ignore_rules(directory, &project)?;
 
+    let signs = list_marker_files(directory);
     project.notes.iter().for_each(|note| output::print_note(format_args!("note: {note}")));
-    match format {
-        OutputFormat::Json => {
-            output::print_json(&serde_json::json!({ "name": name, "kind": project.kind, "manifest": path }))
-        }
-        OutputFormat::Table => {
-            output::print_line(format_args!("found {}, and wrote {}:\n", project.kind, path.display()))?;
-            manifest.lines().try_for_each(|line| output::print_line(format_args!("  {line}")))?;
-            output::print_line("\ndeploy it: onrush up")
-        }
+    if format == OutputFormat::Json {
+        return output::print_json(&serde_json::json!({
+            "name": name, "kind": project.kind, "manifest": path, "found": signs, "complete": project.is_complete,
+        }));
     }
+    let signs = if signs.is_empty() { String::new() } else { format!(" ({})", signs.join(", ")) };
+    output::print_line(format_args!("found {}{signs}, and wrote {}:\n", project.kind, path.display()))?;
+    manifest.lines().try_for_each(|line| output::print_line(format_args!("  {line}")))?;
+    output::print_line(if project.is_complete {
+        "\ndeploy it: onrush up"
+    } else {
+        "\ncomplete it, then run: onrush up"
+    })
 }
 
 /// The directory's name, with `-` for all that a function's name cannot contain.
@@ -56,15 +83,25 @@ fn name_of(directory: &Path) -> Result<Label, CliError> {
 
 fn format_manifest(name: &Label, project: &Project) -> String {
     let lines = project.settings.iter().map(|(key, value)| format!("{key} = {value}\n"));
-    format!("[function.{name}]\n{}", lines.collect::<String>())
+    let choices = if project.is_complete { "" } else { CHOICES };
+    format!("[function.{name}]\n{}{choices}", lines.collect::<String>())
 }
 
-/// They are large, and work only on this machine.
-fn ignore_virtual_environments(directory: &Path) -> Result<(), CliError> {
-    for entry in fs::read_dir(directory)?.flatten().filter(|entry| entry.path().join("pyvenv.cfg").is_file()) {
-        let mut rules = fs::File::options().create(true).append(true).open(directory.join(".onrushignore"))?;
-        writeln!(rules, "\n/{}/", entry.file_name().to_string_lossy())?;
+/// Leaves out virtual environments, which work only on this machine, and includes the output of the build.
+fn write_ignore_rules(directory: &Path, project: &Project) -> Result<(), CliError> {
+    let entries = fs::read_dir(directory)?.flatten();
+    let environments = entries.filter(|entry| entry.path().join("pyvenv.cfg").is_file());
+    let mut rules: Vec<_> = environments.map(|entry| format!("/{}/", entry.file_name().to_string_lossy())).collect();
+    let ignored = read_text(&directory.join(".gitignore"));
+    let is_ignored = |folder: &&&str| ignored.lines().any(|line| line.trim().trim_matches(['/', '*']) == **folder);
+    rules.extend(project.build_outputs.iter().filter(is_ignored).map(|folder| format!("!/{folder}/")));
+    if rules.is_empty() {
+        return Ok(());
     }
+
+    let mut file = fs::File::options().create(true).append(true).open(directory.join(".onrushignore"))?;
+    writeln!(file, "\n{}", rules.join("\n"))?;
+    output::print_note(format_args!("note: added to .onrushignore: {}", rules.join(" ")));
     Ok(())
 }
 

@@ -4,13 +4,11 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use super::recognize::{Project, read_text};
+use super::project::{Project, read_text};
 
 /// Entries without their extensions, the likeliest first.
 const ENTRIES: [&str; 6] = ["src/index", "src/worker", "src/main", "index", "worker", "main"];
 const EXTENSIONS: [&str; 5] = ["ts", "tsx", "mts", "js", "mjs"];
-
-const WRANGLER_FILES: [&str; 3] = ["wrangler.toml", "wrangler.json", "wrangler.jsonc"];
 
 /// With a default export, one of these in the entry or in `package.json` marks a handler.
 const SIGNS: [&str; 6] = ["fetch", "Response", "hono", "Hono", "itty-router", "wrangler"];
@@ -24,35 +22,18 @@ pub(super) fn recognize(directory: &Path) -> Option<Project> {
         return None;
     }
 
-    let wrangler = WRANGLER_FILES.into_iter().find(|name| directory.join(name).is_file());
     let is_handler = |name: &String| {
         let text = read_text(&directory.join(name));
         let has_default = text.contains("export default") || text.contains("default }") || text.contains("default}");
         let has_sign = SIGNS.iter().any(|sign| text.contains(sign) || package_text.contains(sign));
-        has_default && (has_sign || wrangler.is_some()) && !text.contains(".listen(")
+        has_default && has_sign && !text.contains(".listen(")
     };
-    let wrangler_main = wrangler.and_then(|name| find_main(&read_text(&directory.join(name))));
-    let named = wrangler_main.into_iter().chain(package["main"].as_str().map(str::to_owned));
+    let named = package["main"].as_str().map(str::to_owned).into_iter();
     let usual = ENTRIES.iter().flat_map(|entry| EXTENSIONS.map(|extension| format!("{entry}.{extension}")));
     let entry = named.chain(usual).find(is_handler)?;
 
     let has_dependencies = package["dependencies"].as_object().is_some_and(|entries| !entries.is_empty());
     let needs_install = has_dependencies && !directory.join("node_modules").is_dir();
-    let bindings = wrangler.map(|name| {
-        format!(
-            "only `main` of {name} was read; add its variables, bindings and crons as `environment`, `stores` and \
-                 [[schedule]], and the hosts that the function calls as `egress`"
-        )
-    });
     let project = Project::new("a fetch handler").with("runtime", "js").with("source", entry);
-    Some(project.noting(bindings).noting(needs_install.then(|| "run `npm install` before `onrush up`".to_owned())))
-}
-
-/// The value of `main` in TOML, or in JSON that may have comments.
-fn find_main(settings: &str) -> Option<String> {
-    settings.lines().find_map(|line| {
-        let (key, value) = line.split_once(['=', ':'])?;
-        let main = value.split(['"', '\'']).nth(1)?;
-        (key.trim().trim_matches('"') == "main").then(|| main.to_owned())
-    })
+    Some(project.with_note(needs_install.then(|| "run `npm install` before `onrush up`".to_owned())))
 }

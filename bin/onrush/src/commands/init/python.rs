@@ -1,109 +1,164 @@
 //! Recognises Python projects, and chooses their server.
 
+mod modules; // source files, and the applications in them
+
 use std::path::Path;
 
-use super::recognize::{MEMORY, Project, is_word, read_text};
+use self::modules::{Application, Interface, PythonModule, read_modules};
+use super::project::{Project, contains_any};
 use crate::{error::CliError, package::python::PythonProject};
 
-/// Modules that usually have the application, before all others.
-const USUAL_MODULES: [&str; 4] = ["app", "main", "wsgi", "server"];
-
 const DJANGO_NOTE: &str = "add the host of your route to ALLOWED_HOSTS; Gunicorn serves static files only with \
-                           WhiteNoise or similar; and the package is read-only, so SQLite cannot be the database";
+                           WhiteNoise or similar; and written files are not kept, so SQLite cannot be the database";
 
-const MAX_MODULES: usize = 500;
+const DEVELOPMENT_NOTE: &str = "this is a server for development; for production, add gunicorn to the requirements, \
+                                delete onrush.toml, and run `onrush init` again";
 
-/// A source file.
-struct PythonModule {
-    /// Such as `shop.app`.
-    name: String,
-    text: String,
+/// Calls with which a script starts its own server.
+const SERVER_CALLS: [&str; 6] =
+    ["serve_forever(", "run_app(", "tornado.web.Application(", "cherrypy.quickstart(", "uvicorn.run(", ".launch("];
+
+/// The modules and requirements of a directory.
+pub(super) struct PythonSources {
+    /// The likeliest first.
+    modules: Vec<PythonModule>,
+    /// In lower case.
+    requirements: Vec<String>,
+    runtime: String,
 }
 
-/// `web` is the command of the project's Procfile.
-pub(super) fn recognize(directory: &Path, web: Option<&str>) -> Result<Option<Project>, CliError> {
-    let modules = read_modules(directory);
-    let files = PythonProject::read(directory)?;
-    let requirements = files.list_dependencies()?;
-    let lists = |package: &str| requirements.iter().any(|line| line.starts_with(package));
-    let pinned = files.pinned_version()?.and_then(|pin| pin.minor);
-    let runtime = pinned.map_or_else(|| "python".to_owned(), |minor| format!("python3.{minor}"));
-    let project = |kind| Project::new(kind).with("runtime", runtime.as_str());
-    let wsgi_server = |kind, application: &str, fallback: String| {
-        if lists("gunicorn") {
-            // Without `--preload`, Gunicorn listens before it imports, so a broken application would be deployed.
-            let command = format!("gunicorn '{application}' --bind 127.0.0.1:$PORT --threads 8 --preload");
-            project(kind).with("command", command)
-        } else {
-            let note = "this is the framework's development server; for production, add gunicorn to the requirements, \
-                        delete onrush.toml, and run `onrush init` again";
-            project(kind).with("command", fallback).noting(note.to_owned())
-        }
-    };
+impl PythonSources {
+    pub(super) fn read(directory: &Path) -> Result<Self, CliError> {
+        let files = PythonProject::read(directory)?;
+        let pinned = files.pinned_version()?.and_then(|pin| pin.minor);
+        Ok(Self {
+            modules: read_modules(directory),
+            requirements: files.list_dependencies()?,
+            runtime: pinned.map_or_else(|| "python".to_owned(), |minor| format!("python3.{minor}")),
+        })
+    }
 
-    let django = modules.iter().find(|module| module.name.ends_with(".wsgi") && directory.join("manage.py").is_file());
-    let found = if let Some(web) = web.filter(|_| !modules.is_empty() || !requirements.is_empty()) {
-        project("a Procfile for Python").with("command", web)
-    } else if let Some(module) = django {
-        wsgi_server("Django", &module.name, "python3 manage.py runserver 127.0.0.1:$PORT --noreload".to_owned())
-            .noting(DJANGO_NOTE.to_owned())
-    } else if let Some((module, object)) = find_application(&modules, "FastAPI(") {
-        let application = object.strip_suffix("()").map_or_else(|| object.clone(), |name| format!("{name} --factory"));
-        let is_missing = !requirements.is_empty() && !lists("uvicorn") && !lists("fastapi[");
-        let project = project("FastAPI")
-            .noting(is_missing.then(|| "add uvicorn to the requirements before you deploy".to_owned()));
-        project.with("command", format!("python3 -m uvicorn {module}:{application} --port $PORT"))
-    } else if let Some((module, object)) = find_application(&modules, "Flask(") {
-        let application = format!("{module}:{object}");
-        wsgi_server("Flask", &application, format!("python3 -m flask --app '{application}' run --port $PORT"))
-    } else if let Some(handler) = find_handler(&modules) {
-        project("a Lambda handler in Python").with("handler", handler)
-    } else {
-        return Ok(None);
-    };
+    /// Whether nothing suggests Python. Any project may have scripts in a folder.
+    pub(super) fn is_empty(&self) -> bool {
+        self.requirements.is_empty() && self.modules.iter().all(|module| module.path.contains('/'))
+    }
 
-    let note = "found no list of dependencies, such as requirements.txt; without one, only the packages of the nodes' \
-                Python can be imported";
-    Ok(Some(found.with("memory", MEMORY).noting(requirements.is_empty().then(|| note.to_owned()))))
-}
+    pub(super) const fn has_requirements(&self) -> bool {
+        !self.requirements.is_empty()
+    }
 
-/// The modules of the directory and of those in it, the likeliest first.
-fn read_modules(directory: &Path) -> Vec<PythonModule> {
-    let mut walk = ignore::WalkBuilder::new(directory);
-    walk.max_depth(Some(2)).sort_by_file_name(Ord::cmp).filter_entry(|entry| {
-        !matches!(entry.file_name().to_str(), Some("tests" | "test" | "vendor" | "node_modules"))
-    });
-    let sources = walk.build().flatten().filter_map(|entry| {
-        let relative = entry.path().strip_prefix(directory).ok()?.to_str()?.strip_suffix(".py")?;
-        let name = relative.trim_end_matches("/__init__").replace('/', ".");
-        (is_word(&name) && !name.starts_with("test_")).then(|| PythonModule { name, text: read_text(entry.path()) })
-    });
-    let mut modules: Vec<_> = sources.take(MAX_MODULES).collect();
-    modules.sort_by_key(|module| {
-        let last = module.name.rsplit('.').next().unwrap_or_default();
-        (!USUAL_MODULES.contains(&last), module.name.contains('.'))
-    });
-    modules
-}
+    pub(super) fn runtime(&self) -> &str {
+        &self.runtime
+    }
 
-/// The module, and the variable or the call of the factory that has the application.
-fn find_application(modules: &[PythonModule], constructor: &str) -> Option<(String, String)> {
-    modules.iter().filter(|module| module.text.contains(constructor)).find_map(|module| {
-        let variable = module.text.lines().find_map(|line| {
-            let (target, value) = line.split_once('=')?;
-            let name = target.split(':').next()?.trim_end();
-            let is_application = value.contains(constructor) || value.trim().starts_with("create_app(");
-            (is_application && is_word(name) && !name.is_empty()).then(|| name.to_owned())
+    /// A server that this command starts.
+    pub(super) fn serve(&self, kind: &'static str, command: &str) -> Project {
+        self.describe(kind, "command", command).in_container()
+    }
+
+    /// A WSGI or ASGI application, or a Lambda handler.
+    pub(super) fn recognize_application(&self) -> Option<Project> {
+        let mut applications: Vec<_> = self.modules.iter().filter_map(PythonModule::find_application).collect();
+        // Django has both, and its WSGI application needs no further package.
+        let prefers_asgi = self.find_asgi_server().is_some() && !self.lists("gunicorn");
+        applications.sort_by_key(|application| {
+            let is_django = application.kind == "Django";
+            (!is_django, is_django && (application.interface == Interface::Asgi) != prefers_asgi)
         });
-        let factory = module.text.contains("def create_app(").then(|| "create_app()".to_owned());
-        Some((module.name.clone(), variable.or(factory)?))
-    })
-}
+        let Some(application) = applications.first() else {
+            let handler = self.modules.iter().find_map(PythonModule::find_handler)?;
+            return Some(self.describe("a Lambda handler in Python", "handler", &handler));
+        };
 
-fn find_handler(modules: &[PythonModule]) -> Option<String> {
-    modules.iter().find_map(|module| {
-        let mut functions = module.text.lines().filter_map(|line| line.strip_prefix("def ")?.split_once('('));
-        let (name, _) = functions.find(|(_, rest)| rest.starts_with("event") && rest.contains("context"))?;
-        Some(format!("{}.{name}", module.name))
-    })
+        let (command, note) = match application.interface {
+            Interface::Wsgi => self.choose_wsgi_server(application),
+            Interface::Asgi => self.choose_asgi_server(application),
+        };
+        let project = self.serve(application.kind, &application.module.with_import_path(command));
+        Some(project.with_note(note).with_note((application.kind == "Django").then(|| DJANGO_NOTE.to_owned())))
+    }
+
+    /// A script that starts its own server.
+    pub(super) fn recognize_script(&self) -> Option<Project> {
+        let scripts = self.modules.iter().filter(|module| module.path.matches('/').count() < 2);
+        let streamlit =
+            scripts.clone().find(|module| self.lists("streamlit") && module.text.contains("import streamlit"));
+        if let Some(PythonModule { path, .. }) = streamlit {
+            let command = format!("python3 -m streamlit run {path} --server.port $PORT --server.headless true");
+            return Some(self.serve("Streamlit", &command));
+        }
+
+        // One that only serves the directory would publish its own source.
+        let is_server = |module: &&PythonModule| {
+            let serves_files = module.text.contains("SimpleHTTPRequestHandler") && !module.text.contains("def do_");
+            contains_any(&module.text, &SERVER_CALLS) && !serves_files
+        };
+        let script = scripts.into_iter().find(is_server).filter(|_| !self.is_empty())?;
+        let note = (!script.text.contains("PORT")).then(|| "the server should listen on the port in $PORT".to_owned());
+        Some(self.serve("a server in Python", &format!("python3 {}", script.path)).with_note(note))
+    }
+
+    fn describe(&self, kind: &'static str, key: &'static str, value: &str) -> Project {
+        let note = "found no list of dependencies, such as requirements.txt; without one, only the packages of the \
+                    nodes' Python can be imported";
+        let project = Project::new(kind).with("runtime", self.runtime()).with(key, value).with_memory();
+        project.with_note(self.requirements.is_empty().then(|| note.to_owned()))
+    }
+
+    fn lists(&self, package: &str) -> bool {
+        let continues_name = |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '-' | '_' | '.');
+        self.requirements
+            .iter()
+            .filter_map(|line| line.strip_prefix(package))
+            .any(|rest| !rest.starts_with(continues_name))
+    }
+
+    /// The command, and what to tell about it.
+    fn choose_wsgi_server(&self, application: &Application<'_>) -> (String, Option<String>) {
+        let Application { kind, module, object, is_factory, .. } = application;
+        let name = &module.name;
+        let call = if *is_factory { format!("{object}()") } else { object.clone() };
+        if self.lists("gunicorn") {
+            // Without `--preload`, Gunicorn listens before it imports, so a broken application would be deployed.
+            return (format!("gunicorn '{name}:{call}' --bind 127.0.0.1:$PORT --threads 8 --preload"), None);
+        }
+        if self.lists("waitress") {
+            let flag = if *is_factory { " --call" } else { "" };
+            return (format!("python3 -m waitress --listen 127.0.0.1:$PORT{flag} {name}:{object}"), None);
+        }
+
+        let command = match *kind {
+            "Django" if module.has_manage_script => {
+                format!("python3 {}manage.py runserver 127.0.0.1:$PORT --noreload", module.root)
+            }
+            "Flask" => format!("python3 -m flask --app '{name}:{call}' run --port $PORT"),
+            _ => format!(
+                "python3 -c \"import importlib, wsgiref.simple_server as wsgi; wsgi.make_server('127.0.0.1', $PORT, \
+                 importlib.import_module('{name}').{call}).serve_forever()\""
+            ),
+        };
+        (command, Some(DEVELOPMENT_NOTE.to_owned()))
+    }
+
+    fn find_asgi_server(&self) -> Option<&'static str> {
+        let has_extra =
+            self.requirements.iter().any(|line| line.starts_with("fastapi[") || line.starts_with("litestar["));
+        let listed = ["uvicorn", "hypercorn", "daphne", "sanic"].into_iter().find(|server| self.lists(server));
+        // Quart depends on Hypercorn.
+        listed.or(has_extra.then_some("uvicorn")).or(self.lists("quart").then_some("hypercorn"))
+    }
+
+    fn choose_asgi_server(&self, application: &Application<'_>) -> (String, Option<String>) {
+        let target = format!("{}:{}", application.module.name, application.object);
+        let (flag, call) = if application.is_factory { (" --factory", "()") } else { ("", "") };
+        let server = self.find_asgi_server();
+        let command = match server {
+            Some("hypercorn") => format!("python3 -m hypercorn '{target}{call}' --bind 127.0.0.1:$PORT"),
+            Some("daphne") if !application.is_factory => format!("daphne --port $PORT {target}"),
+            Some("sanic") => format!("python3 -m sanic {target}{flag} --port $PORT --single-process"),
+            _ => format!("python3 -m uvicorn {target}{flag} --port $PORT"),
+        };
+        let is_missing = server.is_none() && !self.requirements.is_empty();
+        (command, is_missing.then(|| "add uvicorn to the requirements before you deploy".to_owned()))
+    }
 }

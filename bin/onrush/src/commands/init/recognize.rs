@@ -1,154 +1,137 @@
 //! Recognises the kind of a project by its files, without running any of them.
 
-use std::{fs, path::Path};
+use std::path::Path;
 
-use serde_json::Value;
+use super::{
+    fetch_handler, go,
+    node::NodePackage,
+    procfile::Procfile,
+    project::{Project, read_text},
+    python::PythonSources,
+    site,
+};
+use crate::{error::CliError, image::find_dockerfile, manifest::wrangler};
 
-use super::{fetch_handler, python};
-use crate::{error::CliError, image::find_dockerfile, package::node_modules::find_lock};
+/// Files of the kinds that are recognised.
+const KNOWN_FILES: [&str; 11] = [
+    "Dockerfile",
+    "Containerfile",
+    "Procfile",
+    "go.mod",
+    "package.json",
+    "server.js",
+    "requirements.txt",
+    "pyproject.toml",
+    "Pipfile",
+    "manage.py",
+    "index.html",
+];
 
-/// Interpreters with a framework need more than the default.
-pub(super) const MEMORY: &str = "256MiB";
+/// Files of servers in languages without a managed runtime. Such a project may also have a `package.json`.
+const OTHER_SERVERS: [(&str, &str); 8] = [
+    ("config.ru", "a Ruby application"),
+    ("composer.json", "a PHP application"),
+    ("index.php", "a PHP application"),
+    ("pom.xml", "a JVM application"),
+    ("build.gradle", "a JVM application"),
+    ("build.gradle.kts", "a JVM application"),
+    ("mix.exs", "an Elixir application"),
+    ("Cargo.toml", "a Rust application"),
+];
 
-/// Folders that may have a static site, the likeliest first.
-const SITE_FOLDERS: [&str; 6] = ["public", "dist", "build", "_site", "site", "."];
+const NODE_PROGRAMS: [&str; 8] = ["node", "npm", "npx", "yarn", "pnpm", "next", "tsx", "ts-node"];
+const OTHER_PROGRAMS: [&str; 10] =
+    ["bundle", "ruby", "puma", "rails", "rackup", "java", "php", "mix", "dotnet", "deno"];
 
-/// What a manifest has to say about a project.
-pub(super) struct Project {
-    pub(super) kind: &'static str,
-    pub(super) settings: Vec<(&'static str, toml::Value)>,
-    /// What its author should know.
-    pub(super) notes: Vec<String>,
-}
-
-impl Project {
-    pub(super) const fn new(kind: &'static str) -> Self {
-        Self { kind, settings: Vec::new(), notes: Vec::new() }
-    }
-
-    pub(super) fn with(mut self, key: &'static str, value: impl Into<toml::Value>) -> Self {
-        self.settings.push((key, value.into()));
-        self
-    }
-
-    pub(super) fn noting(mut self, note: impl Into<Option<String>>) -> Self {
-        self.notes.extend(note.into());
-        self
-    }
-}
-
-/// Empty if the file does not exist, or is not text.
-pub(super) fn read_text(path: &Path) -> String {
-    fs::read(path).and_then(onrush_types::decode_text).unwrap_or_default()
+/// The files in the directory that tell its kind.
+pub(super) fn list_marker_files(directory: &Path) -> Vec<&'static str> {
+    let names = KNOWN_FILES.into_iter().chain(wrangler::FILE_NAMES).chain(OTHER_SERVERS.map(|(name, _)| name));
+    names.filter(|name| directory.join(name).is_file()).collect()
 }
 
 /// What says most about how the project starts comes first.
+///
+/// # Errors
+/// A file of the project is invalid, or serving it as static files would publish server code.
 pub(super) fn recognize(directory: &Path) -> Result<Project, CliError> {
     if let Some(dockerfile) = find_dockerfile(directory) {
         let name = dockerfile.file_name().unwrap_or_default().to_string_lossy();
-        return Ok(Project::new("a Dockerfile").with("image", &*name).with("memory", MEMORY));
+        let project = Project::new("a Dockerfile").with("image", &*name).with_memory();
+        let text = read_text(&dockerfile);
+        let is_for_lambda = ["/lambda/", "aws-lambda", "awslambdaric"].iter().any(|sign| text.contains(sign));
+        return Ok(if is_for_lambda { project } else { project.in_container() });
     }
-    if directory.join("go.mod").is_file() {
-        return Ok(recognize_go(directory));
+    if let Some(procfile) = Procfile::read(directory) {
+        return Ok(recognize_procfile(directory, &procfile)?.with_note(procfile.note_others()));
+    }
+    if directory.join("go.mod").is_file() && !site::is_hugo(directory) {
+        return Ok(go::recognize(directory, None));
     }
 
-    if let Some(project) = fetch_handler::recognize(directory) {
+    let package = NodePackage::read(directory)?;
+    // The entry of a front end may have a default export, and may call `fetch`.
+    let is_front_end = site::has_bundler(&package) && !package.depends_on("wrangler") && !package.depends_on("hono");
+    if let Some(project) = fetch_handler::recognize(directory).filter(|_| !is_front_end) {
+        return Ok(project);
+    }
+    let python = PythonSources::read(directory)?;
+    if let Some(project) = python.recognize_application() {
         return Ok(project);
     }
 
-    let procfile = read_text(&directory.join("Procfile"));
-    let web = procfile.lines().find_map(|line| line.trim().strip_prefix("web:")).map(str::trim);
-    let is_node_command = web.is_some_and(|web| ["node ", "npm ", "yarn "].iter().any(|start| web.starts_with(start)));
-    let python = if is_node_command { None } else { python::recognize(directory, web)? };
-    let node = if python.is_none() { recognize_node(directory, web)? } else { None };
-    let other = || {
-        let project = Project::new("a Procfile").with("runtime", "process").with("command", web?).with("http", true);
-        Some(
-            project
-                .noting("the nodes must have what this command runs; with a Dockerfile they need nothing".to_owned()),
-        )
-    };
-    python.or(node).or_else(other).or_else(|| recognize_site(directory)).ok_or_else(|| {
-        CliError::bad_request(format!(
-            "{} has no project that `onrush init` knows: expected a Dockerfile, a Procfile with `web:`, package.json, \
-             a fetch handler in index.ts, go.mod, index.html, or Python with Django, FastAPI, Flask or a Lambda \
-             handler. `onrush new NAME` creates a project",
-            directory.display()
-        ))
-    })
-}
-
-fn recognize_go(directory: &Path) -> Project {
-    let has_sources = fs::read_dir(directory).into_iter().flatten().flatten().any(|entry| {
-        entry.path().extension().is_some_and(|extension| extension == "go")
-            && read_text(&entry.path()).contains("package main")
-    });
-    let commands = fs::read_dir(directory.join("cmd")).into_iter().flatten().flatten();
-    let first = commands.filter_map(|entry| entry.file_name().into_string().ok()).filter(|name| is_word(name)).min();
-    let package = first.filter(|_| !has_sources).map_or_else(|| ".".to_owned(), |name| format!("./cmd/{name}"));
-
-    let project = Project::new("a Go module").with("runtime", "process").with("source", ".");
-    let project = project.with("build", format!("CGO_ENABLED=0 GOOS=linux go build -o bootstrap {package}"));
-    if read_text(&directory.join("go.mod")).contains("aws-lambda-go") {
-        return project;
+    let other = find_other_server(directory);
+    let node = package.recognize(None).filter(|_| other.is_none());
+    if let Some(project) = node.or_else(|| python.recognize_script()) {
+        return Ok(project);
     }
-    project.with("http", true).noting("the server must listen on the port in $PORT".to_owned())
+    let site = site::recognize(directory, &package)?.filter(|_| other.is_none());
+    Ok(site.unwrap_or_else(|| describe_unknown(other, &python, &package)))
 }
 
-/// Whether a name of a file can stand in a command as it is.
-pub(super) fn is_word(name: &str) -> bool {
-    name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-/".contains(&byte))
+fn find_other_server(directory: &Path) -> Option<&'static str> {
+    OTHER_SERVERS.into_iter().find(|(name, _)| directory.join(name).is_file()).map(|(_, kind)| kind)
 }
 
-fn recognize_node(directory: &Path, web: Option<&str>) -> Result<Option<Project>, CliError> {
-    let path = directory.join("package.json");
-    if !path.is_file() {
-        return Ok(None);
-    }
-    let package: Value = serde_json::from_str(&read_text(&path))
-        .map_err(|error| CliError::bad_request(format!("{} is invalid: {error}", path.display())))?;
-    let candidates = ["server.js", "index.js", "app.js", "server.mjs", "index.mjs", "handler.js"];
-    let mut files = package["main"].as_str().into_iter().chain(candidates);
-    let main = files.find(|name| is_word(name) && directory.join(name).is_file());
-    // Nodes may have no npm.
-    let start = web.filter(|web| !matches!(*web, "npm start" | "npm run start" | "yarn start"));
-    let start = start.or(package["scripts"]["start"].as_str());
-
-    let is_handler = |name: &str| {
-        let text = read_text(&directory.join(name));
-        ["exports.handler", "export const handler", "function handler(event"].iter().any(|form| text.contains(form))
-    };
-    let project = Project::new("a Node.js project").with("runtime", "nodejs");
-    let mut project = match (start, main) {
-        (Some(start), _) => project.with("command", start),
-        (None, Some(main)) if is_handler(main) => {
-            project.with("handler", format!("{}.handler", Path::new(main).with_extension("").display()))
+/// The command decides the language, and else the files do.
+fn recognize_procfile(directory: &Path, procfile: &Procfile) -> Result<Project, CliError> {
+    let program = procfile.program();
+    let is_node = NODE_PROGRAMS.contains(&program);
+    let is_python = program.starts_with("python") || program.ends_with("corn");
+    let is_other =
+        OTHER_PROGRAMS.contains(&program) || (find_other_server(directory).is_some() && !is_node && !is_python);
+    if !is_other {
+        if directory.join("go.mod").is_file() && !is_node && !is_python {
+            return Ok(go::recognize(directory, Some(procfile)));
         }
-        (None, Some(main)) => project.with("command", format!("node {main}")),
-        (None, None) => return Ok(None),
-    };
-
-    if main.is_some_and(|main| !is_handler(main) && !read_text(&directory.join(main)).contains("PORT")) {
-        project = project.noting("the server must listen on process.env.PORT".to_owned());
+        let python = if is_node { None } else { Some(PythonSources::read(directory)?) };
+        // A project for Node.js may have a script in Python.
+        let has_package = directory.join("package.json").is_file();
+        let is_likely = |python: &PythonSources| python.has_requirements() || (!has_package && !python.is_empty());
+        if let Some(python) = python.filter(|python| is_python || is_likely(python)) {
+            return Ok(python.serve("a Procfile for Python", &procfile.web));
+        }
+        let package = NodePackage::read(directory)?;
+        if is_node || package.exists() {
+            let server = package.recognize(Some(&procfile.web));
+            if let Some(project) = server.map_or_else(|| site::recognize(directory, &package), |it| Ok(Some(it)))? {
+                return Ok(project);
+            }
+        }
     }
 
-    let has_entries = |key: &str| package[key].as_object().is_some_and(|entries| !entries.is_empty());
-    let is_installed = directory.join("node_modules").is_dir();
-    let has_build = package["scripts"]["build"].is_string();
-    let needs_install = !is_installed && (has_entries("dependencies") || (has_build && has_entries("devDependencies")));
-    let install = find_lock(directory).map_or("npm install", |lock| lock.install);
-    let steps = [needs_install.then_some(install), has_build.then_some("npm run build")];
-    let build = steps.into_iter().flatten().collect::<Vec<_>>().join(" && ");
-    if !build.is_empty() {
-        project = project.with("build", build);
-    }
-    let note = "if .gitignore lists the output of the build, include it with a line such as !dist in .onrushignore";
-    Ok(Some(project.with("memory", MEMORY).noting(has_build.then(|| note.to_owned()))))
+    let project = Project::new("a Procfile").with("runtime", "process").with("command", procfile.web.as_str());
+    let note = "the nodes must have what this command runs; with a Dockerfile they need nothing";
+    Ok(project.with("http", true).with_memory().in_container().with_note(note.to_owned()))
 }
 
-fn recognize_site(directory: &Path) -> Option<Project> {
-    let folder = SITE_FOLDERS.into_iter().find(|folder| directory.join(folder).join("index.html").is_file())?;
-    let project = Project::new("static files").with("runtime", "python").with("source", folder);
-    let note = "every file of this directory will be public, except for files such as .env and what .gitignore or .onrushignore lists";
-    Some(project.with("command", "python3 -m http.server $PORT").noting((folder == ".").then(|| note.to_owned())))
+/// A manifest that lacks only how the project starts.
+fn describe_unknown(other: Option<&'static str>, python: &PythonSources, package: &NodePackage<'_>) -> Project {
+    let (kind, runtime) = match other {
+        Some(kind) => (kind, "process"),
+        None if !python.is_empty() => ("Python without a WSGI or ASGI application or a handler", python.runtime()),
+        None if package.exists() => ("Node.js without a `start` script or a server", "nodejs"),
+        None => ("no known kind of project", "process"),
+    };
+    let project = Project::new(kind).with("runtime", runtime).with("http", true).with_memory().in_container();
+    Project { is_complete: false, ..project }
 }

@@ -1,0 +1,66 @@
+//! Recognises Go modules, and chooses the package of their server.
+
+use std::{fs, path::Path};
+
+use super::{
+    procfile::Procfile,
+    project::{Project, contains_any, is_word, read_text},
+};
+
+/// Usual names of a server's package.
+const SERVER_NAMES: [&str; 5] = ["serve", "web", "api", "app", "http"];
+
+/// Calls that start a server.
+const SERVER_CALLS: [&str; 5] = ["ListenAndServe", ".Listen(", ".Serve(", "\"PORT\"", "lambda.Start"];
+
+pub(super) fn recognize(directory: &Path, procfile: Option<&Procfile>) -> Project {
+    let mut packages = list_programs(directory);
+    packages.sort_by_cached_key(|package| {
+        let name = package.rsplit('/').next().unwrap_or_default();
+        (
+            procfile.is_none_or(|procfile| procfile.program() != name),
+            !contains_any(&read_sources(&directory.join(package)), &SERVER_CALLS),
+            package != "." && !contains_any(name, &SERVER_NAMES),
+            package.clone(),
+        )
+    });
+    let package = packages.first().map_or(".", String::as_str);
+    let note = (packages.len() > 1).then(|| format!("chose {package} among {}", packages.join(", ")));
+
+    let project = Project::new("a Go module").with("runtime", "process").with("source", ".").with_note(note);
+    let project = project.with("build", format!("CGO_ENABLED=0 GOOS=linux go build -o bootstrap {package}"));
+    if procfile.is_none() && read_text(&directory.join("go.mod")).contains("aws-lambda-go") {
+        return project;
+    }
+    let project = project.with_optional("command", procfile.and_then(replace_program));
+    project.with("http", true).in_container().with_note("the server must listen on the port in $PORT".to_owned())
+}
+
+/// The Procfile's command for the executable that the build writes. None if it has nothing else.
+fn replace_program(procfile: &Procfile) -> Option<String> {
+    let mut words: Vec<_> = procfile.web.split_whitespace().collect();
+    let start = words.iter().rposition(|word| *word == "&&").map_or(0, |index| index + 1);
+    let index = start + words[start..].iter().position(|word| word.rsplit('/').next() == Some(procfile.program()))?;
+    // `go run PACKAGE`
+    let end = if words[index] == "go" { words.len().min(index + 3) } else { index + 1 };
+    words.drain(index + 1..end);
+    words[index] = "./bootstrap";
+    (words.len() > 1).then(|| words.join(" "))
+}
+
+/// The main packages at the root, directly below it, and in `cmd`.
+fn list_programs(directory: &Path) -> Vec<String> {
+    let below = |parent: &'static str| {
+        let entries = fs::read_dir(directory.join(parent)).into_iter().flatten().flatten();
+        entries.filter_map(move |entry| Some(format!("{parent}/{}", entry.file_name().to_str()?)))
+    };
+    let packages = [".".to_owned()].into_iter().chain(below(".")).chain(below("./cmd"));
+    packages.filter(|name| is_word(name) && read_sources(&directory.join(name)).contains("package main")).collect()
+}
+
+fn read_sources(package: &Path) -> String {
+    let paths = fs::read_dir(package).into_iter().flatten().flatten().map(|entry| entry.path());
+    let sources = paths.filter(|path| path.extension().is_some_and(|extension| extension == "go"));
+    // Generators have this constraint.
+    sources.map(|path| read_text(&path)).filter(|text| !text.contains("//go:build ignore")).collect()
+}

@@ -1,0 +1,69 @@
+//! What a manifest has to say about a project, and helpers to read the project's files.
+
+use std::{fs, io::Read as _, path::Path};
+
+/// Interpreters with a framework need more than the default.
+const MEMORY: &str = "256MiB";
+
+/// What tells the kind of a project is near the beginning of a file.
+const MAX_READ_BYTES: u64 = 1 << 20;
+
+/// The settings of a project's function.
+pub(super) struct Project {
+    pub(super) kind: &'static str,
+    pub(super) settings: Vec<(&'static str, toml::Value)>,
+    /// What its author should know.
+    pub(super) notes: Vec<String>,
+    /// Folders that the build may write, and that the package needs although Git ignores them.
+    pub(super) build_outputs: &'static [&'static str],
+    /// Whether the settings say how the project starts.
+    pub(super) is_complete: bool,
+}
+
+impl Project {
+    pub(super) const fn new(kind: &'static str) -> Self {
+        Self { kind, settings: Vec::new(), notes: Vec::new(), build_outputs: &[], is_complete: true }
+    }
+
+    pub(super) fn with(mut self, key: &'static str, value: impl Into<toml::Value>) -> Self {
+        self.settings.push((key, value.into()));
+        self
+    }
+
+    pub(super) fn with_optional(self, key: &'static str, value: Option<String>) -> Self {
+        value.into_iter().fold(self, |project, value| project.with(key, value))
+    }
+
+    pub(super) fn with_memory(self) -> Self {
+        self.with("memory", MEMORY)
+    }
+
+    /// An HTTP server, which must not take itself for a function of Lambda.
+    pub(super) fn in_container(self) -> Self {
+        self.with("container", true)
+    }
+
+    pub(super) fn with_note(mut self, note: impl Into<Option<String>>) -> Self {
+        self.notes.extend(note.into());
+        self
+    }
+}
+
+/// Empty if the file does not exist, or is not text.
+pub(super) fn read_text(path: &Path) -> String {
+    let mut bytes = Vec::new();
+    let file = path.is_file().then(|| fs::File::open(path).ok()).flatten();
+    match file.map(|file| file.take(MAX_READ_BYTES).read_to_end(&mut bytes)) {
+        Some(Ok(_)) => onrush_types::decode_text(bytes).unwrap_or_default(),
+        Some(Err(_)) | None => String::new(),
+    }
+}
+
+/// Whether a name of a file can stand in a command as it is.
+pub(super) fn is_word(name: &str) -> bool {
+    name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-/".contains(&byte))
+}
+
+pub(super) fn contains_any(text: &str, parts: &[&str]) -> bool {
+    parts.iter().any(|part| text.contains(part))
+}

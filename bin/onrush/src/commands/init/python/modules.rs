@@ -1,0 +1,197 @@
+//! The source files of a Python project, and the applications and handlers in them.
+
+use std::path::Path;
+
+use crate::commands::init::project::{is_word, read_text};
+
+/// Modules that usually have the application, the likeliest first.
+const USUAL_MODULES: [&str; 7] = ["wsgi", "asgi", "app", "main", "server", "application", "api"];
+
+const SKIPPED_FOLDERS: [&str; 8] =
+    ["tests", "test", "docs", "examples", "migrations", "vendor", "node_modules", "site-packages"];
+
+/// Enough for `src/shop/api/main.py`.
+const MAX_DEPTH: usize = 4;
+const MAX_MODULES: usize = 2_000;
+
+/// The calls that create an application, with the name of its kind.
+const CONSTRUCTORS: [(&str, &str, Interface); 17] = [
+    ("get_wsgi_application", "Django", Interface::Wsgi),
+    ("get_asgi_application", "Django", Interface::Asgi),
+    ("Flask", "Flask", Interface::Wsgi),
+    ("APIFlask", "Flask", Interface::Wsgi),
+    ("Bottle", "Bottle", Interface::Wsgi),
+    ("default_app", "Bottle", Interface::Wsgi),
+    ("falcon.App", "Falcon", Interface::Wsgi),
+    ("falcon.API", "Falcon", Interface::Wsgi),
+    ("make_wsgi_app", "Pyramid", Interface::Wsgi),
+    ("Dash", "Dash", Interface::Wsgi),
+    ("FastAPI", "FastAPI", Interface::Asgi),
+    ("Starlette", "Starlette", Interface::Asgi),
+    ("Quart", "Quart", Interface::Asgi),
+    ("Litestar", "Litestar", Interface::Asgi),
+    ("Sanic", "Sanic", Interface::Asgi),
+    ("asgi.App", "Falcon", Interface::Asgi),
+    ("ASGIApp", "an ASGI application", Interface::Asgi),
+];
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Interface {
+    Wsgi,
+    Asgi,
+}
+
+/// A source file.
+pub(super) struct PythonModule {
+    /// Relative to the project, such as `src/shop/app.py`.
+    pub(super) path: String,
+    /// The folder from which it is imported, such as `src/`; empty for the project's.
+    pub(super) root: String,
+    /// Such as `shop.app`.
+    pub(super) name: String,
+    pub(super) text: String,
+    /// Whether `root` has Django's `manage.py`.
+    pub(super) has_manage_script: bool,
+}
+
+/// The object that a server loads.
+pub(super) struct Application<'a> {
+    pub(super) kind: &'static str,
+    pub(super) interface: Interface,
+    pub(super) module: &'a PythonModule,
+    pub(super) object: String,
+    /// Whether `object` is a function that returns the application.
+    pub(super) is_factory: bool,
+}
+
+/// The modules of the directory and of those below it, the likeliest first.
+pub(super) fn read_modules(directory: &Path) -> Vec<PythonModule> {
+    let mut walk = ignore::WalkBuilder::new(directory);
+    walk.max_depth(Some(MAX_DEPTH)).sort_by_file_name(Ord::cmp).filter_entry(|entry| {
+        let is_skipped = SKIPPED_FOLDERS.iter().any(|name| entry.file_name() == *name);
+        !is_skipped && !entry.path().join("pyvenv.cfg").is_file()
+    });
+    let paths = walk.build().flatten().filter_map(|entry| {
+        let path = entry.path().strip_prefix(directory).ok()?.to_str()?;
+        let stem = entry.file_name().to_str()?.strip_suffix(".py")?;
+        (is_word(path) && !stem.starts_with("test_") && stem != "conftest").then(|| path.to_owned())
+    });
+    let mut modules: Vec<_> = paths.take(MAX_MODULES).map(|path| PythonModule::read(directory, path)).collect();
+    modules.sort_by_key(|module| {
+        let last = module.name.rsplit('.').next();
+        let rank = USUAL_MODULES.iter().position(|usual| Some(*usual) == last);
+        (rank.is_none(), module.path.matches('/').count(), rank)
+    });
+    modules
+}
+
+impl PythonModule {
+    fn read(directory: &Path, path: String) -> Self {
+        let text = read_text(&directory.join(&path));
+        let root = find_import_root(directory, &path, &text).to_owned();
+        let name = path[root.len()..].trim_end_matches(".py").trim_end_matches("/__init__").replace('/', ".");
+        let has_manage_script = directory.join(&root).join("manage.py").is_file();
+        Self { path, root, name, text, has_manage_script }
+    }
+
+    /// The command, with this module's root on Python's path.
+    pub(super) fn with_import_path(&self, command: String) -> String {
+        match self.root.strip_suffix('/') {
+            Some(root) => format!("env PYTHONPATH={root}:$PYTHONPATH {command}"),
+            None => command,
+        }
+    }
+
+    pub(super) fn find_application(&self) -> Option<Application<'_>> {
+        let found = |kind, interface, object: &str, is_factory| {
+            Some(Application { kind, interface, module: self, object: object.to_owned(), is_factory })
+        };
+        let constructor = |text: &str| CONSTRUCTORS.into_iter().find(|(name, ..)| calls(text, name));
+        let direct = self.variables().find_map(|(name, value)| Some((name, constructor(value)?)));
+        if let Some((name, (_, kind, interface))) = direct {
+            return found(kind, interface, name, false);
+        }
+
+        let variable = self.variables().find(|(name, _)| matches!(*name, "app" | "application"));
+        if let Some((_, kind, interface)) = constructor(&self.text) {
+            // The application is created in a function.
+            let is_called = |value: &str| self.functions().any(|(function, _)| calls(value, function));
+            let variable =
+                variable.or_else(|| self.variables().find(|(name, value)| name.contains("ap") && is_called(value)));
+            let factory = self.functions().find(|(name, _)| name.ends_with("_app") || name.ends_with("_application"));
+            let (object, _) = variable.or(factory)?;
+            return found(kind, interface, object, variable.is_none());
+        }
+
+        for (name, parameters) in self.functions().filter(|(name, _)| matches!(*name, "app" | "application")) {
+            match parameters.matches(',').count() {
+                1 => return found("a WSGI application", Interface::Wsgi, name, false),
+                2 => return found("an ASGI application", Interface::Asgi, name, false),
+                _ => {}
+            }
+        }
+        // These files exist only for a server, whatever creates their object.
+        let imported =
+            self.text.lines().filter(|line| line.starts_with("from ")).filter_map(|line| line.rsplit(' ').next());
+        let object = variable
+            .map(|(name, _)| name)
+            .into_iter()
+            .chain(imported)
+            .find(|name| matches!(*name, "app" | "application"))?;
+        match self.name.rsplit('.').next()? {
+            "wsgi" => found("a WSGI application", Interface::Wsgi, object, false),
+            "asgi" => found("an ASGI application", Interface::Asgi, object, false),
+            _ => None,
+        }
+    }
+
+    pub(super) fn find_handler(&self) -> Option<String> {
+        let is_handler = |parameters: &str| parameters.starts_with("event") && parameters.contains("context");
+        let (name, _) = self.functions().find(|(_, parameters)| is_handler(parameters))?;
+        let module = self.path.trim_end_matches(".py").trim_end_matches("/__init__").replace('/', ".");
+        Some(format!("{module}.{name}"))
+    }
+
+    /// The assignments at the top level, with the first line of their values.
+    fn variables(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.text.lines().filter_map(|line| {
+            let (target, value) = line.split_once('=')?;
+            let name = target.split(':').next()?.trim_end();
+            is_identifier(name).then_some((name, value))
+        })
+    }
+
+    /// The functions at the top level, with the parameters in their first line.
+    fn functions(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.text.lines().filter_map(|line| {
+            let (name, rest) = line.trim_start_matches("async ").strip_prefix("def ")?.split_once('(')?;
+            is_identifier(name).then_some((name, rest.split(')').next()?))
+        })
+    }
+}
+
+fn is_identifier(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
+}
+
+/// Whether the text calls this name, and not only one that ends with it.
+fn calls(text: &str, name: &str) -> bool {
+    let is_whole = |index: usize| !text[..index].ends_with(|letter: char| letter.is_alphanumeric() || letter == '_');
+    text.match_indices(&format!("{name}(")).any(|(index, _)| is_whole(index))
+}
+
+/// The folder above a file that has `manage.py`, or a module that the file imports by its name. Otherwise `src`, unless
+/// the file imports that as a package.
+fn find_import_root<'p>(directory: &Path, path: &'p str, text: &str) -> &'p str {
+    let statements = text.lines().filter_map(|line| line.strip_prefix("from ").or(line.strip_prefix("import ")));
+    let imported: Vec<_> =
+        statements.filter_map(|rest| rest.split([' ', '.', ',']).next()).filter(|name| is_identifier(name)).collect();
+    let is_root = |root: &&str| {
+        let folder = directory.join(root);
+        let has_module = |name: &&str| folder.join(format!("{name}.py")).is_file() || folder.join(name).is_dir();
+        folder.join("manage.py").is_file() || imported.iter().any(has_module)
+    };
+    let mut roots = [""].into_iter().chain(path.match_indices('/').map(|(index, _)| &path[..=index]));
+    let is_relative = text.contains("from .") && path.matches('/').count() == 1;
+    roots.find(is_root).unwrap_or(if path.starts_with("src/") && !is_relative { "src/" } else { "" })
+}
