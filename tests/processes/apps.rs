@@ -1,14 +1,22 @@
 //! One application from the laptop to production: releases, environments, calls between functions, logs, certificates.
 #![allow(missing_docs, clippy::unwrap_used, reason = "tests; clippy exempts only the bodies of test functions")]
 
+#[path = "apps/assets.rs"]
+mod assets;
 #[path = "apps/certificates.rs"]
 mod certificates;
+#[path = "apps/channels.rs"]
+mod channels;
+#[path = "apps/environments.rs"]
+mod environments;
 #[path = "apps/function_calls.rs"]
 mod function_calls;
 #[path = "apps/javascript_bindings.rs"]
 mod javascript_bindings;
 #[path = "apps/releases.rs"]
 mod releases;
+#[path = "apps/waiting_room.rs"]
+mod waiting_room;
 
 use std::fs;
 

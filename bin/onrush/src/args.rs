@@ -4,14 +4,18 @@ mod app;
 mod async_calls;
 mod audit;
 mod backup;
+mod channel;
 mod command_groups;
 mod completion;
 mod context;
 mod doctor;
+mod environment_flag;
 mod function;
 mod kv;
+mod named_namespaces;
 mod node;
 mod object;
+mod read_only;
 mod release;
 mod route;
 mod script_shorthand;
@@ -22,17 +26,22 @@ mod top;
 mod triggers;
 mod workflow;
 
-use std::{path::PathBuf, sync::LazyLock, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    sync::LazyLock,
+    time::Duration,
+};
 
 use bytesize::ByteSize;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use onrush_types::ClusterVersion;
 
 pub(crate) use self::{
-    app::{AppCommand, HostCommand},
+    app::{AppCommand, DownArgs, HostCommand},
     async_calls::{DlqCommand, LetterArgs, QueueCommand, ResultArgs},
     audit::AuditArgs,
     backup::{BackupArgs, RecoverArgs, RestoreArgs},
+    channel::ChannelCommand,
     completion::CompletionArgs,
     context::{ContextCommand, DashboardArgs, LoginArgs},
     doctor::DoctorArgs,
@@ -89,6 +98,9 @@ pub(crate) struct Cli {
     format: Option<OutputFormat>,
     #[command(subcommand)]
     pub(crate) command: CliCommand,
+    /// The namespaces in arguments of the form NAME.NAMESPACE, which override `-n`.
+    #[arg(skip)]
+    pub(crate) named_namespaces: std::collections::BTreeSet<onrush_types::Label>,
 }
 
 /// Flags of every command.
@@ -120,6 +132,16 @@ pub(crate) struct GlobalArgs {
         help_heading = "Cluster"
     )]
     pub(crate) namespace: Option<String>,
+    /// An environment of the manifest, [env.NAME]: its namespace, and its settings where the manifest is deployed
+    #[arg(
+        id = "manifest_environment",
+        long = "env",
+        global = true,
+        value_name = "NAME",
+        value_parser = environment_flag::parse_environment,
+        help_heading = "Cluster"
+    )]
+    pub(crate) environment: Option<String>,
 }
 
 /// The format of results and errors.
@@ -206,6 +228,8 @@ pub(crate) enum CliCommand {
     Alias(AliasCommand),
     /// Restore the previous release, or the previous version of a function or alias
     Rollback(RollbackArgs),
+    /// Remove a preview with its secrets and data
+    Down(DownArgs),
     /// Show applications and their releases
     #[command(subcommand, after_help = "Examples are in the help of each command: onrush help app describe")]
     App(AppCommand),
@@ -227,6 +251,9 @@ pub(crate) enum CliCommand {
     /// Manage objects: files of any size, for functions and browsers
     #[command(subcommand, after_help = "Examples are in the help of each command: onrush help object put")]
     Object(ObjectCommand),
+    /// Publish events to the subscribers of channels
+    #[command(subcommand, after_help = "Examples are in the help of each command: onrush help channel publish")]
+    Channel(ChannelCommand),
     /// Manage nodes
     #[command(subcommand, after_help = "Examples are in the help of each command: onrush help node drain")]
     Node(NodeCommand),
@@ -316,6 +343,19 @@ impl Cli {
         after_command.or_else(|| self.api.clone())
     }
 
+    /// The manifest, if `-f` names one.
+    pub(crate) fn manifest_file(&self) -> Option<&Path> {
+        match &self.command {
+            CliCommand::Build(args) => args.file.as_deref(),
+            CliCommand::Up(args) => args.file.as_deref(),
+            CliCommand::Deploy(args) => args.file.as_deref(),
+            CliCommand::Rollback(args) => args.file.as_deref(),
+            CliCommand::Down(args) => args.file.as_deref(),
+            CliCommand::Route(RouteCommand::Set(args)) => args.file.as_deref(),
+            _ => None,
+        }
+    }
+
     /// The existing function that the command is about, as written.
     pub(crate) fn function(&self) -> Option<&str> {
         match &self.command {
@@ -346,6 +386,7 @@ impl Cli {
             CliCommand::Publish(args) => Some(&args.client),
             CliCommand::Alias(command) => Some(command.client_args()),
             CliCommand::Rollback(args) => Some(&args.client),
+            CliCommand::Down(args) => Some(&args.client),
             CliCommand::App(command) => Some(command.client_args()),
             CliCommand::Host(command) => Some(command.client_args()),
             CliCommand::Dashboard(args) => Some(&args.client),
@@ -353,6 +394,7 @@ impl Cli {
             CliCommand::Filter(command) => Some(command.client_args()),
             CliCommand::Secret(command) => Some(command.client_args()),
             CliCommand::Kv(command) => Some(command.client_args()),
+            CliCommand::Channel(command) => Some(command.client_args()),
             CliCommand::Object(command) => command.client_args(),
             CliCommand::Queue(command) => Some(command.client_args()),
             CliCommand::Dlq(command) => Some(command.client_args()),

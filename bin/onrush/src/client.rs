@@ -1,6 +1,11 @@
 //! The connection to the API of a node, and names of functions and routes as users write them.
 
-use std::path::{Path, PathBuf};
+mod failover; // the other nodes of a saved context
+
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 pub(crate) use onrush_client::ApiClient;
 use onrush_client::{ClientError, ClientOptions};
@@ -8,6 +13,8 @@ use onrush_types::{
     Code, DEFAULT_NAMESPACE, FunctionName, FunctionRef, Label, Qualifier, RouteName, decode_text, trim_token,
 };
 
+use self::failover::ContextNodes;
+pub(crate) use self::failover::list_node_addresses;
 use crate::{
     args::{Cli, DEFAULT_API},
     contexts::{Contexts, LOCAL},
@@ -21,7 +28,7 @@ pub(crate) struct ConnectionOptions {
     token: Option<String>,
     ca: Option<PathBuf>,
     /// The saved context that they are from.
-    context: Option<String>,
+    context: Option<Arc<ContextNodes>>,
 }
 
 impl ConnectionOptions {
@@ -45,7 +52,7 @@ impl ConnectionOptions {
         let contexts = Contexts::read()?;
         let name = cli.global.context.as_deref().unwrap_or(contexts.current_name());
         let saved = contexts.find(name)?;
-        let context = (name != LOCAL).then(|| name.to_owned());
+        let context = (name != LOCAL).then(|| Arc::new(ContextNodes::new(name, &saved)));
         Ok((
             Self { api: saved.api, token: flags.token.or(saved.token), ca: flags.ca.or(saved.ca), context },
             saved.namespace,
@@ -66,16 +73,23 @@ impl ConnectionOptions {
         self.ca.as_deref()
     }
 
-    /// Says which cluster a command is about to change, if the command line does not show it.
-    pub(crate) fn note_context(&self) {
-        if let Some(name) = &self.context {
-            crate::output::print_note(format_args!("using the context {name} ({})", self.api));
+    /// Names the cluster.
+    pub(crate) fn describe(&self) -> String {
+        match &self.context {
+            Some(context) => format!("the context {} ({})", context.name, self.api),
+            None if self.is_default() => format!("the context {LOCAL} ({})", self.api),
+            None => format!("the cluster at {}", self.api),
         }
     }
 
     /// The same for the API of another node.
     pub(crate) fn with_api(&self, api: &str) -> Self {
-        Self { api: api.to_owned(), ..self.clone() }
+        Self { api: api.to_owned(), context: None, ..self.clone() }
+    }
+
+    /// Whether the options are from a context that `onrush login` has saved.
+    pub(crate) const fn is_saved(&self) -> bool {
+        self.context.is_some()
     }
 
     /// Whether the user has named no node.
@@ -88,17 +102,27 @@ impl ConnectionOptions {
     /// # Errors
     /// An option is invalid, or no node answers.
     pub(crate) async fn connect(&self) -> Result<ApiClient, CliError> {
-        if self.api.trim().is_empty() {
+        match &self.context {
+            Some(context) => Box::pin(context.connect(self)).await,
+            None => self.connect_to(&self.api).await,
+        }
+    }
+
+    async fn connect_to(&self, api: &str) -> Result<ApiClient, CliError> {
+        if api.trim().is_empty() {
             return Err(CliError::Usage("--api: is empty: expected HOST[:PORT] or a URL".to_owned()));
         }
-        let options = ClientOptions { api: self.api.clone(), token: self.read_token()?, ca: self.ca.clone() };
+        let options = ClientOptions { api: api.to_owned(), token: self.read_token()?, ca: self.ca.clone() };
         Ok(ApiClient::connect(&options).await?)
     }
 
     /// Adds the address, and what to do, to an error of a connection.
     pub(crate) fn explain(&self, error: CliError) -> CliError {
         match error {
-            CliError::Unreachable(why) => no_node_error(&self.api, &why),
+            CliError::Unreachable(why) if self.context.is_none() => no_node_error(&self.api, &why),
+            CliError::Unreachable(why) => {
+                CliError::new(Code::Unavailable, format!("no node of {} responds ({why})", self.describe()))
+            }
             other => other,
         }
     }

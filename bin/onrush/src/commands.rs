@@ -5,12 +5,14 @@ mod async_calls;
 mod audit;
 mod backup;
 mod build;
+mod channel;
 mod cluster;
 mod completion;
 mod dashboard;
 mod deploy;
 mod dev;
 mod doctor;
+mod down;
 mod functions;
 mod ineffective_settings; // `deploy`: warnings about settings without the expected effect
 mod init;
@@ -30,13 +32,14 @@ mod secret;
 mod serve;
 mod signals; // how `start` and `serve` react to signals
 mod start;
+mod target; // the cluster and namespace of a command
 mod token;
 mod top;
 mod triggers;
 mod watch; // `up --watch`
 mod workflows;
 
-use std::{path::Path, process::ExitCode};
+use std::process::ExitCode;
 
 use tokio::runtime::{Builder, Runtime};
 
@@ -44,7 +47,7 @@ use crate::{
     args::{Cli, CliCommand, OutputFormat, TokenCommand},
     client::{ApiClient, ConnectionOptions},
     error::CliError,
-    manifest::Manifest,
+    output,
 };
 
 /// What client commands share.
@@ -54,52 +57,33 @@ pub(crate) struct CommandContext {
     pub(crate) format: OutputFormat,
     /// From `--namespace` or the saved context. `None` means the default namespace, or all of them.
     pub(crate) namespace: Option<String>,
-    /// Whether the user has named the namespace for this command.
-    pub(crate) has_namespace_flag: bool,
+    /// From `--env`. Its namespace is in `namespace`.
+    pub(crate) environment: Option<String>,
 }
 
 impl CommandContext {
     async fn connect(&self) -> Result<ApiClient, CliError> {
         self.connection.connect().await
     }
-
-    /// The same in the namespace of the manifest's environment, if one is selected.
-    fn for_manifest(&self, manifest: &Manifest) -> Result<Self, CliError> {
-        let Some(own) = manifest.namespace.as_ref().map(ToString::to_string) else { return Ok(self.clone()) };
-        if let Some(named) = self.namespace.as_ref().filter(|named| self.has_namespace_flag && **named != own) {
-            let why = format!("the environment is in namespace {own}, but -n or ONRUSH_NAMESPACE says {named}");
-            return Err(CliError::Usage(why));
-        }
-        Ok(Self { namespace: Some(own), ..self.clone() })
-    }
-
-    /// The same for a command that needs the manifest only for the namespace of `--env`.
-    fn for_environment(&self, file: Option<&Path>, environment: Option<&str>) -> Result<Self, CliError> {
-        match environment {
-            Some(_) => self.for_manifest(&Manifest::read_project(file, environment)?),
-            None => Ok(self.clone()),
-        }
-    }
 }
 
 /// Runs a command.
 pub(crate) fn run(cli: Cli) -> Result<ExitCode, CliError> {
-    let (connection, saved_namespace) = ConnectionOptions::with_context(&cli)?;
-    let flag = cli.global.namespace.clone();
-    let context = CommandContext {
-        connection,
-        format: cli.format(),
-        has_namespace_flag: flag.is_some(),
-        namespace: flag.or(saved_namespace),
-    };
+    let context = CommandContext::from_flags(&cli)?;
     let function = cli.function().map(str::to_owned);
-    dispatch(context.clone(), cli.command).map_err(|error| {
+    let mut target = cli.changes_cluster().then(|| context.describe_target(&cli));
+    // With `-o json`, a failure leaves only its JSON document on standard error.
+    target.take_if(|_| context.format == OutputFormat::Table).into_iter().for_each(output::print_note);
+
+    let code = dispatch(context.clone(), cli.command).map_err(|error| {
         let error = context.connection.explain(error);
         match &function {
             Some(function) => suggest_function(&context, function, error),
             None => error,
         }
-    })
+    })?;
+    target.into_iter().for_each(output::print_note);
+    Ok(code)
 }
 
 fn dispatch(context: CommandContext, command: CliCommand) -> Result<ExitCode, CliError> {
@@ -110,7 +94,7 @@ fn dispatch(context: CommandContext, command: CliCommand) -> Result<ExitCode, Cl
         CliCommand::Completion(args) => completion::run(&args),
         CliCommand::New(args) => new::run(&args, context.format),
         CliCommand::Init(args) => init::run(&args, context.format),
-        CliCommand::Build(args) => build::run(&args, context.format),
+        CliCommand::Build(args) => build::run(&context, &args),
         CliCommand::Token(TokenCommand::Reset(args)) => token::reset(&args, context.format),
         CliCommand::Token(command) => client_runtime()?.block_on(token::run(&context, &command)),
         CliCommand::Dev(args) => client_runtime()?.block_on(dev::run(args, context.format)),
@@ -133,6 +117,7 @@ fn dispatch(context: CommandContext, command: CliCommand) -> Result<ExitCode, Cl
         CliCommand::Publish(args) => client_runtime()?.block_on(releases::publish(&context, &args)),
         CliCommand::Alias(command) => client_runtime()?.block_on(releases::alias(&context, &command)),
         CliCommand::Rollback(args) => client_runtime()?.block_on(releases::rollback(&context, &args)),
+        CliCommand::Down(args) => client_runtime()?.block_on(down::run(&context, &args)),
         CliCommand::App(command) => client_runtime()?.block_on(apps::app(&context, &command)),
         CliCommand::Host(command) => client_runtime()?.block_on(apps::host(&context, &command)),
         CliCommand::Login(args) => client_runtime()?.block_on(login::login(&context, &args)),
@@ -145,6 +130,7 @@ fn dispatch(context: CommandContext, command: CliCommand) -> Result<ExitCode, Cl
         CliCommand::Secret(command) => client_runtime()?.block_on(secret::run(&context, &command)),
         CliCommand::Kv(command) => client_runtime()?.block_on(kv::run(&context, &command)),
         CliCommand::Object(command) => client_runtime()?.block_on(object::run(&context, &command)),
+        CliCommand::Channel(command) => client_runtime()?.block_on(channel::run(&context, &command)),
         CliCommand::Backup(args) => client_runtime()?.block_on(backup::run(&context, &args)),
         CliCommand::Restore(args) => restore::run(&args, context.format),
         CliCommand::Recover(args) => recover::run(&args, context.format),

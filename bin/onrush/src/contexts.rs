@@ -24,6 +24,11 @@ pub(crate) struct SavedContext {
     pub(crate) ca: Option<PathBuf>,
     /// The default of `--namespace`.
     pub(crate) namespace: Option<String>,
+    /// The id of the cluster, which a node in `nodes` must report.
+    pub(crate) cluster: Option<String>,
+    /// The API addresses of the nodes, for when `api` does not answer.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) nodes: Vec<String>,
 }
 
 /// The content of the file.

@@ -18,9 +18,13 @@ pub(crate) fn parse(text: &str) -> Result<Vec<Assignment>, Vec<String>> {
     let mut assignments = Vec::new();
     let mut problems = Vec::new();
     let mut rest = text.as_str();
+    let mut line = 1;
+    let mut counted = 0;
     loop {
         rest = rest.trim_start();
-        let line = text[..text.len() - rest.len()].matches('\n').count() + 1;
+        let start = text.len() - rest.len();
+        line += text[counted..start].matches('\n').count();
+        counted = start;
         let (first_line, following) = rest.split_once('\n').unwrap_or((rest, ""));
         if first_line.is_empty() {
             return if problems.is_empty() { Ok(assignments) } else { Err(problems) };

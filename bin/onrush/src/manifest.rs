@@ -1,15 +1,19 @@
-//! Manifests: the functions, routes and workflows of a project, in `onrush.toml` or `spin.toml`.
+//! Manifests: the functions, routes and workflows of a project, in `onrush.toml`, `spin.toml` or a Wrangler file.
 
+mod assets; // the static files of a function
 mod environment; // [defaults] and [env.NAME]
+mod environment_names; // which table and namespace `--env` selects, also for previews
 mod foreign_pattern; // paths in the syntax of other routers
 mod route; // [[route]], and filters as users write them
 mod spin; // spin.toml
 mod toml_error; // errors of the parser, with what to write instead
 mod trigger; // [[schedule]] and [[trigger]]
 mod workflow; // [workflow.NAME]
+pub(crate) mod wrangler; // wrangler.jsonc and its siblings
 
 use std::{
     collections::BTreeMap,
+    io::{self, Read as _},
     os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
 };
@@ -20,8 +24,10 @@ use onrush_types::{
 use serde::Deserialize;
 
 pub(crate) use self::{
+    assets::AssetFolder,
+    environment_names::EnvironmentNames,
     foreign_pattern::explain_foreign_pattern,
-    route::{ManifestRoute, parse_filter},
+    route::{ManifestRoute, parse_filter, to_ascii_host},
     trigger::ManifestTrigger,
 };
 use crate::{error::CliError, output};
@@ -35,6 +41,10 @@ pub(crate) struct Manifest {
     pub(crate) app: Option<Label>,
     /// The namespace of the selected environment.
     pub(crate) namespace: Option<Label>,
+    /// Whether the selected environment comes from a pattern.
+    pub(crate) is_preview: bool,
+    /// All environments, also if none is selected.
+    pub(crate) environments: EnvironmentNames,
     /// Functions by name.
     pub(crate) functions: BTreeMap<Label, ManifestFunction>,
     /// Routes, in the order of the manifest.
@@ -56,7 +66,7 @@ struct ManifestFile {
     #[serde(default, rename = "defaults")]
     _defaults: Option<ManifestFunction>,
     #[serde(default)]
-    env: BTreeMap<Label, environment::Environment>,
+    env: BTreeMap<String, environment::Environment>,
     #[serde(default)]
     function: BTreeMap<String, ManifestFunction>,
     #[serde(default)]
@@ -86,6 +96,8 @@ with_function_settings! {
         /// The image uses the Lambda Runtime API, although it does not look so.
         #[serde(default, alias = "runtime-api")]
         pub(crate) runtime_api: bool,
+        /// Static files, which gateways serve in front of the code, or without any.
+        pub(crate) assets: Option<AssetFolder>,
         /// The command that builds the source.
         pub(crate) build: Option<String>,
     }
@@ -111,6 +123,9 @@ impl ManifestFunction {
 /// The name of a manifest, unless the user gives another one.
 const DEFAULT_NAME: &str = "onrush.toml";
 
+/// Far more than a release can hold, and little enough for a quick refusal.
+const MAX_MANIFEST_BYTES: u64 = 4 << 20;
+
 /// What to do without a manifest.
 const CREATE_MANIFEST: &str = "Write one for an existing project with `onrush init`, create a project with `onrush new \
                                NAME`, or deploy without a manifest: `onrush deploy FILE.ts`, `onrush deploy NAME \
@@ -123,6 +138,12 @@ fn find_project_above(directory: &Path) -> Option<&Path> {
     let owner = |path: &Path| path.metadata().ok().map(|metadata| metadata.uid());
     let own = owner(directory);
     directory.ancestors().skip(1).find(|parent| find_manifest(parent).is_some_and(|manifest| owner(&manifest) == own))
+}
+
+fn read_limited(path: &Path) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    std::fs::File::open(path)?.take(MAX_MANIFEST_BYTES + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > MAX_MANIFEST_BYTES { Err(io::ErrorKind::FileTooLarge.into()) } else { Ok(bytes) }
 }
 
 /// The manifest in a directory.
@@ -153,13 +174,13 @@ impl Manifest {
         let current = std::env::current_dir()?;
         match find_project_above(&current) {
             Some(directory) => Ok(directory.join(DEFAULT_NAME)),
-            None => Err(CliError::bad_request(format!(
-                "no {DEFAULT_NAME} in this directory or above it. {CREATE_MANIFEST}"
-            ))),
+            None => wrangler::find_file(Path::new("")).ok_or_else(|| {
+                CliError::bad_request(format!("no {DEFAULT_NAME} in this directory or above it. {CREATE_MANIFEST}"))
+            }),
         }
     }
 
-    /// Reads and checks a manifest. Without `onrush.toml`, it reads `spin.toml` in the same directory.
+    /// Reads and checks a manifest. Without `onrush.toml`, it reads `spin.toml` or a Wrangler file beside it.
     ///
     /// # Errors
     /// The file does not exist, or is invalid. The message names the invalid line or key.
@@ -169,25 +190,49 @@ impl Manifest {
 
     /// The same with the overrides of an environment.
     pub(crate) fn read_environment(path: &Path, environment: Option<&str>) -> Result<Self, CliError> {
-        let spin_manifest = path.with_file_name("spin.toml");
-        let is_spin_project = path.ends_with(DEFAULT_NAME) && !path.is_file() && spin_manifest.is_file();
-        let path: &Path = if is_spin_project { &spin_manifest } else { path };
+        let manifest = Self::read_quietly(path, environment)?;
+        manifest.notes.iter().for_each(|note| output::print_note(format_args!("note: {note}")));
+        Ok(manifest)
+    }
+
+    /// The same without printing what is not deployed.
+    pub(crate) fn read_quietly(path: &Path, environment: Option<&str>) -> Result<Self, CliError> {
+        let folder = path.parent().filter(|_| path.ends_with(DEFAULT_NAME));
+        let found = folder.and_then(|folder| find_manifest(folder).or_else(|| wrangler::find_file(folder)));
+        let path = found.as_deref().unwrap_or(path);
         let shown = path.display();
-        let text = std::fs::read(path).and_then(onrush_types::decode_text).map_err(|error| match error.kind() {
-            std::io::ErrorKind::NotFound => {
+        let text = read_limited(path).and_then(onrush_types::decode_text).map_err(|error| match error.kind() {
+            io::ErrorKind::NotFound => {
                 CliError::bad_request(format!("the manifest {shown} does not exist. {CREATE_MANIFEST}"))
             }
-            std::io::ErrorKind::InvalidData => CliError::bad_request(format!(
+            io::ErrorKind::FileTooLarge => CliError::bad_request(format!(
+                "{shown} is not a manifest, because it is larger than {}",
+                output::format_bytes(MAX_MANIFEST_BYTES)
+            )),
+            io::ErrorKind::InvalidData => CliError::bad_request(format!(
                 "{shown} is not a manifest, because it is not text in UTF-8. Save it in that encoding or, if it is a \
                  component, deploy it with `onrush deploy NAME --wasm {shown}`"
             )),
             _ => CliError::internal(format!("{shown}: {error}")),
         })?;
         let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-        let manifest = Self::parse_environment(&text, directory.to_owned(), environment);
+        let manifest = if wrangler::is_wrangler_file(path) {
+            Self::parse_wrangler(path, &text, directory.to_owned(), environment)
+        } else {
+            Self::parse_environment(&text, directory.to_owned(), environment)
+        };
         let manifest = manifest.map_err(|why| CliError::bad_request(format!("{shown}: {why}")))?;
-        manifest.notes.iter().for_each(|note| output::print_note(format_args!("note: {shown}: {note}")));
-        Ok(manifest)
+        Ok(Self { notes: manifest.notes.iter().map(|note| format!("{shown}: {note}")).collect(), ..manifest })
+    }
+
+    fn parse_wrangler(path: &Path, text: &str, directory: PathBuf, environment: Option<&str>) -> Result<Self, String> {
+        let file = wrangler::WranglerFile::parse(path, text)?;
+        let translation = file.translate(&file.name().ok_or("has no valid `name`")?, None)?;
+        if let Some(why) = translation.describe_missing(environment) {
+            return Err(format!("{why}. Remove them, or write a manifest without them with `onrush init`"));
+        }
+        let manifest = Self::parse_environment(&translation.text, directory, environment)?;
+        Ok(Self { notes: translation.notes, ..manifest })
     }
 
     #[cfg(test)]
@@ -204,8 +249,10 @@ impl Manifest {
         }
         let explain = |error: toml::de::Error| toml_error::explain(&error, text);
         let written: ManifestFile = toml::from_str(text).map_err(explain)?;
-        let namespace = environment.map(|name| environment::find_namespace(&written.env, name)).transpose()?;
-        let merged = environment::merge(toml::from_str(text).map_err(explain)?, environment)?;
+        let namespaces = written.env.into_iter().map(|(name, table)| (name, table.namespace));
+        let environments = EnvironmentNames::new(namespaces)?;
+        let selected = environment.map(|name| environments.select(name)).transpose()?;
+        let merged = environment::merge(toml::from_str(text).map_err(explain)?, selected.as_ref())?;
         let file: ManifestFile = merged.try_into().map_err(|error: toml::de::Error| error.message().to_owned())?;
         if file.function.is_empty() {
             return Err("no function; add a table [function.NAME] with its source".to_owned());
@@ -221,8 +268,26 @@ impl Manifest {
         }
         let routes = route::parse_routes(file.route, &functions)?;
         let triggers = trigger::parse_triggers(file.schedule, file.trigger, &functions)?;
+        let is_static = |name: &Label| functions.get(name).is_some_and(|it| it.runtime().kind() == RuntimeKind::Static);
+        if let Some(ManifestTrigger { name, function, .. }) = triggers.iter().find(|it| is_static(&it.function)) {
+            return Err(format!("{name} cannot start {function}, which has only static files"));
+        }
         let workflows = workflow::parse_workflows(file.workflow, &functions)?;
-        Ok(Self { directory, app: file.app, namespace, functions, routes, triggers, workflows, notes: Vec::new() })
+        let preview = selected.as_ref().filter(|selected| selected.is_preview());
+        let base_hosts: Vec<_> = written.route.iter().filter_map(|route| route.get("host")?.as_str()).collect();
+        preview.map(|preview| preview.check_preview(file.app.as_ref(), &routes, &base_hosts)).transpose()?;
+        Ok(Self {
+            directory,
+            app: file.app,
+            is_preview: preview.is_some(),
+            namespace: selected.map(|selected| selected.namespace),
+            environments,
+            functions,
+            routes,
+            triggers,
+            workflows,
+            notes: Vec::new(),
+        })
     }
 
     /// All functions, or only the one with this name.
@@ -241,6 +306,16 @@ impl ManifestFunction {
     /// Checks that the function names its code once, and sets the default of `source`.
     fn complete_source(&mut self) -> Result<(), String> {
         let has_source = !self.source.as_os_str().is_empty();
+        let has_code = has_source || self.image.is_some() || self.command.is_some();
+        let is_static = self.runtime.map_or(!has_code && self.assets.is_some(), |it| it.kind() == RuntimeKind::Static);
+        if is_static {
+            let assets = self.assets.as_ref().filter(|_| !has_code);
+            let assets =
+                assets.ok_or("runtime = \"static\" has no code: set only `assets`, such as assets = \"dist\"")?;
+            self.source.clone_from(&assets.directory);
+            self.runtime = Some(RuntimeKind::Static.into());
+            return Ok(());
+        }
         let has_default_source =
             self.command.is_some() || self.runtime().managed().is_some() || self.runtime().kind() == RuntimeKind::Js;
         let problem = match &self.image {
@@ -251,7 +326,7 @@ impl ManifestFunction {
             Some(_) if self.runtime_api && self.http => "`runtime-api` and `http` exclude each other",
             None if self.runtime_api => "`runtime-api` is for images; other programs use that API unless `http` is set",
             None if !has_source && !has_default_source => {
-                "missing field `source`: name the script, component or program, or set `image`"
+                "missing field `source`: name the script, component or program, or set `command`, `image` or `assets`"
             }
             Some(_) | None => {
                 if !has_source {
@@ -275,106 +350,4 @@ impl ManifestFunction {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use super::*;
-
-    fn parse(text: &str) -> Result<Manifest, String> {
-        Manifest::parse(text, PathBuf::from("."))
-    }
-
-    #[test]
-    fn a_full_manifest_is_converted_to_a_spec() {
-        let manifest = parse(
-            r#"
-            [function.thumbnail]
-            runtime = "wasm"
-            source = "target/wasm32-wasip2/release/thumbnail.wasm"
-            build = "cargo build --release --target wasm32-wasip2"
-            timeout = "5s"
-            memory = "128MiB"
-            concurrency = 64
-            reuse = 0
-            environment = { QUALITY = "80" }
-            secrets = ["s3-key"]
-            egress = ["https://images.example.com"]
-            stores = ["thumbnails"]
-            idempotent = true
-            retries = 3
-            max-age = "2h"
-            on-failure = "https://example.com/failed"
-            "#,
-        )
-        .unwrap();
-        let (name, function) = manifest.select(Some("thumbnail")).unwrap()[0];
-        let spec = function.spec(ArtifactRef { digest: onrush_types::Digest([1; 32]), size: 9 });
-        assert_eq!(name.as_str(), "thumbnail");
-        assert_eq!(spec.limits.timeout, Duration::from_secs(5));
-        assert_eq!((spec.limits.memory, spec.limits.concurrency), (128 << 20, Some(64)));
-        assert_eq!((&*spec.environment["QUALITY"], &*spec.secrets[0]), ("80", "s3-key"));
-        assert_eq!(spec.stores, ["thumbnails"]);
-        assert_eq!((spec.async_policy.retries, spec.async_policy.max_age), (Some(3), Some(Duration::from_hours(2))));
-        assert_eq!(spec.async_policy.on_failure.as_deref(), Some("https://example.com/failed"));
-        assert!(spec.idempotent && !spec.limits.streaming);
-        assert!(manifest.select(Some("other")).is_err());
-    }
-
-    #[test]
-    fn missing_keys_have_their_defaults() {
-        let manifest = parse("[function.a]\nsource = 'a.wasm'").unwrap();
-        let artifact = ArtifactRef { digest: onrush_types::Digest([1; 32]), size: 9 };
-        assert_eq!(manifest.select(None).unwrap()[0].1.spec(artifact), FunctionSpec::new(RuntimeKind::Wasm, artifact));
-    }
-
-    #[test]
-    fn errors_name_the_invalid_key_or_line() {
-        for (text, words) in [
-            ("[function.a]\nsource = 'a'\nmemroy = '1MiB'", ["memroy", "line 3"]),
-            ("[function.a]\nsource = 'a'\ntimeout = 'soon'", ["timeout", "line 3"]),
-            ("[function.a]\nsource = 'a'\ntimeout = '1h'", ["function.a", "timeout"]),
-            ("[function.a]", ["source", "missing"]),
-            ("[function.A_b]\nsource = 'a'", ["A_b", "not a valid name"]),
-            ("[function.a]\nsource = 'a'\nruntime = 'jvm'", ["jvm", "line 3"]),
-            ("[function.a]\nsource = 'a'\nsecrets = ['x', 'x']", ["function.a]: secrets", "twice"]),
-            (
-                "[function.a]\nsource = 'a'\nsecrets = ['s3-key']\nenvironment = { S3_KEY = 'x' }",
-                ["function.a]: secrets: s3-key", "environment"],
-            ),
-            ("[function.a]\nsource = 'a'\nstores = ['a.shop']", ["function.a]: stores", "not a valid name"]),
-            ("[function.a]\nsource = 'a'\nhttp = true", ["http", "process"]),
-            ("[function.a]\nsource = 'a'\nretries = 101", ["retries", "at most 100"]),
-            ("[functions.a]\nsource = 'a'", ["functions", "line 1"]),
-            ("", ["no function", "[function.NAME]"]),
-        ] {
-            let why = parse(text).unwrap_err();
-            assert!(words.iter().all(|word| why.contains(word)), "{text:?}: {why}");
-        }
-    }
-
-    #[test]
-    fn the_nearest_manifest_above_a_directory_is_found() {
-        let home = tempfile::tempdir().unwrap();
-        let deep = home.path().join("project/src/deep");
-        std::fs::create_dir_all(&deep).unwrap();
-        std::fs::write(home.path().join("onrush.toml"), "").unwrap();
-        assert_eq!(find_project_above(&deep), Some(home.path()));
-        std::fs::write(home.path().join("project/spin.toml"), "").unwrap();
-        assert_eq!(find_project_above(&deep), Some(&*home.path().join("project")));
-        assert_eq!(find_manifest(&deep), None);
-    }
-
-    #[test]
-    fn the_error_for_a_missing_manifest_says_what_to_do() {
-        let Err(CliError::Failed { message, .. }) = Manifest::read(Path::new("/no/onrush.toml")) else { panic!() };
-        assert!(message.contains("onrush new") && message.contains("--process . --http"), "{message}");
-    }
-
-    #[test]
-    fn a_manifest_in_utf_16_is_read() {
-        let file = tempfile::NamedTempFile::new().unwrap();
-        let text = "\u{feff}[function.a]\r\nsource = 'a.wasm'\r\n";
-        std::fs::write(&file, text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>()).unwrap();
-        assert_eq!(Manifest::read(file.path()).unwrap().select(None).unwrap().len(), 1);
-    }
-}
+mod tests;

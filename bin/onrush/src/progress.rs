@@ -15,7 +15,7 @@ pub(crate) enum ProgressReporter {
     Bar(ProgressBar),
     /// For a log or a pipe.
     Lines,
-    /// With `-o json`, because a program reads the output.
+    /// Only warnings, as with `-o json`.
     Silent,
 }
 
@@ -31,6 +31,11 @@ impl ProgressReporter {
             }
             OutputFormat::Table => Self::Lines,
         }
+    }
+
+    /// For a release, whose steps would fill a log with several lines for each function.
+    pub(crate) fn on_terminal(format: OutputFormat) -> Self {
+        if stderr().is_terminal() { Self::new(format) } else { Self::Silent }
     }
 
     /// A function that adds bytes to those of the current upload.

@@ -72,7 +72,7 @@ async fn a_renamed_function_stops_and_a_rollback_returns_it_after_prune_and_a_re
     let joined = cluster.join("n4").await;
     let manifest = write_manifest(&cluster, &shop(2, ""));
     let said = cluster.onrush(joined, &["rollback", "-f", &manifest]).await.success();
-    assert!(said.contains("release 4 of shop.default is live"), "{said}");
+    assert!(said.contains("release 4 of shop.default is live, and restores release 1 ("), "{said}");
     assert_eq!(live(&cluster, 2).await, "billing=1 web=1");
 
     let run = cluster.onrush(1, &["workflow", "start", "billing"]).await.success();

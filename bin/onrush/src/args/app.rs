@@ -1,4 +1,4 @@
-//! `app` and `host`.
+//! `app`, `down` and `host`.
 
 use clap::{Args, Subcommand};
 
@@ -34,6 +34,21 @@ Examples:
 }
 
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  onrush down --env pr-7
+
+It removes the preview's functions, routes, triggers, workflows, releases and secrets, and the keys and objects in the \
+stores of its functions. It refuses environments that do not come from a pattern such as [env.\"pr-*\"].")]
+pub(crate) struct DownArgs {
+    /// The manifest [default: onrush.toml, here or in the nearest directory above]
+    #[arg(short = 'f', long, value_name = "FILE")]
+    pub(crate) file: Option<std::path::PathBuf>,
+    #[command(flatten)]
+    pub(crate) client: ClientArgs,
+}
+
+#[derive(Debug, Args)]
 pub(crate) struct PlainArgs {
     #[command(flatten)]
     client: ClientArgs,
@@ -50,6 +65,7 @@ pub(crate) struct AppArgs {
 #[derive(Debug, Args)]
 pub(crate) struct HostArgs {
     /// As in a route: example.com, or *.example.com for one more label
+    #[arg(value_parser = |text: &str| Ok::<_, String>(crate::manifest::to_ascii_host(text)))]
     pub(crate) host: String,
     #[command(flatten)]
     client: ClientArgs,

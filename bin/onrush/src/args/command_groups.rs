@@ -7,8 +7,8 @@ use clap::Command;
 /// Headings, and their commands.
 pub(super) const COMMAND_GROUPS: [(&str, &[&str]); 8] = [
     ("Develop", &["dev", "serve", "new", "init", "build"]),
-    ("Deploy", &["up", "deploy", "list", "describe", "remove", "publish", "alias", "rollback", "app"]),
-    ("Call", &["invoke", "result", "queue", "dlq", "schedule", "trigger", "workflow"]),
+    ("Deploy", &["up", "deploy", "list", "describe", "remove", "publish", "alias", "rollback", "down", "app"]),
+    ("Call", &["invoke", "result", "queue", "dlq", "schedule", "trigger", "workflow", "channel"]),
     ("Route requests", &["route", "filter", "host"]),
     ("Store data", &["secret", "kv", "object"]),
     ("Observe", &["logs", "top", "dashboard", "doctor", "audit"]),

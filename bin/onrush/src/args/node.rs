@@ -138,8 +138,8 @@ pub(crate) struct ServeArgs {
     /// Address to listen on; port 0 selects a free port
     #[arg(long, default_value = "127.0.0.1:8080", value_name = "ADDR", value_parser = parse_address)]
     pub(crate) addr: SocketAddr,
-    /// Environment variable (repeatable)
-    #[arg(short = 'e', long = "env", value_name = "K=V", value_parser = parse_pair)]
+    /// Environment variable; also written --env K=V (repeatable)
+    #[arg(short = 'e', value_name = "K=V", value_parser = parse_pair)]
     pub(crate) env: Vec<(String, String)>,
     /// Time limit of a call
     #[arg(long, default_value = "30s", value_name = "TIME", value_parser = parse_duration)]

@@ -96,9 +96,6 @@ pub(crate) struct RollbackArgs {
     pub(crate) name: Option<String>,
     /// Roll back only this alias
     pub(crate) alias: Option<String>,
-    /// Use the namespace of the manifest's [env.NAME]
-    #[arg(long, value_name = "NAME")]
-    pub(crate) env: Option<String>,
     /// The manifest [default: onrush.toml, here or in the nearest directory above]
     #[arg(short = 'f', long, value_name = "FILE")]
     pub(crate) file: Option<std::path::PathBuf>,

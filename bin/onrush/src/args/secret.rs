@@ -45,7 +45,7 @@ pub(crate) struct SecretSetArgs {
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  onrush secret import .env -n staging
+  onrush secret import .env --env staging
   sops -d production.env | onrush secret import -
 
 S3_KEY=... becomes the secret s3-key. The file may have comments, `export`, and quoted values over several lines. `$` \

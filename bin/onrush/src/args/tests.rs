@@ -5,7 +5,7 @@ use super::*;
 mod reference;
 
 fn parse(line: &str) -> Result<Cli, clap::Error> {
-    Cli::try_parse_from(line.split_whitespace())
+    Cli::try_parse_from(environment_flag::expand_variables(line.split_whitespace().map(Into::into).collect()))
 }
 
 #[test]
@@ -215,7 +215,7 @@ fn wrong_usage_exits_with_code_2() {
         "onrush deploy --wasm f",
         "onrush deploy n --timeout 5s",
         "onrush deploy n --wasm f -f m.toml",
-        "onrush deploy n --wasm f --env novalue",
+        "onrush deploy n --wasm f -e novalue",
         "onrush deploy n --wasm f --memory much",
         "onrush invoke n -H nocolon",
         "onrush invoke n --async -o f",

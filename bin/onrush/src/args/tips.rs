@@ -8,7 +8,10 @@ use clap::{
     error::{ContextKind, ContextValue, ErrorKind},
 };
 
-use super::{Cli, command_groups::group_commands, script_shorthand::expand_script_shorthand};
+use super::{
+    Cli, command_groups::group_commands, environment_flag::expand_variables, named_namespaces::list_named_namespaces,
+    script_shorthand::expand_script_shorthand,
+};
 use crate::similar_name::find_similar;
 
 /// Commands that other tools have, and what does the same here.
@@ -41,9 +44,12 @@ pub(crate) fn parse_command_line() -> Cli {
     let arguments: Vec<_> = std::env::args_os().map(|argument| argument.to_string_lossy().into_owned()).collect();
     let is_empty = |variable: &OsStr| std::env::var_os(variable).is_some_and(|value| value.is_empty());
     let mut command = group_commands(ignore_variables(Cli::command(), &is_empty));
-    let expanded = expand_script_shorthand(&command, std::env::args_os().collect());
+    let expanded = expand_script_shorthand(&command, expand_variables(std::env::args_os().collect()));
     let matches = command.try_get_matches_from_mut(expanded);
-    let cli = matches.and_then(|matches| Cli::from_arg_matches(&matches).map_err(|error| error.format(&mut command)));
+    let cli = matches.and_then(|matches| {
+        let cli = Cli::from_arg_matches(&matches).map_err(|error| error.format(&mut command))?;
+        Ok(Cli { named_namespaces: list_named_namespaces(&matches), ..cli })
+    });
     cli.unwrap_or_else(|error| improve_tips(error, &arguments).exit())
 }
 

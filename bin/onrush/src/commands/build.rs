@@ -14,8 +14,8 @@ use crate::{
     output,
 };
 
-pub(super) fn run(args: &BuildArgs, format: OutputFormat) -> Result<(), CliError> {
-    let manifest = Manifest::read_project(args.file.as_deref(), args.env.as_deref())?;
+pub(super) fn run(context: &super::CommandContext, args: &BuildArgs) -> Result<(), CliError> {
+    let manifest = context.read_manifest(args.file.as_deref())?;
     let selected = manifest.select(args.name.as_deref())?;
     for (name, function) in &selected {
         build_function(&manifest, name, function)?;
@@ -23,7 +23,7 @@ pub(super) fn run(args: &BuildArgs, format: OutputFormat) -> Result<(), CliError
     let built = selected.iter().map(
         |(name, function)| serde_json::json!({ "name": name, "source": manifest.directory.join(&function.source) }),
     );
-    match format {
+    match context.format {
         OutputFormat::Json => output::print_json(&built.collect::<Vec<_>>()),
         OutputFormat::Table => Ok(()),
     }
@@ -75,7 +75,10 @@ pub(super) fn build_function(manifest: &Manifest, name: &Label, function: &Manif
     let Some(command) = &function.build else {
         // Images, dependencies and bundles are built by the deploy.
         let runtime = function.runtime();
-        if function.image.is_none() && runtime.managed().is_none() && runtime.kind() != RuntimeKind::Js {
+        if function.image.is_none()
+            && runtime.managed().is_none()
+            && !matches!(runtime.kind(), RuntimeKind::Js | RuntimeKind::Static)
+        {
             output::print_note(format_args!("{name}: no build command in the manifest"));
         }
         return Ok(());

@@ -1,7 +1,9 @@
 //! `deploy` and `up`: uploads the code, deploys the functions, and sets the rest of the manifest.
 
+mod addresses; // where a release is served
 mod code; // reads and uploads the code of a function
-mod release; // a manifest as one change, and its rollback
+mod release; // a manifest as one change
+mod rollback; // restores a release
 mod script; // which function a script is
 
 use std::path::{Path, PathBuf};
@@ -16,10 +18,13 @@ use onrush_proto::v1::{self, DeployRequest, DeployStep, DescribeRequest};
 use onrush_types::{CallDestination, Code, Feature, FunctionName, Label, RequestId, RuntimeKind, RuntimeName};
 use serde::Serialize;
 
-pub(super) use self::release::{ReleaseFlags, roll_back_app};
 use self::{
     code::{CodeSource, FunctionToDeploy, SourceCache},
     script::{ScriptTarget, find_script_target},
+};
+pub(super) use self::{
+    release::{ReleaseFlags, find_app, follow, user_name},
+    rollback::roll_back_app,
 };
 use super::{
     CommandContext, build, ineffective_settings::find_ineffective_settings, missing_function, routes, triggers,
@@ -29,7 +34,7 @@ use crate::{
     args::{DeployArgs, OutputFormat, UpArgs},
     client::{ApiClient, parse_function_name, parse_function_ref},
     error::CliError,
-    manifest::{Manifest, ManifestRoute},
+    manifest::{AssetFolder, Manifest, ManifestRoute},
     output,
     progress::ProgressReporter,
 };
@@ -44,38 +49,49 @@ pub(super) async fn run(context: &CommandContext, args: &DeployArgs) -> Result<(
         (.., Some(name)) => {
             Some(CodeSource::Image { name, directory: Path::new(""), uses_runtime_api: args.runtime_api })
         }
-        (None, None, None, None) => None,
+        (None, None, None, None) => args.assets.as_ref().map(|folder| files(RuntimeKind::Static.into(), folder)),
     };
     if let (Some(name), Some(source)) = (&args.name, source) {
         let settings = args.settings.to_settings();
-        let has_flags = args.settings.changes_settings();
+        let has_flags = args.settings.changes_settings() || args.assets.is_some();
         let script = args.js.as_deref().filter(|file| *file == Path::new(name) && is_script(file));
         let target = script.map(|file| {
             // A manifest with an error may list the file, so it is not taken for a missing one.
-            let manifest = Manifest::find_project(None).ok().map(|path| Manifest::read_environment(&path, None));
+            let manifest = find_own_manifest().map(|path| context.read_manifest(Some(&path)));
             find_script_target(file, manifest.transpose()?, has_flags)
         });
         let name = match target.transpose()? {
             Some(ScriptTarget::Listed { manifest, name }) => {
+                context.check_environment(&manifest)?;
                 return deploy_manifest(context, &manifest, Some(name.as_str()), ReleaseFlags::default()).await;
             }
             Some(ScriptTarget::Standalone(name)) => function_name(context, &name)?,
             None => parse_function_name(name, context.namespace.as_deref())?,
         };
         warn_of_unused_manifest(&name);
-        let function = FunctionToDeploy::read(context, name, source, settings, &mut SourceCache::default()).await?;
+        let assets = args.assets.clone().map(AssetFolder::new);
+        let function =
+            FunctionToDeploy::read(context, name, source, assets, settings, &mut SourceCache::default()).await?;
         let client = context.connect().await?;
         let deployed = deploy_functions(context, &client, vec![function]).await?;
         return print_result(context, deployed, Vec::new(), true);
     }
-    let manifest = Manifest::read_project(args.file.as_deref(), None)?;
-    deploy_manifest(context, &manifest, args.name.as_deref(), ReleaseFlags::default()).await
+    let manifest = context.read_manifest(args.file.as_deref())?;
+    context.check_environment(&manifest)?;
+    let flags = ReleaseFlags::default().starting_from(context, &manifest).await?;
+    deploy_manifest(context, &manifest, args.name.as_deref(), flags).await
+}
+
+/// `onrush deploy FILE` deploys only that file, whatever a Wrangler file says about it.
+fn find_own_manifest() -> Option<PathBuf> {
+    Manifest::find_project(None).ok().filter(|path| !crate::manifest::wrangler::is_wrangler_file(path))
 }
 
 /// The new version has only the settings of the flags, so it would silently lose its stores and secrets.
 fn warn_of_unused_manifest(name: &FunctionName) {
     let label = &name.name;
-    if Manifest::read_project(None, None).is_ok_and(|manifest| manifest.functions.contains_key(label)) {
+    let manifest = Manifest::find_project(None).and_then(|path| Manifest::read_quietly(&path, None)).ok();
+    if manifest.is_some_and(|manifest| manifest.functions.contains_key(label)) {
         output::print_note(format_args!(
             "warning: {name}: its settings in the manifest are not used; `onrush up {label}` deploys it with them"
         ));
@@ -83,14 +99,15 @@ fn warn_of_unused_manifest(name: &FunctionName) {
 }
 
 pub(super) async fn up(context: &CommandContext, args: &UpArgs) -> Result<(), CliError> {
-    let manifest = Manifest::read_project(args.file.as_deref(), args.env.as_deref())?;
-    let context = &context.for_manifest(&manifest)?;
+    let manifest = context.read_manifest(args.file.as_deref())?;
+    context.check_environment(&manifest)?;
     let selected = manifest.select(args.name.as_deref())?;
     check_cluster(context).await?;
-    for (name, function) in selected {
+    let flags = ReleaseFlags::of(args).starting_from(context, &manifest).await?;
+    for (name, function) in selected.into_iter().filter(|(_, function)| function.build.is_some()) {
         build::build_function(&manifest, name, function)?;
     }
-    deploy_manifest(context, &manifest, args.name.as_deref(), ReleaseFlags::of(args)).await
+    deploy_manifest(context, &manifest, args.name.as_deref(), flags).await
 }
 
 /// Checks that a node answers, before a build that may take minutes.
@@ -109,7 +126,6 @@ pub(super) async fn deploy_manifest(
     name: Option<&str>,
     flags: ReleaseFlags,
 ) -> Result<(), CliError> {
-    context.connection.note_context();
     let mut functions = Vec::new();
     let mut sources = SourceCache::default();
     for (label, function) in manifest.select(name)? {
@@ -119,8 +135,10 @@ pub(super) async fn deploy_manifest(
             None => CodeSource::Files { runtime: function.runtime(), path: directory.join(&function.source) },
         };
         let name = function_name(context, label)?;
-        functions.push(FunctionToDeploy::read(context, name, source, function.settings(), &mut sources).await?);
+        let assets = function.assets.as_ref().map(|assets| assets.below(directory));
+        functions.push(FunctionToDeploy::read(context, name, source, assets, function.settings(), &mut sources).await?);
     }
+    functions.iter().try_for_each(|function| function.check_pages(&manifest.routes))?;
 
     let client = context.connect().await?;
     let level = client.brief_status().await?.level;
@@ -198,6 +216,7 @@ async fn deploy_functions(
     functions: Vec<FunctionToDeploy>,
 ) -> Result<Vec<DeployedView>, CliError> {
     functions.iter().try_for_each(check_queue_limits)?;
+    functions.iter().try_for_each(check_image)?;
     let mut results = Vec::new();
     for function in &functions {
         warn_of_ineffective_settings(function);
@@ -293,6 +312,15 @@ fn check_queue_limits(function: &FunctionToDeploy) -> Result<(), CliError> {
     Err(CliError::new(Code::BadRequest, format!("{} cannot be deployed: queue: {why}", function.name)))
 }
 
+/// The node would refuse an image with too many layers only after their upload.
+fn check_image(function: &FunctionToDeploy) -> Result<(), CliError> {
+    let problems: Vec<_> = function.spec.problems().iter().map(ToString::to_string).collect();
+    if problems.is_empty() || !function.spec.is_image() {
+        return Ok(());
+    }
+    Err(CliError::bad_request(format!("{} cannot be deployed: {}", function.name, problems.join("; "))))
+}
+
 /// A node with an older build drops the limits without an error.
 fn check_limits_are_kept(function: &FunctionToDeploy, deployed: &DeployedView) -> Result<(), CliError> {
     if function.spec.async_policy.queue.is_unlimited() || !deployed.function.latest.settings.queue.is_unlimited() {
@@ -303,17 +331,23 @@ fn check_limits_are_kept(function: &FunctionToDeploy, deployed: &DeployedView) -
     Err(CliError::new(Code::Conflict, why))
 }
 
-/// Prints the result of a deploy, and how to call the function.
-async fn report(client: &ApiClient, name: &FunctionName, deployed: &DeployedView) -> Result<(), CliError> {
+/// Prints the result of a deploy, followed by `detail`, and names the nodes that are not ready.
+fn report_version(name: &FunctionName, deployed: &DeployedView, detail: &str) -> Result<(), CliError> {
     let version = deployed.function.latest.version;
     let outcome = if deployed.changed { "deployed" } else { "unchanged" };
-    output::print_line(format_args!("{outcome} {name} version {version} (revision {})", deployed.catalog_revision))?;
+    output::print_line(format_args!("{outcome} {name} version {version}{detail}"))?;
     for NotReadyView { node, why } in &deployed.not_ready {
         output::print_note(format_args!("node {node} cannot run version {version} yet: {why}"));
     }
     if !deployed.not_ready.is_empty() {
         output::print_note("until then, these nodes run the previous version, or their calls go to other nodes");
     }
+    Ok(())
+}
+
+/// Prints the result of a deploy, and how to call the function.
+async fn report(client: &ApiClient, name: &FunctionName, deployed: &DeployedView) -> Result<(), CliError> {
+    report_version(name, deployed, &format!(" (revision {})", deployed.catalog_revision))?;
     if client.is_private() {
         return output::print_line(format_args!("call it: onrush invoke {}", gateway_name(name)));
     }
@@ -359,7 +393,7 @@ mod tests {
             connection: ConnectionOptions::new(&cli),
             format: OutputFormat::Table,
             namespace: None,
-            has_namespace_flag: false,
+            environment: None,
         };
         let CliCommand::Up(args) = &cli.command else { panic!() };
         let Err(CliError::Failed { code: Code::Unavailable, .. }) = up(&context, args).await else { panic!() };

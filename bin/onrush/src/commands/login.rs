@@ -2,6 +2,7 @@
 
 use std::io::{self, BufRead as _, IsTerminal as _, Read as _};
 
+use onrush_proto::v1::StatusReply;
 use onrush_types::{Code, Label, trim_token};
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use serde_json::json;
@@ -9,7 +10,7 @@ use serde_json::json;
 use super::CommandContext;
 use crate::{
     args::{ContextCommand, LoginArgs, OutputFormat},
-    client::ConnectionOptions,
+    client::{ConnectionOptions, list_node_addresses},
     contexts::{Contexts, LOCAL, SavedContext},
     error::CliError,
     output,
@@ -29,19 +30,24 @@ pub(super) async fn login(context: &CommandContext, args: &LoginArgs) -> Result<
     let mut contexts = Contexts::read()?;
 
     let mut connection = context.connection.with_api(&args.url);
-    if let Err(error) = check_access(&connection).await {
-        // A private cluster looks unreachable to a client without a token.
-        let token = if connection.read_token()?.is_none() { ask_for_token(&args.url)? } else { None };
-        connection = connection.with_token(Some(token.ok_or(error)?));
-        let hint = "note: check the token that you have entered; `onrush token create` prints one";
-        check_access(&connection).await.inspect_err(|_| output::print_note(hint))?;
-    }
+    let status = match check_access(&connection).await {
+        Ok(status) => status,
+        Err(error) => {
+            // A private cluster looks unreachable to a client without a token.
+            let token = if connection.read_token()?.is_none() { ask_for_token(&args.url)? } else { None };
+            connection = connection.with_token(Some(token.ok_or(error)?));
+            let hint = "note: check the token that you have entered; `onrush token create` prints one";
+            check_access(&connection).await.inspect_err(|_| output::print_note(hint))?
+        }
+    };
 
     let saved = SavedContext {
         api: args.url.clone(),
         token: connection.read_token()?,
         ca: connection.ca().map(std::path::absolute).transpose()?,
         namespace: namespace.map(String::from),
+        nodes: list_node_addresses(&status),
+        cluster: Some(status.cluster),
     };
     contexts.saved.insert(name.clone(), saved);
     contexts.current = Some(name);
@@ -49,9 +55,9 @@ pub(super) async fn login(context: &CommandContext, args: &LoginArgs) -> Result<
     print_current(context.format, &contexts)
 }
 
-async fn check_access(connection: &ConnectionOptions) -> Result<(), CliError> {
+async fn check_access(connection: &ConnectionOptions) -> Result<StatusReply, CliError> {
     let status = async { Ok(connection.connect().await?.brief_status().await?) };
-    status.await.map(drop).map_err(|error| connection.explain(error))
+    status.await.map_err(|error| connection.explain(error))
 }
 
 /// Reads a line of standard input, without echo on a terminal. None if it is empty.

@@ -1,5 +1,8 @@
 //! `logs`.
 
+mod follow; // `--follow`, across restarts of nodes
+mod position; // which lines are new after a reconnection
+
 use std::{
     collections::{BTreeSet, HashMap, HashSet},
     time::{Duration, SystemTime},
@@ -8,7 +11,7 @@ use std::{
 use futures::{
     Stream, StreamExt as _, TryStreamExt as _,
     future::ready,
-    stream::{self, BoxStream},
+    stream::{self, BoxStream, SelectAll},
 };
 use onrush_api::views::LogView;
 use onrush_proto::v1::{LogLine, LogsRequest};
@@ -16,6 +19,7 @@ use onrush_types::{Code, FunctionName};
 use serde::Serialize;
 use tokio::time::{Instant, timeout_at};
 
+pub(super) use self::position::LogPosition;
 use super::{CommandContext, deploy::function_name, routes::manifest_namespace};
 use crate::{
     args::{LogsArgs, OutputFormat},
@@ -36,10 +40,12 @@ const SINCE_TAIL: u32 = 10_000;
 /// How many logs are requested concurrently.
 const CONCURRENT_REQUESTS: usize = 8;
 
+type LineStream = BoxStream<'static, Result<FunctionLine, tonic::Status>>;
+
 /// A line with its function.
 #[derive(Debug)]
 struct FunctionLine {
-    function: String,
+    function: FunctionName,
     line: LogLine,
 }
 
@@ -47,31 +53,21 @@ pub(super) async fn run(context: &CommandContext, args: &LogsArgs) -> Result<(),
     let client = context.connect().await?;
     let names = select_functions(context, &client, args).await?;
     let tail = args.tail.unwrap_or(if args.since.is_some() { SINCE_TAIL } else { DEFAULT_TAIL });
-    let streams = stream::iter(&names).map(|name| open_log(&client, name, args, tail)).buffered(CONCURRENT_REQUESTS);
-    let streams = streams
-        .try_collect::<Vec<_>>()
-        .await
-        .map_err(|error| explain_namespace(error, context.namespace.as_deref()))?;
-    let mut lines = stream::select_all(streams);
+    if args.follow {
+        return Box::pin(follow::run(context, client, &names, args, tail)).await;
+    }
+    let mut lines = open_logs(context, &client, &names, args, tail).await?;
     // Only a hint, so an error is ignored.
     let nodes = client.brief_status().await.map(|status| status.nodes).unwrap_or_default();
-    for node in nodes.iter().filter(|node| !node.alive) {
-        output::print_note(format_args!("note: node {} is down, so its lines are missing", node.name));
-    }
+    nodes.iter().filter(|node| !node.alive).for_each(|node| note_missing_node(&node.name));
 
-    let window = args.follow.then_some(MERGE_WINDOW);
-    let mut counts = HashMap::<(String, String), u32>::new();
-    loop {
-        let LineBatch { lines, end } = next_batch(&mut lines, window, |line| line.line.at_ms).await;
-        for FunctionLine { function, line } in lines {
-            *counts.entry((function.clone(), line.node.clone())).or_default() += 1;
-            print_line(context.format, &function, &line.into(), args.names.len() != 1)?;
-        }
-        if let Some(end) = end {
-            end?;
-            break;
-        }
+    let mut counts = HashMap::<(FunctionName, String), u32>::new();
+    let LineBatch { lines, end } = next_batch(&mut lines, None, |line| line.line.at_ms).await;
+    for FunctionLine { function, line } in lines {
+        *counts.entry((function.clone(), line.node.clone())).or_default() += 1;
+        print_line(context.format, function.name.as_str(), &line.into(), args.names.len() != 1)?;
     }
+    end.transpose()?;
 
     if counts.is_empty() && tail > 0 && context.format == OutputFormat::Table {
         let names = output::join_names(&names.iter().map(ToString::to_string).collect::<Vec<_>>());
@@ -93,13 +89,12 @@ async fn select_functions(
     client: &ApiClient,
     args: &LogsArgs,
 ) -> Result<Vec<FunctionName>, CliError> {
-    let context = &context.for_environment(None, args.env.as_deref())?;
     if !args.names.is_empty() {
         let names = args.names.iter().map(|name| parse_function_name(name, context.namespace.as_deref()));
         return Ok(names.collect::<Result<BTreeSet<_>, _>>()?.into_iter().collect());
     }
     if let Ok(path) = Manifest::find_project(None) {
-        let manifest = Manifest::read_environment(&path, args.env.as_deref())?;
+        let manifest = Manifest::read_environment(&path, context.environment.as_deref())?;
         return manifest.functions.keys().map(|name| function_name(context, name)).collect();
     }
 
@@ -111,12 +106,23 @@ async fn select_functions(
     functions.iter().map(|function| parse_function_name(&function.name, Some(namespace.as_str()))).collect()
 }
 
-async fn open_log(
+fn note_missing_node(name: &str) {
+    output::print_note(format_args!("note: node {name} is down, so its lines are missing"));
+}
+
+async fn open_logs(
+    context: &CommandContext,
     client: &ApiClient,
-    name: &FunctionName,
+    names: &[FunctionName],
     args: &LogsArgs,
     tail: u32,
-) -> Result<BoxStream<'static, Result<FunctionLine, tonic::Status>>, CliError> {
+) -> Result<SelectAll<LineStream>, CliError> {
+    let streams = stream::iter(names).map(|name| open_log(client, name, args, tail)).buffered(CONCURRENT_REQUESTS);
+    let streams = streams.try_collect::<Vec<_>>().await;
+    streams.map(stream::select_all).map_err(|error| explain_namespace(error, context.namespace.as_deref()))
+}
+
+async fn open_log(client: &ApiClient, name: &FunctionName, args: &LogsArgs, tail: u32) -> Result<LineStream, CliError> {
     let since = args.since.and_then(|since| since.duration_since(SystemTime::UNIX_EPOCH).ok()).unwrap_or_default();
     let since_ms = u64::try_from(since.as_millis()).unwrap_or(u64::MAX);
     let grep = args.grep.clone().unwrap_or_default();
@@ -136,7 +142,7 @@ async fn open_log(
     let passes = move |line: &LogLine| line.node.is_empty() || (line.at_ms >= since_ms && line.text.contains(&grep));
     let lines =
         lines.try_filter(move |line| ready(passes(line) && new_lines.as_mut().is_none_or(|new| new.is_new(line))));
-    let function = name.name.to_string();
+    let function = name.clone();
     let lines = lines.map_ok(move |line| FunctionLine { function: function.clone(), line });
     if args.follow {
         return Ok(lines.boxed());

@@ -74,7 +74,6 @@ async fn set(context: &CommandContext, args: &AliasSetArgs) -> Result<(), CliErr
 
 pub(super) async fn rollback(context: &CommandContext, args: &RollbackArgs) -> Result<(), CliError> {
     let Some(name) = &args.name else { return deploy::roll_back_app(context, args).await };
-    let context = &context.for_environment(args.file.as_deref(), args.env.as_deref())?;
     let function = function_name(context, name)?;
     let Some(alias) = &args.alias else { return deploy::roll_back(context, &function).await };
     let request = RollbackRequest {

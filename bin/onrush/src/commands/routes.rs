@@ -12,7 +12,7 @@ use crate::{
     args::{FilterCommand, OutputFormat, RouteCommand, RouteSetArgs},
     client::{ApiClient, parse_function_ref, parse_route_name},
     error::CliError,
-    manifest::{Manifest, ManifestRoute, explain_foreign_pattern},
+    manifest::{Manifest, ManifestRoute, explain_foreign_pattern, to_ascii_host},
     output,
 };
 
@@ -42,7 +42,7 @@ async fn set_from_args(context: &CommandContext, args: &RouteSetArgs) -> Result<
         return Err(CliError::Usage(why));
     }
     let spec = RouteSpec {
-        host: args.host.clone(),
+        host: args.host.as_deref().map(to_ascii_host),
         path: path.to_owned(),
         methods: args.methods.clone(),
         function: function.name,
@@ -57,7 +57,8 @@ async fn set_from_args(context: &CommandContext, args: &RouteSetArgs) -> Result<
 }
 
 async fn set_from_manifest(context: &CommandContext, file: &Path, name: Option<&str>) -> Result<(), CliError> {
-    let manifest = Manifest::read(file)?;
+    let manifest = Manifest::read_environment(file, context.environment.as_deref())?;
+    context.check_environment(&manifest)?;
     let selected: Vec<_> =
         manifest.routes.iter().filter(|route| name.is_none_or(|name| route.name.as_str() == name)).collect();
     if selected.is_empty() {

@@ -222,8 +222,7 @@ mod tests {
 
         let cli = crate::args::Cli::try_parse_from(["onrush", "list"]).unwrap();
         let connection = crate::client::ConnectionOptions::new(&cli);
-        let context =
-            CommandContext { connection, format: OutputFormat::Table, namespace: None, has_namespace_flag: false };
+        let context = CommandContext { connection, format: OutputFormat::Table, namespace: None, environment: None };
         assert_eq!(secret_name(&context, "API_KEY.shop").unwrap().to_string(), "api-key.shop");
         assert!(secret_name(&context, "api_key").unwrap_err().message().contains("\"api-key\""));
     }

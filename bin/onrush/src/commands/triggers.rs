@@ -159,23 +159,18 @@ pub(super) async fn set_manifest_triggers(
     Ok(())
 }
 
-/// After a release: prints the addresses of the manifest's webhooks, and names its triggers that do not work.
+/// After a release: names the manifest's triggers that do not work.
 pub(super) async fn report_released(
-    context: &CommandContext,
     client: &ApiClient,
     namespace: &Label,
     manifest: &Manifest,
     function: Option<&str>,
-) -> Result<(), CliError> {
+) {
     let is_selected = |trigger: &&ManifestTrigger| function.is_none_or(|name| trigger.function.as_str() == name);
     let released: Vec<_> = manifest.triggers.iter().filter(is_selected).collect();
-    if context.format == OutputFormat::Table {
-        print_webhook_addresses(client, namespace, &released).await?;
-    }
     if !released.is_empty() {
         warn_of_failures(client, namespace, &released.iter().map(|trigger| trigger.name.as_str()).collect()).await;
     }
-    Ok(())
 }
 
 /// The line for a trigger that was created or changed.

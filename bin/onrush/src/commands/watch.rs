@@ -52,7 +52,6 @@ pub(super) async fn run(context: &CommandContext, args: &UpArgs) -> Result<(), C
     if !file.is_file() {
         Manifest::read(&file)?;
     }
-    let context = &context.for_environment(Some(&file), args.env.as_deref())?;
     deploy::check_cluster(context).await?;
     let scope = WatchScope::new(std::path::absolute(&file)?);
     let (functions, followed) = watch::channel(Vec::new());
@@ -127,7 +126,8 @@ impl ProjectWatcher<'_> {
 
     /// Reads the manifest and runs its build commands.
     async fn build(&mut self) -> Result<Arc<Manifest>, CliError> {
-        let manifest = Arc::new(Manifest::read_environment(&self.file, self.args.env.as_deref())?);
+        let manifest = Arc::new(Manifest::read_environment(&self.file, self.context.environment.as_deref())?);
+        self.context.check_environment(&manifest)?;
         let selected = manifest.select(self.name)?;
         let scope = self.scope.with_functions(selected.iter().map(|(_, function)| *function));
         if scope != self.scope {

@@ -5,12 +5,13 @@
 
 use std::collections::BTreeMap;
 
-use onrush_types::Label;
 use serde::Deserialize;
 use toml::{Table, Value};
 
-use super::ManifestFunction;
-use crate::similar_name::find_similar;
+use super::{
+    ManifestFunction,
+    environment_names::{PLACEHOLDER, SelectedEnvironment},
+};
 
 /// The lists that an environment can replace.
 const LISTS: [&str; 3] = ["route", "schedule", "trigger"];
@@ -24,7 +25,7 @@ const CODE_KEYS: [&str; 4] = ["source", "runtime", "build", "image"];
 #[expect(dead_code, reason = "the fields only describe the form")]
 pub(super) struct Environment {
     /// Default: the environment's name.
-    namespace: Option<Label>,
+    pub(super) namespace: Option<String>,
     /// Replacements for the hosts of routes.
     hosts: Option<BTreeMap<String, String>>,
     defaults: Option<ManifestFunction>,
@@ -34,23 +35,14 @@ pub(super) struct Environment {
     trigger: Option<Vec<Table>>,
 }
 
-/// The namespace of the environment with this name.
-pub(super) fn find_namespace(environments: &BTreeMap<Label, Environment>, name: &str) -> Result<Label, String> {
-    if let Some((label, environment)) = environments.iter().find(|(label, _)| label.as_str() == name) {
-        return Ok(environment.namespace.as_ref().unwrap_or(label).clone());
-    }
-    let known: Vec<_> = environments.keys().map(Label::as_str).collect();
-    Err(match find_similar(name, known.iter().copied()) {
-        _ if known.is_empty() => format!("unknown environment {name:?}: the manifest has no table [env.NAME]"),
-        Some(similar) => format!("unknown environment {name:?}; did you mean {similar:?}?"),
-        None => format!("unknown environment {name:?}; the manifest has {}", known.join(", ")),
-    })
-}
-
 /// The manifest as if it had been written for this environment alone.
-pub(super) fn merge(mut manifest: Table, environment: Option<&str>) -> Result<Table, String> {
-    let mut overrides = take_table(&mut take_table(&mut manifest, "env"), environment.unwrap_or_default());
-    let place = format!("[env.{}]", environment.unwrap_or_default());
+pub(super) fn merge(mut manifest: Table, environment: Option<&SelectedEnvironment>) -> Result<Table, String> {
+    let key = environment.map_or("", |selected| &selected.key);
+    let place = environment.map(SelectedEnvironment::place).unwrap_or_default();
+    let mut overrides = take_table(&mut take_table(&mut manifest, "env"), key);
+    if let Some(preview) = environment.filter(|selected| selected.is_preview()) {
+        overrides.iter_mut().for_each(|(_, value)| fill_in_name(value, &preview.name));
+    }
     let defaults = take_table(&mut manifest, "defaults");
     let own_defaults = take_table(&mut overrides, "defaults");
     let mut own_functions = take_table(&mut overrides, "function");
@@ -75,6 +67,15 @@ pub(super) fn merge(mut manifest: Table, environment: Option<&str>) -> Result<Ta
     replace_hosts(&mut manifest, &take_table(&mut overrides, "hosts"))
         .map_err(|why| format!("{place}: hosts: {why}"))?;
     Ok(manifest)
+}
+
+fn fill_in_name(value: &mut Value, name: &str) {
+    match value {
+        Value::String(text) => *text = text.replace(PLACEHOLDER, name),
+        Value::Array(items) => items.iter_mut().for_each(|item| fill_in_name(item, name)),
+        Value::Table(table) => table.iter_mut().for_each(|(_, item)| fill_in_name(item, name)),
+        Value::Integer(_) | Value::Float(_) | Value::Boolean(_) | Value::Datetime(_) => {}
+    }
 }
 
 fn take_table(parent: &mut Table, key: &str) -> Table {
@@ -178,11 +179,43 @@ mod tests {
         assert_eq!(parse("", Some("production")).unwrap().namespace.unwrap().as_str(), "live");
     }
 
+    const PREVIEWS: &str = "[env.'pr-*']\nhosts = { 'shop.example' = '{env}.preview.example' }\n";
+
+    #[test]
+    fn a_pattern_gives_each_branch_its_own_namespace_and_hosts() {
+        let preview = parse(&format!("{PREVIEWS}defaults.environment.LEVEL = 'at {{env}}'"), Some("pr-7")).unwrap();
+        assert_eq!(variables(&preview), ["LEVEL=at pr-7", "REGION=eu"]);
+        assert_eq!(preview.routes[0].spec.host.as_deref(), Some("pr-7.preview.example"));
+        assert!(preview.is_preview && preview.namespace.unwrap().as_str() == "pr-7");
+
+        let namespace = |name: &str| parse(PREVIEWS, Some(name)).unwrap().namespace.unwrap().to_string();
+        let long = format!("pr-{}", "x".repeat(200));
+        let names = ["pr-fix-login", "pr-Fix/login", "pr-fix_login", "pr-größe", &long, &format!("{long}y")];
+        let namespaces: std::collections::BTreeSet<_> = names.map(namespace).into();
+        assert_eq!(namespaces.len(), names.len(), "{namespaces:?}");
+        assert!(namespaces.iter().all(|name| namespace(name) == *name), "{namespaces:?}");
+    }
+
+    #[test]
+    fn each_namespace_leads_to_its_environment() {
+        let names = parse(&format!("{PREVIEWS}namespace = 'shop-{{env}}'"), None).unwrap().environments;
+        let owners = ["live", "staging", "shop-pr-7", "production", "pr-7"].map(|name| names.find_owner(name));
+        assert_eq!(
+            owners.each_ref().map(Option::as_deref),
+            [Some("production"), Some("staging"), Some("pr-7"), None, None]
+        );
+    }
+
     #[test]
     fn mistakes_in_environments_are_named() {
         for (extra, environment, expected) in [
             ("", "stagin", "did you mean \"staging\"?"),
             ("", "test", "the manifest has production, staging"),
+            (PREVIEWS, "pr-", "unknown environment"),
+            ("[env.'pr-*']", "pr-7", "needs a host of its own"),
+            ("[env.'pr-*']\nnamespace = 'live'", "pr-7", "must contain {env}"),
+            ("[env.'pr-*']\n[env.old]\nnamespace = 'pr-7'", "pr-7", "belongs to [env.old]"),
+            ("[env.'*']", "staging", "such as \"pr-*\""),
             ("hosts = { 'shop.exmaple' = 'a.example' }", "production", "no route has the host \"shop.exmaple\""),
             ("function.wep.memory = '1MiB'", "production", "unknown function \"wep\""),
             ("function.web.memroy = '1MiB'", "staging", "did you mean `memory`?"),

@@ -79,10 +79,11 @@ fn parse_route(
 ) -> Result<ManifestRoute, Vec<String>> {
     let named = table.get("name").and_then(toml::Value::as_str).map(|name| format!("route {name:?}: "));
     let place = named.unwrap_or_default();
-    let table: RouteTable = table.try_into().map_err(|error: toml::de::Error| {
+    let mut table: RouteTable = table.try_into().map_err(|error: toml::de::Error| {
         let hint = explain_message(error.message()).map(|hint| format!("; {hint}")).unwrap_or_default();
         vec![format!("{place}{}{hint}", error.message())]
     })?;
+    table.host = table.host.as_deref().map(to_ascii_host);
     let mut problems = Vec::new();
     let target =
         parse_target(&table.function, functions).map_err(|why| problems.push(format!("{place}function: {why}"))).ok();
@@ -119,6 +120,14 @@ fn parse_route(
     };
     let RouteTable { host, methods, .. } = table;
     Ok(ManifestRoute { name, spec: RouteSpec { host, path, methods, function, qualifier, filters } })
+}
+
+/// An international name in punycode, as browsers send it. Any other text stays, and is checked later.
+pub(crate) fn to_ascii_host(host: &str) -> String {
+    let (wildcard, name) = host.strip_prefix("*.").map_or(("", host), |name| ("*.", name));
+    let is_convertible = !name.is_ascii() && !name.contains([':', '/', '\\', '@', '?', '#']);
+    let url = reqwest::Url::parse(&format!("http://{name}")).ok().filter(|_| is_convertible);
+    url.as_ref().and_then(reqwest::Url::domain).map_or_else(|| host.to_owned(), |name| format!("{wildcard}{name}"))
 }
 
 /// Parses `NAME[@VERSION]` of a function in this manifest.

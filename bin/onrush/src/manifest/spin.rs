@@ -142,6 +142,8 @@ pub(super) fn parse(text: &str, directory: PathBuf) -> Result<Manifest, String> 
         directory,
         app: None,
         namespace: None,
+        is_preview: false,
+        environments: super::EnvironmentNames::default(),
         functions,
         routes,
         triggers: Vec::new(),

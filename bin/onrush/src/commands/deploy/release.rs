@@ -1,4 +1,4 @@
-//! A manifest as one change of the cluster, and the rollback of such a change.
+//! A manifest as one change of the cluster.
 
 use std::{
     path::Path,
@@ -10,16 +10,19 @@ use onrush_api::{
     views::{DeployedView, ReleaseView, RouteSetView},
 };
 use onrush_proto::v1::{
-    ReleaseAppRequest, ReleaseChange, ReleaseDone, ReleaseEvent, ReleaseFunction, RollbackAppRequest,
+    App, ListAppsRequest, ListRequest, ReleaseAppRequest, ReleaseChange, ReleaseDone, ReleaseEvent, ReleaseFunction,
     TriggerDefinition, Workflow, release_event::Event,
 };
 use onrush_types::{Code, FunctionName, Label, RequestId, RouteName};
 use serde::Serialize;
 use tonic::Streaming;
 
-use super::{FunctionToDeploy, check_queue_limits, code::PackageListing, print_result, report, show_step};
+use super::{
+    FunctionToDeploy, addresses::print_addresses, check_queue_limits, code::PackageListing, function_name,
+    print_result, report_version, show_step,
+};
 use crate::{
-    args::{OutputFormat, RollbackArgs, UpArgs},
+    args::{OutputFormat, UpArgs},
     client::{ApiClient, parse_function_name},
     commands::{CommandContext, routes, triggers},
     error::CliError,
@@ -31,17 +34,64 @@ use crate::{
 /// How many of the namespace's other resources a note names.
 const MAX_NAMED: usize = 10;
 
-/// `--dry-run` and `--prune`.
+/// `--dry-run`, `--prune`, and the release that the command started from.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct ReleaseFlags {
     is_dry_run: bool,
     prune: bool,
+    /// 0 if the application had none; `None` if any release may be replaced.
+    base: Option<u64>,
 }
 
 impl ReleaseFlags {
     pub(crate) const fn of(args: &UpArgs) -> Self {
-        Self { is_dry_run: args.dry_run, prune: args.prune }
+        Self { is_dry_run: args.dry_run, prune: args.prune, base: None }
     }
+
+    /// Notes the application's newest release, so that a release that another pipeline makes from now on is kept.
+    pub(crate) async fn starting_from(self, context: &CommandContext, manifest: &Manifest) -> Result<Self, CliError> {
+        Ok(Self { base: find_newest_release(context, manifest).await?, ..self })
+    }
+}
+
+/// The application with this name, if the cluster has it.
+pub(crate) async fn find_app(client: &ApiClient, name: &FunctionName) -> Result<Option<App>, CliError> {
+    let apps = client.apps().list(ListAppsRequest { namespace: name.namespace.to_string() }).await?.into_inner().apps;
+    Ok(apps.into_iter().find(|app| app.name == name.name.as_str()))
+}
+
+/// `None` without `app`, for a token that may not read, and for a cluster without releases.
+async fn find_newest_release(context: &CommandContext, manifest: &Manifest) -> Result<Option<u64>, CliError> {
+    let Some(app) = &manifest.app else { return Ok(None) };
+    let namespace = function_name(context, app)?.namespace.to_string();
+    let client = context.connect().await?;
+    let read_apps = async {
+        // The list of applications has no option `fresh`, so this request makes the node catch up first.
+        client.functions().list(ListRequest { namespace: namespace.clone(), fresh: true }).await?;
+        client.apps().list(ListAppsRequest { namespace }).await
+    };
+    let apps = match read_apps.await {
+        Err(status) if matches!(status.code(), tonic::Code::Unimplemented | tonic::Code::PermissionDenied) => {
+            return Ok(None);
+        }
+        reply => reply?.into_inner().apps,
+    };
+    let releases = apps.iter().filter(|known| known.name == app.as_str()).flat_map(|known| &known.releases);
+    Ok(Some(releases.map(|release| release.number).max().unwrap_or(0)))
+}
+
+/// The commit checks this too, but not for a single function, and not on an older node.
+async fn check_base(context: &CommandContext, manifest: &Manifest, base: Option<u64>) -> Result<(), CliError> {
+    let (Some(app), Some(base)) = (&manifest.app, base) else { return Ok(()) };
+    let Some(newest) = find_newest_release(context, manifest).await?.filter(|newest| *newest > base) else {
+        return Ok(());
+    };
+    let name = function_name(context, app)?;
+    let why = format!(
+        "release {newest} of {name} was made in the meantime, and may have newer code; inspect it with `onrush app \
+         describe {name}`. To replace it, run this command again"
+    );
+    Err(note_no_change(CliError::new(Code::Conflict, why)))
 }
 
 /// Releases the manifest or, with `only`, that function with its routes and triggers.
@@ -56,10 +106,15 @@ pub(super) async fn run(
     functions.iter().try_for_each(check_queue_limits)?;
     functions.iter().for_each(super::warn_of_ineffective_settings);
     let namespace = routes::manifest_namespace(context)?;
-    let request = ReleaseAppRequest { prune: flags.prune, ..build_request(manifest, &namespace, &functions, only)? };
+    check_base(context, manifest, flags.base).await?;
+    let request = ReleaseAppRequest {
+        prune: flags.prune,
+        expected_release: flags.base.filter(|_| only.is_none()),
+        ..build_request(manifest, &namespace, &functions, only)?
+    };
 
     // First without the code, whose upload may take minutes.
-    let progress = ProgressReporter::new(context.format);
+    let progress = ProgressReporter::on_terminal(context.format);
     let check = client.apps().release(ReleaseAppRequest { dry_run: true, ..request.clone() }).await?.into_inner();
     let planned = follow(check, flags.is_dry_run.then_some(&progress)).await.map_err(note_no_change)?;
     if flags.is_dry_run {
@@ -78,8 +133,7 @@ pub(super) async fn run(
     drop(progress);
 
     if context.format == OutputFormat::Table {
-        print_changes(client, &namespace, &done, Some(manifest)).await?;
-        print_summary(manifest.app.as_ref().filter(|_| only.is_none()), &namespace, &done)?;
+        print_changes(&namespace, &done, Some(manifest))?;
     }
     if only.is_none() {
         note_unlisted(&done.changes, &namespace);
@@ -90,7 +144,13 @@ pub(super) async fn run(
     for function in &functions {
         super::warn_of_missing_destinations(context, function).await;
     }
-    triggers::report_released(context, client, &namespace, manifest, only).await?;
+    triggers::report_released(client, &namespace, manifest, only).await;
+    if context.format == OutputFormat::Table {
+        if let Some(app) = manifest.app.as_ref().filter(|_| only.is_none()) {
+            output::print_line(describe_release(app, &namespace, &done))?;
+        }
+        print_addresses(client, &namespace, manifest, only).await?;
+    }
     let routes = done.routes.into_iter().map(Into::into).collect();
     print_result(context, done.functions.into_iter().map(Into::into).collect(), routes, only.is_some())
 }
@@ -142,12 +202,12 @@ fn describe_commit(directory: &Path) -> Option<String> {
     Some(String::from_utf8(described.stdout).ok()?.trim().to_owned())
 }
 
-fn user_name() -> String {
+pub(crate) fn user_name() -> String {
     ["USER", "LOGNAME"].into_iter().find_map(std::env::var_os).unwrap_or_default().to_string_lossy().into_owned()
 }
 
 /// Shows the steps, and returns the outcome.
-async fn follow(
+pub(crate) async fn follow(
     mut events: Streaming<ReleaseEvent>,
     progress: Option<&ProgressReporter>,
 ) -> Result<ReleaseDone, CliError> {
@@ -191,7 +251,7 @@ struct PlanView<'a> {
 }
 
 /// The result of `--dry-run`. A plan for a single function says nothing about the others.
-fn print_plan(
+pub(super) fn print_plan(
     context: &CommandContext,
     planned: &ReleaseDone,
     packages: &[PackageListing],
@@ -203,9 +263,10 @@ fn print_plan(
         return output::print_json(&PlanView { release: ReleaseView::from(&planned), packages });
     }
 
-    for PackageListing { function, files, dependencies } in packages {
+    for PackageListing { function, files, dependencies, assets } in packages {
         output::print_line(format_args!("the package of {function} has:"))?;
         files.iter().try_for_each(|name| output::print_line(format_args!("  {name}")))?;
+        assets.iter().try_for_each(|name| output::print_line(format_args!("  static file {name}")))?;
         dependencies.iter().try_for_each(|name| output::print_line(format_args!("  dependency {name}")))?;
     }
     for change in &planned.changes {
@@ -222,16 +283,16 @@ fn print_plan(
     output::print_line(if is_different { "dry run: nothing was changed" } else { "dry run: everything is up to date" })
 }
 
-async fn print_changes(
-    client: &ApiClient,
+/// One line for each function, and for everything else that has changed.
+pub(super) fn print_changes(
     namespace: &Label,
     done: &ReleaseDone,
     manifest: Option<&Manifest>,
 ) -> Result<(), CliError> {
     for deployed in done.functions.iter().cloned().map(DeployedView::from) {
-        report(client, &parse_function_name(&deployed.function.name, Some(namespace.as_str()))?, &deployed).await?;
+        report_version(&parse_function_name(&deployed.function.name, Some(namespace.as_str()))?, &deployed, "")?;
     }
-    for set in done.routes.iter().cloned().map(RouteSetView::from) {
+    for set in done.routes.iter().cloned().map(RouteSetView::from).filter(|set| set.changed) {
         output::print_line(routes::describe_change(&set))?;
     }
 
@@ -245,7 +306,6 @@ async fn print_changes(
             ("workflow", "added" | "changed", _) => {
                 output::print_line(format_args!("set workflow {name}.{namespace}"))?
             }
-            ("workflow", "unchanged", _) => output::print_line(format_args!("unchanged workflow {name}.{namespace}"))?,
             ("schedule" | "trigger", "added" | "changed", Some(trigger)) => {
                 output::print_line(triggers::describe_set(trigger))?
             }
@@ -258,10 +318,9 @@ async fn print_changes(
     Ok(())
 }
 
-fn print_summary(app: Option<&Label>, namespace: &Label, done: &ReleaseDone) -> Result<(), CliError> {
-    let Some(app) = app else { return Ok(()) };
+pub(super) fn describe_release(app: &Label, namespace: &Label, done: &ReleaseDone) -> String {
     let state = if done.changed { "is live" } else { "is unchanged" };
-    output::print_line(format_args!("release {} of {app}.{namespace} {state}", done.release))
+    format!("release {} of {app}.{namespace} {state}", done.release)
 }
 
 /// Names what exists beside the manifest.
@@ -282,50 +341,4 @@ fn note_unlisted(changes: &[ReleaseChange], namespace: &Label) {
     {
         output::print_note(format_args!("note: namespace {namespace} also has, beside this manifest: {names}"));
     }
-}
-
-/// `rollback` without a function.
-pub(crate) async fn roll_back_app(context: &CommandContext, args: &RollbackArgs) -> Result<(), CliError> {
-    let (context, name) = find_app(context, args)?;
-    context.connection.note_context();
-    let request = RollbackAppRequest {
-        namespace: name.namespace.to_string(),
-        name: name.name.to_string(),
-        release: args.to.unwrap_or_default(),
-        user: user_name(),
-        dry_run: args.dry_run,
-        request_id: RequestId::new().to_string(),
-    };
-    let client = context.connect().await?;
-    let progress = ProgressReporter::new(context.format);
-    let done = follow(client.apps().rollback(request).await?.into_inner(), Some(&progress)).await?;
-    drop(progress);
-
-    match context.format {
-        _ if args.dry_run => print_plan(&context, &done, &[], true),
-        OutputFormat::Json => output::print_json(&ReleaseView::from(&done)),
-        OutputFormat::Table => {
-            print_changes(&client, &name.namespace, &done, None).await?;
-            print_summary(Some(&name.name), &name.namespace, &done)
-        }
-    }
-}
-
-fn find_app(context: &CommandContext, args: &RollbackArgs) -> Result<(CommandContext, FunctionName), CliError> {
-    let usage = |why: &str| {
-        CliError::Usage(format!("{why}. Name a function to roll back only that, or an application with --app NAME"))
-    };
-    let (context, app) = match &args.app {
-        Some(app) => (context.for_environment(args.file.as_deref(), args.env.as_deref())?, app.clone()),
-        None => {
-            let path = Manifest::find_project(args.file.as_deref()).map_err(|_| usage("there is no manifest here"))?;
-            let manifest = Manifest::read_environment(&path, args.env.as_deref()).inspect_err(|_| {
-                output::print_note("note: `onrush rollback --app NAME -n NAMESPACE` needs no manifest");
-            })?;
-            let app = manifest.app.as_ref().ok_or_else(|| usage("the manifest has no `app`, so it has no releases"))?;
-            (context.for_manifest(&manifest)?, app.to_string())
-        }
-    };
-    let name = parse_function_name(&app, context.namespace.as_deref())?;
-    Ok((context, name))
 }

@@ -1,13 +1,21 @@
 //! `secret import`: checks the whole file, and then sets its secrets one by one.
 
-use std::{collections::BTreeMap, fs::File, io::Read, path::Path};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs::File,
+    io::Read,
+    path::Path,
+};
 
+use onrush_api::operations::SECRETS_PER_NAMESPACE;
+use onrush_proto::v1::ListSecretsRequest;
 use onrush_types::{Label, SecretName, SecretValue, decode_text};
 use serde_json::json;
 
 use super::{send_secret, warn_if_insecure};
 use crate::{
     args::{OutputFormat, SecretImportArgs},
+    client::ApiClient,
     commands::{CommandContext, routes::manifest_namespace},
     dotenv::{self, Assignment},
     error::CliError,
@@ -24,9 +32,15 @@ pub(super) async fn run(context: &CommandContext, args: &SecretImportArgs) -> Re
         CliError::bad_request(format!("{}\nNo secret was set", lines.join("\n")))
     };
     let text = read_text(&args.file).map_err(|why| refuse(vec![why]))?;
-    let secrets = to_secrets(dotenv::parse(&text).map_err(refuse)?, &manifest_namespace(context)?).map_err(refuse)?;
+    let namespace = manifest_namespace(context)?;
+    let secrets = to_secrets(dotenv::parse(&text).map_err(refuse)?, &namespace).map_err(refuse)?;
 
     let client = context.connect().await?;
+    let total = secrets.len() + count_others(&client, &namespace, &secrets).await;
+    if total > SECRETS_PER_NAMESPACE {
+        let why = format!("namespace {namespace} would have {total} secrets; the limit is {SECRETS_PER_NAMESPACE}");
+        return Err(refuse(vec![why]));
+    }
     let mut documents = Vec::new();
     for (name, value) in &secrets {
         let revision = send_secret(&client, name, value).await?.revision;
@@ -45,6 +59,14 @@ pub(super) async fn run(context: &CommandContext, args: &SecretImportArgs) -> Re
         OutputFormat::Json => output::print_json(&documents),
         OutputFormat::Table => output::print_line(format_args!("functions get them with: secrets = {names:?}")),
     }
+}
+
+/// The namespace's secrets that the import does not replace. Without the permission to list them, the cluster counts.
+async fn count_others(client: &ApiClient, namespace: &Label, imported: &BTreeMap<SecretName, SecretValue>) -> usize {
+    let request = ListSecretsRequest { namespace: namespace.to_string(), fresh: false };
+    let existing = client.secrets().list(request).await.map(|reply| reply.into_inner().secrets).unwrap_or_default();
+    let names: BTreeSet<_> = imported.keys().map(|name| name.name.as_str()).collect();
+    existing.iter().filter(|secret| !names.contains(secret.name.as_str())).count()
 }
 
 fn read_text(path: &Path) -> Result<String, String> {
@@ -75,6 +97,8 @@ fn to_secrets(
         }
         match to_secret(&variable, &value, namespace) {
             Err(why) => problems.push(format!("line {line}: {why}")),
+            // A file for other tools usually has PORT.
+            Ok((name, _)) if name.problem().is_some() => warn("is set by the platform, and is skipped"),
             Ok((name, secret)) => {
                 if name.variable() != variable {
                     warn(&format!("reaches functions as {}", name.variable()));
@@ -99,7 +123,7 @@ fn to_secret(variable: &str, value: &str, namespace: &Label) -> Result<(SecretNa
     let invalid =
         |_| format!("{variable} cannot be a secret: a name has up to 63 characters, and no '_' at either end");
     let name = SecretName::new(namespace.clone(), variable.to_lowercase().replace('_', "-").parse().map_err(invalid)?);
-    match name.problem() {
+    match name.problem().filter(|_| variable.starts_with(|first: char| first.is_ascii_digit())) {
         Some(why) => Err(why),
         None => Ok((name, SecretValue::new(value).map_err(|why| format!("{variable}: {why}"))?)),
     }

@@ -1,0 +1,64 @@
+use super::*;
+use crate::manifest::Manifest;
+
+const SHOP: &str = r#"{
+    // A comment, and a trailing comma.
+    "name": "shop", "main": "src/index.ts",
+    "assets": { "directory": "public", "binding": "FILES", "not_found_handling": "none" },
+    "vars": { "DEBUG": "1", "LIMITS": { "items": 3 } },
+    "kv_namespaces": [{ "binding": "cache", "id": "<YOUR_ID>" }],
+    "r2_buckets": [{ "binding": "MEDIA", "bucket_name": "uploads" }],
+    "triggers": { "crons": ["*/5 * * * *", "0 7 * * 2-6/2"] },
+    "env": {
+        "staging": { "services": [{ "binding": "AUTH", "service": "auth-staging" }], "triggers": { "crons": [] } },
+        "lab": { "ai": { "binding": "AI" }, "durable_objects": { "bindings": [{ "name": "ROOM" }] } },
+    },
+}"#;
+
+fn read(name: &str, text: &str, environment: Option<&str>) -> Result<Manifest, String> {
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::write(directory.path().join(name), text).unwrap();
+    Manifest::read_project(Some(directory.path()), environment).map_err(|error| error.message().to_owned())
+}
+
+fn named_bindings(manifest: &Manifest) -> Value {
+    serde_json::from_str(&manifest.functions.values().next().unwrap().environment["WORKER_BINDINGS"]).unwrap()
+}
+
+#[test]
+fn bindings_keep_their_names_and_environments_do_not_inherit_them() {
+    let top = read("wrangler.jsonc", SHOP, None).unwrap();
+    let expected = json!({
+        "FILES": { "assets": true }, "LIMITS": { "json": { "items": 3 } },
+        "cache": { "keys": "shop-cache" }, "MEDIA": { "objects": "uploads" },
+    });
+    assert_eq!(named_bindings(&top), expected);
+    assert_eq!(top.triggers.len(), 2);
+
+    let staging = read("wrangler.jsonc", SHOP, Some("staging")).unwrap();
+    let expected = json!({ "FILES": { "assets": true }, "AUTH": { "service": "auth" }, "DEBUG": null });
+    assert_eq!(named_bindings(&staging), expected);
+    assert!(staging.triggers.is_empty() && staging.functions.values().all(|function| function.stores.is_empty()));
+}
+
+#[test]
+fn what_cannot_work_is_named() {
+    let why = read("wrangler.jsonc", SHOP, Some("lab")).unwrap_err();
+    assert!(why.contains("AI (ai)") && why.contains("ROOM (durable_objects)"), "{why}");
+    for (text, expected) in [
+        ("name = 'a'\nmain = 'a.js'\n[[d1_databases]]\nbinding = 'DB'", "DB (d1_databases)"),
+        ("name = 'a'\nmain = 'a.js'\n[kv_namespaces]\nbinding = 'KV'", "expected a list"),
+        ("name = 'a'\npages_build_output_dir = 'dist'", "neither `main` nor `assets`"),
+        ("main = 'a.js'", "`name`"),
+    ] {
+        let why = read("wrangler.toml", text, None).unwrap_err();
+        assert!(why.contains(expected), "{text}: {why}");
+    }
+    assert!(read("wrangler.toml", "name = 'a'\nassets.directory = 'dist'", None).is_ok());
+}
+
+#[test]
+fn weekdays_count_from_sunday() {
+    let crons = ["0 7 1 * *", "0 7 * * 2-6/2", "0 7 * * 1,7", "0 7 * * 2#1", "0 7 * * mon"].map(name_weekdays);
+    assert_eq!(crons, ["0 7 1 * *", "0 7 * * MON-FRI/2", "0 7 * * SUN,SAT", "0 7 * * MON#1", "0 7 * * mon"]);
+}

@@ -1,0 +1,177 @@
+//! One slip does not change production: environments, previews, pipelines, and contexts that outlive a node.
+
+use std::{fs, path::Path, process::Stdio, time::SystemTime};
+
+use onrush_tests::{
+    Cluster,
+    cluster::TIMEOUT,
+    guests,
+    process::{self, Output},
+    wait,
+};
+use serde_json::json;
+
+use crate::{EXE, up, write_manifest};
+
+const SHOP: &str = "app = 'shop'\n[function.web]\nsource = HELLO\nstores = ['files']\nsecrets = ['key']\n\
+                    [[route]]\nhost = 'dev.test'\nfunction = 'web'\n\
+                    [env.production]\nhosts = { 'dev.test' = 'shop.test' }\n\
+                    [env.'pr-*']\nhosts = { 'dev.test' = '{env}.preview.test' }\n";
+
+/// Runs a command in the cluster's directory, which also has the saved contexts.
+async fn run_in(root: &Path, line: &str) -> Output {
+    let home = format!("XDG_CONFIG_HOME={}", root.display());
+    let arguments: Vec<_> = ["-C", root.to_str().unwrap(), &home, EXE].into_iter().chain(line.split(' ')).collect();
+    process::run(Path::new("env"), &arguments).await
+}
+
+async fn status_of(cluster: &Cluster, host: &str) -> u16 {
+    let client = reqwest::Client::builder().no_proxy().build().unwrap();
+    client.get(cluster.members[0].gateway()).header("host", host).send().await.unwrap().status().as_u16()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn environments_are_named_guarded_and_removed_only_if_they_are_previews() {
+    let cluster = Cluster::start_with(EXE, 1, "[tune.gateway]\nfunction-hosts = true").await;
+    let run = async |line: &str| run_in(cluster.root(), line).await;
+    write_manifest(&cluster, SHOP);
+    fs::write(cluster.root().join(".env"), "KEY=a\nPORT=3000\n").unwrap();
+    run(&format!("login {} --name live", cluster.members[0].api())).await.success();
+
+    for environment in ["production", "pr-7"] {
+        for line in ["secret import .env", "kv set a b", "object put a .env --store files", "up"] {
+            let done = run(&format!("{line} --env {environment}")).await;
+            let is_named = done.stderr.starts_with("using the context live") && done.stderr.contains(environment);
+            assert!(done.code == 0 && is_named, "{line}: {done:?}");
+        }
+    }
+    let again = run("up --env production").await.success();
+    assert!(again.lines().count() == 3 && again.lines().last().unwrap().starts_with("http://shop.test:"), "{again}");
+    assert_eq!(run("secret list --env production").await.stderr, "");
+    for line in ["up -n production", "deploy -n production", "up -n pr-7", "down --env production", "down -n pr-7"] {
+        let refused = run(line).await;
+        assert!(refused.code == 2 && refused.stderr.contains("--env"), "{line}: {refused:?}");
+    }
+    for host in ["pr-7.preview.test", "web.pr-7.localhost:8080"] {
+        assert_eq!(status_of(&cluster, host).await, 200, "{host}");
+    }
+
+    assert_eq!(run("remove web.production --with-routes --env pr-7").await.code, 2);
+    run("alias set web live 1 --env pr-7").await.success();
+    let removed = json!({ "namespace": "pr-7", "functions": 1, "routes": 1, "secrets": 1, "keys": 1, "objects": 1 });
+    assert_eq!(run("down --env pr-7 -o json").await.json(), removed);
+    run("down --env pr-7").await.success();
+    for (host, status) in [("pr-7.preview.test", 404), ("web.pr-7.localhost", 404), ("shop.test", 200)] {
+        assert_eq!(status_of(&cluster, host).await, status, "{host}");
+    }
+    assert_eq!(run("kv get a --env production").await.success(), "b");
+
+    write_manifest(&cluster, &SHOP.replace("HELLO", "ECHO"));
+    run("secret set key --value b --env production").await.success();
+    run("up --env production").await.success();
+    assert!(run("rollback --env production").await.stderr.contains("keep their current values: key"));
+    assert!(run("rollback --env production").await.stderr.contains("brings back release 2"));
+
+    let many: Vec<_> = (0..256).map(|number| format!("NAME_{number}=a\n")).collect();
+    fs::write(cluster.root().join(".env"), many.concat()).unwrap();
+    assert!(run("secret import .env --env production").await.stderr.contains("would have 257 secrets"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_release_is_refused_if_another_came_during_its_build_or_if_it_is_too_large() {
+    let cluster = Cluster::start_with(EXE, 1, "[tune.gateway]\nfunction-hosts = true").await;
+    let newer = cluster.root().join("newer.toml");
+    fs::write(&newer, format!("app = 'shop'\n[function.web]\nsource = {:?}", guests::component("hello"))).unwrap();
+    let api = cluster.members[0].api();
+    let older = format!("app = 'shop'\n[function.web]\nsource = ECHO\nbuild = '{EXE} up -f newer.toml --api {api}'");
+
+    let lost = up(&cluster, &older, &[]).await;
+    assert!(lost.code == 1 && lost.stderr.contains("release 1 of shop.default was made in the meantime"), "{lost:?}");
+    assert!(lost.stderr.contains("open it: http://web.localhost:"), "{lost:?}");
+    assert!(cluster.onrush(0, &["invoke", "web"]).await.success().contains("Hello"));
+
+    let late = json!({ "app": "shop", "functions": {}, "expected_release": 0 }).to_string();
+    let client = reqwest::Client::builder().no_proxy().build().unwrap();
+    let request =
+        client.post(format!("{api}/v1/namespaces/default/releases")).header("content-type", "application/json");
+    assert_eq!(request.body(late).send().await.unwrap().status(), 409);
+
+    let functions: Vec<_> = (0..20).map(|number| format!("[function.f{number}]\n")).collect();
+    let large = format!("[defaults]\nsource = HELLO\nenvironment.A = '{}'\n{}", "x".repeat(15_000), functions.concat());
+    let refused = up(&cluster, &large, &["--dry-run"]).await;
+    assert!(refused.code == 1 && refused.stderr.contains("count once per function"), "{refused:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_context_and_a_followed_log_outlast_their_node() {
+    let mut cluster = Cluster::start(EXE, 3).await;
+    let root = cluster.root().to_owned();
+    cluster.deploy(0, "probe", "hostile", &[]).await;
+    run_in(&root, &format!("login {} --name live", cluster.members[0].api())).await.success();
+    let log = root.join("followed");
+    let mut command = tokio::process::Command::new(EXE);
+    command.args(["logs", "-f", "probe"]).env("XDG_CONFIG_HOME", &root).stdin(Stdio::null()).kill_on_drop(true);
+    let _follower = command.stdout(fs::File::create(&log).unwrap()).stderr(Stdio::null()).spawn().unwrap();
+
+    // Calls go to any node, so they are repeated until one has run on this node.
+    let await_line = async |cluster: &Cluster, node: usize| {
+        let start = humantime::format_rfc3339_millis(SystemTime::now()).to_string();
+        let name = format!(" {} ", cluster.members[node].name);
+        wait::until("a followed line", TIMEOUT, async || {
+            cluster.call(node, "/function/probe/log").await.map_err(|error| error.to_string())?;
+            let text = fs::read_to_string(&log).unwrap();
+            if text.lines().any(|line| line.contains(&name) && line > start.as_str()) { Ok(()) } else { Err(text) }
+        })
+        .await;
+    };
+    await_line(&cluster, 0).await;
+    cluster.members[0].kill().await;
+    await_line(&cluster, 1).await;
+    let listed = run_in(&root, "list").await;
+    assert!(listed.stdout.contains("probe") && listed.stderr.contains("does not respond; using"), "{listed:?}");
+    cluster.restart(0).await;
+    await_line(&cluster, 0).await;
+}
+
+const WORKER: &str = r#"export default {
+  async fetch(request, env) {
+    if (new URL(request.url).pathname == "/send") await env.Jobs.send("a");
+    await env.MEDIA.put("a", "b");
+    const job = await env.cache.get("job");
+    return Response.json({ job, object: (await env.MEDIA.head("a")).size, limits: env.LIMITS, debug: env.DEBUG });
+  },
+  async queue(batch, env) {
+    await env.cache.put("job", `${batch.queue} ${batch.messages[0].body}`);
+  },
+};"#;
+
+const WRANGLER: &str = r#"{
+  "name": "shop", "main": "index.js", "vars": { "DEBUG": "1" }, "ai": { "binding": "AI" },
+  "env": { "live": {
+    "vars": { "LIMITS": [3] }, // not a text
+    "kv_namespaces": [{ "binding": "cache" }],
+    "r2_buckets": [{ "binding": "MEDIA", "bucket_name": "uploads" }],
+    "queues": { "producers": [{ "binding": "Jobs", "queue": "jobs" }], "consumers": [{ "queue": "jobs" }] },
+  } }
+}"#;
+
+/// A part of the test of JavaScript's bindings, whose node has compiled the engine.
+pub(crate) async fn a_worker_deploys_from_its_wrangler_file(cluster: &Cluster) {
+    let project = tempfile::tempdir().unwrap();
+    let run = async |line: &str| run_in(project.path(), line).await;
+    let api = cluster.members[0].api();
+    fs::write(project.path().join("index.js"), WORKER).unwrap();
+    fs::write(project.path().join("wrangler.jsonc"), WRANGLER).unwrap();
+    assert!(run(&format!("up --api {api}")).await.stderr.contains("cannot exist in Onrush: AI (ai)"));
+
+    run(&format!("up --env live --api {api}")).await.success();
+    run(&format!("invoke shop -p /send --env live --api {api}")).await.success();
+    wait::until("the consumer's key", TIMEOUT, async || {
+        let seen = run(&format!("invoke shop --env live --api {api}")).await.json();
+        if seen == json!({ "job": "jobs a", "object": 1, "limits": [3] }) { Ok(()) } else { Err(seen.to_string()) }
+    })
+    .await;
+
+    assert!(run("init").await.stderr.contains("AI (ai)"));
+    assert!(run(&format!("up --env live --api {api}")).await.success().contains("is unchanged"));
+}
