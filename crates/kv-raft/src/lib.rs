@@ -21,6 +21,7 @@ mod placement; // which nodes hold a group (pure)
 mod recovery; // a group's data after the cluster was formed anew
 mod remote; // requests to nodes with a replica
 mod replicated_store; // implements `KeyValueStore`
+mod shared_additions; // group commit for hot counters
 #[cfg(feature = "test-util")]
 pub mod simulation; // groups on simulated disks
 mod started_replicas; // notices a replica that was lost

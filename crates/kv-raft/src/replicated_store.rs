@@ -10,10 +10,21 @@ use onrush_kv::{
 use onrush_proto::stores::{StoreOperation, StoreReply};
 use onrush_types::{Code, Label, RequestId, StoreName};
 
-use crate::{GroupHost, StoreGroup, config::MAX_WRITE_BYTES, metrics};
+use crate::{
+    GroupHost, StoreGroup,
+    config::MAX_WRITE_BYTES,
+    metrics,
+    shared_additions::{Propose, SharedAdditions},
+};
 
 /// The stores of one group.
 pub struct ReplicatedStore {
+    client: Arc<GroupClient>,
+    /// Only for the keys of functions. Asynchronous calls batch their own writes.
+    additions: Option<Arc<SharedAdditions<GroupClient>>>,
+}
+
+struct GroupClient {
     host: Arc<GroupHost>,
     group: StoreGroup,
     quota: Quota,
@@ -28,14 +39,38 @@ impl ReplicatedStore {
 
     /// The same, with a quota of its own for the writes through this value.
     pub fn with_quota(host: Arc<GroupHost>, group: StoreGroup, quota: Quota) -> Arc<Self> {
-        Arc::new(Self { host, group, quota })
+        let max_waiting = host.config.queue;
+        let client = Arc::new(GroupClient { host, group, quota });
+        let additions =
+            matches!(group, StoreGroup::Keys).then(|| SharedAdditions::new(Arc::clone(&client), max_waiting));
+        Arc::new(Self { client, additions })
     }
 
-    async fn execute(&self, operation: StoreOperation, consistency: Consistency) -> Result<StoreReply, StoreError> {
-        let kind = if matches!(operation, StoreOperation::Write(_)) { "write" } else { "read" };
-        let reply = self.host.execute_anywhere(self.group.id(), operation, consistency).await;
-        metrics::record_request(StoreGroup::name(self.group.id()), kind, reply.as_ref().err());
+    async fn read(&self, operation: StoreOperation, consistency: Consistency) -> Result<StoreReply, StoreError> {
+        let reply = self.client.host.execute_anywhere(self.client.group.id(), operation, consistency).await;
+        self.record_request("read", reply.as_ref().err());
         reply
+    }
+
+    fn record_request(&self, kind: &'static str, error: Option<&StoreError>) {
+        metrics::record_request(StoreGroup::name(self.client.group.id()), kind, error);
+    }
+}
+
+impl Propose for GroupClient {
+    async fn propose(&self, store: &StoreName, writes: Vec<Write>) -> Result<Outcome, StoreError> {
+        let proposal = Proposal {
+            request: RequestId::new(),
+            at_ms: self.host.context.clock.now_ms(),
+            stamp: None,
+            store: store.clone(),
+            writes,
+            quota: self.quota,
+        };
+        match self.host.execute_anywhere(self.group.id(), StoreOperation::Write(proposal), Consistency::Fresh).await? {
+            StoreReply::Outcome(outcome) => Ok(outcome),
+            StoreReply::Entries(..) | StoreReply::Stores(_) => Err(unexpected_reply()),
+        }
     }
 }
 
@@ -48,7 +83,7 @@ impl KeyValueStore for ReplicatedStore {
         consistency: Consistency,
     ) -> Result<Vec<Option<Entry>>, StoreError> {
         let operation = StoreOperation::Get { store: store.clone(), keys: keys.to_vec() };
-        let StoreReply::Entries(found, _) = self.execute(operation, consistency).await? else {
+        let StoreReply::Entries(found, _) = self.read(operation, consistency).await? else {
             return Err(unexpected_reply());
         };
         let found: BTreeMap<_, _> = found.into_iter().collect();
@@ -57,7 +92,7 @@ impl KeyValueStore for ReplicatedStore {
 
     async fn list(&self, store: &StoreName, range: &KeyRange, consistency: Consistency) -> Result<KeyPage, StoreError> {
         let operation = StoreOperation::List { store: store.clone(), range: range.clone() };
-        match self.execute(operation, consistency).await? {
+        match self.read(operation, consistency).await? {
             StoreReply::Entries(entries, has_more) => Ok(KeyPage { entries, has_more }),
             StoreReply::Stores(_) | StoreReply::Outcome(_) => Err(unexpected_reply()),
         }
@@ -65,29 +100,23 @@ impl KeyValueStore for ReplicatedStore {
 
     async fn write(&self, store: &StoreName, writes: Vec<Write>) -> Result<Written, StoreError> {
         check_size(&writes)?;
-        let proposal = Proposal {
-            request: RequestId::new(),
-            at_ms: self.host.context.clock.now_ms(),
-            stamp: None,
-            store: store.clone(),
-            writes,
-            quota: self.quota,
+        let outcome = match &self.additions {
+            Some(additions) => additions.write(store, writes).await,
+            None => self.client.propose(store, writes).await,
         };
-        match self.execute(StoreOperation::Write(proposal), Consistency::Fresh).await? {
-            StoreReply::Outcome(Outcome::Written(written)) => Ok(written),
-            StoreReply::Outcome(Outcome::Conflict(conflict)) => Err(conflict.into()),
+        self.record_request("write", outcome.as_ref().err());
+        match outcome? {
             // Not part of the outcome, which replicas of all builds store alike.
-            StoreReply::Outcome(Outcome::Refused { code: Code::TooLarge, message }) => {
-                Err(StoreError::new(Code::TooLarge, format!("{message} ({})", quota_settings(self.group))))
+            Outcome::Refused { code: Code::TooLarge, message } => {
+                Err(StoreError::new(Code::TooLarge, format!("{message} ({})", quota_settings(self.client.group))))
             }
-            StoreReply::Outcome(Outcome::Refused { code, message }) => Err(StoreError::new(code, message)),
-            StoreReply::Entries(..) | StoreReply::Stores(_) => Err(unexpected_reply()),
+            outcome => outcome.into_result(),
         }
     }
 
     async fn stores(&self, namespace: Option<&Label>) -> Result<Vec<StoreUsage>, StoreError> {
         let operation = StoreOperation::Stores { namespace: namespace.cloned() };
-        match self.execute(operation, Consistency::Fresh).await? {
+        match self.read(operation, Consistency::Fresh).await? {
             StoreReply::Stores(stores) => Ok(stores),
             StoreReply::Entries(..) | StoreReply::Outcome(_) => Err(unexpected_reply()),
         }
@@ -103,7 +132,7 @@ const fn quota_settings(group: StoreGroup) -> &'static str {
 }
 
 fn unexpected_reply() -> StoreError {
-    StoreError::new(Code::Internal, "the store's node has answered another question")
+    StoreError::new(Code::Internal, "unexpected response type from the store's node")
 }
 
 /// Refuses what would not fit into a log entry.
