@@ -3,7 +3,7 @@
 use serde::Serialize;
 use utoipa::ToSchema;
 
-/// A key without its value.
+/// A key, with its value if that was asked for.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = StoredKey)]
 pub struct ListedKey {
@@ -16,13 +16,19 @@ pub struct ListedKey {
     /// When the key expires, in milliseconds since the epoch.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expires_ms: Option<u64>,
+    /// The value, if it is UTF-8.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub value: Option<String>,
+    /// Any other value, in base64.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub value_base64: Option<String>,
 }
 
 /// A page of keys.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = KeyPage)]
 pub struct ListedKeys {
-    /// The keys in ascending order.
+    /// The keys in ascending order, or in the order of the parameters `key`.
     pub keys: Vec<ListedKey>,
     /// Whether there is a further page, which starts `after` the last key.
     pub more: bool,

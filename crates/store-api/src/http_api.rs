@@ -7,6 +7,7 @@
 //! | `POST keys/STORE/KEY?add=1` | adds to a counter and returns its new value |
 //! | `DELETE keys/STORE/KEY` | deletes the key |
 //! | `GET keys/STORE?prefix=P&after=KEY&limit=N` | keys in order, as JSON |
+//! | `GET keys/STORE?values=true`, `GET keys/STORE?key=A&key=B` | the same with their values; the named keys |
 //! | `GET objects/STORE/KEY` | the object, with its sha256 as `etag` |
 //! | `PUT objects/STORE/KEY?ttl=30d` | stores the body with its `content-type` and some other headers |
 //! | `POST objects/STORE/KEY?sign=GET&for=24h` | a URL that permits the method without a token |

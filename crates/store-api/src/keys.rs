@@ -1,17 +1,18 @@
 //! Requests for keys.
 
+mod list; // several keys in one response
+
 use bytes::Bytes;
 use http::{HeaderMap, Method, Request, Response, StatusCode, header, request::Parts};
 use onrush_invoke::Body;
-use onrush_kv::{Change, Condition, Entry, Key, KeyPage, StoreError, Write, Written};
+use onrush_kv::{Change, Condition, Entry, Key, StoreError, Write, Written};
 use onrush_types::{Code, StoreName};
 
 use crate::{
     Preconditions, StateAccess, Validators,
-    documents::{ListedKey, ListedKeys},
     http_api::{is_read, method_not_allowed, refuse_partial_put},
     object_headers::read_content_encoding,
-    object_response::{json_response, set_header},
+    object_response::set_header,
     query::{Parameters, bad_request, parse_key},
     selection::{Selection, check_list_conditions},
     verify_body,
@@ -31,7 +32,7 @@ pub(crate) async fn answer(
         if !is_read(request.method()) {
             return Ok(method_not_allowed("GET, HEAD"));
         }
-        let listed = list(access, &store, parameters).await?;
+        let listed = list::respond(access, &store, parameters).await?;
         return Ok(check_list_conditions(request.headers())?.unwrap_or(listed));
     };
     let key = parse_key(&key)?;
@@ -99,23 +100,6 @@ async fn read(
     let missing = || StoreError::new(Code::NotFound, format!("store {store} has no key {key:?}"));
     let entry = entries.into_iter().next().flatten().ok_or_else(missing)?;
     entry_response(&entry, request)
-}
-
-async fn list(
-    access: &StateAccess,
-    store: &StoreName,
-    mut parameters: Parameters,
-) -> Result<Response<Body>, StoreError> {
-    let consistency = parameters.take_consistency()?;
-    let range = parameters.into_list_range()?;
-    let KeyPage { entries, has_more } = access.state.keys.list(store, &range, consistency).await?;
-    let keys = entries.into_iter().map(|(key, entry)| ListedKey {
-        key: key.to_string(),
-        revision: entry.revision,
-        size: entry.value.len(),
-        expires_ms: entry.expires_ms,
-    });
-    json_response(&ListedKeys { keys: keys.collect(), more: has_more })
 }
 
 /// When a value with the requested time to live expires.

@@ -62,6 +62,17 @@ impl Parameters {
         Some(self.0.swap_remove(at).1)
     }
 
+    /// All values of a repeated parameter. They keep their order only if nothing was taken before.
+    pub(crate) fn take_all(&mut self, name: &str) -> Vec<String> {
+        self.0.extract_if(.., |(known, _)| known == name).map(|(_, value)| value).collect()
+    }
+
+    pub(crate) fn take_flag(&mut self, name: &str) -> Result<bool, StoreError> {
+        let Some(text) = self.take(name) else { return Ok(false) };
+        let flag = text.to_ascii_lowercase().parse();
+        flag.map_err(|_| bad_request(format!("invalid {name} {text:?}: expected true or false")))
+    }
+
     /// A duration such as `30s`, or a number of seconds.
     pub(crate) fn take_duration(&mut self, name: &str) -> Result<Option<Duration>, StoreError> {
         let Some(text) = self.take(name) else { return Ok(None) };

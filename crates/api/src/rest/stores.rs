@@ -15,7 +15,7 @@ use serde::Deserialize;
 
 use self::parameters::{
     Checksum, EtagConditions, Grant, IfModifiedSince, IfUnmodifiedSince, Page, Range, ReadConsistency, StoredHeaders,
-    Ttl,
+    Ttl, Values,
 };
 use super::{
     calls::{forbid_scripts, request_body},
@@ -85,10 +85,10 @@ async fn list_stores(State(api): State<Arc<Api>>) -> JsonResult<Vec<StoreView>> 
     Ok(Json(stores.iter().map(|store| convert::store_to_wire(store).into()).collect()))
 }
 
-/// Lists the keys of a store in order, without their values.
+/// Lists the keys of a store in order, or reads several keys.
 #[utoipa::path(
     get, path = "/v1/keys/{store}",
-    params(Page, ReadConsistency),
+    params(Page, Values, ReadConsistency),
     responses((status = 200, body = ListedKeys), Errors<400, 404, 503>),
 )]
 async fn list_keys(request: StoreRequest) -> Result<Response, ApiError> {

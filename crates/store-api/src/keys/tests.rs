@@ -56,6 +56,27 @@ async fn a_value_is_stored_read_listed_and_deleted() {
 }
 
 #[tokio::test]
+async fn many_values_take_one_request_until_a_page_is_full() {
+    let caller = Caller::new(&["links"]);
+    let large = "x".repeat(600_000);
+    for (key, value) in [("a", "1"), ("b%20c", ""), ("x", large.as_str()), ("y", large.as_str())] {
+        caller.send(&format!("PUT /keys/links/{key}"), "", value).await;
+    }
+    let read = async |query: &str| caller.send(&format!("GET /keys/links?{query}"), "", "").await;
+    let first = r#"{"key":"a","revision":1,"size":1,"value":"1"}"#;
+    let second = r#"{"key":"b c","revision":2,"size":0,"value":""}"#;
+    assert_eq!(read("values=true&limit=2").await.2, format!(r#"{{"keys":[{first},{second}],"more":true}}"#));
+    let named = read(&format!("consistency=local&key=b+c&{}key=a", "key=none&".repeat(98))).await.2;
+    assert_eq!(named, format!(r#"{{"keys":[{second},{first}],"more":false}}"#));
+
+    let page = read("key=x&key=y&key=a").await.2;
+    assert!(page.len() < 601_000 && page.ends_with(r#"x"}],"more":true}"#));
+    for invalid in ["values=1", "key=", "key=a&prefix=a", &"key=a&".repeat(101)] {
+        assert_eq!(read(invalid).await.0, 400, "{invalid}");
+    }
+}
+
+#[tokio::test]
 async fn conditions_are_those_of_http() {
     let caller = Caller::new(&["links"]);
     assert_eq!(caller.send("PUT /keys/links/a", "if-none-match: *", "1").await.0, 204);

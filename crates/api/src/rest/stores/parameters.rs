@@ -24,6 +24,15 @@ pub(super) struct Page {
 
 #[derive(IntoParams)]
 #[into_params(parameter_in = Query)]
+pub(super) struct Values {
+    /// Whether the page has the values too.
+    values: Option<bool>,
+    /// In place of a page: a key to read with its value. Up to 100 times.
+    key: Option<Vec<String>>,
+}
+
+#[derive(IntoParams)]
+#[into_params(parameter_in = Query)]
 pub(super) struct ReadConsistency {
     /// `fresh`, the default, includes all acknowledged writes. `local` reads the node's own replica, if it has one.
     #[param(inline)]
