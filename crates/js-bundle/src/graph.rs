@@ -12,6 +12,7 @@ use crate::{
     file_kind::{FileKind, is_jsx, is_typescript},
     names::{FoundFile, Names},
     paths::{directory_of, file_name, relative, with_slashes},
+    patterns::expand_templates,
     problems::{NODE_ADVICE, Problems, SourceFile},
     resolve::{Resolution, ResolveError, Resolver, Syntax},
     scan::{Request, RequestKind},
@@ -129,6 +130,10 @@ impl Walk<'_> {
             errors.into_iter().for_each(|error| self.problems.add_error(|| error));
         }
 
+        let module = &mut self.graph.modules[id];
+        if !module.is_package {
+            expand_templates(&mut module.compiled.scan, directory_of(&module.path));
+        }
         let requests = std::mem::take(&mut self.graph.modules[id].compiled.scan.requests);
         for request in &requests {
             let target = self.find_target(id, request).unwrap_or_else(|error| {

@@ -10,8 +10,10 @@ mod file_kind; // what an extension means
 mod graph; // follows the imports
 mod lines; // generated positions to source lines
 mod link; // imported names against exported names
+mod missing; // globals, exports and handlers that the engine lacks
 mod names; // module names without machine paths
 mod paths; // lexical operations on paths
+mod patterns; // imports whose name is a template
 mod problems; // errors and warnings with file and line
 mod resolve; // a specifier to a file
 mod scan; // what a module imports and exports
@@ -24,7 +26,7 @@ mod unresolved; // whether a failed import refuses the bundle
 
 use std::path::{Path, PathBuf};
 
-pub use self::file_kind::is_script;
+pub use self::{file_kind::is_script, resolve::json::parse_jsonc};
 
 /// Parser and visitors recurse, and generated code has chains of many thousand operators. Only touched pages cost.
 const STACK_BYTES: usize = 1 << 30;

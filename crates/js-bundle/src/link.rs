@@ -3,7 +3,7 @@
 //! The engine needs those names before it evaluates anything, and CommonJS can compute them. So a CommonJS module
 //! exports whatever is asked of it.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use crate::{
     compile::Format,
@@ -16,7 +16,8 @@ use crate::{
 
 pub(crate) fn link(modules: &mut [Module], problems: &mut Problems) {
     check_entry(&modules[ENTRY], problems);
-    let mut linker = Linker { modules, problems, exports: vec![BTreeSet::new(); modules.len()] };
+    let exports = vec![BTreeSet::new(); modules.len()];
+    let mut linker = Linker { modules, problems, exports, star_indexes: HashMap::new() };
     for (id, module) in modules.iter().enumerate() {
         for (request, target) in module.requests() {
             if let (Target::Module(target), RequestKind::Import | RequestKind::DynamicImport) = (target, request.kind) {
@@ -71,6 +72,7 @@ struct Linker<'a> {
     problems: &'a mut Problems,
     /// For each module, the names that it must export in addition to those that its `export` declarations have.
     exports: Vec<BTreeSet<String>>,
+    star_indexes: HashMap<ModuleId, StarIndex<'a>>,
 }
 
 impl Linker<'_> {
@@ -91,8 +93,8 @@ impl Linker<'_> {
             self.provide(target, member);
         }
         if modules[target].compiled.format != Format::EsModule {
-            let names = self.known_names(target).cloned().collect::<Vec<_>>();
-            self.exports[target].extend(names);
+            let sources = star_closure(modules, target).into_iter();
+            self.exports[target].extend(sources.flat_map(|source| &modules[source].compiled.scan.exports).cloned());
         }
     }
 
@@ -115,45 +117,65 @@ impl Linker<'_> {
 
     fn provide_through_stars(&mut self, id: ModuleId, name: &str) -> bool {
         let modules = self.modules;
-        let sources = self.star_closure(id);
-        let is_open = |source: ModuleId| {
-            let mut stars = modules[source].requests().filter(|(request, _)| request.is_star_export);
-            modules[source].is_broken || stars.any(|(_, target)| !matches!(target, Target::Module(_)))
-        };
-        if sources.iter().any(|&source| modules[source].compiled.scan.exports.contains(name)) {
+        let index = self.star_indexes.entry(id).or_insert_with(|| StarIndex::new(modules, id));
+        if index.values.contains(name) {
             return true;
         }
 
         // Only one module may get the name: the engine refuses a name that two stars provide.
-        let has_type = |source: &&ModuleId| modules[**source].compiled.scan.type_exports.contains(name);
-        let is_commonjs = |source: &&ModuleId| modules[**source].compiled.format == Format::CommonJs;
-        match sources.iter().find(has_type).or_else(|| sources.iter().find(is_commonjs)) {
-            Some(&source) => self.provide(source, name),
-            None => sources.into_iter().any(is_open),
+        match index.types.get(name).copied().or(index.first_commonjs) {
+            Some(source) => self.provide(source, name),
+            None => index.is_open,
         }
     }
+}
 
-    fn known_names(&self, id: ModuleId) -> impl Iterator<Item = &String> {
-        self.star_closure(id).into_iter().flat_map(|source| &self.modules[source].compiled.scan.exports)
-    }
+/// The names of a module and of all that it re-exports as a whole.
+#[derive(Default)]
+struct StarIndex<'a> {
+    values: HashSet<&'a str>,
+    /// With the nearest module that has the type.
+    types: HashMap<&'a str, ModuleId>,
+    first_commonjs: Option<ModuleId>,
+    /// Whether there may be further names, which are not known.
+    is_open: bool,
+}
 
-    /// The module and all that it re-exports as a whole, nearest first.
-    fn star_closure(&self, id: ModuleId) -> Vec<ModuleId> {
-        let mut closure = vec![id];
-        let mut seen = HashSet::from([id]);
-        let mut next = 0;
-        while let Some(&source) = closure.get(next) {
-            for (_, target) in self.modules[source].requests().filter(|(request, _)| request.is_star_export) {
-                if let Target::Module(target) = target
-                    && seen.insert(target)
-                {
-                    closure.push(target);
-                }
+impl<'a> StarIndex<'a> {
+    fn new(modules: &'a [Module], id: ModuleId) -> Self {
+        let mut index = Self::default();
+        for source in star_closure(modules, id) {
+            let module = &modules[source];
+            index.values.extend(module.compiled.scan.exports.iter().map(String::as_str));
+            for name in &module.compiled.scan.type_exports {
+                index.types.entry(name.as_str()).or_insert(source);
             }
-            next += 1;
+            if module.compiled.format == Format::CommonJs {
+                index.first_commonjs.get_or_insert(source);
+            }
+            let mut stars = module.requests().filter(|(request, _)| request.is_star_export);
+            index.is_open |= module.is_broken || stars.any(|(_, target)| !matches!(target, Target::Module(_)));
         }
-        closure
+        index
     }
+}
+
+/// The module and all that it re-exports as a whole, nearest first.
+fn star_closure(modules: &[Module], id: ModuleId) -> Vec<ModuleId> {
+    let mut closure = vec![id];
+    let mut seen = HashSet::from([id]);
+    let mut next = 0;
+    while let Some(&source) = closure.get(next) {
+        for (_, target) in modules[source].requests().filter(|(request, _)| request.is_star_export) {
+            if let Target::Module(target) = target
+                && seen.insert(target)
+            {
+                closure.push(target);
+            }
+        }
+        next += 1;
+    }
+    closure
 }
 
 fn explain_missing(target: &Module, name: &str) -> String {

@@ -6,7 +6,7 @@
 mod builtins; // modules that only other runtimes have
 mod exports; // `exports` and `imports` of package.json
 mod files; // extensions and letter case
-mod json; // JSON with ordered keys and comments
+pub(crate) mod json; // JSON with ordered keys and comments
 mod package; // package.json
 mod tsconfig; // tsconfig.json
 

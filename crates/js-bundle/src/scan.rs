@@ -2,6 +2,7 @@
 
 mod commonjs; // the names that CommonJS assigns
 mod declarations; // `import` and `export`
+mod features; // what a module expects of its runtime
 mod visitor; // `require`, `import()` and namespaces
 
 use std::collections::BTreeSet;
@@ -11,7 +12,7 @@ use oxc_ast_visit::Visit;
 use oxc_semantic::Scoping;
 use oxc_span::Span;
 
-use self::visitor::Scanner;
+use self::{features::Features, visitor::Scanner};
 
 #[derive(Default)]
 pub(crate) struct Scan {
@@ -23,10 +24,18 @@ pub(crate) struct Scan {
     pub(crate) type_exports: BTreeSet<String>,
     /// Whether the code mentions CommonJS's `module` or `exports`.
     pub(crate) uses_commonjs_exports: bool,
-    /// The offsets of `import()` and `require()` whose argument is not a literal.
-    pub(crate) computed_requests: Vec<u32>,
+    pub(crate) computed_requests: Vec<ComputedRequest>,
+    pub(crate) features: Features,
     pub(crate) unsupported: Vec<UnsupportedSyntax>,
     pub(crate) edits: Vec<Edit>,
+}
+
+/// An `import()` or `require()` whose argument is not a literal.
+pub(crate) struct ComputedRequest {
+    pub(crate) offset: u32,
+    pub(crate) kind: RequestKind,
+    /// The texts around the expressions of a template. Empty for any other argument.
+    pub(crate) parts: Vec<String>,
 }
 
 /// One place where a module asks for another.
@@ -93,6 +102,7 @@ pub(crate) fn declared_exports(program: &Program<'_>, scoping: &Scoping) -> BTre
 pub(crate) fn scan(program: &Program<'_>, scoping: &Scoping, is_package: bool) -> Scan {
     let mut scanner = scan_declarations(program, scoping, is_package);
     scanner.visit_program(program);
+    scanner.scan.features.default_members = features::find_default_members(program);
     scanner.finish()
 }
 

@@ -2,6 +2,7 @@
 
 mod commonjs;
 mod errors;
+mod missing;
 mod output;
 mod resolution;
 mod tsconfig;

@@ -98,14 +98,11 @@ impl Failure<'_> {
             ),
             ResolveError::MissingPackage(name) => format!("the package is not installed; run `npm install {name}`"),
             ResolveError::Builtin if specifier.starts_with("cloudflare:") => {
-                "Cloudflare's modules do not exist here; export an object with `fetch`, whose second argument is `env`"
-                    .into()
+                "of Cloudflare's modules, only `env` and `waitUntil` of cloudflare:workers exist here".into()
             }
             ResolveError::Builtin => {
-                let is_crypto = specifier.trim_start_matches("node:") == "crypto";
-                let alternative = if is_crypto { "use the global `crypto` (Web Crypto), or " } else { "" };
                 let available = ENGINE_MODULES.join(", ");
-                format!("the only built-in modules are Node's {available}; {alternative}{NODE_ADVICE}")
+                format!("the only built-in modules are Node's {available}; {NODE_ADVICE}")
             }
             ResolveError::Url => "URLs are not fetched; install the package with npm, and import its name".into(),
             ResolveError::Refused(reason) | ResolveError::Config(reason) => reason.clone(),
@@ -115,8 +112,8 @@ impl Failure<'_> {
 
 pub(crate) fn report_computed_requests(module: &Module, problems: &mut Problems) {
     let message = "this import is not followed, because its name is computed; write the name as a string";
-    for &offset in module.compiled.scan.computed_requests.iter().filter(|_| !module.is_package) {
-        problems.add_warning(|| module.file().describe(offset, message));
+    for request in module.compiled.scan.computed_requests.iter().filter(|_| !module.is_package) {
+        problems.add_warning(|| module.file().describe(request.offset, message));
     }
 }
 

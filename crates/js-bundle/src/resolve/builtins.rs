@@ -1,7 +1,7 @@
 //! The modules that are built into Node, and which of them the engine has.
 
 /// Must match `NODE_MODULES` in the engine's `runtime/modules.js`.
-pub(crate) const ENGINE_MODULES: [&str; 5] = ["buffer", "events", "path", "process", "util"];
+pub(crate) const ENGINE_MODULES: [&str; 6] = ["buffer", "crypto", "events", "path", "process", "util"];
 
 /// The names that Node accepts without `node:`.
 const NODE_MODULES: &str = "assert async_hooks buffer child_process cluster console constants crypto dgram \
@@ -10,7 +10,7 @@ const NODE_MODULES: &str = "assert async_hooks buffer child_process cluster cons
     zlib";
 
 pub(super) fn is_engine_module(specifier: &str) -> bool {
-    ENGINE_MODULES.contains(&specifier.strip_prefix("node:").unwrap_or(specifier))
+    specifier == "cloudflare:workers" || ENGINE_MODULES.contains(&specifier.strip_prefix("node:").unwrap_or(specifier))
 }
 
 pub(super) fn is_node_module(name: &str) -> bool {

@@ -73,6 +73,14 @@ fn deserialize_entries<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec
     deserializer.deserialize_map(EntriesVisitor)
 }
 
+/// Parses JSON that may have comments and trailing commas.
+///
+/// # Errors
+/// The text is invalid, or does not have the form of `T`.
+pub fn parse_jsonc<T: serde::de::DeserializeOwned>(text: &str) -> Result<T, serde_json::Error> {
+    serde_json::from_slice(&blank_extensions(text))
+}
+
 /// Overwrites comments and trailing commas with spaces, so that errors keep their positions.
 fn blank_extensions(text: &str) -> Vec<u8> {
     let mut bytes = text.as_bytes().to_vec();

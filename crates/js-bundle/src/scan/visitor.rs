@@ -3,15 +3,16 @@
 use std::collections::{HashMap, HashSet};
 
 use oxc_ast::ast::{
-    AccessorProperty, ArrowFunctionExpression, AssignmentExpression, BinaryOperator, BindingPattern, CallExpression,
-    ConditionalExpression, Decorator, Expression, Function, IdentifierReference, IfStatement, ImportExpression,
-    LogicalExpression, MemberExpression, SwitchCase, TryStatement, VariableDeclarator,
+    AccessorProperty, ArrowFunctionExpression, AssignmentExpression, BinaryExpression, BinaryOperator, BindingPattern,
+    CallExpression, ConditionalExpression, Decorator, Expression, Function, IdentifierReference, IfStatement,
+    ImportExpression, LogicalExpression, MemberExpression, SwitchCase, TryStatement, UnaryExpression, UnaryOperator,
+    VariableDeclarator,
 };
 use oxc_ast_visit::{Visit, walk};
 use oxc_semantic::{ScopeFlags, Scoping, SymbolId};
 use oxc_span::{GetSpan, Span};
 
-use super::{Edit, Guard, Request, RequestKind, Scan, UnsupportedSyntax};
+use super::{ComputedRequest, Edit, Guard, Request, RequestKind, Scan, UnsupportedSyntax};
 
 const DECORATORS: &str = "standard decorators are not supported; TypeScript's earlier ones work in a .ts file with \
                           \"experimentalDecorators\": true in tsconfig.json";
@@ -70,10 +71,23 @@ impl<'s> Scanner<'s> {
         matches!(expression, Expression::Identifier(id) if id.name == name && self.symbol(id).is_none())
     }
 
+    /// `X`, if the expression is `globalThis.X`.
+    fn global_property<'a>(&self, member: &MemberExpression<'a>) -> Option<&'a str> {
+        let is_global_object =
+            ["globalThis", "self", "global"].iter().any(|name| self.is_global(member.object(), name));
+        member.static_property_name().filter(|_| is_global_object)
+    }
+
     fn add_call_request(&mut self, argument: &Expression<'_>, kind: RequestKind) -> Option<&mut Request> {
         let offset = argument.span().start;
         let Some(specifier) = string_value(argument) else {
-            self.scan.computed_requests.push(offset);
+            let parts = match argument {
+                Expression::TemplateLiteral(template) => {
+                    template.quasis.iter().map(|part| part.value.raw.to_string()).collect()
+                }
+                _ => Vec::new(),
+            };
+            self.scan.computed_requests.push(ComputedRequest { offset, kind, parts });
             return None;
         };
         Some(self.scan.requests.push_mut(Request::new(specifier, offset, kind)))
@@ -131,9 +145,30 @@ impl<'a> Visit<'a> for Scanner<'_> {
     }
 
     fn visit_identifier_reference(&mut self, identifier: &IdentifierReference<'a>) {
-        if matches!(identifier.name.as_str(), "module" | "exports") && self.symbol(identifier).is_none() {
-            self.scan.uses_commonjs_exports = true;
+        if self.symbol(identifier).is_some() {
+            return;
         }
+        self.scan.uses_commonjs_exports |= matches!(identifier.name.as_str(), "module" | "exports");
+        // Lowered decorators mention types, without a position.
+        if self.guard != Guard::Try && !identifier.span.is_empty() {
+            self.scan.features.note_use(identifier.name.as_str(), identifier.span.start);
+        }
+    }
+
+    fn visit_unary_expression(&mut self, unary: &UnaryExpression<'a>) {
+        if let Expression::Identifier(operand) = &unary.argument
+            && unary.operator == UnaryOperator::Typeof
+        {
+            self.scan.features.note_test(operand.name.as_str());
+        }
+        walk::walk_unary_expression(self, unary);
+    }
+
+    fn visit_binary_expression(&mut self, binary: &BinaryExpression<'a>) {
+        if let Some(name) = string_value(&binary.left).filter(|_| binary.operator == BinaryOperator::In) {
+            self.scan.features.note_test(name);
+        }
+        walk::walk_binary_expression(self, binary);
     }
 
     fn visit_call_expression(&mut self, call: &CallExpression<'a>) {
@@ -148,6 +183,7 @@ impl<'a> Visit<'a> for Scanner<'_> {
         } else if !self.is_es_module {
             self.scan_export_call(call);
         }
+        self.scan.features.note_call(call);
         walk::walk_call_expression(self, call);
     }
 
@@ -162,11 +198,17 @@ impl<'a> Visit<'a> for Scanner<'_> {
         if !self.is_es_module {
             self.scan_export_assignment(assignment);
         }
+        if let Some(name) = assignment.left.as_member_expression().and_then(|member| self.global_property(member)) {
+            self.scan.features.note_assignment(name);
+        }
         walk::walk_assignment_expression(self, assignment);
     }
 
     fn visit_member_expression(&mut self, member: &MemberExpression<'a>) {
         walk::walk_member_expression(self, member);
+        if let Some(name) = self.global_property(member) {
+            self.scan.features.note_test(name);
+        }
         if let Some(request) = self.find_namespace(member.object()) {
             self.add_members(request, member.static_property_name().map(|name| name.to_string()));
         }

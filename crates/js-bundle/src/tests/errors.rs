@@ -46,13 +46,12 @@ fn a_source_that_is_not_a_script_is_refused() {
 
 #[test]
 fn imports_that_cannot_work_are_reported_together() {
-    let entry =
-        importing(&["@s/p/sub", "./none", "node:crypto", "cloudflare:workers", "npm:a", "./a.wasm", "./a.node"]);
+    let entry = importing(&["@s/p/sub", "./none", "node:net", "cloudflare:sockets", "npm:a", "./a.wasm", "./a.node"]);
     let project = Project::new(&[("index.js", &entry), ("a.wasm", ""), ("a.node", "")]);
     let error = project.error();
     let lines: Vec<_> = error.lines().filter(|line| line.starts_with("index.js:")).collect();
     let expected =
-        ["`npm install @s/p`", "no such file", "global `crypto`", "`env`", "URLs", "WebAssembly", "native addon"];
+        ["`npm install @s/p`", "no such file", "Node program", "`env`", "URLs", "WebAssembly", "native addon"];
     assert_eq!(lines.len(), expected.len(), "{error}");
     lines.iter().zip(expected).for_each(|(line, part)| assert_contains(line, &[part]));
 }

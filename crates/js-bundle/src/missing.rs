@@ -1,0 +1,132 @@
+//! Reports what the code expects and the engine lacks, so that the deploy finds it and not the first caller.
+
+use std::collections::HashSet;
+
+use crate::{
+    graph::{ENTRY, Module, ModuleId, Target},
+    problems::{NODE_ADVICE, Problems},
+    scan::Request,
+    unresolved::describe_importers,
+};
+
+/// A global of other runtimes.
+pub(crate) struct MissingGlobal {
+    pub(crate) name: &'static str,
+    advice: &'static str,
+    /// Packages for browsers mention many globals in code that a server never runs.
+    is_reported_in_packages: bool,
+}
+
+const fn anywhere(name: &'static str, advice: &'static str) -> MissingGlobal {
+    MissingGlobal { name, advice, is_reported_in_packages: true }
+}
+
+const fn in_own_code(name: &'static str, advice: &'static str) -> MissingGlobal {
+    MissingGlobal { name, advice, is_reported_in_packages: false }
+}
+
+const CHANNEL_ADVICE: &str = "hand clients to a channel, with `channels` in the manifest";
+const HANDLER_ADVICE: &str = "export an object with `fetch`, whose second argument has the variables";
+const BROWSER_ADVICE: &str = "it belongs in code for the browser";
+
+static MISSING_GLOBALS: [MissingGlobal; 20] = [
+    anywhere("Intl", NODE_ADVICE),
+    anywhere("WebAssembly", NODE_ADVICE),
+    anywhere("caches", "use the route's filter `cache`, or a store"),
+    anywhere("HTMLRewriter", "use a package that parses HTML"),
+    anywhere("URLPattern", "use a router, or the package urlpattern-polyfill"),
+    anywhere("WebSocketPair", CHANNEL_ADVICE),
+    in_own_code("WebSocket", CHANNEL_ADVICE),
+    in_own_code("EventSource", "read the body of a response to `fetch`"),
+    in_own_code("XMLHttpRequest", "use `fetch`"),
+    in_own_code("IdentityTransformStream", "use `TransformStream`"),
+    in_own_code("FixedLengthStream", "use `TransformStream`, and set `content-length`"),
+    in_own_code("MessageChannel", NODE_ADVICE),
+    in_own_code("BroadcastChannel", NODE_ADVICE),
+    in_own_code("Atomics", NODE_ADVICE),
+    in_own_code("addEventListener", HANDLER_ADVICE),
+    in_own_code("Deno", HANDLER_ADVICE),
+    in_own_code("Bun", HANDLER_ADVICE),
+    in_own_code("Netlify", HANDLER_ADVICE),
+    in_own_code("document", BROWSER_ADVICE),
+    in_own_code("localStorage", BROWSER_ADVICE),
+];
+
+/// Handlers of Workers for which Onrush has no events.
+const UNCALLED_HANDLERS: [&str; 4] = ["email", "tail", "tailStream", "trace"];
+
+/// Must match the engine's `node/crypto.js`.
+const CRYPTO_EXPORTS: &str = "createHash, createHmac, getHashes, getRandomValues, hash, randomBytes, randomFillSync, \
+                              randomInt, randomUUID, subtle, timingSafeEqual, webcrypto";
+
+/// Must match the engine's `runtime/workers-module.js`.
+const WORKERS_EXPORTS: &str = "env, waitUntil";
+
+pub(crate) fn find_missing_global(name: &str) -> Option<&'static MissingGlobal> {
+    MISSING_GLOBALS.iter().find(|global| global.name == name)
+}
+
+pub(crate) fn report_missing(modules: &[Module], problems: &mut Problems) {
+    report_handlers(&modules[ENTRY], problems);
+    report_globals(modules, problems);
+    for (id, module) in modules.iter().enumerate() {
+        for (request, _) in module.requests().filter(|(_, target)| *target == Target::Engine) {
+            report_exports(modules, id, request, problems);
+        }
+        if let Some(offset) = module.compiled.scan.features.locale_options.filter(|_| !module.is_package) {
+            let message = format!("this throws if it runs, because options need Intl; omit them, or {NODE_ADVICE}");
+            problems.add_warning(|| module.file().describe(offset, &message));
+        }
+    }
+}
+
+fn report_handlers(entry: &Module, problems: &mut Problems) {
+    let members = &entry.compiled.scan.features.default_members;
+    for member in members.iter().filter(|member| UNCALLED_HANDLERS.contains(&member.name.as_str())) {
+        let message = format!("the handler `{}` is never called; only fetch, scheduled and queue are", member.name);
+        problems.add_warning(|| entry.file().describe(member.offset, &message));
+    }
+}
+
+/// Reports the first use of each global, in the user's code if there is one.
+fn report_globals(modules: &[Module], problems: &mut Problems) {
+    let polyfills = modules.iter().flat_map(|module| &module.compiled.scan.features.assigned_globals);
+    let mut settled: HashSet<&str> = polyfills.copied().collect();
+    let mut ids: Vec<ModuleId> = (0..modules.len()).collect();
+    ids.sort_by_key(|id| modules[*id].is_package);
+
+    for id in ids {
+        let module = &modules[id];
+        let features = &module.compiled.scan.features;
+        for &(global, offset) in &features.used_globals {
+            let is_relevant = global.is_reported_in_packages || !module.is_package;
+            if is_relevant && !features.tested_globals.contains(global.name) && settled.insert(global.name) {
+                let message = format!("this throws if it runs: {} is not available; {}", global.name, global.advice);
+                problems.add_warning(|| module.file().describe(offset, &message) + &describe_importers(modules, id));
+            }
+        }
+    }
+}
+
+/// Checks the names that are imported from a module of which the engine has only a part.
+fn report_exports(modules: &[Module], importer: ModuleId, request: &Request, problems: &mut Problems) {
+    let exports = match request.specifier.as_str() {
+        "crypto" | "node:crypto" => CRYPTO_EXPORTS,
+        "cloudflare:workers" => WORKERS_EXPORTS,
+        _ => return,
+    };
+    let is_missing = |name: &str| name != "default" && !exports.split(", ").any(|export| export == name);
+    let describe = |lead: &str, name: &str, offset: u32| {
+        let message = format!("{lead}{} has no {name} here, only {exports}", request.specifier);
+        let advice =
+            if exports == CRYPTO_EXPORTS { format!("; use Web Crypto, or {NODE_ADVICE}") } else { String::new() };
+        modules[importer].file().describe(offset, &(message + &advice)) + &describe_importers(modules, importer)
+    };
+
+    for imported in request.names.iter().filter(|imported| is_missing(&imported.name)) {
+        problems.add_error(|| describe("", &imported.name, imported.offset));
+    }
+    for member in request.members.iter().flatten().filter(|member| is_missing(member)) {
+        problems.add_warning(|| describe("this throws if it runs: ", member, request.offset));
+    }
+}
