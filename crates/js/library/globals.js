@@ -4,7 +4,9 @@ import { host } from "./host.js";
 import { Buffer } from "./node/buffer.js";
 import process from "./node/process.js";
 import { localeCompare } from "./runtime/collation.js";
+import { guardLocaleMethods } from "./runtime/locale-methods.js";
 import { formatStack } from "./runtime/stack-trace.js";
+import { reportUncaught } from "./runtime/uncaught.js";
 import * as blob from "./web/blob.js";
 import * as compression from "./web/compression.js";
 import * as console from "./web/console.js";
@@ -16,6 +18,7 @@ import * as streams from "./web/streams.js";
 import * as structuredClone from "./web/structured-clone.js";
 import * as timers from "./web/timers.js";
 import * as url from "./web/url.js";
+import * as webSocket from "./web/web-socket.js";
 
 const GLOBALS = {
   ...blob,
@@ -29,10 +32,12 @@ const GLOBALS = {
   ...structuredClone,
   ...timers,
   ...url,
+  ...webSocket,
   Buffer,
   global: globalThis,
   navigator: { userAgent: "Onrush" },
   process,
+  reportError: reportUncaught,
   self: globalThis,
 };
 
@@ -43,4 +48,5 @@ for (const [name, value] of Object.entries(GLOBALS)) {
 // QuickJS seeds its own generator once, so every call would get the same numbers.
 Math.random = host.random;
 String.prototype.localeCompare = localeCompare;
+guardLocaleMethods();
 Reflect.set(Error, "prepareStackTrace", formatStack);

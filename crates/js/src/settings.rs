@@ -6,12 +6,19 @@ use serde_json::json;
 /// One line of JSON. It has the names of secrets, never their values: a call reads those from the host.
 pub(crate) fn snapshot_settings(spec: &FunctionSpec) -> String {
     let secrets: Vec<_> = spec.secrets.iter().map(|name| secret_variable(name)).collect();
-    let settings = json!({
+    let mut settings = json!({
         "variables": spec.environment,
         "secrets": secrets,
         "stores": spec.stores,
         "calls": spec.calls,
         "workflows": spec.workflows,
     });
+    // Only if they are used, so that the settings of other functions stay the same.
+    if spec.assets.is_some() {
+        settings["hasAssets"] = json!(true);
+    }
+    if !spec.channels.is_empty() {
+        settings["channels"] = json!(spec.channels);
+    }
     settings.to_string()
 }

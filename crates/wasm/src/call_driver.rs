@@ -22,7 +22,11 @@ use tokio::{
 use tracing::trace;
 use wasmtime_wasi_http::WasiBody;
 
-use crate::{guest_failure::GuestFailure, instance::ReplySlot, streamed_reply::ReplyState};
+use crate::{
+    guest_failure::GuestFailure,
+    instance::ReplySlot,
+    streamed_reply::{ReplyState, describe_abort},
+};
 
 /// How often a guest that makes progress is polled in a row for the rest of a small body.
 const MAX_POLLS: u32 = 16;
@@ -135,7 +139,7 @@ impl CallDriver {
     fn send_reply(&mut self, mut pending: PendingReply, has_finished: bool) {
         let Some(response) = pending.response.take() else { return };
         if let Some(error) = pending.error {
-            return self.refuse_reply(format!("the function aborted its reply: {error}"));
+            return self.refuse_reply(describe_abort(&error));
         }
         let is_small = pending.bytes <= self.max_complete && pending.frames.iter().all(Frame::is_data);
         if is_small && (pending.is_complete || has_finished) && !pending.is_truncated(&response) {

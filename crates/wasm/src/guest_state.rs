@@ -32,7 +32,7 @@ use crate::{egress::EgressError, engines::World, host::Host};
 /// The host of [`STATE_URL`]. The domain `internal` is reserved for private use, so no public server has this name.
 const STATE_HOST: &str = "state.onrush.internal";
 
-/// The base address of the HTTP interface.
+/// The base address of the HTTP interface. The library of scripts has it too, in `runtime/env/platform.js`.
 const STATE_URL: &str = "http://state.onrush.internal/v1";
 
 /// The environment variable with the base address.
@@ -116,6 +116,11 @@ fn grant_access(artifact: &Artifact, state: Option<&ClusterState>) -> Result<Sta
 /// Whether a request is for the HTTP interface and must not leave the node.
 pub(crate) fn is_state_request(uri: &Uri) -> bool {
     uri.host().is_some_and(|host| host.eq_ignore_ascii_case(STATE_HOST))
+}
+
+/// Whether a request only says that the call has work that must continue if its caller goes away.
+pub(crate) fn is_wait_until_request(uri: &Uri) -> bool {
+    is_state_request(uri) && uri.path() == "/v1/wait-until"
 }
 
 pub(crate) fn add_to_linker(linker: &mut Linker<Host>, world: World) -> wasmtime::Result<()> {

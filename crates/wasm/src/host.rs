@@ -11,7 +11,7 @@ use onrush_invoke::{ParentCall, headers::depth::raise_depth};
 use onrush_kv::StoreError;
 use onrush_runtime::{Artifact, GuestLog, LineWriter};
 use onrush_store_api::ClusterState;
-use onrush_types::{InvocationId, LogStream};
+use onrush_types::{InvocationId, LogStream, RuntimeKind};
 use wasmtime::{
     Engine, Store,
     component::{Linker, Resource, ResourceTable},
@@ -31,10 +31,12 @@ use crate::{
     egress::{EgressClient, EgressError, FunctionEgress},
     engines::World,
     guest_output::GuestOutput,
-    guest_state::{self, Bucket, Container, GuestState, is_state_request},
+    guest_state::{self, Bucket, Container, GuestState, is_state_request, is_wait_until_request},
     interpreter::MappedSnapshot,
     limits::{InstanceLimits, LinearMemoryBudget},
-    spin_variables, wasi_drafts,
+    spin_variables,
+    streamed_reply::ReplyState,
+    wasi_drafts,
 };
 
 /// The headers that guests neither see nor set. A static, because a constant is built and dropped with each use.
@@ -65,6 +67,7 @@ pub(crate) struct StoreTemplate {
     pub(crate) snapshot: Option<Arc<MappedSnapshot>>,
     egress: Option<Arc<FunctionEgress>>,
     state: Arc<GuestState>,
+    is_script: bool,
 }
 
 impl StoreTemplate {
@@ -86,6 +89,7 @@ impl StoreTemplate {
             snapshot: None,
             egress: FunctionEgress::new(spec, egress_client),
             state,
+            is_script: spec.runtime == RuntimeKind::Js,
         }
     }
 
@@ -134,6 +138,8 @@ impl StoreTemplate {
             state: self.state.clone(),
             sent_requests: 0,
             liveness: None,
+            reply: Weak::new(),
+            is_script: self.is_script,
         };
         let limits = InstanceLimits::new(self.memory_limit, config, self.memory_budget.clone());
         Host { wasi, http, hooks, limits, stdout, stderr, outgoing_values: None }
@@ -157,6 +163,11 @@ impl Host {
         self.hooks.sent_requests = 0;
         self.stdout.begin(invocation);
         self.stderr.begin(invocation);
+    }
+
+    /// Lets the guest of the next call ask to outlive its caller.
+    pub(crate) fn set_reply_state(&mut self, reply: Weak<ReplyState>) {
+        self.hooks.reply = reply;
     }
 
     /// Writes unfinished lines to the log.
@@ -246,6 +257,9 @@ struct HttpHooks {
     sent_requests: u32,
     /// Tells requests to the cluster's state that the guest still exists. `None` until the first one.
     liveness: Option<Arc<()>>,
+    reply: Weak<ReplyState>,
+    /// Scripts show errors as text, so they get the reason of a limit. Components match on its code.
+    is_script: bool,
 }
 
 /// A reply, and the work that drives its connection.
@@ -264,6 +278,15 @@ impl WasiHttpHooks for HttpHooks {
         options: Option<RequestOptions>,
         _: ConnectionTask,
     ) -> Box<dyn Future<Output = SentRequest> + Send> {
+        if self.is_script && is_wait_until_request(request.uri()) {
+            if let Some(reply) = self.reply.upgrade() {
+                reply.outlive_caller();
+            }
+            // The script closes the request without waiting for a response.
+            return Box::new(ready(Err(HttpError::ConnectionTerminated)));
+        }
+
+        let is_script = self.is_script;
         let log = self.log.clone();
         let invocation = self.invocation;
         let egress = self.egress.clone();
@@ -293,7 +316,12 @@ impl WasiHttpHooks for HttpHooks {
                     let outcome = if error.is_refusal() { "is denied" } else { "failed" };
                     let text = format!("outbound HTTP to '{host}' {outcome}: {}", error.reason);
                     log.line(invocation, LogStream::Platform, &text);
-                    Err(error.error)
+                    Err(match error.error {
+                        HttpError::HttpRequestDenied | HttpError::ConnectionLimitReached if is_script => {
+                            HttpError::InternalError(Some(error.reason))
+                        }
+                        code => code,
+                    })
                 }
             }
         })

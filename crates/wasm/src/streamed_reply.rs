@@ -23,7 +23,7 @@ use wasmtime_wasi_http::WasiBody;
 
 use crate::guest_failure::GuestFailure;
 
-/// Terminates the guest when dropped, unless it was disarmed.
+/// Terminates the guest when dropped, unless it was disarmed or the guest has asked to outlive its caller.
 pub(crate) struct AbortOnDrop {
     task: Option<AbortHandle>,
     reply: Arc<ReplyState>,
@@ -43,7 +43,9 @@ impl AbortOnDrop {
 
 impl Drop for AbortOnDrop {
     fn drop(&mut self) {
-        if let Some(task) = self.task.take() {
+        if let Some(task) = self.task.take()
+            && !self.reply.outlives_caller.load(Ordering::Relaxed)
+        {
             // An aborted task ends when its guest yields. One that never yields is interrupted because of this flag.
             self.reply.abandoned.store(true, Ordering::Relaxed);
             task.abort();
@@ -55,6 +57,7 @@ impl Drop for AbortOnDrop {
 pub(crate) struct ReplyState {
     progress: Mutex<ReplyProgress>,
     abandoned: AtomicBool,
+    outlives_caller: AtomicBool,
 }
 
 struct ReplyProgress {
@@ -67,7 +70,11 @@ struct ReplyProgress {
 impl ReplyState {
     pub(crate) fn new(now: Instant) -> Arc<Self> {
         let progress = ReplyProgress { outcome: None, reader: None, last_progress: now };
-        Arc::new(Self { progress: Mutex::new(progress), abandoned: AtomicBool::new(false) })
+        Arc::new(Self {
+            progress: Mutex::new(progress),
+            abandoned: AtomicBool::new(false),
+            outlives_caller: AtomicBool::new(false),
+        })
     }
 
     /// Records that the guest writes nothing more. Must be called before the guest's store is dropped, otherwise a
@@ -89,6 +96,11 @@ impl ReplyState {
 
     pub(crate) fn last_progress(&self) -> Instant {
         self.progress.lock().last_progress
+    }
+
+    /// Lets the guest run until it ends or times out, even if its caller goes away.
+    pub(crate) fn outlive_caller(&self) {
+        self.outlives_caller.store(true, Ordering::Relaxed);
     }
 
     /// Whether the caller has gone.
@@ -135,8 +147,17 @@ impl StreamedBody {
     }
 
     fn body_error(&self, error: &wasmtime_wasi_http::Error) -> BodyError {
-        self.failure()
-            .unwrap_or_else(|| BodyError::new(Code::FunctionFailed, format!("the function aborted its reply: {error}")))
+        self.failure().unwrap_or_else(|| BodyError::new(Code::FunctionFailed, describe_abort(error)))
+    }
+}
+
+/// WASI reports a body that the guest has dropped as a protocol error, without the guest's reason.
+pub(crate) fn describe_abort(error: &wasmtime_wasi_http::Error) -> String {
+    match error {
+        wasmtime_wasi_http::Error::HttpProtocolError => {
+            "the function aborted its reply, because its body failed or was not finished; see its log".to_owned()
+        }
+        other => format!("the function aborted its reply: {other}"),
     }
 }
 

@@ -76,6 +76,7 @@ struct GuestCall {
     deadline: Deadline,
     request: http::Request<Body>,
     reply: ReplySlot,
+    state: Weak<ReplyState>,
 }
 
 #[async_trait]
@@ -154,7 +155,8 @@ impl WasmVersion {
             Ok(concurrency_permit) => concurrency_permit,
             Err(error) => return driver.fail(error),
         };
-        let call = GuestCall { id, deadline: driver.deadline, request, reply: driver.reply.clone() };
+        let state = Arc::downgrade(&driver.state);
+        let call = GuestCall { id, deadline: driver.deadline, request, reply: driver.reply.clone(), state };
         let mut instance = None;
         let end = {
             let guest = YieldingGuest::new(self.serve(&mut instance, optimized.as_deref(), call), yield_interval);
@@ -246,7 +248,9 @@ impl WasmVersion {
             Some(instance) => instance,
             None => self.instantiate(optimized, None).await?,
         };
-        used.insert(instance).serve_http(call.id, call.deadline, call.request, call.reply).await
+        let instance = used.insert(instance);
+        instance.store.data_mut().set_reply_state(call.state);
+        instance.serve_http(call.id, call.deadline, call.request, call.reply).await
     }
 
     async fn run_program(&self, used: &mut Option<GuestInstance>, call: GuestCall) -> wasmtime::Result<()> {

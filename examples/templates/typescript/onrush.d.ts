@@ -5,22 +5,28 @@
 //   stores               KVNamespace, and R2Bucket as `env.MY_NAME_BUCKET`
 //   calls                Fetcher & Queue
 //   workflows            Workflow
+//   channels             Channel
+//   assets               Fetcher, as `env.ASSETS`
 //   secrets              string; variables of `environment` keep their names
 
 // Handlers
 
 /** The default export of a function. */
-interface ExportedHandler<Env = unknown> {
+interface ExportedHandler<Env = unknown, Body = unknown> {
   fetch?(request: Request, env: Env, ctx: ExecutionContext): Response | Promise<Response>;
   /** Handles the calls of each `[[schedule]]`. After an exception, the call is retried. */
   scheduled?(controller: ScheduledController, env: Env, ctx: ExecutionContext): unknown;
+  /** Handles what functions `send` without a `path`. After an exception, the message is retried. */
+  queue?(batch: MessageBatch<Body>, env: Env, ctx: ExecutionContext): unknown;
 }
 
 interface ExecutionContext {
-  /** Keeps the call running after its response, until the promise settles or the function's `timeout` ends. */
+  /** Keeps the call running until the promise settles or the `timeout` ends, even if its client has left. */
   waitUntil(promise: Promise<unknown>): void;
   /** Has no effect. */
   passThroughOnException(): void;
+  /** Always empty. */
+  readonly props: Record<string, unknown>;
 }
 
 interface ScheduledController {
@@ -34,6 +40,32 @@ interface ScheduledController {
   readonly request: Request;
   /** If the handler then throws, the call becomes a dead letter immediately. */
   noRetry(): void;
+}
+
+/** Has exactly one message. */
+interface MessageBatch<Body = unknown> {
+  /** The function's name. */
+  readonly queue: string;
+  readonly messages: readonly Message<Body>[];
+  ackAll(): void;
+  retryAll(options?: { delaySeconds?: number }): void;
+}
+
+/** The first `ack` or `retry` decides, even if the handler then throws. */
+interface Message<Body = unknown> {
+  readonly id: string;
+  readonly timestamp: Date;
+  /** Counts from 1. */
+  readonly attempts: number;
+  readonly body: Body;
+  ack(): void;
+  retry(options?: { delaySeconds?: number }): void;
+}
+
+declare module "cloudflare:workers" {
+  /** The second argument of handlers. */
+  export const env: Record<string, unknown>;
+  export function waitUntil(promise: Promise<unknown>): void;
 }
 
 /** What a binding throws if Onrush refuses a request. Invalid arguments get a `TypeError` or `RangeError`. */
@@ -67,10 +99,20 @@ type StoredContent = string | ArrayBuffer | ArrayBufferView | Blob | ReadableStr
 /** Values of up to 1 MiB. A read sees all earlier writes, on any node. */
 interface KVNamespace<Key extends string = string> {
   get: KVReader<Key, "value">;
-  /** `metadata` is always null. */
+  /** `metadata` is always null. The `revision` is for conditional writes. */
   getWithMetadata: KVReader<Key, "entry">;
-  put(key: Key, value: StoredContent, options?: KVNamespacePutOptions): Promise<void>;
+  /** Returns whether the condition held, so that the value was written. */
+  put(key: Key, value: KVContent, options: KVNamespacePutOptions & KVCondition): Promise<boolean>;
+  put(key: Key, value: KVContent, options?: KVNamespacePutOptions): Promise<void>;
+  delete(key: Key, options: { ifRevision: number | null }): Promise<boolean>;
   delete(key: Key): Promise<void>;
+  list(options: KVNamespaceListOptions & { values: "text" }): Promise<KVNamespaceListResult<Key, KVListed<string>>>;
+  list<Value = unknown>(
+    options: KVNamespaceListOptions & { values: "json" },
+  ): Promise<KVNamespaceListResult<Key, KVListed<Value>>>;
+  list(
+    options: KVNamespaceListOptions & { values: "arrayBuffer" },
+  ): Promise<KVNamespaceListResult<Key, KVListed<ArrayBuffer>>>;
   list(options?: KVNamespaceListOptions): Promise<KVNamespaceListResult<Key>>;
   /** Adds to a counter atomically, by default 1, and returns the sum. The expiry applies only to a new counter. */
   increment(key: Key, amount?: number, options?: KVNamespacePutOptions): Promise<number>;
@@ -79,7 +121,14 @@ interface KVNamespace<Key extends string = string> {
 /** `cacheTtl` has no effect. */
 type KVType<Type> = Type | { type: Type; cacheTtl?: number };
 type KVTextType = "text" | { type?: "text"; cacheTtl?: number };
-type KVResult<Value, Shape> = Shape extends "entry" ? { value: Value | null; metadata: null } : Value | null;
+type KVResult<Value, Shape> = Shape extends "entry"
+  ? { value: Value | null; metadata: null; revision: number | null }
+  : Value | null;
+type KVListed<Value> = { value: Value; revision: number };
+type KVContent = StoredContent | number | boolean | bigint;
+
+/** A missing key has the revision null. */
+type KVCondition = { ifAbsent: boolean } | { ifRevision: number | null };
 
 /** A missing key has the value null. */
 interface KVReader<Key, Shape> {
@@ -106,10 +155,9 @@ interface KVNamespaceListOptions {
   cursor?: string | null;
 }
 
-type KVNamespaceListResult<Key extends string = string> = { keys: { name: Key; expiration?: number }[] } & (
-  | { list_complete: true; cursor?: undefined }
-  | { list_complete: false; cursor: string }
-);
+type KVNamespaceListResult<Key extends string = string, Listed = unknown> = {
+  keys: ({ name: Key; expiration?: number } & Listed)[];
+} & ({ list_complete: true; cursor?: undefined } | { list_complete: false; cursor: string });
 
 // Objects
 
@@ -232,11 +280,11 @@ interface R2SignOptions {
 // Functions
 
 interface Fetcher {
-  /** Calls the function with the path and query of the URL, or with a path such as `/send`. Follows no redirect. */
+  /** Uses only the path and query of the URL, or a path such as `/send`. Follows no redirect. */
   fetch(input: RequestInfo | URL, init?: RequestInit): Promise<Response>;
 }
 
-/** Each message is an asynchronous call, which the function's `fetch` gets as a `POST`. Results have its id. */
+/** Each message is an asynchronous call: for `queue`, or a `POST` to `fetch`. Results have its id. */
 interface Queue<Message = unknown> {
   send(message: Message, options?: QueueSendOptions): Promise<{ id: string }>;
   /** Not atomic: if one message is refused, others may have been accepted. */
@@ -251,11 +299,46 @@ interface QueueSendOptions {
   contentType?: "json" | "text" | "bytes";
   /** Up to 14 days. */
   delaySeconds?: number;
-  /** The path and query that the function gets; by default `/`. */
+  /** Sends the message to the function's `fetch`, with this path and query. */
   path?: string;
   /** For 24 hours, the same key starts no second call. */
   idempotencyKey?: string;
 }
+
+// Channels
+
+/** A channel below the listed name; null or "" for that name itself. */
+type ChannelPath = string | number | null;
+
+/** A string is sent as it is, and any other value as JSON. */
+interface Channel {
+  /** The response that hands the client to the gateway: as server-sent events, or as a WebSocket if it asks for one. */
+  subscribe(paths: ChannelPath | ChannelPath[], request: Request, options?: ChannelSubscribeOptions): Response;
+  /** With `latest`, the channel keeps only this value. */
+  publish(path: ChannelPath, value: unknown, options?: { latest?: boolean }): Promise<{ id: string }>;
+  /** What a WebSocket has sent, or null for any other request. */
+  receive(request: Request): Promise<ChannelEvent | null>;
+  /** The response to a received message: any number of messages for its sender. */
+  reply(...messages: unknown[]): Response;
+  /** The response to a received message that closes its WebSocket. */
+  close(code?: number, reason?: string): Response;
+}
+
+interface ChannelSubscribeOptions {
+  /** The client's first event. */
+  initial?: unknown;
+  /** Whether the messages of a WebSocket become calls. */
+  messages?: boolean;
+  /** Comes back with each of those calls. */
+  meta?: string;
+  headers?: HeadersInit;
+}
+
+/** `connection` is the same for all events of one WebSocket. */
+type ChannelEvent = { connection: string; meta: string | null } & (
+  | { type: "message"; data: string | Uint8Array }
+  | { type: "close"; code: number }
+);
 
 // Workflows
 

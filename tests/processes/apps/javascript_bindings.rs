@@ -19,13 +19,22 @@ async fn a_javascript_function_uses_its_bindings() {
     cluster.onrush(0, &["up", "-f", &format!("{PROGRAMS}/onrush.toml")]).await.success();
 
     assert_eq!(fetch_text(&cluster, "/function/web/variables").await, "hello hidden hidden");
-    for suite in ["keys", "objects", "calls"] {
+    for suite in ["keys", "objects", "calls", "files"] {
         assert!(fetch_text(&cluster, &format!("/function/web/{suite}")).await.ends_with(" 0 failed"));
     }
+    a_file_that_is_passed_on_stays_compressed(&cluster).await;
     other_clients_read_what_it_stored(&cluster).await;
     wait_until_outlasts_the_response(&cluster).await;
     only_a_schedule_reaches_scheduled(&cluster).await;
     a_clash_of_names_refuses_the_deploy(&cluster).await;
+    crate::environments::a_worker_deploys_from_its_wrangler_file(&cluster).await;
+}
+
+async fn a_file_that_is_passed_on_stays_compressed(cluster: &Cluster) {
+    let url = format!("{}/function/web/page", cluster.members[0].gateway());
+    let response = cluster.http.get(url).header("accept-encoding", "br, gzip").send().await.unwrap();
+    assert_eq!(response.headers()["content-encoding"], "gzip");
+    assert!(response.bytes().await.unwrap().starts_with(b"\x1f\x8b"));
 }
 
 async fn other_clients_read_what_it_stored(cluster: &Cluster) {
@@ -52,6 +61,7 @@ async fn only_a_schedule_reaches_scheduled(cluster: &Cluster) {
     ];
     for (index, url) in urls.iter().enumerate() {
         let request = cluster.http.post(url).header("x-onrush-scheduled", "2026-01-01T00:00:00.000Z");
+        let request = request.header("x-onrush-queue", "peer");
         request.send().await.unwrap().error_for_status().unwrap();
         // Only `fetch` writes this key.
         await_key(cluster, "peer", &format!("/record/{index}")).await;

@@ -41,6 +41,12 @@ export const callTests = ({ PEER: peer, ORDER: order, DOOMED: doomed }) => ({
     equal(await read("bytes"), ["POST /record/bytes", "application/octet-stream", "b"]);
   },
 
+  async "only a message without a path reaches the handler queue"() {
+    const { id } = await peer.send({ a: 1 });
+    equal(await until(() => peer.get(id, "json")), { queue: "peer", body: { a: 1 }, attempts: 1, isRecent: true });
+    equal((await peer.fetch("/", { method: "POST", headers: { "x-onrush-queue": "peer" }, body: "1" })).status, 200);
+  },
+
   async "a message is delayed, and sent once for each key"() {
     const [{ id }] = await peer.sendBatch([{ body: 1, idempotencyKey: "once" }], { delaySeconds: 3600 });
     const call = await (await fetch(`${process.env.ONRUSH_STATE_URL}/calls/${id}`)).json();

@@ -10,7 +10,8 @@ export const keyTests = ({ MY_DATA: kv }) => ({
     equal(await kv.get("shared", "json"), { a: "ü" });
     equal((await kv.get("shared", { type: "arrayBuffer", cacheTtl: 60 }))?.byteLength, 10);
     equal(await new Response(await kv.get("shared", "stream")).text(), '{"a":"ü"}');
-    equal(await kv.getWithMetadata("shared", "json"), { value: { a: "ü" }, metadata: null, cacheStatus: null });
+    const { revision, ...entry } = await kv.getWithMetadata("shared", "json");
+    equal([entry, typeof revision], [{ value: { a: "ü" }, metadata: null, cacheStatus: null }, "number"]);
   },
 
   async "views, streams and empty values are stored"() {
@@ -53,8 +54,37 @@ export const keyTests = ({ MY_DATA: kv }) => ({
   },
 
   async "concurrent increments are all counted"() {
-    await Promise.all(Array.from({ length: 20 }, () => kv.increment("counter")));
-    equal(await kv.increment("counter", -5), 15);
+    const values = await Promise.all(Array.from({ length: 400 }, () => kv.increment("counter")));
+    equal([new Set(values).size, Math.min(...values), await kv.increment("counter", -5)], [400, 1, 395]);
+  },
+
+  async "one of many conditional writes wins"() {
+    const written = await Promise.all(["a", "b", "c"].map((name) => kv.put("seat", name, { ifAbsent: true })));
+    const { value, revision } = await kv.getWithMetadata("seat");
+    equal(["a", "b", "c"].filter((_, index) => written[index] === true), [value]);
+    equal(await kv.put("seat", streamOf("d"), { ifRevision: null }), false);
+    equal(await kv.put("seat", "e", { ifRevision: revision, expirationTtl: 60 }), true);
+    equal([await kv.put("seat", "f", { ifRevision: revision }), await kv.get("seat")], [false, "e"]);
+    equal(await kv.delete("seat", { ifRevision: revision }), false);
+    equal(await kv.delete("seat", { ifRevision: (await kv.getWithMetadata("seat")).revision }), true);
+    equal(await kv.put("seat", "g", { ifRevision: (await kv.getWithMetadata("seat")).revision }), true);
+    await fails(() => kv.put("seat", "", invalid({ ifRevision: undefined })), "invalid ifRevision");
+    await fails(() => kv.put("seat", "", invalid({ ifAbsent: "no" })), "invalid ifAbsent");
+  },
+
+  async "primitives and byte order marks are stored as text"() {
+    await Promise.all([kv.put("text/1", 5), kv.put("text/2", false), kv.put("text/3", "\ufeffa")]);
+    equal(await kv.get("text/3"), "\ufeffa");
+    const { keys } = await kv.list({ prefix: "text/", limit: 0, values: "text" });
+    equal(keys.map(({ value }) => value), ["5", "false", "\ufeffa"]);
+  },
+
+  async "many keys are read together, also long ones with large or binary values"() {
+    const names = Array.from({ length: 150 }, (_, index) => `${"ü".repeat(index < 30 ? 500 : 1)}${index}`);
+    const stored = [names[3], names[2], names[149]];
+    await Promise.all(stored.map((name) => kv.put(name, new Uint8Array(600_000).fill(255))));
+    const found = [...(await kv.get([...names, names[2]], "arrayBuffer"))].filter(([, value]) => value);
+    equal(found.map(([name, value]) => [names.indexOf(name), value?.byteLength]), [2, 3, 149].map((at) => [at, 6e5]));
   },
 
   async "what cannot be honoured is refused"() {

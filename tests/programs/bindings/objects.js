@@ -121,6 +121,28 @@ export const objectTests = ({ MY_DATA_BUCKET: bucket }) => ({
     await fails(() => bucket.head("k".repeat(1025)), "bad_request: invalid key");
     await fails(() => bucket.createSignedUrl("refused", { expiresIn: 1e9 }), "bad_request");
   },
+
+  async "a file name need not be Latin-1"() {
+    for (const contentDisposition of ['attachment; filename="請求書.pdf"', 'attachment; filename="é.pdf"']) {
+      await bucket.put("named", "a", { httpMetadata: { contentDisposition } });
+      equal((await bucket.head("named"))?.httpMetadata.contentDisposition, contentDisposition);
+    }
+  },
+
+  async "hundreds of unread bodies do not end the call"() {
+    await Promise.all([bucket.put("unread/small", "abc"), bucket.put("unread/large", new Uint8Array(100_000))]);
+    const large = await bucket.get("unread/large");
+    const objects = await Promise.all(Array.from({ length: 350 }, () => bucket.get("unread/small")));
+    equal(new Set(await Promise.all(objects.map((object) => object?.text()))), ["abc"]);
+    await fails(() => large?.text(), "open and unread");
+
+    // Each upload waits for its turn while its source is open. The condition saves the writes.
+    const copy = async () => {
+      const source = await bucket.get("unread/large");
+      return bucket.put("unread/small", source?.body ?? null, { onlyIf: { etagDoesNotMatch: "*" } });
+    };
+    equal(new Set(await Promise.all(Array.from({ length: 290 }, copy))), [null]);
+  },
 });
 
 /**

@@ -17,6 +17,11 @@ export default {
     return Response.json(seen);
   },
 
+  async queue({ queue, messages: [{ id, body, attempts, timestamp }] }, env) {
+    const isRecent = Math.abs(Date.now() - timestamp.getTime()) < 600_000;
+    await env.PEER.put(id, JSON.stringify({ queue, body, attempts, isRecent }));
+  },
+
   async scheduled(controller, env) {
     if ((await controller.request.text()) === "fail") {
       controller.noRetry();

@@ -6,6 +6,7 @@ export { equal, fails, suite } from "../../../crates/js/tests/library/harness.js
  * @typedef {object} Env
  * @property {string} GREETING
  * @property {string} API_KEY
+ * @property {Fetcher} ASSETS
  * @property {KVNamespace} MY_DATA
  * @property {R2Bucket} MY_DATA_BUCKET
  * @property {KVNamespace & Fetcher & Queue} PEER

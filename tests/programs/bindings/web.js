@@ -1,11 +1,12 @@
 // Runs the tests of one binding in each call.
 
+import { assetTests } from "./assets.js";
 import { callTests } from "./calls.js";
 import { keyTests } from "./keys.js";
 import { objectTests } from "./objects.js";
 import { suite, until } from "./support.js";
 
-const SUITES = { "/keys": keyTests, "/objects": objectTests, "/calls": callTests };
+const SUITES = { "/keys": keyTests, "/objects": objectTests, "/calls": callTests, "/files": assetTests };
 
 /** @type {ExportedHandler<import("./support.js").Env>} */
 export default {
@@ -13,6 +14,7 @@ export default {
     const { pathname } = new URL(request.url);
     if (pathname === "/variables") return new Response(`${env.GREETING} ${env.API_KEY} ${process.env.API_KEY}`);
     if (pathname === "/sign") return new Response((await env.MY_DATA_BUCKET.createSignedUrl("shared.txt")).url);
+    if (pathname === "/page") return env.ASSETS.fetch("/about", request);
     if (pathname === "/later") {
       // The test sets `gate` once it has the response.
       ctx.waitUntil(until(() => env.MY_DATA.get("gate")).then((value) => env.MY_DATA.put("later", value)));

@@ -3,6 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use http::HeaderMap;
 use http_body_util::BodyExt as _;
 use onrush_async_calls::{
     Backlog, CallOptions, LetterChange, LetterFilter, NewCall,
@@ -43,6 +44,18 @@ impl Api {
         &self,
         id: InvocationId,
         function: FunctionRef,
+        call: CallRequest,
+        options: CallOptions,
+    ) -> Result<InvocationId, ApiError> {
+        self.start_call_with(HeaderMap::new(), id, function, call, options).await
+    }
+
+    /// The same with reserved headers, which are removed from the request itself.
+    pub(crate) async fn start_call_with(
+        &self,
+        reserved: HeaderMap,
+        id: InvocationId,
+        function: FunctionRef,
         mut call: CallRequest,
         options: CallOptions,
     ) -> Result<InvocationId, ApiError> {
@@ -54,7 +67,8 @@ impl Api {
         call.body = verify_body(&call.headers, call.body)?;
         let is_encrypted = self.parts.authority.is_some();
         let request = build_request(&function.function, call, audit::client_address(), is_encrypted);
-        let request = request.map_err(|error| ApiError::new(error.code, error.message()))?;
+        let mut request = request.map_err(|error| ApiError::new(error.code, error.message()))?;
+        request.headers_mut().extend(reserved);
         Ok(self.parts.calls.accept(NewCall { id, function, request, event, options }).await?)
     }
 

@@ -114,6 +114,14 @@ struct CallbackKeys {
     keys: Vec<String>,
 }
 
+/// Marks the call of a function that names neither a path nor a method, and has the name of the callee. Scripts pass
+/// such calls to their handler `queue`, which clients therefore cannot reach.
+const QUEUE: http::HeaderName = http::HeaderName::from_static("x-onrush-queue");
+
+/// The extension of a request that a function has sent.
+#[derive(Clone, Copy)]
+pub(crate) struct SentByFunction;
+
 /// Accepts a call that runs later, and returns its id.
 #[utoipa::path(
     post, path = "/v1/calls",
@@ -139,12 +147,17 @@ pub(crate) async fn start_call(
     let function = function.map_err(|error| ApiError::bad_request(format!("function: {error}")))?;
     let options = CallOptions::from_headers(&head.headers)?;
     let method = convert::field("method", if query.method.is_empty() { "POST" } else { &query.method })?;
+    let mut reserved = http::HeaderMap::new();
+    if head.extensions.get::<SentByFunction>().is_some() && query.path.is_empty() && query.method.is_empty() {
+        reserved.extend(http::HeaderValue::from_str(function.function.name.as_str()).ok().map(|name| (QUEUE, name)));
+    }
+
     let mut headers = head.headers;
     // The host of this API, not of the function.
     headers.remove(header::HOST);
     append_via(&mut headers, head.version);
     let call = CallRequest { method, path: query.path, headers, body: request_body(body), event: None };
-    let id = api.start_call(InvocationId::new(), function, call, options).await?;
+    let id = api.start_call_with(reserved, InvocationId::new(), function, call, options).await?;
     Ok(accepted_response(id, &format!("/v1/calls/{id}")).map(HttpBody::new))
 }
 

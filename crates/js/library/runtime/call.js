@@ -2,14 +2,17 @@
 
 import { host } from "../host.js";
 import { console } from "../web/console.js";
+import { resetRequestLimit } from "../web/fetch/request-limit.js";
+import { outliveClient } from "./env/platform.js";
 import { createEnv } from "./env.js";
 import { isResponse, receiveRequest, sendResponse } from "./exchange.js";
+import { isQueueMessage, runQueue } from "./queue-consumer.js";
 import { findScheduledEvent, runScheduled } from "./scheduled.js";
 import { summarizeException } from "./stack-trace.js";
 import { reportRejections } from "./uncaught.js";
 
-/** @typedef {(input: unknown, env: object, context: ExecutionContext) => unknown} Handler */
-/** @typedef {{ fetch?: Handler, scheduled?: Handler }} Handlers */
+/** @typedef {(input: unknown, env: object, context: object) => unknown} Handler */
+/** @typedef {{ fetch?: Handler, scheduled?: Handler, queue?: Handler }} Handlers */
 
 const EXAMPLE = 'export default { fetch: (request) => new Response("hello") }';
 
@@ -17,16 +20,22 @@ const EXAMPLE = 'export default { fetch: (request) => new Response("hello") }';
 let handlers;
 /** The entry, if calls have to evaluate it. */
 let deferredEntry = "";
-let env = {};
+export let env = {};
 
 /** The handler with its response, and each promise of `waitUntil`. */
 let pendingTasks = 0;
 let hasResponded = false;
+let outlivesClient = false;
 
 /** The third argument of handlers. */
 class ExecutionContext {
+  /** No caller can set any. */
+  props = {};
+
   /** @param {unknown} promise */
   waitUntil(promise) {
+    if (!outlivesClient) outliveClient();
+    outlivesClient = true;
     pendingTasks += 1;
     Promise.resolve(promise).then(finishTask, (error) => {
       console.error("waitUntil:", error);
@@ -39,6 +48,12 @@ class ExecutionContext {
 }
 
 const context = new ExecutionContext();
+
+/**
+ * The third argument of the current call's handler.
+ * @type {{ waitUntil(promise: unknown): void }}
+ */
+export let currentContext = context;
 
 /** Creates what all calls have in common. */
 export function prepareCalls() {
@@ -61,9 +76,9 @@ export function useHandlers(namespace, name) {
     throw new TypeError(`${name}:1: the default export is a class; export an instance of it`);
   }
   const found = typeof exported === "function" && !("fetch" in exported) ? { fetch: exported } : exported;
-  const { fetch, scheduled } = /** @type {Handlers} */ (found ?? {});
-  if (typeof fetch !== "function" && typeof scheduled !== "function") {
-    throw new TypeError(`${name}:1: the default export has no method fetch or scheduled; expected: ${EXAMPLE}`);
+  const { fetch, scheduled, queue } = /** @type {Handlers} */ (found ?? {});
+  if (typeof fetch !== "function" && typeof scheduled !== "function" && typeof queue !== "function") {
+    throw new TypeError(`${name}:1: the default export has no method fetch, scheduled or queue; expected: ${EXAMPLE}`);
   }
   handlers = /** @type {Handlers} */ (found);
 }
@@ -75,6 +90,9 @@ export function useHandlers(namespace, name) {
 export function serve(method, url) {
   pendingTasks = 1;
   hasResponded = false;
+  outlivesClient = false;
+  currentContext = context;
+  resetRequestLimit();
   try {
     const result = handlers ? dispatch(handlers, method, url) : evaluateAndDispatch(method, url);
     if (result) result.then(finishResponse, fail);
@@ -114,9 +132,12 @@ async function evaluateAndDispatch(method, url) {
 function dispatch(target, method, url) {
   const request = receiveRequest(method, url);
   const event = target.scheduled && findScheduledEvent(request);
-  if (event) return runScheduled(event, (ownContext) => target.scheduled?.(event, env, ownContext));
+  if (event) return runScheduled(event, (ownContext) => target.scheduled?.(event, env, enter(ownContext)));
+  if (typeof target.queue === "function" && isQueueMessage(request)) {
+    return runQueue(request, (batch, ownContext) => target.queue?.(batch, env, enter(ownContext)));
+  }
   if (!target.fetch) {
-    host.failCall("the function has a handler for schedules, but no method fetch");
+    host.failCall("the function has no method fetch, and this call does not come from its schedule or queue");
     return undefined;
   }
 
@@ -127,6 +148,12 @@ function dispatch(target, method, url) {
     const actual = response === undefined || response === null ? response : `a value of type ${typeof response}`;
     return host.failCall(`the handler returned ${actual}; expected a Response`);
   });
+}
+
+/** @param {object} ownContext */
+function enter(ownContext) {
+  currentContext = /** @type {typeof currentContext} */ (ownContext);
+  return ownContext;
 }
 
 /** @param {unknown} error */

@@ -3,7 +3,7 @@
 // This has the three levels of the Unicode Collation Algorithm, without its tables or any locale's rules: letters,
 // then accents, then case.
 
-/** @typedef {{ numeric?: boolean, sensitivity?: string }} CollationOptions */
+/** @typedef {Intl.CollatorOptions} CollationOptions */
 
 /** @type {Record<string, string>} */
 const EXPANSIONS = { ß: "ss", æ: "ae", œ: "oe", ø: "o", ł: "l", đ: "d" };
@@ -29,6 +29,9 @@ export function localeCompare(other, _locales, options) {
   const right = `${other}`.normalize("NFKD");
   const finerLevels = FINER_LEVELS[options?.sensitivity ?? "variant"];
   if (!finerLevels) throw new RangeError("invalid sensitivity: expected base, accent, case or variant");
+  if (options?.ignorePunctuation || options?.caseFirst === "upper") {
+    throw new RangeError("localeCompare cannot apply the options ignorePunctuation and caseFirst");
+  }
 
   /** @param {string} text */
   const pad = (text) => (options?.numeric ? text.replace(/\d+/g, (run) => run.padStart(NUMBER_DIGITS, "0")) : text);

@@ -1,6 +1,9 @@
-// The second argument of handlers: variables, secrets, and a binding for each store, function and workflow.
+// The second argument of handlers: variables, secrets, and the bindings that the manifest lists.
 
+import { createAssets } from "./env/assets.js";
+import { createChannel } from "./env/channel.js";
 import { createKvNamespace } from "./env/kv-namespace.js";
+import { createNamedBindings, withoutNamed } from "./env/named-bindings.js";
 import { createQueue } from "./env/queue.js";
 import { createR2Bucket } from "./env/r2-bucket.js";
 import { createService } from "./env/service.js";
@@ -22,16 +25,16 @@ export function createEnv() {
     }
     env[name] = mergeBindings(bindings);
   }
-  return env;
+  return Object.assign(env, createNamedBindings());
 }
 
 /** @returns {Binding[]} */
 function listBindings() {
-  const stores = [...new Set(settings.stores)].flatMap((store) => [
+  const stores = withoutNamed(settings.stores, ["keys", "objects"]).flatMap((store) => [
     { name: toConstant(store), owner: `the keys of the store ${store}`, methods: createKvNamespace(store) },
     { name: `${toConstant(store)}_BUCKET`, owner: `the objects of the store ${store}`, methods: createR2Bucket(store) },
   ]);
-  const functions = [...new Set(settings.calls)].map((name) => ({
+  const functions = withoutNamed(settings.calls, ["service", "function"]).map((name) => ({
     name: toConstant(name),
     owner: `the function ${name}`,
     methods: { ...createService(name), ...createQueue(name) },
@@ -41,7 +44,13 @@ function listBindings() {
     owner: `the workflow ${name}`,
     methods: createWorkflow(name),
   }));
-  return [...stores, ...functions, ...workflows];
+  const channels = [...new Set(settings.channels)].map((name) => ({
+    name: toConstant(name),
+    owner: `the channel ${name}`,
+    methods: createChannel(name),
+  }));
+  const assets = settings.hasAssets ? [{ name: "ASSETS", owner: "the assets", methods: createAssets() }] : [];
+  return [...stores, ...functions, ...workflows, ...channels, ...assets];
 }
 
 /**

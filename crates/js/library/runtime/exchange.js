@@ -3,7 +3,7 @@
 import { host } from "../host.js";
 import { asBytes } from "../web/blob/bytes.js";
 import { Body, toReader } from "../web/fetch/body.js";
-import { getHeader, setHeader } from "../web/fetch/header-list.js";
+import { getHeader, setDefaultHeader, setHeader } from "../web/fetch/header-list.js";
 import { HostReader, writeBody } from "../web/fetch/host-body.js";
 import { FROM_STATE, Request } from "../web/fetch/request.js";
 import { stateOf } from "../web/fetch/response.js";
@@ -40,13 +40,29 @@ export function sendResponse(response, method) {
     throw new TypeError("the body of the handler's response has already been read, or is locked; read a clone()");
   } else if (body.content !== undefined) {
     sendContent(status, list, body.content, method);
-  } else if (method === "HEAD") {
-    toReader(body.take()).cancel();
-    host.respond(status, list, null);
   } else {
-    const handle = host.startResponse(status, list);
-    return writeBody(toReader(body.take()), handle, getHeader(list, "content-length"));
+    return sendStream(status, list.slice(), toReader(body.take()), method);
   }
+  return undefined;
+}
+
+/**
+ * @param {number} status
+ * @param {HeaderList} list
+ * @param {import("../web/blob/bytes.js").ChunkReader} source
+ * @param {string} method
+ */
+function sendStream(status, list, source, method) {
+  let reader = source;
+  if (source.encoded && (getHeader(list, "content-encoding") ?? getHeader(list, "content-length")) === null) {
+    list.push("content-encoding", source.encoded.coding);
+    reader = source.encoded.reader;
+  }
+  if (reader.contentLength) setDefaultHeader(list, "content-length", reader.contentLength);
+
+  if (method !== "HEAD") return writeBody(reader, host.startResponse(status, list), getHeader(list, "content-length"));
+  reader.cancel();
+  host.respond(status, list, null);
   return undefined;
 }
 

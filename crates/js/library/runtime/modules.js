@@ -2,19 +2,22 @@
 
 import { host } from "../host.js";
 import buffer from "../node/buffer.js";
+import crypto from "../node/crypto.js";
 import events from "../node/events.js";
 import path from "../node/path.js";
 import process from "../node/process.js";
 import util from "../node/util.js";
 import { COMMONJS_PREFIX, modules } from "./bundle.js";
 import { linkRequiredModules, requireEsModule } from "./require-esm.js";
+import * as workers from "./workers-module.js";
 
 /** @typedef {import("./bundle.js").BundledModule} BundledModule */
 
 /** @type {Map<string, unknown>} */
-const NODE_MODULES = new Map(Object.entries({ buffer, events, path, process, util }));
+const NODE_MODULES = new Map(Object.entries({ buffer, crypto, events, path, process, util }));
 
 const THIS_MODULE = "onrush:runtime/modules.js";
+const WORKERS_MODULE = "cloudflare:workers";
 
 /**
  * The ES modules that QuickJS has compiled.
@@ -48,6 +51,7 @@ export function compileModules() {
  */
 export function resolveImport(importer, specifier) {
   if (specifier === THIS_MODULE) return specifier;
+  if (specifier === WORKERS_MODULE) return "onrush:runtime/workers-module.js";
   const { imports = [], dynamicImports = [] } = modules.get(importer) ?? {};
   const name = findTarget(imports, specifier) ?? findTarget(dynamicImports, specifier);
   return name ?? `onrush:node/${nodeModuleName(importer, specifier, "ERR_MODULE_NOT_FOUND")}.js`;
@@ -101,6 +105,7 @@ export function requireModule(name) {
  * @returns {unknown}
  */
 function requireFrom(importer, specifier) {
+  if (specifier === WORKERS_MODULE) return workers;
   const name = findTarget(modules.get(importer)?.requires ?? [], specifier);
   return name ? requireModule(name) : NODE_MODULES.get(nodeModuleName(importer, specifier, "MODULE_NOT_FOUND"));
 }

@@ -2,6 +2,7 @@
 // so only a schedule can set these headers.
 
 import { host } from "../host.js";
+import { runToCompletion } from "./background-context.js";
 
 /** Not retried, so the call becomes a dead letter. */
 const PERMANENT_FAILURE = 422;
@@ -47,14 +48,11 @@ export function findScheduledEvent(request) {
  * Runs the handler `scheduled`, and responds when the work of its `waitUntil` is done too. After an exception in
  * either, the call is retried unless `noRetry` was called.
  * @param {ScheduledController} controller
- * @param {(context: { waitUntil(work: unknown): void, passThroughOnException(): void }) => unknown} handle
+ * @param {(context: object) => unknown} handle
  */
 export async function runScheduled(controller, handle) {
-  /** @type {unknown[]} */
-  const pending = [];
   try {
-    await handle({ waitUntil: (work) => void pending.push(work), passThroughOnException() {} });
-    while (pending.length > 0) await Promise.all(pending.splice(0));
+    await runToCompletion(handle);
   } catch (error) {
     if (!ScheduledController.mayRetry(controller)) {
       host.respond(PERMANENT_FAILURE, [], "the handler failed after noRetry(); the function's log has the message");

@@ -9,6 +9,21 @@ import { host } from "../host.js";
  * @property {string[]} stores
  * @property {string[]} calls
  * @property {string[]} workflows
+ * @property {string[]} channels
+ * @property {boolean} hasAssets
+ * @property {Record<string, NamedBinding | null>} bindings From the variable `WORKER_BINDINGS`; null hides a variable.
+ */
+
+/**
+ * A binding under a name of the code's choice. It has one of these properties; `function` comes with `queue`.
+ * @typedef {object} NamedBinding
+ * @property {string} [keys]
+ * @property {string} [objects]
+ * @property {string} [service]
+ * @property {string} [function]
+ * @property {string} [queue]
+ * @property {boolean} [assets]
+ * @property {unknown} [json]
  */
 
 export const STATE_URL_VARIABLE = "ONRUSH_STATE_URL";
@@ -17,7 +32,16 @@ export const STATE_URL_VARIABLE = "ONRUSH_STATE_URL";
  * Filled before the program is evaluated.
  * @type {Settings}
  */
-export const settings = { variables: {}, secrets: [], stores: [], calls: [], workflows: [] };
+export const settings = {
+  variables: {},
+  secrets: [],
+  stores: [],
+  calls: [],
+  workflows: [],
+  channels: [],
+  hasAssets: false,
+  bindings: {},
+};
 
 /**
  * `process.env`
@@ -28,6 +52,13 @@ export const processVariables = {};
 /** @param {Settings} given */
 export function applySettings(given) {
   Object.assign(settings, given);
+  const { WORKER_BINDINGS = "{}", ...variables } = given.variables;
+  settings.bindings = JSON.parse(WORKER_BINDINGS);
+  settings.variables = Object.fromEntries(
+    Object.entries(variables).filter(([name]) => !Object.hasOwn(settings.bindings, name)),
+  );
+  // As in bundles of Wrangler, unless the manifest sets it.
+  processVariables.NODE_ENV = "production";
   defineVariables(processVariables);
 }
 
@@ -38,8 +69,8 @@ export function applySettings(given) {
  * @returns {T}
  */
 export function defineVariables(target) {
-  const { variables, secrets, stores, calls, workflows } = settings;
-  const hasStateUrl = stores.length + calls.length + workflows.length > 0;
+  const { variables, secrets, stores, calls, workflows, channels, hasAssets } = settings;
+  const hasStateUrl = hasAssets || stores.length + calls.length + workflows.length + channels.length > 0;
   for (const name of hasStateUrl ? [...secrets, STATE_URL_VARIABLE] : secrets) {
     Object.defineProperty(target, name, {
       get: () => host.variable(name),

@@ -158,6 +158,43 @@ async fn a_schedules_call_fails_with_the_work_of_its_wait_until() {
 }
 
 #[tokio::test]
+async fn the_handler_queue_decides_about_the_retries_of_its_message() {
+    let source = "
+        import { waitUntil } from 'cloudflare:workers';
+        const later = () => new Promise((resolve) => setTimeout(resolve, 1));
+        export default {
+          fetch: () => new Response('fetch'),
+          async queue({ queue, messages: [message] }, env, context) {
+            if (message.body === 'retry') message.retry({ delaySeconds: 7 });
+            if (message.body === 'ack') message.ack();
+            if (message.body === 'late') waitUntil(Promise.reject(new URIError()));
+            context.waitUntil(later().then(() => console.log(queue, message.body, message.timestamp.getTime())));
+            if (message.body === 'throw' || message.body === 'ack') throw new URIError();
+          },
+        };";
+    let fixture = JsFixture::new();
+    let function = fixture.deploy(source).await;
+    let send = async |body: &'static str| {
+        let request = http::Request::post("http://shop.example/")
+            .header("x-onrush-queue", "app")
+            .header("x-onrush-invocation", "00000001-0002-7000-8000-000000000000")
+            .header("content-type", "text/plain");
+        function.call(request.body(Body::whole(body)).unwrap()).await
+    };
+
+    for body in ["fine", "ack"] {
+        assert_eq!(send(body).await.unwrap().status(), 204);
+    }
+    let retried = send("retry").await.unwrap();
+    assert!(retried.status() == 503 && retried.headers()["retry-after"] == "7");
+    for body in ["throw", "late"] {
+        assert!(send(body).await.err().unwrap().message().contains("uncaught URIError"));
+        assert!(fixture.log.text().contains(&format!("app {body} 65538")), "{}", fixture.log.text());
+    }
+    assert_eq!(function.text("/").await, "fetch");
+}
+
+#[tokio::test]
 async fn commonjs_and_es_modules_import_each_other() {
     let fixture = JsFixture::new();
     fixture.write("old.cjs", "exports.name = require('./new.mjs').name + require('buffer').Buffer.from('b').length;");

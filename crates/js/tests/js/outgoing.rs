@@ -74,6 +74,48 @@ async fn the_work_of_wait_until_continues_after_the_response() {
 }
 
 #[tokio::test]
+async fn the_work_of_wait_until_continues_after_the_client_has_left() {
+    let (origin, mut requests) = start_server().await;
+    // The work goes on only after the test has dropped the call.
+    let gate = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let gate_origin = format!("http://{}", gate.local_addr().unwrap());
+    let source = format!(
+        "export default (request, env, context) => {{
+           const work = fetch('{gate_origin}').catch(() => fetch('{origin}/done'));
+           context.waitUntil(work);
+           return request.url.endsWith('/stream') ? new Response(new ReadableStream()) : work;
+         }}"
+    );
+    let mut fixture = fixture_with_egress(&origin);
+    fixture.spec.egress.push(gate_origin);
+    let function = fixture.deploy(&source).await;
+
+    let connection = tokio::select! {
+        _ = function.get("/early") => panic!("the call waits for the gate"),
+        accepted = gate.accept() => accepted.unwrap(),
+    };
+    drop(connection);
+    assert_eq!(requests.recv().await.unwrap(), "GET /done HTTP/1.1");
+
+    drop(function.get("/stream").await.unwrap());
+    drop(gate.accept().await.unwrap());
+    assert_eq!(requests.recv().await.unwrap(), "GET /done HTTP/1.1");
+}
+
+#[tokio::test]
+async fn a_body_that_is_passed_on_keeps_its_length() {
+    let (origin, mut requests) = start_server().await;
+    let source = format!(
+        "export default async ({{ body }}) => new Response((await fetch('{origin}', {{ method: 'PUT', body }})).body)"
+    );
+    let request = http::Request::post("http://shop.example/").header("content-length", "1").body(Body::whole("\n"));
+    let response = fixture_with_egress(&origin).deploy(&source).await.call(request.unwrap()).await.unwrap();
+    assert_eq!(response.headers()["content-length"], "1");
+    assert_eq!(requests.recv().await.unwrap(), "PUT / HTTP/1.1");
+    assert_eq!(requests.try_recv().ok(), None, "not chunked");
+}
+
+#[tokio::test]
 async fn a_forwarded_request_without_a_body_is_not_chunked() {
     let (origin, mut requests) = start_server().await;
     let source = format!("export default (request) => fetch('{origin}/a', request)");
@@ -89,6 +131,6 @@ async fn a_host_outside_of_egress_is_denied() {
     let (other, requests) = start_server().await;
     let source = format!("export default () => fetch('{other}').catch((error) => new Response(String(error)))");
     let text = fixture_with_egress(&listed).deploy(&source).await.text("/").await;
-    assert!(text.starts_with("TypeError") && text.contains("egress"), "{text}");
+    assert!(text.starts_with("TypeError") && text.contains("'egress' does not list"), "{text}");
     assert!(requests.is_empty());
 }

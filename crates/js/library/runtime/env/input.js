@@ -2,6 +2,7 @@
 
 import { Blob } from "../../web/blob.js";
 import { ReadableStream } from "../../web/streams.js";
+import { URL } from "../../web/url.js";
 
 /** @typedef {string | ArrayBuffer | ArrayBufferView | globalThis.Blob | globalThis.ReadableStream} Content */
 
@@ -20,13 +21,17 @@ export function readOptions(options, known, unsupported = {}) {
   if (options === undefined || options === null) return {};
   if (typeof options !== "object") throw new TypeError(`invalid options: expected an object, not ${typeof options}`);
 
-  const given = Object.entries(options).filter(([, value]) => value !== undefined && value !== null);
-  for (const [name, value] of given) {
-    if (known.some((other) => other === name)) continue;
+  /** @type {Partial<Options>} */
+  const given = {};
+  for (const name of /** @type {(keyof Options & string)[]} */ (Object.keys(options))) {
+    const value = options[name];
+    if (value === undefined || value === null) continue;
+    given[name] = value;
+    if (known.includes(name)) continue;
     if (!Object.hasOwn(unsupported, name)) throw new TypeError(`unknown option ${name}: expected ${known.join(", ")}`);
     if (!isEmptyObject(value)) throw unsupportedError(`the option ${name}`, unsupported[name]);
   }
-  return /** @type {Partial<Options>} */ (Object.fromEntries(given));
+  return given;
 }
 
 /**
@@ -53,7 +58,7 @@ export function unsupportedMethod(name, reason) {
  * @param {unknown} value
  */
 export function encodeSegment(what, value) {
-  const text = typeof value === "number" ? String(value) : value;
+  const text = typeof value !== "string" && (typeof value === "number" || value instanceof URL) ? `${value}` : value;
   if (typeof text !== "string") throw new TypeError(`invalid ${what}: expected a string, not ${typeof text}`);
   // URLs resolve `.` and `..` even if they are encoded.
   if (text === "" || text === "." || text === ".." || !text.isWellFormed()) {

@@ -1,69 +1,105 @@
 // The keys of a store, in the shape of Workers KV.
 
+import { host } from "../../host.js";
+import { asBytes, toText } from "../../web/blob/bytes.js";
+import { Body } from "../../web/fetch/body.js";
+import { getHeader } from "../../web/fetch/header-list.js";
+import { toBytes } from "../../web/idl.js";
 import { decodeCursor, encodeCursor } from "./cursor.js";
-import { checkContent, checkPageSize, encodeSegment, formatSeconds, readOptions } from "./input.js";
-import { discard, expectSuccess, mapConcurrently, request, send } from "./platform.js";
+import { checkContent, checkPageSize, encodeSegment, formatSeconds, isBytes, readOptions } from "./input.js";
+import { mapConcurrently, send, withQuery } from "./platform.js";
+import { expectText, sendSmall } from "./small-request.js";
 
+/** @typedef {import("../../host-api").Bytes} Bytes */
 /** @typedef {string | { type?: string, cacheTtl?: number }} ReadOptions */
 /** @typedef {{ expiration?: number, expirationTtl?: number }} Expiry */
-/** @typedef {{ key: string, expires_ms?: number }} ListedKey */
+/** @typedef {{ ifAbsent?: boolean, ifRevision?: number | null }} Condition */
+/** @typedef {(content: Bytes | string) => unknown} Reader */
+/** @typedef {{ value?: string, value_base64?: string }} ListedValue */
+/** @typedef {{ key: string, revision: number, expires_ms?: number } & ListedValue} ListedKey */
+/** @typedef {{ keys: ListedKey[], more: boolean }} KeyPage */
 
-/** @type {Record<string, (response: Response) => unknown>} */
+/** @type {Record<string, Reader>} */
 const READERS = {
-  text: (response) => response.text(),
-  json: (response) => response.json(),
-  arrayBuffer: (response) => response.arrayBuffer(),
-  stream: (response) => response.body,
+  // Unlike the text of a response, a value keeps its byte order mark.
+  text: (content) => (typeof content === "string" ? content : host.decodeText(content)),
+  json: (content) => JSON.parse(toText(content)),
+  arrayBuffer: (content) => (content.length > 0 ? asBytes(content).buffer : new ArrayBuffer(0)),
+  stream: (content) => new Body(content).stream,
 };
 
 const UNSUPPORTED = { metadata: "a key has only its value, so store the metadata in the value" };
 
+/** Limits of a request for several keys: the node's, and half of the longest URL. */
+const MAX_NAMED_KEYS = 100;
+const MAX_QUERY_LENGTH = 32_000;
+
+const PRECONDITION_FAILED = 412;
+
 /** @param {string} store */
 export function createKvNamespace(store) {
-  const keyPath = (/** @type {unknown} */ key) => `keys/${store}/${encodeSegment("key", key)}`;
+  const storePath = `keys/${store}`;
+  const keyPath = (/** @type {unknown} */ key) => `${storePath}/${encodeSegment("key", key)}`;
 
   /**
    * @param {string | string[]} keys
    * @param {ReadOptions | undefined} options
-   * @param {(value: unknown) => unknown} wrap
+   * @param {typeof toEntry} [wrap]
    */
   const read = async (keys, options, wrap) => {
-    const reader = findReader(options);
-    const readPath = async (/** @type {string} */ path) => {
-      const response = await send("GET", path);
-      return wrap(await (response.status === 404 ? discard(response) : reader(await expectSuccess(response))));
-    };
-    if (!Array.isArray(keys)) return readPath(keyPath(keys));
-    const values = await mapConcurrently(keys.map(keyPath), readPath);
-    return new Map(keys.map((key, index) => [key, values[index]]));
+    const reader = options === undefined ? READERS.text : findReader(options);
+    if (Array.isArray(keys)) return readMany(storePath, keys, reader, wrap);
+    return await sendSmall("GET", keyPath(keys), [], null, (status, content, list) => {
+      if (status === 404) return wrap ? wrap(null, null) : null;
+      if (status !== 200) expectText(status, content);
+      return wrap ? wrap(reader(content), Number(getHeader(list, "etag")?.slice(1, -1))) : reader(content);
+    });
   };
 
   return {
     /** @type {(keys: string | string[], options?: ReadOptions) => unknown} */
-    get: (keys, options) => read(keys, options, (value) => value),
+    get: (keys, options) => read(keys, options),
 
     /** @type {(keys: string | string[], options?: ReadOptions) => unknown} */
-    getWithMetadata: (keys, options) => read(keys, options, (value) => ({ value, metadata: null, cacheStatus: null })),
+    getWithMetadata: (keys, options) => read(keys, options, toEntry),
 
     /**
+     * With a condition, returns whether the value was written.
      * @param {string} key
-     * @param {import("./input.js").Content} value
-     * @param {Expiry} [options]
+     * @param {import("./input.js").Content | number | boolean} value
+     * @param {Expiry & Condition} [options]
      */
     async put(key, value, options) {
-      await request("PUT", keyPath(key), { query: { ttl: readTtl(options) }, body: checkContent(value) });
+      const content = isPrimitive(value) ? String(value) : checkContent(value);
+      if (options === undefined || options === null) return await write("PUT", keyPath(key), undefined, content);
+
+      const given = readOptions(options, ["expiration", "expirationTtl", "ifAbsent", "ifRevision"], UNSUPPORTED);
+      return await write("PUT", withTtl(keyPath(key), "?", given), readCondition(options), content);
     },
 
-    /** @param {string} key */
-    async delete(key) {
-      await request("DELETE", keyPath(key));
+    /**
+     * With a condition, returns whether it held.
+     * @param {string} key
+     * @param {Condition} [options]
+     */
+    async delete(key, options) {
+      // `keys.map(namespace.delete)` passes an index.
+      const condition = typeof options === "object" ? options : undefined;
+      readOptions(condition, ["ifRevision"]);
+      return await write("DELETE", keyPath(key), condition ? readCondition(condition) : undefined, null);
     },
 
-    /** @param {{ prefix?: string, limit?: number, cursor?: string }} [options] */
+    /** @param {{ prefix?: string, limit?: number, cursor?: string, values?: string | boolean }} [options] */
     async list(options) {
-      const { prefix, limit, cursor } = readOptions(options, ["prefix", "limit", "cursor"]);
-      const query = { prefix, limit: checkPageSize(limit), after: decodeCursor(cursor) };
-      return convertPage(await (await request("GET", `keys/${store}`, { query })).json());
+      const { prefix, limit, cursor, values } = readOptions(options, ["prefix", "limit", "cursor", "values"]);
+      const reader = values ? findReader(values === true ? "text" : values) : undefined;
+      const query = {
+        prefix,
+        limit: checkPageSize(limit === 0 ? undefined : limit),
+        after: decodeCursor(cursor),
+        values: reader && "true",
+      };
+      return convertPage(await readPage(withQuery(storePath, query)), reader);
     },
 
     /**
@@ -72,16 +108,137 @@ export function createKvNamespace(store) {
      * @param {number} [amount]
      * @param {Expiry} [options]
      */
-    async increment(key, amount = 1, options = {}) {
-      const response = await request("POST", keyPath(key), { query: { add: String(amount), ttl: readTtl(options) } });
-      return Number(await response.text());
+    async increment(key, amount = 1, options = undefined) {
+      let path = `${keyPath(key)}?add=${amount === 1 ? "1" : encodeURIComponent(amount)}`;
+      if (options !== undefined) path = withTtl(path, "&", readOptions(options, ["expiration", "expirationTtl"]));
+      return +(await sendSmall("POST", path, [], null, expectText));
     },
   };
 }
 
 /**
+ * @param {unknown} value
+ * @param {number | null} revision
+ */
+function toEntry(value, revision) {
+  return { value, metadata: null, cacheStatus: null, revision };
+}
+
+/** @param {unknown} value */
+function isPrimitive(value) {
+  const type = typeof value;
+  return type === "string" || type === "number" || type === "boolean" || type === "bigint";
+}
+
+/**
+ * Returns undefined if there is no condition.
+ * @param {string} method
+ * @param {string} path
+ * @param {string[] | undefined} condition A header list.
+ * @param {BodyInit | null} body
+ * @returns {Promise<boolean | undefined>}
+ */
+function write(method, path, condition, body) {
+  /** @type {(status: number, content: Bytes) => boolean | undefined} */
+  const convert = (status, content) => {
+    if (status === PRECONDITION_FAILED) return false;
+    if (status !== 204) expectText(status, content);
+    return condition && true;
+  };
+  const list = condition ?? [];
+  if (body === null) return sendSmall(method, path, list, null, convert);
+  if (typeof body === "string") return sendSmall(method, path, list, host.encodeText(body), convert);
+  // A copy, because the request may have to wait for its turn.
+  if (isBytes(body)) return sendSmall(method, path, list, new Uint8Array(toBytes(body)), convert);
+
+  const sent = send(method, path, { headers: list.length > 0 ? { [list[0]]: list[1] } : {}, body });
+  return sent.then(async (response) => convert(response.status, await response.bytes()));
+}
+
+/**
+ * A missing key has the revision null, so `ifRevision: null` is `ifAbsent`.
+ * @param {Condition} options
+ * @returns {string[] | undefined} A header list.
+ */
+function readCondition(options) {
+  const { ifAbsent = null, ifRevision } = options;
+  if (ifAbsent !== null && typeof ifAbsent !== "boolean") throw new TypeError("invalid ifAbsent: expected a boolean");
+  if (!("ifRevision" in options)) return ifAbsent ? ["if-none-match", "*"] : ifAbsent === false ? [] : undefined;
+
+  if (ifAbsent) throw new TypeError("invalid options: expected ifAbsent or ifRevision, not both");
+  if (ifRevision === null) return ["if-none-match", "*"];
+  if (Number.isSafeInteger(ifRevision) && Number(ifRevision) >= 0) return ["if-match", `"${ifRevision}"`];
+  throw new TypeError(`invalid ifRevision ${ifRevision}: expected the revision that getWithMetadata() returned`);
+}
+
+/**
+ * @param {string} storePath
+ * @param {string[]} keys
+ * @param {Reader} reader
+ * @param {(value: unknown, revision: number | null) => unknown} wrap
+ */
+async function readMany(storePath, keys, reader, wrap = (value) => value) {
+  /** @type {Map<string, ListedKey>} */
+  const found = new Map();
+  await mapConcurrently(splitIntoRequests(keys), async (parameters) => {
+    for (let rest = parameters; rest.length > 0; ) {
+      const page = await readPage(`${storePath}?${rest.join("&")}`);
+      for (const entry of page.keys) found.set(entry.key, entry);
+      rest = page.more ? rest.slice(rest.indexOf(toKeyParameter(page.keys.at(-1)?.key)) + 1) : [];
+    }
+  });
+
+  return new Map(
+    keys.map((key) => {
+      const entry = found.get(String(key));
+      return [key, entry ? wrap(readValue(entry, reader), entry.revision) : wrap(null, null)];
+    }),
+  );
+}
+
+/**
+ * @param {string[]} keys
+ * @returns {string[][]} The parameters of each request.
+ */
+function splitIntoRequests(keys) {
+  /** @type {string[][]} */
+  const requests = [];
+  let length = Infinity;
+  for (const parameter of new Set(keys.map(toKeyParameter))) {
+    length += parameter.length + 1;
+    if (length > MAX_QUERY_LENGTH || requests.at(-1)?.length === MAX_NAMED_KEYS) {
+      requests.push([]);
+      length = parameter.length;
+    }
+    requests.at(-1)?.push(parameter);
+  }
+  return requests;
+}
+
+/** @param {unknown} key */
+function toKeyParameter(key) {
+  return `key=${encodeSegment("key", key)}`;
+}
+
+/**
+ * @param {string} path
+ * @returns {Promise<KeyPage>}
+ */
+async function readPage(path) {
+  return JSON.parse(await sendSmall("GET", path, [], null, expectText));
+}
+
+/**
+ * @param {ListedKey} entry
+ * @param {Reader} reader
+ */
+function readValue(entry, reader) {
+  return reader(entry.value ?? Uint8Array.fromBase64(entry.value_base64 ?? ""));
+}
+
+/**
  * `cacheTtl` only permits stale values, and reads are always current.
- * @param {ReadOptions | undefined} options
+ * @param {ReadOptions} options
  */
 function findReader(options) {
   const type = typeof options === "string" ? options : (readOptions(options, ["type", "cacheTtl"]).type ?? "text");
@@ -91,24 +248,32 @@ function findReader(options) {
 
 /**
  * With both options, the key expires at the earlier time.
- * @param {Expiry | undefined} options
+ * @param {string} path
+ * @param {string} separator
+ * @param {Expiry} expiry
  */
-function readTtl(options) {
-  const { expiration, expirationTtl } = readOptions(options, ["expiration", "expirationTtl"], UNSUPPORTED);
-  if (expiration === undefined) return formatSeconds("expirationTtl", expirationTtl);
-
-  const remaining = expiration - Date.now() / 1000;
-  if (!(remaining > 0)) {
-    throw new RangeError(`invalid expiration ${expiration}: expected a future time, in seconds since 1970`);
+function withTtl(path, separator, { expiration, expirationTtl }) {
+  let seconds = expirationTtl;
+  if (expiration !== undefined) {
+    const remaining = expiration - Date.now() / 1000;
+    if (!(remaining > 0)) {
+      throw new RangeError(`invalid expiration ${expiration}: expected a future time, in seconds since 1970`);
+    }
+    seconds = Math.min(remaining, expirationTtl ?? Infinity);
   }
-  return formatSeconds("expirationTtl", Math.min(remaining, expirationTtl ?? Infinity));
+  return seconds === undefined ? path : `${path}${separator}ttl=${formatSeconds("expirationTtl", seconds)}`;
 }
 
-/** @param {{ keys: ListedKey[], more: boolean }} page */
-function convertPage(page) {
-  const keys = page.keys.map(({ key: name, expires_ms: expiresMs }) =>
-    expiresMs === undefined ? { name } : { name, expiration: Math.floor(expiresMs / 1000) },
-  );
+/**
+ * @param {KeyPage} page
+ * @param {Reader | undefined} reader
+ */
+function convertPage(page, reader) {
+  const keys = page.keys.map((entry) => {
+    const { key: name, expires_ms: expiresMs, revision } = entry;
+    const key = expiresMs === undefined ? { name } : { name, expiration: Math.floor(expiresMs / 1000) };
+    return reader ? { ...key, value: readValue(entry, reader), revision } : key;
+  });
   const last = keys.at(-1);
   if (!page.more || !last) return { keys, list_complete: true, cacheStatus: null };
   return { keys, list_complete: false, cursor: encodeCursor(last.name), cacheStatus: null };

@@ -6,15 +6,18 @@ import { mapConcurrently, request } from "./platform.js";
 /** @typedef {import("./platform.js").RequestParts} RequestParts */
 /** @typedef {{ contentType?: string, delaySeconds?: number, path?: string, idempotencyKey?: string }} SendOptions */
 
-/** @param {string} name */
-export function createQueue(name) {
+/**
+ * @param {string} name
+ * @param {string} [queue] What the consumer sees as `batch.queue`, in place of its own name.
+ */
+export function createQueue(name, queue) {
   return {
     /**
      * @param {unknown} body
      * @param {SendOptions} [options]
      */
     async send(body, options) {
-      return queueCall(prepareCall(name, body, options));
+      return queueCall(prepareCall(name, body, options, queue));
     },
 
     /**
@@ -25,7 +28,7 @@ export function createQueue(name) {
     async sendBatch(messages, options) {
       const { delaySeconds } = readOptions(options, ["delaySeconds"]);
       const calls = Array.from(messages, ({ body, ...own }) =>
-        prepareCall(name, body, { ...own, delaySeconds: own.delaySeconds ?? delaySeconds }),
+        prepareCall(name, body, { ...own, delaySeconds: own.delaySeconds ?? delaySeconds }, queue),
       );
       return mapConcurrently(calls, queueCall);
     },
@@ -36,15 +39,16 @@ export function createQueue(name) {
  * @param {string} name
  * @param {unknown} message
  * @param {SendOptions | undefined} options
+ * @param {string | undefined} queue
  * @returns {RequestParts}
  */
-function prepareCall(name, message, options) {
+function prepareCall(name, message, options, queue) {
   const given = readOptions(options, ["contentType", "delaySeconds", "path", "idempotencyKey"]);
   const { headers, body } = encodeMessage(message, given.contentType ?? (isBytes(message) ? "bytes" : "json"));
   const delay = given.delaySeconds === 0 ? undefined : formatSeconds("delaySeconds", given.delaySeconds);
   return {
     query: { function: name, path: given.path },
-    headers: { ...headers, "x-onrush-delay": delay, "idempotency-key": given.idempotencyKey },
+    headers: { ...headers, "x-onrush-delay": delay, "idempotency-key": given.idempotencyKey, "x-queue-name": queue },
     body,
   };
 }

@@ -1,5 +1,7 @@
 // What a bucket returns: the description of an object, with or without its content.
 
+import { host } from "../../host.js";
+
 /** @typedef {Partial<Record<keyof typeof STORED_HEADERS, string>>} HttpMetadata */
 /** @typedef {{ offset: number, length: number }} ByteRange */
 
@@ -20,6 +22,8 @@ export const STORED_HEADERS = {
   contentEncoding: "content-encoding",
   cacheControl: "cache-control",
 };
+
+const BEYOND_LATIN_1 = /[\u0100-\uffff]/;
 
 export class R2Object {
   /** @param {ObjectDescription} description */
@@ -124,7 +128,7 @@ export function readDigest(headers) {
  */
 export function fromHeaders(headers) {
   const stored = Object.entries(STORED_HEADERS).filter(([, name]) => headers.has(name));
-  return Object.fromEntries(stored.map(([field, name]) => [field, headers.get(name)]));
+  return Object.fromEntries(stored.map(([field, name]) => [field, decodeValue(headers.get(name) ?? "")]));
 }
 
 /**
@@ -133,5 +137,20 @@ export function fromHeaders(headers) {
  */
 export function toHeaders(metadata) {
   const given = Object.entries(STORED_HEADERS).filter(([field]) => metadata[field]);
-  return Object.fromEntries(given.map(([field, name]) => [name, String(metadata[field])]));
+  return Object.fromEntries(given.map(([field, name]) => [name, encodeValue(String(metadata[field]))]));
+}
+
+/**
+ * Text beyond Latin-1, such as a Japanese file name, is sent as UTF-8, which browsers understand.
+ * @param {string} text
+ */
+function encodeValue(text) {
+  return BEYOND_LATIN_1.test(text) ? String.fromCharCode(...host.encodeText(text)) : text;
+}
+
+/** @param {string} value Each character is one byte. */
+function decodeValue(value) {
+  if (!/[\x80-\xff]/.test(value)) return value;
+  const text = host.decodeText(Uint8Array.from(value, (byte) => byte.charCodeAt(0)));
+  return encodeValue(text) === value ? text : value;
 }

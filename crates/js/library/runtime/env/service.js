@@ -23,9 +23,8 @@ async function callFunction(name, input, init) {
   if (init?.redirect === "follow" && !(init instanceof Request)) {
     throw unsupportedError('redirect: "follow" between functions', "read the response's location");
   }
-  const isPath = typeof input === "string" && input.startsWith("/");
   // Not `new Request(url, request)`, which would turn each body into a stream without a length.
-  const state = createRequestState(isPath ? `http://function${input}` : input, init);
+  const state = createRequestState(toAbsolute(input), init);
   const request = new Request(FROM_STATE, { ...state, url: platformUrl(`functions/${name}${readTarget(state.url)}`) });
 
   const response = await fetch(request, { redirect: optionsOf(state).redirect === "error" ? "error" : "manual" });
@@ -34,11 +33,16 @@ async function callFunction(name, input, init) {
   return response;
 }
 
+/** @param {RequestInfo | globalThis.URL} input */
+export function toAbsolute(input) {
+  return typeof input === "string" && input.startsWith("/") ? `http://function${input}` : input;
+}
+
 /**
  * The path and query. Other schemes are refused, because their paths can keep a `..` that would leave the function.
  * @param {string} url
  */
-function readTarget(url) {
+export function readTarget(url) {
   const { protocol, pathname, search } = new URL(url);
   if (protocol === "http:" || protocol === "https:") return pathname + search;
   throw new TypeError(`invalid URL ${url}: expected http:, https: or a path such as /send`);

@@ -7,7 +7,11 @@ import { createByteStream } from "../streams/internal.js";
 
 /**
  * A source of chunks. The caller owns each chunk and its whole buffer. A chunk may be empty, and null is the end.
- * @typedef {{ read(): Promise<Bytes | null>, cancel(reason?: unknown): void }} ChunkReader
+ * @typedef {object} ChunkReader
+ * @property {() => Promise<Bytes | null>} read
+ * @property {(reason?: unknown) => void} cancel
+ * @property {string | null} [contentLength] Of all chunks, if it is known.
+ * @property {{ coding: string, reader: ChunkReader }} [encoded] A compressed form that the call's client accepts.
  */
 
 const CHUNK_BYTES = 64 << 10;

@@ -2,11 +2,19 @@
 
 import { host } from "../../host.js";
 import { concatenate } from "../blob/bytes.js";
+import { getHeader } from "./header-list.js";
 
 /** @typedef {import("../../host-api").Bytes} Bytes */
 /** @typedef {import("../blob/bytes.js").ChunkReader} ChunkReader */
+/** @typedef {{ onRead(): void, onChunk(): void, onEnd(): void }} ReadObserver A failure is an end too. */
 
 const BATCH_BYTES = 32 << 10;
+
+/** No open body has this handle. */
+const ENDED = 2 ** 31 - 1;
+
+/** The largest rest of a body that is kept in memory when other requests need its handles. */
+const MAX_EVICTED_BYTES = 64 << 10;
 
 /**
  * Reads the body of the call's request, or of a response to `fetch`.
@@ -14,19 +22,33 @@ const BATCH_BYTES = 32 << 10;
  */
 export class HostReader {
   #handle;
-  #onEnd;
+  #observer;
+  /** @type {string | null | undefined} */
+  #contentLength;
   /** @type {{ reason: unknown } | undefined} */
   #cancellation;
   /** @type {Promise<Bytes | null> | undefined} */
   #peeked;
+  #isEvicted = false;
 
   /**
    * @param {number} [handle] By default the request's body, which the first read opens.
-   * @param {() => void} [onEnd] Called when the body has ended, failed or been cancelled.
+   * @param {ReadObserver} [observer]
+   * @param {string | null} [contentLength] Of a response.
    */
-  constructor(handle, onEnd) {
+  constructor(handle, observer, contentLength) {
     this.#handle = handle;
-    this.#onEnd = onEnd;
+    this.#observer = observer;
+    this.#contentLength = contentLength;
+  }
+
+  /** As the sender has declared it. The program cannot change it through the headers that it sees. */
+  get contentLength() {
+    return this.#observer ? this.#contentLength : getHeader(host.requestHeaders(), "content-length");
+  }
+
+  set contentLength(length) {
+    this.#contentLength = length;
   }
 
   /** @returns {Promise<Bytes | null>} */
@@ -42,16 +64,45 @@ export class HostReader {
     return (await this.#peeked) === null;
   }
 
+  /** Frees the handles of a body that is not being read. A small rest moves into memory, and any other fails. */
+  evict() {
+    this.#isEvicted = true;
+    this.#peeked = this.#readSmallBody();
+    // Most such bodies are never read.
+    this.#peeked.catch(() => {});
+  }
+
+  async #readSmallBody() {
+    const chunks = [];
+    let size = 0;
+    while (size <= MAX_EVICTED_BYTES) {
+      const chunk = await (chunks.length === 0 ? this.read() : this.#readFromHost());
+      if (chunk === null) return concatenate(chunks);
+      chunks.push(chunk);
+      size += chunk.length;
+    }
+    const error = new TypeError(
+      "cannot read the body: it was closed, because hundreds of responses were open and unread; " +
+        "read or cancel each body before you send more requests",
+    );
+    this.cancel(error);
+    throw error;
+  }
+
   /** @returns {Promise<Bytes | null>} */
   #readFromHost() {
     return new Promise((resolve, reject) => {
       if (this.#cancellation) throw this.#cancellation.reason;
+      if (this.#handle === ENDED) return resolve(null);
+      this.#observer?.onRead();
       this.#handle ??= host.openRequestBody();
       host.read(this.#handle, (error, chunk) => {
-        if (!chunk) this.#onEnd?.();
+        if (!chunk) this.#observer?.onEnd();
+        else if (!this.#isEvicted && !this.#cancellation) this.#observer?.onChunk();
+        if (chunk === null) this.#handle = ENDED;
         if (this.#cancellation) reject(this.#cancellation.reason);
         else if (error === undefined) resolve(chunk);
-        else reject(new TypeError(`cannot read the body: ${error}`));
+        else reject(readFailure(error));
       });
     });
   }
@@ -59,9 +110,16 @@ export class HostReader {
   /** @param {unknown} [reason] Pending and later reads fail with it. */
   cancel(reason) {
     this.#cancellation ??= { reason };
-    this.#onEnd?.();
     if (this.#handle !== undefined) host.close(this.#handle);
+    this.#observer?.onEnd();
   }
+}
+
+/** @param {string} error */
+export function readFailure(error) {
+  const limit = /^HttpResponseBodySize\(Some\((\d+)/.exec(error)?.[1];
+  const reason = limit ? `a response has at most ${limit} bytes ([tune.wasm.egress] body-bytes)` : error;
+  return new TypeError(`cannot read the body: ${reason}`);
 }
 
 /**

@@ -7,6 +7,7 @@ import { isContent, toReader } from "./body.js";
 import { offerCodings } from "./content-coding.js";
 import { deleteHeader, getHeader, setDefaultHeader, setHeader } from "./header-list.js";
 import { HostReader, writeBody } from "./host-body.js";
+import { REQUEST_HANDLES, requestLimit, UPLOAD_HANDLES } from "./request-limit.js";
 
 /** @typedef {import("../../host-api").HeaderList} HeaderList */
 /** @typedef {import("../blob/bytes.js").ChunkReader} ChunkReader */
@@ -30,20 +31,49 @@ const USER_AGENT = "Onrush";
  * @returns {Promise<IncomingResponse>}
  */
 export async function transmit(request) {
-  const { source, list, signal } = request;
-  if (!(source instanceof HostReader) || getHeader(list, "content-length") !== null) return send(request);
-
+  const { list, signal } = request;
+  let { source } = request;
   // A forwarded request may have no body at all, and some servers refuse an empty one in chunks.
-  const isEmpty = await source.isEmpty();
+  if (source instanceof HostReader && (getHeader(list, "content-length") ?? source.contentLength ?? null) === null) {
+    if (await source.isEmpty()) source = null;
+    signal?.throwIfAborted();
+  }
+
+  const limit = requestLimit();
+  let handles = source === null ? REQUEST_HANDLES : UPLOAD_HANDLES;
+  const release = () => {
+    limit.release(handles);
+    handles = 0;
+  };
+  const turn = limit.acquire(handles);
+  try {
+    if (turn) await waitUnlessAborted(turn, signal);
+    return await send({ ...request, source }, release);
+  } catch (error) {
+    if (turn) turn.then(release);
+    else release();
+    throw error;
+  }
+}
+
+/**
+ * @param {Promise<void>} turn
+ * @param {OutgoingRequest["signal"]} signal
+ */
+async function waitUnlessAborted(turn, signal) {
+  const { promise: aborted, resolve } = Promise.withResolvers();
+  const unsubscribe = signal && addAbortAlgorithm(signal, () => resolve(undefined));
+  await Promise.race([turn, aborted]);
+  unsubscribe?.();
   signal?.throwIfAborted();
-  return send(isEmpty ? { ...request, source: null } : request);
 }
 
 /**
  * @param {OutgoingRequest} request
+ * @param {() => void} release Called when the response's body has ended.
  * @returns {Promise<IncomingResponse>}
  */
-function send(request) {
+function send(request, release) {
   return new Promise((resolve, reject) => {
     const { method, url, signal } = request;
     const source = typeof request.source === "string" ? asBytes(request.source) : request.source;
@@ -68,12 +98,36 @@ function send(request) {
         unsubscribe?.();
         return abort(networkError(url, error));
       }
-      download = new HostReader(head[2], unsubscribe);
+      download = openDownload(head[2], head[1], upload ? UPLOAD_HANDLES : REQUEST_HANDLES, () => {
+        unsubscribe?.();
+        release();
+      });
       resolve({ status: head[0], list: head[1], reader: download });
     });
     if (upload) writeBody(upload, sink, getHeader(list, "content-length")).catch(abort);
     else host.finishBody(sink);
   });
+}
+
+/**
+ * @param {number} handle
+ * @param {HeaderList} list
+ * @param {number} heldHandles
+ * @param {() => void} onEnd
+ */
+function openDownload(handle, list, heldHandles, onEnd) {
+  const limit = requestLimit();
+  const observer = {
+    onRead: () => limit.removeIdle(reader),
+    onChunk: () => limit.addIdle(reader, heldHandles),
+    onEnd() {
+      limit.removeIdle(reader);
+      onEnd();
+    },
+  };
+  const reader = new HostReader(handle, observer, getHeader(list, "content-length"));
+  limit.addIdle(reader, heldHandles);
+  return reader;
 }
 
 /**
@@ -99,7 +153,7 @@ function startRequest(method, url, list) {
 }
 
 /**
- * A stream keeps the `content-length` that the program gives it, because some servers refuse chunked bodies.
+ * A stream keeps the `content-length` of the program or of its sender, because some servers refuse chunked bodies.
  * @param {HeaderList} list
  * @param {string} method
  * @param {Uint8Array<ArrayBuffer> | ChunkReader | null} source
@@ -111,5 +165,6 @@ function completeHeaders(list, method, source) {
 
   if (method === "GET" || method === "HEAD") deleteHeader(list, "content-length");
   else if (source === null || isContent(source)) setHeader(list, "content-length", `${source?.length ?? 0}`);
+  else if (source.contentLength) setDefaultHeader(list, "content-length", source.contentLength);
   return list;
 }
