@@ -6,7 +6,7 @@
 
 use std::{
     sync::{
-        OnceLock,
+        Arc, OnceLock,
         atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
@@ -14,7 +14,11 @@ use std::{
 
 use tokio::time::Instant;
 
-use crate::{malformed_head::HeadRefusal, reply_progress::ReplyProgress};
+use crate::{
+    held::{HeldCounts, HeldState},
+    malformed_head::HeadRefusal,
+    reply_progress::ReplyProgress,
+};
 
 /// The state of a connection. Times are in nanoseconds since its start plus one; 0 means that the state does not
 /// apply.
@@ -42,6 +46,7 @@ pub(crate) struct ConnectionActivity {
     /// Whether any request on this connection was unauthenticated, and whether any was authenticated.
     has_unauthenticated: AtomicBool,
     has_authenticated: AtomicBool,
+    pub(crate) held: HeldState,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -77,7 +82,7 @@ pub(crate) enum TimeoutVerdict {
 
 impl ConnectionActivity {
     /// `min_progress` is the number of bytes by which a chunk of a reply must advance to count as progress.
-    pub(crate) fn new(now: Instant, min_progress: usize) -> Self {
+    pub(crate) fn new(now: Instant, min_progress: usize, held_counts: Arc<HeldCounts>) -> Self {
         Self {
             started: now,
             in_flight: AtomicU32::new(0),
@@ -94,6 +99,7 @@ impl ConnectionActivity {
             unauthenticated_in_flight: AtomicU32::new(0),
             has_unauthenticated: AtomicBool::new(false),
             has_authenticated: AtomicBool::new(false),
+            held: HeldState::new(held_counts),
         }
     }
 
@@ -244,8 +250,6 @@ impl ConnectionActivity {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use bytes::Bytes;
 
     use super::*;
@@ -259,7 +263,7 @@ mod tests {
     };
 
     fn new_activity() -> ConnectionActivity {
-        ConnectionActivity::new(Instant::now(), 1)
+        ConnectionActivity::new(Instant::now(), 1, Arc::default())
     }
 
     async fn advance(seconds: u64) -> Instant {

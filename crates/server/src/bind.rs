@@ -73,6 +73,9 @@ impl Accept for TcpListener {
 
     async fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
         let (stream, peer) = Self::accept(self).await?;
+        if !onrush_system::OpenFiles::below(&stream).allows_ingress() {
+            return Err(io::Error::other("the last open files are kept for storage; raise the limit (LimitNOFILE=)"));
+        }
         stream.set_nodelay(true)?;
         Ok((stream, peer))
     }

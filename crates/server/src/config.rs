@@ -4,6 +4,8 @@ use std::{num::NonZeroUsize, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
+use crate::max_connections_for;
+
 /// Limits of a listener and of each of its connections.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
@@ -19,6 +21,9 @@ pub struct Config {
     ///
     /// The default keeps one client from taking all connections.
     pub max_connections_per_ip: Option<NonZeroUsize>,
+    /// Maximum number of subscribers of [channels](docs/guides/channels.md#limits), in addition to `max-connections`;
+    /// at most about two thirds of the process's open files.
+    pub max_held_connections: usize,
     /// Maximum number of connections that wait in the kernel to be accepted; `net.core.somaxconn` limits them too.
     /// Further ones get no answer, so the client retries.
     pub backlog: u32,
@@ -109,6 +114,7 @@ impl Default for Config {
         Self {
             max_connections: NonZeroUsize::MIN.saturating_add(16_383),
             max_connections_per_ip: None,
+            max_held_connections: 65_536,
             backlog: 4_096,
             tcp_keepalive: Duration::from_secs(60),
             tcp_user_timeout: Duration::from_secs(90),
@@ -163,6 +169,12 @@ impl Config {
     /// For the API: fewer connections, so that open files are left for the gateway.
     pub fn for_api() -> Self {
         Self { max_connections: NonZeroUsize::MIN.saturating_add(2_047), ..Self::default() }
+    }
+
+    /// Maximum number of [held](crate::HeldResponse) responses, for a process with this limit of open files.
+    pub fn held_limit(&self, open_files: usize) -> usize {
+        let available = max_connections_for(open_files);
+        self.max_held_connections.min(available - available / 8)
     }
 
     /// Maximum number of connections per client address, where `max_connections` are available in all.

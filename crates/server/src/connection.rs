@@ -19,6 +19,7 @@ use tracing::debug;
 use crate::{
     Config, PeerAddress,
     activity::{ConnectionActivity, TimeoutVerdict, Timeouts},
+    held::{DetachableStream, DetachedResponse, HeldCounts},
     malformed_head::RefusalLog,
     monitored_stream::MonitoredStream,
     service::MonitoredService,
@@ -47,6 +48,7 @@ pub(crate) struct ConnectionServer {
     min_reply_progress: usize,
     max_resets: u32,
     refusal_log: RefusalLog,
+    pub(crate) held_counts: Arc<HeldCounts>,
 }
 
 impl ConnectionServer {
@@ -89,12 +91,13 @@ impl ConnectionServer {
             min_reply_progress,
             max_resets: config.http2_max_resets,
             refusal_log: RefusalLog::new(),
+            held_counts: Arc::default(),
         }
     }
 
     /// The activity of a connection that starts now.
     pub(crate) fn new_activity(&self) -> Arc<ConnectionActivity> {
-        Arc::new(ConnectionActivity::new(Instant::now(), self.min_reply_progress))
+        Arc::new(ConnectionActivity::new(Instant::now(), self.min_reply_progress, Arc::clone(&self.held_counts)))
     }
 
     fn log_failure(&self, activity: &ConnectionActivity, peer: PeerAddress, error: &BoxError) {
@@ -104,7 +107,8 @@ impl ConnectionServer {
         }
     }
 
-    /// Serves one connection until it ends, exceeds a timeout or limit, or is drained.
+    /// Serves one connection until it ends, exceeds a timeout or limit, or is drained. Returns early with a held
+    /// response that has taken over the stream.
     pub(crate) async fn serve<T, S, B>(
         &self,
         stream: T,
@@ -112,7 +116,8 @@ impl ConnectionServer {
         peer: PeerAddress,
         activity: Arc<ConnectionActivity>,
         drain: CancellationToken,
-    ) where
+    ) -> Option<DetachedResponse>
+    where
         T: AsyncRead + AsyncWrite + Send + Unpin + 'static,
         S: Service<Request<Incoming>, Response = Response<B>>,
         S::Future: Send + 'static,
@@ -121,6 +126,7 @@ impl ConnectionServer {
         B::Data: Send,
         B::Error: Into<BoxError>,
     {
+        let stream = DetachableStream::new(stream, Arc::clone(&activity), self.timeouts.write);
         let stream = TokioIo::new(MonitoredStream::new(stream, Arc::clone(&activity)));
         let service =
             MonitoredService { inner: service, activity: Arc::clone(&activity), discard_timeout: self.discard_timeout };
@@ -135,14 +141,18 @@ impl ConnectionServer {
                     if let Err(error) = result {
                         self.log_failure(&activity, peer, &error);
                     }
-                    return;
+                    return None;
+                }
+                // The connection's own poll makes it ready.
+                response = poll_fn(|_| activity.held.take_response().map_or(Poll::Pending, Poll::Ready)) => {
+                    return Some(response);
                 }
                 // Each reset wakes the connection's task, so this needs no waker of its own.
                 () = poll_fn(|_| {
                     if activity.exceeds_cancellations(self.max_resets) { Poll::Ready(()) } else { Poll::Pending }
                 }) => {
                     debug!(peer = %peer.0, "connection aborted: the peer resets most of its requests");
-                    return;
+                    return None;
                 }
                 () = drain.cancelled(), if !is_draining => {
                     is_draining = true;
@@ -152,10 +162,10 @@ impl ConnectionServer {
                     TimeoutVerdict::CheckAgainAt(when) => next_check.as_mut().reset(when),
                     TimeoutVerdict::Abort(reason) => {
                         debug!(peer = %peer.0, reason, "connection aborted");
-                        return;
+                        return None;
                     }
                     // The peer has not answered the graceful close in time.
-                    TimeoutVerdict::CloseIdle if is_closing => return,
+                    TimeoutVerdict::CloseIdle if is_closing => return None,
                     TimeoutVerdict::CloseIdle => {
                         is_closing = true;
                         connection.as_mut().graceful_shutdown();

@@ -6,10 +6,12 @@
 //! The reasons for an own loop are in `docs/internals/adr/0006-own-accept-loop.md`.
 mod accept_batch; // how many connections are accepted in a row
 mod activity; // what a connection is doing, and its timeouts
+mod any_listener; // one type for all listeners
 mod bind; // addresses -> listeners
 mod config;
 mod connection; // one connection from its first byte to its last
 mod eviction; // which idle connections are closed when all slots are taken (pure)
+mod held; // responses that stay open, such as subscriptions
 mod malformed_head; // the response to a request that cannot be parsed
 mod metrics;
 mod monitored_stream; // reports reads and writes to `activity`
@@ -22,8 +24,10 @@ mod service; // reports requests to `activity`; adapts tower services
 mod tls_flag; // whether a connection has chosen TLS
 
 pub use self::{
+    any_listener::{AnyConnection, AnyListener, Serving},
     bind::{Accept, BindError},
     config::Config,
+    held::HeldResponse,
     open_file_limit::{max_connections_for, open_file_limit, open_files_for, raise_open_file_limit},
     request_body::{IncomingBody, IncompleteBody},
     serve::{BoundServer, Server, ServerSummary},

@@ -202,7 +202,7 @@ mod tests {
     };
 
     fn new_activity() -> Arc<ConnectionActivity> {
-        Arc::new(ConnectionActivity::new(Instant::now(), 1))
+        Arc::new(ConnectionActivity::new(Instant::now(), 1, Arc::default()))
     }
 
     /// The verdict two seconds after these bytes, which arrive in several reads.

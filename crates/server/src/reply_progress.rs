@@ -133,7 +133,7 @@ mod tests {
     use super::*;
 
     fn new_chunk(bytes: &'static [u8], min_progress: usize) -> (ReplyChunk<Bytes>, Arc<ConnectionActivity>) {
-        let activity = Arc::new(ConnectionActivity::new(Instant::now(), min_progress));
+        let activity = Arc::new(ConnectionActivity::new(Instant::now(), min_progress, Arc::default()));
         (ReplyChunk::new(Bytes::from_static(bytes), Arc::clone(&activity)), activity)
     }
 

@@ -5,7 +5,7 @@ use std::{
     io,
     net::SocketAddr,
     os::fd::AsFd,
-    sync::{Arc, Once},
+    sync::{Arc, Once, atomic::Ordering::Relaxed},
     time::Duration,
 };
 
@@ -29,6 +29,7 @@ use crate::{
     bind::listen,
     connection::ConnectionServer,
     eviction::{ConnectionSlot, choose_evictions},
+    held::{DetachedResponse, HeldCounts},
     metrics::ListenerMetrics,
     open_file_limit::{max_connections_for, open_file_limit, open_files_for},
     per_ip_limit::{ClientNetwork, PerIpLimit, PerIpPermit},
@@ -45,6 +46,9 @@ const EVICTION_RETRY: Duration = Duration::from_millis(50);
 /// One in this many connections is evicted at once, because the choice has to look at all of them.
 const EVICTION_FRACTION: usize = 64;
 
+/// Held connections leave at least one in this many of `max-connections` to others.
+const UNHELD_FRACTION: usize = 8;
+
 /// A bound listener that is not served yet.
 pub struct Server<A> {
     listener: A,
@@ -52,6 +56,8 @@ pub struct Server<A> {
     config: Config,
     /// The label of its metrics. Without a name it has none.
     name: Option<&'static str>,
+    /// Held connections for which the process has files beside `max-connections`.
+    spare_connections: usize,
 }
 
 /// A listener on the operating system's TCP.
@@ -97,7 +103,7 @@ impl<A: Accept> Server<A> {
     /// The address of the listener is unknown.
     pub fn from_listener(config: Config, listener: A) -> io::Result<Self> {
         let local_addr = listener.local_addr()?;
-        Ok(Self { listener, local_addr, config, name: None })
+        Ok(Self { listener, local_addr, config, name: None, spare_connections: 0 })
     }
 
     /// Reports metrics of the connections, with `name` as the label `listener`.
@@ -106,10 +112,17 @@ impl<A: Accept> Server<A> {
         Self { name: Some(name), ..self }
     }
 
+    /// This many [held](crate::HeldResponse) connections have open files of their own. Further ones take the places of
+    /// other connections.
+    #[must_use]
+    pub fn with_spare_connections(self, spare_connections: usize) -> Self {
+        Self { spare_connections, ..self }
+    }
+
     /// Wraps the listener, for example to add a TLS handshake to its connections.
     pub fn map_listener<B: Accept>(self, wrap: impl FnOnce(A) -> B) -> Server<B> {
-        let Self { listener, local_addr, config, name } = self;
-        Server { listener: wrap(listener), local_addr, config, name }
+        let Self { listener, local_addr, config, name, spare_connections } = self;
+        Server { listener: wrap(listener), local_addr, config, name, spare_connections }
     }
 
     /// Like [`Self::map_listener`], for a wrapper that can fail.
@@ -117,8 +130,8 @@ impl<A: Accept> Server<A> {
     /// # Errors
     /// The error of `wrap`.
     pub fn try_map_listener<B: Accept, E>(self, wrap: impl FnOnce(A) -> Result<B, E>) -> Result<Server<B>, E> {
-        let Self { listener, local_addr, config, name } = self;
-        Ok(Server { listener: wrap(listener)?, local_addr, config, name })
+        let Self { listener, local_addr, config, name, spare_connections } = self;
+        Ok(Server { listener: wrap(listener)?, local_addr, config, name, spare_connections })
     }
 
     /// The bound address, with the real port if port 0 was asked for.
@@ -164,11 +177,12 @@ impl<A: Accept> Server<A> {
         B::Data: Send,
         B::Error: Into<BoxError>,
     {
-        let Self { listener, config, name, .. } = self;
+        let Self { listener, config, name, spare_connections, .. } = self;
         let request_tasks = TaskTracker::new();
         let server = Arc::new(ConnectionServer::new(&config, request_tasks.clone()));
+        let metrics = name.map_or_else(ListenerMetrics::disabled, ListenerMetrics::new);
         let mut connections =
-            ConnectionTable::new(&config, name.map_or_else(ListenerMetrics::disabled, ListenerMetrics::new));
+            ConnectionTable::new(&config, metrics, Arc::clone(&server.held_counts), spare_connections);
         let mut backoff = AcceptBackoff::default();
         // One connection is accepted beyond the limit, because it may replace an idle one. While it is pending,
         // further ones wait in the kernel's queue, where they cost this process no memory.
@@ -231,7 +245,10 @@ struct ActiveConnection {
 
 struct ConnectionTable {
     max_connections: usize,
-    tasks: JoinSet<()>,
+    held: Arc<HeldCounts>,
+    spare_connections: usize,
+    /// A task that returns a response is replaced by a smaller one for it.
+    tasks: JoinSet<Option<DetachedResponse>>,
     /// Without connections that have been evicted but whose tasks have not ended yet.
     active: HashMap<Id, ActiveConnection>,
     per_ip_limit: PerIpLimit,
@@ -240,7 +257,7 @@ struct ConnectionTable {
 }
 
 impl ConnectionTable {
-    fn new(config: &Config, metrics: ListenerMetrics) -> Self {
+    fn new(config: &Config, metrics: ListenerMetrics, held: Arc<HeldCounts>, spare_connections: usize) -> Self {
         let configured = config.max_connections.get();
         let max_connections = configured.min(max_connections_for(open_file_limit())).max(1);
         if max_connections < configured {
@@ -259,6 +276,8 @@ impl ConnectionTable {
         metrics.max.set(u32::try_from(max_connections).unwrap_or(u32::MAX));
         Self {
             max_connections,
+            held,
+            spare_connections,
             tasks: JoinSet::new(),
             active: HashMap::new(),
             per_ip_limit: PerIpLimit::new(config.per_ip_limit(max_connections)),
@@ -277,9 +296,16 @@ impl ConnectionTable {
         permit
     }
 
+    fn has_free_slot(&self) -> bool {
+        let attached = self.held.attached.load(Relaxed);
+        let borrowed = (attached + self.held.detached.load(Relaxed)).saturating_sub(self.spare_connections);
+        let limit = self.max_connections.saturating_sub(borrowed).max(self.max_connections.div_ceil(UNHELD_FRACTION));
+        self.active.len().saturating_sub(attached) < limit
+    }
+
     /// Whether there is a free slot, if necessary after evicting idle connections.
     fn make_room(&mut self) -> bool {
-        if self.active.len() < self.max_connections {
+        if self.has_free_slot() {
             return true;
         }
         let slots: Vec<_> = (self.active.iter())
@@ -295,34 +321,46 @@ impl ConnectionTable {
             self.summary.evicted += 1;
             self.metrics.evicted.increment(1);
         }
-        self.active.len() < self.max_connections
+        self.has_free_slot()
     }
 
     fn spawn(
         &mut self,
         permit: PerIpPermit,
         activity: Arc<ConnectionActivity>,
-        connection: impl Future<Output = ()> + Send + 'static,
+        connection: impl Future<Output = Option<DetachedResponse>> + Send + 'static,
     ) {
         self.summary.served += 1;
         let open = self.metrics.open_connection();
         let client = permit.client;
         let task = self.tasks.spawn(async move {
-            run_with_deferred(connection).await;
+            let detached = run_with_deferred(connection).await;
             drop((permit, open));
+            detached
         });
         self.active.insert(task.id(), ActiveConnection { task, client, activity });
     }
 
-    fn remove(&mut self, ended: Result<(Id, ()), JoinError>) {
-        let id = ended.as_ref().map_or_else(JoinError::id, |(id, ())| *id);
+    fn remove(&mut self, ended: Result<(Id, Option<DetachedResponse>), JoinError>) {
+        let id = ended.as_ref().map_or_else(JoinError::id, |(id, _)| *id);
         self.active.remove(&id);
-        log_panic(ended.map(drop));
+        match ended {
+            Ok((_, Some(response))) => drop(self.tasks.spawn(async move {
+                response.await;
+                None
+            })),
+            Err(error) if error.is_panic() => error!(%error, "connection task panicked, its requests are lost"),
+            Ok((_, None)) | Err(_) => {}
+        }
     }
 
     /// Waits until all connections have ended; after the grace period, or at `force`, ends those that remain.
     async fn drain(mut self, request_tasks: &TaskTracker, grace: Duration, force: CancellationToken) -> ServerSummary {
-        let drained = async { while self.tasks.join_next().await.map(log_panic).is_some() {} };
+        let drained = async {
+            while let Some(ended) = self.tasks.join_next_with_id().await {
+                self.remove(ended);
+            }
+        };
         tokio::select! {
             biased;
             () = drained => {}
@@ -335,14 +373,6 @@ impl ConnectionTable {
         request_tasks.close();
         request_tasks.wait().await;
         self.summary
-    }
-}
-
-fn log_panic(ended: Result<(), JoinError>) {
-    if let Err(error) = ended
-        && error.is_panic()
-    {
-        error!(%error, "connection task panicked, its requests are lost");
     }
 }
 

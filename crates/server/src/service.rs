@@ -8,12 +8,17 @@ use std::{
     time::Duration,
 };
 
-use http::{Request, Response, StatusCode};
+use http::{
+    HeaderValue, Request, Response, StatusCode, Version,
+    header::{CONNECTION, CONTENT_LENGTH},
+};
 use http_body::{Body, Frame, SizeHint};
 use hyper::{body::Incoming, service::Service};
 use hyper_util::service::TowerToHyperService;
 
-use crate::{IncomingBody, activity::ConnectionActivity, reply_progress::ReplyChunk, request_body::Discard};
+use crate::{
+    HeldResponse, IncomingBody, activity::ConnectionActivity, reply_progress::ReplyChunk, request_body::Discard,
+};
 
 /// The address at the other end of a connection. Services behind [`adapt_tower`] find it in the request's extensions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,17 +35,42 @@ struct RequestGuard {
     activity: Arc<ConnectionActivity>,
     is_answered: bool,
     is_unauthenticated: bool,
+    /// The response is held, and hyper sends it.
+    is_held: bool,
 }
 
 impl RequestGuard {
     fn new(activity: &Arc<ConnectionActivity>) -> Self {
         activity.start_request();
-        Self { activity: Arc::clone(activity), is_answered: false, is_unauthenticated: false }
+        Self { activity: Arc::clone(activity), is_answered: false, is_unauthenticated: false, is_held: false }
     }
 
     fn set_unauthenticated(&mut self, is_unauthenticated: bool) {
         self.is_unauthenticated = is_unauthenticated;
         self.activity.record_authentication(!is_unauthenticated);
+    }
+
+    /// Takes the body out of a held response that does not need hyper.
+    fn monitor<B: Body + Send + 'static>(
+        mut self,
+        response: Response<B>,
+        version: Version,
+    ) -> Response<MonitoredBody<B>> {
+        if response.extensions().get::<HeldResponse>().is_some() {
+            if response.status() == StatusCode::SWITCHING_PROTOCOLS {
+                self.activity.held.set_detached();
+            } else if version == Version::HTTP_11 {
+                let (mut head, body) = response.into_parts();
+                head.headers.remove(CONTENT_LENGTH);
+                head.headers.insert(CONNECTION, HeaderValue::from_static("close"));
+                self.activity.held.detach(body);
+                return Response::from_parts(head, MonitoredBody { inner: None, guard: self });
+            } else {
+                self.is_held = true;
+                self.activity.held.start_attached();
+            }
+        }
+        response.map(|body| MonitoredBody { inner: Some(body), guard: self })
     }
 }
 
@@ -51,6 +81,9 @@ impl Drop for RequestGuard {
         }
         if self.is_unauthenticated {
             self.activity.end_unauthenticated_request();
+        }
+        if self.is_held {
+            self.activity.held.end_attached();
         }
         self.activity.end_request();
     }
@@ -66,7 +99,7 @@ pub(crate) struct MonitoredService<S> {
 impl<S, B> Service<Request<Incoming>> for MonitoredService<S>
 where
     S: Service<Request<Incoming>, Response = Response<B>>,
-    B: Body,
+    B: Body + Send + 'static,
 {
     type Response = Response<MonitoredBody<B>>;
     type Error = S::Error;
@@ -75,7 +108,7 @@ where
     fn call(&self, mut request: Request<Incoming>) -> Self::Future {
         Discard::offer(&mut request, self.discard_timeout, &self.activity);
         let guard = Some(RequestGuard::new(&self.activity));
-        MonitoredCall { inner: self.inner.call(request), guard }
+        MonitoredCall { version: request.version(), inner: self.inner.call(request), guard }
     }
 }
 
@@ -85,13 +118,14 @@ pin_project_lite::pin_project! {
         #[pin]
         inner: F,
         guard: Option<RequestGuard>,
+        version: Version,
     }
 }
 
 impl<F, B, E> Future for MonitoredCall<F>
 where
     F: Future<Output = Result<Response<B>, E>>,
-    B: Body,
+    B: Body + Send + 'static,
 {
     type Output = Result<Response<MonitoredBody<B>>, E>;
 
@@ -106,15 +140,15 @@ where
         }
         let has_marker = |response: &Response<B>| response.extensions().get::<Unauthenticated>().is_some();
         guard.set_unauthenticated(result.as_ref().is_ok_and(has_marker));
-        Poll::Ready(result.map(|response| response.map(|inner| MonitoredBody { inner, guard })))
+        Poll::Ready(result.map(|response| guard.monitor(response, *this.version)))
     }
 }
 
 pin_project_lite::pin_project! {
-    /// The body of a response.
+    /// The body of a response. Without `inner` it is detached, and never ready.
     pub(crate) struct MonitoredBody<B> {
         #[pin]
-        inner: B,
+        inner: Option<B>,
         guard: RequestGuard,
     }
 }
@@ -124,20 +158,21 @@ impl<B: Body> Body for MonitoredBody<B> {
     type Error = B::Error;
 
     fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Self::Data>, B::Error>>> {
-        let mut this = self.project();
-        let frame = ready!(this.inner.as_mut().poll_frame(cx));
-        this.guard.is_answered = !matches!(frame, Some(Ok(_))) || this.inner.is_end_stream();
+        let this = self.project();
+        let Some(mut inner) = this.inner.as_pin_mut() else { return Poll::Pending };
+        let frame = ready!(inner.as_mut().poll_frame(cx));
+        this.guard.is_answered = !matches!(frame, Some(Ok(_))) || inner.is_end_stream();
         let activity = &this.guard.activity;
         let track = |data| ReplyChunk::new(data, Arc::clone(activity));
         Poll::Ready(frame.map(|frame| frame.map(|frame| frame.map_data(track))))
     }
 
     fn is_end_stream(&self) -> bool {
-        self.inner.is_end_stream()
+        self.inner.as_ref().is_some_and(B::is_end_stream)
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.inner.size_hint()
+        self.inner.as_ref().map(B::size_hint).unwrap_or_default()
     }
 }
 

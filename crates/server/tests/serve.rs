@@ -26,6 +26,9 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
+#[path = "serve/held.rs"]
+mod held;
+
 struct TestServer {
     address: std::net::SocketAddr,
     drain: CancellationToken,
