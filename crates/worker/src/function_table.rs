@@ -163,6 +163,11 @@ impl FunctionState {
         self.concurrency_cap.load(Ordering::Relaxed).min(self.adaptive_limit.get())
     }
 
+    /// Without the adaptive limit.
+    pub(crate) fn concurrency_cap(&self) -> usize {
+        self.concurrency_cap.load(Ordering::Relaxed)
+    }
+
     pub(crate) fn set_concurrency_cap(&self, cap: usize) {
         // Each call sets it. An unchanged value is not written, so that cores do not contend for the cache line.
         if self.concurrency_cap.load(Ordering::Relaxed) != cap {

@@ -12,6 +12,7 @@ mod admission; // run now, queue, or refuse
 mod call_counts; // all running and waiting calls in one atomic word
 mod function_table; // limits and averages of each function and namespace
 mod limits; // the configured limits
+mod open_streams; // event streams and upgraded connections leave permits for other calls
 mod permit; // what one call holds
 mod refusal; // reasons and errors of refused calls
 mod ticket; // tells a queued call that it may start

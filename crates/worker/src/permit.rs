@@ -98,6 +98,10 @@ impl CallPermit {
         self
     }
 
+    pub(crate) fn function(&self) -> &FunctionState {
+        &self.function
+    }
+
     /// The ticket that tells whether the call has started; `None` if it started at once.
     pub(crate) fn ticket(&self) -> Option<Arc<Ticket>> {
         match &self.state {

@@ -25,6 +25,7 @@ use crate::{
     load_meter::LoadMeter,
     logs::{LogDirectory, LogRing},
     metrics::WorkerMetrics,
+    open_streams::OpenStreams,
     permit::CallPermit,
     refusal::deadline_error,
     reply_length::check_reply_length,
@@ -73,6 +74,7 @@ pub struct Worker {
     serving_nodes: ServingNodes,
     admission: Arc<AdmissionController>,
     load_meter: LoadMeter,
+    open_streams: OpenStreams,
     versions: Arc<VersionCache>,
     logs: Arc<LogRing>,
     metrics: Arc<WorkerMetrics>,
@@ -102,6 +104,7 @@ impl Worker {
             serving_nodes: ServingNodes::new(parts.me),
             admission: AdmissionController::new(&config, Arc::clone(&metrics)),
             load_meter: LoadMeter::new(AdmissionLimits::new(&config)),
+            open_streams: OpenStreams::new(AdmissionLimits::new(&config)),
             versions: VersionCache::new(config, resources),
             logs,
             metrics,
@@ -258,11 +261,13 @@ impl Worker {
                 (&selected, permit, is_earlier.then_some(EarlierVersion(number)))
             }
         };
+        let streams = self.open_streams.check_request(&call, permit.function())?;
         progress.set_admitted(permit.ticket());
         // A queued call waits for its permit inside the runtime, so that a slot goes from one guest to the next
         // without a detour over the threads that serve sockets.
         let is_head = call.request.method() == http::Method::HEAD;
-        let mut response = check_reply_length(prepared.call(call, Box::new(permit)).await?, is_head)?;
+        let response = check_reply_length(prepared.call(call, Box::new(permit)).await?, is_head)?;
+        let mut response = self.open_streams.count_response(streams, response)?;
         if let Some(earlier_version) = earlier_version {
             response.extensions_mut().insert(earlier_version);
         }

@@ -24,6 +24,7 @@ mod busy_node;
 mod demand;
 mod deploys;
 mod prefetch;
+mod streams;
 
 /// A store in which every artifact exists, unless the test says otherwise.
 struct TestArtifacts {
