@@ -27,6 +27,8 @@ const INTERNAL: &[&str] = &[
     "onrush/internal/v1/artifacts.proto",
     "onrush/internal/v1/worker.proto",
     "onrush/internal/v1/stores.proto",
+    "onrush/internal/v1/waiting_rooms.proto",
+    "onrush/internal/v1/channels.proto",
 ];
 
 /// Messages with secrets. `src/redacted.rs` implements `Debug` for them.

@@ -8,6 +8,7 @@
 //! use the messages of the public services themselves.
 pub mod artifacts; // artifacts between nodes
 pub mod catalog; // commands, outcomes and snapshots, in messages and on disk
+pub mod channels; // events between the owner of a channel and other nodes
 pub mod compiled_code; // compiled functions between nodes
 pub mod control; // drain, logs, audit log, keys and certificates of another node
 mod error; // error codes as gRPC statuses
@@ -17,6 +18,7 @@ pub mod peers; // connections to other nodes
 mod redacted; // messages with secrets, which `Debug` does not print
 pub mod released; // the Raft messages of early releases, for tests
 pub mod stores; // key-value stores, between nodes and on disk
+pub mod waiting_rooms; // their counts, between gateways
 pub mod worker; // calls between nodes
 
 pub use self::error::{FormatError, call_status, code_status, status_code};

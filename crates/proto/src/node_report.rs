@@ -21,6 +21,7 @@ pub(crate) fn encode_report(report: NodeReport) -> wire::NodeReport {
         version: failure.version.0,
         why: failure.why,
     };
+    let encode_held = |(function, count)| wire::HeldConnections { function: Some(encode_name(&function)), count };
     wire::NodeReport {
         start_failures: report.start_failures.into_iter().map(encode_failure).collect(),
         functions: report.functions.into_iter().map(encode_function).collect(),
@@ -28,6 +29,7 @@ pub(crate) fn encode_report(report: NodeReport) -> wire::NodeReport {
         executed: Some(encode_activity(&report.executed)),
         worker: report.worker.map(encode_worker_load),
         backlogs: report.backlogs.into_iter().map(encode_backlog).collect(),
+        held_connections: report.held_connections.into_iter().map(encode_held).collect(),
         load: report.load,
     }
 }
@@ -42,6 +44,7 @@ pub(crate) fn decode_report(report: wire::NodeReport) -> NodeReport {
         let function = decode_name(failure.function).ok()?;
         Some(StartFailure { function, version: VersionNumber(failure.version), why: failure.why })
     };
+    let decode_held = |held: wire::HeldConnections| Some((decode_name(held.function).ok()?, held.count));
     NodeReport {
         start_failures: report.start_failures.into_iter().filter_map(decode_failure).collect(),
         functions: report.functions.into_iter().filter_map(decode_function).collect(),
@@ -49,6 +52,7 @@ pub(crate) fn decode_report(report: wire::NodeReport) -> NodeReport {
         executed: decode_activity(report.executed),
         worker: report.worker.map(decode_worker_load),
         backlogs: report.backlogs.into_iter().filter_map(decode_backlog).collect(),
+        held_connections: report.held_connections.into_iter().filter_map(decode_held).collect(),
         load: report.load,
     }
 }
@@ -208,6 +212,7 @@ mod tests {
         let report = NodeReport {
             worker: Some(WorkerLoad { slots: 2, permits: 256, functions: vec![load] }),
             backlogs: vec![backlog],
+            held_connections: vec![(name.clone(), 12)],
             start_failures: vec![failure],
             functions: vec![FunctionActivity { name, activity: activity.clone() }],
             other: CallActivity::default(),
