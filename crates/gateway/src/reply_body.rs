@@ -16,6 +16,7 @@ use std::{
 use bytes::{Bytes, BytesMut};
 use http::Response;
 use http_body::{Body as HttpBody, Frame, SizeHint};
+use onrush_channels::EventStream;
 use onrush_invoke::{Body, BodyError};
 use onrush_types::Code;
 use parking_lot::Mutex;
@@ -117,12 +118,18 @@ enum ReplyContent {
         /// Ends the task that enforces the limit.
         _reader: oneshot::Sender<()>,
     },
+    /// The events of a subscriber, without a time limit.
+    Held(Box<EventStream>),
 }
 
 impl ReplyBody {
     pub(crate) fn complete(bytes: Bytes) -> Self {
         let bytes = Some(bytes).filter(|bytes| !bytes.is_empty());
         Self { content: ReplyContent::Complete(bytes), _in_flight: None, log: None }
+    }
+
+    pub(crate) fn held(events: EventStream) -> Self {
+        Self { content: ReplyContent::Held(Box::new(events)), _in_flight: None, log: None }
     }
 
     /// A stream that ends at `limit`, even if it is not read.
@@ -245,6 +252,7 @@ impl HttpBody for ReplyBody {
                 Some(frame) => Some(Ok(frame)),
                 None => ready!(rest.poll_next_frame(cx)),
             },
+            ReplyContent::Held(events) => ready!(Pin::new(&mut **events).poll_frame(cx)).map(|Ok(frame)| Ok(frame)),
         };
         if let Some(log) = &mut self.log {
             match &frame {
@@ -259,6 +267,7 @@ impl HttpBody for ReplyBody {
     fn is_end_stream(&self) -> bool {
         match &self.content {
             ReplyContent::Complete(bytes) => bytes.is_none(),
+            ReplyContent::Held(_) => false,
             ReplyContent::Stream { buffered, rest, .. } => {
                 let state = rest.state.lock();
                 buffered.is_empty() && state.error.is_none() && state.body.as_ref().is_none_or(HttpBody::is_end_stream)
@@ -269,6 +278,7 @@ impl HttpBody for ReplyBody {
     fn size_hint(&self) -> SizeHint {
         match &self.content {
             ReplyContent::Complete(bytes) => SizeHint::with_exact(bytes.as_ref().map_or(0, |bytes| bytes.len() as u64)),
+            ReplyContent::Held(_) => SizeHint::default(),
             ReplyContent::Stream { buffered, rest, .. } => {
                 let buffered: u64 = buffered.iter().filter_map(Frame::data_ref).map(|data| data.len() as u64).sum();
                 let rest = rest.state.lock().body.as_ref().map(HttpBody::size_hint);

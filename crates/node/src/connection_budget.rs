@@ -41,6 +41,11 @@ impl ConnectionBudget {
         Self { gateway, api, peer, plain_http }
     }
 
+    /// Connections for which files are left beside those of all listeners. The gateway uses them for subscribers.
+    pub(crate) fn spare_connections(self, open_files: usize) -> usize {
+        max_connections_for(open_files).saturating_sub(self.total())
+    }
+
     fn total(self) -> usize {
         let limits = [self.gateway, self.api, self.peer].into_iter().chain(self.plain_http);
         limits.fold(0, |total, limit| total.saturating_add(limit.get()))

@@ -97,6 +97,7 @@ impl NodeContext {
             worker,
             groups: Arc::clone(&data.group_host),
             queue: Arc::clone(&data.calls),
+            channels: Arc::clone(&data.channels),
             calls: base.calls.clone(),
             audit,
             gossip,

@@ -1,9 +1,11 @@
-//! What functions keep in the cluster: this node's part of stores, objects, asynchronous calls and workflows.
+//! What functions keep in the cluster: this node's part of stores, objects, asynchronous calls, workflows and
+//! channels.
 
 use std::sync::Arc;
 
 use onrush_async_calls::CallQueue;
 use onrush_catalog_raft::Consensus;
+use onrush_channels::Channels;
 use onrush_kv_raft::{GroupHost, StoredGroups};
 use onrush_objects::{EmbeddedObjects, ObservedObjects};
 use onrush_store_api::{ClusterState, PlatformHandle};
@@ -11,6 +13,7 @@ use onrush_workflows::Workflows;
 
 use crate::{
     calls::build_call_queue,
+    channels::build_channels,
     context::NodeContext,
     node_base::NodeBase,
     store_guard::VoterDisks,
@@ -27,6 +30,7 @@ pub(crate) struct FunctionData {
     pub(crate) observed_objects: Arc<ObservedObjects>,
     pub(crate) calls: Arc<CallQueue>,
     pub(crate) workflows: Arc<Workflows>,
+    pub(crate) channels: Arc<Channels>,
     /// The API connects to it, and then serves the requests of functions.
     platform: PlatformHandle,
 }
@@ -45,7 +49,17 @@ impl FunctionData {
         let workflows = build_workflows(base, context, &group_host, &calls);
         let observed_objects =
             ObservedObjects::new(objects.clone(), calls.clone(), context.catalog.clone(), Arc::clone(&context.clock));
-        Ok(Self { group_host, disks, objects, observed_objects, calls, workflows, platform: PlatformHandle::default() })
+        let channels = build_channels(base, context);
+        Ok(Self {
+            group_host,
+            disks,
+            objects,
+            observed_objects,
+            calls,
+            workflows,
+            channels,
+            platform: PlatformHandle::default(),
+        })
     }
 
     /// What functions and operators see.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use anyhow::Context as _;
 use onrush_gossip::{GossipError, GossipSocket};
 use onrush_seams::Network;
-use onrush_server::{BoundServer, Server};
+use onrush_server::{AnyListener, BoundServer, Server};
 use onrush_trust::{GatewayCertificate, OptionalTlsListener, TlsListener};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
@@ -57,6 +57,14 @@ impl ClientListener {
             (Some(trust), Some(certificate)) => {
                 Self::Tls(server.map_listener(|tcp| certificate.wrap_private_listener(trust.wrap_client_listener(tcp))))
             }
+        }
+    }
+
+    pub(crate) fn into_any(self) -> Server<AnyListener> {
+        match self {
+            Self::Plain(server) => server.into_any(),
+            Self::Tls(server) => server.into_any(),
+            Self::OptionalTls(server) => server.into_any(),
         }
     }
 
@@ -115,7 +123,10 @@ impl Listeners {
         let bind_plain_http = |limit| BoundServer::bind(like_gateway(limit), acme.http).context("[tune.acme] http");
         Ok(Self {
             plain_http: budget.plain_http.map(bind_plain_http).transpose()?,
-            gateway: BoundServer::bind(gateway, settings.gateway).context("--gateway")?.with_metrics("gateway"),
+            gateway: BoundServer::bind(gateway, settings.gateway)
+                .context("--gateway")?
+                .with_metrics("gateway")
+                .with_spare_connections(budget.spare_connections(open_files)),
             api: BoundServer::bind(api, settings.api).context("--api")?.with_metrics("api"),
             peer: BoundServer::bind(peer, settings.peer).context("--peer")?.with_metrics("peer"),
         })
@@ -143,13 +154,11 @@ impl Listeners {
         spawn_not_ready("api before it is ready", api, base, &ready, supervisor);
         let routes = base.peer_routes.clone();
         let stop = supervisor.stop_of(Stage::Work);
-        match base.trust.clone() {
-            Some(trust) => {
-                let listener = self.peer.map_listener(|listener| trust.wrap_peer_listener(listener));
-                supervisor.spawn(Stage::Work, "peer listener", peer_server::serve(listener, routes, stop));
-            }
-            None => supervisor.spawn(Stage::Work, "peer listener", peer_server::serve(self.peer, routes, stop)),
-        }
+        let peer = match &base.trust {
+            Some(trust) => self.peer.map_listener(|listener| trust.wrap_peer_listener(listener)).into_any(),
+            None => self.peer.into_any(),
+        };
+        supervisor.spawn(Stage::Work, "peer listener", peer_server::serve(peer, routes, stop));
         let https_port = Some(base.settings.tune.acme.https_port).filter(|port| *port != 0);
         let https_port = https_port.unwrap_or_else(|| self.gateway.local_addr().port());
         let plain_http = self.plain_http.map(|server| PlainHttpListener { server, https_port });
@@ -171,11 +180,7 @@ fn spawn_not_ready(
     let ready = ready.clone();
     let stop = supervisor.stop_of(Stage::Ingress);
     supervisor.spawn(Stage::Ingress, name, async move {
-        match listener {
-            ClientListener::Plain(server) => not_ready::serve(server, health, ready).await,
-            ClientListener::Tls(server) => not_ready::serve(server, health, ready).await,
-            ClientListener::OptionalTls(server) => not_ready::serve(server, health, ready).await,
-        }
+        not_ready::serve(listener.into_any(), health, ready).await;
         // The supervisor takes a task that ends before its stage does for a failure.
         stop.cancelled().await;
         Ok(())

@@ -7,6 +7,7 @@ use onrush_api::AuditLog;
 use onrush_async_calls::CallQueue;
 use onrush_catalog::{AuditQuery, AuditStream, Catalog, LogLineStream, LogQuery, VersionName};
 use onrush_catalog_raft::Consensus;
+use onrush_channels::Channels;
 use onrush_clock::ClusterClock;
 use onrush_gossip::GossipHandle;
 use onrush_kv_raft::GroupHost;
@@ -31,6 +32,7 @@ pub(crate) struct LocalControl {
     pub(crate) worker: Arc<Worker>,
     pub(crate) groups: Arc<GroupHost>,
     pub(crate) queue: Arc<CallQueue>,
+    pub(crate) channels: Arc<Channels>,
     /// The calls that this node takes from clients.
     pub(crate) calls: Arc<CallStats>,
     pub(crate) audit: Arc<AuditLog>,
@@ -106,6 +108,7 @@ impl LocalNode for LocalControl {
             start_failures: self.worker.start_failures(),
             worker: Some(self.worker.recent_load()),
             backlogs: self.queue.backlogs(),
+            held_connections: self.channels.held_connections(),
         }
     }
 

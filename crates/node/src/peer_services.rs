@@ -6,10 +6,12 @@ use onrush_blobs::LocalArtifactStore;
 use onrush_catalog_raft::{join_service, member_service};
 use onrush_proto::{
     artifacts::ArtifactsService,
+    channels::ChannelOwnerService,
     compiled_code::{CompiledCodePeers, CompiledCodeService},
     control::ControlService,
     group_snapshots::GroupSnapshotsService,
     stores::StoresService,
+    waiting_rooms::WaitingRoomsService,
     worker::WorkerService,
 };
 use onrush_runtime::{CodePeers, Runtime};
@@ -50,8 +52,12 @@ pub(crate) fn serve_peers(
         .add_service(catalog)
         .add_service(artifacts.into_server())
         .add_service(WorkerService::new(cached_worker.clone(), load_source(worker), cluster, me).into_server())
+        .add_service(ChannelOwnerService::server(node.data.channels.owner().clone(), cluster, me))
         .add_service(ControlService::server(local_control.clone(), cluster, me))
         .add_service(StoresService::server(node.data.group_host.clone(), cluster, me));
+    if let Some(gateway) = &node.gateway {
+        routes = routes.add_service(WaitingRoomsService::server(gateway.room_report_sink(), cluster, me));
+    }
     if let Some(code) = share_compiled_code(base, context, &node.runtimes) {
         routes = routes.add_service(CompiledCodeService::server(code, cluster, me));
     }
