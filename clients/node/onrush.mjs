@@ -1,4 +1,4 @@
-// Onrush for functions in Node.js 18 or newer: keys, objects, calls and workflows at `ONRUSH_STATE_URL`.
+// Onrush for functions in Node.js 18 or newer: keys, objects, calls, workflows and channels at `ONRUSH_STATE_URL`.
 // This file has no dependencies; copy it into your project.
 
 const DEV_URL = "http://127.0.0.1:7070/v1";
@@ -100,7 +100,7 @@ export class CallPending extends Error {
   }
 }
 
-/** The stores, functions and workflows that a function's manifest lists. It needs no credentials. */
+/** The stores, functions, workflows and channels that a function's manifest lists. It needs no credentials. */
 export class Platform {
   #url;
 
@@ -109,7 +109,7 @@ export class Platform {
     // No fallback to `onrush dev`: a function that lists nothing would work there, and fail in production.
     if (!url) {
       throw new TypeError(
-        "ONRUSH_STATE_URL is not set: list `stores`, `calls` or `workflows` in the function's manifest or, " +
+        "ONRUSH_STATE_URL is not set: list `stores`, `calls`, `workflows` or `channels` in the manifest or, " +
           `outside of a function, set it to ${DEV_URL} for \`onrush dev\``,
       );
     }
@@ -209,6 +209,17 @@ export class Platform {
    */
   async runStatus(id) {
     return (await request("GET", `${this.#url}/runs/${segment(id)}`)).json();
+  }
+
+  /**
+   * Sends an event to a channel's subscribers, and returns its id. With `latest`, it replaces all earlier ones.
+   * @param {string} channel Such as `live/score`.
+   * @param {Body} body
+   * @param {{latest?: boolean}} [options]
+   */
+  async publish(channel, body, { latest = false } = {}) {
+    const query = { latest: latest ? "true" : undefined };
+    return readId(await request("POST", `${this.#url}/channels/${segment(channel)}`, { query, body }));
   }
 
   /** A key-value store. It needs no setup. */

@@ -16,6 +16,12 @@ async function listKeys(entries) {
   return keys;
 }
 
+test("events are numbered", async () => {
+  const channel = `live/${randomUUID()}/a b?`;
+  assert.match(await platform.publish(channel, { home: 2 }), /-1$/);
+  assert.match(await platform.publish(channel, "2:1", { latest: true }), /-2$/);
+});
+
 test("special keys stay distinct across pages", async () => {
   const notes = platform.keys("notes");
   const prefix = `${randomUUID()} +/`;

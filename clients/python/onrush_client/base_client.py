@@ -98,6 +98,13 @@ class BaseClient(ABC):
         """The state of a run and of its steps."""
         return parse_run(self._transport.request("GET", f"/v1/runs/{segment(id)}").json())
 
+    def publish(self, channel: str, body: Body, *, latest: bool = False) -> str:
+        """Sends an event to a channel's subscribers, and returns its id. With `latest`, it replaces earlier ones."""
+        name, slash, path = channel.partition("/")
+        target = f"/v1/channels/{segment(self._full_name(name) + slash + path)}"
+        target = with_query(target, {"latest": "true" if latest else None})
+        return str(self._transport.request("POST", target, to_bytes(body), {}).json()["id"])
+
     def keys(self, store: str = "default") -> KeyStore:
         """A key-value store. It needs no setup."""
         return KeyStore(self._transport, self._full_name(store))

@@ -15,6 +15,7 @@
 //! ```
 mod api_client; // the connection, and the gRPC services on it
 mod calls; // synchronous and asynchronous
+mod channels; // events for subscribers
 mod error; // why a request failed
 mod functions; // deploy, list, describe, remove
 mod keys; // key-value stores
@@ -29,6 +30,7 @@ pub use reqwest::{Body, Response};
 pub use self::{
     api_client::{ApiClient, AuthenticatedChannel, TokenInterceptor},
     calls::post,
+    channels::EventOptions,
     error::ClientError,
     keys::{KeyOptions, KeysClient},
     objects::{ListedObject, ObjectOptions, ObjectsClient, SignOptions, SignedParameters, SignedUrl},

@@ -48,6 +48,7 @@ interface Stats {
   functions_omitted: number;
   missing_nodes: string[];
   wanted_workers: number;
+  held_connections?: { total: number; functions: Record<string, number> };
   start_failures: { function: string; node: string; why: string }[];
 }
 
@@ -90,6 +91,7 @@ interface Cluster {
 }
 interface Certificate {
   host: string;
+  reason?: string | null;
   state: string;
   expires_ms: number | null;
   error: string | null;

@@ -4,8 +4,10 @@ use std::sync::Arc;
 
 use axum::{Router, routing::MethodRouter};
 use http::{HeaderMap, Method, Uri};
+use onrush_assets::Assets;
 use onrush_async_calls::CallQueue;
 use onrush_catalog::{ArtifactStore, CatalogStore, NodeControl};
+use onrush_channels::Channels;
 use onrush_invoke::Invoke;
 use onrush_runtime::Runtime;
 use onrush_seams::WallClock;
@@ -30,6 +32,8 @@ pub struct ApiDependencies {
     pub store: Arc<dyn CatalogStore>,
     /// The store of functions' code.
     pub artifacts: Arc<dyn ArtifactStore>,
+    /// The static files of functions.
+    pub assets: Arc<Assets>,
     /// The stores where functions keep keys and objects.
     pub state: ClusterState,
     /// Reads everything for a backup.
@@ -46,6 +50,8 @@ pub struct ApiDependencies {
     pub calls: Arc<CallQueue>,
     /// Workflows over them.
     pub workflows: Arc<Workflows>,
+    /// Publishes events to subscribers.
+    pub channels: Arc<Channels>,
     /// Renders the metrics in Prometheus' text format.
     pub metrics: Arc<dyn Fn() -> String + Send + Sync>,
     /// Whether the node is ready; the error says what it is waiting for.
@@ -108,6 +114,8 @@ pub struct Api {
     pub(crate) store_writes: Arc<Semaphore>,
     /// Apart from `store_writes`, because an upload keeps its permit for as long as its client sends.
     pub(crate) object_uploads: Arc<Semaphore>,
+    /// Apart from `store_writes`, because a publication may wait for a new owner of its channel.
+    pub(crate) publications: Arc<Semaphore>,
     pub(crate) log_readers: Arc<Semaphore>,
     pub(crate) stats_readers: Arc<Semaphore>,
     pub(crate) reports: ReportCache,
@@ -125,6 +133,7 @@ impl Api {
             changes: Arc::new(Semaphore::new(config.max_changes)),
             store_writes: Arc::new(Semaphore::new(config.max_store_writes)),
             object_uploads: Arc::new(Semaphore::new(config.max_store_writes)),
+            publications: Arc::new(Semaphore::new(config.max_store_writes)),
             log_readers: Arc::new(Semaphore::new(config.max_log_readers)),
             stats_readers: Arc::new(Semaphore::new(config.max_stats_readers)),
             reports: ReportCache::new(Arc::clone(&parts.reports)),

@@ -5,6 +5,7 @@ mod apps;
 pub(crate) mod async_calls;
 mod backup;
 pub(crate) mod calls;
+pub(crate) mod channels;
 mod cluster;
 pub(crate) mod endpoint;
 mod functions;
@@ -46,6 +47,7 @@ pub(crate) fn endpoint_groups() -> Vec<EndpointGroup> {
         group("routes", "Routes and filters", routes::endpoints()),
         group("secrets", "Secrets", secrets::endpoints()),
         group("stores", "Keys and objects", stores::endpoints()),
+        group("channels", "Events for the subscribers of channels", channels::endpoints()),
         group("triggers", "Schedules and other triggers", triggers::endpoints()),
         group("workflows", "Workflows and their runs", workflows::endpoints()),
         group("cluster", "The cluster and its nodes", cluster::endpoints()),

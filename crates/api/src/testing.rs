@@ -18,12 +18,14 @@ use axum::body::{Body, to_bytes};
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use http::{HeaderMap, Request, Response, header::AUTHORIZATION};
+use onrush_assets::{Assets, AssetsParts};
 use onrush_async_calls::CallQueue;
 use onrush_catalog::{
     ArtifactError, ArtifactStore, AuditQuery, AuditStream, ByteStream, CatalogStore as _, ClusterHealth, ClusterStatus,
     Command, Grant, HealthAge, KeyRotation, LogLineStream, LogQuery, NodeControl, NodeHealth, NodeNotReady, NodeStatus,
     Proposal, VersionName, fake::FakeStore,
 };
+use onrush_channels::{Channels, NoPeers};
 use onrush_invoke::{Invocation, Invoke, InvokeError, Reply, fake::FakeInvoke};
 use onrush_kv::fake::FakeKeyValueStore;
 use onrush_runtime::fake::FakeRuntime;
@@ -308,10 +310,6 @@ impl Bench {
         let invoke = FakeInvoke::new();
         let headers = Arc::new(HeaderRecorder { next: Arc::clone(&invoke), seen: Mutex::default() });
         let ready = Arc::new(AtomicBool::new(true));
-        let is_ready = Arc::clone(&ready);
-        let check_ready = move || {
-            if is_ready.load(Ordering::SeqCst) { Ok(()) } else { Err("waiting for a leader".to_owned()) }
-        };
         let clock = Arc::new(FakeClock(AtomicU64::new(1_000)));
         let keys = Arc::new(FakeKeyValueStore::default());
         let call_rows = Arc::new(FakeKeyValueStore::default());
@@ -321,6 +319,7 @@ impl Bench {
         let parts = ApiDependencies {
             store: Arc::clone(&store) as _,
             artifacts: Arc::clone(&artifacts) as _,
+            assets: build_assets(artifacts.clone(), &store, clock.clone()),
             state,
             state_backup: Arc::new(FakeBackup),
             control: Arc::clone(&control) as _,
@@ -329,8 +328,9 @@ impl Bench {
             invoke: Arc::clone(&headers) as _,
             calls: Arc::clone(&calls),
             workflows: Arc::clone(&workflows),
+            channels: Channels::new(NodeId(1), Arc::new(NoPeers), 0),
             metrics: Arc::new(|| "onrush_up 1\n".to_owned()),
-            ready: Arc::new(check_ready),
+            ready: readiness_check(Arc::clone(&ready)),
             clock: Arc::clone(&clock) as _,
             node: "node-1".parse().unwrap(),
             frontends,
@@ -358,6 +358,14 @@ impl Bench {
             folder,
         }
     }
+}
+
+fn build_assets(artifacts: Arc<FakeArtifacts>, store: &FakeStore, clock: Arc<FakeClock>) -> Arc<Assets> {
+    Assets::new(AssetsParts { artifacts, catalog: store.watch(), clock, node: "node-1".into() })
+}
+
+fn readiness_check(ready: Arc<AtomicBool>) -> Arc<dyn Fn() -> Result<(), String> + Send + Sync> {
+    Arc::new(move || if ready.load(Ordering::SeqCst) { Ok(()) } else { Err("waiting for a leader".to_owned()) })
 }
 
 /// The authority of private clusters.

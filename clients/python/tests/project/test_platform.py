@@ -16,6 +16,13 @@ def tearDownModule() -> None:
     platform.close()
 
 
+class Channels(unittest.TestCase):
+    def test_events_are_numbered(self) -> None:
+        channel = f"live/{uuid.uuid4()}/a b?"
+        self.assertTrue(platform.publish(channel, {"home": 2}).endswith("-1"))
+        self.assertTrue(platform.publish(channel, "2:1", latest=True).endswith("-2"))
+
+
 class Stores(unittest.TestCase):
     def test_keys_hold_text_and_json(self) -> None:
         notes, prefix = platform.keys("notes"), f"{uuid.uuid4()}/"

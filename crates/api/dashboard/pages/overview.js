@@ -3,7 +3,7 @@
 import { dayChart, dayColumns, rankFunctions, tiles } from "../chart.js";
 import { h } from "../dom.js";
 import { readFailures } from "../failures.js";
-import { chosenNamespace, isChosen, percent, plural, time } from "../format.js";
+import { chosenNamespace, isChosen, number, parseName, percent, plural, time } from "../format.js";
 import { isFailing } from "../health.js";
 import {
   chosenFunctions,
@@ -57,6 +57,7 @@ export function overviewPage({ signal }) {
       loaded(signal, () => readFailures(signal), drawDay, 15_000),
     ),
     tiles(chosenNumbers),
+    liveBlock(subscribedFunctions, subscriberCard),
     h(
       "div",
       { class: "columns" },
@@ -118,6 +119,38 @@ const functionTable = (rows, day) =>
     ],
     "No calls in the last 24 hours. Send one under Try, or with `onrush invoke NAME`.",
     "numbers",
+  );
+
+const heldConnections = () => live.stats?.held_connections?.functions ?? {};
+
+/** The functions with most subscribers, by name, so that rows do not change places. */
+function subscribedFunctions() {
+  const held = heldConnections();
+  const names = Object.keys(held).filter((name) => isChosen(parseName(name)));
+  return names
+    .sort((a, b) => held[b] - held[a])
+    .slice(0, MAX_ROWS)
+    .sort();
+}
+
+/** @param {string[]} names */
+const subscriberCard = (names) =>
+  names.length > 0 &&
+  card(
+    "Channels",
+    table(
+      names.map((name) => ({ name })),
+      [
+        { title: "Function", cell: ({ name }) => functionLink(name) },
+        {
+          title: "Held connections",
+          class: "number",
+          cell: ({ name }) => liveCell(() => number(heldConnections()[name])),
+        },
+      ],
+      "",
+      "numbers",
+    ),
   );
 
 /** Nodes that are not ready come first. */

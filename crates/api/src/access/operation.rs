@@ -95,6 +95,8 @@ operations! {
     ChangeSecret => InNamespace(Deploy),
     /// Write and delete keys and objects; sign URLs, also for downloads.
     ChangeStore => InNamespace(Deploy),
+    /// Publish to a channel.
+    PublishEvent => InNamespace(Deploy),
     /// Pause and resume a queue; redrive and purge dead letters.
     ChangeQueue => InNamespace(Deploy),
     /// Read the keys that sign callbacks.

@@ -70,6 +70,10 @@ pub(super) fn path_parameter(name: &str) -> Value {
             "`NAME` or `NAME.NAMESPACE`",
             json!({ "type": "string", "maxLength": 127, "pattern": format!("^{LABEL}(\\.{LABEL})?$") }),
         ),
+        "channel" => (
+            "`NAME` or `NAME.NAMESPACE`, optionally with a path, such as `live.shop/score`",
+            json!({ "type": "string", "pattern": format!("^{LABEL}(\\.{LABEL})?(/.+)?$") }),
+        ),
         "key" => (
             "The key, which may contain `/` without encoding",
             json!({ "type": "string", "minLength": 1, "maxLength": onrush_kv::MAX_KEY_BYTES }),

@@ -1,6 +1,9 @@
 //! Live numbers of the cluster, its nodes and functions. Also read by `onrush top`.
 
-use onrush_stats::CallActivity;
+use std::collections::BTreeMap;
+
+use onrush_stats::{CallActivity, NodeReport};
+use onrush_types::FunctionName;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -26,6 +29,35 @@ pub struct StatsView {
     /// For autoscalers: the ephemeral workers that the demand needs beside the lasting ones; 0 if those suffice.
     #[serde(default)]
     pub wanted_workers: u32,
+    /// Subscribers of channels.
+    #[serde(default)]
+    pub held_connections: HeldConnectionsView,
+}
+
+/// The subscribers of channels that all gateways hold.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = HeldConnections)]
+pub struct HeldConnectionsView {
+    /// Their number.
+    pub total: u64,
+    /// Their numbers by the `NAME.NAMESPACE` of the function that admitted them, as far as the caller may read it.
+    pub functions: BTreeMap<String, u64>,
+}
+
+impl HeldConnectionsView {
+    pub(crate) fn new<'r>(
+        reports: impl Iterator<Item = &'r NodeReport>,
+        is_visible: impl Fn(&FunctionName) -> bool,
+    ) -> Self {
+        let mut view = Self::default();
+        for (function, count) in reports.flat_map(|report| &report.held_connections) {
+            view.total += count;
+            if is_visible(function) {
+                *view.functions.entry(function.to_string()).or_default() += count;
+            }
+        }
+        view
+    }
 }
 
 /// A function whose newest version cannot start on a node.

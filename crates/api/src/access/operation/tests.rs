@@ -105,6 +105,7 @@ fn rest_request(endpoint: Endpoint) -> TestRequest {
     let id = description["operationId"].as_str().unwrap();
     let parameters = description["parameters"].as_array().unwrap();
     let path = endpoint.path.replace("{namespace}", NAMESPACE).replace("{store}", "sessions.shop");
+    let path = path.replace("{*channel}", "live.shop/score");
     let path = path.replace("{id}", ID).replace("{digest}", DIGEST).replace("{release}", "1");
     let path: Vec<_> = path.split('/').map(|part| if part.starts_with('{') { "hello" } else { part }).collect();
     let query = match id {
