@@ -15,6 +15,8 @@ pub struct ImageAccount {
     pub group: u32,
     /// The home directory.
     pub home: String,
+    /// The image would run as root, and this user stands in for it.
+    pub replaces_root: bool,
 }
 
 impl ImageAccount {
@@ -28,7 +30,7 @@ impl ImageAccount {
         let groups = tree.read_text("/etc/group");
         let account = Self::find(&users, &groups, own, requested)?;
 
-        let Self { user, group, home } = &account;
+        let Self { user, group, home, .. } = &account;
         let append = |text: &str, line: String| format!("{}\n{line}\n", text.trim_end()).trim_start().to_owned();
         let name = if *user == 0 { "root" } else { "function" };
         if find_line(&users, &user.to_string()).is_none() {
@@ -61,8 +63,9 @@ impl ImageAccount {
         let home = line.and_then(|line| line.get(5).copied()).filter(|home| home.starts_with('/'));
         let home = home.unwrap_or(if user == 0 { "/root" } else { "/" }).to_owned();
         // The user keeps root's home, because the image's build has installed packages there.
-        let is_replaced = user == 0 && requested.is_none();
-        Ok(if is_replaced { Self { user: STAND_IN, group: STAND_IN, home } } else { Self { user, group, home } })
+        let replaces_root = user == 0 && requested.is_none();
+        let (user, group) = if replaces_root { (STAND_IN, STAND_IN) } else { (user, group) };
+        Ok(Self { user, group, home, replaces_root })
     }
 }
 

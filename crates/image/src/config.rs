@@ -7,6 +7,9 @@ use serde::{Deserialize, Deserializer, de::IgnoredAny};
 
 use crate::ImageError;
 
+const MAX_VOLUMES: usize = 128;
+const MAX_VOLUME_PATH_BYTES: usize = 255;
+
 /// What an image says about how it runs.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ImageConfig {
@@ -24,6 +27,10 @@ pub struct ImageConfig {
     pub working_directory: String,
     /// The TCP ports of `EXPOSE`, in ascending order.
     pub exposed_ports: Vec<u16>,
+    /// The directories of `VOLUME`.
+    pub volumes: Vec<String>,
+    /// `STOPSIGNAL`, by name or number; empty for SIGTERM.
+    pub stop_signal: String,
     /// The sha256 of each layer without its compression, the lowest first.
     pub layer_digests: Vec<Digest>,
 }
@@ -54,6 +61,10 @@ struct RunDocument {
     working_dir: String,
     #[serde(deserialize_with = "or_default")]
     exposed_ports: BTreeMap<String, IgnoredAny>,
+    #[serde(deserialize_with = "or_default")]
+    volumes: BTreeMap<String, IgnoredAny>,
+    #[serde(deserialize_with = "or_default")]
+    stop_signal: String,
 }
 
 #[derive(Deserialize)]
@@ -82,6 +93,14 @@ impl ImageConfig {
         let ConfigDocument { architecture, os, config, rootfs } = serde_json::from_slice(bytes).map_err(|error| {
             ImageError::Invalid(format!("expected a container image, but its configuration is invalid: {error}"))
         })?;
+        // Each becomes directories on every node, besides those that the limits of layers count.
+        let is_too_long = |path: &String| path.len() > MAX_VOLUME_PATH_BYTES;
+        if config.volumes.len() > MAX_VOLUMES || config.volumes.keys().any(is_too_long) {
+            return Err(ImageError::Invalid(format!(
+                "VOLUME: expected at most {MAX_VOLUMES} paths of up to {MAX_VOLUME_PATH_BYTES} bytes"
+            )));
+        }
+
         let variables = config.env.iter().filter_map(|variable| variable.split_once('='));
         let ports = config.exposed_ports.keys().filter_map(|port| port.trim_end_matches("/tcp").parse().ok());
         let mut exposed_ports: Vec<u16> = ports.filter(|port| *port > 0).collect();
@@ -96,6 +115,8 @@ impl ImageConfig {
             user: config.user,
             working_directory: config.working_dir,
             exposed_ports,
+            volumes: config.volumes.into_keys().collect(),
+            stop_signal: config.stop_signal,
             layer_digests: rootfs.diff_ids,
         })
     }

@@ -153,6 +153,11 @@ impl UnpackedLayer {
         Ok(())
     }
 
+    /// Whether the layer has an entry with this name, in any directory.
+    pub fn has_entry_named(&self, name: &str) -> bool {
+        self.entries.iter().any(|entry| entry.path.ends_with(name))
+    }
+
     pub(crate) fn file_path(&self, number: usize) -> PathBuf {
         self.folder.path().join(number.to_string())
     }

@@ -11,6 +11,7 @@ pub mod fake; // layers and archives for tests
 mod file_tree; // the layers of an image, merged
 mod layer; // one layer, unpacked
 mod manifest; // manifests and indexes
+mod python_image; // the Python and the C library of a base image
 mod reference; // names such as `nginx:1.27`
 mod registry; // pulls
 mod source; // an image whose layers can be read
@@ -21,6 +22,7 @@ pub use self::{
     error::ImageError,
     file_tree::FileTree,
     layer::{LayerLimits, UnpackedLayer},
+    python_image::PythonImage,
     reference::ImageReference,
     source::{BlobStream, SourceImage},
 };

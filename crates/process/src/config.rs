@@ -9,6 +9,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::confine;
 
+/// Lambda's limit for the start of a program.
+const DEFAULT_INIT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Servers load frameworks and run migrations before they listen.
+const DEFAULT_SERVER_TIMEOUT: Duration = Duration::from_secs(60);
+
 /// Limits of processes and of their packages.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
@@ -30,17 +36,17 @@ pub struct Config {
     /// Frozen processes are stopped while less than this percentage of the
     /// [node's memory](docs/reference/settings.md#memory-of-the-node) is available.
     pub free_memory_percent: u8,
-    /// Time for a process to ask for its first call, or for its server to listen, not counting waits for a core.
-    /// A process that computes for all of this time has ten times as long, including those waits.
-    #[serde(with = "humantime_serde")]
-    pub init_timeout: Duration,
+    /// Time for a process to become ready, not counting waits for a core, unless its function sets `start-timeout`.
+    /// Default: 60s for an HTTP server, 10s for other programs.
+    #[serde(with = "humantime_serde", skip_serializing_if = "Option::is_none")]
+    pub init_timeout: Option<Duration>,
     /// Backoff after a failed start, which doubles with each further failure.
     #[serde(with = "humantime_serde")]
     pub start_backoff: Duration,
     /// Maximum backoff after a failed start.
     #[serde(with = "humantime_serde")]
     pub start_backoff_max: Duration,
-    /// Time between SIGTERM and SIGKILL.
+    /// Time between the stop signal and SIGKILL, unless the function sets `stop-timeout`.
     #[serde(with = "humantime_serde")]
     pub stop_grace: Duration,
     /// How often idle processes are evicted and missing warm ones are started.
@@ -84,6 +90,18 @@ pub struct Config {
     pub node: NodeId,
 }
 
+impl Config {
+    pub(crate) fn init_timeout_or_default(&self) -> Duration {
+        self.init_timeout.unwrap_or(DEFAULT_INIT_TIMEOUT)
+    }
+
+    /// How long a process of this function may take to become ready.
+    pub(crate) fn start_timeout(&self, process: &ProcessSpec) -> Duration {
+        let default = if process.http { DEFAULT_SERVER_TIMEOUT } else { DEFAULT_INIT_TIMEOUT };
+        process.start_timeout.or(self.init_timeout).unwrap_or(default)
+    }
+}
+
 impl Default for Config {
     fn default() -> Self {
         Self {
@@ -94,7 +112,7 @@ impl Default for Config {
             freeze: true,
             max_frozen: 256,
             free_memory_percent: 25,
-            init_timeout: Duration::from_secs(10),
+            init_timeout: None,
             start_backoff: Duration::from_secs(1),
             start_backoff_max: Duration::from_secs(60),
             stop_grace: Duration::from_secs(2),

@@ -18,6 +18,7 @@ mod config;
 mod data_limit; // bounds allocations without a control group; unsafe
 mod egress_addresses; // how a program sees the hosts of `egress`
 mod etc_files; // the files of /etc that a sandbox has for itself
+mod first_process; // signals, and programs that are process 1; unsafe
 mod image_root; // makes an image the root of a sandbox
 mod init; // what runs inside the sandbox before the program and, for a server, beside it
 mod init_process; // the node's side of it
@@ -28,6 +29,7 @@ mod probe; // which layers this host supports
 mod protocol; // messages between the node and the init process
 mod sandbox; // what all processes of a version have in common
 mod seccomp;
+mod writable_layer; // the files that a program changes, in memory
 
 use std::{
     fmt,
@@ -36,7 +38,7 @@ use std::{
     sync::{Arc, atomic::AtomicU32},
 };
 
-use onrush_types::IsolationLayer;
+use onrush_types::{IsolationLayer, ProcessSpec};
 use tokio::sync::OnceCell;
 
 use self::{bubblewrap::BubblewrapOptions, cgroups::ProgramCgroups, probe::HostSupport};
@@ -113,7 +115,7 @@ pub struct Confinement {
 
 #[derive(Clone)]
 enum Mode {
-    /// Programs run without isolation, except for images.
+    /// Programs run without isolation, except for images and those with `container`.
     Unconfined(Option<Arc<ImageConfinement>>),
     /// Programs run in sandboxes.
     Confined(Arc<Layers>),
@@ -165,8 +167,17 @@ impl Confinement {
         Self::with_support(isolation, probe::probe_host(&config, &init).await, config, init)
     }
 
-    /// How images are isolated. They always need namespaces, for their root and their ports.
-    pub(crate) async fn for_images(&self) -> Self {
+    /// How a program is isolated. On a node without isolation, an image still needs namespaces, for its root and its
+    /// ports, and a program with `container` gets them if the host has them.
+    pub(crate) async fn for_program(&self, process: &ProcessSpec) -> Self {
+        if process.image.is_none() && !process.container {
+            return self.clone();
+        }
+        let isolated = self.for_images().await;
+        if process.image.is_some() || isolated.has_sandbox() { isolated } else { self.clone() }
+    }
+
+    async fn for_images(&self) -> Self {
         let Mode::Unconfined(Some(images)) = &self.mode else { return self.clone() };
         let ImageConfinement { config, init, probed } = &**images;
         let probe = async || {

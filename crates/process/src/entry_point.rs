@@ -61,6 +61,9 @@ impl EntryPoint {
         if let Some(managed) = process.managed {
             let dependencies = files.dependencies.as_ref().map(|folder| sandbox.dependencies_root(folder.root()));
             entry.use_managed_runtime(managed, dependencies, files.image.is_some(), sandbox)?;
+            if process.container && managed.language == Language::Node {
+                entry.set("NODE_ENV", "production");
+            }
         }
         if let Some(command) = &process.command {
             if files.image.as_ref().is_some_and(|image| !image.has_shell) {

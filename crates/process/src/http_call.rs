@@ -93,7 +93,7 @@ pub(crate) async fn send(
             Ok(response.map(|body| Body::stream(GuardedBody::new(Body::stream(ServerBody(body)), (lease, permits)))))
         }
         Err(error) => {
-            let failure = explain_failure(&lease, &error).await;
+            let failure = explain_failure(&lease, port.number(), &error).await;
             if is_connection_refused(&error) {
                 // Without this the server would get every call, because it fails faster than others reply.
                 lease.discard();
@@ -134,7 +134,7 @@ fn is_connection_refused(error: &ClientError) -> bool {
     error.is_connect() && io_errors.any(|error| error.kind() == io::ErrorKind::ConnectionRefused)
 }
 
-async fn explain_failure(lease: &ProcessLease, error: &ClientError) -> InvokeError {
+async fn explain_failure(lease: &ProcessLease, port: u16, error: &ClientError) -> InvokeError {
     // The body from the client may have failed.
     if let Some(body) = causes(error).find_map(|cause| cause.downcast_ref::<BodyError>()) {
         return body.clone().into();
@@ -143,8 +143,10 @@ async fn explain_failure(lease: &ProcessLease, error: &ClientError) -> InvokeErr
         Ok(why) => why.to_string(),
         Err(_) => causes(error).last().map(ToString::to_string).unwrap_or_default(),
     };
-    let mut failure =
-        InvokeError::function(Code::FunctionFailed, format!("the function's server did not answer: {why}"));
+    let mut failure = InvokeError::function(
+        Code::FunctionFailed,
+        format!("the function's server did not answer: {why} (port {port})"),
+    );
     if error.is_connect() {
         failure.reached = Reached::NotSent;
     }

@@ -96,7 +96,7 @@ pub(crate) struct HttpPort {
 }
 
 impl HttpPort {
-    /// The client for a program that was told to listen on `port`. An image has its own network, and reserves none.
+    /// The client for a program that was told to listen on `port`. A sandbox has its own network, and reserves none.
     pub(crate) fn new(port: u16, reserved: Option<ReservedPort>, program: Arc<ProgramHandle>) -> Self {
         let connector = PortConnector { port: Arc::new(AtomicU16::new(port)), program };
         let mut client = Client::builder(TokioExecutor::new());

@@ -1,6 +1,12 @@
 //! One process: started with a way for calls to reach it, and ended together with all processes that it has started.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use onrush_runtime::{GuestLog, LineWriter};
 use onrush_seams::{Entropy as _, OsEntropy, WallClock};
@@ -16,28 +22,22 @@ use crate::{
     egress::{ProgramEgress, ServedEgress},
     entry_point::EntryPoint,
     http_port::{HttpPort, ReservedPort},
-    image_ports::open_ports,
     local_api::LocalApi,
     memory_watch,
     metrics::{self, FrozenProcess, RunningProcess},
     orphan_reaper::{OrphanReaper, TrackedGroup},
     process_command::{build_command, port_variables},
     process_tree::{ProcessTree, is_alive},
-    readiness::ReadinessCheck,
     runtime_api_session::{ProcessPhase, RuntimeApiSession},
+    server_ports::ServerPorts,
     start_clock::{StartClock, StartCost},
     version_files::VersionFiles,
 };
 
-const HTTP_HINT: &str = "an HTTP server is deployed with `--http`, or with `http = true` in the manifest";
-
-const SLOW_START_HINT: &str = "if it only needs more time, raise `init-timeout` in the nodes' `[tune.process]`";
+mod start_outcome; // waits until a process is ready, and explains why it is not
 
 /// Begins the reason of a process that has ended; its exit status follows.
 pub(crate) const PROCESS_ENDED: &str = "the process ended: ";
-
-/// How often the times of a starting process are sampled.
-const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How often processes that are not the node's children are checked for their end.
 const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -61,6 +61,10 @@ pub(crate) struct ProcessTemplate {
     pub(crate) egress: Arc<ProgramEgress>,
     pub(crate) clock: Arc<dyn WallClock>,
     pub(crate) reaper: OrphanReaper,
+    /// The ports of a server that has a sandbox, but no image.
+    pub(crate) package_ports: Option<ServerPorts>,
+    /// Set while a start decides whether the version replaces another.
+    pub(crate) is_trial: AtomicBool,
 }
 
 impl ProcessTemplate {
@@ -88,11 +92,24 @@ impl ProcessTemplate {
         if is_lambda { "$LATEST" } else { &self.version }
     }
 
-    /// The value of `$PORT`; none if the program is not a server. Without an image, the port is reserved on the host.
+    pub(crate) fn start_timeout(&self) -> Duration {
+        self.config.start_timeout(&self.spec.process)
+    }
+
+    fn stop_timeout(&self) -> Duration {
+        self.spec.process.stop_timeout.unwrap_or(self.config.stop_grace)
+    }
+
+    /// None without a sandbox, because the ports of the host are not the program's own.
+    pub(crate) fn ports(&self) -> Option<&ServerPorts> {
+        self.files.image.as_ref().map(|image| &image.ports).or(self.package_ports.as_ref())
+    }
+
+    /// The value of `$PORT`; none if the program is not a server. Without a sandbox, the port is reserved on the host.
     fn choose_port(&self) -> Result<(Option<u16>, Option<ReservedPort>), String> {
-        match &self.files.image {
+        match self.ports() {
             _ if !self.spec.process.http => Ok((None, None)),
-            Some(image) => Ok((Some(image.ports.expected), None)),
+            Some(ports) => Ok((Some(ports.expected), None)),
             None => ReservedPort::find().map(|reserved| (Some(reserved.number), Some(reserved))),
         }
     }
@@ -150,6 +167,10 @@ impl ProcessInstance {
         let clock = StartClock::new(Instant::now());
         let session = RuntimeApiSession::new(template.files.extensions());
         let mut launch = template.sandbox.prepare_launch().await?;
+        let is_trial = template.is_trial.load(Ordering::Relaxed);
+        if is_trial {
+            launch.share_layer();
+        }
         let LocalApi { mut variables, port: api_port, stop_guard: local_api } =
             LocalApi::start(&session, template, &mut launch).await?;
         let listeners = launch.take_egress_listeners();
@@ -180,7 +201,7 @@ impl ProcessInstance {
             _running: RunningProcess::new(),
         };
         tokio::spawn(exit.run(child));
-        let mut instance = Self {
+        let instance = Self {
             id: u32::try_from(OsEntropy.next_u64() >> 32).unwrap_or_default(),
             session,
             http_port,
@@ -193,108 +214,7 @@ impl ProcessInstance {
             _egress: egress,
             template: Arc::clone(template),
         };
-        match instance.wait_until_ready(clock, &node_ports).await {
-            Ok(cost) => {
-                instance.start_cost = cost;
-                instance.remember_port();
-                Ok(instance)
-            }
-            Err(why) => {
-                // The last lines name the cause, and may still be in the pipes. Killing the processes closes those,
-                // unless one has left the group.
-                drop(instance);
-                let copied = async { tokio::join!(stdout, stderr) };
-                tokio::time::timeout(template.config.stop_grace, copied).await.ok();
-                Err(why)
-            }
-        }
-    }
-
-    async fn wait_until_ready(&self, mut clock: StartClock, node_ports: &[u16]) -> Result<StartCost, String> {
-        let image_ports = self.template.files.image.as_ref().map(|image| &image.ports);
-        let variable = |name: &str| self.template.spec.environment.get(name).map(String::as_str);
-        let check = self.http_port.as_ref().map(|server| ReadinessCheck {
-            server,
-            program: &self.program,
-            path: self.template.spec.process.ready.as_deref(),
-            image_ports,
-            upstream: image_ports
-                .map_or_else(|| crate::image_ports::watchdog_upstream(variable), |ports| ports.upstream),
-            // Four fifths of it, so that another port is taken before the start fails.
-            late_at: Instant::now() + self.template.config.init_timeout / 5 * 4,
-            node_ports,
-            missing: Mutex::default(),
-        });
-        let ready = async {
-            match &check {
-                None => self.session.wait_until_started().await,
-                Some(check) => tokio::select! {
-                    () = check.wait() => self.session.set_ready(),
-                    () = self.session.wait_until_started() => {}
-                },
-            }
-        };
-        let limit = self.template.config.init_timeout;
-        let mut ready = std::pin::pin!(ready);
-        let mut time_left = limit;
-        while !time_left.is_zero() {
-            let is_ready = tokio::time::timeout(time_left.min(SAMPLE_INTERVAL), &mut ready).await.is_ok();
-            let cost = clock.sample(self.read_tree().thread_times(), Instant::now());
-            if is_ready {
-                return self.session.end_reason().map_or(Ok(cost), |why| Err(self.explain_exit(&why)));
-            }
-            time_left = cost.time_left(limit);
-        }
-
-        let missing = match (&check, self.session.extensions.silent().as_slice()) {
-            (Some(check), _) => check.missing.lock().clone(),
-            (None, []) => {
-                return Err(format!(
-                    "it did not ask for a call (GET .../runtime/invocation/next) within {limit:?}; {HTTP_HINT}; \
-                     {SLOW_START_HINT}"
-                ));
-            }
-            (None, silent) => format!("its extensions {silent:?} did not ask for an event"),
-        };
-        let hint = self.describe_other_port(node_ports).await;
-        Err(format!("{missing} within {limit:?}; {}", hint.as_deref().unwrap_or(SLOW_START_HINT)))
-    }
-
-    /// A hint if a server in a sandbox has a fixed port instead of the expected one.
-    async fn describe_other_port(&self, node_ports: &[u16]) -> Option<String> {
-        let is_confined = matches!(self.template.sandbox, Sandbox::Confined(_));
-        let (Some(server), Some(pid), true) = (&self.http_port, self.program.pid(), is_confined) else { return None };
-        let open = tokio::task::spawn_blocking(move || open_ports(pid)).await.unwrap_or_default();
-        let other = open.iter().find(|port| !node_ports.contains(port)).filter(|_| !open.contains(&server.number()));
-        let advice =
-            if self.template.spec.is_image() { "check `port`" } else { "read the port from the variable PORT" };
-        other.map(|port| format!("it listens on port {port}: {advice}"))
-    }
-
-    /// Saves later starts of an image the search for its port, and says so if the port was a guess.
-    fn remember_port(&self) {
-        let Some((server, image)) = self.http_port.as_ref().zip(self.template.files.image.as_ref()) else { return };
-        let port = server.number();
-        if image.ports.known.set(port).is_ok() && ![image.ports.expected, 80].contains(&port) {
-            self.template.log_event(&format!(
-                "calls go to port {port}, because the server did not open port {}; if that is wrong, or to start \
-                 faster, set `port` for the image or use $PORT",
-                image.ports.expected
-            ));
-        }
-    }
-
-    /// Adds a hint for HTTP servers that were deployed without `--http`: without `$PORT` they exit at once, often
-    /// without an error message.
-    fn explain_exit(&self, why: &str) -> String {
-        let has_exited = why.strip_prefix(PROCESS_ENDED).is_some_and(|status| status.starts_with("exit status"));
-        if self.http_port.is_none() && self.template.spec.process.handler.is_none() && has_exited {
-            return format!("{why} before it asked for a call; {HTTP_HINT}");
-        }
-        if self.http_port.is_some() && why.ends_with("exit status: 0") {
-            return format!("{why}; a server must stay in the foreground");
-        }
-        why.to_owned()
+        instance.finish_start(&clock, &node_ports, is_trial, [stdout, stderr]).await
     }
 
     /// Whether replies may continue after the call's deadline.
@@ -349,7 +269,7 @@ impl ProcessInstance {
 
     /// Asks the process to end, and kills it when its time is over.
     pub(crate) async fn stop(self: Arc<Self>) {
-        let grace = self.template.config.stop_grace;
+        let grace = self.template.stop_timeout();
         let grace_ms = u64::try_from(grace.as_millis()).unwrap_or(u64::MAX);
         self.session.end("it was asked to end");
         self.resume();
@@ -366,14 +286,15 @@ impl ProcessInstance {
         tokio::time::timeout(grace, ended).await.ok();
     }
 
-    /// Asks the programs that a shell runs to end, and waits for them. The shell would not pass SIGTERM on, and they
-    /// would be killed as soon as it has ended. Extensions have their own event for that.
+    /// Asks the programs that a shell runs to end, and waits for them. The shell would not pass the signal on, and
+    /// they would be killed as soon as it has ended. Extensions have their own event for that.
     async fn terminate_behind_shells(&self) {
         if !self.template.files.extensions().is_empty() {
             return;
         }
-        let mut pids = self.read_tree().behind_shells(self.program.init_pid());
-        pids.retain(|pid| kill_process(*pid, Signal::TERM).is_ok());
+        let signal = self.program.stop_signal();
+        let mut pids = self.read_tree().behind_shells(self.program.init_pid(), signal);
+        pids.retain(|pid| kill_process(*pid, signal).is_ok());
         while pids.iter().copied().any(is_alive) {
             tokio::time::sleep(EXIT_POLL_INTERVAL).await;
         }
@@ -450,7 +371,7 @@ impl ExitWatcher {
                     tokio::time::sleep(EXIT_POLL_INTERVAL).await;
                 }
             };
-            tokio::time::timeout(self.template.config.stop_grace, group_ended).await.ok();
+            tokio::time::timeout(self.template.stop_timeout(), group_ended).await.ok();
         }
         // As long as the group has processes, its id is not used again. Without any, there is nothing to kill.
         if let Some(group) = self.group {

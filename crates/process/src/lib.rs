@@ -20,7 +20,7 @@ pub mod fuzzing; // entry points for fuzzing
 mod http_call; // the path of a call to an HTTP server
 mod http_event; // HTTP <-> function URL events, payload format 2.0
 mod http_port; // the port of an HTTP server, and requests to it
-mod image_ports; // finds the port of an image's server
+mod http_probe; // whether a port speaks HTTP
 mod instance; // one process
 mod interpreter; // the interpreters of managed runtimes on this node
 mod local_api; // the HTTP server that a process reaches on loopback
@@ -37,9 +37,12 @@ mod runtime; // the implementation of `Runtime`
 mod runtime_api; // the HTTP API that a process calls
 mod runtime_api_session; // the state behind that API: calls, their results, readiness
 mod server_connection; // one connection to an HTTP server
+mod server_ports; // finds the port of a server in a sandbox
 mod stale_packages; // packages that an earlier run of the node has unpacked
 mod start_clock; // what a start takes
+mod start_warnings; // what a deploy says about a program that has started
 mod state_api; // the cluster's state for a process
+mod stop_signal; // the names of `STOPSIGNAL`
 mod streamed_reply;
 mod unpack_cache; // one unpacked copy per digest
 mod version_files; // the package, dependencies and image of a version

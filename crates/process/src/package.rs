@@ -11,7 +11,10 @@ use std::{
     ffi::OsString,
     fs::{self, File},
     io::{self, BufReader, Read},
-    os::unix::{ffi::OsStringExt, fs::PermissionsExt},
+    os::unix::{
+        ffi::OsStringExt,
+        fs::{PermissionsExt, chown},
+    },
     path::{Component, Path, PathBuf},
 };
 
@@ -21,7 +24,7 @@ use tempfile::TempDir;
 use zip::{ZipArchive, read::ZipFile, result::ZipError};
 
 use self::{bytecode::PythonFiles, links::PackageLinks};
-use crate::{Config, version_files::delete_in_background};
+use crate::{Config, start_warnings::is_database, version_files::delete_in_background};
 
 /// The program that is started.
 pub(crate) const BOOTSTRAP: &str = "bootstrap";
@@ -44,12 +47,39 @@ const MAX_TARGET_BYTES: u64 = 4 << 10;
 /// How many bytes of a file the kernel reads to find the interpreter of a script.
 const MAX_SHEBANG_BYTES: u64 = 256;
 
+/// What programs may do with the files of a package.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum PackageAccess {
+    ReadOnly,
+    /// Change them in an overlay. On a node that runs as root, programs have the group of `owner`.
+    Writable {
+        owner: Option<u32>,
+    },
+}
+
+impl PackageAccess {
+    /// Sets the permissions of a new file or folder, from those that it has in a read-only package. They must not
+    /// depend on the node's umask, because programs may run as another user.
+    fn apply(self, path: &Path, mode: u32) -> io::Result<()> {
+        let mode = match self {
+            Self::ReadOnly => mode,
+            Self::Writable { owner: None } => mode | 0o200,
+            Self::Writable { owner } => chown(path, owner, owner).map(|()| mode | 0o220)?,
+        };
+        fs::set_permissions(path, fs::Permissions::from_mode(mode))
+    }
+}
+
 /// The files of a package. Dropping it deletes them on a thread for blocking work, because there may be thousands.
 #[derive(Debug)]
 pub(crate) struct UnpackedPackage {
     folder: Option<TempDir>,
     /// The names of external extensions.
     pub(crate) extensions: Vec<String>,
+    /// The files that look like embedded databases.
+    pub(crate) databases: Vec<PathBuf>,
+    pub(crate) has_java: bool,
+    pub(crate) is_writable: bool,
 }
 
 impl UnpackedPackage {
@@ -80,6 +110,7 @@ pub(crate) struct PackageArchive<'c> {
     zip: ZipArchive<BufReader<File>>,
     config: &'c Config,
     needs_bootstrap: bool,
+    access: PackageAccess,
 }
 
 impl<'c> PackageArchive<'c> {
@@ -90,12 +121,16 @@ impl<'c> PackageArchive<'c> {
             let expected = format!("expected a zip with an executable file {BOOTSTRAP:?}");
             PrepareError::Unfit(format!("the package is not a zip ({error}); {expected}"))
         })?;
-        Ok(Self { zip, config, needs_bootstrap: true })
+        Ok(Self { zip, config, needs_bootstrap: true, access: PackageAccess::ReadOnly })
     }
 
     /// Sets whether the package is refused without a file `bootstrap`, as it is by default.
     pub(crate) fn needing_bootstrap(self, needs_bootstrap: bool) -> Self {
         Self { needs_bootstrap, ..self }
+    }
+
+    pub(crate) fn with_access(self, access: PackageAccess) -> Self {
+        Self { access, ..self }
     }
 
     /// Checks that the package can be unpacked and contains a program.
@@ -183,6 +218,8 @@ impl<'c> PackageArchive<'c> {
         let root = tempfile::Builder::new().prefix("program-").tempdir_in(parent).map_err(failed)?;
         let mut written = 0;
         let mut extensions = Vec::new();
+        let mut databases = Vec::new();
+        let mut has_java = false;
         let mut python = PythonFiles::default();
         for index in 0..self.zip.len() {
             let bytes_left = self.config.unpacked_bytes - written;
@@ -191,15 +228,17 @@ impl<'c> PackageArchive<'c> {
             match kind {
                 EntryKind::Link => continue,
                 EntryKind::Folder => {
-                    create_folders(root.path(), &path).map_err(failed)?;
+                    create_folders(root.path(), &path, self.access).map_err(failed)?;
                     continue;
                 }
                 EntryKind::File => {}
             }
             if let Some(folder) = path.parent() {
-                create_folders(root.path(), folder).map_err(failed)?;
+                create_folders(root.path(), folder, self.access).map_err(failed)?;
             }
             extensions.extend(extension_name(&path));
+            databases.extend(is_database(&path).then(|| path.clone()));
+            has_java |= path.extension().is_some_and(|it| ["class", "jar", "war"].iter().any(|known| it == *known));
             python.add(&path, &entry);
             let is_executable = is_started(&path) || entry.unix_mode().unwrap_or(0) & 0o111 != 0;
             let mut file = File::create(root.path().join(&path)).map_err(failed)?;
@@ -208,13 +247,14 @@ impl<'c> PackageArchive<'c> {
             drop(entry);
             self.check_size(written)?;
             let mode = if is_executable { 0o555 } else { 0o444 };
-            file.set_permissions(fs::Permissions::from_mode(mode)).map_err(failed)?;
+            self.access.apply(&root.path().join(&path), mode).map_err(failed)?;
         }
         python.restore_times(root.path()).map_err(failed)?;
-        let links = links.create(root.path()).map_err(failed)?;
+        let links = links.create(root.path(), self.access).map_err(failed)?;
         let linked_files = links.iter().filter(|path| root.path().join(path).is_file());
         extensions.extend(linked_files.filter_map(|path| extension_name(path)));
-        Ok(UnpackedPackage { folder: Some(root), extensions })
+        let is_writable = self.access != PackageAccess::ReadOnly;
+        Ok(UnpackedPackage { folder: Some(root), extensions, databases, has_java, is_writable })
     }
 }
 
@@ -285,14 +325,13 @@ impl FolderCounter {
     }
 }
 
-/// Creates the folders of a path below `root`. Sets their permissions, because programs may run as another user, and
-/// the node's umask may exclude that.
-fn create_folders(root: &Path, relative: &Path) -> io::Result<()> {
+/// Creates the folders of a path below `root`.
+fn create_folders(root: &Path, relative: &Path, access: PackageAccess) -> io::Result<()> {
     let mut path = root.to_owned();
     for name in relative {
         path.push(name);
         match fs::create_dir(&path) {
-            Ok(()) => fs::set_permissions(&path, fs::Permissions::from_mode(0o755))?,
+            Ok(()) => access.apply(&path, 0o755)?,
             // If it is a file, creating the next entry below it fails.
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
             Err(error) => return Err(error),

@@ -1,7 +1,10 @@
 //! A version that is ready for calls. This file contains the path of a call over the Runtime API, `http_call.rs` the
 //! one to an HTTP server.
 
-use std::{future::poll_fn, sync::Arc};
+use std::{
+    future::poll_fn,
+    sync::{Arc, atomic::Ordering},
+};
 
 use async_trait::async_trait;
 use http::{HeaderValue, header::HOST, request::Parts};
@@ -118,8 +121,12 @@ impl Prepared for PreparedProgram {
     }
 
     async fn start_one(&self) -> Result<(), PrepareError> {
+        let is_trial = &self.pool.template.is_trial;
+        is_trial.store(true, Ordering::Relaxed);
+        let lease = self.pool.acquire(&mut (), false).await;
+        is_trial.store(false, Ordering::Relaxed);
         // Dropping the lease keeps the process for the first call.
-        self.pool.acquire(&mut (), false).await.map(drop).map_err(|error| to_prepare_error(&error))
+        lease.map(drop).map_err(|error| to_prepare_error(&error))
     }
 
     async fn check_start(&self) -> Result<(), PrepareError> {

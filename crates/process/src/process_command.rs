@@ -1,13 +1,19 @@
 //! The command that starts a process, with its environment.
 
-use std::process::Stdio;
+use std::{ffi::OsString, process::Stdio};
 
 use onrush_types::OPENFAAS_IMAGE;
 use tokio::process::Command;
 
-use crate::{confine::TASK_ROOT, instance::ProcessTemplate, package::BOOTSTRAP};
+use crate::{
+    confine::{Sandbox, TASK_ROOT},
+    instance::ProcessTemplate,
+    package::BOOTSTRAP,
+};
 
 const MAX_CONCURRENCY: &str = "AWS_LAMBDA_MAX_CONCURRENCY";
+
+const JAVA_OPTIONS: &str = "JAVA_TOOL_OPTIONS";
 
 /// An environment variable that tells a program where something is on loopback.
 pub(crate) struct EndpointVariable {
@@ -22,11 +28,12 @@ pub(crate) fn port_variables(template: &ProcessTemplate, port: u16) -> impl Iter
     ["PORT"].into_iter().chain(for_watchdog).map(move |name| EndpointVariable { name, value: port.to_string() })
 }
 
-/// The command, without the node's environment. It has Lambda's, unless it is the web server of an image, which may
-/// behave differently then: <https://docs.aws.amazon.com/lambda/latest/dg/runtimes-custom.html>.
+/// The command, without the node's environment. It has Lambda's, unless it is the web server of an image or has
+/// `container`, because libraries behave differently then:
+/// <https://docs.aws.amazon.com/lambda/latest/dg/runtimes-custom.html>.
 pub(crate) fn build_command(template: &ProcessTemplate, endpoints: &[EndpointVariable]) -> Command {
     let ProcessTemplate { entry, spec, .. } = template;
-    let has_lambda_variables = !(spec.is_image() && spec.process.http);
+    let has_lambda_variables = !(spec.process.http && (spec.is_image() || spec.process.container));
     let mut command = Command::new(&entry.words[0]);
     command.args(&entry.words[1..]).env_clear();
     if has_lambda_variables {
@@ -40,6 +47,9 @@ pub(crate) fn build_command(template: &ProcessTemplate, endpoints: &[EndpointVar
     if has_lambda_variables {
         set_lambda_variables(&mut command, template);
     }
+    if matches!(template.sandbox, Sandbox::Confined(_)) && uses_java(template) {
+        limit_java_heap(&mut command, spec.limits.memory);
+    }
 
     command
         .current_dir(&entry.directory)
@@ -49,6 +59,25 @@ pub(crate) fn build_command(template: &ProcessTemplate, endpoints: &[EndpointVar
         .process_group(0)
         .kill_on_drop(true);
     command
+}
+
+fn uses_java(ProcessTemplate { files, spec, .. }: &ProcessTemplate) -> bool {
+    let mut words = spec.process.command.iter().flat_map(|command| command.split([' ', '/', ';', '&']));
+    words.any(|word| word == "java")
+        || files.package.as_ref().is_some_and(|package| package.has_java)
+        || files.image.as_ref().is_some_and(|image| image.has_java)
+}
+
+/// A JVM sizes its heap by its control group, which a sandbox does not show. The function's own options follow these,
+/// and so override them. JVMs that lack an option still start.
+fn limit_java_heap(command: &mut Command, memory: u64) {
+    let mut options =
+        OsString::from(format!("-XX:+IgnoreUnrecognizedVMOptions -XX:MaxRAM={memory} -XX:MaxRAMPercentage=60.0"));
+    if let Some((_, Some(own))) = command.as_std().get_envs().find(|(name, _)| *name == JAVA_OPTIONS) {
+        options.push(" ");
+        options.push(own);
+    }
+    command.env(JAVA_OPTIONS, options);
 }
 
 /// Variables that the function and its image may set themselves.

@@ -23,6 +23,8 @@ pub(crate) struct ThreadTimes {
     pub(crate) computing: Duration,
     /// Time in which it was ready to run, and waited for a core.
     pub(crate) run_delay: Duration,
+    /// It has a core, or waits for one.
+    pub(crate) is_runnable: bool,
 }
 
 impl ProcessTree {
@@ -56,7 +58,8 @@ impl ProcessTree {
         threads.filter_map(|(pid, thread)| {
             let text = read_file(pid, &format!("task/{thread}/schedstat"));
             let mut times = text.split_whitespace().filter_map(|nanos| nanos.parse().ok()).map(Duration::from_nanos);
-            Some((thread, ThreadTimes { computing: times.next()?, run_delay: times.next()? }))
+            let is_runnable = parse_state(&read_file(pid, &format!("task/{thread}/stat"))) == Some('R');
+            Some((thread, ThreadTimes { computing: times.next()?, run_delay: times.next()?, is_runnable }))
         })
     }
 
@@ -68,14 +71,14 @@ impl ProcessTree {
         })
     }
 
-    /// The processes that SIGTERM for the program would miss, because only shells without a handler for it are above
+    /// The processes that a signal for the program would miss, because only shells without a handler for it are above
     /// them. `init` is the root, if that is not the program itself.
-    pub(crate) fn behind_shells(&self, init: Option<Pid>) -> Vec<Pid> {
+    pub(crate) fn behind_shells(&self, init: Option<Pid>, signal: Signal) -> Vec<Pid> {
         let mut shells = Vec::new();
         let mut behind = Vec::new();
         for &TreeProcess { pid, parent, .. } in &self.0 {
             let is_behind_shell = parent.is_some_and(|parent| shells.contains(&parent));
-            if (is_behind_shell || parent == init) && is_shell(pid) && !handles_sigterm(pid) {
+            if (is_behind_shell || parent == init) && is_shell(pid) && !has_handler(pid, signal) {
                 shells.push(pid);
             } else if is_behind_shell {
                 behind.push(pid);
@@ -104,10 +107,10 @@ fn is_shell(pid: Pid) -> bool {
     executable(pid).is_some_and(|path| ["sh", "dash", "bash", "busybox"].iter().any(|shell| path.ends_with(shell)))
 }
 
-fn handles_sigterm(pid: Pid) -> bool {
+fn has_handler(pid: Pid, signal: Signal) -> bool {
     let status = read_file(pid, "status");
     let caught = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigCgt:")?.trim(), 16).ok());
-    caught.is_some_and(|signals| signals & (1 << (Signal::TERM.as_raw() - 1)) != 0)
+    caught.is_some_and(|signals| signals & (1 << (signal.as_raw() - 1)) != 0)
 }
 
 fn resident_bytes(pid: Pid) -> Option<u64> {
@@ -123,8 +126,12 @@ fn sum_sizes(text: &str, names: [&str; 2]) -> Option<u64> {
 
 /// Whether the process exists and is not a zombie.
 pub(crate) fn is_alive(pid: Pid) -> bool {
-    // The state follows the name, which may contain anything.
-    read_file(pid, "stat").rsplit_once(") ").is_some_and(|(_, fields)| !fields.starts_with(['Z', 'X']))
+    parse_state(&read_file(pid, "stat")).is_some_and(|state| !matches!(state, 'Z' | 'X'))
+}
+
+/// The state follows the name, which may contain anything.
+fn parse_state(stat: &str) -> Option<char> {
+    stat.rsplit_once(") ")?.1.chars().next()
 }
 
 fn folder_of(pid: Pid) -> PathBuf {

@@ -3,25 +3,37 @@
 use std::{
     collections::HashMap,
     path::PathBuf,
-    sync::{Arc, OnceLock, Weak},
+    sync::{Arc, OnceLock, Weak, atomic::AtomicBool},
     time::Duration,
 };
 
 use async_trait::async_trait;
 use onrush_egress::HostConnector;
-use onrush_runtime::{Artifact, Inspection, PrepareError, Prepared, Runtime};
+use onrush_runtime::{Artifact, Inspection, PrepareError, Prepared, PythonPlatform, Runtime};
 use onrush_seams::WallClock;
 use onrush_store_api::ClusterState;
 use onrush_system::MemoryLimit;
-use onrush_types::{ManagedRuntime, RuntimeKind};
+use onrush_types::{FunctionSpec, ManagedRuntime, RuntimeKind};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tracing::warn;
 
 use crate::{
-    Config, confine::Confinement, egress::ProgramEgress, entry_point::EntryPoint, frozen_eviction::evict_frozen,
-    instance::ProcessTemplate, interpreter, orphan_reaper::OrphanReaper, package::PackageArchive, pool::ProcessPool,
-    prepared_program::PreparedProgram, stale_packages, state_api, version_files::UnpackFolder,
+    Config,
+    confine::{Confinement, Sandbox},
+    egress::ProgramEgress,
+    entry_point::EntryPoint,
+    frozen_eviction::evict_frozen,
+    http_port::ReservedPort,
+    instance::ProcessTemplate,
+    interpreter,
+    orphan_reaper::OrphanReaper,
+    package::PackageArchive,
+    pool::ProcessPool,
+    prepared_program::PreparedProgram,
+    server_ports::ServerPorts,
+    stale_packages, state_api,
+    version_files::UnpackFolder,
 };
 
 /// How long unpacked files outlast their last version. A deploy unpacks them for its trial start, and the worker of the
@@ -131,6 +143,22 @@ fn pools_in_use(pools: &PoolList) -> Vec<Arc<ProcessPool>> {
     pools.iter().filter_map(Weak::upgrade).collect()
 }
 
+/// None unless the version is a server in a sandbox without an image.
+fn find_package_ports(spec: &FunctionSpec, sandbox: &Sandbox) -> Result<Option<ServerPorts>, PrepareError> {
+    match sandbox {
+        Sandbox::Unconfined if spec.process.port.is_some() => {
+            let why = "`port` needs a sandbox, which this machine cannot create (see `onrush doctor`); without one, \
+                       the server must listen on $PORT";
+            Err(PrepareError::Failed(why.to_owned()))
+        }
+        Sandbox::Confined(_) if spec.process.http && spec.process.image.is_none() => {
+            let free = ReservedPort::find().map_err(PrepareError::Failed)?;
+            Ok(Some(ServerPorts::from_package(spec, free.number)))
+        }
+        Sandbox::Unconfined | Sandbox::Confined(_) | Sandbox::InspectOnly => Ok(None),
+    }
+}
+
 #[async_trait]
 impl Runtime for ProcessRuntime {
     fn kind(&self) -> RuntimeKind {
@@ -145,12 +173,11 @@ impl Runtime for ProcessRuntime {
     }
 
     async fn prepare(&self, artifact: Artifact) -> Result<Arc<dyn Prepared>, PrepareError> {
-        let has_image = artifact.spec.process.image.is_some();
-        let confinement = if has_image { self.confinement.for_images().await } else { self.confinement.clone() };
+        let confinement = self.confinement.for_program(&artifact.spec.process).await;
         let folder = Arc::clone(&self.folder);
         let owned = artifact.clone();
         let unpacked = tokio::task::spawn_blocking(move || {
-            let files = folder.unpack(&owned, confinement.image_owner())?;
+            let files = folder.unpack(&owned, &confinement)?;
             let sandbox = confinement.create_sandbox(&owned.spec, files.for_sandbox(), &folder.path)?;
             let entry = EntryPoint::new(&owned.spec, &files, &sandbox)?;
             Ok::<_, PrepareError>((files, sandbox, entry))
@@ -161,6 +188,8 @@ impl Runtime for ProcessRuntime {
         let state = self.state.get();
         let egress_log = Arc::clone(&artifact.log);
         let template = ProcessTemplate {
+            package_ports: find_package_ports(&artifact.spec, &sandbox)?,
+            is_trial: AtomicBool::new(false),
             config: Arc::clone(&self.config),
             files,
             entry,
@@ -182,6 +211,10 @@ impl Runtime for ProcessRuntime {
 
     async fn find_interpreter(&self, wanted: ManagedRuntime) -> Option<ManagedRuntime> {
         interpreter::find_version(wanted).await
+    }
+
+    async fn describe_python(&self, wanted: ManagedRuntime) -> Option<PythonPlatform> {
+        interpreter::describe_python(wanted).await
     }
 
     async fn shut_down(&self) {

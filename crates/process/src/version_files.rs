@@ -13,14 +13,15 @@ use onrush_image::{FileTree, ImageAccount, ImageConfig, ImageError, LayerLimits,
 use onrush_runtime::{Artifact, PrepareError};
 use onrush_system::DiskSpace;
 use onrush_types::{ArtifactRef, ImageRef};
+use rustix::process::Signal;
 use tempfile::TempDir;
 
 use crate::{
     Config,
-    confine::{SandboxFiles, SandboxImage, network_files},
-    image_ports::ImagePorts,
-    package::{PackageArchive, UnpackedPackage},
-    stale_packages,
+    confine::{Confinement, SandboxFiles, SandboxImage, network_files},
+    package::{PackageAccess, PackageArchive, UnpackedPackage},
+    server_ports::ServerPorts,
+    stale_packages, stop_signal,
     unpack_cache::UnpackCache,
 };
 
@@ -31,6 +32,8 @@ pub(crate) struct UnpackFolder {
     kept_layers: PathBuf,
     config: Arc<Config>,
     packages: UnpackCache<UnpackedPackage>,
+    /// Their files have other permissions.
+    writable_packages: UnpackCache<UnpackedPackage>,
     layers: UnpackCache<UnpackedLayer>,
 }
 
@@ -45,8 +48,10 @@ pub(crate) struct VersionFiles {
 pub(crate) struct UnpackedImage {
     pub(crate) config: ImageConfig,
     pub(crate) account: ImageAccount,
-    pub(crate) ports: ImagePorts,
+    pub(crate) ports: ServerPorts,
     pub(crate) has_shell: bool,
+    pub(crate) has_java: bool,
+    stop_signal: Option<Signal>,
     is_server: bool,
     root: PathBuf,
     folder: Option<TempDir>,
@@ -70,12 +75,14 @@ impl VersionFiles {
     pub(crate) fn for_sandbox(&self) -> SandboxFiles<'_> {
         SandboxFiles {
             package: self.package.as_deref().map(UnpackedPackage::root),
+            is_package_writable: self.package.as_ref().is_some_and(|package| package.is_writable),
             dependencies: self.dependencies.as_deref().map(UnpackedPackage::root),
             image: self.image.as_ref().map(|image| SandboxImage {
                 root: &image.root,
                 account: &image.account,
                 is_server: image.is_server,
                 ports: &image.ports.declared,
+                stop_signal: image.stop_signal.map(Signal::as_raw),
             }),
         }
     }
@@ -89,7 +96,14 @@ impl VersionFiles {
 impl UnpackFolder {
     pub(crate) fn new(path: PathBuf, config: Arc<Config>) -> Self {
         let kept_layers = path.with_extension("kept");
-        Self { path, kept_layers, config, packages: UnpackCache::default(), layers: UnpackCache::default() }
+        Self {
+            path,
+            kept_layers,
+            config,
+            packages: UnpackCache::default(),
+            writable_packages: UnpackCache::default(),
+            layers: UnpackCache::default(),
+        }
     }
 
     /// Keeps the unpacked layers for the next start of the node. Blocks.
@@ -113,24 +127,35 @@ impl UnpackFolder {
     /// Deletes what no version has used for this long.
     pub(crate) fn delete_unused(&self, unused_for: Duration) {
         drop(self.packages.take_unused(unused_for));
+        drop(self.writable_packages.take_unused(unused_for));
         let layers = self.layers.take_unused(unused_for);
         if !layers.is_empty() {
             delete_in_background(layers);
         }
     }
 
-    /// Unpacks what is not there yet. `owner` gets the files of an image. Blocks.
-    pub(crate) fn unpack(&self, artifact: &Artifact, owner: Option<u32>) -> Result<VersionFiles, PrepareError> {
+    /// Unpacks what is not there yet. Blocks.
+    pub(crate) fn unpack(&self, artifact: &Artifact, confinement: &Confinement) -> Result<VersionFiles, PrepareError> {
         let process = &artifact.spec.process;
-        let unpack_zip = |digest, path: &Path, needs_bootstrap| {
-            self.packages.get_or_unpack(digest, || {
-                PackageArchive::open(path, &self.config)?.needing_bootstrap(needs_bootstrap).unpack(&self.path)
+        let owner = confinement.shared_owner();
+        let unpack_zip = |digest, path: &Path, needs_bootstrap, access: PackageAccess| {
+            let cache = if access == PackageAccess::ReadOnly { &self.packages } else { &self.writable_packages };
+            cache.get_or_unpack(digest, || {
+                let archive = PackageArchive::open(path, &self.config)?;
+                archive.needing_bootstrap(needs_bootstrap).with_access(access).unpack(&self.path)
             })
         };
+
         let needs_bootstrap = process.command.is_none() && process.handler.is_none();
-        let package = (!artifact.spec.is_image()).then(|| unpack_zip(artifact.digest, &artifact.path, needs_bootstrap));
+        // Programs for Lambda expect its read-only package.
+        let is_writable = confinement.has_sandbox() && (process.http || process.container);
+        let access = if is_writable { PackageAccess::Writable { owner } } else { PackageAccess::ReadOnly };
+        let package =
+            (!artifact.spec.is_image()).then(|| unpack_zip(artifact.digest, &artifact.path, needs_bootstrap, access));
         let package = package.transpose()?;
-        let dependencies = process.dependencies.map(|zip| unpack_zip(zip.digest, local_copy(artifact, zip)?, false));
+        let dependencies = process
+            .dependencies
+            .map(|zip| unpack_zip(zip.digest, local_copy(artifact, zip)?, false, PackageAccess::ReadOnly));
         let mut files = VersionFiles { package, dependencies: dependencies.transpose()?, image: None };
 
         if let Some(image) = &process.image {
@@ -172,6 +197,7 @@ impl UnpackFolder {
         if !config.working_directory.is_empty() {
             tree.ensure_directory(&config.working_directory, 0o755);
         }
+        config.volumes.iter().for_each(|path| tree.ensure_directory(path, 0o755));
         mounts.iter().for_each(|path| tree.add_mount_point(path));
 
         self.within_disk(limits).check_files(tree.entry_count()).map_err(to_prepare_error)?;
@@ -181,12 +207,15 @@ impl UnpackFolder {
         let root = folder.path().join("root");
         tree.write(&root).map_err(to_prepare_error)?;
         let has_shell = tree.has_file(Path::new("/bin/sh"));
-        let ports = ImagePorts::new(&config, &artifact.spec);
+        let ports = ServerPorts::from_image(&config, &artifact.spec);
+        let stop_signal = stop_signal::parse(&config.stop_signal).filter(|_| artifact.spec.is_image());
         Ok(UnpackedImage {
             config,
             account,
             ports,
             has_shell,
+            has_java: layers.iter().any(|layer| layer.has_entry_named("libjvm.so")),
+            stop_signal,
             is_server: process.http,
             root,
             folder: Some(folder),

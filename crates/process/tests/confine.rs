@@ -130,7 +130,7 @@ async fn dangerous_system_calls_are_denied() {
 
 #[tokio::test]
 async fn processes_memory_and_open_files_are_limited() {
-    let Some(bench) = Bench::new(|_| {}).await else { return };
+    let Some(bench) = Bench::new(|config| config.open_files = 512).await else { return };
     // Without control groups, resource limits enforce the same bounds. This records that only those are tested.
     bench.has(IsolationLayer::Cgroups);
     let fork_bomb = r#"perl -e 'for (1..200) { my $pid = fork; defined $pid or do { print $_ - 1; exit }; $pid or do { sleep 100; exit } }'"#;
@@ -139,7 +139,7 @@ async fn processes_memory_and_open_files_are_limited() {
     // Without control groups, the runtime watches smaller amounts (`tests/processes/projects.rs`).
     let ProgramOutput { text, code } = bench.run(r#"perl -e '$n = 3e9; $x = "a" x $n; print length $x'"#).await;
     assert!(code != Some(0) && !text.contains("3000000000"), "{text}");
-    assert_eq!(bench.output_of("ulimit -n; ulimit -c").await, "1024\n0\n");
+    assert_eq!(bench.output_of("ulimit -n; ulimit -Hn; ulimit -c").await, "512\n512\n0\n");
 }
 
 #[tokio::test]

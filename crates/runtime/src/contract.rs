@@ -45,6 +45,15 @@ pub trait GuestLog: Send + Sync {
     fn line(&self, invocation: Option<InvocationId>, stream: LogStream, text: &str);
 }
 
+/// What the wheels for a Python must fit. A field is empty if it is not known.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct PythonPlatform {
+    /// Such as `3.11.2`.
+    pub version: String,
+    /// `musl`, or such as `glibc 2.36`.
+    pub c_library: String,
+}
+
 /// What an artifact contains.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Inspection {
@@ -172,6 +181,11 @@ pub trait Runtime: Send + Sync {
 
     /// The installed interpreter that serves a managed runtime without a base image, with its real version.
     async fn find_interpreter(&self, _wanted: ManagedRuntime) -> Option<ManagedRuntime> {
+        None
+    }
+
+    /// The platform of the installed Python that serves a managed runtime without a base image.
+    async fn describe_python(&self, _wanted: ManagedRuntime) -> Option<PythonPlatform> {
         None
     }
 

@@ -10,7 +10,8 @@ mod line_writer; // a function's output, line by line
 
 pub use self::{
     contract::{
-        Artifact, CallPriority, CodePeers, CompiledFile, GuestLog, Inspection, Permit, PrepareError, Prepared, Runtime,
+        Artifact, CallPriority, CodePeers, CompiledFile, GuestLog, Inspection, Permit, PrepareError, Prepared,
+        PythonPlatform, Runtime,
     },
     line_writer::LineWriter,
 };

@@ -19,14 +19,14 @@ const INIT_PATH: &str = "/run/onrush";
 /// Where the init process finds the files of an image.
 pub(super) const IMAGE_PATH: &str = "/run/image";
 
-/// Where it mounts the image's writable layer.
+/// Where it mounts the writable layer.
 pub(super) const SCRATCH_PATH: &str = "/run/scratch";
 
 /// What the init process needs to start, before it enters an image.
 const INIT_LIBRARIES: [&str; 4] = ["/usr", "/lib", "/lib64", "/etc/ld.so.cache"];
 
-/// The capabilities with which the init process mounts an image, and overlayfs then copies its files.
-const IMAGE_CAPABILITIES: [&str; 8] = [
+/// The capabilities with which the init process mounts the writable layer, and overlayfs then copies files.
+const LAYER_CAPABILITIES: [&str; 8] = [
     "CAP_SYS_ADMIN",
     "CAP_NET_ADMIN",
     "CAP_NET_BIND_SERVICE",
@@ -104,8 +104,9 @@ pub(super) fn arguments(
         // The second one lets the init process drop both for good.
         all.add(["--cap-add", "CAP_NET_BIND_SERVICE", "--cap-add", "CAP_SETPCAP"]);
     }
-    if image.is_some() {
-        all.add(IMAGE_CAPABILITIES.into_iter().flat_map(|capability| ["--cap-add", capability]));
+    if image.is_some() || content.is_some_and(|content| content.files.is_package_writable) {
+        all.add(LAYER_CAPABILITIES.into_iter().flat_map(|capability| ["--cap-add", capability]));
+        all.add(["--dir", "/run", "--dir", SCRATCH_PATH]);
     }
     if image.is_some_and(|image| image.is_server) {
         // Images log to `/proc/1/fd/1`, so that process must be one of their user.
@@ -121,7 +122,6 @@ pub(super) fn arguments(
     if let Some(image) = image {
         INIT_LIBRARIES.iter().for_each(|path| all.bind_from_host(Path::new(path)));
         all.bind(image.root, IMAGE_PATH);
-        all.add(["--dir", SCRATCH_PATH]);
     } else {
         all.add_tmpfs("/tmp", options, tmp_bytes);
         // Mounted after it, because readable paths may be below the host's `/tmp`.

@@ -21,13 +21,13 @@ pub struct Config {
     /// Files and directories of the host that programs may read, besides the system's (`readable`). Missing ones are
     /// skipped, and a name may end with `*`.
     pub also_readable: Vec<PathBuf>,
-    /// Maximum size of one file, and of each of `/tmp`, `/dev/shm` and the changes to an image; these are also at most
-    /// the function's `memory`.
+    /// Maximum size of one file, and of each of `/tmp`, `/dev/shm` and the changes to an image or a package; these are
+    /// also at most the function's `memory`.
     #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub tmp_bytes: u64,
     /// Maximum number of processes and threads of an instance.
     pub processes: u32,
-    /// Maximum number of open files per process.
+    /// Maximum number of open files per process; at most the node's own hard limit.
     pub open_files: u64,
     /// Maximum processor time of an instance, in percent of a core.
     pub cpu_percent: u32,
@@ -99,7 +99,7 @@ impl Default for Config {
             also_readable: Vec::new(),
             tmp_bytes: 512 << 20,
             processes: 1_024,
-            open_files: 1_024,
+            open_files: 65_536,
             cpu_percent: 100,
             // Unused by the conventions of Linux distributions.
             first_user: 1_900_000_000,

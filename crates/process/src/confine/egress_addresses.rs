@@ -140,6 +140,11 @@ impl EgressAddresses {
         self.all.retain(|egress| egress.address.port() != 80 && !ports.contains(&egress.address.port()));
     }
 
+    /// The same for the `port` of a server without an image.
+    pub(super) fn leave_port_to_package(&mut self, port: u16) {
+        self.all.retain(|egress| egress.address.port() != port);
+    }
+
     fn add_listener(&mut self, address: SocketAddrV4, destination: EgressDestination) {
         let added = EgressAddress { address, destination };
         if !self.all.contains(&added) {

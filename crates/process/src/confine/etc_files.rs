@@ -29,12 +29,18 @@ fn network_texts(egress: &EgressAddresses) -> [String; 3] {
 }
 
 /// Writes the files for a program without an image to a new folder in `folder`.
-pub(super) fn write_etc(folder: &Path, user: SandboxUser, egress: &EgressAddresses) -> io::Result<TempDir> {
+pub(super) fn write_etc(
+    folder: &Path,
+    user: SandboxUser,
+    package_group: Option<u32>,
+    egress: &EgressAddresses,
+) -> io::Result<TempDir> {
     let etc = tempfile::Builder::new().prefix("etc-").tempdir_in(folder)?;
     let id = user.id;
+    let package_group = package_group.map(|group| format!("package:x:{group}:function\n")).unwrap_or_default();
     let texts = [
         format!("root:x:0:0::/:/bin/false\nfunction:x:{id}:{id}::/tmp:/bin/sh\n"),
-        format!("root:x:0:\nfunction:x:{id}:\n"),
+        format!("root:x:0:\nfunction:x:{id}:\n{package_group}"),
         "passwd: files\ngroup: files\nhosts: files dns\n".to_owned(),
     ];
     for (name, text) in ETC_FILES.into_iter().zip(texts.into_iter().chain(network_texts(egress))) {

@@ -1,68 +1,78 @@
 //! Makes an image the root of a sandbox. Runs in the init process, which has started on the host's libraries: those of
 //! the image must not run while the process has capabilities.
 
-use std::{
-    ffi::CString,
-    fs, io,
-    os::unix::fs::{PermissionsExt as _, chown},
-    path::Path,
-};
+use std::{fs, io, os::unix::fs::symlink, path::Path};
 
 use nix::sched::{CloneFlags, unshare};
 use rustix::{
-    mount::{MountFlags, UnmountFlags, mount, mount_bind_recursive, unmount},
+    mount::{UnmountFlags, mount_bind_recursive, unmount},
     process::{DumpableBehavior, getegid, geteuid, pivot_root, set_dumpable_behavior},
     thread::{CapabilitySets, capabilities, set_capabilities, set_keep_capabilities},
 };
 
 use super::{
-    bubblewrap::{IMAGE_PATH, SCRATCH_PATH},
+    bubblewrap::IMAGE_PATH,
     privileges::switch_user,
     protocol::ImageRequest,
+    writable_layer::{IMAGE_CHANGES, WritableLayer, create_folder, mount_overlay, mount_package},
 };
 
-/// Mounts the image with a writable layer in memory, enters it, and becomes its user. The process then has all
-/// capabilities of a new user namespace, and must drop them. `host_user` owns the files on a node that runs as root.
-pub(super) fn enter(image: &ImageRequest, host_user: Option<u32>) -> Result<(), String> {
-    // Applies to the sandbox's own network. If it fails, only servers on low ports do not start.
-    fs::write("/proc/sys/net/ipv4/ip_unprivileged_port_start", "0").ok();
-    mount_root(image, host_user).map_err(|error| {
-        format!("cannot mount its image: {error} (images need overlayfs, and Linux 5.11 if the node is not root)")
-    })?;
-    become_account(image, host_user).map_err(|error| format!("cannot run as user {}: {error}", image.user))
-}
-
-fn mount_root(image: &ImageRequest, host_user: Option<u32>) -> io::Result<()> {
-    let flags = MountFlags::NOSUID | MountFlags::NODEV;
-    let size = CString::new(format!("size={}", image.writable_bytes))?;
-    mount("tmpfs", SCRATCH_PATH, "tmpfs", flags, &*size)?;
-    std::env::set_current_dir(SCRATCH_PATH)?;
-    for folder in ["upper", "work", "root"] {
-        fs::create_dir(folder)?;
-        fs::set_permissions(folder, fs::Permissions::from_mode(0o755))?;
+/// Mounts the image with a writable layer in memory, and enters it. `host_user` owns the files on a node that runs as
+/// root.
+pub(super) fn enter(
+    image: &ImageRequest,
+    has_writable_package: bool,
+    host_user: Option<u32>,
+) -> io::Result<WritableLayer> {
+    let layer = WritableLayer::mount(image.writable_bytes)?;
+    create_folder("root", None)?;
+    mount_overlay(IMAGE_PATH, IMAGE_CHANGES, "root", host_user)?;
+    if has_writable_package {
+        mount_package(host_user)?;
     }
-    chown("upper", host_user, host_user)?;
-
-    // In a user namespace, overlayfs may not use the trusted extended attributes.
-    let attributes = if host_user.is_some() { "" } else { ",userxattr" };
-    let options = CString::new(format!("lowerdir={IMAGE_PATH},upperdir=upper,workdir=work{attributes}"))?;
-    mount("overlay", "root", "overlay", flags, &*options)?;
+    copy_devices(host_user)?;
     for path in &image.mounts {
-        mount_bind_recursive(path.as_str(), Path::new("root").join(path.trim_start_matches('/')))?;
+        let relative = path.trim_start_matches('/');
+        let source = if path == "/dev" { relative } else { path.as_str() };
+        mount_bind_recursive(source, Path::new("root").join(relative))?;
     }
 
     std::env::set_current_dir("root")?;
     pivot_root(".", ".")?;
     unmount(".", UnmountFlags::DETACH)?;
-    std::env::set_current_dir("/")
+    std::env::set_current_dir("/")?;
+    Ok(layer)
 }
 
-/// A user namespace shows the owner of the files under the id that the image expects.
-fn become_account(image: &ImageRequest, host_user: Option<u32>) -> io::Result<()> {
+/// Repeats `/dev` in the writable layer, for sockets such as `/dev/log`. Bubblewrap's own has no size limit.
+fn copy_devices(host_user: Option<u32>) -> io::Result<()> {
+    create_folder("dev", host_user)?;
+    for entry in fs::read_dir("/dev")? {
+        let entry = entry?;
+        let copy = Path::new("dev").join(entry.file_name());
+        let kind = entry.file_type()?;
+        if kind.is_symlink() {
+            symlink(fs::read_link(entry.path())?, copy)?;
+            continue;
+        }
+
+        if kind.is_dir() {
+            fs::create_dir(&copy)?;
+        } else {
+            fs::write(&copy, "")?;
+        }
+        mount_bind_recursive(entry.path(), copy)?;
+    }
+    Ok(())
+}
+
+/// Becomes the image's user, in a user namespace that shows the owner of the files under the id that the image expects.
+/// The process then has all capabilities of that namespace, and must drop them.
+pub(super) fn become_account(image: &ImageRequest, host_user: Option<u32>) -> io::Result<()> {
     if let Some(user) = host_user {
         // Some hosts let only processes with capabilities create user namespaces.
         set_keep_capabilities(true)?;
-        switch_user(user)?;
+        switch_user(user, None)?;
         let kept = capabilities(None)?;
         set_capabilities(None, CapabilitySets { effective: kept.permitted, ..kept })?;
         // Otherwise the files of `/proc/self` belong to root.

@@ -8,7 +8,7 @@ use std::{
         fd::{AsFd, BorrowedFd, OwnedFd, RawFd},
         unix::{fs::PermissionsExt as _, net::UnixStream, process::CommandExt as _, process::ExitStatusExt as _},
     },
-    process::{Child, Command, ExitCode, ExitStatus, Stdio},
+    process::{Command, ExitCode, ExitStatus, Stdio},
 };
 
 use rustix::{
@@ -19,20 +19,23 @@ use rustix::{
     },
     process::{
         Pid, PidfdFlags, Resource, Rlimit, Signal, WaitOptions, getpid, getrlimit, kill_process, pidfd_open,
-        set_parent_process_death_signal, setpriority_process, setrlimit, wait,
+        set_parent_process_death_signal, setpriority_process, setrlimit, wait, waitpid,
     },
+    thread::CapabilitySet,
 };
 
 use super::{
+    TASK_ROOT,
     data_limit::limit_data,
     egress_addresses::UDP_PREFIX,
-    image_root, landlock,
-    privileges::{clear_bounding_set, drop_capabilities, switch_user},
+    first_process, image_root, landlock,
+    privileges::{limit_bounding_set, limit_capabilities, switch_user},
     protocol::{
         CONNECTED, InitRequest, NOT_CONNECTED, PortRequest, ProbeResult, ProcessLimits, ProgramCommand, VERSION,
         loopback,
     },
     seccomp,
+    writable_layer::WritableLayer,
 };
 
 /// The exit status of programs such as `env` and `timeout` when they fail themselves.
@@ -128,28 +131,75 @@ fn handle_request(mut control: BufReader<UnixStream>, result: &mut Option<PipeWr
         // If the machine runs out of memory between two checks of the node, the kernel kills programs first.
         fs::write("/proc/self/oom_score_adj", "1000").ok();
     }
-    give_up_privileges(&request)?;
+    let control = control.into_inner();
+    let layer = mount_files(&request)?;
+    if request.shares_layer {
+        let folder = layer.as_ref().map(|layer| layer.0.as_fd());
+        send(&control, CONNECTED, folder.as_slice()).map_err(|error| format!("cannot reach the node: {error}"))?;
+    }
+    drop(layer);
 
-    let writable: &[&str] = if request.image.is_some() { &["/"] } else { &TEMPORARY_FOLDERS };
+    let is_first_process = request.image.as_ref().is_some_and(|image| image.is_first_process);
+    let forked = if is_first_process { first_process::fork_into_namespace() } else { Ok(None) };
+    let forked = forked.map_err(|error| format!("cannot make it process 1 (`init = false`): {error}"))?;
+    give_up_privileges(&request)?;
+    // After a fork, the program has another landlock domain. The parent's PID namespace bounds its signals instead.
+    let program = restrict(&request, forked.is_none())?;
+
+    let mut command = create_command(program, request.limits.data_bytes);
+    let pid = match forked {
+        Some(pid) => pid,
+        None if program.server && !is_first_process => spawn(&mut command).map_err(|it| describe_start_error(&it))?,
+        // `exec` only returns if it fails. Otherwise it closes the result pipe with all other open files.
+        None => return Err(describe_start_error(&command.exec())),
+    };
+    drop(result.take());
+    serve_connections(pid, request.stop_signal(), &control)
+        .map_err(|error| format!("lost contact with the program: {error}"))
+}
+
+/// Mounts the image and the writable layer, as far as the program has them.
+fn mount_files(request: &InitRequest) -> Result<Option<WritableLayer>, String> {
+    if request.image.is_some() || request.package.is_some() {
+        // Applies to the sandbox's own network. If it fails, only servers on low ports do not start.
+        fs::write("/proc/sys/net/ipv4/ip_unprivileged_port_start", "0").ok();
+    }
+    if let Some(image) = &request.image {
+        return image_root::enter(image, request.package.is_some(), request.user).map(Some).map_err(|error| {
+            format!("cannot mount its image: {error} (images need overlayfs, and Linux 5.11 if the node is not root)")
+        });
+    }
+
+    let Some(package) = request.package else { return Ok(None) };
+    let layer = WritableLayer::mount_for_package(package, request.user);
+    // Most servers never write to their package, and they run on hosts without overlayfs too.
+    Ok(layer.inspect_err(|error| eprintln!("onrush: {TASK_ROOT} is read-only, because overlayfs failed: {error}")).ok())
+}
+
+/// Applies the limits, landlock and seccomp. Without a program, the error is the result of the probe.
+fn restrict(request: &InitRequest, scopes_signals: bool) -> Result<&ProgramCommand, String> {
+    let mut writable = if request.image.is_some() { vec!["/"] } else { TEMPORARY_FOLDERS.to_vec() };
+    writable.extend(request.package.map(|_| TASK_ROOT));
     let Some(program) = &request.program else {
         let probed = ProbeResult {
-            landlock: landlock::restrict(&request.readable, writable).err(),
-            seccomp: seccomp::restrict().err(),
+            landlock: landlock::restrict(&request.readable, &writable, scopes_signals).err(),
+            seccomp: seccomp::restrict(false).err(),
         };
-        // Returned like an error, because there is no program to run.
         return Err(serde_json::to_string(&probed).unwrap_or_default());
     };
+
     set_limits(request.limits).map_err(|error| format!("cannot set its resource limits: {error}"))?;
     if request.landlock {
-        landlock::restrict(&request.readable, writable).map_err(|error| format!("cannot apply landlock: {error}"))?;
-    }
-    if request.seccomp && request.image.is_some() {
-        seccomp::pretend_user_changes().map_err(|error| format!("cannot apply seccomp: {error}"))?;
+        landlock::restrict(&request.readable, &writable, scopes_signals)
+            .map_err(|error| format!("cannot apply landlock: {error}"))?;
     }
     if request.seccomp {
-        seccomp::restrict().map_err(|error| format!("cannot apply seccomp: {error}"))?;
+        seccomp::restrict(request.may_change_root()).map_err(|error| format!("cannot apply seccomp: {error}"))?;
     }
-    start_program(program, request.limits.data_bytes, control.into_inner(), result)
+    if request.seccomp && request.image.is_some() {
+        seccomp::adapt_to_image().map_err(|error| format!("cannot apply seccomp: {error}"))?;
+    }
+    Ok(program)
 }
 
 /// Why a program does not start, with the usual causes.
@@ -177,29 +227,28 @@ fn set_limits(limits: ProcessLimits) -> io::Result<()> {
     Ok(())
 }
 
-/// Leaves the process with the program's user and no capabilities.
+/// Leaves the process with the program's user, and no capabilities in the sandbox's namespaces.
 fn give_up_privileges(request: &InitRequest) -> Result<(), String> {
     let cannot_drop = |error: io::Error| format!("cannot drop its capabilities: {error}");
+    let kept = if request.may_change_root() { CapabilitySet::SYS_CHROOT } else { CapabilitySet::empty() };
     if let Some(image) = &request.image {
-        image_root::enter(image, request.user)?;
-        clear_bounding_set().map_err(cannot_drop)?;
+        let switched = image_root::become_account(image, request.user);
+        switched.map_err(|error| format!("cannot run as user {}: {error}", image.user))?;
+        limit_bounding_set(kept).map_err(cannot_drop)?;
     } else if let Some(user) = request.user {
-        let switched = clear_bounding_set().and_then(|()| switch_user(user));
+        let group = request.package.and_then(|package| package.group);
+        let switched = limit_bounding_set(kept).and_then(|()| switch_user(user, group));
         switched.map_err(|error| format!("cannot run as user {user}: {error}"))?;
     } else {
-        // Fails without the capability for low ports, because there is nothing to drop then. The program could not gain
+        // Fails in a sandbox without capabilities, because there is nothing to drop then. The program could not gain
         // any of them in either case (`PR_SET_NO_NEW_PRIVS`).
-        clear_bounding_set().ok();
+        limit_bounding_set(kept).ok();
     }
-    drop_capabilities().map_err(cannot_drop)
+    limit_capabilities(kept).map_err(cannot_drop)
 }
 
-fn start_program(
-    program: &ProgramCommand,
-    data_bytes: Option<u64>,
-    control: UnixStream,
-    result: &mut Option<PipeWriter>,
-) -> Result<ExitCode, String> {
+fn create_command(program: &ProgramCommand, data_bytes: Option<u64>) -> Command {
+    first_process::reset_signals();
     let mut command = Command::new(&program.path);
     command
         .args(&program.arguments)
@@ -210,20 +259,17 @@ fn start_program(
     if let Some(bytes) = data_bytes {
         limit_data(&mut command, bytes);
     }
-    if !program.server {
-        // `exec` only returns if it fails. Otherwise it closes the result pipe with all other open files.
-        return Err(describe_start_error(&command.exec()));
-    }
-    let child = command.spawn().map_err(|error| describe_start_error(&error))?;
-    drop(result.take());
-    serve_connections(child, &control).map_err(|error| format!("lost contact with the program: {error}"))
+    command
+}
+
+fn spawn(command: &mut Command) -> io::Result<Pid> {
+    command.spawn().map(|child| Pid::from_child(&child))
 }
 
 /// Opens connections to the program for the node, until the program ends. Returns the program's exit code.
 ///
 /// As the first process of its sandbox, it also reaps orphans, and ends the sandbox when the node has gone.
-fn serve_connections(mut child: Child, control: &UnixStream) -> io::Result<ExitCode> {
-    let pid = i32::try_from(child.id()).ok().and_then(Pid::from_raw).ok_or(io::ErrorKind::InvalidData)?;
+fn serve_connections(pid: Pid, stop_signal: Signal, control: &UnixStream) -> io::Result<ExitCode> {
     let program_end = pidfd_open(pid, PidfdFlags::empty())?;
     let is_first = getpid().is_init();
     if is_first {
@@ -247,7 +293,8 @@ fn serve_connections(mut child: Child, control: &UnixStream) -> io::Result<ExitC
             }
         }
         if !events[0].revents().is_empty() {
-            return child.wait().map(to_exit_code);
+            let (_, status) = waitpid(Some(pid), WaitOptions::empty())?.ok_or(io::ErrorKind::InvalidData)?;
+            return Ok(to_exit_code(ExitStatus::from_raw(status.as_raw())));
         }
         if !events[1].revents().is_empty() {
             let mut request = [0; 3];
@@ -255,7 +302,7 @@ fn serve_connections(mut child: Child, control: &UnixStream) -> io::Result<ExitC
             has_node = reader.read_exact(&mut request).is_ok();
             match PortRequest::decode(request) {
                 _ if !has_node => {}
-                PortRequest::Terminate => kill_process(pid, Signal::TERM)?,
+                PortRequest::Terminate => kill_process(pid, stop_signal)?,
                 PortRequest::Connect { ipv6, port } => has_node = send_connection(control, ipv6, port).is_ok(),
             }
         }

@@ -13,23 +13,27 @@ const REQUIRED_ABI: ABI = ABI::V2;
 const NEWEST_ABI: ABI = ABI::V6;
 
 /// Restricts this thread and the program that it becomes: they can open `readable` paths, `/proc` and `/dev`, and
-/// write only to `writable` paths and to devices.
-pub(super) fn restrict(readable: &[PathBuf], writable: &[&str]) -> Result<(), String> {
-    let status = enforce(readable, writable).map_err(|error| error.to_string())?;
+/// write only to `writable` paths and to devices. With `scopes_signals`, they can signal only their descendants.
+pub(super) fn restrict(readable: &[PathBuf], writable: &[&str], scopes_signals: bool) -> Result<(), String> {
+    let status = enforce(readable, writable, scopes_signals).map_err(|error| error.to_string())?;
     match status {
         RulesetStatus::FullyEnforced | RulesetStatus::PartiallyEnforced => Ok(()),
         RulesetStatus::NotEnforced => Err("the kernel does not enforce it".to_owned()),
     }
 }
 
-fn enforce(readable: &[PathBuf], writable: &[&str]) -> Result<RulesetStatus, RulesetError> {
+fn enforce(readable: &[PathBuf], writable: &[&str], scopes_signals: bool) -> Result<RulesetStatus, RulesetError> {
+    let mut scopes = Scope::from_all(NEWEST_ABI);
+    if !scopes_signals {
+        scopes.remove(Scope::Signal);
+    }
     let device_access = AccessFs::ReadFile | AccessFs::WriteFile | AccessFs::ReadDir | AccessFs::IoctlDev;
     let rules = Ruleset::default()
         .set_compatibility(CompatLevel::HardRequirement)
         .handle_access(AccessFs::from_all(REQUIRED_ABI))?
         .set_compatibility(CompatLevel::BestEffort)
         .handle_access(AccessFs::from_all(NEWEST_ABI))?
-        .scope(Scope::from_all(NEWEST_ABI))?
+        .scope(scopes)?
         .create()?
         .add_rules(path_beneath_rules(readable, AccessFs::from_read(NEWEST_ABI)))?
         .add_rules(path_beneath_rules(["/proc"], AccessFs::from_read(NEWEST_ABI)))?

@@ -19,7 +19,9 @@ use super::{
     init_process::{InitProcess, receive, spawn_program},
     protocol::{InitRequest, PortRequest, ProgramCommand, loopback},
     sandbox::ConfinedSandbox,
+    writable_layer::WritableLayer,
 };
+use crate::start_clock::bound_own_time;
 
 /// A process before its program is started. None if it will run without a sandbox.
 pub struct Launch(Option<PreparedProcess>);
@@ -53,6 +55,8 @@ pub struct RunningProgram {
 /// The node's access to a running program.
 pub struct ProgramHandle {
     pid: Option<Pid>,
+    stop_signal: Signal,
+    layer: Option<WritableLayer>,
     port_access: PortAccess,
     cgroup: Option<ProgramCgroup>,
 }
@@ -129,6 +133,13 @@ impl Launch {
         self.0.as_mut().map(|process| std::mem::take(&mut process.egress)).unwrap_or_default()
     }
 
+    /// Lets the node see which files the program writes ([`ProgramHandle::writable_layer`]).
+    pub(crate) fn share_layer(&mut self) {
+        if let Some(process) = &mut self.0 {
+            process.request.shares_layer = true;
+        }
+    }
+
     /// Starts the program. In a sandbox only the command's program, arguments, environment and folder count. With
     /// `is_server` the node can connect to it ([`ProgramHandle::connect`]).
     ///
@@ -138,20 +149,31 @@ impl Launch {
         let Some(PreparedProcess { mut init, cgroup, mut request, timeout: limit, .. }) = self.0 else {
             let child = spawn_program(&mut command).map_err(|error| describe_start_error(&error))?;
             let pid = child.id().and_then(|id| i32::try_from(id).ok()).and_then(Pid::from_raw);
-            let handle = ProgramHandle { pid, port_access: PortAccess::Host, cgroup: None };
+            let handle = ProgramHandle {
+                pid,
+                stop_signal: Signal::TERM,
+                layer: None,
+                port_access: PortAccess::Host,
+                cgroup: None,
+            };
             return Ok(RunningProgram { child, handle: Arc::new(handle) });
         };
         request.program = Some(program_command(command.as_std(), is_server));
-        let error = timeout(limit, init.send_request(&request)).await;
-        let error = error.map_err(|_| format!("it did not start within {limit:?}"))?;
+        let error = bound_own_time(init.pid, limit, init.send_request(&request)).await;
+        let error = error.ok_or_else(|| format!("it did not start within {limit:?}"))?;
         let error = error.map_err(|error| format!("the connection to its sandbox broke: {error}"))?;
         if !error.is_empty() {
             return Err(error);
         }
+
         let InitProcess { child, control, pid, .. } = init;
+        // The message was sent before the program started.
+        let message = if request.shares_layer { timeout(limit, receive(&control)).await.ok() } else { None };
+        let layer = message.and_then(|message| message.ok()?.files.pop()).map(WritableLayer);
         let port_access =
             if is_server { PortAccess::Init(Arc::new(Mutex::new(control))) } else { PortAccess::Unavailable };
-        Ok(RunningProgram { child, handle: Arc::new(ProgramHandle { pid, port_access, cgroup }) })
+        let handle = ProgramHandle { pid, stop_signal: request.stop_signal(), layer, port_access, cgroup };
+        Ok(RunningProgram { child, handle: Arc::new(handle) })
     }
 }
 
@@ -222,7 +244,17 @@ impl ProgramHandle {
         }
     }
 
-    /// Asks the program to end (`SIGTERM`).
+    /// SIGTERM, or the `STOPSIGNAL` of its image.
+    pub(crate) const fn stop_signal(&self) -> Signal {
+        self.stop_signal
+    }
+
+    /// None unless the layer was shared before the start.
+    pub(crate) const fn writable_layer(&self) -> Option<&WritableLayer> {
+        self.layer.as_ref()
+    }
+
+    /// Asks the program to end, with its stop signal.
     pub async fn terminate(&self) {
         match (&self.port_access, self.pid) {
             // A signal would end the init process at once, and the program with it.
@@ -230,7 +262,7 @@ impl ProgramHandle {
                 control.lock().await.write_all(&PortRequest::Terminate.encode()).await.ok()
             }
             // The program may have just ended.
-            (PortAccess::Host | PortAccess::Unavailable, Some(pid)) => kill_process(pid, Signal::TERM).ok(),
+            (PortAccess::Host | PortAccess::Unavailable, Some(pid)) => kill_process(pid, self.stop_signal).ok(),
             (PortAccess::Host | PortAccess::Unavailable, None) => None,
         };
     }

@@ -10,26 +10,26 @@ use rustix::{
     },
 };
 
-/// Becomes an ordinary user of the host.
-pub(super) fn switch_user(user: u32) -> io::Result<()> {
+/// Becomes an ordinary user of the host, with a supplementary group if there is one.
+pub(super) fn switch_user(user: u32, group: Option<u32>) -> io::Result<()> {
     let uid = Uid::from_raw(user);
     let gid = Gid::from_raw(user);
     // Programs open their output by name (`/dev/stdout`), which needs its ownership.
     for output in [io::stdout().as_fd(), io::stderr().as_fd()] {
         rustix::fs::fchown(output, Some(uid), Some(gid))?;
     }
-    set_thread_groups(&[])?;
+    set_thread_groups(group.map(Gid::from_raw).as_slice())?;
     set_thread_res_gid(gid, gid, gid)?;
     Ok(set_thread_res_uid(uid, uid, uid)?)
 }
 
-/// Removes all capabilities from the bounding set, which limits what programs can gain.
-pub(super) fn clear_bounding_set() -> io::Result<()> {
+/// Removes all other capabilities from the bounding set, which limits what programs can gain.
+pub(super) fn limit_bounding_set(kept: CapabilitySet) -> io::Result<()> {
     for number in 0..u64::BITS {
         let capability = CapabilitySet::from_bits_retain(1 << number);
         match capability_is_in_bounding_set(capability) {
-            Ok(true) => remove_capability_from_bounding_set(capability)?,
-            Ok(false) => {}
+            Ok(true) if !kept.contains(capability) => remove_capability_from_bounding_set(capability)?,
+            Ok(_) => {}
             // The kernel has no capabilities from this number on.
             Err(_) => break,
         }
@@ -37,7 +37,7 @@ pub(super) fn clear_bounding_set() -> io::Result<()> {
     Ok(())
 }
 
-pub(super) fn drop_capabilities() -> io::Result<()> {
-    let none = CapabilitySet::empty();
-    Ok(set_capabilities(None, CapabilitySets { effective: none, permitted: none, inheritable: none })?)
+pub(super) fn limit_capabilities(kept: CapabilitySet) -> io::Result<()> {
+    let inheritable = CapabilitySet::empty();
+    Ok(set_capabilities(None, CapabilitySets { effective: kept, permitted: kept, inheritable })?)
 }

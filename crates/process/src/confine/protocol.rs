@@ -3,7 +3,8 @@
 //! 1. The init process sends one byte, with the listener of the Runtime API and the reading end of the result pipe.
 //! 2. For each address among its arguments it sends [`CONNECTED`] with a listener, or [`NOT_CONNECTED`].
 //! 3. The node sends an [`InitRequest`], one line of JSON.
-//! 4. The init process writes an error to the pipe, or closes the pipe when the program runs.
+//! 4. If the request asks for it, the init process sends one byte, with the folder of the writable layer if it has one.
+//! 5. The init process writes an error to the pipe, or closes the pipe when the program runs.
 //!
 //! For HTTP servers the init process stays. The node then sends a [`PortRequest`], and gets one byte and, if it is
 //! [`CONNECTED`], a connection that has just begun: whether the server accepts it shows on the connection itself.
@@ -13,6 +14,7 @@ use std::{
     path::PathBuf,
 };
 
+use rustix::process::Signal;
 use serde::{Deserialize, Serialize};
 
 use super::bubblewrap::SandboxUser;
@@ -31,7 +33,7 @@ pub(super) const VERSION: &str = env!("CARGO_PKG_VERSION");
 pub(super) enum PortRequest {
     /// A connection to this port of 127.0.0.1 or `::1`.
     Connect { ipv6: bool, port: u16 },
-    /// SIGTERM for the server. It has no response.
+    /// The stop signal for the server. It has no response.
     Terminate,
 }
 
@@ -71,6 +73,13 @@ pub(super) struct InitRequest {
     pub(super) readable: Vec<PathBuf>,
     pub(super) limits: ProcessLimits,
     pub(super) image: Option<ImageRequest>,
+    /// None if the package is read-only.
+    pub(super) package: Option<WritablePackage>,
+    /// Whether the node wants to see which files the program writes.
+    #[serde(default)]
+    pub(super) shares_layer: bool,
+    /// None for SIGTERM.
+    pub(super) stop_signal: Option<i32>,
     /// None to probe the layers, which returns a [`ProbeResult`].
     pub(super) program: Option<ProgramCommand>,
 }
@@ -86,9 +95,30 @@ impl InitRequest {
             readable,
             limits: ProcessLimits::default(),
             image: None,
+            package: None,
+            shares_layer: false,
+            stop_signal: None,
             program: None,
         }
     }
+
+    pub(super) fn stop_signal(&self) -> Signal {
+        self.stop_signal.and_then(Signal::from_named_raw).unwrap_or(Signal::TERM)
+    }
+
+    /// Whether the program keeps `CAP_SYS_CHROOT` in its own user namespace, as the root of a container does.
+    pub(super) fn may_change_root(&self) -> bool {
+        self.image.as_ref().is_some_and(|image| image.user == 0)
+    }
+}
+
+/// How the init process makes the package writable.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(super) struct WritablePackage {
+    /// The size of the writable layer.
+    pub(super) writable_bytes: u64,
+    /// The group of the package's files, on a node that runs as root.
+    pub(super) group: Option<u32>,
 }
 
 /// How the init process enters an image.
@@ -101,6 +131,9 @@ pub(super) struct ImageRequest {
     pub(super) writable_bytes: u64,
     /// Folders of the sandbox that the image gets at the same paths.
     pub(super) mounts: Vec<String>,
+    /// The program is process 1 of a further PID namespace.
+    #[serde(default)]
+    pub(super) is_first_process: bool,
 }
 
 /// Resource limits that the kernel enforces per process (`setrlimit`).

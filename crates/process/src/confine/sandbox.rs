@@ -19,7 +19,7 @@ use super::{
     cgroups::CgroupLimits,
     egress_addresses::EgressAddresses,
     etc_files::write_etc,
-    protocol::{ImageRequest, InitRequest, ProcessLimits},
+    protocol::{ImageRequest, InitRequest, ProcessLimits, WritablePackage},
 };
 
 /// Where a program sees its package, as on Lambda.
@@ -47,6 +47,8 @@ pub enum Sandbox {
 pub struct SandboxFiles<'a> {
     /// The folder with the package.
     pub package: Option<&'a Path>,
+    /// Whether each process can change the package, in memory.
+    pub is_package_writable: bool,
     /// The folder with the dependencies.
     pub dependencies: Option<&'a Path>,
     /// The root file system, instead of the host's programs and libraries.
@@ -64,6 +66,8 @@ pub struct SandboxImage<'a> {
     pub is_server: bool,
     /// Ports on which it may listen on all addresses. The sandbox does not use them for other hosts.
     pub ports: &'a [u16],
+    /// The signal that asks it to end; none for SIGTERM.
+    pub stop_signal: Option<i32>,
 }
 
 /// The parameters with which the processes of a version are isolated.
@@ -128,6 +132,8 @@ impl Confinement {
         let mut egress = EgressAddresses::new(egress).map_err(PrepareError::Unfit)?;
         if let Some(image) = files.image {
             egress.leave_ports_to_image(image.ports);
+        } else if let Some(port) = spec.process.port {
+            egress.leave_port_to_package(port);
         }
         match &self.mode {
             Mode::Unconfined(_) if files.image.is_some() => Err(PrepareError::Failed(self.refusal())),
@@ -135,7 +141,7 @@ impl Confinement {
             Mode::InspectOnly => Ok(Sandbox::InspectOnly),
             Mode::Refused => Err(PrepareError::Failed(self.refusal())),
             Mode::Confined(layers) => {
-                let confined = ConfinedSandbox::new(layers, spec.limits.memory, egress, files, folder);
+                let confined = ConfinedSandbox::new(layers, spec, egress, files, folder);
                 let confined = confined
                     .map_err(|error| PrepareError::Failed(format!("cannot create the function's sandbox: {error}")))?;
                 Ok(Sandbox::Confined(Box::new(confined)))
@@ -143,10 +149,15 @@ impl Confinement {
         }
     }
 
-    /// The owner of the files of images; none for the node's own user.
-    pub(crate) fn image_owner(&self) -> Option<u32> {
+    /// The user and group of the files of images and of writable packages; none for the node's own.
+    pub(crate) fn shared_owner(&self) -> Option<u32> {
         let Mode::Confined(layers) = &self.mode else { return None };
-        layers.is_root.then(|| layers.image_user().id)
+        layers.shared_owner()
+    }
+
+    /// Whether programs run in sandboxes.
+    pub(crate) const fn has_sandbox(&self) -> bool {
+        matches!(self.mode, Mode::Confined(_))
     }
 
     fn refusal(&self) -> String {
@@ -158,16 +169,18 @@ impl Confinement {
 impl ConfinedSandbox {
     fn new(
         layers: &Arc<Layers>,
-        memory: u64,
+        spec: &FunctionSpec,
         egress: EgressAddresses,
         files: SandboxFiles<'_>,
         folder: &Path,
     ) -> io::Result<Self> {
+        let memory = spec.limits.memory;
         let is_image = files.image.is_some();
         let user = if is_image { layers.image_user() } else { layers.allocate_user() };
         // The program may run as another user. The folders above these keep other users of the host out.
         files.folders().try_for_each(|(folder, _)| fs::set_permissions(folder, fs::Permissions::from_mode(0o755)))?;
-        let etc = if is_image { None } else { Some(write_etc(folder, user, &egress)?) };
+        let group = layers.shared_owner().filter(|_| files.is_package_writable);
+        let etc = if is_image { None } else { Some(write_etc(folder, user, group, &egress)?) };
 
         let config = &layers.config;
         let tmp_bytes = config.tmp_bytes.min(memory);
@@ -191,7 +204,10 @@ impl ConfinedSandbox {
                 group: image.account.group,
                 writable_bytes: tmp_bytes,
                 mounts: files.mounts().into_iter().map(str::to_owned).collect(),
+                is_first_process: !spec.process.init,
             }),
+            package: files.is_package_writable.then_some(WritablePackage { writable_bytes: tmp_bytes, group }),
+            stop_signal: files.image.and_then(|image| image.stop_signal),
             ..InitRequest::probe(bubblewrap::readable_paths(config), user)
         };
         let cgroup_limits = CgroupLimits { memory, processes: config.processes, cpu_percent: config.cpu_percent };
@@ -200,6 +216,10 @@ impl ConfinedSandbox {
 }
 
 impl Layers {
+    fn shared_owner(&self) -> Option<u32> {
+        self.is_root.then(|| self.image_user().id)
+    }
+
     /// The user for one more function.
     fn allocate_user(&self) -> SandboxUser {
         let offset = self.next_user.fetch_add(1, Ordering::Relaxed) % self.config.users.max(1);

@@ -27,25 +27,46 @@ const SOCKET_FAMILIES: [i32; 3] = [libc::AF_UNIX, libc::AF_INET, libc::AF_INET6]
 const TERMINAL_INPUT: [u64; 2] = [libc::TIOCSTI, libc::TIOCLINUX];
 
 /// Restricts this thread and the program that it becomes.
-pub(super) fn restrict() -> Result<(), String> {
-    let filter = compile_filter().map_err(|error| error.to_string())?;
-    seccompiler::apply_filter(&filter).map_err(|error| error.to_string())
+pub(super) fn restrict(allows_chroot: bool) -> Result<(), String> {
+    apply(compile_filter(allows_chroot))
+}
+
+/// Adds what the entry points of images expect. Call it after [`restrict`]: of several filters that deny a call, the
+/// newest one decides the error. No filter can allow what another one denies.
+pub(super) fn adapt_to_image() -> Result<(), String> {
+    apply(compile_user_filter())?;
+    apply(compile_audit_filter())
+}
+
+fn apply(filter: Result<BpfProgram, seccompiler::BackendError>) -> Result<(), String> {
+    seccompiler::apply_filter(&filter.map_err(|error| error.to_string())?).map_err(|error| error.to_string())
 }
 
 /// Lets changes of owners and users succeed without an effect. An image has a single user, but its entry point may give
 /// files to another one and then become it.
-pub(super) fn pretend_user_changes() -> Result<(), String> {
-    let compile = || -> Result<BpfProgram, seccompiler::BackendError> {
-        let rules = USER_CALLS.iter().map(|call| (*call, Vec::new())).collect();
-        SeccompFilter::new(rules, SeccompAction::Allow, SeccompAction::Errno(0), ARCH.try_into()?)?.try_into()
-    };
-    seccompiler::apply_filter(&compile().map_err(|error| error.to_string())?).map_err(|error| error.to_string())
+fn compile_user_filter() -> Result<BpfProgram, seccompiler::BackendError> {
+    let rules = USER_CALLS.iter().map(|call| (*call, Vec::new())).collect();
+    SeccompFilter::new(rules, SeccompAction::Allow, SeccompAction::Errno(0), ARCH.try_into()?)?.try_into()
 }
 
-fn compile_filter() -> Result<BpfProgram, seccompiler::BackendError> {
+/// Denies netlink's other protocols with the error of a kernel that lacks them. PAM, and so `su` and `runuser`, can do
+/// without the audit socket only after that error.
+fn compile_audit_filter() -> Result<BpfProgram, seccompiler::BackendError> {
+    let is_netlink = argument(0, SeccompCmpOp::Eq, libc::AF_NETLINK.unsigned_abs().into())?;
+    let rule = SeccompRule::new(vec![is_netlink, argument(2, SeccompCmpOp::Ne, 0)?])?;
+    let denied = SeccompAction::Errno(libc::EPROTONOSUPPORT.unsigned_abs());
+    SeccompFilter::new([(libc::SYS_socket, vec![rule])].into(), SeccompAction::Allow, denied, ARCH.try_into()?)?
+        .try_into()
+}
+
+fn compile_filter(allows_chroot: bool) -> Result<BpfProgram, seccompiler::BackendError> {
     let unconditional =
         FILE_CALLS.iter().chain(MEMORY_CALLS).chain(PROCESS_CALLS).chain(COMMUNICATION_CALLS).chain(LEGACY_CALLS);
     let mut rules: BTreeMap<i64, Vec<SeccompRule>> = unconditional.map(|call| (*call, Vec::new())).collect();
+    if allows_chroot {
+        // Not faked: a server that locks itself into a folder would serve the whole image instead.
+        rules.insert(libc::SYS_chroot, Vec::new());
+    }
     let mut sockets = Vec::new();
     for family in SOCKET_FAMILIES {
         sockets.push(SeccompRule::new(vec![argument(0, SeccompCmpOp::Eq, family.unsigned_abs().into())?])?);
@@ -164,7 +185,7 @@ mod tests {
 
     #[test]
     fn dangerous_calls_are_denied() {
-        assert!(compile_filter().unwrap().len() > 1_000);
+        assert!(compile_filter(false).unwrap().len() > 1_000);
         let allowed: Vec<_> = [FILE_CALLS, MEMORY_CALLS, PROCESS_CALLS, COMMUNICATION_CALLS, LEGACY_CALLS].concat();
         for call in [
             libc::SYS_mount,

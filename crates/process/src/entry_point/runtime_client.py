@@ -99,16 +99,21 @@ def load_handler() -> Callable[[Any, LambdaContext], Any]:
     return handler
 
 
-def encode_decimal(value: object) -> float:
-    """DynamoDB returns its numbers as decimals."""
-    if isinstance(value, decimal.Decimal):
-        return int(value) if value == value.to_integral_value() else float(value)
-    raise TypeError(f"Object of type {type(value).__name__} is not JSON serializable")
+def to_json(result: object) -> str:
+    """Writes decimals, which DynamoDB returns, as numbers with all their digits. `json` can only write floats."""
+    marker = os.urandom(16).hex()
+
+    def mark_decimal(value: object) -> object:
+        if not isinstance(value, decimal.Decimal):
+            raise TypeError(f"Object of type {type(value).__name__} is not JSON serializable")
+        return f"{marker}<{value}>{marker}" if value.is_finite() else float(value)
+
+    return json.dumps(result, default=mark_decimal).replace(f'"{marker}<', "").replace(f'>{marker}"', "")
 
 
 def encode(result: object) -> bytes:
     try:
-        return result if isinstance(result, bytes) else json.dumps(result, default=encode_decimal).encode()
+        return result if isinstance(result, bytes) else to_json(result).encode()
     except (TypeError, ValueError, ArithmeticError) as error:
         raise PlatformError("Runtime.MarshalError", f"Unable to marshal response: {error}") from error
 

@@ -9,7 +9,7 @@ use std::{
 
 use onrush_runtime::PrepareError;
 
-use super::{FolderCounter, MAX_DEPTH, create_folders, refuse};
+use super::{FolderCounter, MAX_DEPTH, PackageAccess, create_folders, refuse};
 
 /// Maximum number of links on the way to a file.
 const MAX_STEPS: usize = 16;
@@ -68,10 +68,10 @@ impl PackageLinks {
     }
 
     /// Creates the links below `root`, after all files: so no file is written through a link. Returns their paths.
-    pub(super) fn create(self, root: &Path) -> io::Result<Vec<PathBuf>> {
+    pub(super) fn create(self, root: &Path, access: PackageAccess) -> io::Result<Vec<PathBuf>> {
         for (path, target) in &self.0 {
             if let Some(folder) = path.parent() {
-                create_folders(root, folder)?;
+                create_folders(root, folder, access)?;
             }
             symlink(target, root.join(path))?;
         }

@@ -38,6 +38,43 @@ while (1) {
 }
 "#;
 
+/// An HTTP server on a fixed port, which replies with what it could do before.
+const WRITER: &str = r#"#!/bin/bash
+{
+  echo '# changed' >> bootstrap && mkdir data && echo written > data/shop.db && cat data/shop.db
+  head -c 100M /dev/zero > large 2> /dev/null; du -m large | cut -f 1; rm large
+  for path in /new /usr/new /dev/new /run/scratch/new; do touch $path 2> /dev/null && echo "$path is writable"; done
+  ls -A /run/scratch 2> /dev/null
+  cat /proc/[0-9]*/status 2> /dev/null | grep -E '^Cap(Prm|Eff|Amb)' | cut -f 2 | sort -u
+  echo "${AWS_LAMBDA_FUNCTION_NAME-no Lambda}"
+} > /tmp/report 2>&1
+exec perl -MIO::Socket::INET -e '
+  my $server = IO::Socket::INET->new(LocalAddr => "127.0.0.1", LocalPort => 3000, Listen => 9) or die;
+  $/ = "\r\n\r\n";
+  while (my $client = $server->accept) { <$client> and print $client "HTTP/1.0 200 OK$/", `cat /tmp/report` }'
+"#;
+
+#[tokio::test]
+async fn a_server_has_its_own_port_and_a_small_writable_package_but_no_further_rights() {
+    let Some(bench) = Bench::new(|_| {}).await else { return };
+    let function = SandboxedFunction::start(&bench, WRITER, |spec| {
+        spec.process.http = true;
+        spec.process.container = true;
+    })
+    .await;
+    function.prepared.start_one().await.unwrap();
+    assert_eq!(function.text().await, "written\n8\n0000000000000000\nno Lambda\n");
+
+    let log = function.log.lines().join("\n");
+    for text in ["calls go to port 3000", "not kept", r#"database: "data/shop.db"; written at the start: "bootstrap""#]
+    {
+        assert!(log.contains(text), "{log}");
+    }
+    let folders = std::fs::read_dir(bench.folder.path().join("unpacked")).unwrap().flatten();
+    let unpacked = folders.filter_map(|folder| std::fs::read_to_string(folder.path().join("bootstrap")).ok());
+    assert_eq!(unpacked.collect::<Vec<_>>(), [WRITER], "the node's copy is unchanged");
+}
+
 #[tokio::test]
 async fn a_sandboxed_program_serves_several_calls() {
     let Some(bench) = Bench::new(|_| {}).await else { return };

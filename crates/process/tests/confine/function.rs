@@ -42,7 +42,7 @@ fn function_name() -> FunctionName {
 pub(crate) struct SandboxedFunction {
     pub(crate) runtime: Arc<ProcessRuntime>,
     pub(crate) log: Arc<RecordedLog>,
-    prepared: Arc<dyn Prepared>,
+    pub(crate) prepared: Arc<dyn Prepared>,
 }
 
 impl SandboxedFunction {
@@ -53,7 +53,7 @@ impl SandboxedFunction {
         zip.write_all(program.as_bytes()).unwrap();
         zip.finish().unwrap();
         let config = Config {
-            init_timeout: LONG,
+            init_timeout: Some(LONG),
             stop_grace: Duration::from_millis(100),
             // The servers of the tests.
             egress_addresses: AddressRules {

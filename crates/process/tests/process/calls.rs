@@ -148,11 +148,11 @@ async fn after_a_failed_start_calls_are_refused_for_a_while() {
             "exit status: 7 before it asked for a call; an HTTP server is deployed with `--http`",
         ),
         ("#!/bin/bash\nread -r <> <(:)".to_owned(), "within 300ms; an HTTP server is deployed with `--http`"),
-        ("#!/bin/bash\nread -r <> <(:)".to_owned(), "raise `init-timeout`"),
+        ("#!/bin/bash\nread -r <> <(:)".to_owned(), "raise `start-timeout`"),
         (format!("{HEAD} ask POST init/error '{{\"errorMessage\":\"no key\"}}'; exit 1"), "no key"),
         ("#!/no/such/program".to_owned(), "cannot be started"),
     ] {
-        let init_timeout = if script.contains("read -r <>") { short } else { long };
+        let init_timeout = Some(if script.contains("read -r <>") { short } else { long });
         let config = Config { init_timeout, start_backoff: Duration::from_secs(60), ..Config::default() };
         let bench = bench(config, &script).await;
         for is_refused_at_once in [false, true] {

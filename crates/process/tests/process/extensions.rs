@@ -73,7 +73,7 @@ async fn a_process_does_not_start_without_all_its_extensions() {
     for (extension, timeout_seconds, words) in
         [("#!/bin/sh", 1, "[\"watcher\"] did not ask"), (&*failing, 20, "extension watcher failed: no key")]
     {
-        let config = Config { init_timeout: Duration::from_secs(timeout_seconds), ..Config::default() };
+        let config = Config { init_timeout: Some(Duration::from_secs(timeout_seconds)), ..Config::default() };
         let files = [("bootstrap", &*program), ("extensions/watcher", extension)];
         let bench = Bench::start(config, &files, |_| ()).await;
         let error = bench.get_root().await.unwrap_err();

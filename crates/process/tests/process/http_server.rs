@@ -55,7 +55,7 @@ async fn program() {
 }
 
 async fn start_server(config: Config, change_spec: impl FnOnce(&mut FunctionSpec)) -> Bench {
-    let config = Config { init_timeout: LONG, ..config };
+    let config = Config { init_timeout: Some(LONG), ..config };
     Bench::start(config, &[("bootstrap", BOOTSTRAP)], |spec| {
         let this = std::env::current_exe().unwrap().display().to_string();
         spec.environment.insert("SERVER".to_owned(), this);
@@ -78,7 +78,7 @@ async fn a_server_has_many_calls_and_a_slow_one_does_not_end_the_others() {
     assert!(bench.log.contains("the call took longer than its timeout"));
     assert_eq!(bench.get_root().await.unwrap(), before, "it is still the same process");
     let error = bench.get("/exit", LONG).await.unwrap_err();
-    assert!(error.message().contains("exit status: 3"), "{error}");
+    assert!(error.message().contains("exit status: 3 (port "), "{error}");
     assert_ne!(bench.get_root().await.unwrap(), before, "the next call gets a new process");
     drop(bench);
     wait_until("the process to end with its version", || !is_running(&before)).await;
@@ -158,7 +158,7 @@ while (1) {
   print $client "HTTP/1.1 200 OK\r\nContent-Length: 10\r\nTransfer-Encoding: chunked\r\nConnection: close\r\n\r\n",
     "1e\r\n", "0123456789" x 3, "\r\n0\r\n\r\n";
 }"#;
-    let config = Config { init_timeout: LONG, ..Config::default() };
+    let config = Config { init_timeout: Some(LONG), ..Config::default() };
     let bench = Bench::start(config, &[("bootstrap", script)], |spec| spec.process.http = true).await;
     let reply = bench.send(http::Request::get("http://shop.example/"), Body::empty(), LONG).await.unwrap();
     assert!(!reply.headers().contains_key("content-length"));
@@ -167,12 +167,46 @@ while (1) {
 
 #[tokio::test]
 async fn the_error_of_a_server_that_does_not_listen_names_the_port() {
-    let config = Config { init_timeout: Duration::from_millis(300), ..Config::default() };
+    let config = Config { init_timeout: Some(Duration::from_millis(300)), ..Config::default() };
     let files = [("bootstrap", "#!/bin/sh\nexec sleep 1000")];
     let bench = Bench::start(config, &files, |spec| spec.process.http = true).await;
     let error = bench.get_root().await.unwrap_err();
     assert!(error.message().contains("did not listen on $PORT"), "{error}");
     assert_eq!((error.origin, error.reached), (Origin::Function, Reached::NotSent));
+}
+
+#[tokio::test]
+async fn a_trial_start_needs_a_response_and_asks_for_a_page_only_if_options_gets_none() {
+    let script = r#"#!/usr/bin/perl
+use IO::Socket::INET;
+my $server = IO::Socket::INET->new(LocalAddr => "127.0.0.1", LocalPort => $ENV{PORT}, Listen => 9) or die;
+$/ = "\r\n\r\n";
+while (my $client = $server->accept) {
+  my ($request) = <$client> =~ /^(.*) HTTP/ or next;
+  print STDERR "$request\n";
+  print $client "$ENV{RESPONSE}$/" if $request =~ /$ENV{ANSWERS}/;
+}"#;
+    for (answers, response, requests) in [
+        (".", "HTTP/1.0 501 Not Implemented", Some(&["OPTIONS *"][..])),
+        ("GET", "HTTP/1.1 204 No Content", Some(&["OPTIONS *", "GET /"])),
+        (".", "SSH-2.0-test", None),
+    ] {
+        let bench = Bench::start(Config::default(), &[("bootstrap", script)], |spec| {
+            spec.process.http = true;
+            spec.process.start_timeout = Some(if requests.is_some() { LONG } else { Duration::from_secs(1) });
+            spec.environment.insert("ANSWERS".to_owned(), answers.to_owned());
+            spec.environment.insert("RESPONSE".to_owned(), response.to_owned());
+        })
+        .await;
+        let started = bench.prepared.start_one().await;
+        let Some(requests) = requests else {
+            let why = started.unwrap_err().to_string();
+            assert!(why.contains("did not answer HTTP") && why.contains("within 1s"), "{why}");
+            continue;
+        };
+        started.unwrap();
+        wait_until("the requests in the log", || bench.log.lines() == requests).await;
+    }
 }
 
 #[tokio::test]
@@ -195,7 +229,7 @@ http {
 CONFIG
 exec "$NGINX" -p "$home" -e stderr -c "$home/nginx.conf""#;
     let files = [("bootstrap", script), ("public/index.html", "<h1>hello</h1>"), ("public/a.txt", "0123456789")];
-    let config = Config { init_timeout: LONG, ..Config::default() };
+    let config = Config { init_timeout: Some(LONG), ..Config::default() };
     let bench = Bench::start(config, &files, |spec| {
         spec.environment.insert("NGINX".to_owned(), nginx.to_owned());
         spec.process.http = true;

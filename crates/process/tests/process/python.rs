@@ -63,7 +63,7 @@ fn find_python() -> Option<String> {
 
 async fn start(python: String, handler: &str, change_spec: impl FnOnce(&mut FunctionSpec)) -> Bench {
     let script = "#!/bin/sh\nexec \"$PYTHON\" -m awslambdaric \"$_HANDLER\"";
-    let config = Config { init_timeout: LONG, ..Config::default() };
+    let config = Config { init_timeout: Some(LONG), ..Config::default() };
     Bench::start(config, &[("bootstrap", script), ("app.py", HANDLERS)], |spec| {
         spec.environment.extend([("PYTHON".to_owned(), python), ("_HANDLER".to_owned(), handler.to_owned())]);
         change_spec(spec);
@@ -152,7 +152,7 @@ def greet(name):
     return f"{flask.request.host}: {name} sent {len(flask.request.data)} bytes\n", 201, {"x-made-by": "flask"}
 "#;
     let script = "#!/bin/sh\nexec \"$PYTHON\" -m flask run --port \"$PORT\"";
-    let config = Config { init_timeout: LONG, ..Config::default() };
+    let config = Config { init_timeout: Some(LONG), ..Config::default() };
     let bench = Bench::start(config, &[("bootstrap", script), ("app.py", app)], |spec| {
         spec.environment.insert("PYTHON".to_owned(), python);
         spec.process.http = true;

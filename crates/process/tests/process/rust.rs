@@ -29,7 +29,7 @@ fn build_program() -> PathBuf {
 async fn start(calls: Option<u32>) -> Bench {
     let program = build_program().display().to_string();
     let script = "#!/bin/sh\nexec \"$PROGRAM\"";
-    let config = Config { init_timeout: LONG, ..Config::default() };
+    let config = Config { init_timeout: Some(LONG), ..Config::default() };
     Bench::start(config, &[("bootstrap", script)], |spec| {
         spec.environment.insert("PROGRAM".to_owned(), program);
         spec.process.calls = calls;

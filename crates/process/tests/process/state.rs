@@ -62,11 +62,12 @@ async fn objects_are_changed_at_the_depth_of_the_running_call() {
 
 #[tokio::test]
 async fn an_http_server_uses_the_state_too() {
-    let bench = Bench::start(Config { init_timeout: LONG, ..Config::default() }, &[("bootstrap", COUNTER)], |spec| {
-        spec.process.http = true;
-        spec.stores = vec!["visits".to_owned()];
-    })
-    .await;
+    let bench =
+        Bench::start(Config { init_timeout: Some(LONG), ..Config::default() }, &[("bootstrap", COUNTER)], |spec| {
+            spec.process.http = true;
+            spec.stores = vec!["visits".to_owned()];
+        })
+        .await;
     let replies = join_all((0..3).map(|_| bench.get_root())).await;
     let mut counts: Vec<_> = replies.into_iter().map(Result::unwrap).collect();
     counts.sort_unstable();

@@ -1,5 +1,7 @@
 //! What only programs have: how they start, what they run on, and how calls reach them.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -13,6 +15,9 @@ const MAX_COMMAND_BYTES: usize = 4 << 10;
 
 /// Maximum length of names, paths and references, in bytes.
 const MAX_NAME_BYTES: usize = 512;
+
+/// Maximum time for a start or a stop.
+const MAX_TIMEOUT: Duration = Duration::from_mins(15);
 
 /// How a program starts and receives calls. The default for wasm.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,10 +39,18 @@ pub struct ProcessSpec {
     pub ready: Option<String>,
     /// Keeps the calls of a session in one process.
     pub affinity: Option<Affinity>,
-    /// The port of an image's server; none means that it is detected.
+    /// The port of the server of an image or with `container`; none means that it is detected.
     pub port: Option<u16>,
     /// The user that an image runs as, instead of its own.
     pub user: Option<String>,
+    /// How long a process may take to become ready; none means the default for its kind.
+    pub start_timeout: Option<Duration>,
+    /// How long a process may take to exit after its stop signal; none means the default for its kind.
+    pub stop_timeout: Option<Duration>,
+    /// Whether the sandbox has an init process. Otherwise the program is process 1.
+    pub init: bool,
+    /// The program runs as in a container: without the variables of Lambda, and isolated under `onrush dev` too.
+    pub container: bool,
     /// The interpreter that the platform provides.
     pub managed: Option<ManagedRuntime>,
     /// The root file system; none means the node's own programs and libraries.
@@ -89,6 +102,10 @@ impl Default for ProcessSpec {
             affinity: None,
             port: None,
             user: None,
+            start_timeout: None,
+            stop_timeout: None,
+            init: true,
+            container: false,
             managed: None,
             image: None,
             dependencies: None,
@@ -103,6 +120,11 @@ impl ProcessSpec {
     /// Whether it has only the fields that cluster version 7 knows.
     pub fn is_basic(&self) -> bool {
         *self == Self { http: self.http, calls: self.calls, warm: self.warm, ..Self::default() }
+    }
+
+    /// Whether it has a field that cluster version 8 does not know.
+    pub const fn has_container_settings(&self) -> bool {
+        self.start_timeout.is_some() || self.stop_timeout.is_some() || !self.init || self.container
     }
 
     /// Whether other settings make sense only for an HTTP server, so that `http` need not be set.
@@ -126,6 +148,10 @@ impl ProcessSpec {
             (self.affinity.is_some(), "affinity"),
             (self.port.is_some(), "port"),
             (self.user.is_some(), "user"),
+            (self.start_timeout.is_some(), "start-timeout"),
+            (self.stop_timeout.is_some(), "stop-timeout"),
+            (!self.init, "init"),
+            (self.container, "container"),
             (self.managed.is_some(), "runtime"),
             (self.image.is_some(), "image"),
             (self.dependencies.is_some(), "dependencies"),
@@ -169,7 +195,8 @@ impl ProcessSpec {
         }
 
         let is_image = self.image.is_some() && self.managed.is_none();
-        check(self.port.is_none() || is_image, "port", "is for images; other servers listen on $PORT");
+        let why = "is for images, and needs `container = true` otherwise; or listen on $PORT";
+        check(self.port.is_none() || is_image || self.container, "port", why);
         check(self.port != Some(0), "port", "must be between 1 and 65535");
         check(self.user.is_none() || is_image, "user", "is for images");
         check(self.user.as_deref().is_none_or(is_word), "user", "expected a name or a number, such as root or 1000");
@@ -180,6 +207,11 @@ impl ProcessSpec {
             check(image.reference.len() <= MAX_NAME_BYTES, "image", "the reference is longer than 512 bytes");
         }
         check(self.dependencies.is_none_or(|zip| zip.size > 0), "dependencies", "the artifact is empty");
+
+        check(self.init || (is_image && self.http), "init", "can be false only for an image with an HTTP server");
+        let is_timeout = |time: Duration| !time.is_zero() && time <= MAX_TIMEOUT;
+        check(self.start_timeout.is_none_or(is_timeout), "start-timeout", "must be above 0s and at most 15m");
+        check(self.stop_timeout.is_none_or(|time| time <= MAX_TIMEOUT), "stop-timeout", "must be at most 15m");
         problems
     }
 }
@@ -218,6 +250,9 @@ mod tests {
             (server(|it| it.affinity = Some(Affinity::Header("a: b".into()))), "affinity"),
             (server(|it| it.port = Some(80)), "port"),
             (server(|it| it.user = Some("root".into())), "user"),
+            (server(|it| it.init = false), "init"),
+            (server(|it| it.start_timeout = Some(Duration::ZERO)), "start-timeout"),
+            (server(|it| it.stop_timeout = Some(2 * MAX_TIMEOUT)), "stop-timeout"),
             (server(|it| it.managed = Some("python".parse().unwrap())), "runtime"),
             (process(|it| it.handler = Some("app.handler".into())), "handler"),
         ] {
