@@ -1,6 +1,8 @@
 //! Container images as functions, from archives and from a registry.
 #![allow(missing_docs, clippy::unwrap_used, reason = "tests; clippy exempts only the bodies of test functions")]
 
+#[path = "images/entry_points.rs"]
+mod entry_points;
 #[path = "images/life_cycle.rs"]
 mod life_cycle;
 #[path = "images/registry.rs"]
@@ -283,5 +285,29 @@ async fn a_managed_runtime_runs_on_its_base_image_also_when_that_cannot_be_fetch
         assert_eq!(deployed.stderr.contains("that of the previous version serves"), is_replaced, "{deployed:?}");
         assert_eq!(get(&cluster, 0, "site").await.unwrap(), format!("base {text}\n"));
         fs::write(&archive, "damaged").unwrap();
+    }
+
+    // The node's own interpreter is not a substitute.
+    let refused = cluster.onrush(0, &[&["deploy", "new"], &deploy[2..]].concat()).await;
+    assert!(refused.code == 1 && refused.stderr.contains("cannot fetch the base image of nodejs"), "{refused:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_release_pulls_its_base_image_once_and_clients_learn_its_c_library() {
+    let Some((base, registry)) = base_layer().await.zip(Registry::start(false).await) else { return };
+    let musl = FakeLayer::default().file("lib/ld-musl-x86_64.so.1", "").finish();
+    let image = registry.push("python", &json!({}), &[base, musl]).await;
+    let settings = format!("{ISOLATED}[tune.api.base-images]\n\"python3.12\" = {image:?}\n");
+    let cluster = Cluster::start_with(EXE, 1, &settings).await;
+    let url = format!("{}/v1/platform?runtime=python", cluster.members[0].api());
+    let platform: Value = cluster.http.get(url).send().await.unwrap().json().await.unwrap();
+    assert_eq!(platform["c_library"], "musl");
+
+    let project = tempfile::tempdir().unwrap();
+    let manifest = "[defaults]\nruntime = 'python'\ncommand = 'httpd -f -p $PORT'\n[function.a]\n[function.b]\n";
+    fs::write(project.path().join("onrush.toml"), manifest).unwrap();
+    for releases in 1..=2 {
+        cluster.onrush(0, &["up", "-f", project.path().to_str().unwrap()]).await.success();
+        assert_eq!(registry.count_pulls("python"), releases);
     }
 }

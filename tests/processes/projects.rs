@@ -56,15 +56,23 @@ class Handler(http.server.BaseHTTPRequestHandler):
 http.server.ThreadingHTTPServer(("127.0.0.1", int(os.environ["PORT"])), Handler).serve_forever()
 "#;
 
-/// None if the test cannot run.
-async fn start(nodes: usize, settings: &str) -> Option<Cluster> {
+/// Otherwise the test is recorded as skipped.
+fn has_requirements() -> bool {
     if let Some(missing) = ["/usr/bin/python3", "/usr/bin/node"].into_iter().find(|path| !Path::new(path).is_file()) {
         skip::missing_tool(&format!("{missing} is not installed"));
-        return None;
+        return false;
     }
     let sandbox = std::process::Command::new("bwrap").args(["--unshare-all", "--dev-bind", "/", "/", "true"]).output();
     if !sandbox.is_ok_and(|output| output.status.success()) {
         skip::no_sandbox("this host does not support namespaces");
+        return false;
+    }
+    true
+}
+
+/// None if the test cannot run.
+async fn start(nodes: usize, settings: &str) -> Option<Cluster> {
+    if !has_requirements() {
         return None;
     }
     Some(Cluster::start_with(EXE, nodes, &format!("process-isolation = \"available\"\n{settings}")).await)
@@ -120,6 +128,9 @@ async fn create_and_invoke(cluster: &Cluster, runtime: &str, handler: &str, file
 async fn lambda_handlers_in_python_and_node_run_unchanged() {
     let Some(cluster) = start(1, "").await else { return };
     let python = "import decimal\ndef run(event, context):\n  return decimal.Decimal(2 * event['n'])";
+    let digits =
+        "from decimal import Decimal\ndef run(event, context): return {'n': Decimal('0.10000000000000000001')}";
+    let encoded = format!("import sys\n{digits}\ndef text(e, c): return sys.modules['__main__'].to_json(run(e, c))");
     let module = "await null; export const handler = async (event) => 2 * event.n";
     let callback = "exports.a = { run: (event, context, done) => void setImmediate(done, null, 2 * event.n) }";
     let streaming = "exports.run = awslambda.streamifyResponse(async (event, stream) => stream.end(`${2 * event.n}`))";
@@ -127,6 +138,7 @@ async fn lambda_handlers_in_python_and_node_run_unchanged() {
         ("python3.12", "src/app.run", &[("src/app.py", python), ("library.wasm", "")][..], "42"),
         ("python3.12", "app.run", &[("app.py", "def run(event, context): 1 / 0")], "\"ZeroDivisionError\""),
         ("python3.12", "app.run", &[("app.py", "def run(event, context): return {1}")], "Runtime.MarshalError"),
+        ("python3.12", "app.text", &[("app.py", &*encoded)], ": 0.10000000000000000001}"),
         ("python3.12", "app.other", &[("app.py", python)], "Handler 'other' missing on module 'app'"),
         ("python3.12", "app.run", &[("app.py", "import absent")], "No module named 'absent'"),
         ("nodejs22.x", "index.handler", &[("index.mjs", module)], "42"),
@@ -184,6 +196,29 @@ async fn the_sandbox_has_what_ordinary_programs_expect_and_limits_resident_memor
 
     let failure = evaluate(&cluster, "held = b'a' * (200 << 20)\ntime.sleep(25)").await;
     assert!(failure.contains("exceeded its memory limit of 128 MiB"), "{failure}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_container_is_isolated_on_a_node_without_isolation_and_lacks_the_variables_of_lambda() {
+    if !has_requirements() {
+        return;
+    }
+    let cluster = Cluster::start_with(EXE, 1, "process-isolation = \"none\"\n").await;
+    let describe = "result = (os.getcwd() == '/var/task', 'AWS_REGION' in os.environ)";
+    deploy_server(&cluster, &[]).await.success();
+    assert_eq!(evaluate(&cluster, describe).await, "(False, True)");
+    deploy_server(&cluster, &["--container", "--port", "8080"]).await.success();
+    assert_eq!(evaluate(&cluster, describe).await, "(True, False)");
+    assert_eq!(
+        evaluate(&cluster, "result = open('server.py', 'a').write('#'), os.environ['PORT']").await,
+        "(1, '8080')"
+    );
+
+    let url = format!("{}/v1/platform?runtime=python", cluster.members[0].api());
+    let platform: Value = cluster.http.get(url).send().await.unwrap().json().await.unwrap();
+    let own =
+        evaluate(&cluster, "import sys\nresult = sys.version.split()[0], os.confstr('CS_GNU_LIBC_VERSION')").await;
+    assert_eq!(format!("({}, {})", platform["python_version"], platform["c_library"]), own.replace('\'', "\""));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -70,6 +70,13 @@ impl Registry {
         descriptor
     }
 
+    /// How often the manifest of `NAME:1` was downloaded.
+    pub(crate) fn count_pulls(&self, name: &str) -> usize {
+        let log = fs::read_to_string(self.folder.path().join("log")).unwrap();
+        let parts = ["response completed", "http.request.method=GET", &format!("/v2/{name}/manifests/1")];
+        log.lines().filter(|line| parts.iter().all(|part| line.contains(part))).count()
+    }
+
     /// Changes the stored bytes of a layer.
     pub(crate) fn damage(&self, layer: &[u8]) {
         let digest = digest_of(layer).to_string();

@@ -1,5 +1,6 @@
 //! Installs the dependencies of a Python project for the nodes' platform, as a zip of their own.
 
+mod c_library; // which wheels fit the nodes
 mod cache; // finished zips, by the content of their inputs
 mod distributions; // checks what was installed
 mod installer; // runs uv or pip
@@ -15,7 +16,9 @@ mod version; // version specifiers, and the version of Python
 
 use std::{fs, path::Path};
 
-use self::{cache::CacheEntry, plan::InstallPlan};
+use onrush_proto::v1::Platform;
+
+use self::{c_library::CLibrary, cache::CacheEntry, plan::InstallPlan};
 pub(crate) use self::{project::PythonProject, version::VersionPin};
 use super::{create_zip, entries::PackageEntries, inspection};
 use crate::{artifact::LocalArtifact, error::CliError, output};
@@ -28,23 +31,26 @@ const SITE_PACKAGES: &str = "site-packages";
 struct PythonTarget {
     /// The minor version of Python 3.
     minor: u8,
-    /// Nodes do not report theirs, so it is the lowest that the project allows: older ones need more backports.
+    /// If the nodes do not report it, the lowest that the project allows: older ones need more backports.
     patch: u8,
     /// The processor, as Linux names it.
     machine: &'static str,
+    c_library: CLibrary,
 }
 
 /// The zip with the project's dependencies for Python 3.`minor`; none if it has none.
 ///
 /// # Errors
 /// The project has a file or a setting that cannot be honoured, or the installer fails.
-pub(crate) fn install(
+pub(crate) fn install_for_platform(
     project: &PythonProject,
     minor: u8,
-    architecture: &str,
+    platform: &Platform,
 ) -> Result<Option<LocalArtifact>, CliError> {
-    let machine = if architecture == "arm64" { "aarch64" } else { "x86_64" };
-    let target = PythonTarget { minor, patch: project.lowest_patch(minor)?, machine };
+    let machine = if platform.architecture == "arm64" { "aarch64" } else { "x86_64" };
+    let reported_patch = platform.python_version.strip_prefix(&format!("3.{minor}.")).and_then(|it| it.parse().ok());
+    let patch = project.choose_patch(minor, reported_patch)?;
+    let target = PythonTarget { minor, patch, machine, c_library: CLibrary::parse(&platform.c_library) };
     let plan = project.plan(&target)?;
     if plan.steps.is_empty() {
         return Ok(None);

@@ -95,12 +95,18 @@ impl Api {
     /// What a client must know to build code for this node. `runtime` may be empty.
     pub(crate) async fn describe_platform(&self, runtime: &str) -> Result<Platform, ApiError> {
         self.allow_somewhere(Operation::TransferCode)?;
-        let runtime = match convert::runtime(runtime)?.managed() {
-            Some(wanted) => self.resolve_runtime(wanted).await?.to_string(),
-            None => String::new(),
+        let mut platform = Platform {
+            architecture: onrush_image::host_architecture().to_owned(),
+            max_artifact_bytes: self.config.max_artifact,
+            ..Platform::default()
         };
-        let architecture = onrush_image::host_architecture().to_owned();
-        Ok(Platform { architecture, runtime, max_artifact_bytes: self.config.max_artifact })
+        if let Some(wanted) = convert::runtime(runtime)?.managed() {
+            platform.runtime = self.resolve_runtime(wanted).await?.to_string();
+            let python = self.describe_python(wanted).await?;
+            platform.python_version = python.version;
+            platform.c_library = python.c_library;
+        }
+        Ok(platform)
     }
 
     /// A permit for one more concurrent upload.

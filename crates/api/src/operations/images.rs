@@ -1,13 +1,17 @@
 //! Images that a node fetches itself: base images of managed runtimes, and those that clients of the Lambda and
 //! OpenFaaS APIs name. Other nodes get the layers from their peers.
 
-use std::{collections::HashMap, path::Path, time::SystemTime};
+mod base_images; // fetches them, and remembers what it has found
+
+use std::collections::{HashMap, hash_map::Entry};
 
 use onrush_catalog::Catalog;
 use onrush_image::{ImageError, ImageReference, SourceImage, host_architecture};
-use onrush_types::{Code, FunctionName, FunctionSpec, ImageRef, ManagedRuntime, RuntimeKind};
-use tokio::sync::Mutex;
+use onrush_runtime::PythonPlatform;
+use onrush_types::{Code, FunctionName, FunctionSpec, ImageRef, Language, ManagedRuntime, RuntimeKind};
 
+pub(crate) use self::base_images::ArchivedImages;
+use self::base_images::may_be_from;
 use super::{AnnouncedArtifact, DeployRequest, Progress, WARNING_STEP};
 use crate::{Api, ApiError};
 
@@ -16,13 +20,6 @@ impl From<ImageError> for ApiError {
         Self::new(error.code(), error.to_string())
     }
 }
-
-/// The base images that were read from archives, by path. Reading an archive hashes all of it.
-#[derive(Default)]
-pub(crate) struct ArchivedImages(Mutex<HashMap<String, (FileStamp, ImageRef)>>);
-
-/// The size and the modification time of a file.
-type FileStamp = (u64, SystemTime);
 
 impl Api {
     /// Pulls an image from a registry that the operator permits, and stores its parts on this node. The caller has
@@ -99,8 +96,29 @@ impl Api {
         }
     }
 
+    /// The platform of the Python that serves a runtime; empty for other languages, and as far as it is not known.
+    pub(crate) async fn describe_python(&self, wanted: ManagedRuntime) -> Result<PythonPlatform, ApiError> {
+        if wanted.language != Language::Python {
+            return Ok(PythonPlatform::default());
+        }
+        match self.base_image_of(wanted) {
+            Some((runtime, name)) => Box::pin(self.describe_base_image(name, runtime)).await,
+            None => Ok(self.runtime(RuntimeKind::Process)?.describe_python(wanted).await.unwrap_or_default()),
+        }
+    }
+
     /// Adds the base image to a version with a managed runtime. If there is none, the nodes' interpreter serves it.
     pub(super) async fn add_base_image(&self, deploy: &mut DeployRequest, progress: &Progress) -> Result<(), ApiError> {
+        self.add_base_image_of_release(deploy, &mut HashMap::new(), progress).await
+    }
+
+    /// The same for one of several functions. `fetched` has the outcomes so far by name, so that all get the same one.
+    pub(super) async fn add_base_image_of_release(
+        &self,
+        deploy: &mut DeployRequest,
+        fetched: &mut HashMap<String, Result<ImageRef, ApiError>>,
+        progress: &Progress,
+    ) -> Result<(), ApiError> {
         let process = &mut deploy.spec.process;
         let Some(wanted) = process.managed.filter(|_| process.image.is_none()) else { return Ok(()) };
         let Some((_, name)) = self.base_image_of(wanted) else {
@@ -116,52 +134,33 @@ impl Api {
             return Ok(());
         };
 
-        progress.report("fetching", format!("the base image {name}"));
-        let error = match Box::pin(self.fetch_base_image(name)).await {
+        let outcome = match fetched.entry(name.to_owned()) {
+            Entry::Occupied(known) => known.get().clone(),
+            Entry::Vacant(unknown) => {
+                progress.report("fetching", format!("the base image {name}"));
+                unknown.insert(Box::pin(self.take_base_image(name)).await).clone()
+            }
+        };
+        let error = match outcome {
             Ok(image) => {
                 process.image = Some(Box::new(image));
                 return Ok(());
             }
             Err(error) => error,
         };
+
         // Another function's image is not used, because its deployer may have chosen it.
         let catalog = self.catalog(false).await?;
         let previous = catalog.functions.get(&deploy.name).map(|function| &function.latest.spec.process);
-        process.image = previous.filter(|it| it.managed == Some(wanted)).and_then(|previous| previous.image.clone());
-        let replacement = match &process.image {
-            Some(_) => "that of the previous version".to_owned(),
-            None => format!("the nodes' own {}", self.find_interpreter(wanted).await.map_err(|_| error.clone())?),
-        };
-        tracing::warn!(function = %deploy.name, %error, %replacement, "cannot fetch the base image");
-        progress.report(WARNING_STEP, format!("cannot fetch the base image ({error}), so {replacement} serves"));
+        let previous = previous.filter(|it| it.managed == Some(wanted)).and_then(|previous| previous.image.clone());
+        process.image = previous.filter(|image| may_be_from(image, name));
+        if process.image.is_none() {
+            let why = format!("cannot fetch the base image of {wanted} ([tune.api] base-images): {error}");
+            return Err(ApiError::new(error.code, why));
+        }
+        tracing::warn!(function = %deploy.name, %error, "cannot fetch the base image, keeping the previous one");
+        let why = format!("cannot fetch the base image ({error}), so that of the previous version serves");
+        progress.report(WARNING_STEP, why);
         Ok(())
-    }
-
-    async fn fetch_base_image(&self, name: &str) -> Result<ImageRef, ApiError> {
-        if !name.starts_with(['/', '.']) {
-            return self.store_image(SourceImage::pull(name.parse()?, host_architecture()).await?).await;
-        }
-
-        // The time of a directory says nothing about its content.
-        let file = tokio::fs::metadata(name).await.ok().filter(std::fs::Metadata::is_file);
-        let stamp = file.and_then(|file| Some((file.len(), file.modified().ok()?)));
-        let mut archived = self.archived_images.0.lock().await;
-        if let Some((_, image)) = archived.get(name).filter(|(known, _)| Some(*known) == stamp)
-            && self.has_all_parts(image).await
-        {
-            return Ok(image.clone());
-        }
-        let image = self.store_image(SourceImage::open(Path::new(name), host_architecture()).await?).await?;
-        archived.extend(stamp.map(|stamp| (name.to_owned(), (stamp, image.clone()))));
-        Ok(image)
-    }
-
-    async fn has_all_parts(&self, image: &ImageRef) -> bool {
-        for artifact in image.artifacts().collect::<Vec<_>>() {
-            if self.parts.artifacts.local_size(artifact.digest).await != Some(artifact.size) {
-                return false;
-            }
-        }
-        true
     }
 }

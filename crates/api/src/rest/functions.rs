@@ -77,6 +77,10 @@ struct Platform {
     architecture: String,
     /// The version that serves the requested runtime, such as `python3.11`.
     runtime: Option<String>,
+    /// The full version of the requested Python, such as `3.11.2`, if it is known.
+    python_version: Option<String>,
+    /// The C library of that Python, if it is known: `musl`, or such as `glibc 2.36`.
+    c_library: Option<String>,
     /// Maximum size of a package or a layer.
     max_artifact_bytes: u64,
 }
@@ -256,6 +260,8 @@ async fn describe_platform(
     Ok(Json(Platform {
         architecture: platform.architecture,
         runtime: Some(platform.runtime).filter(|runtime| !runtime.is_empty()),
+        python_version: Some(platform.python_version).filter(|version| !version.is_empty()),
+        c_library: Some(platform.c_library).filter(|library| !library.is_empty()),
         max_artifact_bytes: platform.max_artifact_bytes,
     }))
 }

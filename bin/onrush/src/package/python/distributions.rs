@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use super::{
     PythonTarget,
+    c_library::CLibrary,
     plan::{InstallPlan, find_local_path},
     requirement::normalize,
 };
@@ -97,8 +98,9 @@ impl Distribution {
 
     /// A wheel that was compiled here is for this machine, and pip installs it anyway.
     fn check_platform(&self, target: &PythonTarget) -> Result<(), CliError> {
-        let PythonTarget { minor, machine, .. } = target;
-        let is_portable = |tag: &String| tag.ends_with("-any") || tag.contains("manylinux");
+        let PythonTarget { minor, machine, c_library, .. } = target;
+        let family = if *c_library == CLibrary::Musl { "musllinux" } else { "manylinux" };
+        let is_portable = |tag: &String| tag.ends_with("-any") || tag.contains(family);
         if self.tags.is_empty() || self.tags.iter().any(is_portable) {
             return Ok(());
         }

@@ -13,9 +13,6 @@ use super::{
 };
 use crate::{error::CliError, image::succeeds, output};
 
-/// Wheels may need glibc 2.28, which Debian has since version 10, and RHEL since version 8.
-const GLIBC_MINOR: u8 = 28;
-
 /// What uv and pip print if an index does not answer.
 const NETWORK_ERRORS: [&str; 4] =
     ["Retrying (Retry", "Could not fetch URL", "Failed to fetch", "error sending request"];
@@ -30,9 +27,9 @@ enum Installer {
 pub(super) fn run(project: &Path, plan: &InstallPlan, target: &PythonTarget, installed: &Path) -> Result<(), CliError> {
     let installer = Installer::find(project, plan)?;
     check_lock(project, plan)?;
-    let PythonTarget { minor, machine, .. } = target;
+    let PythonTarget { minor, machine, c_library, .. } = target;
     output::print_note(format_args!(
-        "installing the requirements of {} for Python 3.{minor} on {machine}",
+        "installing the requirements of {} for Python 3.{minor} on {machine} with {c_library}",
         plan.origin
     ));
 
@@ -89,13 +86,13 @@ impl Installer {
     }
 
     fn command(&self, plan: &InstallPlan, target: &PythonTarget, scratch: &Path) -> io::Result<Command> {
-        let PythonTarget { minor, patch, machine } = target;
+        let PythonTarget { minor, patch, machine, c_library } = target;
         let mut command;
         match self {
             Self::Uv => {
                 command = Command::new("uv");
                 command.args(["pip", "install", "--compile-bytecode"]).env("UV_NO_EDITABLE", "1");
-                command.arg(format!("--python-platform={machine}-manylinux_2_{GLIBC_MINOR}"));
+                command.arg(format!("--python-platform={}", c_library.to_uv_platform(machine)));
                 // Unlike pip, uv applies `--only-binary` to directories and repositories too. It would also reuse the
                 // wheel of a directory until its pyproject.toml changes.
                 command.arg(if plan.builds_sources { "--reinstall" } else { "--only-binary=:all:" });
@@ -106,8 +103,8 @@ impl Installer {
                 command = Command::new(python);
                 command.arg(script).arg(describe_markers(target)).env("PIP_ROOT_USER_ACTION", "ignore");
                 command.args(["install", "--disable-pip-version-check", "--no-warn-conflicts", "--implementation=cp"]);
-                command.arg("--only-binary=:all:").arg(format!("--platform=manylinux2014_{machine}"));
-                command.args((5..=GLIBC_MINOR).map(|glibc| format!("--platform=manylinux_2_{glibc}_{machine}")));
+                command.arg("--only-binary=:all:");
+                command.args(c_library.to_pip_platforms(machine).iter().map(|name| format!("--platform={name}")));
             }
         }
         command.arg("--quiet").arg(format!("--python-version=3.{minor}.{patch}"));
@@ -116,7 +113,7 @@ impl Installer {
 }
 
 /// The values of the markers of PEP 508 on the nodes, as JSON.
-fn describe_markers(PythonTarget { minor, patch, machine }: &PythonTarget) -> String {
+fn describe_markers(PythonTarget { minor, patch, machine, .. }: &PythonTarget) -> String {
     let version = format!("3.{minor}.{patch}");
     let markers = serde_json::json!({
         "implementation_name": "cpython",
@@ -180,10 +177,10 @@ fn check_lock(project: &Path, plan: &InstallPlan) -> Result<(), CliError> {
 }
 
 fn explain_failure(printed: &str, plan: &InstallPlan, target: &PythonTarget) -> CliError {
-    let PythonTarget { minor, machine, .. } = target;
+    let PythonTarget { minor, machine, c_library, .. } = target;
     let mut remedy = format!(
-        "the output above names the package. Each needs a wheel for Python 3.{minor} on Linux ({machine}): choose a \
-         release that has one, or build an image from a Dockerfile"
+        "the output above names the package. Each needs a wheel for Python 3.{minor} on Linux ({machine}, \
+         {c_library}): choose a release that has one, or build an image from a Dockerfile"
     );
     if NETWORK_ERRORS.iter().any(|error| printed.contains(error)) {
         "a download has failed, as the output above shows. Check the network, and the address and login of the index"

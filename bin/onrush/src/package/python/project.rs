@@ -92,20 +92,24 @@ impl PythonProject {
         Ok(lines.iter().map(|line| line.to_lowercase()).collect())
     }
 
-    /// The lowest patch version of Python 3.`minor` that the project allows.
-    pub(super) fn lowest_patch(&self, minor: u8) -> Result<u8, CliError> {
+    /// The patch version of Python 3.`minor` that the nodes report, or else the lowest that the project allows.
+    pub(super) fn choose_patch(&self, minor: u8, reported: Option<u8>) -> Result<u8, CliError> {
         let keys = ["project.requires-python", "tool.poetry.dependencies.python"];
         let specifier = keys.into_iter().find_map(|key| self.pyproject.text(key)).unwrap_or_default();
-        if let Some(patch) = version::find_lowest_patch(specifier, minor) {
-            return Ok(patch);
-        }
-        let error = version::refuse_range(PYPROJECT, specifier, minor);
+        let error = match (version::find_lowest_patch(specifier, minor), reported) {
+            (None, _) => version::refuse_range(PYPROJECT, specifier, minor),
+            (Some(lowest), Some(patch)) if patch < lowest => CliError::bad_request(format!(
+                "{PYPROJECT} requires Python {specifier}, but the nodes have 3.{minor}.{patch}. Give them a newer one \
+                 ([tune.api] base-images), or allow theirs in {PYPROJECT}"
+            )),
+            (Some(lowest), _) => return Ok(reported.unwrap_or(lowest)),
+        };
         if !self.has(REQUIREMENTS) {
             return Err(error);
         }
         // `pip install -r` does not mind either.
         output::print_note(format_args!("warning: {}", error.message()));
-        Ok(0)
+        Ok(reported.unwrap_or(0))
     }
 
     pub(super) fn plan(&self, target: &PythonTarget) -> Result<InstallPlan, CliError> {
@@ -270,7 +274,13 @@ mod tests {
             fs::write(home.path().join(name), text).unwrap();
         }
         let plan = PythonProject::read(home.path()).and_then(|project| {
-            project.plan(&PythonTarget { minor: 11, patch: project.lowest_patch(11)?, machine: "x86_64" })
+            let c_library = crate::package::python::CLibrary::ASSUMED;
+            project.plan(&PythonTarget {
+                minor: 11,
+                patch: project.choose_patch(11, None)?,
+                machine: "x86_64",
+                c_library,
+            })
         });
         plan.map_or_else(|error| format!("refused: {}", error.message()), |plan| format!("{plan:?}"))
     }
