@@ -8,7 +8,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::get,
 };
-use onrush_server::{Accept, Server, adapt_tower};
+use onrush_server::{AnyListener, Server};
 use onrush_types::{Code, Origin};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
@@ -16,13 +16,13 @@ use tonic::Status;
 use crate::health::Health;
 
 /// Serves one listener until `done` is cancelled.
-pub(crate) async fn serve<A: Accept>(listener: Server<A>, health: Health, done: CancellationToken) {
+pub(crate) async fn serve(listener: Server<AnyListener>, health: Health, done: CancellationToken) {
     let not_ready = move |request: Request| {
         let why = health.ready().err().unwrap_or_else(|| "the node became ready a moment ago; try again".to_owned());
         std::future::ready(refuse(&request, why))
     };
     let router = Router::new().route("/healthz", get(|| async { "ok\n" })).fallback(not_ready);
-    listener.serve(adapt_tower(router), done, CancellationToken::new()).await;
+    listener.serve_router(router, done).await;
 }
 
 /// Builds the refusal as gRPC or as JSON, depending on the request.

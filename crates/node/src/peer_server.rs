@@ -17,7 +17,7 @@ use onrush_proto::{
     peers::{AuthenticatedPeer, removed_status},
     worker::{MULTIPLEX_PATH, StreamPolicy},
 };
-use onrush_server::{Accept, IncomingBody, PeerAddress, Server, adapt_tower};
+use onrush_server::{AnyListener, PeerAddress, Server};
 use onrush_trust::PrivateNetwork;
 use onrush_types::NodeId;
 use tokio::sync::watch;
@@ -116,7 +116,7 @@ fn refuse_browser<B>(request: &Request<B>) -> Result<(), Status> {
     Ok(())
 }
 
-impl Service<Request<IncomingBody>> for PeerRoutes {
+impl Service<Request<axum::body::Body>> for PeerRoutes {
     type Response = Response<axum::body::Body>;
     type Error = Infallible;
     type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
@@ -125,7 +125,7 @@ impl Service<Request<IncomingBody>> for PeerRoutes {
         task::Poll::Ready(Ok(()))
     }
 
-    fn call(&mut self, mut request: Request<IncomingBody>) -> Self::Future {
+    fn call(&mut self, mut request: Request<axum::body::Body>) -> Self::Future {
         if let Err(status) = self.authenticate(&mut request) {
             return Box::pin(std::future::ready(Ok(status.into_http())));
         }
@@ -135,7 +135,7 @@ impl Service<Request<IncomingBody>> for PeerRoutes {
         }
         let mut routes = Router::clone(&self.routes.load());
         let is_unauthenticated = self.trust.is_some() && request.uri().path().starts_with(JOIN_SERVICE);
-        let reply = async move { routes.call(request.map(axum::body::Body::new)).await };
+        let reply = async move { routes.call(request).await };
         if !is_unauthenticated {
             return Box::pin(reply);
         }
@@ -148,13 +148,13 @@ impl Service<Request<IncomingBody>> for PeerRoutes {
 }
 
 /// Serves peers until `drain` is cancelled, then finishes the requests in flight.
-pub(crate) async fn serve<A: Accept>(
-    listener: Server<A>,
+pub(crate) async fn serve(
+    listener: Server<AnyListener>,
     routes: PeerRoutes,
     drain: CancellationToken,
 ) -> anyhow::Result<()> {
     let routes = PeerRoutes { drain: Arc::new(drain.clone()), ..routes };
-    let summary = listener.serve(adapt_tower(routes), drain, CancellationToken::new()).await;
+    let summary = listener.serve_router(Router::new().fallback_service(routes), drain).await;
     info!(?summary, "peer listener closed");
     Ok(())
 }

@@ -16,7 +16,7 @@ use axum::{
     response::{IntoResponse as _, Redirect, Response},
 };
 use http::{HeaderValue, StatusCode, header};
-use onrush_server::{BoundServer, adapt_tower};
+use onrush_server::BoundServer;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -71,9 +71,9 @@ pub(super) async fn run(context: &CommandContext, args: &DashboardArgs) -> Resul
     }
 
     let tunnel = Tunnel { client, prefix, launch_path: Mutex::new(Some(launch_path).filter(|_| !args.no_open)) };
-    let routes = adapt_tower(Router::new().fallback(answer).with_state(Arc::new(tunnel)));
+    let routes = Router::new().fallback(answer).with_state(Arc::new(tunnel));
     tokio::select! {
-        _ = server.serve(routes, CancellationToken::new(), CancellationToken::new()) => Ok(()),
+        _ = server.into_any().serve_router(routes, CancellationToken::new()) => Ok(()),
         interrupted = tokio::signal::ctrl_c() => Ok(interrupted?),
     }
 }

@@ -81,7 +81,7 @@ async fn serve(args: ServeArgs, guests: Handle) -> Result<(), CliError> {
     telemetry::init_logs("warn", LogFormat::Text)?;
     let drain = CancellationToken::new();
     let force = CancellationToken::new();
-    let serving = gateway.serve(server, drain.clone(), force.clone());
+    let serving = gateway.serve(server.into_any(), drain.clone(), force.clone());
     tokio::pin!(serving);
     loop {
         tokio::select! {
@@ -176,7 +176,7 @@ async fn prepare(
     let invalid = |error: PrepareError| CliError::new(error.code(), format!("{}: {error}", args.file.display()));
     let prepared = match code.runtime {
         RuntimeKind::Js => JsRuntime::new(Arc::clone(&runtime), onrush_js::engine_source()).prepare(artifact).await,
-        RuntimeKind::Wasm | RuntimeKind::Process => runtime.prepare(artifact).await,
+        RuntimeKind::Wasm | RuntimeKind::Process | RuntimeKind::Static => runtime.prepare(artifact).await,
     };
     let prepared = prepared.map_err(invalid)?;
     let permits = Arc::new(Semaphore::new(prepared.capacity()));

@@ -263,7 +263,7 @@ pub(crate) fn serve(gateway: Gateway, config: Config, function: Arc<FakeFunction
         view: watch::Sender::new(Arc::new(ClusterView::empty(NodeId(1)))),
         queue: None,
         keys: Arc::default(),
-        server: tokio::spawn(gateway.serve(bound, drain.clone(), force.clone())),
+        server: tokio::spawn(gateway.serve(bound.into_any(), drain.clone(), force.clone())),
         drain,
         force,
         client: Client::builder(TokioExecutor::new()).build_http(),
