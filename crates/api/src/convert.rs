@@ -76,8 +76,10 @@ pub(crate) fn spec_from_wire(mut wire: v1::FunctionSpec) -> Result<FunctionSpec,
     program::check_settings(&wire)?;
     let image = wire.image.take().map(image_from_wire).transpose()?;
     let dependencies = wire.dependencies.take().map(artifact_from_wire).transpose()?;
+    let assets = wire.assets.take().map(artifact_from_wire).transpose()?;
 
     let mut spec = settings_from_wire(wire).into_spec(runtime, artifact);
+    spec.assets = assets.or(spec.assets);
     spec.process.image = image.map(Box::new);
     spec.process.dependencies = dependencies;
     Ok(spec)
@@ -104,12 +106,17 @@ pub(crate) fn settings_from_wire(wire: v1::FunctionSpec) -> FunctionSettings {
         affinity: wire.affinity.and_then(program::affinity_from_wire),
         port: u16::try_from(wire.port).ok().filter(|port| *port > 0),
         user: non_empty(wire.user),
+        start_timeout: wire.start_timeout_ms.map(Duration::from_millis),
+        stop_timeout: wire.stop_timeout_ms.map(Duration::from_millis),
+        init: wire.init,
+        container: wire.container,
         environment: wire.environment,
         secrets: wire.secrets,
         egress: wire.egress,
         stores: wire.stores,
         calls: wire.calls,
         workflows: wire.workflows,
+        channels: wire.channels,
         retries: wire.retries,
         max_age: duration(wire.max_age_ms),
         on_success: non_empty(wire.on_success),
@@ -125,7 +132,7 @@ pub fn spec_to_wire(spec: &FunctionSpec) -> v1::FunctionSpec {
         runtime: spec.runtime_name().to_string(),
         digest: spec.artifact.digest.to_string(),
         size: spec.artifact.size,
-        timeout_ms: u64::try_from(spec.limits.timeout.as_millis()).unwrap_or(u64::MAX),
+        timeout_ms: milliseconds(spec.limits.timeout),
         memory_bytes: spec.limits.memory,
         concurrency: spec.limits.concurrency.unwrap_or(0),
         reuse: spec.limits.reuse,
@@ -137,6 +144,8 @@ pub fn spec_to_wire(spec: &FunctionSpec) -> v1::FunctionSpec {
         stores: spec.stores.clone(),
         calls: spec.calls.clone(),
         workflows: spec.workflows.clone(),
+        channels: spec.channels.clone(),
+        assets: spec.assets.map(artifact_to_wire),
         http: spec.process.http,
         instance_concurrency: spec.process.calls.unwrap_or(0),
         warm: spec.process.warm,
@@ -147,15 +156,23 @@ pub fn spec_to_wire(spec: &FunctionSpec) -> v1::FunctionSpec {
         affinity: spec.process.affinity.clone().map(program::affinity_to_wire),
         port: spec.process.port.unwrap_or(0).into(),
         user: spec.process.user.clone().unwrap_or_default(),
+        start_timeout_ms: spec.process.start_timeout.map(milliseconds),
+        stop_timeout_ms: spec.process.stop_timeout.map(milliseconds),
+        init: (!spec.process.init).then_some(false),
+        container: spec.process.container,
         image: spec.process.image.as_deref().map(program::image_to_wire),
         dependencies: spec.process.dependencies.map(artifact_to_wire),
         queue: queue_limits::queue_limits_to_wire(&spec.async_policy.queue),
         retries: spec.async_policy.retries,
-        max_age_ms: spec.async_policy.max_age.map_or(0, |age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX)),
+        max_age_ms: spec.async_policy.max_age.map_or(0, milliseconds),
         on_success: spec.async_policy.on_success.clone().unwrap_or_default(),
         on_failure: spec.async_policy.on_failure.clone().unwrap_or_default(),
         annotations: spec.annotations.clone(),
     }
+}
+
+fn milliseconds(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
 fn version_to_wire(function: &Function, version: &FunctionVersion) -> v1::FunctionVersion {

@@ -26,8 +26,8 @@ pub use self::{
     route::{FilterView, ParameterView, RouteSetView, RouteView},
     secret::{SecretSetView, SecretView},
     stats::{
-        CallNumbers, ClusterStatsView, DayView, FunctionDayView, FunctionStatsView, NodeStatsView, StartFailureView,
-        StatsView,
+        CallNumbers, ClusterStatsView, DayView, FunctionDayView, FunctionStatsView, HeldConnectionsView, NodeStatsView,
+        StartFailureView, StatsView,
     },
     store::{KeyView, StoreView},
     trigger::TriggerView,
@@ -68,7 +68,7 @@ pub struct VersionView {
     pub revision: u64,
     /// Creation time in milliseconds since the epoch.
     pub created_ms: u64,
-    /// `wasm`, `process`, or a managed runtime such as `python3.12`.
+    /// `js`, `wasm`, `process`, `static`, or a managed runtime such as `python3.12`.
     pub runtime: String,
     /// sha256 of the code.
     pub digest: String,
@@ -80,6 +80,9 @@ pub struct VersionView {
     /// The zip with the dependencies of a program.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub dependencies: Option<onrush_types::ArtifactRef>,
+    /// The archive with the static files.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub assets: Option<onrush_types::ArtifactRef>,
     /// The settings.
     #[serde(flatten)]
     pub settings: FunctionSettings,
@@ -113,6 +116,7 @@ impl From<v1::FunctionVersion> for VersionView {
             size: spec.size,
             image: spec.image.clone().and_then(|image| crate::convert::image_from_wire(image).ok()),
             dependencies: spec.dependencies.clone().and_then(|zip| crate::convert::artifact_from_wire(zip).ok()),
+            assets: spec.assets.clone().and_then(|archive| crate::convert::artifact_from_wire(archive).ok()),
             settings: crate::convert::settings_from_wire(spec),
             release: Some(version.release).filter(|release| *release > 0),
         }

@@ -28,6 +28,10 @@ impl Command {
             Self::SetZone { .. } | Self::ExpireNode { .. } | Self::AddToken { grant: Grant::JoinEphemeral(_), .. } => {
                 Feature::StorageRoles
             }
+            Self::SetRoute { spec, .. } if spec.has_crowd_filters() => Feature::CrowdFilters,
+            Self::ApplyRelease(plan) if plan.content.bindings.routes.values().any(|it| it.spec.has_crowd_filters()) => {
+                Feature::CrowdFilters
+            }
             Self::EndEra { .. } => Feature::ClusterTime,
             Self::ApplyRelease(_) | Self::ForgetApp { .. } | Self::SetWorkflow { .. } | Self::GrantHost { .. } => {
                 Feature::Releases
@@ -83,7 +87,13 @@ impl Function {
 /// The first cluster version whose builds drop no field of this spec.
 fn version_of_fields(spec: &FunctionSpec) -> ClusterVersion {
     let is_js = spec.runtime == RuntimeKind::Js;
-    if is_js || !spec.process.is_basic() || spec.starts_work() {
+    if spec.assets.is_some() || spec.runtime == RuntimeKind::Static {
+        Feature::Assets.since()
+    } else if !spec.channels.is_empty() {
+        Feature::Channels.since()
+    } else if spec.process.has_container_settings() {
+        Feature::Containers.since()
+    } else if is_js || !spec.process.is_basic() || spec.starts_work() {
         Feature::MoreRuntimes.since()
     } else if !spec.async_policy.queue.is_unlimited() {
         Feature::FairCalls.since()
@@ -266,6 +276,23 @@ pub(crate) mod tests {
         };
         assert_eq!(put("https://a.example").required_version(), ClusterVersion::FIRST);
         assert_eq!(put("postgres://a.example").required_version(), ClusterVersion(7));
+    }
+
+    #[test]
+    fn filters_for_crowds_need_version_9() {
+        for (filter, version) in [
+            (serde_json::json!({ "use": "cache", "ttl": "1s" }), 3),
+            (serde_json::json!({ "use": "cache", "cookies": "keep" }), 9),
+            (serde_json::json!({ "use": "coalesce", "drop-query": ["fbclid"] }), 9),
+            (serde_json::json!({ "use": "redirect", "to": "/a" }), 9),
+            (serde_json::json!({ "use": "waiting-room", "new-users": "1/s" }), 9),
+        ] {
+            let spec = serde_json::json!({ "path": "/", "function": "f", "filters": [filter] });
+            let spec: onrush_types::RouteSpec = serde_json::from_value(spec).unwrap();
+            let name = onrush_types::RouteName::new(label("default"), label("r"));
+            let set = Command::SetRoute { name, spec, needs_idempotence: false, expected: None };
+            assert_eq!(set.required_version(), ClusterVersion(version), "{filter}");
+        }
     }
 
     #[test]

@@ -69,6 +69,14 @@ pub enum Feature {
     StorageRoles,
     /// Gossip messages that exceed an IP packet are sent in pieces.
     SplitGossip,
+    /// Static files of functions, and functions that consist of them.
+    Assets,
+    /// Channels, whose subscribers the gateways hold.
+    Channels,
+    /// `container`, `init`, and the start and stop timeouts of programs.
+    Containers,
+    /// The filters `redirect` and `waiting-room`, and parameters that drop cookies or parts of the query.
+    CrowdFilters,
 }
 
 impl Feature {
@@ -91,7 +99,12 @@ impl Feature {
             | Self::QualifiedDestinations
             | Self::TriggerStates
             | Self::WorkflowInputs => 8,
-            Self::StorageRoles | Self::SplitGossip => 9,
+            Self::StorageRoles
+            | Self::SplitGossip
+            | Self::Assets
+            | Self::Channels
+            | Self::Containers
+            | Self::CrowdFilters => 9,
         })
     }
 }

@@ -30,12 +30,14 @@ pub enum RuntimeKind {
     Process,
     /// JavaScript, on the engine of the nodes.
     Js,
+    /// No code: the function consists of its static files.
+    Static,
 }
 
 impl RuntimeKind {
     /// The kind with this name.
     pub fn from_name(name: &str) -> Option<Self> {
-        [Self::Wasm, Self::Process, Self::Js].into_iter().find(|kind| kind.name() == name)
+        [Self::Wasm, Self::Process, Self::Js, Self::Static].into_iter().find(|kind| kind.name() == name)
     }
 
     /// The name in manifests and responses.
@@ -44,6 +46,7 @@ impl RuntimeKind {
             Self::Wasm => "wasm",
             Self::Process => "process",
             Self::Js => "js",
+            Self::Static => "static",
         }
     }
 }
@@ -87,7 +90,8 @@ impl Default for Limits {
 pub struct FunctionSpec {
     /// Which runtime executes it.
     pub runtime: RuntimeKind,
-    /// The code: a component, JavaScript, a package, or the configuration of an image that contains the code.
+    /// The code: a component, JavaScript, a package, or the configuration of an image that contains the code. Without
+    /// code, the same as `assets`.
     pub artifact: ArtifactRef,
     /// The resource limits.
     #[serde(default)]
@@ -110,6 +114,12 @@ pub struct FunctionSpec {
     /// Names of the workflows in its namespace that it may start and signal.
     #[serde(default)]
     pub workflows: Vec<String>,
+    /// Names of the channels in its namespace that it may publish to and subscribe clients to, with all below them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub channels: Vec<String>,
+    /// An archive of static files, which gateways serve without a call.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub assets: Option<ArtifactRef>,
     /// Running a call twice is harmless, so the platform may retry a call that may have run.
     #[serde(default)]
     pub idempotent: bool,
@@ -147,6 +157,8 @@ impl FunctionSpec {
             stores: Vec::new(),
             calls: Vec::new(),
             workflows: Vec::new(),
+            channels: Vec::new(),
+            assets: None,
             idempotent: false,
             process: ProcessSpec::default(),
             async_policy: AsyncPolicy::default(),
@@ -162,7 +174,8 @@ impl FunctionSpec {
     /// Everything in the artifact store that the version needs. An artifact may occur twice.
     pub fn artifacts(&self) -> impl Iterator<Item = ArtifactRef> {
         let of_image = self.process.image.iter().flat_map(|image| image.artifacts());
-        std::iter::once(self.artifact).chain(self.process.dependencies).chain(of_image)
+        let assets = self.assets.filter(|assets| *assets != self.artifact);
+        std::iter::once(self.artifact).chain(self.process.dependencies).chain(of_image).chain(assets)
     }
 
     /// Whether the function may call other functions or use workflows.
@@ -172,7 +185,7 @@ impl FunctionSpec {
 
     /// Whether the function gets `$ONRUSH_STATE_URL`.
     pub const fn has_state_url(&self) -> bool {
-        !self.stores.is_empty() || self.starts_work()
+        !self.stores.is_empty() || self.starts_work() || !self.channels.is_empty() || self.assets.is_some()
     }
 
     /// Whether the version is an image alone, without a package.
@@ -228,7 +241,7 @@ impl FunctionSpec {
             let read = if wasm { EgressRule::parse_http(entry) } else { entry.parse() };
             check(read.is_ok(), "egress", format!("{entry:?}: {}", read.err().unwrap_or_default()));
         }
-        for (field, names) in [("stores", &self.stores), ("calls", &self.calls), ("workflows", &self.workflows)] {
+        for (field, names) in self.listed_names() {
             store::list_problems(names).into_iter().for_each(|why| check(false, field, why));
         }
         for why in self.secret_problems() {
@@ -239,7 +252,24 @@ impl FunctionSpec {
         }
         let annotations = annotation_problem(&self.annotations);
         check(annotations.is_none(), "annotations", annotations.unwrap_or_default());
+        problems.extend(self.asset_problems());
         problems
+    }
+
+    /// What the function may use in its namespace, by the key of the manifest.
+    fn listed_names(&self) -> [(&'static str, &[String]); 4] {
+        [("stores", &self.stores), ("calls", &self.calls), ("workflows", &self.workflows), ("channels", &self.channels)]
+    }
+
+    fn asset_problems(&self) -> Option<SpecProblem> {
+        let why = match (self.runtime, self.assets) {
+            (_, Some(archive)) if archive.size == 0 => "the artifact is empty",
+            (RuntimeKind::Static, assets) if assets != Some(self.artifact) => {
+                "a function with runtime = \"static\" consists of its files: name their folder"
+            }
+            _ => return None,
+        };
+        Some(SpecProblem { field: "assets", why: why.to_owned() })
     }
 
     /// Invalid names, duplicates, and collisions with environment variables.

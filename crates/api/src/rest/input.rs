@@ -180,7 +180,7 @@ with_function_settings! {
     #[serde(deny_unknown_fields)]
     #[schema(as = Deploy)]
     pub(super) struct DeployDocument {
-        /// `wasm`, the default, `js`, `process`, or a managed runtime such as `python3.12`.
+        /// `wasm`, the default, `js`, `process`, `static`, or a managed runtime such as `python3.12`.
         #[serde(default)]
         runtime: String,
         /// sha256 of the code, which must be uploaded first.
@@ -195,6 +195,9 @@ with_function_settings! {
         /// An uploaded zip that a program sees in /opt/dependencies.
         #[serde(default)]
         dependencies: Option<ArtifactRef>,
+        /// An uploaded archive of static files. With the runtime `static`, `digest` names it.
+        #[serde(default)]
+        assets: Option<ArtifactRef>,
         /// Deploys only if this is still the function's `changed_revision`; otherwise 409.
         #[serde(default)]
         pub(super) expected_revision: Option<u64>,
@@ -226,6 +229,7 @@ impl DeployDocument {
         let mut spec = self.settings().into_spec(convert::runtime(&self.runtime)?, artifact);
         spec.process.image = self.image.map(Box::new);
         spec.process.dependencies = self.dependencies;
+        spec.assets = self.assets.or(spec.assets);
         Ok(DeployRequest {
             name: convert::function_name(namespace, name)?,
             spec,

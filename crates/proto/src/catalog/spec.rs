@@ -71,8 +71,7 @@ impl From<&FunctionSpec> for internal::FunctionSpec {
         Self {
             runtime: spec.runtime.name().to_owned(),
             artifact: Some(spec.artifact.into()),
-            // Saturates; the catalog refuses everything above 15 minutes.
-            timeout_ms: u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX),
+            timeout_ms: milliseconds(timeout),
             memory_bytes: memory,
             concurrency: concurrency.unwrap_or(0),
             reuse,
@@ -84,6 +83,8 @@ impl From<&FunctionSpec> for internal::FunctionSpec {
             stores: spec.stores.clone(),
             calls: spec.calls.clone(),
             workflows: spec.workflows.clone(),
+            channels: spec.channels.clone(),
+            assets: spec.assets.map(Into::into),
             http: spec.process.http,
             instance_concurrency: spec.process.calls.unwrap_or(0),
             warm: spec.process.warm,
@@ -95,6 +96,10 @@ impl From<&FunctionSpec> for internal::FunctionSpec {
             affinity_header,
             port: spec.process.port.unwrap_or(0).into(),
             user: spec.process.user.clone().unwrap_or_default(),
+            start_timeout_ms: spec.process.start_timeout.map(milliseconds),
+            stop_timeout_ms: spec.process.stop_timeout.map(milliseconds),
+            no_init: !spec.process.init,
+            container: spec.process.container,
             managed_runtime: spec.process.managed.map(String::from).unwrap_or_default(),
             image: spec.process.image.as_deref().map(Into::into),
             dependencies: spec.process.dependencies.map(Into::into),
@@ -109,7 +114,7 @@ impl From<&AsyncPolicy> for internal::AsyncPolicy {
     fn from(policy: &AsyncPolicy) -> Self {
         Self {
             retries: policy.retries,
-            max_age_ms: policy.max_age.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX)),
+            max_age_ms: policy.max_age.map(milliseconds),
             on_success: policy.on_success.clone().unwrap_or_default(),
             on_failure: policy.on_failure.clone().unwrap_or_default(),
             total: encode_flow_limits(policy.queue.total()),
@@ -130,6 +135,11 @@ impl TryFrom<internal::AsyncPolicy> for AsyncPolicy {
             queue: QueueLimits::new(decode_flow_limits(wire.total)?, decode_flow_limits(wire.per_key)?),
         })
     }
+}
+
+/// Saturates; the catalog refuses such long times.
+fn milliseconds(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
 fn non_empty(text: String) -> Option<String> {
@@ -172,6 +182,8 @@ impl TryFrom<internal::FunctionSpec> for FunctionSpec {
             stores: wire.stores,
             calls: wire.calls,
             workflows: wire.workflows,
+            channels: wire.channels,
+            assets: wire.assets.map(TryInto::try_into).transpose()?,
             idempotent: wire.idempotent,
             process: ProcessSpec {
                 http: wire.http,
@@ -184,6 +196,10 @@ impl TryFrom<internal::FunctionSpec> for FunctionSpec {
                 affinity: cookie.or(non_empty(wire.affinity_header).map(Affinity::Header)),
                 port: (port > 0).then_some(port),
                 user: non_empty(wire.user),
+                start_timeout: wire.start_timeout_ms.map(Duration::from_millis),
+                stop_timeout: wire.stop_timeout_ms.map(Duration::from_millis),
+                init: !wire.no_init,
+                container: wire.container,
                 managed: managed.map_err(|_| invalid(WHAT, "managed_runtime"))?,
                 image: wire.image.map(ImageRef::try_from).transpose()?.map(Box::new),
                 dependencies: wire.dependencies.map(TryInto::try_into).transpose()?,

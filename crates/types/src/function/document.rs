@@ -7,7 +7,7 @@ use utoipa::{
     openapi::{Object, ObjectBuilder, Type, schema::SchemaType},
 };
 
-use super::{ArtifactRef, AsyncPolicy, FunctionSpec, Limits, ProcessSpec, QueueLimits, RuntimeName};
+use super::{ArtifactRef, AsyncPolicy, FunctionSpec, Limits, ProcessSpec, QueueLimits, RuntimeKind, RuntimeName};
 
 /// Defines a struct with the given fields, followed by all settings of a function, and its method `settings()`. The
 /// manifest, the REST documents with their schemas, the flags of `onrush deploy` and `onrush describe` follow from the
@@ -89,6 +89,24 @@ macro_rules! with_function_settings {
             #[serde(default, skip_serializing_if = "Option::is_none")]
             #[arg(long, value_name = "USER", requires = "program")]
             user: Option<String>,
+            /// How long a process may take to become ready. Default: 60s for a server, else 10s.
+            #[serde(default, alias = "start-timeout", with = "humantime_serde", skip_serializing_if = "Option::is_none")]
+            #[schema(value_type = Option<String>)]
+            #[arg(long, value_name = "TIME", value_parser = parse_duration, requires = "program")]
+            start_timeout: Option<::std::time::Duration>,
+            /// How long a process may take to exit after its stop signal, before it is killed.
+            #[serde(default, alias = "stop-timeout", with = "humantime_serde", skip_serializing_if = "Option::is_none")]
+            #[schema(value_type = Option<String>)]
+            #[arg(long, value_name = "TIME", value_parser = parse_duration, requires = "program")]
+            stop_timeout: Option<::std::time::Duration>,
+            /// Whether the sandbox has an init process; with false, the program is process 1. Default: true.
+            #[serde(default, skip_serializing_if = "Option::is_none")]
+            #[arg(skip)]
+            init: Option<bool>,
+            /// The program runs as in a container: without the variables of Lambda, and isolated under `onrush dev`.
+            #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+            #[arg(long, requires = "program")]
+            container: bool,
             /// Environment variables.
             #[serde(default)]
             #[arg(skip)]
@@ -113,6 +131,10 @@ macro_rules! with_function_settings {
             #[serde(default, skip_serializing_if = "Vec::is_empty")]
             #[arg(long = "workflow", value_name = "NAME", requires = "code")]
             workflows: Vec<String>,
+            /// Channels of the same namespace that the function may publish to and subscribe clients to.
+            #[serde(default, skip_serializing_if = "Vec::is_empty")]
+            #[arg(long = "channel", value_name = "NAME", requires = "code")]
+            channels: Vec<String>,
             /// How often a failed asynchronous call is repeated; 0 for functions that must not run twice. Default: 2.
             #[serde(default, skip_serializing_if = "Option::is_none")]
             #[arg(long, value_name = "TIMES", requires = "code")]
@@ -200,6 +222,10 @@ impl FunctionSettings {
             affinity: self.affinity,
             port: self.port,
             user: self.user,
+            start_timeout: self.start_timeout,
+            stop_timeout: self.stop_timeout,
+            init: self.init.unwrap_or(true),
+            container: self.container,
             managed: runtime.managed(),
             image: None,
             dependencies: None,
@@ -223,6 +249,8 @@ impl FunctionSettings {
             stores: self.stores,
             calls: self.calls,
             workflows: self.workflows,
+            channels: self.channels,
+            assets: (runtime.kind() == RuntimeKind::Static).then_some(artifact),
             idempotent: self.idempotent,
             process,
             async_policy: AsyncPolicy {

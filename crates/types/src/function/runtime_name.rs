@@ -1,4 +1,4 @@
-//! The values of `runtime`: `js`, `wasm`, `process`, and managed runtimes with the names that AWS Lambda gives them.
+//! The values of `runtime`: `js`, `wasm`, `process`, `static`, and managed runtimes with AWS Lambda's names.
 
 use std::{fmt, str::FromStr};
 
@@ -67,8 +67,8 @@ impl FromStr for RuntimeName {
         let plain = if is_script { Some(RuntimeKind::Js) } else { RuntimeKind::from_name(text) };
         plain.map(Self::Plain).or_else(|| text.parse().ok().map(Self::Managed)).ok_or_else(|| {
             format!(
-                "unknown runtime {text:?}: expected js, wasm, process, or a managed runtime such as python3.12 or \
-                 nodejs22.x. Other languages run as an image"
+                "unknown runtime {text:?}: expected js, wasm, process, static, or a managed runtime such as python3.12 \
+                 or nodejs22.x. Other languages run as an image"
             )
         })
     }
