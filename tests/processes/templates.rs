@@ -210,7 +210,12 @@ async fn a_program_for_node() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_static_site() {
-    let Some(page) = serve_program("static", "python3", &["./test.sh"]).await else { return };
+    let home = tempfile::tempdir().unwrap();
+    run_command(home.path(), &[EXE, "new", "greeter", "--template", "static"]).await.unwrap();
+    let cluster = Cluster::start(EXE, 1).await;
+    cluster.onrush(0, &["up", "-f", &home.path().join("greeter").display().to_string()]).await.success();
+    let (_, _, page) = cluster.call(0, "/function/greeter/").await.unwrap();
+    let page = String::from_utf8_lossy(&page);
     assert!(page.contains("<h1>Hello from greeter!</h1>"), "{page}");
 }
 

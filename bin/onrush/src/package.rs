@@ -1,5 +1,6 @@
 //! Packages of programs: zips with their files.
 
+pub(crate) mod assets; // which files of a folder are published, and their archive
 mod bytecode; // keeps Python's bytecode valid
 mod credentials; // files that may hold secrets
 mod entries; // what a directory contributes to its package

@@ -4,8 +4,10 @@
 //! | request | |
 //! |---|---|
 //! | `ANY functions/NAME[/PATH]` | a synchronous call |
+//! | `GET assets/PATH` | one of the caller's own static files |
 //! | `POST calls?function=NAME` | an asynchronous call |
 //! | `GET calls/ID`, `GET calls/ID/result` | its state and its result; also the result of a run |
+//! | `POST channels/NAME[/PATH]` | publishes an event |
 //! | `POST workflows/NAME/runs` | starts a run |
 //! | `GET runs/ID`, `POST runs/ID/signals/NAME` | its state; a signal |
 
@@ -20,6 +22,7 @@ use axum::{
     routing::{any, post},
 };
 use http::{Method, StatusCode, Uri, header};
+use onrush_assets::{FileRequest, Requester, forwarded_prefix};
 use onrush_async_calls::CallOptions;
 use onrush_invoke::{Body, ParentCall, headers::depth::raise_depth};
 use onrush_store_api::{CallingFunction, Platform};
@@ -33,12 +36,14 @@ use crate::{
     rest::{
         async_calls::{self, StartQuery},
         calls::{request_body, run_call, run_call_from},
+        channels::{self, CHANNELS},
         input::{PathParams, QueryParams},
         workflows,
     },
 };
 
 const FUNCTIONS: &str = "/v1/functions/";
+const ASSETS: &str = "/v1/assets";
 
 #[async_trait]
 impl Platform for Api {
@@ -66,6 +71,12 @@ impl FunctionSession<'_> {
     async fn route(&self, request: Request) -> Result<Response, ApiError> {
         if request.uri().path().starts_with(FUNCTIONS) {
             return self.call(request).await;
+        }
+        if request.uri().path().starts_with(CHANNELS) {
+            return Box::pin(channels::answer_function(&self.api, self.caller, request)).await;
+        }
+        if request.uri().path().starts_with(ASSETS) {
+            return Box::pin(self.serve_file(request)).await;
         }
 
         let path = request.uri().path().to_owned();
@@ -122,6 +133,25 @@ impl FunctionSession<'_> {
         Ok(run_call_from(Some(origin), &self.api, InvocationId::new(), &target, call).await)
     }
 
+    async fn serve_file(&self, request: Request) -> Result<Response, ApiError> {
+        let no_files = || ApiError::new(Code::Forbidden, "the function has no static files: set `assets`");
+        let archive = self.caller.spec.assets.ok_or_else(no_files)?;
+        let (parts, _) = request.into_parts();
+        let path = parts.uri.path().strip_prefix(ASSETS).filter(|path| !path.is_empty()).unwrap_or("/");
+
+        let request = FileRequest {
+            function: &self.caller.name,
+            archive,
+            requester: Requester::Function,
+            parts: &parts,
+            path,
+            prefix: Some(forwarded_prefix(&parts)),
+        };
+        let response = self.api.parts.assets.respond(request).await;
+        let response = response.map_err(|error| ApiError::new(error.code, error.message().to_owned()))?;
+        Ok(response.ok_or_else(no_files)?.map(HttpBody::new))
+    }
+
     async fn queue(&self, request: Request) -> Result<Response, ApiError> {
         let (mut head, body) = request.into_parts();
         let QueryParams(mut query) = QueryParams::<StartQuery>::from_request_parts(&mut head, &()).await?;
@@ -133,6 +163,7 @@ impl FunctionSession<'_> {
         }
 
         query.function = format!("{function}@{qualifier}");
+        head.extensions.insert(async_calls::SentByFunction);
         let request = Request::from_parts(head, body);
         async_calls::start_call(State(Arc::clone(&self.api)), QueryParams(query), request).await
     }

@@ -19,10 +19,13 @@ use onrush_server::IncomingBody;
 use onrush_types::{Code, InvocationId};
 use tracing::Instrument;
 
+pub(crate) use self::files::file_request;
 use self::{
     async_request::AsyncRequest,
     call_time::CallTime,
     early_reply::{EarlyLookup, answer_early, look_up},
+    files::find_file,
+    hold::{HeldClient, call_and_hold},
     upgrade::{UpgradeRequest, UpgradedConnection, call_with_upgrade},
 };
 use crate::{
@@ -43,6 +46,8 @@ use crate::{
 mod async_request; // answers before the call has ended
 mod call_time; // the timeout of a call
 mod early_reply; // answers with a stored or shared reply, without a call
+mod files; // answers with a static file, without a call
+pub(crate) mod hold; // clients that a function hands to the gateway
 mod upgrade; // WebSockets and other protocols after an upgrade
 
 const CACHE_STATUS: HeaderName = HeaderName::from_static("cache-status");
@@ -76,6 +81,8 @@ enum CallReplyBody {
     Http(BufferedBody, StreamLimit),
     /// The function has accepted an upgrade of the connection.
     Upgraded(UpgradedConnection),
+    /// The gateway holds the client, and the call has ended.
+    Held(Box<HeldClient>),
 }
 
 impl CallReply {
@@ -90,6 +97,7 @@ impl CallReply {
             CallReplyBody::Http(BufferedBody::Partial { frames, rest }, limit) => {
                 ReplyBody::stream(frames, rest, limit, &gateway.tasks)
             }
+            CallReplyBody::Held(client) => return client.into_response(gateway, self.head, in_flight, log),
             CallReplyBody::Upgraded(connection) => {
                 let mut head = self.head;
                 log.finish_head(head.status, &mut head.headers);
@@ -113,7 +121,11 @@ pub(crate) async fn call_function(
     log.set_function(&call.target.target.function);
     log.set_version(call.target.target.version);
     let time = CallTime::start(&call, gateway.mode())?;
-    let result = process_call(gateway, client, call, time, log).await;
+    let result = if call.target.with_channels.is_some() {
+        onrush_invoke::box_future(|| call_and_hold(gateway, client, call, time, log)).await
+    } else {
+        process_call(gateway, client, call, time, log).await
+    };
     if let Err(error) = &result {
         log.set_reached(error.reached);
         if let Some(function) = log.function() {
@@ -156,6 +168,9 @@ async fn process_call(
     time: CallTime,
     log: &mut CallLogEntry,
 ) -> Result<CallReply, InvokeError> {
+    if let Some(reply) = find_file(gateway, &mut call, time).await? {
+        return answer_early(gateway, call, reply, time, log).await;
+    }
     if let Some(upgrade) = UpgradeRequest::take_from(&mut call) {
         return Box::pin(call_with_upgrade(gateway, client, call, time, upgrade, log)).await;
     }

@@ -19,6 +19,7 @@ use crate::{
     Config,
     client_address::resolve_client_address,
     client_connection::{ClientConnection, RequestRecorders},
+    error_page::ErrorFormat,
 };
 
 mod access_log; // writes lines in the background
@@ -110,6 +111,8 @@ pub(crate) struct CallLogEntry {
     trace: Option<Box<TraceContext>>,
     /// The client wants to know how long the phases took.
     wants_timing: bool,
+    /// What the client has asked for, in case the call fails.
+    pub(crate) error_format: ErrorFormat,
     response_bytes: u64,
     code: Option<&'static str>,
     is_complete: bool,
@@ -141,6 +144,7 @@ impl CallLogEntry {
             phases: CallPhases::default(),
             trace: None,
             wants_timing: parts.headers.get(TIMING).is_some_and(|value| value.as_bytes() == b"1"),
+            error_format: ErrorFormat::of_request(&parts.headers),
             response_bytes: 0,
             code: None,
             is_complete: false,

@@ -4,11 +4,12 @@ use std::{convert::Infallible, sync::Arc};
 
 use http::HeaderValue;
 use hyper::service::service_fn;
+use onrush_assets::Assets;
 use onrush_async_calls::{CallQueue, Webhooks};
 use onrush_catalog::Catalog;
 use onrush_invoke::{CallTarget, Invoke};
 use onrush_seams::{SystemClock, WallClock};
-use onrush_server::{Accept, IncomingBody, Server, ServerSummary};
+use onrush_server::{AnyListener, IncomingBody, Server, ServerSummary, Serving};
 use onrush_stats::CallStats;
 use onrush_store_api::SignedObjects;
 use onrush_trust::Authenticator;
@@ -18,6 +19,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
     CallSink, Config, HealthCheck,
+    call::hold::HoldContext,
     call_log::CallLogger,
     client_connection::{ClientConnection, RequestRecorders},
     error::GatewayMode,
@@ -63,6 +65,10 @@ pub struct Gateway {
     pub(crate) functions: ServedFunctions,
     /// `None` if there is no object store. Then signed URLs are paths like any other.
     pub(crate) objects: Option<SignedObjects>,
+    /// `None` if the gateway holds no subscribers.
+    pub(crate) holds: Option<HoldContext>,
+    /// `None` if the gateway serves no static files.
+    pub(crate) assets: Option<Arc<Assets>>,
     pub(crate) metrics: Arc<GatewayMetrics>,
     pub(crate) call_logger: Arc<CallLogger>,
     pub(crate) read_budget: ReadBudget,
@@ -77,7 +83,7 @@ pub struct Gateway {
 
 pub(crate) enum ServedFunctions {
     /// All functions of the cluster, by name and by route, and the health checks.
-    Cluster(ClusterContext),
+    Cluster(Box<ClusterContext>),
     /// One function for every path.
     Standalone(ResolvedTarget),
 }
@@ -111,7 +117,7 @@ impl Gateway {
             calls: None,
             webhooks: None,
         };
-        Self::with_functions(config, invoke, ServedFunctions::Cluster(cluster))
+        Self::with_functions(config, invoke, ServedFunctions::Cluster(Box::new(cluster)))
     }
 
     /// A gateway that passes every request to one function. If the function fails, the response is 500 instead of
@@ -126,6 +132,8 @@ impl Gateway {
             invoke,
             functions,
             objects: None,
+            holds: None,
+            assets: None,
             metrics: GatewayMetrics::new(),
             call_logger: Arc::new(CallLogger::new(&config)),
             read_budget: ReadBudget::new(config.reading_bytes),
@@ -142,6 +150,12 @@ impl Gateway {
     #[must_use]
     pub fn with_objects(self, objects: SignedObjects) -> Self {
         Self { objects: Some(objects), ..self }
+    }
+
+    /// Also serves the static files of functions.
+    #[must_use]
+    pub fn with_assets(self, assets: Arc<Assets>) -> Self {
+        Self { assets: Some(assets), ..self }
     }
 
     /// Gives each call a trace, which the function can continue. One in `one_in` new traces is sampled; 0 for none.
@@ -199,9 +213,14 @@ impl Gateway {
 
     /// Serves until `drain`, then finishes requests in flight. Those that remain are ended at `force`, or after the
     /// grace period in the settings of the listener.
-    pub async fn serve<A: Accept>(
+    #[inline(never)]
+    pub fn serve(self, server: Server<AnyListener>, drain: CancellationToken, force: CancellationToken) -> Serving {
+        Box::pin(self.serve_until_drained(server, drain, force))
+    }
+
+    async fn serve_until_drained(
         mut self,
-        server: Server<A>,
+        server: Server<AnyListener>,
         drain: CancellationToken,
         force: CancellationToken,
     ) -> ServerSummary {

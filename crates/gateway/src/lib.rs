@@ -11,6 +11,7 @@ mod client_address; // the client behind trusted proxies
 mod client_connection; // what all requests of a connection share
 mod config;
 mod error; // errors -> responses
+mod error_page; // errors for browsers
 mod function_uri; // the part of a path that a function sees
 #[cfg(feature = "test-util")]
 pub mod fuzzing; // entry points for fuzzing

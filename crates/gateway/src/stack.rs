@@ -9,6 +9,8 @@
 //! Calls by a function's name pass no filters and do not pay for them. The order of the filters is in
 //! `onrush-filters`.
 
+mod function_host; // NAME.localhost
+
 use bytes::Bytes;
 use http::{
     HeaderValue, Request, Response, StatusCode, Uri,
@@ -17,12 +19,12 @@ use http::{
     uri::PathAndQuery,
 };
 use hyper::body::Body as _;
-use onrush_filters::FilterRejection;
+use onrush_filters::{AnswerBody, FilterRejection};
 use onrush_invoke::{FunctionPath, InvokeError, Reached, box_future};
 use onrush_seams::{Entropy, WallClock};
 use onrush_server::IncomingBody;
 use onrush_store_api::SignedObjects;
-use onrush_types::{Code, InvocationId};
+use onrush_types::{Code, InvocationId, Origin};
 use tokio::time::Instant;
 
 use crate::{
@@ -32,12 +34,14 @@ use crate::{
     call_log::CallLogEntry,
     client_connection::ClientConnection,
     error::{error_response, id_header},
+    error_page::{ErrorFormat, read_own_page, use_own_error_page},
     function_uri::FunctionUri,
     gateway::{ClusterContext, Gateway, ServedFunctions},
     headers,
     metrics::{InFlightRequest, count_refusal},
     reply_body::{ReplyBody, track_response},
-    route_call::match_route,
+    route_call::{answer_challenge, match_route},
+    route_table::RouteEntry,
     signed_url::answer_signed_url,
     target::{ResolvedTarget, parse_reference, resolve_target},
     webhook::{answer_webhook, find_webhook},
@@ -69,7 +73,7 @@ pub(crate) async fn answer_request(
             Ok(NamedFunction { target: target.clone(), uri: FunctionUri::new(path) })
         }
         ServedFunctions::Cluster(cluster) => match parts.uri.path() {
-            "/healthz" => return health_response(cluster.health.live(), "ok"),
+            "/healthz" => return function_host::announce(gateway, health_response(cluster.health.live(), "ok")),
             "/readyz" => return health_response(gateway.check_readiness(cluster), "ready"),
             _ => match find_named_function(gateway, cluster, client, &mut parts) {
                 Some(function) => function,
@@ -123,6 +127,9 @@ async fn answer_other_path(
     if let Some(calls) = cluster.calls.as_ref().filter(|_| is_async_path(parts.uri.path())) {
         return Box::pin(answer_async_function(gateway, cluster, calls, client, parts, body)).await;
     }
+    if let Some(response) = answer_challenge(cluster, &parts) {
+        return response;
+    }
     if let Some(webhook) = find_webhook(cluster, &parts) {
         return Box::pin(answer_webhook(gateway, cluster, &webhook, client, parts, body)).await;
     }
@@ -140,6 +147,7 @@ async fn answer_by_route(
     body: IncomingBody,
 ) -> Response<ReplyBody> {
     let (in_flight, mut log) = start_request(gateway, client, &parts);
+    log.error_format = log.error_format.for_route();
     let mut route = match match_route(cluster, &parts).await {
         Ok(route) => route,
         Err(no_route) => {
@@ -155,14 +163,14 @@ async fn answer_by_route(
             if let Some(filter) = by {
                 count_refusal(filter);
             }
-            let mut response = failure_response(gateway, &error, &mut log);
+            let mut response = route_failure_response(gateway, cluster, route.entry(), error, &mut log).await;
             if let Some((name, value)) = header.map(|header| *header) {
                 response.headers_mut().insert(name, value);
             }
             track_response(response, in_flight, Some(log))
         }
         Err(FilterRejection::Answered(response)) => {
-            let mut response = Response::map(*response, |()| ReplyBody::complete(Bytes::new()));
+            let mut response = Box::pin(add_filter_body(gateway, cluster, route.entry(), *response)).await;
             response.headers_mut().insert(headers::INVOCATION, id_header(log.id()));
             response.headers_mut().insert(headers::NODE, cluster.node.clone());
             return track_response(response, in_flight, Some(log));
@@ -170,9 +178,46 @@ async fn answer_by_route(
     };
     route.seal_response(response.headers_mut());
     if route.shares_replies() {
+        route.count_sharing(cluster, response.headers());
         // A stored reply is ready at once. Written in a row with others, it shares the wake-up of its reader, and the
         // kernel's code stays in the processor's cache. Under load this saves another tenth.
         tokio::task::yield_now().await;
+    }
+    response
+}
+
+/// Completes the response of a filter, with the site's own page if the filter names one.
+async fn add_filter_body(
+    gateway: &Gateway,
+    cluster: &ClusterContext,
+    route: &RouteEntry,
+    mut response: Response<()>,
+) -> Response<ReplyBody> {
+    let body = response.extensions_mut().remove::<AnswerBody>().unwrap_or_default();
+    let page = match &body.page {
+        Some(path) => read_own_page(gateway, cluster, route, &[path]).await,
+        None => None,
+    };
+    let content = page.map(|page| body.fill(&page)).unwrap_or(body.content);
+    response.map(|()| ReplyBody::complete(content))
+}
+
+/// The response to an error on a route, whose clients may be untrusted.
+async fn route_failure_response(
+    gateway: &Gateway,
+    cluster: &ClusterContext,
+    route: &RouteEntry,
+    mut error: InvokeError,
+    log: &mut CallLogEntry,
+) -> Response<ReplyBody> {
+    let is_public =
+        cluster.authenticator.is_some() && route.filters.as_ref().is_ok_and(|filters| filters.replaces_cluster_auth());
+    if is_public && error.code == Code::FunctionFailed && error.origin == Origin::Function {
+        error = InvokeError::function(error.code, "the function failed; its log has the reason");
+    }
+    let mut response = failure_response(gateway, &error, log);
+    if log.error_format == ErrorFormat::Page {
+        Box::pin(use_own_error_page(gateway, cluster, route, &mut response)).await;
     }
     response
 }
@@ -193,6 +238,7 @@ pub(crate) fn start_request(
 pub(crate) fn failure_response(gateway: &Gateway, error: &InvokeError, log: &mut CallLogEntry) -> Response<ReplyBody> {
     log.record_error(error);
     let mut response = error_response(error, log.id(), gateway.mode());
+    log.error_format.apply(&mut response, error, log.id());
     // If the function may have run, this is not known to be the node that failed.
     if let (ServedFunctions::Cluster(cluster), Reached::NotSent) = (&gateway.functions, error.reached) {
         response.headers_mut().insert(headers::NODE, cluster.node.clone());
@@ -209,7 +255,9 @@ fn find_named_function(
 ) -> Option<Result<NamedFunction, InvokeError>> {
     let Parts { uri, headers, .. } = parts;
     let path = uri.path_and_query().map_or("/", PathAndQuery::as_str);
-    let path = FunctionPath::parse(path)?;
+    let Some(path) = FunctionPath::parse(path) else {
+        return function_host::find_function(gateway, cluster, client, parts);
+    };
     let mut resolve = || {
         let reference = parse_reference(&path.reference, &client.default_namespace)?;
         // First, so that unauthorized clients do not learn which functions exist.

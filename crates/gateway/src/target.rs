@@ -2,10 +2,13 @@
 
 use std::{sync::Arc, time::Duration};
 
+use onrush_assets::Requester;
 use onrush_catalog::{Catalog, FunctionVersion};
 use onrush_invoke::{CallTarget, InvokeError};
 use onrush_seams::{Entropy, OsEntropy};
-use onrush_types::{Code, Digest, FunctionName, FunctionRef, FunctionSpec, Label, Limits, Qualifier, RuntimeKind};
+use onrush_types::{
+    ArtifactRef, Code, Digest, FunctionName, FunctionRef, FunctionSpec, Label, Limits, Qualifier, RuntimeKind,
+};
 
 /// The version for a call, with the properties that the gateway needs.
 #[derive(Debug, Clone)]
@@ -18,6 +21,10 @@ pub(crate) struct ResolvedTarget {
     pub(crate) digest: Digest,
     /// Whether it accepts upgrades of its connections, such as to WebSockets.
     pub(crate) accepts_upgrades: bool,
+    /// The version, if it lists channels.
+    pub(crate) with_channels: Option<Arc<FunctionVersion>>,
+    /// The archive of its static files, and whether it has code beside them.
+    pub(crate) assets: Option<(ArtifactRef, Requester)>,
 }
 
 impl ResolvedTarget {
@@ -30,6 +37,8 @@ impl ResolvedTarget {
             idempotent: false,
             digest: Digest([0; 32]),
             accepts_upgrades: false,
+            with_channels: None,
+            assets: None,
         }
     }
 }
@@ -65,7 +74,16 @@ fn from_version(function: FunctionName, version: &Arc<FunctionVersion>) -> Resol
     let resolved = ResolvedTarget::new(target, &version.spec.limits);
     let FunctionSpec { runtime, idempotent, artifact, process, .. } = &version.spec;
     let accepts_upgrades = *runtime == RuntimeKind::Process && process.http;
-    ResolvedTarget { idempotent: *idempotent, digest: artifact.digest, accepts_upgrades, ..resolved }
+    let assets = version.spec.assets.map(|archive| (archive, Requester::client_of(&version.spec)));
+    let with_channels = (!version.spec.channels.is_empty()).then(|| Arc::clone(version));
+    ResolvedTarget {
+        idempotent: *idempotent,
+        digest: artifact.digest,
+        accepts_upgrades,
+        assets,
+        with_channels,
+        ..resolved
+    }
 }
 
 /// The error for a function or version that does not exist.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use onrush_api::{Api, ApiDependencies, AuditLog};
+use onrush_assets::{Assets, AssetsParts, FileInvoke};
 use onrush_async_calls::AttemptHost;
 use onrush_blobs::LocalArtifactStore;
 use onrush_cache::CachingInvoke;
@@ -24,6 +25,7 @@ use crate::{
     acme::start_acme,
     call_counting::CountedInvoke,
     calls::build_webhooks,
+    channels::start_channels,
     cluster_time::start_time_records,
     context::NodeContext,
     data_paths::data_paths,
@@ -36,10 +38,10 @@ use crate::{
     peer_services::serve_peers,
     running_node::RunningNode,
     runtimes::{probe_confinement, start_runtimes},
-    scaling_signal::export_wanted_workers,
     state_backup::StateBackup,
     stores::build_store_context,
     supervisor::{Stage, Supervisor},
+    waiting_rooms::start_room_reports,
 };
 
 /// Builds all components and starts their background tasks. Clients are not served yet.
@@ -58,11 +60,9 @@ pub(crate) async fn build_components(
     let artifacts = open_artifact_store(&base, &context, &consensus).await?;
     let data = FunctionData::open(&base, &context, &consensus, stored_groups).await?;
     let runtimes = start_runtimes(&base, context.me, confinement, &data.state(&context))?;
-    let worker = build_worker(&base, &context, runtimes.clone(), artifacts.clone());
-    // Replies that the whole cluster shares are cached in front of one worker, all others at each gateway.
-    let cached_worker = build_worker_cache(&base, &context, &worker, &data);
-    let router = build_router(&base, &context, &worker, &cached_worker);
-    let cached_router = CachingInvoke::new(base.settings.tune.cache.clone(), router.clone(), SharingScope::Gateway);
+    let CallPath { worker, cached_worker, router, cached_router } =
+        build_call_path(&base, &context, &runtimes, &artifacts, &data);
+    let assets = build_assets(&context, artifacts.clone());
     let audit = open_audit_log(&base, &context);
     let local_control =
         context.build_local_control(&base, consensus.clone(), worker.clone(), gossip.clone(), audit.clone(), &data);
@@ -72,14 +72,16 @@ pub(crate) async fn build_components(
     let api = ApiDependencies {
         store: consensus.clone(),
         artifacts: artifacts.clone(),
+        assets: assets.clone(),
         state: data.state(&context),
         state_backup: StateBackup::new(&base, &context, consensus.clone(), artifacts.clone(), &data),
         control: control.clone(),
         reports: control.clone(),
         runtimes: runtimes.clone(),
-        invoke: Arc::new(CountedInvoke { next: cached_router.clone(), calls: base.calls.clone() }),
+        invoke: build_api_invoke(&base, &assets, &cached_router),
         calls: data.calls.clone(),
         workflows: data.workflows.clone(),
+        channels: data.channels.clone(),
         metrics: base.metrics.clone(),
         ready: readiness_check(&base.health),
         clock: Arc::clone(&context.clock),
@@ -92,7 +94,7 @@ pub(crate) async fn build_components(
     };
     let node = RunningNode {
         api: Api::new(api_config(&base.settings), api),
-        gateway: Some(build_gateway(&base, &context, &cached_router, authenticator, &data)),
+        gateway: Some(build_gateway(&base, &context, &cached_router, authenticator, &data).with_assets(assets.clone())),
         key_sync: local_control.key_sync.clone(),
         certificates: start_acme(&base, &control, supervisor),
         control,
@@ -107,9 +109,50 @@ pub(crate) async fn build_components(
         cached_worker,
     };
     serve_peers(&node, &context, &artifacts, &local_control);
-    start_operator_tasks(&node, &context, supervisor);
-    node.start_tasks(artifacts, supervisor);
+    start_all_tasks(&node, &context, artifacts, assets, supervisor);
     Ok(node)
+}
+
+/// What a call passes between the gateway and a runtime.
+struct CallPath {
+    worker: Arc<Worker>,
+    cached_worker: Arc<CachingInvoke>,
+    router: Arc<Router>,
+    cached_router: Arc<CachingInvoke>,
+}
+
+fn build_call_path(
+    base: &NodeBase,
+    context: &NodeContext,
+    runtimes: &[Arc<dyn Runtime>],
+    artifacts: &Arc<LocalArtifactStore>,
+    data: &FunctionData,
+) -> CallPath {
+    let worker = build_worker(base, context, runtimes.to_vec(), artifacts.clone());
+    // Replies that the whole cluster shares are cached in front of one worker, all others at each gateway.
+    let cached_worker = build_worker_cache(base, context, &worker, data);
+    let router = build_router(base, context, &worker, &cached_worker);
+    let cached_router = CachingInvoke::new(base.settings.tune.cache.clone(), router.clone(), SharingScope::Gateway);
+    CallPath { worker, cached_worker, router, cached_router }
+}
+
+/// The gateway counts its own calls and serves its own files; the API needs both done for it.
+fn build_api_invoke(base: &NodeBase, assets: &Arc<Assets>, router: &Arc<CachingInvoke>) -> Arc<CountedInvoke> {
+    let with_files = Arc::new(FileInvoke { assets: assets.clone(), next: router.clone() });
+    Arc::new(CountedInvoke { next: with_files, calls: base.calls.clone() })
+}
+
+fn start_all_tasks(
+    node: &RunningNode,
+    context: &NodeContext,
+    artifacts: Arc<LocalArtifactStore>,
+    assets: Arc<Assets>,
+    supervisor: &mut Supervisor,
+) {
+    start_operator_tasks(node, context, supervisor);
+    start_channels(&node.data.channels, context, supervisor);
+    node.start_prefetch(assets, supervisor);
+    node.start_tasks(artifacts, supervisor);
 }
 
 fn open_audit_log(base: &NodeBase, context: &NodeContext) -> Arc<AuditLog> {
@@ -127,10 +170,7 @@ fn start_operator_tasks(node: &RunningNode, context: &NodeContext, supervisor: &
     start_monitoring(node, context, supervisor);
     let health_metrics = Arc::clone(&control.health).export_metrics(supervisor.stop_of(Stage::Work));
     supervisor.spawn(Stage::Work, "health metrics", health_metrics);
-    if node.base.settings.roles.control {
-        let signal = export_wanted_workers(control.clone(), supervisor.stop_of(Stage::Work));
-        supervisor.spawn(Stage::Work, "signal for autoscalers", signal);
-    }
+    start_room_reports(node, context, supervisor);
     start_time_records(&node.base, node.consensus.clone(), supervisor);
     if let Some(renewer) = context.build_certificate_renewer(&node.base) {
         supervisor.spawn(Stage::Work, "certificate renewal", renewer.run(supervisor.stop_of(Stage::Work)));
@@ -151,9 +191,25 @@ async fn open_artifact_store(
     Ok(LocalArtifactStore::open(config, data_paths(&base.dir).artifacts, store_context).await?)
 }
 
+fn build_assets(context: &NodeContext, artifacts: Arc<LocalArtifactStore>) -> Arc<Assets> {
+    let catalog = context.catalog.clone();
+    Assets::new(AssetsParts {
+        artifacts,
+        catalog,
+        clock: Arc::clone(&context.clock),
+        node: context.name.as_str().into(),
+    })
+}
+
 fn api_config(settings: &Settings) -> onrush_api::Config {
     let lacks_isolation = settings.process_isolation == Isolation::None;
-    onrush_api::Config { lacks_isolation, max_artifact: settings.tune.max_artifact(), ..settings.tune.api.clone() }
+    let acme = settings.tune.acme.clone();
+    onrush_api::Config {
+        lacks_isolation,
+        acme,
+        max_artifact: settings.tune.max_artifact(),
+        ..settings.tune.api.clone()
+    }
 }
 
 fn build_worker(
@@ -236,6 +292,9 @@ fn build_gateway(
     let objects = SignedObjects::new(data.observed_objects.clone(), Arc::clone(&context.clock));
     let gateway = gateway.with_objects(objects).with_calls(data.calls.clone());
     let gateway = gateway.with_webhooks(build_webhooks(base, context, &data.calls));
+    let counted = Arc::new(CountedInvoke { next: invoke.clone(), calls: base.calls.clone() });
+    let gateway = gateway.with_channels(data.channels.clone(), counted);
+    let gateway = gateway.with_tickets(context.cluster, base.vault(), Arc::clone(&context.clock));
     let gateway = gateway.with_stats(base.calls.clone());
     match &base.traces {
         Some(traces) => gateway.with_traces(traces.one_in).with_call_sink(traces.clone()),

@@ -10,6 +10,7 @@ mod bootstrap_tokens; // registers a new cluster's first tokens
 mod call_counting; // which calls are counted where
 mod calls; // the queue of asynchronous calls
 mod certificate_renewal;
+mod channels; // owners of channels, and subscribers in a drain
 mod cluster_control; // operations on any node, and on all of them
 mod cluster_events; // what has changed in the cluster
 mod cluster_health; // quorums, copies, and which nodes may stop
@@ -52,7 +53,6 @@ mod quota_metrics; // quotas and tokens that run out
 pub mod recovery;
 mod running_node; // serves, and stops in order
 mod runtimes;
-mod scaling_signal; // the gauge for autoscalers
 pub mod settings;
 mod state_backup; // the files of a backup
 mod stop_handover; // votes and last copies move before a stop
@@ -63,6 +63,7 @@ pub mod telemetry;
 pub mod token_reset;
 mod traces; // for an OpenTelemetry collector
 mod udp_check; // finds firewalls that drop gossip
+mod waiting_rooms; // their reports, to the other gateways
 mod workflows;
 
 pub use self::{

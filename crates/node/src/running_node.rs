@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 use futures::future::join_all;
 use onrush_acme::CertificateFollower;
 use onrush_api::Api;
+use onrush_assets::Assets;
 use onrush_async_calls::{Dispatcher, EventFollower, EventSource, Scheduler};
 use onrush_blobs::LocalArtifactStore;
 use onrush_cache::CachingInvoke;
@@ -35,7 +36,7 @@ use crate::{
     function_data::FunctionData,
     health::Phase,
     key_sync::KeySync,
-    listeners::{ClientListener, ClientListeners},
+    listeners::ClientListeners,
     node_base::NodeBase,
     stop_handover::hand_over,
     store_guard::largest_group_bytes,
@@ -104,6 +105,13 @@ impl RunningNode {
         }
         if let Some(key_sync) = self.key_sync.clone() {
             supervisor.spawn(Stage::Work, "cluster's shared keys", key_sync.run(supervisor.stop_of(Stage::Work)));
+        }
+    }
+
+    /// Downloads static files before their first request, if this node is a gateway.
+    pub(crate) fn start_prefetch(&self, assets: Arc<Assets>, supervisor: &mut Supervisor) {
+        if self.base.settings.roles.gateway {
+            supervisor.spawn(Stage::Work, "static files", succeed(assets.run(supervisor.stop_of(Stage::Work))));
         }
     }
 
@@ -228,26 +236,18 @@ impl RunningNode {
         if let Some((listener, certificates)) = plain_http.zip(self.certificates.as_ref()) {
             listener.serve(certificates, supervisor);
         }
-        let api = onrush_server::adapt_tower(self.api.router()?);
-        let drain = supervisor.stop_of(Stage::Ingress);
+        let api = api_listener.into_any().serve_router(self.api.router()?, supervisor.stop_of(Stage::Ingress));
         supervisor.spawn(Stage::Ingress, "api listener", async move {
-            let force = CancellationToken::new();
-            match api_listener {
-                ClientListener::Plain(server) => server.serve(api, drain, force).await,
-                ClientListener::Tls(server) => server.serve(api, drain, force).await,
-                ClientListener::OptionalTls(server) => server.serve(api, drain, force).await,
-            };
+            api.await;
             Ok(())
         });
-        if let Some(gateway) = self.gateway.take() {
+        if let Some(mut gateway) = self.gateway.take() {
+            if let Some(certificates) = &self.certificates {
+                gateway = gateway.with_challenges(certificates.challenges());
+            }
             let drain = supervisor.stop_of(Stage::Ingress);
             supervisor.spawn(Stage::Ingress, "gateway listener", async move {
-                let force = CancellationToken::new();
-                let summary = match gateway_listener {
-                    ClientListener::Plain(server) => gateway.serve(server, drain, force).await,
-                    ClientListener::Tls(server) => gateway.serve(server, drain, force).await,
-                    ClientListener::OptionalTls(server) => gateway.serve(server, drain, force).await,
-                };
+                let summary = gateway.serve(gateway_listener.into_any(), drain, CancellationToken::new()).await;
                 info!(?summary, "gateway closed");
                 Ok(())
             });

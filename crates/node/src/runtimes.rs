@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use onrush_assets::StaticRuntime;
 use onrush_js::JsRuntime;
 use onrush_process::{
     ProcessRuntime,
@@ -75,5 +76,5 @@ pub(crate) fn start_runtimes(
             js.warm_up().await.inspect_err(|error| warn!(%error, "cannot prepare the JavaScript engine"))
         });
     }
-    Ok(vec![wasm, process, js])
+    Ok(vec![wasm, process, js, Arc::new(StaticRuntime)])
 }

@@ -40,6 +40,7 @@ pub use self::{
     object_store::{NewObject, ObjectInfo, ObjectName, ObjectPage, ObjectStore, UrlKey},
     platform::{CallingFunction, Platform, PlatformAccess, PlatformHandle},
     preconditions::{Preconditions, Validators},
+    selection::Selection,
     signed_objects::SignedObjects,
     signed_url::UrlGrant,
     upload_type::recognize_type,

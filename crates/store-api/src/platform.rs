@@ -59,7 +59,7 @@ impl PlatformAccess {
     /// Whether a path is for the platform, and not for a store.
     pub fn owns_path(path: &str) -> bool {
         let first = path.strip_prefix("/v1/").and_then(|path| path.split('/').next());
-        matches!(first, Some("functions" | "calls" | "workflows" | "runs"))
+        matches!(first, Some("assets" | "functions" | "calls" | "channels" | "workflows" | "runs"))
     }
 
     /// Answers a request that the function sends during `parent`.

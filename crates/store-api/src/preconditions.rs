@@ -24,7 +24,8 @@ pub struct Validators {
 }
 
 impl Validators {
-    pub(crate) fn new(tag: impl ToString, modified_ms: Option<u64>) -> Self {
+    /// An entity tag without its quotes, and the time of the last change.
+    pub fn new(tag: impl ToString, modified_ms: Option<u64>) -> Self {
         Self { tag: Some(tag.to_string()), modified: modified_ms.map(|ms| from_seconds(ms / 1_000)) }
     }
 

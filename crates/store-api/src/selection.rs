@@ -18,12 +18,14 @@ use crate::{
 
 /// What a `GET` or `HEAD` returns.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Selection {
+pub enum Selection {
     /// `if-match` or `if-unmodified-since` does not hold.
     Failed,
     /// The client has the content already.
     NotModified,
+    /// All of the content.
     Whole,
+    /// These bytes of it.
     Part(Range<u64>),
     /// The range begins behind the end.
     Unsatisfiable,
@@ -31,7 +33,10 @@ pub(crate) enum Selection {
 
 impl Selection {
     /// Applies the headers of a request to content of this size.
-    pub(crate) fn new(request: &Parts, current: &Validators, size: u64) -> Result<Self, StoreError> {
+    ///
+    /// # Errors
+    /// `if-match` is malformed.
+    pub fn new(request: &Parts, current: &Validators, size: u64) -> Result<Self, StoreError> {
         let headers = &request.headers;
         let range = single_field(headers, &RANGE).filter(|_| request.method == Method::GET);
         Ok(match (Preconditions::for_read(headers)?.evaluate(Some(current)), range) {

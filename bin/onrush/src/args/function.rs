@@ -20,7 +20,7 @@ pub(crate) struct NewArgs {
     /// Name of the function and of its directory
     pub(crate) name: String,
     /// JavaScript: typescript or hono. WebAssembly: rust, rust-wstd (async), rust-lean (cheaper calls, but no println!,
-    /// std::env or files), python or c. Programs: flask, fastapi, node, static or go
+    /// std::env or files), python or c. Programs: flask, fastapi, node or go. Files alone: static
     #[arg(long, default_value = "rust")]
     pub(crate) template: String,
     #[command(flatten)]
@@ -33,7 +33,8 @@ Examples:
   onrush init && onrush up
   onrush init services/shop --name web
 
-It knows a Dockerfile, a Procfile, Django, FastAPI, Flask, package.json, Go, Lambda handlers and static files.")]
+It knows a Dockerfile, a Procfile, WSGI and ASGI applications, Node.js servers, Go, fetch and Lambda handlers, front \
+ends and static files. For anything else, it writes a manifest to complete.")]
 pub(crate) struct InitArgs {
     /// The project's directory [default: the current one]
     pub(crate) directory: Option<PathBuf>,
@@ -56,9 +57,6 @@ pub(crate) struct BuildArgs {
     /// The manifest [default: onrush.toml, here or in the nearest directory above]
     #[arg(short = 'f', long, value_name = "FILE")]
     pub(crate) file: Option<PathBuf>,
-    /// Apply the manifest's [env.NAME]
-    #[arg(long, value_name = "NAME")]
-    pub(crate) env: Option<String>,
     #[command(flatten)]
     pub(crate) output: OutputArgs,
 }
@@ -79,9 +77,6 @@ pub(crate) struct UpArgs {
     /// Build and deploy again whenever a file is saved, and show what the functions print, until Ctrl-C
     #[arg(short = 'w', long)]
     pub(crate) watch: bool,
-    /// Apply the manifest's [env.NAME], in that environment's namespace
-    #[arg(long, value_name = "NAME")]
-    pub(crate) env: Option<String>,
     /// Check everything and print the difference, but change nothing
     #[arg(long, conflicts_with = "watch")]
     pub(crate) dry_run: bool,
@@ -100,6 +95,7 @@ Examples:
   onrush deploy hello.ts                              without a manifest: TypeScript or JavaScript
   onrush deploy api --js src/index.ts                 the same under another name
   onrush deploy hello --wasm hello.wasm               a component
+  onrush deploy site --assets dist                    static files; also together with code
   onrush deploy shop --process ./shop                 a program, see docs/guides/programs.md
   onrush deploy site --process ./site --http          an HTTP server that listens on $PORT
   onrush deploy mail --image ghcr.io/team/mail:1.4    an image, see docs/guides/images.md
@@ -111,7 +107,7 @@ pub(crate) struct DeployArgs {
     /// Name of the function; with a manifest, only this one is deployed. Or a .ts or .js file, which names the function
     pub(crate) name: Option<String>,
     /// The manifest [default: onrush.toml, here or in the nearest directory above]
-    #[arg(short = 'f', long, value_name = "FILE", conflicts_with_all = ["js", "wasm", "process", "image"])]
+    #[arg(short = 'f', long, value_name = "FILE", conflicts_with_all = ["js", "wasm", "process", "image", "assets"])]
     pub(crate) file: Option<PathBuf>,
     /// TypeScript or JavaScript: the file with the default export, or a project's directory
     #[arg(long, value_name = "FILE", requires = "name", group = "code")]
@@ -126,6 +122,9 @@ pub(crate) struct DeployArgs {
     /// A container image: a name in a registry or the local Docker, an archive, an OCI layout, or a Dockerfile
     #[arg(long, value_name = "NAME_OR_FILE", requires = "name", groups = ["code", "program"])]
     pub(crate) image: Option<String>,
+    /// A folder of static files, which gateways serve; alone or in front of the code
+    #[arg(long, value_name = "DIR", requires = "name")]
+    pub(crate) assets: Option<PathBuf>,
     /// The managed runtime of the program, such as python3.12 or nodejs22.x; needs --command or --handler
     #[arg(long, value_name = "NAME", requires = "process", conflicts_with_all = ["js", "wasm", "image"])]
     pub(crate) runtime: Option<ManagedRuntime>,
@@ -156,8 +155,8 @@ with_function_settings! {
     #[derive(Debug, Default, Args)]
     #[command(next_help_heading = "Without a manifest", mut_args = mark_repeatable)]
     pub(crate) struct SettingFlags {
-        /// Environment variable
-        #[arg(short = 'e', long = "env", value_name = "K=V", value_parser = parse_pair, requires = "code")]
+        /// Environment variable; also written --env K=V
+        #[arg(short = 'e', value_name = "K=V", value_parser = parse_pair, requires = "code")]
         env: Vec<(String, String)>,
         /// Asynchronous calls that start per time, such as 200/s; further ones wait. Default: no limit
         #[arg(long, value_name = "RATE", requires = "code", display_order = 100)]
@@ -176,6 +175,9 @@ with_function_settings! {
         /// End the last idle process instead of freezing it
         #[arg(long, requires = "program", display_order = 104)]
         no_freeze: bool,
+        /// Start the program as process 1 of its sandbox
+        #[arg(long, requires = "program", display_order = 104)]
+        no_init: bool,
         /// Keep the calls of a session in one process; the cookie with its id
         #[arg(long, value_name = "NAME", requires = "program", display_order = 105)]
         affinity_cookie: Option<String>,
@@ -199,6 +201,7 @@ impl SettingFlags {
             affinity: cookie.or_else(|| self.affinity_header.clone().map(Affinity::Header)),
             environment: self.env.iter().cloned().collect(),
             freeze: Some(!self.no_freeze),
+            init: self.no_init.then_some(false),
             queue: QueueLimits { rate: self.queue_rate, concurrency: self.queue_concurrency, per_key },
             ..self.settings()
         }
@@ -314,9 +317,6 @@ pub(crate) struct LogsArgs {
     /// Only lines that contain this text
     #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
     pub(crate) grep: Option<String>,
-    /// Use the namespace of the manifest's [env.NAME]
-    #[arg(long, value_name = "NAME")]
-    pub(crate) env: Option<String>,
     /// Keep printing new lines
     #[arg(short = 'f', long)]
     pub(crate) follow: bool,

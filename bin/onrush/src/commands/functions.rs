@@ -45,6 +45,7 @@ fn version_row(version: VersionView) -> [String; 6] {
     let digest = version.digest.get(..12).unwrap_or(&version.digest).to_owned();
     let release = version.release.map(|release| release.to_string()).unwrap_or_default();
     let parts = version.image.iter().flat_map(|image| &image.layers).chain(&version.dependencies);
+    let parts = parts.chain(version.assets.iter().filter(|_| version.runtime != "static"));
     let size = output::format_bytes(parts.fold(version.size, |size, part| size.saturating_add(part.size)));
     let age = output::format_age(version.created_ms);
     [version.version.to_string(), release, version.runtime, size, digest, age]
@@ -84,6 +85,7 @@ fn settings(function: &FunctionView) -> Vec<(String, String)> {
         line("digest", &latest.digest),
     ];
     lines.extend(latest.image.as_ref().map(|image| line("image", &image.reference)));
+    lines.extend(latest.assets.map(|archive| line("assets", &output::format_bytes(archive.size))));
     lines.extend(setting_lines(latest));
     lines.extend(
         function.cap.map(|cap| line("cap", &format!("{cap} concurrent calls (set through the AWS Lambda API)"))),
@@ -103,7 +105,9 @@ fn setting_lines(version: &VersionView) -> Vec<(String, String)> {
     for &name in FunctionSettings::SETTING_NAMES {
         let values = match (name, document.get(name)) {
             (_, None) => continue,
-            _ if matches!(version.runtime.as_str(), "js" | "wasm") && PROGRAM_SETTINGS.contains(&name) => continue,
+            _ if matches!(version.runtime.as_str(), "js" | "wasm" | "static") && PROGRAM_SETTINGS.contains(&name) => {
+                continue;
+            }
             ("queue", _) => vec![version.settings.queue.to_string()],
             ("concurrency", Some(Value::Null)) => vec!["no cap".to_owned()],
             (_, Some(Value::Null)) => vec!["default".to_owned()],

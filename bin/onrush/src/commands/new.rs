@@ -100,10 +100,8 @@ const TEMPLATES: [ProjectTemplate; 12] = [
     },
     ProjectTemplate {
         name: "static",
-        setup: Some("sudo apt-get install python3"),
-        files: files!(
-            "static": "public/index.html", "public/style.css", "server.py", "test.sh", "onrush.toml", "README.md"
-        ),
+        setup: None,
+        files: files!("static": "public/index.html", "public/style.css", "onrush.toml", "README.md"),
     },
     ProjectTemplate {
         name: "go",
@@ -205,6 +203,8 @@ mod tests {
             } else if function.runtime().kind() == onrush_types::RuntimeKind::Process {
                 // The build of the Go template writes a `bootstrap`.
                 assert!(function.command.is_some() || template.name == "go", "{}", template.name);
+            } else if function.assets.is_some() {
+                assert!(directory.join(&function.source).join("index.html").is_file(), "{:?}", function.source);
             } else if function.runtime().kind() == onrush_types::RuntimeKind::Js {
                 assert!(function.source.ends_with("index.ts"), "{:?}", function.source);
             } else {

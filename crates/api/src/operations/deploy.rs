@@ -158,7 +158,7 @@ impl Api {
     }
 
     pub(super) fn warn_if_unconfined(&self, spec: &FunctionSpec, progress: &Progress) {
-        let is_unconfined = self.config.lacks_isolation && spec.process.image.is_none();
+        let is_unconfined = self.config.lacks_isolation && spec.process.image.is_none() && !spec.process.container;
         if is_unconfined && spec.runtime == RuntimeKind::Process && !spec.egress.is_empty() {
             let node = &self.parts.node;
             let why =
@@ -205,6 +205,9 @@ impl Api {
         progress.report("inspecting", format!("sha256 {}", deploy.spec.artifact.digest.short()));
         let download = async {
             let path = self.parts.artifacts.open(deploy.spec.artifact).await?;
+            if let Some(archive) = deploy.spec.assets {
+                self.parts.assets.check(archive).await?;
+            }
             Ok::<_, ApiError>((path, open_further_artifacts(&*self.parts.artifacts, &deploy.spec).await?))
         };
         let (path, files) =
@@ -239,7 +242,7 @@ impl Api {
             let output = log.output.lock().unwrap_or_else(PoisonError::into_inner);
             output.iter().for_each(|line| progress.report("printed", line.clone()));
         }
-        if let Some(warning) = log.warning.lock().unwrap_or_else(PoisonError::into_inner).take() {
+        for warning in log.warnings.lock().unwrap_or_else(PoisonError::into_inner).drain(..) {
             progress.report(WARNING_STEP, warning);
         }
         Ok(())
@@ -268,7 +271,7 @@ impl Api {
     /// Refuses programs if a worker cannot isolate them from its host, because it would refuse their calls.
     fn check_isolation(&self, kind: RuntimeKind) -> Result<(), ApiError> {
         let nodes = match kind {
-            RuntimeKind::Wasm | RuntimeKind::Js => return Ok(()),
+            RuntimeKind::Wasm | RuntimeKind::Js | RuntimeKind::Static => return Ok(()),
             RuntimeKind::Process => self.parts.control.status().nodes,
         };
         let mut lacking = BTreeMap::<IsolationLayer, Vec<&str>>::new();
@@ -302,6 +305,9 @@ impl Api {
                 );
                 ApiError::new(Code::NotFound, why)
             })?;
+            if spec.runtime == RuntimeKind::Static {
+                spec.assets = Some(spec.artifact);
+            }
         }
         Ok(())
     }
@@ -325,8 +331,8 @@ fn check_spec(deploy: &DeployRequest) -> Result<(), ApiError> {
 #[derive(Default)]
 struct StartLog {
     output: Mutex<VecDeque<String>>,
-    /// The last line of the platform. After a failed start it only repeats the error.
-    warning: Mutex<Option<String>>,
+    /// The first lines of the platform. After a failed start they only repeat the error.
+    warnings: Mutex<Vec<String>>,
 }
 
 impl StartLog {
@@ -348,7 +354,10 @@ impl StartLog {
 impl GuestLog for StartLog {
     fn line(&self, _invocation: Option<InvocationId>, stream: LogStream, text: &str) {
         if stream == LogStream::Platform {
-            *self.warning.lock().unwrap_or_else(PoisonError::into_inner) = Some(text.to_owned());
+            let mut warnings = self.warnings.lock().unwrap_or_else(PoisonError::into_inner);
+            if warnings.len() < Self::FIRST_LINES {
+                warnings.push(text.to_owned());
+            }
             return;
         }
         let mut lines = self.output.lock().unwrap_or_else(PoisonError::into_inner);
@@ -364,6 +373,7 @@ impl GuestLog for StartLog {
 fn report_preparation(progress: &Progress, spec: &FunctionSpec, world: String) {
     match spec.runtime {
         RuntimeKind::Wasm => progress.report("compiling", world),
+        RuntimeKind::Static => {}
         RuntimeKind::Js => progress.report("evaluating", "the top level, for the snapshot"),
         RuntimeKind::Process => progress.report("unpacking", if spec.is_image() { "the image" } else { "the package" }),
     }

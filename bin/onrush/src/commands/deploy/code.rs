@@ -10,7 +10,8 @@ use onrush_proto::v1::{
     self, DescribePlatformRequest, FindMissingRequest, Platform, UploadHead, UploadRequest, upload_request::Part,
 };
 use onrush_types::{
-    ArtifactRef, Code, FunctionName, FunctionSettings, FunctionSpec, Language, ManagedRuntime, RuntimeKind, RuntimeName,
+    ArtifactRef, Code, Feature, FunctionName, FunctionSettings, FunctionSpec, Language, ManagedRuntime, RuntimeKind,
+    RuntimeName,
 };
 use parking_lot::Mutex;
 use serde::Serialize;
@@ -21,9 +22,12 @@ use crate::{
     commands::CommandContext,
     error::CliError,
     image::{ImageRequest, LocalImage},
+    manifest::{AssetFolder, ManifestRoute},
     output,
     package::{
-        self, inspection, node_modules,
+        self,
+        assets::{self, LocalSite},
+        inspection, node_modules,
         python::{self, PythonProject, VersionPin},
     },
     progress::ProgressReporter,
@@ -34,7 +38,7 @@ const CHUNK_BYTES: usize = 256 << 10;
 
 /// Where the code of a function is.
 pub(super) enum CodeSource<'a> {
-    /// A component or a package.
+    /// A component or a package. With the runtime `static`, there is no code.
     Files { runtime: RuntimeName, path: PathBuf },
     /// An image. `uses_runtime_api` overrides what the image suggests.
     Image { name: &'a str, directory: &'a Path, uses_runtime_api: bool },
@@ -71,6 +75,7 @@ pub(super) struct FunctionToDeploy {
     pub(super) spec: FunctionSpec,
     files: Vec<LocalArtifact>,
     image: Option<LocalImage>,
+    site: Option<LocalSite>,
 }
 
 /// What a function's code consists of.
@@ -80,11 +85,63 @@ pub(super) struct PackageListing {
     pub(super) files: Vec<String>,
     /// Installed Python packages, with their versions.
     pub(super) dependencies: Vec<String>,
+    /// The paths of the static files.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) assets: Vec<String>,
 }
 
 impl FunctionToDeploy {
     /// Asks the cluster only for what depends on its platform, so that other mistakes show without a cluster.
     pub(super) async fn read(
+        context: &CommandContext,
+        name: FunctionName,
+        source: CodeSource<'_>,
+        assets: Option<AssetFolder>,
+        settings: FunctionSettings,
+        cache: &mut SourceCache,
+    ) -> Result<Self, CliError> {
+        let code = match &source {
+            CodeSource::Files { runtime, .. } if runtime.kind() == RuntimeKind::Static => None,
+            CodeSource::Files { path, .. } => Some(path.clone()),
+            CodeSource::Image { name, directory, .. } => Some(directory.join(name)),
+        };
+        let read_site = |folder| assets::read(&folder, code.as_deref(), &ProgressReporter::new(context.format));
+        let site = assets.map(read_site).transpose()?;
+        let mut function = match &site {
+            Some(site) if code.is_none() => {
+                let spec = settings.into_spec(RuntimeKind::Static, site.archive.id);
+                Self { name, spec, files: Vec::new(), image: None, site: None }
+            }
+            _ => Box::pin(Self::read_code(context, name, source, settings, cache)).await?,
+        };
+        function.spec.assets = site.as_ref().map(|site| site.archive.id);
+        function.site = site;
+        function.check_level(context).await?;
+        Ok(function)
+    }
+
+    /// A node of an older build would drop these settings, and report success.
+    async fn check_level(&self, context: &CommandContext) -> Result<(), CliError> {
+        let spec = &self.spec;
+        let (feature, keys) = match spec.assets {
+            Some(_) => (Feature::Assets, "`assets` needs"),
+            None if !spec.channels.is_empty() => (Feature::Channels, "`channels` needs"),
+            None if spec.process.has_container_settings() => {
+                (Feature::Containers, "`container`, `init`, `start-timeout` and `stop-timeout` need")
+            }
+            None => return Ok(()),
+        };
+        let level = context.connect().await?.brief_status().await?.level;
+        let needed = feature.since();
+        if level >= u32::from(needed.0) {
+            return Ok(());
+        }
+        let name = &self.name;
+        let why = format!("{name}: {keys} level {needed}, and the cluster is at {level}; see `onrush cluster status`");
+        Err(CliError::new(Code::Conflict, why))
+    }
+
+    async fn read_code(
         context: &CommandContext,
         name: FunctionName,
         source: CodeSource<'_>,
@@ -106,7 +163,7 @@ impl FunctionToDeploy {
                 let mut spec = settings.into_spec(RuntimeKind::Process, image.source.image.config);
                 spec.process.http |= !uses_runtime_api && !image.source.config.uses_runtime_api();
                 spec.process.image = Some(Box::new(image.source.image.clone()));
-                Ok(Self { name, spec, files: Vec::new(), image: Some(image) })
+                Ok(Self { name, spec, files: Vec::new(), image: Some(image), site: None })
             }
         }
     }
@@ -124,6 +181,7 @@ impl FunctionToDeploy {
         let code = cached(&mut cache.code, &key, || match runtime.kind() {
             RuntimeKind::Wasm => artifact::read(path),
             RuntimeKind::Js => artifact::bundle(path),
+            RuntimeKind::Static => Err(CliError::bad_request("runtime = \"static\" needs `assets`")),
             RuntimeKind::Process => {
                 let package = package::read(path, needs_bootstrap)?;
                 if runtime.managed().is_some_and(|managed| managed.language == Language::Node) {
@@ -132,7 +190,8 @@ impl FunctionToDeploy {
                 Ok(package)
             }
         })?;
-        let mut function = Self { name, spec: settings.into_spec(runtime, code.id), files: vec![code], image: None };
+        let mut function =
+            Self { name, spec: settings.into_spec(runtime, code.id), files: vec![code], image: None, site: None };
         if function.spec.process.is_basic() && !function.spec.starts_work() && runtime.kind() != RuntimeKind::Js {
             return Ok(function);
         }
@@ -141,7 +200,10 @@ impl FunctionToDeploy {
         if let Ok(ManagedRuntime { language: Language::Python, version }) = platform.runtime.parse() {
             let project = PythonProject::read(path)?;
             let minor = function.choose_python(context, &project, version).await?;
-            let install = || python::install(&project, minor, &platform.architecture);
+            let chosen = function.spec.process.managed;
+            let platform =
+                if chosen == runtime.managed() { platform } else { describe_platform(context, chosen).await? };
+            let install = || python::install_for_platform(&project, minor, &platform);
             let mut dependencies = cached(&mut cache.dependencies, &key, install)?;
             if dependencies.is_none() && function.spec.process.command.is_some() {
                 dependencies = Some(python::create_launcher(minor)?);
@@ -182,12 +244,27 @@ impl FunctionToDeploy {
         Ok(minor)
     }
 
-    /// None for a component or an image.
+    /// Refuses a waiting room of this function whose `page` is not among its static files.
+    pub(super) fn check_pages(&self, routes: &[ManifestRoute]) -> Result<(), CliError> {
+        let own_routes = routes.iter().filter(|route| route.spec.function == self.name.name);
+        for filter in own_routes.flat_map(|route| &route.spec.filters).filter(|used| used.filter == "waiting-room") {
+            let Some(page) = filter.parameters.get("page").and_then(|page| page.as_str()) else { continue };
+            let mut paths = self.site.iter().flat_map(|site| &site.paths);
+            if !paths.any(|path| path.trim_start_matches('/') == page.trim_start_matches('/')) {
+                let why = format!("{}: the waiting room's page {page} is not a file of its `assets`", self.name);
+                return Err(CliError::bad_request(why));
+            }
+        }
+        Ok(())
+    }
+
+    /// None for a component or an image without static files.
     pub(super) fn list_package(&self) -> Option<PackageListing> {
-        let (code, dependencies) = self.files.split_first()?;
-        let files = inspection::list_files(code);
-        let dependencies = dependencies.iter().flat_map(inspection::list_distributions).collect();
-        (!files.is_empty()).then(|| PackageListing { function: self.name.name.to_string(), files, dependencies })
+        let files = self.files.first().map(inspection::list_files).unwrap_or_default();
+        let dependencies = self.files.iter().skip(1).flat_map(inspection::list_distributions).collect();
+        let assets = self.site.as_ref().map(|site| site.paths.clone()).unwrap_or_default();
+        let has_files = !files.is_empty() || !assets.is_empty();
+        has_files.then(|| PackageListing { function: self.name.name.to_string(), files, dependencies, assets })
     }
 
     /// Uploads what is not in `uploaded`, and adds it there.
@@ -199,13 +276,14 @@ impl FunctionToDeploy {
     ) -> Result<(), CliError> {
         let mut artifacts: Vec<_> = self.spec.artifacts().filter(|artifact| !uploaded.contains(artifact)).collect();
         uploaded.extend(&artifacts);
-        if self.spec.artifacts().count() > 1 {
+        if self.spec.artifacts().count() > 1 || self.site.is_some() {
             artifacts = find_missing(client, &artifacts).await?;
         }
         for artifact in artifacts {
             progress.start_upload(&self.name.to_string(), &self.describe_part(artifact), artifact.size);
             let on_sent = progress.upload_counter();
-            if let Some(LocalArtifact { bytes, id, .. }) = self.files.iter().find(|file| file.id == artifact) {
+            let mut files = self.files.iter().chain(self.site.as_ref().map(|site| &site.archive));
+            if let Some(LocalArtifact { bytes, id, .. }) = files.find(|file| file.id == artifact) {
                 client.upload(bytes.clone(), id.digest, on_sent).await?;
             } else if let Some(image) = &self.image {
                 let uploaded = upload_stream(client, artifact, image.source.read(artifact).await?, on_sent).await;
@@ -230,6 +308,7 @@ impl FunctionToDeploy {
         match layers.iter().position(|layer| *layer == artifact) {
             Some(index) => format!("layer {} of {}, ", index + 1, layers.len()),
             None if process.dependencies == Some(artifact) => "dependencies, ".to_owned(),
+            None if self.spec.assets == Some(artifact) => "static files, ".to_owned(),
             None if self.spec.is_image() => "configuration, ".to_owned(),
             None => String::new(),
         }

@@ -44,13 +44,17 @@ impl WatchScope {
         let mut scope = Self::new(self.manifest.clone());
         for function in functions {
             let source: PathBuf = self.directory().join(&function.source).components().collect();
+            let assets = function.assets.as_ref().map(|assets| self.directory().join(&assets.directory));
+            let assets = assets.map(|assets| assets.components().collect::<PathBuf>());
             if function.build.is_some() {
                 scope.built.push(source);
+                scope.built.extend(assets);
             } else {
                 if function.runtime().kind() == RuntimeKind::Js {
                     scope.sources.extend(self.find_imported_files(&source));
                 }
                 scope.sources.push(source);
+                scope.sources.extend(assets);
             }
         }
         scope.sources.sort();

@@ -1,0 +1,86 @@
+//! The key `assets` of a function: a folder, or a table with the folder and how it is served.
+
+use std::{
+    fmt,
+    path::{Path, PathBuf},
+};
+
+use onrush_assets::{HtmlHandling, NotFound, SiteOptions};
+use serde::{
+    Deserialize, Deserializer,
+    de::{self, MapAccess, Visitor, value::MapAccessDeserializer},
+};
+
+/// A function's static files.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct AssetFolder {
+    pub(crate) directory: PathBuf,
+    pub(crate) options: SiteOptions,
+}
+
+/// Wrangler's names of the keys are accepted too.
+#[derive(Deserialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+struct AssetTable {
+    directory: PathBuf,
+    #[serde(alias = "not_found", alias = "not_found_handling")]
+    not_found: Option<NotFound>,
+    #[serde(default, alias = "html_handling")]
+    html_handling: HtmlHandling,
+    #[serde(alias = "function_first", alias = "run_worker_first")]
+    function_first: Option<FunctionFirst>,
+}
+
+#[derive(Deserialize)]
+#[serde(untagged, expecting = "expected true, or a list of patterns such as [\"/api/*\"]")]
+enum FunctionFirst {
+    Always(bool),
+    Paths(Vec<String>),
+}
+
+impl AssetFolder {
+    /// With the default options.
+    pub(crate) fn new(directory: PathBuf) -> Self {
+        Self { directory, options: SiteOptions::default() }
+    }
+
+    /// The same folder, for a manifest in `base`.
+    pub(crate) fn below(&self, base: &Path) -> Self {
+        Self { directory: base.join(&self.directory), options: self.options.clone() }
+    }
+}
+
+impl<'de> Deserialize<'de> for AssetFolder {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(FolderVisitor)
+    }
+}
+
+/// Unlike an untagged enum, it reports what is wrong within the table.
+struct FolderVisitor;
+
+impl<'de> Visitor<'de> for FolderVisitor {
+    type Value = AssetFolder;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a folder such as \"dist\", or a table with `directory`")
+    }
+
+    fn visit_str<E: de::Error>(self, directory: &str) -> Result<AssetFolder, E> {
+        if directory.trim().is_empty() {
+            return Err(E::invalid_value(de::Unexpected::Str(directory), &self));
+        }
+        Ok(AssetFolder::new(directory.into()))
+    }
+
+    fn visit_map<M: MapAccess<'de>>(self, map: M) -> Result<AssetFolder, M::Error> {
+        let table = AssetTable::deserialize(MapAccessDeserializer::new(map))?;
+        let function_first = match table.function_first {
+            Some(FunctionFirst::Paths(patterns)) => patterns,
+            Some(FunctionFirst::Always(true)) => vec!["/*".to_owned()],
+            Some(FunctionFirst::Always(false)) | None => Vec::new(),
+        };
+        let options = SiteOptions { not_found: table.not_found, html_handling: table.html_handling, function_first };
+        Ok(AssetFolder { options, ..self.visit_str::<M::Error>(&table.directory.to_string_lossy())? })
+    }
+}

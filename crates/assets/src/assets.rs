@@ -1,0 +1,302 @@
+//! Finds and serves the files of all functions on a node.
+
+use std::{ops::Bound, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use http::{
+    HeaderValue, Method, Response, StatusCode,
+    header::{ALLOW, CACHE_CONTROL, CONTENT_TYPE, LOCATION, UPGRADE},
+    request::Parts,
+};
+use onrush_catalog::{ArtifactError, ArtifactStore, Catalog};
+use onrush_invoke::{Body, InvokeError};
+use onrush_seams::WallClock;
+use onrush_types::{ArtifactRef, Code, FunctionName};
+use tokio::{
+    sync::watch,
+    time::{Instant, timeout_at},
+};
+
+use crate::{
+    MAX_FILES, Requester,
+    archive_cache::{ArchiveCache, BLOCK_BYTES},
+    file_response::{FileHead, file_head},
+    lookup::{Lookup, may_be_page},
+    media_type::{FileKind, file_kind},
+    metrics::AssetMetrics,
+    path_pattern::{decode_path, encode_path},
+    redirect_rules::Redirect,
+    site::{Site, SiteFile},
+};
+
+/// How long the pages of a version still find its scripts and pictures after the next deploy.
+const REPLACED_FILES_TIME: Duration = Duration::from_secs(24 * 3600);
+
+/// Maximum number of earlier versions, and of newer ones, that are searched for a missing file.
+const MAX_OTHER_VERSIONS: usize = 10;
+
+/// How long a request waits for the indexes of other versions.
+const OTHER_VERSIONS_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// What [`Assets`] uses.
+pub struct AssetsParts {
+    /// Has the archives.
+    pub artifacts: Arc<dyn ArtifactStore>,
+    /// The local catalog, for the other versions of a function.
+    pub catalog: watch::Receiver<Arc<Catalog>>,
+    /// Decides how long ago a version was replaced.
+    pub clock: Arc<dyn WallClock>,
+    /// The name of this node, for replies.
+    pub node: Arc<str>,
+}
+
+/// The static files of all functions.
+pub struct Assets {
+    pub(crate) cache: Arc<ArchiveCache>,
+    pub(crate) catalog: watch::Receiver<Arc<Catalog>>,
+    clock: Arc<dyn WallClock>,
+    node: Arc<str>,
+    metrics: AssetMetrics,
+}
+
+/// A request to a version that has files.
+#[derive(Debug, Clone, Copy)]
+pub struct FileRequest<'r> {
+    /// The function.
+    pub function: &'r FunctionName,
+    /// The version's `assets`.
+    pub archive: ArtifactRef,
+    /// The sender.
+    pub requester: Requester,
+    /// The method, the host, the headers, and the query for redirects. Its path is not used.
+    pub parts: &'r Parts,
+    /// The encoded path within the site.
+    pub path: &'r str,
+    /// What precedes the site's paths in the client's addresses. `None` if the path was rewritten in another way; then
+    /// a file is served under all its names, because its address is unknown.
+    pub prefix: Option<&'r str>,
+}
+
+/// The encoded paths that also stand for the file that answers a request.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FileNames {
+    /// The file's own path and its address.
+    pub paths: [String; 2],
+    /// Whether the file is served with status 200 in place of a missing one, by a rule or as the single page.
+    pub is_substitute: bool,
+}
+
+impl Assets {
+    /// Its metrics go to the recorder that is installed now.
+    pub fn new(parts: AssetsParts) -> Arc<Self> {
+        let AssetsParts { artifacts, catalog, clock, node } = parts;
+        let metrics = AssetMetrics::new();
+        let cache = ArchiveCache::new(artifacts, metrics.read_bytes.clone());
+        Arc::new(Self { cache, catalog, clock, node, metrics })
+    }
+
+    /// The name of the node that serves the files.
+    pub const fn node(&self) -> &Arc<str> {
+        &self.node
+    }
+
+    /// Checks an archive for a deploy.
+    ///
+    /// # Errors
+    /// The artifact is not a valid archive, or no node has it.
+    pub async fn check(&self, archive: ArtifactRef) -> Result<(), ArtifactError> {
+        self.cache.site(archive).await.map(drop)
+    }
+
+    /// The response to a request; `None` if it is for the function's code.
+    ///
+    /// # Errors
+    /// The archive cannot be read from this node or from another.
+    pub async fn respond(&self, request: FileRequest<'_>) -> Result<Option<Response<Body>>, InvokeError> {
+        let has_code = request.requester == Requester::ClientOfCode;
+        let is_read = matches!(request.parts.method, Method::GET | Method::HEAD);
+        let response = if has_code && (!is_read || request.parts.headers.contains_key(UPGRADE)) {
+            None
+        } else if is_read {
+            let found = self.find_response(request).await.map_err(unreadable)?;
+            found.or_else(|| (!has_code).then(|| plain_response(StatusCode::NOT_FOUND)))
+        } else {
+            let mut response = plain_response(StatusCode::METHOD_NOT_ALLOWED);
+            response.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
+            Some(response)
+        };
+        Ok(response.inspect(|response| self.metrics.count_response(response.status())))
+    }
+
+    async fn find_response(&self, request: FileRequest<'_>) -> Result<Option<Response<Body>>, ArtifactError> {
+        let site = self.cache.site(request.archive).await?;
+        let Some(path) = decode_path(request.path) else { return Ok(None) };
+        if request.requester == Requester::ClientOfCode && site.is_function_first(&path) {
+            return Ok(None);
+        }
+
+        let (file, status) = match site.look_up(&path) {
+            Lookup::Redirect(rule) => return Ok(Some(redirect(&rule, request))),
+            Lookup::Moved(file, address) if !serves_any_name(request, file, &path) => {
+                let rule = Redirect { url: address.into(), status: StatusCode::TEMPORARY_REDIRECT };
+                return Ok(Some(redirect(&rule, request)));
+            }
+            Lookup::File(file) | Lookup::Moved(file, _) => (file, StatusCode::OK),
+            found => {
+                if matches!(file_kind(&path), Some(FileKind::Code | FileKind::Resource))
+                    && let Some(response) = Box::pin(self.search_other_versions(request, &path)).await?
+                {
+                    return Ok(Some(response));
+                }
+                let Some(substitute) = find_substitute(&site, &found, &path, request) else { return Ok(None) };
+                substitute
+            }
+        };
+        self.complete(request.archive, file_head(&site, file, status, &path, request.parts)).await.map(Some)
+    }
+
+    async fn complete(&self, archive: ArtifactRef, head: FileHead) -> Result<Response<Body>, ArtifactError> {
+        let body = self.cache.body(archive, head.content, head.range).await?;
+        Ok(head.response.map(|()| body))
+    }
+
+    /// A page that another version has served may ask for a file that only that version has.
+    async fn search_other_versions(
+        &self,
+        request: FileRequest<'_>,
+        path: &str,
+    ) -> Result<Option<Response<Body>>, ArtifactError> {
+        let deadline = Instant::now() + OTHER_VERSIONS_TIMEOUT;
+        let mut searched_files = 0;
+        for archive in self.other_archives(request, path) {
+            // An archive that is lost, or not downloaded yet, does not fail the requests of the current one.
+            let Ok(Ok(site)) = timeout_at(deadline, self.cache.site(archive)).await else { continue };
+            let is_protected = request.requester != Requester::Function && site.is_function_first(path);
+            if let Some(file) = site.file(path).filter(|_| !is_protected) {
+                self.metrics.files_of_other_versions.increment(1);
+                let head = file_head(&site, file, StatusCode::OK, path, request.parts);
+                return self.complete(archive, head).await.map(Some);
+            }
+            // More indexes would evict each other from the cache, and be read again for each request.
+            searched_files += site.file_count();
+            if searched_files >= MAX_FILES {
+                break;
+            }
+        }
+        Ok(None)
+    }
+
+    /// The archives of recently replaced versions, the newest first. Versions after the requested one may run beside
+    /// it, as a canary does, but may also be unreleased: they give only their code, not their pictures and data.
+    fn other_archives(&self, request: FileRequest<'_>, path: &str) -> Vec<ArtifactRef> {
+        let Some(function) = self.catalog.borrow().functions.get(request.function).cloned() else { return Vec::new() };
+        let mut versions = function.versions.values().rev();
+        let Some(own) = versions.find(|version| version.spec.assets == Some(request.archive)) else {
+            return Vec::new();
+        };
+
+        let is_code = file_kind(path) == Some(FileKind::Code);
+        let mut archives = Vec::new();
+        let mut replaced_ms = own.created_ms;
+        let now_ms = self.clock.now_ms();
+        for earlier in versions.take(MAX_OTHER_VERSIONS) {
+            // An alias may have left the previous version long after the next one was deployed.
+            let is_previous_code = is_code && archives.is_empty();
+            if !is_previous_code && Duration::from_millis(now_ms.saturating_sub(replaced_ms)) > REPLACED_FILES_TIME {
+                break;
+            }
+            archives.extend(earlier.spec.assets.filter(|archive| *archive != request.archive));
+            replaced_ms = earlier.created_ms;
+        }
+        if is_code {
+            let newer = function.versions.range((Bound::Excluded(own.number), Bound::Unbounded));
+            archives.extend(newer.take(MAX_OTHER_VERSIONS).filter_map(|(_, version)| version.spec.assets));
+        }
+        archives.retain(|archive| *archive != request.archive);
+        archives.dedup();
+        archives
+    }
+
+    /// The other names of the file that answers a request, so that their guards can apply.
+    ///
+    /// # Errors
+    /// As [`Self::respond`].
+    pub async fn file_names(&self, request: FileRequest<'_>) -> Result<Option<FileNames>, InvokeError> {
+        let site = self.cache.site(request.archive).await.map_err(unreadable)?;
+        let Some(path) = decode_path(request.path) else { return Ok(None) };
+        let is_read = matches!(request.parts.method, Method::GET | Method::HEAD);
+        let (file, is_substitute) = match site.look_up(&path) {
+            // Also for `function-first`, because the function may pass the request on to its files.
+            Lookup::File(file) | Lookup::Moved(file, _) if is_read => (file, false),
+            Lookup::Redirect(_) => return Ok(None),
+            _ if !is_read || site.is_function_first(&path) => return Ok(None),
+            found => match find_substitute(&site, &found, &path, request) {
+                Some((file, status)) => (file, status == StatusCode::OK),
+                None => return Ok(None),
+            },
+        };
+        let paths = [encode_path(&file.path).into_owned(), encode_path(&site.address_of(file)).into_owned()];
+        Ok(Some(FileNames { paths, is_substitute }))
+    }
+
+    /// The content of the first of these pages that a site has. Pages of more than 1 MiB do not count.
+    pub async fn read_page(&self, archive: ArtifactRef, paths: &[&str]) -> Option<Bytes> {
+        let site = self.cache.site(archive).await.ok()?;
+        let extent = paths.iter().find_map(|path| site.find_file(path))?.plain.extent;
+        if !(1..=BLOCK_BYTES).contains(&extent.size) {
+            return None;
+        }
+        self.cache.chunk(archive, extent, 0..extent.size).await.ok()
+    }
+}
+
+/// The file that stands in for a missing one, with its status.
+fn find_substitute<'s>(
+    site: &'s Site,
+    found: &Lookup<'s>,
+    path: &str,
+    request: FileRequest<'_>,
+) -> Option<(&'s SiteFile, StatusCode)> {
+    let headers = &request.parts.headers;
+    match found {
+        Lookup::Rewritten(file) if !file.path.ends_with(".html") || may_be_page(path, headers) => {
+            Some((file, StatusCode::OK))
+        }
+        _ => site.find_fallback(path, request.requester, headers),
+    }
+}
+
+/// Whether a file is served under a name that is not its address, instead of a redirect.
+fn serves_any_name(request: FileRequest<'_>, file: &SiteFile, path: &str) -> bool {
+    request.prefix.is_none() || (request.requester == Requester::Function && file.path == path)
+}
+
+/// Keeps the request's query, unless the destination has its own.
+fn redirect(rule: &Redirect<'_>, request: FileRequest<'_>) -> Response<Body> {
+    let prefix = request.prefix.filter(|_| rule.url.starts_with('/')).unwrap_or_default();
+    let (address, fragment) = rule.url.split_at(rule.url.find('#').unwrap_or(rule.url.len()));
+    let location = match request.parts.uri.query() {
+        Some(query) if !address.contains('?') => format!("{prefix}{address}?{query}{fragment}"),
+        _ => format!("{prefix}{address}{fragment}"),
+    };
+
+    let Ok(location) = HeaderValue::from_bytes(location.as_bytes()) else {
+        return plain_response(StatusCode::BAD_REQUEST);
+    };
+    let mut response = Response::new(Body::empty());
+    *response.status_mut() = rule.status;
+    response.headers_mut().insert(LOCATION, location);
+    response
+}
+
+fn plain_response(status: StatusCode) -> Response<Body> {
+    let mut response = Response::new(Body::from(status.canonical_reason().unwrap_or_default()));
+    *response.status_mut() = status;
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
+    response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
+    response
+}
+
+fn unreadable(error: ArtifactError) -> InvokeError {
+    InvokeError::refused(Code::Unavailable, format!("this node cannot read the function's files: {error}"))
+}

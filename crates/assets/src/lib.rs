@@ -1,0 +1,32 @@
+//! Static files of functions, which gateways serve without a call.
+//!
+//! Knows: the archive of a version's files, which file or redirect answers a path, and what stays in memory.
+//! Does not know: which files of a folder are published, routes and their filters, and where artifacts are stored.
+mod archive; // the format of the artifact
+mod archive_cache; // indexes and content in memory
+mod assets; // finds and serves the files of all functions
+mod file_invoke; // files for calls that do not come through the gateway
+mod file_response; // encodings, conditions and ranges
+mod header_rules; // `_headers`
+mod lookup; // path -> file or redirect (pure)
+mod media_type; // what a file's name says about it
+mod metrics;
+mod options; // the settings of a site
+mod pack; // writes an archive
+mod path_pattern; // paths with `*` and placeholders
+mod prefetch; // downloads archives before their first request
+mod redirect_rules; // `_redirects`
+mod site; // an index, ready for lookups
+mod static_runtime; // `Runtime` for functions without code
+#[cfg(test)]
+mod tests;
+
+pub use self::{
+    assets::{Assets, AssetsParts, FileNames, FileRequest},
+    file_invoke::{FileInvoke, forwarded_prefix},
+    lookup::{Requester, is_navigation},
+    options::{HtmlHandling, NotFound, SiteOptions},
+    pack::{MAX_FILES, MAX_SITE_BYTES, PackError, SiteSource, SourceFile, pack},
+    site::RuleError,
+    static_runtime::StaticRuntime,
+};

@@ -1,0 +1,153 @@
+//! The index of an archive, checked and ready for lookups. Pure.
+
+use std::collections::HashMap;
+
+use http::HeaderValue;
+
+use crate::{
+    SiteOptions,
+    archive::{ArchiveIndex, Extent, IndexedFile},
+    header_rules::HeaderRules,
+    media_type::content_type,
+    path_pattern::PathPattern,
+    redirect_rules::RedirectRules,
+};
+
+/// Maximum number of patterns in `function-first`.
+const MAX_FUNCTION_PATTERNS: usize = 100;
+
+/// An invalid rule or entry of a site, with its location.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{location}: {reason}")]
+pub struct RuleError {
+    location: String,
+    reason: String,
+}
+
+impl RuleError {
+    pub(crate) fn in_line(file: &str, line: usize, reason: String) -> Self {
+        Self { location: format!("{file}, line {line}"), reason }
+    }
+}
+
+/// The lines of a file of rules with their numbers, trimmed, without comments and empty lines.
+pub(crate) fn rule_lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
+    (1..).zip(text.lines().map(str::trim)).filter(|(_, line)| !line.is_empty() && !line.starts_with('#'))
+}
+
+/// The files of a version, and the rules for serving them.
+#[derive(Debug)]
+pub(crate) struct Site {
+    pub(crate) options: SiteOptions,
+    pub(crate) headers: HeaderRules,
+    pub(crate) redirects: RedirectRules,
+    function_paths: Vec<PathPattern>,
+    function_exceptions: Vec<PathPattern>,
+    files: HashMap<String, SiteFile>,
+}
+
+/// A file, with the header values that its responses share.
+#[derive(Debug)]
+pub(crate) struct SiteFile {
+    pub(crate) path: String,
+    pub(crate) content_type: HeaderValue,
+    pub(crate) plain: Representation,
+    pub(crate) brotli: Option<Representation>,
+    pub(crate) gzip: Option<Representation>,
+}
+
+/// A file in one encoding.
+#[derive(Debug)]
+pub(crate) struct Representation {
+    pub(crate) extent: Extent,
+    pub(crate) etag: HeaderValue,
+}
+
+impl Site {
+    /// `content_bytes` is the size of the archive before its index.
+    pub(crate) fn new(index: ArchiveIndex, content_bytes: u64) -> Result<Self, RuleError> {
+        let mut site = Self {
+            headers: HeaderRules::parse(&index.headers)?,
+            redirects: RedirectRules::parse(&index.redirects)?,
+            function_paths: Vec::new(),
+            function_exceptions: Vec::new(),
+            files: HashMap::with_capacity(index.files.len()),
+            options: index.options,
+        };
+        site.compile_function_first().map_err(|reason| RuleError { location: "function-first".to_owned(), reason })?;
+        for (path, file) in index.files {
+            let Some(file) = SiteFile::new(&path, &file, content_bytes) else {
+                return Err(RuleError {
+                    location: format!("{path:?}"),
+                    reason: "invalid path, tag or position".to_owned(),
+                });
+            };
+            site.files.insert(path, file);
+        }
+        Ok(site)
+    }
+
+    fn compile_function_first(&mut self) -> Result<(), String> {
+        if self.options.function_first.len() > MAX_FUNCTION_PATTERNS {
+            return Err(format!("at most {MAX_FUNCTION_PATTERNS} patterns"));
+        }
+        for text in &self.options.function_first {
+            let (patterns, path) = match text.strip_prefix('!') {
+                Some(path) => (&mut self.function_exceptions, path),
+                None => (&mut self.function_paths, text.as_str()),
+            };
+            if !path.starts_with('/') || path.contains('{') {
+                return Err(format!("invalid pattern {text:?}: expected one such as /api/* or !/api/docs/*"));
+            }
+            patterns.push(PathPattern::with_wildcards(path)?);
+        }
+        Ok(())
+    }
+
+    /// The file with exactly this path.
+    pub(crate) fn file(&self, path: &str) -> Option<&SiteFile> {
+        self.files.get(path)
+    }
+
+    pub(crate) fn file_count(&self) -> usize {
+        self.files.len()
+    }
+
+    /// Refuses a rule with status 200 whose file does not exist.
+    pub(crate) fn check_rewrites(&self) -> Result<(), RuleError> {
+        let mut rewrites = self.redirects.fixed_rewrites();
+        match rewrites.find(|(_, url)| self.find_rewritten(url).is_none()) {
+            Some((line, url)) => Err(RuleError::in_line("_redirects", line, format!("there is no file {url}"))),
+            None => Ok(()),
+        }
+    }
+
+    pub(crate) fn is_function_first(&self, path: &str) -> bool {
+        let matches = |patterns: &[PathPattern]| patterns.iter().any(|pattern| pattern.matches(path));
+        matches(&self.function_paths) && !matches(&self.function_exceptions)
+    }
+}
+
+impl SiteFile {
+    fn new(path: &str, file: &IndexedFile, content_bytes: u64) -> Option<Self> {
+        let is_name = |name: &str| !matches!(name, "" | "." | "..") && !name.contains('\\');
+        let mut extents = [Some(file.plain), file.brotli, file.gzip].into_iter().flatten();
+        let is_valid = path.strip_prefix('/')?.split('/').all(is_name)
+            && file.tag.bytes().all(|byte| byte.is_ascii_alphanumeric())
+            && extents.all(|extent| extent.range().end <= content_bytes);
+        if !is_valid {
+            return None;
+        }
+
+        let represent = |extent, suffix: &str| {
+            Some(Representation { extent, etag: format!("\"{}{suffix}\"", file.tag).try_into().ok()? })
+        };
+        Some(Self {
+            path: path.to_owned(),
+            content_type: content_type(path).try_into().ok()?,
+            plain: represent(file.plain, "")?,
+            brotli: file.brotli.and_then(|extent| represent(extent, "-br")),
+            gzip: file.gzip.and_then(|extent| represent(extent, "-gz")),
+        })
+    }
+}

@@ -1,0 +1,377 @@
+//! Sites from their files to their responses, over an artifact store in memory.
+
+use std::{
+    collections::HashMap,
+    io::Read as _,
+    path::PathBuf,
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use http::{HeaderMap, Request, Response};
+use onrush_catalog::{ArtifactError, ArtifactStore, ByteStream, Catalog, Command, Proposal};
+use onrush_seams::WallClock;
+use onrush_types::{ArtifactRef, ClusterId, Digest, FunctionName, FunctionSettings, NodeId, RequestId, RuntimeKind};
+use tokio::sync::watch;
+
+use crate::{Requester::*, *};
+
+const HOUR_MS: u64 = 3_600_000;
+const BROWSER: &str = "accept: text/html,application/xhtml+xml";
+
+#[derive(Default)]
+struct MemoryStore {
+    archives: Mutex<HashMap<Digest, Bytes>>,
+    reads: AtomicU64,
+    now_ms: AtomicU64,
+}
+
+impl WallClock for MemoryStore {
+    fn now_ms(&self) -> u64 {
+        self.now_ms.load(Ordering::SeqCst)
+    }
+}
+
+#[async_trait]
+impl ArtifactStore for MemoryStore {
+    async fn put(&self, _: ByteStream, _: Option<ArtifactRef>) -> Result<ArtifactRef, ArtifactError> {
+        unreachable!("gateways only read")
+    }
+
+    async fn secure(&self, _: ArtifactRef, _: Duration) -> Result<Vec<NodeId>, ArtifactError> {
+        unreachable!("gateways only read")
+    }
+
+    async fn open(&self, artifact: ArtifactRef) -> Result<PathBuf, ArtifactError> {
+        Err(ArtifactError::Missing(artifact.digest))
+    }
+
+    async fn read(&self, digest: Digest) -> Result<(ArtifactRef, ByteStream), ArtifactError> {
+        self.reads.fetch_add(1, Ordering::SeqCst);
+        tokio::task::yield_now().await;
+        let bytes = self.archives.lock().unwrap().get(&digest).cloned().ok_or(ArtifactError::Missing(digest))?;
+        Ok((ArtifactRef { digest, size: bytes.len() as u64 }, Box::pin(futures::stream::iter([Ok(bytes)]))))
+    }
+
+    async fn local_size(&self, _: Digest) -> Option<u64> {
+        None
+    }
+}
+
+struct Fixture {
+    store: Arc<MemoryStore>,
+    catalog: watch::Sender<Arc<Catalog>>,
+    assets: Arc<Assets>,
+    function: FunctionName,
+    archive: ArtifactRef,
+    requester: Requester,
+}
+
+/// Files with their paths as their content, unless the entry is `PATH=CONTENT`.
+fn pack_files(files: &[&str], options: &str) -> Result<Vec<u8>, PackError> {
+    let folder = tempfile::tempdir().unwrap();
+    let mut source = SiteSource { options: serde_json::from_str(options).unwrap(), ..SiteSource::default() };
+    for (number, entry) in files.iter().enumerate() {
+        match entry.split_once('=').unwrap_or((entry, entry)) {
+            ("_headers", text) => source.headers = text.to_owned(),
+            ("_redirects", text) => source.redirects = text.to_owned(),
+            (path, content) => {
+                let location = folder.path().join(number.to_string());
+                std::fs::write(&location, content).unwrap();
+                source.files.push(SourceFile { path: path.to_owned(), location });
+            }
+        }
+    }
+    pack(source, |_| {})
+}
+
+impl Fixture {
+    fn new(files: &[&str], options: &str) -> Self {
+        let store = Arc::new(MemoryStore::default());
+        let (catalog, receiver) = watch::channel(Arc::default());
+        let parts = AssetsParts { artifacts: store.clone(), catalog: receiver, clock: store.clone(), node: "a".into() };
+        let function = FunctionName::new("default".parse().unwrap(), "site".parse().unwrap());
+        let archive = ArtifactRef { digest: Digest([0; 32]), size: 0 };
+        let assets = Assets::new(parts);
+        let mut fixture = Self { store, catalog, assets, function, archive, requester: ClientOfFiles };
+        let (name, peer) = ("a".parse().unwrap(), "127.0.0.1:1".to_owned());
+        fixture.apply(Command::FormCluster { cluster: ClusterId::new(), voters: 1, name, peer, roles: <_>::default() });
+        fixture.deploy(files, options);
+        fixture
+    }
+
+    fn apply(&self, command: Command) {
+        let proposal = Proposal { request: RequestId::new(), at_ms: self.store.now_ms(), command };
+        self.catalog.send_modify(|catalog| drop(Arc::make_mut(catalog).apply(&proposal).accepted().unwrap()));
+    }
+
+    fn store_archive(&self, bytes: Vec<u8>) -> ArtifactRef {
+        let archive = ArtifactRef { digest: Digest(blake3::hash(&bytes).into()), size: bytes.len() as u64 };
+        self.store.archives.lock().unwrap().insert(archive.digest, bytes.into());
+        archive
+    }
+
+    fn deploy(&mut self, files: &[&str], options: &str) {
+        self.archive = self.store_archive(pack_files(files, options).unwrap());
+        let spec = FunctionSettings::default().into_spec(RuntimeKind::Static, self.archive);
+        self.apply(Command::PutFunction { name: self.function.clone(), spec, expected: None });
+    }
+
+    /// `request` is `[METHOD ]PATH`, followed by a line for each header.
+    async fn send(&self, request: &str) -> Option<Response<Bytes>> {
+        let mut lines = request.lines();
+        let first = lines.next().unwrap();
+        let (method, path) = first.split_once(' ').unwrap_or(("GET", first));
+        let mut request = Request::builder().method(method).uri(path);
+        for (name, value) in lines.map(|line| line.split_once(": ").unwrap()) {
+            request = request.header(name, value);
+        }
+        let (parts, ()) = request.body(()).unwrap().into_parts();
+        let Self { function, archive, requester, .. } = self;
+        let path = parts.uri.path();
+        let prefix = Some(forwarded_prefix(&parts));
+        let request = FileRequest { function, archive: *archive, requester: *requester, parts: &parts, path, prefix };
+        let (head, body) = self.assets.respond(request).await.unwrap()?.into_parts();
+        Some(Response::from_parts(head, body.collect(usize::MAX).await.unwrap()))
+    }
+
+    async fn headers(&self, request: &str) -> HeaderMap {
+        self.send(request).await.unwrap().into_parts().0.headers
+    }
+
+    /// Each request gets a status with its location or body, or goes to the `function`.
+    async fn expect(&self, cases: &[(&str, &str)]) {
+        for (request, expected) in cases {
+            let seen = self.send(request).await.map_or("function".to_owned(), |response| {
+                let detail = response.headers().get("location").map_or(&response.body()[..], |it| it.as_bytes());
+                format!("{} {}", response.status().as_u16(), String::from_utf8_lossy(detail))
+            });
+            assert_eq!(seen.trim_end(), *expected, "{request}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_page_has_one_address_and_its_other_names_redirect_there() {
+    let files = ["/index.html", "/a.html", "/b/index.html"];
+    let names = [
+        ("/index.html", &["/", "/index", "/index.html"][..]),
+        ("/a.html", &["/a", "/a/", "/a.html", "/a/index", "/a/index.html"]),
+        ("/b/index.html", &["/b", "/b/", "/b.html", "/b/index", "/b/index.html"]),
+    ];
+    for (mode, addresses) in [("auto", ["/", "/a", "/b/"]), ("force", ["/", "/a/", "/b/"]), ("drop", ["/", "/a", "/b"])]
+    {
+        let site = Fixture::new(&files, &format!(r#"{{"html-handling": "{mode}-trailing-slash"}}"#));
+        for ((file, names), address) in names.iter().zip(addresses) {
+            for name in *names {
+                let expected = if *name == address { format!("200 {file}") } else { format!("307 {address}") };
+                site.expect(&[(name, &expected)]).await;
+            }
+        }
+    }
+
+    let exact = Fixture::new(&files, r#"{"html-handling": "none"}"#);
+    exact.expect(&[("/a.html", "200 /a.html"), ("/a", "404 Not Found"), ("/b/", "404 Not Found")]).await;
+    let both = Fixture::new(&["/c.html", "/c/index.html"], r#"{"html-handling": "drop-trailing-slash"}"#);
+    both.expect(&[("/c", "200 /c.html"), ("/c.html", "307 /c"), ("/c/", "200 /c/index.html")]).await;
+}
+
+#[tokio::test]
+async fn names_are_decoded_once_and_folders_are_not_listed() {
+    let site = Fixture::new(&["/d/ü 100%.txt", "/d/a?.html", "/empty="], "{}");
+    site.expect(&[
+        ("/d/%C3%BC%20100%25.txt?fbclid=1\ncookie: a", "200 /d/ü 100%.txt"),
+        ("/d/a%3F.html?x=1\nx-forwarded-prefix: /function/site", "307 /function/site/d/a%3F?x=1"),
+        ("/d/a%3F.html\nx-forwarded-prefix: //example.com", "307 /d/a%3F"),
+        ("/empty", "200"),
+        ("/d/", "404 Not Found"),
+        ("/d%2Fa%3F", "404 Not Found"),
+        ("/x/../empty", "404 Not Found"),
+        ("/%FF", "404 Not Found"),
+        ("POST /empty", "405 Method Not Allowed"),
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn a_missing_file_gets_a_page_or_goes_to_the_function() {
+    let files = ["/index.html", "/404.html", "/de/404.html", "/api/a.json", "/api/docs/b.json"];
+    let navigation = format!("/users/ada.png\n{BROWSER}");
+    let mut site = Fixture::new(&files, "{}");
+    site.expect(&[("/x", "404 /404.html"), ("/de/a/b", "404 /de/404.html")]).await;
+    site.requester = ClientOfCode;
+    site.expect(&[(&navigation, "function"), ("POST /", "function"), ("/\nupgrade: websocket", "function")]).await;
+
+    site.deploy(&files, r#"{"not-found": "single-page-application"}"#);
+    site.expect(&[(&navigation, "200 /index.html"), ("/users", "function")]).await;
+    site.deploy(&files, r#"{"not-found": "single-page-application", "function-first": ["/api/*", "!/api/docs/*"]}"#);
+    site.expect(&[
+        ("/users", "200 /index.html"),
+        ("/missing.js", "function"),
+        (&format!("/api/a.json\n{BROWSER}"), "function"),
+        ("/api/docs/b.json", "200 /api/docs/b.json"),
+    ])
+    .await;
+    site.requester = Function;
+    let own = [("/api/a.json", "200 /api/a.json"), ("/index.html", "200 /index.html"), ("/a.js", "404 Not Found")];
+    site.expect(&own).await;
+}
+
+#[tokio::test]
+async fn the_first_matching_redirect_applies() {
+    let rules = "_redirects=# moved\r\n\r\n/a /b 301 # for good\n/blog/:year/:slug /posts/:slug?y=:year\n\
+                 /old/* /:splat 308!\n/old/x /never\n/wiki https://example.com/ü#top\n/* /index.html 200";
+    let site = Fixture::new(&[rules, "/index.html", "/a", "/app.js"], "{}");
+    site.expect(&[
+        ("/a?q=1", "301 /b?q=1"),
+        ("/blog/2026/caf%C3%A9?q=1", "302 /posts/caf%C3%A9?y=2026"),
+        ("/old/x\nx-forwarded-prefix: /site", "308 /site/x"),
+        ("/old//example.com", "308 /example.com"),
+        ("/old/%5Cexample.com%0D%0Aa:b", "308 /%5Cexample.com%0D%0Aa:b"),
+        ("/wiki?q=1\nx-forwarded-prefix: /site", "302 https://example.com/%C3%BC?q=1#top"),
+        ("/anything", "200 /index.html"),
+        ("/app.js", "200 /app.js"),
+        ("/missing.js", "404 Not Found"),
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn all_matching_header_rules_apply() {
+    let rules = "_headers=/*\n  X-Robots-Tag: noindex\n  X-Frame-Options: DENY\n/assets/:name\n  X-Robots-Tag: nofollow\n\
+                 \t! X-Frame-Options\n  Cache-Control: max-age=31536000\n  Link: <https://a.test/:name>\n\
+                 https://:branch.example.com/*\n  X-Branch: :branch";
+    let site = Fixture::new(&[rules, "/assets/a.mjs", "/404.html"], "{}");
+    let headers = site.headers("/assets/a.mjs\nhost: main.example.com:8080").await;
+    assert_eq!(headers["x-robots-tag"], "noindex, nofollow");
+    assert_eq!(headers["cache-control"], "max-age=31536000");
+    assert_eq!(headers["link"], "<https://a.test/a.mjs>");
+    assert_eq!(headers["x-branch"], "main");
+    assert_eq!(headers["content-type"], "text/javascript; charset=utf-8");
+    assert!(!headers.contains_key("x-frame-options"));
+    assert_eq!(site.headers("/assets/b.js").await["cache-control"], "public, max-age=0, must-revalidate");
+}
+
+#[test]
+fn an_invalid_rule_is_refused_with_its_line() {
+    for (file, expected) in [
+        ("_redirects=/a /b\n/c", "_redirects, line 2: expected SOURCE"),
+        ("_redirects=/a /b 404", "invalid status 404"),
+        ("_redirects=/a /b 301 Country=de", "expected SOURCE"),
+        ("_redirects=https://a.test/* /b", "is not a path"),
+        ("_redirects=/a b", "neither a path"),
+        ("_redirects=/a /a", "to itself"),
+        ("_redirects=/a https://a.test 200", "cannot fetch"),
+        ("_redirects=/b/:year /new/:yaer", "has :yaer"),
+        ("_redirects=/app/* /ap/index.html 200", "line 1: there is no file /ap/index.html"),
+        ("_redirects=/*/* /b", "has * twice"),
+        (&format!("_redirects={}", "/a/* /b\n".repeat(101)), "line 101: too many rules"),
+        ("_headers=A: b", "_headers, line 1: expected a path"),
+        ("_headers=/a\n/b\n A: b", "line 1: no header follows"),
+        ("_headers=/a\n A b: c", "not the name of a header"),
+        ("_headers=/a\n Content-Length: 1", "the gateway sets content-length"),
+    ] {
+        let error = pack_files(&[file], "{}").unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
+    }
+    assert!(pack_files(&[], r#"{"function-first": ["/api/{*rest}"]}"#).is_err());
+}
+
+#[tokio::test]
+async fn each_encoding_has_its_own_tag_and_the_same_content() {
+    let text = "const answer = 42;\n".repeat(100);
+    let site = Fixture::new(&[&format!("/a.js={text}"), &format!("/a.png={text}")], "{}");
+    let mut tags = Vec::new();
+    for (accepted, encoding) in [("gzip, deflate, BR", "br"), ("*, br;q=0", "gzip"), ("gzip; q=0.0, zstd", "")] {
+        let request = format!("/a.js\naccept-encoding: {accepted}");
+        let (head, body) = site.send(&request).await.unwrap().into_parts();
+        let mut plain = String::new();
+        match head.headers.get("content-encoding").map_or("", |name| name.to_str().unwrap()) {
+            other if other != encoding => panic!("{accepted}: {other}"),
+            "br" => brotli::Decompressor::new(&body[..], 4096).read_to_string(&mut plain),
+            "gzip" => flate2::read::GzDecoder::new(&body[..]).read_to_string(&mut plain),
+            _ => (&body[..]).read_to_string(&mut plain),
+        }
+        .unwrap();
+        assert_eq!(plain, text);
+        assert_eq!(head.headers["vary"], "accept-encoding");
+        assert_eq!(head.headers["content-length"], body.len().to_string());
+
+        let tag = head.headers["etag"].to_str().unwrap().to_owned();
+        site.expect(&[(&format!("{request}\nif-none-match: \"x\", W/{tag}"), "304")]).await;
+        assert!(!tags.contains(&tag));
+        tags.push(tag);
+    }
+    assert!(!site.headers("/a.png\naccept-encoding: br").await.contains_key("content-encoding"));
+    assert_eq!(site.headers("HEAD /a.js").await["content-length"], "1900");
+    site.expect(&[
+        ("HEAD /a.js", "200"),
+        ("/a.js\naccept-encoding: br\nrange: bytes=6-11", "206 answer"),
+        ("/a.js\nrange: bytes=1900-", "416"),
+        ("/a.js\nif-match: \"x\"", "412"),
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn a_large_file_is_read_in_blocks_once_for_all_clients() {
+    let content: String = (0..400_000).map(|number| format!("{number:06}")).collect();
+    let site = Fixture::new(&["/first.txt", &format!("/film.mp4={content}")], "{}");
+    for response in futures::future::join_all((0..8).map(|_| site.send("/film.mp4"))).await {
+        assert!(*response.unwrap().body() == content);
+    }
+    assert_eq!(site.store.reads.load(Ordering::SeqCst), 5, "the trailer, the index and three blocks");
+
+    for (start, end) in [(1_048_570, 1_048_580), (1_048_576, 2_097_152), (5, content.len())] {
+        let response = site.send(&format!("/film.mp4\nrange: bytes={start}-{}", end - 1)).await.unwrap();
+        assert!(*response.body() == content[start..end], "{start}..{end}");
+    }
+}
+
+#[tokio::test]
+async fn pages_of_a_replaced_version_find_its_scripts_for_a_day() {
+    let mut site = Fixture::new(&["/1.js", "/1.png", "/1.html", "/1.pdf", "/index.html"], "{}");
+    let first = site.archive;
+    site.store.now_ms.store(1_000 * HOUR_MS, Ordering::SeqCst);
+    site.deploy(&["/2.js", "/2.png", "/members/2.js"], r#"{"function-first": ["/members/*"]}"#);
+    site.deploy(&["/3.js", "/index.html"], r#"{"not-found": "single-page-application"}"#);
+    let missing = "404 Not Found";
+    let kept = [("/1.js", "200 /1.js"), ("/1.png", "200 /1.png"), ("/2.js", "200 /2.js")];
+    site.expect(&kept).await;
+    site.expect(&[("/1.html", missing), ("/1.pdf", missing), ("/members/2.js", missing)]).await;
+    site.store.now_ms.store(1_025 * HOUR_MS, Ordering::SeqCst);
+    site.expect(&[("/1.js", missing), ("/2.png", missing), ("/2.js", "200 /2.js")]).await;
+
+    site.archive = first;
+    site.expect(&[("/2.js", "200 /2.js"), ("/2.png", missing)]).await;
+}
+
+#[tokio::test]
+async fn an_archive_is_reproducible_and_others_are_refused() {
+    let site = Fixture::new(&["/a.txt"], "{}");
+    let valid = pack_files(&["/a.txt", "/b.txt"], "{}").unwrap();
+    assert_eq!(valid, pack_files(&["/a.txt", "/b.txt"], "{}").unwrap());
+    site.assets.check(site.store_archive(valid.clone())).await.unwrap();
+
+    let with_index = |index: &str| {
+        let mut bytes = b"content".to_vec();
+        crate::archive::append_index(&mut bytes, index.as_bytes());
+        bytes
+    };
+    for bytes in [
+        b"PK".to_vec(),
+        valid[..valid.len() - 1].to_vec(),
+        valid[valid.len() - 30..].to_vec(),
+        with_index(r#"{"files": {"/a": {"tag": "1", "plain": {"at": 1, "size": 7}}}}"#),
+        with_index(r#"{"files": {"//a.test/index.html": {"tag": "1", "plain": {"at": 0, "size": 7}}}}"#),
+        with_index(r#"{"redirects": "/a"}"#),
+    ] {
+        let error = site.assets.check(site.store_archive(bytes)).await.unwrap_err();
+        assert!(matches!(error, ArtifactError::Rejected(_)), "{error}");
+    }
+}

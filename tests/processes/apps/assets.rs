@@ -1,0 +1,158 @@
+//! Static files on real nodes: in front of a script, behind guards, across releases, and while nodes come and go.
+
+use std::{fs, path::Path};
+
+use onrush_tests::{Cluster, cluster::TIMEOUT, wait};
+use reqwest::{Client, Response, redirect::Policy};
+
+use crate::{EXE, up};
+
+const MANIFEST: &str = r#"
+app = "shop"
+
+[function.web]
+source = "web.js"
+assets = { directory = "dist", not-found = "single-page-application", function-first = ["/api/*"] }
+channels = ["live"]
+
+[[route]]
+path = "/{*rest}"
+function = "web"
+
+[[route]]
+name = "admin"
+path = "/admin.html"
+function = "web"
+filters = [{ use = "ip-allow", allow = ["192.0.2.0/24"] }]
+
+[[route]]
+name = "private"
+path = "/private/{*rest}"
+function = "web"
+filters = [{ use = "ip-allow", allow = ["192.0.2.0/24"] }]
+"#;
+
+const SCRIPT: &str = r#"
+export default {
+  async fetch(request, env) {
+    const { pathname } = new URL(request.url);
+    if (pathname === "/api/fail") throw new Error("<b>in line 30</b>");
+    if (pathname !== "/api/page") return new Response("from the script", { status: 404 });
+    const page = await env.ASSETS.fetch(new URL("/index.html", request.url));
+    return new Response(`${page.status} ${await page.text()}`);
+  },
+};
+"#;
+
+const BROWSER: (&str, &str) = ("accept", "text/html");
+
+fn write_files(folder: &Path, files: &[(&str, &str)]) {
+    fs::remove_dir_all(folder).ok();
+    for (name, content) in files {
+        let path = folder.join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, content).unwrap();
+    }
+}
+
+async fn get(cluster: &Cluster, node: usize, path: &str, headers: &[(&str, &str)]) -> Response {
+    let client = Client::builder().no_proxy().redirect(Policy::none()).build().unwrap();
+    let mut request = client.get(format!("{}{path}", cluster.members[node].gateway()));
+    for (name, value) in headers {
+        request = request.header(*name, *value);
+    }
+    request.send().await.unwrap()
+}
+
+async fn status_and_text(response: Response) -> String {
+    format!("{} {}", response.status().as_u16(), response.text().await.unwrap())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_site_with_a_script_is_guarded_released_and_rolled_back() {
+    let cluster = Cluster::start(EXE, 1).await;
+    let dist = cluster.root().join("dist");
+    fs::write(cluster.root().join("web.js"), SCRIPT).unwrap();
+    let rules = ("_redirects", "/open/* /private/:splat 200");
+    let guarded = [("admin.html", "admin"), ("private/a.txt", "private"), rules];
+    write_files(&dist, &[&[("index.html", "one"), ("app-1.js", "first"), (".env", "A=1")], &guarded[..]].concat());
+    up(&cluster, MANIFEST, &[]).await.success();
+    let read = async |path, headers| status_and_text(get(&cluster, 0, path, headers).await).await;
+
+    assert_eq!(read("/?fbclid=1", &[("cookie", "a=1")]).await, "200 one");
+    assert_eq!(read("/some/page", &[BROWSER]).await, "200 one");
+    assert_eq!(read("/api/page", &[]).await, "200 200 one");
+    assert!(!read("/.env", &[]).await.contains("A=1"));
+    for name in ["/admin.html", "/admin", "/private/a.txt", "/open/a.txt"] {
+        assert!(read(name, &[]).await.starts_with("403 {"), "{name}");
+    }
+    let key = ("sec-websocket-key", "dGhlIHNhbXBsZSBub25jZQ==");
+    let handshake = [("connection", "upgrade"), ("upgrade", "websocket"), ("sec-websocket-version", "13"), key];
+    assert_eq!(read("/", &handshake).await, "404 from the script");
+    assert_eq!(get(&cluster, 0, "/function/web", &[BROWSER]).await.headers()["location"], "/function/web/");
+    assert_eq!(cluster.onrush(0, &["invoke", "web", "-p", "/app-1.js"]).await.success().trim(), "first");
+
+    let page = read("/api/fail", &[BROWSER]).await;
+    assert!(page.starts_with("502 <!doctype html>") && !page.contains("line 30"), "{page}");
+    let by_name = read("/function/web/api/fail", &[BROWSER]).await;
+    assert!(by_name.starts_with("502 <!doctype html>") && !by_name.contains("<b>"), "{by_name}");
+
+    write_files(&dist, &[("index.html", "two"), ("app-2.js", "second"), ("error.html", "sorry")]);
+    up(&cluster, MANIFEST, &[]).await.success();
+    assert_eq!(read("/app-1.js", &[]).await, "200 first");
+    assert_eq!(read("/api/fail", &[BROWSER]).await, "502 sorry");
+    let tag = get(&cluster, 0, "/", &[]).await.headers()["etag"].to_str().unwrap().to_owned();
+    let reload = [("if-none-match", tag.as_str())];
+    assert_eq!(read("/", &reload).await, "304 ");
+
+    cluster.onrush(0, &["rollback", "--app", "shop"]).await.success();
+    assert_eq!(read("/", &reload).await, "200 one");
+    assert_eq!(read("/app-2.js", &[]).await, "200 second");
+}
+
+/// Changes a byte in each of a node's artifacts that contains `text`.
+fn damage_artifacts(folder: &Path, text: &[u8]) -> usize {
+    let mut damaged = 0;
+    for path in fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
+        if path.is_dir() {
+            damaged += damage_artifacts(&path, text);
+            continue;
+        }
+        let mut bytes = fs::read(&path).unwrap();
+        if let Some(position) = bytes.windows(text.len()).position(|window| window == text) {
+            bytes[position] ^= 1;
+            fs::remove_file(&path).unwrap();
+            fs::write(&path, bytes).unwrap();
+            damaged += 1;
+        }
+    }
+    damaged
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn files_alone_outlast_a_damaged_copy_and_the_node_that_received_them() {
+    let mut cluster = Cluster::start(EXE, 3).await;
+    let folder = cluster.root().join("public");
+    write_files(&folder, &[("index.html", "the first page"), ("other.txt", "another file")]);
+    cluster.onrush(0, &["deploy", "site", "--assets", &folder.display().to_string()]).await.success();
+    let expect = async |cluster: &Cluster, node, path: &str, text: &str| {
+        let seen = status_and_text(get(cluster, node, &format!("/function/site/{path}"), &[]).await).await;
+        assert_eq!(seen, format!("200 {text}"), "node {node}");
+    };
+    for node in 0..3 {
+        expect(&cluster, node, "", "the first page").await;
+    }
+
+    assert_eq!(damage_artifacts(&cluster.members[1].dir().join("artifacts"), b"another file"), 1);
+    cluster.members[0].kill().await;
+    expect(&cluster, 1, "other.txt", "another file").await;
+    let joined = cluster.join("late").await;
+    expect(&cluster, joined, "other.txt", "another file").await;
+
+    cluster.onrush(1, &["remove", "site"]).await.success();
+    let is_gone = async || match get(&cluster, joined, "/function/site/", &[]).await.status().as_u16() {
+        404 => Ok(()),
+        status => Err(status.to_string()),
+    };
+    wait::until("the removal", TIMEOUT, is_gone).await;
+}
