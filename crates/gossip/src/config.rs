@@ -58,6 +58,13 @@ impl Config {
         rules.into_iter().filter(|(holds, _)| !holds).map(|(_, problem)| problem).collect()
     }
 
+    /// How long chitchat keeps a dead node. It cannot be told that a member has left, and each node passes a dead one
+    /// on for half of this time, counted from when it learned of it. So departed workers stay in all messages for as
+    /// long as new nodes join more often than that.
+    pub(crate) fn chitchat_grace(&self) -> Duration {
+        self.dead_grace.min(self.interval.saturating_mul(60))
+    }
+
     /// The first invalid setting.
     pub(crate) fn problem(&self) -> Option<&'static str> {
         self.problems().first().copied()

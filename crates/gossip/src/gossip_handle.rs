@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, HashSet},
+    convert::Infallible,
     io,
     net::SocketAddr,
     sync::{
@@ -22,13 +23,16 @@ use tracing::{debug, error, info, warn};
 
 use crate::{
     Config, GossipError, NodeMetadata,
-    membership_view::{Incarnation, LocalNode, MembershipView, build_view},
+    membership_view::{DeadNodes, Incarnation, LocalNode, MembershipView, build_view},
     node_metadata::{encode_metadata, gossip_name},
     transport::{PROTOCOL, SeamTransport, SplitCondition},
 };
 
 /// Number of peers that get a change directly; the others get it from those.
 const DIRECT_PEERS: usize = 16;
+
+/// A node with live peers tries a silent member once in this many rounds, which heals long partitions.
+const ROUNDS_BETWEEN_CONTACTS: u32 = 10;
 
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -189,7 +193,8 @@ impl GossipHandle {
                 Err(error) => Err(GossipError::Stopped(format!("{error:#}"))),
             },
             () = self.inner.maintain_view() => Err(GossipError::Stopped("its task was dropped".to_owned())),
-            () = self.inner.contact_unknown_nodes() => Err(GossipError::Stopped("the seed lookup ended".to_owned())),
+            never = self.inner.contact_named_seeds() => match never {},
+            never = self.inner.contact_silent_members() => match never {},
         }
     }
 
@@ -267,6 +272,7 @@ impl GossipState {
             gossip.subscribe_event("", move |_| metadata_changed.notify_one())
         };
         let _subscription = self.chitchat.with_chitchat(subscribe).await;
+        let mut dead = DeadNodes::new(self.config.dead_grace.saturating_sub(self.config.chitchat_grace()));
         let mut tick = tokio::time::interval(self.config.interval);
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
@@ -279,16 +285,17 @@ impl GossipState {
                 () = metadata_changed.notified() => {}
                 _ = tick.tick() => {}
             }
-            self.rebuild_view().await;
+            self.rebuild_view(&mut dead).await;
         }
     }
 
-    async fn rebuild_view(&self) {
+    async fn rebuild_view(&self, dead: &mut DeadNodes) {
         let previous = Arc::clone(&self.view.borrow());
         let generation = self.own.lock().generation;
         let local = LocalNode { id: self.id, generation, max_peers: self.config.max_nodes.saturating_sub(1) };
         let build = |gossip: &mut Chitchat| build_view(&local, &previous, incarnations(gossip).into_iter());
-        let view = self.chitchat.with_chitchat(build).await;
+        let mut view = self.chitchat.with_chitchat(build).await;
+        dead.carry_over(&mut view, &previous, &local, tokio::time::Instant::now());
         self.log_problems(&view);
         self.publish_view(view.peers);
     }
@@ -311,34 +318,51 @@ impl GossipState {
         }
     }
 
-    /// Gossips with seeds that are host names, and with members that gossip does not know. Never returns.
-    async fn contact_unknown_nodes(&self) {
+    /// Gossips with the seeds that are host names, which chitchat would resolve outside the network seam.
+    async fn contact_named_seeds(&self) -> Infallible {
         let host_names: Vec<_> = self.seeds.iter().filter(|seed| seed.parse::<SocketAddr>().is_err()).collect();
         loop {
-            let members = self.members.get().map(|members| members()).unwrap_or_default();
-            for address in host_names.iter().copied().chain(&members) {
-                self.contact(address).await;
+            for seed in &host_names {
+                if let Err(error) = self.contact(seed).await {
+                    warn!(seed, %error, "seed lookup failed, retrying later");
+                }
             }
-            let is_alone = self.view.borrow().alive().count() < 2;
-            let pause = if is_alone { self.config.seed_refresh / 10 } else { self.config.seed_refresh };
+            let pause = if self.is_alone() { self.config.seed_refresh / 10 } else { self.config.seed_refresh };
             tokio::time::sleep(pause).await;
         }
     }
 
-    async fn contact(&self, seed: &str) {
-        match tokio::time::timeout(LOOKUP_TIMEOUT, self.network.resolve(seed)).await {
-            Ok(Ok(addresses)) => {
-                let own_address = self.own.lock().addresses.peer;
-                let others = addresses.into_iter().filter(|address| *address != own_address);
-                for address in others.take(DIRECT_PEERS) {
-                    if let Err(error) = self.chitchat.gossip(address) {
-                        debug!(%error, "gossip has already stopped");
-                    }
+    /// Gossips with the members that are not seen alive, one at a time. Until a node sees another one alive, chitchat
+    /// picks its partners among all that it has heard of, and after a burst nearly all of those are gone.
+    async fn contact_silent_members(&self) -> Infallible {
+        let mut turn: usize = 0;
+        loop {
+            let members = self.members.get().map(|members| members()).unwrap_or_default();
+            if !members.is_empty() {
+                let member = &members[turn % members.len()];
+                if let Err(error) = self.contact(member).await {
+                    debug!(member, %error, "lookup of a member failed");
                 }
+                turn = turn.wrapping_add(1);
             }
-            Ok(Err(error)) => warn!(seed, %error, "seed lookup failed, retrying later"),
-            Err(_) => warn!(seed, timeout = ?LOOKUP_TIMEOUT, "seed lookup timed out, retrying later"),
+            let rounds = if self.is_alone() { 1 } else { ROUNDS_BETWEEN_CONTACTS };
+            tokio::time::sleep(self.config.interval * rounds).await;
         }
+    }
+
+    fn is_alone(&self) -> bool {
+        self.view.borrow().alive().count() < 2
+    }
+
+    async fn contact(&self, name: &str) -> io::Result<()> {
+        let addresses = tokio::time::timeout(LOOKUP_TIMEOUT, self.network.resolve(name)).await??;
+        let own_address = self.own.lock().addresses.peer;
+        for address in addresses.into_iter().filter(|address| *address != own_address).take(DIRECT_PEERS) {
+            if let Err(error) = self.chitchat.gossip(address) {
+                debug!(%error, "gossip has already stopped");
+            }
+        }
+        Ok(())
     }
 }
 
@@ -361,14 +385,14 @@ fn chitchat_config(config: &Config, own: &NodeInfo, cluster: ClusterId, seeds: &
         sampling_window_size: 1_000,
         max_interval: config.interval * 10,
         initial_interval: config.interval,
-        dead_node_grace_period: config.dead_grace,
+        dead_node_grace_period: config.chitchat_grace(),
     };
     ChitchatConfig {
         chitchat_id: ChitchatId::new(gossip_name(own.id), own.generation, own.addresses.peer),
         cluster_id: cluster.to_string(),
         gossip_interval: config.interval,
         listen_addr: own.addresses.peer,
-        // `contact_unknown_nodes` resolves host names, through the network seam.
+        // `contact_named_seeds` resolves host names, through the network seam.
         seed_nodes: seeds.iter().filter(|seed| seed.parse::<SocketAddr>().is_ok()).cloned().collect(),
         failure_detector_config,
         marked_for_deletion_grace_period: config.dead_grace,

@@ -3,9 +3,11 @@
 use std::{
     collections::{BTreeMap, btree_map::Entry},
     sync::Arc,
+    time::Duration,
 };
 
 use onrush_types::{ClusterView, NodeId, NodeInfo};
+use tokio::time::Instant;
 
 use crate::node_metadata::{MetadataSource, STATE, gossip_name, parse_metadata};
 
@@ -84,6 +86,37 @@ pub(crate) fn build_view<'a, M: MetadataSource + 'a>(
     };
     view.peers = nodes.into_iter().map(|(id, info)| (id, share_unchanged(info))).collect();
     view
+}
+
+/// The dead nodes that chitchat has dropped, and that stay in the view for the status and the log of events.
+pub(crate) struct DeadNodes {
+    keep: Duration,
+    dropped_at: BTreeMap<NodeId, Instant>,
+}
+
+impl DeadNodes {
+    pub(crate) const fn new(keep: Duration) -> Self {
+        Self { keep, dropped_at: BTreeMap::new() }
+    }
+
+    /// Adds the dead nodes of `previous` that `view` lacks, until their time is over or the view is full.
+    pub(crate) fn carry_over(
+        &mut self,
+        view: &mut MembershipView,
+        previous: &ClusterView,
+        local: &LocalNode,
+        now: Instant,
+    ) {
+        let known = std::mem::take(&mut self.dropped_at);
+        for node in previous.nodes.values().filter(|node| !node.alive && node.id != local.id) {
+            let dropped_at = known.get(&node.id).copied().unwrap_or(now);
+            let has_space = view.peers.len() < local.max_peers;
+            if has_space && !view.peers.contains_key(&node.id) && now - dropped_at < self.keep {
+                view.peers.insert(node.id, Arc::clone(node));
+                self.dropped_at.insert(node.id, dropped_at);
+            }
+        }
+    }
 }
 
 /// Drops nodes over the limit, dead ones first; returns their number.
@@ -175,6 +208,21 @@ mod tests {
         let second = view_of(9, &previous, &changed);
         assert!(Arc::ptr_eq(&second.peers[&NodeId(2)], &previous.nodes[&NodeId(2)]));
         assert!(!second.peers[&NodeId(3)].alive);
+    }
+
+    #[test]
+    fn a_dead_node_outlasts_its_gossip_for_a_limited_time() {
+        let local = LocalNode { id: NodeId(1), generation: 5, max_peers: 9 };
+        let nodes = view_of(9, &empty(), &[("n2", 1, false, metadata(&node_info(2)))]).peers;
+        let mut previous = ClusterView { me: NodeId(1), nodes };
+        let mut dead = DeadNodes::new(Duration::from_secs(60));
+        let start = Instant::now();
+        for (seconds, expected) in [(0, 1), (59, 1), (60, 0), (61, 0)] {
+            let mut view = view_of(9, &previous, &[]);
+            dead.carry_over(&mut view, &previous, &local, start + Duration::from_secs(seconds));
+            assert_eq!(view.peers.len(), expected, "after {seconds} s");
+            previous.nodes = view.peers;
+        }
     }
 
     #[test]

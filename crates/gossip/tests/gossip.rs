@@ -60,8 +60,18 @@ impl GossipingNode {
     }
 
     async fn start_on(cluster: ClusterId, metadata: NodeMetadata, seeds: &[String], socket: GossipSocket) -> Self {
+        Self::start_with(config(), cluster, metadata, seeds, socket).await
+    }
+
+    async fn start_with(
+        config: Config,
+        cluster: ClusterId,
+        metadata: NodeMetadata,
+        seeds: &[String],
+        socket: GossipSocket,
+    ) -> Self {
         let peer = metadata.addresses.peer;
-        let gossip = GossipHandle::join(config(), metadata, cluster, seeds.to_vec(), socket).await.unwrap();
+        let gossip = GossipHandle::join(config, metadata, cluster, seeds.to_vec(), socket).await.unwrap();
         let stop = CancellationToken::new();
         let task = tokio::spawn(gossip.clone().run(stop.clone()));
         Self { gossip, peer, stop, task }
@@ -222,6 +232,51 @@ async fn members_that_share_no_seed_find_each_other() {
     two.gossip.contact_members(move || vec![known.clone()]);
     two.wait_for_node(1, "node 1 is alive", |node| node.alive).await;
     one.wait_for_node(2, "node 2 is alive", |node| node.alive).await;
+}
+
+#[tokio::test]
+async fn a_new_node_is_seen_alive_among_departed_ones() {
+    let cluster = ClusterId::new();
+    let one = GossipingNode::start(cluster, 1, &[]).await;
+    let seeds = [one.peer.to_string()];
+    for id in 2..10 {
+        let departing = GossipingNode::start(cluster, id, &seeds).await;
+        one.wait_for_node(id, "a worker is known", |_| true).await;
+        departing.kill().await;
+    }
+
+    // No seed helps it, and its catalog arrives after the first round.
+    let (socket, peer) = bind(loopback()).await;
+    let config = Config { seed_refresh: Duration::from_secs(3_600), ..config() };
+    let new = GossipingNode::start_with(config, cluster, metadata(42, 1, peer), &[], socket).await;
+    new.gossip.set_ready(true);
+    tokio::task::yield_now().await;
+    new.gossip.contact_members(move || seeds.to_vec());
+    one.wait_for_node(42, "the new node is alive", |node| node.alive && node.ready).await;
+    new.wait_for_node(1, "node 1 is alive", |node| node.alive).await;
+}
+
+#[tokio::test]
+async fn a_departed_node_stays_in_the_view_but_is_not_passed_on_for_long() {
+    let cluster = ClusterId::new();
+    let one = GossipingNode::start(cluster, 1, &[]).await;
+    let seeds = [one.peer.to_string()];
+    let departed = GossipingNode::start(cluster, 2, &seeds).await;
+    one.wait_for_node(2, "node 2 is alive", |node| node.alive).await;
+    departed.kill().await;
+
+    let until_not_passed_on = async {
+        for id in 3..1_000 {
+            let new = GossipingNode::start(cluster, id, &seeds).await;
+            new.wait_for_node(1, "node 1 is alive", |node| node.alive).await;
+            if new.gossip.view().borrow().get(NodeId(2)).is_none() {
+                return;
+            }
+            new.kill().await;
+        }
+    };
+    tokio::time::timeout(TIMEOUT, until_not_passed_on).await.unwrap();
+    assert!(one.gossip.view().borrow().get(NodeId(2)).is_some_and(|node| !node.alive));
 }
 
 #[tokio::test]
