@@ -2,8 +2,7 @@
 
 use std::fs;
 
-use onrush_tests::{Cluster, cluster::TIMEOUT};
-use onrush_types::{mix_bits, stable_hash};
+use onrush_tests::{Cluster, cluster::TIMEOUT, wait};
 use reqwest::{Response, Upgraded};
 use serde_json::{Value, json};
 use tokio::{
@@ -12,6 +11,9 @@ use tokio::{
 };
 
 use crate::{EXE, up};
+
+/// The second node owns `live/seats`, by a hash that all builds must compute alike.
+const OWNER: usize = 1;
 
 const MANIFEST: &str = r#"
 [function.web]
@@ -30,7 +32,7 @@ export default {
   async fetch(request, env) {
     const event = await env.LIVE.receive(request);
     if (event?.type === "message") return env.LIVE.reply(`RELEASE ${event.meta}: ${event.data}`);
-    if (event) return Response.json(await env.LIVE.publish("score", `closed ${event.code}`));
+    if (event) return Response.json(await env.LIVE.publish("seats", `closed ${event.code}`));
 
     const [, verb, name] = new URL(request.url).pathname.split("/");
     if (verb === "publish") return Response.json(await env.LIVE.publish(name, await request.text()));
@@ -88,24 +90,45 @@ impl Viewer {
     }
 }
 
+/// Only the first node is a worker, because each worker would compile the JavaScript engine.
+async fn start_cluster() -> Cluster {
+    let mut cluster = Cluster::start(EXE, 1).await;
+    for name in ["n2", "n3"] {
+        let node = cluster.launch_new(name, &["--roles", "gateway,control"]);
+        cluster.members[node].running().ready(TIMEOUT).await;
+    }
+    deploy(&cluster, "first").await;
+
+    let all_ready =
+        |status: &Value| status["nodes"].as_array().unwrap().iter().filter(|node| node["ready"] == true).count() == 3;
+    for node in 0..3 {
+        cluster.status_until(node, "all nodes to be ready", TIMEOUT, all_ready).await;
+        let has_route = async || match cluster.call(node, "/publish/probe").await {
+            Ok((200, ..)) => Ok(()),
+            other => Err(format!("{other:?}")),
+        };
+        wait::until("the route", TIMEOUT, has_route).await;
+    }
+    cluster
+}
+
 async fn deploy(cluster: &Cluster, release: &str) {
     fs::write(cluster.root().join("web.js"), SCRIPT.replace("RELEASE", release)).unwrap();
     up(cluster, MANIFEST, &[]).await.success();
 }
 
 async fn publish(cluster: &Cluster, node: usize, data: &str) {
-    let request = cluster.http.post(format!("{}/function/web/publish/score", cluster.members[node].gateway()));
+    let request = cluster.http.post(format!("{}/function/web/publish/seats", cluster.members[node].gateway()));
     let response = request.body(data.to_owned()).send().await.unwrap();
     assert_eq!(response.status(), 200, "{}", response.text().await.unwrap());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn subscribers_outlast_a_deploy_and_learn_of_a_lost_owner() {
-    let mut cluster = Cluster::start(EXE, 3).await;
-    deploy(&cluster, "first").await;
+    let mut cluster = start_cluster().await;
     let mut viewers = Vec::new();
     for node in 0..3 {
-        viewers.push(Viewer::connect(&cluster, node, "/live/score", "").await);
+        viewers.push(Viewer::connect(&cluster, node, "/live/seats", "").await);
     }
     let mut socket = open_socket(&cluster).await;
     publish(&cluster, 1, "two\r\nlines").await;
@@ -124,24 +147,23 @@ async fn subscribers_outlast_a_deploy_and_learn_of_a_lost_owner() {
     }
 
     let seen = viewers[0].last_id.clone();
-    cluster.onrush(2, &["channel", "publish", "live.other/score", "another namespace"]).await.success();
-    cluster.onrush(2, &["channel", "publish", "live/score", "missed"]).await.success();
-    Viewer::connect(&cluster, 1, "/live/score", &seen).await.expect("missed").await;
+    cluster.onrush(2, &["channel", "publish", "live.other/seats", "another namespace"]).await.success();
+    cluster.onrush(2, &["channel", "publish", "live/seats", "missed"]).await.success();
+    Viewer::connect(&cluster, 1, "/live/seats", &seen).await.expect("missed").await;
     Viewer::connect(&cluster, 2, "/race/early", "").await.expect(r#"{"during":"the call"}"#).await;
     held_responses_are_not_shared_and_bad_input_is_refused(&cluster).await;
     for viewer in &mut viewers {
         viewer.expect("missed").await;
     }
 
-    let owner = find_owner(&cluster).await;
-    cluster.members[owner].kill().await;
-    viewers.remove(owner);
-    let survivor = (owner + 1) % 3;
+    cluster.members[OWNER].kill().await;
+    viewers.remove(OWNER);
+    let survivor = 2;
     for viewer in &mut viewers {
         viewer.expect("reset").await;
     }
     publish(&cluster, survivor, "after").await;
-    viewers.push(Viewer::connect(&cluster, survivor, "/live/score", &seen).await);
+    viewers.push(Viewer::connect(&cluster, survivor, "/live/seats", &seen).await);
     viewers[2].expect("reset").await;
     for viewer in &mut viewers {
         viewer.expect("after").await;
@@ -172,17 +194,8 @@ async fn held_responses_are_not_shared_and_bad_input_is_refused(cluster: &Cluste
     }
 }
 
-/// Repeats the choice that all builds must make alike.
-async fn find_owner(cluster: &Cluster) -> usize {
-    let hash = stable_hash(*b"default\0live/score");
-    let status = cluster.status(0).await;
-    let weight = |node: &&Value| mix_bits(hash ^ mix_bits(node["id"].as_u64().unwrap()));
-    let owner = status["nodes"].as_array().unwrap().iter().max_by_key(weight).unwrap();
-    cluster.members.iter().position(|member| owner["name"] == member.name.as_str()).unwrap()
-}
-
 async fn open_socket(cluster: &Cluster) -> Upgraded {
-    let request = cluster.http.get(format!("{}/socket/score", cluster.members[0].gateway()));
+    let request = cluster.http.get(format!("{}/socket/seats", cluster.members[0].gateway()));
     let request = request.header("connection", "upgrade").header("upgrade", "websocket");
     let request = request.header("sec-websocket-version", "13").header("sec-websocket-key", "dGhlIHNhbXBsZSBub25jZQ==");
     let response = request.send().await.unwrap();
