@@ -9,7 +9,7 @@ createServer((request, response) => {
       response.writeHead(error ? 500 : 200).end(output + errors);
     });
   } else {
-    response.writeHead(Number(request.url.slice(1)), { location: "/200" });
+    response.writeHead(Number(request.url.slice(1)) || 404, { location: "/200" });
     response.end('{"code": "not_found", "message": "of the function"}');
   }
 }).listen(process.env.PORT, "127.0.0.1");
