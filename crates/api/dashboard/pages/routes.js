@@ -24,10 +24,10 @@ export const routesPage = ({ signal }) => [
 
 /** The results of `onrush_gateway_cache_requests_total` that needed a call. @type {Record<string, string>} */
 const MISS_REASONS = {
-  "new-url": "A new URL. If links carry tracking parameters, set drop-query",
+  "new-url": "Nothing is stored for the URL. Set drop-query for tracking parameters, and ttl for a lifetime",
   cookie: 'The request has cookies. If the reply does not depend on them, set cookies = "drop"',
   authorization: "The request has credentials",
-  "not-storable": "The reply sets a cookie, is private or too large, or has no lifetime",
+  "not-storable": "The reply sets a cookie, is private, or is too large",
   expired: "The stored reply has expired. stale-while-revalidate hides this",
   vary: "Another value of a header in Vary",
   method: "The method is not GET or HEAD",

@@ -8,7 +8,7 @@ const ADMISSIONS: &str = "onrush_gateway_waiting_room_admissions_total";
 const WAITING: &str = "onrush_gateway_waiting_room_tickets";
 
 /// The last member of `Cache-Status` contains one of these texts. The first match has the label of its result.
-const RESULTS: [(&str, &str); 12] = [
+const RESULTS: [(&str, &str); 11] = [
     ("hit; ttl=-", "stale"),
     ("; hit", "hit"),
     ("; collapsed", "collapsed"),
@@ -18,8 +18,8 @@ const RESULTS: [(&str, &str); 12] = [
     ("hit-for-miss", "not-storable"),
     ("fwd=miss", "no-cache"),
     ("fwd=vary-miss", "vary"),
-    ("; stored", "new-url"),
-    ("fwd=uri-miss", "not-storable"),
+    // With or without `stored`, which the head of a streamed reply cannot promise.
+    ("fwd=uri-miss", "new-url"),
     ("fwd=bypass", "bypass"),
 ];
 
@@ -89,7 +89,7 @@ mod tests {
             ("onrush; hit; ttl=53", "hit"),
             ("cdn; fwd=uri-miss, onrush; hit; ttl=-4", "stale"),
             ("onrush; fwd=uri-miss; ttl=60; stored", "new-url"),
-            ("onrush; fwd=uri-miss", "not-storable"),
+            ("onrush; fwd=uri-miss", "new-url"),
             ("onrush; fwd=uri-miss; ttl=60; stored; collapsed", "collapsed"),
             ("onrush; fwd=stale; fwd-status=304; ttl=60; stored", "expired"),
             ("onrush; fwd=bypass; detail=hit-for-miss", "not-storable"),
