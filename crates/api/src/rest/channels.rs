@@ -58,7 +58,7 @@ struct PublishedEvent {
 #[utoipa::path(
     post, path = "/v1/channels/{*channel}",
     params(PublishQuery),
-    request_body(content = String, content_type = "text/plain"),
+    request_body(content = Value, content_type = "application/octet-stream"),
     responses((status = 200, body = PublishedEvent), Errors<400, 409, 413, 502, 503>),
 )]
 async fn publish_event(
