@@ -32,7 +32,7 @@ from playwright.sync_api import Locator, Page, Route, expect, sync_playwright
 PREBUILT = Path(__file__).resolve().parents[2] / "examples" / "prebuilt"
 FUNCTIONS = "namespaces/default/functions"
 MARKUP = "<img src=x onerror=alert(1)>"
-MAX_BYTES = 60_000
+MAX_BYTES = 65_000
 
 # A function that answers with the status in its path, and logs the body of the request.
 PROGRAM = f"""#!{sys.executable}

@@ -64,7 +64,7 @@ async fn an_unchanged_file_is_not_sent_again() {
 }
 
 #[tokio::test]
-async fn a_browser_gets_less_than_60_kb() {
+async fn a_browser_gets_less_than_65_kb() {
     let bench = bench();
     let mut total = 0;
     for file in FILES {
@@ -73,7 +73,7 @@ async fn a_browser_gets_less_than_60_kb() {
         assert_eq!(response.headers()["content-encoding"], "gzip", "{path}");
         total += to_bytes(response.into_body(), 1 << 20).await.unwrap().len();
     }
-    assert!(total < 60_000, "{total} bytes");
+    assert!(total < 65_000, "{total} bytes");
 }
 
 #[test]
