@@ -1,4 +1,4 @@
-//! Serves files to the calls that do not come through the gateway: those of the API and of other functions.
+//! Serves files to calls from the API and from other functions, which do not come through the gateway.
 
 use std::sync::Arc;
 

@@ -74,7 +74,7 @@ impl ChannelOwner {
         Ok(work(ring))
     }
 
-    /// Releases the channels that now belong to other nodes. Returns those of them that had events.
+    /// Releases the channels that now belong to other nodes. Returns the ones with events.
     pub(crate) fn set_candidates(&self, candidates: &[NodeId]) -> Vec<ChannelName> {
         let mut rings = self.table.rings.lock();
         if *self.candidates.borrow() == candidates {

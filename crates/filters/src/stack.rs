@@ -242,7 +242,7 @@ impl FilterStack {
         self.redirect.is_some()
     }
 
-    /// The response of `redirect`, after `headers`. The arguments are those of [`Self::path`].
+    /// The response of `redirect`, after `headers`. It takes the arguments of [`Self::path`].
     ///
     /// # Errors
     /// `bad_request` if the result is not a valid location.

@@ -138,7 +138,7 @@ impl MatchedRoute {
         outcome.map_err(|rejection| self.seal_answer(rejection))
     }
 
-    /// Unlike the answer to a preflight request, those of `redirect` and `waiting-room` pass `cors`.
+    /// Unlike a preflight response, the responses of `redirect` and `waiting-room` pass `cors`.
     fn seal_answer(&self, mut rejection: FilterRejection) -> FilterRejection {
         if let FilterRejection::Answered(response) = &mut rejection {
             self.seal_response(response.headers_mut());

@@ -41,7 +41,7 @@ impl ConnectionBudget {
         Self { gateway, api, peer, plain_http }
     }
 
-    /// Connections for which files are left beside those of all listeners. The gateway uses them for subscribers.
+    /// Connections for which files are left after all listeners have theirs. The gateway uses them for subscribers.
     pub(crate) fn spare_connections(self, open_files: usize) -> usize {
         max_connections_for(open_files).saturating_sub(self.total())
     }

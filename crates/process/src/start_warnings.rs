@@ -43,7 +43,7 @@ pub(crate) fn list(template: &ProcessTemplate, program: &ProgramHandle) -> Vec<S
     warnings
 }
 
-/// Whether the name is that of an application's embedded database.
+/// Whether the name belongs to an application's embedded database.
 pub(crate) fn is_database(path: &Path) -> bool {
     let extension = path.extension().unwrap_or_default();
     DATABASE_EXTENSIONS.iter().any(|known| extension.eq_ignore_ascii_case(known))

@@ -47,7 +47,7 @@ impl Scanner<'_> {
                 }
                 ImportDeclarationSpecifier::ImportDefaultSpecifier(default) => {
                     request.names.push(ImportedName { name: "default".into(), offset: default.span.start });
-                    // The engine has only some of its members, so they are checked like those of a namespace.
+                    // The engine has only some of its members, so they are checked like a namespace's members.
                     if matches!(request.specifier.as_str(), "crypto" | "node:crypto") {
                         self.namespaces.extend(default.local.symbol_id.get().map(|symbol| (symbol, index)));
                     }

@@ -30,7 +30,7 @@ const REPORTED_SLOTS: usize = 256;
 /// earlier, their cancellations on other gateways would hide the tickets that have moved there.
 const STALE_MS: u64 = (GRACE_S + 1) * 1_000;
 
-/// How long a gateway that has just started admits no ticket, because its counts lack those of its previous run.
+/// How long a gateway that has just started admits no ticket, because it has lost the counts of its previous run.
 const WARM_UP_MS: u64 = GRACE_S * 1_000;
 
 /// The credit of an empty queue, in seconds of the rate.
