@@ -114,7 +114,12 @@ async fn a_node_that_cannot_start_a_program_is_named_and_its_calls_go_to_another
     let package = create_package(&format!("{}[[ $PWD == {broken}/* ]] && exit 127\n{PROGRAM}", guests::BASH));
     let arguments = ["deploy", "shop", "--process", package.path().to_str().unwrap(), "-o", "json"];
     let deployed = cluster.onrush(0, &arguments).await.json();
-    let described = cluster.onrush(0, &["describe", "shop", "-o", "json"]).await.json();
+    // The reports of the nodes may be a second old.
+    let has_failures = async || {
+        let described = cluster.onrush(0, &["describe", "shop", "-o", "json"]).await.json();
+        if described["start_failures"].is_array() { Ok(described) } else { Err(described.to_string()) }
+    };
+    let (described, _) = wait::until("the failure in the description", TIMEOUT, has_failures).await;
     for nodes in [&deployed["not_ready"], &described["start_failures"]] {
         let [failure] = &nodes.as_array().unwrap()[..] else { panic!("{nodes}") };
         assert!(failure["node"] == *cluster.members[1].name && failure["why"].as_str().unwrap().contains("127"));

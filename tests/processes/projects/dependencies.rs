@@ -325,10 +325,11 @@ async fn the_cache_follows_included_files_local_sources_and_branches() {
 #[tokio::test(flavor = "multi_thread")]
 async fn markers_are_evaluated_for_the_nodes() {
     let Some(shop) = Fixture::start().await else { return };
-    // The nodes may have an older patch version than the machine that deploys, whose own would not match.
-    let script = "import sys; print(f'3.{sys.version_info.minor}.0')";
-    let oldest = shop.run(Tools::OnlyPip, &["python3", "-c", script]).await.success();
-    shop.publish("public", "greeter", 1, &[&format!("backport; python_full_version <= '{}'", oldest.trim())]);
+    // The nodes may have another patch version than the machine that deploys, whose own would not match.
+    let script = "import platform; print(platform.python_version())";
+    let of_nodes = ["/usr/bin/env", "PATH=/usr/local/bin:/usr/bin", "python3", "-c", script];
+    let version = shop.run(Tools::OnlyPip, &of_nodes).await.success();
+    shop.publish("public", "greeter", 1, &[&format!("backport; python_full_version == '{}'", version.trim())]);
     shop.publish("public", "backport", 1, &[]);
     shop.write("requirements.txt", "greeter\nabsent; sys_platform != 'linux'\n");
     for tools in [Tools::OnlyPip, Tools::All] {
