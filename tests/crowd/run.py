@@ -138,6 +138,8 @@ def main() -> int:
             node.start("--seed", nodes[0].addresses["peer"], f"--join-token=@{work}/a/join-token")
         site = Site(nodes, work / "tickets", arguments.rate)
         site.deploy(1)
+        # The group of the keys is formed by its first write.
+        nodes[0].run("kv", "set", "opened", "1", site.token)
         wait_until(site.has_three_voters, "three voters in each group")
         faults = asyncio.run(play_crowd(site, arguments))
     for fault, count in collections.Counter(faults).most_common(20):
