@@ -44,11 +44,13 @@ pub(super) enum CodeSource<'a> {
     Image { name: &'a str, directory: &'a Path, uses_runtime_api: bool },
 }
 
-/// What was packaged so far, so that functions with the same source share the work.
+/// What was packaged and asked so far, so that the functions of a manifest share the work.
 #[derive(Default)]
 pub(super) struct SourceCache {
     code: Vec<(SourceKey, LocalArtifact)>,
     dependencies: Vec<(SourceKey, Option<LocalArtifact>)>,
+    /// The cluster version, once a function has needed it.
+    level: Option<u32>,
 }
 
 #[derive(Clone, PartialEq, Eq)]
@@ -116,12 +118,12 @@ impl FunctionToDeploy {
         };
         function.spec.assets = site.as_ref().map(|site| site.archive.id);
         function.site = site;
-        function.check_level(context).await?;
+        function.check_level(context, cache).await?;
         Ok(function)
     }
 
     /// A node of an older build would drop these settings, and report success.
-    async fn check_level(&self, context: &CommandContext) -> Result<(), CliError> {
+    async fn check_level(&self, context: &CommandContext, cache: &mut SourceCache) -> Result<(), CliError> {
         let spec = &self.spec;
         let (feature, keys) = match spec.assets {
             Some(_) => (Feature::Assets, "`assets` needs"),
@@ -131,7 +133,10 @@ impl FunctionToDeploy {
             }
             None => return Ok(()),
         };
-        let level = context.connect().await?.brief_status().await?.level;
+        let level = match cache.level {
+            Some(level) => level,
+            None => *cache.level.insert(context.connect().await?.brief_status().await?.level),
+        };
         let needed = feature.since();
         if level >= u32::from(needed.0) {
             return Ok(());
