@@ -10,7 +10,7 @@
 #   2. Debian's own Rust, which compiles the standard library from its source:
 #      apt-get install -y --no-install-recommends rustc-web cargo-web rust-web-src wasi-libc lld
 # Guests in C take clang and lld. The image service has a library in C, which takes clang and wasi-libc. The
-# JavaScript engine (crates/js/engine) takes clang-19, llvm-19 and lld-19.
+# JavaScript engine (crates/js/engine) takes clang-19, llvm-19, lld-19 and patch.
 set -euo pipefail
 
 here=$(cd "$(dirname "$0")" && pwd)
@@ -53,7 +53,8 @@ digest_of() (
   cd "$(folder_of "$1")"
   {
     find . -name target -prune -o -type f \( -name '*.rs' -o -name 'Cargo.*' -o -name config.toml -o -name build.sh \
-      -o -name '*.wit' -o -name '*.c' -o -name '*.h' -o -name '*.ttf' -o -path './page/*' \) -print | LC_ALL=C sort
+      -o -name '*.wit' -o -name '*.c' -o -name '*.h' -o -name '*.ttf' -o -path './page/*' -o -path './quickjs/*' \
+      -o -name '*.bin' \) -print | LC_ALL=C sort
     echo "../prebuilt/$1.wasm"
     # Guests in C use the world of the Python template.
     [[ -f Cargo.toml ]] || echo ../../../examples/templates/python/wit/function.wit
@@ -130,10 +131,14 @@ for name in "${names[@]}"; do
   # Its own .cargo/config.toml may choose a leaner target.
   triple=$(sed -n 's/^target = "\(.*\)"/\1/p' "$dir/.cargo/config.toml" 2>/dev/null | head -1) || triple=
   triple=${triple:-wasm32-wasip2}
-  # The engine needs a newer linker than Debian's default.
-  path=$PATH
-  [[ $name == engine ]] && path=/usr/lib/llvm-19/bin:$PATH
-  (cd "$dir" && PATH=$path RUSTFLAGS=$flags CARGO_TARGET_DIR=$target \
+  path=$PATH c_flags=${CFLAGS:-}
+  if [[ $name == engine ]]; then
+    # It needs a newer linker than Debian's default.
+    path=/usr/lib/llvm-19/bin:$PATH
+    # Cargo does not watch the patches of QuickJS, but it watches the flags.
+    c_flags=-DPATCHES=$(cat "$dir"/quickjs/* | cksum | cut -d' ' -f1)
+  fi
+  (cd "$dir" && PATH=$path CFLAGS=$c_flags RUSTFLAGS=$flags CARGO_TARGET_DIR=$target \
     "${cargo[@]}" build --quiet --locked --release --target "$triple" ${extra[@]+"${extra[@]}"})
   package=$(sed -n 's/^name = "\(.*\)"/\1/p' "$dir/Cargo.toml" | head -1)
   built=$target/$triple/release/${package//-/_}.wasm

@@ -1,17 +1,23 @@
 // What the type check knows of Node.js and of packages, whose own declarations would need npm. Add names as needed.
 
 declare module "node:*";
+declare module "@node-rs/argon2";
+declare module "bcrypt";
 declare module "express";
+declare module "jose";
+declare module "zod";
+declare module "bcryptjs";
 
 declare module "hono" {
   interface Context<Bindings> {
     env: Bindings;
-    req: { param(name: string): string };
+    req: { param(name: string): string; json(): Promise<unknown> };
     text(text: string): Response;
     json(value: unknown): Response;
   }
   export class Hono<Env extends { Bindings: unknown }> {
     get(path: string, handler: (context: Context<Env["Bindings"]>) => Response | Promise<Response>): this;
+    post: this["get"];
   }
 }
 
@@ -21,4 +27,9 @@ declare const process: {
   execArgv: string[];
   exit(code?: number): never;
   on(event: string, listener: (error?: Error) => void): void;
+};
+
+declare const Buffer: {
+  from(text: string, encoding: "hex"): Uint8Array;
+  from(buffer: ArrayBufferLike, offset: number, length: number): { toString(encoding: "hex"): string };
 };

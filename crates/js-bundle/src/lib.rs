@@ -4,6 +4,7 @@
 //! Knows: TypeScript, JSX, CommonJS, how bundlers for Workers resolve imports, and the artifact's format (defined in
 //! `crates/js/library/runtime/bundle.js`). Does not know: manifests, uploads, how the artifact is evaluated.
 mod artifact; // the JSON that is uploaded
+mod bundle_parts; // the artifact, with its handlers and variables
 mod compile; // one file to JavaScript
 mod entry; // the first module of a project
 mod file_kind; // what an extension means
@@ -26,21 +27,14 @@ mod unresolved; // whether a failed import refuses the bundle
 
 use std::path::{Path, PathBuf};
 
-pub use self::{file_kind::is_script, resolve::json::parse_jsonc};
+pub use self::{
+    bundle_parts::{Bundle, Handler},
+    file_kind::is_script,
+    resolve::json::parse_jsonc,
+};
 
 /// Parser and visitors recurse, and generated code has chains of many thousand operators. Only touched pages cost.
 const STACK_BYTES: usize = 1 << 30;
-
-/// The artifact of a function.
-#[derive(Debug, Clone)]
-pub struct Bundle {
-    /// What is uploaded.
-    pub bytes: Vec<u8>,
-    /// The files that it was made from, with each `package.json`, `tsconfig.json` and source map that was read.
-    pub files: Vec<PathBuf>,
-    /// What may fail in a call, each with file and line.
-    pub warnings: Vec<String>,
-}
 
 /// Why there is no bundle. The text names file and line, and says what to do.
 #[derive(Debug, thiserror::Error)]

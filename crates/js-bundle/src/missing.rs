@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use crate::{
     graph::{ENTRY, Module, ModuleId, Target},
     problems::{NODE_ADVICE, Problems},
+    resolve::NATIVE_PACKAGES,
     scan::Request,
     unresolved::describe_importers,
 };
@@ -29,10 +30,12 @@ const CHANNEL_ADVICE: &str = "hand clients to a channel, with `channels` in the 
 const HANDLER_ADVICE: &str = "export an object with `fetch`, whose second argument has the variables";
 const BROWSER_ADVICE: &str = "it belongs in code for the browser";
 
-static MISSING_GLOBALS: [MissingGlobal; 20] = [
-    anywhere("Intl", NODE_ADVICE),
+static MISSING_GLOBALS: &[MissingGlobal] = &[
+    anywhere("Intl.DisplayNames", NODE_ADVICE),
+    anywhere("Intl.DurationFormat", NODE_ADVICE),
+    anywhere("Intl.Locale", NODE_ADVICE),
+    anywhere("Intl.Segmenter", NODE_ADVICE),
     anywhere("WebAssembly", NODE_ADVICE),
-    anywhere("caches", "use the route's filter `cache`, or a store"),
     anywhere("HTMLRewriter", "use a package that parses HTML"),
     anywhere("URLPattern", "use a router, or the package urlpattern-polyfill"),
     anywhere("WebSocketPair", CHANNEL_ADVICE),
@@ -56,8 +59,12 @@ static MISSING_GLOBALS: [MissingGlobal; 20] = [
 const UNCALLED_HANDLERS: [&str; 4] = ["email", "tail", "tailStream", "trace"];
 
 /// Must match the engine's `node/crypto.js`.
-const CRYPTO_EXPORTS: &str = "createHash, createHmac, getHashes, getRandomValues, hash, randomBytes, randomFillSync, \
-                              randomInt, randomUUID, subtle, timingSafeEqual, webcrypto";
+const CRYPTO_EXPORTS: &str = "argon2, argon2Sync, createHash, createHmac, getHashes, getRandomValues, hash, pbkdf2, \
+                              pbkdf2Sync, randomBytes, randomFillSync, randomInt, randomUUID, scrypt, scryptSync, \
+                              subtle, timingSafeEqual, webcrypto";
+
+/// Must match the engine's `node/async_hooks.js`.
+const ASYNC_HOOKS_EXPORTS: &str = "AsyncLocalStorage, AsyncResource";
 
 /// Must match the engine's `runtime/workers-module.js`.
 const WORKERS_EXPORTS: &str = "env, waitUntil";
@@ -69,13 +76,26 @@ pub(crate) fn find_missing_global(name: &str) -> Option<&'static MissingGlobal> 
 pub(crate) fn report_missing(modules: &[Module], problems: &mut Problems) {
     report_handlers(&modules[ENTRY], problems);
     report_globals(modules, problems);
+    report_platform_data(modules, problems);
     for (id, module) in modules.iter().enumerate() {
         for (request, _) in module.requests().filter(|(_, target)| *target == Target::Engine) {
             report_exports(modules, id, request, problems);
         }
-        if let Some(offset) = module.compiled.scan.features.locale_options.filter(|_| !module.is_package) {
-            let message = format!("this throws if it runs, because options need Intl; omit them, or {NODE_ADVICE}");
-            problems.add_warning(|| module.file().describe(offset, &message));
+    }
+    report_native_packages(modules, problems);
+}
+
+/// Reports the first import of each package that the engine replaces.
+fn report_native_packages(modules: &[Module], problems: &mut Problems) {
+    let mut reported = HashSet::new();
+    for (id, module) in modules.iter().enumerate() {
+        for (request, _) in module.requests().filter(|(_, target)| *target == Target::Engine) {
+            let name = request.specifier.as_str();
+            if NATIVE_PACKAGES.contains(&name) && reported.insert(name) {
+                let message = format!("Onrush's native code replaces the package {name}; the hashes are the same");
+                let describe = || module.file().describe(request.offset, &message) + &describe_importers(modules, id);
+                problems.add_warning(describe);
+            }
         }
     }
 }
@@ -85,6 +105,31 @@ fn report_handlers(entry: &Module, problems: &mut Problems) {
     for member in members.iter().filter(|member| UNCALLED_HANDLERS.contains(&member.name.as_str())) {
         let message = format!("the handler `{}` is never called; only fetch, scheduled and queue are", member.name);
         problems.add_warning(|| entry.file().describe(member.offset, &message));
+    }
+}
+
+/// Reports what other platforms add to the arguments of a handler.
+fn report_platform_data(modules: &[Module], problems: &mut Problems) {
+    let entry = &modules[ENTRY];
+    let features = &entry.compiled.scan.features;
+    if let Some(member) = features.context_member.as_ref().filter(|_| features.takes_context) {
+        let message = format!(
+            "context.{} is not available: the second argument is `env`, and the third has waitUntil",
+            member.name
+        );
+        problems.add_warning(|| entry.file().describe(member.offset, &message));
+    }
+
+    let mut own_code = modules.iter().filter(|module| !module.is_package);
+    if let Some((module, offset)) = own_code.find_map(|it| Some((it, it.compiled.scan.features.custom_metadata?))) {
+        let message = "objects have no customMetadata, and `put` throws for it; store it under a key of the same store";
+        problems.add_warning(|| module.file().describe(offset, message));
+    }
+
+    let mut own_code = modules.iter().filter(|module| !module.is_package);
+    if let Some((module, offset)) = own_code.find_map(|it| Some((it, it.compiled.scan.features.request_cf?))) {
+        let message = "request.cf has none of Cloudflare's data; the client's address is in x-forwarded-for";
+        problems.add_warning(|| module.file().describe(offset, message));
     }
 }
 
@@ -111,6 +156,7 @@ fn report_globals(modules: &[Module], problems: &mut Problems) {
 /// Checks the names that are imported from a module of which the engine has only a part.
 fn report_exports(modules: &[Module], importer: ModuleId, request: &Request, problems: &mut Problems) {
     let exports = match request.specifier.as_str() {
+        "async_hooks" | "node:async_hooks" => ASYNC_HOOKS_EXPORTS,
         "crypto" | "node:crypto" => CRYPTO_EXPORTS,
         "cloudflare:workers" => WORKERS_EXPORTS,
         _ => return,

@@ -17,7 +17,7 @@ use std::{
 };
 
 pub(crate) use self::{
-    builtins::ENGINE_MODULES,
+    builtins::{ENGINE_MODULES, NATIVE_PACKAGES},
     files::{find_file, find_other_case},
     tsconfig::TsConfig,
 };
@@ -40,7 +40,8 @@ pub(crate) enum Resolution {
     File(PathBuf),
     /// A file that was found through `node_modules` or `NODE_PATH`.
     PackageFile(PathBuf),
-    /// The specifier of one of [`ENGINE_MODULES`]. It differs from the importer's if package.json maps that.
+    /// The specifier of one of [`ENGINE_MODULES`] or [`NATIVE_PACKAGES`]. It differs from the importer's if
+    /// package.json maps that.
     Engine(String),
     /// Switched off by `false` in a `browser` map.
     Empty,
@@ -125,6 +126,7 @@ impl Resolver {
         match specifier.split_once(':') {
             Some(("node" | "cloudflare" | "bun" | "workerd", _)) => Err(ResolveError::Builtin),
             Some(_) => Err(ResolveError::Url),
+            None if NATIVE_PACKAGES.contains(&specifier) => Ok(Resolution::Engine(specifier.to_owned())),
             None => self.resolve_package(directory, specifier, syntax),
         }
     }

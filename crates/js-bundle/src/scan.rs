@@ -103,6 +103,7 @@ pub(crate) fn scan(program: &Program<'_>, scoping: &Scoping, is_package: bool) -
     let mut scanner = scan_declarations(program, scoping, is_package);
     scanner.visit_program(program);
     scanner.scan.features.default_members = features::find_default_members(program);
+    scanner.scan.features.takes_context = features::takes_context(program);
     scanner.finish()
 }
 

@@ -2,7 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::{Bundle, BundleError, artifact, entry, graph, link, missing, problems, resolve};
+use crate::{Bundle, BundleError, Handler, artifact, entry, graph, link, missing, problems, resolve};
+
+/// Finding the line of each one scans the file.
+const MAX_HANDLERS: usize = 64;
 
 pub(crate) fn build(source: &Path, node_path: Vec<PathBuf>) -> Result<Bundle, BundleError> {
     let resolver = resolve::Resolver::new(node_path);
@@ -19,5 +22,14 @@ pub(crate) fn build(source: &Path, node_path: Vec<PathBuf>) -> Result<Bundle, Bu
 
     let warnings = problems.into_warnings()?;
     graph.files.extend(resolver.config_files());
-    Ok(Bundle { bytes: artifact::write(&graph.modules)?, files: graph.files.into_iter().collect(), warnings })
+    let handlers = list_handlers(&graph.modules[graph::ENTRY]);
+    let own_code = graph.modules.iter().filter(|module| !module.is_package);
+    let variables = own_code.flat_map(|module| module.compiled.scan.features.variables.clone()).collect();
+    let bytes = artifact::write(&graph.modules)?;
+    Ok(Bundle { bytes, files: graph.files.into_iter().collect(), warnings, handlers, variables })
+}
+
+fn list_handlers(entry: &graph::Module) -> Vec<Handler> {
+    let members = entry.compiled.scan.features.default_members.iter().take(MAX_HANDLERS);
+    members.map(|member| Handler { name: member.name.clone(), place: entry.file().locate(member.offset) }).collect()
 }

@@ -1,10 +1,12 @@
 // The global scope. Each module in `web` exports exactly the globals that it provides.
 
 import { host } from "./host.js";
+import { replaceLocaleMethods } from "./intl/locale-methods.js";
+import { intl } from "./intl.js";
 import { Buffer } from "./node/buffer.js";
 import process from "./node/process.js";
+import * as caches from "./runtime/caches.js";
 import { localeCompare } from "./runtime/collation.js";
-import { guardLocaleMethods } from "./runtime/locale-methods.js";
 import { formatStack } from "./runtime/stack-trace.js";
 import { reportUncaught } from "./runtime/uncaught.js";
 import * as blob from "./web/blob.js";
@@ -22,6 +24,7 @@ import * as webSocket from "./web/web-socket.js";
 
 const GLOBALS = {
   ...blob,
+  ...caches,
   ...compression,
   ...console,
   ...crypto,
@@ -34,6 +37,7 @@ const GLOBALS = {
   ...url,
   ...webSocket,
   Buffer,
+  Intl: intl,
   global: globalThis,
   navigator: { userAgent: "Onrush" },
   process,
@@ -48,5 +52,5 @@ for (const [name, value] of Object.entries(GLOBALS)) {
 // QuickJS seeds its own generator once, so every call would get the same numbers.
 Math.random = host.random;
 String.prototype.localeCompare = localeCompare;
-guardLocaleMethods();
+replaceLocaleMethods();
 Reflect.set(Error, "prepareStackTrace", formatStack);

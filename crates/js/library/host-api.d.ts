@@ -14,6 +14,9 @@ export type Taint = "time" | "randomness" | "timer" | "request" | "secret";
 
 export type Bytes = Uint8Array<ArrayBuffer>;
 
+/** The store of each `AsyncLocalStorage`. */
+export type AsyncContext = Map<symbol, unknown> | undefined;
+
 export interface Host {
   // ambient.rs. Before the snapshot, all but `print` and `taint` taint the run.
   taint(): Taint | undefined;
@@ -26,6 +29,11 @@ export interface Host {
   variable(name: string): string | undefined;
   /** Writes a line to the function's log. */
   print(text: string, isError: boolean): void;
+
+  // async_context.rs. A promise callback or microtask runs in the context in which it was registered.
+  asyncContext(): AsyncContext;
+  /** Returns the previous one. */
+  swapAsyncContext(context: AsyncContext): AsyncContext;
 
   // event_loop.rs
   startTimer(milliseconds: number, callback: () => void): number;
@@ -77,6 +85,15 @@ export interface Host {
 
   // crypto.rs
   crypto: import("./web/crypto/primitives").Primitives;
+
+  // intl.rs
+  /** The text of a table; `intl/layout.js` has their order. */
+  localeTable(position: number): string;
+  /** The name may have any case. Times and offsets are in seconds. */
+  openTimeZone(name: string): [name: string, offsetAt: (time: number) => number] | undefined;
+  /** The number is `digits`, such as "1.50", times ten to the power of the exponent of a compact notation. */
+  pluralCategory(language: string, isOrdinal: boolean, digits: string, exponent: number): string | undefined;
+  pluralCategories(language: string, isOrdinal: boolean): string[];
 
   // initialize.rs
   /** Whether the top level's time is up. */

@@ -1,6 +1,6 @@
 //! The part of a function's settings that is in its snapshot. `library/runtime/settings.js` reads it.
 
-use onrush_types::{FunctionSpec, secret_variable};
+use onrush_types::{FunctionSpec, WarmUpRequest, secret_variable};
 use serde_json::json;
 
 /// One line of JSON. It has the names of secrets, never their values: a call reads those from the host.
@@ -19,6 +19,14 @@ pub(crate) fn snapshot_settings(spec: &FunctionSpec) -> String {
     }
     if !spec.channels.is_empty() {
         settings["channels"] = json!(spec.channels);
+    }
+    if !spec.databases.is_empty() {
+        settings["databases"] = json!(spec.databases);
+    }
+    if !spec.warm_up.is_empty() {
+        // Invalid entries were refused when the version was deployed.
+        let requests: Vec<WarmUpRequest> = spec.warm_up.iter().filter_map(|entry| entry.parse().ok()).collect();
+        settings["warmUp"] = json!(requests);
     }
     settings.to_string()
 }

@@ -6,6 +6,7 @@
 //   calls                Fetcher & Queue
 //   workflows            Workflow
 //   channels             Channel
+//   databases            Database
 //   assets               Fetcher, as `env.ASSETS`
 //   secrets              string; variables of `environment` keep their names
 
@@ -27,6 +28,11 @@ interface ExecutionContext {
   passThroughOnException(): void;
   /** Always empty. */
   readonly props: Record<string, unknown>;
+}
+
+interface CacheStorage {
+  /** The function's cache on this node. Like those of `open`, it has only `match`, `put` and `delete`. */
+  readonly default: Cache;
 }
 
 interface ScheduledController {
@@ -339,6 +345,50 @@ type ChannelEvent = { connection: string; meta: string | null } & (
   | { type: "message"; data: string | Uint8Array }
   | { type: "close"; code: number }
 );
+
+// Databases
+
+/** PostgreSQL. No connection is held between requests. Failures throw a `DatabaseError`. */
+interface Database {
+  /** For `neon()` of `@neondatabase/serverless`, and the libraries on it. It contains no credentials. */
+  readonly connectionString: string;
+  /** One statement, with values for `$1`, `$2` and so on. */
+  query<Row = Record<string, unknown>>(text: string, parameters?: readonly SqlValue[]): Promise<QueryResult<Row>>;
+  /** All statements or none. */
+  transaction(
+    statements: readonly (string | readonly [text: string, parameters?: readonly SqlValue[]])[],
+    options?: TransactionOptions,
+  ): Promise<QueryResult[]>;
+}
+
+/** A list is an array of PostgreSQL, bytes are `bytea`, a `Date` is its ISO text, and any other object is JSON. */
+type SqlValue = string | number | bigint | boolean | null | object;
+
+/** `bigint`, `numeric` and times are strings, so that they stay exact. `bytea` is a `Uint8Array`. */
+interface QueryResult<Row = Record<string, unknown>> {
+  rows: Row[];
+  /** The rows that it returned or changed; null for statements such as `CREATE TABLE`. */
+  rowCount: number | null;
+  command: string;
+  fields: { name: string; dataTypeID: number }[];
+}
+
+interface TransactionOptions {
+  isolationLevel?: "Serializable" | "RepeatableRead" | "ReadCommitted" | "ReadUncommitted";
+  readOnly?: boolean;
+  deferrable?: boolean;
+}
+
+/** Its `code` is PostgreSQL's where there is one, such as `23505`. */
+interface DatabaseError extends OnrushError {
+  /** Always Onrush's code, such as `conflict` or `overloaded`. */
+  readonly reason: string;
+  readonly detail?: string;
+  readonly hint?: string;
+  readonly table?: string;
+  readonly column?: string;
+  readonly constraint?: string;
+}
 
 // Workflows
 

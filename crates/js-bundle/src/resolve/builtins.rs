@@ -1,7 +1,10 @@
 //! The modules that are built into Node, and which of them the engine has.
 
 /// Must match `NODE_MODULES` in the engine's `runtime/modules.js`.
-pub(crate) const ENGINE_MODULES: [&str; 6] = ["buffer", "crypto", "events", "path", "process", "util"];
+pub(crate) const ENGINE_MODULES: [&str; 7] = ["async_hooks", "buffer", "crypto", "events", "path", "process", "util"];
+
+/// Packages that the engine replaces with native code. Must match `NATIVE_PACKAGES` in the same file.
+pub(crate) const NATIVE_PACKAGES: [&str; 3] = ["@node-rs/argon2", "bcrypt", "bcryptjs"];
 
 /// The names that Node accepts without `node:`.
 const NODE_MODULES: &str = "assert async_hooks buffer child_process cluster console constants crypto dgram \

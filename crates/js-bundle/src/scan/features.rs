@@ -1,9 +1,10 @@
-//! What a module expects of its runtime: globals, options of `toLocaleString`, and handlers.
+//! What a module expects of its runtime: globals and handlers.
 
 use std::collections::BTreeSet;
 
 use oxc_ast::ast::{
-    CallExpression, Declaration, Expression, ObjectExpression, Program, Statement, VariableDeclaration,
+    Declaration, ExportDefaultDeclarationKind, Expression, MemberExpression, ObjectExpression, Program, Statement,
+    VariableDeclaration,
 };
 use oxc_span::GetSpan;
 
@@ -18,10 +19,18 @@ pub(crate) struct Features {
     /// The module asks whether they exist.
     pub(crate) tested_globals: BTreeSet<&'static str>,
     pub(crate) assigned_globals: BTreeSet<&'static str>,
-    /// The offset of the first options that are passed to `toLocaleString` or a related method.
-    pub(crate) locale_options: Option<u32>,
     /// The properties of the default export, if it is an object literal.
     pub(crate) default_members: Vec<ImportedName>,
+    /// The offset of the first `request.cf`.
+    pub(crate) request_cf: Option<u32>,
+    /// The offset of the first `.customMetadata`.
+    pub(crate) custom_metadata: Option<u32>,
+    /// The first member of a variable `context` that is not named like a binding.
+    pub(crate) context_member: Option<ImportedName>,
+    /// The default export is a function whose second parameter is called `context`, as on Netlify and Vercel.
+    pub(crate) takes_context: bool,
+    /// The names in upper case that are read from `env`.
+    pub(crate) variables: BTreeSet<String>,
 }
 
 impl Features {
@@ -41,13 +50,34 @@ impl Features {
         self.assigned_globals.extend(find_missing_global(name).map(|global| global.name));
     }
 
-    pub(super) fn note_call(&mut self, call: &CallExpression<'_>) {
-        let Expression::StaticMemberExpression(callee) = &call.callee else { return };
-        let method = callee.property.name.as_str();
-        if matches!(method, "toLocaleString" | "toLocaleDateString" | "toLocaleTimeString")
-            && let Some(options) = call.arguments.get(1)
-        {
-            self.locale_options.get_or_insert(options.span().start);
+    /// Notes `env.NAME` and `c.env.NAME`.
+    pub(super) fn note_variable(&mut self, object: &Expression<'_>, name: &str) {
+        let is_env = match object.without_parentheses() {
+            Expression::Identifier(object) => object.name == "env",
+            Expression::StaticMemberExpression(object) => object.property.name == "env",
+            _ => false,
+        };
+        if is_env && !name.contains(char::is_lowercase) {
+            self.variables.insert(name.to_owned());
+        }
+    }
+
+    pub(super) fn note_member(&mut self, member: &MemberExpression<'_>) {
+        let Some(name) = member.static_property_name() else { return };
+        self.note_variable(member.object(), name);
+        if name == "customMetadata" {
+            self.custom_metadata.get_or_insert(member.span().start);
+        }
+        let object = match member.object().without_parentheses() {
+            Expression::Identifier(object) => object.name.as_str(),
+            Expression::StaticMemberExpression(object) if name == "cf" => object.property.name.as_str(),
+            _ => return,
+        };
+        let offset = member.span().start;
+        if name == "cf" && matches!(object, "request" | "req" | "raw") {
+            self.request_cf.get_or_insert(offset);
+        } else if object == "context" && name.starts_with(char::is_lowercase) {
+            self.context_member.get_or_insert_with(|| ImportedName { name: name.to_string(), offset });
         }
     }
 }
@@ -59,6 +89,19 @@ pub(super) fn find_default_members(program: &Program<'_>) -> Vec<ImportedName> {
         Some(ImportedName { name: key.static_name()?.into_owned(), offset: key.span().start })
     });
     members.collect()
+}
+
+pub(super) fn takes_context(program: &Program<'_>) -> bool {
+    program.body.iter().any(|statement| {
+        let Statement::ExportDefaultDeclaration(export) = statement else { return false };
+        let parameters = match &export.declaration {
+            ExportDefaultDeclarationKind::FunctionDeclaration(function) => &function.params,
+            ExportDefaultDeclarationKind::ArrowFunctionExpression(function) => &function.params,
+            _ => return false,
+        };
+        let second = parameters.items.get(1).and_then(|parameter| parameter.pattern.get_binding_identifier());
+        second.is_some_and(|second| second.name == "context")
+    })
 }
 
 /// Finds `export default {}`, also through a variable.

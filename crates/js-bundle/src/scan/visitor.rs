@@ -5,8 +5,8 @@ use std::collections::{HashMap, HashSet};
 use oxc_ast::ast::{
     AccessorProperty, ArrowFunctionExpression, AssignmentExpression, BinaryExpression, BinaryOperator, BindingPattern,
     CallExpression, ConditionalExpression, Decorator, Expression, Function, IdentifierReference, IfStatement,
-    ImportExpression, LogicalExpression, MemberExpression, SwitchCase, TryStatement, UnaryExpression, UnaryOperator,
-    VariableDeclarator,
+    ImportExpression, LogicalExpression, MemberExpression, NewExpression, SwitchCase, TryStatement, UnaryExpression,
+    UnaryOperator, VariableDeclarator,
 };
 use oxc_ast_visit::{Visit, walk};
 use oxc_semantic::{ScopeFlags, Scoping, SymbolId};
@@ -76,6 +76,12 @@ impl<'s> Scanner<'s> {
         let is_global_object =
             ["globalThis", "self", "global"].iter().any(|name| self.is_global(member.object(), name));
         member.static_property_name().filter(|_| is_global_object)
+    }
+
+    /// The full name of a member of `Intl`.
+    fn intl_member(&self, member: &MemberExpression<'_>) -> Option<String> {
+        let name = member.static_property_name().filter(|_| self.is_global(member.object(), "Intl"))?;
+        Some(format!("Intl.{name}"))
     }
 
     fn add_call_request(&mut self, argument: &Expression<'_>, kind: RequestKind) -> Option<&mut Request> {
@@ -166,9 +172,21 @@ impl<'a> Visit<'a> for Scanner<'_> {
 
     fn visit_binary_expression(&mut self, binary: &BinaryExpression<'a>) {
         if let Some(name) = string_value(&binary.left).filter(|_| binary.operator == BinaryOperator::In) {
-            self.scan.features.note_test(name);
+            let owner = if self.is_global(&binary.right, "Intl") { "Intl." } else { "" };
+            self.scan.features.note_test(&format!("{owner}{name}"));
         }
         walk::walk_binary_expression(self, binary);
+    }
+
+    /// A member of `Intl` is used by `new`. Any other mention tests for it.
+    fn visit_new_expression(&mut self, new: &NewExpression<'a>) {
+        let Some(name) = new.callee.as_member_expression().and_then(|member| self.intl_member(member)) else {
+            return walk::walk_new_expression(self, new);
+        };
+        if self.guard != Guard::Try {
+            self.scan.features.note_use(&name, new.span.start);
+        }
+        self.visit_arguments(&new.arguments);
     }
 
     fn visit_call_expression(&mut self, call: &CallExpression<'a>) {
@@ -183,7 +201,6 @@ impl<'a> Visit<'a> for Scanner<'_> {
         } else if !self.is_es_module {
             self.scan_export_call(call);
         }
-        self.scan.features.note_call(call);
         walk::walk_call_expression(self, call);
     }
 
@@ -206,8 +223,12 @@ impl<'a> Visit<'a> for Scanner<'_> {
 
     fn visit_member_expression(&mut self, member: &MemberExpression<'a>) {
         walk::walk_member_expression(self, member);
+        self.scan.features.note_member(member);
         if let Some(name) = self.global_property(member) {
             self.scan.features.note_test(name);
+        }
+        if let Some(name) = self.intl_member(member) {
+            self.scan.features.note_test(&name);
         }
         if let Some(request) = self.find_namespace(member.object()) {
             self.add_members(request, member.static_property_name().map(|name| name.to_string()));
@@ -216,6 +237,11 @@ impl<'a> Visit<'a> for Scanner<'_> {
 
     fn visit_variable_declarator(&mut self, variable: &VariableDeclarator<'a>) {
         walk::walk_variable_declarator(self, variable);
+        if let (BindingPattern::ObjectPattern(pattern), Some(value)) = (&variable.id, &variable.init) {
+            for name in pattern.properties.iter().filter_map(|property| property.key.static_name()) {
+                self.scan.features.note_variable(value, &name);
+            }
+        }
         let Some(request) = variable.init.as_ref().and_then(|value| self.find_namespace(value)) else { return };
         match &variable.id {
             BindingPattern::BindingIdentifier(id) => self.namespaces.extend(id.symbol_id.get().zip(Some(request))),

@@ -5,20 +5,33 @@ use super::{Project, assert_contains};
 #[test]
 fn a_missing_global_is_reported_once_unless_the_code_expects_its_absence() {
     let entry = "import 'p'; import './tested'; import './polyfill'; type T = Deno;
-        export default { fetch: (document: T) => [document, new URLPattern(), Intl.a, Intl.b] };
+        export default { fetch: (document: T) => [document, new URLPattern(), new Intl.Segmenter()] };
         try { Bun.a } catch {}
-        new Date().toLocaleString('de', { weekday: 'long' });";
+        Intl.Locale && new Intl.Locale(); 'DisplayNames' in Intl && new Intl.DisplayNames(); new Intl.NumberFormat();";
     let project = Project::new(&[
         ("index.ts", entry),
         ("tested.js", "typeof WebAssembly && WebAssembly.a; 'Deno' in self && Deno.a; self.Atomics && Atomics.a"),
         ("polyfill.js", "globalThis.URLPattern ??= class {}"),
-        ("node_modules/p/index.js", "Intl.a; localStorage.a;\ncaches.default"),
+        ("node_modules/p/index.js", "new Intl.Segmenter(); localStorage.a;\nnew HTMLRewriter()"),
     ]);
     let warnings = project.bundle().warnings;
-    assert_eq!(warnings.len(), 3, "{warnings:#?}");
-    assert_contains(&warnings[0], &["index.ts:2:", "Intl is not available"]);
-    assert_contains(&warnings[1], &["node_modules/p/index.js:2:1", "caches is not", "imported by index.ts:1"]);
-    assert_contains(&warnings[2], &["index.ts:4:", "options need Intl"]);
+    assert_eq!(warnings.len(), 2, "{warnings:#?}");
+    assert_contains(&warnings[0], &["index.ts:2:", "Intl.Segmenter is not available"]);
+    assert_contains(&warnings[1], &["node_modules/p/index.js:2:5", "HTMLRewriter is not", "imported by index.ts:1"]);
+}
+
+#[test]
+fn a_package_that_the_engine_replaces_is_named_once_and_left_out() {
+    let entry = "import 'p';\nimport bcrypt from 'bcryptjs'; export default () => bcrypt.hash('a', 10)";
+    let project = Project::new(&[
+        ("index.js", entry),
+        ("node_modules/bcryptjs/index.js", ""),
+        ("node_modules/p/index.js", "require('bcryptjs')"),
+    ]);
+    let warnings = project.bundle().warnings;
+    assert_eq!(warnings.len(), 1, "{warnings:#?}");
+    assert_contains(&warnings[0], &["index.js:2:", "native code replaces the package bcryptjs"]);
+    assert_eq!(project.names(), ["node_modules/p/index.js"]);
 }
 
 #[test]
@@ -34,6 +47,36 @@ fn a_handler_that_nothing_calls_is_reported() {
 }
 
 #[test]
+fn what_other_platforms_pass_to_a_handler_is_reported() {
+    for (entry, expected) in [
+        ("export default async (_, context) => [context.MY_STORE,\ncontext.geo.city]", "2:1: context.geo is not"),
+        ("export default function (_, context) {\ncontext.waitUntil() }", "2:1: context.waitUntil is not"),
+        ("export default { fetch: (request) => [\n(request as any).cf.colo, request.cf] }", "request.cf has none"),
+        ("export default { get: (c) => \nc.req.raw.cf?.country }", "2:1: request.cf has none"),
+        ("export default { get: (object) => \nobject.customMetadata }", "2:1: objects have no customMetadata"),
+    ] {
+        let warnings = Project::new(&[("index.ts", entry)]).bundle().warnings;
+        assert!(warnings.len() == 1 && warnings[0].contains(expected), "{entry}: {warnings:#?}");
+    }
+    let entry = "export default (_, env, context) => context.waitUntil(env.cf)";
+    assert_eq!(Project::new(&[("index.ts", entry)]).bundle().warnings, [""; 0]);
+}
+
+#[test]
+fn the_variables_that_the_code_reads_are_listed() {
+    let entry = "export default (c, env) => { const { A, b } = env; return [A, b, c.env.C_1, env['D'], c.E] }";
+    assert_eq!(Vec::from_iter(Project::new(&[("index.ts", entry)]).bundle().variables), ["A", "C_1", "D"]);
+}
+
+#[test]
+fn the_handlers_are_listed_with_their_lines() {
+    let entry = "const app = { fetch() {} };\nexport default { fetch: app.fetch,\nasync scheduled() {} }";
+    let handlers = Project::new(&[("index.ts", entry)]).bundle().handlers;
+    let listed: Vec<_> = handlers.iter().map(|handler| format!("{} {}", handler.name, handler.place)).collect();
+    assert_eq!(listed, ["fetch index.ts:2", "scheduled index.ts:3"]);
+}
+
+#[test]
 fn the_missing_part_of_a_builtin_module_is_named() {
     let entry = "import { env, DurableObject } from 'cloudflare:workers';\n\
                  import { createHash, createSign } from 'node:crypto'; export default {}";
@@ -41,9 +84,9 @@ fn the_missing_part_of_a_builtin_module_is_named() {
     assert_contains(&error, &["index.js:1:15: cloudflare:workers has no DurableObject", "index.js:2:22: node:crypto"]);
     assert_eq!(error.matches('^').count(), 2, "{error}");
 
-    let entry = "import crypto from 'crypto'; export default () => [crypto.randomUUID(), crypto.scrypt()]";
+    let entry = "import crypto from 'crypto'; export default () => [crypto.randomUUID(), crypto.sign()]";
     let warnings = Project::new(&[("index.js", entry)]).bundle().warnings;
-    assert!(warnings.len() == 1 && warnings[0].contains("crypto has no scrypt"), "{warnings:#?}");
+    assert!(warnings.len() == 1 && warnings[0].contains("crypto has no sign"), "{warnings:#?}");
 }
 
 #[test]

@@ -36,9 +36,14 @@ pub(crate) fn seal() {
     drop(black_box(Vec::<u8>::with_capacity(CALL_RESERVE_BYTES)));
 }
 
+/// The end of the snapshot's heap.
+pub(crate) fn sealed_below() -> usize {
+    HEAP.sealed_below.get()
+}
+
 /// Whether a block belongs to the snapshot's heap.
 pub(crate) fn is_sealed(block: *const u8) -> bool {
-    block.addr() < HEAP.sealed_below.get()
+    block.addr() < sealed_below()
 }
 
 /// Traps instead of reporting a failure, because the node then names the memory limit that was reached.

@@ -1,4 +1,4 @@
-//! The primitives behind `crypto.subtle`. `library/web/crypto/primitives.d.ts` has their contracts.
+//! The primitives behind `crypto.subtle` and password hashes. `library/web/crypto/primitives.d.ts` has their contracts.
 //!
 //! Bad input gives `undefined`, because the library knows which exception each operation must throw.
 
@@ -7,6 +7,7 @@ mod ecdsa;
 mod ed25519;
 mod hash; // digests, HMAC and key derivation
 mod key_pair; // what the signature algorithms have in common
+mod password; // bcrypt, scrypt and Argon2
 mod rsa;
 
 use rquickjs::{Ctx, IntoJs, Object, Result, TypedArray, Value};
@@ -28,6 +29,7 @@ pub(crate) fn install(host: &Object<'_>) -> Result<()> {
     let crypto = Object::new(host.ctx().clone())?;
     define(&crypto, "isEqual", |left: Bytes, right: Bytes| bool::from(left.0.ct_eq(&right.0)))?;
     install_hashes(&crypto)?;
+    install_password_hashes(&crypto)?;
     install_ciphers(&crypto)?;
     install_keys(&crypto)?;
     install_signatures(&crypto)?;
@@ -43,6 +45,14 @@ fn install_hashes(crypto: &Object<'_>) -> Result<()> {
     define(crypto, "pbkdf2", |name: String, password: Bytes, salt: Bytes, iterations: u32, length: usize| {
         hash::pbkdf2(&name, &password.0, &salt.0, iterations, length).map(Output)
     })
+}
+
+fn install_password_hashes(crypto: &Object<'_>) -> Result<()> {
+    define(crypto, "bcrypt", |key: Bytes, salt: Bytes, cost: u32| password::bcrypt(&key.0, &salt.0, cost).map(Output))?;
+    define(crypto, "scrypt", |password: Bytes, salt: Bytes, log_n: u8, r: u32, p: u32, length: usize| {
+        password::scrypt(&password.0, &salt.0, log_n, r, p, length).map(Output)
+    })?;
+    define(crypto, "argon2", |input: password::Argon2Input| password::argon2(&input).map(Output))
 }
 
 fn install_ciphers(crypto: &Object<'_>) -> Result<()> {

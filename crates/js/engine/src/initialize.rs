@@ -78,22 +78,22 @@ unsafe extern "C" fn load_library(input: *mut u8, length: usize) {
 /// # Safety
 /// `input` and `length` are those of [`allocate`].
 #[unsafe(no_mangle)]
-unsafe extern "C" fn load_program(input: *mut u8, length: usize, hint: u32) -> u32 {
+unsafe extern "C" fn load_program(input: *mut u8, length: usize) -> u32 {
     // SAFETY: see above.
     let input = unsafe { Vec::from_raw_parts(input, length, length) };
     let input = String::from_utf8(input).unwrap_or_else(|_| refuse("not JavaScript: the file is not UTF-8 text"));
 
-    let next_hint = interpreter::with_context(|ctx| {
-        let loaded = interpreter::hook(&ctx, "loadProgram").and_then(|load| load.call((input, hint)));
+    let hint = interpreter::with_context(|ctx| {
+        let loaded = interpreter::hook(&ctx, "loadProgram").and_then(|load| load.call((input,)));
         loaded.catch(&ctx).unwrap_or_else(|error| refuse(&error.to_string()))
     });
-    if next_hint == 0 {
+    if hint == 0 {
         if ambient::is_tainted() {
             refuse("bug: the snapshot would contain the time, randomness or a secret");
         }
         interpreter::seal();
     }
-    next_hint
+    hint
 }
 
 #[unsafe(no_mangle)]

@@ -8,18 +8,24 @@ use rquickjs::{
 };
 
 use crate::{
-    allocator, ambient, compression, convert::define, crypto, encoding, event_loop, http, initialize, modules, url,
+    allocator, ambient, async_context, compression, convert::define, crypto, encoding, event_loop, http, initialize,
+    intl, modules, url,
 };
 
 /// The part of the 1 MiB stack in linear memory that JavaScript may use. The native stack of the node
 /// (`MAX_WASM_STACK` in `onrush-wasm`) must last longer, because only this limit throws an error that can be caught.
 const STACK_BYTES: usize = 900 << 10;
 
-/// What a call may allocate before the cycle collector runs, which writes to every object of the snapshot.
+/// What a call may allocate before the cycle collector runs. Most calls end before that.
 const COLLECTION_DISTANCE_BYTES: usize = 4 << 20;
 
 /// The largest block that QuickJS takes from its arenas, which have one size class for each multiple of 8 or more.
 const MAX_ARENA_BLOCK_BYTES: usize = 504;
+
+unsafe extern "C" {
+    /// See `quickjs/sealed-heap.patch`.
+    fn JS_SealHeap(runtime: *mut qjs::JSRuntime, address: usize);
+}
 
 thread_local! {
     static CONTEXT: OnceCell<Context> = const { OnceCell::new() };
@@ -50,12 +56,14 @@ pub(crate) fn start(bytecode: Vec<u8>) -> std::result::Result<(), String> {
 fn evaluate_library(ctx: &Ctx<'_>) -> Result<()> {
     let host = Object::new(ctx.clone())?;
     ambient::install(&host)?;
+    async_context::install(&host)?;
     compression::install(&host)?;
     crypto::install(&host)?;
     encoding::install(&host)?;
     event_loop::install(&host)?;
     http::install(&host)?;
     initialize::install(&host)?;
+    intl::install(&host)?;
     modules::install(&host)?;
     url::install(&host)?;
     define(&host, "promiseState", promise_state)?;
@@ -85,10 +93,15 @@ fn promise_state<'js>(ctx: Ctx<'js>, promise: Promise<'js>) -> List<(&'static st
 pub(crate) fn seal() {
     let runtime = context().runtime().clone();
     runtime.set_interrupt_handler(None);
+    with_context(|ctx| async_context::clear(&ctx));
     runtime.run_gc();
     runtime.set_gc_threshold(runtime.memory_usage().malloc_size as usize + COLLECTION_DISTANCE_BYTES);
     allocator::seal();
-    with_context(|ctx| fill_arenas(&ctx));
+    with_context(|ctx| {
+        fill_arenas(&ctx);
+        // SAFETY: the context is alive, and the snapshot's arenas are full.
+        unsafe { JS_SealHeap(qjs::JS_GetRuntime(ctx.as_raw().as_ptr()), allocator::sealed_below()) };
+    });
 }
 
 /// Takes the free blocks that are scattered over the snapshot, until each size class has an arena in the new heap.

@@ -9,7 +9,7 @@ pub(crate) fn install(host: &Object<'_>) -> Result<()> {
     define(host, "parseUrl", |input: Text, base: Option<Text>| parse(&input, base.as_ref()).as_ref().map(split))?;
     define(host, "updateUrl", |href: Text, part: Text, value: Text| {
         let mut url = Url::parse(&href.0).ok()?;
-        update(&mut url, &part.0, &value.0);
+        update(&mut url, &part.0, &value.0)?;
         Some(split(&url))
     })
 }
@@ -19,20 +19,24 @@ fn parse(input: &Text, base: Option<&Text>) -> Option<Url> {
     Url::options().base_url(base.as_ref()).parse(&input.0).ok()
 }
 
-/// The standard's setters ignore a value that they cannot apply.
-fn update(url: &mut Url, part: &str, value: &str) {
+/// The standard's setters ignore a value that they cannot apply. Returns `None` for such a host, which the library
+/// tries again with its prefixes `xn--` masked.
+fn update(url: &mut Url, part: &str, value: &str) -> Option<()> {
     match part {
         "protocol" => quirks::set_protocol(url, value).unwrap_or_default(),
         "username" => quirks::set_username(url, value).unwrap_or_default(),
         "password" => quirks::set_password(url, value).unwrap_or_default(),
-        "host" => quirks::set_host(url, value).unwrap_or_default(),
-        "hostname" => quirks::set_hostname(url, value).unwrap_or_default(),
+        "host" => quirks::set_host(url, value).ok()?,
+        "hostname" => quirks::set_hostname(url, value).ok()?,
+        // The crate would remove the port.
+        "port" if !value.is_empty() && value.trim_matches(['\t', '\n', '\r']).is_empty() => {}
         "port" => quirks::set_port(url, value).unwrap_or_default(),
         "pathname" => quirks::set_pathname(url, value),
         "search" => quirks::set_search(url, value),
         "hash" => quirks::set_hash(url, value),
         _ => {}
     }
+    Some(())
 }
 
 /// In the order of `UrlParts`.

@@ -1,10 +1,11 @@
-// `node:crypto`: hashes, HMAC and random numbers. The bundler has the list of these exports too.
+// `node:crypto`: hashes, HMAC, key derivation and random numbers. The bundler has the list of these exports too.
 
 import { host } from "../host.js";
 import { crypto as webcrypto } from "../web/crypto.js";
 import { toBytes } from "../web/idl.js";
 import { Buffer } from "./buffer.js";
 import { createHash, createHmac, HASHES } from "./crypto/hash.js";
+import { argon2, argon2Sync, pbkdf2, pbkdf2Sync, scrypt, scryptSync } from "./crypto/password.js";
 import { checkType } from "./errors.js";
 
 /** @typedef {(error: null, value: unknown) => void} Callback */
@@ -13,7 +14,7 @@ import { checkType } from "./errors.js";
 const RANDOM_BYTES = 6;
 const RANDOM_RANGE = 2 ** 48;
 
-export { createHash, createHmac, webcrypto };
+export { argon2, argon2Sync, createHash, createHmac, pbkdf2, pbkdf2Sync, scrypt, scryptSync, webcrypto };
 export const { subtle } = webcrypto;
 export const getRandomValues = webcrypto.getRandomValues.bind(webcrypto);
 export const randomUUID = webcrypto.randomUUID.bind(webcrypto);
@@ -104,15 +105,21 @@ function deliver(value, callback) {
 }
 
 export default {
+  argon2,
+  argon2Sync,
   createHash,
   createHmac,
   getHashes,
   getRandomValues,
   hash,
+  pbkdf2,
+  pbkdf2Sync,
   randomBytes,
   randomFillSync,
   randomInt,
   randomUUID,
+  scrypt,
+  scryptSync,
   subtle,
   timingSafeEqual,
   webcrypto,

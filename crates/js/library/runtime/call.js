@@ -2,12 +2,14 @@
 
 import { host } from "../host.js";
 import { console } from "../web/console.js";
+import { Request } from "../web/fetch/request.js";
 import { resetRequestLimit } from "../web/fetch/request-limit.js";
 import { outliveClient } from "./env/platform.js";
 import { createEnv } from "./env.js";
 import { isResponse, receiveRequest, sendResponse } from "./exchange.js";
 import { isQueueMessage, runQueue } from "./queue-consumer.js";
 import { findScheduledEvent, runScheduled } from "./scheduled.js";
+import { settings } from "./settings.js";
 import { summarizeException } from "./stack-trace.js";
 import { reportRejections } from "./uncaught.js";
 
@@ -17,7 +19,7 @@ import { reportRejections } from "./uncaught.js";
 const EXAMPLE = 'export default { fetch: (request) => new Response("hello") }';
 
 /** @type {Handlers | undefined} */
-let handlers;
+export let handlers;
 /** The entry, if calls have to evaluate it. */
 let deferredEntry = "";
 export let env = {};
@@ -37,10 +39,10 @@ class ExecutionContext {
     if (!outlivesClient) outliveClient();
     outlivesClient = true;
     pendingTasks += 1;
-    Promise.resolve(promise).then(finishTask, (error) => {
-      console.error("waitUntil:", error);
-      finishTask();
-    });
+    // One step later, so that the promise's other callbacks can still extend the call.
+    Promise.resolve(promise)
+      .catch((error) => console.error("waitUntil:", error))
+      .then(finishTask);
   }
 
   /** There is no origin server to pass a request to. */
@@ -58,6 +60,8 @@ export let currentContext = context;
 /** Creates what all calls have in common. */
 export function prepareCalls() {
   env = createEnv();
+  // Workers count on this object, although each of its properties may be missing.
+  if (settings.isWorker) Object.defineProperty(Request.prototype, "cf", { value: Object.freeze({}), writable: true });
 }
 
 /** @param {string} entry */
@@ -141,6 +145,7 @@ function dispatch(target, method, url) {
     return undefined;
   }
 
+  if (settings.isWorker) setClientAddress(request.headers);
   const result = target.fetch(request, env, context);
   if (isResponse(result)) return sendResponse(result, method);
   return Promise.resolve(result).then((response) => {
@@ -150,8 +155,21 @@ function dispatch(target, method, url) {
   });
 }
 
-/** @param {object} ownContext */
-function enter(ownContext) {
+/**
+ * Workers trust this header, so a client must not be able to choose it.
+ * @param {Headers} headers
+ */
+function setClientAddress(headers) {
+  const address = headers.get("x-onrush-client-address") ?? headers.get("x-forwarded-for")?.split(",").at(-1)?.trim();
+  if (address) headers.set("cf-connecting-ip", address);
+  else headers.delete("cf-connecting-ip");
+}
+
+/**
+ * Makes a context that of the current call.
+ * @param {object} ownContext
+ */
+export function enter(ownContext) {
   currentContext = /** @type {typeof currentContext} */ (ownContext);
   return ownContext;
 }

@@ -2,6 +2,7 @@
 
 import { createAssets } from "./env/assets.js";
 import { createChannel } from "./env/channel.js";
+import { createDatabase } from "./env/database.js";
 import { createKvNamespace } from "./env/kv-namespace.js";
 import { createNamedBindings, withoutNamed } from "./env/named-bindings.js";
 import { createQueue } from "./env/queue.js";
@@ -49,8 +50,13 @@ function listBindings() {
     owner: `the channel ${name}`,
     methods: createChannel(name),
   }));
+  const databases = [...new Set(settings.databases)].map((name) => ({
+    name: toConstant(name),
+    owner: `the database ${name}`,
+    methods: createDatabase(name),
+  }));
   const assets = settings.hasAssets ? [{ name: "ASSETS", owner: "the assets", methods: createAssets() }] : [];
-  return [...stores, ...functions, ...workflows, ...channels, ...assets];
+  return [...stores, ...functions, ...workflows, ...channels, ...databases, ...assets];
 }
 
 /**

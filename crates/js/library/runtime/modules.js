@@ -1,12 +1,15 @@
 // Links the program's modules: ES modules through QuickJS, CommonJS through `require`, and each kind to the other.
 
 import { host } from "../host.js";
+import asyncHooks from "../node/async_hooks.js";
 import buffer from "../node/buffer.js";
 import crypto from "../node/crypto.js";
 import events from "../node/events.js";
 import path from "../node/path.js";
 import process from "../node/process.js";
 import util from "../node/util.js";
+import argon2 from "../packages/argon2.js";
+import bcrypt from "../packages/bcrypt.js";
 import { COMMONJS_PREFIX, modules } from "./bundle.js";
 import { linkRequiredModules, requireEsModule } from "./require-esm.js";
 import * as workers from "./workers-module.js";
@@ -14,7 +17,14 @@ import * as workers from "./workers-module.js";
 /** @typedef {import("./bundle.js").BundledModule} BundledModule */
 
 /** @type {Map<string, unknown>} */
-const NODE_MODULES = new Map(Object.entries({ buffer, crypto, events, path, process, util }));
+const NODE_MODULES = new Map(Object.entries({ async_hooks: asyncHooks, buffer, crypto, events, path, process, util }));
+
+/** Packages that the bundler leaves out, because the engine has them with native code. */
+const NATIVE_PACKAGES = new Map([
+  ["@node-rs/argon2", { name: "onrush:packages/argon2.js", exports: argon2 }],
+  ["bcrypt", { name: "onrush:packages/bcrypt.js", exports: bcrypt }],
+  ["bcryptjs", { name: "onrush:packages/bcrypt.js", exports: bcrypt }],
+]);
 
 const THIS_MODULE = "onrush:runtime/modules.js";
 const WORKERS_MODULE = "cloudflare:workers";
@@ -53,7 +63,8 @@ export function resolveImport(importer, specifier) {
   if (specifier === THIS_MODULE) return specifier;
   if (specifier === WORKERS_MODULE) return "onrush:runtime/workers-module.js";
   const { imports = [], dynamicImports = [] } = modules.get(importer) ?? {};
-  const name = findTarget(imports, specifier) ?? findTarget(dynamicImports, specifier);
+  const name =
+    findTarget(imports, specifier) ?? findTarget(dynamicImports, specifier) ?? NATIVE_PACKAGES.get(specifier)?.name;
   return name ?? `onrush:node/${nodeModuleName(importer, specifier, "ERR_MODULE_NOT_FOUND")}.js`;
 }
 
@@ -107,7 +118,9 @@ export function requireModule(name) {
 function requireFrom(importer, specifier) {
   if (specifier === WORKERS_MODULE) return workers;
   const name = findTarget(modules.get(importer)?.requires ?? [], specifier);
-  return name ? requireModule(name) : NODE_MODULES.get(nodeModuleName(importer, specifier, "MODULE_NOT_FOUND"));
+  if (name) return requireModule(name);
+  const native = NATIVE_PACKAGES.get(specifier);
+  return native?.exports ?? NODE_MODULES.get(nodeModuleName(importer, specifier, "MODULE_NOT_FOUND"));
 }
 
 /**

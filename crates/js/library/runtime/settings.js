@@ -10,7 +10,9 @@ import { host } from "../host.js";
  * @property {string[]} calls
  * @property {string[]} workflows
  * @property {string[]} channels
+ * @property {string[]} databases
  * @property {boolean} hasAssets
+ * @property {boolean} isWorker Whether the variable `WORKER_BINDINGS` is set, as for each project with a Wrangler file.
  * @property {Record<string, NamedBinding | null>} bindings From the variable `WORKER_BINDINGS`; null hides a variable.
  */
 
@@ -39,7 +41,9 @@ export const settings = {
   calls: [],
   workflows: [],
   channels: [],
+  databases: [],
   hasAssets: false,
+  isWorker: false,
   bindings: {},
 };
 
@@ -53,6 +57,7 @@ export const processVariables = {};
 export function applySettings(given) {
   Object.assign(settings, given);
   const { WORKER_BINDINGS = "{}", ...variables } = given.variables;
+  settings.isWorker = "WORKER_BINDINGS" in given.variables;
   settings.bindings = JSON.parse(WORKER_BINDINGS);
   settings.variables = Object.fromEntries(
     Object.entries(variables).filter(([name]) => !Object.hasOwn(settings.bindings, name)),
@@ -69,8 +74,8 @@ export function applySettings(given) {
  * @returns {T}
  */
 export function defineVariables(target) {
-  const { variables, secrets, stores, calls, workflows, channels, hasAssets } = settings;
-  const hasStateUrl = hasAssets || stores.length + calls.length + workflows.length + channels.length > 0;
+  const { variables, secrets, stores, calls, workflows, channels, databases, hasAssets } = settings;
+  const hasStateUrl = hasAssets || [stores, calls, workflows, channels, databases].some((names) => names.length > 0);
   for (const name of hasStateUrl ? [...secrets, STATE_URL_VARIABLE] : secrets) {
     Object.defineProperty(target, name, {
       get: () => host.variable(name),

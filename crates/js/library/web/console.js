@@ -122,4 +122,6 @@ export const console = {
     timers.delete(`${label}`);
   },
 };
+// The Console Standard requires an empty prototype, for compatibility.
+Object.setPrototypeOf(console, {});
 Object.defineProperty(console, Symbol.toStringTag, { value: "console", configurable: true });

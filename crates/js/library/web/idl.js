@@ -1,5 +1,7 @@
 // Web IDL: conversions of arguments, and the shape of interfaces.
 
+import { bindToContext } from "../runtime/async-context.js";
+
 const NO_MEMBERS = Object.freeze(Object.create(null));
 
 /** @type {Set<object>} */
@@ -178,13 +180,16 @@ export function toOptionalCallback(value, name) {
 }
 
 /**
- * Optional members of a dictionary, in the given order.
+ * Optional members of a dictionary, in the given order. They run in the current context of `AsyncLocalStorage`.
  * @param {object} dictionary
  * @param {string[]} names
  * @returns {(Function | undefined)[]}
  */
 export function readCallbacks(dictionary, names) {
-  return names.map((name) => toOptionalCallback(Reflect.get(dictionary, name), name));
+  return names.map((name) => {
+    const callback = toOptionalCallback(Reflect.get(dictionary, name), name);
+    return callback && bindToContext(callback);
+  });
 }
 
 /**

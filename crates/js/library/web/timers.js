@@ -1,6 +1,7 @@
 // Timers and `performance`.
 
 import { host } from "../host.js";
+import { bindToContext } from "../runtime/async-context.js";
 import { toDouble } from "./idl.js";
 
 export { Performance, performance } from "./timers/performance.js";
@@ -66,13 +67,14 @@ export function clearImmediate(id = 0) {
 function startTimer(callback, delay, parameters, repeats) {
   if (typeof callback !== "function") throw new TypeError("a timer's callback must be a function");
   const milliseconds = Math.max(0, toDouble(delay) | 0);
+  const bound = bindToContext(callback);
   lastId += 1;
   const id = lastId;
 
   const schedule = () => timers.set(id, host.startTimer(milliseconds, run));
   const run = () => {
     try {
-      Reflect.apply(callback, globalThis, parameters);
+      Reflect.apply(bound, globalThis, parameters);
     } finally {
       if (repeats && timers.has(id)) schedule();
       else timers.delete(id);

@@ -206,9 +206,79 @@ async fn commonjs_and_es_modules_import_each_other() {
     assert_eq!(fixture.deploy(source).await.text("/").await, "a1,a1,3");
 }
 
+#[tokio::test]
+async fn a_missing_locale_is_logged_once() {
+    let fixture = JsFixture::new();
+    let source = "export default () => new Response(['de', 'sw', 'ar'].map(tag => 1.5.toLocaleString(tag)).join(' '))";
+    assert_eq!(fixture.deploy(source).await.text("/").await, "1,5 1.5 1.5");
+    assert_eq!(fixture.log.text(), "Intl: the locale sw is not available, so en-US is used\n");
+}
+
+#[tokio::test]
+async fn a_store_that_a_handler_enters_does_not_reach_the_next_call() {
+    let mut fixture = JsFixture::new();
+    fixture.spec.limits.reuse = 10;
+    let source = "
+        import { AsyncLocalStorage } from 'node:async_hooks';
+        const storage = new AsyncLocalStorage();
+        export default () => {
+          const before = storage.getStore();
+          storage.enterWith('user');
+          return new Response(`${before} ${storage.getStore()}`);
+        }";
+    let function = fixture.deploy(source).await;
+    for _ in 0..3 {
+        assert_eq!(function.text("/").await, "undefined user");
+    }
+}
+
 /// Packages test for these names, so they must be absent and not broken.
 #[tokio::test]
 async fn what_the_engine_lacks_is_undefined() {
-    let source = "export default () => new Response([typeof Intl, typeof WebAssembly, process.versions.node].join())";
+    let source =
+        "export default () => new Response([typeof Intl.Locale, typeof WebAssembly, process.versions.node].join())";
     assert_eq!(JsFixture::new().deploy(source).await.text("/").await, "undefined,undefined,");
+}
+
+#[tokio::test]
+async fn a_stored_response_outlives_its_instance() {
+    let source = "
+        export default async (request, env, context) => {
+          const stored = await caches.default.match(request);
+          if (stored) return stored;
+          const response = new Response(crypto.randomUUID());
+          await caches.default.put(request, response.clone());
+          return response;
+        };";
+    let function = JsFixture::new().deploy(source).await;
+    let first = function.text("/a").await;
+    assert_eq!(function.text("/a").await, first);
+    assert_ne!(function.text("/b").await, first);
+}
+
+#[tokio::test]
+async fn a_client_cannot_choose_the_address_that_a_worker_sees() {
+    let mut fixture = JsFixture::new();
+    fixture.spec.environment.insert("WORKER_BINDINGS".to_owned(), "{}".to_owned());
+    let source = "export default (request) => new Response(String(request.headers.get('cf-connecting-ip')))";
+    let function = fixture.deploy(source).await;
+    for (name, value, expected) in [
+        ("x-forwarded-for", "203.0.113.9", "203.0.113.9"),
+        ("x-onrush-client-address", "203.0.113.7", "203.0.113.7"),
+        ("accept", "*/*", "null"),
+    ] {
+        let request =
+            http::Request::get("http://shop.example/").header("cf-connecting-ip", "10.0.0.1").header(name, value);
+        let response = function.call(request.body(Body::empty()).unwrap()).await.unwrap();
+        assert_eq!(read_text(response).await, expected);
+    }
+}
+
+#[tokio::test]
+async fn only_the_requests_of_a_worker_have_cf() {
+    let source = "export default (request) => new Response(String(JSON.stringify(request.cf)))";
+    let mut fixture = JsFixture::new();
+    assert_eq!(fixture.deploy(source).await.text("/").await, "undefined");
+    fixture.spec.environment.insert("WORKER_BINDINGS".to_owned(), "{}".to_owned());
+    assert_eq!(fixture.deploy(source).await.text("/").await, "{}");
 }

@@ -2,9 +2,11 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod calls; // requests, responses and failures
+mod deferral; // modules that each call evaluates
 mod fixture;
 mod library; // runs the tests in `tests/library`
 mod modules; // the order of modules, and links between their formats
 mod outgoing; // `fetch` to a real server
 mod refusals; // what a deploy refuses
 mod snapshots; // what a snapshot may contain
+mod warm_up; // requests before the snapshot

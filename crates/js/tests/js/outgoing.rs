@@ -28,7 +28,8 @@ async fn serve_connection(stream: TcpStream, number: u8, requests: mpsc::Sender<
     let mut lines = BufReader::new(reader).lines();
     while let Ok(Some(line)) = lines.next_line().await {
         if line.is_empty() {
-            writer.write_all(format!("HTTP/1.1 200 OK\r\ncontent-length: 1\r\n\r\n{number}").as_bytes()).await.unwrap();
+            let head = "HTTP/1.1 200 OK\r\ncache-control: max-age=3600\r\ncontent-length: 1";
+            writer.write_all(format!("{head}\r\n\r\n{number}").as_bytes()).await.unwrap();
         } else if line.ends_with("HTTP/1.1") || line.ends_with("chunked") {
             requests.send(line).await.unwrap_or_default();
         }
@@ -60,11 +61,35 @@ async fn calls_share_connections_also_for_requests_of_the_top_level() {
 }
 
 #[tokio::test]
+async fn with_the_fetch_cache_calls_share_a_response_as_far_as_their_egress_allows() {
+    let (origin, requests) = start_server().await;
+    let source = format!(
+        "export default ({{ url }}) =>
+           fetch('{origin}/keys', {{ cache: url.split('/').pop() }}).catch((error) => new Response(String(error)))"
+    );
+    let mut fixture = fixture_with_egress(&origin);
+    fixture.spec.fetch_cache = true;
+    let function = fixture.deploy(&source).await;
+
+    let get = || function.text("/default");
+    assert_eq!(<[String; 4]>::from(tokio::join!(get(), get(), get(), get())), ["1"; 4]);
+    assert_eq!((get().await.as_str(), requests.len()), ("1", 1));
+    function.text("/no-store").await;
+    assert_eq!(requests.len(), 2);
+
+    fixture.spec.egress = vec!["https://other.invalid".to_owned()];
+    let text = fixture.deploy(&source).await.text("/default").await;
+    assert!(text.contains("'egress' does not list"), "{text}");
+}
+
+#[tokio::test]
 async fn the_work_of_wait_until_continues_after_the_response() {
     let (origin, mut requests) = start_server().await;
     let source = format!(
         "export default (request, env, context) => {{
-           context.waitUntil(fetch('{origin}/first').then(() => fetch('{origin}/second')));
+           const first = fetch('{origin}/first');
+           context.waitUntil(first);
+           first.then(() => context.waitUntil(fetch('{origin}/second')));
            return new Response('accepted');
          }}"
     );

@@ -48,6 +48,6 @@ pub(super) fn pbkdf2(name: &str, password: &[u8], salt: &[u8], iterations: u32, 
     Some(output)
 }
 
-fn allocate(length: usize) -> Option<Vec<u8>> {
+pub(super) fn allocate(length: usize) -> Option<Vec<u8>> {
     (length <= MAX_DERIVED_BYTES).then(|| vec![0; length])
 }

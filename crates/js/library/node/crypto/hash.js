@@ -79,7 +79,7 @@ function hmacMd5(key, data) {
 }
 
 /** @param {string} algorithm Such as `sha256` or `SHA-256`. */
-function toWebName(algorithm) {
+export function toWebName(algorithm) {
   const name = `${algorithm}`.toLowerCase().replace(/^rsa-/, "").replace("-", "");
   if (HASHES.includes(name)) return name.toUpperCase().replace("SHA", "SHA-");
   throw new TypeError(`invalid hash ${algorithm}: expected ${HASHES.join(", ")}`);
@@ -89,6 +89,6 @@ function toWebName(algorithm) {
  * @param {unknown} data
  * @param {string} [encoding]
  */
-function copyInput(data, encoding) {
+export function copyInput(data, encoding) {
   return typeof data === "string" ? Buffer(data, encoding) : new Uint8Array(toBytes(data));
 }

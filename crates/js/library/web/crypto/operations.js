@@ -30,7 +30,8 @@ const USAGES = ["encrypt", "decrypt", "sign", "verify", "deriveKey", "deriveBits
  */
 export function select(identifier, operation) {
   const name = readName(identifier);
-  const algorithm = BY_NAME.get(name.toLowerCase());
+  // Only ASCII letters ignore case, but `toLowerCase` also turns the Kelvin sign into "k".
+  const algorithm = name.includes("\u212a") ? undefined : BY_NAME.get(name.toLowerCase());
   if (!algorithm?.[operation]) {
     const names = ALGORITHMS.filter((other) => other[operation]).map((other) => other.name);
     fail("NotSupported", `the algorithm "${name}" is not supported for ${operation}; expected ${names.join(", ")}`);

@@ -14,6 +14,13 @@ export type KeyParts = Uint8Array[];
 /** With a salt length, RSA uses PSS. */
 export type Scheme = { hash?: string; saltLength?: number };
 
+/** `memory` is in KiB. */
+export type Argon2Input = { algorithm: string } & Record<
+  "message" | "nonce" | "secret" | "associatedData",
+  Uint8Array
+> &
+  Record<"version" | "memory" | "passes" | "parallelism" | "tagLength", number>;
+
 type Outcome = Bytes | undefined;
 
 export interface Primitives {
@@ -24,6 +31,11 @@ export interface Primitives {
   hmac(hash: string, key: Uint8Array, data: Uint8Array): Outcome;
   hkdf(hash: string, key: Uint8Array, salt: Uint8Array, info: Uint8Array, length: number): Outcome;
   pbkdf2(hash: string, password: Uint8Array, salt: Uint8Array, iterations: number, length: number): Outcome;
+
+  /** The key has 1 to 72 bytes, the salt 16, and the result 24. */
+  bcrypt(key: Uint8Array, salt: Uint8Array, cost: number): Outcome;
+  scrypt(password: Uint8Array, salt: Uint8Array, logN: number, r: number, p: number, length: number): Outcome;
+  argon2(input: Argon2Input): Outcome;
 
   encryptCbc(key: Uint8Array, iv: Uint8Array, data: Uint8Array): Outcome;
   decryptCbc(key: Uint8Array, iv: Uint8Array, data: Uint8Array): Outcome;

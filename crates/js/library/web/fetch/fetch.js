@@ -5,7 +5,7 @@ import { HREF, ORIGIN, PASSWORD, USERNAME } from "../url/parts.js";
 import { Body, isContent } from "./body.js";
 import { decodeContent } from "./content-coding.js";
 import { readDataUrl } from "./data-url.js";
-import { deleteHeader, getHeader } from "./header-list.js";
+import { deleteHeader, getHeader, setDefaultHeader } from "./header-list.js";
 import { bodyOf } from "./message.js";
 import { createRequestState, headerListOf, optionsOf } from "./request.js";
 import { createResponse, isNullBodyStatus, isRedirectStatus } from "./response.js";
@@ -19,12 +19,23 @@ const CREDENTIAL_HEADERS = ["authorization", "cookie", "proxy-authorization"];
 const BODY_HEADERS = ["content-encoding", "content-language", "content-length", "content-location", "content-type"];
 
 /**
+ * What the option `cache` tells the node's cache, and all others on the way.
+ * @type {Record<string, string>}
+ */
+const CACHE_DIRECTIVES = {
+  "no-cache": "no-cache",
+  "no-store": "no-cache, no-store",
+  "only-if-cached": "only-if-cached",
+  reload: "no-cache",
+};
+
+/**
  * @param {unknown} input
  * @param {unknown} [init]
  */
 export async function fetch(input, init = undefined) {
   const state = createRequestState(input, init);
-  const { redirect, integrity } = optionsOf(state);
+  const { cache, redirect, integrity } = optionsOf(state);
   if (integrity !== "") throw new TypeError("fetch does not support integrity; check the body with crypto.subtle");
 
   /** @type {OutgoingRequest} */
@@ -35,6 +46,7 @@ export async function fetch(input, init = undefined) {
     source: bodyOf(state)?.take() ?? null,
     signal: state.followedSignal,
   };
+  if (Object.hasOwn(CACHE_DIRECTIVES, cache)) setDefaultHeader(request.list, "cache-control", CACHE_DIRECTIVES[cache]);
   try {
     return request.url.startsWith("data:") ? fetchData(request) : await fetchHttp(request, redirect);
   } catch (error) {

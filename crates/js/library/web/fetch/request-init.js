@@ -6,7 +6,7 @@ import { HREF, PASSWORD, USERNAME } from "../url/parts.js";
 import { parseOrThrow } from "../url/url.js";
 import { isToken } from "./header-list.js";
 
-/** Only `redirect` and `integrity` affect `fetch`. The others are for browsers, and are kept for their getters. */
+/** Only `cache`, `redirect` and `integrity` affect `fetch`. The others are for browsers, and only have getters. */
 export const DEFAULT_OPTIONS = {
   cache: "default",
   credentials: "same-origin",

@@ -39,7 +39,7 @@ import { DEFAULT_OPTIONS, INCOMING_OPTIONS, readOptions, toMethod, toRequestUrl 
 export const FROM_STATE = Symbol();
 
 /** @type {(value: unknown) => RequestState | undefined} */
-let findState;
+export let findState;
 
 export class Request {
   /** @type {RequestState} */

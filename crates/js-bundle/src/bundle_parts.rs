@@ -1,0 +1,27 @@
+//! The result of bundling: the artifact, and what the command line checks against the manifest.
+
+use std::{collections::BTreeSet, path::PathBuf};
+
+/// The artifact of a function.
+#[derive(Debug, Clone)]
+pub struct Bundle {
+    /// What is uploaded.
+    pub bytes: Vec<u8>,
+    /// The files that it was made from, with each `package.json`, `tsconfig.json` and source map that was read.
+    pub files: Vec<PathBuf>,
+    /// What may fail in a call, each with file and line.
+    pub warnings: Vec<String>,
+    /// The properties of the default export, if it is an object literal.
+    pub handlers: Vec<Handler>,
+    /// The names in upper case that the project's own code reads from `env`.
+    pub variables: BTreeSet<String>,
+}
+
+/// A property of the default export, such as `fetch`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Handler {
+    /// The property's name.
+    pub name: String,
+    /// `file:line`.
+    pub place: String,
+}

@@ -1,0 +1,133 @@
+// A name of `databases`: statements and transactions on PostgreSQL.
+
+import { host } from "../../host.js";
+import { isBytes, readOptions } from "./input.js";
+import { parseError } from "./platform.js";
+import { sendSmall } from "./small-request.js";
+
+/** @typedef {{ rows: Record<string, unknown>[], fields: { name: string, dataTypeID: number }[] }} Result */
+/** @typedef {{ isolationLevel?: string, readOnly?: boolean, deferrable?: boolean }} TransactionOptions */
+
+/** As in `onrush-wasm`, which answers the requests that Neon's driver sends to this host. */
+const DRIVER_HOST = "api.sql.onrush.internal";
+
+const BYTEA = 17;
+const BYTEA_ARRAY = 1001;
+
+/** @type {Record<string, string>} */
+const OPTION_HEADERS = {
+  isolationLevel: "neon-batch-isolation-level",
+  readOnly: "neon-batch-read-only",
+  deferrable: "neon-batch-deferrable",
+};
+
+/** @param {string} name */
+export function createDatabase(name) {
+  const path = `sql/${name}`;
+  return {
+    connectionString: `postgresql://function@${DRIVER_HOST}/${name}`,
+
+    /**
+     * @param {string} text
+     * @param {unknown[]} [parameters]
+     * @returns {Promise<Result>}
+     */
+    async query(text, parameters) {
+      const content = host.encodeText(JSON.stringify(toStatement(text, parameters)));
+      return decodeBytes(await sendSmall("POST", path, [], content, readDocument));
+    },
+
+    /**
+     * @param {(string | [string, unknown[]?])[]} statements
+     * @param {TransactionOptions} [options]
+     * @returns {Promise<Result[]>}
+     */
+    async transaction(statements, options) {
+      if (!Array.isArray(statements)) {
+        throw new TypeError("invalid statements: expected a list of [text, parameters], which is sent as a whole");
+      }
+      const queries = statements.map((entry) => (Array.isArray(entry) ? toStatement(...entry) : toStatement(entry)));
+      const content = host.encodeText(JSON.stringify({ queries }));
+      const { results } = await sendSmall("POST", path, toHeaders(options), content, readDocument);
+      return results.map(decodeBytes);
+    },
+  };
+}
+
+/**
+ * @param {unknown} query
+ * @param {unknown} [parameters]
+ */
+function toStatement(query, parameters = []) {
+  if (typeof query !== "string" || !Array.isArray(parameters)) {
+    throw new TypeError("invalid statement: expected its text, and a list of values for $1, $2 and so on");
+  }
+  return { query, params: parameters.map(toParameter) };
+}
+
+/**
+ * @param {unknown} value
+ * @returns {unknown}
+ */
+function toParameter(value) {
+  if (value === null) return null;
+  if (typeof value === "string") return value.toWellFormed();
+  if (typeof value === "number" || typeof value === "bigint" || typeof value === "boolean") return String(value);
+  if (typeof value !== "object") throw new TypeError(`invalid parameter: ${typeof value}; pass null for NULL`);
+  if (Array.isArray(value)) return value.map(toParameter);
+  if (value instanceof Date) return value.toISOString();
+  if (value instanceof Promise || value instanceof Map || value instanceof Set) {
+    throw new TypeError(`invalid parameter: a ${value.constructor.name} has no JSON; await or convert it`);
+  }
+  if (!isBytes(value)) return JSON.stringify(value);
+
+  const view = ArrayBuffer.isView(value) ? value : new DataView(value);
+  return `\\x${new Uint8Array(view.buffer, view.byteOffset, view.byteLength).toHex()}`;
+}
+
+/**
+ * @param {TransactionOptions} [options]
+ * @returns {import("../../host-api").HeaderList}
+ */
+function toHeaders(options) {
+  const given = Object.entries(readOptions(options, ["isolationLevel", "readOnly", "deferrable"]));
+  return given.flatMap(([name, value]) => [OPTION_HEADERS[name], String(value)]);
+}
+
+/**
+ * @param {number} status
+ * @param {import("../../host-api").Bytes} content
+ */
+function readDocument(status, content) {
+  const text = host.decodeText(content);
+  if (status <= 299) return JSON.parse(text);
+
+  const error = parseError(status, text);
+  if (error.code === "unknown") throw error;
+  // PostgreSQL's fields, such as `constraint`.
+  throw Object.assign(error, JSON.parse(text), { message: error.message });
+}
+
+/**
+ * JSON has no type for bytes, so they arrive in hex.
+ * @param {Result} result
+ */
+function decodeBytes(result) {
+  const { fields, rows } = result;
+  for (const field of fields) {
+    if (field.dataTypeID !== BYTEA && field.dataTypeID !== BYTEA_ARRAY) continue;
+    // A row has the last of several columns with the same name.
+    if (fields.findLast(({ name }) => name === field.name) !== field) continue;
+    for (const row of rows) row[field.name] = fromHex(row[field.name]);
+  }
+  return result;
+}
+
+/**
+ * @param {unknown} value
+ * @returns {unknown}
+ */
+function fromHex(value) {
+  if (Array.isArray(value)) return value.map(fromHex);
+  return typeof value === "string" && value.startsWith("\\x") ? Uint8Array.fromHex(value.slice(2)) : value;
+}
