@@ -8,6 +8,7 @@ pub mod comparison; // the same requests to two platforms
 pub mod guests; // where compiled functions are
 pub mod load; // a constant number of concurrent calls
 pub mod ports;
+pub mod postgres; // a real server
 pub mod private; // nodes and clients with credentials
 pub mod process; // `onrush` commands and node processes
 pub mod serve_process; // `onrush serve` and `wasmtime serve`
@@ -17,6 +18,7 @@ pub mod wait; // polls conditions, with a time limit
 
 pub use self::{
     cluster::{Cluster, Member},
+    postgres::Postgres,
     process::{NodeProcess, Output},
     serve_process::ServeProcess,
 };

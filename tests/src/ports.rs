@@ -22,15 +22,16 @@ impl Port {
     /// If none of 1,000 is free.
     pub fn reserve() -> Self {
         let mut random = rand::rng();
-        for _ in 0..1_000 {
-            let number = random.random_range(RANGE);
-            let Ok(reservation) = TcpListener::bind((Ipv4Addr::new(127, 0, 0, 2), number)) else { continue };
-            let address = (Ipv4Addr::LOCALHOST, number);
-            if TcpListener::bind(address).is_ok() && UdpSocket::bind(address).is_ok() {
-                return Self { number, _reservation: reservation };
-            }
-        }
-        panic!("no free port in {RANGE:?}");
+        let found = (0..1_000).find_map(|_| Self::reserve_number(random.random_range(RANGE)));
+        found.unwrap_or_else(|| panic!("no free port in {RANGE:?}"))
+    }
+
+    /// Reserves this port, if it is free and tests may use it.
+    pub fn reserve_number(number: u16) -> Option<Self> {
+        let reservation = TcpListener::bind((Ipv4Addr::new(127, 0, 0, 2), number)).ok()?;
+        let address = (Ipv4Addr::LOCALHOST, number);
+        let is_free = RANGE.contains(&number) && TcpListener::bind(address).is_ok() && UdpSocket::bind(address).is_ok();
+        is_free.then_some(Self { number, _reservation: reservation })
     }
 
     /// The port number.

@@ -9,8 +9,9 @@ use std::{
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use instant_acme::ExternalAccountKey;
 use onrush_egress::ProxyUrl;
-use onrush_types::route_host_problem;
+use onrush_types::{Digest, route_host_problem};
 use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
 
 /// Settings of automatic certificates. Give all nodes the same ones.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -97,6 +98,17 @@ impl Config {
         Ok(Some(ExternalAccountKey::new(id.trim().to_owned(), &key)))
     }
 
+    /// A digest of the settings and files with which the authority is reached. It leaves out those that may differ
+    /// between nodes, so that a new leader keeps the backoff.
+    pub(crate) fn fingerprint(&self) -> String {
+        let values = (&self.directory, &self.contact, &self.eab_key_id, &self.proxy);
+        let mut hasher = Sha256::new_with_prefix(serde_json::to_vec(&values).unwrap_or_default());
+        for file in [&self.eab_key_file, &self.authorities].into_iter().flatten() {
+            hasher.update(std::fs::read(file).unwrap_or_default());
+        }
+        Digest(hasher.finalize().into()).to_string()
+    }
+
     /// Why a route's host gets no certificate; none if it does.
     pub(crate) fn exclusion(&self, host: &str) -> Option<&'static str> {
         let is_below =
@@ -139,5 +151,16 @@ mod tests {
         assert_eq!(problems(Some("id"), "\u{feff}a2V5+/8=\r\n"), "");
         assert_eq!(problems(None, "a2V5"), "eab-key-file: needs eab-key-id");
         assert!(problems(Some("id"), "key: a2V5").contains("in base64url"));
+    }
+
+    #[test]
+    fn the_fingerprint_follows_the_key_but_not_the_address_of_the_node() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let config = Config { eab_key_file: Some(file.path().to_owned()), ..Config::default() };
+        let before = config.fingerprint();
+        assert_eq!(Config { http: (Ipv4Addr::LOCALHOST, 1).into(), ..config.clone() }.fingerprint(), before);
+        assert_ne!(Config { eab_key_id: Some("id".to_owned()), ..config.clone() }.fingerprint(), before);
+        std::fs::write(file.path(), "a2V5").unwrap();
+        assert_ne!(config.fingerprint(), before);
     }
 }

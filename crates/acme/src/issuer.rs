@@ -17,8 +17,8 @@ use crate::{
     authority::{AuthorityClient, OrderError},
     metrics,
     order::{RenewalAdvice, ask_for_renewal, complete_order, create_order},
-    records::{AccountRecord, HostRecord, Records, account_secret, host_secret},
-    schedule::{advice_interval, is_due, next_failure},
+    records::{AccountRecord, HostRecord, OrderFailure, Records, account_secret, host_secret},
+    schedule::{advice_interval, forget_outdated_failure, is_due, next_failure},
     status::{HostPlan, routed_hosts},
 };
 
@@ -48,6 +48,8 @@ pub struct IssuerParts {
 /// Orders and renews certificates.
 pub struct Issuer {
     config: Config,
+    /// The fingerprint of `config`.
+    settings: String,
     parts: IssuerParts,
 }
 
@@ -73,7 +75,7 @@ struct Suggestion {
 impl Issuer {
     /// An issuer that does nothing until it runs.
     pub fn new(config: Config, parts: IssuerParts) -> Self {
-        Self { config, parts }
+        Self { settings: config.fingerprint(), config, parts }
     }
 
     /// Runs until `stop` is cancelled.
@@ -125,7 +127,10 @@ impl Issuer {
         if state.revision == Some(catalog.revision) {
             return true;
         }
-        let Some(records) = Records::read(catalog, &self.parts.vault) else { return false };
+        let Some(mut records) = Records::read(catalog, &self.parts.vault) else { return false };
+        for record in records.hosts.values_mut() {
+            forget_outdated_failure(record, &self.settings);
+        }
         let plan = HostPlan::new(&routed_hosts(catalog), &records, &self.config);
         if plan.over_limit.len() > state.plan.over_limit.len() {
             warn!(hosts = plan.over_limit.len(), "hosts get no certificate: there are too many");
@@ -223,8 +228,8 @@ impl Issuer {
         let failure = next_failure(&record, &self.config, &why, retry_after, self.parts.clock.now_ms());
         warn!(host, why = failure.why, failures = failure.count, "order of a certificate failed");
         metrics::count_failure();
-        record.failure = Some(failure);
-        if self.save(host_secret(&host), &record).await.is_err() {
+        record.failure = Some(OrderFailure { settings: Some(self.settings.clone()), ..failure });
+        if self.save_host(&record).await.is_err() {
             // Without a record, nothing else keeps this node from asking the authority every second.
             sleep(self.config.backoff).await;
         }
@@ -255,7 +260,7 @@ impl Issuer {
                 let pending = create_order(&account, &record.host, record.issued.as_ref()).await?;
                 metrics::count_order();
                 record.order = Some(pending.clone());
-                self.save(host_secret(&record.host), &*record).await?;
+                self.save_host(record).await?;
                 pending
             }
         };
@@ -263,7 +268,12 @@ impl Issuer {
         let mut issued = complete_order(&account, &record.host, &pending, &self.config.directory).await?;
         issued.obtained_ms = Some(self.parts.clock.now_ms());
         let renewed = HostRecord { host: record.host.clone(), issued: Some(issued), order: None, failure: None };
-        self.save(host_secret(&record.host), &renewed).await.map(drop)
+        self.save_host(&renewed).await.map(drop)
+    }
+
+    async fn save_host(&self, record: &HostRecord) -> Result<Revision, OrderError> {
+        let stored = record.for_version(self.parts.control.status().level);
+        self.save(host_secret(&record.host), &stored).await
     }
 
     async fn save(&self, name: SecretName, record: &(impl Serialize + Sync)) -> Result<Revision, OrderError> {

@@ -5,11 +5,14 @@ use std::collections::BTreeMap;
 
 use onrush_catalog::Catalog;
 use onrush_trust::Vault;
-use onrush_types::{ACME_NAMESPACE, Digest, SecretName};
+use onrush_types::{ACME_NAMESPACE, ClusterVersion, Digest, SecretName};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use sha2::{Digest as _, Sha256};
 
 const ACCOUNT: &str = "account";
+
+/// The first cluster version that stores `obtained_ms` and `settings`.
+const FULL_RECORDS_SINCE: ClusterVersion = ClusterVersion(9);
 
 /// The cluster's account at an authority.
 #[derive(Serialize, Deserialize)]
@@ -30,6 +33,22 @@ pub(crate) struct HostRecord {
     pub(crate) failure: Option<OrderFailure>,
 }
 
+impl HostRecord {
+    /// A copy with only the fields that a cluster of this version stores.
+    pub(crate) fn for_version(&self, version: ClusterVersion) -> Self {
+        let mut record = self.clone();
+        if version < FULL_RECORDS_SINCE {
+            if let Some(issued) = &mut record.issued {
+                issued.obtained_ms = None;
+            }
+            if let Some(failure) = &mut record.failure {
+                failure.settings = None;
+            }
+        }
+        record
+    }
+}
+
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct IssuedCertificate {
     /// The authority that has issued it.
@@ -39,7 +58,8 @@ pub(crate) struct IssuedCertificate {
     pub(crate) key: String,
     pub(crate) not_before_ms: u64,
     pub(crate) not_after_ms: u64,
-    /// By the cluster's clock, because authorities backdate `not_before_ms`. Older builds neither write nor read it.
+    /// By the cluster's clock, because authorities backdate `not_before_ms`.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) obtained_ms: Option<u64>,
 }
 
@@ -54,6 +74,9 @@ pub(crate) struct PendingOrder {
 pub(crate) struct OrderFailure {
     /// The authority; its backoff does not bind another one.
     pub(crate) directory: String,
+    /// The fingerprint of the issuer's settings at the time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) settings: Option<String>,
     pub(crate) why: String,
     /// Failures since the last certificate.
     pub(crate) count: u32,
@@ -107,4 +130,25 @@ pub(crate) fn host_secret(host: &str) -> SecretName {
 fn secret_name(name: &str) -> SecretName {
     let label = |text: &str| text.parse().expect("the names of records are DNS labels");
     SecretName::new(label(ACME_NAMESPACE), label(name))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn version_8_stores_only_the_fields_of_its_release() {
+        let issued = json!({ "directory": "d", "chain": "c", "key": "k", "not_before_ms": 1, "not_after_ms": 2 });
+        let failure = json!({ "directory": "d", "why": "no", "count": 1, "at_ms": 3, "retry_ms": 4 });
+        let released = json!({ "host": "a.example", "issued": issued, "order": null, "failure": failure });
+        let mut full = released.clone();
+        full["issued"]["obtained_ms"] = json!(5);
+        full["failure"]["settings"] = json!("digest");
+
+        let record: HostRecord = serde_json::from_value(full.clone()).unwrap();
+        assert_eq!(json!(record.for_version(ClusterVersion(8))), released);
+        assert_eq!(json!(record.for_version(ClusterVersion(9))), full);
+    }
 }

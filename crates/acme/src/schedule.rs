@@ -39,6 +39,11 @@ pub(crate) fn is_due(record: &HostRecord, directory: &str, suggested_ms: Option<
     record.order.is_some() || (renew_ms <= now_ms && !is_too_new(issued, now_ms))
 }
 
+/// Ends a backoff that began under other settings, since the operator may have removed its cause.
+pub(crate) fn forget_outdated_failure(record: &mut HostRecord, settings: &str) {
+    record.failure.take_if(|failure| failure.settings.as_ref().is_some_and(|own| own != settings));
+}
+
 /// Keeps an authority whose window is always in the past, or whose clock is wrong, from causing endless renewals.
 fn is_too_new(issued: &IssuedCertificate, now_ms: u64) -> bool {
     let Some(obtained_ms) = issued.obtained_ms else { return false };
@@ -82,6 +87,7 @@ pub(crate) fn next_failure(
     let why = why.chars().filter(|letter| !letter.is_control()).take(MAX_REASON_CHARS).collect();
     OrderFailure {
         directory: config.directory.clone(),
+        settings: None,
         why,
         count,
         at_ms: now_ms,
@@ -162,6 +168,17 @@ mod tests {
 
         let expiring = next_failure(&valid_from_1000_to_91000(), &config(), "no", Duration::ZERO, 71_000);
         assert_eq!(expiring.retry_ms, 76_000);
+    }
+
+    #[test]
+    fn only_changed_settings_end_a_backoff() {
+        for (settings, expected) in [(Some("old"), true), (Some("new"), false), (None, false)] {
+            let mut record = HostRecord::default();
+            let failure = next_failure(&record, &config(), "no", Duration::ZERO, 10);
+            record.failure = Some(OrderFailure { settings: settings.map(str::to_owned), ..failure });
+            forget_outdated_failure(&mut record, "new");
+            assert_eq!(is_due(&record, DIRECTORY, None, 20), expected, "{settings:?}");
+        }
     }
 
     #[test]

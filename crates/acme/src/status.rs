@@ -76,7 +76,11 @@ impl HostRecord {
 
 /// The state of all hosts of routes, by name. If `config` is not enabled, only of those that still have a record.
 pub fn read_certificates(catalog: &Catalog, vault: &Vault, config: &Config, now_ms: u64) -> Vec<CertificateStatus> {
-    let Some(records) = Records::read(catalog, vault) else { return Vec::new() };
+    let Some(mut records) = Records::read(catalog, vault) else { return Vec::new() };
+    // After a return to the previous authority, no order is due that would clear the other one's failure.
+    for record in records.hosts.values_mut().filter(|_| config.enabled) {
+        record.failure.take_if(|failure| failure.directory != config.directory);
+    }
     describe_hosts(&routed_hosts(catalog), &records, config, now_ms)
 }
 

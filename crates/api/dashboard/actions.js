@@ -7,7 +7,7 @@ import { field, textInput } from "./widgets.js";
 const NOTICE_MS = 8000;
 let noticeTimer = 0;
 
-export const clearNotice = () => fill(byId("notice"));
+const clearNotice = () => fill(byId("notice"));
 
 /** Tells the outcome of an action. A failure stays until it is dismissed. @param {string} text */
 function notify(text, isFailure = false) {

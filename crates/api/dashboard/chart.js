@@ -1,4 +1,4 @@
-// Tiles with a live number and its last minute as a line, and the calls of the last 24 hours.
+// Tiles with a live number and its last minute as a line, bar charts, and the calls of the last 24 hours.
 
 import { get } from "./api.js";
 import { h } from "./dom.js";
@@ -114,7 +114,7 @@ function draw(canvas, points, peak, colour) {
 }
 
 /** @param {number[]} counts */
-const sum = (counts) => counts.reduce((total, count) => total + count, 0);
+export const sum = (counts) => counts.reduce((total, count) => total + count, 0);
 
 /** @param {AbortSignal} signal @param {string} [name] a function; without it, the chosen namespace */
 export async function readDay(signal, name) {
@@ -135,7 +135,7 @@ export const rankFunctions = (day) =>
     .sort((a, b) => b.errors - a.errors || b.calls - a.calls);
 
 /** @param {number} count @param {string} tone */
-const marked = (count, tone) => h("b", { class: count > 0 && tone }, number(count));
+export const marked = (count, tone) => h("b", { class: count > 0 && tone }, number(count));
 
 /**
  * @template Row
@@ -163,17 +163,11 @@ export function dayChart({ start_ms, interval_ms, functions, missing_nodes }) {
   );
   const peak = Math.max(...calls);
   const startOf = (/** @type {number} */ index) => time(start_ms + index * interval_ms).slice(0, -3);
-  /** @type {(count: number, tone?: string) => Child} */
-  const segment = (count, tone) => {
-    const bar = h("i", { class: tone });
-    bar.style.height = `${(100 * count) / peak}%`;
-    return count > 0 && bar;
-  };
-  const bars = calls.map((count, index) => {
-    const [failed, refused] = [errors[index], refusals[index]];
-    const title = `From ${startOf(index)}: ${plural(count, "call")}, ${failed} failed, ${refused} refused`;
-    return h("div", { title }, segment(failed, "bad"), segment(refused, "warn"), segment(count - failed - refused));
-  });
+  const layers = [
+    { name: "succeeded", tone: "", counts: calls.map((count, index) => count - errors[index] - refusals[index]) },
+    { name: "refused", tone: "warn", counts: refusals },
+    { name: "failed", tone: "bad", counts: errors },
+  ];
   const lastFailure = errors.findLastIndex(Boolean);
   return [
     facts({
@@ -183,13 +177,36 @@ export function dayChart({ start_ms, interval_ms, functions, missing_nodes }) {
       "Busiest half hour": peak ? plural(peak, "call") : null,
       "Last failure": lastFailure >= 0 && `after ${startOf(lastFailure)}`,
     }),
-    h("div", { class: "day", role: "img", "aria-label": "Calls by half hour" }, bars),
-    h(
-      "small",
-      { class: "axis" },
-      [0, 12, 24, 36].map((index) => h("span", {}, startOf(index).slice(-5))),
-      "now",
-    ),
+    barChart("Calls by half hour", layers, startOf),
     missing_nodes.length > 0 && hint(`The calls of ${missing_nodes.join(", ")} are missing.`),
+  ];
+}
+
+/**
+ * Stacked bars, one for each interval.
+ * @param {string} label
+ * @param {{name: string, tone: string, counts: number[]}[]} layers from the base to the top
+ * @param {(index: number) => string} startOf
+ */
+export function barChart(label, layers, startOf) {
+  const columns = layers[0].counts.map((_, index) =>
+    layers.map((layer) => ({ ...layer, count: layer.counts[index] })).filter(({ count }) => count > 0),
+  );
+  const peak = Math.max(...columns.map((parts) => sum(parts.map(({ count }) => count))));
+  const bars = columns.map((parts, index) => {
+    const segments = parts.map(({ tone, count }) => {
+      const segment = h("i", { class: tone });
+      segment.style.height = `${(100 * count) / peak}%`;
+      return segment;
+    });
+    const title = [`From ${startOf(index)}`, ...parts.map(({ name, count }) => `${name}: ${count}`)].join("\n");
+    return h("div", { title }, segments);
+  });
+  // Only the time of day fits below the bars.
+  const starts = [0, 1, 2, 3].map((quarter) => startOf((quarter * bars.length) / 4));
+  const ticks = starts.map((start) => h("span", {}, start.split(" ").at(-1)));
+  return [
+    h("div", { class: bars.length > 100 ? "bars dense" : "bars", role: "img", "aria-label": label }, bars),
+    h("small", { class: "axis" }, ticks, "now"),
   ];
 }

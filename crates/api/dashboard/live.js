@@ -3,7 +3,7 @@
 import { events, get } from "./api.js";
 import { fill, h } from "./dom.js";
 import { chosenNamespace, isChosen, parseName } from "./format.js";
-import { findProblems } from "./health.js";
+import { findProblems, isFailing } from "./health.js";
 import { follow } from "./stream.js";
 
 export const HISTORY_MS = 60_000;
@@ -106,6 +106,13 @@ export function numbersOfFunction(name, stats = live.stats) {
 
 /** The active functions of the chosen namespace. */
 export const chosenFunctions = (stats = live.stats) => stats?.functions.filter(({ name }) => isChosen(parseName(name)));
+
+/** The functions of the chosen namespace whose calls are failing. */
+export function failingNames() {
+  const { stats } = live;
+  const failing = chosenFunctions()?.filter((numbers) => stats && isFailing(numbers, stats)) ?? [];
+  return failing.map(({ name }) => name).sort();
+}
 
 /** The cluster's numbers, or the sums of a namespace. Latencies do not add up. @param {Stats} stats */
 export function chosenNumbers(stats) {

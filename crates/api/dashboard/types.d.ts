@@ -104,6 +104,19 @@ interface Day {
   missing_nodes: string[];
 }
 
+interface RouteStats {
+  start_ms: number;
+  interval_ms: number;
+  requests: Record<string, number[]>;
+  routes: RouteTotals[];
+  truncated: boolean;
+  missing_nodes: string[];
+}
+interface RouteTotals extends Named {
+  requests: Record<string, number>;
+  cache: Record<string, number>;
+}
+
 /** A sentence of the overview's headline. It `isUrgent` if it is still going on. */
 interface Finding {
   text: string;
@@ -147,6 +160,7 @@ interface Version {
   stores: string[];
   calls?: string[];
   workflows?: string[];
+  databases?: string[];
   queue?: FlowLimits & { per_key?: FlowLimits };
 }
 interface FlowLimits {
@@ -269,6 +283,15 @@ interface Run {
 interface Store extends Named {
   keys: number;
   bytes: number;
+}
+interface Database extends Named {
+  connections: number;
+  open: number;
+  waiting: number;
+  requests: number;
+  errors: number;
+  mean_ms: number | null;
+  problem: string | null;
 }
 interface StoreEntry {
   key: string;

@@ -254,6 +254,16 @@ pub(crate) fn is_oidc_user() -> bool {
     CALLER.try_with(is_person).unwrap_or(false)
 }
 
+/// A name for the present client, the same in all its requests. None for the platform, and without tokens.
+pub(crate) fn caller_identity() -> Option<String> {
+    let identity = CALLER.try_with(|caller| match caller {
+        Caller::Client { principal, .. } => Some(principal.to_string()),
+        Caller::Signed => Some("signed".to_owned()),
+        Caller::Platform | Caller::Anonymous => None,
+    });
+    identity.ok().flatten()
+}
+
 fn is_anonymous() -> bool {
     CALLER.try_with(|caller| matches!(caller, Caller::Anonymous)).unwrap_or(true)
 }

@@ -11,6 +11,7 @@ use onrush_channels::Channels;
 use onrush_invoke::Invoke;
 use onrush_runtime::Runtime;
 use onrush_seams::WallClock;
+use onrush_sql::Databases;
 use onrush_stats::ReportSource;
 use onrush_store_api::ClusterState;
 use onrush_trust::{Authenticator, Fingerprint, Vault};
@@ -22,7 +23,7 @@ use tokio_util::task::TaskTracker;
 use crate::{
     AuditLog, BackupSource, Config,
     access::AnonymousRequests,
-    operations::{ArchivedImages, ReportCache},
+    operations::{ArchivedImages, ReportCache, UploadReceipts},
 };
 
 /// The components of the node that the API uses.
@@ -52,6 +53,8 @@ pub struct ApiDependencies {
     pub workflows: Arc<Workflows>,
     /// Publishes events to subscribers.
     pub channels: Arc<Channels>,
+    /// Runs SQL.
+    pub databases: Arc<Databases>,
     /// Renders the metrics in Prometheus' text format.
     pub metrics: Arc<dyn Fn() -> String + Send + Sync>,
     /// Whether the node is ready; the error says what it is waiting for.
@@ -110,6 +113,8 @@ pub struct Api {
     pub(crate) parts: ApiDependencies,
     pub(crate) uploads: Arc<Semaphore>,
     pub(crate) changes: Arc<Semaphore>,
+    /// Apart from `changes`, because an operator's statement may run for minutes.
+    pub(crate) queries: Arc<Semaphore>,
     /// Apart from `changes`, so that many writes of keys refuse no deploy.
     pub(crate) store_writes: Arc<Semaphore>,
     /// Apart from `store_writes`, because an upload keeps its permit for as long as its client sends.
@@ -120,6 +125,7 @@ pub struct Api {
     pub(crate) stats_readers: Arc<Semaphore>,
     pub(crate) reports: ReportCache,
     pub(crate) archived_images: ArchivedImages,
+    pub(crate) upload_receipts: UploadReceipts,
     pub(crate) anonymous_requests: AnonymousRequests,
     pub(crate) tasks: TaskTracker,
 }
@@ -131,6 +137,7 @@ impl Api {
         let api = Arc::new(Self {
             uploads: Arc::new(Semaphore::new(config.max_uploads)),
             changes: Arc::new(Semaphore::new(config.max_changes)),
+            queries: Arc::new(Semaphore::new(config.max_store_writes)),
             store_writes: Arc::new(Semaphore::new(config.max_store_writes)),
             object_uploads: Arc::new(Semaphore::new(config.max_store_writes)),
             publications: Arc::new(Semaphore::new(config.max_store_writes)),
@@ -138,6 +145,7 @@ impl Api {
             stats_readers: Arc::new(Semaphore::new(config.max_stats_readers)),
             reports: ReportCache::new(Arc::clone(&parts.reports)),
             archived_images: ArchivedImages::default(),
+            upload_receipts: UploadReceipts::default(),
             anonymous_requests: AnonymousRequests::default(),
             tasks: TaskTracker::new(),
             config,

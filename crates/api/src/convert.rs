@@ -18,13 +18,13 @@ use onrush_catalog::{ClusterHealth, ClusterStatus, Function, FunctionVersion, Gr
 use onrush_proto::v1;
 use onrush_types::{
     ArtifactRef, Code, CodedError, DEFAULT_NAMESPACE, FunctionName, FunctionSettings, FunctionSpec, Label, LogLine,
-    LogStream, NodeId, RequestId, RuntimeKind, RuntimeName,
+    LogStream, NodeId, RequestId, RuntimeKind, RuntimeName, to_millis,
 };
 use uuid::Uuid;
 
 pub(crate) use self::program::{artifact_from_wire, artifact_to_wire, image_from_wire};
 pub(crate) use self::{
-    app::{app_name, app_to_wire, certificate_to_wire, release_done, release_request},
+    app::{add_database, app_name, app_to_wire, certificate_to_wire, database_spec, release_done, release_request},
     async_call::{
         backlog_to_wire, call_id, call_to_wire, held_work_to_wire, letter_change_to_wire, letter_filter,
         optional_namespace, page_to_wire, stored_request_to_wire,
@@ -117,6 +117,9 @@ pub(crate) fn settings_from_wire(wire: v1::FunctionSpec) -> FunctionSettings {
         calls: wire.calls,
         workflows: wire.workflows,
         channels: wire.channels,
+        databases: wire.databases,
+        warm_up: wire.warm_up,
+        fetch_cache: wire.fetch_cache,
         retries: wire.retries,
         max_age: duration(wire.max_age_ms),
         on_success: non_empty(wire.on_success),
@@ -132,7 +135,7 @@ pub fn spec_to_wire(spec: &FunctionSpec) -> v1::FunctionSpec {
         runtime: spec.runtime_name().to_string(),
         digest: spec.artifact.digest.to_string(),
         size: spec.artifact.size,
-        timeout_ms: milliseconds(spec.limits.timeout),
+        timeout_ms: to_millis(spec.limits.timeout),
         memory_bytes: spec.limits.memory,
         concurrency: spec.limits.concurrency.unwrap_or(0),
         reuse: spec.limits.reuse,
@@ -145,6 +148,9 @@ pub fn spec_to_wire(spec: &FunctionSpec) -> v1::FunctionSpec {
         calls: spec.calls.clone(),
         workflows: spec.workflows.clone(),
         channels: spec.channels.clone(),
+        databases: spec.databases.clone(),
+        warm_up: spec.warm_up.clone(),
+        fetch_cache: spec.fetch_cache,
         assets: spec.assets.map(artifact_to_wire),
         http: spec.process.http,
         instance_concurrency: spec.process.calls.unwrap_or(0),
@@ -156,23 +162,19 @@ pub fn spec_to_wire(spec: &FunctionSpec) -> v1::FunctionSpec {
         affinity: spec.process.affinity.clone().map(program::affinity_to_wire),
         port: spec.process.port.unwrap_or(0).into(),
         user: spec.process.user.clone().unwrap_or_default(),
-        start_timeout_ms: spec.process.start_timeout.map(milliseconds),
-        stop_timeout_ms: spec.process.stop_timeout.map(milliseconds),
+        start_timeout_ms: spec.process.start_timeout.map(to_millis),
+        stop_timeout_ms: spec.process.stop_timeout.map(to_millis),
         init: (!spec.process.init).then_some(false),
         container: spec.process.container,
         image: spec.process.image.as_deref().map(program::image_to_wire),
         dependencies: spec.process.dependencies.map(artifact_to_wire),
         queue: queue_limits::queue_limits_to_wire(&spec.async_policy.queue),
         retries: spec.async_policy.retries,
-        max_age_ms: spec.async_policy.max_age.map_or(0, milliseconds),
+        max_age_ms: spec.async_policy.max_age.map_or(0, to_millis),
         on_success: spec.async_policy.on_success.clone().unwrap_or_default(),
         on_failure: spec.async_policy.on_failure.clone().unwrap_or_default(),
         annotations: spec.annotations.clone(),
     }
-}
-
-fn milliseconds(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
 fn version_to_wire(function: &Function, version: &FunctionVersion) -> v1::FunctionVersion {

@@ -8,7 +8,13 @@ use axum::{
     response::{IntoResponse as _, Redirect, Response},
     routing,
 };
+use bytes::Bytes;
+use futures::{
+    FutureExt as _,
+    future::{BoxFuture, Shared},
+};
 use http::{HeaderMap, StatusCode, header};
+use onrush_assets::{accepts_encoding, compress_brotli};
 use tower_http::compression::CompressionLayer;
 
 /// Only the page's own files and API. Trusted Types make the browser refuse any string as HTML.
@@ -21,6 +27,10 @@ struct StaticFile {
     name: &'static str,
     text: &'static str,
 }
+
+/// A file's content with brotli. Its encoder needs megabytes of memory and clients need no token, so it runs once, for
+/// the first request, even if that is cancelled.
+type BrotliContent = Shared<BoxFuture<'static, Option<Bytes>>>;
 
 macro_rules! static_files {
     ($($name:literal,)*) => {
@@ -57,6 +67,7 @@ const FILES: &[StaticFile] = static_files![
     "pages/nodes.js",
     "pages/overview.js",
     "pages/queues.js",
+    "pages/requests.js",
     "pages/routes.js",
     "pages/sign-in.js",
     "pages/stores.js",
@@ -70,10 +81,11 @@ pub(crate) fn router<S: Clone + Send + Sync + 'static>() -> Router<S> {
     // Relative, so that it keeps the prefix of a proxy.
     let mut router = Router::<S>::new().route("/ui", routing::get(|| async { Redirect::temporary("ui/") }));
     for file in FILES {
-        let handler = move |headers: HeaderMap| async move { file.respond(&headers) };
+        let brotli = file.compress().boxed().shared();
+        let handler = move |headers: HeaderMap| file.respond(headers, brotli);
         router = router.route(&format!("/ui/{}", file.relative_url()), routing::get(handler));
     }
-    // Only gzip: clients without a token get here, and the others need megabytes of memory for each response.
+    // Browsers accept brotli only over HTTPS and from localhost. Elsewhere they get gzip, which is cheap per response.
     router.route_layer(CompressionLayer::new().no_br().no_zstd())
 }
 
@@ -104,11 +116,30 @@ impl StaticFile {
         format!("\"{:016x}\"", hasher.finish())
     }
 
-    fn respond(&self, request: &HeaderMap) -> Response {
+    /// The text without its JSDoc comments, which only the type checker needs. Line numbers stay the same.
+    fn content(&self) -> String {
+        let mut content = String::with_capacity(self.text.len());
+        let mut rest = self.text;
+        while let Some((code, after)) = rest.split_once("/**")
+            && let Some((comment, after)) = after.split_once("*/")
+        {
+            content.push_str(code);
+            content.extend(comment.matches('\n'));
+            rest = after;
+        }
+        content + rest
+    }
+
+    async fn compress(&'static self) -> Option<Bytes> {
+        let compressed = tokio::task::spawn_blocking(move || compress_brotli(self.content().as_bytes())).await;
+        Some(compressed.ok()?.ok()?.into())
+    }
+
+    async fn respond(&self, request: HeaderMap, brotli: BrotliContent) -> Response {
         let tag = self.tag();
         let known = request.get(header::IF_NONE_MATCH).and_then(|tags| tags.to_str().ok());
         let is_unchanged = known.is_some_and(|tags| tags == "*" || tags.contains(tag.as_str()));
-        // Weak, because the compressed form has the same tag.
+        // Weak, because the compressed forms have the same tag.
         let etag = format!("W/{tag}");
         let headers = [
             (header::CONTENT_TYPE, self.content_type()),
@@ -124,7 +155,12 @@ impl StaticFile {
         if is_unchanged {
             return (StatusCode::NOT_MODIFIED, headers, ()).into_response();
         }
-        (headers, self.text).into_response()
+        if accepts_encoding(&request, "br")
+            && let Some(content) = brotli.await
+        {
+            return (headers, [(header::CONTENT_ENCODING, "br")], content).into_response();
+        }
+        (headers, self.content()).into_response()
     }
 }
 

@@ -8,6 +8,7 @@
 //! | `POST calls?function=NAME` | an asynchronous call |
 //! | `GET calls/ID`, `GET calls/ID/result` | its state and its result; also the result of a run |
 //! | `POST channels/NAME[/PATH]` | publishes an event |
+//! | `POST sql/NAME` | a statement or a transaction |
 //! | `POST workflows/NAME/runs` | starts a run |
 //! | `GET runs/ID`, `POST runs/ID/signals/NAME` | its state; a signal |
 
@@ -25,14 +26,15 @@ use http::{Method, StatusCode, Uri, header};
 use onrush_assets::{FileRequest, Requester, forwarded_prefix};
 use onrush_async_calls::CallOptions;
 use onrush_invoke::{Body, ParentCall, headers::depth::raise_depth};
+use onrush_sql::Databases;
 use onrush_store_api::{CallingFunction, Platform};
-use onrush_types::{Code, DEFAULT_NAMESPACE, EgressRule, FunctionName, FunctionRef, InvocationId, Label};
+use onrush_types::{Code, DEFAULT_NAMESPACE, DatabaseName, EgressRule, FunctionName, FunctionRef, InvocationId, Label};
 
 use crate::{
     Api, ApiError,
     access::as_platform,
     convert,
-    operations::{CallOrigin, CallRequest},
+    operations::{CallOrigin, CallRequest, acquire_permit},
     rest::{
         async_calls::{self, StartQuery},
         calls::{request_body, run_call, run_call_from},
@@ -53,6 +55,9 @@ impl Platform for Api {
         parent: ParentCall,
         mut request: http::Request<Body>,
     ) -> http::Response<Body> {
+        if Databases::owns_path(request.uri().path()) {
+            return self.parts.databases.answer_function(&caller.name, &caller.spec, &parent, request).await;
+        }
         parent.propagate(request.headers_mut());
         let session = FunctionSession { api: self, caller, parent };
         let response = as_platform(session.route(request.map(HttpBody::new))).await;
@@ -251,5 +256,20 @@ pub(crate) fn router() -> Router<Arc<Api>> {
         let (name, namespace) = name.split_once('.').unwrap_or((&name, DEFAULT_NAMESPACE));
         workflows::start_run(api, PathParams((namespace.to_owned(), name.to_owned())), request).await
     };
-    Router::new().route("/v1/functions/{*target}", any(call)).route("/v1/workflows/{name}/runs", post(start_run))
+    Router::new()
+        .route("/v1/functions/{*target}", any(call))
+        .route("/v1/workflows/{name}/runs", post(start_run))
+        .route("/v1/sql/{name}", post(run_sql))
+}
+
+async fn run_sql(
+    State(api): State<Arc<Api>>,
+    PathParams(name): PathParams<String>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let name = DatabaseName::parse_in(&name, &Label::default_namespace()).map_err(invalid_name)?;
+    api.allow_database_change("db query", &name)?;
+    let _permit = acquire_permit(&api.queries, "queries")?;
+    let answer = api.parts.databases.answer_operator(&name, request.map(request_body));
+    Ok(Box::pin(answer).await.map(HttpBody::new))
 }

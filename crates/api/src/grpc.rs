@@ -41,6 +41,9 @@ struct GrpcService(Arc<Api>);
 /// Size of a message beside the body in it.
 const MESSAGE_OVERHEAD: usize = 1 << 20;
 
+/// Size of a release with the migrations of several databases.
+const MAX_RELEASE_BYTES: usize = 4 * crate::operations::MAX_MIGRATION_BYTES;
+
 /// All gRPC services, with reflection (both versions) and health.
 pub(crate) fn routes(api: &Arc<Api>) -> Result<Routes, ApiError> {
     let service = GrpcService(Arc::clone(api));
@@ -56,7 +59,7 @@ pub(crate) fn routes(api: &Arc<Api>) -> Result<Routes, ApiError> {
     let broken = |error| ApiError::new(Code::Internal, format!("reflection cannot be built: {error}"));
     Ok(Routes::new(FunctionsServer::new(service.clone()))
         .add_service(AliasesServer::new(service.clone()))
-        .add_service(AppsServer::new(service.clone()))
+        .add_service(AppsServer::new(service.clone()).max_decoding_message_size(MAX_RELEASE_BYTES))
         .add_service(HostsServer::new(service.clone()))
         .add_service(RoutesServer::new(service.clone()))
         .add_service(TokensServer::new(service.clone()))

@@ -12,14 +12,18 @@ mod backup;
 mod call;
 mod channels;
 mod cluster;
+mod code_access; // the code of other namespaces needs an upload
+mod databases;
 mod day;
 mod deploy;
 mod hosts;
 mod idle_limit; // ends uploads that stall
 mod images;
 mod logs;
+mod migrations;
 mod node_removal;
 mod releases;
+mod route_stats;
 mod routes;
 mod secrets;
 mod stats;
@@ -36,11 +40,14 @@ use onrush_types::{Code, FunctionName, Label, RequestId, Revision};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 pub(crate) use self::{
-    apps::{ReleaseChange, ReleaseOptions, ReleaseRequest, Released},
+    apps::{ReleaseChange, ReleaseMigrations, ReleaseOptions, ReleaseRequest, Released},
     async_calls::CallPage,
     call::CallOrigin,
+    code_access::UploadReceipts,
+    databases::MigrationNames,
     deploy::{STEP_BUFFER, Step},
     images::ArchivedImages,
+    migrations::Migrations,
     routes::{RouteRequest, SetRouteOutcome},
     stats::ReportCache,
     stores::{StoreKind, StoreTarget},
@@ -53,6 +60,7 @@ pub use self::{
     call::{CallReply, CallRequest, ResolvedVersion},
     deploy::{DeployRequest, Deployed, NotReady, Progress, WARNING_STEP},
     logs::DEFAULT_TAIL,
+    migrations::MAX_MIGRATION_BYTES,
     releases::{AliasName, AliasRequest, PublishRequest, Published, SetAliasOutcome},
     secrets::{SecretRequest, SecretWithUsers},
 };
@@ -181,7 +189,7 @@ fn is_expected(expected: Option<Revision>, current: Option<Revision>) -> bool {
 }
 
 /// A permit for one more request of a kind, or a refusal if the limit is reached.
-fn acquire_permit(permits: &Arc<Semaphore>, kind: &str) -> Result<OwnedSemaphorePermit, ApiError> {
+pub(crate) fn acquire_permit(permits: &Arc<Semaphore>, kind: &str) -> Result<OwnedSemaphorePermit, ApiError> {
     Arc::clone(permits).try_acquire_owned().map_err(|_| {
         ApiError::new(Code::Overloaded, format!("this node has reached its limit of concurrent {kind}; try again"))
     })

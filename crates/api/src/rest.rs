@@ -7,6 +7,7 @@ mod backup;
 pub(crate) mod calls;
 pub(crate) mod channels;
 mod cluster;
+mod databases;
 pub(crate) mod endpoint;
 mod functions;
 pub(crate) mod input;
@@ -47,6 +48,7 @@ pub(crate) fn endpoint_groups() -> Vec<EndpointGroup> {
         group("routes", "Routes and filters", routes::endpoints()),
         group("secrets", "Secrets", secrets::endpoints()),
         group("stores", "Keys and objects", stores::endpoints()),
+        group("databases", "PostgreSQL databases and their migrations", databases::endpoints()),
         group("channels", "Events for the subscribers of channels", channels::endpoints()),
         group("triggers", "Schedules and other triggers", triggers::endpoints()),
         group("workflows", "Workflows and their runs", workflows::endpoints()),

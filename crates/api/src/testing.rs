@@ -70,6 +70,12 @@ impl FakeArtifacts {
 #[async_trait]
 impl ArtifactStore for FakeArtifacts {
     async fn put(&self, bytes: ByteStream, expected: Option<ArtifactRef>) -> Result<ArtifactRef, ArtifactError> {
+        // Like the real store, which reads nothing of an artifact that it has.
+        if let Some(wanted) = expected
+            && self.local_size(wanted.digest).await == Some(wanted.size)
+        {
+            return Ok(wanted);
+        }
         let chunks: Result<Vec<Bytes>, _> = bytes.try_collect().await;
         let bytes = chunks.map_err(|error| ArtifactError::Rejected(error.to_string()))?.concat();
         let digest = Digest(sha2::Sha256::digest(&bytes).into());
@@ -329,6 +335,7 @@ impl Bench {
             calls: Arc::clone(&calls),
             workflows: Arc::clone(&workflows),
             channels: Channels::new(NodeId(1), Arc::new(NoPeers), 0),
+            databases: onrush_sql::testing::single_node("postgres://none@database.invalid"),
             metrics: Arc::new(|| "onrush_up 1\n".to_owned()),
             ready: readiness_check(Arc::clone(&ready)),
             clock: Arc::clone(&clock) as _,

@@ -3,6 +3,7 @@
 mod alias;
 mod app;
 mod async_call;
+mod database;
 mod route;
 mod secret;
 mod stats;
@@ -23,11 +24,12 @@ pub use self::{
         AsyncCallPageView, AsyncCallView, BacklogView, DeadLettersView, FailedAttemptView, HeldWorkView,
         KeyBacklogView, StoredRequestView,
     },
+    database::{DatabaseView, MigratedView, MigrationsView},
     route::{FilterView, ParameterView, RouteSetView, RouteView},
     secret::{SecretSetView, SecretView},
     stats::{
         CallNumbers, ClusterStatsView, DayView, FunctionDayView, FunctionStatsView, HeldConnectionsView, NodeStatsView,
-        StartFailureView, StatsView,
+        RouteStatsView, RouteTotalsView, StartFailureView, StatsView,
     },
     store::{KeyView, StoreView},
     trigger::TriggerView,

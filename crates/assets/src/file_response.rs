@@ -5,8 +5,8 @@ use std::ops::Range;
 use http::{
     HeaderMap, HeaderValue, Method, Response, StatusCode,
     header::{
-        ACCEPT_ENCODING, ACCEPT_RANGES, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE,
-        ETAG, HOST, IF_MATCH, IF_NONE_MATCH, RANGE, VARY, X_CONTENT_TYPE_OPTIONS,
+        ACCEPT_ENCODING, ACCEPT_RANGES, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, ETAG, HOST,
+        IF_MATCH, IF_NONE_MATCH, RANGE, VARY, X_CONTENT_TYPE_OPTIONS,
     },
     request::Parts,
 };
@@ -49,20 +49,12 @@ pub(crate) fn file_head(site: &Site, file: &SiteFile, status: StatusCode, path: 
         headers.insert(ACCEPT_RANGES, HeaderValue::from_static("bytes"));
     }
 
-    let size = extent.size;
-    let (status, range, content_range) = match selection {
-        Selection::Whole => (status, 0..size, None),
-        Selection::Part(part) => {
-            let text = format!("bytes {}-{}/{size}", part.start, part.end - 1);
-            (StatusCode::PARTIAL_CONTENT, part, Some(text))
-        }
-        Selection::NotModified => (StatusCode::NOT_MODIFIED, 0..0, None),
-        Selection::Failed => (StatusCode::PRECONDITION_FAILED, 0..0, None),
-        Selection::Unsatisfiable => (StatusCode::RANGE_NOT_SATISFIABLE, 0..0, Some(format!("bytes */{size}"))),
+    selection.set_content_range(&mut headers, extent.size);
+    let (status, range) = match &selection {
+        Selection::Whole => (status, 0..extent.size),
+        Selection::Part(part) => (selection.status(), part.clone()),
+        Selection::NotModified | Selection::Failed | Selection::Unsatisfiable => (selection.status(), 0..0),
     };
-    if let Some(Ok(content_range)) = content_range.map(HeaderValue::try_from) {
-        headers.insert(CONTENT_RANGE, content_range);
-    }
     if range.is_empty() {
         headers.remove(CONTENT_ENCODING);
     }
@@ -116,7 +108,7 @@ fn choose_encoding<'f>(
 }
 
 /// RFC 9110, section 12.5.3. A client's preferences among the encodings that it accepts are not compared.
-fn accepts_encoding(request: &HeaderMap, wanted: &str) -> bool {
+pub fn accepts_encoding(request: &HeaderMap, wanted: &str) -> bool {
     let mut accepts_any = false;
     let values = request.get_all(ACCEPT_ENCODING).iter().filter_map(|value| value.to_str().ok());
     for entry in values.flat_map(|value| value.split(',')) {

@@ -24,9 +24,10 @@ mod tests;
 pub use self::{
     assets::{Assets, AssetsParts, FileNames, FileRequest},
     file_invoke::{FileInvoke, forwarded_prefix},
-    lookup::{Requester, is_navigation},
+    file_response::accepts_encoding,
+    lookup::Requester,
     options::{HtmlHandling, NotFound, SiteOptions},
-    pack::{MAX_FILES, MAX_SITE_BYTES, PackError, SiteSource, SourceFile, pack},
+    pack::{MAX_FILES, MAX_SITE_BYTES, PackError, SiteSource, SourceFile, compress_brotli, pack},
     site::RuleError,
     static_runtime::StaticRuntime,
 };

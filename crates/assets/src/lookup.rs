@@ -2,7 +2,8 @@
 
 use std::borrow::Cow;
 
-use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header::ACCEPT};
+use http::{HeaderMap, StatusCode};
+use onrush_invoke::headers::is_navigation;
 use onrush_types::{FunctionSpec, RuntimeKind};
 
 use crate::{
@@ -12,8 +13,6 @@ use crate::{
     redirect_rules::Redirect,
     site::{Site, SiteFile},
 };
-
-const FETCH_MODE: HeaderName = HeaderName::from_static("sec-fetch-mode");
 
 /// How many folders above a path are searched for its 404 page, before the site's root.
 const MAX_FOLDER_DEPTH: usize = 16;
@@ -124,14 +123,6 @@ impl Site {
             }
         }
     }
-}
-
-/// Whether a browser loads a page.
-pub fn is_navigation(headers: &HeaderMap) -> bool {
-    const JAVA_DEFAULT: &[u8] = b"text/html, image/gif, image/jpeg,";
-    let accept = headers.get(ACCEPT).map_or(&[][..], HeaderValue::as_bytes);
-    let prefers_html = accept.starts_with(b"text/html") && !accept.starts_with(JAVA_DEFAULT);
-    prefers_html || headers.get(FETCH_MODE).is_some_and(|mode| mode == "navigate")
 }
 
 /// Whether a page is a sensible response. In place of a script or a picture, it would hide that the file is missing.

@@ -141,9 +141,13 @@ fn compress_gzip(plain: &[u8]) -> io::Result<Vec<u8>> {
     encoder.finish()
 }
 
-fn compress_brotli(mut plain: &[u8]) -> io::Result<Vec<u8>> {
+/// For content that is compressed once and sent often.
+///
+/// # Errors
+/// The encoder fails.
+pub fn compress_brotli(mut plain: &[u8]) -> io::Result<Vec<u8>> {
     // The encoder's tables grow with the window, and setting them up is most of the work for a small file.
-    let window_bits = (plain.len().ilog2() + 1).clamp(10, 22).cast_signed();
+    let window_bits = (plain.len().max(1).ilog2() + 1).clamp(10, 22).cast_signed();
     let parameters = BrotliEncoderParams {
         quality: BROTLI_QUALITY,
         lgwin: window_bits,

@@ -8,6 +8,9 @@ use regex::Regex;
 /// What a path in a URL cannot contain, apart from characters beyond ASCII.
 const PATH: &AsciiSet = &URL.add(b'%').add(b'?').add(b'#').add(b'\\');
 
+/// What the value of a query's parameter cannot contain.
+const PARAMETER: &AsciiSet = &PATH.add(b'&').add(b'=').add(b'+').add(b';');
+
 /// What no part of a URL can contain.
 const URL: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>').add(b'`').add(b'{').add(b'}');
 
@@ -103,7 +106,11 @@ impl PathPattern {
         let mut expanded = parts.next().unwrap_or_default().to_owned();
         for part in parts {
             match placeholder_name(part).and_then(|name| Some((name, captures.name(name)?))) {
-                Some((name, value)) => expanded.extend([&*encode_path(value.as_str()), &part[name.len()..]]),
+                Some((name, value)) => {
+                    let reserved = if expanded.contains('?') { PARAMETER } else { PATH };
+                    expanded.extend(utf8_percent_encode(value.as_str(), reserved));
+                    expanded.push_str(&part[name.len()..]);
+                }
                 None => expanded.extend([":", part]),
             }
         }

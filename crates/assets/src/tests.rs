@@ -230,6 +230,7 @@ async fn the_first_matching_redirect_applies() {
     site.expect(&[
         ("/a?q=1", "301 /b?q=1"),
         ("/blog/2026/caf%C3%A9?q=1", "302 /posts/caf%C3%A9?y=2026"),
+        ("/blog/C++%26admin=1/a&b", "302 /posts/a&b?y=C%2B%2B%26admin%3D1"),
         ("/old/x\nx-forwarded-prefix: /site", "308 /site/x"),
         ("/old//example.com", "308 /example.com"),
         ("/old/%5Cexample.com%0D%0Aa:b", "308 /%5Cexample.com%0D%0Aa:b"),

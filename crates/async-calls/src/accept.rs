@@ -5,14 +5,13 @@ use std::time::Duration;
 use http::{Request, uri::PathAndQuery};
 use onrush_invoke::{Body, EventCall, headers::depth::check_depth};
 use onrush_kv::{Change, Conflict, StoreError, Write};
-use onrush_types::{Code, CodedError, Digest, Feature, FunctionName, FunctionRef, InvocationId, Qualifier};
+use onrush_types::{Code, CodedError, Digest, Feature, FunctionName, FunctionRef, InvocationId, Qualifier, to_millis};
 use sha2::{Digest as _, Sha256};
 
 use crate::{
     CallOptions, CallQueue, FlowKey, IdempotencyKey,
     bodies::{BodyName, BodyPart, store_body},
     changes::{PreparedCall, accept_writes},
-    config::to_millis,
     event_config::to_destination_of_version_7,
     metrics,
     options::remove_client_headers,

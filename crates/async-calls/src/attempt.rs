@@ -15,13 +15,12 @@ use onrush_invoke::{
 };
 use onrush_kv::StoreError;
 use onrush_seams::{Entropy as _, OsEntropy};
-use onrush_types::{Code, Feature, InvocationId, Label, Origin, Qualifier};
+use onrush_types::{Code, Feature, InvocationId, Label, Origin, Qualifier, to_millis};
 
 use crate::{
     CallQueue,
     attempt_host::report::{AttemptReport, LEASE, MAX_REPORT_BYTES, REPORT, SentLease},
     bodies::{BodyName, BodyPart, load_body},
-    config::to_millis,
     follow_up::INCOMPLETE,
     outcome::{AttemptOutcome, Loss},
     record::{CallRecord, Lease, StoredBody, StoredRequest, StoredResponse, Target, restore_headers, store_headers},

@@ -3,9 +3,8 @@
 
 use std::ops::RangeInclusive;
 
+use onrush_types::to_millis;
 use tokio::time::Instant;
-
-use crate::config::to_millis;
 
 /// How far a stored time may be ahead of the clock before one of the two counts as wrong, in milliseconds.
 pub const CLOCK_TOLERANCE_MS: u64 = 1_000;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytesize::ByteSize;
 use onrush_kv::Quota;
-use onrush_types::{AsyncPolicy, Backoff};
+use onrush_types::{AsyncPolicy, Backoff, to_millis};
 use serde::{Deserialize, Serialize};
 
 use crate::{changes::Retention, outcome::RetryBackoffs, record::CallPolicy, triggers::MissedLimits};
@@ -177,10 +177,6 @@ impl Config {
     pub(crate) fn url_policy(&self) -> CallPolicy {
         CallPolicy { retries: self.callback_retries, max_age_ms: to_millis(self.max_age), ..CallPolicy::default() }
     }
-}
-
-pub(crate) fn to_millis(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]

@@ -2,14 +2,13 @@
 
 use onrush_invoke::headers::depth::MAX_DEPTH;
 use onrush_kv::{Consistency, Key, KeyRange, StoreError, Write};
-use onrush_types::{FunctionName, InvocationId, Label};
+use onrush_types::{FunctionName, InvocationId, Label, to_millis};
 
 use crate::{
     CallQueue,
     batch_writer::{BatchSize, MAX_BATCH},
     bodies::{BodyName, BodyPart, load_body, store_body, unshared_bodies},
     changes::{PreparedCall, purge_writes, redrive_writes},
-    config::to_millis,
     encoding::Stored,
     record::{CallEnd, CallRecord, EndedCall, OrderPosition, StoredBody, StoredRequest},
     rows::{dead_letter_key, request_key},

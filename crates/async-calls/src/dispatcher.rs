@@ -29,7 +29,7 @@ use onrush_types::{ClusterView, InvocationId, NodeId};
 use tokio::{
     sync::{mpsc, watch},
     task::{AbortHandle, JoinSet},
-    time::{Instant, MissedTickBehavior, interval, sleep, sleep_until, timeout},
+    time::{Instant, Interval, MissedTickBehavior, interval, sleep, sleep_until, timeout},
 };
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use tracing::warn;
@@ -49,6 +49,9 @@ use crate::{
 
 /// Polling interval of the queue, for calls that become due and for leader changes.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The interval on a node without a replica and without attempts, whose rounds only flush the log.
+const UNHOSTED_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Minimum time between rounds that changes trigger. Calls that are accepted in between start together.
 const MIN_INTERVAL: Duration = Duration::from_millis(5);
@@ -185,6 +188,7 @@ impl Dispatcher {
         // The node stops if the upkeep has panicked: without it, the store would fill up.
         while !upkeep.is_finished() {
             let wake_at = state.wake_at.take().map(|at| at.max(last_round + MIN_INTERVAL));
+            let is_idle = state.in_flight() == 0;
             tokio::select! {
                 biased;
                 () = stop.cancelled() => break,
@@ -193,7 +197,7 @@ impl Dispatcher {
                 Some(takeover) = takeovers.recv() => self.adopt(takeover, &mut state),
                 () = self.wait_for_change(leading_at, last_round) => {}
                 () = sleep_until(wake_at.unwrap_or(last_round)), if wake_at.is_some() => {}
-                _ = ticks.tick() => {}
+                () = self.wait_for_tick(&mut ticks, is_idle) => {}
             }
             last_round = Instant::now();
 
@@ -238,6 +242,13 @@ impl Dispatcher {
         if !is_leading {
             self.abort_cancelled_as_follower(state).await;
         }
+    }
+
+    async fn wait_for_tick(&self, ticks: &mut Interval, is_idle: bool) {
+        if is_idle {
+            let _is_hosted = timeout(UNHOSTED_INTERVAL, self.replica.wait_until_hosted()).await.is_ok();
+        }
+        ticks.tick().await;
     }
 
     /// Waits until the store has changed since `revision`. Never returns on a follower.
@@ -300,12 +311,13 @@ impl Dispatcher {
         let Some(me) = nodes.get(nodes.me).filter(|_| !self.queue.attempts.interrupt.is_cancelled()) else {
             return false;
         };
+        !me.draining || (me.is_drained() && self.has_workers())
+    }
 
-        let has_workers = || {
-            let catalog = self.queue.parts.catalog.borrow();
-            nodes.nodes.values().any(|node| serves(node, &catalog))
-        };
-        !me.draining || (me.is_drained() && has_workers())
+    fn has_workers(&self) -> bool {
+        let nodes = Arc::clone(&self.nodes.borrow());
+        let catalog = self.queue.parts.catalog.borrow();
+        nodes.nodes.values().any(|node| serves(node, &catalog))
     }
 }
 

@@ -16,7 +16,7 @@ use onrush_kv::{
 use onrush_seams::WallClock;
 use onrush_types::{
     ArtifactRef, ClusterVersion, ClusterVersionRange, ClusterView, Digest, FunctionName, FunctionSpec, Label,
-    NodeAddresses, NodeId, NodeInfo, Qualifier, RequestId, Roles, RuntimeKind, StoreName,
+    NodeAddresses, NodeId, NodeInfo, Qualifier, RequestId, Roles, RuntimeKind, StoreName, to_millis,
 };
 use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
@@ -25,7 +25,6 @@ use tokio::{sync::watch, time::Instant};
 use crate::{
     CallQueue, CallQueueParts, CallbackClient, Config, EndObserver,
     bodies::{BodyName, BodyStore, to_store_error},
-    config::to_millis,
     record::{CallPolicy, CallRecord, IMMEDIATELY, LargeBody, Target},
 };
 

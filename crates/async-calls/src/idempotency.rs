@@ -7,13 +7,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use onrush_kv::{Change, Condition, Consistency, Key, StoreError, Write};
-use onrush_types::{Code, CodedError, Digest, Feature, FunctionName, InvocationId, Label};
+use onrush_types::{Code, CodedError, Digest, Feature, FunctionName, InvocationId, Label, to_millis};
 use uuid::Uuid;
 
 use crate::{
     CallQueue,
     accept::{hash_text, to_coded_error},
-    config::to_millis,
     encoding::{KnownRequest, Stored as _, unreadable},
     rows::idempotency_key,
 };

@@ -14,7 +14,7 @@
 
 use std::time::Duration;
 
-use onrush_types::Backoff;
+use onrush_types::{Backoff, to_millis};
 
 use crate::record::{CallEnd, CallRecord, StoredResponse, Target};
 
@@ -212,7 +212,7 @@ fn retry_after(response: &StoredResponse) -> Duration {
 
 /// Full jitter, so that calls that failed together do not retry together.
 fn jitter(backoff: Duration, random: u64) -> Duration {
-    let millis = u64::try_from(backoff.as_millis()).unwrap_or(u64::MAX);
+    let millis = to_millis(backoff);
     Duration::from_millis(random % millis.saturating_add(1))
 }
 

@@ -22,6 +22,8 @@ const KEEP_ACCOUNTS: Duration = Duration::from_secs(10);
 
 /// Runs whenever this node leads, until it is dropped.
 pub(crate) async fn run_upkeep(queue: Arc<CallQueue>, replica: Arc<dyn StoreReplica>) {
+    replica.wait_until_hosted().await;
+
     let mut space = SpaceKeeper::default();
     let mut counters = CounterSweep::default();
     let mut led_at = Instant::now();

@@ -29,8 +29,11 @@ const MIN_CODE_GRACE: Duration = Duration::from_secs(5 * 60);
 /// An eviction frees up to this much more than is needed, so that not every write has to evict.
 const MAX_EVICTION_SURPLUS: u64 = 64 << 20;
 
-/// An eviction gives up after this many blobs that the backing store lacks.
+/// An eviction gives up after this many blobs that the backing store or a holder lacks.
 const MAX_UNBACKED_CANDIDATES: usize = 64;
+
+/// A node that only caches evicts a sixteenth of its blobs together, and at most this many.
+const MAX_EVICTION_BATCH: usize = 1_024;
 
 /// Blobs as they were when they were found idle. One that is used later is not deleted.
 pub(crate) type IdleBlobs = BTreeMap<Digest, BlobInfo>;
@@ -120,9 +123,11 @@ impl StoreState {
     /// Called when a write of this many bytes has found no space. Returns whether there is space now. If not, repairs
     /// delete unused content sooner for a while.
     pub(crate) async fn free_space(&self, bytes: u64) -> bool {
-        if let Some(backing) = &self.backing
-            && self.evict(&**backing, bytes).await
-        {
+        let has_space = match &self.backing {
+            Some(backing) => self.evict(&**backing, bytes).await,
+            None => self.evict_cached(bytes).await,
+        };
+        if has_space {
             return true;
         }
         if !self.space_pressure.is_high() {
@@ -160,6 +165,32 @@ impl StoreState {
             }
         }
         self.has_space(bytes).await
+    }
+
+    /// On a node that only caches, deletes the least recently used copies of objects that their holders have.
+    async fn evict_cached(&self, bytes: u64) -> bool {
+        if self.content != StoreContent::Objects || self.placement().is_storage(self.links.me) {
+            return false;
+        }
+        let _eviction = self.space_pressure.eviction.lock().await;
+        if self.has_space(bytes).await {
+            return true;
+        }
+        let mut candidates = self.blobs.list();
+        candidates.sort_by_key(|(_, blob)| blob.last_used);
+
+        let mut kept = 0;
+        for batch in candidates.chunks((candidates.len() / 16).clamp(1, MAX_EVICTION_BATCH)) {
+            let surplus: IdleBlobs = batch.iter().cloned().collect();
+            kept += batch.len() - self.delete_surplus(surplus).await;
+            if self.has_space(bytes).await {
+                return true;
+            }
+            if kept >= MAX_UNBACKED_CANDIDATES {
+                break;
+            }
+        }
+        false
     }
 
     pub(crate) async fn has_space(&self, bytes: u64) -> bool {

@@ -122,6 +122,11 @@ impl ReplyLifetime {
         }
     }
 
+    /// Whether the reply is fresh enough at this age for a request with these directives.
+    pub(crate) fn is_fresh(&self, age: Duration, request_control: &CacheControl) -> bool {
+        self.reuse(age, request_control) == ReuseDecision::Serve
+    }
+
     /// Whether the reply may be served instead of a failure at this age. A `no-cache` reply never may (RFC 9111,
     /// 5.2.2.4).
     pub(crate) fn covers_error(&self, age: Duration) -> bool {

@@ -1,5 +1,5 @@
 //! HTTP cache and request coalescing in front of an [`Invoke`](onrush_invoke::Invoke): one execution, or one stored
-//! reply, for many identical calls.
+//! reply, for many identical calls. The same rules serve the caches that a node keeps for each function.
 //!
 //! Knows: which replies may be stored and for how long (RFC 9111, RFC 5861), conditional requests (RFC 9110),
 //! single-flight execution, and `Cache-Status` (RFC 9211). Does not know: routes, filters, how a key is computed,
@@ -14,6 +14,7 @@ mod config;
 mod execution; // one run of a function, detached from the call that started it
 mod flight; // single-flight: the first call leads, identical ones wait
 mod freshness; // age, lifetime and the use of stale replies (pure)
+mod function_cache; // responses to the requests of a function, and those that it stores
 #[cfg(feature = "test-util")]
 pub mod fuzzing; // entry points for fuzzing
 mod memory_budget; // bounds the replies that are being received
@@ -26,4 +27,8 @@ mod shared_reply; // one reply for several calls
 mod vary; // secondary cache keys (pure)
 mod written_uris; // requests that make stored replies invalid
 
-pub use self::{config::Config, shared_invoke::CachingInvoke};
+pub use self::{
+    config::Config,
+    function_cache::{FunctionBody, FunctionCache, FunctionCaches, whole_body},
+    shared_invoke::CachingInvoke,
+};

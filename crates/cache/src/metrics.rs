@@ -9,6 +9,8 @@ pub(crate) const STORED: &str = "onrush_sharing_stored_replies_total";
 pub(crate) const REFRESHES: &str = "onrush_sharing_refreshes_total";
 pub(crate) const STALE_IF_ERROR: &str = "onrush_sharing_covered_failures_total";
 pub(crate) const FAILED_LEADERS: &str = "onrush_sharing_failed_leaders_total";
+const FUNCTION_LOOKUPS: &str = "onrush_sharing_function_lookups_total";
+const FUNCTION_BYTES: &str = "onrush_sharing_function_bytes";
 
 pub(crate) struct CacheMetrics {
     pub(crate) hits: Counter,
@@ -48,7 +50,34 @@ impl CacheMetrics {
     }
 }
 
+pub(crate) struct FunctionCacheMetrics {
+    pub(crate) fetch_hits: Counter,
+    pub(crate) fetch_misses: Counter,
+    pub(crate) match_hits: Counter,
+    pub(crate) match_misses: Counter,
+    pub(crate) bytes: Gauge,
+}
+
+impl FunctionCacheMetrics {
+    pub(crate) fn new() -> Self {
+        describe_metrics();
+        let lookups = |operation: &'static str, result: &'static str| metrics::counter!(FUNCTION_LOOKUPS, "operation" => operation, "result" => result);
+        Self {
+            fetch_hits: lookups("fetch", "hit"),
+            fetch_misses: lookups("fetch", "miss"),
+            match_hits: lookups("match", "hit"),
+            match_misses: lookups("match", "miss"),
+            bytes: metrics::gauge!(FUNCTION_BYTES),
+        }
+    }
+}
+
 fn describe_metrics() {
+    describe_counter!(
+        FUNCTION_LOOKUPS,
+        "lookups in the caches of functions, by `operation` (`fetch` or `match`) and `result`: `hit` or `miss`"
+    );
+    describe_gauge!(FUNCTION_BYTES, Unit::Bytes, "bytes in the caches of functions");
     describe_counter!(
         CALLS,
         "calls that may share a reply, by `scope` (`gateway` or `cluster`) and `result`: `hit` (a fresh stored reply), \

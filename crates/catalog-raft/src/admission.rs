@@ -48,6 +48,7 @@ impl NodeAdmission {
             self.check_token(&request, self.clock.latest_ms())?;
             self.check_sender(request_id, &request.public_key).await?;
         }
+        let is_ephemeral = matches!(&command, Command::AllocateNode { roles, .. } if roles.ephemeral);
         let proposal = Proposal { request: request_id, at_ms: now_ms, command };
         let outcome = match self.prepare(&proposal, NodeId(request.previous_node)).await {
             Ok(Some(refusal)) => Ok(Outcome::Refused(refusal)),
@@ -55,7 +56,7 @@ impl NodeAdmission {
             Err(error) => Err(error),
         };
         let admitted = match outcome.map_err(|error| commit_status(&error))? {
-            Outcome::NodeAllocated(node) => self.find_member(node),
+            Outcome::NodeAllocated(node) => self.find_member(node, is_ephemeral),
             Outcome::Refused(refusal) => Err(refusal),
             Outcome::Done
             | Outcome::FunctionPut { .. }
@@ -147,12 +148,18 @@ impl NodeAdmission {
     }
 
     /// The record of an admitted node, unless it was removed since.
-    fn find_member(&self, node: NodeId) -> Result<Arc<NodeRecord>, CodedError> {
-        let member = self.store.watch().borrow().nodes.get(&node).cloned();
-        member.ok_or_else(|| {
-            let why = format!("node {node}, as which it was admitted before, was removed; start again to get a new id");
-            CodedError { code: Code::Conflict, why }
-        })
+    fn find_member(&self, node: NodeId, is_ephemeral: bool) -> Result<Arc<NodeRecord>, CodedError> {
+        let catalog = self.store.watch().borrow().clone();
+        if let Some(member) = catalog.nodes.get(&node) {
+            return Ok(Arc::clone(member));
+        }
+        // The first reply was lost. After this code, the node sends a new request.
+        if is_ephemeral && !catalog.dismissed.contains(&node) {
+            let why = format!("node {node}, as which it was admitted before, has expired");
+            return Err(CodedError { code: Code::Unavailable, why });
+        }
+        let why = format!("node {node}, as which it was admitted before, was removed; start again to get a new id");
+        Err(CodedError { code: Code::Conflict, why })
     }
 
     /// Issues a certificate in a private cluster. It is based on the member's record, not on what a repeated request
@@ -184,4 +191,42 @@ fn read_admission(request: &AdmitRequest, is_private: bool, level: ClusterVersio
 
 fn commit_status(error: &CommitError) -> Status {
     code_status(error.code(), error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use onrush_catalog::fake::FakeStore;
+    use onrush_seams::SystemClock;
+
+    use super::*;
+    use crate::join_messages::write_request;
+
+    async fn commit(store: &FakeStore, command: Command) {
+        let proposal = Proposal { request: RequestId::new(), at_ms: 0, command };
+        store.commit(proposal, Duration::ZERO).await.unwrap().accepted().unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_worker_that_has_missed_its_admission_may_ask_again_unless_an_operator_has_removed_it() {
+        let node = NodeId(2);
+        for (removal, may_retry) in [(Command::ExpireNode { node }, true), (Command::RemoveNode { node }, false)] {
+            let store = FakeStore::new();
+            commit(&store, Command::SetLevel { level: ClusterVersion::NEWEST, held: false }).await;
+            let view = watch::Sender::new(Arc::new(ClusterView::empty(NodeId(1)))).subscribe();
+            let admission = NodeAdmission { store: store.clone(), view, clock: Arc::new(SystemClock), trust: None };
+            let request = AdmitRequest {
+                request: write_request(RequestId::new()),
+                name: "w1".to_owned(),
+                peer: "10.0.0.2:7071".to_owned(),
+                all_roles: Roles::EPHEMERAL.to_string(),
+                levels: crate::Config::default().supported_versions().to_string(),
+                ..AdmitRequest::default()
+            };
+            assert_eq!(admission.admit(request.clone()).await.unwrap().node, node.0);
+
+            commit(&store, removal).await;
+            let refusal = admission.admit(request).await.unwrap().refused.unwrap();
+            assert_eq!(Code::from_name(&refusal.code).unwrap().properties().retryable, may_retry, "{refusal:?}");
+        }
+    }
 }

@@ -1,6 +1,6 @@
 //! The catalog as the state machine of a Raft group, and as rows on disk: one for each node, function, removed name,
-//! route, host, workflow, application, token, secret and remembered request, and one for all single values and the few
-//! Raft groups. A batch of commands writes only the rows that it has changed.
+//! route, host, workflow, database, application, token, secret and remembered request, and one for all single values
+//! and the few Raft groups. A batch of commands writes only the rows that it has changed.
 
 use std::{mem, ops::Range, sync::Arc};
 
@@ -9,13 +9,13 @@ use imbl::{OrdMap, ordmap::DiffItem};
 use onrush_catalog::{AppName, Catalog, Committed, Proposal};
 use onrush_proto::{
     catalog::{
-        decode_catalog, decode_stored, encode_catalog, encode_stored, fill_catalog, head_row, host_row, request_row,
-        retired_row, workflow_row,
+        database_row, decode_catalog, decode_stored, encode_catalog, encode_stored, fill_catalog, head_row, host_row,
+        request_row, retired_row, workflow_row,
     },
     internal,
 };
 use onrush_raft::{FormatError, RowBatch, RowFormat, StateMachine, StateRows, storage::StorageFault};
-use onrush_types::{ClusterVersion, FunctionName, Label, NodeId, RouteName, SecretName, WorkflowName};
+use onrush_types::{ClusterVersion, DatabaseName, FunctionName, Label, NodeId, RouteName, SecretName, WorkflowName};
 use prost::Message;
 
 const HEAD: u8 = b'h';
@@ -29,6 +29,7 @@ const SECRET: u8 = b's';
 const APP: u8 = b'a';
 const WORKFLOW: u8 = b'w';
 const HOST: u8 = b'o';
+const DATABASE: u8 = b'd';
 
 /// The replicated catalog. Cheap to clone.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -88,6 +89,7 @@ impl CatalogState {
                 Some(SECRET) => snapshot.secrets.push(decode_row("SecretRow", row)?),
                 Some(APP) => snapshot.apps.push(decode_row("AppRow", row)?),
                 Some(WORKFLOW) => snapshot.workflows.push(decode_row("WorkflowRow", row)?),
+                Some(DATABASE) => snapshot.databases.push(decode_row("DatabaseRow", row)?),
                 Some(HOST) => snapshot.hosts.push(decode_row("HostRow", row)?),
                 Some(REQUEST) => {
                     let number = read_request_number(key)?;
@@ -139,6 +141,10 @@ impl CatalogState {
         });
         write_map(rows, &old.workflows, &new.workflows, workflow_key, |name, spec| {
             encode_stored(version, &workflow_row(name, Some(spec)))
+        });
+        let database_key = |name: &DatabaseName| namespaced_key(DATABASE, &name.namespace, &name.name);
+        write_map(rows, &old.databases, &new.databases, database_key, |name, spec| {
+            encode_stored(version, &database_row(name, spec))
         });
         let host_key = |host: &String| [&[HOST], host.as_bytes()].concat();
         write_map(rows, &old.hosts, &new.hosts, host_key, |host, namespace| {

@@ -36,6 +36,7 @@ pub(crate) async fn run(consensus: Arc<Consensus>, stop: CancellationToken) {
         if consensus.group.leadership() != Leadership::Leader {
             // The next leader observes for itself: what this node saw before it was cut off proves nothing.
             timer = UpgradeTimer::default();
+            stop.run_until_cancelled(consensus.group.wait_until_elected()).await;
         } else if stop.run_until_cancelled(consensus.raise_version(&mut timer)).await.is_none() {
             return;
         }

@@ -1,4 +1,4 @@
-//! Applications: the functions, routes, triggers and workflows of one manifest, and their last releases.
+//! Applications: the functions, routes, triggers, workflows and databases of one manifest, and their last releases.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -7,7 +7,8 @@ use std::{
 };
 
 use onrush_types::{
-    FunctionName, FunctionSpec, Label, Revision, RouteName, RouteSpec, TriggerSpec, WorkflowName, WorkflowSpec,
+    DatabaseName, DatabaseSpec, FunctionName, FunctionSpec, Label, Revision, RouteName, RouteSpec, TriggerSpec,
+    WorkflowName, WorkflowSpec,
 };
 
 use crate::{Catalog, FunctionVersion};
@@ -45,11 +46,13 @@ pub enum ResourceKind {
     Route,
     /// The definition of a workflow.
     Workflow,
+    /// The definition of a database. It sorts last, so that it is removed after the functions that list it.
+    Database,
 }
 
 impl ResourceKind {
     /// All kinds.
-    pub const ALL: [Self; 3] = [Self::Function, Self::Route, Self::Workflow];
+    pub const ALL: [Self; 4] = [Self::Function, Self::Route, Self::Workflow, Self::Database];
 
     /// The name in messages and on disk.
     pub const fn name(self) -> &'static str {
@@ -57,11 +60,12 @@ impl ResourceKind {
             Self::Function => "function",
             Self::Route => "route",
             Self::Workflow => "workflow",
+            Self::Database => "database",
         }
     }
 }
 
-/// A function, route or workflow within a namespace.
+/// A function, route, workflow or database within a namespace.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Resource {
     /// What it is.
@@ -85,7 +89,7 @@ pub struct ReleaseRoute {
     pub needs_idempotence: bool,
 }
 
-/// Everything in a release that calls its functions.
+/// Everything in a release beside its functions.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ReleaseBindings {
     /// Routes by name.
@@ -94,6 +98,8 @@ pub struct ReleaseBindings {
     pub triggers: BTreeMap<Label, BTreeMap<Label, TriggerSpec>>,
     /// Workflows by name.
     pub workflows: BTreeMap<Label, WorkflowSpec>,
+    /// Databases by name.
+    pub databases: BTreeMap<Label, DatabaseSpec>,
 }
 
 /// What a manifest defines.
@@ -101,18 +107,19 @@ pub struct ReleaseBindings {
 pub struct ReleaseContent {
     /// Functions by name.
     pub functions: BTreeMap<Label, FunctionSpec>,
-    /// What calls them.
+    /// What calls them, and what they use.
     pub bindings: ReleaseBindings,
 }
 
 impl ReleaseContent {
-    /// Its functions, routes and workflows.
+    /// Its functions, routes, workflows and databases.
     pub fn resources(&self) -> BTreeSet<Resource> {
         let of_kind = |kind| move |name: &Label| Resource { kind, name: name.clone() };
         let functions = self.functions.keys().map(of_kind(ResourceKind::Function));
         let routes = self.bindings.routes.keys().map(of_kind(ResourceKind::Route));
         let workflows = self.bindings.workflows.keys().map(of_kind(ResourceKind::Workflow));
-        functions.chain(routes).chain(workflows).collect()
+        let databases = self.bindings.databases.keys().map(of_kind(ResourceKind::Database));
+        functions.chain(routes).chain(workflows).chain(databases).collect()
     }
 }
 
@@ -159,7 +166,7 @@ pub struct AppRelease {
     pub origin: ReleaseOrigin,
     /// The versions by function. They stay here after their function has dropped them.
     pub functions: BTreeMap<Label, Arc<FunctionVersion>>,
-    /// Its routes, triggers and workflows.
+    /// Its routes, triggers, workflows and databases.
     pub bindings: ReleaseBindings,
 }
 
@@ -208,6 +215,7 @@ impl Catalog {
             ResourceKind::Function => self.functions.contains_key(&FunctionName::new(namespace, name)),
             ResourceKind::Route => self.routes.contains_key(&RouteName::new(namespace, name)),
             ResourceKind::Workflow => self.workflows.contains_key(&WorkflowName::new(namespace, name)),
+            ResourceKind::Database => self.databases.contains_key(&DatabaseName::new(namespace, name)),
         }
     }
 

@@ -11,6 +11,7 @@ use self::nodes::NewNode;
 use crate::{Catalog, ClusterIdentity, Command, Committed, Outcome, Proposal, REQUESTS_REMEMBERED};
 
 mod apps;
+mod databases;
 mod functions;
 mod groups;
 mod hosts;

@@ -40,9 +40,9 @@ pub use self::{
     placement::{MIN_REPLICAS, owner_of, replica_nodes, serves, serving, share_of_cap, storage_nodes},
     secret::{ActiveKeys, SECRETS_IN_ALL, SECRETS_PER_NAMESPACE, SecretRecord, in_namespace},
     state::{
-        ALIASES_PER_FUNCTION, Catalog, ClusterIdentity, GroupRecord, HIGHEST_GROUP, HOSTS_IN_ALL, NodeRecord,
-        RELEASES_KEPT, REQUESTS_REMEMBERED, ROUTES_IN_ALL, ROUTES_PER_NAMESPACE, RetiredNumbers, Route,
-        TRIGGERS_PER_NAMESPACE, VERSIONS_KEPT,
+        ALIASES_PER_FUNCTION, Catalog, ClusterIdentity, DATABASES_PER_NAMESPACE, GroupRecord, HIGHEST_GROUP,
+        HOSTS_IN_ALL, NodeRecord, RELEASES_KEPT, REQUESTS_REMEMBERED, ROUTES_IN_ALL, ROUTES_PER_NAMESPACE,
+        RetiredNumbers, Route, TRIGGERS_PER_NAMESPACE, VERSIONS_KEPT,
     },
     store::{CatalogStore, CommitError},
     token::{Grant, TOKENS_KEPT, TokenRecord},

@@ -1,5 +1,6 @@
 //! The state of the catalog. Its maps are persistent: a snapshot of ten thousand functions costs one pointer copy.
 
+mod databases;
 mod secrets;
 mod tokens;
 
@@ -7,8 +8,8 @@ use std::sync::Arc;
 
 use imbl::{OrdMap, Vector};
 use onrush_types::{
-    ClusterId, ClusterVersion, ClusterView, FunctionName, Label, NodeId, ReleaseNumber, RequestId, Revision, Roles,
-    RouteName, RouteSpec, SecretName, VersionNumber, WorkflowName, WorkflowSpec,
+    ClusterId, ClusterVersion, ClusterView, DatabaseName, DatabaseSpec, FunctionName, Label, NodeId, ReleaseNumber,
+    RequestId, Revision, Roles, RouteName, RouteSpec, SecretName, VersionNumber, WorkflowName, WorkflowSpec,
 };
 
 use crate::{
@@ -39,6 +40,9 @@ pub const HOSTS_IN_ALL: usize = 10_000;
 
 /// Maximum number of triggers in a namespace.
 pub const TRIGGERS_PER_NAMESPACE: usize = 1_000;
+
+/// Maximum number of databases in a namespace.
+pub const DATABASES_PER_NAMESPACE: usize = 64;
 
 /// The highest id of a Raft group. The catalog's own group is 0.
 pub const HIGHEST_GROUP: u64 = 63;
@@ -142,6 +146,8 @@ pub struct Catalog {
     pub hosts: OrdMap<String, Label>,
     /// The workflows that releases have defined. They shadow definitions of the same name in the store of calls.
     pub workflows: OrdMap<WorkflowName, Arc<WorkflowSpec>>,
+    /// The databases that releases have defined.
+    pub databases: OrdMap<DatabaseName, Arc<DatabaseSpec>>,
     /// Applications by name.
     pub apps: OrdMap<AppName, Arc<App>>,
     /// Tokens by name.

@@ -6,7 +6,7 @@ use onrush_types::{
     TriggerSpec,
 };
 
-use crate::{ActiveKeys, Catalog, Command, Function, Grant};
+use crate::{ActiveKeys, Catalog, Command, Function, Grant, ReleaseContent};
 
 impl Command {
     /// The first cluster version that supports this command with all its fields. A new command or field needs an entry
@@ -29,13 +29,9 @@ impl Command {
                 Feature::StorageRoles
             }
             Self::SetRoute { spec, .. } if spec.has_crowd_filters() => Feature::CrowdFilters,
-            Self::ApplyRelease(plan) if plan.content.bindings.routes.values().any(|it| it.spec.has_crowd_filters()) => {
-                Feature::CrowdFilters
-            }
+            Self::ApplyRelease(plan) => return version_of_release(&plan.content),
             Self::EndEra { .. } => Feature::ClusterTime,
-            Self::ApplyRelease(_) | Self::ForgetApp { .. } | Self::SetWorkflow { .. } | Self::GrantHost { .. } => {
-                Feature::Releases
-            }
+            Self::ForgetApp { .. } | Self::SetWorkflow { .. } | Self::GrantHost { .. } => Feature::Releases,
             Self::FormGroup { .. } | Self::ConfirmGroup { .. } => Feature::Stores,
             Self::Annotate { expected: Some(_), .. } => Feature::ConditionalAnnotations,
             // Older builds refuse such a spec in `apply`, so their catalogs would differ.
@@ -84,6 +80,18 @@ impl Function {
     }
 }
 
+/// The first cluster version whose builds drop no part of this release.
+fn version_of_release(content: &ReleaseContent) -> ClusterVersion {
+    let feature = if !content.bindings.databases.is_empty() {
+        Feature::Databases
+    } else if content.bindings.routes.values().any(|route| route.spec.has_crowd_filters()) {
+        Feature::CrowdFilters
+    } else {
+        Feature::Releases
+    };
+    content.functions.values().map(version_of_fields).fold(feature.since(), Ord::max)
+}
+
 /// The first cluster version whose builds drop no field of this spec.
 fn version_of_fields(spec: &FunctionSpec) -> ClusterVersion {
     let is_js = spec.runtime == RuntimeKind::Js;
@@ -91,6 +99,10 @@ fn version_of_fields(spec: &FunctionSpec) -> ClusterVersion {
         Feature::Assets.since()
     } else if !spec.channels.is_empty() {
         Feature::Channels.since()
+    } else if !spec.databases.is_empty() {
+        Feature::Databases.since()
+    } else if !spec.warm_up.is_empty() || spec.fetch_cache {
+        Feature::SharedSetup.since()
     } else if spec.process.has_container_settings() {
         Feature::Containers.since()
     } else if is_js || !spec.process.is_basic() || spec.starts_work() {

@@ -53,7 +53,8 @@ impl Body for EventStream {
             Delivery::Started => format!("id: {}\n\n", subscriber.id()).into(),
             // Browsers do not dispatch an event without data.
             Delivery::Reset => format!("id: {}\nevent: reset\ndata: {{}}\n\n", subscriber.id()).into(),
-            Delivery::KeepAlive => Bytes::from_static(b":\n\n"),
+            // Without an empty line, for which clients such as httpx-sse report an event.
+            Delivery::KeepAlive => Bytes::from_static(b":\n"),
             Delivery::Overrun | Delivery::Revoked => {
                 self.subscriber = None;
                 return Poll::Ready(None);

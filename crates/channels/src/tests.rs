@@ -318,7 +318,7 @@ async fn an_idle_stream_has_keep_alives_and_a_random_retry() {
 
     let mut viewer = Viewer::new(subscribe(&node, None));
     viewer.read().await;
-    assert_eq!(timeout(50 * SECOND, next(&mut viewer.stream)).await.unwrap(), ":\n\n");
+    assert_eq!(timeout(50 * SECOND, next(&mut viewer.stream)).await.unwrap(), ":\n");
 }
 
 #[tokio::test(start_paused = true)]

@@ -113,11 +113,16 @@ impl ClockSync {
 
     async fn follow_catalog(&self) -> Infallible {
         let mut catalog = self.catalog.clone();
+        let mut knew_members = false;
         loop {
-            self.clock.follow_catalog(&catalog.borrow_and_update());
-            if !self.clock.is_confirmed() {
+            let current = Arc::clone(&catalog.borrow_and_update());
+            self.clock.follow_catalog(&current);
+            // Until it knows the members, a node keeps the time that a seed has told it, however old that is.
+            let knows_members = current.nodes.contains_key(&self.me);
+            if !self.clock.is_confirmed() || (knows_members && !knew_members) {
                 self.clock.asked.notify_one();
             }
+            knew_members = knows_members;
             if catalog.changed().await.is_err() {
                 return pending().await;
             }

@@ -7,7 +7,7 @@ use http::{HeaderMap, Method, StatusCode, request::Parts, uri::PathAndQuery};
 use onrush_invoke::{BodyError, CallPhases, InvokeError, Reached, TIMING, TraceContext, WorkerTiming, to_micros_u32};
 use onrush_seams::{SystemClock, WallClock as _};
 use onrush_stats::CallStats;
-use onrush_types::{CallOutcome, Code, FunctionName, InvocationId, Origin, VersionNumber};
+use onrush_types::{CallOutcome, Code, FunctionName, InvocationId, Origin, VersionNumber, to_millis};
 use tokio::time::Instant;
 
 use self::{
@@ -56,6 +56,10 @@ impl CallLogger {
 
     pub(crate) fn set_stats(&mut self, stats: Arc<CallStats>) {
         self.stats = Some(stats);
+    }
+
+    pub(crate) fn stats(&self) -> Option<&CallStats> {
+        self.stats.as_deref()
     }
 
     /// Whether records of all calls are needed.
@@ -250,7 +254,7 @@ impl CallLogEntry {
 
     fn to_record(&self) -> CallRecord<'_> {
         let duration = self.started.elapsed();
-        let duration_ms = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
+        let duration_ms = to_millis(duration);
         let path = self.path.as_ref().map_or("", PathAndQuery::path);
         CallRecord {
             started_ms: SystemClock.now_ms().saturating_sub(duration_ms),

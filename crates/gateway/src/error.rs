@@ -8,7 +8,7 @@ use http::{
     header::{CONTENT_TYPE, RETRY_AFTER},
 };
 use onrush_invoke::InvokeError;
-use onrush_types::{Code, InvocationId, Origin};
+use onrush_types::{Code, InvocationId, Origin, to_millis};
 use serde::Serialize;
 
 use crate::{
@@ -50,7 +50,7 @@ pub(crate) fn error_response(error: &InvokeError, invocation: InvocationId, mode
         invocation,
         origin: error.origin,
         outcome: error.is_outcome_unknown().then_some("unknown"),
-        retry_after_ms: retry_after.map(|wait| u64::try_from(wait.as_millis()).unwrap_or(u64::MAX)),
+        retry_after_ms: retry_after.map(to_millis),
     };
     let json = serde_json::to_vec(&body).unwrap_or_default();
     let mut response = Response::new(ReplyBody::complete(Bytes::from(json)));

@@ -7,8 +7,7 @@ use http::{
     HeaderMap, HeaderValue, Response, StatusCode,
     header::{CACHE_CONTROL, CONTENT_TYPE},
 };
-use onrush_assets::is_navigation;
-use onrush_invoke::InvokeError;
+use onrush_invoke::{InvokeError, headers::is_navigation};
 use onrush_types::InvocationId;
 use tokio::time::timeout;
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use http::StatusCode;
 use metrics::{Counter, Gauge, Histogram};
 use onrush_filters::ConcurrencyPermit;
+use onrush_stats::STATUS_CLASSES;
 use tokio::time::Instant;
 
 use crate::client_connection::RequestRecorders;
@@ -13,8 +14,6 @@ const REQUESTS: &str = "onrush_gateway_requests_total";
 const DURATION: &str = "onrush_gateway_request_duration_seconds";
 const IN_FLIGHT: &str = "onrush_gateway_requests_in_flight";
 const REFUSED: &str = "onrush_gateway_refused_requests_total";
-
-const CLASSES: [&str; 6] = ["cancelled", "1xx", "2xx", "3xx", "4xx", "5xx"];
 
 pub(crate) struct GatewayMetrics {
     requests_by_class: [Counter; 6],
@@ -38,7 +37,7 @@ impl GatewayMetrics {
         metrics::describe_counter!(REFUSED, "requests that a filter of their route refused, by `filter`");
         metrics::describe_gauge!(IN_FLIGHT, "requests whose reply is not complete yet");
         Arc::new(Self {
-            requests_by_class: CLASSES.map(|class| metrics::counter!(REQUESTS, "class" => class)),
+            requests_by_class: STATUS_CLASSES.map(|class| metrics::counter!(REQUESTS, "class" => class)),
             duration: metrics::histogram!(DURATION),
             in_flight: metrics::gauge!(IN_FLIGHT),
         })
@@ -66,7 +65,7 @@ impl InFlightRequest {
     }
 
     pub(crate) fn set_status(&mut self, status: StatusCode) {
-        self.class = usize::from(status.as_u16() / 100).min(CLASSES.len() - 1);
+        self.class = usize::from(status.as_u16() / 100).min(STATUS_CLASSES.len() - 1);
     }
 }
 

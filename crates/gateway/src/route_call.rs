@@ -7,7 +7,7 @@ mod tickets; // of waiting rooms
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use http::{
-    HeaderMap, Response,
+    HeaderMap, Response, StatusCode,
     header::{AUTHORIZATION, COOKIE},
     request::Parts,
 };
@@ -20,7 +20,10 @@ pub(crate) use self::{
     challenge::{ChallengeResponder, answer_challenge},
     route_metrics::RouteMetrics,
 };
-use self::{route_metrics::PersonalHeader, tickets::RequestTickets};
+use self::{
+    route_metrics::{PersonalHeader, find_cache_result},
+    tickets::RequestTickets,
+};
 use crate::{
     authorization::{challenge, check_permission, remove_token, remove_unchecked_token},
     call::{CallReply, FunctionCall, RouteContext, call_function},
@@ -35,7 +38,7 @@ use crate::{
     target::{ResolvedTarget, resolve_target},
 };
 
-/// The route of a request.
+/// The route of a request. Counts the request when it is dropped, so that cancelled ones count too.
 pub(crate) struct MatchedRoute {
     entry: Arc<RouteEntry>,
     filters: Arc<FilterStack>,
@@ -45,6 +48,7 @@ pub(crate) struct MatchedRoute {
     redirect: Option<Box<Response<()>>>,
     tickets: RequestTickets,
     personal_header: Option<PersonalHeader>,
+    status: Option<StatusCode>,
 }
 
 pub(crate) async fn match_route(cluster: &ClusterContext, parts: &Parts) -> Result<MatchedRoute, NoRoute> {
@@ -56,7 +60,17 @@ pub(crate) async fn match_route(cluster: &ClusterContext, parts: &Parts) -> Resu
         tickets.require(&table, route);
     }
     let reply_context = filters.note(parts);
-    Ok(MatchedRoute { entry, filters, function_uri, covering, reply_context, redirect, tickets, personal_header: None })
+    Ok(MatchedRoute {
+        entry,
+        filters,
+        function_uri,
+        covering,
+        reply_context,
+        redirect,
+        tickets,
+        personal_header: None,
+        status: None,
+    })
 }
 
 impl MatchedRoute {
@@ -71,6 +85,10 @@ impl MatchedRoute {
         log: &mut CallLogEntry,
     ) -> Result<CallReply, FilterRejection> {
         log.set_function(&self.entry.function);
+        if let Some(stats) = gateway.call_logger.stats() {
+            self.entry.counter.get_or_init(|| stats.add_route_counter(&self.entry.name));
+        }
+
         // Before the filters, so that unauthorized requests do not count against limits. Browsers send preflight
         // requests without a token.
         let is_preflight = self.filters.answers_preflight() && preflight_method(&parts).is_some();
@@ -195,7 +213,23 @@ impl MatchedRoute {
 
     /// Counts whether the response was shared, or why not.
     pub(crate) fn count_sharing(&self, cluster: &ClusterContext, response: &HeaderMap) {
-        cluster.routes.metrics.count_sharing(response, self.personal_header);
+        let Some(result) = find_cache_result(response, self.personal_header) else { return };
+        cluster.routes.metrics.count_cache_result(result);
+        if let Some(counter) = self.entry.counter.get() {
+            counter.count_cache_result(result);
+        }
+    }
+
+    pub(crate) fn set_status(&mut self, status: StatusCode) {
+        self.status = Some(status);
+    }
+}
+
+impl Drop for MatchedRoute {
+    fn drop(&mut self) {
+        if let Some(counter) = self.entry.counter.get() {
+            counter.count_request(self.status.map(|status| status.as_u16()));
+        }
     }
 }
 

@@ -145,10 +145,15 @@ impl ImageArchive {
     }
 
     fn read_document(&self, name: &Path) -> Result<Bytes, ImageError> {
+        let (file, size) = self.open_file(name).map_err(|error| cannot_read(name, &error))?;
+        if size > ImageConfig::MAX_BYTES {
+            let limit = ImageConfig::MAX_BYTES >> 20;
+            return Err(ImageError::Invalid(format!("its manifest or configuration exceeds {limit} MiB")));
+        }
+
         let mut bytes = Vec::new();
-        let opened = self.open_file(name);
-        let read = opened.and_then(|(file, size)| file.take(size.min(ImageConfig::MAX_BYTES)).read_to_end(&mut bytes));
-        read.map(|_| bytes.into()).map_err(|error| cannot_read(name, &error))
+        file.take(size).read_to_end(&mut bytes).map_err(|error| cannot_read(name, &error))?;
+        Ok(bytes.into())
     }
 
     /// A file at the first byte of an entry, and the entry's size.

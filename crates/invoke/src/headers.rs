@@ -10,7 +10,8 @@ use bytes::Bytes;
 use http::{
     HeaderMap, HeaderName, HeaderValue,
     header::{
-        AUTHORIZATION, CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, COOKIE, EXPECT, HOST, TE, TRANSFER_ENCODING, UPGRADE,
+        ACCEPT, AUTHORIZATION, CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, COOKIE, EXPECT, HOST, TE, TRANSFER_ENCODING,
+        UPGRADE,
     },
     uri::Scheme,
 };
@@ -27,6 +28,8 @@ pub const ERROR_ORIGIN: HeaderName = HeaderName::from_static("x-onrush-error-ori
 pub const ATTEMPT: HeaderName = HeaderName::from_static("x-onrush-attempt");
 /// Request header of synchronous calls from another function: its name. Such calls get a permit on a full node.
 pub const CALLER: HeaderName = HeaderName::from_static("x-onrush-caller");
+
+const FETCH_MODE: HeaderName = HeaderName::from_static("sec-fetch-mode");
 
 /// Turns the headers of a client's request into those that its function sees. Returns the scheme that the client used.
 ///
@@ -52,6 +55,14 @@ pub fn keep_client_headers(headers: &mut HeaderMap, removed_prefix: Option<&Head
 pub fn is_added_header(name: &HeaderName) -> bool {
     let name = name.as_str();
     matches!(name, "via" | "traceparent" | "tracestate") || name.starts_with("x-forwarded-") || is_platform_header(name)
+}
+
+/// Whether a browser loads a page.
+pub fn is_navigation(headers: &HeaderMap) -> bool {
+    const JAVA_DEFAULT: &[u8] = b"text/html, image/gif, image/jpeg,";
+    let accept = headers.get(ACCEPT).map_or(&[][..], HeaderValue::as_bytes);
+    let prefers_html = accept.starts_with(b"text/html") && !accept.starts_with(JAVA_DEFAULT);
+    prefers_html || headers.get(FETCH_MODE).is_some_and(|mode| mode == "navigate")
 }
 
 /// Removes hop-by-hop headers, and those that only the platform may set, from a function's reply.

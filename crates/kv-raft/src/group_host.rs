@@ -345,6 +345,11 @@ impl GroupHost {
         self.running.borrow().get(&group).filter(|hosted| !hosted.has_retired()).cloned()
     }
 
+    pub(crate) async fn wait_until_running(&self, group: GroupId) {
+        // The sender is in `self`, so this cannot fail.
+        let _is_running = self.running.subscribe().wait_for(|running| running.contains_key(&group)).await.is_ok();
+    }
+
     /// What this node's replicas know about their groups.
     pub fn report(&self) -> Vec<ReplicaReport> {
         let running = self.running.borrow();
@@ -363,9 +368,7 @@ impl GroupHost {
             if !self.context.is_replica(group) {
                 continue;
             }
-            let mut running = self.running.subscribe();
-            // Cannot fail: the sender lives as long as `self`.
-            let _started = running.wait_for(|running| running.contains_key(&group)).await.is_ok();
+            self.wait_until_running(group).await;
             if let Some(hosted) = self.hosted(group) {
                 hosted.wait_until_current().await;
             }

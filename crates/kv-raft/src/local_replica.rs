@@ -49,4 +49,8 @@ impl StoreReplica for LocalReplica {
             pending::<()>().await;
         }
     }
+
+    async fn wait_until_hosted(&self) {
+        self.host.wait_until_running(self.group.id()).await;
+    }
 }

@@ -16,4 +16,7 @@ pub trait StoreReplica: Send + Sync + 'static {
     /// Returns when the state on this node has another revision than this one. Never returns on a node without a
     /// replica.
     async fn wait_for_change(&self, revision: u64);
+
+    /// Returns when this node has a replica. Most nodes never get one, and need not poll for their leadership.
+    async fn wait_until_hosted(&self) {}
 }

@@ -9,7 +9,7 @@ use onrush_seams::WallClock;
 use onrush_stats::CallStats;
 use onrush_types::{CallOutcome, FunctionName};
 use onrush_worker::Worker;
-use tokio::time::{Instant, interval};
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 /// Counts the calls that other components than the gateway take from clients.
@@ -47,7 +47,7 @@ impl Drop for RunningCall<'_> {
     }
 }
 
-/// Dates the counted calls every second.
+/// Dates the counted calls at the start of each second of the cluster's clock.
 pub(crate) struct CallCounting {
     pub(crate) calls: Arc<CallStats>,
     pub(crate) worker: Arc<Worker>,
@@ -56,11 +56,11 @@ pub(crate) struct CallCounting {
 
 impl CallCounting {
     pub(crate) async fn run(self, stop: CancellationToken) -> anyhow::Result<()> {
-        let mut ticks = interval(Duration::from_secs(1));
-        while stop.run_until_cancelled(ticks.tick()).await.is_some() {
+        while !stop.is_cancelled() {
             let now_ms = self.clock.now_ms();
             self.calls.advance(now_ms);
             self.worker.stats().advance(now_ms);
+            stop.run_until_cancelled(sleep(Duration::from_millis(1_000 - now_ms % 1_000))).await;
         }
         Ok(())
     }

@@ -7,7 +7,7 @@ use futures::future::join_all;
 use metrics::{describe_gauge, gauge};
 use onrush_catalog::serves;
 use onrush_proto::control::LocalNode as _;
-use onrush_stats::{DayHistory, NodeReport, ReportSource, ServingWorker};
+use onrush_stats::{DayHistory, NodeReport, ReportSource, RouteQuery, RouteReport, ServingWorker};
 use onrush_types::{Label, NodeId};
 use tokio::time::timeout;
 
@@ -53,6 +53,13 @@ impl ReportSource for ClusterControl {
             .into_iter()
             .map(|id| async move { Some((id, timeout(DAY_TIMEOUT, self.peers.report_day(id)).await.ok()??)) });
         join_all(days).await.into_iter().flatten().chain([(self.me, self.local.report_day())]).collect()
+    }
+
+    async fn collect_routes(&self, query: &RouteQuery) -> BTreeMap<NodeId, RouteReport> {
+        let reports = self.other_live_nodes().into_iter().map(|id| async move {
+            Some((id, timeout(REPORT_TIMEOUT, self.peers.report_routes(id, query)).await.ok()??))
+        });
+        join_all(reports).await.into_iter().flatten().chain([(self.me, self.local.report_routes(query))]).collect()
     }
 
     fn render_metrics(&self, is_visible: &dyn Fn(Option<&Label>) -> bool) -> String {

@@ -29,10 +29,12 @@ use crate::{
     cluster_time::start_time_records,
     context::NodeContext,
     data_paths::data_paths,
+    databases::start_databases,
     ephemeral::forward_audit_log,
     function_data::FunctionData,
     health::Health,
     join::{join_gossip, join_raft, prove_node},
+    local_control::LocalControl,
     monitoring::start_monitoring,
     node_base::NodeBase,
     peer_services::serve_peers,
@@ -82,6 +84,7 @@ pub(crate) async fn build_components(
         calls: data.calls.clone(),
         workflows: data.workflows.clone(),
         channels: data.channels.clone(),
+        databases: data.databases.clone(),
         metrics: base.metrics.clone(),
         ready: readiness_check(&base.health),
         clock: Arc::clone(&context.clock),
@@ -108,8 +111,7 @@ pub(crate) async fn build_components(
         cached_router,
         cached_worker,
     };
-    serve_peers(&node, &context, &artifacts, &local_control);
-    start_all_tasks(&node, &context, artifacts, assets, supervisor);
+    start_all_tasks(&node, &context, &local_control, artifacts, assets, supervisor);
     Ok(node)
 }
 
@@ -145,12 +147,15 @@ fn build_api_invoke(base: &NodeBase, assets: &Arc<Assets>, router: &Arc<CachingI
 fn start_all_tasks(
     node: &RunningNode,
     context: &NodeContext,
+    local_control: &Arc<LocalControl>,
     artifacts: Arc<LocalArtifactStore>,
     assets: Arc<Assets>,
     supervisor: &mut Supervisor,
 ) {
+    serve_peers(node, context, &artifacts, local_control);
     start_operator_tasks(node, context, supervisor);
     start_channels(&node.data.channels, context, supervisor);
+    start_databases(node, context, supervisor);
     node.start_prefetch(assets, supervisor);
     node.start_tasks(artifacts, supervisor);
 }

@@ -1,5 +1,5 @@
-//! What functions keep in the cluster: this node's part of stores, objects, asynchronous calls, workflows and
-//! channels.
+//! What functions keep in the cluster: this node's part of stores, objects, asynchronous calls, workflows, channels
+//! and databases.
 
 use std::sync::Arc;
 
@@ -8,6 +8,7 @@ use onrush_catalog_raft::Consensus;
 use onrush_channels::Channels;
 use onrush_kv_raft::{GroupHost, StoredGroups};
 use onrush_objects::{EmbeddedObjects, ObservedObjects};
+use onrush_sql::Databases;
 use onrush_store_api::{ClusterState, PlatformHandle};
 use onrush_workflows::Workflows;
 
@@ -15,6 +16,7 @@ use crate::{
     calls::build_call_queue,
     channels::build_channels,
     context::NodeContext,
+    databases::build_databases,
     node_base::NodeBase,
     store_guard::VoterDisks,
     stores::{build_cluster_state, build_group_host, open_object_store},
@@ -31,6 +33,7 @@ pub(crate) struct FunctionData {
     pub(crate) calls: Arc<CallQueue>,
     pub(crate) workflows: Arc<Workflows>,
     pub(crate) channels: Arc<Channels>,
+    pub(crate) databases: Arc<Databases>,
     /// The API connects to it, and then serves the requests of functions.
     platform: PlatformHandle,
 }
@@ -58,6 +61,7 @@ impl FunctionData {
             calls,
             workflows,
             channels,
+            databases: build_databases(base, context)?,
             platform: PlatformHandle::default(),
         })
     }

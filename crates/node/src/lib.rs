@@ -22,6 +22,7 @@ mod components; // builds the components
 mod connection_budget; // divides the open files among the listeners
 mod context; // what the components share
 mod data_paths; // the components' directories
+mod databases; // pools for PostgreSQL
 mod day_file; // the numbers of the last day, across restarts
 mod disk_full;
 mod ephemeral; // what only an ephemeral node does

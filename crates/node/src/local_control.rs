@@ -13,7 +13,7 @@ use onrush_gossip::GossipHandle;
 use onrush_kv_raft::GroupHost;
 use onrush_proto::control::{IssuedCertificate, LocalNode};
 use onrush_seams::WallClock;
-use onrush_stats::{CallStats, DayHistory, NodeReport};
+use onrush_stats::{CallStats, DayHistory, NodeReport, RouteQuery, RouteReport};
 use onrush_trust::PrivateNetwork;
 use onrush_types::{Code, CodedError, MemberReport, NodeId, Revision};
 use onrush_worker::Worker;
@@ -114,6 +114,10 @@ impl LocalNode for LocalControl {
 
     fn report_day(&self) -> DayHistory {
         self.calls.day(self.clock.now_ms())
+    }
+
+    fn report_routes(&self, query: &RouteQuery) -> RouteReport {
+        self.calls.report_routes(query, self.clock.now_ms())
     }
 
     fn inspect(&self) -> MemberReport {

@@ -67,7 +67,8 @@ pub(crate) fn start_monitoring(node: &RunningNode, context: &NodeContext, superv
         async move { peers.await_revision(member, Revision::default(), Duration::ZERO).await.is_ok() }
     };
     let check = UdpCheck::new(context.me, context.view.clone(), context.catalog.clone(), node.base.health.clone());
-    supervisor.spawn(Stage::Work, "check of gossip", check.run(answers, stop));
+    let gossip_interval = node.base.settings.tune.gossip.interval;
+    supervisor.spawn(Stage::Work, "check of gossip", check.run(gossip_interval, answers, stop));
 }
 
 struct ClusterMonitor {

@@ -22,6 +22,7 @@ use crate::{
     compiled_code::{LocalCode, PeerCode},
     components::load_source,
     context::NodeContext,
+    databases::pools_service,
     local_control::LocalControl,
     node_base::NodeBase,
     running_node::RunningNode,
@@ -53,6 +54,7 @@ pub(crate) fn serve_peers(
         .add_service(artifacts.into_server())
         .add_service(WorkerService::new(cached_worker.clone(), load_source(worker), cluster, me).into_server())
         .add_service(ChannelOwnerService::server(node.data.channels.owner().clone(), cluster, me))
+        .add_service(pools_service(node.data.databases.clone(), cluster, me))
         .add_service(ControlService::server(local_control.clone(), cluster, me))
         .add_service(StoresService::server(node.data.group_host.clone(), cluster, me));
     if let Some(gateway) = &node.gateway {

@@ -13,8 +13,12 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use http::{HeaderMap, HeaderName};
 use metrics::Counter;
 use onrush_gateway::{CallRecord, CallSink};
+use onrush_invoke::TraceContext;
+use onrush_seams::{Entropy as _, OsEntropy};
+use onrush_sql::{RequestRecord, RequestSink};
 use onrush_system::LogLimit;
 use onrush_types::Label;
 use opentelemetry_proto::tonic::trace::v1::Span;
@@ -28,7 +32,7 @@ use tracing::warn;
 pub use self::config::{CollectorUrl, TraceConfig};
 use self::{
     collector::{Collector, SEND_TIMEOUT},
-    spans::{build_request, build_spans},
+    spans::{build_request, build_spans, build_sql_span},
 };
 use crate::metrics::traced_calls;
 
@@ -122,6 +126,20 @@ impl CallSink for TraceExporter {
         }
         let ended_at = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         if self.queue.try_send(build_spans(call, trace, ended_at)).is_err() {
+            self.dropped.increment(1);
+        }
+    }
+}
+
+impl RequestSink for TraceExporter {
+    fn record_request(&self, request: &RequestRecord<'_>) {
+        let mut headers = HeaderMap::from_iter([(HeaderName::from_static("traceparent"), request.traceparent.clone())]);
+        let trace = TraceContext::start(&mut headers, 0, || OsEntropy.next_u64());
+        if !(trace.is_sampled || request.has_unexpected_error() || request.duration >= self.slow) {
+            return;
+        }
+        let ended_at = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+        if self.queue.try_send(vec![build_sql_span(request, &trace, ended_at)]).is_err() {
             self.dropped.increment(1);
         }
     }

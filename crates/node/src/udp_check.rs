@@ -13,7 +13,9 @@ use tracing::warn;
 use crate::health::Health;
 
 /// A member that is silent for two checks in a row is asked over TCP.
-const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+const MIN_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// With slow gossip, a check waits for this many of its rounds.
+const ROUNDS_PER_CHECK: u32 = 10;
 /// Members that are asked in one check.
 const MAX_REQUESTS: usize = 5;
 
@@ -40,13 +42,14 @@ impl UdpCheck {
     /// Checks until `stop` is cancelled. `answers` asks a member over TCP.
     pub(crate) async fn run<F>(
         mut self,
+        gossip_interval: Duration,
         answers: impl Fn(NodeId) -> F + Send,
         stop: CancellationToken,
     ) -> anyhow::Result<()>
     where
         F: Future<Output = bool> + Send,
     {
-        let mut ticks = interval(CHECK_INTERVAL);
+        let mut ticks = interval(MIN_CHECK_INTERVAL.max(gossip_interval * ROUNDS_PER_CHECK));
         while stop.run_until_cancelled(ticks.tick()).await.is_some() {
             let suspects = self.find_suspects();
             let requests = join_all(suspects.iter().map(|member| answers(*member)));
@@ -66,7 +69,12 @@ impl UdpCheck {
         let catalog = self.catalog.borrow().clone();
         // One that stops or drains says so, and answers over TCP until it ends.
         let is_silent = |id: &NodeId| *id != self.me && view.get(*id).is_none_or(|node| !node.alive && !node.draining);
-        let silent: BTreeSet<_> = catalog.nodes.keys().copied().filter(is_silent).collect();
+        let mut silent: BTreeSet<_> = catalog.nodes.keys().copied().filter(is_silent).collect();
+        // After a burst of joins, ephemeral nodes that ask each other would open a connection for each pair.
+        let is_ephemeral = |id: &NodeId| catalog.nodes.get(id).is_some_and(|node| node.roles.ephemeral);
+        if is_ephemeral(&self.me) {
+            silent.retain(|member| !is_ephemeral(member));
+        }
         self.reported.retain(|member| silent.contains(member));
         let suspects = silent.iter().filter(|member| self.silent.contains(*member) && !self.reported.contains(*member));
         let suspects = suspects.copied().take(MAX_REQUESTS).collect();
@@ -92,6 +100,8 @@ impl UdpCheck {
 mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
+    use onrush_catalog::NodeRecord;
+    use onrush_types::Roles;
     use tokio::time::sleep;
 
     use super::*;
@@ -113,15 +123,33 @@ mod tests {
                 std::future::ready(is_listening)
             };
             let stop = CancellationToken::new();
-            let task = tokio::spawn(check.run(answers, stop.clone()));
-            sleep(CHECK_INTERVAL / 2).await;
+            let task = tokio::spawn(check.run(Duration::from_secs(2), answers, stop.clone()));
+            sleep(Duration::from_secs(19)).await;
             assert_eq!(requests.load(Ordering::Relaxed), 0, "gossip gets some time");
-            sleep(CHECK_INTERVAL * 10).await;
+            sleep(Duration::from_secs(200)).await;
             let why = health.ready().unwrap_err();
             assert!(why.contains(expected), "{why}");
             assert_eq!(requests.load(Ordering::Relaxed) == 1, is_listening, "a dead member is asked again");
             stop.cancel();
             task.await.unwrap().unwrap();
+        }
+    }
+
+    #[test]
+    fn ephemeral_nodes_do_not_ask_each_other() {
+        let mut catalog = catalog(1);
+        let mut worker = NodeRecord::clone(&catalog.nodes[&NodeId(1)]);
+        worker.roles = Roles::EPHEMERAL;
+        for id in [2, 3] {
+            catalog.nodes.insert(NodeId(id), Arc::new(worker.clone()));
+        }
+        let catalog = watch::Sender::new(Arc::new(catalog));
+
+        for (me, expected) in [(NodeId(1), vec![NodeId(2), NodeId(3)]), (NodeId(2), vec![NodeId(1)])] {
+            let view = watch::Sender::new(Arc::new(ClusterView::empty(me)));
+            let mut check = UdpCheck::new(me, view.subscribe(), catalog.subscribe(), Health::new());
+            check.find_suspects();
+            assert_eq!(check.find_suspects(), expected);
         }
     }
 }

@@ -1,6 +1,12 @@
 //! Asks a port of a program whether it speaks HTTP.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use http::StatusCode;
 use tokio::{
@@ -23,6 +29,24 @@ const MAX_DRAINED_BYTES: u64 = 4 << 20;
 /// The length of `HTTP/1.1 200`.
 const STATUS_END: u64 = 12;
 
+/// Whether the processes of a version survive `OPTIONS *`. Servers that parse each target as a URL may not.
+#[derive(Default)]
+pub(crate) struct OptionsTolerance {
+    is_unanswered: AtomicBool,
+    is_fatal: AtomicBool,
+}
+
+impl OptionsTolerance {
+    /// Records that a process has exited before it was ready.
+    pub(crate) fn record_exit(&self) {
+        self.is_fatal.fetch_or(self.is_unanswered.load(Ordering::Relaxed), Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_fatal(&self) -> bool {
+        self.is_fatal.load(Ordering::Relaxed)
+    }
+}
+
 enum ProbeOutcome {
     Http(StatusCode),
     OtherProtocol,
@@ -42,17 +66,30 @@ impl ProbeOutcome {
 /// The status of the response; none if the port does not speak HTTP. Waits as long as the port is silent.
 ///
 /// The request is `GET ready_path` or else `OPTIONS *`, which matches no route. Some hand-written servers drop or
-/// ignore that request, so they are asked for `/`.
+/// ignore that request, or crash on it, so they are asked for `/`.
 pub(crate) async fn probe_http(
     program: Arc<ProgramHandle>,
     port: u16,
     ready_path: Option<String>,
+    tolerance: Arc<OptionsTolerance>,
 ) -> Option<StatusCode> {
     if let Some(path) = ready_path {
         return send(&program, port, &format!("GET {path}")).await.status();
     }
+    if tolerance.is_fatal() {
+        return send(&program, port, "GET /").await.status();
+    }
 
-    let mut options = std::pin::pin!(send(&program, port, "OPTIONS *"));
+    tolerance.is_unanswered.store(true, Ordering::Relaxed);
+    let outcome = probe_with_options(&program, port).await;
+    if outcome.is_some() {
+        tolerance.is_unanswered.store(false, Ordering::Relaxed);
+    }
+    outcome
+}
+
+async fn probe_with_options(program: &ProgramHandle, port: u16) -> Option<StatusCode> {
+    let mut options = std::pin::pin!(send(program, port, "OPTIONS *"));
     let is_pending = tokio::select! {
         outcome = &mut options => match outcome {
             ProbeOutcome::Closed => false,
@@ -62,7 +99,7 @@ pub(crate) async fn probe_http(
     };
     tokio::select! {
         ProbeOutcome::Http(status) = options, if is_pending => Some(status),
-        outcome = send(&program, port, "GET /") => outcome.status(),
+        outcome = send(program, port, "GET /") => outcome.status(),
     }
 }
 

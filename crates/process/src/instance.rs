@@ -22,6 +22,7 @@ use crate::{
     egress::{ProgramEgress, ServedEgress},
     entry_point::EntryPoint,
     http_port::{HttpPort, ReservedPort},
+    http_probe::OptionsTolerance,
     local_api::LocalApi,
     memory_watch,
     metrics::{self, FrozenProcess, RunningProcess},
@@ -65,6 +66,7 @@ pub(crate) struct ProcessTemplate {
     pub(crate) package_ports: Option<ServerPorts>,
     /// Set while a start decides whether the version replaces another.
     pub(crate) is_trial: AtomicBool,
+    pub(crate) options_tolerance: Arc<OptionsTolerance>,
 }
 
 impl ProcessTemplate {
@@ -152,7 +154,12 @@ impl ProcessInstance {
     /// Why it cannot be called.
     pub(crate) async fn start(template: &Arc<ProcessTemplate>) -> Result<Self, String> {
         let started_at = Instant::now();
-        let started = Self::try_start(template).await;
+        let may_send_options = !template.options_tolerance.is_fatal();
+        let mut started = Self::try_start(template).await;
+        if started.is_err() && may_send_options && template.options_tolerance.is_fatal() {
+            template.log_event("the server exited after OPTIONS *; starting it again, and asking for GET / instead");
+            started = Self::try_start(template).await;
+        }
         match &started {
             Ok(_) => metrics::record_start(started_at.elapsed()),
             Err(why) => {

@@ -3,7 +3,14 @@
 //! Without `ready`, a request is sent only to choose a port and in a trial start. Other starts of the same version need
 //! only the open port.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use http::{Request, StatusCode, header::HOST};
 use onrush_invoke::Body;
@@ -48,6 +55,8 @@ pub(crate) struct ReadinessCheck<'a> {
     pub(crate) node_ports: &'a [u16],
     /// What the server has not done yet, for the error if its time is over.
     pub(crate) missing: Mutex<String>,
+    /// Its last response to `ready` had a status from 400 to 500, so more time is unlikely to help.
+    pub(crate) has_failing_page: AtomicBool,
 }
 
 impl ReadinessCheck<'_> {
@@ -146,9 +155,14 @@ impl ReadinessCheck<'_> {
     async fn wait_for_response(&self) {
         let port = self.server.number();
         *self.missing.lock() = describe_missing_response(port);
-        while probe_http(Arc::clone(self.program), port, None).await.is_none() {
+        while self.probe(port).await.is_none() {
             sleep(REPROBE_DELAY).await;
         }
+    }
+
+    fn probe(&self, port: u16) -> impl Future<Output = Option<StatusCode>> + use<> {
+        let ready_path = self.template.spec.process.ready.clone();
+        probe_http(Arc::clone(self.program), port, ready_path, Arc::clone(&self.template.options_tolerance))
     }
 
     async fn wait_until_open(&self, port: u16) {
@@ -166,7 +180,12 @@ impl ReadinessCheck<'_> {
         while let Ok(request) = Request::get(path).header(HOST, "localhost").body(Body::empty()) {
             match self.server.send(request).await.map(|response| response.status()) {
                 Ok(status) if status < StatusCode::BAD_REQUEST => return,
-                Ok(status) => *self.missing.lock() = format!("GET {path} (`ready`) got {status}, and did not succeed"),
+                Ok(status) => {
+                    // Frameworks answer with 400 if they do not know the host.
+                    let host = if status == StatusCode::BAD_REQUEST { " for the host localhost" } else { "" };
+                    *self.missing.lock() = format!("GET {path} (`ready`) got {status}{host}, and did not succeed");
+                    self.has_failing_page.store(status <= StatusCode::INTERNAL_SERVER_ERROR, Ordering::Relaxed);
+                }
                 Err(_) => {}
             }
             sleep(delay).await;
@@ -212,7 +231,7 @@ impl PortProbes {
     }
 
     fn start(&mut self, port: u16, delay: Duration, check: &ReadinessCheck<'_>) {
-        let probe = probe_http(Arc::clone(check.program), port, check.template.spec.process.ready.clone());
+        let probe = check.probe(port);
         self.running.spawn(async move {
             sleep(delay).await;
             (port, probe.await)

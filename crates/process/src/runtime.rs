@@ -190,6 +190,7 @@ impl Runtime for ProcessRuntime {
         let template = ProcessTemplate {
             package_ports: find_package_ports(&artifact.spec, &sandbox)?,
             is_trial: AtomicBool::new(false),
+            options_tolerance: Arc::default(),
             config: Arc::clone(&self.config),
             files,
             entry,

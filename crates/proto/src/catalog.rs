@@ -3,6 +3,7 @@
 //! Everything on disk starts with a format version, see [`encode_stored`]. Decoding never panics, whatever the input.
 mod app; // applications, their workflows, and granted hosts
 mod command; // proposals and their outcomes
+mod database; // definitions of databases
 mod fields; // fields that several messages have
 mod function; // a function's record
 mod release; // commands for releases and aliases
@@ -16,6 +17,7 @@ mod trigger; // triggers, and the command that sets them
 
 pub use self::{
     app::{host_row, workflow_row},
+    database::database_row,
     rows::{decode_catalog, encode_catalog, fill_catalog, head_row, request_row, retired_row},
     stored::{FORMAT, decode_stored, encode_stored},
 };

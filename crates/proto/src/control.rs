@@ -7,10 +7,10 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
 use onrush_catalog::{AuditQuery, AuditStream, LogLineStream, LogQuery, VersionName};
-use onrush_stats::{DayHistory, NodeReport};
+use onrush_stats::{DayHistory, NodeReport, RouteQuery, RouteReport};
 use onrush_types::{
     ClusterId, CodedError, FunctionName, InvocationId, LogLine, LogStream, MemberReport, NodeId, Revision,
-    VersionNumber,
+    VersionNumber, to_millis,
 };
 use tonic::{Request, Response, Status};
 
@@ -67,6 +67,11 @@ pub trait LocalNode: Send + Sync {
     /// This node's calls of the last 24 hours.
     fn report_day(&self) -> DayHistory {
         DayHistory::default()
+    }
+
+    /// The requests on this node's routes.
+    fn report_routes(&self, _query: &RouteQuery) -> RouteReport {
+        RouteReport::default()
     }
 
     /// This node's replicas, running calls and clock.
@@ -182,6 +187,13 @@ impl node_control_server::NodeControl for ControlService {
         Ok(Response::new(wire::DayReport { json: self.node.report_day().encode().into() }))
     }
 
+    async fn report_routes(&self, request: Request<wire::RouteQuery>) -> Result<Response<wire::RouteReport>, Status> {
+        check_identity(&request, self.cluster, self.me)?;
+        let query = RouteQuery::decode(&request.into_inner().json);
+        let query = query.ok_or_else(|| Status::invalid_argument("invalid query of routes"))?;
+        Ok(Response::new(wire::RouteReport { json: self.node.report_routes(&query).encode().into() }))
+    }
+
     async fn inspect(&self, request: Request<wire::ReportRequest>) -> Result<Response<wire::MemberReport>, Status> {
         check_identity(&request, self.cluster, self.me)?;
         Ok(Response::new(encode_member_report(self.node.inspect())))
@@ -243,7 +255,7 @@ impl ControlClient {
         revision: Revision,
         timeout: Duration,
     ) -> Result<Revision, CodedError> {
-        let timeout_ms = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
+        let timeout_ms = to_millis(timeout);
         let mut request = Request::new(wire::AwaitRevisionRequest { revision: revision.0, timeout_ms });
         request.set_timeout(timeout + RESPONSE_GRACE);
         let answer = self.client(node)?.await_revision(request).await;
@@ -260,7 +272,7 @@ impl ControlClient {
             function: Some(encode_name(&version.function)),
             version: version.number.0,
             revision: version.revision.0,
-            timeout_ms: u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX),
+            timeout_ms: to_millis(timeout),
         });
         request.set_timeout(timeout + RESPONSE_GRACE);
         match self.client(node).map_err(|error| error.why)?.await_ready(request).await {
@@ -298,6 +310,12 @@ impl ControlClient {
     pub async fn report_day(&self, node: NodeId) -> Option<DayHistory> {
         let reply = self.client(node).ok()?.report_day(wire::ReportRequest {}).await.ok()?;
         DayHistory::decode(&reply.into_inner().json)
+    }
+
+    /// See [`LocalNode::report_routes`]. None if the node does not answer, or serves with an older build.
+    pub async fn report_routes(&self, node: NodeId, query: &RouteQuery) -> Option<RouteReport> {
+        let request = wire::RouteQuery { json: query.encode().into() };
+        RouteReport::decode(&self.client(node).ok()?.report_routes(request).await.ok()?.into_inner().json)
     }
 
     /// See [`LocalNode::inspect`]. None if the node serves with an older build.

@@ -41,6 +41,9 @@ fn spec(seed: u8) -> FunctionSpec {
         calls: Vec::new(),
         workflows: Vec::new(),
         channels: Vec::new(),
+        databases: Vec::new(),
+        warm_up: Vec::new(),
+        fetch_cache: false,
         assets: None,
         idempotent: true,
         process: ProcessSpec::default(),
@@ -241,6 +244,19 @@ fn proposals_9() -> Vec<Proposal> {
         token: None,
     };
     let grant = Grant::JoinEphemeral(5);
+    let mut content = onrush_catalog::ReleaseContent::default();
+    content.functions.insert(label("seats"), FunctionSpec { databases: vec!["db".to_owned()], ..spec(9) });
+    let database = onrush_types::DatabaseSpec { secret: label("database"), connections: 7 };
+    content.bindings.databases.insert(label("db"), database);
+    let release = onrush_catalog::ReleasePlan {
+        namespace: label("shop"),
+        app: Some(label("tickets")),
+        content,
+        origin: Default::default(),
+        prune: false,
+        may_use_any_host: false,
+        expected: 0,
+    };
     let commands = vec![
         Command::SetLevel { level: ClusterVersion(9), held: false },
         join("disk", "storage"),
@@ -250,6 +266,7 @@ fn proposals_9() -> Vec<Proposal> {
         Command::ExpireNode { node: NodeId(6) },
         Command::RemoveNode { node: NodeId(7) },
         Command::AddToken { name: label("burst"), hash: Digest([9; 32]), grant, life_ms: 1_000, rate: None },
+        Command::ApplyRelease(Box::new(release)),
     ];
     [proposals_7(), numbered(900, commands)].concat()
 }
@@ -370,6 +387,7 @@ fn files_of_format_9_are_read() {
     assert_eq!(read_batch(&read("format-9/proposals.bin")).unwrap(), proposals_9());
     assert_eq!(catalog, apply(&proposals_9()));
     assert_eq!((catalog.dismissed.len(), catalog.nodes[&NodeId(5)].zone.as_deref()), (1, Some("rack 1")));
+    assert_eq!(catalog.databases.values().map(|spec| spec.connections).collect::<Vec<_>>(), [7]);
 }
 
 #[test]
@@ -471,40 +489,41 @@ fn limits() -> impl Strategy<Value = Limits> {
     )
 }
 
+fn programs() -> impl Strategy<Value = ProcessSpec> {
+    let process = (any::<bool>(), prop::option::of(1..u32::MAX), any::<u32>(), any::<bool>());
+    (process, any::<[bool; 3]>()).prop_map(|((http, calls, warm, freeze), [has_texts, has_image, is_cookie])| {
+        let text = |text: &str| has_texts.then(|| text.to_owned());
+        let blob = |byte: u8| ArtifactRef { digest: Digest([byte; 32]), size: byte.into() };
+        let image = onrush_types::ImageRef { reference: "a:1".into(), config: blob(1), layers: vec![blob(3), blob(2)] };
+        let affinity = if is_cookie { onrush_types::Affinity::Cookie } else { onrush_types::Affinity::Header };
+        ProcessSpec {
+            http,
+            calls,
+            warm,
+            freeze,
+            command: text("serve"),
+            handler: text("app.handler"),
+            ready: text("/up"),
+            affinity: text("session").map(affinity),
+            port: has_image.then_some(80),
+            user: text("root"),
+            start_timeout: has_texts.then_some(Duration::from_secs(90)),
+            stop_timeout: has_image.then_some(Duration::ZERO),
+            init: freeze,
+            container: is_cookie,
+            managed: text("python3.12").and_then(|name| name.parse().ok()),
+            image: has_image.then(|| Box::new(image)),
+            dependencies: has_image.then(|| blob(4)),
+        }
+    })
+}
+
 fn specs() -> impl Strategy<Value = FunctionSpec> {
     let artifact = any::<([u8; 32], u64)>().prop_map(|(digest, size)| ArtifactRef { digest: Digest(digest), size });
     let texts = || prop::collection::vec(".{0,12}", 0..3);
     let pairs = || prop::collection::btree_map(".{1,8}", ".{0,8}", 0..3);
-    let process = (any::<bool>(), prop::option::of(1..u32::MAX), any::<u32>(), any::<bool>());
-    let process =
-        (process, any::<[bool; 3]>()).prop_map(|((http, calls, warm, freeze), [has_texts, has_image, is_cookie])| {
-            let text = |text: &str| has_texts.then(|| text.to_owned());
-            let blob = |byte: u8| ArtifactRef { digest: Digest([byte; 32]), size: byte.into() };
-            let image =
-                onrush_types::ImageRef { reference: "a:1".into(), config: blob(1), layers: vec![blob(3), blob(2)] };
-            let affinity = if is_cookie { onrush_types::Affinity::Cookie } else { onrush_types::Affinity::Header };
-            ProcessSpec {
-                http,
-                calls,
-                warm,
-                freeze,
-                command: text("serve"),
-                handler: text("app.handler"),
-                ready: text("/up"),
-                affinity: text("session").map(affinity),
-                port: has_image.then_some(80),
-                user: text("root"),
-                start_timeout: has_texts.then_some(Duration::from_secs(90)),
-                stop_timeout: has_image.then_some(Duration::ZERO),
-                init: freeze,
-                container: is_cookie,
-                managed: text("python3.12").and_then(|name| name.parse().ok()),
-                image: has_image.then(|| Box::new(image)),
-                dependencies: has_image.then(|| blob(4)),
-            }
-        });
     let names = (texts(), texts(), texts());
-    (any::<bool>(), artifact, limits(), (pairs(), pairs()), names, any::<bool>(), process).prop_map(
+    (any::<bool>(), artifact, limits(), (pairs(), pairs()), names, any::<bool>(), programs()).prop_map(
         |(wasm, artifact, limits, (environment, annotations), names, idempotent, process)| FunctionSpec {
             runtime: if wasm { RuntimeKind::Wasm } else { RuntimeKind::Process },
             artifact,
@@ -513,6 +532,9 @@ fn specs() -> impl Strategy<Value = FunctionSpec> {
             calls: names.0.clone(),
             workflows: names.1.clone(),
             channels: names.2.clone(),
+            databases: names.1.clone(),
+            warm_up: names.0.clone(),
+            fetch_cache: idempotent,
             assets: idempotent.then_some(artifact),
             secrets: names.0,
             egress: names.1,

@@ -3,7 +3,7 @@
 use std::{ops::Range, time::Duration};
 
 use bytesize::ByteSize;
-use onrush_types::{ClusterVersionRange, NodeId};
+use onrush_types::{ClusterVersionRange, NodeId, to_millis};
 
 use crate::storage::StorageConfig;
 
@@ -161,10 +161,6 @@ impl GroupConfig {
             ..openraft::Config::default()
         }
     }
-}
-
-pub(crate) fn to_millis(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]

@@ -1,13 +1,12 @@
 //! Proposals and reads through the leader on another node.
 
 use bytes::Bytes;
-use onrush_types::NodeId;
+use onrush_types::{NodeId, to_millis};
 use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 
 use crate::{
     RaftGroup, StateMachine,
-    config::to_millis,
     messages::{CommitRequest, ReadIndexRequest, catalog_client::CatalogClient},
     pending_proposal::CommittedBatch,
     status::CallFailure,

@@ -97,6 +97,15 @@ impl<S: StateMachine> RaftGroup<S> {
         timeout(limit, has_quorum).await.is_ok()
     }
 
+    /// Waits until this node has won an election. A quorum may not have confirmed that recently.
+    pub async fn wait_until_elected(&self) {
+        let mut role = self.raft.server_metrics();
+        let has_stopped = role.wait_for(|role| role.state.is_leader()).await.is_err();
+        if has_stopped {
+            std::future::pending::<()>().await;
+        }
+    }
+
     /// The current term, which increases with each election.
     pub fn term(&self) -> u64 {
         self.raft.metrics().borrow().current_term

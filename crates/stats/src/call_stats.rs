@@ -2,22 +2,24 @@
 
 use std::{sync::Arc, time::Duration};
 
-use onrush_types::{CallOutcome, FunctionName, Label};
+use onrush_types::{CallOutcome, FunctionName, Label, RouteName};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::{
-    CallActivity, DayHistory, FunctionActivity, IntervalCounts,
+    CallActivity, DayHistory, FunctionActivity, IntervalCounts, RouteCounter, RouteQuery, RouteReport,
     history::{History, Moment},
     metrics_text,
+    route_history::RouteHistory,
     sharded_counter::ShardedCounter,
 };
 
-/// The calls of one node.
+/// The calls of one node, and the requests on its routes.
 pub struct CallStats {
     counter: ShardedCounter,
     history: Mutex<History>,
     day: Mutex<DayHistory>,
+    routes: Mutex<RouteHistory>,
     max_functions: usize,
     started: Instant,
 }
@@ -29,6 +31,7 @@ impl CallStats {
             counter: ShardedCounter::new(max_functions),
             history: Mutex::new(History::new(max_functions)),
             day: Mutex::default(),
+            routes: Mutex::default(),
             max_functions,
             started: Instant::now(),
         })
@@ -40,10 +43,23 @@ impl CallStats {
         self.counter.record(function, outcome, duration);
     }
 
-    /// Dates the calls that were counted since the last time. To be called every second, with the time in milliseconds
-    /// since the Unix epoch.
+    /// A new counter for the requests of a route. It is read for as long as the caller keeps it.
+    pub fn add_route_counter(&self, route: &RouteName) -> Arc<RouteCounter> {
+        self.routes.lock().add_counter(route)
+    }
+
+    /// Dates what was counted since the last time. To be called at the start of every second, with the time in
+    /// milliseconds since the Unix epoch.
     pub fn advance(&self, now_ms: u64) {
         self.update(now_ms, |_, _| ());
+        self.routes.lock().advance(now_ms);
+    }
+
+    /// The requests of routes, including all that were answered before.
+    pub fn report_routes(&self, query: &RouteQuery, now_ms: u64) -> RouteReport {
+        let mut routes = self.routes.lock();
+        routes.advance(now_ms);
+        routes.report(query)
     }
 
     /// The recent calls, by function and of all others together.

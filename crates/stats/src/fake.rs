@@ -1,18 +1,20 @@
 //! A source of reports for tests.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
 use onrush_types::{Label, NodeId};
 use parking_lot::Mutex;
 
-use crate::{NodeReport, ReportSource, ServingWorker};
+use crate::{CallStats, NodeReport, ReportSource, RouteQuery, RouteReport, ServingWorker};
 
 /// Returns the reports that a test has set, and counts how often it is asked.
 #[derive(Default)]
 pub struct FakeReports {
     /// The reports of the nodes that answer.
     pub reports: Mutex<BTreeMap<NodeId, NodeReport>>,
+    /// The counters of the nodes that report their routes.
+    pub routes: Mutex<BTreeMap<NodeId, Arc<CallStats>>>,
     /// The nodes that serve calls.
     pub workers: Mutex<BTreeMap<NodeId, ServingWorker>>,
     /// How often the reports were collected.
@@ -32,6 +34,10 @@ impl ReportSource for FakeReports {
 
     async fn collect_days(&self) -> BTreeMap<NodeId, crate::DayHistory> {
         BTreeMap::new()
+    }
+
+    async fn collect_routes(&self, query: &RouteQuery) -> BTreeMap<NodeId, RouteReport> {
+        self.routes.lock().iter().map(|(id, stats)| (*id, stats.report_routes(query, query.now_ms))).collect()
     }
 
     fn render_metrics(&self, _is_visible: &dyn Fn(Option<&Label>) -> bool) -> String {

@@ -1,4 +1,5 @@
 //! Statistics of calls: rates and latencies of the last minutes by function and node, and metrics by function.
+//! Also the requests of the last hour by route.
 //!
 //! Knows: how calls are counted cheaply, for how long they are remembered, and how many functions have numbers of their
 //! own.
@@ -12,6 +13,9 @@ pub mod fake;
 mod history; // the last five minutes by function and second (pure)
 mod metrics_text; // Prometheus' text format (pure)
 mod report; // what nodes tell each other
+mod route_counter; // the part that every request on a route passes
+mod route_history; // the last hour by route (pure)
+mod route_report; // what nodes tell each other about routes
 mod sharded_counter; // the part that every call passes
 mod tally; // counts of calls (pure)
 mod wanted_workers; // the signal for autoscalers (pure)
@@ -22,5 +26,7 @@ pub use self::{
     demand::{CallCost, DEMAND_SECONDS, FunctionBacklog, FunctionLoad, WorkerLoad},
     durations::Durations,
     report::{CallActivity, FunctionActivity, NodeReport, ReportSource, StartFailure},
+    route_counter::{CacheResult, RouteCounter, STATUS_CLASSES},
+    route_report::{Resolution, RouteQuery, RouteReport, RouteTotals},
     wanted_workers::{ServingWorker, wanted_workers},
 };

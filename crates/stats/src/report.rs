@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use async_trait::async_trait;
 use onrush_types::{FunctionName, Label, NodeId, VersionNumber};
 
-use crate::{Durations, FunctionBacklog, ServingWorker, WorkerLoad};
+use crate::{Durations, FunctionBacklog, RouteQuery, RouteReport, ServingWorker, WorkerLoad};
 
 /// Recent calls of a function, or of a node.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -97,6 +97,9 @@ pub trait ReportSource: Send + Sync {
 
     /// The last 24 hours of the same nodes.
     async fn collect_days(&self) -> BTreeMap<NodeId, crate::DayHistory>;
+
+    /// The requests on the routes of the same nodes. Nodes with an older build are missing.
+    async fn collect_routes(&self, query: &RouteQuery) -> BTreeMap<NodeId, RouteReport>;
 
     /// This node's metrics by function in Prometheus' text format, for namespaces that are visible. `None` stands for
     /// all namespaces.

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http::{HeaderMap, Method, Request, Response, StatusCode, header, request::Parts};
 use onrush_invoke::Body;
 use onrush_kv::{Change, Condition, Entry, Key, StoreError, Write, Written};
-use onrush_types::{Code, StoreName};
+use onrush_types::{Code, StoreName, to_millis};
 
 use crate::{
     Preconditions, StateAccess, Validators,
@@ -105,7 +105,6 @@ async fn read(
 /// When a value with the requested time to live expires.
 pub(crate) fn expiry(access: &StateAccess, parameters: &mut Parameters) -> Result<Option<u64>, StoreError> {
     let ttl = parameters.take_duration("ttl")?;
-    let to_millis = |ttl: std::time::Duration| u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
     Ok(ttl.map(|ttl| access.state.clock.now_ms().saturating_add(to_millis(ttl))))
 }
 

@@ -1,5 +1,5 @@
-//! The paths of `$ONRUSH_STATE_URL` that start work: calls of functions, and workflows. Runtimes pass such requests to
-//! a [`Platform`], which a higher layer implements.
+//! The paths of `$ONRUSH_STATE_URL` that start work: calls of functions, workflows and SQL. Runtimes pass such requests
+//! to a [`Platform`], which a higher layer implements.
 
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -20,7 +20,7 @@ pub struct CallingFunction {
     pub spec: Arc<FunctionSpec>,
 }
 
-/// Serves the requests of functions for calls and workflows.
+/// Serves the requests of functions for calls, workflows, channels and databases.
 #[async_trait]
 pub trait Platform: Send + Sync {
     /// Answers a request below `/v1`, or refuses it if the caller's spec does not list its target.
@@ -59,7 +59,7 @@ impl PlatformAccess {
     /// Whether a path is for the platform, and not for a store.
     pub fn owns_path(path: &str) -> bool {
         let first = path.strip_prefix("/v1/").and_then(|path| path.split('/').next());
-        matches!(first, Some("assets" | "functions" | "calls" | "channels" | "workflows" | "runs"))
+        matches!(first, Some("assets" | "functions" | "calls" | "channels" | "workflows" | "runs" | "sql"))
     }
 
     /// Answers a request that the function sends during `parent`.

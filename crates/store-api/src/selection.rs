@@ -54,24 +54,37 @@ impl Selection {
         matches!(self, Self::Whole | Self::Part(_))
     }
 
+    /// The status of the response.
+    pub const fn status(&self) -> StatusCode {
+        match self {
+            Self::Failed => StatusCode::PRECONDITION_FAILED,
+            Self::NotModified => StatusCode::NOT_MODIFIED,
+            Self::Whole => StatusCode::OK,
+            Self::Part(_) => StatusCode::PARTIAL_CONTENT,
+            Self::Unsatisfiable => StatusCode::RANGE_NOT_SATISFIABLE,
+        }
+    }
+
+    /// Sets `content-range`, if the response to a request for content of this size has one.
+    pub fn set_content_range(&self, headers: &mut HeaderMap, size: u64) {
+        let text = match self {
+            Self::Part(Range { start, end }) => format!("bytes {start}-{}/{size}", end - 1),
+            Self::Unsatisfiable => format!("bytes */{size}"),
+            Self::Failed | Self::NotModified | Self::Whole => return,
+        };
+        set_header(headers, CONTENT_RANGE, &text);
+    }
+
     /// The response with its status, validators and range. The caller adds the content and its description.
     pub(crate) fn response(&self, current: &Validators, size: u64) -> Response<Body> {
-        let mut response = Response::new(Body::empty());
-        match self {
-            Self::Failed => response = precondition_failed("the content has changed since the client has read it"),
-            Self::NotModified => *response.status_mut() = StatusCode::NOT_MODIFIED,
-            Self::Whole => {}
-            Self::Part(Range { start, end }) => {
-                *response.status_mut() = StatusCode::PARTIAL_CONTENT;
-                set_header(response.headers_mut(), CONTENT_RANGE, &format!("bytes {start}-{}/{size}", end - 1));
-            }
-            Self::Unsatisfiable => {
-                *response.status_mut() = StatusCode::RANGE_NOT_SATISFIABLE;
-                set_header(response.headers_mut(), CONTENT_RANGE, &format!("bytes */{size}"));
-            }
-        }
+        let mut response = match self {
+            Self::Failed => precondition_failed("the content has changed since the client has read it"),
+            _ => Response::new(Body::empty()),
+        };
+        *response.status_mut() = self.status();
 
         let headers = response.headers_mut();
+        self.set_content_range(headers, size);
         set_header(headers, ACCEPT_RANGES, "bytes");
         for (name, value) in [(ETAG, current.entity_tag()), (LAST_MODIFIED, current.last_modified())] {
             if let Some(value) = value {

@@ -6,6 +6,7 @@ use onrush_seams::WallClock;
 use onrush_types::NodeId;
 use rustls::{
     ClientConfig, RootCertStore, ServerConfig,
+    crypto::ring::Ticketer,
     pki_types::{CertificateDer, PrivateKeyDer, UnixTime, pem::PemObject as _},
     server::{ClientHello, ResolvesServerCert, WebPkiClientVerifier},
     sign::CertifiedKey,
@@ -110,21 +111,20 @@ pub(crate) fn client_server(keys: &MemberKeys) -> Result<ServerConfig, TrustErro
     let config = ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
     let config = config.map_err(TrustError::at("TLS"))?.with_no_client_auth();
     let config = config.with_single_cert(certificate_chain(keys), parse_private_key(&keys.key)?);
-    let mut config = config.map_err(TrustError::at(what))?;
-    config.alpn_protocols = http_protocols();
-    Ok(config)
+    configure_for_browsers(config.map_err(TrustError::at(what))?)
 }
 
 /// For a gateway with the operator's own certificate.
 pub(crate) fn gateway_server(resolver: Arc<dyn ResolvesServerCert>) -> Result<ServerConfig, TrustError> {
     let config = ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
-    let mut config = config.map_err(TrustError::at("TLS"))?.with_no_client_auth().with_cert_resolver(resolver);
-    config.alpn_protocols = http_protocols();
-    Ok(config)
+    configure_for_browsers(config.map_err(TrustError::at("TLS"))?.with_no_client_auth().with_cert_resolver(resolver))
 }
 
-fn http_protocols() -> Vec<Vec<u8>> {
-    vec![b"h2".to_vec(), b"http/1.1".to_vec()]
+/// Clients resume their sessions with tickets. Without them, rustls remembers only its last 128 clients.
+fn configure_for_browsers(mut config: ServerConfig) -> Result<ServerConfig, TrustError> {
+    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+    config.ticketer = Ticketer::new().map_err(TrustError::at("the key of session tickets"))?;
+    Ok(config)
 }
 
 pub(crate) fn root_store(keys: &MemberKeys) -> Result<RootCertStore, TrustError> {

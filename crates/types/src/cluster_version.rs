@@ -77,6 +77,10 @@ pub enum Feature {
     Containers,
     /// The filters `redirect` and `waiting-room`, and parameters that drop cookies or parts of the query.
     CrowdFilters,
+    /// PostgreSQL databases, and their connection limits for the whole cluster.
+    Databases,
+    /// `warm-up` and `fetch-cache` of functions.
+    SharedSetup,
 }
 
 impl Feature {
@@ -104,7 +108,9 @@ impl Feature {
             | Self::Assets
             | Self::Channels
             | Self::Containers
-            | Self::CrowdFilters => 9,
+            | Self::CrowdFilters
+            | Self::Databases
+            | Self::SharedSetup => 9,
         })
     }
 }

@@ -5,6 +5,7 @@ mod document; // its settings as users write them
 mod program; // what only programs have
 mod queue_limits; // rate and concurrency of asynchronous calls
 mod runtime_name; // the values of `runtime`
+mod warm_up; // requests before a script's snapshot
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -17,6 +18,7 @@ pub use self::{
     program::{Affinity, ImageRef, ProcessSpec},
     queue_limits::{FlowLimits, QueueLimits},
     runtime_name::{Language, ManagedRuntime, RuntimeName},
+    warm_up::WarmUpRequest,
 };
 use crate::{Annotations, Digest, EgressRule, Label, SECRETS_PER_FUNCTION, annotation_problem, secret, store};
 
@@ -117,9 +119,18 @@ pub struct FunctionSpec {
     /// Names of the channels in its namespace that it may publish to and subscribe clients to, with all below them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub channels: Vec<String>,
+    /// Names of the databases in its namespace that it may query.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub databases: Vec<String>,
     /// An archive of static files, which gateways serve without a call.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub assets: Option<ArtifactRef>,
+    /// Requests that a script handles before its snapshot, each a [`WarmUpRequest`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warm_up: Vec<String>,
+    /// Each node stores the cacheable responses to the function's outgoing requests.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub fetch_cache: bool,
     /// Running a call twice is harmless, so the platform may retry a call that may have run.
     #[serde(default)]
     pub idempotent: bool,
@@ -158,7 +169,10 @@ impl FunctionSpec {
             calls: Vec::new(),
             workflows: Vec::new(),
             channels: Vec::new(),
+            databases: Vec::new(),
             assets: None,
+            warm_up: Vec::new(),
+            fetch_cache: false,
             idempotent: false,
             process: ProcessSpec::default(),
             async_policy: AsyncPolicy::default(),
@@ -185,7 +199,8 @@ impl FunctionSpec {
 
     /// Whether the function gets `$ONRUSH_STATE_URL`.
     pub const fn has_state_url(&self) -> bool {
-        !self.stores.is_empty() || self.starts_work() || !self.channels.is_empty() || self.assets.is_some()
+        let has_data = !self.stores.is_empty() || !self.databases.is_empty();
+        has_data || self.starts_work() || !self.channels.is_empty() || self.assets.is_some()
     }
 
     /// Whether the version is an image alone, without a package.
@@ -253,12 +268,19 @@ impl FunctionSpec {
         let annotations = annotation_problem(&self.annotations);
         check(annotations.is_none(), "annotations", annotations.unwrap_or_default());
         problems.extend(self.asset_problems());
+        problems.extend(self.setup_problems());
         problems
     }
 
     /// What the function may use in its namespace, by the key of the manifest.
-    fn listed_names(&self) -> [(&'static str, &[String]); 4] {
-        [("stores", &self.stores), ("calls", &self.calls), ("workflows", &self.workflows), ("channels", &self.channels)]
+    fn listed_names(&self) -> [(&'static str, &[String]); 5] {
+        [
+            ("stores", &self.stores),
+            ("calls", &self.calls),
+            ("workflows", &self.workflows),
+            ("channels", &self.channels),
+            ("databases", &self.databases),
+        ]
     }
 
     fn asset_problems(&self) -> Option<SpecProblem> {
@@ -270,6 +292,20 @@ impl FunctionSpec {
             _ => return None,
         };
         Some(SpecProblem { field: "assets", why: why.to_owned() })
+    }
+
+    /// Settings that save the setup of calls, and the runtimes that have them.
+    fn setup_problems(&self) -> Vec<SpecProblem> {
+        let problem = |field, why: &str| SpecProblem { field, why: why.to_owned() };
+        let mut problems: Vec<_> =
+            warm_up::list_problems(&self.warm_up).iter().map(|why| problem("warm-up", why)).collect();
+        if !self.warm_up.is_empty() && self.runtime != RuntimeKind::Js {
+            problems.push(problem("warm-up", "is for scripts; a program has `warm` and `ready`"));
+        }
+        if self.fetch_cache && !matches!(self.runtime, RuntimeKind::Js | RuntimeKind::Wasm) {
+            problems.push(problem("fetch-cache", "is for scripts and components; a program keeps its own cache"));
+        }
+        problems
     }
 
     /// Invalid names, duplicates, and collisions with environment variables.

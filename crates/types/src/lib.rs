@@ -1,7 +1,6 @@
 //! Types that all planes share: ids, function specs, node metadata, limits, error codes.
 //!
-//! Knows: how these are written, parsed and bounded.
-//! Does not know: tokio, the network, the disk, protobuf.
+//! Knows: how these are written, parsed and bounded. Does not know: tokio, the network, the disk, protobuf.
 mod access;
 mod alias_target;
 mod annotations;
@@ -11,6 +10,7 @@ mod call_outcome;
 mod cluster_version;
 mod code;
 mod coded_error;
+mod database;
 mod digest;
 mod egress;
 mod function;
@@ -19,6 +19,7 @@ mod isolation;
 mod label;
 mod log;
 mod member_report;
+mod millis;
 mod name;
 mod node;
 mod rate;
@@ -42,17 +43,20 @@ pub use self::{
     cluster_version::{ClusterVersion, ClusterVersionRange, Feature},
     code::{Code, CodeProperties, Origin},
     coded_error::CodedError,
+    database::{DatabaseName, DatabaseSpec},
     digest::{Digest, ParseDigestError},
     egress::EgressRule,
     function::{
         Affinity, ArtifactRef, AsyncPolicy, CallDestination, FlowLimits, FunctionSettings, FunctionSpec, ImageRef,
         Language, Limits, ManagedRuntime, ProcessSpec, QueueLimits, RuntimeKind, RuntimeName, SpecProblem,
+        WarmUpRequest,
     },
     id::{ClusterId, InvocationId, NodeId, ReleaseNumber, RequestId, Revision, VersionNumber},
     isolation::IsolationLayer,
     label::{Label, LabelError},
     log::{LogLine, LogStream},
     member_report::{MemberReport, ReplicaReport},
+    millis::to_millis,
     name::{ACME_NAMESPACE, DEFAULT_NAMESPACE, FunctionName, FunctionRef, Qualifier, RefError},
     node::{ClusterView, NodeAddresses, NodeInfo},
     rate::{Rate, RateError},

@@ -20,8 +20,7 @@ pub struct Config {
     pub instances: u32,
     /// Percentage of the instances that one function can use. Further calls go to another node, then get 503.
     pub function_share: u8,
-    /// Compute time after which a call yields to others, and at which timeouts take effect. The first tick on an idle
-    /// node can take five times as long.
+    /// Compute time after which a call yields to others, and at which timeouts take effect.
     ///
     /// This is the interval of wasmtime's epochs.
     #[serde(with = "humantime_serde")]

@@ -13,6 +13,7 @@ use http::{
     uri::{PathAndQuery, Scheme},
 };
 use hyper::body::Incoming;
+use onrush_cache::FunctionCache;
 use onrush_egress::{HostConnector, public_tls};
 use onrush_types::{EgressRule, FunctionSpec};
 use tokio::{sync::Semaphore, time::timeout};
@@ -39,6 +40,8 @@ pub(crate) struct FunctionEgress {
     client: Arc<EgressClient>,
     concurrency: Arc<Semaphore>,
     pool: Arc<ConnectionPool>,
+    /// Only with `fetch-cache`.
+    cache: Option<Arc<FunctionCache>>,
 }
 
 /// Why an outgoing request has no reply.
@@ -86,7 +89,11 @@ impl EgressClient {
 
 impl FunctionEgress {
     /// `None` for a function without `egress`.
-    pub(crate) fn new(spec: &FunctionSpec, client: &Arc<EgressClient>) -> Option<Arc<Self>> {
+    pub(crate) fn new(
+        spec: &FunctionSpec,
+        client: &Arc<EgressClient>,
+        cache: Option<Arc<FunctionCache>>,
+    ) -> Option<Arc<Self>> {
         if spec.egress.is_empty() {
             return None;
         }
@@ -94,7 +101,7 @@ impl FunctionEgress {
         let rules = spec.egress.iter().filter_map(|entry| entry.parse().ok()).collect();
         let concurrency = Arc::new(Semaphore::new(client.config.at_once));
         let pool = ConnectionPool::new(client.config.idle_time, Arc::clone(&client.idle_capacity));
-        Some(Arc::new(Self { rules, client: client.clone(), concurrency, pool }))
+        Some(Arc::new(Self { rules, client: client.clone(), concurrency, pool, cache }))
     }
 
     /// Sends a request. `sent_before` is the number of requests that the same call has sent already.
@@ -104,9 +111,22 @@ impl FunctionEgress {
         options: RequestOptions,
         sent_before: u32,
     ) -> Result<Response<WasiBody>, EgressError> {
-        let config = &self.client.config;
         let target = EgressTarget::from_uri(request.uri())?;
         self.check(&target, request.method(), sent_before)?;
+        let transmit = |request| self.transmit(request, &target, &options);
+        match &self.cache {
+            Some(cache) => Box::pin(cache.fetch(request, transmit)).await,
+            None => transmit(request).await,
+        }
+    }
+
+    async fn transmit(
+        &self,
+        request: Request<WasiBody>,
+        target: &EgressTarget,
+        options: &RequestOptions,
+    ) -> Result<Response<WasiBody>, EgressError> {
+        let config = &self.client.config;
         let permit = self.concurrency.clone().try_acquire_owned().map_err(|_| {
             let reason = format!(
                 "the function already has {} requests in flight on this node ([tune.wasm.egress] at-once)",
@@ -115,7 +135,7 @@ impl FunctionEgress {
             EgressError::new(HttpError::ConnectionLimitReached, reason)
         })?;
 
-        let (response, connection) = self.exchange(into_origin_form(request, &target)?, &target, &options).await?;
+        let (response, connection) = self.exchange(into_origin_form(request, target)?, target, options).await?;
         let resources = ResponseResources { connection, pool: Arc::clone(&self.pool), _permit: permit };
         let between_bytes = shorter_timeout(options.between_bytes_timeout, config.read_timeout);
         exchange::limit_response(response, config, between_bytes, resources)
@@ -241,7 +261,7 @@ mod tests {
             egress: egress.iter().map(ToString::to_string).collect(),
             ..FunctionSpec::new(RuntimeKind::Wasm, artifact)
         };
-        FunctionEgress::new(&spec, &EgressClient::new(EgressConfig::default()).unwrap()).unwrap()
+        FunctionEgress::new(&spec, &EgressClient::new(EgressConfig::default()).unwrap(), None).unwrap()
     }
 
     fn request(method: &str, uri: &str) -> Request<WasiBody> {

@@ -32,6 +32,9 @@ use crate::{egress::EgressError, engines::World, host::Host};
 /// The host of [`STATE_URL`]. The domain `internal` is reserved for private use, so no public server has this name.
 const STATE_HOST: &str = "state.onrush.internal";
 
+/// The host in `connectionString` of a script's databases. Neon's driver sends each request to its path `/sql`.
+const SQL_HOST: &str = "api.sql.onrush.internal";
+
 /// The base address of the HTTP interface. The library of scripts has it too, in `runtime/env/platform.js`.
 const STATE_URL: &str = "http://state.onrush.internal/v1";
 
@@ -88,7 +91,10 @@ impl GuestState {
         parent: ParentCall,
     ) -> Result<Response<WasiBody>, EgressError> {
         let access = self.stores.as_ref().map_err(|error| EgressError::denied(error.to_string()))?;
-        let request = request.map(|inner| Body::stream(GuestRequestBody { inner, instance }));
+        let mut request = request.map(|inner| Body::stream(GuestRequestBody { inner, instance }));
+        if has_host(request.uri(), SQL_HOST) && request.uri().path() == "/sql" {
+            *request.uri_mut() = Uri::from_static("/v1/sql");
+        }
         let response = if PlatformAccess::owns_path(request.uri().path()) {
             // In a task of its own, or quick functions that call each other would nest on one stack.
             let platform = self.platform.clone();
@@ -115,7 +121,11 @@ fn grant_access(artifact: &Artifact, state: Option<&ClusterState>) -> Result<Sta
 
 /// Whether a request is for the HTTP interface and must not leave the node.
 pub(crate) fn is_state_request(uri: &Uri) -> bool {
-    uri.host().is_some_and(|host| host.eq_ignore_ascii_case(STATE_HOST))
+    has_host(uri, STATE_HOST) || has_host(uri, SQL_HOST)
+}
+
+fn has_host(uri: &Uri, name: &str) -> bool {
+    uri.host().is_some_and(|host| host.eq_ignore_ascii_case(name))
 }
 
 /// Whether a request only says that the call has work that must continue if its caller goes away.

@@ -7,6 +7,7 @@ use std::{
 };
 
 use http::HeaderName;
+use onrush_cache::{FunctionCache, FunctionCaches};
 use onrush_invoke::{ParentCall, headers::depth::raise_depth};
 use onrush_kv::StoreError;
 use onrush_runtime::{Artifact, GuestLog, LineWriter};
@@ -27,6 +28,7 @@ use wasmtime_wasi_http::{
 
 use crate::{
     Config,
+    cache_api::{self, is_cache_request},
     cgi::CgiCall,
     egress::{EgressClient, EgressError, FunctionEgress},
     engines::World,
@@ -67,7 +69,8 @@ pub(crate) struct StoreTemplate {
     pub(crate) snapshot: Option<Arc<MappedSnapshot>>,
     egress: Option<Arc<FunctionEgress>>,
     state: Arc<GuestState>,
-    is_script: bool,
+    /// Only for scripts.
+    script_cache: Option<Arc<FunctionCache>>,
 }
 
 impl StoreTemplate {
@@ -76,10 +79,12 @@ impl StoreTemplate {
         config: Arc<Config>,
         memory_budget: Arc<LinearMemoryBudget>,
         egress_client: &Arc<EgressClient>,
+        caches: &Arc<FunctionCaches>,
         cluster_state: Option<&ClusterState>,
     ) -> Self {
         let spec = &artifact.spec;
         let state = GuestState::new(artifact, cluster_state);
+        let open_cache = || caches.open(&artifact.function);
         Self {
             config,
             memory_budget,
@@ -87,9 +92,9 @@ impl StoreTemplate {
             memory_limit: spec.limits.memory,
             log: artifact.log.clone(),
             snapshot: None,
-            egress: FunctionEgress::new(spec, egress_client),
+            egress: FunctionEgress::new(spec, egress_client, spec.fetch_cache.then(open_cache)),
             state,
-            is_script: spec.runtime == RuntimeKind::Js,
+            script_cache: (spec.runtime == RuntimeKind::Js).then(open_cache),
         }
     }
 
@@ -139,7 +144,7 @@ impl StoreTemplate {
             sent_requests: 0,
             liveness: None,
             reply: Weak::new(),
-            is_script: self.is_script,
+            script_cache: self.script_cache.clone(),
         };
         let limits = InstanceLimits::new(self.memory_limit, config, self.memory_budget.clone());
         Host { wasi, http, hooks, limits, stdout, stderr, outgoing_values: None }
@@ -258,13 +263,18 @@ struct HttpHooks {
     /// Tells requests to the cluster's state that the guest still exists. `None` until the first one.
     liveness: Option<Arc<()>>,
     reply: Weak<ReplyState>,
-    /// Scripts show errors as text, so they get the reason of a limit. Components match on its code.
-    is_script: bool,
+    /// Only for scripts.
+    script_cache: Option<Arc<FunctionCache>>,
 }
 
 /// A reply, and the work that drives its connection.
 type SentRequest = Result<(http::Response<WasiBody>, ConnectionTask), HttpError>;
 type ConnectionTask = Box<dyn Future<Output = Result<(), HttpError>> + Send>;
+
+/// A connection has its own task, which lives as long as the reply's body.
+fn without_task(response: http::Response<WasiBody>) -> (http::Response<WasiBody>, ConnectionTask) {
+    (response, Box::new(ready(Ok(()))))
+}
 
 impl WasiHttpHooks for HttpHooks {
     /// The same rule as the default `forbidden_header_filter`. The default method allocates that filter for each name.
@@ -278,15 +288,18 @@ impl WasiHttpHooks for HttpHooks {
         options: Option<RequestOptions>,
         _: ConnectionTask,
     ) -> Box<dyn Future<Output = SentRequest> + Send> {
-        if self.is_script && is_wait_until_request(request.uri()) {
+        let is_script = self.script_cache.is_some();
+        if is_script && is_wait_until_request(request.uri()) {
             if let Some(reply) = self.reply.upgrade() {
                 reply.outlive_caller();
             }
             // The script closes the request without waiting for a response.
             return Box::new(ready(Err(HttpError::ConnectionTerminated)));
         }
+        if let Some(cache) = self.script_cache.as_ref().filter(|_| is_cache_request(request.uri())).cloned() {
+            return Box::new(async move { Ok(without_task(cache_api::answer(&cache, request).await)) });
+        }
 
-        let is_script = self.is_script;
         let log = self.log.clone();
         let invocation = self.invocation;
         let egress = self.egress.clone();
@@ -310,13 +323,13 @@ impl WasiHttpHooks for HttpHooks {
                 }
             };
             match sent {
-                // The connection has its own task, which lives as long as the reply's body.
-                Ok(response) => Ok((response, Box::new(ready(Ok(()))) as ConnectionTask)),
+                Ok(response) => Ok(without_task(response)),
                 Err(error) => {
                     let outcome = if error.is_refusal() { "is denied" } else { "failed" };
                     let text = format!("outbound HTTP to '{host}' {outcome}: {}", error.reason);
                     log.line(invocation, LogStream::Platform, &text);
                     Err(match error.error {
+                        // Scripts show errors as text, so they get the reason. Components match on the code.
                         HttpError::HttpRequestDenied | HttpError::ConnectionLimitReached if is_script => {
                             HttpError::InternalError(Some(error.reason))
                         }

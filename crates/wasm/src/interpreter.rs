@@ -40,7 +40,7 @@ const LAYOUT_VERSION: &[u8] = b"1";
 /// | `allocate(length) -> address` | space for the input of one of the next three |
 /// | `compile_library(address, length) -> span` | translates the library, in an instance that is discarded |
 /// | `load_library(address, length)` | evaluates the translation |
-/// | `load_program(address, length, hint) -> hint` | evaluates settings, a line feed and the program. A result other than 0 discards the instance, and is the hint of the next attempt |
+/// | `load_program(address, length) -> hint` | evaluates a line with the earlier hints in JSON, a line with the settings, and the program. A result other than 0 discards the instance, and is a hint for the following attempts |
 /// | `stop_flag() -> address` | a byte that becomes 1 when the time is up |
 /// | `report() -> span` | text: the reason after a trap, a warning after a discarded attempt, else the program's output |
 ///

@@ -8,7 +8,7 @@ use std::sync::{
 use tracing::info;
 use wasmtime::ResourceLimiter;
 
-use crate::Config;
+use crate::{Config, epoch_ticker::InstanceCount};
 
 /// The limit for all instances, in bytes, if the memory limit of this process is not known.
 const DEFAULT_TOTAL: u64 = 256 << 20;
@@ -17,24 +17,26 @@ const DEFAULT_TOTAL: u64 = 256 << 20;
 type ReadMemoryLimit = Box<dyn Fn() -> Option<u64> + Send + Sync>;
 
 /// Limits the linear memory of all instances on this node.
+#[derive(Default)]
 pub(crate) struct LinearMemoryBudget {
     /// `None` if the operator has set the limit.
     read_limit: Option<ReadMemoryLimit>,
     total: AtomicU64,
     used: AtomicU64,
+    /// The instances that share the budget.
+    pub(crate) instances: InstanceCount,
 }
 
 impl LinearMemoryBudget {
     /// A fixed budget in bytes.
     pub(crate) fn fixed(total: u64) -> Arc<Self> {
-        Arc::new(Self { read_limit: None, total: AtomicU64::new(total), used: AtomicU64::new(0) })
+        Arc::new(Self { total: AtomicU64::new(total), ..Self::default() })
     }
 
     /// Half of the memory that this process may use. The other half is for the node itself, which would be killed
     /// together with its guests.
     pub(crate) fn half_of(read_limit: impl Fn() -> Option<u64> + Send + Sync + 'static) -> Arc<Self> {
-        let read_limit: Option<ReadMemoryLimit> = Some(Box::new(read_limit));
-        let budget = Self { read_limit, total: AtomicU64::new(0), used: AtomicU64::new(0) };
+        let budget = Self { read_limit: Some(Box::new(read_limit)), ..Self::default() };
         budget.refresh();
         Arc::new(budget)
     }
@@ -95,6 +97,7 @@ pub(crate) struct InstanceLimits {
 
 impl InstanceLimits {
     pub(crate) fn new(memory: u64, config: &Config, budget: Arc<LinearMemoryBudget>) -> Self {
+        budget.instances.increment();
         Self {
             memory,
             used_memory: 0,
@@ -152,6 +155,7 @@ impl ResourceLimiter for InstanceLimits {
 impl Drop for InstanceLimits {
     fn drop(&mut self) {
         self.budget.release(self.used_memory);
+        self.budget.instances.decrement();
     }
 }
 

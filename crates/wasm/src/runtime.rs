@@ -8,6 +8,7 @@ use std::{
 };
 
 use async_trait::async_trait;
+use onrush_cache::FunctionCaches;
 use onrush_runtime::{Artifact, CallPriority, CodePeers, CompiledFile, Inspection, PrepareError, Prepared, Runtime};
 use onrush_store_api::ClusterState;
 use onrush_system::MemoryLimit;
@@ -103,6 +104,7 @@ pub struct WasmRuntime {
     p3_linker: Linker<Host>,
     module_linker: wasmtime::Linker<Host>,
     egress_client: Arc<EgressClient>,
+    caches: Arc<FunctionCaches>,
     cluster_state: OnceLock<ClusterState>,
     guest_handles: GuestHandles,
     pub(crate) memory_budget: Arc<LinearMemoryBudget>,
@@ -171,6 +173,7 @@ impl WasmRuntime {
             p3_linker,
             module_linker,
             egress_client,
+            caches: FunctionCaches::new(),
             cluster_state: OnceLock::new(),
             guest_handles,
             memory_budget,
@@ -262,6 +265,7 @@ impl WasmRuntime {
             self.config.clone(),
             self.memory_budget.clone(),
             &self.egress_client,
+            &self.caches,
             self.cluster_state.get(),
         );
         if let (CodeOrigin::Snapshot, LinkedGuest::P2(pre)) = (origin, &*linked) {

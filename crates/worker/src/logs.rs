@@ -17,8 +17,12 @@ use onrush_seams::WallClock;
 use onrush_types::{Code, CodedError, FunctionName, InvocationId, LogLine, LogStream, VersionNumber};
 use parking_lot::Mutex;
 use tokio::{
-    sync::broadcast::{self, error::RecvError},
+    sync::{
+        Notify,
+        broadcast::{self, error::RecvError},
+    },
     task::spawn_blocking,
+    time::{sleep, timeout},
 };
 
 use self::archive::{LogArchive, UnwrittenLines};
@@ -28,6 +32,9 @@ use crate::config::LogConfig;
 /// How long lines wait to be written. A node that is killed loses them.
 const WRITE_INTERVAL: Duration = Duration::from_millis(250);
 
+/// Without new lines, the archive only has files to expire.
+const IDLE_INTERVAL: Duration = Duration::from_secs(30);
+
 /// The log lines that this node keeps.
 pub(crate) struct LogRing {
     config: LogConfig,
@@ -35,6 +42,7 @@ pub(crate) struct LogRing {
     clock: Arc<dyn WallClock>,
     state: Mutex<LogState>,
     archive: Option<Arc<LogArchive>>,
+    line_added: Notify,
 }
 
 #[derive(Default)]
@@ -73,13 +81,14 @@ impl LogRing {
         let archive = directory.map(|directory| LogArchive::new(directory, config.clone()));
         let unwritten = (archive.is_some() && config.disk_bytes.0 > 0).then(UnwrittenLines::default);
         let state = Mutex::new(LogState { unwritten, ..LogState::default() });
-        Arc::new(Self { config, node_name, clock, state, archive })
+        Arc::new(Self { config, node_name, clock, state, archive, line_added: Notify::new() })
     }
 
     /// Writes new lines to the disk, until it is dropped.
     pub(crate) async fn keep_writing(self: &Arc<Self>) {
         while self.archive.is_some() {
-            tokio::time::sleep(WRITE_INTERVAL).await;
+            let _has_lines = timeout(IDLE_INTERVAL, self.line_added.notified()).await.is_ok();
+            sleep(WRITE_INTERVAL).await;
             self.flush().await;
         }
         std::future::pending().await
@@ -261,6 +270,7 @@ impl GuestLog for VersionLog {
             tracing::info!(target: "onrush::function", function = %line.function, "{}", line.text);
         }
         self.ring.state.lock().push(Arc::new(line), &self.ring.config);
+        self.ring.line_added.notify_one();
     }
 }
 

@@ -11,11 +11,10 @@ use onrush_async_calls::{
     skipped_ms,
 };
 use onrush_kv::{Change, Condition, Write};
-use onrush_types::{FunctionName, InvocationId, StepFunction, WorkflowStep};
+use onrush_types::{FunctionName, InvocationId, StepFunction, WorkflowStep, to_millis};
 
 use crate::{
     StepRules,
-    config::to_millis,
     encoding::encode,
     rows::{
         add, data_key, delete, due_after_end, due_immediately, due_key, ended_key, index_key, input_key, live_key, set,

@@ -37,10 +37,6 @@ impl Config {
     }
 }
 
-pub(crate) fn to_millis(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

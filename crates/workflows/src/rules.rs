@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use onrush_async_calls::{changes::Retention, record::CallPolicy};
 use onrush_catalog::Catalog;
-use onrush_types::{AsyncPolicy, Feature, FunctionName, WorkflowStep};
+use onrush_types::{AsyncPolicy, Feature, FunctionName, WorkflowStep, to_millis};
 use tokio::sync::watch;
 
-use crate::{Config, config::to_millis};
+use crate::Config;
 
 /// The settings of the cluster and of the functions.
 #[derive(Clone)]

@@ -68,6 +68,8 @@ impl Runner {
 
     /// Reconciles runs until `stop` is cancelled. The next leader picks up unfinished work.
     pub async fn run(self, stop: CancellationToken) {
+        stop.run_until_cancelled(self.replica.wait_until_hosted()).await;
+
         let mut state = RunnerState::default();
         let mut ticks = interval(POLL_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);

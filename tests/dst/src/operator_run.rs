@@ -152,6 +152,7 @@ impl OperatorRun {
                 _ => {}
             }
         }
+        self.burst_until_workers_vanish().context("during the last burst")?;
         self.settle().context("after the last command")
     }
 

@@ -6,7 +6,7 @@ import { fill, h } from "../dom.js";
 import { bytes, fullName, parseName, shortName } from "../format.js";
 import { sha256 } from "../sha256.js";
 import { deployVersion, specOf } from "../versions.js";
-import { functionField, heading, hint, option } from "../widgets.js";
+import { functionField, heading, hint, option, panel } from "../widgets.js";
 
 /** @param {PageContext} context */
 export function deployPage({ argument, signal }) {
@@ -67,9 +67,7 @@ export function deployPage({ argument, signal }) {
   };
   return [
     heading("Deploy"),
-    h(
-      "div",
-      { class: "card" },
+    panel(
       form("Deploy", submit, zone, chosen.element, serverOption),
       progress,
       hint(

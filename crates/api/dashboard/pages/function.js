@@ -9,6 +9,7 @@ import { numbersOfFunction } from "../live.js";
 import { deployVersion, specOf } from "../versions.js";
 import { badge, buttonLink, card, facts, field, heading, hint, loaded, table, textInput } from "../widgets.js";
 import { appCard, origin, readApp } from "./apps.js";
+import { channelCard } from "./overview.js";
 import { addressList } from "./routes.js";
 import { triggerList } from "./triggers.js";
 
@@ -38,6 +39,7 @@ export function functionPage({ argument, signal }) {
       loaded(signal, () => readDay(signal, name), dayChart, 15_000),
     ),
     tiles((stats) => numbersOfFunction(name, stats)),
+    channelCard(name),
     loaded(signal, describe, ([described, app]) => [
       described.start_failures && card("Nodes that cannot start it", startFailures(described.start_failures)),
       app && appCard(app),
@@ -119,6 +121,7 @@ const settings = (version) => [
     Secrets: version.secrets.join(", "),
     Egress: version.egress.join(", "),
     Stores: version.stores.join(", "),
+    Databases: version.databases?.join(", "),
     "May call": version.calls?.join(", "),
     "May start": version.workflows?.join(", "),
   }),

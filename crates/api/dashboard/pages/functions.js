@@ -4,8 +4,7 @@ import { getChosen } from "../api.js";
 import { dayColumns, readDay } from "../chart.js";
 import { fill, h } from "../dom.js";
 import { fullName, time } from "../format.js";
-import { isFailing } from "../health.js";
-import { live, liveBlock, numbersOfFunction } from "../live.js";
+import { failingNames, liveBlock, numbersOfFunction } from "../live.js";
 import {
   badge,
   below,
@@ -17,6 +16,7 @@ import {
   hint,
   loaded,
   numberColumns,
+  panel,
   table,
   textInput,
 } from "../widgets.js";
@@ -34,15 +34,6 @@ export function functionsPage({ signal }) {
   let day = null;
   let start = 0;
 
-  const failingNames = () => {
-    const { stats } = live;
-    return (
-      stats?.functions
-        .filter((numbers) => isFailing(numbers, stats))
-        .map(({ name }) => name)
-        .sort() ?? []
-    );
-  };
   const drawPage = (/** @type {string[]} */ failing) => {
     const matches = functions.filter((named) => fullName(named).includes(filter.value.trim().toLowerCase()));
     const rank = (/** @type {Named} */ named) => Number(!failing.includes(fullName(named)));
@@ -79,12 +70,7 @@ export function functionsPage({ signal }) {
   };
   return [
     heading("Functions", buttonLink("#/deploy", "Deploy a function")),
-    h(
-      "div",
-      { class: "card" },
-      h("div", { class: "row" }, field("Filter by name", filter)),
-      loaded(signal, read, draw, 30_000),
-    ),
+    panel(h("div", { class: "row" }, field("Filter by name", filter)), loaded(signal, read, draw, 30_000)),
     card("Schedules and triggers", triggerList(signal)),
   ];
 }

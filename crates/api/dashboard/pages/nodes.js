@@ -5,16 +5,14 @@ import { change, get, path } from "../api.js";
 import { h } from "../dom.js";
 import { number, percent } from "../format.js";
 import { liveCell, numbersOfNode } from "../live.js";
-import { badge, card, facts, heading, hint, loaded, table } from "../widgets.js";
+import { badge, below, card, facts, heading, hint, loaded, panel, table } from "../widgets.js";
 
 /** @param {PageContext} context */
 export const nodesPage = ({ signal }) => [heading("Nodes"), loaded(signal, () => get("cluster", signal), draw)];
 
 /** @param {Cluster} cluster */
 const draw = ({ quorum, level, nodes, groups, objects_missing_copies, objects_lost, warnings = [] }) => [
-  h(
-    "div",
-    { class: "card" },
+  panel(
     facts({
       Quorum: quorum ? badge("yes", "good") : badge("no: calls go on, changes are refused", "bad"),
       Leader: nodes.find((node) => node.leader)?.name ?? "none",
@@ -25,25 +23,22 @@ const draw = ({ quorum, level, nodes, groups, objects_missing_copies, objects_lo
     }),
     ...warnings.map((warning) => h("p", {}, badge("warning", "warn"), ` ${warning}`)),
   ),
-  h(
-    "div",
-    { class: "card" },
+  panel(
     table(
       nodes,
       [
         {
           title: "Node",
-          cell: (node) => [node.name, h("small", { class: "below" }, node.api, node.zone && `, ${node.zone}`)],
+          cell: (node) => [node.name, below(node.api, node.zone && `, ${node.zone}`)],
         },
         { title: "State", cell: (node) => badge(stateOf(node)) },
         {
           title: "May stop",
-          cell: ({ may_stop, stop_blockers }) =>
-            may_stop ? "yes" : ["no", h("small", { class: "below" }, stop_blockers.join("; "))],
+          cell: ({ may_stop, stop_blockers }) => (may_stop ? "yes" : ["no", below(stop_blockers.join("; "))]),
         },
         {
           title: "Roles",
-          cell: (node) => [node.roles.join(", "), h("small", { class: "below" }, `onrush ${node.version}`)],
+          cell: (node) => [node.roles.join(", "), below(`onrush ${node.version}`)],
         },
         { title: "Load", class: "number", cell: ({ name }) => liveCell(() => percent(numbersOfNode(name)?.load)) },
         {

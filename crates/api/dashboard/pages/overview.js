@@ -4,10 +4,10 @@ import { dayChart, dayColumns, rankFunctions, tiles } from "../chart.js";
 import { h } from "../dom.js";
 import { readFailures } from "../failures.js";
 import { chosenNamespace, isChosen, number, parseName, percent, plural, time } from "../format.js";
-import { isFailing } from "../health.js";
 import {
   chosenFunctions,
   chosenNumbers,
+  failingNames,
   live,
   liveBlock,
   liveCell,
@@ -55,9 +55,10 @@ export function overviewPage({ signal }) {
     card(
       "Last 24 hours",
       loaded(signal, () => readFailures(signal), drawDay, 15_000),
+      h("p", {}, link("#/routes", "Recent requests by route and status")),
     ),
     tiles(chosenNumbers),
-    liveBlock(subscribedFunctions, subscriberCard),
+    channelCard(),
     h(
       "div",
       { class: "columns" },
@@ -91,13 +92,9 @@ function verdict({ isLost, findings, ready, nodes }) {
 
 /** The failing functions, then those of the day. The totals make the table follow the day. @param {Day | null} [day] */
 function activeFunctions(day) {
-  const { stats } = live;
-  if (!stats) return null;
-  const active = chosenFunctions() ?? [];
-  const failing = active
-    .filter((numbers) => isFailing(numbers, stats))
-    .map(({ name }) => name)
-    .sort();
+  const active = chosenFunctions();
+  if (!active) return null;
+  const failing = failingNames();
   const ranked = rankFunctions(day);
   const names = new Set([...failing, ...ranked.map(({ name }) => name), ...active.map(({ name }) => name).sort()]);
   return [...names].slice(0, MAX_ROWS).map((name) => ({
@@ -123,10 +120,13 @@ const functionTable = (rows, day) =>
 
 const heldConnections = () => live.stats?.held_connections?.functions ?? {};
 
-/** The functions with most subscribers, by name, so that rows do not change places. */
-function subscribedFunctions() {
+/** The held connections, while there are any. @param {string} [only] a function */
+export const channelCard = (only) => liveBlock(() => subscribedFunctions(only), subscriberCard);
+
+/** The functions with most subscribers, by name, so that rows do not change places. @param {string} [only] */
+function subscribedFunctions(only) {
   const held = heldConnections();
-  const names = Object.keys(held).filter((name) => isChosen(parseName(name)));
+  const names = Object.keys(held).filter((name) => (only ? name === only : isChosen(parseName(name))));
   return names
     .sort((a, b) => held[b] - held[a])
     .slice(0, MAX_ROWS)

@@ -4,7 +4,19 @@ import { action, form, navigate } from "../actions.js";
 import { change, get, getCalls, path, pathOf, search } from "../api.js";
 import { h } from "../dom.js";
 import { chosenNamespace, functionOf, parseName, plural, shortName, time } from "../format.js";
-import { badge, card, functionField, functionLink, heading, hint, idLink, loaded, pager, table } from "../widgets.js";
+import {
+  badge,
+  card,
+  functionField,
+  functionLink,
+  heading,
+  hint,
+  idLink,
+  loaded,
+  pager,
+  panel,
+  table,
+} from "../widgets.js";
 
 const EVERY_MS = 3000;
 
@@ -37,9 +49,7 @@ export function queuesPage({ argument, query, signal }) {
   };
   return [
     heading(argument ? `Queue of ${shortName(argument)}` : "Queues", argument && pauseControls(argument, signal)),
-    h(
-      "div",
-      { class: "card" },
+    panel(
       form("Show", () => navigate(path`#/queues/${chosen.input.value.trim()}`), chosen.element),
       !argument && hint("Choose a function to pause its calls, or to act only on its dead letters."),
     ),

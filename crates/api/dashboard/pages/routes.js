@@ -1,9 +1,10 @@
-// The addresses of functions, how often the cache answers, and the certificates and grants of hosts.
+// The addresses of functions, and the certificates and grants of hosts.
 
-import { check, get, getChosen, send, token } from "../api.js";
+import { get, getChosen, token } from "../api.js";
 import { h } from "../dom.js";
-import { chosenNamespace, fullName, functionOf, isChosen, number, percent, time } from "../format.js";
-import { badge, below, card, functionLink, heading, hint, loaded, panel, table } from "../widgets.js";
+import { chosenNamespace, fullName, functionOf, isChosen, time } from "../format.js";
+import { badge, below, card, functionLink, heading, loaded, table } from "../widgets.js";
+import { requestCards } from "./requests.js";
 
 /** As in the alert `OnrushDomainCertificateExpires`. */
 const EXPIRING_MS = 7 * 86_400_000;
@@ -11,69 +12,17 @@ const EXPIRING_MS = 7 * 86_400_000;
 /** @typedef {Pick<Route, "function" | "namespace" | "path"> & Partial<Route> & {kind: string}} Address */
 
 /** @param {PageContext} context */
-export const routesPage = ({ signal }) => [
-  heading("Routes"),
-  panel(addressList(signal)),
-  card("Cache", loaded(signal, cacheReader(signal), cacheTable, 5_000)),
-  card(
-    "Certificates",
-    loaded(signal, () => readCertificates(signal), certificateTable, 10_000),
-  ),
-  loaded(signal, () => getChosen("hosts", signal), grants),
-];
-
-/** The results of `onrush_gateway_cache_requests_total` that needed a call. @type {Record<string, string>} */
-const MISS_REASONS = {
-  "new-url": "Nothing is stored for the URL. Set drop-query for tracking parameters, and ttl for a lifetime",
-  cookie: 'The request has cookies. If the reply does not depend on them, set cookies = "drop"',
-  authorization: "The request has credentials",
-  "not-storable": "The reply sets a cookie, is private, or is too large",
-  expired: "The stored reply has expired. stale-while-revalidate hides this",
-  vary: "Another value of a header in Vary",
-  method: "The method is not GET or HEAD",
-  request: "The client demands a new reply",
-  "no-cache": "The route only coalesces",
-  bypass: "A range, a precondition or a body",
-};
-
-/** This node's counts: the new ones if there are any, else all. @param {AbortSignal} signal */
-function cacheReader(signal) {
-  /** @type {Record<string, number> | undefined} */
-  let first;
-  return async () => {
-    const text = await (await check(await send("../metrics", { signal }))).text();
-    const lines = text.matchAll(/^onrush_gateway_cache_requests_total\{result="([a-z-]+)"\} (\S+)$/gm);
-    const all = [...lines].map(([, result, count]) => ({ result, count: Number(count) }));
-    first ??= Object.fromEntries(all.map(({ result, count }) => [result, count]));
-    const recent = all.map(({ result, count }) => ({ result, count: count - (first?.[result] ?? 0) }));
-    const isRecent = recent.some(({ count }) => count > 0) && recent.every(({ count }) => count >= 0);
-    return { isRecent, rows: (isRecent ? recent : all).filter(({ count }) => count > 0) };
-  };
-}
-
-/** @param {{isRecent: boolean, rows: {result: string, count: number}[]}} counts */
-function cacheTable({ isRecent, rows }) {
-  const sum = (/** @type {typeof rows} */ some) => some.reduce((total, { count }) => total + count, 0);
-  const total = sum(rows);
-  if (!total) return hint("This node's gateway has had no request on a route with `cache` or `coalesce`.");
-  const misses = rows.filter(({ result }) => result in MISS_REASONS).sort((a, b) => b.count - a.count);
-  const period = isRecent ? "since this page was opened" : "since it started";
+export function routesPage(context) {
+  const { signal } = context;
   return [
-    h(
-      "p",
-      {},
-      h("strong", {}, `Hit rate ${percent(1 - sum(misses) / total)}`),
-      ` of ${number(total)} requests to this node's gateway ${period}, in all namespaces.`,
+    heading("Routes"),
+    requestCards(context),
+    card("Addresses", addressList(signal)),
+    card(
+      "Certificates",
+      loaded(signal, () => readCertificates(signal), certificateTable, 10_000),
     ),
-    table(
-      misses,
-      [
-        { title: "Reason for a miss", class: "prose", cell: ({ result }) => MISS_REASONS[result] },
-        { title: "Requests", class: "number", cell: ({ count }) => number(count) },
-        { title: "Share", class: "number", cell: ({ count }) => percent(count / total) },
-      ],
-      "No request has needed a call.",
-    ),
+    loaded(signal, () => getChosen("hosts", signal), grants),
   ];
 }
 
@@ -141,6 +90,8 @@ export function addressList(signal, name) {
       ...webhooks.map((hook) => ({
         ...hook,
         kind: "webhook",
+        // Webhooks are served on every host, and senders trust only the certificate of a public one.
+        host: routes.find(({ namespace, host }) => namespace === hook.namespace && host && host[0] !== "*")?.host,
         methods: ["POST"],
         path: pathFor("webhook", fullName(hook)),
       })),

@@ -1,33 +1,51 @@
-// Stores, with their keys and objects.
+// Stores, with their keys and objects, and databases.
 
 import { action, confirm, form, navigate } from "../actions.js";
 import { change, check, get, getChosen, path, search, send } from "../api.js";
 import { fill, h } from "../dom.js";
-import { bytes, fullName, parseName, shortName, time } from "../format.js";
+import { bytes, duration, fullName, number, parseName, shortName, time } from "../format.js";
 import { body } from "../reply.js";
-import { card, field, heading, hint, link, loaded, pager, table, textInput } from "../widgets.js";
+import { card, failure, field, heading, hint, link, loaded, pager, panel, table, textInput } from "../widgets.js";
 
 /** Each of these stores takes a request, because the API does not count objects. */
 const MAX_COUNTED_STORES = 30;
+
+const DATABASE_REFRESH_MS = 2000;
 
 /** @param {PageContext} context */
 export function storesPage({ signal }) {
   const name = textInput({ required: true, placeholder: "name.namespace" });
   return [
     heading("Stores"),
-    h(
-      "div",
-      { class: "card" },
-      loaded(signal, () => listStores(signal), storeTable),
-    ),
-    h(
-      "div",
-      { class: "card" },
+    panel(loaded(signal, () => listStores(signal), storeTable)),
+    panel(
       form("Open", () => navigate(path`#/stores/${name.value.trim()}`), field("Another store", name)),
       hint("Listed are the stores that have keys, and those that a function names. Open others by their name."),
     ),
+    card(
+      "Databases",
+      loaded(signal, () => getChosen("databases", signal), databaseTable, DATABASE_REFRESH_MS),
+    ),
   ];
 }
+
+/** @param {Database[]} databases */
+const databaseTable = (databases) => [
+  table(
+    databases,
+    [
+      { title: "Database", cell: (database) => shortName(fullName(database)) },
+      { title: "Connections", class: "number", cell: ({ open, connections }) => `${open} of ${connections}` },
+      { title: "Waiting", class: "number", cell: ({ waiting }) => number(waiting) },
+      { title: "Requests", class: "number", cell: ({ requests }) => number(requests) },
+      { title: "Errors", class: "number", cell: ({ errors }) => number(errors) },
+      { title: "Mean time", class: "number", cell: ({ mean_ms }) => duration(mean_ms) },
+    ],
+    "No databases yet. Declare one as `[database.NAME]` in `onrush.toml`.",
+    "numbers",
+  ),
+  databases.map((database) => database.problem && failure(`${fullName(database)}: ${database.problem}`)),
+];
 
 /** The API lists only stores with keys, so those that functions name are added. @param {AbortSignal} signal */
 async function listStores(signal) {
@@ -80,9 +98,7 @@ export function storePage({ argument, query, signal }) {
   const upload = () => file.files?.[0] && put("objects", store, objectKey.value || file.files[0].name, file.files[0]);
   return [
     heading(`Store ${shortName(store)}`),
-    h(
-      "div",
-      { class: "card" },
+    panel(
       form("Filter", () => navigate(`#/stores/${store}${search({ prefix: prefix.value })}`), field("Prefix", prefix)),
     ),
     viewer,

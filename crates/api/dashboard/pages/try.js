@@ -5,7 +5,19 @@ import { check, pathOf, search, send } from "../api.js";
 import { fill, h } from "../dom.js";
 import { fullName, parseName, timeOfId } from "../format.js";
 import { body, headerList, phases } from "../reply.js";
-import { badge, card, facts, failure, field, functionField, heading, hint, option, textInput } from "../widgets.js";
+import {
+  badge,
+  card,
+  facts,
+  failure,
+  field,
+  functionField,
+  heading,
+  hint,
+  option,
+  panel,
+  textInput,
+} from "../widgets.js";
 import { callLog } from "./log-lines.js";
 
 const METHODS = ["GET", "POST", "PUT", "PATCH", "DELETE", "HEAD", "OPTIONS"];
@@ -58,9 +70,7 @@ export function tryPage({ argument, signal }) {
   };
   return [
     heading("Try a function"),
-    h(
-      "div",
-      { class: "card" },
+    panel(
       form(
         "Call",
         call,

@@ -1,5 +1,5 @@
 //! The table of permissions. Operations check their row, `/openapi.json` shows it, and tests compare it with each REST
-//! endpoint, each gRPC method and `docs/operate/security.md`.
+//! endpoint, each gRPC method and `docs/reference/security.md`.
 
 use std::fmt;
 
@@ -69,6 +69,8 @@ operations! {
     ListSecrets => InNamespace(Read),
     /// List stores; list and read keys and objects.
     ReadStores => InNamespace(Read),
+    /// List databases and read their state.
+    ReadDatabases => InNamespace(Read),
     /// List asynchronous calls and dead letters; see whether a queue is paused.
     ListCalls => InNamespace(Read),
     /// List schedules and triggers.
@@ -95,6 +97,8 @@ operations! {
     ChangeSecret => InNamespace(Deploy),
     /// Write and delete keys and objects; sign URLs, also for downloads.
     ChangeStore => InNamespace(Deploy),
+    /// Run SQL and apply migrations.
+    QueryDatabase => InNamespace(Deploy),
     /// Publish to a channel.
     PublishEvent => InNamespace(Deploy),
     /// Pause and resume a queue; redrive and purge dead letters.

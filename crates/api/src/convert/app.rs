@@ -6,7 +6,7 @@ use onrush_acme::CertificateStatus;
 use onrush_catalog::{App, AppName, AppRelease, ReleaseContent, ReleaseRoute};
 use onrush_filters::check_route;
 use onrush_proto::v1;
-use onrush_types::Label;
+use onrush_types::{DatabaseSpec, Label};
 
 use super::{
     field, missing, namespace, request_id, route_request, set_route_reply, spec_from_wire, triggers_request,
@@ -15,7 +15,7 @@ use super::{
 use crate::{
     ApiError,
     grpc::functions::deploy_done,
-    operations::{ReleaseChange, ReleaseOptions, ReleaseRequest, Released},
+    operations::{Migrations, ReleaseChange, ReleaseMigrations, ReleaseOptions, ReleaseRequest, Released},
 };
 
 /// Parses an application's name.
@@ -46,16 +46,43 @@ pub(crate) fn release_request(wire: v1::ReleaseAppRequest) -> Result<ReleaseRequ
         let spec = workflow_spec(&workflow.steps)?;
         insert_once(&mut content.bindings.workflows, "workflow", field("name", &workflow.name)?, spec)?;
     }
+    let mut migrations = ReleaseMigrations::new();
+    for database in wire.databases {
+        let spec = database_spec(&database.secret, Some(database.connections).filter(|count| *count > 0))?;
+        add_database(&mut content, &mut migrations, field("name", &database.name)?, spec, database.migrations)?;
+    }
 
     Ok(ReleaseRequest {
         namespace: namespace(&wire.namespace)?,
         app: (!wire.app.is_empty()).then(|| field("app", &wire.app)).transpose()?,
         content,
+        migrations,
         commit: wire.commit,
         prune: wire.prune,
         expected: wire.expected_release,
         options: ReleaseOptions { user: wire.user, is_dry_run: wire.dry_run, request: request_id(&wire.request_id)? },
     })
+}
+
+pub(crate) fn database_spec(secret: &str, connections: Option<u32>) -> Result<DatabaseSpec, ApiError> {
+    // The message does not repeat the value, which may be the URL with its password.
+    let secret = secret.parse().map_err(|_| ApiError::bad_request("secret: expected the name of a secret"))?;
+    Ok(DatabaseSpec { secret, connections: connections.unwrap_or(DatabaseSpec::DEFAULT_CONNECTIONS) })
+}
+
+/// Adds a database and its migrations to a release.
+pub(crate) fn add_database(
+    content: &mut ReleaseContent,
+    migrations: &mut ReleaseMigrations,
+    name: Label,
+    spec: DatabaseSpec,
+    files: BTreeMap<String, String>,
+) -> Result<(), ApiError> {
+    let files = Migrations::new(files)?;
+    if !files.is_empty() {
+        migrations.insert(name.clone(), files);
+    }
+    insert_once(&mut content.bindings.databases, "database", name, spec)
 }
 
 fn insert_once<T>(map: &mut BTreeMap<Label, T>, kind: &str, name: Label, value: T) -> Result<(), ApiError> {
@@ -69,7 +96,7 @@ fn insert_once<T>(map: &mut BTreeMap<Label, T>, kind: &str, name: Label, value: 
 pub(crate) fn release_done(released: &Released) -> v1::ReleaseDone {
     let change = |change: &ReleaseChange| v1::ReleaseChange {
         kind: change.kind.to_owned(),
-        name: change.name.to_string(),
+        name: change.name.clone(),
         action: change.action.to_owned(),
         detail: change.detail.clone(),
     };

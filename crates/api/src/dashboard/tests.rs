@@ -4,7 +4,7 @@ use axum::body::{Body, to_bytes};
 use http::{Request, Response};
 use tower::ServiceExt as _;
 
-use super::FILES;
+use super::{FILES, StaticFile};
 use crate::testing::{Bench, answer, ask, bench, private_bench};
 
 async fn get_with_header(bench: &Bench, path: &str, name: &str, value: &str) -> Response<Body> {
@@ -17,7 +17,7 @@ async fn a_private_cluster_serves_the_files_without_a_token_and_nothing_else() {
     let bench = private_bench();
     for file in FILES {
         let (status, text) = ask(&bench, "GET", &format!("/ui/{}", file.relative_url()), None).await;
-        assert_eq!((status, text.as_str()), (200, file.text), "{}", file.name);
+        assert_eq!((status, text), (200, file.content()), "{}", file.name);
     }
     for path in ["/ui/unknown.js", "/ui/../v1/cluster", "/uix", "/v1/cluster"] {
         assert_eq!(ask(&bench, "GET", path, None).await.0, 401, "{path}");
@@ -64,16 +64,33 @@ async fn an_unchanged_file_is_not_sent_again() {
 }
 
 #[tokio::test]
-async fn a_browser_gets_less_than_65_kb() {
+async fn a_browser_gets_less_than_60_kb() {
     let bench = bench();
-    let mut total = 0;
-    for file in FILES {
-        let path = format!("/ui/{}", file.relative_url());
-        let response = get_with_header(&bench, &path, "accept-encoding", "gzip, deflate, br, zstd").await;
-        assert_eq!(response.headers()["content-encoding"], "gzip", "{path}");
-        total += to_bytes(response.into_body(), 1 << 20).await.unwrap().len();
+    // What browsers accept over HTTPS, and over plain HTTP.
+    for (accepted, encoding) in [("gzip, deflate, br, zstd", "br"), ("gzip, deflate", "gzip")] {
+        let mut total = 0;
+        for file in FILES {
+            let path = format!("/ui/{}", file.relative_url());
+            let response = get_with_header(&bench, &path, "accept-encoding", accepted).await;
+            assert_eq!(response.headers()["content-encoding"], encoding, "{path}");
+            total += to_bytes(response.into_body(), 1 << 20).await.unwrap().len();
+        }
+        assert!(total < 60_000, "{total} bytes with {encoding}");
     }
-    assert!(total < 65_000, "{total} bytes");
+}
+
+#[test]
+fn only_jsdoc_comments_are_left_out() {
+    let file = StaticFile { name: "a.js", text: "/**\n * A.\n */\nf(/** @type {B} */ (b), 2 * c); /* D */ // E\n" };
+    assert_eq!(file.content(), "\n\n\nf( (b), 2 * c); /* D */ // E\n");
+    // The sequence in a string, as in a pattern of paths, would be taken for a comment.
+    for file in FILES {
+        for (at, start) in file.text.match_indices("/**") {
+            let starts_word = at == 0 || file.text[..at].ends_with([' ', '\n', '(', '[']);
+            let ends_word = file.text[at + start.len()..].starts_with([' ', '\n']);
+            assert!(starts_word && ends_word, "{} at byte {at}", file.name);
+        }
+    }
 }
 
 #[test]

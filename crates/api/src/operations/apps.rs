@@ -1,6 +1,7 @@
 //! Releases and rollbacks: the steps of a deploy for all functions of a manifest, and then a single commit.
 
 mod changes; // the difference that a release makes (pure)
+mod databases; // migrations, between the checks and the commit
 mod safeguards; // what a rollback restores; refusals and warnings beyond those of the catalog
 
 use std::sync::Arc;
@@ -11,11 +12,15 @@ use onrush_catalog::{App, AppName, Catalog, Command, Proposal, ReleaseContent, R
 use onrush_filters::check_route;
 use onrush_types::{Code, FunctionName, Label, RequestId, Revision, RouteName, WorkflowName};
 
-pub(crate) use self::changes::ReleaseChange;
-use self::safeguards::{
-    previous_release, refuse_hosts_of_others, refuse_pruning_of_published, warn_of_effects, warn_of_rollback,
+pub(crate) use self::{changes::ReleaseChange, databases::ReleaseMigrations};
+use self::{
+    databases::migration_changes,
+    safeguards::{
+        previous_release, refuse_hosts_of_others, refuse_moved_databases, refuse_pruning_of_published, warn_of_effects,
+        warn_of_rollback,
+    },
 };
-use super::{DeployRequest, Deployed, Progress, SetRouteOutcome};
+use super::{DeployRequest, Deployed, Progress, SetRouteOutcome, databases::add_applied};
 use crate::{
     Api, ApiError, Operation,
     audit::{self, AuditedChange},
@@ -30,6 +35,7 @@ pub(crate) struct ReleaseRequest {
     pub(crate) namespace: Label,
     pub(crate) app: Option<Label>,
     pub(crate) content: ReleaseContent,
+    pub(crate) migrations: ReleaseMigrations,
     pub(crate) commit: String,
     pub(crate) prune: bool,
     /// The newest release when the client began; none means the newest one now.
@@ -67,7 +73,7 @@ impl Api {
         request: ReleaseRequest,
         progress: Progress,
     ) -> Result<Released, ApiError> {
-        let ReleaseRequest { namespace, app, content, commit, prune, expected, options } = request;
+        let ReleaseRequest { namespace, app, content, migrations, commit, prune, expected, options } = request;
         let subject = format!("{namespace}/{}", app.as_ref().map_or("*", Label::as_str));
         audit::about(AuditedChange::new("release", subject, Some(options.request)));
         self.allow(Some(&namespace), Operation::ChangeFunction)?;
@@ -80,6 +86,9 @@ impl Api {
             ));
         }
 
+        if !options.is_dry_run {
+            self.allow_code(&content.functions.values().collect::<Vec<_>>()).await?;
+        }
         let catalog = self.catalog(true).await?;
         let name = app.clone().map(|name| AppName { namespace: namespace.clone(), name });
         let newest = name.and_then(|name| catalog.apps.get(&name)).map_or(0, |app| app.release_number());
@@ -92,7 +101,7 @@ impl Api {
             content,
             prune,
         };
-        self.run_plan(plan, options, progress).await
+        self.run_plan(plan, migrations, options, progress).await
     }
 
     /// Restores the release with this number, or the last one that differs from what is live.
@@ -134,7 +143,7 @@ impl Api {
             may_use_any_host: self.may(None, Operation::SetRoute),
             expected: newest,
         };
-        self.run_plan(plan, options, progress).await
+        self.run_plan(plan, ReleaseMigrations::new(), options, progress).await
     }
 
     /// Applications of one namespace, or of all that the caller may read.
@@ -148,6 +157,7 @@ impl Api {
     async fn run_plan(
         self: &Arc<Self>,
         mut plan: ReleasePlan,
+        migrations: ReleaseMigrations,
         options: ReleaseOptions,
         progress: Progress,
     ) -> Result<Released, ApiError> {
@@ -157,11 +167,14 @@ impl Api {
         let checked = self.check_plan(&plan, options.request).await?;
         if options.is_dry_run {
             warn_of_effects(&checked.before, &checked.after, &plan, &progress);
-            return Ok(checked.into_released(&plan));
+            let pending = Box::pin(self.preview_migrations(&checked.before, &plan, &migrations, &progress)).await?;
+            let mut released = checked.into_released(&plan);
+            released.changes.extend(migration_changes(pending));
+            return Ok(released);
         }
 
         let api = Arc::clone(self);
-        self.owned(async move { api.commit_plan(plan, options.request, progress).await }).await
+        self.owned(async move { api.commit_plan(plan, migrations, options.request, progress).await }).await
     }
 
     /// Reports all problems that can be known without the code.
@@ -190,6 +203,7 @@ impl Api {
             Ok(preview) => {
                 problems.extend(refuse_pruning_of_published(&preview.before, &preview.after, plan));
                 problems.extend(refuse_hosts_of_others(&preview.before, plan));
+                problems.extend(refuse_moved_databases(&preview.before, plan));
                 if problems.is_empty() {
                     return Ok(preview);
                 }
@@ -239,6 +253,7 @@ impl Api {
     async fn commit_plan(
         &self,
         mut plan: ReleasePlan,
+        migrations: ReleaseMigrations,
         request: RequestId,
         progress: Progress,
     ) -> Result<Released, ApiError> {
@@ -252,15 +267,19 @@ impl Api {
             self.remove_shadowed_workflow(name).await?;
         }
 
+        let applied = Box::pin(self.apply_migrations(&preview.before, &plan, &migrations, &progress)).await?;
+
         // Ctrl-C, or a cancelled CI job, must not go live.
         if progress.is_abandoned() {
             return Err(ApiError::new(Code::Conflict, "the client has disconnected, so the release was not committed"));
         }
         progress.report("committing", "");
-        let (revision, _) = self.commit(request, Command::ApplyRelease(Box::new(plan.clone()))).await?;
+        let committed = self.commit(request, Command::ApplyRelease(Box::new(plan.clone()))).await;
+        let (revision, _) = committed.map_err(|error| add_applied(error, &applied))?;
         warn_of_effects(&preview.before, &preview.after, &plan, &progress);
-        progress.report("preparing", "on all nodes; the versions before serve until then");
+        progress.report("preparing", "on all nodes; the previous versions serve until then");
         let mut released = Released { revision, ..preview.into_released(&plan) };
+        released.changes.extend(migration_changes(applied));
         let current = self.catalog(false).await?;
         let waits = released.functions.iter_mut().map(|deployed| async {
             deployed.revision = revision;
@@ -284,6 +303,7 @@ impl Api {
         progress: &Progress,
     ) -> Result<(), ApiError> {
         let catalog = self.catalog(false).await?;
+        let _databases = self.define_for_trials(&catalog, plan)?;
         let mut problems = Vec::new();
         let mut base_images = std::collections::HashMap::new();
         for (name, spec) in &mut plan.content.functions {

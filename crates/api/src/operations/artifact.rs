@@ -142,7 +142,11 @@ impl Api {
         if announced.size.is_some_and(|size| size > limit) {
             return Err(too_large());
         }
-        let expected = announced.digest.zip(announced.size).map(|(digest, size)| ArtifactRef { digest, size });
+        // If it expects nothing, the store hashes all bytes, which proves that the caller has them.
+        let expected = match announced.digest.zip(announced.size) {
+            Some((digest, size)) if self.may_skip_upload(digest).await? => Some(ArtifactRef { digest, size }),
+            Some(_) | None => None,
+        };
         let is_too_large = Arc::new(AtomicBool::new(false));
         let bounded = bounded(bytes, limit, self.config.upload_idle, Arc::clone(&is_too_large));
         let bytes = Arc::new(Mutex::new(bounded.fuse()));
@@ -161,7 +165,10 @@ impl Api {
                 let why = format!("the bytes do not match the announced digest: expected sha256 {digest}, got {found}");
                 Err(ApiError::bad_request(why))
             }
-            Some(_) | None => Ok(artifact),
+            Some(_) | None => {
+                self.upload_receipts.record(artifact.digest);
+                Ok(artifact)
+            }
         }
     }
 }

@@ -115,6 +115,7 @@ impl Api {
         let FunctionName { namespace, name } = &deploy.name;
         audit::about(AuditedChange::new("deploy", format_args!("{namespace}/{name}"), Some(deploy.request)));
         self.allow(Some(namespace), Operation::ChangeFunction)?;
+        self.allow_code(&[&deploy.spec]).await?;
         let name = deploy.name.clone();
         let expected = deploy.expected;
         let api = Arc::clone(self);
@@ -146,7 +147,7 @@ impl Api {
         let function = self.describe(&deploy.name, false).await.map_err(|_| {
             ApiError::new(Code::Conflict, format!("{} was deployed and then removed by another request", deploy.name))
         })?;
-        progress.report("preparing", "on all nodes; the version before serves until then");
+        progress.report("preparing", "on all nodes; the previous version serves until then");
         let not_ready = self.await_ready(&function.latest).await?;
         Ok(Deployed { function, revision, changed, not_ready })
     }

@@ -3,12 +3,12 @@
 
 mod base_images; // fetches them, and remembers what it has found
 
-use std::collections::{HashMap, hash_map::Entry};
+use std::collections::{HashMap, HashSet, hash_map::Entry};
 
 use onrush_catalog::Catalog;
 use onrush_image::{ImageError, ImageReference, SourceImage, host_architecture};
 use onrush_runtime::PythonPlatform;
-use onrush_types::{Code, FunctionName, FunctionSpec, ImageRef, Language, ManagedRuntime, RuntimeKind};
+use onrush_types::{Code, Digest, FunctionName, FunctionSpec, ImageRef, Language, ManagedRuntime, RuntimeKind};
 
 pub(crate) use self::base_images::ArchivedImages;
 use self::base_images::may_be_from;
@@ -33,13 +33,22 @@ impl Api {
                  it with `onrush deploy NAME --image {name}`, which pulls on your machine"
             )));
         };
-        self.store_image(SourceImage::pull(reference, host_architecture()).await?).await
+        let source = SourceImage::pull(reference, host_architecture()).await?;
+        // A manifest can name any digest.
+        let foreign = self.find_foreign(source.image.artifacts().map(|artifact| artifact.digest).collect()).await?;
+        self.store_parts(source, &foreign).await
     }
 
     async fn store_image(&self, source: SourceImage) -> Result<ImageRef, ApiError> {
+        self.store_parts(source, &HashSet::new()).await
+    }
+
+    /// Reads the parts that this node lacks, and those in `foreign`.
+    async fn store_parts(&self, source: SourceImage, foreign: &HashSet<Digest>) -> Result<ImageRef, ApiError> {
         let stored = async {
             for artifact in source.image.artifacts().collect::<Vec<_>>() {
-                if self.parts.artifacts.local_size(artifact.digest).await == Some(artifact.size) {
+                let is_present = self.parts.artifacts.local_size(artifact.digest).await == Some(artifact.size);
+                if is_present && !foreign.contains(&artifact.digest) {
                     continue;
                 }
                 let announced =
@@ -159,7 +168,7 @@ impl Api {
             return Err(ApiError::new(error.code, why));
         }
         tracing::warn!(function = %deploy.name, %error, "cannot fetch the base image, keeping the previous one");
-        let why = format!("cannot fetch the base image ({error}), so that of the previous version serves");
+        let why = format!("cannot fetch the base image ({error}), so the previous version's image is kept");
         progress.report(WARNING_STEP, why);
         Ok(())
     }

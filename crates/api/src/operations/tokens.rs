@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use onrush_catalog::{Catalog, Command, Grant, Proposal, TokenRecord};
 use onrush_trust::{Secret, Token, TokenKind};
-use onrush_types::{Code, Feature, Label, Permission, Rate, RequestId, Revision};
+use onrush_types::{Code, Feature, Label, Permission, Rate, RequestId, Revision, to_millis};
 use tokio::time::{Instant, sleep};
 
 use crate::{Api, ApiError, Operation, access::is_oidc_user};
@@ -61,7 +61,7 @@ impl Api {
 
         let secret = Secret::random().map_err(|error| ApiError::new(Code::Internal, error.to_string()))?;
         let token = Token { kind, name: name.clone(), secret, authority };
-        let life_ms = u64::try_from(life.as_millis()).unwrap_or(u64::MAX);
+        let life_ms = to_millis(life);
         let expires_ms = self.parts.clock.now_ms().saturating_add(life_ms);
         let command = Command::AddToken { name, hash: token.secret.hash(), grant, life_ms, rate };
         self.change(request, command).await?;

@@ -88,7 +88,7 @@ async fn list_apps(
     Ok(Json(apps.iter().map(|app| convert::app_to_wire(app).into()).collect()))
 }
 
-/// Sets functions, triggers, routes and workflows together, or none of them. Their code must be uploaded first.
+/// Sets functions, triggers, routes, workflows and databases together, or none of them. Code must be uploaded first.
 ///
 /// A refusal has all problems, one per line. If the client disconnects before the commit, nothing changes.
 #[utoipa::path(
@@ -106,14 +106,14 @@ async fn create_release(
     run_release(|progress| api.release(request, progress)).await
 }
 
-/// Runs a release, and keeps the warnings among its steps.
-async fn run_release<F: Future<Output = Result<Released, ApiError>>>(
+/// Runs a change, and keeps the warnings among its steps.
+pub(super) async fn keep_warnings<T, F: Future<Output = Result<T, ApiError>>>(
     start: impl FnOnce(Progress) -> F,
-) -> JsonResult<ReleaseResult> {
+) -> Result<(T, Vec<String>), ApiError> {
     let (sender, mut steps) = mpsc::channel::<Step>(STEP_BUFFER);
     let read_warnings = async {
         let mut warnings = Vec::new();
-        // Ends with the release, which has the senders.
+        // Ends with the change, which has the senders.
         while let Some(step) = steps.recv().await {
             match step.step {
                 WARNING_STEP if step.function.is_empty() => warnings.push(step.detail),
@@ -123,8 +123,13 @@ async fn run_release<F: Future<Output = Result<Released, ApiError>>>(
         }
         Ok(warnings)
     };
-    let (released, warnings) = tokio::try_join!(Box::pin(start(Progress::new(sender))), read_warnings)?;
+    tokio::try_join!(Box::pin(start(Progress::new(sender))), read_warnings)
+}
 
+async fn run_release<F: Future<Output = Result<Released, ApiError>>>(
+    start: impl FnOnce(Progress) -> F,
+) -> JsonResult<ReleaseResult> {
+    let (released, warnings) = keep_warnings(start).await?;
     let done = convert::release_done(&released);
     let summary = ReleaseView::from(&done);
     Ok(Json(ReleaseResult { summary, functions: done.functions.into_iter().map(Into::into).collect(), warnings }))

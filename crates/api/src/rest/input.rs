@@ -7,6 +7,7 @@ use axum::{
     extract::{FromRequestParts, Path, Query, Request},
 };
 use http::request::Parts;
+use onrush_stats::Resolution;
 use onrush_store_api::verify_body;
 use onrush_types::{ArtifactRef, Code, ImageRef, Revision, with_function_settings};
 use serde::{
@@ -127,6 +128,19 @@ pub(super) struct StatsQuery {
     pub(super) follow: bool,
     /// Names of functions, separated by commas. Default: those with the most calls and failures.
     pub(super) functions: String,
+}
+
+#[derive(Debug, Default, Deserialize, IntoParams)]
+#[serde(default, deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(super) struct RouteStatsQuery {
+    /// `second` for the last five minutes, or `minute` for the last hour. Default: `minute`.
+    #[param(value_type = String)]
+    pub(super) interval: Resolution,
+    /// Only routes in this namespace.
+    pub(super) namespace: Option<String>,
+    /// Only routes with this name.
+    pub(super) name: Option<String>,
 }
 
 /// A flag may stand without a value: `?follow`.
@@ -303,23 +317,28 @@ impl Api {
 
     /// Reads a JSON document of limited size.
     pub async fn read_document<T: DeserializeOwned>(&self, request: Request<Body>) -> Result<T, ApiError> {
-        let limit = self.config.max_json;
-        let (head, body) = request.into_parts();
-        let reading = axum::body::to_bytes(body, limit);
-        let bytes = tokio::time::timeout(DOCUMENT_TIMEOUT, reading).await;
-        let bytes = bytes
-            .map_err(|_| ApiError::bad_request(format!("the document was not complete within {DOCUMENT_TIMEOUT:?}")))?;
-        let bytes = bytes.map_err(|error| {
-            let is_too_large =
-                std::error::Error::source(&error).is_some_and(|source| source.is::<http_body_util::LengthLimitError>());
-            if is_too_large {
-                return ApiError::new(Code::TooLarge, format!("the document is larger than {limit} bytes"));
-            }
-            ApiError::bad_request(format!("the document broke off: {error}"))
-        })?;
-        verify_body(&head.headers, bytes.clone().into())?;
+        let bytes = read_body(request, self.config.max_json).await?;
         parse_document(&bytes).map_err(|why| ApiError::bad_request(format!("document: {why}")))
     }
+}
+
+/// Reads a document of at most `limit` bytes.
+pub(super) async fn read_body(request: Request<Body>, limit: usize) -> Result<bytes::Bytes, ApiError> {
+    let (head, body) = request.into_parts();
+    let reading = axum::body::to_bytes(body, limit);
+    let bytes = tokio::time::timeout(DOCUMENT_TIMEOUT, reading).await;
+    let bytes = bytes
+        .map_err(|_| ApiError::bad_request(format!("the document was not complete within {DOCUMENT_TIMEOUT:?}")))?;
+    let bytes = bytes.map_err(|error| {
+        let is_too_large =
+            std::error::Error::source(&error).is_some_and(|source| source.is::<http_body_util::LengthLimitError>());
+        if is_too_large {
+            return ApiError::new(Code::TooLarge, format!("the document is larger than {limit} bytes"));
+        }
+        ApiError::bad_request(format!("the document broke off: {error}"))
+    })?;
+    verify_body(&head.headers, bytes.clone().into())?;
+    Ok(bytes)
 }
 
 /// Parses a JSON object. Serde also accepts an array with the values of all fields, which no client means.

@@ -15,17 +15,18 @@ use onrush_types::FunctionRef;
 
 use super::{
     endpoint::endpoints,
-    input::{QueryParams, StatsQuery},
+    input::{QueryParams, RouteStatsQuery, StatsQuery},
 };
 use crate::{
     Api, ApiError, convert,
     openapi::schemas::Errors,
-    views::{DayView, StatsView},
+    views::{DayView, RouteStatsView, StatsView},
 };
 
 endpoints! {
     get_stats => ReadCluster,
     get_day => ReadCluster,
+    get_route_stats => ReadCluster,
 }
 
 /// Returns rates and latencies of recent calls, for the cluster, its nodes and its functions.
@@ -62,6 +63,21 @@ async fn get_stats(
 #[utoipa::path(get, path = "/v1/stats/day", responses((status = 200, body = DayView), Errors<503>))]
 async fn get_day(State(api): State<Arc<Api>>) -> Result<Json<DayView>, ApiError> {
     Ok(Json(api.day().await?))
+}
+
+/// Returns the requests of the last hour by status and cache result, for the routes that the caller may read.
+#[utoipa::path(
+    get, path = "/v1/stats/routes",
+    params(RouteStatsQuery),
+    responses((status = 200, body = RouteStatsView), Errors<400, 503>),
+)]
+async fn get_route_stats(
+    State(api): State<Arc<Api>>,
+    QueryParams(query): QueryParams<RouteStatsQuery>,
+) -> Result<Json<RouteStatsView>, ApiError> {
+    let namespace = query.namespace.as_deref().map(convert::namespace).transpose()?;
+    let name = query.name.as_deref().map(|name| convert::field("name", name)).transpose()?;
+    Ok(Json(api.route_stats(query.interval, namespace, name).await?))
 }
 
 #[cfg(test)]

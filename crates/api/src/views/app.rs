@@ -56,7 +56,7 @@ pub struct ReleaseView {
     pub catalog_revision: u64,
     /// False if everything was in place already.
     pub changed: bool,
-    /// One entry for each function, route, trigger and workflow.
+    /// One entry for each function, route, trigger, workflow, database and new migration.
     pub changes: Vec<ReleaseChangeView>,
 }
 
@@ -64,7 +64,7 @@ pub struct ReleaseView {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
 #[schema(as = ReleaseChange)]
 pub struct ReleaseChangeView {
-    /// `function`, `route`, `workflow`, `schedule` or `trigger`.
+    /// `function`, `route`, `workflow`, `schedule`, `trigger`, `database` or `migration`.
     pub kind: String,
     /// The name within the namespace.
     pub name: String,

@@ -178,3 +178,36 @@ pub struct FunctionDayView {
     /// How many of them were refused.
     pub refusals: Vec<u64>,
 }
+
+/// The requests on routes in the last five minutes or the last hour, including those that needed no call.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+#[schema(as = RouteStats)]
+pub struct RouteStatsView {
+    /// When the first interval starts, in milliseconds since the epoch. The last one is the current one.
+    pub start_ms: u64,
+    /// The length of an interval.
+    pub interval_ms: u64,
+    /// The requests of all listed routes, with one number per interval. By the class of their status: `1xx` to `5xx`,
+    /// or `cancelled` if the client disconnected before the response.
+    pub requests: BTreeMap<String, Vec<u64>>,
+    /// The routes that had requests, by namespace and name.
+    pub routes: Vec<RouteTotalsView>,
+    /// Whether a gateway had requests on more routes than it keeps. Quiet ones may then be missing or incomplete.
+    pub truncated: bool,
+    /// Nodes that did not answer, or that run an older build; their requests are missing.
+    pub missing_nodes: Vec<String>,
+}
+
+/// The requests of one route in all intervals. Zeros are left out.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+#[schema(as = RouteTotals)]
+pub struct RouteTotalsView {
+    /// The route's namespace.
+    pub namespace: String,
+    /// Its name there.
+    pub name: String,
+    /// By the class of their status.
+    pub requests: BTreeMap<String, u64>,
+    /// With `cache` or `coalesce`, by the `result` of the metric `onrush_gateway_cache_requests_total`.
+    pub cache: BTreeMap<String, u64>,
+}

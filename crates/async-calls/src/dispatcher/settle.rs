@@ -1,18 +1,23 @@
 //! Turns the outcome of an attempt into a transition of its call.
 
+use std::time::Duration;
+
 use onrush_seams::{Entropy as _, OsEntropy};
-use onrush_types::InvocationId;
+use onrush_types::{InvocationId, to_millis};
 
 use super::{Dispatcher, Effect, RunningCall, Transition};
 use crate::{
     ClockStep,
     changes::repeat_writes,
-    config::to_millis,
     follow_up::RESPONSE_NOT_STORED,
     metrics,
     outcome::{AttemptOutcome, RetryDecision, decide_retry},
-    record::{CallEnd, EndedCall, IMMEDIATELY, StoredBody, StoredRequest},
+    record::{CallEnd, EndedCall, IMMEDIATELY, StoredBody, StoredRequest, Target},
 };
+
+/// The longest backoff of a refused call while the cluster has no worker, so that the first one gets it soon. The
+/// backoff of its queue bounds the rate of such attempts.
+const MAX_BACKOFF_WITHOUT_WORKERS: Duration = Duration::from_secs(10);
 
 impl Dispatcher {
     /// Ends the call, or schedules its next attempt.
@@ -35,7 +40,11 @@ impl Dispatcher {
         let why = outcome.reason();
         let end = match decision {
             RetryDecision::End(end) => end,
-            RetryDecision::Retry { backoff, is_counted } => {
+            RetryDecision::Retry { mut backoff, is_counted } => {
+                let is_refused = matches!(outcome, AttemptOutcome::Refused { .. });
+                if is_refused && matches!(call.target, Target::Function(_)) && !self.has_workers() {
+                    backoff = backoff.min(MAX_BACKOFF_WITHOUT_WORKERS);
+                }
                 if is_counted {
                     call.refusals = 0;
                 } else {

@@ -5,12 +5,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use onrush_kv::{Change, Condition, Consistency, Key, KeyRange, StoreError, Write};
-use onrush_types::{Code, InvocationId};
+use onrush_types::{Code, InvocationId, to_millis};
 use serde_json::Value;
 
 use super::{EventSink, triggered_call::TriggeredRequest};
 use crate::{
-    config::to_millis,
     metrics::EventOutcome,
     rows::{announced_key, announced_prefix},
 };

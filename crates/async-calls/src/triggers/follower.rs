@@ -70,6 +70,8 @@ impl EventFollower {
     }
 
     async fn follow_sources(&self) {
+        self.replica.wait_until_hosted().await;
+
         let mut followed: BTreeMap<TriggerVersion, AbortOnDropHandle<()>> = BTreeMap::new();
         let mut interval = FOLLOWER_INTERVAL;
         loop {

@@ -10,7 +10,7 @@ use std::{collections::BTreeMap, time::Duration};
 use bytes::Bytes;
 use onrush_catalog::Catalog;
 use onrush_kv::{Change, Consistency, Key, StoreError, Write};
-use onrush_types::{Feature, Label, TriggerSource};
+use onrush_types::{Feature, Label, TriggerSource, to_millis};
 use parking_lot::Mutex;
 use prost::Message;
 use tokio::time::Instant;
@@ -20,7 +20,6 @@ use super::EventSink;
 use crate::{
     CallQueue,
     changes::delete_unchanged_row,
-    config::to_millis,
     encoding::{Stored, decode_message, encode_message, unreadable},
     metrics,
     rows::{CallsView, health_key, health_prefix},

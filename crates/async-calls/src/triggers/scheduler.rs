@@ -86,6 +86,8 @@ impl Scheduler {
 
     /// Fires schedules until `stop`.
     pub async fn run(self, stop: CancellationToken) {
+        stop.run_until_cancelled(self.replica.wait_until_hosted()).await;
+
         let mut catalog = self.queue.parts.catalog.clone();
         let mut schedules = self.read_schedules(&catalog.borrow_and_update().clone());
         let mut schedules_read_at = Instant::now();

@@ -5,13 +5,12 @@
 use std::iter;
 
 use jiff::Timestamp;
-use onrush_types::{ClusterVersion, Feature, ScheduleSpec};
+use onrush_types::{ClusterVersion, Feature, ScheduleSpec, to_millis};
 
 use super::{
     cron_line::{CronLine, is_line_of_version_7},
     time_zones::{TimeZones, is_name_of_version_7},
 };
-use crate::config::to_millis;
 
 /// Maximum number of ticks that [`Timing::count`] counts.
 const MAX_COUNTED: usize = 1_000;

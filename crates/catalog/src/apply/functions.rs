@@ -43,6 +43,7 @@ impl Catalog {
             return Ok(Effect::Unchanged(Outcome::FunctionPut { version, changed: false }));
         }
         self.check_secrets(name, spec)?;
+        spec.databases.iter().try_for_each(|database| self.check_listed_database(name, database))?;
         self.check_idempotence(name, spec.idempotent)?;
         let retired = self.retired.get(name).copied().unwrap_or_default();
         let revision = self.revision.next();

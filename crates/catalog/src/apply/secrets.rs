@@ -72,6 +72,7 @@ impl Catalog {
             return Err(refuse(Code::Conflict, why));
         }
         self.secrets.remove(name);
+        self.remove_databases_of(name);
         Ok(Effect::Changed(Outcome::Done))
     }
 

@@ -23,9 +23,8 @@ impl Catalog {
         records.map(|secret| secret.changed).max().unwrap_or_default()
     }
 
-    /// The functions of a namespace that use each secret, themselves or for a webhook. Only versions count that are
-    /// retained: the newest one, published ones and those that routes name.
-    pub fn users_of_secrets(&self, namespace: &Label) -> BTreeMap<&str, BTreeSet<&Label>> {
+    /// The newest versions of a namespace, the published ones and those that routes name. A version may occur twice.
+    pub(super) fn versions_in_use(&self, namespace: &Label) -> impl Iterator<Item = &Arc<FunctionVersion>> {
         let kept = self.functions_in(namespace).flat_map(|function| {
             let published =
                 function.releases.values().filter_map(move |release| function.versions.get(&release.version));
@@ -35,8 +34,17 @@ impl Catalog {
             Qualifier::Version(number) => self.version(&route.spec.target(namespace), number),
             Qualifier::Latest | Qualifier::Alias(_) => None,
         });
+        kept.chain(routed)
+    }
+
+    /// The functions of a namespace that use each secret: themselves, for a database or for a webhook. Only the newest
+    /// versions count, published ones and those that routes name.
+    pub fn users_of_secrets(&self, namespace: &Label) -> BTreeMap<&str, BTreeSet<&Label>> {
         let mut users = BTreeMap::<_, BTreeSet<_>>::new();
-        for version in kept.chain(routed) {
+        for (database, spec) in self.databases_in(namespace) {
+            users.entry(spec.secret.as_str()).or_default().extend(self.users_of_database(database));
+        }
+        for version in self.versions_in_use(namespace) {
             for secret in &version.spec.secrets {
                 users.entry(secret.as_str()).or_default().insert(&version.function.name);
             }

@@ -1,15 +1,17 @@
 //! The opening handshake (RFC 6455, section 4.2).
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use bytes::Bytes;
 use http::{
-    HeaderMap, HeaderValue,
+    HeaderMap, HeaderValue, Response, StatusCode,
     header::{
-        CONNECTION, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_EXTENSIONS, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_PROTOCOL,
-        SEC_WEBSOCKET_VERSION, UPGRADE,
+        CONNECTION, CONTENT_TYPE, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_EXTENSIONS, SEC_WEBSOCKET_KEY,
+        SEC_WEBSOCKET_PROTOCOL, SEC_WEBSOCKET_VERSION, UPGRADE,
     },
 };
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 
+const VERSION: &str = "13";
 const KEY_SUFFIX: &[u8] = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
 
 /// The subprotocol in which events come as JSON, with their ids.
@@ -23,15 +25,24 @@ pub struct Handshake {
 }
 
 impl Handshake {
-    /// Reads the headers of a request with `upgrade: websocket`.
+    /// The response to a request for another version of the protocol, which names the supported one.
+    pub fn refuse_version(headers: &HeaderMap) -> Option<Response<Bytes>> {
+        if headers.get(SEC_WEBSOCKET_VERSION).is_some_and(|version| version == VERSION) {
+            return None;
+        }
+        let mut response = Response::new(Bytes::from_static(b"invalid Sec-WebSocket-Version: expected 13\n"));
+        *response.status_mut() = StatusCode::BAD_REQUEST;
+        response.headers_mut().insert(SEC_WEBSOCKET_VERSION, HeaderValue::from_static(VERSION));
+        response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain"));
+        Some(response)
+    }
+
+    /// Reads the headers of a request with `upgrade: websocket` and the supported version.
     ///
     /// # Errors
     /// What is wrong with them.
     pub fn parse(headers: &HeaderMap) -> Result<Self, &'static str> {
         const INVALID_KEY: &str = "invalid Sec-WebSocket-Key: expected 16 bytes in base64";
-        if headers.get(SEC_WEBSOCKET_VERSION).is_none_or(|version| version != "13") {
-            return Err("invalid Sec-WebSocket-Version: expected 13");
-        }
         let key = headers.get(SEC_WEBSOCKET_KEY).map(HeaderValue::as_bytes);
         let key = key.filter(|key| STANDARD.decode(key).is_ok_and(|nonce| nonce.len() == 16)).ok_or(INVALID_KEY)?;
         let accept = STANDARD.encode(digest(&SHA1_FOR_LEGACY_USE_ONLY, &[key, KEY_SUFFIX].concat()));

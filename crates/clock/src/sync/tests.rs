@@ -161,6 +161,22 @@ async fn a_minority_of_wrong_clocks_never_shows_in_the_time_of_any_node() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_node_checks_the_time_of_its_seed_as_soon_as_it_knows_the_members() {
+    let mut cluster = Cluster::start(3).await;
+    cluster.machines.push(Arc::clone(&cluster.machines[0]));
+    cluster.set_clocks(0..3, HOUR);
+    settle().await;
+    cluster.start_node(3).await;
+    cluster.set_clocks(0..3, 0);
+    sleep(MIN_INTERVAL).await;
+    assert!(cluster.error_ms(3).abs_diff(HOUR) <= 2);
+
+    commit(&cluster.store, join(3)).await;
+    sleep(MIN_INTERVAL * 2).await;
+    assert_eq!(cluster.error_ms(3), 0);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_node_that_starts_with_a_wrong_clock_has_the_right_time_after_its_first_round() {
     for size in [2, 3, 12] {
         let mut cluster = Cluster::start(size).await;

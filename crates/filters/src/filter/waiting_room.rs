@@ -47,6 +47,10 @@ const MAX_REFRESH_S: u64 = 15;
 /// The first requests after the opening are spread over this time.
 const OPENING_SPREAD_S: u64 = 3;
 
+/// Applications return up to this much earlier than a page. With whole seconds, tickets that arrived together would
+/// keep returning together, and admissions would come in waves.
+const MAX_JITTER_MS: u64 = 500;
+
 /// How long after its expected return a ticket is still counted.
 const GRACE_S: u64 = 4;
 
@@ -294,14 +298,15 @@ impl WaitingRoom {
             return (Ticket { since_ms: now_ms, state: TicketState::Admitted, ..ticket }, None);
         }
 
+        let jitter_ms = ticket.id as u64 % MAX_JITTER_MS;
         let status = if until_open_s == 0 {
             let (position, wait_s) = queue.estimate(slot, self.rate());
             // Early enough even if two thirds of the tickets ahead leave.
-            WaitStatus { position: Some(position), wait_s, refresh_s: (wait_s / 3).clamp(1, MAX_REFRESH_S) }
+            WaitStatus { position: Some(position), wait_s, refresh_s: (wait_s / 3).clamp(1, MAX_REFRESH_S), jitter_ms }
         } else {
             // Nothing may reveal the place yet, or clients would draw until they have a good one.
             let refresh_s = (until_open_s + ticket.id as u64 % OPENING_SPREAD_S).min(MAX_REFRESH_S);
-            WaitStatus { position: None, wait_s: until_open_s, refresh_s }
+            WaitStatus { position: None, wait_s: until_open_s, refresh_s, jitter_ms }
         };
         let counted_until_s = now_s + status.refresh_s + GRACE_S;
         queue.register(SlotRegistration { slot, until_s: counted_until_s });

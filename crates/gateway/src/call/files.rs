@@ -4,9 +4,9 @@
 use std::sync::Arc;
 
 use http::{HeaderValue, Response, StatusCode, header::LOCATION, request::Parts};
-use onrush_assets::{FileRequest, is_navigation};
+use onrush_assets::FileRequest;
 use onrush_channels::grip;
-use onrush_invoke::{Body, InvokeError, LoadReport, Reached, Reply};
+use onrush_invoke::{Body, InvokeError, LoadReport, Reached, Reply, box_future, headers::is_navigation};
 
 use super::{CallTime, FunctionCall};
 use crate::{function_uri::FunctionUri, gateway::Gateway, target::ResolvedTarget};
@@ -24,7 +24,7 @@ pub(super) async fn find_file(
         return Ok(None);
     }
 
-    let found = time.deadline.bound(Box::pin(assets.respond(request))).await;
+    let found = time.deadline.bound(box_future(|| assets.respond(request))).await;
     let late = |_| InvokeError::deadline(Reached::NotSent, "this node is still downloading the function's files");
     let Some(mut response) = found.map_err(late)?? else { return Ok(None) };
     if response.status() == StatusCode::OK

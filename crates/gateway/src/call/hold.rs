@@ -26,7 +26,7 @@ use percent_encoding::percent_decode_str;
 use tokio::time::Instant;
 
 use self::message_calls::MessageCalls;
-use super::{CallReply, CallReplyBody, CallTime, FunctionCall, process_call};
+use super::{CallReply, CallReplyBody, CallTime, FunctionCall, process_call, stream_limit};
 use crate::{
     call_log::CallLogEntry,
     client_connection::ClientConnection,
@@ -87,6 +87,13 @@ pub(super) async fn call_and_hold(
     let is_head = call.parts.method == Method::HEAD;
     let last_event_id = last_event_id(&call.parts);
     grip::remove_headers(&mut call.parts.headers);
+    if is_socket_request(&call)
+        && let Some(refusal) = Handshake::refuse_version(&call.parts.headers)
+    {
+        let (head, body) = refusal.into_parts();
+        let body = CallReplyBody::Http(BufferedBody::Complete(body), stream_limit(gateway, false, time.deadline));
+        return Ok(CallReply { head, body, permit: None });
+    }
     let socket = SocketRequest::take_from(gateway, context, client, &mut call, time, log)?;
 
     let mut reply = process_call(gateway, client, call, time, log).await?;
@@ -115,6 +122,12 @@ pub(super) async fn call_and_hold(
         None => start_event_stream(&mut head, subscriber, &initial),
     };
     Ok(CallReply { head, body: CallReplyBody::Held(Box::new(held)), permit: None })
+}
+
+fn is_socket_request(call: &FunctionCall<'_>) -> bool {
+    let protocol = headers::upgrade_protocol(&call.parts.headers);
+    let is_websocket = protocol.is_some_and(|protocol| protocol.eq_ignore_ascii_case(b"websocket"));
+    is_websocket && call.parts.method == Method::GET && call.body.is_end_stream()
 }
 
 /// Browsers send the header when they reconnect by themselves. The parameter is for WebSockets and new pages.
@@ -180,10 +193,8 @@ impl SocketRequest {
         time: CallTime,
         log: &CallLogEntry,
     ) -> Result<Option<Self>, InvokeError> {
-        let protocol = headers::upgrade_protocol(&call.parts.headers);
-        let is_websocket = protocol.is_some_and(|protocol| protocol.eq_ignore_ascii_case(b"websocket"));
-        let is_possible = is_websocket && call.parts.method == Method::GET && call.body.is_end_stream();
-        let Some(connection) = call.parts.extensions.get::<OnUpgrade>().filter(|_| is_possible).cloned() else {
+        let Some(connection) = call.parts.extensions.get::<OnUpgrade>().filter(|_| is_socket_request(call)).cloned()
+        else {
             return Ok(None);
         };
         let handshake = Handshake::parse(&call.parts.headers);

@@ -2,25 +2,26 @@
 
 use http::{HeaderMap, header::CACHE_STATUS};
 use metrics::{Counter, Gauge};
+use onrush_stats::CacheResult;
 
 const CACHE_REQUESTS: &str = "onrush_gateway_cache_requests_total";
 const ADMISSIONS: &str = "onrush_gateway_waiting_room_admissions_total";
 const WAITING: &str = "onrush_gateway_waiting_room_tickets";
 
-/// The last member of `Cache-Status` contains one of these texts. The first match has the label of its result.
-const RESULTS: [(&str, &str); 11] = [
-    ("hit; ttl=-", "stale"),
-    ("; hit", "hit"),
-    ("; collapsed", "collapsed"),
-    ("fwd=method", "method"),
-    ("fwd=request", "request"),
-    ("fwd=stale", "expired"),
-    ("hit-for-miss", "not-storable"),
-    ("fwd=miss", "no-cache"),
-    ("fwd=vary-miss", "vary"),
+/// The last member of `Cache-Status` contains one of these texts. The first match counts.
+const RESULTS: [(&str, CacheResult); 11] = [
+    ("hit; ttl=-", CacheResult::Stale),
+    ("; hit", CacheResult::Hit),
+    ("; collapsed", CacheResult::Collapsed),
+    ("fwd=method", CacheResult::Method),
+    ("fwd=request", CacheResult::Request),
+    ("fwd=stale", CacheResult::Expired),
+    ("hit-for-miss", CacheResult::NotStorable),
+    ("fwd=miss", CacheResult::NoCache),
+    ("fwd=vary-miss", CacheResult::Vary),
     // With or without `stored`, which the head of a streamed reply cannot promise.
-    ("fwd=uri-miss", "new-url"),
-    ("fwd=bypass", "bypass"),
+    ("fwd=uri-miss", CacheResult::NewUrl),
+    ("fwd=bypass", CacheResult::Bypass),
 ];
 
 /// A header that keeps a request from being shared.
@@ -32,9 +33,7 @@ pub(super) enum PersonalHeader {
 
 /// Handles are created once, so that a request needs no lookup.
 pub(crate) struct RouteMetrics {
-    results: [Counter; RESULTS.len()],
-    authorization: Counter,
-    cookie: Counter,
+    results: [Counter; CacheResult::ALL.len()],
     pub(super) admissions: Counter,
     pub(crate) waiting: Gauge,
 }
@@ -50,33 +49,32 @@ impl RouteMetrics {
         );
         metrics::describe_counter!(ADMISSIONS, "new users that waiting rooms have admitted on this gateway");
         metrics::describe_gauge!(WAITING, "tickets in all waiting rooms, on all gateways together");
-        let counter = |result: &'static str| metrics::counter!(CACHE_REQUESTS, "result" => result);
         Self {
-            results: RESULTS.map(|(_, result)| counter(result)),
-            authorization: counter("authorization"),
-            cookie: counter("cookie"),
+            results: CacheResult::ALL.map(|result| metrics::counter!(CACHE_REQUESTS, "result" => result.name())),
             admissions: metrics::counter!(ADMISSIONS),
             waiting: metrics::gauge!(WAITING),
         }
     }
 
-    /// Counts a response by what its client is told. Refusals and files have no `Cache-Status`.
-    pub(super) fn count_sharing(&self, response: &HeaderMap, personal: Option<PersonalHeader>) {
-        let status = response.get_all(CACHE_STATUS).iter().next_back().and_then(|value| value.to_str().ok());
-        let Some(index) = status.and_then(find_result) else { return };
-        let counter = match (RESULTS[index].1, personal) {
-            ("bypass", Some(PersonalHeader::Authorization)) => &self.authorization,
-            ("bypass", Some(PersonalHeader::Cookie)) => &self.cookie,
-            _ => &self.results[index],
-        };
-        counter.increment(1);
+    pub(super) fn count_cache_result(&self, result: CacheResult) {
+        self.results[result as usize].increment(1);
     }
 }
 
-/// An index of [`RESULTS`]; `None` if the last member is from another cache.
-fn find_result(status: &str) -> Option<usize> {
+/// Classifies a response by what its client is told. Refusals and files have no `Cache-Status`.
+pub(super) fn find_cache_result(response: &HeaderMap, personal: Option<PersonalHeader>) -> Option<CacheResult> {
+    let status = response.get_all(CACHE_STATUS).iter().next_back()?.to_str().ok()?;
+    Some(match (find_result(status)?, personal) {
+        (CacheResult::Bypass, Some(PersonalHeader::Authorization)) => CacheResult::Authorization,
+        (CacheResult::Bypass, Some(PersonalHeader::Cookie)) => CacheResult::Cookie,
+        (result, _) => result,
+    })
+}
+
+/// `None` if the last member is from another cache.
+fn find_result(status: &str) -> Option<CacheResult> {
     let own = status.rsplit(',').next()?.trim_start().strip_prefix("onrush")?;
-    RESULTS.iter().position(|(text, _)| own.contains(text))
+    RESULTS.iter().find(|(text, _)| own.contains(text)).map(|(_, result)| *result)
 }
 
 #[cfg(test)]
@@ -86,17 +84,17 @@ mod tests {
     #[test]
     fn each_cache_status_has_its_result() {
         for (status, expected) in [
-            ("onrush; hit; ttl=53", "hit"),
-            ("cdn; fwd=uri-miss, onrush; hit; ttl=-4", "stale"),
-            ("onrush; fwd=uri-miss; ttl=60; stored", "new-url"),
-            ("onrush; fwd=uri-miss", "new-url"),
-            ("onrush; fwd=uri-miss; ttl=60; stored; collapsed", "collapsed"),
-            ("onrush; fwd=stale; fwd-status=304; ttl=60; stored", "expired"),
-            ("onrush; fwd=bypass; detail=hit-for-miss", "not-storable"),
-            ("onrush; fwd=bypass", "bypass"),
-            ("onrush; fwd=miss", "no-cache"),
+            ("onrush; hit; ttl=53", CacheResult::Hit),
+            ("cdn; fwd=uri-miss, onrush; hit; ttl=-4", CacheResult::Stale),
+            ("onrush; fwd=uri-miss; ttl=60; stored", CacheResult::NewUrl),
+            ("onrush; fwd=uri-miss", CacheResult::NewUrl),
+            ("onrush; fwd=uri-miss; ttl=60; stored; collapsed", CacheResult::Collapsed),
+            ("onrush; fwd=stale; fwd-status=304; ttl=60; stored", CacheResult::Expired),
+            ("onrush; fwd=bypass; detail=hit-for-miss", CacheResult::NotStorable),
+            ("onrush; fwd=bypass", CacheResult::Bypass),
+            ("onrush; fwd=miss", CacheResult::NoCache),
         ] {
-            assert_eq!(RESULTS[find_result(status).unwrap()].1, expected, "{status}");
+            assert_eq!(find_result(status), Some(expected), "{status}");
         }
         assert_eq!(find_result("cdn; hit"), None);
     }

@@ -1,10 +1,11 @@
 //! A route, prepared for requests.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use http::Method;
 use onrush_catalog::Route;
 use onrush_filters::{FilterStack, WaitingRoom};
+use onrush_stats::RouteCounter;
 use onrush_types::{FunctionName, FunctionRef, PathSegment, Qualifier, RouteFilter, RouteName, RouteSpec, segments};
 
 use super::{TableContext, function_pattern::FunctionPattern};
@@ -27,6 +28,8 @@ pub(crate) struct RouteEntry {
     pub(crate) is_restricted: bool,
     /// The paths that its function sees. A redirect has none, so it neither guards nor exempts a handler.
     pub(crate) function_patterns: Vec<FunctionPattern>,
+    /// Set by its first request, if the gateway keeps statistics.
+    pub(crate) counter: OnceLock<Arc<RouteCounter>>,
 }
 
 impl RouteEntry {
@@ -47,6 +50,7 @@ impl RouteEntry {
             is_restricted: is_guarded || stack.is_some_and(FilterStack::has_restrictions),
             function_patterns: if redirects { Vec::new() } else { FunctionPattern::for_route(path, &rewritten) },
             filters,
+            counter: OnceLock::new(),
             route: Arc::clone(route),
         }
     }

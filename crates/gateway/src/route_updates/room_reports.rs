@@ -13,7 +13,7 @@ use super::RouteUpdates;
 use crate::{Gateway, gateway::ServedFunctions, route_table::TicketContext};
 
 /// Keeps a message below a megabyte.
-const ROOMS_PER_MESSAGE: usize = 32;
+const ROOMS_PER_MESSAGE: usize = 16;
 
 impl RouteUpdates {
     pub(super) async fn advance_rooms(&self) -> Infallible {

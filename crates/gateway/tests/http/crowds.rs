@@ -95,7 +95,8 @@ async fn a_waiting_room_guards_its_paths_and_tells_the_function_the_ticket() {
         assert_eq!(gateway.get(path).await.status, status, "{path}");
     }
 
-    let json = send(&gateway, "POST", "/shop/buy", &[("origin", "https://app.test")]).await;
+    let java = ("accept", "text/html, image/gif, image/jpeg, */*; q=0.2");
+    let json = send(&gateway, "POST", "/shop/buy", &[("origin", "https://app.test"), java]).await;
     assert!(json.json()["code"] == "waiting" && json.json()["wait_s"].as_u64() > Some(3_000), "{}", json.json());
     assert_eq!(json.header("access-control-allow-origin"), "https://app.test");
     let page = send(&gateway, "GET", "/shop/", &[("accept", "text/html"), ("cookie", cookie_of(&json))]).await;

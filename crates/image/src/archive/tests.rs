@@ -51,6 +51,7 @@ async fn other_files_are_refused_with_the_cause() {
         (layer, "docker export"),
         (b"FROM debian\n".repeat(100), "is not a tar"),
         (FakeLayer::default().file("manifest.json", "[]").finish(), "contains 0 images"),
+        (saved_image(&json!({ "Cmd": ["x".repeat(5 << 20)] }), &[]), "exceeds 4 MiB"),
     ] {
         let why = open(&bytes, "riscv64").await.unwrap_err();
         assert!(why.contains(cause), "{why}");

@@ -1,9 +1,10 @@
-//! The spans of a call. They follow OpenTelemetry's conventions for HTTP servers and FaaS.
+//! The spans of a call. They follow OpenTelemetry's conventions for HTTP servers, FaaS and database clients.
 
 use std::time::Duration;
 
 use onrush_gateway::CallRecord;
 use onrush_invoke::TraceContext;
+use onrush_sql::RequestRecord;
 use onrush_types::Label;
 use opentelemetry_proto::tonic::{
     collector::trace::v1::ExportTraceServiceRequest,
@@ -63,6 +64,32 @@ pub(super) fn build_spans(call: &CallRecord<'_>, trace: &TraceContext, ended_at:
     spans.retain(|span| span.end_time_unix_nano > span.start_time_unix_nano || span.name == "instance");
     spans.push(whole);
     spans
+}
+
+/// The span of a request to a database. It has neither values nor the statement's text, nor the server's message.
+pub(super) fn build_sql_span(request: &RequestRecord<'_>, trace: &TraceContext, ended_at: Duration) -> Span {
+    let text = |key: &str, value: &str| attribute(key, Value::StringValue(value.to_owned()));
+    let operation = request.request.operation();
+    let mut attributes = vec![
+        text("db.system.name", "postgresql"),
+        text("db.namespace", &request.database.to_string()),
+        text("db.operation.name", &operation),
+        text("faas.name", request.function.as_str()),
+    ];
+    attributes.extend(request.error.map(|error| text("error.type", error.code.name())));
+    attributes.extend(request.error.and_then(|error| Some(text("db.response.status_code", error.sqlstate()?))));
+    Span {
+        trace_id: trace.trace.to_be_bytes().to_vec(),
+        span_id: trace.call.to_be_bytes().to_vec(),
+        parent_span_id: if trace.parent == 0 { Vec::new() } else { trace.parent.to_be_bytes().to_vec() },
+        name: format!("{operation} {}", request.database.name),
+        kind: SpanKind::Client.into(),
+        start_time_unix_nano: to_nanos(ended_at.saturating_sub(request.duration)),
+        end_time_unix_nano: to_nanos(ended_at),
+        attributes,
+        status: request.error.map(|error| Status { message: error.code.to_string(), code: StatusCode::Error.into() }),
+        ..Span::default()
+    }
 }
 
 fn attributes(call: &CallRecord<'_>) -> Vec<KeyValue> {

@@ -9,7 +9,8 @@ use std::{
 
 use http::{Method, StatusCode};
 use onrush_invoke::{CallPhases, TraceContext, WorkerTiming};
-use onrush_types::{CallOutcome, Code, FunctionName, InvocationId};
+use onrush_sql::{SqlError, SqlRequest, Statement};
+use onrush_types::{CallOutcome, Code, DatabaseName, FunctionName, InvocationId};
 use opentelemetry_proto::tonic::collector::trace::v1::{
     ExportTracePartialSuccess, ExportTraceServiceRequest, ExportTraceServiceResponse,
     trace_service_server::{TraceService, TraceServiceServer},
@@ -145,6 +146,30 @@ async fn failed_slow_and_sampled_calls_reach_the_collector() {
     let calls: Vec<_> = spans.iter().filter(|span| span.name == "hello.default").collect();
     assert_eq!(calls.len(), 3, "{spans:?}");
     assert_eq!(calls.iter().filter(|span| span.status.is_some()).count(), 1);
+}
+
+#[tokio::test]
+async fn a_statement_is_a_span_of_its_call_without_its_values() {
+    let test = TestExporter::start([]).await;
+    let database = DatabaseName::new("default".parse().unwrap(), "db".parse().unwrap());
+    let request = SqlRequest::single(Statement::new("select 'private', $1", [Some("private".to_owned())]));
+    let error = SqlError::new(Code::BadRequest, "invalid input: private");
+    for (flags, error) in [("00", None), ("01", None), ("00", Some(&error))] {
+        test.exporter.record_request(&RequestRecord {
+            database: &database,
+            function: &hello().name,
+            traceparent: &format!("00-{:032x}-{:016x}-{flags}", 7, 9).parse().unwrap(),
+            request: &request,
+            duration: Duration::from_millis(1),
+            error,
+        });
+    }
+
+    assert_eq!(test.run_until(0).await, (2, 0));
+    for span in test.collector.requests.borrow().concat() {
+        assert_eq!((span.name.as_str(), &span.parent_span_id[..]), ("SELECT db", &9_u64.to_be_bytes()[..]));
+        assert!(!format!("{span:?}").contains("private"), "{span:?}");
+    }
 }
 
 #[tokio::test]

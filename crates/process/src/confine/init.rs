@@ -204,7 +204,8 @@ fn restrict(request: &InitRequest, scopes_signals: bool) -> Result<&ProgramComma
 
 /// Why a program does not start, with the usual causes.
 pub(super) fn describe_start_error(error: &io::Error) -> String {
-    format!("{error} (is it executable, and a program for this machine or a script with #! and Unix line ends?)")
+    let script = "a script with Unix line ends whose #! names an installed interpreter";
+    format!("{error} (is it executable, and a program for this machine or {script}?)")
 }
 
 fn set_limits(limits: ProcessLimits) -> io::Result<()> {

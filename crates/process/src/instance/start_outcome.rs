@@ -1,6 +1,9 @@
 //! The end of a start: waits until the process is ready, and explains why it is not.
 
-use std::sync::Arc;
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering},
+};
 
 use parking_lot::Mutex;
 use tokio::{task::JoinHandle, time::Instant};
@@ -9,6 +12,8 @@ use super::{PROCESS_ENDED, ProcessInstance};
 use crate::{readiness::ReadinessCheck, server_ports::open_ports, start_clock::StartClock, start_warnings};
 
 const HTTP_HINT: &str = "an HTTP server is deployed with `--http`, or with `http = true` in the manifest";
+
+const FAILING_PAGE_HINT: &str = "make that request succeed, or change or delete `ready`";
 
 const SLOW_START_HINT: &str = "if it only needs more time, raise `start-timeout` of the function";
 
@@ -54,6 +59,7 @@ impl ProcessInstance {
             is_trial,
             node_ports,
             missing: Mutex::default(),
+            has_failing_page: AtomicBool::new(false),
         });
         let ready = async {
             match &check {
@@ -66,7 +72,9 @@ impl ProcessInstance {
         };
         let limit = self.template.start_timeout();
         if clock.bound(limit, || self.read_tree(), ready).await.is_some() {
-            return self.session.end_reason().map_or(Ok(()), |why| Err(self.explain_exit(&why)));
+            let Some(why) = self.session.end_reason() else { return Ok(()) };
+            self.template.options_tolerance.record_exit();
+            return Err(self.explain_exit(&why));
         }
 
         let missing = match (&check, self.session.extensions.silent().as_slice()) {
@@ -79,6 +87,9 @@ impl ProcessInstance {
             }
             (None, silent) => format!("its extensions {silent:?} did not ask for an event"),
         };
+        if check.is_some_and(|check| check.has_failing_page.load(Ordering::Relaxed)) {
+            return Err(format!("{missing} within {limit:?}; {FAILING_PAGE_HINT}"));
+        }
         let hint = self.describe_other_port(node_ports).await;
         Err(format!("{missing} within {limit:?}; {}", hint.as_deref().unwrap_or(SLOW_START_HINT)))
     }

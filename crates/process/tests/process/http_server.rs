@@ -210,6 +210,34 @@ while (my $client = $server->accept) {
 }
 
 #[tokio::test]
+async fn a_server_that_crashes_on_options_is_started_again_and_asked_for_a_page() {
+    let script = r#"#!/usr/bin/perl
+use IO::Socket::INET;
+my $server = IO::Socket::INET->new(LocalAddr => "127.0.0.1", LocalPort => $ENV{PORT}, Listen => 9) or die;
+$/ = "\r\n\r\n";
+while (my $client = $server->accept) {
+  my ($request) = <$client> =~ /^(.*) HTTP/ or next;
+  die "crashed on $request\n" if $request =~ /$ENV{FATAL}/;
+  print $client "HTTP/1.1 204 No Content$/";
+}"#;
+    for (fatal, crashes) in [("OPTIONS", &["OPTIONS *"][..]), (".", &["OPTIONS *", "GET /"])] {
+        let bench = Bench::start(Config::default(), &[("bootstrap", script)], |spec| {
+            spec.process.http = true;
+            spec.process.start_timeout = Some(LONG);
+            spec.environment.insert("FATAL".to_owned(), fatal.to_owned());
+        })
+        .await;
+
+        let started = bench.prepared.start_one().await;
+
+        assert_eq!(started.is_ok(), crashes.len() == 1, "{started:?}");
+        let lines = bench.log.lines();
+        let logged: Vec<_> = lines.iter().filter_map(|line| line.strip_prefix("crashed on ")).collect();
+        assert_eq!(logged, crashes);
+    }
+}
+
+#[tokio::test]
 async fn nginx_runs_as_a_function() {
     let Some(nginx) =
         ["/usr/sbin/nginx", "/usr/bin/nginx"].into_iter().find(|path| std::path::Path::new(path).is_file())

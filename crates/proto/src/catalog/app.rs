@@ -52,6 +52,7 @@ impl From<&ReleaseBindings> for internal::ReleaseBindings {
                 specs: encode_map(specs, trigger::encode_spec),
             }),
             workflows: encode_map(&bindings.workflows, encode_workflow),
+            databases: encode_map(&bindings.databases, |spec| spec.into()),
         }
     }
 }
@@ -69,6 +70,7 @@ impl TryFrom<internal::ReleaseBindings> for ReleaseBindings {
                 decode_map(BINDINGS, triggers.specs, |_, spec| trigger::decode_spec(&spec))
             })?,
             workflows: decode_map(BINDINGS, wire.workflows, |_, spec| decode_workflow(&spec))?,
+            databases: decode_map(BINDINGS, wire.databases, |_, spec| spec.try_into())?,
         })
     }
 }

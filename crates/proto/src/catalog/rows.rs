@@ -9,7 +9,7 @@ use onrush_catalog::{
 use onrush_types::{FunctionName, NodeId, ReleaseNumber, RequestId, Revision, VersionNumber};
 
 use super::{
-    app, decode_stored, encode_stored,
+    app, database, decode_stored, encode_stored,
     fields::{cluster_id, label, level, request_id, roles, voters},
     invalid, secret,
 };
@@ -29,6 +29,7 @@ pub fn encode_catalog(catalog: &Catalog) -> Vec<u8> {
     wire.secrets = catalog.secrets.values().map(|secret| (&**secret).into()).collect();
     wire.apps = catalog.apps.values().map(|app| (&**app).into()).collect();
     wire.workflows = catalog.workflows.iter().map(|(name, spec)| app::workflow_row(name, Some(spec))).collect();
+    wire.databases = catalog.databases.iter().map(|(name, spec)| database::database_row(name, spec)).collect();
     wire.hosts = catalog.hosts.iter().map(|(host, namespace)| app::host_row(host, Some(namespace))).collect();
     wire.requests = requests.map(|(id, committed)| request_row(*id, committed)).collect();
     encode_stored(catalog.format_version(), &wire)
@@ -63,6 +64,7 @@ pub fn head_row(catalog: &Catalog) -> internal::CatalogSnapshot {
         secrets: Vec::new(),
         apps: Vec::new(),
         workflows: Vec::new(),
+        databases: Vec::new(),
         hosts: Vec::new(),
         keys: secret::keys_row(&catalog.keys),
         groups: catalog.groups.iter().map(|(group, record)| group_row(*group, record)).collect(),
@@ -188,6 +190,10 @@ pub fn fill_catalog(catalog: &mut Catalog, mut rows: internal::CatalogSnapshot) 
     for row in rows.secrets {
         let secret: SecretRecord = row.try_into()?;
         check_unique(catalog.secrets.insert(secret.name.clone(), Arc::new(secret)).is_none(), "secrets")?;
+    }
+    for row in rows.databases {
+        let (name, spec) = database::read_row(row)?;
+        check_unique(catalog.databases.insert(name, Arc::new(spec)).is_none(), "databases")?;
     }
     for row in rows.requests {
         let request = request_id(&row.request).ok_or_else(|| invalid("RequestRow", "request"))?;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use onrush_types::{
     Affinity, ArtifactRef, AsyncPolicy, Digest, FlowLimits, FunctionName, FunctionSpec, ImageRef, Limits, ProcessSpec,
-    QueueLimits, RuntimeKind,
+    QueueLimits, RuntimeKind, to_millis,
 };
 
 use super::invalid;
@@ -71,7 +71,7 @@ impl From<&FunctionSpec> for internal::FunctionSpec {
         Self {
             runtime: spec.runtime.name().to_owned(),
             artifact: Some(spec.artifact.into()),
-            timeout_ms: milliseconds(timeout),
+            timeout_ms: to_millis(timeout),
             memory_bytes: memory,
             concurrency: concurrency.unwrap_or(0),
             reuse,
@@ -84,6 +84,9 @@ impl From<&FunctionSpec> for internal::FunctionSpec {
             calls: spec.calls.clone(),
             workflows: spec.workflows.clone(),
             channels: spec.channels.clone(),
+            databases: spec.databases.clone(),
+            warm_up: spec.warm_up.clone(),
+            fetch_cache: spec.fetch_cache,
             assets: spec.assets.map(Into::into),
             http: spec.process.http,
             instance_concurrency: spec.process.calls.unwrap_or(0),
@@ -96,8 +99,8 @@ impl From<&FunctionSpec> for internal::FunctionSpec {
             affinity_header,
             port: spec.process.port.unwrap_or(0).into(),
             user: spec.process.user.clone().unwrap_or_default(),
-            start_timeout_ms: spec.process.start_timeout.map(milliseconds),
-            stop_timeout_ms: spec.process.stop_timeout.map(milliseconds),
+            start_timeout_ms: spec.process.start_timeout.map(to_millis),
+            stop_timeout_ms: spec.process.stop_timeout.map(to_millis),
             no_init: !spec.process.init,
             container: spec.process.container,
             managed_runtime: spec.process.managed.map(String::from).unwrap_or_default(),
@@ -114,7 +117,7 @@ impl From<&AsyncPolicy> for internal::AsyncPolicy {
     fn from(policy: &AsyncPolicy) -> Self {
         Self {
             retries: policy.retries,
-            max_age_ms: policy.max_age.map(milliseconds),
+            max_age_ms: policy.max_age.map(to_millis),
             on_success: policy.on_success.clone().unwrap_or_default(),
             on_failure: policy.on_failure.clone().unwrap_or_default(),
             total: encode_flow_limits(policy.queue.total()),
@@ -135,11 +138,6 @@ impl TryFrom<internal::AsyncPolicy> for AsyncPolicy {
             queue: QueueLimits::new(decode_flow_limits(wire.total)?, decode_flow_limits(wire.per_key)?),
         })
     }
-}
-
-/// Saturates; the catalog refuses such long times.
-fn milliseconds(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
 fn non_empty(text: String) -> Option<String> {
@@ -183,6 +181,9 @@ impl TryFrom<internal::FunctionSpec> for FunctionSpec {
             calls: wire.calls,
             workflows: wire.workflows,
             channels: wire.channels,
+            databases: wire.databases,
+            warm_up: wire.warm_up,
+            fetch_cache: wire.fetch_cache,
             assets: wire.assets.map(TryInto::try_into).transpose()?,
             idempotent: wire.idempotent,
             process: ProcessSpec {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use onrush_kv::{Consistency, Entry, Key, KeyRange, Outcome, Proposal, StoreUsage};
-use onrush_types::{Label, StoreName};
+use onrush_types::{Label, StoreName, to_millis};
 
 use super::{invalid, read_entry, read_key, read_store, write_entry};
 use crate::{
@@ -81,7 +81,7 @@ impl From<&StoreRequest> for internal::StoreRequest {
         };
         Self {
             group: request.group,
-            timeout_ms: u64::try_from(request.timeout.as_millis()).unwrap_or(u64::MAX),
+            timeout_ms: to_millis(request.timeout),
             local: request.consistency == Consistency::Local,
             operation: Some(operation),
         }

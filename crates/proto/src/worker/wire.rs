@@ -8,7 +8,7 @@ use onrush_invoke::{
     Body, BodyError, CallTarget, Deadline, EarlierVersion, EventCall, Fallback, Invocation, InvokeError, LoadReport,
     Reached, SharingOptions, WorkerTiming,
 };
-use onrush_types::{Code, FunctionName, InvocationId, Origin, Revision, VersionNumber};
+use onrush_types::{Code, FunctionName, InvocationId, Origin, Revision, VersionNumber, to_millis};
 
 use super::{
     HEADER_BYTES_LIMIT, HEADER_COUNT_LIMIT,
@@ -200,7 +200,7 @@ pub(super) fn encode_error(error: &InvokeError, node: &str) -> pb::CallError {
         from_function: error.origin == Origin::Function,
         maybe_ran: error.reached == Reached::MaybeRan,
         message: error.message().to_owned(),
-        retry_after_ms: error.retry_after.map(|wait| u64::try_from(wait.as_millis()).unwrap_or(u64::MAX)),
+        retry_after_ms: error.retry_after.map(to_millis),
         load: error.load.map(encode_load),
         node: node.to_owned(),
     }

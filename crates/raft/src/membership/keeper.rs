@@ -44,6 +44,7 @@ impl<S: StateMachine> RaftGroup<S> {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         while stop.run_until_cancelled(ticks.tick()).await.is_some() {
             if self.leadership() != Leadership::Leader {
+                stop.run_until_cancelled(self.wait_until_elected()).await;
                 // The next leader observes for itself: what this node saw before it was cut off proves nothing.
                 observed = Observations::default();
                 self.reachability.forget_followers();

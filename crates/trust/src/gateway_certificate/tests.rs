@@ -4,7 +4,10 @@ use onrush_seams::{SystemClock, TokioNetwork, WallClock as _};
 use onrush_server::Accept;
 use onrush_types::{ClusterId, NodeId};
 use rcgen::{CertificateParams, KeyPair};
-use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::{
+    HandshakeKind,
+    pki_types::{CertificateDer, ServerName},
+};
 use tempfile::TempDir;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -87,6 +90,43 @@ async fn chains_with_ecdsa_and_rsa_keys_are_served_also_from_files_of_windows() 
         let listener = open(&dir).unwrap().wrap_plain_listener(bind().await);
         assert_eq!(handshake(&listener, "127.0.0.1", None).await, [own.der, issuer.der.clone()]);
     }
+}
+
+#[tokio::test]
+async fn a_client_resumes_its_session_after_many_others() {
+    let dir = tempfile::tempdir().unwrap();
+    let own = TestCertificate::generate();
+    write_files(&dir, &own.chain, &own.key);
+    let listener = open(&dir).unwrap().wrap_plain_listener(bind().await);
+    let visit = async |browser: &TlsConnector| {
+        let socket = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let (mut server, _) = listener.accept().await.unwrap();
+        let receive = async {
+            socket.set_nodelay(true).unwrap();
+            let mut client = browser.connect(ServerName::try_from("a.example.com").unwrap(), socket).await.unwrap();
+            client.write_u8(7).await.unwrap();
+            // The tickets precede this byte.
+            client.read_u8().await.unwrap();
+            client.get_ref().1.handshake_kind()
+        };
+        let echo = async {
+            let byte = server.read_u8().await.unwrap();
+            server.write_u8(byte).await.unwrap();
+        };
+        tokio::join!(Box::pin(receive), echo).0
+    };
+    let clock: Arc<dyn onrush_seams::WallClock> = Arc::new(SystemClock);
+    let new_browser = || {
+        let config = tls::client_by_fingerprint(None, crate::verify::ServerCheck::ValidNow, &clock);
+        TlsConnector::from(Arc::new(config.unwrap()))
+    };
+
+    let first = new_browser();
+    assert_eq!(visit(&first).await, Some(HandshakeKind::Full));
+    for _ in 0..200 {
+        visit(&new_browser()).await;
+    }
+    assert_eq!(visit(&first).await, Some(HandshakeKind::Resumed));
 }
 
 #[tokio::test]

@@ -119,6 +119,14 @@ macro_rules! with_function_settings {
             #[serde(default)]
             #[arg(long, value_name = "URL", requires = "code")]
             egress: Vec<String>,
+            /// Each node stores the responses to the function's outgoing requests, as far as their headers allow it.
+            #[serde(default, alias = "fetch-cache", skip_serializing_if = "std::ops::Not::not")]
+            #[arg(long, requires = "code")]
+            fetch_cache: bool,
+            /// Requests that a script handles before its snapshot, such as "GET /health". JSON may follow as the body.
+            #[serde(default, alias = "warm-up", skip_serializing_if = "Vec::is_empty")]
+            #[arg(long, value_name = "REQUEST", requires = "code")]
+            warm_up: Vec<String>,
             /// Key-value and object stores of the function's namespace that the function may use.
             #[serde(default)]
             #[arg(long = "store", value_name = "NAME", requires = "code")]
@@ -135,6 +143,10 @@ macro_rules! with_function_settings {
             #[serde(default, skip_serializing_if = "Vec::is_empty")]
             #[arg(long = "channel", value_name = "NAME", requires = "code")]
             channels: Vec<String>,
+            /// Databases of the same namespace that the function may query. A manifest declares them.
+            #[serde(default, skip_serializing_if = "Vec::is_empty")]
+            #[arg(long = "database", value_name = "NAME", requires = "code")]
+            databases: Vec<String>,
             /// How often a failed asynchronous call is repeated; 0 for functions that must not run twice. Default: 2.
             #[serde(default, skip_serializing_if = "Option::is_none")]
             #[arg(long, value_name = "TIMES", requires = "code")]
@@ -250,7 +262,10 @@ impl FunctionSettings {
             calls: self.calls,
             workflows: self.workflows,
             channels: self.channels,
+            databases: self.databases,
             assets: (runtime.kind() == RuntimeKind::Static).then_some(artifact),
+            warm_up: self.warm_up,
+            fetch_cache: self.fetch_cache,
             idempotent: self.idempotent,
             process,
             async_policy: AsyncPolicy {

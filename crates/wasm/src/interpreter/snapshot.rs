@@ -17,8 +17,8 @@ use crate::{
 /// How long an interpreter has to explain where it was, after it was asked to stop.
 const STOP_GRACE: Duration = Duration::from_secs(1);
 
-/// Each attempt evaluates less of the program, so one repetition is the rule.
-const MAX_ATTEMPTS: usize = 4;
+/// Each attempt leaves out a further part of the program. The library of scripts knows this number, in `load.js`.
+const MAX_ATTEMPTS: usize = 8;
 
 /// The content of a linear memory, without the stack at its start and the zeros at its end.
 pub(super) struct MemoryImage {
@@ -67,16 +67,17 @@ pub(super) fn load_program(
     input: &[u8],
     limits: &SnapshotLimits,
 ) -> Result<ProgramSnapshot, PrepareError> {
-    let mut hint = 0_u32;
+    let mut hints = Vec::new();
     let mut warnings = String::new();
     for _ in 0..MAX_ATTEMPTS {
         let mut instance = OfflineInstance::new(code, base_image, limits)?;
-        let (address, length) = instance.write_input(input)?;
-        hint = instance.call("load_program", (address, length, hint))?;
+        let (address, length) = instance.write_input(&[format!("{hints:?}\n").as_bytes(), input].concat())?;
+        let hint: u32 = instance.call("load_program", (address, length))?;
         if hint == 0 {
             let output = instance.read_report();
             return Ok(ProgramSnapshot { image: instance.capture(base_image.start), warnings, output });
         }
+        hints.push(hint);
         warnings.push_str(&instance.read_report());
     }
     Err(PrepareError::Failed("bug: the interpreter discards every attempt".to_owned()))

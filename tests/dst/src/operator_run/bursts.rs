@@ -7,7 +7,25 @@ use rand::RngExt as _;
 
 use super::{MachineState, OperatorRun};
 
+/// The event of a worker that is deleted without a signal.
+pub(super) const VANISHED_WORKERS: &str = "workers that vanished";
+
 impl OperatorRun {
+    /// Adds bursts to a run whose commands had none, unless all its machines are in use.
+    pub(super) fn burst_until_workers_vanish(&mut self) -> anyhow::Result<()> {
+        if self.version_8_since.is_none() {
+            self.raise_version()?;
+        }
+        while self.cluster.coverage().get(VANISHED_WORKERS) == 0 {
+            let Some(command) = self.draw_burst() else { return Ok(()) };
+            self.plan_accident();
+            self.log_event(&format!("{command:?}"));
+            self.execute(&command)?;
+        }
+        self.cluster.count_event("runs in which workers vanished");
+        Ok(())
+    }
+
     /// Each wave takes the names of the previous one, whose nodes may still be members.
     pub(super) fn burst(&mut self, workers: usize, waves: usize) -> anyhow::Result<()> {
         for _ in 0..waves {
@@ -42,7 +60,7 @@ impl OperatorRun {
             } else {
                 self.destroy(machine)?;
                 self.accidents.record(self.now());
-                self.cluster.count_event("workers that vanished");
+                self.cluster.count_event(VANISHED_WORKERS);
             }
         }
         self.wait_for("the workers to exit", |run| run.machines_in(&[MachineState::Ephemeral]).is_empty())

@@ -5,7 +5,7 @@ use rand::{
     seq::{IndexedRandom as _, SliceRandom as _},
 };
 
-use super::{MachineState, OperatorRun, clock_steps::draw_clock_error};
+use super::{MachineState, OperatorRun, bursts::VANISHED_WORKERS, clock_steps::draw_clock_error};
 
 /// A larger cluster tends to shrink, since each node costs processor time.
 const LARGE_CLUSTER: usize = 6;
@@ -106,7 +106,7 @@ impl OperatorRun {
         let is_due = |event| self.version_8_since.is_some() && self.cluster.coverage().get(event) == 0;
         let is_flood_due = self.plan.has_flood && is_due("floods");
         let is_restore_due = self.plan.has_restore && is_due("restores");
-        let is_burst_due = is_due("workers that vanished");
+        let is_burst_due = is_due(VANISHED_WORKERS);
         match self.random.random_range(0..7) {
             0 | 1 if is_flood_due => {
                 Some(OperatorCommand::Flood { delayed_percent: *[0, 30, 70].choose(&mut self.random)? })
@@ -118,7 +118,7 @@ impl OperatorRun {
         }
     }
 
-    fn draw_burst(&mut self) -> Option<OperatorCommand> {
+    pub(super) fn draw_burst(&mut self) -> Option<OperatorCommand> {
         let workers = self.random.random_range(1..=5).min(self.machines_in(&[MachineState::Unused]).len());
         (workers > 0).then_some(OperatorCommand::Burst { workers, waves: self.random.random_range(1..=2) })
     }

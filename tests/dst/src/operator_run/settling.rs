@@ -38,16 +38,13 @@ impl OperatorRun {
         Ok(())
     }
 
-    /// Afterwards all members run with right clocks at the newest version, and none is drained.
+    /// Afterwards all members run with right clocks, and none is drained.
     fn return_to_normal(&mut self) -> anyhow::Result<()> {
         self.correct_clocks();
         self.start_stopped_nodes()?;
         let drained: Vec<_> =
             self.serving_nodes().iter().filter(|node| node.is_draining()).map(|node| node.machine).collect();
         drained.into_iter().try_for_each(|machine| self.undrain(machine))?;
-        if self.version_8_since.is_none() {
-            self.raise_version()?;
-        }
         self.wait_for("removed nodes to exit", |run| run.machines_in(&[MachineState::Removed]).is_empty())
     }
 

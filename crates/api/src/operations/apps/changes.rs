@@ -3,16 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use onrush_catalog::{Catalog, Function, ReleasePlan, Resource, ResourceKind};
-use onrush_types::{FunctionSpec, Label, RouteSpec, TriggerSpec, WorkflowSpec};
+use onrush_types::{DatabaseSpec, FunctionSpec, Label, RouteSpec, TriggerSpec, WorkflowSpec};
 use serde_json::Value;
 
 use crate::convert::{settings_from_wire, spec_to_wire};
 
-/// What a release does with one function, route, trigger or workflow. `onrush.v1.ReleaseChange` lists the words.
+/// What a release does with one resource or migration. `onrush.v1.ReleaseChange` lists the words.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ReleaseChange {
     pub(crate) kind: &'static str,
-    pub(crate) name: Label,
+    pub(crate) name: String,
     pub(crate) action: &'static str,
     pub(crate) detail: String,
 }
@@ -44,7 +44,7 @@ pub(super) fn list_changes(before: &Catalog, after: &Catalog, plan: &ReleasePlan
             (_, Some(function)) if action == "other" => describe_triggers(function),
             _ => String::new(),
         };
-        changes.push(ReleaseChange { kind: "function", name: name.clone(), action, detail });
+        changes.push(ReleaseChange { kind: "function", name: name.to_string(), action, detail });
     }
     for (name, old, new) in pair(routes(before, namespace), routes(after, namespace)) {
         let Some(action) = action(&[old, new]).or_else(|| action_if_equal(ResourceKind::Route, name)) else { continue };
@@ -52,7 +52,7 @@ pub(super) fn list_changes(before: &Catalog, after: &Catalog, plan: &ReleasePlan
             |spec: &RouteSpec| format!("{}{} to {}", spec.host.as_deref().unwrap_or(""), spec.path, spec.function);
         changes.push(ReleaseChange {
             kind: "route",
-            name: name.clone(),
+            name: name.to_string(),
             action,
             detail: new.or(old).map(describe).unwrap_or_default(),
         });
@@ -61,18 +61,33 @@ pub(super) fn list_changes(before: &Catalog, after: &Catalog, plan: &ReleasePlan
         let action = action(&[old, new]).or_else(|| action_if_equal(ResourceKind::Workflow, name));
         changes.extend(action.map(|action| ReleaseChange {
             kind: "workflow",
-            name: name.clone(),
+            name: name.to_string(),
             action,
             detail: String::new(),
         }));
     }
+    for (name, old, new) in pair(databases(before, namespace), databases(after, namespace)) {
+        let Some(action) = action(&[old, new]).or_else(|| action_if_equal(ResourceKind::Database, name)) else {
+            continue;
+        };
+        let describe = |spec: &DatabaseSpec| format!("secret {}, {} connections", spec.secret, spec.connections);
+        let detail = new.or(old).map(describe).unwrap_or_default();
+        changes.push(ReleaseChange { kind: "database", name: name.to_string(), action, detail });
+    }
+    changes.extend(trigger_changes(before, after, plan));
+    changes
+}
+
+fn trigger_changes(before: &Catalog, after: &Catalog, plan: &ReleasePlan) -> Vec<ReleaseChange> {
+    let namespace = &plan.namespace;
+    let mut changes = Vec::new();
     for (name, old, new) in pair(triggers(before, namespace), triggers(after, namespace)) {
         let Some((function, spec)) = new.or(old) else { continue };
         let action = action(&[old, new]).or(plan.content.functions.contains_key(function).then_some("unchanged"));
         let detail = format!("of {function}");
         changes.extend(action.map(|action| ReleaseChange {
             kind: trigger_kind(spec),
-            name: name.clone(),
+            name: name.to_string(),
             action,
             detail,
         }));
@@ -91,6 +106,10 @@ fn routes<'a>(catalog: &'a Catalog, namespace: &'a Label) -> Definitions<'a, &'a
 fn workflows<'a>(catalog: &'a Catalog, namespace: &Label) -> Definitions<'a, &'a WorkflowSpec> {
     let own = catalog.workflows.iter().filter(|(name, _)| name.namespace == *namespace);
     own.map(|(name, spec)| (&name.name, &**spec)).collect()
+}
+
+fn databases<'a>(catalog: &'a Catalog, namespace: &'a Label) -> Definitions<'a, &'a DatabaseSpec> {
+    catalog.databases_in(namespace).map(|(name, spec)| (&name.name, &**spec)).collect()
 }
 
 /// Each with the name of its function.

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use onrush_catalog::{App, AppRelease, Catalog, ReleasePlan};
-use onrush_types::{Code, FunctionName, Label};
+use onrush_catalog::{App, AppRelease, Catalog, ReleasePlan, Resource, ResourceKind};
+use onrush_types::{Code, DatabaseName, DatabaseSpec, FunctionName, Label};
 
 use crate::{
     ApiError,
@@ -23,7 +23,7 @@ pub(super) fn previous_release(catalog: &Catalog, app: &App) -> Option<u64> {
     Some(previous.number)
 }
 
-/// Reports a rollback that undoes another one, and the secrets that differ from those the restored release began with.
+/// Reports a rollback that undoes another one, and what it cannot restore: migrations, and the values of secrets.
 pub(super) fn warn_of_rollback(catalog: &Catalog, app: &App, restored: &AppRelease, progress: &Progress) {
     if let [.., undone, newest] = app.releases.as_slice()
         && newest.origin.restores.is_some()
@@ -33,8 +33,17 @@ pub(super) fn warn_of_rollback(catalog: &Catalog, app: &App, restored: &AppRelea
         progress.report(WARNING_STEP, why);
     }
 
+    let since = app.releases.iter().filter(|release| release.number >= restored.number);
+    let databases: BTreeSet<_> =
+        since.flat_map(|release| release.bindings.databases.keys()).map(Label::as_str).collect();
+    for database in databases {
+        let why = format!("a rollback does not undo migrations: database {database} keeps its tables and rows");
+        progress.report(WARNING_STEP, why);
+    }
+
+    let of_functions = restored.functions.values().flat_map(|version| &version.spec.secrets).map(String::as_str);
     let used: BTreeSet<_> =
-        restored.functions.values().flat_map(|version| &version.spec.secrets).map(String::as_str).collect();
+        of_functions.chain(restored.bindings.databases.values().map(|it| it.secret.as_str())).collect();
     let newer = catalog.secrets_in(&app.name.namespace).filter(|secret| secret.changed > restored.revision);
     let names: Vec<_> = newer.map(|secret| secret.name.name.as_str()).filter(|name| used.contains(name)).collect();
     if !names.is_empty() {
@@ -83,6 +92,25 @@ pub(super) fn refuse_hosts_of_others(before: &Catalog, plan: &ReleasePlan) -> Ve
         Some(ApiError::new(Code::Conflict, why))
     };
     routes_on_new_hosts(before, plan).filter_map(refuse).collect()
+}
+
+/// Two manifests in one namespace may use one name for different databases. The second must not redirect the queries of
+/// the first, so another secret needs the application that owns the database, or all functions that list it.
+pub(super) fn refuse_moved_databases(before: &Catalog, plan: &ReleasePlan) -> Vec<ApiError> {
+    let app = before.apps_in(&plan.namespace).find(|app| Some(&app.name.name) == plan.app.as_ref());
+    let refuse = |(name, spec): (&Label, &DatabaseSpec)| {
+        let resource = Resource { kind: ResourceKind::Database, name: name.clone() };
+        let name = DatabaseName::new(plan.namespace.clone(), name.clone());
+        let live = before.databases.get(&name).filter(|live| live.secret != spec.secret)?;
+        let other = before.users_of_database(&name).into_iter().find(|it| !plan.content.functions.contains_key(*it))?;
+        let why = format!(
+            "database {name} has the secret {}, and the function {other} lists it too. Deploy them together, or give \
+             this database another name",
+            live.secret
+        );
+        app.is_none_or(|app| !app.owned.contains(&resource)).then(|| ApiError::new(Code::Conflict, why))
+    };
+    plan.content.bindings.databases.iter().filter_map(refuse).collect()
 }
 
 /// Reports what a release does that its author may not expect.

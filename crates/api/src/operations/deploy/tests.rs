@@ -195,6 +195,7 @@ async fn a_release_whose_client_has_gone_is_not_committed() {
         namespace: name.namespace,
         app: None,
         content,
+        migrations: Default::default(),
         commit: String::new(),
         prune: false,
         expected: None,

@@ -11,7 +11,7 @@ use utoipa::ToSchema;
 use crate::{
     ApiError, convert,
     openapi::schemas::request_id,
-    operations::{ReleaseOptions, ReleaseRequest},
+    operations::{ReleaseMigrations, ReleaseOptions, ReleaseRequest},
     rest::input::{DeployDocument, RouteDocument},
 };
 
@@ -39,6 +39,10 @@ pub(super) struct ReleaseDocument {
     #[serde(default)]
     #[schema(value_type = BTreeMap<String, WorkflowSpec>)]
     workflows: BTreeMap<Label, WorkflowSpec>,
+    /// The databases by name.
+    #[serde(default)]
+    #[schema(value_type = BTreeMap<String, DatabaseDocument>)]
+    databases: BTreeMap<Label, DatabaseDocument>,
     /// The commit of the source.
     #[serde(default)]
     commit: String,
@@ -58,6 +62,21 @@ pub(super) struct ReleaseDocument {
     #[serde(default)]
     #[schema(schema_with = request_id)]
     request_id: String,
+}
+
+/// A PostgreSQL database that the functions of the namespace may list.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(as = ReleaseDatabase)]
+struct DatabaseDocument {
+    /// The name of the secret that contains its URL.
+    secret: String,
+    /// Maximum connections of the whole cluster. Default: 20.
+    #[schema(minimum = 1, maximum = 1000)]
+    connections: Option<u32>,
+    /// The SQL by file name. New files are applied before the commit, and stay applied if the release fails.
+    #[serde(default)]
+    migrations: BTreeMap<String, String>,
 }
 
 impl ReleaseDocument {
@@ -85,12 +104,18 @@ impl ReleaseDocument {
             }
         }
         content.bindings.workflows = self.workflows;
+        let mut migrations = ReleaseMigrations::new();
+        for (name, database) in self.databases {
+            let spec = convert::database_spec(&database.secret, database.connections)?;
+            convert::add_database(&mut content, &mut migrations, name, spec, database.migrations)?;
+        }
 
         let request = convert::request_id(&self.request_id)?;
         Ok(ReleaseRequest {
             namespace: convert::namespace(namespace)?,
             app: self.app,
             content,
+            migrations,
             commit: self.commit,
             prune: self.prune,
             expected: self.expected_release,

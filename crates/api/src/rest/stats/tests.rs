@@ -3,8 +3,8 @@ use std::time::Duration;
 use axum::body::{Body, to_bytes};
 use http_body_util::BodyExt as _;
 use onrush_catalog::Command;
-use onrush_stats::{CallActivity, FunctionActivity, NodeReport};
-use onrush_types::{FunctionName, FunctionRef, FunctionSpec, NodeId, RuntimeKind};
+use onrush_stats::{CacheResult, CallActivity, CallStats, FunctionActivity, NodeReport};
+use onrush_types::{FunctionName, FunctionRef, FunctionSpec, NodeId, RouteName, RuntimeKind};
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
@@ -99,6 +99,52 @@ async fn a_token_shows_functions_of_its_own_namespaces() {
     let document = stats(&bench, "", Some(&reader)).await;
     assert_eq!((names(&document), &document["functions_omitted"]), (vec!["cart.shop"], &json!(0)));
     assert_eq!(document["cluster"]["calls_per_s"], 15.0);
+}
+
+/// Creates a route to a function of the same name, and lets the only node count a cache hit and a refusal on it.
+async fn request_route(bench: &Bench, name: &str) {
+    let function = function(name);
+    let spec = FunctionSpec::new(RuntimeKind::Wasm, bench.artifacts.add(b"component"));
+    commit(bench, Command::PutFunction { name: function.clone(), spec, expected: None }).await;
+    let route = RouteName::new(function.namespace.clone(), function.name.clone());
+    let spec = serde_json::from_value(json!({ "path": format!("/{name}"), "function": function.name })).unwrap();
+    commit(bench, Command::SetRoute { name: route.clone(), spec, needs_idempotence: false, expected: None }).await;
+
+    let mut nodes = bench.reports.routes.lock();
+    let counter = nodes.entry(NodeId(1)).or_insert_with(|| CallStats::new(10)).add_route_counter(&route);
+    counter.count_request(Some(200));
+    counter.count_cache_result(CacheResult::Hit);
+    counter.count_request(Some(429));
+}
+
+#[tokio::test]
+async fn a_token_shows_the_requests_of_routes_in_its_own_namespaces() {
+    let bench = private_bench();
+    for name in ["hello", "cart.shop", "web.shop"] {
+        request_route(&bench, name).await;
+    }
+    let reader = format!("Bearer {}", token(&bench, "reader", &["shop:read"]).await);
+    let document = stats(&bench, "/routes", Some(&reader)).await;
+    let totals =
+        |name| json!({ "namespace": "shop", "name": name, "requests": { "2xx": 1, "4xx": 1 }, "cache": { "hit": 1 } });
+    assert_eq!(document["routes"], json!([totals("cart"), totals("web")]));
+    assert_eq!((&document["interval_ms"], &document["requests"]["4xx"][0]), (&json!(60_000), &json!(2)));
+
+    let document = stats(&bench, "/routes?interval=second&namespace=shop&name=web", Some(&reader)).await;
+    assert_eq!((&document["routes"], &document["interval_ms"]), (&json!([totals("web")]), &json!(1_000)));
+    let document = stats(&bench, "/routes?namespace=default", Some(&reader)).await;
+    assert_eq!((&document["routes"], &document["requests"]["4xx"]), (&json!([]), &json!(vec![0; 60])));
+}
+
+#[tokio::test]
+async fn a_node_without_numbers_of_routes_is_named_and_an_invalid_query_is_refused() {
+    let bench = bench();
+    assert_eq!(stats(&bench, "/routes", None).await["missing_nodes"], json!(["node-1"]));
+    for (query, word) in [("interval=day", "`second` or `minute`"), ("namespace=A", "namespace"), ("name=a.b", "name")]
+    {
+        let (status, body) = ask(&bench, "GET", &format!("/v1/stats/routes?{query}"), None).await;
+        assert!(status == 400 && body.contains(word), "{status} {body}");
+    }
 }
 
 /// The next document of a stream.

@@ -220,3 +220,38 @@ async fn refusals_of_workers_leave_a_backlog_but_those_of_the_function_do_not() 
         assert_eq!(bench.queue.backlogs().is_empty(), is_function);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn calls_that_have_waited_for_the_first_worker_start_soon_after_it_joins() {
+    struct Router(Mutex<bool>);
+    #[async_trait]
+    impl Invoke for Router {
+        async fn invoke(&self, _: Invocation) -> Result<Reply, InvokeError> {
+            if !*self.0.lock() {
+                return Err(InvokeError::refused(Code::Unavailable, "no worker"));
+            }
+            Ok(Reply { response: Response::new(Body::empty()), node: "n".into(), load: LoadReport::default() })
+        }
+    }
+
+    let router = Arc::new(Router(Mutex::new(false)));
+    let bench = Bench::start(router.clone()).await;
+    let mut without_workers = view_of_nodes(&[(1, 1, true)]);
+    for node in without_workers.nodes.values_mut() {
+        Arc::make_mut(node).roles.worker = false;
+    }
+    let with_worker = bench.nodes.send_replace(Arc::new(without_workers));
+    let mut ids = Vec::new();
+    for _ in 0..5 {
+        ids.push(bench.accept("a", CallOptions::default()).await);
+    }
+    sleep(Duration::from_mins(30)).await;
+
+    *router.0.lock() = true;
+    bench.nodes.send_replace(with_worker);
+    let joined = Instant::now();
+    for id in ids {
+        assert_eq!(bench.end_of(id).await.end, CallEnd::Finished);
+    }
+    assert!(joined.elapsed() < 25 * SECOND, "{:?}", joined.elapsed());
+}

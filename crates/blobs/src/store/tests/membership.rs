@@ -263,6 +263,28 @@ async fn a_cache_neither_secures_an_upload_nor_hides_a_missing_copy() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_full_cache_evicts_what_the_holders_have_and_nothing_else() {
+    let mut cluster = Cluster::start(3).await;
+    // Space for two uploads.
+    cluster.config.max_total = ByteSize(12);
+    cluster.config.max_artifact = ByteSize(12);
+    cluster.join_as(4, "worker,ephemeral").await;
+    for _ in 0..5 {
+        cluster.upload(4, 1).await;
+        sleep(MOMENT).await;
+    }
+    assert_eq!(cluster.count_files(), [5, 5, 5, 2]);
+
+    sleep(Duration::from_secs(60)).await;
+    for id in 1..=3 {
+        fs::remove_file(cluster.path(id, artifact_of(b"blob 3"))).unwrap();
+    }
+    cluster.upload(4, 1).await;
+    assert!(cluster.nodes_with(b"blob 3").contains(&4), "the last copy stays");
+    assert_eq!(cluster.nodes_with(b"blob 4"), [1, 2, 3]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_former_voter_is_needed_until_its_copies_exist_elsewhere() {
     let mut cluster = Cluster::start(0).await;
     cluster.set_voters(&[1]);

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use onrush_types::{Code, CodedError, FunctionName, FunctionSpec, Label, RouteName, WorkflowName};
+use onrush_types::{Code, CodedError, DatabaseName, FunctionName, FunctionSpec, Label, RouteName, WorkflowName};
 
 use crate::{
     App, Catalog, Function, ReleasePlan, ReleaseRoute, Resource, ResourceKind,
@@ -43,6 +43,7 @@ impl<'a> ReleaseDraft<'a> {
         // Whatever goes or changes is taken out first, so that it cannot conflict with its successor.
         draft.withdraw_routes(&removed);
         draft.withdraw_triggers();
+        draft.set_databases();
         plan.content.functions.iter().for_each(|(name, spec)| draft.put_function(name, spec));
         plan.content.bindings.routes.iter().for_each(|(name, route)| draft.set_route(name, route));
         draft.set_triggers();
@@ -134,14 +135,29 @@ impl<'a> ReleaseDraft<'a> {
         }
     }
 
+    fn set_databases(&mut self) {
+        for (name, spec) in &self.plan.content.bindings.databases {
+            let outcome =
+                self.catalog.set_database(&DatabaseName::new(self.plan.namespace.clone(), name.clone()), spec);
+            self.record(outcome);
+        }
+    }
+
     fn put_function(&mut self, name: &Label, spec: &FunctionSpec) {
         let name = self.function_name(name);
-        // A missing secret is left out of the draft, so that what depends on the function is still checked.
+        // A missing secret or database is left out, so that what depends on the function is still checked.
         let mut checked = spec.clone();
         if spec.problems().is_empty() {
             checked.secrets.retain(|secret| {
                 let outcome = self.catalog.check_secret(&name, secret);
                 outcome.map_err(|problem| self.problems.push(problem)).is_ok()
+            });
+            let declared = &self.plan.content.bindings.databases;
+            checked.databases.retain(|database| {
+                let Err(problem) = self.catalog.check_listed_database(&name, database) else { return true };
+                // A database of the plan has recorded its own problem.
+                self.problems.extend(declared.keys().all(|own| own.as_str() != database).then_some(problem));
+                false
             });
         }
         let outcome = self.catalog.put_function(&name, &checked, None, self.at_ms);
@@ -216,6 +232,13 @@ impl<'a> ReleaseDraft<'a> {
                 ResourceKind::Function if !is_kept => self.catalog.remove_function(&function, false),
                 ResourceKind::Workflow => {
                     self.catalog.remove_workflow(&WorkflowName::new(function.namespace, function.name))
+                }
+                ResourceKind::Database => {
+                    let database = DatabaseName::new(function.namespace, function.name);
+                    if !self.plan.prune && !self.catalog.users_of_database(&database).is_empty() {
+                        continue;
+                    }
+                    self.catalog.remove_database(&database)
                 }
                 ResourceKind::Function | ResourceKind::Route => continue,
             };

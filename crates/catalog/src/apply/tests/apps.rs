@@ -4,6 +4,8 @@ use serde_json::json;
 use super::*;
 use crate::{APP_RELEASES_KEPT, AppName, ReleaseContent, ReleaseOrigin, ReleasePlan, ReleaseRoute};
 
+mod databases;
+
 /// A plan for the application `shop`, whose functions have the code `seed`.
 fn plan(seed: u8, functions: &[&str]) -> ReleasePlan {
     let functions = functions.iter().map(|name| (label(name), spec(seed))).collect();

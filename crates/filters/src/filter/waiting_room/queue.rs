@@ -9,7 +9,8 @@
 //!
 //! **Counts** are sums of registrations that expire. A request cancels the ticket's last registration, wherever that
 //! was made, and adds one until its next request is due. So a gateway's own counts can be negative, clients that
-//! leave use no credit, and the counts of a lost gateway are back within one refresh interval.
+//! leave use no credit, and the counts of a lost gateway are back within one refresh interval. A registration and its
+//! cancellation must expire together, so a report also says what remains of its counts in each of the next seconds.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -29,6 +30,9 @@ const REPORTED_SLOTS: usize = 256;
 /// A gateway without a report for this long is left out. Its registrations at the front have expired by then. Any
 /// earlier, their cancellations on other gateways would hide the tickets that have moved there.
 const STALE_MS: u64 = (GRACE_S + 1) * 1_000;
+
+/// A slot's count in the second of a report, and in each further second until the report is stale.
+type AgingCount = [i64; STALE_MS as usize / 1_000 + 1];
 
 /// How long a gateway that has just started admits no ticket, because it has lost the counts of its previous run.
 const WARM_UP_MS: u64 = GRACE_S * 1_000;
@@ -59,13 +63,21 @@ pub struct QueueReport {
     /// Recent requests under contention.
     demand: u64,
     /// Slots in ascending order, with their counts.
-    counts: Vec<(u64, i64)>,
+    counts: Vec<(u64, AgingCount)>,
 }
 
 #[derive(Debug)]
 struct PeerReport {
     report: QueueReport,
     received_ms: u64,
+}
+
+impl PeerReport {
+    /// The counts that have not expired on the sender by now, whether it still runs or not.
+    fn current_counts(&self, now_ms: u64) -> impl Iterator<Item = (u64, i64)> {
+        let age_s = (self.report.at_ms % 1_000 + now_ms.saturating_sub(self.received_ms)) / 1_000;
+        self.report.counts.iter().filter_map(move |(slot, count)| Some((*slot, *count.get(age_s as usize)?)))
+    }
 }
 
 /// The state of a waiting room on one gateway.
@@ -191,7 +203,7 @@ impl TicketQueue {
         self.expire(now_ms);
         self.replays.expire(now_ms);
         let ended = std::mem::take(&mut self.round);
-        self.round.totals = self.sum_counts();
+        self.round.totals = self.sum_counts(now_ms);
 
         let rate = room.rate();
         let burst = (rate * BURST_S).max(1.0);
@@ -216,7 +228,7 @@ impl TicketQueue {
             admitted: self.admitted,
             newly_admitted: ended.admitted,
             demand: self.demand,
-            counts: self.summarize_counts(),
+            counts: self.summarize_counts(now_ms),
         })
     }
 
@@ -238,9 +250,9 @@ impl TicketQueue {
     }
 
     /// Reports differ in age, so the sum of a slot can be negative for a moment. The totals never fall.
-    fn sum_counts(&self) -> Vec<(u64, u64)> {
+    fn sum_counts(&self, now_ms: u64) -> Vec<(u64, u64)> {
         let mut counts: Vec<_> = self.counts.iter().map(|(slot, count)| (*slot, *count)).collect();
-        counts.extend(self.peers.values().flat_map(|peer| &peer.report.counts));
+        counts.extend(self.peers.values().flat_map(|peer| peer.current_counts(now_ms)));
         counts.sort_by_key(|(slot, _)| *slot);
 
         let mut sum = 0_i64;
@@ -253,11 +265,26 @@ impl TicketQueue {
         slots.collect()
     }
 
-    fn summarize_counts(&self) -> Vec<(u64, i64)> {
-        let counts: Vec<_> = self.counts.iter().map(|(slot, count)| (*slot, *count)).collect();
+    fn summarize_counts(&self, now_ms: u64) -> Vec<(u64, AgingCount)> {
+        let mut counts: BTreeMap<u64, AgingCount> =
+            self.counts.iter().map(|(slot, count)| (*slot, [*count; _])).collect();
+        for (age_s, until_s) in (now_ms / 1_000..=(now_ms + STALE_MS) / 1_000).enumerate() {
+            for (slot, change) in self.expiries.get(&until_s).into_iter().flatten() {
+                for count in &mut counts.entry(*slot).or_default()[age_s..] {
+                    *count -= change;
+                }
+            }
+        }
+
+        let counts: Vec<_> = counts.into_iter().filter(|(_, count)| *count != AgingCount::default()).collect();
         let (exact, later) = counts.split_at(counts.len().min(REPORTED_SLOTS));
         let groups = later.chunks(later.len().div_ceil(REPORTED_SLOTS).max(1));
-        let merged = groups.map(|group| (group[group.len() - 1].0, group.iter().map(|(_, count)| count).sum()));
-        exact.iter().copied().chain(merged).collect()
+        exact.iter().copied().chain(groups.map(merge_slots)).collect()
     }
+}
+
+/// Counts all tickets of these slots in the last one.
+fn merge_slots(slots: &[(u64, AgingCount)]) -> (u64, AgingCount) {
+    let sum = std::array::from_fn(|age_s| slots.iter().map(|(_, count)| count[age_s]).sum());
+    (slots[slots.len() - 1].0, sum)
 }

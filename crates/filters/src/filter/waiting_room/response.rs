@@ -2,8 +2,9 @@
 
 use http::{
     HeaderMap, HeaderValue, Response, StatusCode,
-    header::{ACCEPT, CACHE_CONTROL, CONTENT_TYPE, REFRESH, RETRY_AFTER},
+    header::{CACHE_CONTROL, CONTENT_TYPE, REFRESH, RETRY_AFTER},
 };
+use onrush_invoke::headers::is_navigation;
 use serde_json::json;
 
 use crate::AnswerBody;
@@ -18,13 +19,18 @@ pub(super) struct WaitStatus {
     /// Until the client's turn or, without a position, until the opening.
     pub(super) wait_s: u64,
     pub(super) refresh_s: u64,
+    pub(super) jitter_ms: u64,
 }
 
 impl WaitStatus {
+    /// For JSON. Headers have only whole seconds, but the load times of a page spread its requests.
+    pub(super) const fn retry_after_ms(self) -> u64 {
+        self.refresh_s * 1_000 - self.jitter_ms
+    }
+
     /// 429 and not 503, which balancers and monitoring would take for a failure.
     pub(super) fn to_response(self, request: &HeaderMap, page: Option<&str>) -> Response<()> {
-        let mut accepted = request.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok());
-        let wants_page = accepted.any(|value| value.to_ascii_lowercase().contains("text/html"));
+        let wants_page = is_navigation(request);
 
         let mut response = Response::new(());
         *response.status_mut() = StatusCode::TOO_MANY_REQUESTS;
@@ -64,7 +70,7 @@ impl WaitStatus {
             "open": self.position.is_some(),
             "position": self.position,
             "wait_s": self.wait_s,
-            "retry_after_s": self.refresh_s,
+            "retry_after_s": self.retry_after_ms() as f64 / 1_000.0,
         });
         AnswerBody { content: document.to_string().into(), ..AnswerBody::default() }
     }

@@ -27,6 +27,8 @@ struct Scenario {
     arrival_ms: u64,
     /// Whether a client stays on one gateway, 80 % of them on the first. Otherwise each request goes to any.
     is_sticky: bool,
+    /// Whether clients return exactly after `retry_after_s`. Otherwise they load a page, which takes a while.
+    is_application: bool,
     /// The percentage of clients that give up within a minute.
     leaving: u64,
     /// The first gateway is away during this time, and then starts empty.
@@ -120,13 +122,18 @@ impl Simulation {
         }
 
         let now_ms = START_MS + elapsed_ms;
-        let ticket = client.ticket.unwrap_or_else(|| Ticket::new(index as u128, now_ms));
+        let ticket =
+            client.ticket.unwrap_or_else(|| Ticket::new(((index as u128) << 64) | u128::from(client.draw), now_ms));
         assert!(self.room.is_valid(&ticket, now_ms), "a client that keeps asking has lost its place");
         let (ticket, wait) = self.room.advance(&mut self.queues[client.gateway], ticket, client.draw, now_ms);
         client.ticket = Some(ticket);
         match wait {
             Some(wait) => {
-                let delay = wait.refresh_s * 1_000 / STEP_MS + self.random.below(6);
+                let delay = if self.scenario.is_application {
+                    wait.retry_after_ms() / STEP_MS
+                } else {
+                    wait.refresh_s * 1_000 / STEP_MS + self.random.below(6)
+                };
                 self.requests[step + delay as usize].push(index);
             }
             None => client.admitted_ms = Some(elapsed_ms),
@@ -174,6 +181,19 @@ fn admissions_keep_their_rate_and_order() {
         assert_rate(&admissions, 20, 0..40, case);
         let overtaking_ms = longest_overtaking_ms(&admissions);
         assert!(overtaking_ms <= 5_000, "{case}: overtaken for {overtaking_ms} ms");
+    }
+}
+
+#[test]
+fn punctual_clients_and_a_killed_gateway_cause_no_waves() {
+    for is_sticky in [false, true] {
+        let crowd = Scenario { gateways: 3, clients: 3_000, arrival_ms: 50_000, ..Scenario::default() };
+        let scenario = Scenario { is_application: true, is_sticky, outage_ms: 45_300..u64::MAX, ..crowd };
+        let admissions = Simulation::run(json!({ "new-users": "40/s" }), scenario, 1);
+        for start_ms in (10_000..60_000).step_by(250) {
+            let count = admissions.iter().filter(|(_, at_ms)| (start_ms..start_ms + 10_000).contains(at_ms)).count();
+            assert!(count.abs_diff(400) <= 24, "{count} admissions from {start_ms} ms; sticky: {is_sticky}");
+        }
     }
 }
 

@@ -67,6 +67,7 @@ impl AdmittedRequest<'_> {
         let parts = self.passing.parts;
         let site = table.site(host);
         let requested = normalize_path(parts.uri.path()).unwrap_or_default();
+        // Found again, because routes are compared by identity, and the table may be newer than `self.route`.
         let matched = find_route(&site, &requested, parts).map_err(|no_route| no_route.error)?;
         let route = &**matched.entry;
         let Some(routes) = site.function_routes(route) else { return Ok(Vec::new()) };

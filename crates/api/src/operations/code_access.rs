@@ -1,0 +1,86 @@
+//! Who may deploy which code. Digests are not secret, so the code of another namespace needs a proof of possession: an
+//! upload of all its bytes. Otherwise a caller could deploy that code in its own namespace, and read it there.
+//!
+//! Code that no namespace uses needs no proof, because a client may upload through one node and deploy through another.
+
+use std::{
+    collections::{HashSet, VecDeque},
+    sync::{Mutex, PoisonError},
+};
+
+use onrush_catalog::Catalog;
+use onrush_types::{Code, Digest, FunctionSpec};
+
+use crate::{Api, ApiError, Operation, access::caller_identity};
+
+/// Enough for several releases of the largest size. A client whose receipt was evicted uploads again.
+const MAX_RECEIPTS: usize = 16_384;
+
+/// The latest uploads to this node with their callers' identities, the oldest first.
+#[derive(Default)]
+pub(crate) struct UploadReceipts(Mutex<VecDeque<(Digest, String)>>);
+
+impl UploadReceipts {
+    /// Notes that the present caller has an artifact.
+    pub(super) fn record(&self, digest: Digest) {
+        let Some(identity) = caller_identity() else { return };
+        let mut receipts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if receipts.len() == MAX_RECEIPTS {
+            receipts.pop_front();
+        }
+        receipts.push_back((digest, identity));
+    }
+
+    /// What the present caller has uploaded.
+    fn list(&self) -> HashSet<Digest> {
+        let caller = caller_identity();
+        let receipts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        receipts.iter().filter(|(_, identity)| Some(identity) == caller.as_ref()).map(|(digest, _)| *digest).collect()
+    }
+}
+
+impl Api {
+    /// Refuses code that only other namespaces use, unless the caller has uploaded it to this node.
+    pub(super) async fn allow_code(&self, specs: &[&FunctionSpec]) -> Result<(), ApiError> {
+        let digests = specs.iter().flat_map(|spec| spec.artifacts()).map(|artifact| artifact.digest);
+        let Some(digest) = self.find_foreign(digests.collect()).await?.into_iter().min() else { return Ok(()) };
+        let node = &self.parts.node;
+        let why = format!("artifact {digest} was not uploaded to node {node} with this token; upload it there first");
+        Err(ApiError::new(Code::NotFound, why))
+    }
+
+    /// The digests for which the caller owes a proof of possession.
+    pub(super) async fn find_foreign(&self, mut digests: HashSet<Digest>) -> Result<HashSet<Digest>, ApiError> {
+        if self.may(None, Operation::TransferCode) {
+            return Ok(HashSet::new());
+        }
+        let own = self.list_own_code(&*self.catalog(false).await?);
+        let uploaded = self.upload_receipts.list();
+        digests.retain(|digest| !own.contains(digest) && !uploaded.contains(digest));
+        if digests.is_empty() {
+            return Ok(digests);
+        }
+
+        // A node that lags behind would take another namespace's new code for unused.
+        let catalog = self.catalog(true).await?;
+        let own = self.list_own_code(&catalog);
+        let used = catalog.retained_versions().flat_map(|version| version.spec.artifacts()).map(|it| it.digest);
+        Ok(used.filter(|digest| digests.contains(digest) && !own.contains(digest)).collect())
+    }
+
+    /// Whether an upload may end without its bytes if this node has them.
+    pub(super) async fn may_skip_upload(&self, digest: Digest) -> Result<bool, ApiError> {
+        Ok(self.may(None, Operation::TransferCode)
+            || self.list_own_code(&*self.catalog(false).await?).contains(&digest))
+    }
+
+    /// The code of all namespaces in which the caller may deploy.
+    fn list_own_code(&self, catalog: &Catalog) -> HashSet<Digest> {
+        let versions = catalog.retained_versions();
+        let own = versions.filter(|version| self.may(Some(&version.function.namespace), Operation::TransferCode));
+        own.flat_map(|version| version.spec.artifacts()).map(|artifact| artifact.digest).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,30 @@
+//! PostgreSQL for functions: SQL over HTTP, through pools that the whole cluster bounds and shares fairly
+//! (`docs/reference/sql.md`).
+//!
+//! Knows: PostgreSQL's protocol, the shapes of Neon's HTTP driver, and how nodes divide `connections`.
+//! Does not know: how definitions and secrets are stored, how nodes reach each other, and migrations.
+mod cluster; // what the node provides: catalog, peers, traces
+mod connection; // one session: TLS, authentication, a request, its end
+mod databases; // the entry point: routing, claims, HTTP
+mod error;
+mod fair_queue; // who gets the next connection (pure)
+mod metrics;
+mod pool; // one node's connections to one database
+mod request; // a statement or a transaction
+mod request_json; // from HTTP to a request
+mod result_json; // from rows to JSON
+mod server_url;
+mod shares; // connections by voter (pure)
+#[cfg(feature = "test-util")]
+pub mod testing;
+mod value_json; // types
+
+pub use self::{
+    cluster::{Database, DatabaseCatalog, NoReport, PoolPeers, RequestRecord, RequestSink},
+    databases::{Databases, DatabasesParts},
+    error::SqlError,
+    pool::{Attempt, PoolStatus},
+    request::{Caller, MAX_BYTES, SqlRequest, Statement, Transaction, controls_transaction},
+    request_json::parse_request,
+    shares::{Members, VoterState},
+};

@@ -1,0 +1,181 @@
+use std::sync::Arc;
+
+use onrush_egress::{AddressRules, HostConnector};
+use onrush_sql::{
+    Databases, DatabasesParts, SqlError,
+    testing::{FakePeers, serving_voters},
+};
+use onrush_tests::Postgres;
+use onrush_types::{Code, NodeId};
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
+use tokio::{
+    io::copy_bidirectional,
+    net::{TcpListener, TcpStream},
+    sync::watch,
+    time::Instant,
+};
+
+use crate::fixture::{TestNode, await_sessions, wait_until};
+
+async fn expect_refusal(node: &TestNode, sqlstate: Option<&str>, text: &str) -> SqlError {
+    let error = node.query("select 1").await.unwrap_err();
+    assert_eq!(
+        (error.code, error.sqlstate(), error.may_have_committed),
+        (Code::Unavailable, sqlstate, false),
+        "{error}"
+    );
+    assert!(error.message.contains(text), "{error}");
+    error
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wrong_url_is_named_and_a_rotated_secret_applies_to_the_next_request() {
+    let server = Postgres::start();
+    let node = TestNode::alone(&server.url().replace("secret", "wrong"), 2);
+    let error = expect_refusal(&node, Some("28P01"), "password authentication failed").await;
+    assert_eq!(node.status().last_error, Some(error.message));
+    for (url, sqlstate, text) in [
+        (format!("{}x", server.url()), Some("3D000"), "does not exist"),
+        (format!("{}?sslmode=require", server.url()), None, "offers no TLS"),
+        (format!("{}?channel_binding=require", server.url()), None, "needs TLS"),
+        ("mysql://app@localhost/app".to_owned(), None, "the secret url is not a database's URL"),
+    ] {
+        node.set_url(&url);
+        expect_refusal(&node, sqlstate, text).await;
+    }
+
+    node.set_url(&format!("{}?sslmode=prefer&options=-c%20search_path%3Dshop", server.url()));
+    assert_eq!(node.query("select current_setting('search_path') v").await.unwrap(), "shop");
+    assert_eq!(node.status().last_error, None);
+
+    server.psql("create role next login password 'n@w'");
+    node.set_url(&server.url().replace("app:secret", "next:n%40w"));
+    assert_eq!(node.query("select current_user::text v").await.unwrap(), "next");
+    await_sessions(&server, "true", 0).await;
+
+    let parts = Arc::new(FakePeers::default()).parts(NodeId(1), Arc::clone(&node.catalog), None);
+    let databases = Databases::new(DatabasesParts { hosts: HostConnector::new(AddressRules::default()), ..parts });
+    databases.update(serving_voters([1]));
+    let error = TestNode { databases, ..node }.query("select 1").await.unwrap_err();
+    assert!(error.code == Code::Forbidden && error.message.contains("allow-networks"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tls_needs_a_known_authority_and_the_right_name() {
+    let mut server = Postgres::start();
+    let mut authority = CertificateParams::default();
+    authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    authority.distinguished_name.push(rcgen::DnType::CommonName, "authority");
+    let authority_key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P384_SHA384).unwrap();
+    let authority = CertifiedIssuer::self_signed(authority, authority_key).unwrap();
+    let key = KeyPair::generate().unwrap();
+    let certificate = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap().signed_by(&key, &authority).unwrap();
+    server.write_file("server.crt", &certificate.pem());
+    server.write_file("server.key", &key.serialize_pem());
+    let roots = server.write_file("authority.crt", &authority.pem());
+    server.configure("ssl = on");
+    server.restart();
+
+    for mode in ["prefer", "require", "verify-full"] {
+        expect_refusal(&TestNode::alone(&format!("{}?sslmode={mode}", server.url()), 1), None, "UnknownIssuer").await;
+    }
+    let node = TestNode::join(&Arc::default(), 1, "", 1, Some(&roots));
+    node.set_url(&format!("{}?sslmode=require", server.url().replace("127.0.0.1", "localhost")));
+    expect_refusal(&node, None, "not valid for name").await;
+
+    for parameters in ["sslmode=require", "sslmode=verify-full&channel_binding=require"] {
+        node.set_url(&format!("{}?{parameters}", server.url()));
+        assert_eq!(node.query("select ssl v from pg_stat_ssl where pid = pg_backend_pid()").await.unwrap(), true);
+    }
+    let caller = node.spawn("web", "select pg_sleep(1000)");
+    await_sessions(&server, "wait_event = 'PgSleep'", 1).await;
+    caller.abort();
+    await_sessions(&server, "true", 0).await;
+
+    // `openssl req -x509` makes such a certificate.
+    server.write_file("server.crt", &authority.pem());
+    server.write_file("server.key", &authority.key().serialize_pem());
+    server.restart();
+    expect_refusal(&node, None, "basicConstraints=CA:FALSE").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn statements_are_cancelled_through_pgbouncer() {
+    let mut server = Postgres::start();
+    let node = TestNode::alone(&server.start_pgbouncer(), 1);
+    for _ in 0..8 {
+        node.await_recovery().await;
+        let caller = node.spawn("web", "select pg_sleep(1000)");
+        await_sessions(&server, "wait_event = 'PgSleep'", 1).await;
+        caller.abort();
+        await_sessions(&server, "wait_event = 'PgSleep'", 0).await;
+    }
+    node.query("select 1").await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_pool_recovers_from_a_server_that_stops_restarts_or_is_full() {
+    let mut server = Postgres::start();
+    let node = TestNode::alone(&server.url(), 4);
+    node.query("select 1").await.unwrap();
+    server.restart();
+    node.query("select 1").await.expect("a connection that ended while it was idle is replaced");
+
+    let interrupted = node.spawn("web", "select pg_sleep(1000)");
+    await_sessions(&server, "wait_event = 'PgSleep'", 1).await;
+    server.stop();
+    let error = interrupted.await.unwrap().unwrap_err();
+    assert_eq!((error.code, error.may_have_committed), (Code::OutcomeUnknown, true), "{error}");
+    expect_refusal(&node, None, "refused").await;
+    server.restart();
+    node.await_recovery().await;
+
+    server.psql("alter role app connection limit 1");
+    let callers: Vec<_> = (0..20).map(|_| node.spawn("web", "select pg_sleep(0.01)")).collect();
+    for caller in callers {
+        caller.await.unwrap().expect("callers wait for the connection that the pool has");
+    }
+    server.psql("alter role app connection limit 0");
+    expect_refusal(&TestNode::alone(&server.url(), 4), Some("53300"), "too many connections").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn connections_to_a_server_that_has_become_read_only_are_replaced() {
+    let server = Postgres::start();
+    let node = TestNode::alone(&server.url(), 1);
+    server.psql("alter role app set default_transaction_read_only = on");
+    node.query("select 1").await.unwrap();
+    server.psql("alter role app reset default_transaction_read_only");
+    let error = node.query("create table t ()").await.unwrap_err();
+    assert_eq!((error.code, error.sqlstate()), (Code::Unavailable, Some("25006")));
+    node.query("create table t ()").await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_idle_connection_that_was_lost_without_a_packet_causes_no_error() {
+    let server = Postgres::start();
+    let port = server.port();
+    let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = server.url().replace(&port.to_string(), &proxy.local_addr().unwrap().port().to_string());
+    let losses = watch::Sender::new(());
+    let lose_connections = losses.clone();
+    tokio::spawn(async move {
+        while let Ok((mut client, _)) = proxy.accept().await {
+            let mut lost = losses.subscribe();
+            tokio::spawn(async move {
+                let mut upstream = TcpStream::connect(("127.0.0.1", port)).await.unwrap();
+                tokio::select! {
+                    _ = copy_bidirectional(&mut client, &mut upstream) => {}
+                    _ = lost.changed() => std::future::pending().await,
+                }
+            });
+        }
+    });
+
+    let node = TestNode::alone(&url, 2);
+    let before = node.query("select pg_backend_pid() v").await.unwrap();
+    let used_at = Instant::now();
+    lose_connections.send_replace(());
+    wait_until("the connection is not trusted", || used_at.elapsed().as_secs() >= 1).await;
+    assert_ne!(node.query("select pg_backend_pid() v").await.unwrap(), before);
+}
