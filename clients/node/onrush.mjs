@@ -1,9 +1,11 @@
-// Onrush for functions in Node.js 18 or newer: keys, objects, calls, workflows and channels at `ONRUSH_STATE_URL`.
+// Onrush for functions in Node.js 18 or newer: keys, objects, SQL, calls, workflows and channels at `ONRUSH_STATE_URL`.
 // This file has no dependencies; copy it into your project.
 
 const DEV_URL = "http://127.0.0.1:7070/v1";
 // A node waits at most this long for a result.
 const MAX_WAIT_MS = 60_000;
+// The ids of `bytea` and of its array in `pg_type`.
+const BYTEA_TYPES = [17, 1001];
 
 /** @typedef {number | string} Duration Milliseconds, or text such as `30m`. */
 
@@ -67,12 +69,17 @@ export class ApiError extends Error {
 
   /**
    * @param {Response} response
-   * @param {{code: string, message: string, invocation?: string, origin?: string, outcome?: string}} document
+   * @param {{code: string, message: string} & Record<string, string | undefined>} document
    */
   constructor(response, document) {
     super(`${document.code}: ${document.message}`);
-    /** Such as `forbidden`; `unknown` if the response is not from Onrush. */
+    /** Such as `forbidden`, or PostgreSQL's `23505`; `unknown` if the response is not from Onrush. */
     this.code = document.code;
+    /** Onrush's code, also if `code` is PostgreSQL's. */
+    this.reason = document.reason ?? document.code;
+    /** For databases: the constraint that was violated, and PostgreSQL's explanation. */
+    this.constraint = document.constraint;
+    this.detail = document.detail;
     this.status = response.status;
     /** The id of the call, as in the logs. */
     this.invocation = document.invocation;
@@ -100,7 +107,7 @@ export class CallPending extends Error {
   }
 }
 
-/** The stores, functions, workflows and channels that a function's manifest lists. It needs no credentials. */
+/** The stores, databases, functions, workflows and channels that a manifest lists. It needs no credentials. */
 export class Platform {
   #url;
 
@@ -109,8 +116,8 @@ export class Platform {
     // No fallback to `onrush dev`: a function that lists nothing would work there, and fail in production.
     if (!url) {
       throw new TypeError(
-        "ONRUSH_STATE_URL is not set: list `stores`, `calls`, `workflows` or `channels` in the manifest or, " +
-          `outside of a function, set it to ${DEV_URL} for \`onrush dev\``,
+        "ONRUSH_STATE_URL is not set: list `stores`, `calls`, `workflows`, `channels` or `databases` in the " +
+          `manifest or, outside of a function, set it to ${DEV_URL} for \`onrush dev\``,
       );
     }
     this.#url = new URL("/v1", url).href;
@@ -222,6 +229,14 @@ export class Platform {
     return readId(await request("POST", `${this.#url}/channels/${segment(channel)}`, { query, body }));
   }
 
+  /**
+   * A PostgreSQL database that a manifest defines.
+   * @param {string} name
+   */
+  database(name) {
+    return new Database(this.#url, name);
+  }
+
   /** A key-value store. It needs no setup. */
   keys(store = "default") {
     return new KeyStore(`${this.#url}/keys/${segment(store)}`);
@@ -231,6 +246,101 @@ export class Platform {
   objects(store = "default") {
     return new ObjectStore(`${this.#url}/objects/${segment(store)}`);
   }
+}
+
+/**
+ * `bigint`, `numeric` and times are strings, so that they stay exact. `bytea` is a `Buffer`.
+ * @typedef {object} QueryResult
+ * @property {Record<string, any>[]} rows
+ * @property {number | null} rowCount The rows that it returned or changed.
+ * @property {string} command
+ * @property {{name: string, dataTypeID: number}[]} fields
+ */
+
+/** A database, from `Platform.database`. No connection is held between requests. */
+export class Database {
+  #url;
+
+  /**
+   * @param {string} url
+   * @param {string} name
+   */
+  constructor(url, name) {
+    /** For `neonConfig.fetchEndpoint` of `@neondatabase/serverless`. */
+    this.fetchEndpoint = `${url}/sql`;
+    /** For its `neon()`. */
+    this.connectionString = `postgresql://function@api.sql.onrush.internal/${segment(name)}`;
+    this.#url = `${this.fetchEndpoint}/${segment(name)}`;
+  }
+
+  /**
+   * Runs one statement, with values for `$1`, `$2` and so on.
+   * @param {string} text
+   * @param {unknown[]} [parameters]
+   */
+  async query(text, parameters) {
+    return decodeBytes(await (await request("POST", this.#url, { body: toStatement(text, parameters) })).json());
+  }
+
+  /**
+   * Runs all statements or none.
+   * @param {(string | [string, unknown[]?])[]} statements
+   * @param {{isolationLevel?: string, readOnly?: boolean, deferrable?: boolean}} [options]
+   * @returns {Promise<QueryResult[]>}
+   */
+  async transaction(statements, { isolationLevel, readOnly, deferrable } = {}) {
+    const queries = statements.map((entry) => (Array.isArray(entry) ? toStatement(...entry) : toStatement(entry)));
+    const headers = {
+      "neon-batch-isolation-level": isolationLevel,
+      "neon-batch-read-only": readOnly?.toString(),
+      "neon-batch-deferrable": deferrable?.toString(),
+    };
+    const { results } = await (await request("POST", this.#url, { body: { queries }, headers })).json();
+    return results.map(decodeBytes);
+  }
+}
+
+/**
+ * @param {string} query
+ * @param {unknown[]} [parameters]
+ */
+function toStatement(query, parameters = []) {
+  return { query, params: parameters.map(toParameter) };
+}
+
+/**
+ * @param {unknown} value
+ * @returns {unknown}
+ */
+function toParameter(value) {
+  if (value === null) return null;
+  if (["string", "number", "bigint", "boolean"].includes(typeof value)) return String(value);
+  if (typeof value !== "object") throw new TypeError(`invalid parameter: ${typeof value}; pass null for NULL`);
+  if (Array.isArray(value)) return value.map(toParameter);
+  if (value instanceof Date) return value.toISOString();
+  if (value instanceof Promise || value instanceof Map || value instanceof Set) {
+    throw new TypeError(`invalid parameter: a ${value.constructor.name} has no JSON; await or convert it`);
+  }
+
+  const view = value instanceof ArrayBuffer ? new DataView(value) : value;
+  if (!ArrayBuffer.isView(view)) return JSON.stringify(value);
+  return `\\x${Buffer.from(view.buffer, view.byteOffset, view.byteLength).toString("hex")}`;
+}
+
+/**
+ * JSON has no type for bytes, so they arrive in hex.
+ * @param {QueryResult} result
+ */
+function decodeBytes(result) {
+  /** @type {(value: unknown) => unknown} */
+  const fromHex = (value) => {
+    if (Array.isArray(value)) return value.map(fromHex);
+    return typeof value === "string" && value.startsWith("\\x") ? Buffer.from(value.slice(2), "hex") : value;
+  };
+  for (const [name, type] of new Map(result.fields.map((field) => [field.name, field.dataTypeID]))) {
+    if (BYTEA_TYPES.includes(type)) for (const row of result.rows) row[name] = fromHex(row[name]);
+  }
+  return result;
 }
 
 /** The value of a key, and the revision that wrote it. */

@@ -32,7 +32,7 @@ from playwright.sync_api import Locator, Page, Route, expect, sync_playwright
 PREBUILT = Path(__file__).resolve().parents[2] / "examples" / "prebuilt"
 FUNCTIONS = "namespaces/default/functions"
 MARKUP = "<img src=x onerror=alert(1)>"
-MAX_BYTES = 65_000
+MAX_BYTES = 60_000
 
 # A function that answers with the status in its path, and logs the body of the request.
 PROGRAM = f"""#!{sys.executable}
@@ -45,6 +45,9 @@ class Handler(http.server.BaseHTTPRequestHandler):
         print(status, body.decode(), file=sys.stdout if status < 400 else sys.stderr, flush=True)
         self.send_response(status)
         self.send_header("location", "elsewhere")
+        if "text/event-stream" in self.headers.get("accept", ""):
+            self.send_header("grip-hold", "stream")
+            self.send_header("grip-channel", "news")
         self.send_header("content-type", "text/html")
         self.send_header("content-length", str(len(body)))
         self.end_headers()
@@ -102,6 +105,10 @@ class Api:
         code = (PREBUILT / "hello.wasm").read_bytes()
         digest = hashlib.sha256(code).hexdigest()
         self.send("PUT", f"{FUNCTIONS}/{name}", {"digest": digest, "size": len(code), **settings})
+
+    def connect_to_gateway(self) -> HTTPConnection:
+        address = self.send("GET", "cluster")["nodes"][0]["gateway"]
+        return HTTPSConnection(address, context=unverified_tls()) if self.token else HTTPConnection(address)
 
     def call_orders(self, status: int, body: str) -> None:
         try:
@@ -499,7 +506,7 @@ def an_application_has_addresses_and_releases(ui: Dashboard) -> None:
             Path(folder, "onrush.toml").write_text(MANIFEST.replace("NUMBER", number))
             run(ui.onrush, "up", "--env", "staging")
     ui.go("functions/web.staging")
-    for address in [r"shop\.test:\d+/cart/", r":\d+/webhook/paid\.staging", r":\d+/function/web\.staging"]:
+    for address in [r"shop\.test:\d+/cart/", r"shop\.test:\d+/webhook/paid\.staging", r":\d+/function/web\.staging"]:
         expect(ui.card("Addresses")).to_contain_text(re.compile(address))
     expect(ui.card("Versions")).to_contain_text(commit)
     ui.go("apps")
@@ -526,7 +533,63 @@ def the_namespace_applies_to_every_screen_and_survives_a_reload(ui: Dashboard) -
     expect(ui.page.get_by_role("heading", level=1)).to_have_text("All is well.")
     ui.choose_namespace("")
     ui.shows(re.compile(r"calls? of orders failed in the last 24 hours"))
-    expect(ui.page.locator(".day .bad").first).to_be_visible()
+    expect(ui.page.locator(".bars .bad").first).to_be_visible()
+
+
+@test
+def requests_are_shown_by_route_status_and_cache_result(ui: Dashboard) -> None:
+    ui.api.deploy_hello("front", idempotent=True)
+    public = {"use": "public"}
+    routes: dict[str, tuple[str, list[dict[str, str]]]] = {
+        "cached": ("front", [public, {"use": "cache", "ttl": "10m"}]),
+        "queue": ("front", [public, {"use": "waiting-room", "new-users": "60/m", "opens": "2099-01-01T00:00:00Z"}]),
+        "503": ("orders", [public]),
+    }
+    for name, (function, filters) in routes.items():
+        route = {"path": f"/{name}", "function": function, "filters": filters}
+        ui.api.send("PUT", f"namespaces/default/routes/{name}", route)
+    ui.go("routes")
+    expect(ui.card("Requests")).to_contain_text("No requests.")
+
+    client = ui.api.connect_to_gateway()
+    cookie = {"cookie": "visitor=1"}
+    for path, headers, count in [("/cached", {}, 7), ("/cached", cookie, 3), ("/queue", {}, 4), ("/503", {}, 2)]:
+        for _ in range(count):
+            client.request("GET", path, headers=headers)
+            client.getresponse().read()
+    client.close()
+
+    for period, bars in [("Last 5 minutes", 300), ("Last hour", 60)]:
+        ui.page.get_by_role("link", name=period).click()
+        expect(ui.page.locator(".bars > div")).to_have_count(bars)
+        # The route, all requests, 2xx, 4xx, 5xx and the hit rate.
+        cells = "cached,10,10,0,0,60 %,queue,4,0,4,0,-,503,2,0,0,2,-".replace("-", "\N{EN DASH}").split(",")
+        expect(ui.card("Requests").get_by_role("cell")).to_have_text(cells)
+    ui.shows(re.compile(r"Hit rate\s+60 %(?:.|\n)*The request has cookies.*\s+3\s+30 %"))
+
+    ui.page.get_by_role("link", name="queue", exact=True).click()
+    expect(ui.card("Requests of queue").locator(".bars .warn").first).to_be_visible()
+    expect(ui.card("Requests of queue").locator(".bars i:not(.warn)")).to_have_count(0)
+    ui.choose_namespace("staging")
+    expect(ui.card("Requests")).to_contain_text("No requests.")
+    ui.choose_namespace("")
+
+
+@test
+def held_connections_are_shown_by_function(ui: Dashboard) -> None:
+    orders = ui.api.send("GET", f"{FUNCTIONS}/orders")
+    code = {name: orders[name] for name in ["digest", "size", "runtime", "http"]}
+    ui.api.send("PUT", f"{FUNCTIONS}/ticker", {**code, "channels": ["news"]})
+    client = ui.api.connect_to_gateway()
+    headers = {"authorization": f"Bearer {ui.api.token}", "accept": "text/event-stream"}
+    client.request("GET", "/function/ticker/200", headers=headers)
+    with client.getresponse() as events:
+        assert events.status == 200
+        for route in ["", "functions/ticker"]:
+            ui.go(route)
+            expect(ui.card("Channels").get_by_role("cell")).to_have_text(["ticker", "1"])
+        client.close()
+    expect(ui.card("Channels")).to_be_hidden()
 
 
 @test

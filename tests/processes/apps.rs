@@ -7,14 +7,20 @@ mod assets;
 mod certificates;
 #[path = "apps/channels.rs"]
 mod channels;
+#[path = "apps/dev_database.rs"]
+mod dev_database;
 #[path = "apps/environments.rs"]
 mod environments;
 #[path = "apps/function_calls.rs"]
 mod function_calls;
 #[path = "apps/javascript_bindings.rs"]
 mod javascript_bindings;
+#[path = "apps/migrations.rs"]
+mod migrations;
 #[path = "apps/releases.rs"]
 mod releases;
+#[path = "apps/sql.rs"]
+mod sql;
 #[path = "apps/waiting_room.rs"]
 mod waiting_room;
 

@@ -282,7 +282,7 @@ async fn a_managed_runtime_runs_on_its_base_image_also_when_that_cannot_be_fetch
     for (text, is_replaced) in [("one", false), ("two", true)] {
         fs::write(package.path().join("page"), text).unwrap();
         let deployed = cluster.onrush(0, &deploy).await;
-        assert_eq!(deployed.stderr.contains("that of the previous version serves"), is_replaced, "{deployed:?}");
+        assert_eq!(deployed.stderr.contains("the previous version's image is kept"), is_replaced, "{deployed:?}");
         assert_eq!(get(&cluster, 0, "site").await.unwrap(), format!("base {text}\n"));
         fs::write(&archive, "damaged").unwrap();
     }

@@ -47,6 +47,60 @@ async fn every_node_reports_each_call_once_and_names_nodes_that_are_missing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn requests_of_routes_add_up_over_gateways_with_cache_hits_refusals_and_cancellations() {
+    let cluster = Cluster::start(EXE, 2).await;
+    cluster.deploy(0, "work", "work", &["--idempotent"]).await;
+    for (name, filter) in [
+        ("cached", "cache ttl=10m"),
+        ("limited", "rate-limit rate=1/h"),
+        ("queue", "waiting-room new-users=60/m opens=2099-01-01T00:00:00Z"),
+    ] {
+        let path = format!("/{name}");
+        let set = ["route", "set", name, "--path", &path, "--function", "work", "--filter", filter];
+        cluster.onrush(0, &set).await.success();
+    }
+    // Requests that match no route are not counted, and a node that has the last route has all.
+    for node in 0..2 {
+        let is_served = async || match cluster.call(node, "/queue").await {
+            Ok((429, ..)) => Ok(()),
+            other => Err(format!("{other:?}")),
+        };
+        wait::until("the routes to be served", TIMEOUT, is_served).await;
+        for _ in 0..3 {
+            assert_eq!(cluster.call(node, "/cached").await.unwrap().0, 200);
+        }
+    }
+    for status in [200, 429] {
+        assert_eq!(cluster.call(1, "/limited").await.unwrap().0, status);
+    }
+    let is_in_flight = async || match read_metric(&cluster, "onrush_gateway_requests_in_flight").await {
+        Some(1.0) => Ok(()),
+        other => Err(format!("{other:?}")),
+    };
+    tokio::select! {
+        reply = cluster.call(0, "/limited?sleep=25000") => panic!("{reply:?}"),
+        _ = wait::until("the request that is cancelled", TIMEOUT, is_in_flight) => {}
+    }
+
+    let route =
+        |name, requests, cache| json!({ "namespace": "default", "name": name, "requests": requests, "cache": cache });
+    let expected = json!([
+        route("cached", json!({ "2xx": 6 }), json!({ "hit": 4, "new-url": 2 })),
+        route("limited", json!({ "2xx": 1, "4xx": 1, "cancelled": 1 }), json!({})),
+        route("queue", json!({ "4xx": 2 }), json!({})),
+    ]);
+    for interval in ["second", "minute"] {
+        let url = format!("{}/v1/stats/routes?interval={interval}", cluster.members[1].api());
+        let are_counted = async || {
+            let document: Value = cluster.http.get(&url).send().await.unwrap().json().await.unwrap();
+            let refused: u64 = document["requests"]["4xx"].as_array().unwrap().iter().filter_map(Value::as_u64).sum();
+            if document["routes"] == expected && refused == 3 { Ok(()) } else { Err(document["routes"].to_string()) }
+        };
+        wait::until("the requests of both gateways", TIMEOUT, are_counted).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn top_and_doctor_describe_the_cluster() {
     let cluster = Cluster::start(EXE, 1).await;
     cluster.deploy(0, "hello", "hello", &[]).await;

@@ -178,7 +178,8 @@ async fn http_servers_run_as_functions_and_end_when_their_node_is_killed() {
             "onrush_server_open_connections{listener=\"api\"}",
             "onrush_server_connections_total{listener=\"gateway\",event=\"served\"}",
         ];
-        let is_complete = processes == [2, 2, 2, 0].map(Some) && others.iter().all(|name| value(name) > Some(0));
+        // The deploy's trial start counts too.
+        let is_complete = processes == [3, 3, 2, 0].map(Some) && others.iter().all(|name| value(name) > Some(0));
         if is_complete { Ok(()) } else { Err(text) }
     };
     wait::until("metrics of processes, syncs and connections", TIMEOUT, are_counted).await;

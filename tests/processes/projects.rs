@@ -228,6 +228,7 @@ async fn a_server_that_never_gets_ready_is_refused_with_its_last_status() {
     let deploy = ["deploy", "app", "--process", directory.to_str().unwrap(), "--ready", "/absent"];
     let refused = cluster.onrush(0, &[&deploy[..], &["--command", "python3 -m http.server $PORT"]].concat()).await;
     assert!(refused.stderr.contains("GET /absent (`ready`) got 404"), "{refused:?}");
+    assert!(refused.stderr.contains("change or delete `ready`"), "{refused:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -8,6 +8,7 @@ mod channel;
 mod command_groups;
 mod completion;
 mod context;
+mod db;
 mod doctor;
 mod environment_flag;
 mod function;
@@ -44,6 +45,7 @@ pub(crate) use self::{
     channel::ChannelCommand,
     completion::CompletionArgs,
     context::{ContextCommand, DashboardArgs, LoginArgs},
+    db::{DbCommand, DbMigrateArgs, DbQueryArgs},
     doctor::DoctorArgs,
     function::{
         BuildArgs, DeployArgs, DescribeArgs, InitArgs, InvokeArgs, ListArgs, LogsArgs, NewArgs, RemoveArgs, UpArgs,
@@ -251,6 +253,9 @@ pub(crate) enum CliCommand {
     /// Manage objects: files of any size, for functions and browsers
     #[command(subcommand, after_help = "Examples are in the help of each command: onrush help object put")]
     Object(ObjectCommand),
+    /// Query and migrate the PostgreSQL databases of functions
+    #[command(subcommand, after_help = "Examples are in the help of each command: onrush help db query")]
+    Db(DbCommand),
     /// Publish events to the subscribers of channels
     #[command(subcommand, after_help = "Examples are in the help of each command: onrush help channel publish")]
     Channel(ChannelCommand),
@@ -351,6 +356,7 @@ impl Cli {
             CliCommand::Deploy(args) => args.file.as_deref(),
             CliCommand::Rollback(args) => args.file.as_deref(),
             CliCommand::Down(args) => args.file.as_deref(),
+            CliCommand::Db(DbCommand::Migrate(args)) => args.file.as_deref(),
             CliCommand::Route(RouteCommand::Set(args)) => args.file.as_deref(),
             _ => None,
         }
@@ -394,6 +400,7 @@ impl Cli {
             CliCommand::Filter(command) => Some(command.client_args()),
             CliCommand::Secret(command) => Some(command.client_args()),
             CliCommand::Kv(command) => Some(command.client_args()),
+            CliCommand::Db(command) => Some(command.client_args()),
             CliCommand::Channel(command) => Some(command.client_args()),
             CliCommand::Object(command) => command.client_args(),
             CliCommand::Queue(command) => Some(command.client_args()),

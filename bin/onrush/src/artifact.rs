@@ -1,12 +1,14 @@
 //! Reads a function's code from disk, and refuses files that cannot run.
 
 use std::{
+    collections::BTreeSet,
     fs::File,
     io::{self, Read as _},
     path::{Path, PathBuf},
 };
 
 use bytes::Bytes;
+use onrush_js_bundle::{Bundle, Handler};
 use onrush_types::{ArtifactRef, Code, Digest};
 use sha2::Digest as _;
 
@@ -19,6 +21,10 @@ pub(crate) struct LocalArtifact {
     pub(crate) id: ArtifactRef,
     /// The files that a bundle was made from.
     pub(crate) sources: Vec<PathBuf>,
+    /// What a bundle exports.
+    pub(crate) handlers: Vec<Handler>,
+    /// What a bundle reads from `env`.
+    pub(crate) variables: BTreeSet<String>,
 }
 
 /// Reads a component, or a module for WASI preview 1.
@@ -56,7 +62,8 @@ pub(crate) fn bundle(path: &Path) -> Result<LocalArtifact, CliError> {
     let bundle = onrush_js_bundle::bundle(path).map_err(|error| CliError::bad_request(error.to_string()))?;
     bundle.warnings.iter().for_each(|warning| output::print_note(format_args!("warning: {warning}")));
     inspection::check_imports(path, &bundle.files);
-    Ok(LocalArtifact { sources: bundle.files, ..LocalArtifact::new(path, bundle.bytes)? })
+    let Bundle { bytes, files, handlers, variables, .. } = bundle;
+    Ok(LocalArtifact { sources: files, handlers, variables, ..LocalArtifact::new(path, bytes)? })
 }
 
 impl LocalArtifact {
@@ -72,7 +79,7 @@ impl LocalArtifact {
         }
         let digest = Digest(sha2::Sha256::digest(&bytes).into());
         let id = ArtifactRef { digest, size: bytes.len() as u64 };
-        Ok(Self { bytes: bytes.into(), id, sources: Vec::new() })
+        Ok(Self { bytes: bytes.into(), id, sources: Vec::new(), handlers: Vec::new(), variables: BTreeSet::new() })
     }
 }
 

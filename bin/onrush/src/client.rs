@@ -97,6 +97,13 @@ impl ConnectionOptions {
         self.api == DEFAULT_API
     }
 
+    /// The port of the API, if it is on this machine and may belong to `onrush dev`.
+    pub(crate) fn loopback_port(&self) -> Option<u16> {
+        let address = self.api.trim_start_matches("http://").trim_end_matches('/');
+        let (host, port) = address.rsplit_once(':').unwrap_or((address, "7070"));
+        port.parse().ok().filter(|_| ["127.0.0.1", "localhost"].contains(&host))
+    }
+
     /// Connects to the API. The connection to a private cluster is opened with the first request.
     ///
     /// # Errors
@@ -121,7 +128,8 @@ impl ConnectionOptions {
         match error {
             CliError::Unreachable(why) if self.context.is_none() => no_node_error(&self.api, &why),
             CliError::Unreachable(why) => {
-                CliError::new(Code::Unavailable, format!("no node of {} responds ({why})", self.describe()))
+                let advice = "If the cluster has moved or was restored, run `onrush login` again";
+                CliError::new(Code::Unavailable, format!("no node of {} responds ({why}). {advice}", self.describe()))
             }
             other => other,
         }

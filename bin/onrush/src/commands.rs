@@ -9,6 +9,7 @@ mod channel;
 mod cluster;
 mod completion;
 mod dashboard;
+mod db;
 mod deploy;
 mod dev;
 mod doctor;
@@ -71,14 +72,15 @@ impl CommandContext {
 pub(crate) fn run(cli: Cli) -> Result<ExitCode, CliError> {
     let context = CommandContext::from_flags(&cli)?;
     let function = cli.function().map(str::to_owned);
-    let mut target = cli.changes_cluster().then(|| context.describe_target(&cli));
+    let changes_cluster = cli.changes_cluster();
+    let mut target = changes_cluster.then(|| context.describe_target(&cli));
     // With `-o json`, a failure leaves only its JSON document on standard error.
     target.take_if(|_| context.format == OutputFormat::Table).into_iter().for_each(output::print_note);
 
     let code = dispatch(context.clone(), cli.command).map_err(|error| {
         let error = context.connection.explain(error);
         match &function {
-            Some(function) => suggest_function(&context, function, error),
+            Some(function) => suggest_function(&context, function, changes_cluster, error),
             None => error,
         }
     })?;
@@ -130,6 +132,7 @@ fn dispatch(context: CommandContext, command: CliCommand) -> Result<ExitCode, Cl
         CliCommand::Secret(command) => client_runtime()?.block_on(secret::run(&context, &command)),
         CliCommand::Kv(command) => client_runtime()?.block_on(kv::run(&context, &command)),
         CliCommand::Object(command) => client_runtime()?.block_on(object::run(&context, &command)),
+        CliCommand::Db(command) => client_runtime()?.block_on(db::run(&context, &command)),
         CliCommand::Channel(command) => client_runtime()?.block_on(channel::run(&context, &command)),
         CliCommand::Backup(args) => client_runtime()?.block_on(backup::run(&context, &args)),
         CliCommand::Restore(args) => restore::run(&args, context.format),
@@ -139,9 +142,9 @@ fn dispatch(context: CommandContext, command: CliCommand) -> Result<ExitCode, Cl
     .map(|()| ExitCode::SUCCESS)
 }
 
-fn suggest_function(context: &CommandContext, function: &str, error: CliError) -> CliError {
+fn suggest_function(context: &CommandContext, function: &str, changes_cluster: bool, error: CliError) -> CliError {
     match client_runtime() {
-        Ok(runtime) => runtime.block_on(missing_function::add_suggestion(context, function, error)),
+        Ok(runtime) => runtime.block_on(missing_function::add_suggestion(context, function, changes_cluster, error)),
         Err(_) => error,
     }
 }

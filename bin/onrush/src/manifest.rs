@@ -1,6 +1,7 @@
-//! Manifests: the functions, routes and workflows of a project, in `onrush.toml`, `spin.toml` or a Wrangler file.
+//! Manifests: the functions, routes and other parts of a project, in `onrush.toml`, `spin.toml` or a Wrangler file.
 
 mod assets; // the static files of a function
+mod database; // [database.NAME]
 mod environment; // [defaults] and [env.NAME]
 mod environment_names; // which table and namespace `--env` selects, also for previews
 mod foreign_pattern; // paths in the syntax of other routers
@@ -25,6 +26,7 @@ use serde::Deserialize;
 
 pub(crate) use self::{
     assets::AssetFolder,
+    database::ManifestDatabase,
     environment_names::EnvironmentNames,
     foreign_pattern::explain_foreign_pattern,
     route::{ManifestRoute, parse_filter, to_ascii_host},
@@ -53,6 +55,8 @@ pub(crate) struct Manifest {
     pub(crate) triggers: Vec<ManifestTrigger>,
     /// Workflows by name.
     pub(crate) workflows: BTreeMap<Label, WorkflowSpec>,
+    /// Databases by name.
+    pub(crate) databases: BTreeMap<Label, ManifestDatabase>,
     /// What is not deployed, and why.
     notes: Vec<String>,
 }
@@ -77,6 +81,8 @@ struct ManifestFile {
     trigger: Vec<toml::Table>,
     #[serde(default)]
     workflow: BTreeMap<String, WorkflowSpec>,
+    #[serde(default)]
+    database: BTreeMap<String, database::DatabaseTable>,
 }
 
 with_function_settings! {
@@ -173,7 +179,13 @@ impl Manifest {
         }
         let current = std::env::current_dir()?;
         match find_project_above(&current) {
-            Some(directory) => Ok(directory.join(DEFAULT_NAME)),
+            Some(directory) => {
+                if let Some(own) = wrangler::find_file(Path::new("")) {
+                    let (own, used) = (own.display(), directory.join(DEFAULT_NAME));
+                    output::print_note(format_args!("note: using {}; for {own}, pass `-f {own}`", used.display()));
+                }
+                Ok(directory.join(DEFAULT_NAME))
+            }
             None => wrangler::find_file(Path::new("")).ok_or_else(|| {
                 CliError::bad_request(format!("no {DEFAULT_NAME} in this directory or above it. {CREATE_MANIFEST}"))
             }),
@@ -286,6 +298,7 @@ impl Manifest {
             routes,
             triggers,
             workflows,
+            databases: database::parse_databases(file.database)?,
             notes: Vec::new(),
         })
     }

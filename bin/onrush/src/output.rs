@@ -65,16 +65,23 @@ pub(crate) fn to_json_line(value: &impl Serialize) -> Result<String, CliError> {
 /// A table with aligned columns. Empty cells are shown as `-`, so that `awk` finds the same number of columns in each
 /// row.
 pub(crate) fn format_table<const N: usize>(head: [&str; N], rows: impl IntoIterator<Item = [String; N]>) -> String {
+    format_rows(head.map(str::to_owned).into(), rows.into_iter().map(Vec::from))
+}
+
+/// The same for columns that are known only at run time.
+pub(crate) fn format_rows(head: Vec<String>, rows: impl Iterator<Item = Vec<String>>) -> String {
     let to_text = |cell: String| match replace_control_characters(&cell).replace('\t', " ") {
         cell if cell.is_empty() => "-".to_owned(),
         cell => cell,
     };
-    let mut lines = vec![head.map(str::to_owned)];
-    lines.extend(rows.into_iter().map(|row| row.map(to_text)));
-    let width = |column: usize| lines.iter().map(|line| line[column].chars().count()).max().unwrap_or(0);
-    let widths: [usize; N] = std::array::from_fn(width);
+    let columns = head.len();
+    let mut lines = vec![head];
+    lines.extend(rows.map(|row| row.into_iter().map(to_text).collect()));
+    let width =
+        |column| lines.iter().filter_map(|line| line.get(column)).map(|cell: &String| cell.chars().count()).max();
+    let widths: Vec<usize> = (0..columns).map(|column: usize| width(column).unwrap_or(0)).collect();
     let padded = lines.iter().map(|line| {
-        let cells = line.iter().zip(widths).map(|(cell, width)| format!("{cell:<width$}"));
+        let cells = line.iter().zip(&widths).map(|(cell, width)| format!("{cell:<width$}"));
         cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
     });
     padded.collect::<Vec<_>>().join("\n")

@@ -1,6 +1,7 @@
 """A typed client for Onrush. Use `Platform` inside a function, and `Client` for the API of a node."""
 
 from .client import Client
+from .database import Database, QueryResult
 from .encoding import Body, Duration
 from .errors import (
     ApiError,
@@ -50,6 +51,7 @@ __all__ = [
     "CallPending",
     "Client",
     "Conflict",
+    "Database",
     "DeadlineExceeded",
     "Deployment",
     "Duration",
@@ -68,6 +70,7 @@ __all__ = [
     "OutcomeUnknown",
     "Overloaded",
     "Platform",
+    "QueryResult",
     "RateLimited",
     "Reply",
     "RequestOptions",

@@ -1,4 +1,4 @@
-"""What a node's API and `ONRUSH_STATE_URL` have in common: asynchronous calls, workflows and stores."""
+"""What a node's API and `ONRUSH_STATE_URL` have in common: asynchronous calls, workflows, stores and databases."""
 
 import math
 import time
@@ -6,6 +6,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Mapping
 from typing import Self, Unpack
 
+from .database import Database
 from .encoding import Body, Duration, duration, segment, to_bytes, with_content_type, with_query
 from .errors import CallPending, parse_error
 from .keys import KeyStore
@@ -104,6 +105,10 @@ class BaseClient(ABC):
         target = f"/v1/channels/{segment(self._full_name(name) + slash + path)}"
         target = with_query(target, {"latest": "true" if latest else None})
         return str(self._transport.request("POST", target, to_bytes(body), {}).json()["id"])
+
+    def database(self, name: str) -> Database:
+        """A PostgreSQL database that a manifest defines."""
+        return Database(self._transport, self._full_name(name))
 
     def keys(self, store: str = "default") -> KeyStore:
         """A key-value store. It needs no setup."""

@@ -43,6 +43,12 @@ class ApiError(OnrushError):
     """For calls: `platform` or `function`."""
     outcome_unknown: bool = False
     """Whether the cluster reports that the request may have taken effect."""
+    sqlstate: str | None = None
+    """For databases: PostgreSQL's code, such as `23505`."""
+    constraint: str | None = None
+    """For databases: the constraint that was violated."""
+    detail: str | None = None
+    """For databases: PostgreSQL's explanation."""
 
     def __init__(self, message: str) -> None:
         super().__init__(message)
@@ -143,7 +149,8 @@ def parse_error(body: bytes, status: int | None = None, headers: Message | None 
     """The error that a response or a line of a stream stands for."""
     try:
         document = json.loads(body)
-        code, message = str(document["code"]), str(document["message"])
+        # The `code` of a database's error is PostgreSQL's, if there is one.
+        code, message = str(document["reason" if "reason" in document else "code"]), str(document["message"])
     except (ValueError, KeyError, TypeError):
         document, code, message = {}, ApiError.code, f"status {status}: {body[:200].decode(errors='replace')}"
     error = _BY_CODE.get(code, ApiError)(message)
@@ -151,6 +158,9 @@ def parse_error(body: bytes, status: int | None = None, headers: Message | None 
     error.status = status
     error.invocation = document.get("invocation")
     error.origin = document.get("origin")
+    error.sqlstate = document.get("code") if document.get("code") != code else None
+    error.constraint = document.get("constraint")
+    error.detail = document.get("detail")
     error.outcome_unknown = code == OutcomeUnknown.code or document.get("outcome") == "unknown"
     retry_after = headers.get("retry-after", "") if headers else ""
     error.retry_after = int(retry_after) if retry_after.isdecimal() else None

@@ -24,7 +24,7 @@ class Platform(BaseClient):
         url = url or os.environ.get("ONRUSH_STATE_URL")
         if not url:
             raise ValueError(
-                "ONRUSH_STATE_URL is not set: list `stores`, `calls` or `workflows` in the function's manifest or, "
+                "ONRUSH_STATE_URL is not set: list `stores`, `calls`, `workflows` or `databases` in the manifest or, "
                 f"outside of a function, set it to {DEV_URL} for `onrush dev`"
             )
         super().__init__(Transport(url.rstrip("/").removesuffix("/v1"), None, None, timeout))

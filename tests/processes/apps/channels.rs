@@ -192,6 +192,11 @@ async fn held_responses_are_not_shared_and_bad_input_is_refused(cluster: &Cluste
         let text = response.text().await.unwrap();
         assert!(text.contains(expected), "{text}");
     }
+
+    let request = cluster.http.get(format!("{gateway}/socket/seats")).header("sec-websocket-version", "8");
+    let response = request.header("connection", "upgrade").header("upgrade", "websocket").send().await.unwrap();
+    assert_eq!(response.status(), 400);
+    assert_eq!(response.headers()["sec-websocket-version"], "13");
 }
 
 async fn open_socket(cluster: &Cluster) -> Upgraded {

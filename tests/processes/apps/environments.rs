@@ -60,7 +60,9 @@ async fn environments_are_named_guarded_and_removed_only_if_they_are_previews() 
     run("alias set web live 1 --env pr-7").await.success();
     let removed = json!({ "namespace": "pr-7", "functions": 1, "routes": 1, "secrets": 1, "keys": 1, "objects": 1 });
     assert_eq!(run("down --env pr-7 -o json").await.json(), removed);
-    run("down --env pr-7").await.success();
+    assert!(run("down --env pr-7").await.success().starts_with("there is no preview shop.pr-7"));
+    let missing = run("remove web --env pr-7").await;
+    assert!(missing.code == 1 && !missing.stderr.contains("production"), "{missing:?}");
     for (host, status) in [("pr-7.preview.test", 404), ("web.pr-7.localhost", 404), ("shop.test", 200)] {
         assert_eq!(status_of(&cluster, host).await, status, "{host}");
     }
@@ -89,6 +91,17 @@ async fn a_release_is_refused_if_another_came_during_its_build_or_if_it_is_too_l
     assert!(lost.code == 1 && lost.stderr.contains("release 1 of shop.default was made in the meantime"), "{lost:?}");
     assert!(lost.stderr.contains("open it: http://web.localhost:"), "{lost:?}");
     assert!(cluster.onrush(0, &["invoke", "web"]).await.success().contains("Hello"));
+
+    // A single function is not a release, and a manifest without `app` has none.
+    for (number, app) in ["app = 'shop'", ""].into_iter().enumerate() {
+        let hotfix = format!("{EXE} deploy web --wasm {} -e FIX={number}", guests::component("hello").display());
+        let older = format!("{app}\n[function.web]\nsource = ECHO\nbuild = '{hotfix} --api {api}'");
+        let lost = up(&cluster, &older, &[]).await;
+        assert!(lost.code == 1 && lost.stderr.contains("web.default was deployed in the meantime"), "{lost:?}");
+    }
+    let older = format!("app = 'shop'\n[function.web]\nsource = ECHO\nbuild = '{EXE} app forget shop --api {api}'");
+    assert!(up(&cluster, &older, &[]).await.stderr.contains("shop.default was removed in the meantime"));
+    up(&cluster, "app = 'shop'\n[function.web]\nsource = HELLO", &[]).await.success();
 
     let late = json!({ "app": "shop", "functions": {}, "expected_release": 0 }).to_string();
     let client = reqwest::Client::builder().no_proxy().build().unwrap();
@@ -135,7 +148,7 @@ async fn a_context_and_a_followed_log_outlast_their_node() {
 
 const WORKER: &str = r#"export default {
   async fetch(request, env) {
-    if (new URL(request.url).pathname == "/send") await env.Jobs.send("a");
+    if (new URL(request.url).pathname == "/send") await env.Jobs.send(env.API_KEY ?? "a");
     await env.MEDIA.put("a", "b");
     const job = await env.cache.get("job");
     return Response.json({ job, object: (await env.MEDIA.head("a")).size, limits: env.LIMITS, debug: env.DEBUG });
@@ -164,7 +177,8 @@ pub(crate) async fn a_worker_deploys_from_its_wrangler_file(cluster: &Cluster) {
     fs::write(project.path().join("wrangler.jsonc"), WRANGLER).unwrap();
     assert!(run(&format!("up --api {api}")).await.stderr.contains("cannot exist in Onrush: AI (ai)"));
 
-    run(&format!("up --env live --api {api}")).await.success();
+    let deployed = run(&format!("up --env live --api {api}")).await;
+    assert!(deployed.code == 0 && deployed.stderr.contains("the code reads API_KEY from `env`"), "{deployed:?}");
     run(&format!("invoke shop -p /send --env live --api {api}")).await.success();
     wait::until("the consumer's key", TIMEOUT, async || {
         let seen = run(&format!("invoke shop --env live --api {api}")).await.json();

@@ -44,11 +44,8 @@ async fn delete_machine(number: usize, worker: &mut Member) {
 }
 
 /// Workers with these flags join three voters, take writes, and are deleted while the voters take further writes.
-async fn run_bursts(flags: &[&str], workers: usize, rounds: usize) -> Cluster {
-    // Dozens of unoptimised nodes on few cores miss the usual heartbeats.
-    let elections = "heartbeat = '1s'\nelection-min = '4s'\nelection-max = '8s'\n";
-    let patience = if workers > 10 { format!("{elections}[tune.stores]\n{elections}") } else { String::new() };
-    let mut cluster = Cluster::start_with(EXE, 3, &format!("{}{patience}", settings())).await;
+async fn run_bursts(exe: &str, flags: &[&str], workers: usize, rounds: usize) -> Cluster {
+    let mut cluster = Cluster::start_with(exe, 3, &settings()).await;
     cluster.deploy(0, "job", "hello-lean", &[]).await;
     cluster.onrush(0, &["queue", "pause", "job"]).await.success();
     let mut written = vec!["before".to_owned()];
@@ -103,18 +100,21 @@ async fn assert_no_member_is_left(cluster: &Cluster) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn plain_workers_take_no_object_and_no_call_with_them() {
-    run_bursts(&["--roles", "gateway,worker"], 4, 1).await;
+    run_bursts(EXE, &["--roles", "gateway,worker"], 4, 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ephemeral_workers_leave_no_member_behind_and_free_their_names() {
-    assert_no_member_is_left(&run_bursts(&["--ephemeral"], 3, 2).await).await;
+    assert_no_member_is_left(&run_bursts(EXE, &["--ephemeral"], 3, 2).await).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes minutes: ./x chaos workers"]
 async fn thirty_nodes_shrink_to_three_ten_times() {
-    assert_no_member_is_left(&run_bursts(&["--ephemeral"], 27, 10).await).await;
+    // Dozens of unoptimised nodes on few cores miss their heartbeats.
+    #[allow(clippy::disallowed_methods, reason = "set by `./x chaos workers`")]
+    let exe = std::env::var("OPTIMISED_ONRUSH").expect("./x chaos workers names an optimised binary");
+    assert_no_member_is_left(&run_bursts(&exe, &["--ephemeral"], 27, 10).await).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

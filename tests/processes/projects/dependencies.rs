@@ -12,6 +12,7 @@ use onrush_tests::{
     process::{self, Output},
     skip,
 };
+use serde_json::{Value, json};
 use tokio::{
     io::{AsyncBufReadExt as _, BufReader},
     process::{Child, Command},
@@ -75,7 +76,7 @@ struct Fixture {
 impl Fixture {
     async fn start() -> Option<Self> {
         let Some(tools) = env::var_os("ONRUSH_PYTHON_TOOLS") else {
-            skip::missing_tool("ONRUSH_PYTHON_TOOLS does not name a folder with uv, poetry and pipenv");
+            skip::missing_tool("ONRUSH_PYTHON_TOOLS does not name a folder with uv, poetry, pipenv and pdm");
             return None;
         };
         let cluster = start(1, "").await?;
@@ -83,7 +84,7 @@ impl Fixture {
         for folder in ["tools", "indexes"] {
             fs::create_dir(root.join(folder)).unwrap();
         }
-        for tool in ["uv", "poetry", "pipenv"] {
+        for tool in ["uv", "poetry", "pipenv", "pdm"] {
             symlink(Path::new(&tools).join(tool), root.join("tools").join(tool)).unwrap();
         }
 
@@ -138,6 +139,26 @@ impl Fixture {
         }
     }
 
+    /// Makes the versions 1.0.0 to 1.`newest`.0 of a package for Node.js known to the registry.
+    async fn publish_for_node(&self, name: &str, newest: u8, needs: &Value) {
+        let registry = self.cluster.root().join("indexes/npm");
+        fs::create_dir_all(&registry).unwrap();
+        let mut versions = serde_json::Map::new();
+        for minor in 0..=newest {
+            let (version, file) = (format!("1.{minor}.0"), format!("{name}-{minor}.tgz"));
+            let mut manifest = json!({"name": name, "version": version, "dependencies": needs});
+            // A lock has the hash of the archive, which includes times.
+            if !registry.join(&file).is_file() {
+                self.write("../package/package.json", &manifest.to_string());
+                let archive = registry.join(&file).display().to_string();
+                self.run(Tools::All, &["tar", "-czf", &archive, "-C", "..", "package"]).await.success();
+            }
+            manifest["dist"] = json!({"tarball": format!("{}npm/{file}", self.server_url)});
+            versions.insert(version, manifest);
+        }
+        fs::write(registry.join(name), json!({"name": name, "versions": versions}).to_string()).unwrap();
+    }
+
     /// Runs a command in the project, without the machine's settings.
     async fn run(&self, tools: Tools, command: &[&str]) -> Output {
         let root = self.cluster.root().display();
@@ -150,11 +171,14 @@ impl Fixture {
             format!("ONRUSH_API={}", self.cluster.members[0].api()),
             format!("PIP_INDEX_URL={}public", self.server_url),
             format!("UV_DEFAULT_INDEX={}public", self.server_url),
+            format!("PDM_PYPI_URL={}public", self.server_url),
+            format!("NPM_CONFIG_REGISTRY={}npm/", self.server_url),
         ];
         let mut arguments = vec!["-i", "-C", self.project.to_str().unwrap(), "LANG=C.UTF-8"];
         arguments.extend(["UV_PYTHON_DOWNLOADS=never", "VIRTUALENV_NO_PERIODIC_UPDATE=1", "PIPENV_VENV_IN_PROJECT=1"]);
         arguments.extend(["POETRY_VIRTUALENVS_IN_PROJECT=true", "POETRY_KEYRING_ENABLED=false"]);
-        arguments.extend(["PIP_DISABLE_PIP_VERSION_CHECK=1", "PYTHONDONTWRITEBYTECODE=1"]);
+        arguments.extend(["PIP_DISABLE_PIP_VERSION_CHECK=1", "PYTHONDONTWRITEBYTECODE=1", "PDM_CHECK_UPDATE=false"]);
+        arguments.extend(["NPM_CONFIG_AUDIT=false", "NPM_CONFIG_UPDATE_NOTIFIER=false"]);
         arguments.extend(variables.iter().map(String::as_str).chain(command.iter().copied()));
         process::run(Path::new("env"), &arguments).await
     }
@@ -291,6 +315,69 @@ async fn a_project_of_pipenv_gets_what_pipenv_installs() {
     shop.write("Pipfile", &format!("{pipfile}\n"));
     shop.publish("private", "helper", 1, &["windows"]);
     shop.assert_refused(Tools::OnlyPip, "DO NOT MATCH THE HASHES").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_project_of_pdm_gets_what_pdm_installs() {
+    let Some(shop) = Fixture::start().await else { return };
+    shop.publish_all("public", 1);
+    shop.write(
+        "pyproject.toml",
+        &format!("{PROJECT}dependencies = ['greeter']\n[dependency-groups]\ndev = ['linter']"),
+    );
+    shop.run(Tools::All, &["pdm", "lock"]).await.success();
+    shop.publish_all("public", 2);
+    assert_eq!(shop.install_with(&["pdm", "sync", "--prod", "--no-self"]).await, "greeter=1 helper=1");
+    for tools in [Tools::OnlyPip, Tools::All] {
+        assert_eq!(shop.deploy(tools).await, "greeter=1 helper=1", "{tools:?}");
+    }
+
+    shop.replace("pyproject.toml", "'greeter'", "'greeter>=2'");
+    shop.assert_refused(Tools::OnlyPip, "pdm lock").await;
+    shop.assert_refused(Tools::All, "pdm.lock is out of date").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_project_of_npm_gets_what_npm_installs() {
+    if !Path::new("/usr/bin/npm").is_file() {
+        skip::missing_tool("/usr/bin/npm is not installed");
+        return;
+    }
+    let Some(shop) = Fixture::start().await else { return };
+    let publish = async |newest| {
+        shop.publish_for_node("greeter", newest, &json!({"helper": "^1.0.0"})).await;
+        shop.publish_for_node("helper", newest, &json!({})).await;
+    };
+    let handler = "exports.handler = async () => ['greeter', 'helper'].map(name => \
+                   require(name + '/package.json').version).join(' ')";
+    for file in ["app.py", "onrush.toml"] {
+        fs::remove_file(shop.project.join(file)).unwrap();
+    }
+    shop.write("index.js", handler);
+    shop.write("package.json", r#"{"dependencies": {"greeter": "^1.0.0"}}"#);
+    publish(0).await;
+    shop.run(Tools::All, &["npm", "install", "--package-lock-only"]).await.success();
+    publish(1).await;
+
+    shop.run(Tools::All, &[EXE, "init"]).await.success();
+    assert_eq!(shop.deploy(Tools::All).await, "1.0.0 1.0.0");
+    shop.run(Tools::All, &["npm", "ci"]).await.success();
+    let own = shop.run(Tools::All, &["node", "-e", "require('./index.js').handler().then(console.log)"]).await;
+    assert_eq!(own.success().trim(), "1.0.0 1.0.0");
+
+    shop.write("onrush.toml", "[function.shop]\nruntime = 'nodejs'\nhandler = 'index.handler'\n");
+    shop.run(Tools::All, &["npm", "install", "--no-save", "--prefer-online", "helper@1.1.0"]).await.success();
+    shop.assert_refused(Tools::All, "other packages than package-lock.json: helper 1.1.0").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn uv_builds_a_release_that_has_no_wheel() {
+    let Some(shop) = Fixture::start().await else { return };
+    let archive = shop.cluster.root().join("indexes/public/shared/shared-1.tar.gz");
+    shop.run(Tools::All, &["tar", "-czf", archive.to_str().unwrap(), "-C", "..", "library"]).await.success();
+    shop.write("requirements.txt", "shared==1");
+    shop.assert_refused(Tools::OnlyPip, "a source that uv can build").await;
+    assert_eq!(shop.deploy(Tools::All).await, "shared=local");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -10,7 +10,7 @@ pub(super) const COMMAND_GROUPS: [(&str, &[&str]); 8] = [
     ("Deploy", &["up", "deploy", "list", "describe", "remove", "publish", "alias", "rollback", "down", "app"]),
     ("Call", &["invoke", "result", "queue", "dlq", "schedule", "trigger", "workflow", "channel"]),
     ("Route requests", &["route", "filter", "host"]),
-    ("Store data", &["secret", "kv", "object"]),
+    ("Store data", &["secret", "kv", "object", "db"]),
     ("Observe", &["logs", "top", "dashboard", "doctor", "audit"]),
     ("Operate a cluster", &["start", "node", "cluster", "token", "backup", "restore", "recover"]),
     ("Set up this client", &["login", "context", "completion"]),

@@ -12,11 +12,11 @@ use super::{ClientArgs, OutputArgs, function::parse_pair, parse_duration};
 Examples:
   onrush dev                       three nodes; the first gateway is http://127.0.0.1:8080
   onrush dev --nodes 1
-  onrush dev --data-dir ./dev      keeps functions for the next start
+  onrush dev --data-dir ./dev      keeps functions and data for the next start
   onrush dev --config node.toml    with the limits of your production nodes
 
-Node i (from 0) listens on the ports 8080+i (gateway), 7070+10i (API) and 7071+10i (peers), on loopback only. Ctrl-C \
-stops all nodes.")]
+Node i (from 0) listens on the ports 8080+i (gateway), 7070+10i (API) and 7071+10i (peers), on loopback only. If a \
+project needs PostgreSQL, it listens on 7072. Ctrl-C stops all of them.")]
 pub(crate) struct DevArgs {
     /// Number of nodes
     #[arg(long, default_value_t = 3, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=64))]

@@ -1,8 +1,9 @@
 //! Which commands change a cluster.
 
 use super::{
-    AliasCommand, AppCommand, Cli, CliCommand, ClusterCommand, DlqCommand, HostCommand, KvCommand, NodeCommand,
-    ObjectCommand, QueueCommand, RouteCommand, ScheduleCommand, SecretCommand, TokenCommand, WorkflowCommand,
+    AliasCommand, AppCommand, Cli, CliCommand, ClusterCommand, DbCommand, DlqCommand, HostCommand, KvCommand,
+    NodeCommand, ObjectCommand, QueueCommand, RouteCommand, ScheduleCommand, SecretCommand, TokenCommand,
+    WorkflowCommand,
 };
 
 impl Cli {
@@ -16,6 +17,7 @@ impl Cli {
                 | CliCommand::Backup(_)
                 | CliCommand::Cluster(ClusterCommand::Status(_))
                 | CliCommand::Dashboard(_)
+                | CliCommand::Db(DbCommand::Status(_))
                 | CliCommand::Describe(_)
                 | CliCommand::Dlq(DlqCommand::List(_) | DlqCommand::Show(_))
                 | CliCommand::Doctor(_)

@@ -1,10 +1,13 @@
 //! `deploy` and `up`: uploads the code, deploys the functions, and sets the rest of the manifest.
 
 mod addresses; // where a release is served
+mod baseline; // what was live when the command started
 mod code; // reads and uploads the code of a function
 mod release; // a manifest as one change
 mod rollback; // restores a release
 mod script; // which function a script is
+mod unbound_variables; // secrets that a Worker reads, and does not list
+mod uncalled_handlers; // `scheduled` without a schedule, `queue` without a sender
 
 use std::path::{Path, PathBuf};
 
@@ -21,6 +24,8 @@ use serde::Serialize;
 use self::{
     code::{CodeSource, FunctionToDeploy, SourceCache},
     script::{ScriptTarget, find_script_target},
+    unbound_variables::describe_unbound_variables,
+    uncalled_handlers::find_uncalled_handlers,
 };
 pub(super) use self::{
     release::{ReleaseFlags, find_app, follow, user_name},
@@ -72,6 +77,7 @@ pub(super) async fn run(context: &CommandContext, args: &DeployArgs) -> Result<(
         let assets = args.assets.clone().map(AssetFolder::new);
         let function =
             FunctionToDeploy::read(context, name, source, assets, settings, &mut SourceCache::default()).await?;
+        warn_of_script(&function, None);
         let client = context.connect().await?;
         let deployed = deploy_functions(context, &client, vec![function]).await?;
         return print_result(context, deployed, Vec::new(), true);
@@ -139,13 +145,17 @@ pub(super) async fn deploy_manifest(
         functions.push(FunctionToDeploy::read(context, name, source, assets, function.settings(), &mut sources).await?);
     }
     functions.iter().try_for_each(|function| function.check_pages(&manifest.routes))?;
+    functions.iter().for_each(|function| warn_of_script(function, Some(manifest)));
 
     let client = context.connect().await?;
     let level = client.brief_status().await?.level;
     if level >= u32::from(Feature::Releases.since().0) {
         return release::run(context, &client, manifest, functions, name, flags).await;
     }
-    if manifest.app.is_some() || flags != ReleaseFlags::default() {
+    if !manifest.databases.is_empty() {
+        super::db::check_level(&client).await?;
+    }
+    if manifest.app.is_some() || flags.needs_releases() {
         let why = format!(
             "`app`, --dry-run and --prune need level 8, and the cluster is at {level}; see `onrush cluster status`"
         );
@@ -242,6 +252,15 @@ fn warn_of_ineffective_settings(function: &FunctionToDeploy) {
     }
 }
 
+fn warn_of_script(function: &FunctionToDeploy, manifest: Option<&Manifest>) {
+    let Some(code) = function.main_file() else { return };
+    let mut warnings = find_uncalled_handlers(&function.name.name, &code.handlers, manifest);
+    warnings.extend(describe_unbound_variables(&function.spec, &code.variables));
+    for warning in warnings {
+        output::print_note(format_args!("warning: {}: {warning}", function.name));
+    }
+}
+
 /// A missing destination is not an error, because it may be deployed next.
 async fn warn_of_missing_destinations(context: &CommandContext, function: &FunctionToDeploy) {
     let policy = &function.spec.async_policy;
@@ -268,6 +287,11 @@ pub(super) async fn roll_back(context: &CommandContext, name: &FunctionName) -> 
         let why = format!("{name} has only version {newest}, so there is no previous one");
         return Err(CliError::new(Code::Conflict, why));
     };
+    let databases = function.latest.iter().filter_map(|latest| latest.spec.as_ref()).flat_map(|spec| &spec.databases);
+    for database in databases {
+        let why = format!("a rollback does not undo migrations: database {database} keeps its tables and rows");
+        output::print_note(format_args!("warning: {why}"));
+    }
     let progress = ProgressReporter::new(context.format);
     // The revision makes the cluster refuse the request if the function was deployed again in the meantime.
     let deployed = deploy(&client, name, spec, Some(function.changed_revision), &progress).await?;

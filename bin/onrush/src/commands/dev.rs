@@ -1,7 +1,9 @@
 //! `dev`: a cluster on loopback. Each node is a process, so that users can kill one and watch the cluster.
 
+mod databases;
 mod node_process;
 mod ports;
+mod postgres;
 mod settings;
 
 use std::{
@@ -17,9 +19,11 @@ use tokio::{
     time::timeout,
 };
 
+pub(super) use self::databases::request_database;
 use self::{
+    databases::DevDatabases,
     node_process::{NodeOptions, NodeProcess},
-    ports::NodePorts,
+    ports::{NodePorts, POSTGRES_PORT},
     settings::DevSettings,
 };
 use crate::{
@@ -41,6 +45,7 @@ pub(super) async fn run(args: DevArgs, format: OutputFormat) -> Result<(), CliEr
     // The guard deletes a temporary directory when it is dropped, after all nodes have stopped.
     let (directory, _guard) = open_directory(args.data_dir)?;
     check_node_count(&directory, args.nodes)?;
+    let mut databases = DevDatabases::listen(&directory, &ports, POSTGRES_PORT + args.port_offset)?;
     let options = NodeOptions {
         settings: settings.write_into(&directory)?,
         directory,
@@ -65,8 +70,12 @@ pub(super) async fn run(args: DevArgs, format: OutputFormat) -> Result<(), CliEr
     for (index, ports) in ports.iter().enumerate() {
         nodes.push(NodeProcess::start(index + 1, ports, &options)?);
     }
+    let serve_all = async {
+        Box::pin(databases.resume()).await;
+        tokio::select! { outcome = serve(&mut nodes, &ports, format) => outcome, () = databases.serve() => Ok(()) }
+    };
     let outcome = tokio::select! {
-        outcome = serve(&mut nodes, &ports, format) => outcome,
+        outcome = Box::pin(serve_all) => outcome,
         () = stop_signal() => Ok(()),
     };
     output::print_note("stopping the nodes; press Ctrl-C again to stop them at once");
@@ -74,6 +83,7 @@ pub(super) async fn run(args: DevArgs, format: OutputFormat) -> Result<(), CliEr
         () = stop(&mut nodes) => {}
         () = stop_signal() => nodes.iter_mut().for_each(NodeProcess::kill),
     }
+    databases.stop().await;
     outcome
 }
 

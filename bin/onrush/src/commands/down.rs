@@ -67,7 +67,8 @@ pub(super) async fn run(context: &CommandContext, args: &DownArgs) -> Result<(),
         ));
     } else {
         // Without the application, the namespace may belong to another project.
-        let listed: BTreeSet<_> = manifest.functions.values().flat_map(|function| function.secrets.clone()).collect();
+        let mut listed: BTreeSet<_> = manifest.functions.values().flat_map(|it| it.secrets.clone()).collect();
+        listed.extend(manifest.databases.values().map(|database| database.spec.secret.to_string()));
         removed.secrets = remove_secrets(&client, namespace, |secret| is_deployed || listed.contains(secret)).await?;
         removed.keys = delete_keys(&client, namespace, |store| is_deployed || stores.contains(store)).await?;
         removed.objects = delete_objects(&client, namespace, &stores).await?;
@@ -86,6 +87,14 @@ pub(super) async fn run(context: &CommandContext, args: &DownArgs) -> Result<(),
         return output::print_json(&removed);
     }
     let RemovedPreview { functions, routes, secrets, keys, objects, .. } = removed;
+    if !is_deployed && secrets + keys + objects == 0 {
+        return output::print_line(format_args!(
+            "there is no preview {name}; `onrush app list` shows those that exist"
+        ));
+    }
+    if !manifest.databases.is_empty() {
+        output::print_note("note: its PostgreSQL databases keep their tables and rows");
+    }
     output::print_line(format_args!(
         "removed preview {name} (functions: {functions}, routes: {routes}, secrets: {secrets}, keys: {keys}, objects: \
          {objects})"
@@ -117,7 +126,7 @@ async fn empty_app(client: &ApiClient, app: App) -> Result<usize, CliError> {
         }
     }
 
-    // An empty release prunes the workflows.
+    // An empty release prunes the workflows and databases.
     let request =
         ReleaseAppRequest { namespace, app: name, user: user_name(), prune: true, ..ReleaseAppRequest::default() };
     follow(client.apps().release(request).await?.into_inner(), None).await?;

@@ -5,6 +5,9 @@ use onrush_types::{FunctionSpec, RuntimeKind};
 
 /// A warning for each such setting.
 pub(super) fn find_ineffective_settings(spec: &FunctionSpec) -> Vec<String> {
+    if spec.fetch_cache && spec.egress.is_empty() {
+        return vec!["`fetch-cache` has no effect without `egress`, which lists the hosts that it may call".to_owned()];
+    }
     if spec.runtime != RuntimeKind::Process || spec.is_image() {
         return Vec::new();
     }
@@ -69,6 +72,15 @@ mod tests {
         }
 
         spec.runtime = RuntimeKind::Wasm;
+        assert_eq!(find_ineffective_settings(&spec), [""; 0]);
+    }
+
+    #[test]
+    fn the_fetch_cache_needs_egress() {
+        let mut spec = FunctionSpec::new(RuntimeKind::Js, ArtifactRef { digest: Digest([1; 32]), size: 9 });
+        spec.fetch_cache = true;
+        assert!(find_ineffective_settings(&spec)[0].contains("without `egress`"));
+        spec.egress.push("https://login.example.com".to_owned());
         assert_eq!(find_ineffective_settings(&spec), [""; 0]);
     }
 }

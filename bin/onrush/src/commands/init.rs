@@ -1,8 +1,9 @@
 //! `init`: writes a manifest for the project in a directory.
 
 mod fetch_handler; // projects for Workers, or with Hono
-mod go; // Go modules
+mod go; // servers in Go
 mod node; // servers and Lambda handlers in Node.js
+mod php; // PHP without dependencies
 mod procfile; // the `web` command
 mod project; // what a manifest has to say
 mod python; // WSGI and ASGI applications, other servers, and Lambda handlers
@@ -51,7 +52,7 @@ pub(super) fn run(args: &InitArgs, format: OutputFormat) -> Result<(), CliError>
     let (project, manifest) = match &wrangler {
         Some(file) => worker::translate(directory, file, &name)?,
         None => {
-            let project = recognize(directory)?;
+            let project = recognize(directory)?.with_note(worker::describe_unused_file(directory));
             let manifest = format_manifest(&name, &project);
             (project, manifest)
         }
@@ -87,7 +88,8 @@ fn format_manifest(name: &Label, project: &Project) -> String {
     format!("[function.{name}]\n{}{choices}", lines.collect::<String>())
 }
 
-/// Leaves out virtual environments, which work only on this machine, and includes the output of the build.
+/// Leaves out virtual environments, which work only on this machine, and a manifest that would be public.
+/// Includes the output of the build.
 fn write_ignore_rules(directory: &Path, project: &Project) -> Result<(), CliError> {
     let entries = fs::read_dir(directory)?.flatten();
     let environments = entries.filter(|entry| entry.path().join("pyvenv.cfg").is_file());
@@ -95,6 +97,7 @@ fn write_ignore_rules(directory: &Path, project: &Project) -> Result<(), CliErro
     let ignored = read_text(&directory.join(".gitignore"));
     let is_ignored = |folder: &&&str| ignored.lines().any(|line| line.trim().trim_matches(['/', '*']) == **folder);
     rules.extend(project.build_outputs.iter().filter(is_ignored).map(|folder| format!("!/{folder}/")));
+    rules.extend(project.serves_directory.then(|| "/onrush.toml".to_owned()));
     if rules.is_empty() {
         return Ok(());
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use onrush_proto::v1::ListRequest;
-use onrush_types::{Code, FunctionName, FunctionRef};
+use onrush_types::{Code, DEFAULT_NAMESPACE, FunctionName, FunctionRef};
 use tokio::time::timeout;
 
 use super::{CommandContext, deploy::gateway_name};
@@ -13,13 +13,22 @@ use crate::{client::parse_function_ref, error::CliError, similar_name::find_simi
 const LIST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Adds "did you mean ...?" to the error for a function that does not exist. `function` is the name as written.
-pub(super) async fn add_suggestion(context: &CommandContext, function: &str, error: CliError) -> CliError {
+pub(super) async fn add_suggestion(
+    context: &CommandContext,
+    function: &str,
+    changes_cluster: bool,
+    error: CliError,
+) -> CliError {
     let CliError::Failed { code: Code::NotFound, message } = &error else { return error };
     let Ok(FunctionRef { function, .. }) = parse_function_ref(function, context.namespace.as_deref()) else {
         return error;
     };
+    // A change that was meant for a preview must not be pointed at production.
+    let is_confined = changes_cluster && function.namespace.as_str() != DEFAULT_NAMESPACE;
+    let namespace = if is_confined { function.namespace.to_string() } else { String::new() };
+
     // Without an answer, or without the permission to list functions, the error is shown as it is.
-    let request = ListRequest { namespace: String::new(), fresh: false };
+    let request = ListRequest { namespace, fresh: false };
     let Ok(Ok(known)) = timeout(LIST_TIMEOUT, list_functions(context, request)).await else { return error };
     match find_similar_function(&function, &known) {
         Some(similar) => CliError::new(Code::NotFound, format!("{message}. Did you mean {}?", gateway_name(similar))),

@@ -10,6 +10,7 @@ use toml::{Table, Value};
 
 use super::{
     ManifestFunction,
+    database::DatabaseTable,
     environment_names::{PLACEHOLDER, SelectedEnvironment},
 };
 
@@ -30,6 +31,7 @@ pub(super) struct Environment {
     hosts: Option<BTreeMap<String, String>>,
     defaults: Option<ManifestFunction>,
     function: Option<BTreeMap<String, ManifestFunction>>,
+    database: Option<BTreeMap<String, DatabaseTable>>,
     route: Option<Vec<Table>>,
     schedule: Option<Vec<Table>>,
     trigger: Option<Vec<Table>>,
@@ -63,6 +65,7 @@ pub(super) fn merge(mut manifest: Table, environment: Option<&SelectedEnvironmen
     }
     manifest.insert("function".to_owned(), functions.into());
 
+    override_table(&mut manifest, overrides.remove_entry("database").into_iter().collect());
     manifest.extend(LISTS.into_iter().filter_map(|key| overrides.remove_entry(key)));
     replace_hosts(&mut manifest, &take_table(&mut overrides, "hosts"))
         .map_err(|why| format!("{place}: hosts: {why}"))?;

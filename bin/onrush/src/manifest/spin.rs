@@ -148,6 +148,7 @@ pub(super) fn parse(text: &str, directory: PathBuf) -> Result<Manifest, String> 
         routes,
         triggers: Vec::new(),
         workflows: BTreeMap::new(),
+        databases: BTreeMap::new(),
         notes,
     })
 }

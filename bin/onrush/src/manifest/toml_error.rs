@@ -48,6 +48,10 @@ fn find_wrong_table(manifest: &Table) -> Option<&'static str> {
             return Some(advice);
         }
     }
+    let has_named_tables = |value: &Value| value.as_table().is_some_and(|named| named.values().all(Value::is_table));
+    if manifest.get("database").is_some_and(|databases| !has_named_tables(databases)) {
+        return Some("write [database.NAME], with single brackets and the name that functions list in `databases`");
+    }
     if functions.is_some_and(is_list) || in_functions(&is_list) {
         return Some("write [function.NAME], with single brackets");
     }

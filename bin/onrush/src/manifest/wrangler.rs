@@ -1,12 +1,14 @@
 //! Translates the configuration of a project for Cloudflare Workers into the text of a manifest.
 
 mod bindings; // variables, stores, queues and services of one environment
+mod entry; // `main` from the scripts of package.json
 
 use std::path::{Path, PathBuf};
 
 use onrush_types::Label;
 use serde_json::{Map, Value, json};
 
+pub(crate) use self::bindings::BINDINGS_VARIABLE;
 use self::bindings::WorkerBindings;
 use crate::derived_name::derive_name;
 
@@ -24,6 +26,10 @@ const FOREIGN_BINDINGS: &str = "ai analytics_engine_datasets browser containers 
                                 dispatch_namespaces durable_objects hyperdrive images mtls_certificates pipelines \
                                 ratelimits secrets_store_secrets send_email text_blobs unsafe vectorize \
                                 version_metadata vpc_services wasm_modules worker_loaders workflows";
+
+/// What replaces D1 and Hyperdrive.
+const SQL_ADVICE: &str = " (for SQL, declare a PostgreSQL database as [database.NAME] in onrush.toml, and use \
+                          env.NAME.query(): docs/guides/databases.md)";
 
 /// The content of a Wrangler file.
 pub(crate) struct WranglerFile {
@@ -44,19 +50,24 @@ pub(crate) fn find_file(directory: &Path) -> Option<PathBuf> {
     FILE_NAMES.map(|name| directory.join(name)).into_iter().find(|path| path.is_file())
 }
 
-/// Also for names such as `wrangler.staging.toml`.
+/// Also for names such as `wrangler.staging.toml` and `api.wrangler.jsonc`.
 pub(crate) fn is_wrangler_file(path: &Path) -> bool {
-    path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("wrangler."))
+    path.file_name().is_some_and(|name| name.to_string_lossy().split('.').any(|part| part == "wrangler"))
 }
 
 impl WranglerFile {
-    /// The path says only whether the text is TOML.
+    /// The path says whether the text is TOML, and where `package.json` is.
     pub(crate) fn parse(path: &Path, text: &str) -> Result<Self, String> {
-        let config: Map<String, Value> = if path.extension().is_some_and(|extension| extension == "toml") {
+        let mut config: Map<String, Value> = if path.extension().is_some_and(|extension| extension == "toml") {
             toml::from_str(text).map_err(|error| error.to_string())?
         } else {
             onrush_js_bundle::parse_jsonc(text).map_err(|error| error.to_string())?
         };
+        if !config.contains_key("main")
+            && let Some(main) = path.parent().and_then(entry::find_in_package)
+        {
+            config.insert("main".to_owned(), main.into());
+        }
         Ok(Self { config: config.into() })
     }
 
@@ -72,7 +83,7 @@ impl WranglerFile {
     /// `build` is used unless the file has its own command.
     pub(crate) fn translate(&self, name: &Label, build: Option<&str>) -> Result<Translation, String> {
         if !self.has_code_or_assets() {
-            return Err("has neither `main` nor `assets`; write a manifest with `onrush init`".to_owned());
+            return Err("has neither `main` nor `assets`; add `main` with the path of the script".to_owned());
         }
         let mut translation = Translation::default();
         let mut function = self.translate_function(name, None, &mut translation)?;
@@ -132,10 +143,10 @@ impl WranglerFile {
         }
         translation.notes.append(&mut bindings.notes);
         translation.missing.extend(bindings.missing.drain(..).map(|what| (environment.map(str::to_owned), what)));
-        function.extend(bindings.into_settings(environment.is_some()));
+        function.extend(bindings.into_settings());
         if config["main"].is_string() {
-            // A Worker may call any host.
-            function.insert("egress".to_owned(), json!(["https://*", "http://*"]));
+            // A Worker may call any host, on any port.
+            function.insert("egress".to_owned(), json!(["https://*:*", "http://*:*"]));
         }
         Ok(function)
     }
@@ -147,7 +158,10 @@ impl Translation {
         let own = self.missing.iter().filter(|(own, _)| own.as_deref() == environment);
         let names: Vec<_> = own.map(|(_, what)| what.as_str()).collect();
         let place = environment.map(|name| format!("env.{name}: ")).unwrap_or_default();
-        (!names.is_empty()).then(|| format!("{place}these bindings cannot exist in Onrush: {}", names.join(", ")))
+        let has_sql = names.iter().any(|name| name.ends_with("(d1_databases)") || name.ends_with("(hyperdrive)"));
+        let advice = if has_sql { SQL_ADVICE } else { "" };
+        (!names.is_empty())
+            .then(|| format!("{place}these bindings cannot exist in Onrush: {}{advice}", names.join(", ")))
     }
 
     /// The same for all environments.

@@ -33,7 +33,7 @@ const TOOL_FILES: [&str; 17] = [
     "_netrc",
     "application_default_credentials.json",
 ];
-const TOOL_PREFIXES: [&str; 4] = [".dev.vars.", ".env-", ".env.", ".env_"];
+const TOOL_PREFIXES: [&str; 5] = [".dev.vars.", ".env ", ".env-", ".env.", ".env_"];
 const TOOL_EXTENSIONS: [&str; 3] = ["env", "tfstate", "tfvars"];
 const TOOL_FOLDERS: [&str; 8] = [".aws", ".azure", ".env", ".envs", ".gnupg", ".kube", ".oci", ".ssh"];
 const TOOL_PATHS: [&str; 3] = ["/.config/gcloud/", "/.config/onrush/", "/.docker/config.json"];
@@ -46,8 +46,20 @@ const VARIANTS: [&str; 12] =
 const KEY_EXTENSIONS: [&str; 7] = ["jks", "kdbx", "key", "keystore", "p12", "pfx", "ppk"];
 
 /// Words that make the name of a data file suspicious, as in `client_secret.json`.
-const SECRET_WORDS: [&str; 8] =
-    ["apikey", "credentials", "env", "kubeconfig", "passwords", "secret", "secrets", "token"];
+const SECRET_WORDS: [&str; 12] = [
+    "apikey",
+    "credentials",
+    "env",
+    "flaskenv",
+    "htpasswd",
+    "kubeconfig",
+    "passwords",
+    "secret",
+    "secrets",
+    "tfvars",
+    "token",
+    "yarnrc",
+];
 const DATA_EXTENSIONS: [&str; 9] = ["cfg", "conf", "csv", "ini", "json", "toml", "txt", "yaml", "yml"];
 
 const CLUSTER_TOKEN_PREFIXES: [&str; 2] = ["onrush-token.", "onrush-join."];
@@ -126,6 +138,8 @@ fn has_suspicious_name(file: &str) -> bool {
     let file = file.trim_start_matches('.');
     let is_secret_word = |word: &str| SECRET_WORDS.contains(&word);
     match file.rsplit_once('.') {
+        // The variables of Azure Functions.
+        Some(("local.settings", "json")) => true,
         Some((_, extension)) if KEY_EXTENSIONS.contains(&extension) || is_secret_word(extension) => true,
         Some((stem, extension)) => {
             DATA_EXTENSIONS.contains(&extension) && stem.split(['.', '-', '_']).any(is_secret_word)
@@ -181,8 +195,9 @@ mod tests {
                         .dev.vars .dev.vars.staging .npmrc .netrc .pypirc .aws/credentials .ssh/id_rsa .kube/config \
                         .docker/config.json .config/gcloud/a.db .envs/.production/.django a.tfstate.backup";
         let suspicious = "server.key a.p12 credentials.json client_secret_1.json secrets.toml api-token github.token \
-                          token.txt env.json";
-        let harmless = "env.py app.env.ts env.d.ts environment.yml token.py tokens.json secrets.js .flaskenv ca.pem \
+                          token.txt env.json .htpasswd prod.auto.tfvars.json local.settings.json \
+                          .flaskenv .yarnrc.yml";
+        let harmless = "env.py app.env.ts env.d.ts environment.yml token.py tokens.json secrets.js ca.pem \
                         .docker/Dockerfile keyboard.json";
         for (names, expected) in [(of_tools, Some(LeaveOut)), (suspicious, Some(Warn)), (harmless, None)] {
             for name in names.split_whitespace() {
@@ -191,6 +206,7 @@ mod tests {
                 }
             }
         }
+        assert_eq!(judge(".env copy", ""), Some(LeaveOut));
     }
 
     #[test]

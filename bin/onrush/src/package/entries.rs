@@ -9,7 +9,7 @@ use std::{
 
 use super::{
     credentials::{self, CredentialPolicy},
-    ignore_rules::{Exclusion, IgnoreRules, Inclusion},
+    ignore_rules::{Exclusion, IgnoreRules, Inclusion, OuterRules},
     inspection::warn_of_credentials,
 };
 use crate::output;
@@ -28,6 +28,8 @@ pub(super) struct PackageEntries {
     pub(super) credentials: Vec<String>,
     /// Files that are packaged although they may contain credentials.
     suspicious: Vec<String>,
+    /// Files that are packaged although an ignore file above the directory lists them.
+    listed_above: Vec<String>,
 }
 
 /// A file, or a link to another entry.
@@ -45,7 +47,8 @@ impl PackageEntries {
         let root: PathBuf = root.components().collect();
         let canonical_root = root.canonicalize()?;
         let package = Self { root, ..Self::default() };
-        let mut walk = DirectoryWalk { package, canonical_root, parents: Vec::new(), rules: IgnoreRules::default() };
+        let (rules, outer_rules) = (IgnoreRules::default(), OuterRules::read(&canonical_root));
+        let mut walk = DirectoryWalk { package, canonical_root, parents: Vec::new(), rules, outer_rules };
         walk.add_directory(Path::new(""))?;
         walk.package.remove_dangling_links();
         Ok(walk.package)
@@ -72,7 +75,7 @@ impl PackageEntries {
 
     /// Says what is missing in the package and how to include it, and what may not belong there.
     pub(super) fn report(&self) {
-        let Self { root, skipped, ignored, credentials, suspicious, .. } = self;
+        let Self { root, skipped, ignored, credentials, suspicious, listed_above, .. } = self;
         let root = root.display();
         if !skipped.is_empty() {
             output::print_note(format_args!("warning: {root}: skipped {}", output::join_names(skipped)));
@@ -89,6 +92,13 @@ impl PackageEntries {
                 "note: {root}: left out, because it may have credentials: {}. Functions get them by `environment` or \
                  `onrush secret import`. To include the file, add the line !{first} to {root}/.onrushignore",
                 output::join_names(credentials)
+            ));
+        }
+        if let Some(first) = listed_above.first() {
+            output::print_note(format_args!(
+                "warning: {root}: packaged, although an ignore file above this directory lists it: {}. Add the line \
+                 {first} to {root}/.onrushignore to leave the file out, or !{first} to package it without this warning",
+                output::join_names(listed_above)
             ));
         }
         if let Some(first) = suspicious.first() {
@@ -108,6 +118,7 @@ struct DirectoryWalk {
     /// The canonical paths of the current directory and those above it, to detect links that form a cycle.
     parents: Vec<PathBuf>,
     rules: IgnoreRules,
+    outer_rules: OuterRules,
 }
 
 impl DirectoryWalk {
@@ -176,6 +187,9 @@ impl DirectoryWalk {
                 return;
             }
             (Some(_), _) => self.package.suspicious.push(name.display().to_string()),
+        }
+        if self.outer_rules.lists(&self.canonical_root, &name) && self.rules.inclusion(path).is_none() {
+            self.package.listed_above.push(name.display().to_string());
         }
         self.package.entries.push(PackageEntry { name, link_target: None });
     }

@@ -118,6 +118,43 @@ impl IgnoreRules {
     }
 }
 
+/// The ignore files above a package, up to the root of its repository or else to its manifest. They do not decide what
+/// is packaged, but their author may think so.
+pub(super) struct OuterRules(Vec<Gitignore>);
+
+impl OuterRules {
+    /// `root` is canonical. No rule counts if one lists `root` itself, as for the output of a build.
+    pub(super) fn read(root: &Path) -> Self {
+        let depth_of = |name: &str| root.ancestors().position(|folder| folder.join(name).symlink_metadata().is_ok());
+        let depth = depth_of(".git").or_else(|| depth_of("onrush.toml")).unwrap_or(0);
+        let mut files = Vec::new();
+        for folder in root.ancestors().skip(1).take(depth) {
+            for name in [".onrushignore", ".gitignore"] {
+                let (rules, _) = Gitignore::new(folder.join(name));
+                if rules.matched_path_or_any_parents(root, true).is_ignore() {
+                    return Self(Vec::new());
+                }
+                files.push(rules);
+            }
+        }
+        Self(files)
+    }
+
+    /// Whether they list the file with this name in the package at `root`, and it would be left out by such a line.
+    pub(super) fn lists(&self, root: &Path, name: &Path) -> bool {
+        if name == Path::new(BOOTSTRAP) || name.ancestors().any(|folder| has_name(folder, &DEPENDENCIES)) {
+            return false;
+        }
+        for rules in &self.0 {
+            let found = rules.matched_path_or_any_parents(root.join(name), false);
+            if !found.is_none() {
+                return found.is_ignore();
+            }
+        }
+        false
+    }
+}
+
 fn has_name(path: &Path, names: &[&str]) -> bool {
     path.file_name().is_some_and(|name| names.iter().any(|known| name == *known))
 }
@@ -156,6 +193,25 @@ mod tests {
         assert_eq!(rules.exclusion(&modules.join("index.js"), false), None, "an installed module");
         rules.leave();
         assert_eq!(rules.exclusion(&root.join("index.js"), false), Some(Exclusion::Gitignore));
+    }
+
+    #[test]
+    fn files_that_are_listed_above_the_package_are_known_unless_it_is_listed_itself() {
+        let home = tempfile::tempdir().unwrap();
+        let project = home.path().canonicalize().unwrap();
+        fs::create_dir(project.join(".git")).unwrap();
+        fs::write(project.join(".gitignore"), "local.py\ndist/\nnode_modules\n").unwrap();
+        fs::write(project.join(".onrushignore"), "/server/notes/\n").unwrap();
+        for (source, name, expected) in [
+            ("server", "local.py", true),
+            ("server", "notes/a.txt", true),
+            ("server", "app.py", false),
+            ("server", "node_modules/a/local.py", false),
+            ("dist", "local.py", false),
+        ] {
+            let root = project.join(source);
+            assert_eq!(OuterRules::read(&root).lists(&root, Path::new(name)), expected, "{source}/{name}");
+        }
     }
 
     #[test]

@@ -4,6 +4,7 @@ mod c_library; // which wheels fit the nodes
 mod cache; // finished zips, by the content of their inputs
 mod distributions; // checks what was installed
 mod installer; // runs uv or pip
+mod pdm; // pdm.lock
 mod pipenv; // Pipfile and Pipfile.lock
 mod plan; // what is to be installed
 mod poetry; // Poetry's table and poetry.lock
@@ -51,7 +52,7 @@ pub(crate) fn install_for_platform(
     let reported_patch = platform.python_version.strip_prefix(&format!("3.{minor}.")).and_then(|it| it.parse().ok());
     let patch = project.choose_patch(minor, reported_patch)?;
     let target = PythonTarget { minor, patch, machine, c_library: CLibrary::parse(&platform.c_library) };
-    let plan = project.plan(&target)?;
+    let mut plan = project.plan(&target)?;
     if plan.steps.is_empty() {
         return Ok(None);
     }
@@ -59,7 +60,7 @@ pub(crate) fn install_for_platform(
     let entry = CacheEntry::find(&project.directory, &plan, &target);
     let zip = match entry.as_ref().and_then(CacheEntry::read) {
         Some(zip) => zip,
-        None => install_plan(project, &plan, &target, entry)?,
+        None => install_plan(project, &mut plan, &target, entry)?,
     };
     let subject = format!("the dependencies of {}", plan.origin);
     let remedy = "They are packaged, because the libraries may need them";
@@ -76,7 +77,7 @@ pub(crate) fn create_launcher(minor: u8) -> Result<LocalArtifact, CliError> {
 
 fn install_plan(
     project: &PythonProject,
-    plan: &InstallPlan,
+    plan: &mut InstallPlan,
     target: &PythonTarget,
     entry: Option<CacheEntry>,
 ) -> Result<Vec<u8>, CliError> {

@@ -128,6 +128,10 @@ impl FunctionToDeploy {
         let (feature, keys) = match spec.assets {
             Some(_) => (Feature::Assets, "`assets` needs"),
             None if !spec.channels.is_empty() => (Feature::Channels, "`channels` needs"),
+            None if !spec.databases.is_empty() => (Feature::Databases, "`databases` needs"),
+            None if !spec.warm_up.is_empty() || spec.fetch_cache => {
+                (Feature::SharedSetup, "`warm-up` and `fetch-cache` need")
+            }
             None if spec.process.has_container_settings() => {
                 (Feature::Containers, "`container`, `init`, `start-timeout` and `stop-timeout` need")
             }
@@ -247,6 +251,11 @@ impl FunctionToDeploy {
         let minor = pin.minor.filter(|_| is_served).ok_or_else(|| pin.refuse(&default.to_string()))?;
         self.spec.process.managed = Some(pinned);
         Ok(minor)
+    }
+
+    /// The bundle, if the function is a script.
+    pub(super) fn main_file(&self) -> Option<&LocalArtifact> {
+        self.files.first()
     }
 
     /// Refuses a waiting room of this function whose `page` is not among its static files.

@@ -10,21 +10,21 @@ use onrush_api::{
     views::{DeployedView, ReleaseView, RouteSetView},
 };
 use onrush_proto::v1::{
-    App, ListAppsRequest, ListRequest, ReleaseAppRequest, ReleaseChange, ReleaseDone, ReleaseEvent, ReleaseFunction,
-    TriggerDefinition, Workflow, release_event::Event,
+    App, ListAppsRequest, ReleaseAppRequest, ReleaseChange, ReleaseDatabase, ReleaseDone, ReleaseEvent,
+    ReleaseFunction, TriggerDefinition, Workflow, release_event::Event,
 };
-use onrush_types::{Code, FunctionName, Label, RequestId, RouteName};
+use onrush_types::{Code, DatabaseName, FunctionName, Label, RequestId, RouteName};
 use serde::Serialize;
 use tonic::Streaming;
 
 use super::{
-    FunctionToDeploy, addresses::print_addresses, check_queue_limits, code::PackageListing, function_name,
+    FunctionToDeploy, addresses::print_addresses, baseline::Baseline, check_queue_limits, code::PackageListing,
     print_result, report_version, show_step,
 };
 use crate::{
     args::{OutputFormat, UpArgs},
     client::{ApiClient, parse_function_name},
-    commands::{CommandContext, routes, triggers},
+    commands::{CommandContext, db, routes, triggers},
     error::CliError,
     manifest::{Manifest, ManifestTrigger},
     output,
@@ -34,23 +34,27 @@ use crate::{
 /// How many of the namespace's other resources a note names.
 const MAX_NAMED: usize = 10;
 
-/// `--dry-run`, `--prune`, and the release that the command started from.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+/// `--dry-run`, `--prune`, and the state that the command started from.
+#[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct ReleaseFlags {
     is_dry_run: bool,
     prune: bool,
-    /// 0 if the application had none; `None` if any release may be replaced.
-    base: Option<u64>,
+    /// `None` if anything may be replaced.
+    baseline: Option<Baseline>,
 }
 
 impl ReleaseFlags {
     pub(crate) const fn of(args: &UpArgs) -> Self {
-        Self { is_dry_run: args.dry_run, prune: args.prune, base: None }
+        Self { is_dry_run: args.dry_run, prune: args.prune, baseline: None }
     }
 
-    /// Notes the application's newest release, so that a release that another pipeline makes from now on is kept.
+    /// Notes what is live, so that whatever another pipeline deploys from now on is kept.
     pub(crate) async fn starting_from(self, context: &CommandContext, manifest: &Manifest) -> Result<Self, CliError> {
-        Ok(Self { base: find_newest_release(context, manifest).await?, ..self })
+        Ok(Self { baseline: Baseline::read(context, manifest).await?, ..self })
+    }
+
+    pub(super) const fn needs_releases(self) -> bool {
+        self.is_dry_run || self.prune
     }
 }
 
@@ -58,40 +62,6 @@ impl ReleaseFlags {
 pub(crate) async fn find_app(client: &ApiClient, name: &FunctionName) -> Result<Option<App>, CliError> {
     let apps = client.apps().list(ListAppsRequest { namespace: name.namespace.to_string() }).await?.into_inner().apps;
     Ok(apps.into_iter().find(|app| app.name == name.name.as_str()))
-}
-
-/// `None` without `app`, for a token that may not read, and for a cluster without releases.
-async fn find_newest_release(context: &CommandContext, manifest: &Manifest) -> Result<Option<u64>, CliError> {
-    let Some(app) = &manifest.app else { return Ok(None) };
-    let namespace = function_name(context, app)?.namespace.to_string();
-    let client = context.connect().await?;
-    let read_apps = async {
-        // The list of applications has no option `fresh`, so this request makes the node catch up first.
-        client.functions().list(ListRequest { namespace: namespace.clone(), fresh: true }).await?;
-        client.apps().list(ListAppsRequest { namespace }).await
-    };
-    let apps = match read_apps.await {
-        Err(status) if matches!(status.code(), tonic::Code::Unimplemented | tonic::Code::PermissionDenied) => {
-            return Ok(None);
-        }
-        reply => reply?.into_inner().apps,
-    };
-    let releases = apps.iter().filter(|known| known.name == app.as_str()).flat_map(|known| &known.releases);
-    Ok(Some(releases.map(|release| release.number).max().unwrap_or(0)))
-}
-
-/// The commit checks this too, but not for a single function, and not on an older node.
-async fn check_base(context: &CommandContext, manifest: &Manifest, base: Option<u64>) -> Result<(), CliError> {
-    let (Some(app), Some(base)) = (&manifest.app, base) else { return Ok(()) };
-    let Some(newest) = find_newest_release(context, manifest).await?.filter(|newest| *newest > base) else {
-        return Ok(());
-    };
-    let name = function_name(context, app)?;
-    let why = format!(
-        "release {newest} of {name} was made in the meantime, and may have newer code; inspect it with `onrush app \
-         describe {name}`. To replace it, run this command again"
-    );
-    Err(note_no_change(CliError::new(Code::Conflict, why)))
 }
 
 /// Releases the manifest or, with `only`, that function with its routes and triggers.
@@ -106,10 +76,13 @@ pub(super) async fn run(
     functions.iter().try_for_each(check_queue_limits)?;
     functions.iter().for_each(super::warn_of_ineffective_settings);
     let namespace = routes::manifest_namespace(context)?;
-    check_base(context, manifest, flags.base).await?;
+    if let Some(baseline) = flags.baseline {
+        baseline.check(context, manifest, &functions).await.map_err(note_no_change)?;
+    }
     let request = ReleaseAppRequest {
         prune: flags.prune,
-        expected_release: flags.base.filter(|_| only.is_none()),
+        expected_release: flags.baseline.and_then(|baseline| baseline.release).filter(|_| only.is_none()),
+        databases: prepare_databases(context, client, manifest, &functions, only).await.map_err(note_no_change)?,
         ..build_request(manifest, &namespace, &functions, only)?
     };
 
@@ -126,6 +99,9 @@ pub(super) async fn run(
     let mut uploaded = Vec::new();
     for function in &functions {
         function.upload(client, &progress, &mut uploaded).await?;
+    }
+    if let Some(baseline) = flags.baseline {
+        baseline.check(context, manifest, &functions).await.map_err(note_no_change)?;
     }
     let request_id = RequestId::new().to_string();
     let events = client.apps().release(ReleaseAppRequest { request_id, ..request }).await?.into_inner();
@@ -153,6 +129,24 @@ pub(super) async fn run(
     }
     let routes = done.routes.into_iter().map(Into::into).collect();
     print_result(context, done.functions.into_iter().map(Into::into).collect(), routes, only.is_some())
+}
+
+/// The manifest's databases or, for a single function, the ones that it lists.
+async fn prepare_databases(
+    context: &CommandContext,
+    client: &ApiClient,
+    manifest: &Manifest,
+    functions: &[FunctionToDeploy],
+    only: Option<&str>,
+) -> Result<Vec<ReleaseDatabase>, CliError> {
+    let namespace = routes::manifest_namespace(context)?;
+    let is_listed = |name: &Label| functions.iter().flat_map(|it| &it.spec.databases).any(|it| it == name.as_str());
+    let mut databases = Vec::new();
+    for (name, database) in manifest.databases.iter().filter(|(name, _)| only.is_none() || is_listed(name)) {
+        let name = DatabaseName::new(namespace.clone(), name.clone());
+        databases.push(Box::pin(db::prepare_database(context, client, manifest, &name, database)).await?);
+    }
+    Ok(databases)
 }
 
 fn build_request(
@@ -271,6 +265,7 @@ pub(super) fn print_plan(
     }
     for change in &planned.changes {
         let verb = match change.action.as_str() {
+            "added" if change.kind == "migration" => "apply",
             "added" => "add",
             "changed" => "change",
             "removed" => "remove",
@@ -296,13 +291,17 @@ pub(super) fn print_changes(
         output::print_line(routes::describe_change(&set))?;
     }
 
-    for ReleaseChange { kind, name, action, .. } in &done.changes {
+    for change @ ReleaseChange { kind, name, action, .. } in &done.changes {
         let trigger = manifest.and_then(|manifest| manifest.triggers.iter().find(|it| it.name.as_str() == name));
         match (kind.as_str(), action.as_str(), trigger) {
             (_, "removed", _) if manifest.is_some() => {
                 output::print_line(format_args!("removed {kind} {name}, which is not in the manifest"))?;
             }
             (_, "removed", _) => output::print_line(format_args!("removed {kind} {name}"))?,
+            ("database", "added" | "changed", _) => {
+                output::print_line(format_args!("set {}", describe_change(change)))?
+            }
+            ("migration", ..) => output::print_line(format_args!("applied {}", describe_change(change)))?,
             ("workflow", "added" | "changed", _) => {
                 output::print_line(format_args!("set workflow {name}.{namespace}"))?
             }

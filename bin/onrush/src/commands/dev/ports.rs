@@ -12,6 +12,9 @@ use crate::error::CliError;
 /// The only port above 8080 that browsers refuse to open (Fetch standard, "port blocking").
 const BLOCKED_BY_BROWSERS: u16 = 10_080;
 
+/// The port of PostgreSQL without an offset, beside the ports of the first node.
+pub(super) const POSTGRES_PORT: u16 = 7072;
+
 /// The ports of one node, on loopback.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct NodePorts {

@@ -29,8 +29,8 @@ const MIN_ADDRESSES: u64 = 32 << 30;
 const MIN_DISK: u64 = 1 << 30;
 
 /// What follows from a missing layer depends on the node's `--process-isolation`, which this machine does not tell.
-const WITHOUT_ISOLATION: &str =
-    "`onrush dev` runs programs without it, and `onrush start` needs it for them by default. To isolate programs";
+const WITHOUT_ISOLATION: &str = "`onrush dev` runs programs without it, although images need bubblewrap, and `onrush \
+                                 start` needs it by default. To isolate programs";
 
 pub(super) async fn check(data_dir: &Path) -> Vec<Finding> {
     let mut findings = vec![

@@ -1,4 +1,4 @@
-//! Recognises Go modules, and chooses the package of their server.
+//! Recognises programs in Go, and chooses the package of their server.
 
 use std::{fs, path::Path};
 
@@ -12,6 +12,15 @@ const SERVER_NAMES: [&str; 5] = ["serve", "web", "api", "app", "http"];
 
 /// Calls that start a server.
 const SERVER_CALLS: [&str; 5] = ["ListenAndServe", ".Listen(", ".Serve(", "\"PORT\"", "lambda.Start"];
+
+const MODULE_NOTE: &str = "the program imports other packages than Go's own, and has no go.mod; run `go mod init NAME \
+                           && go mod tidy`, delete onrush.toml, and run `onrush init` again";
+
+/// A server whose sources have no `go.mod`. Other projects may have tools in Go, so a server call must show.
+pub(super) fn recognize_without_module(directory: &Path, procfile: Option<&Procfile>) -> Option<Project> {
+    let is_server = |package: &String| contains_any(&read_sources(&directory.join(package)), &SERVER_CALLS);
+    list_programs(directory).iter().any(is_server).then(|| recognize(directory, procfile))
+}
 
 pub(super) fn recognize(directory: &Path, procfile: Option<&Procfile>) -> Project {
     let mut packages = list_programs(directory);
@@ -27,8 +36,18 @@ pub(super) fn recognize(directory: &Path, procfile: Option<&Procfile>) -> Projec
     let package = packages.first().map_or(".", String::as_str);
     let note = (packages.len() > 1).then(|| format!("chose {package} among {}", packages.join(", ")));
 
-    let project = Project::new("a Go module").with("runtime", "process").with("source", ".").with_note(note);
-    let project = project.with("build", format!("CGO_ENABLED=0 GOOS=linux go build -o bootstrap {package}"));
+    let has_module = directory.join("go.mod").is_file();
+    let kind = if has_module { "a Go module" } else { "a Go program" };
+    let project = Project::new(kind).with("runtime", "process").with_note(note);
+    if !has_module && imports_modules(&read_sources(&directory.join(package))) {
+        let project = project.with("http", true).in_container().with_note(MODULE_NOTE.to_owned());
+        return Project { is_complete: false, ..project };
+    }
+
+    // Outside of a module, Go builds only files.
+    let files = if has_module { "" } else { "/*.go" };
+    let build = format!("CGO_ENABLED=0 GOOS=linux go build -o bootstrap {package}{files}");
+    let project = project.with("source", ".").with("build", build);
     if procfile.is_none() && read_text(&directory.join("go.mod")).contains("aws-lambda-go") {
         return project;
     }
@@ -46,6 +65,14 @@ fn replace_program(procfile: &Procfile) -> Option<String> {
     words.drain(index + 1..end);
     words[index] = "./bootstrap";
     (words.len() > 1).then(|| words.join(" "))
+}
+
+/// Whether an import starts with a host or a dot, as none of the standard library does.
+fn imports_modules(sources: &str) -> bool {
+    let declarations = sources.split("\nimport").skip(1).map(str::trim_start);
+    let lists = declarations.filter_map(|rest| rest.split(if rest.starts_with('(') { ')' } else { '\n' }).next());
+    let mut paths = lists.flat_map(str::lines).filter_map(|line| line.split("//").next()?.split('"').nth(1));
+    paths.any(|path| path.split('/').next().is_some_and(|first| first.contains('.')))
 }
 
 /// The main packages at the root, directly below it, and in `cmd`.

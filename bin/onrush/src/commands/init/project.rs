@@ -16,13 +16,22 @@ pub(super) struct Project {
     pub(super) notes: Vec<String>,
     /// Folders that the build may write, and that the package needs although Git ignores them.
     pub(super) build_outputs: &'static [&'static str],
+    /// Whether the server publishes the files of the project's directory, so that the manifest must stay out.
+    pub(super) serves_directory: bool,
     /// Whether the settings say how the project starts.
     pub(super) is_complete: bool,
 }
 
 impl Project {
     pub(super) const fn new(kind: &'static str) -> Self {
-        Self { kind, settings: Vec::new(), notes: Vec::new(), build_outputs: &[], is_complete: true }
+        Self {
+            kind,
+            settings: Vec::new(),
+            notes: Vec::new(),
+            build_outputs: &[],
+            serves_directory: false,
+            is_complete: true,
+        }
     }
 
     pub(super) fn with(mut self, key: &'static str, value: impl Into<toml::Value>) -> Self {
@@ -32,6 +41,11 @@ impl Project {
 
     pub(super) fn with_optional(self, key: &'static str, value: Option<String>) -> Self {
         value.into_iter().fold(self, |project, value| project.with(key, value))
+    }
+
+    pub(super) fn is_python(&self) -> bool {
+        let runtime = self.settings.iter().find(|(key, _)| *key == "runtime");
+        runtime.and_then(|(_, value)| value.as_str()).is_some_and(|name| name.starts_with("python"))
     }
 
     pub(super) fn with_memory(self) -> Self {

@@ -1,15 +1,26 @@
 //! Recognises Python projects, and chooses their server.
 
+mod home_page; // whether `/` can tell that an application works
 mod modules; // source files, and the applications in them
+pub(super) mod requirements_folder; // lists in `requirements/`
 
 use std::path::Path;
 
 use self::modules::{Application, Interface, PythonModule, read_modules};
-use super::project::{Project, contains_any};
+use super::project::{Project, contains_any, read_text};
 use crate::{error::CliError, package::python::PythonProject};
 
-const DJANGO_NOTE: &str = "add the host of your route to ALLOWED_HOSTS; Gunicorn serves static files only with \
-                           WhiteNoise or similar; and written files are not kept, so SQLite cannot be the database";
+const DJANGO_NOTE: &str = "ALLOWED_HOSTS needs \".localhost\" and the host of your route; Gunicorn serves static files \
+                           only with WhiteNoise or similar; written files are not kept, so SQLite cannot be the \
+                           database; and a new database needs `manage.py migrate`";
+
+const RUNTIME_FILE_NOTE: &str = "runtime.txt is not read; for its version of Python, set `runtime`, such as python3.12";
+
+const READY_NOTE: &str = "a version is deployed, and a process gets calls, only once GET / succeeds; if that page is \
+                          slow or needs a login, name another in `ready`, or delete the line";
+
+const UNCHECKED_NOTE: &str = "the deploy checks only that the server responds; name a page in `ready`, so that a \
+                              version in which it fails, such as without its database's tables, is refused";
 
 const DEVELOPMENT_NOTE: &str = "this is a server for development; for production, add gunicorn to the requirements, \
                                 delete onrush.toml, and run `onrush init` again";
@@ -24,7 +35,12 @@ pub(super) struct PythonSources {
     modules: Vec<PythonModule>,
     /// In lower case.
     requirements: Vec<String>,
+    has_dependency_list: bool,
+    /// An INI file that configures an application and Waitress.
+    paste_file: Option<&'static str>,
     runtime: String,
+    /// Whether only Heroku's `runtime.txt` names a version.
+    has_unread_version: bool,
 }
 
 impl PythonSources {
@@ -34,7 +50,13 @@ impl PythonSources {
         Ok(Self {
             modules: read_modules(directory),
             requirements: files.list_dependencies()?,
+            has_dependency_list: files.has_dependency_list()?,
+            paste_file: ["production.ini", "development.ini"].into_iter().find(|name| {
+                let text = read_text(&directory.join(name));
+                text.contains("[app:main]") && text.contains("waitress")
+            }),
             runtime: pinned.map_or_else(|| "python".to_owned(), |minor| format!("python3.{minor}")),
+            has_unread_version: pinned.is_none() && directory.join("runtime.txt").is_file(),
         })
     }
 
@@ -51,31 +73,33 @@ impl PythonSources {
         &self.runtime
     }
 
-    /// A server that this command starts.
-    pub(super) fn serve(&self, kind: &'static str, command: &str) -> Project {
-        self.describe(kind, "command", command).in_container()
+    /// The server that the `web` command of a Procfile starts.
+    pub(super) fn serve_procfile(&self, command: &str) -> Project {
+        let project = self.serve("a Procfile for Python", command);
+        let Some(application) = self.find_application() else { return project };
+        let is_started = match application.kind {
+            "Django" => command.contains(&application.module.name) || command.contains("runserver"),
+            _ => command.contains(&format!("{}:{}", application.module.name, application.object)),
+        };
+        if is_started { self.add_checks(project, &application) } else { project }
     }
 
     /// A WSGI or ASGI application, or a Lambda handler.
     pub(super) fn recognize_application(&self) -> Option<Project> {
-        let mut applications: Vec<_> = self.modules.iter().filter_map(PythonModule::find_application).collect();
-        // Django has both, and its WSGI application needs no further package.
-        let prefers_asgi = self.find_asgi_server().is_some() && !self.lists("gunicorn");
-        applications.sort_by_key(|application| {
-            let is_django = application.kind == "Django";
-            (!is_django, is_django && (application.interface == Interface::Asgi) != prefers_asgi)
-        });
-        let Some(application) = applications.first() else {
+        if let Some(project) = self.recognize_paste_factory() {
+            return Some(project);
+        }
+        let Some(application) = self.find_application() else {
             let handler = self.modules.iter().find_map(PythonModule::find_handler)?;
             return Some(self.describe("a Lambda handler in Python", "handler", &handler));
         };
 
         let (command, note) = match application.interface {
-            Interface::Wsgi => self.choose_wsgi_server(application),
-            Interface::Asgi => self.choose_asgi_server(application),
+            Interface::Wsgi => self.choose_wsgi_server(&application),
+            Interface::Asgi => self.choose_asgi_server(&application),
         };
         let project = self.serve(application.kind, &application.module.with_import_path(command));
-        Some(project.with_note(note).with_note((application.kind == "Django").then(|| DJANGO_NOTE.to_owned())))
+        Some(self.add_checks(project.with_note(note), &application))
     }
 
     /// A script that starts its own server.
@@ -98,11 +122,51 @@ impl PythonSources {
         Some(self.serve("a server in Python", &format!("python3 {}", script.path)).with_note(note))
     }
 
+    fn find_application(&self) -> Option<Application<'_>> {
+        // Django has both, and its WSGI application needs no further package.
+        let prefers_asgi = self.find_asgi_server().is_some() && !self.lists("gunicorn");
+        self.modules.iter().filter_map(PythonModule::find_application).min_by_key(|application| {
+            let is_django = application.kind == "Django";
+            (!is_django, is_django && (application.interface == Interface::Asgi) != prefers_asgi)
+        })
+    }
+
+    /// `pserve` would need the project itself installed, and would not listen on `$PORT`.
+    fn recognize_paste_factory(&self) -> Option<Project> {
+        let file = self.paste_file?;
+        let (module, factory) = self.modules.iter().find_map(|module| Some((module, module.find_paste_factory()?)))?;
+        let name = &module.name;
+        let command = format!(
+            "python3 -c \"import plaster, waitress, {name}; plaster.setup_logging('{file}'); waitress.serve(\
+             {name}.{factory}({{}}, **plaster.get_settings('{file}', 'app:main')), listen='127.0.0.1:$PORT')\""
+        );
+        Some(self.serve("Pyramid", &module.with_import_path(command)))
+    }
+
+    /// A server answers `OPTIONS *` also if each of its pages fails, so the deploy gets a page to ask for.
+    fn add_checks(&self, mut project: Project, application: &Application<'_>) -> Project {
+        if home_page::exists(application, &self.modules) {
+            project = project.with("ready", "/").with_note(READY_NOTE.to_owned());
+        } else {
+            project = project.with_note(UNCHECKED_NOTE.to_owned());
+        }
+        if application.kind == "Django" {
+            project = project.with_note(DJANGO_NOTE.to_owned());
+        }
+        project
+    }
+
+    /// A server that this command starts.
+    fn serve(&self, kind: &'static str, command: &str) -> Project {
+        self.describe(kind, "command", command).in_container()
+    }
+
     fn describe(&self, kind: &'static str, key: &'static str, value: &str) -> Project {
         let note = "found no list of dependencies, such as requirements.txt; without one, only the packages of the \
                     nodes' Python can be imported";
         let project = Project::new(kind).with("runtime", self.runtime()).with(key, value).with_memory();
-        project.with_note(self.requirements.is_empty().then(|| note.to_owned()))
+        let project = project.with_note(self.has_unread_version.then(|| RUNTIME_FILE_NOTE.to_owned()));
+        project.with_note((!self.has_dependency_list).then(|| note.to_owned()))
     }
 
     fn lists(&self, package: &str) -> bool {
@@ -131,7 +195,8 @@ impl PythonSources {
             "Django" if module.has_manage_script => {
                 format!("python3 {}manage.py runserver 127.0.0.1:$PORT --noreload", module.root)
             }
-            "Flask" => format!("python3 -m flask --app '{name}:{call}' run --port $PORT"),
+            // Flask has `--app` only since version 2.2.
+            "Flask" => format!("env FLASK_APP='{name}:{call}' python3 -m flask run --port $PORT"),
             _ => format!(
                 "python3 -c \"import importlib, wsgiref.simple_server as wsgi; wsgi.make_server('127.0.0.1', $PORT, \
                  importlib.import_module('{name}').{call}).serve_forever()\""
@@ -144,17 +209,23 @@ impl PythonSources {
         let has_extra =
             self.requirements.iter().any(|line| line.starts_with("fastapi[") || line.starts_with("litestar["));
         let listed = ["uvicorn", "hypercorn", "daphne", "sanic"].into_iter().find(|server| self.lists(server));
+        let has_uvicorn = has_extra || self.lists("python-fasthtml");
         // Quart depends on Hypercorn.
-        listed.or(has_extra.then_some("uvicorn")).or(self.lists("quart").then_some("hypercorn"))
+        listed.or(has_uvicorn.then_some("uvicorn")).or(self.lists("quart").then_some("hypercorn"))
     }
 
     fn choose_asgi_server(&self, application: &Application<'_>) -> (String, Option<String>) {
-        let target = format!("{}:{}", application.module.name, application.object);
+        let Application { module, object, .. } = application;
+        let target = format!("{}:{object}", module.name);
         let (flag, call) = if application.is_factory { (" --factory", "()") } else { ("", "") };
         let server = self.find_asgi_server();
         let command = match server {
             Some("hypercorn") => format!("python3 -m hypercorn '{target}{call}' --bind 127.0.0.1:$PORT"),
             Some("daphne") if !application.is_factory => format!("daphne --port $PORT {target}"),
+            // The import starts the server. A worker that is not forked would import it again.
+            Some("sanic") if module.text.contains(&format!("\n{object}.run(")) => {
+                format!("python3 -c \"import sanic; sanic.Sanic.start_method = 'fork'; import {}\"", module.name)
+            }
             Some("sanic") => format!("python3 -m sanic {target}{flag} --port $PORT --single-process"),
             _ => format!("python3 -m uvicorn {target}{flag} --port $PORT"),
         };

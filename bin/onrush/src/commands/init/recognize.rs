@@ -5,9 +5,10 @@ use std::path::Path;
 use super::{
     fetch_handler, go,
     node::NodePackage,
+    php,
     procfile::Procfile,
     project::{Project, read_text},
-    python::PythonSources,
+    python::{PythonSources, requirements_folder},
     site,
 };
 use crate::{error::CliError, image::find_dockerfile, manifest::wrangler};
@@ -49,11 +50,23 @@ pub(super) fn list_marker_files(directory: &Path) -> Vec<&'static str> {
     names.filter(|name| directory.join(name).is_file()).collect()
 }
 
-/// What says most about how the project starts comes first.
+/// May write a `requirements.txt` for a project in Python.
 ///
 /// # Errors
 /// A file of the project is invalid, or serving it as static files would publish server code.
 pub(super) fn recognize(directory: &Path) -> Result<Project, CliError> {
+    let project = recognize_kind(directory)?;
+    if project.is_python()
+        && let Some(list) = requirements_folder::link(directory)?
+    {
+        // The list decides which server is used.
+        return Ok(recognize_kind(directory)?.with_note(format!("wrote requirements.txt, which includes {list}")));
+    }
+    Ok(project)
+}
+
+/// What says most about how the project starts comes first.
+fn recognize_kind(directory: &Path) -> Result<Project, CliError> {
     if let Some(dockerfile) = find_dockerfile(directory) {
         let name = dockerfile.file_name().unwrap_or_default().to_string_lossy();
         let project = Project::new("a Dockerfile").with("image", &*name).with_memory();
@@ -84,6 +97,11 @@ pub(super) fn recognize(directory: &Path) -> Result<Project, CliError> {
     if let Some(project) = node.or_else(|| python.recognize_script()) {
         return Ok(project);
     }
+    let go = go::recognize_without_module(directory, None).filter(|_| other.is_none());
+    let php = || php::recognize(directory).filter(|_| other.is_none() || directory.join("index.php").is_file());
+    if let Some(project) = go.or_else(php) {
+        return Ok(project);
+    }
     let site = site::recognize(directory, &package)?.filter(|_| other.is_none());
     Ok(site.unwrap_or_else(|| describe_unknown(other, &python, &package)))
 }
@@ -108,7 +126,7 @@ fn recognize_procfile(directory: &Path, procfile: &Procfile) -> Result<Project, 
         let has_package = directory.join("package.json").is_file();
         let is_likely = |python: &PythonSources| python.has_requirements() || (!has_package && !python.is_empty());
         if let Some(python) = python.filter(|python| is_python || is_likely(python)) {
-            return Ok(python.serve("a Procfile for Python", &procfile.web));
+            return Ok(python.serve_procfile(&procfile.web));
         }
         let package = NodePackage::read(directory)?;
         if is_node || package.exists() {
@@ -116,6 +134,9 @@ fn recognize_procfile(directory: &Path, procfile: &Procfile) -> Result<Project, 
             if let Some(project) = server.map_or_else(|| site::recognize(directory, &package), |it| Ok(Some(it)))? {
                 return Ok(project);
             }
+        }
+        if let Some(project) = go::recognize_without_module(directory, Some(procfile)) {
+            return Ok(project);
         }
     }
 

@@ -28,7 +28,7 @@ fn each_kind_of_project_gets_a_valid_manifest() {
     let package = ("package.json", r#"{"scripts": {"start": "node src/a.js"}, "dependencies": {"express": "4"}}"#);
     for (files, line) in [
         (&[flask, ("Dockerfile", "")][..], r#"image = "Dockerfile""#),
-        (&[flask], "python3 -m flask --app 'web:site' run --port $PORT"),
+        (&[flask], "env FLASK_APP='web:site' python3 -m flask run --port $PORT"),
         (&[flask, gunicorn, package], "gunicorn 'web:site' --bind 127.0.0.1:$PORT"),
         (&[factory, gunicorn], "gunicorn 'shop:create_app()'"),
         (&[flask, ("requirements.txt", "-r base.txt"), ("base.txt", "gunicorn")], "gunicorn 'web:site'"),
@@ -37,6 +37,9 @@ fn each_kind_of_project_gets_a_valid_manifest() {
         (&[flask, (".python-version", "3.13.1\r\n")], r#"runtime = "python3.13""#),
         (&[package, ("package-lock.json", "{}")], r#"build = "npm ci""#),
         (&[package, ("pnpm-lock.yaml", "")], r#"build = "pnpm install --frozen-lockfile""#),
+        (&[package, ("bun.lockb", "\0")], r#"build = "bun install --frozen-lockfile""#),
+        (&[package, ("yarn.lock", "# yarn lockfile v1\n")], r#"build = "yarn install --frozen-lockfile""#),
+        (&[package, ("yarn.lock", "__metadata:\n")], "YARN_NODE_LINKER=node-modules yarn install --immutable"),
         (&[("app/main.py", "api: FastAPI = FastAPI()")], "uvicorn app.main:api --port $PORT"),
         (
             &[("manage.py", ""), ("shop/wsgi.py", "application = get_wsgi_application()"), gunicorn],
@@ -54,6 +57,7 @@ fn each_kind_of_project_gets_a_valid_manifest() {
         (&[("main.ts", "export default {fetch(r){return Response.json(1)}}")], r#"source = "main.ts""#),
         (&[("Procfile", "web: ./serve")], "command = \"./serve\"\nhttp = true"),
         (&[("go.mod", ""), ("cmd/api/main.go", "package main")], "go build -o bootstrap ./cmd/api"),
+        (&[("htdocs/index.php", "")], "php -d session.save_path=/tmp -S 127.0.0.1:$PORT -t htdocs"),
         (&[("package.json", "{}"), ("public/index.html", "")], r#"assets = "public""#),
     ] {
         let manifest = init(files).unwrap();
@@ -88,6 +92,22 @@ fn the_procfile_decides() {
 }
 
 #[test]
+fn a_server_in_go_needs_a_module_only_for_other_packages() {
+    let server =
+        |imports: &str| format!("package main\n{imports}\nfunc main() {{ http.ListenAndServe(\"a.b:80\", nil) }}");
+    let plain = server("import (\n\t\"net/http\"\n\t// \"example.com/old\"\n)");
+    let plain = ("main.go", plain.as_str());
+    assert_lines(&[
+        (&[plain, ("public/index.html", "")], "go build -o bootstrap ./*.go"),
+        (&[plain, ("Procfile", "web: shop -v")], "command = \"./bootstrap -v\""),
+        (&[("main.go", &server("import (\n\t\"os\"\n\tweb \"example.com/web\"\n)"))], "# command ="),
+        (&[("main.go", &server("import \"./routes\""))], "# command ="),
+        (&[plain, ("server.js", "")], "node server.js"),
+        (&[("tools/main.go", "package main"), ("index.html", "")], "assets = \".\""),
+    ]);
+}
+
+#[test]
 fn any_wsgi_or_asgi_object_is_found() {
     let gunicorn = ("requirements.txt", "gunicorn");
     let django = [
@@ -109,8 +129,77 @@ fn any_wsgi_or_asgi_object_is_found() {
         (&[("a.py", "def application(environ, start_response): ..."), gunicorn], "gunicorn 'a:application'"),
         (&[("wsgi.py", "from shop import make\napp = make()"), gunicorn], "gunicorn 'wsgi:app'"),
         (&[("a.py", "api = falcon.App()"), ("requirements.txt", "gunicorn-tools")], "import_module('a').api"),
+        (&[("a.py", "app, rt = fast_app()")], "uvicorn a:app"),
+        (&[("a.py", "def create_app(store):\n  falcon.App()\ndef get_app(): ..."), gunicorn], "'a:get_app()'"),
+        (&[("a.py", "app = Sanic('a')\napp.run()"), ("requirements.txt", "sanic")], "'fork'; import a"),
+        (
+            &[("a/__init__.py", "def main(global_config, **settings):"), ("production.ini", "[app:main]\nwaitress")],
+            "a.main({}, **plaster.get_settings('production.ini', 'app:main'))",
+        ),
         (&django, "python3 site/manage.py runserver"),
         (&[("main.py", "web.run_app(app)"), ("index.html", "")], "\"python3 main.py\""),
+    ]);
+}
+
+#[test]
+fn only_a_public_home_page_becomes_the_readiness_path() {
+    let django = ("shop/wsgi.py", "application = get_wsgi_application()");
+    let include = ("shop/urls.py", "    path('', include('pages.urls')),");
+    let blueprint = ("blog.py", "bp = Blueprint('blog', __name__)\n@bp.route('/')\ndef index():");
+    let routed = ("a.py", "app = FastAPI()\napp.include_router(router)");
+    let index = ("pages/urls.py", "path('', views.index),");
+    let flask = ("a.py", "app = Flask(__name__)\r\n@app.route('/')\r\ndef index():");
+    for (files, expected) in [
+        (&[flask][..], true),
+        (&[("a.py", "app = Flask(__name__)\napp.register_blueprint(blog.bp)"), blueprint], true),
+        (&[("a.py", "app = Flask(__name__)\napp.register_blueprint(blog.bp, url_prefix='/b')"), blueprint], false),
+        (&[("a.py", "app = Flask(__name__)"), blueprint], false),
+        (&[routed, ("b.py", "router = APIRouter()\n@router.get('/')\ndef index():")], true),
+        (&[routed, ("b.py", "router = APIRouter(prefix='/b')\n@router.get('/')\ndef index():")], false),
+        (&[flask, ("Procfile", "web: gunicorn a:app")], true),
+        (&[flask, ("Procfile", "web: gunicorn other:app")], false),
+        (&[("a.py", "app = FastAPI()\n@app.get(\"/\")\nasync def index(request: Request):")], true),
+        (&[("a.py", "app = FastAPI()\n@app.get('/')\ndef index(user = Depends(login)):")], false),
+        (&[("a.py", "app = FastAPI()\n@router.get('/')\ndef index():")], false),
+        (&[("a.py", "app = Flask(__name__)\n@app.route('/')\n@login_required\ndef index():")], false),
+        (&[("a.py", "app = Flask(__name__)\n@app.route('/', methods=['POST'])\ndef index():")], false),
+        (&[django, ("shop/urls.py", "    path(\"\", views.index),"), ("Procfile", "web: gunicorn shop.wsgi")], true),
+        (&[django, ("shop/urls.py", "2. Add a URL to urlpatterns:  path('', views.home)")], false),
+        (&[django, include, index], true),
+        (&[django, include, index, ("shop/settings.py", "ALLOWED_HOSTS = []")], true),
+        (&[django, include, index, ("shop/settings.py", "ALLOWED_HOSTS = ['shop.example', '.localhost']")], true),
+        (&[django, include, index, ("shop/settings.py", "ALLOWED_HOSTS = ['shop.example', '127.0.0.1']")], false),
+        (&[django, include, ("pages/urls.py", "path('about/', views.about),")], false),
+    ] {
+        assert_eq!(init(files).unwrap().contains("ready = \"/\""), expected, "{files:?}");
+    }
+}
+
+#[test]
+fn files_without_an_effect_are_named() {
+    for (files, expected) in [
+        ([("a.py", "app = Flask(__name__)"), ("runtime.txt", "python-3.10.2\r\n")], "runtime.txt"),
+        ([("index.php", ""), (".htaccess", "RewriteEngine On")], ".htaccess"),
+    ] {
+        let directory = tempfile::tempdir().unwrap();
+        for (index, (name, text)) in files.iter().enumerate() {
+            fs::write(directory.path().join(name), text).unwrap();
+            let notes = recognize(directory.path()).unwrap().notes;
+            assert_eq!(notes.iter().any(|note| note.contains(expected)), index == 1, "{notes:?}");
+        }
+    }
+}
+
+#[test]
+fn the_list_for_production_in_a_folder_of_requirements_is_used() {
+    let flask = ("a.py", "app = Flask(__name__)");
+    let production = ("requirements/production.txt", "gunicorn");
+    assert_lines(&[
+        (&[flask, ("requirements/base.txt", "waitress"), production], "gunicorn 'a:app'"),
+        (&[flask, ("requirements/shop", "gunicorn"), ("requirements/test", "")], "gunicorn 'a:app'"),
+        (&[flask, ("requirements/a.txt", "gunicorn"), ("requirements/b.txt", "gunicorn")], "-m flask"),
+        (&[flask, production, ("requirements.txt", "")], "-m flask"),
+        (&[flask, production, ("Pipfile", "packages.flask = '*'")], "-m flask"),
     ]);
 }
 
@@ -157,4 +246,20 @@ fn the_output_of_a_build_is_packaged_although_git_ignores_it() {
     fs::write(directory.path().join(".gitignore"), "node_modules\r\n/dist/\r\n").unwrap();
     write_ignore_rules(directory.path(), &recognize(directory.path()).unwrap()).unwrap();
     assert_eq!(read_text(&directory.path().join(".onrushignore")).trim(), "!/dist/");
+}
+
+#[test]
+fn php_is_served_from_the_project_itself_unless_that_publishes_protected_files() {
+    let index = ("index.php", "");
+    assert_lines(&[
+        (&[index, (".htaccess", "RewriteRule ^(.*)$ index.php [L]")], "-S 127.0.0.1:$PORT -t .\""),
+        (&[index, ("public/index.php", "")], "-t public"),
+        (&[index, ("data/.htaccess", "Require all denied")], "# image ="),
+        (&[index, ("composer.json", "{}")], "# image ="),
+    ]);
+
+    let directory = tempfile::tempdir().unwrap();
+    fs::write(directory.path().join("index.php"), "").unwrap();
+    write_ignore_rules(directory.path(), &recognize(directory.path()).unwrap()).unwrap();
+    assert_eq!(read_text(&directory.path().join(".onrushignore")).trim(), "/onrush.toml");
 }

@@ -21,6 +21,15 @@ pub(super) fn read_file(directory: &Path) -> Result<Option<WranglerFile>, CliErr
     Ok(Some(file).filter(WranglerFile::has_code_or_assets))
 }
 
+/// A note for a directory in which [`read_file`] has found nothing.
+pub(super) fn describe_unused_file(directory: &Path) -> Option<String> {
+    let path = find_file(directory)?;
+    Some(format!(
+        "{} has no `main`, so its bindings are left out; add `main`, delete onrush.toml, and run `onrush init` again",
+        path.display()
+    ))
+}
+
 /// The project with its notes, and the text of its manifest.
 pub(super) fn translate(directory: &Path, file: &WranglerFile, name: &Label) -> Result<(Project, String), CliError> {
     let build = NodePackage::read(directory)?.build_command();

@@ -7,8 +7,8 @@ use serde_json::{Map, Value, json};
 
 use super::to_label;
 
-/// Gives bindings the names that the code uses. The JavaScript runtime reads it.
-const BINDINGS_VARIABLE: &str = "WORKER_BINDINGS";
+/// Gives bindings the names that the code uses, and tells the JavaScript runtime that the script is a Worker.
+pub(crate) const BINDINGS_VARIABLE: &str = "WORKER_BINDINGS";
 
 /// Cloudflare's default for a consumer.
 const DEFAULT_RETRIES: u64 = 3;
@@ -134,11 +134,9 @@ impl WorkerBindings {
         }
     }
 
-    /// Overrides have every key, so that nothing is inherited.
-    pub(super) fn into_settings(mut self, is_override: bool) -> Map<String, Value> {
-        if is_override || !self.named.is_empty() {
-            self.variables.insert(BINDINGS_VARIABLE.to_owned(), json!(self.named).to_string().into());
-        }
+    /// Has every key, so that an environment inherits nothing.
+    pub(super) fn into_settings(mut self) -> Map<String, Value> {
+        self.variables.insert(BINDINGS_VARIABLE.to_owned(), json!(self.named).to_string().into());
         let settings = [
             ("environment", self.variables.into()),
             ("secrets", json!(self.secrets)),

@@ -42,11 +42,29 @@ fn bindings_keep_their_names_and_environments_do_not_inherit_them() {
 }
 
 #[test]
+fn without_main_the_entry_is_what_package_json_passes_to_wrangler() {
+    for (command, source) in [
+        ("tsc a.ts && npx wrangler deploy --minify src/index.tsx", "src/index.tsx"),
+        ("wrangler deploy && node notify.js", "public"),
+        ("wrangler types types.ts", "public"),
+    ] {
+        let directory = tempfile::tempdir().unwrap();
+        let write = |name, text: &str| std::fs::write(directory.path().join(name), text).unwrap();
+        write("wrangler.toml", "name = 'a'\nassets = { directory = 'public' }");
+        write("package.json", &json!({ "scripts": { "deploy": command } }).to_string());
+        let manifest = Manifest::read_project(Some(directory.path()), None).unwrap();
+        let function = manifest.functions.values().next().unwrap();
+        assert_eq!(function.source, Path::new(source), "{command}");
+    }
+}
+
+#[test]
 fn what_cannot_work_is_named() {
     let why = read("wrangler.jsonc", SHOP, Some("lab")).unwrap_err();
     assert!(why.contains("AI (ai)") && why.contains("ROOM (durable_objects)"), "{why}");
     for (text, expected) in [
         ("name = 'a'\nmain = 'a.js'\n[[d1_databases]]\nbinding = 'DB'", "DB (d1_databases)"),
+        ("name = 'a'\nmain = 'a.js'\n[[hyperdrive]]\nbinding = 'PG'", "as [database.NAME] in onrush.toml"),
         ("name = 'a'\nmain = 'a.js'\n[kv_namespaces]\nbinding = 'KV'", "expected a list"),
         ("name = 'a'\npages_build_output_dir = 'dist'", "neither `main` nor `assets`"),
         ("main = 'a.js'", "`name`"),

@@ -7,7 +7,8 @@ use serde_json::Value;
 use super::{
     PythonTarget,
     c_library::CLibrary,
-    plan::{InstallPlan, find_local_path},
+    pdm,
+    plan::{InstallPlan, LockTool, find_local_path},
     requirement::normalize,
 };
 use crate::{error::CliError, output};
@@ -81,8 +82,12 @@ impl Distribution {
         }
         if plan.locked_names.as_ref().is_some_and(|names| !names.contains(name)) && !PACKAGING_TOOLS.contains(&&**name)
         {
+            let remedy = match plan.lock_tool {
+                Some(LockTool::Pdm) => pdm::EXPORT_REMEDY,
+                _ => "run `poetry lock` with Poetry 2 or newer",
+            };
             return Err(CliError::bad_request(format!(
-                "{file} does not say which version of {name} the nodes need; run `poetry lock` with Poetry 2 or newer"
+                "{file} does not say which version of {name} the nodes need; {remedy}"
             )));
         }
         Ok(())

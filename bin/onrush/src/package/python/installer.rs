@@ -17,14 +17,22 @@ use crate::{error::CliError, image::succeeds, output};
 const NETWORK_ERRORS: [&str; 4] =
     ["Retrying (Retry", "Could not fetch URL", "Failed to fetch", "error sending request"];
 
+/// What uv prints if a release has only a source archive for the target. pip cannot build one for another platform.
+const MISSING_WHEEL_ERRORS: [&str; 2] = ["no usable wheels", "`--no-build`"];
+
 enum Installer {
     Uv,
     /// With the path of its interpreter.
     Pip(PathBuf),
 }
 
-/// Installs into the directory `installed`.
-pub(super) fn run(project: &Path, plan: &InstallPlan, target: &PythonTarget, installed: &Path) -> Result<(), CliError> {
+/// Installs into the directory `installed`. If wheels do not suffice, the plan becomes one that builds sources.
+pub(super) fn run(
+    project: &Path,
+    plan: &mut InstallPlan,
+    target: &PythonTarget,
+    installed: &Path,
+) -> Result<(), CliError> {
     let installer = Installer::find(project, plan)?;
     check_lock(project, plan)?;
     let PythonTarget { minor, machine, c_library, .. } = target;
@@ -33,23 +41,15 @@ pub(super) fn run(project: &Path, plan: &InstallPlan, target: &PythonTarget, ins
         plan.origin
     ));
 
-    for step in &plan.steps {
-        // pip skips folders that exist, but namespace packages share theirs.
-        let folder = tempfile::tempdir()?;
-        let output = folder.path().join(super::SITE_PACKAGES);
-        fs::create_dir(&output)?;
-        let mut command = installer.command(plan, target, folder.path())?;
-        add_step(&mut command, step, folder.path())?;
-        command.arg("--target").arg(&output).current_dir(project).stdin(Stdio::null()).stdout(io::stderr());
-
-        let result = command.output()?;
-        io::stderr().write_all(&result.stderr).ok();
-        if !result.status.success() {
-            return Err(explain_failure(&String::from_utf8_lossy(&result.stderr), plan, target));
+    loop {
+        let Some(printed) = installer.install(project, plan, target, installed)? else { return Ok(()) };
+        if plan.builds_sources || !MISSING_WHEEL_ERRORS.iter().any(|error| printed.contains(error)) {
+            io::stderr().write_all(printed.as_bytes()).ok();
+            return Err(explain_failure(&printed, plan, target));
         }
-        merge(&output, installed)?;
+        output::print_note(format_args!("a package has no wheel for the nodes, so it is built from its source"));
+        plan.builds_sources = true;
     }
-    Ok(())
 }
 
 /// Fails without uv. `subject` is what pip cannot read.
@@ -83,6 +83,33 @@ impl Installer {
             }
         }
         Err(CliError::bad_request("installing the project's requirements needs uv or pip; install one of them"))
+    }
+
+    /// Returns what the installer has printed if a step fails.
+    fn install(
+        &self,
+        project: &Path,
+        plan: &InstallPlan,
+        target: &PythonTarget,
+        installed: &Path,
+    ) -> io::Result<Option<String>> {
+        for step in &plan.steps {
+            // pip skips folders that exist, but namespace packages share theirs.
+            let folder = tempfile::tempdir()?;
+            let output = folder.path().join(super::SITE_PACKAGES);
+            fs::create_dir(&output)?;
+            let mut command = self.command(plan, target, folder.path())?;
+            add_step(&mut command, step, folder.path())?;
+            command.arg("--target").arg(&output).current_dir(project).stdin(Stdio::null()).stdout(io::stderr());
+
+            let result = command.output()?;
+            if !result.status.success() {
+                return Ok(Some(String::from_utf8_lossy(&result.stderr).into_owned()));
+            }
+            io::stderr().write_all(&result.stderr).ok();
+            merge(&output, installed)?;
+        }
+        Ok(None)
     }
 
     fn command(&self, plan: &InstallPlan, target: &PythonTarget, scratch: &Path) -> io::Result<Command> {
@@ -167,6 +194,7 @@ fn check_lock(project: &Path, plan: &InstallPlan) -> Result<(), CliError> {
     let (arguments, complaint) = match tool {
         LockTool::Poetry => (&["check", "--lock"][..], "changed significantly"),
         LockTool::Pipenv => (&["verify"][..], "out-of-date"),
+        LockTool::Pdm => (&["lock", "--check"][..], "packages may be outdated"),
     };
     let result = Command::new(tool.program()).args(arguments).current_dir(project).stdin(Stdio::null()).output();
     let printed = result.map(|result| [result.stdout, result.stderr].concat()).unwrap_or_default();
@@ -180,7 +208,8 @@ fn explain_failure(printed: &str, plan: &InstallPlan, target: &PythonTarget) -> 
     let PythonTarget { minor, machine, c_library, .. } = target;
     let mut remedy = format!(
         "the output above names the package. Each needs a wheel for Python 3.{minor} on Linux ({machine}, \
-         {c_library}): choose a release that has one, or build an image from a Dockerfile"
+         {c_library}), or a source that uv can build for it here: choose such a release, or build an image from a \
+         Dockerfile"
     );
     if NETWORK_ERRORS.iter().any(|error| printed.contains(error)) {
         "a download has failed, as the output above shows. Check the network, and the address and login of the index"

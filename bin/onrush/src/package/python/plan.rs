@@ -56,6 +56,7 @@ pub(super) enum RequirementList {
 pub(super) enum LockTool {
     Poetry,
     Pipenv,
+    Pdm,
 }
 
 impl LockTool {
@@ -63,6 +64,7 @@ impl LockTool {
         match self {
             Self::Poetry => "poetry",
             Self::Pipenv => "pipenv",
+            Self::Pdm => "pdm",
         }
     }
 }
@@ -93,12 +95,30 @@ impl InstallPlan {
         self.steps.push(InstallStep { constraints, index, ..InstallStep::new(list) });
     }
 
+    /// Lets the installer find out which packages of a lock are needed. Only those with one version may be among them.
+    pub(super) fn add_constrained(&mut self, declared: &[Requirement], locked: &[Requirement], index: Option<String>) {
+        let mut constraints = Vec::new();
+        for entry in locked {
+            let is_ambiguous =
+                locked.iter().any(|other| other.name == entry.name && other.to_line() != entry.to_line());
+            if !is_ambiguous {
+                constraints.push(entry.clone());
+            }
+        }
+        // The lock has the commit, where the project may name a branch.
+        let mut declared = declared.to_vec();
+        for requirement in &mut declared {
+            if constraints.iter().any(|entry| entry.name == requirement.name && entry.url.is_some()) {
+                requirement.url = None;
+            }
+        }
+        self.locked_names = Some(constraints.iter().map(|entry| entry.name.clone()).collect());
+        self.add_unlocked(&declared, &constraints, index);
+    }
+
     /// Installs exactly `locked`. What the project declares becomes constraints, so that an outdated lock fails.
     pub(super) fn add_locked(&mut self, declared: &[Requirement], locked: Vec<Requirement>) -> Result<(), CliError> {
-        let is_locked = |name: &str| locked.iter().any(|entry| entry.name == name);
-        if let Some(missing) = declared.iter().find(|it| it.markers.is_empty() && !is_locked(&it.name)) {
-            return Err(self.refuse_outdated(&format!("it lacks {}", missing.name)));
-        }
+        self.refuse_unlocked(declared, &locked)?;
         let versioned = declared.iter().filter(|it| it.url.is_none() && !it.specifier.is_empty());
         let constraints: Vec<_> =
             versioned.map(|it| Requirement { extras: Vec::new(), ..it.clone() }.to_line()).collect();
@@ -112,6 +132,15 @@ impl InstallPlan {
         for ((index, _), group) in groups {
             let list = RequirementList::Lines(self.record_lines(&group));
             self.steps.push(InstallStep { list, constraints: constraints.clone(), is_complete: true, index });
+        }
+        Ok(())
+    }
+
+    /// Fails if the lock lacks a package that the project needs on every platform.
+    pub(super) fn refuse_unlocked(&self, declared: &[Requirement], locked: &[Requirement]) -> Result<(), CliError> {
+        let is_locked = |name: &str| locked.iter().any(|entry| entry.name == name);
+        if let Some(missing) = declared.iter().find(|it| it.markers.is_empty() && !is_locked(&it.name)) {
+            return Err(self.refuse_outdated(&format!("it lacks {}", missing.name)));
         }
         Ok(())
     }

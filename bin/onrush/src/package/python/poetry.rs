@@ -1,6 +1,6 @@
 //! Projects of Poetry. It exports its lock only with a plugin, so the files are read here, and tested against it.
 
-use std::{collections::BTreeSet, path::Path};
+use std::path::Path;
 
 use toml::Value;
 
@@ -42,7 +42,12 @@ pub(super) fn plan_locked(project: &PythonProject, target: &PythonTarget) -> Res
         )));
     }
     if format.starts_with("1.") || format == "2.0" {
-        add_old_lock(&mut plan, project, &lock, declared)?;
+        // Before Poetry 2, a lock did not say which packages a group or a platform needs.
+        let mut locked = Vec::new();
+        for package in lock.list("package") {
+            locked.push(read_locked(&project.directory, package)?);
+        }
+        plan.add_constrained(&declared, &locked, find_only_index(&project.pyproject)?);
         return Ok(plan);
     }
 
@@ -59,32 +64,6 @@ pub(super) fn plan_locked(project: &PythonProject, target: &PythonTarget) -> Res
     }
     plan.add_locked(&declared, locked)?;
     Ok(plan)
-}
-
-/// Before Poetry 2, a lock did not say which packages a group or a platform needs. The installer finds that out, and
-/// takes the versions from the lock.
-fn add_old_lock(
-    plan: &mut InstallPlan,
-    project: &PythonProject,
-    lock: &Value,
-    mut declared: Vec<Requirement>,
-) -> Result<(), CliError> {
-    let packages = lock.list("package");
-    let mut constraints = Vec::new();
-    for package in packages {
-        if packages.iter().filter(|other| other.text("name") == package.text("name")).count() == 1 {
-            constraints.push(read_locked(&project.directory, package)?);
-        }
-    }
-    // The lock has the commit, where the project may name a branch.
-    for requirement in &mut declared {
-        if constraints.iter().any(|locked| locked.name == requirement.name && locked.url.is_some()) {
-            requirement.url = None;
-        }
-    }
-    plan.locked_names = Some(constraints.iter().map(|locked| locked.name.clone()).collect::<BTreeSet<_>>());
-    plan.add_unlocked(&declared, &constraints, find_only_index(&project.pyproject)?);
-    Ok(())
 }
 
 fn read_locked(directory: &Path, package: &Value) -> Result<Requirement, CliError> {

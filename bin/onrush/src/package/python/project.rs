@@ -9,7 +9,7 @@ use onrush_types::decode_text;
 use toml::{Table, Value};
 
 use super::{
-    PythonTarget,
+    PythonTarget, pdm,
     pipenv::{self, PIPFILE},
     plan::InstallPlan,
     poetry,
@@ -24,8 +24,7 @@ pub(super) const PYPROJECT: &str = "pyproject.toml";
 const PYTHON_VERSION: &str = ".python-version";
 
 /// Locks that are not read, each with a way to get a `requirements.txt`.
-const OTHER_LOCKS: [(&str, &str); 4] = [
-    ("pdm.lock", "write one with `pdm export --prod -o requirements.txt`"),
+const OTHER_LOCKS: [(&str, &str); 3] = [
     ("requirements.lock", "write one with the line `-r requirements.lock`"),
     ("pixi.lock", "write one, or build an image from a Dockerfile"),
     ("conda-lock.yml", "write one, or build an image from a Dockerfile"),
@@ -92,6 +91,12 @@ impl PythonProject {
         Ok(lines.iter().map(|line| line.to_lowercase()).collect())
     }
 
+    /// Whether the project says what it depends on, also if that is nothing or needs its build backend.
+    pub(crate) fn has_dependency_list(&self) -> Result<bool, CliError> {
+        let has_file = self.has(REQUIREMENTS) || self.has(uv::PYLOCK) || self.find_computed_list().is_some();
+        Ok(has_file || !self.list_dependencies()?.is_empty())
+    }
+
     /// The patch version of Python 3.`minor` that the nodes report, or else the lowest that the project allows.
     pub(super) fn choose_patch(&self, minor: u8, reported: Option<u8>) -> Result<u8, CliError> {
         let keys = ["project.requires-python", "tool.poetry.dependencies.python"];
@@ -117,6 +122,8 @@ impl PythonProject {
         locks.extend(self.root().join(uv::LOCK).is_file().then_some(uv::LOCK));
         // Beside another lock, it is an export of that.
         locks.extend((locks.is_empty() && self.has(uv::PYLOCK)).then_some(uv::PYLOCK));
+        // Projects that have moved to another tool often keep it.
+        locks.extend((locks.is_empty() && self.has(pdm::LOCK)).then_some(pdm::LOCK));
 
         let mut plan = match locks[..] {
             _ if self.has(REQUIREMENTS) => {
@@ -127,6 +134,7 @@ impl PythonProject {
             [] => self.plan_unlocked(target)?,
             [poetry::LOCK] => poetry::plan_locked(self, target)?,
             [pipenv::LOCK] => pipenv::plan_locked(self)?,
+            [pdm::LOCK] => pdm::plan_locked(self)?,
             // These two name the source of each package.
             [uv::LOCK] => return uv::plan_locked(self, target),
             [uv::PYLOCK] => {
@@ -153,9 +161,7 @@ impl PythonProject {
         if let Some((lock, remedy)) = OTHER_LOCKS.iter().find(|(lock, _)| self.has(lock)) {
             return Err(refuse_unread(lock, remedy));
         }
-        if self.pyproject.at("tool.pdm.source").is_some() {
-            return Err(refuse_unread("[[tool.pdm.source]]", OTHER_LOCKS[0].1));
-        }
+        pdm::refuse_own_indexes(self)?;
 
         let is_poetry =
             !poetry::list_entries(&self.pyproject).is_empty() || self.pyproject.at("tool.poetry.source").is_some();
@@ -171,23 +177,25 @@ impl PythonProject {
             return pipenv::plan_unlocked(self);
         }
 
-        if self.pyproject.texts("project.dynamic").iter().any(|key| key == "dependencies") && !is_poetry {
-            return Ok(uv::plan_dynamic(self, PYPROJECT));
-        }
-        for name in ["setup.py", "setup.cfg"] {
-            if read_text(&self.directory.join(name))
-                .ok()
-                .flatten()
-                .is_some_and(|text| text.contains("install_requires"))
-            {
-                return Ok(uv::plan_dynamic(self, name));
-            }
+        if let Some(name) = self.find_computed_list().filter(|name| !is_poetry || *name != PYPROJECT) {
+            return Ok(uv::plan_dynamic(self, name));
         }
         match OTHER_LISTS.iter().find(|list| self.has(list)) {
-            Some(list) if list.starts_with("environment") => Err(refuse_unread(list, OTHER_LOCKS[2].1)),
+            Some(list) if list.starts_with("environment") => Err(refuse_unread(list, OTHER_LOCKS[1].1)),
             Some(list) => Err(refuse_unread(list, &format!("write one with a line such as `-r {list}`"))),
             None => Ok(plan),
         }
+    }
+
+    /// The file from which the build backend computes the dependencies.
+    fn find_computed_list(&self) -> Option<&'static str> {
+        if self.pyproject.texts("project.dynamic").iter().any(|key| key == "dependencies") {
+            return Some(PYPROJECT);
+        }
+        ["setup.py", "setup.cfg"].into_iter().find(|name| {
+            let text = read_text(&self.directory.join(name)).ok().flatten();
+            text.is_some_and(|text| text.contains("install_requires"))
+        })
     }
 
     /// Records the packages for which the project, or one of its local dependencies, has a source other than an index.
@@ -243,7 +251,7 @@ fn warn_of_unused(unused: &str, used: &str) {
     ));
 }
 
-fn refuse_unread(found: &str, remedy: &str) -> CliError {
+pub(super) fn refuse_unread(found: &str, remedy: &str) -> CliError {
     CliError::bad_request(format!(
         "the deploy cannot install from {found}, and the project has no {REQUIREMENTS}; {remedy}. An empty one \
          installs nothing"
@@ -293,7 +301,9 @@ mod tests {
                        packages = {c = {index = 'b'}}";
         for (files, remedy) in [
             (&[(poetry::LOCK, ""), (uv::LOCK, "")][..], "delete all but"),
-            (&[("pdm.lock", ""), (PYPROJECT, "project.dependencies = ['a']")], "pdm export"),
+            (&[(pdm::LOCK, ""), (PYPROJECT, "project.dependencies = ['a']")], "it lacks a. Run `pdm lock`"),
+            (&[(pdm::LOCK, "package = [{name = 'a', version = '1', path = 'a'}]")], "pdm export"),
+            (&[(pdm::LOCK, ""), (PYPROJECT, "tool.pdm.source = [{url = 'https://a.test'}]")], "pdm export"),
             (&[("requirements/base.txt", "a")], "`-r requirements/base.txt`"),
             (&[("environment.yml", "")], "Dockerfile"),
             (&[(PYPROJECT, "project.requires-python = '>=3.12'")], "Set `runtime`"),

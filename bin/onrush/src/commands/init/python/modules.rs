@@ -15,7 +15,7 @@ const MAX_DEPTH: usize = 4;
 const MAX_MODULES: usize = 2_000;
 
 /// The calls that create an application, with the name of its kind.
-const CONSTRUCTORS: [(&str, &str, Interface); 17] = [
+const CONSTRUCTORS: [(&str, &str, Interface); 19] = [
     ("get_wsgi_application", "Django", Interface::Wsgi),
     ("get_asgi_application", "Django", Interface::Asgi),
     ("Flask", "Flask", Interface::Wsgi),
@@ -28,6 +28,8 @@ const CONSTRUCTORS: [(&str, &str, Interface); 17] = [
     ("Dash", "Dash", Interface::Wsgi),
     ("FastAPI", "FastAPI", Interface::Asgi),
     ("Starlette", "Starlette", Interface::Asgi),
+    ("FastHTML", "FastHTML", Interface::Asgi),
+    ("fast_app", "FastHTML", Interface::Asgi),
     ("Quart", "Quart", Interface::Asgi),
     ("Litestar", "Litestar", Interface::Asgi),
     ("Sanic", "Sanic", Interface::Asgi),
@@ -118,7 +120,10 @@ impl PythonModule {
             let is_called = |value: &str| self.functions().any(|(function, _)| calls(value, function));
             let variable =
                 variable.or_else(|| self.variables().find(|(name, value)| name.contains("ap") && is_called(value)));
-            let factory = self.functions().find(|(name, _)| name.ends_with("_app") || name.ends_with("_application"));
+            let factory = self.functions().find(|(name, parameters)| {
+                let needs_no_argument = parameters.is_empty() || parameters.contains(['=', '*']);
+                needs_no_argument && (name.ends_with("_app") || name.ends_with("_application"))
+            });
             let (object, _) = variable.or(factory)?;
             return found(kind, interface, object, variable.is_none());
         }
@@ -152,11 +157,17 @@ impl PythonModule {
         Some(format!("{module}.{name}"))
     }
 
-    /// The assignments at the top level, with the first line of their values.
+    /// The function that creates an application from the settings in an INI file, as in Pyramid.
+    pub(super) fn find_paste_factory(&self) -> Option<&str> {
+        let (name, _) = self.functions().find(|(_, parameters)| parameters.starts_with("global_conf"))?;
+        Some(name)
+    }
+
+    /// The assignments at the top level, with the first line of their values. Of a tuple, only the first name.
     fn variables(&self) -> impl Iterator<Item = (&str, &str)> {
         self.text.lines().filter_map(|line| {
             let (target, value) = line.split_once('=')?;
-            let name = target.split(':').next()?.trim_end();
+            let name = target.split([':', ',']).next()?.trim_end();
             is_identifier(name).then_some((name, value))
         })
     }

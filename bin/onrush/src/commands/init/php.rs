@@ -1,0 +1,40 @@
+//! Recognises PHP applications without dependencies.
+
+use std::path::Path;
+
+use super::project::{Project, contains_any, read_text};
+
+const DOCUMENT_ROOTS: [&str; 6] = ["public", "htdocs", "web", "www", "public_html", "."];
+
+/// What Apache's rules that protect files contain, in lower case.
+const ACCESS_RULES: [&str; 6] = ["deny", "require ", "[f", ",f", "403", "404"];
+
+/// Bounds the search for such rules.
+const MAX_FILES: usize = 100_000;
+
+const NOTE: &str = "the nodes must have `php`, and this is its server for development; for production, build an image \
+                    from a Dockerfile";
+
+pub(super) fn recognize(directory: &Path) -> Option<Project> {
+    let root = DOCUMENT_ROOTS.into_iter().find(|root| directory.join(root).join("index.php").is_file())?;
+    let serves_directory = root == ".";
+    if directory.join("composer.json").is_file() || (serves_directory && has_access_rules(directory)) {
+        return None;
+    }
+
+    let project = Project { serves_directory, ..Project::new("a PHP application") }.with("runtime", "process");
+    let project = project.with_note(serves_directory.then(|| "the files of this directory will be public".to_owned()));
+    let has_rules = directory.join(root).join(".htaccess").is_file();
+    let project = project.with_note(has_rules.then(|| "PHP's server ignores the rules in .htaccess".to_owned()));
+    // The sandbox lacks the folder for sessions that Debian's php.ini names.
+    let command = format!("php -d session.save_path=/tmp -S 127.0.0.1:$PORT -t {root}");
+    let project = project.with("command", command).with("http", true);
+    Some(project.with_memory().in_container().with_note(NOTE.to_owned()))
+}
+
+/// PHP's server ignores `.htaccess`, and would publish what that protects.
+fn has_access_rules(directory: &Path) -> bool {
+    let entries = ignore::WalkBuilder::new(directory).standard_filters(false).build().flatten();
+    let mut files = entries.take(MAX_FILES).filter(|entry| entry.file_name() == ".htaccess");
+    files.any(|file| contains_any(&read_text(file.path()).to_lowercase(), &ACCESS_RULES))
+}
