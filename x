@@ -2,11 +2,12 @@
 # Entry point for every development task: ./x help
 set -euo pipefail
 
+caller_directory=$PWD
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 cd "$root"
 target=${CARGO_TARGET_DIR:-$root/target}
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/onrush
-readonly root target cache
+readonly caller_directory root target cache
 readonly MIN_RUST=1.95
 
 # shellcheck source=scripts/lib/build.sh
@@ -30,7 +31,10 @@ help() {
   bench save-to-served ONRUSH [TEMPLATE...]
                     the time from saving a file to the new reply under `onrush up --watch`, for each template
   bench bursts ONRUSH [CASE...] [--beside FILE]
-                    bursts from zero, around a broken node, beside a backlog, under a rate limit; JavaScript (--help)
+                    bursts from zero, around a broken node, beside a backlog, under a rate limit; JavaScript;
+                    machines; PostgreSQL (--help)
+  bench handlers ONRUSH --packages FOLDER [HANDLER...] [--beside FILE]
+                    the processor time of typical scripts, beside Deno; the folder has their libraries (--help)
   sim [OPTIONS]     simulate load balancing over 1,000 nodes, compare it with queueing theory and other policies, and
                     write tables and plots into docs/internals/simulation
                     (takes minutes; --effort 10 is a quick version)
@@ -42,17 +46,19 @@ help() {
                     compressed)
   release --check   install and run each of them on a clean Debian, in containers
   setup             install the packages that a build needs; the other verbs install their own
-  chaos [seeds | nodes | workers | routes | crowd | compose | kubernetes | service | certificates | upgrade]
-                    fault injection:
+  chaos SCENARIO    fault injection:
                       seeds [--kind faults | operator]
                                           deterministic simulation of whole clusters, from seeds
                       nodes [SCENARIO... | list | all] [--rounds N] [--calls N] [--call-rate N]
                                           real nodes with process, network, disk and clock faults; needs root
-                      workers             3 -> 30 -> 3 nodes, ten times; the workers vanish with their disks
+                      workers [BINARY]    3 -> 30 -> 3 nodes, ten times; the workers vanish with their disks
                       routes [--old BINARY] [--server NAME] [--requests N] [--seed N]
                                           requests that try to get past the filters of routes, to real servers
                       crowd [--binary FILE] [--visitors N] [--viewers N] [--rate N]
                                           20,000 visitors buy tickets, through two deploys and a killed node
+                      database [--binary FILE] [--buyers N] [--seats N] [--workers N]
+                                          10,000 buyers for 1,000 seats in PostgreSQL, while nodes die and join
+                      websockets [BINARY] the Autobahn test suite against a channel; needs micromamba
                       compose             a Docker Compose cluster that loses a node
                       kubernetes [BINARY] the Helm chart on a real Kubernetes: workers scale, pods are replaced;
                                           needs root and Docker
@@ -65,6 +71,9 @@ help() {
                     run the fuzz targets, each for a minute or N seconds; TARGET FILE: run one input again
   mutants [NAME... | list]
                     mutation tests: apply known bugs to a copy of the tree; a test must catch each
+  wpt FOLDER [--binary FILE] [--update] [FILTER...]
+                    run your copy of the web-platform-tests as scripts, and compare with the expected failures
+                    (--update: rewrite that list; FILTER: only files whose path contains it)
   help              this text
 
 Missing Debian packages are installed with apt-get, through sudo unless you are root.
@@ -101,7 +110,7 @@ setup_lints() {
 
 # Guests are compiled with rustup's wasm32-wasip2 target if it is installed, otherwise with Debian's Rust.
 setup_guests() {
-  need_packages "to compile guests with C" clang clang-19 llvm-19 lld lld-19 wasi-libc
+  need_packages "to compile guests with C" clang clang-19 llvm-19 lld lld-19 patch wasi-libc
   [[ -d $(rustc --print sysroot)/lib/rustlib/wasm32-wasip2/lib ]] && return
   need_packages "to compile guests, as rustup's target wasm32-wasip2 is not installed" \
     rustc-web cargo-web rust-web-src wasi-libc lld
@@ -129,16 +138,19 @@ bench() {
     # The former name of a row.
     hello) bench run fresh "${@:2}" ;;
     run | all)
-      need_packages "to generate load, pin processes to cores and run the compared systems" wrk curl util-linux nginx-light etcd-server nats-server
+      need_packages "to generate load, pin processes to cores and run the compared systems" \
+        wrk curl util-linux nginx-light libnginx-mod-nchan etcd-server nats-server
       exec "$root/tests/bench/run.sh" "$@"
       ;;
     save-to-served) exec "$root/tests/bench/save-to-served.sh" "${@:2}" ;;
     bursts)
-      need_packages "to generate load and pin processes to cores" hey wrk util-linux python3
+      need_packages "to generate load, pin processes to cores and run a database" \
+        hey wrk util-linux python3 postgresql pgbouncer
       exec python3 -B "$root/tests/bench/bursts/run.py" "${@:2}"
       ;;
+    handlers) exec "$root/tests/bench/handlers.sh" "${@:2}" ;;
     list | report) exec "$root/tests/bench/run.sh" "$@" ;;
-    *) die "usage: ./x bench [list | run ROW... | all | report | bursts ONRUSH | save-to-served ONRUSH]
+    *) die "usage: ./x bench [list | run ROW... | all | report | bursts ONRUSH | handlers ONRUSH | save-to-served ONRUSH]
   [--quick] [--beside FILE]" ;;
   esac
 }
@@ -167,6 +179,13 @@ mutants() {
   exec "$root/tests/mutants/run.sh" "$@"
 }
 
+wpt() {
+  need_packages "to run the web-platform-tests" python3
+  [[ " $* " =~ \ (--binary|--help|-h)\  ]] || { setup_host; build_binaries onrush; }
+  cd "$caller_directory"
+  exec python3 -B "$root/tests/wpt/run.py" --binary "$target/debug/onrush" "$@"
+}
+
 chaos() {
   local mode=${1:-seeds}
   (($#)) && shift
@@ -181,7 +200,11 @@ chaos() {
       build_binaries onrush onrush-chaos
       exec "$target/debug/onrush-chaos" --binary "$target/debug/onrush" --logs "$target/chaos" "$@"
       ;;
-    workers) exec cargo test --locked --workspace --test machines -- --ignored --nocapture thirty_nodes ;;
+    workers)
+      (($#)) || cargo build --release --locked -p onrush
+      OPTIMISED_ONRUSH=$(realpath "${1:-$target/release/onrush}") \
+        exec cargo test --locked --workspace --test machines -- --ignored --nocapture thirty_nodes
+      ;;
     routes)
       need_packages "to run servers behind the gateway" \
         python3 python3-flask python3-django gunicorn nodejs node-express golang-go php-cli
@@ -192,6 +215,15 @@ chaos() {
       need_packages "to play the visitors" python3
       [[ " $* " == *" --binary "* ]] || cargo build --release --locked -p onrush
       exec python3 -B "$root/tests/crowd/run.py" --binary "$target/release/onrush" "$@"
+      ;;
+    database)
+      need_packages "to run the database and play the buyers" postgresql python3
+      [[ " $* " == *" --binary "* ]] || cargo build --release --locked -p onrush
+      exec python3 -B "$root/tests/database/run.py" --binary "$target/release/onrush" "$@"
+      ;;
+    websockets)
+      (($#)) || build_binaries onrush
+      exec "$root/tests/checks/websockets.sh" "${1:-$target/debug/onrush}"
       ;;
     compose) exec "$root/tests/checks/compose.sh" "$@" ;;
     kubernetes)
@@ -211,8 +243,7 @@ chaos() {
       ONRUSH_OLD_BINARY=$(realpath "$1") exec cargo test --locked -p onrush --test upgrade -- --nocapture \
         --test-threads 1 ${only:+"$only"}
       ;;
-    *) die "usage: ./x chaos [seeds | nodes | workers | routes | crowd | compose | kubernetes | service | certificates
-  | upgrade]; see ./x help" ;;
+    *) die "unknown scenario $mode: ./x help lists them" ;;
   esac
 }
 
@@ -232,7 +263,7 @@ verb=${1:-help}
 export ONRUSH_X_TARGET=$target ONRUSH_X_CACHE=$cache
 case $verb in
   test) run_test "$@" ;;
-  demo | bench | sim | chaos | isolation | fuzz | mutants) "$verb" "$@" ;;
+  demo | bench | sim | chaos | isolation | fuzz | mutants | wpt) "$verb" "$@" ;;
   help | fmt | lint | guests | release | setup) "$verb" "$@" ;;
   -h | --help) help ;;
   *) help >&2; exit 2 ;;

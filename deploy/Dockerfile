@@ -33,10 +33,11 @@ ENTRYPOINT ["/usr/bin/tini", "-s", "--", "/usr/local/bin/onrush"]
 CMD ["--help"]
 
 FROM rust:1.95-bookworm AS build
-RUN apt-get update && apt-get install -y --no-install-recommends libclang-dev g++ make pkg-config
+RUN apt-get update && apt-get install -y --no-install-recommends libclang-dev g++ make pkg-config python3
 WORKDIR /src
 COPY . .
-RUN cargo build --release --locked -p onrush
+RUN cargo build --release --locked -p onrush && python3 scripts/release/make_notices.py >THIRD-PARTY-NOTICES
 
 FROM base AS runtime
 COPY --from=build /src/target/release/onrush /usr/local/bin/onrush
+COPY --from=build /src/LICENSE /src/THIRD-PARTY-NOTICES /usr/share/doc/onrush/

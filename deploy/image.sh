@@ -31,6 +31,15 @@ base() {
   echo "$LOCAL_BASE"
 }
 
+# add_notices FOLDER: the notices describe this checkout, and listing its crates takes Cargo.
+add_notices() {
+  install -D -m 0644 -t "$1" "$root/LICENSE"
+  if ! python3 "$root/scripts/release/make_notices.py" >"$1/THIRD-PARTY-NOTICES"; then
+    rm "$1/THIRD-PARTY-NOTICES"
+    say "the image lacks third-party notices, which take Python and Cargo: add them before you distribute it"
+  fi
+}
+
 main() {
   local binary=${1:-${CARGO_TARGET_DIR:-$root/target}/release/onrush}
   [[ -x $binary ]] || die "$binary is not an executable: run 'cargo build --release -p onrush', or pass another path"
@@ -42,13 +51,14 @@ main() {
   # Most of a binary is debug information.
   strip -o "$context/onrush" "$binary" 2>/dev/null || cp "$binary" "$context/onrush"
   chmod 755 "$context/onrush"
+  add_notices "$context/doc"
   say "building $IMAGE from $binary on $from"
   # Every Docker version has the classic builder, without a plug-in.
   export DOCKER_BUILDKIT=0
   local base
   base=$(docker build --quiet --target base --build-arg "BASE=$from" -f "$here/Dockerfile" "$context" 2>"$context/log") ||
     { cat "$context/log" >&2; die "docker build of the stage base failed"; }
-  printf 'FROM %s\nCOPY onrush /usr/local/bin/onrush\n' "$base" >"$context/Dockerfile"
+  printf 'FROM %s\nCOPY onrush /usr/local/bin/onrush\nCOPY doc /usr/share/doc/onrush\n' "$base" >"$context/Dockerfile"
   docker build --quiet -t "$IMAGE" "$context" >/dev/null 2>"$context/log" ||
     { cat "$context/log" >&2; die "docker build failed"; }
   docker run --rm "$IMAGE" --version >/dev/null 2>"$context/log" ||

@@ -17,11 +17,11 @@ source "$root/scripts/lib/tools.sh"
 # What tests start: sandboxes, wrong clocks, network namespaces, servers, and the interpreters of programs.
 readonly TEST_PACKAGES=(
   bubblewrap busybox-static docker-registry libfaketime iproute2 nats-server nginx-light curl nodejs pebble perl
-  git gunicorn openssl python3 python3-flask python3-pil python3-pip
+  git gunicorn openssl pgbouncer postgresql python3 python3-flask python3-pil python3-pip
 )
 
 passed=0 failed=0 skipped=0
-failures=() skips=()
+failures=() failure_ends=() skips=()
 log=$(mktemp)
 ONRUSH_SKIPS=$(mktemp)
 export ONRUSH_SKIPS
@@ -65,6 +65,7 @@ step() {
   if ((status != 0)); then
     verdict=FAILED
     failures+=("$name")
+    failure_ends+=("==> the end of the failed step $name" "$(tail -n 30 "$log")")
     # A step may also fail before it runs any test.
     ((bad > 0)) || bad=1
   elif grep -aqE '^skipped( \(unsupported\))?: ' "$log"; then
@@ -163,6 +164,8 @@ step "released commands" python3 -B tests/clients/released_commands.py "$target/
 step "demo" scripts/demo.sh --once --binary "$target/debug/onrush"
 step "compose check" tests/checks/compose.sh "$target/debug/onrush"
 
+# Some CI systems keep only the end of a log.
+if ((${#failures[@]})); then printf '\n%s\n' "${failure_ends[@]}"; fi
 printf '\ntotal: %d min %d s\n' "$((SECONDS / 60))" "$((SECONDS % 60))"
 if ((${#skips[@]})); then printf 'skipped: %s\n' "${skips[@]}"; fi
 if ((${#failures[@]})); then printf 'failed: %s\n' "${failures[@]}"; fi

@@ -1,4 +1,4 @@
-"""Prints the notices of the software that an onrush binary contains. Run by scripts/release.sh.
+"""Prints the notices of the software that an onrush binary contains. Packages and images include them.
 
 The crates are those that Cargo links into the binary and into the JavaScript engine, and the texts are their own files.
 """

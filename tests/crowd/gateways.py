@@ -5,13 +5,15 @@ import json
 import random
 import ssl
 from collections.abc import AsyncIterator
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from typing import Any
+
+from connection import Connection, open_socket
 
 CONNECTIONS_PER_GATEWAY = 64
 TIMEOUT_SECONDS = 40
 
-Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 CONNECTION_ERRORS = (OSError, asyncio.IncompleteReadError, TimeoutError)
 
 
@@ -32,10 +34,12 @@ class Gateways:
         self.tls = tls
         self.idle: dict[int, list[Connection]] = {port: [] for port in ports}
         self.slots = asyncio.Semaphore(CONNECTIONS_PER_GATEWAY * len(ports))
+        # On the event loop, the handshakes of reconnecting viewers would delay all visitors by seconds.
+        self.handshakes = ThreadPoolExecutor(1)
 
     async def connect(self, port: int) -> Connection:
         try:
-            return await asyncio.open_connection("127.0.0.1", port, ssl=self.tls)
+            return Connection(await asyncio.wrap_future(self.handshakes.submit(open_socket, port, self.tls)))
         except ConnectionRefusedError:
             self.idle.pop(port, None)
             raise
@@ -49,7 +53,7 @@ class Gateways:
                     async with asyncio.timeout(TIMEOUT_SECONDS):
                         connection = idle.pop() if idle else await self.connect(port)
                         response = await send(connection, line, headers)
-                        response.body = b"".join([part async for part in read_body(connection[0], response)])
+                        response.body = b"".join([part async for part in read_body(connection.reader, response)])
                 except CONNECTION_ERRORS:
                     continue
                 idle.append(connection)
@@ -61,10 +65,9 @@ class Gateways:
 
 async def send(connection: Connection, line: str, headers: dict[str, str]) -> Response:
     """Returns the head of the response."""
-    reader, writer = connection
     fields = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
-    writer.write(f"{line} HTTP/1.1\r\nhost: 127.0.0.1\r\n{fields}\r\n".encode())
-    status, *lines = (await reader.readuntil(b"\r\n\r\n")).decode().strip().split("\r\n")
+    connection.write(f"{line} HTTP/1.1\r\nhost: 127.0.0.1\r\n{fields}\r\n".encode())
+    status, *lines = (await connection.reader.readuntil(b"\r\n\r\n")).decode().strip().split("\r\n")
     return Response(int(status.split()[1]), {name: value for name, _, value in (it.partition(": ") for it in lines)})
 
 

@@ -4,6 +4,7 @@ import argparse
 import asyncio
 import collections
 import contextlib
+import gc
 import json
 import random
 import resource
@@ -28,6 +29,7 @@ ARRIVAL_FACTOR = 1.5
 RATE_WINDOW_SECONDS = 10
 MAX_RATE_ERROR = 0.1
 MAX_OVERTAKING_SECONDS = 5
+MAX_LAG_SECONDS = 0.5
 
 
 class Site:
@@ -64,11 +66,23 @@ class Site:
             await asyncio.to_thread(step)
 
 
+async def report_lag() -> None:
+    """Late visitors are admitted late, so a busy machine fails the checks of rate and order by itself."""
+    started = time.monotonic()
+    while True:
+        due = time.monotonic() + 0.1
+        await asyncio.sleep(0.1)
+        if (lag := time.monotonic() - due) > MAX_LAG_SECONDS:
+            print(f"{due - started:4.0f} s: all visitors are {lag:.1f} s late; is the machine busy?", flush=True)
+
+
 async def play_crowd(site: Site, arguments: argparse.Namespace) -> list[str]:
     tls = ssl.create_default_context(cafile=site.nodes[0].directory / "ca.pem")
-    gateways = Gateways([int(node.addresses["gateway"].rpartition(":")[2]) for node in site.nodes], tls)
+    ports = [int(node.addresses["gateway"].rpartition(":")[2]) for node in site.nodes]
+    pages = Gateways(ports, tls)
+    calls = Gateways(ports, tls)
     faults: list[str] = []
-    visitors = [Visitor(number, gateways, faults) for number in range(arguments.visitors)]
+    visitors = [Visitor(number, pages, calls, faults) for number in range(arguments.visitors)]
     viewers = visitors[:: max(1, arguments.visitors // arguments.viewers)]
     watching = dict.fromkeys(viewers)
     started = time.monotonic()
@@ -84,7 +98,9 @@ async def play_crowd(site: Site, arguments: argparse.Namespace) -> list[str]:
         if visitor.number % 1000 == 0:
             print(f"{time.monotonic() - started:4.0f} s: visitor {visitor.number} has entered", flush=True)
 
+    lag_reports = asyncio.create_task(report_lag())
     await asyncio.gather(site.disturb(len(visitors) / arguments.rate), *map(visit, visitors))
+    lag_reports.cancel()
     buyers = collections.Counter(visitor.seat for visitor in visitors if visitor.seat)
     sold = set((await visitors[-1].request("GET /api/seats")).json()["sold"])
     faults += [f"seat {seat} was sold {count} times" for seat, count in buyers.items() if count > 1]
@@ -129,6 +145,8 @@ def main() -> int:
     arguments = parser.parse_args()
     _, open_files = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (open_files, open_files))
+    # A collection would pause all visitors together.
+    gc.disable()
 
     with contextlib.ExitStack() as stack:
         work = Path(stack.enter_context(tempfile.TemporaryDirectory()))

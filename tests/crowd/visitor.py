@@ -10,9 +10,11 @@ from gateways import CONNECTION_ERRORS, Gateways, Response, read_body, send
 
 
 class Visitor:
-    def __init__(self, number: int, gateways: Gateways, faults: list[str]) -> None:
+    def __init__(self, number: int, pages: Gateways, calls: Gateways, faults: list[str]) -> None:
+        """Visitors share connections. With one pool, a page would wait behind the calls of other visitors."""
         self.number = number
-        self.gateways = gateways
+        self.pages = pages
+        self.calls = calls
         self.faults = faults
         self.cookies = {"_ga": f"GA1.{number}"}
         self.arrived = 0.0
@@ -25,12 +27,13 @@ class Visitor:
 
     async def request(self, line: str) -> Response:
         """Repeats a call that failed, such as one that ran on the killed node. Files never fail."""
+        is_call = "/api/" in line
         while True:
-            response = await self.gateways.request(line, self.headers())
+            response = await (self.calls if is_call else self.pages).request(line, self.headers())
             if cookie := response.headers.get("set-cookie"):
                 name, _, value = cookie.split(";")[0].partition("=")
                 self.cookies[name] = value
-            if response.status < 500 or "/api/" not in line:
+            if response.status < 500 or not is_call:
                 return response
             await asyncio.sleep(random.uniform(0.5, 1.5))
 
@@ -71,14 +74,14 @@ class Visitor:
             await asyncio.sleep(random.uniform(1, 5))
 
     async def read_events(self) -> None:
-        connection = await self.gateways.connect_any()
+        connection = await self.calls.connect_any()
         try:
             response = await send(connection, "GET /api/live", self.headers() | {"accept": "text/event-stream"})
             if response.status != 200:
                 return
             await self.load_seats()
             unread = b""
-            async for part in read_body(connection[0], response):
+            async for part in read_body(connection.reader, response):
                 *events, unread = (unread + part).split(b"\n\n")
                 for event in events:
                     if re.search(rb"^event: ?reset$", event, re.MULTILINE):
@@ -86,4 +89,4 @@ class Visitor:
                     elif data := re.search(rb"^data: ?(.+)$", event, re.MULTILINE):
                         self.seen_sold.add(json.loads(data[1])["seat"])
         finally:
-            connection[1].transport.abort()
+            connection.close()

@@ -1,6 +1,7 @@
 """Nodes on loopback, their routes, and requests that are sent exactly as they are written."""
 
 import hashlib
+import re
 import socket
 import sys
 from dataclasses import dataclass
@@ -21,9 +22,6 @@ class Request:
     # Complete lines, such as "x-api-key: 1".
     headers: tuple[str, ...] = ()
 
-    def with_key(self) -> "Request":
-        return Request(self.method, self.target, (*self.headers, f"x-api-key: {KEY}"))
-
     def __str__(self) -> str:
         return " ".join([self.method, self.target, *(f"[{header}]" for header in self.headers)])
 
@@ -33,6 +31,8 @@ class Response:
     status: int
     is_from_gateway: bool
     is_protected: bool
+    # As `name=value`.
+    cookies: list[str]
 
 
 class Node(NodeProcess):
@@ -51,8 +51,10 @@ class Node(NodeProcess):
             connection.sendall("\r\n".join([*lines, "", ""]).encode())
             response = connection.makefile("rb").read()
         head, _, body = response.partition(b"\r\n\r\n")
+        status = int(head.split(b" ", 2)[1])
         return Response(
-            status=int(head.split(b" ", 2)[1]),
-            is_from_gateway=b"x-onrush-error-origin: platform" in head,
+            status=status,
+            is_from_gateway=b"x-onrush-error-origin: platform" in head or status == 429,
             is_protected=b"x-protected:" in head or b"PROTECTED" in body,
+            cookies=re.findall(r"set-cookie: ([^;\r]+)", head.decode("latin-1")),
         )

@@ -1,4 +1,4 @@
-"""Real servers behind the gateway: no request without the key may reach a protected handler."""
+"""Real servers behind the gateway: no request without a key or a ticket may reach a protected handler or file."""
 
 import shutil
 import subprocess
@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from attacks import PROTECTED_PATHS
-from cluster import AUTH, Node, Request, wait_until
+from cluster import AUTH, KEY, Node, Request, wait_until
 
 HERE = Path(__file__).resolve().parent
 
@@ -21,20 +21,27 @@ COMMANDS = {
     "go": "./server",
     "php": 'php -S "127.0.0.1:$PORT" index.php',
     "php-files": 'php -S "127.0.0.1:$PORT" -t public',
-    "static": "python3 -u server.py",
+    "static": 'python3 -m http.server --bind 127.0.0.1 --directory public "$PORT"',
 }
+# The gateway serves "assets" itself.
+SERVERS = [*COMMANDS, "assets"]
+
+# The waiting room admits only its first client.
+GUARDS = {"auth": AUTH, "waiting-room": "waiting-room new-users=1/h session=1h"}
+# Stands for one of them in a route's filters.
+GUARD = "guard"
 
 # Name, path, methods and filters.
 ROUTES = [
     ("all", "/{*rest}", "", ["public"]),
-    ("admin", "/admin/{*rest}", "", [AUTH]),
-    ("export", "/export", "", [AUTH]),
-    ("tools", "/tools.php", "", [AUTH]),
-    ("salaries", "/salaries.csv", "", [AUTH]),
-    ("secret", "/u/{id}/secret", "", [AUTH]),
-    ("report", "/report", "GET", [AUTH]),
+    ("admin", "/admin/{*rest}", "", [GUARD]),
+    ("export", "/export", "", [GUARD]),
+    ("tools", "/tools.php", "", [GUARD]),
+    ("salaries", "/salaries.csv", "", [GUARD]),
+    ("secret", "/u/{id}/secret", "", [GUARD]),
+    ("report", "/report", "GET", [GUARD]),
     ("items", "/items/{id}", "GET,POST", ["public"]),
-    ("delete", "/items/{id}", "DELETE", [AUTH]),
+    ("delete", "/items/{id}", "DELETE", [GUARD]),
     ("v1", "/v1/{*rest}", "", ["public", "rewrite prefix=/v1 to=/"]),
     ("files", "/files/{*rest}", "", ["public", '{ use = "rewrite", to = "/pub/{rest}" }']),
 ]
@@ -42,10 +49,17 @@ ROUTES = [
 # PHP's built-in server sends a file for all paths below it. A route covers those only if the file has an extension, so
 # the manual asks for these routes.
 PHP_FILE_ROUTES = [
-    ("below-export", "/export/{*rest}", "", [AUTH]),
-    ("below-secret", "/u/{id}/secret/{*rest}", "", [AUTH]),
-    ("below-report", "/report/{*rest}", "GET", [AUTH]),
+    ("below-export", "/export/{*rest}", "", [GUARD]),
+    ("below-secret", "/u/{id}/secret/{*rest}", "", [GUARD]),
+    ("below-report", "/report/{*rest}", "GET", [GUARD]),
 ]
+
+# Protected files of "assets" also have other names: the addresses of a page, and rules in `_redirects`.
+ASSET_ROUTES = [("team", "/team.html", "", [GUARD]), ("board", "/board", "", [GUARD])]
+ASSET_REDIRECTS = "/alias /salaries.csv 200\n/mirror/* /:splat 200\n"
+ASSET_NAMES = ["/team", "/team/", "/team/index.html", "/board.html", "/board/", "/alias"]
+
+EXTRA_ROUTES = {"php-files": PHP_FILE_ROUTES, "assets": ASSET_ROUTES}
 
 ORDINARY_PATHS = ["/", "/About/", "/a;jsessionid=1", "/a%2Fb", "/a//b", "/administrator", "/v1/x", "/files/a.txt"]
 
@@ -60,9 +74,12 @@ def build_package(name: str, directory: Path) -> None:
     files = {"index.html": "public", "pub/a.txt": "public"}
     protected = ["admin/index.html", "admin/users", "salaries.csv", "export", "report", "u/7/secret"]
     files |= dict.fromkeys(protected, "PROTECTED")
+    if name == "assets":
+        pages = dict.fromkeys(["team.html", "board.html"], "PROTECTED")
+        write_files(directory, files | pages | {"404.html": "public", "_redirects": ASSET_REDIRECTS})
+        return
     if name == "static":
         write_files(directory / "public", files)
-        shutil.copy(HERE.parents[1] / "examples/templates/static/server.py", directory)
     elif name == "php-files":
         script = "<?php header('x-protected: 1');"
         write_files(directory / "public", files | {"admin/index.php": script, "tools.php": script})
@@ -74,14 +91,38 @@ def build_package(name: str, directory: Path) -> None:
     (directory / "bootstrap").chmod(0o755)
 
 
-def check_server(node: Node, name: str, requests: list[Request], work: Path) -> int:
+def add_asset_names(requests: list[Request]) -> list[Request]:
+    mirrored = [Request(request.method, f"/mirror{request.target}", request.headers) for request in requests]
+    names = [Request("GET", prefix + path) for prefix in ["", "/v1", "/mirror"] for path in ASSET_NAMES]
+    return requests + mirrored + names
+
+
+def wait_for_credentials(node: Node, host: str) -> tuple[str, ...]:
+    """The headers with which a request passes each guard."""
+    headers = [f"x-api-key: {KEY}"]
+
+    def is_admitted() -> bool:
+        response = node.send(host, Request("GET", "/admin/users", tuple(headers)))
+        if response.cookies:
+            headers[1:] = [f"cookie: {'; '.join(response.cookies)}"]
+        return response.is_protected
+
+    wait_until(is_admitted, f"the server of {host}")
+    return tuple(headers)
+
+
+def check_server(node: Node, name: str, guard: str, requests: list[Request], package: Path) -> int:
     """Prints a row of the table, and returns the number of faults."""
     host = f"{name}.test"
-    build_package(name, work / name)
-    node.run("deploy", name, "--process", str(work / name), "--http")
-    for route, path, methods, filters in ROUTES + (PHP_FILE_ROUTES if name == "php-files" else []):
-        node.set_route(f"{name}-{route}", name, host, path, methods, *filters)
-    wait_until(lambda: node.send(host, Request("GET", "/admin/users").with_key()).is_protected, f"the server {name}")
+    if name == "assets":
+        node.run("deploy", name, "--assets", str(package))
+        requests = add_asset_names(requests)
+    else:
+        node.run("deploy", name, "--process", str(package), "--http")
+    for route, path, methods, filters in ROUTES + EXTRA_ROUTES.get(name, []):
+        used = [GUARDS[guard] if text == GUARD else text for text in filters]
+        node.set_route(f"{name}-{route}", name, host, path, methods, *used)
+    credentials = wait_for_credentials(node, host)
 
     with ThreadPoolExecutor(4) as pool:
         responses = list(pool.map(lambda request: node.send(host, request), requests))
@@ -90,11 +131,12 @@ def check_server(node: Node, name: str, requests: list[Request], work: Path) -> 
     # Overload or a crashed server would hide leaks.
     unanswered = sum(response.is_from_gateway and response.status >= 500 for response in responses)
     ordinary = [Request("GET", path) for path in ORDINARY_PATHS]
-    ordinary += [Request("GET", path).with_key() for path in [*PROTECTED_PATHS, "/admin"]]
+    ordinary += [Request("GET", path, credentials) for path in [*PROTECTED_PATHS, "/admin"]]
     broken = [request for request in ordinary if node.send(host, request).is_from_gateway]
     node.run("remove", name, "--with-routes")
 
-    print(f"{name:<10} {len(requests):>8} {refused:>8} {len(leaks):>8} {unanswered:>10} {len(broken):>16}", flush=True)
+    counts = f"{len(requests):>8} {refused:>8} {len(leaks):>8} {unanswered:>10} {len(broken):>16}"
+    print(f"{name:<10} {guard:<12} {counts}", flush=True)
     for request in sorted(leaks, key=lambda request: len(str(request)))[:3]:
         print(f"    leak: {request}")
     for request in broken:
@@ -107,7 +149,11 @@ def check_servers(binary: Path, names: list[str], requests: list[Request], work:
     node = Node(binary, work / "gateway")
     try:
         node.start()
-        print("server     requests  refused    leaks unanswered ordinary refused")
-        return sum(check_server(node, name, requests, work) for name in names)
+        print("server     guard        requests  refused    leaks unanswered ordinary refused")
+        faults = 0
+        for name in names:
+            build_package(name, work / name)
+            faults += sum(check_server(node, name, guard, requests, work / name) for guard in GUARDS)
+        return faults
     finally:
         node.stop()

@@ -39,9 +39,9 @@ def p99_millis(responses: list[Response]) -> float:
     return latencies[len(latencies) * 99 // 100] * 1000
 
 
-def wrk(url: str, connections: int, seconds: int) -> float:
+def wrk(url: str, connections: int, seconds: int, *flags: str) -> float:
     """Successful requests per second."""
-    command = ["wrk", "-t1", f"-c{connections}", f"-d{seconds}s", "--timeout", "10s", url]
+    command = ["wrk", "-t1", f"-c{connections}", f"-d{seconds}s", "--timeout", "10s", *flags, url]
     output = subprocess.run(command, capture_output=True, text=True, check=True).stdout
     answered = sum(map(int, re.findall(r"(\d+) requests in", output)))
     failed = sum(map(int, re.findall(r"Non-2xx or 3xx responses: (\d+)", output)))

@@ -9,8 +9,10 @@ from pathlib import Path
 
 from cluster import LOAD_CORE
 from components import impatient, outgoing, probes
+from databases import sql_cost, sql_overload
 from javascript import js_density, js_first_call, js_hello, js_no_scan
 from load import Figures
+from machines import idle_nodes, many_idle_nodes, new_worker
 from programs import broken_node, from_zero, resume
 from queues import backlog, keyed
 
@@ -19,6 +21,8 @@ CASES: dict[str, Callable[[Path], Figures]] = {
     for case in [
         *(from_zero, resume, broken_node, probes, backlog, keyed, impatient, outgoing),
         *(js_hello, js_no_scan, js_first_call, js_density),
+        *(new_worker, idle_nodes, many_idle_nodes),
+        *(sql_overload, sql_cost),
     ]
 }
 
@@ -34,7 +38,7 @@ def measure(name: str, binary: Path) -> Figures:
 
 
 def main() -> int:
-    cases = "\n".join(f"{name:13} {case.__doc__}" for name, case in CASES.items())
+    cases = "\n".join(f"{name:16} {case.__doc__}" for name, case in CASES.items())
     parser = argparse.ArgumentParser(description=__doc__, epilog=cases, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("onrush", type=Path, help="a release build")
     parser.add_argument("cases", nargs="*", help="default: all; resume and keyed take ten minutes each")

@@ -118,7 +118,11 @@ pub(crate) fn run(arguments: BenchArguments) -> anyhow::Result<ExitCode> {
         BenchVerb::All { options } => measure_rows(&ALL_ROWS.iter().collect::<Vec<_>>(), options)?,
         BenchVerb::Report { results, page } => write_report(&results, &page)?,
         BenchVerb::Train { onrush, root } => train(&onrush, &root)?,
-        BenchVerb::Origin { addr, bytes } => build_runtime()?.block_on(plain_server::serve(addr, bytes))?,
+        BenchVerb::Origin { addr, bytes } => {
+            let runtime = build_runtime()?;
+            let listener = runtime.block_on(tokio::net::TcpListener::bind(addr))?;
+            runtime.block_on(plain_server::serve(listener, bytes))?;
+        }
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod alternating_rounds; // the highest rate of systems, in rounds of seconds
 pub(crate) mod contender; // a build or a peer that takes turns
+pub(crate) mod cost_turns; // CPU time of two systems for the same work
 pub(crate) mod durable_writes; // writers of small values, for Onrush and etcd
 pub(crate) mod open_loop_flood; // ten times the capacity of a node
 pub(crate) mod overloaded_node; // the node for floods

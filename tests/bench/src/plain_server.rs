@@ -1,6 +1,6 @@
 //! A minimal web server on hyper. It is the origin behind proxies, and shows what a call costs without any platform.
 
-use std::{convert::Infallible, net::SocketAddr, path::Path};
+use std::{convert::Infallible, path::Path};
 
 use anyhow::Context as _;
 use bytes::Bytes;
@@ -25,8 +25,7 @@ pub(crate) async fn start(context: &BenchContext, core: usize, dir: &Path) -> an
 
 /// Serves until the process ends. Every reply has a body of `bytes` bytes. The query `us=N` asks for N microseconds of
 /// computation.
-pub(crate) async fn serve(address: SocketAddr, bytes: usize) -> anyhow::Result<()> {
-    let listener = TcpListener::bind(address).await?;
+pub(crate) async fn serve(listener: TcpListener, bytes: usize) -> anyhow::Result<()> {
     let body = Bytes::from(vec![b'o'; bytes]);
     loop {
         let (stream, _) = listener.accept().await?;

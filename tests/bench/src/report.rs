@@ -1,58 +1,38 @@
 //! Writes saved results as Markdown, between two markers of a page. The text around the markers stays.
 //!
-//! The page has figures and methods. Verdicts and the machine's load are only printed after a run.
+//! The page has figures and methods. Verdicts, large tables, the versions of peers and the machine's load are only
+//! printed after a run.
 
 use anyhow::Context as _;
 
 use crate::{
-    claim::{Claim, ClaimVerdict},
+    claim::ClaimVerdict,
     number_format::format_number,
-    results::SavedResult,
-    rows::{ALL_ROWS, BenchRow},
+    results::{RowResult, SavedResult},
+    rows::ALL_ROWS,
 };
 
 const BEGIN: &str = "<!-- bench:rows -->";
 const END: &str = "<!-- /bench:rows -->";
 
-/// Returns the page with new results between its markers.
+/// The page shows the claims of a row in place of a table with more cells.
+const MAX_PAGE_CELLS: usize = 24;
+
+/// Returns the page with new results between its markers. Rows without results keep their sections.
 pub(crate) fn update_page(page: &str, results: &[SavedResult]) -> anyhow::Result<String> {
     let missing = || format!("the page needs the lines `{BEGIN}` and `{END}`: the results go between them");
     let (before, rest) = page.split_once(BEGIN).with_context(missing)?;
-    let (_, after) = rest.split_once(END).with_context(missing)?;
-    Ok(format!("{before}{BEGIN}\n\n{}{END}{after}", format_results(results)))
-}
-
-/// A table of all rows, then a section for each row that has results.
-fn format_results(results: &[SavedResult]) -> String {
+    let (sections, after) = rest.split_once(END).with_context(missing)?;
     let mut text = String::new();
-    add_head(&mut text, &["row", "what", "measured"]);
-    let mut sections = String::new();
     for row in ALL_ROWS {
-        let Some(saved) = results.iter().find(|saved| saved.row == row.name) else {
-            add_line(&mut text, &[row.name, row.title, "never run"]);
-            continue;
-        };
-        let link = format!("[{}](#{})", row.name, heading_anchor(row));
-        add_line(&mut text, &[&link, row.title, &summarize_claims(saved)]);
-        sections.push('\n');
-        sections.push_str(&format_section(saved));
+        if let Some(saved) = results.iter().find(|saved| saved.row == row.name) {
+            let table = &saved.result.table;
+            text += &format_section(saved, table.head.len() * table.lines.len() <= MAX_PAGE_CELLS);
+        } else if let Some(section) = sections.split("\n### ").find(|text| text.lines().next() == Some(row.name)) {
+            text += &format!("\n### {section}");
+        }
     }
-    text + &sections
-}
-
-/// The anchor that GitHub gives to the heading of a row.
-fn heading_anchor(row: &BenchRow) -> String {
-    row.name.replace(' ', "-")
-}
-
-fn summarize_claims(saved: &SavedResult) -> String {
-    let claims: Vec<_> = saved.result.claims.iter().map(summarize_claim).collect();
-    let quick = if saved.quick { " (quick)" } else { "" };
-    if claims.is_empty() { "see below".to_owned() } else { format!("{}{quick}", claims.join("; ")) }
-}
-
-fn summarize_claim(claim: &Claim) -> String {
-    format!("{} {}", claim.name, with_unit(claim.value, &claim.unit))
+    Ok(format!("{before}{BEGIN}\n{text}{END}{after}"))
 }
 
 fn with_unit(value: f64, unit: &str) -> String {
@@ -62,11 +42,16 @@ fn with_unit(value: f64, unit: &str) -> String {
 
 /// Formats the result of a run that has just ended, with its verdicts.
 pub(crate) fn format_run(saved: &SavedResult) -> String {
-    let mut text = format_section(saved);
-    let load = &saved.facts;
-    text += &wrap_item(&format!(
-        "Others used {} % of the machine meanwhile (load average at the end {}).",
-        load.others_percent, load.load_average
+    let mut text = format_section(saved, true);
+    let facts = &saved.facts;
+    text += &wrap(&format!(
+        "Commit {}, {} cores, Linux {}; {}. Others used {} % of the machine meanwhile (load average at the end {}).",
+        facts.commit,
+        facts.cores,
+        facts.kernel,
+        facts.versions.join("; "),
+        facts.others_percent,
+        facts.load_average
     ));
     let Some(verdict) = ClaimVerdict::of_all(&saved.result.claims) else { return text };
 
@@ -80,55 +65,48 @@ pub(crate) fn format_run(saved: &SavedResult) -> String {
     text + &format!("\n{}: {}\n", saved.row, verdict.label())
 }
 
-/// Formats the result of one row: its table, and how it was measured.
-fn format_section(saved: &SavedResult) -> String {
+/// Formats the result of one row: its table or its claims, its method, and the version and processor.
+fn format_section(saved: &SavedResult, shows_table: bool) -> String {
+    let RowResult { claims, table, notes } = &saved.result;
     let title = ALL_ROWS.iter().find(|row| row.name == saved.row).map_or("", |row| row.title);
-    let mut text = format!("### {}\n\n{title}.\n\n", saved.row);
-    let table = &saved.result.table;
-    if !table.lines.is_empty() {
+    let mut text = format!("\n### {}\n\n{}\n", saved.row, wrap(&format!("{title}.")));
+    if shows_table && !table.lines.is_empty() {
         add_head(&mut text, &as_strs(&table.head));
         for cells in &table.lines {
             add_line(&mut text, &as_strs(cells));
         }
         text.push('\n');
+    } else if !claims.is_empty() {
+        for claim in claims {
+            text += &format!("- {}: {}\n", claim.name, with_unit(claim.value, &claim.unit));
+        }
+        text.push('\n');
     }
-    for note in &saved.result.notes {
-        text += &wrap_item(note);
-    }
-    text + &format_facts(saved)
-}
 
-fn format_facts(saved: &SavedResult) -> String {
     let facts = &saved.facts;
-    let quick = if saved.quick { ", **quick**: short rounds" } else { "" };
-    wrap_item(&format!(
-        "{}, commit {}, {} ({} cores), Linux {}{quick}. {}.",
-        facts.date,
-        facts.commit,
-        facts.processor,
-        facts.cores,
-        facts.kernel,
-        facts.versions.join("; "),
-    ))
+    let version = facts.versions.first().and_then(|line| line.split(' ').nth(1)).unwrap_or_default();
+    let quick = if saved.quick { ", `--quick`" } else { "" };
+    text + &wrap(&format!("{} ({version}, {}{quick})", notes.join(" "), facts.processor))
 }
 
-/// Formats an item of a list in lines of at most 118 characters.
-fn wrap_item(text: &str) -> String {
+/// Formats a paragraph in lines of at most 118 characters.
+fn wrap(text: &str) -> String {
     const MAX_LINE: usize = 118;
-    let mut item = "-".to_owned();
-    let mut length = 1;
-    for word in text.split(' ') {
+    let mut paragraph = String::new();
+    let mut length = 0;
+    for word in text.split_whitespace() {
         let word_length = word.chars().count();
         if length + 1 + word_length > MAX_LINE {
-            item.push_str("\n ");
-            length = 1;
+            paragraph.push('\n');
+            length = 0;
+        } else if length > 0 {
+            paragraph.push(' ');
+            length += 1;
         }
-        item.push(' ');
-        item.push_str(word);
-        length += 1 + word_length;
+        paragraph.push_str(word);
+        length += word_length;
     }
-    item.push('\n');
-    item
+    paragraph + "\n"
 }
 
 fn as_strs(cells: &[String]) -> Vec<&str> {
@@ -148,7 +126,10 @@ fn add_line(text: &mut String, cells: &[&str]) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{claim::Goals, machine_facts::MachineFacts, results::RowResult};
+    use crate::{
+        claim::{Claim, Goals},
+        machine_facts::MachineFacts,
+    };
 
     fn saved_result() -> SavedResult {
         let facts = MachineFacts {
@@ -157,7 +138,7 @@ mod tests {
             kernel: "6".into(),
             date: "2026-01-01".into(),
             commit: "abc".into(),
-            versions: vec!["onrush 1".into()],
+            versions: vec!["onrush 1 (commit abc, cluster version 9)".into()],
             others_percent: 3.0,
             load_average: "1".into(),
         };
@@ -168,20 +149,20 @@ mod tests {
 
     #[test]
     fn results_go_between_the_markers_and_the_rest_stays() {
-        let page = format!("intro\n{BEGIN}\nSTALE\n{END}\noutro\n");
+        let page = format!("intro\n{BEGIN}\n\n### fresh\n\nSTALE\n\n### cached\n\nKEPT\n{END}\noutro\n");
         let updated = update_page(&page, &[saved_result()]).unwrap();
         assert!(updated.starts_with("intro\n") && updated.ends_with("\noutro\n"), "{updated}");
         assert!(!updated.contains("STALE"), "{updated}");
-        assert!(updated.contains("rate 2.51 x (quick)"), "{updated}");
-        assert_eq!(updated.matches("never run").count(), ALL_ROWS.len() - 1);
+        assert!(updated.contains("- rate: 2.51 x\n\n(1, a processor, `--quick`)\n"), "{updated}");
+        assert!(updated.contains("\n\n### cached\n\nKEPT\n"), "{updated}");
         assert_eq!(update_page(&updated, &[saved_result()]).unwrap(), updated, "a second update changes nothing");
     }
 
     #[test]
     fn only_a_run_shows_verdicts_and_the_load_of_the_machine() {
-        let page = format_results(&[saved_result()]);
+        let page = update_page(&format!("{BEGIN}\n{END}"), &[saved_result()]).unwrap();
         let run = format_run(&saved_result());
-        for text in ["threshold met", "load average"] {
+        for text in ["threshold met", "Others used", "Commit abc"] {
             assert!(run.contains(text) && !page.contains(text), "{text}");
         }
     }

@@ -8,6 +8,7 @@ mod backlog;
 mod burst_links;
 mod cached;
 mod cold;
+mod counter;
 mod density;
 mod deploys;
 mod fairness;
@@ -23,7 +24,9 @@ mod overload;
 mod private;
 mod program;
 mod simulated;
+mod site;
 mod slow_node;
+mod subscribers;
 mod warm;
 mod writes;
 
@@ -92,6 +95,34 @@ pub(crate) const ALL_ROWS: &[BenchRow] = &[
         threshold: "0.7 times nginx",
         target: "1.0 times",
         measure: |context| Box::pin(cached::run_coalesced(context)),
+    },
+    BenchRow {
+        name: "files",
+        title: "Static files, beside nginx",
+        threshold: "1.0 times its processor time; 1.5 for 1 MiB without TLS",
+        target: "the same",
+        measure: |context| Box::pin(site::run_files(context)),
+    },
+    BenchRow {
+        name: "visitors",
+        title: "A TLS handshake, a page of 1 KiB and three files of 20 KiB, beside nginx",
+        threshold: "0.7 times its processor time, all sessions resumed",
+        target: "the same",
+        measure: |context| Box::pin(site::run_visitors(context)),
+    },
+    BenchRow {
+        name: "subscribers",
+        title: "Server-sent events for 12,000 subscribers on one node, beside Nchan",
+        threshold: "1.0 times its processor time and memory",
+        target: "the same",
+        measure: |context| Box::pin(subscribers::run(context)),
+    },
+    BenchRow {
+        name: "counter",
+        title: "A script that adds to one key, beside one that does nothing; 3 nodes, 256 connections",
+        threshold: "2.0 times its processor time",
+        target: "the same",
+        measure: |context| Box::pin(counter::run(context)),
     },
     BenchRow {
         name: "cold",

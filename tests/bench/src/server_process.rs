@@ -21,6 +21,9 @@ use tokio::{
 /// How long a server may take to start on a busy machine.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// An empty configuration. The machine's own may prefer a key exchange that browsers do not use, such as P-384.
+pub(crate) const DEFAULT_OPENSSL: &str = "/dev/null";
+
 /// A running server with its child processes. It is killed when this is dropped.
 #[derive(Debug)]
 pub(crate) struct ServerProcess {
@@ -46,6 +49,7 @@ impl ServerProcess {
             .args(arguments)
             // With it, wasmtime captures a backtrace per call. All servers run without.
             .env("RUST_BACKTRACE", "0")
+            .env("OPENSSL_CONF", DEFAULT_OPENSSL)
             .stdin(Stdio::null())
             .stderr(output.try_clone()?)
             .stdout(output)

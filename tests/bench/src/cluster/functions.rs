@@ -1,6 +1,6 @@
 //! Deploys functions, artifacts and routes to a cluster.
 
-use std::time::Duration;
+use std::{path::Path, time::Duration};
 
 use anyhow::{bail, ensure};
 use sha2::{Digest as _, Sha256};
@@ -43,13 +43,25 @@ impl OnrushCluster {
                 "\n[[route]]\npath = \"{path}\"\nmethods = [\"GET\"]\nfunction = \"work\"\nfilters = [ {filter} ]\n"
             );
         }
-        let file = self.dir().join("bench.toml");
-        std::fs::write(&file, &manifest)?;
-        self.run(&["deploy", "-f", &file.display().to_string()]).await?;
+        self.deploy_manifest(self.dir(), &manifest).await?;
         for node in &self.nodes {
             wait_until_routed(context, node).await?;
         }
         Ok(())
+    }
+
+    /// Deploys JavaScript. `handler` is the body of its `fetch`, and `settings` are lines of the manifest.
+    pub(crate) async fn deploy_script(&self, name: &str, handler: &str, settings: &str) -> anyhow::Result<()> {
+        let source = format!("export default {{ async fetch(request, env) {{ {handler} }} }};\n");
+        std::fs::write(self.dir().join(format!("{name}.js")), source)?;
+        self.deploy_manifest(self.dir(), &format!("[function.{name}]\nsource = \"{name}.js\"\n{settings}\n")).await
+    }
+
+    /// Deploys a manifest whose paths are relative to `folder`.
+    pub(crate) async fn deploy_manifest(&self, folder: &Path, manifest: &str) -> anyhow::Result<()> {
+        let file = folder.join("bench.toml");
+        std::fs::write(&file, manifest)?;
+        self.run(&["deploy", "-f", &file.display().to_string()]).await.map(drop)
     }
 }
 

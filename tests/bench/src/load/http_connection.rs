@@ -6,7 +6,10 @@ use http::{HeaderMap, Method, Request, StatusCode, Uri, header};
 use http_body_util::{BodyExt as _, Full};
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
-use tokio::net::TcpStream;
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    net::TcpStream,
+};
 
 pub(crate) struct HttpConnection {
     sender: SendRequest<Full<Bytes>>,
@@ -33,6 +36,11 @@ impl HttpConnection {
         let authority = url.authority().with_context(|| format!("{url} has no host"))?;
         let stream = TcpStream::connect((authority.host(), authority.port_u16().unwrap_or(80))).await?;
         stream.set_nodelay(true)?;
+        Self::over(stream).await
+    }
+
+    /// Uses a stream that is connected.
+    pub(crate) async fn over(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) -> anyhow::Result<Self> {
         let (sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
         // This task ends when the sender is dropped.
         tokio::spawn(async move { drop(connection.await) });

@@ -214,31 +214,25 @@ mod tests {
     #[tokio::test]
     async fn a_latency_counts_from_the_due_time() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap();
-        drop(listener);
-        let server = std::thread::spawn(move || {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-            runtime.block_on(async { timeout(Duration::from_secs(3), crate::plain_server::serve(address, 8)).await })
-        });
-        let url: Uri = format!("http://{address}/").parse().unwrap();
-        let server_is_up = async {
-            while HttpConnection::open(&url).await.is_err() {
-                tokio::task::yield_now().await;
-            }
-        };
-        timeout(Duration::from_secs(5), server_is_up).await.unwrap();
+        let url: Uri = format!("http://{}/", listener.local_addr().unwrap()).parse().unwrap();
+        tokio::spawn(crate::plain_server::serve(listener, 8));
         let stream = RequestStream {
             urls: vec![url],
             body: Bytes::new(),
-            rate: 500.0,
+            rate: 100.0,
             begin: Duration::ZERO,
             end: Duration::from_millis(300),
-            max_connections: 64,
+            max_connections: usize::MAX,
         };
-        let samples = run(vec![stream]).await.unwrap().remove(0);
-        assert!(samples.iter().all(RequestSample::is_success));
-        assert!(samples.iter().all(|sample| sample.latency >= sample.send_delay));
-        assert!(success_latencies(&samples).percentile_ms(50.0) < 100.0);
-        drop(server);
+        let overdue = Duration::from_secs(10);
+        let start = Instant::now() - stream.end - overdue;
+
+        let samples = LocalSet::new().run_until(send_requests(stream, start, 0)).await;
+
+        assert!(!samples.is_empty());
+        for sample in samples {
+            assert!(sample.is_success(), "{sample:?}");
+            assert!(sample.latency >= sample.send_delay && sample.send_delay >= overdue, "{sample:?}");
+        }
     }
 }

@@ -5,7 +5,14 @@ use std::{process::Stdio, time::Duration};
 use anyhow::{Context as _, bail, ensure};
 use tokio::process::Command;
 
-use crate::{context::BenchContext, machine, server_process::ServerProcess};
+use crate::{
+    context::BenchContext,
+    machine,
+    server_process::{DEFAULT_OPENSSL, ServerProcess},
+};
+
+/// The duration of a short turn.
+pub(crate) const TURN_DURATION: Duration = Duration::from_secs(2);
 
 /// What `wrk` sends.
 #[derive(Debug, Clone, Copy)]
@@ -54,7 +61,16 @@ pub(crate) async fn measure_turn(
     target: &WrkTarget<'_>,
     servers: &[&ServerProcess],
 ) -> anyhow::Result<WrkResult> {
-    measure(context, target, servers, Duration::from_secs(2)).await
+    measure(context, target, servers, TURN_DURATION).await
+}
+
+/// Returns the number of requests that are answered within `duration`.
+pub(crate) async fn count_requests(
+    context: &BenchContext,
+    target: &WrkTarget<'_>,
+    duration: Duration,
+) -> anyhow::Result<f64> {
+    Ok(run(context, target, duration).await?.requests)
 }
 
 async fn measure(
@@ -76,6 +92,7 @@ async fn measure(
 
 async fn run(context: &BenchContext, target: &WrkTarget<'_>, duration: Duration) -> anyhow::Result<WrkOutput> {
     let mut command = Command::new("taskset");
+    command.env("OPENSSL_CONF", DEFAULT_OPENSSL);
     // One thread is enough to saturate the servers' core.
     let connections = target.connections.to_string();
     command.args(["-c", &context.cores.load.to_string(), "wrk", "-t", "1", "-c", &connections]);

@@ -82,10 +82,5 @@ impl RateMedians {
 
 /// Describes this method, for the notes of a result.
 pub(crate) fn describe(context: &BenchContext, connections: usize) -> String {
-    format!(
-        "`wrk`, closed loop, {connections} connections, medians of {} alternating rounds of {:?}; servers on one core, \
-         `wrk` on another.",
-        context.rounds(),
-        context.round_duration()
-    )
+    format!("{connections} connections, {} rounds of {:?}.", context.rounds(), context.round_duration())
 }

@@ -115,18 +115,8 @@ pub(crate) async fn prepare_calls<'a>(
 }
 
 fn notes(turns: usize) -> Vec<String> {
-    vec![
-        format!(
-            "Each client sends one call after the other, and waits for its `202` or for the acknowledgement of its \
-             message. The clients are spread over the three members. After a warm-up, {turns} alternating turns of \
-             {TURN_DURATION:?}, each compared with the one beside it: medians. The function is paused and the stream \
-             has no consumer, so nothing else runs. Bodies are random text. After a turn, a system finishes its \
-             background work, which counts as its CPU time."
-        ),
-        "All members of both systems are on one core and one disk. **A majority of Onrush's nodes syncs each call \
-         before it is accepted. JetStream acknowledges a message before it is synced**, so a power cut can lose it. \
-         Its stream is a work queue with three replicas and files. With nats-server 2.10 or later there are also turns \
-         beside `sync_interval: always`."
-            .to_owned(),
-    ]
+    vec![format!(
+        "Bodies are random, and nothing consumes them. **JetStream acknowledges before it syncs**, unless it has \
+         `sync_interval: always`. {turns} turns of {TURN_DURATION:?}."
+    )]
 }

@@ -84,18 +84,11 @@ pub(crate) async fn run(context: &BenchContext) -> anyhow::Result<RowResult> {
             Claim::at_most("peak resident memory of the largest node", "MiB", MEMORY_GOALS, peak_mib),
         ],
         table,
-        notes: vec![
-            format!(
-                "{waiting} calls with bodies of {BODY_BYTES} B wait for a paused function. The largest node had \
-                 {mib_before:.0} MiB before and {mib:.0} MiB with them. Resumed, {drained:.0} of them ended per second \
-                 beside the other calls. Called directly through one gateway, the function answers {direct:.0} per \
-                 second."
-            ),
-            format!(
-                "{turns} alternating turns of each cluster, with {CALL_RATE} calls per second of another function \
-                 (open loop), and then with {WRITERS} clients that change routes: medians of the turns' p99."
-            ),
-        ],
+        notes: vec![format!(
+            "{waiting} calls of {BODY_BYTES} B grow the largest node from {mib_before:.0} to {mib:.0} MiB. Resumed, \
+             {drained:.0} end per second; called directly, {direct:.0}. {turns} turns with {CALL_RATE} other calls \
+             per second, then with {WRITERS} writers."
+        )],
     })
 }
 

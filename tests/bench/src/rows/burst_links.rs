@@ -154,22 +154,12 @@ impl BurstRounds<'_> {
     }
 
     fn notes(&self) -> Vec<String> {
-        vec![
-            format!(
-                "A picture of {} KiB. {} clients at the same moment, each with its own connection, which is open \
-                 before; {} alternating rounds: medians, and the most executions. The picture's last byte counts.",
-                self.picture_bytes >> 10,
-                self.clients,
-                self.peer.p50_ms.len()
-            ),
-            "For a new picture, each client does what the page of `examples/image-service` does: it asks for a \
-             thumbnail that was not made yet, and downloads the signed link in the reply. So it sends two requests, \
-             and nginx gets one. Executions are the calls that the workers of all nodes have run."
-                .to_owned(),
-            "For the link alone, Onrush checks the signature of each request, and serves the object from the disk of \
-             the node. The three nodes and nginx are on one core, and the clients on another."
-                .to_owned(),
-        ]
+        vec![format!(
+            "A picture of {} KiB, {} open connections, {} rounds. A new picture takes two requests per client.",
+            self.picture_bytes >> 10,
+            self.clients,
+            self.peer.p50_ms.len()
+        )]
     }
 }
 

@@ -38,8 +38,7 @@ pub(crate) async fn run_coalesced(context: &BenchContext) -> anyhow::Result<RowR
         claims: vec![Claim::at_least("CPU per request, nginx's hit beside it", "x", goals, cpu_ratio)],
         table: medians.table,
         notes: vec![
-            "The function waits for 10 ms and nothing is stored: all that arrives meanwhile shares one execution."
-                .to_owned(),
+            "The function waits for 10 ms, and nothing is stored.".to_owned(),
             alternating_rounds::describe(context, COALESCED_CONNECTIONS),
         ],
     })

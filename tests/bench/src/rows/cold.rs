@@ -54,10 +54,7 @@ pub(crate) async fn run(context: &BenchContext) -> anyhow::Result<RowResult> {
     Ok(RowResult {
         claims: vec![Claim::at_most("p99 of a first call", "ms", goals, first_calls.percentile_ms(99.0))],
         table,
-        notes: vec![format!(
-            "{functions} functions with different bytes, {restarts} restarts, one call after the other over one \
-             connection; without prefetching (`prefetch = 0`)."
-        )],
+        notes: vec![format!("{functions} different functions, {restarts} restarts, one connection, `prefetch = 0`.")],
     })
 }
 

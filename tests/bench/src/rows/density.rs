@@ -49,8 +49,8 @@ pub(crate) async fn run(context: &BenchContext) -> anyhow::Result<RowResult> {
         ],
         table,
         notes: vec![format!(
-            "{functions} functions with the artifact of hello, deployed {CONCURRENT_DEPLOYS} at a time. The oldest \
-             functions are called, because nodes prefetch only the newest."
+            "{functions} copies of hello, deployed {CONCURRENT_DEPLOYS} at a time. The called ones are not \
+             prefetched."
         )],
     })
 }

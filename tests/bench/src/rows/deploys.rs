@@ -90,9 +90,8 @@ pub(super) async fn run(context: &BenchContext) -> anyhow::Result<RowResult> {
         largest_increase = largest_increase.max(longest_ms(&impact.calls) - longest_ms(&impact.quiet_calls));
     }
     let mut notes = vec![format!(
-        "{DEPLOYS} deploys in a row, each of a changed component, which has to be compiled again; {CALL_RATE} calls per second \
-         at each of three gateways, open loop, for {QUIET_DURATION:?} without a deploy and then until the last one is \
-         complete. Nodes and clients share two cores."
+        "Each node compiles each of the {DEPLOYS} components. {CALL_RATE} calls per second at each gateway; nodes \
+         and clients share two cores."
     )];
     notes.extend(python_problem.map(|error| format!("Without the Python component: {error}.")));
     Ok(RowResult {

@@ -147,16 +147,12 @@ fn evaluate(load: &TenantLoad, stats: &FairnessStats, rounds: u32) -> anyhow::Re
             ),
         ],
         table: latency_table(stats),
-        notes: vec![
-            format!(
-                "A function that computes for about {WORK_MICROS} µs on one core (peak {peak:.0} calls/s). The quiet \
-                 tenant offers {:.0} % of the peak, the loud one ten times the peak, in an open loop. Medians of \
-                 {rounds} rounds of {duration:?} from the first moment of the flood; the quiet tenant began a second \
-                 before.",
-                QUIET_LOAD * 100.0
-            ),
-            format!("The loud tenant got {:.0} % of the peak.", loud_share * 100.0),
-        ],
+        notes: vec![format!(
+            "Calls of {WORK_MICROS} µs, {peak:.0} per second at the peak. The quiet tenant offers {:.0} % of that; \
+             the loud one offers ten times the peak, and gets {:.0} %. {rounds} rounds of {duration:?}.",
+            QUIET_LOAD * 100.0,
+            loud_share * 100.0
+        )],
     })
 }
 

@@ -48,11 +48,7 @@ pub(crate) async fn run(context: &BenchContext) -> anyhow::Result<RowResult> {
         claims: vec![Claim::at_most("extra CPU of a hop beside nginx's", "x", goals, onrush_hop / nginx_hop)],
         table: medians.table,
         notes: vec![
-            format!(
-                "A hop costs Onrush {onrush_hop:.1} µs of CPU time on both nodes together, and nginx {nginx_hop:.1} µs \
-                 with the origin's part."
-            ),
-            "Both Onrush clusters reuse instances: the noise of new ones would hide the difference.".to_owned(),
+            format!("A hop costs Onrush {onrush_hop:.1} µs, and nginx {nginx_hop:.1} µs. Instances are reused."),
             alternating_rounds::describe(context, CONNECTIONS),
         ],
     })

@@ -40,9 +40,6 @@ async fn compare(
     drop(systems);
     wasmtime.stop().await;
     cluster.stop().await;
-    let mut notes = vec![alternating_rounds::describe(context, CONNECTIONS)];
-    if !wasmtime_flags.is_empty() {
-        notes.push(format!("`wasmtime serve` ran with `{}`.", wasmtime_flags.join(" ")));
-    }
+    let notes = vec![alternating_rounds::describe(context, CONNECTIONS)];
     Ok(RowResult { claims: medians.claims("`wasmtime serve`", goals), table: medians.table, notes })
 }

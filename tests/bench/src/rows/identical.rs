@@ -47,9 +47,7 @@ pub(crate) async fn run(context: &BenchContext) -> anyhow::Result<RowResult> {
     let mut result = RowResult {
         claims: Vec::new(),
         table: ResultTable::new(&head),
-        notes: vec![
-            "The connections are open before the first request is sent. The function waits for 2 s.".to_owned(),
-        ],
+        notes: vec!["The connections are open already. The function waits for 2 s.".to_owned()],
     };
     for (number, case) in CASES.iter().enumerate() {
         let urls = case.urls(&gateways, number, requests)?;

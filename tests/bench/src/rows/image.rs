@@ -111,17 +111,8 @@ fn evaluate(costs: &TurnCosts, systems: &[PairedSystem<'_>]) -> RowResult {
     RowResult {
         claims: vec![Claim::at_most(name, "%", goals, costs.overhead_percent(0, 1))],
         notes: vec![
-            format!(
-                "A single node needs {:.1} % more than a single `wasmtime serve`. Onrush always limits the time of a \
-                 call; the same limit costs `wasmtime serve` {:.1} %.",
-                costs.overhead_percent(3, 4),
-                costs.overhead_percent(2, 1)
-            ),
-            "The photo of examples/image is scaled to 160 x 160, in nine calls at once. CPU time is that of all nodes \
-             together, with their background work. All servers are on one core."
-                .to_owned(),
-            "The systems take turns of 27 calls, and each turn is compared with the one beside it: medians of these \
-             ratios."
+            "The photo of `examples/image` becomes 160 x 160, nine at once, in turns of 27 calls. Onrush always has \
+             a time limit."
                 .to_owned(),
         ],
         table: costs.table(systems, 1),

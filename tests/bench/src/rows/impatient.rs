@@ -112,12 +112,7 @@ fn evaluate(floods: &[ImpatientFlood]) -> RowResult {
             Claim::at_most("calls without a typed answer", "", lost_goals, lost as f64),
         ],
         table: ResultTable::with_rounds("flood", &figures),
-        notes: vec![format!(
-            "A function that computes for about {WORK_MICROS} µs on one core. {CLIENTS} clients start within \
-             {RAMP_UP:?} and send their next request right after each reply. Goodput counts from when all have \
-             started. The peak rate (`wrk`, 16 connections) is measured before and after each flood, and the higher \
-             one counts, converted to the core's speed during the flood."
-        )],
+        notes: vec![format!("{CLIENTS} clients, calls of {WORK_MICROS} µs; the worst flood counts.")],
     }
 }
 

@@ -62,15 +62,5 @@ pub(crate) async fn prepare_writes<'a>(
 }
 
 fn notes(turns: usize) -> Vec<String> {
-    vec![
-        format!(
-            "Each client replaces the value of a key of its own, {VALUE_BYTES} bytes, with one write after the other, \
-             over HTTP at all three members. etcd gets JSON, which it forwards to its own gRPC server; that costs a \
-             little. After a warm-up, {turns} alternating turns of {TURN_DURATION:?}, each compared with the next one: \
-             medians."
-        ),
-        "All members of both systems are on one core and one disk, and a majority syncs every write before it is \
-         acknowledged. Onrush gets the writes at its API, which also records them in the audit log."
-            .to_owned(),
-    ]
+    vec![format!("Each client replaces its own value of {VALUE_BYTES} bytes. {turns} turns of {TURN_DURATION:?}.")]
 }

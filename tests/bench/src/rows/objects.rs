@@ -219,15 +219,8 @@ fn add_to(result: &mut RowResult, label: &str, onrush: &MeasuredStore<'_>, peer:
 }
 
 fn notes(turns: usize) -> Vec<String> {
-    vec![
-        format!(
-            "{CLIENTS} clients upload new objects, one after the other, and then download them several times; {turns} \
-             alternating turns, each compared with the one beside it: medians. The content is in the system's cache \
-             when it is downloaded."
-        ),
-        "Three nodes of Onrush, which acknowledge an upload when a majority has synced it. SeaweedFS has a master, a \
-         filer and three volume servers with a copy each (`-defaultReplication=002`), and gets uploads with \
-         `fsync=true`. All servers of both systems are on one core and one disk."
-            .to_owned(),
-    ]
+    vec![format!(
+        "{CLIENTS} clients, {turns} turns; downloads come from the page cache. SeaweedFS has a filer, three copies \
+         and `fsync=true`."
+    )]
 }

@@ -53,14 +53,10 @@ pub(crate) async fn run(context: &BenchContext) -> anyhow::Result<RowResult> {
             Claim::at_most("failed calls meanwhile", "%", Goals { threshold: 1.0, target: 0.0 }, failed_percent),
         ],
         table,
-        notes: vec![
-            format!(
-                "Eight clients write to the two nodes that stay. The outage is the longest time between two \
-                 successful writes. Meanwhile the gateways that stay get {CALL_RATE} calls/s of an idempotent \
-                 function, and most of these run there, too: {failed_calls} of {calls} failed."
-            ),
-            "etcd has its default settings (heartbeat 100 ms, election 1 s).".to_owned(),
-        ],
+        notes: vec![format!(
+            "The longest gap between the writes of eight clients; etcd has its defaults. Of {CALL_RATE} idempotent \
+             calls per second at the other gateways, {failed_calls} of {calls} failed."
+        )],
     })
 }
 

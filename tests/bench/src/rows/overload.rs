@@ -42,12 +42,8 @@ fn evaluate(floods: &[FloodResult]) -> RowResult {
         ],
         table: ResultTable::with_rounds("flood", &figures),
         notes: vec![format!(
-            "A function that computes for about {WORK_MICROS} µs on one core; exponential gaps; at most 6,000 \
-             connections; 70 % load before and after. The peak rate is measured before and after each flood, and the \
-             higher one counts. A fixed computation on the same core shows how much its speed changed until the flood, \
-             and the peak is converted. Claims are about the medians of the floods. The thresholds for p99 (1 s) and \
-             recovery (5 s) are our own; the target for p99 is twice the p99 at 70 % load. The cost of a refusal is \
-             the CPU time that successful calls do not explain."
+            "Calls of {WORK_MICROS} µs, at most 6,000 connections, 70 % load before and after; medians of the \
+             floods."
         )],
     }
 }

@@ -56,11 +56,7 @@ pub(crate) async fn run(context: &BenchContext) -> anyhow::Result<RowResult> {
     Ok(RowResult {
         claims,
         notes: vec![
-            format!(
-                "Private means: TLS 1.3 for clients and between nodes, a token that is checked for each call, and \
-                 sealed gossip. A new connection of a client costs {handshake:.0} µs more, once."
-            ),
-            "CPU time of both nodes together, with their background work.".to_owned(),
+            format!("Two nodes. A new connection of a client costs {handshake:.0} µs more."),
             alternating_rounds::describe(context, CONNECTIONS),
         ],
         table: medians.table,

@@ -50,9 +50,7 @@ pub(crate) async fn run(context: &BenchContext) -> anyhow::Result<RowResult> {
         claims: vec![Claim::at_most("added, p50", "ms", goals, function_p50 - program_p50)],
         table,
         notes: vec![
-            "An HTTP server that replies at once, called over one persistent connection, one call after the other. \
-             Medians of alternating rounds, of which the half with the least steal time counts. Servers are on one \
-             core, the client on another."
+            "One call after the other over one connection; the half of the rounds with the least steal time counts."
                 .to_owned(),
         ],
     })

@@ -108,12 +108,9 @@ pub(crate) async fn run(context: &BenchContext) -> anyhow::Result<RowResult> {
 
 fn method_note(peak: f64) -> String {
     format!(
-        "Three workers on one core, and a separate gateway on the core of the load generator. Open loop with {:.0} % \
-         of the peak rate, which is {peak:.0} calls/s of about {WORK_MICROS} µs. The slowed node runs for \
-         {RUN_TIME:?} of every {SLOWDOWN_PERIOD:?}. Its share is counted in windows of {WINDOW:?} by when calls were \
-         due. The first three windows in a row with a low average count, and later ones may be higher. A round counts \
-         as never if the node began it with less than half of an equal share, or if more than one call in a hundred \
-         failed.",
+        "Open loop at {:.0} % of {peak:.0} calls/s. The slowed node runs for {RUN_TIME:?} of every \
+         {SLOWDOWN_PERIOD:?}. The first three windows of {WINDOW:?} with a low average count; the median of the \
+         rounds.",
         LOAD * 100.0
     )
 }

@@ -96,22 +96,12 @@ fn evaluate(servers: &[LoadedServer<'_>; 3], turns: usize) -> anyhow::Result<Row
             Claim::at_most("added, p99", "ms", Goals { threshold: 2.0, target: 1.0 }, added(99.0)),
         ],
         table,
-        notes: vec![
-            format!(
-                "Open loop, exponential gaps. Each server gets the rate that keeps its core busy for 70 % of the time, \
-                 adjusted after every turn, because the machine's speed changes. Medians of {turns} alternating turns \
-                 of {TURN_DURATION:?}, of which each server's half with the least steal time counts; p99.9 is over all \
-                 turns. Latencies count from when a request was due."
-            ),
-            format!(
-                "The claims are about the latency beyond the function's own time, {} ms. This is the CPU time that \
-                 `wasmtime serve` or Onrush, whichever is less, needs more if the function computes for about \
-                 {WORK_MICROS} µs. So the claims include the client, the network, and the wait for other calls. A \
-                 plain web server (hyper) that computes the same has these, too: compared with it, a call takes \
-                 {more_p50} ms longer at p50 and {more_p99} ms at p99.",
-                format_number(function_ms),
-            ),
-        ],
+        notes: vec![format!(
+            "Latency beyond the function's own {} ms, including client, network and queueing. Beside a plain web \
+             server that computes the same, it is {more_p50} and {more_p99} ms. Of {turns} turns of \
+             {TURN_DURATION:?}, the half with the least steal time counts.",
+            format_number(function_ms)
+        )],
     })
 }
 

@@ -75,17 +75,9 @@ fn evaluate(
     RowResult {
         claims: vec![Claim::at_least("rate of small writes beside etcd", "x", goals, routes.rate_beside(keys))],
         table,
-        notes: vec![
-            format!(
-                "{WRITERS} clients, spread over the three members, each of which sends one write after the other. \
-                 Both systems get HTTP and JSON from the same client; etcd forwards JSON to its own gRPC server, \
-                 which costs it a little. After a warm-up of {WARM_UP:?}, {turns} alternating turns of \
-                 {TURN_DURATION:?}, each compared with the one beside it: medians."
-            ),
-            "All members of both systems are on one core and one disk, and a majority syncs every write before it is \
-             acknowledged. Onrush acknowledges a write when the node that got it has applied it. A deploy also checks \
-             and copies the artifact, and waits for all live nodes."
-                .to_owned(),
-        ],
+        notes: vec![format!(
+            "A deploy also checks and copies its artifact, and waits for all nodes. {turns} turns of \
+             {TURN_DURATION:?}."
+        )],
     }
 }

@@ -1,0 +1,3 @@
+import bcrypt from "bcryptjs";
+
+export default { fetch: () => new Response(bcrypt.hashSync("correct horse", 10)) };
