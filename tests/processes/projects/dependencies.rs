@@ -157,6 +157,12 @@ impl Fixture {
             versions.insert(version, manifest);
         }
         fs::write(registry.join(name), json!({"name": name, "versions": versions}).to_string()).unwrap();
+
+        // The server validates by whole seconds, so npm would keep a list that it has cached in this second.
+        let cache = self.cluster.root().join(format!("home-{:?}/.npm", Tools::All));
+        if cache.exists() {
+            fs::remove_dir_all(cache).unwrap();
+        }
     }
 
     /// Runs a command in the project, without the machine's settings.
@@ -366,7 +372,7 @@ async fn a_project_of_npm_gets_what_npm_installs() {
     assert_eq!(own.success().trim(), "1.0.0 1.0.0");
 
     shop.write("onrush.toml", "[function.shop]\nruntime = 'nodejs'\nhandler = 'index.handler'\n");
-    shop.run(Tools::All, &["npm", "install", "--no-save", "--prefer-online", "helper@1.1.0"]).await.success();
+    shop.run(Tools::All, &["npm", "install", "--no-save", "helper@1.1.0"]).await.success();
     shop.assert_refused(Tools::All, "other packages than package-lock.json: helper 1.1.0").await;
 }
 
