@@ -205,6 +205,9 @@ impl EmbeddedObjects {
 
     /// The headers that are stored. Older builds cannot read metadata with any.
     fn admit_headers(&self, headers: ObjectHeaders) -> Result<ObjectHeaders, StoreError> {
+        if headers.custom_metadata.is_some() {
+            self.require_version(Feature::CustomMetadata.since(), "an object with custom metadata")?;
+        }
         let feature = "an object with content-disposition, content-encoding or cache-control";
         match self.require_version(Feature::ObjectHeaders.since(), feature) {
             Ok(()) => Ok(headers),

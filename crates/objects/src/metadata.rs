@@ -2,15 +2,16 @@
 //!
 //! | bytes | content |
 //! |---|---|
-//! | 1 | the version of the format, 1 or 2 |
+//! | 1 | the version of the format, 1 to 3 |
 //! | 32 | the sha256 of the content |
 //! | 8 | its size |
 //! | 8 | when it was stored, in milliseconds since 1970 |
-//! | 3 × (2 + n) | version 2: `content-disposition`, `content-encoding`, `cache-control`, each after its length |
+//! | 3 × (2 + n) | from version 2: `content-disposition`, `content-encoding`, `cache-control`, each after its length |
+//! | 2 + n | version 3: `custom-metadata`, after its length |
 //! | all others | the media type |
 //!
 //! Numbers are big-endian. The time of expiry belongs to the entry of the key-value store. Version 2 needs cluster
-//! version 8, and is written only for objects with one of these headers.
+//! version 8, and is written only for objects with one of these headers. Likewise, version 3 needs cluster version 9.
 
 use bytes::Bytes;
 use http::HeaderValue;
@@ -20,20 +21,26 @@ use onrush_types::{ArtifactRef, Code, Digest};
 
 const WITHOUT_HEADERS: u8 = 1;
 const WITH_HEADERS: u8 = 2;
+const WITH_CUSTOM_METADATA: u8 = 3;
 
 pub(crate) fn encode(object: &ObjectInfo) -> Bytes {
     let ObjectInfo { digest, size, content_type, headers, modified_ms, expires_ms: _ } = object;
-    let version = if headers.is_empty() { WITHOUT_HEADERS } else { WITH_HEADERS };
+    let ObjectHeaders { content_disposition, content_encoding, cache_control, custom_metadata } = headers;
+    let (version, stored): (_, &[_]) = if custom_metadata.is_some() {
+        (WITH_CUSTOM_METADATA, &[content_disposition, content_encoding, cache_control, custom_metadata])
+    } else if headers.is_empty() {
+        (WITHOUT_HEADERS, &[])
+    } else {
+        (WITH_HEADERS, &[content_disposition, content_encoding, cache_control])
+    };
+
     let mut encoded = [&[version][..], &digest.0, &size.to_be_bytes(), &modified_ms.to_be_bytes()].concat();
-    if version == WITH_HEADERS {
-        let ObjectHeaders { content_disposition, content_encoding, cache_control } = headers;
-        for header in [content_disposition, content_encoding, cache_control] {
-            let value = header.as_ref().map_or(&[][..], HeaderValue::as_bytes);
-            // Requests are limited to far less.
-            let length = u16::try_from(value.len()).unwrap_or(u16::MAX);
-            encoded.extend(length.to_be_bytes());
-            encoded.extend(&value[..length.into()]);
-        }
+    for header in stored {
+        let value = header.as_ref().map_or(&[][..], HeaderValue::as_bytes);
+        // Requests are limited to far less.
+        let length = u16::try_from(value.len()).unwrap_or(u16::MAX);
+        encoded.extend(length.to_be_bytes());
+        encoded.extend(&value[..length.into()]);
     }
     // Concatenated, so that the entry has no spare capacity.
     [&encoded, content_type.as_bytes()].concat().into()
@@ -60,7 +67,7 @@ fn parse(entry: &Entry) -> Option<ObjectInfo> {
     let (modified_ms, mut rest) = rest.split_first_chunk()?;
     let headers = match *version {
         WITHOUT_HEADERS => ObjectHeaders::default(),
-        WITH_HEADERS => take_headers(&mut rest)?,
+        WITH_HEADERS | WITH_CUSTOM_METADATA => take_headers(&mut rest, *version)?,
         _ => return None,
     };
     Some(ObjectInfo {
@@ -73,14 +80,19 @@ fn parse(entry: &Entry) -> Option<ObjectInfo> {
     })
 }
 
-fn take_headers(bytes: &mut &[u8]) -> Option<ObjectHeaders> {
+fn take_headers(bytes: &mut &[u8], version: u8) -> Option<ObjectHeaders> {
     let mut take = || {
         let (length, rest) = bytes.split_first_chunk()?;
         let (value, rest) = rest.split_at_checked(u16::from_be_bytes(*length).into())?;
         *bytes = rest;
         HeaderValue::from_bytes(value).ok().map(|value| Some(value).filter(|value| !value.is_empty()))
     };
-    Some(ObjectHeaders { content_disposition: take()?, content_encoding: take()?, cache_control: take()? })
+    Some(ObjectHeaders {
+        content_disposition: take()?,
+        content_encoding: take()?,
+        cache_control: take()?,
+        custom_metadata: if version == WITH_CUSTOM_METADATA { take()? } else { None },
+    })
 }
 
 #[cfg(test)]
@@ -132,17 +144,28 @@ mod tests {
             content_disposition: Some(HeaderValue::from_static("inline")),
             content_encoding: None,
             cache_control: Some(HeaderValue::from_static("no-store")),
+            custom_metadata: None,
         };
         assert_eq!((&object.headers, object.content_type.as_str()), (&headers, "text/plain"));
         assert_eq!(encode(&object), stored);
         assert!(decode(&entry(stored.slice(..60))).is_err());
     }
 
+    /// What version 3 has written. Every later build must read it.
+    #[test]
+    fn version_3_reads_back() {
+        let stored = Bytes::from([&[3_u8][..], &[0; 54], b"\0\x09{\"a\":\"b\"}", b"text/plain"].concat());
+        let object = decode(&entry(stored.clone())).unwrap();
+        let custom_metadata = Some(HeaderValue::from_static(r#"{"a":"b"}"#));
+        assert_eq!(object.headers, ObjectHeaders { custom_metadata, ..ObjectHeaders::default() });
+        assert_eq!((encode(&object), object.content_type.as_str()), (stored, "text/plain"));
+    }
+
     #[test]
     fn an_unknown_version_and_damaged_values_are_errors() {
         let valid = [&[1_u8][..], &[0; 48]].concat();
         assert!(decode(&entry(valid.clone().into())).is_ok());
-        for value in [vec![], valid[..40].to_vec(), [&[3_u8][..], &[0; 60]].concat(), [&valid[..], b"\xff"].concat()] {
+        for value in [vec![], valid[..40].to_vec(), [&[4_u8][..], &[0; 60]].concat(), [&valid[..], b"\xff"].concat()] {
             assert_eq!(decode(&entry(value.into())).unwrap_err().code(), Code::Internal);
         }
     }

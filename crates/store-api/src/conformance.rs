@@ -102,6 +102,7 @@ async fn check_headers(objects: &dyn ObjectStore) {
         content_disposition: HeaderValue::from_bytes("attachment; filename=\"ü.json\"".as_bytes()).ok(),
         content_encoding: Some(HeaderValue::from_static("gzip")),
         cache_control: Some(HeaderValue::from_static("max-age=60")),
+        custom_metadata: Some(HeaderValue::from_static(r#"{"owner":"a"}"#)),
     };
     let object = NewObject { headers: headers.clone(), ..new_object(Body::from("x")) };
     objects.put(&name("headers"), object).await.expect("the object is stored");

@@ -1,5 +1,7 @@
 //! The headers of an upload that its downloads repeat.
 
+use std::collections::BTreeMap;
+
 use http::{
     HeaderMap, HeaderName, HeaderValue,
     header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_ENCODING},
@@ -11,6 +13,10 @@ use crate::query::bad_request;
 
 /// Maximum length of each header. The metadata of all objects is in memory.
 const MAX_HEADER_BYTES: usize = 1_024;
+
+/// Names and values of the uploader's choice, as a JSON object in ASCII.
+pub(crate) const CUSTOM_METADATA: HeaderName = HeaderName::from_static("custom-metadata");
+const MAX_CUSTOM_METADATA_BYTES: usize = 2_048;
 
 /// What is encoded in `filename*` (RFC 8187).
 const FILENAME_ENCODE_SET: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
@@ -24,6 +30,8 @@ pub struct ObjectHeaders {
     pub content_encoding: Option<HeaderValue>,
     /// How downloads may be cached.
     pub cache_control: Option<HeaderValue>,
+    /// A JSON object of strings. Signed URLs neither set nor show it.
+    pub custom_metadata: Option<HeaderValue>,
 }
 
 impl ObjectHeaders {
@@ -36,6 +44,7 @@ impl ObjectHeaders {
             content_disposition: join_fields(headers, &CONTENT_DISPOSITION)?,
             content_encoding: read_content_encoding(headers)?,
             cache_control: join_fields(headers, &CACHE_CONTROL)?,
+            custom_metadata: read_custom_metadata(headers)?,
         })
     }
 
@@ -84,6 +93,19 @@ pub(crate) fn read_content_encoding(headers: &HeaderMap) -> Result<Option<Header
     Ok(codings.filter(|codings| !codings.as_bytes().eq_ignore_ascii_case(b"identity")))
 }
 
+fn read_custom_metadata(headers: &HeaderMap) -> Result<Option<HeaderValue>, StoreError> {
+    let Some(value) = headers.get(CUSTOM_METADATA) else { return Ok(None) };
+    let is_single = headers.get_all(CUSTOM_METADATA).iter().count() == 1;
+    let text = value.to_str().ok().filter(|text| is_single && text.len() <= MAX_CUSTOM_METADATA_BYTES);
+    if text.is_none_or(|text| serde_json::from_str::<BTreeMap<String, String>>(text).is_err()) {
+        return Err(bad_request(format!(
+            "invalid {CUSTOM_METADATA}: expected one JSON object of strings, in up to {MAX_CUSTOM_METADATA_BYTES} \
+             bytes of ASCII"
+        )));
+    }
+    Ok(Some(value.clone()))
+}
+
 fn join_fields(headers: &HeaderMap, name: &HeaderName) -> Result<Option<HeaderValue>, StoreError> {
     let fields = headers.get_all(name).iter().map(|value| value.as_bytes().trim_ascii());
     let joined = fields.filter(|field| !field.is_empty()).collect::<Vec<_>>().join(&b", "[..]);
@@ -124,6 +146,14 @@ mod tests {
         ] {
             let stored = ObjectHeaders::from_request(&headers(&format!("cache-control: {stored}"))).unwrap();
             assert_eq!(stored.limit_caching(100), expected);
+        }
+    }
+
+    #[test]
+    fn custom_metadata_is_an_object_of_strings() {
+        for (value, is_valid) in [(r#"{"a":"\u00fc"}"#, true), (r#"{"a":1}"#, false), ("[]", false), ("a=1", false)] {
+            let read = ObjectHeaders::from_request(&headers(&format!("custom-metadata: {value}")));
+            assert_eq!(read.is_ok(), is_valid, "{value}");
         }
     }
 

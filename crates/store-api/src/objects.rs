@@ -15,6 +15,7 @@ use crate::{
     http_api::{is_read, method_not_allowed, refuse_partial_put},
     keys::expiry,
     media_type::may_be_list,
+    object_headers::CUSTOM_METADATA,
     object_response::{is_cacheable, json_response, object_response, stored_response},
     query::{Parameters, bad_request, parse_key},
     selection::check_list_conditions,
@@ -63,6 +64,7 @@ pub(crate) async fn answer(
             // By default, caches revalidate: another object may be stored under the key at any time.
             let stored = object.headers.cache_control.filter(|_| is_cacheable(&response));
             response.headers_mut().insert(CACHE_CONTROL, stored.unwrap_or(HeaderValue::from_static("no-cache")));
+            response.headers_mut().extend(object.headers.custom_metadata.map(|value| (CUSTOM_METADATA, value)));
             Ok(response)
         }
         Method::PUT => {

@@ -13,9 +13,10 @@ use onrush_seams::WallClock;
 
 use crate::{
     ObjectInfo, ObjectStore,
-    object_headers::attachment,
+    object_headers::{CUSTOM_METADATA, attachment},
     object_response::{is_cacheable, object_response, set_header},
     objects::{UploadTerms, not_found, upload},
+    query::bad_request,
     refuse_internal_store,
     selection::Selection,
     signed_url::{UrlAction, UrlGrant, is_signed},
@@ -90,6 +91,9 @@ impl SignedObjects {
     }
 
     async fn upload(&self, grant: &UrlGrant, headers: &HeaderMap, body: Body) -> Result<Response<Body>, StoreError> {
+        if headers.contains_key(CUSTOM_METADATA) {
+            return Err(bad_request(format!("a signed URL cannot set {CUSTOM_METADATA}; remove that header")));
+        }
         let terms = UploadTerms {
             media_type: grant.media_type.as_deref(),
             max_bytes: grant.max_bytes,

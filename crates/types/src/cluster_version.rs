@@ -81,6 +81,8 @@ pub enum Feature {
     Databases,
     /// `warm-up` and `fetch-cache` of functions.
     SharedSetup,
+    /// `custom-metadata` of objects.
+    CustomMetadata,
 }
 
 impl Feature {
@@ -110,7 +112,8 @@ impl Feature {
             | Self::Containers
             | Self::CrowdFilters
             | Self::Databases
-            | Self::SharedSetup => 9,
+            | Self::SharedSetup
+            | Self::CustomMetadata => 9,
         })
     }
 }

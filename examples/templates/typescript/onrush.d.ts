@@ -194,7 +194,6 @@ interface R2Object {
   readonly version: string;
   readonly uploaded: Date;
   readonly httpMetadata: R2HTTPMetadata;
-  /** Always empty. */
   readonly customMetadata: Record<string, string>;
   readonly checksums: { readonly sha256: ArrayBuffer };
   /** The part that `body` has, if a range was requested. */
@@ -243,6 +242,8 @@ interface R2GetOptions {
 /** The object is stored only if it matches each checksum, given as bytes or in hex. */
 interface R2PutOptions {
   httpMetadata?: R2HTTPMetadata | Headers;
+  /** Up to 2 KiB as JSON. */
+  customMetadata?: Record<string, string>;
   md5?: string | BufferSource;
   sha1?: string | BufferSource;
   sha256?: string | BufferSource;
@@ -259,7 +260,7 @@ interface R2ListOptions {
   limit?: number;
   cursor?: string;
   startAfter?: string;
-  /** Without `httpMetadata`, objects have only their `contentType`. With it, each takes a request. */
+  /** By default, objects have only their `contentType`. With more, each takes a request. */
   include?: ("httpMetadata" | "customMetadata")[];
 }
 

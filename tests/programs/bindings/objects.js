@@ -110,7 +110,7 @@ export const objectTests = ({ MY_DATA_BUCKET: bucket }) => ({
 
   async "what cannot be honoured is refused"() {
     const put = (/** @type {unknown} */ options) => bucket.put("refused", "", invalid(options));
-    await fails(() => put({ customMetadata: { a: "1" } }), "does not support the option customMetadata");
+    await fails(() => put({ customMetadata: { a: "x".repeat(2048) } }), "invalid custom-metadata");
     await fails(() => put({ httpMetadata: { cacheExpiry: new Date() } }), "does not support the option cacheExpiry");
     await fails(() => put({ httpMetadata: new Headers({ "content-language": "de" }) }), "content-language");
     await fails(() => put({ onlyIf: { uploadedAfter: new Date() } }), "does not support uploadedAfter");
@@ -120,6 +120,16 @@ export const objectTests = ({ MY_DATA_BUCKET: bucket }) => ({
     await put({ customMetadata: {}, storageClass: "Standard" });
     await fails(() => bucket.head("k".repeat(1025)), "bad_request: invalid key");
     await fails(() => bucket.createSignedUrl("refused", { expiresIn: 1e9 }), "bad_request");
+  },
+
+  async "custom metadata comes back with the object, until that is replaced"() {
+    const customMetadata = { Owner: "Zoë 山田 🙂", "two words": 'a\n"b"' };
+    equal((await bucket.put("custom/a", "a", { customMetadata })).customMetadata, customMetadata);
+    equal((await bucket.get("custom/a"))?.customMetadata, customMetadata);
+    const { objects } = await bucket.list({ prefix: "custom/", include: ["customMetadata"] });
+    equal(objects[0].customMetadata, customMetadata);
+    await bucket.put("custom/a", "b");
+    equal((await bucket.head("custom/a"))?.customMetadata, {});
   },
 
   async "a file name need not be Latin-1"() {

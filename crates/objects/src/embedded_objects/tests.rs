@@ -189,6 +189,16 @@ async fn headers_are_refused_while_older_builds_could_not_read_them() {
 }
 
 #[tokio::test]
+async fn custom_metadata_is_refused_while_older_builds_could_not_read_it() {
+    let mut catalog = catalog_of(&[1, 2, 3]);
+    catalog.cluster.as_mut().unwrap().level = Some(ClusterVersion(8));
+    let fixture = Fixture::open(Config::default(), &Arc::default(), catalog).await;
+    let headers = ObjectHeaders { custom_metadata: "{}".parse().ok(), ..ObjectHeaders::default() };
+    let error = fixture.store.put(&name("a"), NewObject { headers, ..new_object("hello") }).await.unwrap_err();
+    assert!(error.code() == Code::Conflict && error.to_string().contains("needs level 9"), "{error}");
+}
+
+#[tokio::test]
 async fn an_upload_ends_at_its_limit_or_with_the_error_of_its_body() {
     let fixture = Fixture::new().await;
     let known = Body::whole("hello");

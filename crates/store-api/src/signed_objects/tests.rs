@@ -145,6 +145,20 @@ async fn an_upload_has_the_signed_ttl_and_a_download_the_signed_file_name() {
 }
 
 #[tokio::test]
+async fn a_signed_url_neither_sets_nor_shows_custom_metadata() {
+    let fixture = Fixture::new();
+    let put = fixture.sign_grant(&grant(UrlAction::Put));
+    let refused = fixture.send(Method::PUT, &put, Some((CUSTOM_METADATA, "{}")), "x").await.unwrap_err();
+    assert!(refused.to_string().contains("cannot set custom-metadata"), "{refused}");
+
+    let mut object = crate::NewObject::new("text/plain", Body::from("x"));
+    object.headers.custom_metadata = "{}".parse().ok();
+    fixture.objects.put(&grant(UrlAction::Get).name, object).await.unwrap();
+    let read = fixture.send(Method::GET, &fixture.sign_grant(&grant(UrlAction::Get)), None, "").await.unwrap();
+    assert!(read.status().is_success() && !read.headers().contains_key(CUSTOM_METADATA));
+}
+
+#[tokio::test]
 async fn a_url_for_an_internal_store_is_refused() {
     let fixture = Fixture::new();
     let mut internal = grant(UrlAction::Get);

@@ -109,4 +109,6 @@ pub(super) struct StoredHeaders {
     content_encoding: Option<String>,
     /// Stored for downloads.
     cache_control: Option<String>,
+    /// A JSON object of strings, in ASCII. Returned with the object, except by signed URLs.
+    custom_metadata: Option<String>,
 }

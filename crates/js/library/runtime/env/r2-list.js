@@ -38,7 +38,7 @@ export async function listObjects(store, options) {
   const listing = { store, prefix, delimiter, limit: checkPageSize(given.limit) };
   const { listed, folders, next } = await collectEntries(listing, decodeCursor(given.cursor), given.startAfter);
   const brief = listed.map(convertObject);
-  const objects = include.includes("httpMetadata") ? await addHttpMetadata(store, brief) : brief;
+  const objects = include.length > 0 ? await addMetadata(store, brief) : brief;
   const page = { objects, delimitedPrefixes: folders };
   return next === undefined ? { ...page, truncated: false } : { ...page, truncated: true, cursor: encodeCursor(next) };
 }
@@ -115,6 +115,6 @@ function convertObject({ key, size, type, digest, modified_ms: modifiedMs }) {
  * @param {string} store
  * @param {R2Object[]} objects
  */
-function addHttpMetadata(store, objects) {
+function addMetadata(store, objects) {
   return mapConcurrently(objects, async (object) => (await headObject(store, object.key)) ?? object);
 }

@@ -12,6 +12,7 @@ import { host } from "../../host.js";
  * @property {string} digest The SHA-256 in hex.
  * @property {Date} uploaded
  * @property {HttpMetadata} httpMetadata
+ * @property {Record<string, string>} [customMetadata]
  * @property {ByteRange} [range]
  */
 
@@ -27,7 +28,7 @@ const BEYOND_LATIN_1 = /[\u0100-\uffff]/;
 
 export class R2Object {
   /** @param {ObjectDescription} description */
-  constructor({ key, size, digest, uploaded, httpMetadata, range }) {
+  constructor({ key, size, digest, uploaded, httpMetadata, customMetadata = {}, range }) {
     this.key = key;
     this.size = size;
     this.etag = digest;
@@ -35,7 +36,7 @@ export class R2Object {
     this.version = digest;
     this.uploaded = uploaded;
     this.httpMetadata = httpMetadata;
-    this.customMetadata = {};
+    this.customMetadata = customMetadata;
     this.checksums = new R2Checksums(digest);
     this.range = range;
     this.storageClass = "Standard";
@@ -114,7 +115,19 @@ class R2Checksums {
  */
 export function describeObject(key, size, headers) {
   const uploaded = new Date(headers.get("last-modified") ?? 0);
-  return { key: String(key), size, digest: readDigest(headers), uploaded, httpMetadata: fromHeaders(headers) };
+  const httpMetadata = fromHeaders(headers);
+  const customMetadata = JSON.parse(headers.get("custom-metadata") ?? "{}");
+  return { key: String(key), size, digest: readDigest(headers), uploaded, httpMetadata, customMetadata };
+}
+
+/**
+ * The value of `custom-metadata`: JSON in ASCII. Undefined if there is nothing to store.
+ * @param {Record<string, string>} metadata
+ */
+export function formatCustomMetadata(metadata) {
+  if (Object.keys(metadata).length === 0) return undefined;
+  const escapeUnit = (/** @type {string} */ unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`;
+  return JSON.stringify(metadata).replace(/[\x7f-\uffff]/g, escapeUnit);
 }
 
 /** @param {Headers} headers */

@@ -6,13 +6,14 @@ import { ReadableStream } from "../../web/streams.js";
 import { checkContent, formatSeconds, isBytes, readOptions, unsupportedError } from "./input.js";
 import { discard, expectSuccess, send } from "./platform.js";
 import { NO_CUSTOMER_KEYS, objectPath } from "./r2-download.js";
-import { R2Object, readDigest, toHeaders } from "./r2-object.js";
+import { formatCustomMetadata, R2Object, readDigest, toHeaders } from "./r2-object.js";
 import { conditionHeaders, formatChecksums, readHttpMetadata } from "./r2-options.js";
 
 /**
  * @typedef {object} WriteOptions
  * @property {import("./r2-options.js").Conditional | Headers} [onlyIf]
  * @property {import("./r2-object.js").HttpMetadata | Headers} [httpMetadata]
+ * @property {Record<string, unknown>} [customMetadata]
  * @property {string} [storageClass]
  * @property {number} [expirationTtl]
  */
@@ -21,10 +22,19 @@ import { conditionHeaders, formatChecksums, readHttpMetadata } from "./r2-option
 /** @typedef {{ body: BodyInit, size: number, type: string }} Upload A stream's size grows as it is read. */
 
 /** @type {(keyof PutOptions)[]} */
-const OPTIONS = ["onlyIf", "httpMetadata", "md5", "sha1", "sha256", "sha512", "storageClass", "expirationTtl"];
+const OPTIONS = [
+  "onlyIf",
+  "httpMetadata",
+  "customMetadata",
+  "md5",
+  "sha1",
+  "sha256",
+  "sha512",
+  "storageClass",
+  "expirationTtl",
+];
 
 const UNSUPPORTED = {
-  customMetadata: "objects have no place for it, so store it under a key of the same store",
   sha384: "use md5, sha1, sha256 or sha512",
   ssecKey: NO_CUSTOMER_KEYS,
 };
@@ -47,16 +57,27 @@ export async function putObject(store, key, value, options) {
   const query = { ttl: formatSeconds("expirationTtl", given.expirationTtl) };
   const checks = { ...conditionHeaders(given.onlyIf, "write"), "content-digest": formatChecksums(given) };
   const metadata = readHttpMetadata(given.httpMetadata);
+  const customMetadata = readCustomMetadata(given.customMetadata ?? {});
 
   const upload = prepareUpload(value === null ? new Uint8Array() : checkContent(value));
   const httpMetadata = { ...metadata, contentType: metadata.contentType || upload.type };
-  const headers = { ...checks, ...toHeaders(httpMetadata) };
+  const headers = { ...checks, ...toHeaders(httpMetadata), "custom-metadata": formatCustomMetadata(customMetadata) };
   const response = await send("PUT", path, { query, headers, body: upload.body });
   if (response.status === 412) return discard(response);
 
   // The response has only the digest, and a second request could describe another writer's object.
   const digest = readDigest((await expectSuccess(response)).headers);
-  return new R2Object({ key: String(key), size: upload.size, digest, uploaded: new Date(), httpMetadata });
+  const { size } = upload;
+  return new R2Object({ key: String(key), size, digest, uploaded: new Date(), httpMetadata, customMetadata });
+}
+
+/**
+ * As in R2, values become text.
+ * @param {Record<string, unknown>} metadata
+ */
+function readCustomMetadata(metadata) {
+  if (typeof metadata !== "object") throw new TypeError("invalid customMetadata: expected an object");
+  return Object.fromEntries(Object.entries(metadata).map(([name, value]) => [name, String(value).toWellFormed()]));
 }
 
 /**
