@@ -12,6 +12,7 @@ use crate::{
     compile::Format,
     graph::{ENTRY, Module, ModuleId, Target},
     lines::LineMap,
+    link::is_service_worker,
     scan::RequestKind,
 };
 
@@ -27,6 +28,8 @@ struct Artifact<'a> {
     entry: Cow<'a, str>,
     /// Always set. Stored bundles without it keep the order in which their cycles have run so far.
     standard_order: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    is_service_worker: bool,
     modules: Vec<BundledModule<'a>>,
 }
 
@@ -62,7 +65,13 @@ pub(crate) fn write(modules: &[Module]) -> Result<Vec<u8>, BundleError> {
     }
     bundled.extend(node_views.into_iter().flat_map(|id| provide_node_view(&modules[id])));
     let entry = engine_name(&modules[ENTRY]);
-    let artifact = Artifact { version: FORMAT_VERSION, entry, standard_order: true, modules: bundled };
+    let artifact = Artifact {
+        version: FORMAT_VERSION,
+        entry,
+        standard_order: true,
+        is_service_worker: is_service_worker(modules),
+        modules: bundled,
+    };
     serde_json::to_vec(&artifact).map_err(|error| BundleError(format!("cannot write the bundle: {error}")))
 }
 

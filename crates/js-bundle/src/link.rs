@@ -15,7 +15,9 @@ use crate::{
 };
 
 pub(crate) fn link(modules: &mut [Module], problems: &mut Problems) {
-    check_entry(&modules[ENTRY], problems);
+    if !is_service_worker(modules) {
+        check_entry(&modules[ENTRY], problems);
+    }
     let exports = vec![BTreeSet::new(); modules.len()];
     let mut linker = Linker { modules, problems, exports, star_indexes: HashMap::new() };
     for (id, module) in modules.iter().enumerate() {
@@ -45,11 +47,7 @@ fn export_placeholders(code: &mut String, types: &BTreeSet<String>) {
 }
 
 /// What marks a handler of another platform, and what to do with it.
-const OTHER_STYLES: [(&str, &str); 4] = [
-    (
-        "addEventListener(",
-        "\n    Export the listener as `fetch`, and return its response instead of calling respondWith.",
-    ),
+const OTHER_STYLES: [(&str, &str); 3] = [
     ("Deno.serve(", "\n    Export the function that you pass to Deno.serve as `fetch`."),
     ("export const handler", LAMBDA_ADVICE),
     ("export async function handler", LAMBDA_ADVICE),
@@ -57,11 +55,23 @@ const OTHER_STYLES: [(&str, &str); 4] = [
 
 const LAMBDA_ADVICE: &str = "\n    A handler for AWS Lambda runs with runtime = \"nodejs\" and `handler`.";
 
+fn has_default_export(module: &Module) -> bool {
+    let scan = &module.compiled.scan;
+    if module.compiled.format == Format::EsModule {
+        scan.exports.contains("default")
+    } else {
+        scan.uses_commonjs_exports
+    }
+}
+
+/// Whether the program calls `addEventListener` instead of exporting handlers. A package may do that for it.
+pub(crate) fn is_service_worker(modules: &[Module]) -> bool {
+    !has_default_export(&modules[ENTRY])
+        && modules.iter().any(|it| it.compiled.scan.features.mentions("addEventListener"))
+}
+
 fn check_entry(entry: &Module, problems: &mut Problems) {
-    let scan = &entry.compiled.scan;
-    let is_es_module = entry.compiled.format == Format::EsModule;
-    let has_default = if is_es_module { scan.exports.contains("default") } else { scan.uses_commonjs_exports };
-    if !has_default && !entry.is_broken {
+    if !has_default_export(entry) && !entry.is_broken {
         let advice = OTHER_STYLES.iter().find(|(sign, _)| entry.text.contains(sign)).map_or("", |(_, advice)| advice);
         problems.add_error(|| format!("{}:1: no default export; expected: {EXAMPLE}{advice}", entry.name));
     }

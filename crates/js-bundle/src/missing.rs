@@ -4,6 +4,7 @@ use std::collections::HashSet;
 
 use crate::{
     graph::{ENTRY, Module, ModuleId, Target},
+    link::is_service_worker,
     problems::{NODE_ADVICE, Problems},
     resolve::NATIVE_PACKAGES,
     scan::Request,
@@ -36,14 +37,11 @@ static MISSING_GLOBALS: &[MissingGlobal] = &[
     anywhere("Intl.Locale", NODE_ADVICE),
     anywhere("Intl.Segmenter", NODE_ADVICE),
     anywhere("WebAssembly", NODE_ADVICE),
-    anywhere("HTMLRewriter", "use a package that parses HTML"),
     anywhere("URLPattern", "use a router, or the package urlpattern-polyfill"),
     anywhere("WebSocketPair", CHANNEL_ADVICE),
     in_own_code("WebSocket", CHANNEL_ADVICE),
     in_own_code("EventSource", "read the body of a response to `fetch`"),
     in_own_code("XMLHttpRequest", "use `fetch`"),
-    in_own_code("IdentityTransformStream", "use `TransformStream`"),
-    in_own_code("FixedLengthStream", "use `TransformStream`, and set `content-length`"),
     in_own_code("MessageChannel", NODE_ADVICE),
     in_own_code("BroadcastChannel", NODE_ADVICE),
     in_own_code("Atomics", NODE_ADVICE),
@@ -121,8 +119,8 @@ fn report_platform_data(modules: &[Module], problems: &mut Problems) {
     }
 
     let mut own_code = modules.iter().filter(|module| !module.is_package);
-    if let Some((module, offset)) = own_code.find_map(|it| Some((it, it.compiled.scan.features.custom_metadata?))) {
-        let message = "objects have no customMetadata, and `put` throws for it; store it under a key of the same store";
+    if let Some((module, offset)) = own_code.find_map(|it| Some((it, it.compiled.scan.features.key_metadata?))) {
+        let message = "keys have no metadata, and `put` throws for it; store it in the value";
         problems.add_warning(|| module.file().describe(offset, message));
     }
 
@@ -137,6 +135,7 @@ fn report_platform_data(modules: &[Module], problems: &mut Problems) {
 fn report_globals(modules: &[Module], problems: &mut Problems) {
     let polyfills = modules.iter().flat_map(|module| &module.compiled.scan.features.assigned_globals);
     let mut settled: HashSet<&str> = polyfills.copied().collect();
+    settled.extend(is_service_worker(modules).then_some("addEventListener"));
     let mut ids: Vec<ModuleId> = (0..modules.len()).collect();
     ids.sort_by_key(|id| modules[*id].is_package);
 

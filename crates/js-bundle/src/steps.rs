@@ -1,6 +1,9 @@
 //! The steps from the entry of a project to its artifact.
 
-use std::path::{Path, PathBuf};
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
 
 use crate::{Bundle, BundleError, Handler, artifact, entry, graph, link, missing, problems, resolve};
 
@@ -23,10 +26,22 @@ pub(crate) fn build(source: &Path, node_path: Vec<PathBuf>) -> Result<Bundle, Bu
     let warnings = problems.into_warnings()?;
     graph.files.extend(resolver.config_files());
     let handlers = list_handlers(&graph.modules[graph::ENTRY]);
-    let own_code = graph.modules.iter().filter(|module| !module.is_package);
-    let variables = own_code.flat_map(|module| module.compiled.scan.features.variables.clone()).collect();
+    let variables = list_variables(&graph.modules);
     let bytes = artifact::write(&graph.modules)?;
     Ok(Bundle { bytes, files: graph.files.into_iter().collect(), warnings, handlers, variables })
+}
+
+fn list_variables(modules: &[graph::Module]) -> BTreeSet<String> {
+    let has_globals = link::is_service_worker(modules);
+    let mut variables = BTreeSet::new();
+    for module in modules.iter().filter(|module| !module.is_package) {
+        let features = &module.compiled.scan.features;
+        variables.extend(features.variables.iter().cloned());
+        if has_globals {
+            variables.extend(features.global_constants.iter().cloned());
+        }
+    }
+    variables
 }
 
 fn list_handlers(entry: &graph::Module) -> Vec<Handler> {

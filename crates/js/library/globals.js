@@ -7,6 +7,8 @@ import { Buffer } from "./node/buffer.js";
 import process from "./node/process.js";
 import * as caches from "./runtime/caches.js";
 import { localeCompare } from "./runtime/collation.js";
+import { HTMLRewriter } from "./runtime/html/rewriter.js";
+import * as identityStreams from "./runtime/identity-streams.js";
 import { formatStack } from "./runtime/stack-trace.js";
 import { reportUncaught } from "./runtime/uncaught.js";
 import * as blob from "./web/blob.js";
@@ -31,12 +33,14 @@ const GLOBALS = {
   ...encoding,
   ...events,
   ...fetch,
+  ...identityStreams,
   ...streams,
   ...structuredClone,
   ...timers,
   ...url,
   ...webSocket,
   Buffer,
+  HTMLRewriter,
   Intl: intl,
   global: globalThis,
   navigator: { userAgent: "Onrush" },

@@ -17,6 +17,9 @@ export type Bytes = Uint8Array<ArrayBuffer>;
 /** The store of each `AsyncLocalStorage`. */
 export type AsyncContext = Map<symbol, unknown> | undefined;
 
+/** Gets a token of HTML, and returns its edits: the name of a method of lol_html, and two arguments. */
+export type TokenVisitor = (rule: number, kind: string, offset: number, fields: string[]) => [string, string, string][];
+
 export interface Host {
   // ambient.rs. Before the snapshot, all but `print` and `taint` taint the run.
   taint(): Taint | undefined;
@@ -82,6 +85,14 @@ export interface Host {
 
   // compression.rs. Both functions throw a TypeError for bad input.
   newCodec(format: string, compresses: boolean): (bytes: Uint8Array, isLast: boolean) => Bytes;
+
+  // html.rs. A rule without a selector is for the whole document. Throws a TypeError for bad input.
+  rewriteHtml(
+    input: Uint8Array,
+    charset: string,
+    rules: [selector: string | undefined, kinds: string[]][],
+    visit: TokenVisitor,
+  ): Bytes;
 
   // crypto.rs
   crypto: import("./web/crypto/primitives").Primitives;

@@ -178,7 +178,7 @@ pub(crate) async fn a_worker_deploys_from_its_wrangler_file(cluster: &Cluster) {
     assert!(run(&format!("up --api {api}")).await.stderr.contains("cannot exist in Onrush: AI (ai)"));
 
     let deployed = run(&format!("up --env live --api {api}")).await;
-    assert!(deployed.code == 0 && deployed.stderr.contains("the code reads API_KEY from `env`"), "{deployed:?}");
+    assert!(deployed.code == 0 && deployed.stderr.contains("that are not set: API_KEY"), "{deployed:?}");
     run(&format!("invoke shop -p /send --env live --api {api}")).await.success();
     wait::until("the consumer's key", TIMEOUT, async || {
         let seen = run(&format!("invoke shop --env live --api {api}")).await.json();
@@ -188,4 +188,24 @@ pub(crate) async fn a_worker_deploys_from_its_wrangler_file(cluster: &Cluster) {
 
     assert!(run("init").await.stderr.contains("AI (ai)"));
     assert!(run(&format!("up --env live --api {api}")).await.success().contains("is unchanged"));
+    a_service_worker_gets_the_secrets_that_it_names(cluster).await;
+}
+
+async fn a_service_worker_gets_the_secrets_that_it_names(cluster: &Cluster) {
+    let project = tempfile::tempdir().unwrap();
+    let api = cluster.members[0].api();
+    let run = async |line: &str| run_in(project.path(), &format!("{line} -n listeners --api {api}")).await;
+    let code = "const seen = [MODE, navigator.userAgent];
+        const respond = () => Response.json([...seen, TOKEN, Object.keys(process.env)]);
+        addEventListener('fetch', (event) => event.respondWith(respond()));";
+    fs::write(project.path().join("index.js"), code).unwrap();
+    fs::write(project.path().join("wrangler.toml"), "name = 'old'\nmain = 'index.js'\nvars.MODE = 'a'").unwrap();
+    for name in ["TOKEN", "UNUSED"] {
+        run(&format!("secret set {name} --value hidden")).await.success();
+    }
+
+    let deployed = run("up").await;
+    assert!(deployed.code == 0 && deployed.stderr.contains("gets the secret token"), "{deployed:?}");
+    let expected = json!(["a", "Cloudflare-Workers", "hidden", ["NODE_ENV", "TOKEN", "MODE"]]);
+    assert_eq!(run("invoke old").await.json(), expected);
 }

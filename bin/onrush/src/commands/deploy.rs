@@ -24,7 +24,7 @@ use serde::Serialize;
 use self::{
     code::{CodeSource, FunctionToDeploy, SourceCache},
     script::{ScriptTarget, find_script_target},
-    unbound_variables::describe_unbound_variables,
+    unbound_variables::bind_secrets,
     uncalled_handlers::find_uncalled_handlers,
 };
 pub(super) use self::{
@@ -148,6 +148,9 @@ pub(super) async fn deploy_manifest(
     functions.iter().for_each(|function| warn_of_script(function, Some(manifest)));
 
     let client = context.connect().await?;
+    for function in &mut functions {
+        bind_secrets(&client, function).await?;
+    }
     let level = client.brief_status().await?.level;
     if level >= u32::from(Feature::Releases.since().0) {
         return release::run(context, &client, manifest, functions, name, flags).await;
@@ -254,9 +257,7 @@ fn warn_of_ineffective_settings(function: &FunctionToDeploy) {
 
 fn warn_of_script(function: &FunctionToDeploy, manifest: Option<&Manifest>) {
     let Some(code) = function.main_file() else { return };
-    let mut warnings = find_uncalled_handlers(&function.name.name, &code.handlers, manifest);
-    warnings.extend(describe_unbound_variables(&function.spec, &code.variables));
-    for warning in warnings {
+    for warning in find_uncalled_handlers(&function.name.name, &code.handlers, manifest) {
         output::print_note(format_args!("warning: {}: {warning}", function.name));
     }
 }

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use oxc_ast::ast::{
-    Declaration, ExportDefaultDeclarationKind, Expression, MemberExpression, ObjectExpression, Program, Statement,
-    VariableDeclaration,
+    Argument, CallExpression, Declaration, ExportDefaultDeclarationKind, Expression, MemberExpression,
+    ObjectExpression, Program, Statement, VariableDeclaration,
 };
 use oxc_span::GetSpan;
 
@@ -23,17 +23,38 @@ pub(crate) struct Features {
     pub(crate) default_members: Vec<ImportedName>,
     /// The offset of the first `request.cf`.
     pub(crate) request_cf: Option<u32>,
-    /// The offset of the first `.customMetadata`.
-    pub(crate) custom_metadata: Option<u32>,
+    /// The offset of the first option `metadata` of a method `put`.
+    pub(crate) key_metadata: Option<u32>,
     /// The first member of a variable `context` that is not named like a binding.
     pub(crate) context_member: Option<ImportedName>,
     /// The default export is a function whose second parameter is called `context`, as on Netlify and Vercel.
     pub(crate) takes_context: bool,
     /// The names in upper case that are read from `env`.
     pub(crate) variables: BTreeSet<String>,
+    /// The undeclared names in upper case, which are the variables of a service worker.
+    pub(crate) global_constants: BTreeSet<String>,
 }
 
 impl Features {
+    pub(crate) fn mentions(&self, name: &str) -> bool {
+        self.tested_globals.contains(name) || self.used_globals.iter().any(|(global, _)| global.name == name)
+    }
+
+    pub(super) fn note_global(&mut self, name: &str) {
+        if is_constant(name) && !matches!(name, "JSON" | "URL") {
+            self.global_constants.insert(name.to_owned());
+        }
+    }
+
+    pub(super) fn note_call(&mut self, call: &CallExpression<'_>) {
+        let method = call.callee.as_member_expression().and_then(MemberExpression::static_property_name);
+        if let (Some("put"), [_, _, Argument::ObjectExpression(options)]) = (method, &call.arguments[..]) {
+            let mut properties = options.properties.iter().filter_map(|property| property.as_property());
+            let metadata = properties.find(|property| property.key.is_specific_static_name("metadata"));
+            self.key_metadata = self.key_metadata.or(metadata.map(|property| property.span.start));
+        }
+    }
+
     pub(super) fn note_use(&mut self, name: &str, offset: u32) {
         if let Some(global) = find_missing_global(name)
             && self.used_globals.iter().all(|(known, _)| known.name != name)
@@ -50,14 +71,15 @@ impl Features {
         self.assigned_globals.extend(find_missing_global(name).map(|global| global.name));
     }
 
-    /// Notes `env.NAME` and `c.env.NAME`.
+    /// Notes `env.NAME`, `c.env.NAME` and `env(c).NAME`.
     pub(super) fn note_variable(&mut self, object: &Expression<'_>, name: &str) {
         let is_env = match object.without_parentheses() {
             Expression::Identifier(object) => object.name == "env",
             Expression::StaticMemberExpression(object) => object.property.name == "env",
+            Expression::CallExpression(call) => call.callee.is_specific_id("env"),
             _ => false,
         };
-        if is_env && !name.contains(char::is_lowercase) {
+        if is_env && is_constant(name) {
             self.variables.insert(name.to_owned());
         }
     }
@@ -65,9 +87,6 @@ impl Features {
     pub(super) fn note_member(&mut self, member: &MemberExpression<'_>) {
         let Some(name) = member.static_property_name() else { return };
         self.note_variable(member.object(), name);
-        if name == "customMetadata" {
-            self.custom_metadata.get_or_insert(member.span().start);
-        }
         let object = match member.object().without_parentheses() {
             Expression::Identifier(object) => object.name.as_str(),
             Expression::StaticMemberExpression(object) if name == "cf" => object.property.name.as_str(),
@@ -80,6 +99,10 @@ impl Features {
             self.context_member.get_or_insert_with(|| ImportedName { name: name.to_string(), offset });
         }
     }
+}
+
+fn is_constant(name: &str) -> bool {
+    name.starts_with(char::is_uppercase) && !name.contains(char::is_lowercase)
 }
 
 pub(super) fn find_default_members(program: &Program<'_>) -> Vec<ImportedName> {

@@ -155,6 +155,7 @@ impl<'a> Visit<'a> for Scanner<'_> {
             return;
         }
         self.scan.uses_commonjs_exports |= matches!(identifier.name.as_str(), "module" | "exports");
+        self.scan.features.note_global(identifier.name.as_str());
         // Lowered decorators mention types, without a position.
         if self.guard != Guard::Try && !identifier.span.is_empty() {
             self.scan.features.note_use(identifier.name.as_str(), identifier.span.start);
@@ -201,6 +202,7 @@ impl<'a> Visit<'a> for Scanner<'_> {
         } else if !self.is_es_module {
             self.scan_export_call(call);
         }
+        self.scan.features.note_call(call);
         walk::walk_call_expression(self, call);
     }
 

@@ -16,7 +16,7 @@ fn bad_entries_are_refused_with_a_remedy() {
         (b"e\0x\0p\0", &["UTF-16"]),
         (b"\n// caf\xE9\n", &["index.js:2", "not UTF-8"]),
         (b"export const a = 1", &["no default export", "export default { fetch"]),
-        (b"addEventListener('fetch', () => {})", &["no default export", "respondWith"]),
+        (b"Deno.serve(() => {})", &["no default export", "pass to Deno.serve"]),
         (b"let a;\nlet a; export default a", &["index.js:2:5", "already been declared"]),
         (b"export default <p />", &["index.js:1:16", "Rename the file to .jsx"]),
     ];

@@ -12,12 +12,12 @@ fn a_missing_global_is_reported_once_unless_the_code_expects_its_absence() {
         ("index.ts", entry),
         ("tested.js", "typeof WebAssembly && WebAssembly.a; 'Deno' in self && Deno.a; self.Atomics && Atomics.a"),
         ("polyfill.js", "globalThis.URLPattern ??= class {}"),
-        ("node_modules/p/index.js", "new Intl.Segmenter(); localStorage.a;\nnew HTMLRewriter()"),
+        ("node_modules/p/index.js", "new Intl.Segmenter(); localStorage.a;\nnew WebSocketPair()"),
     ]);
     let warnings = project.bundle().warnings;
     assert_eq!(warnings.len(), 2, "{warnings:#?}");
     assert_contains(&warnings[0], &["index.ts:2:", "Intl.Segmenter is not available"]);
-    assert_contains(&warnings[1], &["node_modules/p/index.js:2:5", "HTMLRewriter is not", "imported by index.ts:1"]);
+    assert_contains(&warnings[1], &["node_modules/p/index.js:2:5", "WebSocketPair is not", "imported by index.ts:1"]);
 }
 
 #[test]
@@ -53,7 +53,7 @@ fn what_other_platforms_pass_to_a_handler_is_reported() {
         ("export default function (_, context) {\ncontext.waitUntil() }", "2:1: context.waitUntil is not"),
         ("export default { fetch: (request) => [\n(request as any).cf.colo, request.cf] }", "request.cf has none"),
         ("export default { get: (c) => \nc.req.raw.cf?.country }", "2:1: request.cf has none"),
-        ("export default { get: (object) => \nobject.customMetadata }", "2:1: objects have no customMetadata"),
+        ("export default (_, env) => env.A.put('a', 'b', {\nmetadata: {} })", "2:1: keys have no metadata"),
     ] {
         let warnings = Project::new(&[("index.ts", entry)]).bundle().warnings;
         assert!(warnings.len() == 1 && warnings[0].contains(expected), "{entry}: {warnings:#?}");
@@ -98,4 +98,14 @@ fn a_template_includes_the_files_that_it_can_name() {
     files.iter().for_each(|name| project.write(name, "1"));
     assert_eq!(project.names(), ["words/de-at.ts", "words/en/all.json"]);
     assert_eq!(project.bundle().warnings.len(), 3);
+}
+
+#[test]
+fn the_variables_of_a_service_worker_are_its_undeclared_constants() {
+    let body = "const OWN = 1; const answer = (c) => [OWN, API_KEY, JSON, env(c).OTHER];";
+    let listening = Project::new(&[("index.js", &format!("{body} addEventListener('fetch', answer)"))]).bundle();
+    assert_eq!(listening.warnings, [""; 0]);
+    assert_eq!(Vec::from_iter(listening.variables), ["API_KEY", "OTHER"]);
+    let exporting = Project::new(&[("index.js", &format!("{body} export default answer"))]).bundle();
+    assert_eq!(Vec::from_iter(exporting.variables), ["OTHER"]);
 }

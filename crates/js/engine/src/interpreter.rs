@@ -8,8 +8,8 @@ use rquickjs::{
 };
 
 use crate::{
-    allocator, ambient, async_context, compression, convert::define, crypto, encoding, event_loop, http, initialize,
-    intl, modules, url,
+    allocator, ambient, async_context, compression, convert::define, crypto, encoding, event_loop, html, http,
+    initialize, intl, modules, url,
 };
 
 /// The part of the 1 MiB stack in linear memory that JavaScript may use. The native stack of the node
@@ -61,6 +61,7 @@ fn evaluate_library(ctx: &Ctx<'_>) -> Result<()> {
     crypto::install(&host)?;
     encoding::install(&host)?;
     event_loop::install(&host)?;
+    html::install(&host)?;
     http::install(&host)?;
     initialize::install(&host)?;
     intl::install(&host)?;

@@ -11,6 +11,7 @@ mod convert; // strings and bytes between JavaScript and Rust
 mod crypto;
 mod encoding;
 mod event_loop; // timers and pending I/O
+mod html; // the parser of `HTMLRewriter`
 mod http; // requests and responses, in both directions
 mod initialize; // the exports that a node calls before the snapshot
 mod interpreter; // the QuickJS runtime, and the library's entry points

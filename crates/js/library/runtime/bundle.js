@@ -18,6 +18,7 @@
  * @typedef {object} Program
  * @property {string} entry The name of its first module.
  * @property {boolean} [standardOrder] Whether cycles run in the order of the standard. Early bundles lack this.
+ * @property {boolean} [isServiceWorker] Whether it adds listeners instead of exporting handlers.
  */
 
 const BUNDLE_START = '{"onrush-bundle":';

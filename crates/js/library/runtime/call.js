@@ -9,6 +9,7 @@ import { createEnv } from "./env.js";
 import { isResponse, receiveRequest, sendResponse } from "./exchange.js";
 import { isQueueMessage, runQueue } from "./queue-consumer.js";
 import { findScheduledEvent, runScheduled } from "./scheduled.js";
+import { defineServiceWorkerGlobals, findListeners } from "./service-worker.js";
 import { settings } from "./settings.js";
 import { summarizeException } from "./stack-trace.js";
 import { reportRejections } from "./uncaught.js";
@@ -57,11 +58,19 @@ const context = new ExecutionContext();
  */
 export let currentContext = context;
 
-/** Creates what all calls have in common. */
-export function prepareCalls() {
+/**
+ * Creates what all calls have in common.
+ * @param {import("./bundle.js").Program} program
+ */
+export function prepareCalls({ isServiceWorker }) {
   env = createEnv();
+  if (isServiceWorker) defineServiceWorkerGlobals(env);
+  if (!settings.isWorker) return;
+
   // Workers count on this object, although each of its properties may be missing.
-  if (settings.isWorker) Object.defineProperty(Request.prototype, "cf", { value: Object.freeze({}), writable: true });
+  Object.defineProperty(Request.prototype, "cf", { value: Object.freeze({}), writable: true });
+  // By this name, libraries such as Hono know that variables are in `env`.
+  Reflect.set(Reflect.get(globalThis, "navigator"), "userAgent", "Cloudflare-Workers");
 }
 
 /** @param {string} entry */
@@ -74,6 +83,9 @@ export function deferHandlers(entry) {
  * @param {string} name
  */
 export function useHandlers(namespace, name) {
+  handlers = findListeners();
+  if (handlers) return;
+
   if (!("default" in namespace)) throw new TypeError(`${name}:1: no default export; expected: ${EXAMPLE}`);
   const exported = /** @type {Handlers | Handler | undefined} */ (namespace.default);
   if (typeof exported === "function" && !("fetch" in exported) && exported.prototype?.fetch) {

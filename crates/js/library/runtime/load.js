@@ -62,7 +62,7 @@ export function loadProgram(input) {
     applySettings(settings);
     const program = openArtifact(input.slice(hintsLine.length + settingsLine.length + 2));
     compileModules();
-    prepareCalls();
+    prepareCalls(program);
 
     const attempt = planAttempt(program, warmUp, JSON.parse(hintsLine));
     const obstacle = evaluateModules(attempt) ?? sendRequests(attempt);

@@ -10,3 +10,4 @@ mod outgoing; // `fetch` to a real server
 mod refusals; // what a deploy refuses
 mod snapshots; // what a snapshot may contain
 mod warm_up; // requests before the snapshot
+mod workers; // service workers, and their streams

@@ -16,6 +16,9 @@ import { acquireReader, isDisturbed, teeStream } from "../streams/internal.js";
 /** Leads from a stream back to the body that created it. QuickJS would never free such a cycle in a WeakMap. */
 const OWNER = Symbol("body");
 
+/** The property of a stream whose length is known. */
+export const DECLARED_LENGTH = Symbol("length");
+
 export class Body {
   /**
    * Undefined if the program supplied the stream, or after `take`.
@@ -123,6 +126,7 @@ function retire(stream) {
 function readStream(stream) {
   const reader = acquireReader(stream);
   return {
+    contentLength: Reflect.get(stream, DECLARED_LENGTH),
     async read() {
       const { done, value } = await reader.read();
       if (done) return null;
