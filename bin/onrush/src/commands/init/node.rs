@@ -94,7 +94,7 @@ impl<'a> NodePackage<'a> {
 
         let project = Project::new("a Node.js project").with("runtime", "nodejs");
         let project = match (command, &entry) {
-            (Some(command), _) => project.with("command", command).in_container(),
+            (Some(command), _) => project.with("command", with_interpreter(command)).in_container(),
             (None, Some((name, text))) if contains_any(text, &HANDLER_FORMS) => {
                 project.with("handler", format!("{}.handler", Path::new(name).with_extension("").display()))
             }
@@ -131,6 +131,14 @@ impl<'a> NodePackage<'a> {
             is_entry.then_some((name, text))
         })
     }
+}
+
+/// Lets Node.js run a script that a command names alone, or passes to nodemon, which would outlive its crash.
+fn with_interpreter(command: &str) -> String {
+    let script = command.strip_prefix("nodemon ").unwrap_or(command);
+    let program = script.split(' ').next().unwrap_or_default();
+    let is_script = [".js", ".mjs", ".cjs"].iter().any(|ending| program.ends_with(ending)) && !program.contains('=');
+    if is_script { format!("node {script}") } else { command.to_owned() }
 }
 
 fn is_file_server(command: &str) -> bool {

@@ -93,13 +93,25 @@ impl PythonSources {
             let handler = self.modules.iter().find_map(PythonModule::find_handler)?;
             return Some(self.describe("a Lambda handler in Python", "handler", &handler));
         };
+        Some(self.serve_application(&application))
+    }
 
+    /// An application of an unknown framework. The server in the requirements tells its interface.
+    pub(super) fn recognize_by_server(&self) -> Option<Project> {
+        let has_wsgi_server = self.lists("gunicorn") || self.lists("waitress");
+        let interface =
+            self.find_asgi_server().map(|_| Interface::Asgi).or(has_wsgi_server.then_some(Interface::Wsgi))?;
+        let application = self.modules.iter().find_map(|module| module.find_unknown_application(interface))?;
+        Some(self.serve_application(&application))
+    }
+
+    fn serve_application(&self, application: &Application<'_>) -> Project {
         let (command, note) = match application.interface {
-            Interface::Wsgi => self.choose_wsgi_server(&application),
-            Interface::Asgi => self.choose_asgi_server(&application),
+            Interface::Wsgi => self.choose_wsgi_server(application),
+            Interface::Asgi => self.choose_asgi_server(application),
         };
         let project = self.serve(application.kind, &application.module.with_import_path(command));
-        Some(self.add_checks(project.with_note(note), &application))
+        self.add_checks(project.with_note(note), application)
     }
 
     /// A script that starts its own server.
@@ -117,7 +129,11 @@ impl PythonSources {
             let serves_files = module.text.contains("SimpleHTTPRequestHandler") && !module.text.contains("def do_");
             contains_any(&module.text, &SERVER_CALLS) && !serves_files
         };
-        let script = scripts.into_iter().find(is_server).filter(|_| !self.is_empty())?;
+        // Another module may define the server, which the entry then starts.
+        let definitions: Vec<_> = scripts.clone().filter(|it| is_server(it) || it.creates_application()).collect();
+        let starts_server = |entry: &&PythonModule| is_server(entry) || definitions.iter().any(|it| entry.imports(it));
+        let entry = scripts.clone().filter(|module| module.is_entry()).find(starts_server);
+        let script = entry.or_else(|| scripts.clone().find(is_server)).filter(|_| !self.is_empty())?;
         let note = (!script.text.contains("PORT")).then(|| "the server should listen on the port in $PORT".to_owned());
         Some(self.serve("a server in Python", &format!("python3 {}", script.path)).with_note(note))
     }
@@ -182,9 +198,13 @@ impl PythonSources {
         let Application { kind, module, object, is_factory, .. } = application;
         let name = &module.name;
         let call = if *is_factory { format!("{object}()") } else { object.clone() };
-        if self.lists("gunicorn") {
+        // Gunicorn loads no attribute of an object.
+        if self.lists("gunicorn") && !object.contains('.') {
+            // Before version 20, its threads need Python 3.9 or older.
+            let is_old = self.requirements.iter().any(|line| line.starts_with("gunicorn==1"));
+            let threads = if is_old { "" } else { " --threads 8" };
             // Without `--preload`, Gunicorn listens before it imports, so a broken application would be deployed.
-            return (format!("gunicorn '{name}:{call}' --bind 127.0.0.1:$PORT --threads 8 --preload"), None);
+            return (format!("gunicorn '{name}:{call}' --bind 127.0.0.1:$PORT{threads} --preload"), None);
         }
         if self.lists("waitress") {
             let flag = if *is_factory { " --call" } else { "" };
@@ -195,8 +215,10 @@ impl PythonSources {
             "Django" if module.has_manage_script => {
                 format!("python3 {}manage.py runserver 127.0.0.1:$PORT --noreload", module.root)
             }
-            // Flask has `--app` only since version 2.2.
-            "Flask" => format!("env FLASK_APP='{name}:{call}' python3 -m flask run --port $PORT"),
+            // Flask has `--app` only since version 2.2, and takes a directory with `__init__.py` for a package.
+            "Flask" if self.modules.iter().all(|module| module.path != "__init__.py") => {
+                format!("env FLASK_APP='{name}:{call}' python3 -m flask run --port $PORT")
+            }
             _ => format!(
                 "python3 -c \"import importlib, wsgiref.simple_server as wsgi; wsgi.make_server('127.0.0.1', $PORT, \
                  importlib.import_module('{name}').{call}).serve_forever()\""

@@ -94,7 +94,7 @@ fn recognize_kind(directory: &Path) -> Result<Project, CliError> {
 
     let other = find_other_server(directory);
     let node = package.recognize(None).filter(|_| other.is_none());
-    if let Some(project) = node.or_else(|| python.recognize_script()) {
+    if let Some(project) = node.or_else(|| python.recognize_script()).or_else(|| python.recognize_by_server()) {
         return Ok(project);
     }
     let go = go::recognize_without_module(directory, None).filter(|_| other.is_none());

@@ -136,8 +136,28 @@ fn any_wsgi_or_asgi_object_is_found() {
             &[("a/__init__.py", "def main(global_config, **settings):"), ("production.ini", "[app:main]\nwaitress")],
             "a.main({}, **plaster.get_settings('production.ini', 'app:main'))",
         ),
+        (&[("a.py", "app = dash.Dash()\nsite = app.server"), gunicorn], "gunicorn 'a:site'"),
+        (&[("a.py", "app = dash.Dash()"), gunicorn], "import_module('a').app.server)"),
+        (&[("a.py", "app = Flask('a')"), ("requirements.txt", "gunicorn==19.9.0")], "$PORT --preload"),
+        (&[("a.py", "app = Flask('a')"), ("__init__.py", "")], "import_module('a').app)"),
+        (&[("server.py", "app = Unknown()"), ("requirements.txt", "uvicorn")], "uvicorn server:app"),
+        (&[("main.py", "application = make()"), gunicorn], "gunicorn 'main:application'"),
+        (&[("tasks.py", "app = Celery()"), gunicorn], "# command ="),
         (&django, "python3 site/manage.py runserver"),
         (&[("main.py", "web.run_app(app)"), ("index.html", "")], "\"python3 main.py\""),
+    ]);
+}
+
+#[test]
+fn the_script_that_starts_a_server_is_preferred_to_the_module_that_defines_it() {
+    let wrapper = "class App:\n  def __init__(self):\n    self.bottle = Bottle()\ndef create_app():\n  return App()";
+    let tool = ("a_tool.py", "import os\nif __name__ == '__main__': ...");
+    assert_lines(&[
+        (&[("app.py", wrapper), ("main.py", "from app import create_app\nif __name__ == '__main__':")], "3 main.py"),
+        (&[("web/server.py", "uvicorn.run(a)"), tool, ("z.py", "import web.server\nif __name__ ==")], "3 z.py"),
+        (&[("server.py", "httpd.serve_forever()"), tool], "python3 server.py"),
+        (&[("package.json", r#"{"scripts": {"start": "server.js"}}"#)], "\"node server.js\""),
+        (&[("package.json", r#"{"scripts": {"start": "nodemon a.js -v"}}"#)], "\"node a.js -v\""),
     ]);
 }
 

@@ -110,12 +110,20 @@ impl PythonModule {
         };
         let constructor = |text: &str| CONSTRUCTORS.into_iter().find(|(name, ..)| calls(text, name));
         let direct = self.variables().find_map(|(name, value)| Some((name, constructor(value)?)));
+        if let Some((name, ("Dash", kind, interface))) = direct {
+            // The application is its attribute `server`.
+            let server = format!("{name}.server");
+            let alias = self.variables().find(|(_, value)| value.split_whitespace().next() == Some(&server));
+            return found(kind, interface, alias.map_or(&server, |(alias, _)| alias), false);
+        }
         if let Some((name, (_, kind, interface))) = direct {
             return found(kind, interface, name, false);
         }
 
         let variable = self.variables().find(|(name, _)| matches!(*name, "app" | "application"));
-        if let Some((_, kind, interface)) = constructor(&self.text) {
+        // An object that keeps the application in an attribute is not one itself.
+        let mut lines = self.text.lines().filter(|line| !line.trim_start().starts_with("self."));
+        if let Some((_, kind, interface)) = lines.find_map(constructor) {
             // The application is created in a function.
             let is_called = |value: &str| self.functions().any(|(function, _)| calls(value, function));
             let variable =
@@ -148,6 +156,30 @@ impl PythonModule {
             "asgi" => found("an ASGI application", Interface::Asgi, object, false),
             _ => None,
         }
+    }
+
+    /// The variable `app` or `application` of a usual module, whatever creates it.
+    pub(super) fn find_unknown_application(&self, interface: Interface) -> Option<Application<'_>> {
+        let is_usual = self.name.rsplit('.').next().is_some_and(|last| USUAL_MODULES.contains(&last));
+        let (object, _) = self.variables().find(|(name, _)| is_usual && matches!(*name, "app" | "application"))?;
+        let kind = if interface == Interface::Asgi { "an ASGI application" } else { "a WSGI application" };
+        Some(Application { kind, interface, module: self, object: object.to_owned(), is_factory: false })
+    }
+
+    pub(super) fn creates_application(&self) -> bool {
+        CONSTRUCTORS.iter().any(|(name, ..)| calls(&self.text, name))
+    }
+
+    /// Whether the module is in the project's own directory, and has code for being run as a script.
+    pub(super) fn is_entry(&self) -> bool {
+        !self.path.contains('/') && self.text.lines().any(|line| line.starts_with("if __name__"))
+    }
+
+    pub(super) fn imports(&self, other: &Self) -> bool {
+        let name = other.path.trim_end_matches(".py").trim_end_matches("/__init__").replace('/', ".");
+        let statements =
+            self.text.lines().filter_map(|line| line.strip_prefix("from ").or(line.strip_prefix("import ")));
+        statements.filter_map(|rest| rest.split([' ', ',']).next()).any(|imported| imported == name)
     }
 
     pub(super) fn find_handler(&self) -> Option<String> {
