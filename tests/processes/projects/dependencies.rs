@@ -160,7 +160,7 @@ impl Fixture {
 
         // The server validates by whole seconds, so npm would keep a list that it has cached in this second.
         let cache = self.cluster.root().join(format!("home-{:?}/.npm", Tools::All));
-        if cache.exists() {
+        if cache.is_dir() {
             fs::remove_dir_all(cache).unwrap();
         }
     }
