@@ -239,7 +239,7 @@ impl Manifest {
 
     fn parse_wrangler(path: &Path, text: &str, directory: PathBuf, environment: Option<&str>) -> Result<Self, String> {
         let file = wrangler::WranglerFile::parse(path, text)?;
-        let translation = file.translate(&file.name().ok_or("has no valid `name`")?, None)?;
+        let translation = file.translate(&file.name().ok_or("has no valid `name`; add one at its top")?, None)?;
         if let Some(why) = translation.describe_missing(environment) {
             return Err(format!("{why}. Remove them, or write a manifest without them with `onrush init`"));
         }

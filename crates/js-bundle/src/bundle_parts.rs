@@ -13,7 +13,8 @@ pub struct Bundle {
     pub warnings: Vec<String>,
     /// The properties of the default export, if it is an object literal.
     pub handlers: Vec<Handler>,
-    /// The names in upper case that the project's own code reads from `env`.
+    /// The names in upper case that the project's own code reads from `env`. If it computes names, also `*`, and
+    /// patterns such as `LINK_*` for its templates.
     pub variables: BTreeSet<String>,
 }
 

@@ -7,7 +7,7 @@ use crate::{
     link::is_service_worker,
     problems::{NODE_ADVICE, Problems},
     resolve::NATIVE_PACKAGES,
-    scan::Request,
+    scan::{Features, Request},
     unresolved::describe_importers,
 };
 
@@ -46,6 +46,7 @@ static MISSING_GLOBALS: &[MissingGlobal] = &[
     in_own_code("BroadcastChannel", NODE_ADVICE),
     in_own_code("Atomics", NODE_ADVICE),
     in_own_code("addEventListener", HANDLER_ADVICE),
+    in_own_code("FetchEvent", "listeners get a plain object; test its `type`"),
     in_own_code("Deno", HANDLER_ADVICE),
     in_own_code("Bun", HANDLER_ADVICE),
     in_own_code("Netlify", HANDLER_ADVICE),
@@ -118,17 +119,22 @@ fn report_platform_data(modules: &[Module], problems: &mut Problems) {
         problems.add_warning(|| entry.file().describe(member.offset, &message));
     }
 
-    let mut own_code = modules.iter().filter(|module| !module.is_package);
-    if let Some((module, offset)) = own_code.find_map(|it| Some((it, it.compiled.scan.features.key_metadata?))) {
-        let message = "keys have no metadata, and `put` throws for it; store it in the value";
-        problems.add_warning(|| module.file().describe(offset, message));
-    }
-
-    let mut own_code = modules.iter().filter(|module| !module.is_package);
-    if let Some((module, offset)) = own_code.find_map(|it| Some((it, it.compiled.scan.features.request_cf?))) {
-        let message = "request.cf has none of Cloudflare's data; the client's address is in x-forwarded-for";
-        problems.add_warning(|| module.file().describe(offset, message));
-    }
+    let mut report_first = |find: fn(&Features) -> Option<u32>, message: &str| {
+        let mut own_code = modules.iter().filter(|module| !module.is_package);
+        if let Some((module, offset)) = own_code.find_map(|it| Some((it, find(&it.compiled.scan.features)?))) {
+            problems.add_warning(|| module.file().describe(offset, message));
+        }
+    };
+    report_first(|it| it.key_metadata, "keys have no metadata, and `put` throws for it; store it in the value");
+    report_first(
+        |it| it.request_cf,
+        "request.cf has none of Cloudflare's data; the client's address is in x-forwarded-for",
+    );
+    report_first(
+        |it| it.origin_fetch,
+        "if this is the incoming request, it calls the function again, unless the variable WORKER_ORIGIN has the \
+         URL of an origin server",
+    );
 }
 
 /// Reports the first use of each global, in the user's code if there is one.

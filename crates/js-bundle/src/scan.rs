@@ -12,7 +12,8 @@ use oxc_ast_visit::Visit;
 use oxc_semantic::Scoping;
 use oxc_span::Span;
 
-use self::{features::Features, visitor::Scanner};
+pub(crate) use self::features::Features;
+use self::visitor::Scanner;
 
 #[derive(Default)]
 pub(crate) struct Scan {

@@ -33,9 +33,15 @@ pub(crate) fn build(source: &Path, node_path: Vec<PathBuf>) -> Result<Bundle, Bu
 
 fn list_variables(modules: &[graph::Module]) -> BTreeSet<String> {
     let has_globals = link::is_service_worker(modules);
+    let own_code = modules.iter().filter(|module| !module.is_package).map(|module| &module.compiled.scan.features);
+    let computes_names = own_code.clone().any(|features| features.computes_variable);
+
     let mut variables = BTreeSet::new();
-    for module in modules.iter().filter(|module| !module.is_package) {
-        let features = &module.compiled.scan.features;
+    for features in own_code {
+        if computes_names {
+            variables.insert("*".to_owned());
+            variables.extend(features.constant_prefixes.iter().map(|prefix| format!("{prefix}*")));
+        }
         variables.extend(features.variables.iter().cloned());
         if has_globals {
             variables.extend(features.global_constants.iter().cloned());

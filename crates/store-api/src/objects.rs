@@ -27,6 +27,9 @@ use crate::{
 /// Maximum length of a media type.
 pub(crate) const MAX_TYPE_BYTES: usize = 255;
 
+/// Names a header of a download that the upload did not have.
+const DEFAULTED_HEADER: &str = "defaulted-header";
+
 /// What is decided about an upload beside its headers.
 #[derive(Default)]
 pub(crate) struct UploadTerms<'a> {
@@ -63,6 +66,9 @@ pub(crate) async fn answer(
             let mut response = object_response(objects, &object, &parts).await?;
             // By default, caches revalidate: another object may be stored under the key at any time.
             let stored = object.headers.cache_control.filter(|_| is_cacheable(&response));
+            if stored.is_none() {
+                response.headers_mut().insert(DEFAULTED_HEADER, CACHE_CONTROL.into());
+            }
             response.headers_mut().insert(CACHE_CONTROL, stored.unwrap_or(HeaderValue::from_static("no-cache")));
             response.headers_mut().extend(object.headers.custom_metadata.map(|value| (CUSTOM_METADATA, value)));
             Ok(response)

@@ -150,6 +150,7 @@ const WORKER: &str = r#"export default {
   async fetch(request, env) {
     if (new URL(request.url).pathname == "/send") await env.Jobs.send(env.API_KEY ?? "a");
     await env.MEDIA.put("a", "b");
+    if ((await env.MEDIA.get("a")).httpMetadata.cacheControl) throw new Error("the upload had no cache-control");
     const job = await env.cache.get("job");
     return Response.json({ job, object: (await env.MEDIA.head("a")).size, limits: env.LIMITS, debug: env.DEBUG });
   },
@@ -195,17 +196,17 @@ async fn a_service_worker_gets_the_secrets_that_it_names(cluster: &Cluster) {
     let project = tempfile::tempdir().unwrap();
     let api = cluster.members[0].api();
     let run = async |line: &str| run_in(project.path(), &format!("{line} -n listeners --api {api}")).await;
-    let code = "const seen = [MODE, navigator.userAgent];
+    let code = "const seen = [MODE, navigator.userAgent, process.env[`LINK_${MODE}`]];
         const respond = () => Response.json([...seen, TOKEN, Object.keys(process.env)]);
         addEventListener('fetch', (event) => event.respondWith(respond()));";
     fs::write(project.path().join("index.js"), code).unwrap();
-    fs::write(project.path().join("wrangler.toml"), "name = 'old'\nmain = 'index.js'\nvars.MODE = 'a'").unwrap();
-    for name in ["TOKEN", "UNUSED"] {
+    fs::write(project.path().join("wrangler.toml"), "name = 'old'\nmain = 'index.js'\nvars.MODE = 'A'").unwrap();
+    for name in ["LINK_A", "TOKEN", "UNUSED"] {
         run(&format!("secret set {name} --value hidden")).await.success();
     }
 
     let deployed = run("up").await;
     assert!(deployed.code == 0 && deployed.stderr.contains("gets the secret token"), "{deployed:?}");
-    let expected = json!(["a", "Cloudflare-Workers", "hidden", ["NODE_ENV", "TOKEN", "MODE"]]);
+    let expected = json!(["A", "Cloudflare-Workers", "hidden", "hidden", ["NODE_ENV", "LINK_A", "TOKEN", "MODE"]]);
     assert_eq!(run("invoke old").await.json(), expected);
 }

@@ -18,8 +18,8 @@ pub(crate) const FILE_NAMES: [&str; 3] = ["wrangler.json", "wrangler.jsonc", "wr
 /// Keys that are translated, or that concern only Cloudflare or Wrangler itself.
 const KNOWN_KEYS: &str = "name main assets build triggers env vars secrets kv_namespaces r2_buckets queues services \
                           $schema account_id compatibility_date compatibility_flags dev keep_vars limits logpush \
-                          migrations minify observability placement preview_urls send_metrics upload_source_maps \
-                          workers_dev";
+                          migrations minify observability placement preview_urls send_metrics type \
+                          upload_source_maps workers_dev zone_id";
 
 /// Bindings that Onrush does not have, or not in Cloudflare's form.
 const FOREIGN_BINDINGS: &str = "ai analytics_engine_datasets browser containers d1_databases data_blobs \
@@ -64,7 +64,7 @@ impl WranglerFile {
             onrush_js_bundle::parse_jsonc(text).map_err(|error| error.to_string())?
         };
         if !config.contains_key("main")
-            && let Some(main) = path.parent().and_then(entry::find_in_package)
+            && let Some(main) = path.parent().and_then(|it| entry::find_in_package(it, config.contains_key("type")))
         {
             config.insert("main".to_owned(), main.into());
         }
@@ -76,8 +76,14 @@ impl WranglerFile {
         self.config["main"].is_string() || self.config["assets"].is_object()
     }
 
+    /// If only environments have names, the first of them without its suffix, since environments share one name.
     pub(crate) fn name(&self) -> Option<Label> {
-        to_label(self.config["name"].as_str()?).ok()
+        let mut environments = self.config["env"].as_object().into_iter().flatten();
+        let borrowed = environments.find_map(|(environment, config)| {
+            let name = config["name"].as_str()?;
+            Some(name.strip_suffix(&format!("-{environment}")).unwrap_or(name))
+        });
+        to_label(self.config["name"].as_str().or(borrowed)?).ok()
     }
 
     /// `build` is used unless the file has its own command.

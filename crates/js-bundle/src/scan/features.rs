@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use oxc_ast::ast::{
     Argument, CallExpression, Declaration, ExportDefaultDeclarationKind, Expression, MemberExpression,
-    ObjectExpression, Program, Statement, VariableDeclaration,
+    ObjectExpression, Program, Statement, TemplateLiteral, VariableDeclaration,
 };
 use oxc_span::GetSpan;
 
@@ -33,6 +33,12 @@ pub(crate) struct Features {
     pub(crate) variables: BTreeSet<String>,
     /// The undeclared names in upper case, which are the variables of a service worker.
     pub(crate) global_constants: BTreeSet<String>,
+    /// Whether the module has `env[name]`.
+    pub(crate) computes_variable: bool,
+    /// The beginnings of templates such as `` `LINK_${name}` ``.
+    pub(crate) constant_prefixes: BTreeSet<String>,
+    /// The offset of the first `fetch(request)` whose argument is the incoming request.
+    pub(crate) origin_fetch: Option<u32>,
 }
 
 impl Features {
@@ -43,6 +49,15 @@ impl Features {
     pub(super) fn note_global(&mut self, name: &str) {
         if is_constant(name) && !matches!(name, "JSON" | "URL") {
             self.global_constants.insert(name.to_owned());
+        }
+    }
+
+    pub(super) fn note_template(&mut self, template: &TemplateLiteral<'_>) {
+        if let [first, _, ..] = &template.quasis[..] {
+            let prefix = first.value.raw.as_str();
+            if is_constant(prefix) && prefix.ends_with('_') {
+                self.constant_prefixes.insert(prefix.to_owned());
+            }
         }
     }
 
@@ -73,19 +88,16 @@ impl Features {
 
     /// Notes `env.NAME`, `c.env.NAME` and `env(c).NAME`.
     pub(super) fn note_variable(&mut self, object: &Expression<'_>, name: &str) {
-        let is_env = match object.without_parentheses() {
-            Expression::Identifier(object) => object.name == "env",
-            Expression::StaticMemberExpression(object) => object.property.name == "env",
-            Expression::CallExpression(call) => call.callee.is_specific_id("env"),
-            _ => false,
-        };
-        if is_env && is_constant(name) {
+        if is_env(object) && is_constant(name) {
             self.variables.insert(name.to_owned());
         }
     }
 
     pub(super) fn note_member(&mut self, member: &MemberExpression<'_>) {
-        let Some(name) = member.static_property_name() else { return };
+        let Some(name) = member.static_property_name() else {
+            self.computes_variable |= is_env(member.object());
+            return;
+        };
         self.note_variable(member.object(), name);
         let object = match member.object().without_parentheses() {
             Expression::Identifier(object) => object.name.as_str(),
@@ -98,6 +110,15 @@ impl Features {
         } else if object == "context" && name.starts_with(char::is_lowercase) {
             self.context_member.get_or_insert_with(|| ImportedName { name: name.to_string(), offset });
         }
+    }
+}
+
+fn is_env(expression: &Expression<'_>) -> bool {
+    match expression.without_parentheses() {
+        Expression::Identifier(object) => object.name == "env",
+        Expression::StaticMemberExpression(object) => object.property.name == "env",
+        Expression::CallExpression(call) => call.callee.is_specific_id("env"),
+        _ => false,
     }
 }
 

@@ -5,8 +5,8 @@ use std::collections::{HashMap, HashSet};
 use oxc_ast::ast::{
     AccessorProperty, ArrowFunctionExpression, AssignmentExpression, BinaryExpression, BinaryOperator, BindingPattern,
     CallExpression, ConditionalExpression, Decorator, Expression, Function, IdentifierReference, IfStatement,
-    ImportExpression, LogicalExpression, MemberExpression, NewExpression, SwitchCase, TryStatement, UnaryExpression,
-    UnaryOperator, VariableDeclarator,
+    ImportExpression, LogicalExpression, MemberExpression, NewExpression, SwitchCase, TemplateLiteral, TryStatement,
+    UnaryExpression, UnaryOperator, VariableDeclarator,
 };
 use oxc_ast_visit::{Visit, walk};
 use oxc_semantic::{ScopeFlags, Scoping, SymbolId};
@@ -112,6 +112,20 @@ impl<'s> Scanner<'s> {
         self.scan.requests[request].members.get_or_insert_default().extend(names);
     }
 
+    /// Whether the call is `fetch(event.request)`, or `fetch(request)` with a parameter that is never assigned.
+    fn is_origin_fetch(&self, call: &CallExpression<'_>) -> bool {
+        let [argument] = &call.arguments[..] else { return false };
+        let is_incoming = match argument.as_expression() {
+            Some(Expression::Identifier(id)) if id.name == "request" => self.symbol(id).is_some_and(|symbol| {
+                self.scoping.symbol_flags(symbol).is_function_scoped_declaration()
+                    && !self.scoping.symbol_is_mutated(symbol)
+            }),
+            Some(other) => object_of(other, "request").is_some_and(|event| event.is_specific_id("event")),
+            None => false,
+        };
+        is_incoming && self.is_global(&call.callee, "fetch")
+    }
+
     fn is_node_env(&self, expression: &Expression<'_>) -> bool {
         let process = object_of(expression, "NODE_ENV").and_then(|env| object_of(env, "env"));
         self.is_package && process.is_some_and(|process| self.is_global(process, "process"))
@@ -202,8 +216,16 @@ impl<'a> Visit<'a> for Scanner<'_> {
         } else if !self.is_es_module {
             self.scan_export_call(call);
         }
+        if self.is_origin_fetch(call) {
+            self.scan.features.origin_fetch.get_or_insert(call.span.start);
+        }
         self.scan.features.note_call(call);
         walk::walk_call_expression(self, call);
+    }
+
+    fn visit_template_literal(&mut self, template: &TemplateLiteral<'a>) {
+        self.scan.features.note_template(template);
+        walk::walk_template_literal(self, template);
     }
 
     fn visit_import_expression(&mut self, import: &ImportExpression<'a>) {

@@ -54,11 +54,12 @@ fn what_other_platforms_pass_to_a_handler_is_reported() {
         ("export default { fetch: (request) => [\n(request as any).cf.colo, request.cf] }", "request.cf has none"),
         ("export default { get: (c) => \nc.req.raw.cf?.country }", "2:1: request.cf has none"),
         ("export default (_, env) => env.A.put('a', 'b', {\nmetadata: {} })", "2:1: keys have no metadata"),
+        ("export default (request) => \nfetch(request)", "2:1: if this is the incoming request"),
     ] {
         let warnings = Project::new(&[("index.ts", entry)]).bundle().warnings;
         assert!(warnings.len() == 1 && warnings[0].contains(expected), "{entry}: {warnings:#?}");
     }
-    let entry = "export default (_, env, context) => context.waitUntil(env.cf)";
+    let entry = "export default (request, env, context) => context.waitUntil(env.cf, request = 'a', fetch(request))";
     assert_eq!(Project::new(&[("index.ts", entry)]).bundle().warnings, [""; 0]);
 }
 
@@ -108,4 +109,12 @@ fn the_variables_of_a_service_worker_are_its_undeclared_constants() {
     assert_eq!(Vec::from_iter(listening.variables), ["API_KEY", "OTHER"]);
     let exporting = Project::new(&[("index.js", &format!("{body} export default answer"))]).bundle();
     assert_eq!(Vec::from_iter(exporting.variables), ["OTHER"]);
+}
+
+#[test]
+fn a_template_names_variables_only_beside_a_computed_name() {
+    for (read, expected) in [("env[name]", &["*", "LINK_*"][..]), ("name", &[])] {
+        let entry = format!("export default (id, env, name = `LINK_${{id}}`) => {read}");
+        assert_eq!(Vec::from_iter(Project::new(&[("index.js", &entry)]).bundle().variables), expected);
+    }
 }

@@ -7,6 +7,7 @@ import { resetRequestLimit } from "../web/fetch/request-limit.js";
 import { outliveClient } from "./env/platform.js";
 import { createEnv } from "./env.js";
 import { isResponse, receiveRequest, sendResponse } from "./exchange.js";
+import { originServer, readOriginServer, setOwnOrigin } from "./origin-server.js";
 import { isQueueMessage, runQueue } from "./queue-consumer.js";
 import { findScheduledEvent, runScheduled } from "./scheduled.js";
 import { defineServiceWorkerGlobals, findListeners } from "./service-worker.js";
@@ -64,6 +65,7 @@ export let currentContext = context;
  */
 export function prepareCalls({ isServiceWorker }) {
   env = createEnv();
+  readOriginServer();
   if (isServiceWorker) defineServiceWorkerGlobals(env);
   if (!settings.isWorker) return;
 
@@ -158,6 +160,7 @@ function dispatch(target, method, url) {
   }
 
   if (settings.isWorker) setClientAddress(request.headers);
+  if (originServer !== "") setOwnOrigin(url);
   const result = target.fetch(request, env, context);
   if (isResponse(result)) return sendResponse(result, method);
   return Promise.resolve(result).then((response) => {

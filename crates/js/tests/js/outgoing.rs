@@ -61,6 +61,19 @@ async fn calls_share_connections_also_for_requests_of_the_top_level() {
 }
 
 #[tokio::test]
+async fn a_request_for_the_functions_own_host_goes_to_its_origin_server() {
+    let (origin, mut requests) = start_server().await;
+    let source = "export default (request) => fetch(request)";
+    let mut fixture = fixture_with_egress(&origin);
+    fixture.spec.environment.insert("WORKER_ORIGIN".to_owned(), origin.clone());
+    assert_eq!(fixture.deploy(source).await.text("//a.example/b?c").await, "1");
+    assert_eq!(requests.recv().await.unwrap(), "GET //a.example/b?c HTTP/1.1");
+
+    fixture.spec.environment.insert("WORKER_ORIGIN".to_owned(), format!("{origin}/path"));
+    assert!(fixture.try_deploy(source).await.is_err_and(|reason| reason.contains("invalid WORKER_ORIGIN")));
+}
+
+#[tokio::test]
 async fn with_the_fetch_cache_calls_share_a_response_as_far_as_their_egress_allows() {
     let (origin, requests) = start_server().await;
     let source = format!(

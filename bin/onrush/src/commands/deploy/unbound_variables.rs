@@ -1,7 +1,5 @@
 //! What a Worker reads from `env` without declaring it. On Cloudflare, its secrets need no declaration.
 
-use std::collections::BTreeSet;
-
 use onrush_proto::v1::ListSecretsRequest;
 use onrush_types::{Code, FunctionSpec, secret_variable};
 use serde_json::Value;
@@ -11,46 +9,57 @@ use crate::{client::ApiClient, error::CliError, manifest::wrangler::BINDINGS_VAR
 
 /// Gives a Worker the secrets of its namespace that its own code names, and warns of the names that remain.
 pub(super) async fn bind_secrets(client: &ApiClient, function: &mut FunctionToDeploy) -> Result<(), CliError> {
-    let unbound = function.main_file().and_then(|code| find_unbound_variables(&function.spec, &code.variables));
-    let Some(mut unbound) = unbound.filter(|names| !names.is_empty()) else { return Ok(()) };
+    let named = function.spec.environment.get(BINDINGS_VARIABLE).and_then(|text| serde_json::from_str(text).ok());
+    let (Some(named), Some(code)) = (named, function.main_file()) else { return Ok(()) };
+    let (patterns, mut names): (Vec<_>, Vec<_>) = code.variables.iter().cloned().partition(|name| name.ends_with('*'));
+    names.retain(|name| !is_bound(&function.spec, &named, name));
+    if names.is_empty() && patterns.is_empty() {
+        return Ok(());
+    }
 
     let name = &function.name;
-    let request = ListSecretsRequest { namespace: name.namespace.to_string(), fresh: true };
-    let secrets = match client.secrets().list(request).await.map_err(CliError::from) {
-        Ok(response) => response.into_inner().secrets,
-        Err(CliError::Failed { code: Code::Forbidden, .. }) => Vec::new(),
-        Err(error) => return Err(error),
-    };
-    for secret in secrets {
-        if unbound.remove(&secret_variable(&secret.name)) {
-            output::print_note(format_args!("note: {name} gets the secret {}, which its code reads", secret.name));
-            function.spec.secrets.push(secret.name);
+    let prefixes: Vec<_> = patterns.iter().filter_map(|it| it.strip_suffix('*')).filter(|it| !it.is_empty()).collect();
+    for secret in list_secrets(client, name.namespace.as_str()).await? {
+        let variable = secret_variable(&secret);
+        let is_read = names.contains(&variable) || prefixes.iter().any(|prefix| variable.starts_with(prefix));
+        if is_read && !is_bound(&function.spec, &named, &variable) {
+            output::print_note(format_args!("note: {name} gets the secret {secret}, which its code reads"));
+            function.spec.secrets.push(secret);
+            names.retain(|name| *name != variable);
         }
     }
 
-    if let Some(first) = unbound.first() {
+    if let Some(first) = names.first() {
         output::print_note(format_args!(
             "warning: {name}: the code reads variables that are not set: {}. For a secret, run \
              `onrush secret set {first}`, and deploy again",
-            output::join_names(&Vec::from_iter(unbound.iter().cloned()))
+            output::join_names(&names)
+        ));
+    }
+    if !patterns.is_empty() && prefixes.is_empty() {
+        output::print_note(format_args!(
+            "warning: {name}: the code computes names in `env`. It gets such a secret only if that is listed, in \
+             `secrets.required` of the Wrangler file or in `secrets` of onrush.toml"
         ));
     }
     Ok(())
 }
 
-/// `None` unless the function is a Worker. `variables` are the names that its code reads.
-fn find_unbound_variables(spec: &FunctionSpec, variables: &BTreeSet<String>) -> Option<BTreeSet<String>> {
-    let named: Value = serde_json::from_str(spec.environment.get(BINDINGS_VARIABLE)?).ok()?;
-    let lists = [&spec.secrets, &spec.stores, &spec.calls, &spec.workflows, &spec.channels, &spec.databases];
-    let listed: BTreeSet<_> = lists.into_iter().flatten().map(|name| secret_variable(name)).collect();
-
-    let mut unbound = BTreeSet::new();
-    for name in variables {
-        let is_provided = name == "ASSETS" || name == "NODE_ENV" || name.starts_with("ONRUSH_");
-        let is_listed = listed.contains(name) || listed.contains(name.trim_end_matches("_BUCKET"));
-        if !is_provided && !is_listed && named.get(name).is_none() && !spec.environment.contains_key(name) {
-            unbound.insert(name.clone());
-        }
+/// Empty if the token may not list them.
+async fn list_secrets(client: &ApiClient, namespace: &str) -> Result<Vec<String>, CliError> {
+    let request = ListSecretsRequest { namespace: namespace.to_owned(), fresh: true };
+    match client.secrets().list(request).await.map_err(CliError::from) {
+        Ok(response) => Ok(response.into_inner().secrets.into_iter().map(|secret| secret.name).collect()),
+        Err(CliError::Failed { code: Code::Forbidden, .. }) => Ok(Vec::new()),
+        Err(error) => Err(error),
     }
-    Some(unbound)
+}
+
+/// `named` is the content of [`BINDINGS_VARIABLE`].
+fn is_bound(spec: &FunctionSpec, named: &Value, name: &str) -> bool {
+    let lists = [&spec.secrets, &spec.stores, &spec.calls, &spec.workflows, &spec.channels, &spec.databases];
+    let mut listed = lists.into_iter().flatten().map(|entry| secret_variable(entry));
+    let is_listed = listed.any(|variable| variable == name || variable == name.trim_end_matches("_BUCKET"));
+    let is_provided = name == "ASSETS" || name == "NODE_ENV" || name.starts_with("ONRUSH_");
+    is_listed || is_provided || named.get(name).is_some() || spec.environment.contains_key(name)
 }

@@ -7,11 +7,13 @@ use serde_json::Value;
 
 use crate::manifest::read_limited;
 
-/// The script that `package.json` passes to Wrangler, as in `"deploy": "wrangler deploy --minify src/index.ts"`.
-pub(super) fn find_in_package(directory: &Path) -> Option<String> {
+/// The script that `package.json` passes to Wrangler, as in `"deploy": "wrangler deploy --minify src/index.ts"`. For
+/// Wrangler 1, whose files have a `type`, the entry is the package's `main`.
+pub(super) fn find_in_package(directory: &Path, is_wrangler_1: bool) -> Option<String> {
     let package: Value = serde_json::from_slice(&read_limited(&directory.join("package.json")).ok()?).ok()?;
     let commands = ["deploy", "dev", "start"].into_iter().filter_map(|name| package["scripts"][name].as_str());
-    commands.flat_map(|line| line.split(['&', ';', '|'])).find_map(find_in_command).map(str::to_owned)
+    let passed = commands.flat_map(|line| line.split(['&', ';', '|'])).find_map(find_in_command);
+    passed.or(package["main"].as_str().filter(|_| is_wrangler_1)).map(str::to_owned)
 }
 
 fn find_in_command(command: &str) -> Option<&str> {

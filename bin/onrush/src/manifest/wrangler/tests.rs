@@ -59,6 +59,17 @@ fn without_main_the_entry_is_what_package_json_passes_to_wrangler() {
 }
 
 #[test]
+fn a_file_of_wrangler_1_or_with_names_only_in_environments_is_read() {
+    let directory = tempfile::tempdir().unwrap();
+    let write = |name, text: &str| std::fs::write(directory.path().join(name), text).unwrap();
+    write("wrangler.toml", "type = 'javascript'\n[env.prod]\nname = 'bot-prod'");
+    write("package.json", r#"{"main": "bot.js"}"#);
+    let manifest = Manifest::read_project(Some(directory.path()), Some("prod")).unwrap();
+    let (name, function) = manifest.functions.iter().next().unwrap();
+    assert_eq!((name.as_str(), function.source.as_path()), ("bot", Path::new("bot.js")));
+}
+
+#[test]
 fn what_cannot_work_is_named() {
     let why = read("wrangler.jsonc", SHOP, Some("lab")).unwrap_err();
     assert!(why.contains("AI (ai)") && why.contains("ROOM (durable_objects)"), "{why}");

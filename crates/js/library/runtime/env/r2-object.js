@@ -1,6 +1,7 @@
 // What a bucket returns: the description of an object, with or without its content.
 
 import { host } from "../../host.js";
+import { settings } from "../settings.js";
 
 /** @typedef {Partial<Record<keyof typeof STORED_HEADERS, string>>} HttpMetadata */
 /** @typedef {{ offset: number, length: number }} ByteRange */
@@ -116,6 +117,8 @@ class R2Checksums {
 export function describeObject(key, size, headers) {
   const uploaded = new Date(headers.get("last-modified") ?? 0);
   const httpMetadata = fromHeaders(headers);
+  // Workers have defaults of their own.
+  if (settings.isWorker && headers.get("defaulted-header") === "cache-control") delete httpMetadata.cacheControl;
   const customMetadata = JSON.parse(headers.get("custom-metadata") ?? "{}");
   return { key: String(key), size, digest: readDigest(headers), uploaded, httpMetadata, customMetadata };
 }

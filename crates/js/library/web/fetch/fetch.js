@@ -1,6 +1,7 @@
 // The function `fetch`: schemes, redirects, and the response.
 
 import { host } from "../../host.js";
+import { routeToOrigin } from "../../runtime/origin-server.js";
 import { HREF, ORIGIN, PASSWORD, USERNAME } from "../url/parts.js";
 import { Body, isContent } from "./body.js";
 import { decodeContent } from "./content-coding.js";
@@ -41,7 +42,7 @@ export async function fetch(input, init = undefined) {
   /** @type {OutgoingRequest} */
   const request = {
     method: state.method,
-    url: withoutFragment(state.url),
+    url: routeToOrigin(withoutFragment(state.url)),
     list: headerListOf(state),
     source: bodyOf(state)?.take() ?? null,
     signal: state.followedSignal,

@@ -135,8 +135,9 @@ function openDownload(handle, list, heldHandles, onEnd) {
  * @param {string} reason
  */
 export function networkError(url, reason) {
+  const cause = reason.startsWith("DnsError(") ? "DnsError: the host's name does not resolve" : reason;
   // The path and the query are not shown, because they may contain credentials.
-  return new TypeError(`fetch failed for ${url.split("/", 3).join("/")}: ${reason}`);
+  return new TypeError(`fetch failed for ${url.split("/", 3).join("/")}: ${cause}`);
 }
 
 /**
