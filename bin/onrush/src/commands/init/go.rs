@@ -45,7 +45,11 @@ pub(super) fn recognize(directory: &Path, procfile: Option<&Procfile>) -> Projec
     }
 
     // Outside of a module, Go builds only files.
-    let files = if has_module { "" } else { "/*.go" };
+    let files = match choose_main_file(&directory.join(package)) {
+        _ if has_module => String::new(),
+        Some(file) => format!("/{file}"),
+        None => "/*.go".to_owned(),
+    };
     let build = format!("CGO_ENABLED=0 GOOS=linux go build -o bootstrap {package}{files}");
     let project = project.with("source", ".").with("build", build);
     if procfile.is_none() && read_text(&directory.join("go.mod")).contains("aws-lambda-go") {
@@ -85,9 +89,25 @@ fn list_programs(directory: &Path) -> Vec<String> {
     packages.filter(|name| is_word(name) && read_sources(&directory.join(name)).contains("package main")).collect()
 }
 
+/// The only file to build, if several of a package have their own `main`.
+fn choose_main_file(package: &Path) -> Option<String> {
+    let mut programs = list_sources(package);
+    programs.retain(|(name, text)| text.contains("\nfunc main()") && is_word(name));
+    let has_several = programs.len() > 1;
+    let best = programs.into_iter().min_by_key(|(name, text)| (!contains_any(text, &SERVER_CALLS), name.clone()));
+    best.map(|(name, _)| name).filter(|_| has_several)
+}
+
 fn read_sources(package: &Path) -> String {
-    let paths = fs::read_dir(package).into_iter().flatten().flatten().map(|entry| entry.path());
-    let sources = paths.filter(|path| path.extension().is_some_and(|extension| extension == "go"));
+    list_sources(package).into_iter().map(|(_, text)| text).collect()
+}
+
+/// The names and texts of the files that a build compiles.
+fn list_sources(package: &Path) -> Vec<(String, String)> {
+    let names =
+        fs::read_dir(package).into_iter().flatten().flatten().filter_map(|it| it.file_name().into_string().ok());
+    let names = names.filter(|name| name.strip_suffix(".go").is_some_and(|stem| !stem.ends_with("_test")));
+    let sources = names.map(|name| (name.clone(), read_text(&package.join(name))));
     // Generators have this constraint.
-    sources.map(|path| read_text(&path)).filter(|text| !text.contains("//go:build ignore")).collect()
+    sources.filter(|(_, text)| !text.contains("//go:build ignore")).collect()
 }

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::project::{Project, contains_any, read_text};
 
-const DOCUMENT_ROOTS: [&str; 6] = ["public", "htdocs", "web", "www", "public_html", "."];
+const DOCUMENT_ROOTS: [&str; 9] = ["public", "htdocs", "web", "www", "public_html", "html", ".", "app", "src"];
 
 /// What Apache's rules that protect files contain, in lower case.
 const ACCESS_RULES: [&str; 6] = ["deny", "require ", "[f", ",f", "403", "404"];
@@ -18,12 +18,13 @@ const NOTE: &str = "the nodes must have `php`, and this is its server for develo
 pub(super) fn recognize(directory: &Path) -> Option<Project> {
     let root = DOCUMENT_ROOTS.into_iter().find(|root| directory.join(root).join("index.php").is_file())?;
     let serves_directory = root == ".";
-    if directory.join("composer.json").is_file() || (serves_directory && has_access_rules(directory)) {
+    let has_sources = matches!(root, "." | "app" | "src");
+    if directory.join("composer.json").is_file() || (has_sources && has_access_rules(&directory.join(root))) {
         return None;
     }
 
     let project = Project { serves_directory, ..Project::new("a PHP application") }.with("runtime", "process");
-    let project = project.with_note(serves_directory.then(|| "the files of this directory will be public".to_owned()));
+    let project = project.with_note(has_sources.then(|| format!("the files of the directory `{root}` will be public")));
     let has_rules = directory.join(root).join(".htaccess").is_file();
     let project = project.with_note(has_rules.then(|| "PHP's server ignores the rules in .htaccess".to_owned()));
     // The sandbox lacks the folder for sessions that Debian's php.ini names.

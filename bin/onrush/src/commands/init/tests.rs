@@ -99,6 +99,8 @@ fn a_server_in_go_needs_a_module_only_for_other_packages() {
     let plain = ("main.go", plain.as_str());
     assert_lines(&[
         (&[plain, ("public/index.html", "")], "go build -o bootstrap ./*.go"),
+        (&[plain, ("main_test.go", "\nimport \"example.com/assert\"")], "bootstrap ./*.go"),
+        (&[plain, ("main2.go", plain.1), ("a.go", "package main\nfunc main() {}")], "bootstrap ./main.go"),
         (&[plain, ("Procfile", "web: shop -v")], "command = \"./bootstrap -v\""),
         (&[("main.go", &server("import (\n\t\"os\"\n\tweb \"example.com/web\"\n)"))], "# command ="),
         (&[("main.go", &server("import \"./routes\""))], "# command ="),
@@ -274,6 +276,8 @@ fn php_is_served_from_the_project_itself_unless_that_publishes_protected_files()
     assert_lines(&[
         (&[index, (".htaccess", "RewriteRule ^(.*)$ index.php [L]")], "-S 127.0.0.1:$PORT -t .\""),
         (&[index, ("public/index.php", "")], "-t public"),
+        (&[("app/index.php", "")], "-t app"),
+        (&[("app/index.php", ""), ("app/data/.htaccess", "Deny from all")], "# image ="),
         (&[index, ("data/.htaccess", "Require all denied")], "# image ="),
         (&[index, ("composer.json", "{}")], "# image ="),
     ]);

@@ -10,8 +10,8 @@ const USUAL_MODULES: [&str; 7] = ["wsgi", "asgi", "app", "main", "server", "appl
 const SKIPPED_FOLDERS: [&str; 8] =
     ["tests", "test", "docs", "examples", "migrations", "vendor", "node_modules", "site-packages"];
 
-/// Enough for `src/shop/api/main.py`.
-const MAX_DEPTH: usize = 4;
+/// Enough for `src/com/example/shop/api/main.py`.
+const MAX_DEPTH: usize = 6;
 const MAX_MODULES: usize = 2_000;
 
 /// The calls that create an application, with the name of its kind.
