@@ -31,8 +31,8 @@ impl Encoding {
             199 | 3807 => Self::Array(Scalar::Json),
             // bytea, name, text, char, varchar, int8, numeric, money, uuid
             1001 | 1003 | 1009 | 1014 | 1015 | 1016 | 1231 | 791 | 2951
-            // timestamp, date, time, timestamptz, interval, timetz, cidr, macaddr, inet
-            | 1115 | 1182 | 1183 | 1185 | 1187 | 1270 | 651 | 1040 | 1041 => Self::Array(Scalar::Text),
+            // timestamp, date, time, timestamptz, interval, timetz, cidr, macaddr, macaddr8, inet
+            | 1115 | 1182 | 1183 | 1185 | 1187 | 1270 | 651 | 1040 | 775 | 1041 => Self::Array(Scalar::Text),
             _ => Self::Scalar(Scalar::Text),
         }
     }

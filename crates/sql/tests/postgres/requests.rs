@@ -33,6 +33,7 @@ const VALUES: &[(&str, &str, &str)] = &[
     ("interval", "1 year 2 mons 3 days 04:05:06.000007", ""),
     ("uuid", "a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11", ""),
     ("inet", "2001:db8::1/64", ""),
+    ("macaddr8", "08:00:2b:01:02:03:04:05", ""),
     ("json", r#"{"b": [1, "\""], "a": null}"#, r#"{"b":[1,"\""],"a":null}"#),
     ("jsonb", r#""text""#, r#""text""#),
 ];

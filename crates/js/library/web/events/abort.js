@@ -33,7 +33,7 @@ export class AbortSignal extends EventTarget {
   static timeout(milliseconds) {
     const signal = createSignal();
     host.startTimer(toSize(milliseconds, "the timeout"), () => {
-      signals.get(signal).abort(new DOMException("The operation timed out", "TimeoutError"));
+      signals.get(signal).abort(new DOMException("The operation was aborted due to timeout", "TimeoutError"));
     });
     return signal;
   }
