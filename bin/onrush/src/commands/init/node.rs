@@ -5,7 +5,10 @@ use std::path::Path;
 use serde_json::Value;
 
 use super::project::{Project, contains_any, is_word, read_text};
-use crate::{error::CliError, package::node_modules::find_lock};
+use crate::{
+    error::CliError,
+    package::node_modules::{find_lock, list_locks},
+};
 
 /// Entries without their extensions, the likeliest first.
 const ENTRIES: [&str; 9] =
@@ -74,14 +77,41 @@ impl<'a> NodePackage<'a> {
     /// Installs the dependencies unless they are there, and runs the script `build`.
     pub(super) fn build_command(&self) -> Option<String> {
         let has_entries = |key: &str| self.json[key].as_object().is_some_and(|entries| !entries.is_empty());
-        let has_build = self.script("build").is_some();
+        let script = self.find_build_script();
+        let has_build = script.is_some();
         let needs_modules = has_entries("dependencies") || (has_build && has_entries("devDependencies"));
         let install = find_lock(self.directory).map_or("npm install", |lock| lock.install);
         // The manifest must also work in a fresh checkout.
         let guard = if self.directory.join("node_modules").is_dir() { "[ -d node_modules ] || " } else { "" };
         let install = format!("{guard}{install}");
-        let steps = [needs_modules.then_some(install.as_str()), has_build.then_some("npm run build")];
+        let steps = [needs_modules.then_some(install), script.map(|name| format!("npm run {name}"))];
         Some(steps.into_iter().flatten().collect::<Vec<_>>().join(" && ")).filter(|command| !command.is_empty())
+    }
+
+    /// Heroku runs its own script instead of `build`.
+    fn find_build_script(&self) -> Option<&'static str> {
+        ["heroku-postbuild", "build"].into_iter().find(|name| self.script(name).is_some())
+    }
+
+    /// The runtime with the project's major version, or a note if the project asks for anything else.
+    fn choose_runtime(&self) -> (String, Option<String>) {
+        let pins = [".node-version", ".nvmrc"].map(|name| read_text(&self.directory.join(name)));
+        let engine = self.json["engines"]["node"].as_str();
+        let wanted = pins.iter().map(|text| text.trim()).chain(engine).find(|text| !text.is_empty());
+        let Some(wanted) = wanted else { return ("nodejs".to_owned(), None) };
+
+        let major = wanted.trim_start_matches(['v', '^', '~']).split('.').next().and_then(|it| it.parse::<u8>().ok());
+        if let Some(major) = major.filter(|major| *major > 0 && !wanted.contains([' ', '|'])) {
+            return (format!("nodejs{major}.x"), None);
+        }
+        let note = format!("the project wants Node.js {wanted:?}; for a version, set `runtime`, such as nodejs22.x");
+        ("nodejs".to_owned(), Some(note))
+    }
+
+    fn describe_several_locks(&self) -> Option<String> {
+        let locks = list_locks(self.directory);
+        let install = find_lock(self.directory).filter(|_| locks.len() > 1)?.install;
+        Some(format!("of the locks {}, `{install}` uses one; delete the others", locks.join(" and ")))
     }
 
     /// `web` is the command of the project's Procfile.
@@ -92,7 +122,9 @@ impl<'a> NodePackage<'a> {
         let command = start.filter(|command| !is_file_server(command)).or(built.map(|(_, command)| *command));
         let entry = self.find_entry();
 
-        let project = Project::new("a Node.js project").with("runtime", "nodejs");
+        let (runtime, note) = self.choose_runtime();
+        let project = Project::new("a Node.js project").with("runtime", runtime);
+        let project = project.with_note(note).with_note(self.describe_several_locks());
         let project = match (command, &entry) {
             (Some(command), _) => project.with("command", with_interpreter(command)).in_container(),
             (None, Some((name, text))) if contains_any(text, &HANDLER_FORMS) => {
@@ -103,7 +135,7 @@ impl<'a> NodePackage<'a> {
         };
         let lacks_port = entry.is_some_and(|(_, text)| contains_any(&text, &SERVER_CALLS) && !text.contains("PORT"));
         let project = project.with_note(lacks_port.then(|| "the server should listen on process.env.PORT".to_owned()));
-        let build_outputs: &[&str] = if self.script("build").is_some() { &BUILD_OUTPUTS } else { &[] };
+        let build_outputs: &[&str] = if self.find_build_script().is_some() { &BUILD_OUTPUTS } else { &[] };
         Some(Project { build_outputs, ..project.with_optional("build", self.build_command()).with_memory() })
     }
 

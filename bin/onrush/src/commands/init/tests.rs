@@ -92,6 +92,23 @@ fn the_procfile_decides() {
 }
 
 #[test]
+fn a_project_for_node_chooses_its_version_manager_and_build() {
+    let server = ("server.js", "");
+    let declared = ("package.json", r#"{"packageManager": "pnpm@10.1.0", "dependencies": {"a": "1"}}"#);
+    assert_lines(&[
+        (&[server, declared, ("package-lock.json", "{}"), ("pnpm-lock.yaml", "")], "build = \"pnpm install"),
+        (&[server, (".nvmrc", "v22.1.0\r\n")], "\"nodejs22.x\""),
+        (&[server, ("package.json", r#"{"engines": {"node": "^20.9"}}"#)], "\"nodejs20.x\""),
+        (&[server, ("package.json", r#"{"engines": {"node": "18.x || 20.x"}}"#)], "\"nodejs\""),
+        (&[server, (".nvmrc", "lts/*")], "\"nodejs\""),
+        (
+            &[server, ("package.json", r#"{"scripts": {"build": "a", "heroku-postbuild": "b"}}"#)],
+            "run heroku-postbuild",
+        ),
+    ]);
+}
+
+#[test]
 fn a_server_in_go_needs_a_module_only_for_other_packages() {
     let server =
         |imports: &str| format!("package main\n{imports}\nfunc main() {{ http.ListenAndServe(\"a.b:80\", nil) }}");
@@ -202,6 +219,7 @@ fn files_without_an_effect_are_named() {
     for (files, expected) in [
         ([("a.py", "app = Flask(__name__)"), ("runtime.txt", "python-3.10.2\r\n")], "runtime.txt"),
         ([("index.php", ""), (".htaccess", "RewriteEngine On")], ".htaccess"),
+        ([("server.js", ""), (".nvmrc", "lts/*")], "lts/*"),
     ] {
         let directory = tempfile::tempdir().unwrap();
         for (index, (name, text)) in files.iter().enumerate() {
