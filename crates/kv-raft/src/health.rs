@@ -205,7 +205,11 @@ impl<'a> ObservedGroup<'a> {
         let undrained = voters.iter().filter(|other| !is_draining(**other, self.reports)).count();
         let staying = voters.iter().filter(|other| self.is_staying(**other)).count();
         let will_shrink = !self.follows_catalog && undrained * 2 <= voters.len() && staying * 2 > undrained;
-        self.has_quorum() && voters.contains(&node) && (self.has_replacement() || is_surplus || will_shrink)
+        // A following group keeps the catalog's voters, and may not grow while it waits for a drained one.
+        let awaits_drained = self.eligible.difference(&voters).any(|other| is_draining(*other, self.reports));
+        let is_kept = self.follows_catalog && self.eligible.contains(&node) && awaits_drained;
+        let will_be_replaced = self.has_replacement() && !is_kept;
+        self.has_quorum() && voters.contains(&node) && (will_be_replaced || is_surplus || will_shrink)
     }
 }
 

@@ -142,6 +142,12 @@ fn a_drained_node_is_done_once_it_has_handed_over_what_others_can_take() {
 }
 
 #[test]
+fn a_drained_node_does_not_wait_for_a_group_that_cannot_grow() {
+    let node = TestCluster::new(5, &[1, 2, 3, 4, 5], &[1, 2, 3]).with_draining(&[2, 5]).node(2);
+    assert!(node.may_stop() && node.has_handed_over(), "{node:?}");
+}
+
+#[test]
 fn one_of_two_voters_may_stop_after_it_has_lost_its_vote() {
     let node = TestCluster::new(2, &[1, 2], &[1, 2]).with_draining(&[2]).node(2);
     assert_eq!(node.blockers, ["catalog, keys: the quorum needs all 2 voters"]);
