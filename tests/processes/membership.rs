@@ -127,9 +127,11 @@ async fn a_key_that_is_overwritten_again_and_again_takes_bounded_space() {
 
     let database = cluster.members[0].dir().join("groups/1/db");
     let is_small = async || {
+        // After a slow snapshot, the log is cut when the writes have ended. Only a later flush frees its files.
+        put(&cluster, 0, "keys/s/one", value.clone()).await;
         let files = std::fs::read_dir(&database).unwrap().filter_map(|file| file.ok()?.metadata().ok());
         let bytes: u64 = files.map(|file| file.len()).sum();
-        if bytes < 25_000_000 { Ok(()) } else { Err(format!("{bytes} of 60,000,000 written bytes")) }
+        if bytes < 25_000_000 { Ok(()) } else { Err(format!("{bytes} of over 60,000,000 written bytes")) }
     };
     wait::until("the log to be cut", TIMEOUT, is_small).await;
 }
