@@ -143,8 +143,9 @@ fn a_drained_node_is_done_once_it_has_handed_over_what_others_can_take() {
 
 #[test]
 fn a_drained_node_does_not_wait_for_a_group_that_cannot_grow() {
-    let node = TestCluster::new(5, &[1, 2, 3, 4, 5], &[1, 2, 3]).with_draining(&[2, 5]).node(2);
-    assert!(node.may_stop() && node.has_handed_over(), "{node:?}");
+    let pending = |draining| TestCluster::new(5, &[1, 2, 3, 4, 5], &[1, 2, 3]).with_draining(draining).node(2).pending;
+    assert_eq!(pending(&[2]), ["moving its vote in keys"]);
+    assert_eq!(pending(&[2, 5]), [""; 0]);
 }
 
 #[test]
