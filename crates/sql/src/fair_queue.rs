@@ -4,7 +4,10 @@ use std::{collections::BTreeMap, time::Duration};
 
 use tokio::time::Instant;
 
-use crate::Caller;
+use crate::{
+    Caller,
+    concurrency_limit::{Completion, ConcurrencyLimit},
+};
 
 /// The limits of one pool's queue. The callers that wait share them equally.
 const MAX_WAITING: usize = 10_000;
@@ -41,6 +44,9 @@ struct CallerQueue<Job> {
     jobs: BTreeMap<Ticket, (Job, usize)>,
     bytes: usize,
     running: u32,
+    /// Whether the running request has been the only one since its start.
+    runs_alone: bool,
+    limit: ConcurrencyLimit,
     /// When a request last started or finished. Breaks ties, which makes equal callers take turns.
     served_at: Option<Instant>,
     /// Moving average of the time that its requests hold a connection.
@@ -49,7 +55,15 @@ struct CallerQueue<Job> {
 
 impl<Job> CallerQueue<Job> {
     const fn new() -> Self {
-        Self { jobs: BTreeMap::new(), bytes: 0, running: 0, served_at: None, mean_time: Duration::ZERO }
+        Self {
+            jobs: BTreeMap::new(),
+            bytes: 0,
+            running: 0,
+            runs_alone: false,
+            limit: ConcurrencyLimit::new(),
+            served_at: None,
+            mean_time: Duration::ZERO,
+        }
     }
 
     fn was_served_recently(&self, now: Instant) -> bool {
@@ -85,7 +99,11 @@ impl<Job> FairQueue<Job> {
                 return Err(Refusal::QueueFull);
             }
             // The requests that run or start before this one, and this one.
-            let requests = u32::try_from(queue.jobs.len() * contenders).unwrap_or(u32::MAX).saturating_add(running + 1);
+            let (ahead, running, connections) = match queue.limit.current() {
+                Some(limit) if limit as usize * contenders < connections as usize => (queue.jobs.len(), limit, limit),
+                _ => (queue.jobs.len() * contenders, running, connections),
+            };
+            let requests = u32::try_from(ahead).unwrap_or(u32::MAX).saturating_add(running + 1);
             let time = queue.mean_time.saturating_mul(requests) / connections.max(1);
             if requests > connections && time > demand.max_wait {
                 return Err(Refusal::TooSlow(time));
@@ -133,16 +151,21 @@ impl<Job> FairQueue<Job> {
     /// Whether a caller may take one of `free` connections. The last one is kept for a recently active function that
     /// holds none, so that its query does not wait for the slow statements of a flood.
     pub(crate) fn may_start(&self, caller: &Caller, free: u32, now: Instant) -> bool {
-        let holds_any = || self.callers.get(caller).is_some_and(|queue| queue.running > 0);
+        let own = self.callers.get(caller);
+        if own.is_some_and(|queue| !queue.limit.admits(queue.running, now)) {
+            return false;
+        }
+        let holds_any = own.is_some_and(|queue| queue.running > 0);
         let has_reservation = |(other, queue): (&Caller, &CallerQueue<Job>)| {
             *other != Caller::Operator && queue.running == 0 && queue.was_served_recently(now)
         };
-        free > 1 || free == 1 && !(holds_any() && self.callers.iter().any(has_reservation))
+        free > 1 || free == 1 && !(holds_any && self.callers.iter().any(has_reservation))
     }
 
     /// The caller whose request is next, if it may start.
     pub(crate) fn next_caller(&self, free: u32, now: Instant) -> Option<Caller> {
-        let waiting = self.callers.iter().filter(|(_, queue)| !queue.jobs.is_empty());
+        let is_ready = |queue: &CallerQueue<Job>| !queue.jobs.is_empty() && queue.limit.admits(queue.running, now);
+        let waiting = self.callers.iter().filter(|(_, queue)| is_ready(queue));
         let (caller, _) = waiting.min_by_key(|(_, queue)| (queue.running, queue.served_at))?;
         self.may_start(caller, free, now).then(|| caller.clone())
     }
@@ -151,6 +174,7 @@ impl<Job> FairQueue<Job> {
     pub(crate) fn start(&mut self, caller: &Caller, now: Instant) -> Option<Job> {
         let queue = self.callers.get_mut(caller)?;
         let ticket = *queue.jobs.keys().next()?;
+        queue.runs_alone = queue.running == 0;
         queue.running += 1;
         queue.served_at = Some(now);
         self.remove(caller, ticket)
@@ -158,6 +182,14 @@ impl<Job> FairQueue<Job> {
 
     pub(crate) fn finish(&mut self, caller: &Caller, time: Duration, now: Instant) {
         let Some(queue) = self.callers.get_mut(caller) else { return };
+        let was_limited = queue.limit.current().is_some();
+        let (running, waiting) = (queue.running, queue.jobs.len());
+        queue.limit.record(&Completion { time, ran_alone: queue.runs_alone, running, waiting }, now);
+        if !was_limited && queue.limit.current().is_some() {
+            // The average includes the waits in the server, which the limit has ended.
+            queue.mean_time = time;
+        }
+
         queue.running -= 1;
         queue.served_at = Some(now);
         // One slow statement must not make the estimate refuse many quick ones.
@@ -221,6 +253,31 @@ mod tests {
         let large = Demand { bytes: MAX_WAITING_BYTES / 4, ..PATIENT };
         let outcomes = [0, 1, 2].map(|job| queue.push(&function("large"), job, &large, 1).err());
         assert_eq!(outcomes, [None, None, Some(Refusal::QueueFull)]);
+    }
+
+    #[test]
+    fn a_flood_that_saturates_the_server_leaves_connections_free_and_is_admitted_by_its_real_rate() {
+        let now = Instant::now();
+        let (flood, quiet) = (function("flood"), function("quiet"));
+        let mut queue = FairQueue::new();
+        (0..200).for_each(|job| _ = queue.push(&flood, job, &PATIENT, 20).unwrap());
+        // The server has one core, and a statement needs it for 50 ms.
+        let mut running = 0;
+        for _ in 0..100 {
+            while start_next(&mut queue, 20 - running, now).is_some() {
+                running += 1;
+            }
+            queue.finish(&flood, Duration::from_millis(50) * running, now);
+            running -= 1;
+        }
+        start_next(&mut queue, 19, now).unwrap();
+        assert_eq!((running, start_next(&mut queue, 18, now)), (1, None));
+
+        queue.push(&quiet, 1000, &PATIENT, 20).unwrap();
+        assert_eq!(start_next(&mut queue, 18, now), Some(1000));
+        let demand = Demand { bytes: 1, max_wait: Duration::from_secs(10) };
+        while queue.push(&flood, 0, &demand, 20).is_ok() {}
+        assert!((190..=200).contains(&queue.waiting()), "{}", queue.waiting());
     }
 
     /// A queue that has seen many statements of this time. `busy` further ones are running.

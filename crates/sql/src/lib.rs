@@ -4,6 +4,7 @@
 //! Knows: PostgreSQL's protocol, the shapes of Neon's HTTP driver, and how nodes divide `connections`.
 //! Does not know: how definitions and secrets are stored, how nodes reach each other, and migrations.
 mod cluster; // what the node provides: catalog, peers, traces
+mod concurrency_limit; // how many requests of a flood the server gets (pure)
 mod connection; // one session: TLS, authentication, a request, its end
 mod databases; // the entry point: routing, claims, HTTP
 mod error;

@@ -1,5 +1,5 @@
-//! One request on one connection. Its statements, its commit and the reset of the session are sent in one write, so
-//! locks are never held across a round trip.
+//! One request on one connection. Its statements, its commit and the reset of the session are one pipeline, so locks
+//! are never held across a round trip, and the server responds once.
 
 use std::io;
 
@@ -14,74 +14,74 @@ use crate::{MAX_BYTES, SqlError, SqlRequest, Statement, result_json::ResultWrite
 /// The status of a session outside of a transaction.
 const IDLE: u8 = b'I';
 
+const RESET: &str = "DISCARD ALL";
+
 /// What the server has answered so far. It outlives [`Self::run`], which may be interrupted at any point.
 pub(crate) struct Exchange<'a> {
     request: &'a SqlRequest,
     results: ResultWriter<'a>,
-    /// The first error. After it, the server skips the rest and rolls back.
+    /// The first error. After it, the server skips the rest of the pipeline.
     error: Option<SqlError>,
     has_answered: bool,
-    /// The transaction has ended; only the reset is left.
-    is_decided: bool,
+    /// The statements of the pipeline that the server has finished, including `BEGIN`.
+    finished: usize,
+    is_committed: bool,
+    is_reset: bool,
 }
 
 impl<'a> Exchange<'a> {
     pub(crate) fn new(request: &'a SqlRequest) -> Self {
-        Self { request, results: ResultWriter::new(request), error: None, has_answered: false, is_decided: false }
+        let results = ResultWriter::new(request);
+        Self { request, results, error: None, has_answered: false, finished: 0, is_committed: false, is_reset: false }
     }
 
     /// Returns whether the session is as new.
     pub(crate) async fn run(&mut self, connection: &mut Connection) -> bool {
         connection.is_running = true;
-        if let Err(error) = self.run_request(&mut connection.stream).await {
-            self.error.get_or_insert(error);
-            return false;
-        }
-        self.is_decided = true;
+        let status = match self.run_request(&mut connection.stream).await {
+            Ok(status) => status,
+            Err(error) => {
+                self.error.get_or_insert(error);
+                return false;
+            }
+        };
 
-        let is_reset = await_reset(&mut connection.stream).await;
+        let is_reset = self.is_reset || reset(&mut connection.stream, status).await.is_ok();
         connection.is_running = false;
         connection.used_at = Instant::now();
         connection.stream.shrink_buffers();
         is_reset
     }
 
+    /// An error after the commit concerns only the session.
     pub(crate) fn into_outcome(self) -> Result<Bytes, SqlError> {
         match self.error {
+            _ if self.is_committed => Ok(self.results.finish()),
             Some(error) => Err(error),
-            None if self.is_decided => Ok(self.results.finish()),
             None => Err(unknown_outcome("the server did not confirm the cancellation before the deadline")),
         }
     }
 
-    async fn run_request(&mut self, stream: &mut MessageStream) -> Result<(), SqlError> {
-        let request = self.request;
-        write_statements(request, &mut stream.outgoing)?;
-        if request.script().is_none() {
-            write_ending(request, &mut stream.outgoing)?;
-        }
-        let mut status = self.read_until_ready(stream, true).await?;
+    /// Returns the status of the session.
+    async fn run_request(&mut self, stream: &mut MessageStream) -> Result<u8, SqlError> {
+        write_pipeline(self.request, &mut stream.outgoing)?;
+        let status = self.read_until_ready(stream).await?;
+        let Some(script) = self.request.script().filter(|_| self.error.is_none()) else { return Ok(status) };
 
-        if let Some(script) = request.script() {
-            // Not in the pipeline: after an error, a script with its own COMMIT would still run.
-            if self.error.is_none() {
-                frontend::query(script, &mut stream.outgoing)?;
-                self.read_until_ready(stream, false).await?;
-            }
-            write_ending(request, &mut stream.outgoing)?;
+        // Not in the pipeline, which takes only single statements.
+        frontend::query(script, &mut stream.outgoing)?;
+        let status = self.read_until_ready(stream).await?;
+        if self.error.is_some() {
+            return Ok(status);
         }
-        if request.transaction.is_some() {
-            status = self.read_until_ready(stream, false).await?;
-        }
-        if status != IDLE {
-            return Err(SqlError::bad_request("the request left a transaction open, which was rolled back"));
-        }
-        Ok(())
+        frontend::query("COMMIT", &mut stream.outgoing)?;
+        let status = self.read_until_ready(stream).await?;
+        self.is_committed = self.error.is_none();
+        Ok(status)
     }
 
     /// Returns the status of the session.
-    async fn read_until_ready(&mut self, stream: &mut MessageStream, keeps_results: bool) -> Result<u8, SqlError> {
-        let mut awaits_begin = self.request.transaction.is_some();
+    async fn read_until_ready(&mut self, stream: &mut MessageStream) -> Result<u8, SqlError> {
         loop {
             let message = stream.receive().await.map_err(describe_read_error)?;
             match message {
@@ -93,12 +93,27 @@ impl<'a> Exchange<'a> {
                         SqlError::bad_request("COPY with STDIN or STDOUT is not supported: use INSERT or SELECT");
                     return Err(SqlError { may_have_committed, ..error });
                 }
-                _ if !keeps_results => {}
-                _ if awaits_begin => awaits_begin = !matches!(message, Message::CommandComplete(_)),
-                _ => self.record_result(&message).map_err(describe_read_error)?,
+                _ => self.record_progress(&message).map_err(describe_read_error)?,
             }
             self.has_answered = true;
         }
+    }
+
+    fn record_progress(&mut self, message: &Message) -> io::Result<()> {
+        let statements = self.request.statements.len();
+        let first = usize::from(self.request.transaction.is_some());
+        if (first..first + statements).contains(&self.finished) {
+            self.record_result(message)?;
+        }
+        if matches!(message, Message::CommandComplete(_) | Message::EmptyQueryResponse) {
+            self.finished += 1;
+        }
+        if self.request.script().is_none() {
+            // Each pipeline has one BEGIN, and ends with COMMIT and the reset.
+            self.is_committed = self.finished >= statements + 2;
+            self.is_reset = self.finished == statements + 3;
+        }
+        Ok(())
     }
 
     fn record_result(&mut self, message: &Message) -> io::Result<()> {
@@ -129,47 +144,64 @@ impl<'a> Exchange<'a> {
     }
 }
 
-async fn await_reset(stream: &mut MessageStream) -> bool {
+/// For a session in which the pipeline has not reached its own reset.
+async fn reset(stream: &mut MessageStream, status: u8) -> io::Result<()> {
+    if status != IDLE {
+        write_command("ROLLBACK", &mut stream.outgoing)?;
+    }
+    write_command(RESET, &mut stream.outgoing)?;
+    frontend::sync(&mut stream.outgoing);
     loop {
-        match stream.receive().await {
-            Ok(Message::ReadyForQuery(_)) => return true,
-            Ok(Message::ErrorResponse(_)) | Err(_) => return false,
-            Ok(_) => {}
+        match stream.receive().await? {
+            Message::ReadyForQuery(_) => return Ok(()),
+            Message::ErrorResponse(_) => return Err(io::Error::other("the reset failed")),
+            _ => {}
         }
     }
 }
 
-fn write_statements(request: &SqlRequest, buffer: &mut BytesMut) -> io::Result<()> {
+fn write_pipeline(request: &SqlRequest, buffer: &mut BytesMut) -> io::Result<()> {
     if let Some(transaction) = &request.transaction {
-        write_statement(&Statement::plain(&transaction.begin), buffer)?;
+        write_command(&transaction.begin, buffer)?;
     }
     for statement in &request.statements {
         write_statement(statement, buffer)?;
+    }
+    if request.transaction.is_none() {
+        // The reset must follow a COMMIT. This takes over the statement's implicit transaction; before the statement,
+        // it would forbid VACUUM and the like.
+        write_command("BEGIN", buffer)?;
+    }
+    if request.script().is_none() {
+        write_command("COMMIT", buffer)?;
+        write_command(RESET, buffer)?;
     }
     frontend::sync(buffer);
     Ok(())
 }
 
-/// Uses the unnamed statement and portal, and the text format in both directions.
+/// A statement without parameters and rows.
+fn write_command(text: &str, buffer: &mut BytesMut) -> io::Result<()> {
+    write_portal(text, &[], buffer)?;
+    frontend::execute("", 0, buffer)
+}
+
 fn write_statement(statement: &Statement, buffer: &mut BytesMut) -> io::Result<()> {
-    frontend::parse("", &statement.text, [], buffer)?;
+    write_portal(&statement.text, &statement.parameters, buffer)?;
+    frontend::describe(b'P', "", buffer)?;
+    frontend::execute("", 0, buffer)
+}
+
+/// Uses the unnamed statement and portal, and the text format in both directions.
+fn write_portal(text: &str, parameters: &[Option<String>], buffer: &mut BytesMut) -> io::Result<()> {
+    frontend::parse("", text, [], buffer)?;
     let write_value = |value: &Option<String>, buffer: &mut BytesMut| {
         let Some(text) = value else { return Ok(postgres_protocol::IsNull::Yes) };
         buffer.put_slice(text.as_bytes());
         Ok(postgres_protocol::IsNull::No)
     };
-    let bound = frontend::bind("", "", [], &statement.parameters, write_value, [], buffer);
-    bound.map_err(|_| io::Error::other("the parameters cannot be encoded"))?;
-    frontend::describe(b'P', "", buffer)?;
-    frontend::execute("", 0, buffer)
-}
-
-fn write_ending(request: &SqlRequest, buffer: &mut BytesMut) -> io::Result<()> {
-    if request.transaction.is_some() {
-        // After an error, this rolls back.
-        frontend::query("COMMIT", buffer)?;
-    }
-    frontend::query("DISCARD ALL", buffer)
+    let bound = frontend::bind("", "", [], parameters, write_value, [], buffer);
+    bound.map_err(|_| io::Error::other("the parameters cannot be encoded"))
 }
 
 fn describe_read_error(error: io::Error) -> SqlError {

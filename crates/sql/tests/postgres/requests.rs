@@ -137,11 +137,29 @@ async fn a_transaction_is_atomic_and_nothing_of_its_session_reaches_the_next_req
     let changes = ["set timezone = 'Asia/Tokyo'", "create temp table mine ()", "listen a", "prepare p as select 1"];
     node.run("web", transaction(&changes), PATIENCE).await.unwrap();
     node.query("select pg_advisory_lock(1)").await.unwrap();
+    let failing = ["select pg_advisory_lock(2)", "prepare q as select 1", "savepoint a", "select 1 / 0"];
+    node.run("web", transaction(&failing), PATIENCE).await.unwrap_err();
+    node.query("select 1 / (pg_advisory_lock(3) is null)::int").await.unwrap_err();
     let leftovers = "select array[current_setting('timezone'), to_regclass('mine')::text, (select count(*) from \
                      pg_listening_channels())::text, (select count(*) from pg_prepared_statements)::text, (select \
                      count(*) from pg_locks where locktype = 'advisory')::text] v";
     assert_eq!(node.query(leftovers).await.unwrap(), json!(["UTC", null, "0", "0", "0"]));
     assert_eq!(node.query("select pg_backend_pid() v").await.unwrap(), process, "the connection was reused");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_single_statement_runs_outside_of_a_transaction_block() {
+    let server = Postgres::start();
+    let node = TestNode::alone(&server.url(), 1);
+    let procedure = "create procedure fill() language plpgsql as $$ begin insert into t values (1); commit; end $$";
+    for text in ["create table t (id int)", procedure, "call fill()", "create index concurrently on t (id)", "vacuum t"]
+    {
+        let result = node.run("web", single(text), PATIENCE).await.unwrap();
+        assert_eq!(result["command"], text.split(' ').next().unwrap().to_uppercase());
+    }
+    assert_eq!(node.run("web", single("-- nothing"), PATIENCE).await.unwrap()["rows"], json!([]));
+    assert_eq!(node.run("web", transaction(&[]), PATIENCE).await.unwrap(), json!({"results": []}));
+    assert_eq!(server.psql("select count(*) from t"), "1");
 }
 
 #[tokio::test(flavor = "multi_thread")]
