@@ -17,7 +17,7 @@ source "$root/scripts/lib/tools.sh"
 # What tests start: sandboxes, wrong clocks, network namespaces, servers, and the interpreters of programs.
 readonly TEST_PACKAGES=(
   bubblewrap busybox-static docker-registry libfaketime iproute2 nats-server nginx-light curl nodejs pebble perl
-  git gunicorn openssl pgbouncer postgresql python3 python3-flask python3-pil python3-pip
+  git gunicorn openssl pgbouncer postgresql python3 python3-django python3-flask python3-pil python3-pip
 )
 
 passed=0 failed=0 skipped=0

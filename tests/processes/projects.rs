@@ -3,6 +3,8 @@
 
 #[path = "projects/dependencies.rs"]
 mod dependencies;
+#[path = "projects/hosts.rs"]
+mod hosts;
 
 use std::{
     collections::BTreeSet,

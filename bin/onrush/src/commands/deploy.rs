@@ -3,6 +3,7 @@
 mod addresses; // where a release is served
 mod baseline; // what was live when the command started
 mod code; // reads and uploads the code of a function
+mod function_hosts; // whether NAME.localhost works
 mod release; // a manifest as one change
 mod rollback; // restores a release
 mod script; // which function a script is

@@ -11,12 +11,16 @@ mod recognize; // the order in which the kinds are tried
 mod site; // front ends and static files
 mod worker; // projects with a Wrangler file
 
-use std::{fs, io::Write as _, path::Path};
+use std::{
+    fs,
+    io::{self, Write as _},
+    path::Path,
+};
 
 use onrush_types::{Code, Label};
 
 use self::{
-    project::{Project, read_text},
+    project::{NewFile, Project, read_text},
     recognize::{list_marker_files, recognize},
 };
 use crate::{
@@ -57,6 +61,9 @@ pub(super) fn run(args: &InitArgs, format: OutputFormat) -> Result<(), CliError>
             (project, manifest)
         }
     };
+    if let Some(file) = &project.new_file {
+        write_new_file(directory, file)?;
+    }
     fs::File::create_new(&path)?.write_all(manifest.as_bytes())?;
     write_ignore_rules(directory, &project)?;
 
@@ -86,6 +93,15 @@ fn format_manifest(name: &Label, project: &Project) -> String {
     let lines = project.settings.iter().map(|(key, value)| format!("{key} = {value}\n"));
     let choices = if project.is_complete { "" } else { CHOICES };
     format!("[function.{name}]\n{}{choices}", lines.collect::<String>())
+}
+
+/// A file from an earlier `init` stays, because its author may have changed it.
+fn write_new_file(directory: &Path, file: &NewFile) -> io::Result<()> {
+    match fs::File::create_new(directory.join(&file.path)) {
+        Ok(mut new) => new.write_all(file.text.as_bytes()),
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
+        Err(error) => Err(error),
+    }
 }
 
 /// Leaves out virtual environments, which work only on this machine, and a manifest that would be public.

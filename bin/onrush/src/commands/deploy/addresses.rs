@@ -1,15 +1,18 @@
 //! The last lines of `up`: the addresses at which a release is served, with the state of their certificates.
 
-use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
+use std::collections::BTreeMap;
 
+use futures::future::join_all;
 use onrush_proto::v1::Certificate;
 use onrush_types::{FunctionName, Label};
 
-use super::{find_gateway_url, gateway_name};
-use crate::{client::ApiClient, error::CliError, manifest::Manifest, output};
-
-/// Enough for a gateway on this machine.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+use super::{find_gateway_url, function_hosts::FunctionHosts, gateway_name};
+use crate::{
+    client::ApiClient,
+    error::CliError,
+    manifest::{Manifest, ManifestFunction},
+    output,
+};
 
 /// How clients reach the cluster.
 struct GatewayAddress {
@@ -18,8 +21,8 @@ struct GatewayAddress {
     certificates: Vec<Certificate>,
     /// Whether calls by name need a token.
     is_private: bool,
-    /// Whether `NAME.localhost` calls a function.
-    has_function_hosts: bool,
+    /// The functions that `NAME.localhost` reaches.
+    own_hosts: Vec<Label>,
 }
 
 /// The addresses are only a hint, so an error of the cluster does not make the deploy fail.
@@ -33,33 +36,50 @@ pub(super) async fn print_addresses(
     let gateway = GatewayAddress {
         certificates: client.brief_status().await.map(|status| status.certificates).unwrap_or_default(),
         is_private: client.is_private(),
-        has_function_hosts: has_function_hosts(&url).await,
+        own_hosts: list_own_hosts(&url, namespace, list_unbound(manifest, only)).await,
         url,
     };
     gateway.list_addresses(namespace, manifest, only).iter().try_for_each(output::print_line)
 }
 
-async fn has_function_hosts(url: &str) -> bool {
-    let address = url.strip_prefix("http://").and_then(|address| address.parse::<SocketAddr>().ok());
-    if !address.is_some_and(|address| address.ip().is_loopback()) {
-        return false;
-    }
-    let Ok(client) = reqwest::Client::builder().no_proxy().timeout(PROBE_TIMEOUT).build() else { return false };
-    let response = client.get(format!("{url}/healthz")).send().await;
-    response.is_ok_and(|response| response.headers().contains_key("x-onrush-function-hosts"))
+/// The functions whose own host works. Only servers from `init` are asked, because any other function would be called.
+async fn list_own_hosts(url: &str, namespace: &Label, functions: Vec<(&Label, &ManifestFunction)>) -> Vec<Label> {
+    let Some(hosts) = &FunctionHosts::detect(url).await else { return Vec::new() };
+    let checks = functions.into_iter().map(async |(label, function)| {
+        let name = name_in(namespace, label);
+        if function.container && hosts.is_refused_by(&name).await {
+            output::print_note(format_args!(
+                "warning: the server of {name} refuses the host {name}.localhost; add it to the server's allowed \
+                 hosts, or links that start with `/` do not work"
+            ));
+            return None;
+        }
+        Some(label.clone())
+    });
+    join_all(checks).await.into_iter().flatten().collect()
+}
+
+/// The functions without a route or trigger.
+fn list_unbound<'m>(manifest: &'m Manifest, only: Option<&str>) -> Vec<(&'m Label, &'m ManifestFunction)> {
+    let is_bound = |function: &Label| {
+        manifest.routes.iter().any(|route| route.spec.function == *function)
+            || manifest.triggers.iter().any(|trigger| trigger.function == *function)
+    };
+    let selected = manifest.functions.iter().filter(|(name, _)| only.is_none_or(|only| name.as_str() == only));
+    selected.filter(|(name, _)| !is_bound(name)).collect()
+}
+
+fn name_in(namespace: &Label, name: &Label) -> String {
+    gateway_name(&FunctionName::new(namespace.clone(), name.clone()))
 }
 
 impl GatewayAddress {
     /// Functions without a route or trigger, then webhooks, then one line for each host.
     fn list_addresses(&self, namespace: &Label, manifest: &Manifest, only: Option<&str>) -> Vec<String> {
         let is_selected = |function: &Label| only.is_none_or(|only| function.as_str() == only);
-        let name_of = |name: &Label| gateway_name(&FunctionName::new(namespace.clone(), name.clone()));
-        let is_bound = |function: &Label| {
-            manifest.routes.iter().any(|route| route.spec.function == *function)
-                || manifest.triggers.iter().any(|trigger| trigger.function == *function)
-        };
-        let unbound = manifest.functions.keys().filter(|function| is_selected(function) && !is_bound(function));
-        let mut lines: Vec<_> = unbound.map(|function| self.describe_call(&name_of(function))).collect();
+        let name_of = |name: &Label| name_in(namespace, name);
+        let unbound = list_unbound(manifest, only).into_iter();
+        let mut lines: Vec<_> = unbound.map(|(function, _)| self.describe_call(namespace, function)).collect();
 
         // Webhooks are served on every host, and senders trust only the certificate of a public one.
         let mut hosts = manifest.routes.iter().filter_map(|route| route.spec.host.as_deref());
@@ -80,12 +100,13 @@ impl GatewayAddress {
         lines
     }
 
-    fn describe_call(&self, name: &str) -> String {
+    fn describe_call(&self, namespace: &Label, function: &Label) -> String {
+        let name = name_in(namespace, function);
         if self.is_private {
             return format!("call it: onrush invoke {name}");
         }
         let by_path = format!("call it: curl {}/function/{name}", self.url);
-        if !self.has_function_hosts {
+        if !self.own_hosts.contains(function) {
             return by_path;
         }
         format!("{by_path}\nopen it: {}/", self.origin(Some(&format!("{name}.localhost"))))
@@ -144,7 +165,7 @@ mod tests {
             url: "https://10.0.0.1:443".to_owned(),
             certificates: vec![valid, failing],
             is_private: true,
-            has_function_hosts: false,
+            own_hosts: Vec::new(),
         };
         let expected = [
             "call it: onrush invoke tool.live",

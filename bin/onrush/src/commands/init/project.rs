@@ -14,6 +14,8 @@ pub(super) struct Project {
     pub(super) settings: Vec<(&'static str, toml::Value)>,
     /// What its author should know.
     pub(super) notes: Vec<String>,
+    /// A file that the settings refer to, and that `init` adds to the project.
+    pub(super) new_file: Option<NewFile>,
     /// Folders that the build may write, and that the package needs although Git ignores them.
     pub(super) build_outputs: &'static [&'static str],
     /// Whether the server publishes the files of the project's directory, so that the manifest must stay out.
@@ -22,12 +24,19 @@ pub(super) struct Project {
     pub(super) is_complete: bool,
 }
 
+pub(super) struct NewFile {
+    /// Relative to the project.
+    pub(super) path: String,
+    pub(super) text: String,
+}
+
 impl Project {
     pub(super) const fn new(kind: &'static str) -> Self {
         Self {
             kind,
             settings: Vec::new(),
             notes: Vec::new(),
+            new_file: None,
             build_outputs: &[],
             serves_directory: false,
             is_complete: true,

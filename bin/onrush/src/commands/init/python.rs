@@ -1,5 +1,6 @@
 //! Recognises Python projects, and chooses their server.
 
+mod django_settings; // the hosts that Django accepts
 mod home_page; // whether `/` can tell that an application works
 mod modules; // source files, and the applications in them
 pub(super) mod requirements_folder; // lists in `requirements/`
@@ -10,9 +11,10 @@ use self::modules::{Application, Interface, PythonModule, read_modules};
 use super::project::{Project, contains_any, read_text};
 use crate::{error::CliError, package::python::PythonProject};
 
-const DJANGO_NOTE: &str = "ALLOWED_HOSTS needs \".localhost\" and the host of your route; Gunicorn serves static files \
-                           only with WhiteNoise or similar; written files are not kept, so SQLite cannot be the \
-                           database; and a new database needs `manage.py migrate`";
+const DJANGO_NOTE: &str = "Gunicorn serves static files only with WhiteNoise or similar; written files are not kept, so \
+                           SQLite cannot be the database; and a new database needs `manage.py migrate`";
+
+const HOSTS_NOTE: &str = "ALLOWED_HOSTS must admit \".localhost\" and the host of your route";
 
 const RUNTIME_FILE_NOTE: &str = "runtime.txt is not read; for its version of Python, set `runtime`, such as python3.12";
 
@@ -81,7 +83,7 @@ impl PythonSources {
             "Django" => command.contains(&application.module.name) || command.contains("runserver"),
             _ => command.contains(&format!("{}:{}", application.module.name, application.object)),
         };
-        if is_started { self.add_checks(project, &application) } else { project }
+        if is_started { self.add_checks(project, &application, command) } else { project }
     }
 
     /// A WSGI or ASGI application, or a Lambda handler.
@@ -110,8 +112,9 @@ impl PythonSources {
             Interface::Wsgi => self.choose_wsgi_server(application),
             Interface::Asgi => self.choose_asgi_server(application),
         };
-        let project = self.serve(application.kind, &application.module.with_import_path(command));
-        self.add_checks(project.with_note(note), application)
+        let command = application.module.with_import_path(command);
+        let project = self.serve(application.kind, &command);
+        self.add_checks(project.with_note(note), application, &command)
     }
 
     /// A script that starts its own server.
@@ -160,16 +163,26 @@ impl PythonSources {
     }
 
     /// A server answers `OPTIONS *` also if each of its pages fails, so the deploy gets a page to ask for.
-    fn add_checks(&self, mut project: Project, application: &Application<'_>) -> Project {
-        if home_page::exists(application, &self.modules) {
-            project = project.with("ready", "/").with_note(READY_NOTE.to_owned());
-        } else {
-            project = project.with_note(UNCHECKED_NOTE.to_owned());
-        }
+    fn add_checks(&self, mut project: Project, application: &Application<'_>, command: &str) -> Project {
+        let mut has_page = home_page::exists(application, &self.modules);
         if application.kind == "Django" {
-            project = project.with_note(DJANGO_NOTE.to_owned());
+            project = self.add_django_hosts(project, application, command).with_note(DJANGO_NOTE.to_owned());
+            has_page &= project.new_file.is_some() || !django_settings::refuses_localhost(&self.modules);
         }
-        project
+        if has_page {
+            project.with("ready", "/").with_note(READY_NOTE.to_owned())
+        } else {
+            project.with_note(UNCHECKED_NOTE.to_owned())
+        }
+    }
+
+    fn add_django_hosts(&self, project: Project, application: &Application<'_>, command: &str) -> Project {
+        let Some(file) = django_settings::extend(application.module, command, &self.modules) else {
+            return project.with_note(HOSTS_NOTE.to_owned());
+        };
+        let note = format!("{} adds \".localhost\" to ALLOWED_HOSTS; add the host of your route there", file.path);
+        let variables = toml::Table::from_iter([(django_settings::VARIABLE.into(), django_settings::MODULE.into())]);
+        Project { new_file: Some(file), ..project.with("environment", variables).with_note(note) }
     }
 
     /// A server that this command starts.

@@ -215,6 +215,47 @@ fn only_a_public_home_page_becomes_the_readiness_path() {
 }
 
 #[test]
+fn django_gets_settings_with_local_hosts_unless_its_own_have_them_or_are_unknown() {
+    let choose = |name: &str| format!("os.environ.setdefault('DJANGO_SETTINGS_MODULE', {name})\r\n");
+    let server = |choice: &str| format!("{choice}application = get_wsgi_application()\r\n");
+    let usual = server(&choose("\"shop.settings\""));
+    let extend = |wsgi: &str, settings: &str, other: (&str, &str)| {
+        let directory = tempfile::tempdir().unwrap();
+        fs::create_dir_all(directory.path().join("src/shop")).unwrap();
+        let manage = ("src/manage.py", &*choose("'shop.local'"));
+        for (name, text) in [manage, ("src/shop/wsgi.py", wsgi), ("src/shop/settings.py", settings), other] {
+            fs::write(directory.path().join(name), text).unwrap();
+        }
+        let project = recognize(directory.path()).unwrap();
+        let manifest = format_manifest(&"shop".parse().unwrap(), &project);
+        Manifest::parse(&manifest, directory.path().into()).unwrap();
+        assert_eq!(manifest.contains("DJANGO_SETTINGS_MODULE = \"onrush_settings\""), project.new_file.is_some());
+        let file = project.new_file?;
+        assert_eq!(file.path, "src/onrush_settings.py");
+        Some(file.text.split_once("from ")?.1.split_once(" import *")?.0.to_owned())
+    };
+
+    let gunicorn = ("requirements.txt", "django\ngunicorn");
+    let narrow = "ALLOWED_HOSTS = ['127.0.0.1', 'localhost']";
+    for (wsgi, settings, other, expected) in [
+        (&usual, narrow, gunicorn, Some("shop.settings")),
+        (&usual, "ALLOWED_HOSTS = []", gunicorn, Some("shop.settings")),
+        (&usual, "from .base import *", gunicorn, Some("shop.settings")),
+        (&usual, "ALLOWED_HOSTS = ['*']\nif LIVE:\n    ALLOWED_HOSTS = [HOST]", gunicorn, Some("shop.settings")),
+        (&usual, narrow, ("requirements.txt", "django"), Some("shop.local")),
+        (&usual, narrow, ("Procfile", "web: gunicorn --chdir src shop.wsgi"), Some("shop.settings")),
+        (&usual, "ALLOWED_HOSTS = [\"*\"]", gunicorn, None),
+        (&usual, "ALLOWED_HOSTS = ['shop.example', '.localhost']", gunicorn, None),
+        (&usual, narrow, ("Procfile", "web: python src/manage.py runserver --settings shop.live"), None),
+        (&server(&choose("chosen")), narrow, gunicorn, None),
+        (&server(&(choose("'shop.a'") + &choose("'shop.b'"))), narrow, gunicorn, None),
+        (&format!("load_dotenv()\n{usual}"), narrow, gunicorn, None),
+    ] {
+        assert_eq!(extend(wsgi, settings, other).as_deref(), expected, "{wsgi} {settings} {other:?}");
+    }
+}
+
+#[test]
 fn files_without_an_effect_are_named() {
     for (files, expected) in [
         ([("a.py", "app = Flask(__name__)"), ("runtime.txt", "python-3.10.2\r\n")], "runtime.txt"),

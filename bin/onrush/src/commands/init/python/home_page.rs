@@ -5,7 +5,7 @@ use super::modules::{Application, PythonModule};
 pub(super) fn exists(application: &Application<'_>, modules: &[PythonModule]) -> bool {
     if application.kind == "Django" {
         let (package, _) = application.module.name.rsplit_once('.').unwrap_or_default();
-        return has_empty_pattern(&format!("{package}.urls"), modules) && !refuses_localhost(modules);
+        return has_empty_pattern(&format!("{package}.urls"), modules);
     }
 
     if has_plain_page(application.module, &application.object) {
@@ -53,20 +53,6 @@ fn is_plain_route(line: &str, object: &str) -> bool {
 fn is_plain_handler(line: &str) -> bool {
     let Some(signature) = line.trim_start_matches("async ").strip_prefix("def ") else { return false };
     ["()", "(request)", "(request: Request)"].iter().any(|parameters| signature.contains(parameters))
-}
-
-/// Whether Django's settings list hosts, but not the one for which the page would be requested.
-fn refuses_localhost(modules: &[PythonModule]) -> bool {
-    let mut has_hosts = false;
-    for module in modules {
-        for (_, rest) in module.text.lines().filter_map(|line| line.split_once("ALLOWED_HOSTS")) {
-            if rest.contains("localhost") || rest.contains('*') {
-                return false;
-            }
-            has_hosts |= rest.starts_with(" = ['") || rest.starts_with(" = [\"");
-        }
-    }
-    has_hosts
 }
 
 /// Whether a module with Django's URLs has a view for the empty path, itself or in a module that it includes there.

@@ -91,9 +91,14 @@ impl PythonModule {
     fn read(directory: &Path, path: String) -> Self {
         let text = read_text(&directory.join(&path));
         let root = find_import_root(directory, &path, &text).to_owned();
-        let name = path[root.len()..].trim_end_matches(".py").trim_end_matches("/__init__").replace('/', ".");
+        let name = to_module_name(&path[root.len()..]);
         let has_manage_script = directory.join(&root).join("manage.py").is_file();
         Self { path, root, name, text, has_manage_script }
+    }
+
+    /// The name under which it is imported from the project's directory.
+    pub(super) fn full_name(&self) -> String {
+        to_module_name(&self.path)
     }
 
     /// The command, with this module's root on Python's path.
@@ -176,17 +181,14 @@ impl PythonModule {
     }
 
     pub(super) fn imports(&self, other: &Self) -> bool {
-        let name = other.path.trim_end_matches(".py").trim_end_matches("/__init__").replace('/', ".");
-        let statements =
-            self.text.lines().filter_map(|line| line.strip_prefix("from ").or(line.strip_prefix("import ")));
-        statements.filter_map(|rest| rest.split([' ', ',']).next()).any(|imported| imported == name)
+        let name = other.full_name();
+        list_imports(&self.text).any(|imported| imported == name)
     }
 
     pub(super) fn find_handler(&self) -> Option<String> {
         let is_handler = |parameters: &str| parameters.starts_with("event") && parameters.contains("context");
         let (name, _) = self.functions().find(|(_, parameters)| is_handler(parameters))?;
-        let module = self.path.trim_end_matches(".py").trim_end_matches("/__init__").replace('/', ".");
-        Some(format!("{module}.{name}"))
+        Some(format!("{}.{name}", self.full_name()))
     }
 
     /// The function that creates an application from the settings in an INI file, as in Pyramid.
@@ -213,6 +215,16 @@ impl PythonModule {
     }
 }
 
+fn to_module_name(path: &str) -> String {
+    path.trim_end_matches(".py").trim_end_matches("/__init__").replace('/', ".")
+}
+
+/// The first module of each import at the top level.
+fn list_imports(text: &str) -> impl Iterator<Item = &str> {
+    let statements = text.lines().filter_map(|line| line.strip_prefix("from ").or(line.strip_prefix("import ")));
+    statements.filter_map(|rest| rest.split([' ', ',']).next())
+}
+
 fn is_identifier(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
 }
@@ -226,9 +238,8 @@ fn calls(text: &str, name: &str) -> bool {
 /// The folder above a file that has `manage.py`, or a module that the file imports by its name. Otherwise `src`, unless
 /// the file imports that as a package.
 fn find_import_root<'p>(directory: &Path, path: &'p str, text: &str) -> &'p str {
-    let statements = text.lines().filter_map(|line| line.strip_prefix("from ").or(line.strip_prefix("import ")));
-    let imported: Vec<_> =
-        statements.filter_map(|rest| rest.split([' ', '.', ',']).next()).filter(|name| is_identifier(name)).collect();
+    let packages = list_imports(text).filter_map(|name| name.split('.').next());
+    let imported: Vec<_> = packages.filter(|name| is_identifier(name)).collect();
     let is_root = |root: &&str| {
         let folder = directory.join(root);
         let has_module = |name: &&str| folder.join(format!("{name}.py")).is_file() || folder.join(name).is_dir();
