@@ -180,6 +180,25 @@ interface R2Bucket {
   list(options?: R2ListOptions): Promise<R2Objects>;
   /** `url` is a path with a query, which any gateway serves without a token. */
   createSignedUrl(key: string, options?: R2SignOptions): Promise<{ url: string; expires: Date }>;
+  createMultipartUpload(key: string, options?: R2MultipartOptions): Promise<R2MultipartUpload>;
+  resumeMultipartUpload(key: string, uploadId: string): R2MultipartUpload;
+}
+
+type R2MultipartOptions = Pick<R2PutOptions, "httpMetadata" | "customMetadata">;
+
+/** Expires after seven days. */
+interface R2MultipartUpload {
+  readonly key: string;
+  readonly uploadId: string;
+  uploadPart(partNumber: number, value: StoredContent): Promise<R2UploadedPart>;
+  /** Copies the parts, so the function's `timeout` must allow for their size. */
+  complete(parts: R2UploadedPart[]): Promise<R2Object>;
+  abort(): Promise<void>;
+}
+
+interface R2UploadedPart {
+  partNumber: number;
+  etag: string;
 }
 
 interface R2Object {

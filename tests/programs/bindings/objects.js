@@ -132,6 +132,33 @@ export const objectTests = ({ MY_DATA_BUCKET: bucket }) => ({
     equal((await bucket.head("custom/a"))?.customMetadata, {});
   },
 
+  async "a multipart upload joins its parts in their order, and is invisible until then"() {
+    const metadata = { httpMetadata: { contentType: "a/b", cacheControl: "max-age=5" }, customMetadata: { by: "Ada" } };
+    const { uploadId } = await bucket.createMultipartUpload("joined", metadata);
+    const upload = bucket.resumeMultipartUpload("joined", uploadId);
+    const replaced = await upload.uploadPart(2, "x");
+    const parts = [await upload.uploadPart(10, streamOf("b", "c")), await upload.uploadPart(2, "a")];
+    await upload.uploadPart(3, "unused");
+    for (const options of [{}, { delimiter: "/" }, { prefix: ".", limit: 1 }]) {
+      const names = (await listPages(bucket, options)).flat();
+      equal([await bucket.head("joined"), names.some((name) => name.startsWith(".multipart"))], [null, false]);
+    }
+
+    await fails(() => upload.complete([replaced]), "part 2 was not uploaded");
+    await fails(() => upload.complete([parts[0], parts[0]]), "part 10");
+    await fails(() => upload.uploadPart(0, "a"), "invalid partNumber");
+    await fails(() => bucket.resumeMultipartUpload("other", uploadId).complete(parts), "has no upload");
+    equal((await upload.complete(parts)).etag, ABC_SHA256);
+    const joined = await bucket.head("joined");
+    equal({ httpMetadata: joined?.httpMetadata, customMetadata: joined?.customMetadata }, metadata);
+    await fails(() => upload.uploadPart(1, "late"), "has no upload");
+
+    const aborted = await bucket.createMultipartUpload("joined");
+    await aborted.uploadPart(1, "a");
+    await aborted.abort();
+    equal([(await bucket.list({ prefix: ".multipart/" })).objects, (await bucket.head("joined"))?.size], [[], 3]);
+  },
+
   async "a file name need not be Latin-1"() {
     for (const contentDisposition of ['attachment; filename="請求書.pdf"', 'attachment; filename="é.pdf"']) {
       await bucket.put("named", "a", { httpMetadata: { contentDisposition } });

@@ -31,6 +31,10 @@ const FOREIGN_BINDINGS: &str = "ai analytics_engine_datasets browser containers 
 const SQL_ADVICE: &str = " (for SQL, declare a PostgreSQL database as [database.NAME] in onrush.toml, and use \
                           env.NAME.query(): docs/guides/databases.md)";
 
+const PAGES_REFUSAL: &str = "is for Cloudflare Pages, which Onrush does not run; make it a Worker: replace \
+                             pages_build_output_dir with `assets`, and set `main` to the script that `wrangler pages \
+                             functions build` makes of the folder functions";
+
 /// The content of a Wrangler file.
 pub(crate) struct WranglerFile {
     config: Value,
@@ -88,6 +92,9 @@ impl WranglerFile {
 
     /// `build` is used unless the file has its own command.
     pub(crate) fn translate(&self, name: &Label, build: Option<&str>) -> Result<Translation, String> {
+        if !self.has_code_or_assets() && self.config["pages_build_output_dir"].is_string() {
+            return Err(PAGES_REFUSAL.to_owned());
+        }
         if !self.has_code_or_assets() {
             return Err("has neither `main` nor `assets`; add `main` with the path of the script".to_owned());
         }

@@ -114,7 +114,7 @@ impl<'s> Scanner<'s> {
 
     /// Whether the call is `fetch(event.request)`, or `fetch(request)` with a parameter that is never assigned.
     fn is_origin_fetch(&self, call: &CallExpression<'_>) -> bool {
-        let [argument] = &call.arguments[..] else { return false };
+        let [argument, ..] = &call.arguments[..] else { return false };
         let is_incoming = match argument.as_expression() {
             Some(Expression::Identifier(id)) if id.name == "request" => self.symbol(id).is_some_and(|symbol| {
                 self.scoping.symbol_flags(symbol).is_function_scoped_declaration()

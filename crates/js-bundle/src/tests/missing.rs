@@ -55,6 +55,7 @@ fn what_other_platforms_pass_to_a_handler_is_reported() {
         ("export default { get: (c) => \nc.req.raw.cf?.country }", "2:1: request.cf has none"),
         ("export default (_, env) => env.A.put('a', 'b', {\nmetadata: {} })", "2:1: keys have no metadata"),
         ("export default (request) => \nfetch(request)", "2:1: if this is the incoming request"),
+        ("export default (request) => \nfetch(request, {})", "2:1: if this is the incoming request"),
     ] {
         let warnings = Project::new(&[("index.ts", entry)]).bundle().warnings;
         assert!(warnings.len() == 1 && warnings[0].contains(expected), "{entry}: {warnings:#?}");

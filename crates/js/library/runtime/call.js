@@ -5,6 +5,7 @@ import { console } from "../web/console.js";
 import { Request } from "../web/fetch/request.js";
 import { resetRequestLimit } from "../web/fetch/request-limit.js";
 import { outliveClient } from "./env/platform.js";
+import { restoreServiceUrl } from "./env/service.js";
 import { createEnv } from "./env.js";
 import { isResponse, receiveRequest, sendResponse } from "./exchange.js";
 import { originServer, readOriginServer, setOwnOrigin } from "./origin-server.js";
@@ -159,8 +160,11 @@ function dispatch(target, method, url) {
     return undefined;
   }
 
-  if (settings.isWorker) setClientAddress(request.headers);
-  if (originServer !== "") setOwnOrigin(url);
+  if (settings.isWorker) {
+    setClientAddress(request.headers);
+    restoreServiceUrl(request);
+  }
+  if (originServer !== "") setOwnOrigin(request.url);
   const result = target.fetch(request, env, context);
   if (isResponse(result)) return sendResponse(result, method);
   return Promise.resolve(result).then((response) => {

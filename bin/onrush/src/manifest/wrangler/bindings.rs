@@ -108,6 +108,13 @@ impl WorkerBindings {
 
         for consumer in items(&queues["consumers"]) {
             let queue = text(consumer, "queues.consumers", "queue")?;
+            let address = to_label(queue)?;
+            if address != *function && items(&queues["producers"]).all(|producer| producer["queue"] != queue) {
+                self.notes.push(format!(
+                    "other Workers send the messages of {queue} to a function of that name; to receive them, deploy \
+                     this one after `onrush init --name {address}`"
+                ));
+            }
             // A batch of one message is within any limit of batches.
             self.note_unused(queue, consumer, &["queue", "max_retries", "max_batch_size", "max_batch_timeout"]);
             self.retries = self.retries.max(Some(consumer["max_retries"].as_u64().unwrap_or(DEFAULT_RETRIES)));

@@ -77,13 +77,25 @@ fn what_cannot_work_is_named() {
         ("name = 'a'\nmain = 'a.js'\n[[d1_databases]]\nbinding = 'DB'", "DB (d1_databases)"),
         ("name = 'a'\nmain = 'a.js'\n[[hyperdrive]]\nbinding = 'PG'", "as [database.NAME] in onrush.toml"),
         ("name = 'a'\nmain = 'a.js'\n[kv_namespaces]\nbinding = 'KV'", "expected a list"),
-        ("name = 'a'\npages_build_output_dir = 'dist'", "neither `main` nor `assets`"),
+        ("name = 'a'", "neither `main` nor `assets`"),
+        ("name = 'a'\npages_build_output_dir = 'dist'", "is for Cloudflare Pages"),
         ("main = 'a.js'", "`name`"),
     ] {
         let why = read("wrangler.toml", text, None).unwrap_err();
         assert!(why.contains(expected), "{text}: {why}");
     }
     assert!(read("wrangler.toml", "name = 'a'\nassets.directory = 'dist'", None).is_ok());
+}
+
+#[test]
+fn a_separate_consumer_is_told_the_name_under_which_it_gets_messages() {
+    let consumer = "main = 'a.js'\nqueues.consumers = [{ queue = 'jobs' }]\n";
+    let producer = "queues.producers = [{ binding = 'JOBS', queue = 'jobs' }]";
+    for (name, rest, is_told) in [("mailer", "", true), ("jobs", "", false), ("mailer", producer, false)] {
+        let file = WranglerFile::parse(Path::new("wrangler.toml"), &format!("{consumer}{rest}")).unwrap();
+        let notes = file.translate(&name.parse().unwrap(), None).unwrap().notes;
+        assert_eq!(notes.concat().contains("onrush init --name jobs"), is_told, "{name} {rest}");
+    }
 }
 
 #[test]

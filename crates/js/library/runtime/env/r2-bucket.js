@@ -1,10 +1,11 @@
 // The objects of a store, in the shape of an R2 bucket.
 
-import { formatSeconds, readOptions, unsupportedMethod } from "./input.js";
-import { discard, expectSuccess, mapConcurrently, request, send } from "./platform.js";
+import { formatSeconds, readOptions } from "./input.js";
+import { request } from "./platform.js";
 import { getObject, headObject, objectPath } from "./r2-download.js";
 import { listObjects } from "./r2-list.js";
-import { putObject } from "./r2-upload.js";
+import { createMultipartUpload, R2MultipartUpload } from "./r2-multipart.js";
+import { deleteObjects, putObject } from "./r2-upload.js";
 
 /**
  * @typedef {object} SignOptions
@@ -16,8 +17,6 @@ import { putObject } from "./r2-upload.js";
  * @property {number} [expirationTtl] Seconds after which an upload is deleted.
  */
 
-const NO_MULTIPART = "put() streams objects of up to 5 GiB, and browsers can upload to createSignedUrl()";
-
 /** @param {string} store */
 export function createR2Bucket(store) {
   return {
@@ -27,22 +26,10 @@ export function createR2Bucket(store) {
     delete: deleteObjects.bind(undefined, store),
     list: listObjects.bind(undefined, store),
     createSignedUrl: createSignedUrl.bind(undefined, store),
-    createMultipartUpload: unsupportedMethod("createMultipartUpload", NO_MULTIPART),
-    resumeMultipartUpload: unsupportedMethod("resumeMultipartUpload", NO_MULTIPART),
+    createMultipartUpload: createMultipartUpload.bind(undefined, store),
+    resumeMultipartUpload: (/** @type {string} */ key, /** @type {string} */ id) =>
+      new R2MultipartUpload(store, key, id),
   };
-}
-
-/**
- * As in R2, a missing object is not an error.
- * @param {string} store
- * @param {string | string[]} keys
- */
-async function deleteObjects(store, keys) {
-  const paths = [keys].flat().map((key) => objectPath(store, key));
-  await mapConcurrently(paths, async (path) => {
-    const response = await send("DELETE", path);
-    await (response.status === 404 ? discard(response) : expectSuccess(response));
-  });
 }
 
 /**

@@ -20,6 +20,9 @@ import { R2Object } from "./r2-object.js";
  * @property {string[]} [include]
  */
 
+/** Has the parts of multipart uploads. It is listed only if the prefix names it. */
+export const UPLOADS_FOLDER = ".multipart/";
+
 /** Most of a page may be in one folder, and is then read in vain. */
 const FOLDER_PAGE_SIZE = 100;
 const MAX_KEY_BYTES = 1024;
@@ -60,7 +63,7 @@ async function collectEntries(listing, resumeAfter, startAfter) {
     const page = await readPage(listing, skipFolder(lastFolder, lastKey));
     for (const object of page.objects) {
       const folder = findFolder(listing, object.key);
-      if (folder === undefined || folder !== lastFolder) {
+      if (folder === undefined || (folder !== lastFolder && folder !== UPLOADS_FOLDER)) {
         if (isFull()) return { ...entries, next: lastKey };
         if (folder === undefined) entries.listed.push(object);
         else entries.folders.push(folder);
@@ -90,6 +93,7 @@ async function readPage({ store, prefix, delimiter, limit }, after) {
  * @param {string} key
  */
 function findFolder({ prefix, delimiter }, key) {
+  if (key.startsWith(UPLOADS_FOLDER) && !prefix.startsWith(UPLOADS_FOLDER)) return UPLOADS_FOLDER;
   const index = delimiter ? key.indexOf(delimiter, prefix.length) : -1;
   return index < 0 ? undefined : key.slice(0, index + delimiter.length);
 }

@@ -1,10 +1,10 @@
-// `put` of a bucket.
+// `put` and `delete` of a bucket.
 
 import { host } from "../../host.js";
 import { Blob } from "../../web/blob.js";
 import { ReadableStream } from "../../web/streams.js";
 import { checkContent, formatSeconds, isBytes, readOptions, unsupportedError } from "./input.js";
-import { discard, expectSuccess, send } from "./platform.js";
+import { discard, expectSuccess, mapConcurrently, send } from "./platform.js";
 import { NO_CUSTOMER_KEYS, objectPath } from "./r2-download.js";
 import { formatCustomMetadata, R2Object, readDigest, toHeaders } from "./r2-object.js";
 import { conditionHeaders, formatChecksums, readHttpMetadata } from "./r2-options.js";
@@ -34,7 +34,7 @@ const OPTIONS = [
   "expirationTtl",
 ];
 
-const UNSUPPORTED = {
+export const UNSUPPORTED_WRITES = {
   sha384: "use md5, sha1, sha256 or sha512",
   ssecKey: NO_CUSTOMER_KEYS,
 };
@@ -50,7 +50,7 @@ const BINARY = "application/octet-stream";
  */
 export async function putObject(store, key, value, options) {
   const path = objectPath(store, key);
-  const given = readOptions(options, OPTIONS, UNSUPPORTED);
+  const given = readOptions(options, OPTIONS, UNSUPPORTED_WRITES);
   if ((given.storageClass ?? "Standard") !== "Standard") {
     throw unsupportedError(`the storageClass ${given.storageClass}`, "all objects are stored as Standard");
   }
@@ -69,6 +69,19 @@ export async function putObject(store, key, value, options) {
   const digest = readDigest((await expectSuccess(response)).headers);
   const { size } = upload;
   return new R2Object({ key: String(key), size, digest, uploaded: new Date(), httpMetadata, customMetadata });
+}
+
+/**
+ * As in R2, a missing object is not an error.
+ * @param {string} store
+ * @param {string | string[]} keys
+ */
+export async function deleteObjects(store, keys) {
+  const paths = [keys].flat().map((key) => objectPath(store, key));
+  await mapConcurrently(paths, async (path) => {
+    const response = await send("DELETE", path);
+    await (response.status === 404 ? discard(response) : expectSuccess(response));
+  });
 }
 
 /**

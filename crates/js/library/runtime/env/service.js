@@ -1,10 +1,16 @@
 // A function of `calls`, in the shape of a service binding.
 
 import { fetch } from "../../web/fetch.js";
-import { createRequestState, FROM_STATE, optionsOf, Request } from "../../web/fetch/request.js";
+import { createRequestState, FROM_STATE, findState, optionsOf, Request } from "../../web/fetch/request.js";
 import { URL } from "../../web/url.js";
+import { settings } from "../settings.js";
 import { unsupportedError } from "./input.js";
 import { platformUrl, readError } from "./platform.js";
+
+/** Has the scheme and host of the URL that a Worker has passed to a service binding. */
+const ORIGIN_HEADER = "x-service-origin";
+
+const ORIGIN = /^https?:\/\/[^/?#]+/;
 
 /** @param {string} name */
 export function createService(name) {
@@ -12,8 +18,8 @@ export function createService(name) {
 }
 
 /**
- * Returns the function's response, whatever its status, and throws if there is none. Of the URL, only the path and the
- * query count.
+ * Returns the function's response, whatever its status, and throws if there is none. The URL's host does not choose
+ * the function.
  * @param {string} name
  * @param {RequestInfo | globalThis.URL} input
  * @param {RequestInit} [init]
@@ -26,11 +32,28 @@ async function callFunction(name, input, init) {
   // Not `new Request(url, request)`, which would turn each body into a stream without a length.
   const state = createRequestState(toAbsolute(input), init);
   const request = new Request(FROM_STATE, { ...state, url: platformUrl(`functions/${name}${readTarget(state.url)}`) });
+  request.headers.delete(ORIGIN_HEADER);
+  if (settings.isWorker) request.headers.set(ORIGIN_HEADER, new URL(state.url).origin);
 
   const response = await fetch(request, { redirect: optionsOf(state).redirect === "error" ? "error" : "manual" });
   // Only responses of functions name the node that ran them, so a function's own 404 is not taken for an error.
   if (!response.headers.has("x-onrush-node")) throw await readError(response);
   return response;
+}
+
+/**
+ * Gives a Worker's request the URL that its caller has asked for. Only Onrush can set `x-onrush-caller`, so
+ * the header has no effect if a client sends it.
+ * @param {globalThis.Request} request
+ */
+export function restoreServiceUrl(request) {
+  const { headers } = request;
+  const origin = headers.has("x-onrush-caller") ? headers.get(ORIGIN_HEADER)?.match(ORIGIN)?.[0] : undefined;
+  const state = findState(request);
+  if (origin && state) {
+    headers.delete(ORIGIN_HEADER);
+    state.url = state.url.replace(ORIGIN, () => origin);
+  }
 }
 
 /** @param {RequestInfo | globalThis.URL} input */
