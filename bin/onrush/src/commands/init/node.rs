@@ -155,13 +155,22 @@ impl<'a> NodePackage<'a> {
     /// The file of a server or a handler, with its text. A page's scripts have the same names, so its text decides.
     fn find_entry(&self) -> Option<(String, String)> {
         let usual = ENTRIES.iter().flat_map(|entry| ["js", "mjs", "cjs"].map(|ending| format!("{entry}.{ending}")));
-        let names = self.json["main"].as_str().map(str::to_owned).into_iter().chain(usual);
+        let names =
+            self.json["main"].as_str().map(str::to_owned).into_iter().chain(usual).chain(self.find_only_script());
         let files = names.filter(|name| is_word(name) && self.directory.join(name).is_file());
         files.map(|name| (read_text(&self.directory.join(&name)), name)).find_map(|(text, name)| {
             let is_entry =
                 name == "server.js" || contains_any(&text, &SERVER_CALLS) || contains_any(&text, &HANDLER_FORMS);
             is_entry.then_some((name, text))
         })
+    }
+
+    /// The directory's only script, unless it may be a tool or a part of a site.
+    fn find_only_script(&self) -> Option<String> {
+        let names = self.directory.read_dir().ok()?.flatten().filter_map(|entry| entry.file_name().into_string().ok());
+        let mut code = names.filter(|name| [".js", ".mjs", ".cjs", ".html", ".py"].iter().any(|it| name.ends_with(it)));
+        let (name, None) = (code.next()?, code.next()) else { return None };
+        (name.ends_with("js") && !self.exists()).then_some(name)
     }
 }
 

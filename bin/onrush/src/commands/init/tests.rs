@@ -122,6 +122,12 @@ fn a_server_in_go_needs_a_module_only_for_other_packages() {
         (&[("main.go", &server("import (\n\t\"os\"\n\tweb \"example.com/web\"\n)"))], "# command ="),
         (&[("main.go", &server("import \"./routes\""))], "# command ="),
         (&[plain, ("server.js", "")], "node server.js"),
+        (&[("hello.js", "http.createServer(f).listen(80)")], "node hello.js"),
+        (&[("serve.js", "http.createServer(f).listen(80)"), ("index.html", "")], "assets = "),
+        (
+            &[("manage.py", ""), ("a/manage.py", ""), ("a/shop/wsgi.py", "application = get_wsgi_application()")],
+            "python3 a/manage.py runserver",
+        ),
         (&[("tools/main.go", "package main"), ("index.html", "")], "assets = \".\""),
     ]);
 }

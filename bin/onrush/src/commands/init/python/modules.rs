@@ -235,17 +235,18 @@ fn calls(text: &str, name: &str) -> bool {
     text.match_indices(&format!("{name}(")).any(|(index, _)| is_whole(index))
 }
 
-/// The folder above a file that has `manage.py`, or a module that the file imports by its name. Otherwise `src`, unless
-/// the file imports that as a package.
+/// The nearest folder above a file that has `manage.py`, or else the first with a module that the file imports by its
+/// name. Otherwise `src`, unless the file imports that as a package.
 fn find_import_root<'p>(directory: &Path, path: &'p str, text: &str) -> &'p str {
     let packages = list_imports(text).filter_map(|name| name.split('.').next());
     let imported: Vec<_> = packages.filter(|name| is_identifier(name)).collect();
     let is_root = |root: &&str| {
         let folder = directory.join(root);
         let has_module = |name: &&str| folder.join(format!("{name}.py")).is_file() || folder.join(name).is_dir();
-        folder.join("manage.py").is_file() || imported.iter().any(has_module)
+        imported.iter().any(has_module)
     };
     let mut roots = [""].into_iter().chain(path.match_indices('/').map(|(index, _)| &path[..=index]));
     let is_relative = text.contains("from .") && path.matches('/').count() == 1;
-    roots.find(is_root).unwrap_or(if path.starts_with("src/") && !is_relative { "src/" } else { "" })
+    let django = roots.clone().rfind(|root| directory.join(root).join("manage.py").is_file());
+    django.or_else(|| roots.find(is_root)).unwrap_or(if path.starts_with("src/") && !is_relative { "src/" } else { "" })
 }
