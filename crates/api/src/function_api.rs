@@ -60,7 +60,8 @@ impl Platform for Api {
         }
         parent.propagate(request.headers_mut());
         let session = FunctionSession { api: self, caller, parent };
-        let response = as_platform(session.route(request.map(HttpBody::new))).await;
+        // Boxed, because it would enlarge the future of each SQL request.
+        let response = Box::pin(as_platform(session.route(request.map(HttpBody::new)))).await;
         response.unwrap_or_else(ApiError::into_response).map(request_body)
     }
 }

@@ -1,12 +1,14 @@
 //! The HTTP server that one process reaches on loopback. It has the Runtime API, for programs that fetch their calls,
 //! and the cluster's state, for functions with `stores`, `calls` or `workflows`.
 
-use std::{num::NonZeroUsize, sync::Arc, time::Duration};
+use std::{convert::Infallible, num::NonZeroUsize, sync::Arc, time::Duration};
 
-use axum::Router;
-use onrush_server::BoundServer;
+use axum::{Router, response::Response};
+use hyper::{Request, body::Incoming, service::service_fn};
+use onrush_server::{BoundServer, IncomingBody};
 use tokio::net::TcpListener;
 use tokio_util::sync::{CancellationToken, DropGuard};
+use tower::ServiceExt as _;
 
 use crate::{
     confine::{Launch, Sandbox},
@@ -14,7 +16,7 @@ use crate::{
     process_command::EndpointVariable,
     runtime_api,
     runtime_api_session::RuntimeApiSession,
-    state_api,
+    state_api::StateApi,
 };
 
 /// Connections for requests to the cluster's state. More wait in the kernel's queue.
@@ -28,6 +30,13 @@ pub(crate) struct LocalApi {
     pub(crate) port: Option<u16>,
     /// Ends the server when it is dropped. None if the program needs no server.
     pub(crate) stop_guard: Option<DropGuard>,
+}
+
+/// The state is not a route of the router, whose layers would cost a query a tenth of its processor time.
+#[derive(Default)]
+struct Handlers {
+    state: Option<StateApi>,
+    runtime_api: Router,
 }
 
 impl LocalApi {
@@ -51,26 +60,38 @@ impl LocalApi {
         let port = address.port();
         let is_proxied = matches!(template.sandbox, Sandbox::Confined(_)) && template.egress.proxies_loopback();
         let address = if is_proxied { format!("localhost:{port}") } else { address.to_string() };
-        let mut router = Router::new();
+        let mut handlers = Handlers::default();
         let mut variables = Vec::new();
         if fetches_calls {
-            router = router.merge(runtime_api::router(session, template));
+            handlers.runtime_api = runtime_api::router(session, template).with_state(());
             variables.push(EndpointVariable { name: "AWS_LAMBDA_RUNTIME_API", value: address.clone() });
         }
         if uses_state {
             let access = template.state.clone().ok_or("it has `stores`, but this node has no access to them")?;
-            router = router.merge(state_api::router(access, Arc::clone(session)));
+            handlers.state = Some(StateApi { access, session: Arc::clone(session) });
             variables.push(EndpointVariable { name: "ONRUSH_STATE_URL", value: format!("http://{address}/v1") });
         }
         // For each concurrent call one connection that asks and one that replies, and some for extensions.
         let for_calls = template.max_calls().saturating_mul(2).saturating_add(63);
         let connections = for_calls.saturating_add(if uses_state { STATE_CONNECTIONS } else { 0 });
-        let stop_guard = serve(listener, router, connections).map_err(failed)?;
+        let stop_guard = serve(listener, Arc::new(handlers), connections).map_err(failed)?;
         Ok(Self { variables, port: Some(port), stop_guard: Some(stop_guard) })
     }
 }
 
-fn serve(listener: TcpListener, router: Router, connections: usize) -> std::io::Result<DropGuard> {
+impl Handlers {
+    async fn answer(self: Arc<Self>, request: Request<Incoming>) -> Result<Response, Infallible> {
+        let request = IncomingBody::wrap(request);
+        match &self.state {
+            Some(state) if StateApi::owns_path(request.uri().path()) => {
+                Ok(state.answer(request).await.map(axum::body::Body::new))
+            }
+            _ => self.runtime_api.clone().oneshot(request).await,
+        }
+    }
+}
+
+fn serve(listener: TcpListener, handlers: Arc<Handlers>, connections: usize) -> std::io::Result<DropGuard> {
     let connections = NonZeroUsize::MIN.saturating_add(connections);
     let limits = onrush_server::Config {
         max_connections: connections,
@@ -84,8 +105,10 @@ fn serve(listener: TcpListener, router: Router, connections: usize) -> std::io::
     let server = BoundServer::from_listener(limits, listener)?;
     let stop = CancellationToken::new();
     let force = stop.clone();
-    tokio::spawn(
-        async move { server.serve(onrush_server::adapt_tower(router), CancellationToken::new(), force).await },
-    );
+    let new_service = move |_| {
+        let handlers = Arc::clone(&handlers);
+        service_fn(move |request| Arc::clone(&handlers).answer(request))
+    };
+    tokio::spawn(async move { server.serve(new_service, CancellationToken::new(), force).await });
     Ok(stop.drop_guard())
 }

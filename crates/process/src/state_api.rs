@@ -2,14 +2,10 @@
 
 use std::sync::Arc;
 
-use axum::{
-    Router,
-    extract::{Request, State},
-    response::Response,
-    routing::any,
-};
+use http::{Request, Response};
 use http_body_util::BodyExt as _;
 use onrush_invoke::{Body, BodyError, headers::depth::raise_depth};
+use onrush_server::IncomingBody;
 use onrush_store_api::{ClusterState, PlatformAccess, StateAccess, StoreScope};
 use onrush_types::{Code, FunctionName, FunctionSpec};
 
@@ -22,10 +18,10 @@ pub(crate) struct ProgramAccess {
     platform: PlatformAccess,
 }
 
-/// The process that sends the requests.
-struct Caller {
-    access: ProgramAccess,
-    session: Arc<RuntimeApiSession>,
+/// Answers the requests of one process.
+pub(crate) struct StateApi {
+    pub(crate) access: ProgramAccess,
+    pub(crate) session: Arc<RuntimeApiSession>,
 }
 
 pub(crate) fn function_access(
@@ -41,21 +37,21 @@ pub(crate) fn function_access(
     }
 }
 
-pub(crate) fn router(access: ProgramAccess, session: Arc<RuntimeApiSession>) -> Router {
-    Router::new().route("/v1/{*path}", any(answer)).with_state(Arc::new(Caller { access, session }))
-}
+impl StateApi {
+    pub(crate) fn owns_path(path: &str) -> bool {
+        path.starts_with("/v1/")
+    }
 
-async fn answer(State(caller): State<Arc<Caller>>, request: Request) -> Response {
-    let Caller { access, session } = &*caller;
-    let broken = |error| BodyError::new(Code::BadRequest, format!("the request's body broke off: {error}"));
-    let mut request = request.map(|body| Body::stream(body.map_err(broken)));
+    pub(crate) async fn answer(&self, request: Request<IncomingBody>) -> Response<Body> {
+        let Self { access, session } = self;
+        let broken = |error| BodyError::new(Code::BadRequest, format!("the request's body broke off: {error}"));
+        let mut request = request.map(|body| Body::stream(body.map_err(broken)));
 
-    let response = if PlatformAccess::owns_path(request.uri().path()) {
-        let attributed = session.running.attribute_request();
-        access.platform.answer(attributed.parent.clone(), request).await
-    } else {
+        if PlatformAccess::owns_path(request.uri().path()) {
+            let attributed = session.running.attribute_request();
+            return access.platform.answer(attributed.parent.clone(), request).await;
+        }
         raise_depth(request.headers_mut(), session.running.lowest_depth());
-        onrush_store_api::answer(&access.stores, request).await
-    };
-    response.map(axum::body::Body::new)
+        Box::pin(onrush_store_api::answer(&access.stores, request)).await
+    }
 }
