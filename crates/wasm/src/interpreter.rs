@@ -2,6 +2,7 @@
 //!
 //! The interpreter's code is compiled once per node. A function is a snapshot of the interpreter's memory after it has
 //! loaded the program, in a component that imports that code. From there on it is a component like any other.
+mod linking; // the component around a snapshot
 mod mapped_snapshot; // unmaps the snapshots of idle functions; unsafe
 mod snapshot; // runs the interpreter without a host, and captures its memory
 mod split; // separates the interpreter's code from its memory
@@ -16,8 +17,9 @@ use wasmtime::{Module, component::Linker};
 
 pub(crate) use self::mapped_snapshot::{MappedSnapshot, SnapshotUse};
 use self::{
+    linking::CODE_IMPORT,
     snapshot::{MemoryImage, SnapshotLimits},
-    split::{CODE_IMPORT, SplitInterpreter},
+    split::SplitInterpreter,
 };
 use crate::{
     WasmRuntime,
@@ -31,9 +33,10 @@ use crate::{
 };
 
 /// Changes when this crate builds other components from the same inputs, because it is part of their cache key.
-const LAYOUT_VERSION: &[u8] = b"1";
+const LAYOUT_VERSION: &[u8] = b"2";
 
-/// An interpreter: a `wasi:http` component whose first core module has its stack below its data, and these exports.
+/// An interpreter: a `wasi:http` component without adapters, whose first core module has its stack below its data, and
+/// these exports.
 ///
 /// | export | meaning |
 /// |---|---|
@@ -145,7 +148,7 @@ impl Interpreter {
             let snapshot = snapshot::load_program(&loaded.code, &base_image, &input, &limits)?;
             snapshot.output.lines().for_each(|line| log.line(None, LogStream::Stdout, line));
             snapshot.warnings.lines().for_each(|line| log.line(None, LogStream::Platform, line));
-            Ok(loaded.split.component_with(&snapshot.image))
+            Ok(loaded.split.linking.component_with(&snapshot.image))
         })
         .await?
     }

@@ -27,9 +27,8 @@ use tokio::{
 /// The average before the first call.
 const UNKNOWN: u64 = u64::MAX;
 
-/// A function that computes for at most this long, in nanoseconds, is tiny: waking a reader costs a tenth of it or
-/// more.
-const TINY: u64 = 50_000;
+/// A function that computes for at most this long, in nanoseconds, is tiny. A small script takes about half of it.
+const TINY: u64 = 100_000;
 
 /// The moving average changes by 1/8 of the difference with each call.
 const WEIGHT: u64 = 8;

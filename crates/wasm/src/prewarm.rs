@@ -19,10 +19,10 @@ use crate::{
     version::WasmVersion,
 };
 
-/// Maximum number of prewarmed instances of a version per thread. At 70 % load, few calls have more than this many
-/// others right behind them. There are only as many as were needed: a call that uses one replaces it, and a call that
-/// finds none adds one.
-const MAX_PREWARMED_PER_THREAD: usize = 8;
+/// Maximum number of prewarmed instances of a version per thread. A thread defers as many cleanups, each of which
+/// prewarms one. There are only as many as were needed: a call that uses one replaces it, and a call that finds none
+/// adds one.
+const MAX_PREWARMED_PER_THREAD: usize = 16;
 
 /// Measures the time between two calls of a version.
 pub(crate) struct CallInterval {
