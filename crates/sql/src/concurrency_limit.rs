@@ -4,7 +4,7 @@
 //! other clients. As in TCP Vegas, the time of a request that runs alone tells how many of them do useful work. A lower
 //! limit always rests on a new measurement, because statements may also have become slower by themselves.
 
-use std::time::Duration;
+use std::{mem, time::Duration};
 
 use tokio::time::Instant;
 
@@ -60,6 +60,7 @@ pub(crate) struct ConcurrencyLimit {
     load: Load,
     window_requests: u32,
     window_fastest: Duration,
+    window_has_refusal: bool,
     expires_at: Option<Instant>,
 }
 
@@ -71,6 +72,7 @@ impl ConcurrencyLimit {
             load: Load { running: 1, time: Duration::ZERO },
             window_requests: 0,
             window_fastest: Duration::MAX,
+            window_has_refusal: false,
             expires_at: None,
         }
     }
@@ -87,6 +89,11 @@ impl ConcurrencyLimit {
     /// `None` also during a measurement.
     pub(crate) const fn current(&self) -> Option<u32> {
         if let State::Limited { limit, .. } = self.state { Some(limit) } else { None }
+    }
+
+    /// Short deadlines keep the queue short, and then only refusals show the backlog.
+    pub(crate) const fn record_refusal(&mut self) {
+        self.window_has_refusal = true;
     }
 
     pub(crate) fn record(&mut self, completion: &Completion, now: Instant) {
@@ -130,9 +137,10 @@ impl ConcurrencyLimit {
         (self.window_requests, self.window_fastest) = (0, Duration::MAX);
 
         let wanted = self.wanted_limit();
-        let has_backlog = completion.waiting >= completion.running as usize;
+        let has_refusal = mem::take(&mut self.window_has_refusal);
+        let has_backlog = has_refusal || completion.waiting >= completion.running as usize;
         self.state = match self.state {
-            _ if completion.waiting == 0 => State::Unlimited,
+            _ if completion.waiting == 0 && !has_refusal => State::Unlimited,
             _ if has_backlog && wanted <= completion.running / 2 => State::Measuring,
             // Other callers or `connections` leave it no more than this.
             State::Limited { limit, .. } if completion.running < limit / 2 => State::Unlimited,

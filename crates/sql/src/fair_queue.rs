@@ -106,6 +106,7 @@ impl<Job> FairQueue<Job> {
             let requests = u32::try_from(ahead).unwrap_or(u32::MAX).saturating_add(running + 1);
             let time = queue.mean_time.saturating_mul(requests) / connections.max(1);
             if requests > connections && time > demand.max_wait {
+                queue.limit.record_refusal();
                 return Err(Refusal::TooSlow(time));
             }
         }
@@ -278,6 +279,24 @@ mod tests {
         let demand = Demand { bytes: 1, max_wait: Duration::from_secs(10) };
         while queue.push(&flood, 0, &demand, 20).is_ok() {}
         assert!((190..=200).contains(&queue.waiting()), "{}", queue.waiting());
+    }
+
+    #[test]
+    fn a_flood_is_limited_also_if_its_deadline_keeps_the_queue_short() {
+        let now = Instant::now();
+        let flood = function("flood");
+        let mut queue = queue_with_history(&flood, 1_800, 20);
+        let demand = Demand { bytes: 1, max_wait: Duration::from_secs(2) };
+        let mut running = 20;
+        for _ in 0..100 {
+            while queue.push(&flood, 0, &demand, 20).is_ok() {}
+            queue.finish(&flood, Duration::from_millis(90) * running, now);
+            running -= 1;
+            while start_next(&mut queue, 20 - running, now).is_some() {
+                running += 1;
+            }
+        }
+        assert_eq!(running, 2);
     }
 
     /// A queue that has seen many statements of this time. `busy` further ones are running.
