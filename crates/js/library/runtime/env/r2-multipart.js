@@ -11,7 +11,8 @@ import { readHttpMetadata } from "./r2-options.js";
 import { deleteObjects, putObject, UNSUPPORTED_WRITES } from "./r2-upload.js";
 
 /** @typedef {{ partNumber: number, etag: string }} UploadedPart */
-/** @typedef {Pick<import("./r2-upload.js").WriteOptions, "httpMetadata" | "customMetadata" | "storageClass">} Options */
+/** @typedef {import("./r2-upload.js").WriteOptions} WriteOptions */
+/** @typedef {Pick<WriteOptions, "httpMetadata" | "customMetadata" | "storageClass">} Options */
 
 /** Both as in R2. */
 const EXPIRY = { expirationTtl: 7 * 86_400 };
