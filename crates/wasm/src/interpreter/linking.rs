@@ -183,7 +183,7 @@ const fn take_index(count: &mut u32) -> u32 {
     *count - 1
 }
 
-/// A module whose only type is that of the allocator.
+/// A module whose only type is the allocator's.
 fn start_module() -> Module {
     let mut types = TypeSection::new();
     types.ty().function([ValType::I32; 4], [ValType::I32]);

@@ -1,4 +1,4 @@
-//! Settings that add this machine's hosts to those of a Django project. Django answers other hosts with status 400,
+//! Settings that add this machine's hosts to a Django project's `ALLOWED_HOSTS`. Django refuses other hosts,
 //! and a project cannot know the hosts that `ready` and `onrush dev` use.
 
 use super::modules::PythonModule;
