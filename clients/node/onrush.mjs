@@ -313,8 +313,8 @@ function toStatement(query, parameters = []) {
  * @returns {unknown}
  */
 function toParameter(value) {
-  if (value === null) return null;
-  if (["string", "number", "bigint", "boolean"].includes(typeof value)) return String(value);
+  if (value === null || typeof value === "boolean" || Number.isFinite(value)) return value;
+  if (["string", "number", "bigint"].includes(typeof value)) return String(value);
   if (typeof value !== "object") throw new TypeError(`invalid parameter: ${typeof value}; pass null for NULL`);
   if (Array.isArray(value)) return value.map(toParameter);
   if (value instanceof Date) return value.toISOString();
@@ -323,7 +323,7 @@ function toParameter(value) {
   }
 
   const view = value instanceof ArrayBuffer ? new DataView(value) : value;
-  if (!ArrayBuffer.isView(view)) return JSON.stringify(value);
+  if (!ArrayBuffer.isView(view)) return value;
   return `\\x${Buffer.from(view.buffer, view.byteOffset, view.byteLength).toString("hex")}`;
 }
 

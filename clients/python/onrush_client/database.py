@@ -1,6 +1,7 @@
 """Statements and transactions on a PostgreSQL database."""
 
 import json
+import math
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from datetime import date, datetime, time, timedelta
@@ -61,9 +62,11 @@ def _to_statement(text: str, parameters: Sequence[Any] = ()) -> dict[str, Any]:
 
 def _to_parameter(value: Any) -> Any:
     match value:
-        case None | str() | bool():
+        case None | str() | int() | dict():
             return value
-        case int() | float() | Decimal() | UUID():
+        case float() if math.isfinite(value):
+            return value
+        case float() | Decimal() | UUID():
             return str(value)
         case date() | time():
             return value.isoformat()
@@ -73,8 +76,6 @@ def _to_parameter(value: Any) -> Any:
             return "\\x" + value.hex()
         case list() | tuple():
             return [_to_parameter(element) for element in value]
-        case dict():
-            return json.dumps(value)
         case _:
             raise ValueError(f"invalid parameter of type {type(value).__name__}: pass it as text")
 

@@ -10,6 +10,7 @@ mod databases; // the entry point: routing, claims, HTTP
 mod error;
 mod fair_queue; // who gets the next connection (pure)
 mod metrics;
+mod parameter; // values, and lists as arrays or JSON
 mod pool; // one node's connections to one database
 mod request; // a statement or a transaction
 mod request_json; // from HTTP to a request
@@ -24,6 +25,7 @@ pub use self::{
     cluster::{Database, DatabaseCatalog, NoReport, PoolPeers, RequestRecord, RequestSink},
     databases::{Databases, DatabasesParts},
     error::SqlError,
+    parameter::Parameter,
     pool::{Attempt, PoolStatus},
     request::{Caller, MAX_BYTES, SqlRequest, Statement, Transaction, controls_transaction},
     request_json::parse_request,

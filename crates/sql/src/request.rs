@@ -2,7 +2,7 @@
 
 use onrush_types::{Code, Label};
 
-use crate::SqlError;
+use crate::{Parameter, SqlError};
 
 /// Maximum size of a request, and of its results as JSON.
 pub const MAX_BYTES: usize = 16 << 20;
@@ -28,16 +28,17 @@ pub enum Caller {
 pub struct Statement {
     /// SQL with the placeholders `$1`, `$2` and so on.
     pub text: String,
-    /// In PostgreSQL's text format; `None` is NULL.
-    pub parameters: Vec<Option<String>>,
+    /// In the order of the placeholders.
+    pub parameters: Vec<Parameter>,
     /// Rows are arrays instead of objects.
     pub array_mode: bool,
 }
 
 impl Statement {
-    /// A statement whose rows are objects.
+    /// A statement whose rows are objects. The parameters are in PostgreSQL's text format, and `None` is NULL.
     pub fn new(text: impl Into<String>, parameters: impl IntoIterator<Item = Option<String>>) -> Self {
-        Self { text: text.into(), parameters: parameters.into_iter().collect(), array_mode: false }
+        let parameters = parameters.into_iter().map(|text| text.map_or(Parameter::Null, Parameter::Text));
+        Self { text: text.into(), parameters: parameters.collect(), array_mode: false }
     }
 
     /// A statement without parameters.
@@ -97,7 +98,7 @@ impl SqlRequest {
     /// About its size on the wire, with the framing of each statement and parameter.
     pub(crate) fn size(&self) -> usize {
         let parameters = self.statements.iter().flat_map(|statement| &statement.parameters);
-        let parameters: usize = parameters.map(|value| 4 + value.as_ref().map_or(0, String::len)).sum();
+        let parameters: usize = parameters.map(|value| 4 + value.size()).sum();
         let texts: usize = self.statements.iter().map(|statement| 40 + statement.text.len()).sum();
         texts + parameters + self.script().map_or(0, str::len)
     }

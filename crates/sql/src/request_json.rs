@@ -4,10 +4,7 @@ use http::HeaderMap;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use crate::{SqlError, SqlRequest, Statement, Transaction};
-
-/// As in PostgreSQL.
-const MAX_DIMENSIONS: usize = 6;
+use crate::{Parameter, SqlError, SqlRequest, Statement, Transaction};
 
 const EXPECTED: &str = r#"expected {"query": "...", "params": [...]}, or {"queries": [...]} with a list of those"#;
 
@@ -47,45 +44,15 @@ pub fn parse_request(headers: &HeaderMap, body: &[u8]) -> Result<SqlRequest, Sql
     Ok(SqlRequest { statements, transaction: Some(transaction), raw_text })
 }
 
-fn invalid_json(error: serde_json::Error) -> SqlError {
+pub(crate) fn invalid_json(error: serde_json::Error) -> SqlError {
     SqlError::bad_request(format!("invalid request ({error}): {EXPECTED}"))
 }
 
 fn read_statement(document: RequestDocument<'_>, array_mode: bool) -> Result<Statement, SqlError> {
     let (Some(text), None) = (document.query, document.queries) else { return Err(SqlError::bad_request(EXPECTED)) };
     let values = document.params.unwrap_or_default();
-    let parameters = values.into_iter().map(|value| parameter_text(value, 0)).collect::<Result<_, _>>()?;
+    let parameters = values.into_iter().map(Parameter::from_json).collect::<Result<_, _>>()?;
     Ok(Statement { text, parameters, array_mode: document.array_mode.unwrap_or(array_mode) })
-}
-
-/// A list becomes an array of PostgreSQL. Numbers, booleans and objects are their JSON.
-fn parameter_text(value: &RawValue, depth: usize) -> Result<Option<String>, SqlError> {
-    let json = value.get();
-    match json.as_bytes().first() {
-        Some(b'n') => Ok(None),
-        Some(b'"') => serde_json::from_str(json).map_err(invalid_json),
-        Some(b'[') => array_text(json, depth + 1).map(Some),
-        _ => Ok(Some(json.to_owned())),
-    }
-}
-
-fn array_text(json: &str, depth: usize) -> Result<String, SqlError> {
-    if depth > MAX_DIMENSIONS {
-        return Err(SqlError::bad_request(format!("an array may have {MAX_DIMENSIONS} dimensions: pass JSON as text")));
-    }
-    let mut array = String::from("{");
-    for (index, element) in serde_json::from_str::<Vec<&RawValue>>(json).map_err(invalid_json)?.iter().enumerate() {
-        if index > 0 {
-            array.push(',');
-        }
-        match parameter_text(element, depth)? {
-            None => array.push_str("NULL"),
-            Some(text) if element.get().starts_with('[') => array.push_str(&text),
-            Some(text) => array.extend(["\"", &text.replace('\\', r"\\").replace('"', "\\\""), "\""]),
-        }
-    }
-    array.push('}');
-    Ok(array)
 }
 
 /// What follows `BEGIN`.
@@ -130,8 +97,9 @@ mod tests {
         let body = r#"{"query":"","params":[null, 12345678901234567890.10, true, "a\n", {"a": 1}, [[1,null],["\"\\","NULL"]]]}"#;
         let parameters = parse(&[], body).unwrap().statements.remove(0).parameters;
         let texts = ["12345678901234567890.10", "true", "a\n", r#"{"a": 1}"#, r#"{{"1",NULL},{"\"\\","NULL"}}"#];
-        assert_eq!(parameters[0], None);
-        assert_eq!(parameters[1..], texts.map(|text| Some(text.to_owned())));
+        let encoded: Vec<_> = parameters.iter().map(|parameter| parameter.encode(None).unwrap()).collect();
+        assert_eq!(encoded[0], None);
+        assert_eq!(encoded[1..], texts.map(|text| Some(text.into())));
     }
 
     #[test]

@@ -37,6 +37,7 @@ export default {
       missing: await failure(env.DB.query("select $1", [undefined])),
       promise: await failure(env.DB.query("select $1", [Promise.resolve(1)])),
       halfPair: (await env.DB.query("select $1::text a", ["\ud83d"])).rows[0].a,
+      lists: (await env.DB.query("select $1::jsonb a, $2::json b", [[], [1, "a", true, { b: [] }]])).rows,
       variables: Object.keys(process.env).sort(),
     });
   },
@@ -54,6 +55,8 @@ def check():
     values = [2**63 - 1, decimal.Decimal("0.10"), b"\0\xff", [1.5, None], {"a": [1]}, datetime.datetime.now(datetime.UTC)]
     result = db.query("select $1::int8 a, $2::numeric b, $3::bytea c, $4::float8[] d, $5::json e, $6::timestamptz f", values)
     assert list(result.rows[0].values()) == values, result
+    lists = [[], [1, 1.5, "a", True, {"b": []}]]
+    assert list(db.query("select $1::jsonb a, $2::json b", lists).rows[0].values()) == lists
     assert str(db.query("select '-0'::float8 a").rows[0]["a"]) == "-0.0"
     try:
         db.transaction(["create table p (id int primary key)", ("insert into p values ($1), ($1)", [1])])
@@ -62,9 +65,9 @@ def check():
 
 class Handler(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
-        count = "select count(*) n from pg_stat_activity where usename = 'app'"
+        count = "select count(*) n from pg_stat_activity where $1::jsonb ? usename"
         try:
-            value = check() if self.path == "/check" else db.query(count).rows[0]["n"]
+            value = check() if self.path == "/check" else db.query(count, [["app"]]).rows[0]["n"]
         except Exception as error:
             value = repr(error)
         self.send_response(200)
@@ -83,7 +86,8 @@ createServer(async (request, response) => {
   if (request.url !== "/check") return response.end();
   const [{ rows: [{ a, b }] }] = await db.transaction([["select $1::int8 a, $2::bytea b", [2n ** 62n, Buffer.from("hi")]]]);
   const error = await db.transaction(["create table n ()"], { readOnly: true }).catch((error) => error);
-  response.end(JSON.stringify([a, b.toString(), error.code]));
+  const { rows: [{ list }] } = await db.query("select $1::jsonb list", [[1, true, { a: [] }]]);
+  response.end(JSON.stringify([a, b.toString(), error.code, list]));
 }).listen(process.env.PORT, "127.0.0.1");
 "#;
 
@@ -143,11 +147,15 @@ async fn scripts_and_programs_run_statements_that_end_with_their_call() {
         "missing": ["TypeError", null, null],
         "promise": ["TypeError", null, null],
         "halfPair": "\u{fffd}",
+        "lists": [{ "a": [], "b": [1, "a", true, { "b": [] }] }],
         "variables": ["NODE_ENV", "ONRUSH_STATE_URL"],
     });
     assert_eq!(call(&cluster, 0, "web").await, expected);
     assert_eq!(call(&cluster, 0, "python/check").await, json!(["23505", "p_pkey"]));
-    assert_eq!(call(&cluster, 0, "node/check").await, json!(["4611686018427387904", "hi", "25006"]));
+    assert_eq!(
+        call(&cluster, 0, "node/check").await,
+        json!(["4611686018427387904", "hi", "25006", [1, true, { "a": [] }]])
+    );
 
     tokio::select! {
         reply = call(&cluster, 0, "web/endless") => panic!("{reply}"),

@@ -11,13 +11,12 @@ use onrush_proto::{
         sql_execute_reply::Outcome,
         sql_pools_client::SqlPoolsClient,
         sql_pools_server::{SqlPools, SqlPoolsServer},
-        sql_statement::Parameter,
     },
     peers::{PeerChannels, check_identity, never_connected},
 };
 use onrush_sql::{
-    Attempt, Caller, Database, Databases, MAX_BYTES, NoReport, PoolPeers, PoolStatus, SqlError, SqlRequest, Statement,
-    Transaction,
+    Attempt, Caller, Database, Databases, MAX_BYTES, NoReport, Parameter, PoolPeers, PoolStatus, SqlError, SqlRequest,
+    Statement, Transaction,
 };
 use onrush_types::{ClusterId, Code, DatabaseName, DatabaseSpec, NodeId};
 use tonic::{Request, Response, Status};
@@ -153,7 +152,7 @@ fn encode_request(
 ) -> wire::SqlExecuteRequest {
     let SqlRequest { statements, transaction, raw_text } = request.clone();
     let statements = statements.into_iter().map(|Statement { text, parameters, array_mode }| {
-        let parameters = parameters.into_iter().map(|text| Parameter { text }).collect();
+        let parameters = parameters.into_iter().map(encode_parameter).collect();
         wire::SqlStatement { text, parameters, array_mode }
     });
     wire::SqlExecuteRequest {
@@ -171,12 +170,29 @@ fn encode_request(
 
 fn decode_request(message: wire::SqlExecuteRequest) -> SqlRequest {
     let statements = message.statements.into_iter().map(|wire::SqlStatement { text, parameters, array_mode }| {
-        Statement { text, parameters: parameters.into_iter().map(|parameter| parameter.text).collect(), array_mode }
+        Statement { text, parameters: parameters.into_iter().map(decode_parameter).collect(), array_mode }
     });
     SqlRequest {
         statements: statements.collect(),
         transaction: message.transaction.map(|wire::SqlTransaction { begin, script }| Transaction { begin, script }),
         raw_text: message.raw_text,
+    }
+}
+
+fn encode_parameter(parameter: Parameter) -> wire::sql_statement::Parameter {
+    let (text, is_list) = match parameter {
+        Parameter::Null => (None, false),
+        Parameter::Text(text) => (Some(text), false),
+        Parameter::List(json) => (Some(json), true),
+    };
+    wire::sql_statement::Parameter { text, is_list }
+}
+
+fn decode_parameter(message: wire::sql_statement::Parameter) -> Parameter {
+    match message.text {
+        None => Parameter::Null,
+        Some(json) if message.is_list => Parameter::List(json),
+        Some(text) => Parameter::Text(text),
     }
 }
 

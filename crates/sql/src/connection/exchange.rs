@@ -1,14 +1,17 @@
 //! One request on one connection. Its statements, its commit and the reset of the session are one pipeline, so locks
 //! are never held across a round trip, and the server responds once.
 
-use std::io;
+use std::{borrow::Cow, io};
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use onrush_types::Code;
 use postgres_protocol::message::{backend::Message, frontend};
 use tokio::time::Instant;
 
-use super::{Connection, MessageStream};
+use super::{
+    Connection, MessageStream,
+    parameter_types::{ParameterTypes, look_up_types},
+};
 use crate::{MAX_BYTES, SqlError, SqlRequest, Statement, result_json::ResultWriter};
 
 /// The status of a session outside of a transaction.
@@ -64,7 +67,8 @@ impl<'a> Exchange<'a> {
 
     /// Returns the status of the session.
     async fn run_request(&mut self, stream: &mut MessageStream) -> Result<u8, SqlError> {
-        write_pipeline(self.request, &mut stream.outgoing)?;
+        let types = look_up_types(self.request, stream).await?;
+        write_pipeline(self.request, &types, &mut stream.outgoing)?;
         let status = self.read_until_ready(stream).await?;
         let Some(script) = self.request.script().filter(|_| self.error.is_none()) else { return Ok(status) };
 
@@ -160,12 +164,12 @@ async fn reset(stream: &mut MessageStream, status: u8) -> io::Result<()> {
     }
 }
 
-fn write_pipeline(request: &SqlRequest, buffer: &mut BytesMut) -> io::Result<()> {
+fn write_pipeline(request: &SqlRequest, types: &ParameterTypes<'_>, buffer: &mut BytesMut) -> Result<(), SqlError> {
     if let Some(transaction) = &request.transaction {
         write_command(&transaction.begin, buffer)?;
     }
     for statement in &request.statements {
-        write_statement(statement, buffer)?;
+        write_statement(statement, types.get(statement.text.as_str()).map_or(&[], Vec::as_slice), buffer)?;
     }
     if request.transaction.is_none() {
         // The reset must follow a COMMIT. This takes over the statement's implicit transaction; before the statement,
@@ -186,16 +190,18 @@ fn write_command(text: &str, buffer: &mut BytesMut) -> io::Result<()> {
     frontend::execute("", 0, buffer)
 }
 
-fn write_statement(statement: &Statement, buffer: &mut BytesMut) -> io::Result<()> {
-    write_portal(&statement.text, &statement.parameters, buffer)?;
+fn write_statement(statement: &Statement, types: &[u32], buffer: &mut BytesMut) -> Result<(), SqlError> {
+    let parameters = statement.parameters.iter().enumerate();
+    let texts = parameters.map(|(index, parameter)| parameter.encode(types.get(index).copied()));
+    write_portal(&statement.text, &texts.collect::<Result<Vec<_>, _>>()?, buffer)?;
     frontend::describe(b'P', "", buffer)?;
-    frontend::execute("", 0, buffer)
+    Ok(frontend::execute("", 0, buffer)?)
 }
 
 /// Uses the unnamed statement and portal, and the text format in both directions.
-fn write_portal(text: &str, parameters: &[Option<String>], buffer: &mut BytesMut) -> io::Result<()> {
+fn write_portal(text: &str, parameters: &[Option<Cow<'_, str>>], buffer: &mut BytesMut) -> io::Result<()> {
     frontend::parse("", text, [], buffer)?;
-    let write_value = |value: &Option<String>, buffer: &mut BytesMut| {
+    let write_value = |value: &Option<Cow<'_, str>>, buffer: &mut BytesMut| {
         let Some(text) = value else { return Ok(postgres_protocol::IsNull::Yes) };
         buffer.put_slice(text.as_bytes());
         Ok(postgres_protocol::IsNull::No)

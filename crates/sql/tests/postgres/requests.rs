@@ -187,3 +187,33 @@ async fn a_script_runs_only_after_its_statements_and_a_long_pipeline_does_not_bl
 fn placeholders() -> String {
     (1..=65_535).map(|number| format!("${number}")).collect::<Vec<_>>().join(",")
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_list_is_json_or_an_array_as_the_statement_expects_and_never_an_object() {
+    let server = Postgres::start();
+    let node = TestNode::alone(&server.url(), 1);
+    for text in ["create type mood as enum ('ok')", "create domain tags as jsonb", "create table t (a jsonb, b tags)"] {
+        node.query(text).await.unwrap();
+    }
+    let run = async |text: &str, list: &Value| {
+        let (_, reply) = post(&node, "/v1/sql/db", &[], json!({ "query": text, "params": [list] })).await;
+        reply.get("code").unwrap_or(&reply["rows"][0]["v"]).clone()
+    };
+
+    for list in [json!([]), json!([[]]), json!([1, "a", null, { "b": [] }])] {
+        assert_eq!(run("select $1::json v", &list).await, list);
+        assert_eq!(run("insert into t (a) values ($1) returning a v", &list).await, list);
+        assert_eq!(run("insert into t (b) values ($1::jsonb) returning b v", &list).await, list);
+        assert_eq!(run("insert into t (b) values ($1) returning b v", &list).await, "22P02");
+    }
+    for name in ["int4[]", "jsonb[]", "mood[]"] {
+        assert_eq!(run(&format!("select to_json($1::{name}) v"), &json!([])).await, json!([]), "{name}");
+    }
+    assert_eq!(run("select from missing where a = $1", &json!([])).await, "42P01");
+
+    for (name, code) in [("jsonb", json!("22P02")), ("int4[]", Value::Null)] {
+        let insert = json!({ "query": "insert into n values ($1)", "params": [[]] });
+        let body = json!({ "queries": [{ "query": format!("create table n (a {name})") }, insert] });
+        assert_eq!(post(&node, "/v1/sql/db", &[], body).await.1["code"], code, "{name}");
+    }
+}

@@ -70,16 +70,16 @@ function toStatement(query, parameters = []) {
  * @returns {unknown}
  */
 function toParameter(value) {
-  if (value === null) return null;
+  if (value === null || typeof value === "boolean" || Number.isFinite(value)) return value;
   if (typeof value === "string") return value.toWellFormed();
-  if (typeof value === "number" || typeof value === "bigint" || typeof value === "boolean") return String(value);
+  if (typeof value === "number" || typeof value === "bigint") return String(value);
   if (typeof value !== "object") throw new TypeError(`invalid parameter: ${typeof value}; pass null for NULL`);
   if (Array.isArray(value)) return value.map(toParameter);
   if (value instanceof Date) return value.toISOString();
   if (value instanceof Promise || value instanceof Map || value instanceof Set) {
     throw new TypeError(`invalid parameter: a ${value.constructor.name} has no JSON; await or convert it`);
   }
-  if (!isBytes(value)) return JSON.stringify(value);
+  if (!isBytes(value)) return value;
 
   const view = ArrayBuffer.isView(value) ? value : new DataView(value);
   return `\\x${new Uint8Array(view.buffer, view.byteOffset, view.byteLength).toHex()}`;
