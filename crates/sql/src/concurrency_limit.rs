@@ -26,8 +26,6 @@ const PATIENCE: u32 = 4;
 /// A request that has finished.
 pub(crate) struct Completion {
     pub(crate) time: Duration,
-    /// The caller had no other request on a connection meanwhile.
-    pub(crate) ran_alone: bool,
     /// The caller's requests, including this one.
     pub(crate) running: u32,
     pub(crate) waiting: usize,
@@ -54,6 +52,8 @@ enum State {
 /// The limit of one caller.
 pub(crate) struct ConcurrencyLimit {
     state: State,
+    /// Whether the running request has been the caller's only one since its start.
+    runs_alone: bool,
     /// The time of the last request that ran alone.
     base_time: Duration,
     /// What the last complete window has shown.
@@ -68,6 +68,7 @@ impl ConcurrencyLimit {
     pub(crate) const fn new() -> Self {
         Self {
             state: State::Unlimited,
+            runs_alone: false,
             base_time: Duration::ZERO,
             load: Load { running: 1, time: Duration::ZERO },
             window_requests: 0,
@@ -91,6 +92,11 @@ impl ConcurrencyLimit {
         if let State::Limited { limit, .. } = self.state { Some(limit) } else { None }
     }
 
+    /// `others` are the caller's requests that already run.
+    pub(crate) const fn record_start(&mut self, others: u32) {
+        self.runs_alone = others == 0;
+    }
+
     /// Short deadlines keep the queue short, and then only refusals show the backlog.
     pub(crate) const fn record_refusal(&mut self) {
         self.window_has_refusal = true;
@@ -100,13 +106,13 @@ impl ConcurrencyLimit {
         if self.has_expired(now) {
             self.expire();
         }
-        if completion.ran_alone {
+        if self.runs_alone {
             self.base_time = completion.time;
         }
 
         if !matches!(self.state, State::Measuring) {
             self.add_to_window(completion);
-        } else if completion.ran_alone {
+        } else if self.runs_alone {
             let limit = self.wanted_limit();
             self.state =
                 if limit < self.load.running { State::Limited { limit, windows: 0 } } else { State::Unlimited };

@@ -44,8 +44,6 @@ struct CallerQueue<Job> {
     jobs: BTreeMap<Ticket, (Job, usize)>,
     bytes: usize,
     running: u32,
-    /// Whether the running request has been the only one since its start.
-    runs_alone: bool,
     limit: ConcurrencyLimit,
     /// When a request last started or finished. Breaks ties, which makes equal callers take turns.
     served_at: Option<Instant>,
@@ -59,7 +57,6 @@ impl<Job> CallerQueue<Job> {
             jobs: BTreeMap::new(),
             bytes: 0,
             running: 0,
-            runs_alone: false,
             limit: ConcurrencyLimit::new(),
             served_at: None,
             mean_time: Duration::ZERO,
@@ -175,7 +172,7 @@ impl<Job> FairQueue<Job> {
     pub(crate) fn start(&mut self, caller: &Caller, now: Instant) -> Option<Job> {
         let queue = self.callers.get_mut(caller)?;
         let ticket = *queue.jobs.keys().next()?;
-        queue.runs_alone = queue.running == 0;
+        queue.limit.record_start(queue.running);
         queue.running += 1;
         queue.served_at = Some(now);
         self.remove(caller, ticket)
@@ -185,7 +182,7 @@ impl<Job> FairQueue<Job> {
         let Some(queue) = self.callers.get_mut(caller) else { return };
         let was_limited = queue.limit.current().is_some();
         let (running, waiting) = (queue.running, queue.jobs.len());
-        queue.limit.record(&Completion { time, ran_alone: queue.runs_alone, running, waiting }, now);
+        queue.limit.record(&Completion { time, running, waiting }, now);
         if !was_limited && queue.limit.current().is_some() {
             // The average includes the waits in the server, which the limit has ended.
             queue.mean_time = time;

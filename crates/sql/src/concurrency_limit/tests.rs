@@ -18,7 +18,6 @@ fn flood(cores: u32, mut work: impl FnMut(u32) -> f64) -> Outcome {
     struct Request {
         remaining: f64,
         started: Instant,
-        ran_alone: bool,
     }
 
     let start = Instant::now();
@@ -29,13 +28,13 @@ fn flood(cores: u32, mut work: impl FnMut(u32) -> f64) -> Outcome {
     for millis in 0..SECONDS * 1000 {
         let now = start + Duration::from_millis(millis.into());
         while let Some(index) = requests.iter().position(|request| request.remaining <= 0.0) {
-            let Request { started, ran_alone, .. } = requests[index];
-            limit.record(&Completion { time: now - started, ran_alone, running: count(&requests), waiting: 100 }, now);
+            let time = now - requests[index].started;
+            limit.record(&Completion { time, running: count(&requests), waiting: 100 }, now);
             requests.remove(index);
         }
         while count(&requests) < CONNECTIONS && limit.admits(count(&requests), now) {
-            requests.iter_mut().for_each(|request| request.ran_alone = false);
-            requests.push(Request { remaining: work(millis / 1000), started: now, ran_alone: requests.is_empty() });
+            limit.record_start(count(&requests));
+            requests.push(Request { remaining: work(millis / 1000), started: now });
         }
 
         let busy = cores.min(count(&requests));
@@ -82,8 +81,9 @@ fn a_server_with_idle_cores_keeps_its_rate_whatever_the_statements_take() {
 fn only_a_backlog_is_limited() {
     let now = Instant::now();
     let mut limit = ConcurrencyLimit::new();
-    let mut finish_window = |millis, running, waiting| {
-        let completion = Completion { time: Duration::from_millis(millis), ran_alone: running == 1, running, waiting };
+    let mut finish_window = |millis, running: u32, waiting| {
+        limit.record_start(running - 1);
+        let completion = Completion { time: Duration::from_millis(millis), running, waiting };
         (0..WINDOW_REQUESTS).for_each(|_| limit.record(&completion, now));
         (0..=CONNECTIONS).take_while(|running| limit.admits(*running, now)).count()
     };
