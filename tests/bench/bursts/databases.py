@@ -26,6 +26,7 @@ create table seats (id int primary key, name text);
 insert into seats select id, 'seat ' || id from generate_series(1, 1000) id;
 grant all on stock, seats to app"""
 READ = "select * from seats where id = $1"
+ACTIVE_SESSIONS = "select count(*) from pg_stat_activity where usename = 'app' and state = 'active'"
 PGBENCH_READ = f"\\set id 7\n{READ.replace('$1', ':id')};\n"
 # Each takes the server about 50 ms. The sleep stands for a slow commit.
 FLOODS = {
@@ -162,13 +163,17 @@ def sql_overload(binary: Path) -> Figures:
                 "quiet.js": SCRIPT.format(method="query", arguments=json.dumps([READ, [7]])),
             }
             release(node, SCRIPT_FUNCTION.format(name="flood") + SCRIPT_FUNCTION.format(name="quiet"), files)
-            capacity = figures[f"{bottleneck}: best rate, 1/s"] = best_rate(server, statements)
-            # The clients must not take the server's core.
-            os.sched_setaffinity(0, {SERVER_CORE})
+            best_rates = [best_rate(server, statements)]
             for load in [0.5, 10]:
-                measured = asyncio.run(measure_load(node, server, capacity * load))
+                # The clients must not take the server's core.
+                os.sched_setaffinity(0, {SERVER_CORE})
+                measured = asyncio.run(measure_load(node, server, best_rates[-1] * load))
                 figures |= {f"{bottleneck}, load {load}: {name}": value for name, value in measured.items()}
-            os.sched_setaffinity(0, {LOAD_CORE})
+                os.sched_setaffinity(0, {LOAD_CORE})
+                wait_until(lambda: server.query(ACTIVE_SESSIONS) == ["0"], "the end of the flood")
+                best_rates.append(best_rate(server, statements))
+            # Directly before and after the flood, because a machine's speed drifts.
+            figures[f"{bottleneck}: best rate, 1/s"] = statistics.mean(best_rates[-2:])
     return figures
 
 
