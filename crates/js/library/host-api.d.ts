@@ -44,7 +44,7 @@ export interface Host {
   /** Ends the event loop. Pending timers and I/O are dropped, and unfinished bodies are aborted. */
   finishCall(): void;
 
-  // http.rs. Bodies and exchanges are handles. Hop-by-hop headers, and `host`, are neither received nor sent.
+  // call.rs and http.rs. Bodies and exchanges are handles. Hop-by-hop headers, and `host`, are not received or sent.
   requestHeaders(): HeaderList;
   openRequestBody(): number;
   /** Sends a complete response, and sets its `content-length` unless the body is null. */
@@ -56,6 +56,14 @@ export interface Host {
   /** The body must be finished, also if it is empty. Without `content-length`, it is sent in chunks. */
   startRequest(method: string, url: string, headers: HeaderList): [exchange: number, body: number];
   awaitResponse(exchange: number, done: Completion<[status: number, headers: HeaderList, body: number]>): void;
+  /** A request below the node's own `$ONRUSH_STATE_URL`. The node copies the body, so it must be small. */
+  requestState(
+    method: string,
+    path: string,
+    headers: HeaderList,
+    body: Uint8Array | null,
+    done: Completion<[status: number, headers: HeaderList, body: Bytes]>,
+  ): void;
   /** Null is the end, which also closes the handle. */
   read(body: number, done: Completion<Bytes | null>): void;
   /** One write at a time for each body. */

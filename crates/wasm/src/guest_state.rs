@@ -36,7 +36,7 @@ const STATE_HOST: &str = "state.onrush.internal";
 const SQL_HOST: &str = "api.sql.onrush.internal";
 
 /// The base address of the HTTP interface. The library of scripts has it too, in `runtime/env/platform.js`.
-const STATE_URL: &str = "http://state.onrush.internal/v1";
+pub(crate) const STATE_URL: &str = "http://state.onrush.internal/v1";
 
 /// The environment variable with the base address.
 const STATE_URL_VARIABLE: &str = "ONRUSH_STATE_URL";

@@ -34,14 +34,14 @@ use crate::{
     engines::World,
     guest_output::GuestOutput,
     guest_state::{self, Bucket, Container, GuestState, is_state_request, is_wait_until_request},
-    interpreter::MappedSnapshot,
+    interpreter::{MappedSnapshot, SnapshotCall},
     limits::{InstanceLimits, LinearMemoryBudget},
     spin_variables,
     streamed_reply::ReplyState,
     wasi_drafts,
 };
 
-/// The headers that guests neither see nor set. A static, because a constant is built and dropped with each use.
+/// A static, because a constant is built and dropped with each use.
 static FORBIDDEN_HEADERS: [HeaderName; 9] = DEFAULT_FORBIDDEN_HEADERS;
 
 /// The data of one store.
@@ -55,6 +55,8 @@ pub(crate) struct Host {
     stderr: LineWriter,
     /// `None` until the guest writes its first object.
     outgoing_values: Option<Arc<()>>,
+    /// Only while the program of an interpreter serves a call.
+    pub(crate) snapshot_call: Option<SnapshotCall>,
 }
 
 /// What the stores of one version have in common.
@@ -147,7 +149,7 @@ impl StoreTemplate {
             script_cache: self.script_cache.clone(),
         };
         let limits = InstanceLimits::new(self.memory_limit, config, self.memory_budget.clone());
-        Host { wasi, http, hooks, limits, stdout, stderr, outgoing_values: None }
+        Host { wasi, http, hooks, limits, stdout, stderr, outgoing_values: None, snapshot_call: None }
     }
 }
 
@@ -161,6 +163,11 @@ fn environment(artifact: &Artifact, state: &GuestState) -> Vec<(String, String)>
 }
 
 impl Host {
+    /// Whether guests neither see nor set this header.
+    pub(crate) fn is_hidden_header(name: &HeaderName) -> bool {
+        FORBIDDEN_HEADERS.contains(name)
+    }
+
     /// Attributes output and outgoing requests to this call. The work that it starts inherits from `call`.
     pub(crate) fn begin_call(&mut self, invocation: InvocationId, call: ParentCall) {
         self.hooks.call = call;
@@ -279,7 +286,7 @@ fn without_task(response: http::Response<WasiBody>) -> (http::Response<WasiBody>
 impl WasiHttpHooks for HttpHooks {
     /// The same rule as the default `forbidden_header_filter`. The default method allocates that filter for each name.
     fn is_forbidden_header(&mut self, name: &HeaderName) -> bool {
-        FORBIDDEN_HEADERS.contains(name)
+        Host::is_hidden_header(name)
     }
 
     fn send_request(

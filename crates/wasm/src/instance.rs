@@ -14,12 +14,12 @@ use onrush_invoke::{Body, BodyError, Deadline, ParentCall};
 use onrush_types::{Code, InvocationId};
 use parking_lot::Mutex;
 use tokio::{sync::oneshot, time::Instant};
-use wasmtime::{Engine, Store};
+use wasmtime::{Engine, Store, component::Resource};
 use wasmtime_wasi_http::{
     Error as HttpError, WasiBody, WasiHttpView,
     p2::bindings::{
         Proxy, ProxyPre,
-        http::types::{ErrorCode, Scheme},
+        http::types::{ErrorCode, ResponseOutparam, Scheme},
     },
     p3::{
         Request as P3Request,
@@ -31,7 +31,7 @@ use crate::{
     cgi::{CgiCall, LinkedProgram, ProgramEntry},
     guest_failure::CapacityError,
     host::{Host, StoreTemplate},
-    interpreter::SnapshotUse,
+    interpreter::{LinkedSnapshot, SnapshotEntry, SnapshotUse},
 };
 
 /// More headers than any client accepts. A `HeaderMap` panics when it is full, and gateways add some of their own.
@@ -42,6 +42,7 @@ pub(crate) enum LinkedGuest {
     P2(ProxyPre<Host>),
     P3(ServicePre<Host>),
     Program(LinkedProgram),
+    Snapshot(LinkedSnapshot),
 }
 
 /// A live guest and its memory.
@@ -58,6 +59,7 @@ enum GuestEntry {
     P2(Proxy),
     P3(Service),
     Program(ProgramEntry),
+    Snapshot(SnapshotEntry),
 }
 
 /// A reply's head and body, or the guest's own error as text.
@@ -80,6 +82,16 @@ impl ReplySlot {
         });
         *self.0.lock() = Some(reply);
     }
+
+    /// The resource with which a guest of WASI 0.2 fills this slot.
+    pub(crate) fn into_outparam(self, host: &mut Host) -> wasmtime::Result<Resource<ResponseOutparam>> {
+        host.http().new_response_outparam_from_callback(move |response| {
+            self.set(response.map_err(|code| match code {
+                ErrorCode::InternalError(Some(message)) => message,
+                other => format!("{other:?}"),
+            }));
+        })
+    }
 }
 
 impl LinkedGuest {
@@ -89,6 +101,7 @@ impl LinkedGuest {
             Self::P2(pre) => pre.engine(),
             Self::P3(pre) => pre.engine(),
             Self::Program(pre) => pre.engine(),
+            Self::Snapshot(linked) => linked.pre.engine(),
         }
     }
 
@@ -107,6 +120,7 @@ impl LinkedGuest {
             Self::P3(pre) => pre.instantiate_async(&mut store).await.map(GuestEntry::P3),
             // Boxed, because it would enlarge the future of all HTTP handlers.
             Self::Program(pre) => Box::pin(pre.instantiate(&mut store)).await.map(GuestEntry::Program),
+            Self::Snapshot(linked) => linked.instantiate(&mut store).await.map(GuestEntry::Snapshot),
         };
         // The reached limit is known only as long as there is a store.
         let entry = entry.map_err(|error| CapacityError::add_context(error, store.data().limits().last_reached()))?;
@@ -125,8 +139,8 @@ impl GuestInstance {
         reply: ReplySlot,
     ) -> wasmtime::Result<()> {
         self.begin_call(id, ParentCall::new(request.headers(), deadline));
-        let request = request.map(|body| body.map_err(request_body_error));
         match &self.entry {
+            GuestEntry::Snapshot(entry) => entry.serve(&mut self.store, request, reply).await?,
             GuestEntry::P2(proxy) => call_p2(&mut self.store, proxy, request, reply).await?,
             // Boxed, because it would enlarge the future of all calls, which is copied several times before it starts.
             GuestEntry::P3(service) => Box::pin(call_p3(&mut self.store, service, request, reply)).await?,
@@ -160,30 +174,26 @@ impl GuestInstance {
 async fn call_p2(
     store: &mut Store<Host>,
     proxy: &Proxy,
-    request: http::Request<impl HttpBody<Data = Bytes, Error = HttpError> + Send + 'static>,
+    request: http::Request<Body>,
     reply: ReplySlot,
 ) -> wasmtime::Result<()> {
     let scheme = match request.uri().scheme_str() {
         Some("https") => Scheme::Https,
         _ => Scheme::Http,
     };
-    let mut http = store.data_mut().http();
-    let request = http.new_incoming_request(scheme, request)?;
-    let out = http.new_response_outparam_from_callback(move |response| {
-        reply.set(response.map_err(|code| match code {
-            ErrorCode::InternalError(Some(message)) => message,
-            other => format!("{other:?}"),
-        }));
-    })?;
+    let request = request.map(|body| body.map_err(request_body_error));
+    let request = store.data_mut().http().new_incoming_request(scheme, request)?;
+    let out = reply.into_outparam(store.data_mut())?;
     proxy.wasi_http_incoming_handler().call_handle(store, request, out).await
 }
 
 async fn call_p3(
     store: &mut Store<Host>,
     service: &Service,
-    request: http::Request<impl HttpBody<Data = Bytes, Error = HttpError> + Send + 'static>,
+    request: http::Request<Body>,
     reply: ReplySlot,
 ) -> wasmtime::Result<()> {
+    let request = request.map(|body| body.map_err(request_body_error));
     let (request, sent) = P3Request::from_http(store.data_mut().http().hooks, request);
     store
         .run_concurrent(async move |accessor| {
@@ -230,7 +240,7 @@ impl HttpBody for ObservedBody {
 }
 
 /// The error that the guest sees when the body of its request is incomplete.
-fn request_body_error(error: BodyError) -> HttpError {
+pub(crate) fn request_body_error(error: BodyError) -> HttpError {
     match error.code {
         Code::TooLarge => HttpError::HttpRequestBodySize(None),
         _ => HttpError::InternalError(Some(error.message)),

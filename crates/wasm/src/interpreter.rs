@@ -1,11 +1,14 @@
 //! Runs programs of an interpreter that is itself WebAssembly.
 //!
 //! The interpreter's code is compiled once per node. A function is a snapshot of the interpreter's memory after it has
-//! loaded the program, in a component that imports that code. From there on it is a component like any other.
+//! loaded the program, in a component that imports that code.
+mod call; // the entry point, and the request and response of a call
 mod linking; // the component around a snapshot
 mod mapped_snapshot; // unmaps the snapshots of idle functions; unsafe
+mod message; // headers and bodies in that interface
 mod snapshot; // runs the interpreter without a host, and captures its memory
 mod split; // separates the interpreter's code from its memory
+mod state_request; // small requests to the cluster's state
 
 use std::{borrow::Cow, sync::Arc};
 
@@ -15,7 +18,10 @@ use sha2::{Digest as _, Sha256};
 use tokio::sync::OnceCell;
 use wasmtime::{Module, component::Linker};
 
-pub(crate) use self::mapped_snapshot::{MappedSnapshot, SnapshotUse};
+pub(crate) use self::{
+    call::{LinkedSnapshot, SnapshotCall, SnapshotEntry},
+    mapped_snapshot::{MappedSnapshot, SnapshotUse},
+};
 use self::{
     linking::CODE_IMPORT,
     snapshot::{MemoryImage, SnapshotLimits},
@@ -29,14 +35,13 @@ use crate::{
     host::{Host, component_linker},
     inspect::read_artifact,
     instance::LinkedGuest,
-    runtime::{CodeOrigin, link_component},
 };
 
 /// Changes when this crate builds other components from the same inputs, because it is part of their cache key.
-const LAYOUT_VERSION: &[u8] = b"2";
+const LAYOUT_VERSION: &[u8] = b"3";
 
-/// An interpreter: a `wasi:http` component without adapters, whose first core module has its stack below its data, and
-/// these exports.
+/// An interpreter: a component of the world `onrush:interpreter/interpreter`, without adapters. Its first core module
+/// has its stack below its data, and these further exports.
 ///
 /// | export | meaning |
 /// |---|---|
@@ -98,7 +103,7 @@ impl Interpreter {
         let digest = hash(&[&loaded.digest.0, &artifact.digest.0, &memory, settings.as_bytes()]);
 
         let linked = self.runtime.load_shared(digest, self.link(loaded, &artifact, settings, digest)).await?;
-        Ok(self.runtime.new_version(&artifact, linked, CodeOrigin::Snapshot))
+        Ok(self.runtime.new_version(&artifact, linked))
     }
 
     async fn load(&self) -> Result<Arc<LoadedInterpreter>, PrepareError> {
@@ -113,6 +118,7 @@ impl Interpreter {
         let code = self.runtime.compiler.load_module(module).await?;
         map_pages(code.text());
         let mut linker = component_linker(code.engine(), World::P2).map_err(invalid_interpreter)?;
+        call::add_to_linker(&mut linker, self.runtime.config.header_bytes).map_err(invalid_interpreter)?;
         linker.root().module(CODE_IMPORT, &code).map_err(invalid_interpreter)?;
         Ok(Arc::new(LoadedInterpreter { digest, split, code, linker, base_image: OnceCell::new() }))
     }
@@ -125,10 +131,11 @@ impl Interpreter {
         digest: Digest,
     ) -> Result<LinkedGuest, PrepareError> {
         let snapshot = self.make_component(loaded, artifact, settings);
-        match self.runtime.compiler.load_generated(digest, snapshot).await? {
-            LoadedCode::Component(component) => link_component(&loaded.linker, &component),
-            LoadedCode::Module(_) => Err(PrepareError::Failed("bug: the snapshot is not a component".to_owned())),
-        }
+        let LoadedCode::Component(component) = self.runtime.compiler.load_generated(digest, snapshot).await? else {
+            return Err(PrepareError::Failed("bug: the snapshot is not a component".to_owned()));
+        };
+        let linked = loaded.linker.instantiate_pre(&component).and_then(LinkedSnapshot::new);
+        linked.map(LinkedGuest::Snapshot).map_err(invalid_interpreter)
     }
 
     async fn make_component(

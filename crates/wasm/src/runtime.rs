@@ -114,14 +114,6 @@ pub struct WasmRuntime {
     loaded: Mutex<HashMap<Digest, Weak<LinkedGuest>>>,
 }
 
-/// What a version's code was compiled from.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum CodeOrigin {
-    Artifact,
-    /// The memory of an interpreter that has loaded the artifact.
-    Snapshot,
-}
-
 /// What the tier-up of all versions needs.
 struct Tiering {
     compiler: Arc<TierCompiler>,
@@ -249,17 +241,12 @@ impl WasmRuntime {
         concurrency
     }
 
-    pub(crate) fn new_version(
-        &self,
-        artifact: &Artifact,
-        linked: Arc<LinkedGuest>,
-        origin: CodeOrigin,
-    ) -> Arc<WasmVersion> {
+    pub(crate) fn new_version(&self, artifact: &Artifact, linked: Arc<LinkedGuest>) -> Arc<WasmVersion> {
         let limits = &artifact.spec.limits;
         // A CGI program ends with its call.
         let reuse = if matches!(*linked, LinkedGuest::Program(_)) { 0 } else { limits.reuse };
         let can_tier_up = reuse <= 1 && !limits.streaming && matches!(*linked, LinkedGuest::P2(_));
-        let tier_up = self.tier_up(artifact).filter(|_| can_tier_up && origin == CodeOrigin::Artifact);
+        let tier_up = self.tier_up(artifact).filter(|_| can_tier_up);
         let mut template = StoreTemplate::new(
             artifact,
             self.config.clone(),
@@ -268,8 +255,8 @@ impl WasmRuntime {
             &self.caches,
             self.cluster_state.get(),
         );
-        if let (CodeOrigin::Snapshot, LinkedGuest::P2(pre)) = (origin, &*linked) {
-            template.snapshot = MappedSnapshot::new(pre.instance_pre().component());
+        if let LinkedGuest::Snapshot(snapshot) = &*linked {
+            template.snapshot = MappedSnapshot::new(snapshot.pre.component());
         }
         Arc::new_cyclic(|this| WasmVersion {
             this: this.clone(),
@@ -304,7 +291,7 @@ impl Runtime for WasmRuntime {
 
     async fn prepare(&self, artifact: Artifact) -> Result<Arc<dyn Prepared>, PrepareError> {
         let linked = self.load_shared(artifact.digest, self.load(&artifact)).await?;
-        Ok(self.new_version(&artifact, linked, CodeOrigin::Artifact))
+        Ok(self.new_version(&artifact, linked))
     }
 
     fn use_peers(&self, peers: Arc<dyn CodePeers>) {
@@ -316,7 +303,7 @@ impl Runtime for WasmRuntime {
     }
 }
 
-pub(crate) fn link_component(linker: &Linker<Host>, component: &Component) -> Result<LinkedGuest, PrepareError> {
+fn link_component(linker: &Linker<Host>, component: &Component) -> Result<LinkedGuest, PrepareError> {
     let pre = linker.instantiate_pre(component).map_err(|error| explain_missing_import(&error))?;
     let component_type = component.component_type();
     let exports = component_type.exports(component.engine()).map(|(name, _)| name);

@@ -8,7 +8,7 @@ use rquickjs::{
 };
 
 use crate::{
-    allocator, ambient, async_context, compression, convert::define, crypto, encoding, event_loop, html, http,
+    allocator, ambient, async_context, call, compression, convert::define, crypto, encoding, event_loop, html, http,
     initialize, intl, modules, url,
 };
 
@@ -57,6 +57,7 @@ fn evaluate_library(ctx: &Ctx<'_>) -> Result<()> {
     let host = Object::new(ctx.clone())?;
     ambient::install(&host)?;
     async_context::install(&host)?;
+    call::install(&host)?;
     compression::install(&host)?;
     crypto::install(&host)?;
     encoding::install(&host)?;

@@ -28,6 +28,29 @@ async fn the_handler_gets_the_request_and_its_response_is_sent() {
 }
 
 #[tokio::test]
+async fn bodies_and_headers_are_the_same_whether_they_cross_to_the_node_whole_or_streamed() {
+    let source = "
+        export default async (request) => {
+          const headers = { 'x-name': request.headers.get('x-name'), 'x-empty': request.headers.get('x-empty') };
+          const body = 'x'.repeat(request.url.split('/').at(-1));
+          await caches.default.put(request.url, new Response(body, { headers }));
+          const stored = await caches.default.match(request.url);
+          return new Response(await stored.text(), { status: 202, headers: stored.headers });
+        };";
+    let function = JsFixture::new().deploy(source).await;
+
+    for length in [0, 1, 64 << 10, (64 << 10) + 1, 500_000] {
+        let request = http::Request::get(format!("http://shop.example/{length}"));
+        let request = request.header("x-name", &b"\xe4"[..]).header("x-empty", "").body(Body::empty()).unwrap();
+        let response = function.call(request).await.unwrap();
+        assert_eq!(response.status(), 202);
+        let headers = ["x-name", "x-empty", "content-length"].map(|name| response.headers()[name].as_bytes());
+        assert_eq!(headers, [b"\xe4", &b""[..], length.to_string().as_bytes()]);
+        assert_eq!(read_text(response).await, "x".repeat(length));
+    }
+}
+
+#[tokio::test]
 async fn a_failure_ends_its_call_alone_and_says_why() {
     let source = "
         type Unused = {

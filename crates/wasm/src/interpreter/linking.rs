@@ -8,15 +8,16 @@ use std::collections::HashMap;
 
 use wasm_encoder::{
     Alias, CanonicalFunctionSection, CanonicalOption, CodeSection, Component, ComponentAliasSection,
-    ComponentExportKind, ComponentExportSection, ComponentImportSection, ComponentInstanceSection, ComponentTypeRef,
-    ComponentTypeSection, ComponentValType, ConstExpr, CoreTypeSection, DataSection, ElementSection, Elements,
-    EntityType, ExportKind, ExportSection, Function, FunctionSection, ImportSection, InstanceSection, MemorySection,
-    Module, ModuleArg, ModuleSection, RawSection, RefType, TableSection, TableType, TypeSection, ValType,
+    ComponentExportKind, ComponentExportSection, ComponentImportSection, ComponentTypeRef, ComponentTypeSection,
+    ConstExpr, CoreTypeSection, DataSection, ElementSection, Elements, EntityType, ExportKind, ExportSection, Function,
+    FunctionSection, ImportSection, InstanceSection, MemorySection, Module, ModuleArg, ModuleSection, PrimitiveValType,
+    RawSection, RefType, TableSection, TableType, TypeSection, ValType,
 };
 use wasmparser::{Parser, Payload};
 use wasmtime::{bail, error::Context as _};
 
 use super::{
+    call::ENTRY_POINT,
     snapshot::MemoryImage,
     split::{CodeInterface, HOST_INSTANCE, MEMORY_EXPORT, MEMORY_INSTANCE, memory_type},
 };
@@ -60,7 +61,7 @@ impl Linking {
         let mut builder = Builder::default();
         builder.copy_imports(interpreter)?;
         builder.instantiate_code(code)?;
-        builder.export_handler(&code.handler)?;
+        builder.export_entry_point();
         Ok(Self { sections: builder.component.finish().split_off(Component::HEADER.len()) })
     }
 
@@ -126,36 +127,23 @@ impl Builder {
         } else {
             let instance = self.find_interface(interface)?;
             self.alias(Alias::InstanceExport { instance, kind: ComponentExportKind::Func, name });
-            let options = [CanonicalOption::Memory(0), CanonicalOption::Realloc(realloc), CanonicalOption::UTF8];
-            canonical.lower(take_index(&mut self.functions), options);
+            canonical.lower(take_index(&mut self.functions), canonical_options(realloc));
         }
         self.component.section(&canonical);
         Ok(take_index(&mut self.core_functions))
     }
 
-    /// `export` is such as `wasi:http/incoming-handler@0.2.12#handle`.
-    fn export_handler(&mut self, export: &str) -> wasmtime::Result<()> {
-        let (interface, name) = export.split_once('#').context("no HTTP handler")?;
-        let http_types = interface.replace("incoming-handler", "types");
-        let request = self.alias_type(&http_types, "incoming-request")?;
-        let response = self.alias_type(&http_types, "response-outparam")?;
-
+    fn export_entry_point(&mut self) {
         let mut types = ComponentTypeSection::new();
-        let parameters = [("request", request), ("response-out", response)].map(|(name, resource)| {
-            types.defined_type().own(resource);
-            (name, ComponentValType::Type(take_index(&mut self.types)))
-        });
-        types.function().params(parameters).result(None);
+        types.function().params([("method", PrimitiveValType::String), ("url", PrimitiveValType::String)]).result(None);
         self.component.section(&types);
 
-        let handler = self.alias_core_function(RUNNING_CODE, export);
-        let instance = u32::try_from(self.interfaces.len())?;
-        let exports = [(name, ComponentExportKind::Func, self.functions)];
-        self.component
-            .section(CanonicalFunctionSection::new().lift(handler, self.types, []))
-            .section(ComponentInstanceSection::new().export_items(exports))
-            .section(ComponentExportSection::new().export(interface, ComponentExportKind::Instance, instance, None));
-        Ok(())
+        let function = self.alias_core_function(RUNNING_CODE, ENTRY_POINT);
+        let realloc = self.alias_core_function(RUNNING_CODE, REALLOC);
+        let mut exports = ComponentExportSection::new();
+        exports.export(ENTRY_POINT, ComponentExportKind::Func, self.functions, None);
+        self.component.section(CanonicalFunctionSection::new().lift(function, self.types, canonical_options(realloc)));
+        self.component.section(&exports);
     }
 
     fn find_interface(&self, name: &str) -> wasmtime::Result<u32> {
@@ -176,6 +164,10 @@ impl Builder {
     fn alias(&mut self, alias: Alias<'_>) {
         self.component.section(ComponentAliasSection::new().alias(alias));
     }
+}
+
+const fn canonical_options(realloc: u32) -> [CanonicalOption; 3] {
+    [CanonicalOption::Memory(0), CanonicalOption::Realloc(realloc), CanonicalOption::UTF8]
 }
 
 const fn take_index(count: &mut u32) -> u32 {

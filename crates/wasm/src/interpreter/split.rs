@@ -28,8 +28,6 @@ pub(super) struct CodeInterface {
     pub(super) module_type: ModuleType,
     /// The interface and the name of each imported function.
     pub(super) imports: Vec<(String, String)>,
-    /// The name under which it exports the HTTP handler.
-    pub(super) handler: String,
 }
 
 impl SplitInterpreter {
@@ -127,9 +125,6 @@ impl MainModule {
             _ => return Ok(()),
         };
         self.interface.module_type.export(export.name, entity);
-        if export.name.starts_with("wasi:http/incoming-handler@") {
-            export.name.clone_into(&mut self.interface.handler);
-        }
         Ok(())
     }
 

@@ -3,9 +3,9 @@
 
 import { host } from "../../host.js";
 import { concatenate } from "../../web/blob/bytes.js";
-import { readFailure } from "../../web/fetch/host-body.js";
 import { REQUEST_HANDLES, requestLimit, UPLOAD_HANDLES } from "../../web/fetch/request-limit.js";
 import { networkError } from "../../web/fetch/transport.js";
+import { STATE_URL_VARIABLE, settings } from "../settings.js";
 import { parseError, platformUrl } from "./platform.js";
 
 /** @typedef {import("../../host-api").Bytes} Bytes */
@@ -16,7 +16,10 @@ import { parseError, platformUrl } from "./platform.js";
  * @typedef {(status: number, content: Bytes, list: HeaderList) => Result} Converter
  */
 
-const NO_CONTENT = new Uint8Array(0);
+/** @typedef {import("../../host-api").Completion<[status: number, list: HeaderList, content: Bytes]>} Completion */
+
+/** A larger body is streamed to the node. */
+const MAX_WHOLE_BYTES = 64 << 10;
 
 /**
  * Resolves to the result of `convert`, for a response of any status.
@@ -34,54 +37,54 @@ export function sendSmall(method, path, list, content, convert) {
 
   /** @type {(resolve: (result: Result) => void, reject: (error: unknown) => void) => void} */
   const start = (resolve, reject) => {
-    const url = platformUrl(path);
-    /** @type {HeaderList} */
-    let responseList;
-    let status = 0;
-    let body = 0;
-    /** @type {Bytes[]} */
-    const chunks = [];
-
-    /** @param {unknown} error */
-    const fail = (error) => {
-      limit.release(handles);
-      reject(error);
-    };
-
-    /** @type {import("../../host-api").Completion<Bytes | null>} */
-    const receive = (error, chunk) => {
-      if (error !== undefined) return fail(readFailure(error));
-      if (chunk) {
-        chunks.push(chunk);
-        return host.read(body, receive);
-      }
+    /** @type {Completion} */
+    const finish = (error, response) => {
       try {
-        resolve(convert(status, chunks.length > 1 ? concatenate(chunks) : (chunks[0] ?? NO_CONTENT), responseList));
-        limit.release(handles);
+        if (error === undefined) resolve(convert(response[0], response[2], response[1]));
+        else reject(networkError(platformUrl(path), error));
       } catch (thrown) {
-        fail(thrown);
+        reject(thrown);
       }
+      limit.release(handles);
     };
 
+    const isDirect = settings.variables[STATE_URL_VARIABLE] === undefined && (content?.length ?? 0) <= MAX_WHOLE_BYTES;
     try {
-      const opened = host.startRequest(method, url, list);
-      if (content) host.write(opened[1], content, (error) => (error ? host.close : host.finishBody)(opened[1]));
-      else host.finishBody(opened[1]);
-
-      host.awaitResponse(opened[0], (error, head) => {
-        if (error !== undefined) return fail(networkError(url, error));
-        status = head[0];
-        responseList = head[1];
-        body = head[2];
-        host.read(body, receive);
-      });
+      (isDirect ? host.requestState : sendAsStream)(method, path, list, content, finish);
     } catch (error) {
-      fail(networkError(url, /** @type {Error} */ (error).message));
+      limit.release(handles);
+      reject(networkError(platformUrl(path), /** @type {Error} */ (error).message));
     }
   };
 
   const turn = limit.acquire(handles);
   return turn ? turn.then(() => new Promise(start)) : new Promise(start);
+}
+
+/**
+ * @param {string} method
+ * @param {string} path
+ * @param {HeaderList} list
+ * @param {Uint8Array | null} content
+ * @param {Completion} finish
+ */
+function sendAsStream(method, path, list, content, finish) {
+  const [exchange, sink] = host.startRequest(method, platformUrl(path), list);
+  if (content) host.write(sink, content, (error) => (error ? host.close : host.finishBody)(sink));
+  else host.finishBody(sink);
+
+  host.awaitResponse(exchange, (error, head) => {
+    if (error !== undefined) return finish(error, /** @type {never} */ (undefined));
+    /** @type {Bytes[]} */
+    const chunks = [];
+    /** @type {import("../../host-api").Completion<Bytes | null>} */
+    const receive = (failure, chunk) => {
+      if (!chunk) return finish(failure, [head[0], head[1], concatenate(chunks)]);
+      chunks.push(chunk);
+      host.read(head[2], receive);
+    };
+    host.read(head[2], receive);
+  });
 }
 
 /**

@@ -1,0 +1,119 @@
+//! Calls a snapshot, and gives it the request and the response of its call. The interface is defined in
+//! `crates/js/engine/wit/interpreter.wit`.
+
+use http::{HeaderMap, StatusCode, header::HOST, uri::Scheme};
+use http_body_util::BodyExt as _;
+use onrush_invoke::Body;
+use wasmtime::{
+    Store, StoreContextMut,
+    component::{ComponentExportIndex, Func, InstancePre, Linker, Resource},
+    error::Context as _,
+};
+use wasmtime_wasi_http::p2::body::HostIncomingBody;
+
+use super::{
+    message::{HeaderList, encode_headers, parse_headers, whole_body},
+    state_request,
+};
+use crate::{
+    host::Host,
+    instance::{ReplySlot, request_body_error},
+};
+
+const INTERFACE: &str = "onrush:interpreter/call";
+
+/// The function that serves a call, in the interpreter's code and in a function's component.
+pub(super) const ENTRY_POINT: &str = "serve";
+
+type Context<'a> = StoreContextMut<'a, Host>;
+
+/// A function's component with all imports resolved.
+pub(crate) struct LinkedSnapshot {
+    pub(crate) pre: InstancePre<Host>,
+    entry_point: ComponentExportIndex,
+}
+
+/// The entry point of an instance.
+pub(crate) struct SnapshotEntry(Func);
+
+/// What a snapshot can ask for while it serves a call.
+pub(crate) struct SnapshotCall {
+    headers: HeaderMap,
+    body: Option<Body>,
+    reply: ReplySlot,
+}
+
+impl LinkedSnapshot {
+    pub(super) fn new(pre: InstancePre<Host>) -> wasmtime::Result<Self> {
+        let entry_point = pre.component().get_export_index(None, ENTRY_POINT).context("no entry point")?;
+        Ok(Self { pre, entry_point })
+    }
+
+    pub(crate) async fn instantiate(&self, store: &mut Store<Host>) -> wasmtime::Result<SnapshotEntry> {
+        let instance = self.pre.instantiate_async(&mut *store).await?;
+        instance.get_func(store, self.entry_point).map(SnapshotEntry).context("no entry point")
+    }
+}
+
+impl SnapshotEntry {
+    pub(crate) async fn serve(
+        &self,
+        store: &mut Store<Host>,
+        request: http::Request<Body>,
+        reply: ReplySlot,
+    ) -> wasmtime::Result<()> {
+        let url = absolute_url(&request)?;
+        let (head, body) = request.into_parts();
+        store.data_mut().snapshot_call = Some(SnapshotCall { headers: head.headers, body: Some(body), reply });
+
+        let entry_point = self.0.typed::<(&str, &str), ()>(&*store)?;
+        let outcome = entry_point.call_async(&mut *store, (head.method.as_str(), &url)).await;
+        store.data_mut().snapshot_call = None;
+        outcome
+    }
+}
+
+fn absolute_url(request: &http::Request<Body>) -> wasmtime::Result<String> {
+    let uri = request.uri();
+    let scheme = if uri.scheme() == Some(&Scheme::HTTPS) { "https://" } else { "http://" };
+    let authority = match uri.authority() {
+        Some(authority) => authority.as_str(),
+        None => request.headers().get(HOST).context("the request has no host")?.to_str()?,
+    };
+    Ok([scheme, authority, uri.path_and_query().map_or("", |path| path.as_str())].concat())
+}
+
+/// `max_header_bytes` limits each list of headers, as it does in WASI.
+pub(super) fn add_to_linker(linker: &mut Linker<Host>, max_header_bytes: usize) -> wasmtime::Result<()> {
+    let mut call = linker.instance(INTERFACE)?;
+    state_request::add_to_linker(&mut call, max_header_bytes)?;
+    call.func_wrap("request-headers", |mut store: Context<'_>, ()| {
+        Ok((encode_headers(&current_call(store.data_mut())?.headers),))
+    })?;
+    call.func_wrap("take-request-body", |mut store: Context<'_>, ()| Ok((take_body(store.data_mut())?,)))?;
+    call.func_wrap("open-response", |mut store: Context<'_>, ()| {
+        let reply = current_call(store.data_mut())?.reply.clone();
+        Ok((reply.into_outparam(store.data_mut())?,))
+    })?;
+    call.func_wrap("respond", move |mut store: Context<'_>, (status, list, body): (u16, HeaderList, Vec<u8>)| {
+        let host = store.data_mut();
+        let headers = parse_headers(host, list, max_header_bytes)?;
+        let (Ok(status), Some(headers)) = (StatusCode::from_u16(status), headers) else { return Ok((Err(()),)) };
+
+        let mut response = http::Response::new(whole_body(body));
+        *response.status_mut() = status;
+        *response.headers_mut() = headers;
+        current_call(host)?.reply.set(Ok(response));
+        Ok((Ok(()),))
+    })
+}
+
+fn current_call(host: &mut Host) -> wasmtime::Result<&mut SnapshotCall> {
+    host.snapshot_call.as_mut().context("no call is running")
+}
+
+fn take_body(host: &mut Host) -> wasmtime::Result<Option<Resource<HostIncomingBody>>> {
+    let Some(body) = current_call(host)?.body.take() else { return Ok(None) };
+    let body = HostIncomingBody::new(body.map_err(request_body_error).boxed_unsync());
+    Ok(Some(host.table().push(body)?))
+}
