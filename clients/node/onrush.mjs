@@ -295,7 +295,7 @@ export class Database {
       "neon-batch-read-only": readOnly?.toString(),
       "neon-batch-deferrable": deferrable?.toString(),
     };
-    const { results } = await (await request("POST", this.#url, { body: { queries }, headers })).json();
+    const { results } = await (await request("POST", this.#url, { body: `{"queries":[${queries}]}`, headers })).json();
     return results.map(decodeBytes);
   }
 }
@@ -305,26 +305,39 @@ export class Database {
  * @param {unknown[]} [parameters]
  */
 function toStatement(query, parameters = []) {
-  return { query, params: parameters.map(toParameter) };
+  return `{"query":${JSON.stringify(query)},"params":${toJson(parameters)}}`;
 }
 
 /**
+ * `JSON.stringify` would refuse big integers, and lose `NaN` and the sign of zero.
  * @param {unknown} value
- * @returns {unknown}
+ * @returns {string}
  */
-function toParameter(value) {
-  if (value === null || typeof value === "boolean" || Number.isFinite(value)) return value;
-  if (["string", "number", "bigint"].includes(typeof value)) return String(value);
+function toJson(value) {
+  if (Object.is(value, -0)) return "-0";
+  if (typeof value === "number" && !Number.isFinite(value)) return `"${value}"`;
+  if (value === null || ["number", "bigint", "boolean"].includes(typeof value)) return String(value);
+  if (typeof value === "string") return JSON.stringify(value);
   if (typeof value !== "object") throw new TypeError(`invalid parameter: ${typeof value}; pass null for NULL`);
-  if (Array.isArray(value)) return value.map(toParameter);
-  if (value instanceof Date) return value.toISOString();
+  if (Array.isArray(value)) return `[${Array.from(value, toJson)}]`;
+  if (value instanceof Date) return `"${formatDate(value)}"`;
   if (value instanceof Promise || value instanceof Map || value instanceof Set) {
     throw new TypeError(`invalid parameter: a ${value.constructor.name} has no JSON; await or convert it`);
   }
 
   const view = value instanceof ArrayBuffer ? new DataView(value) : value;
-  if (!ArrayBuffer.isView(view)) return value;
-  return `\\x${Buffer.from(view.buffer, view.byteOffset, view.byteLength).toString("hex")}`;
+  if (!ArrayBuffer.isView(view)) return JSON.stringify(value);
+  return `"\\\\x${Buffer.from(view.buffer, view.byteOffset, view.byteLength).toString("hex")}"`;
+}
+
+/**
+ * PostgreSQL has no year 0, and no sign before a year.
+ * @param {Date} date
+ */
+function formatDate(date) {
+  const year = date.getUTCFullYear();
+  const text = date.toISOString().replace(/^[+-]?\d+/, String(year > 0 ? year : 1 - year).padStart(4, "0"));
+  return year > 0 ? text : `${text} BC`;
 }
 
 /**

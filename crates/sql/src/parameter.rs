@@ -13,6 +13,9 @@ use crate::{
 /// As in PostgreSQL.
 const MAX_DIMENSIONS: usize = 6;
 
+/// The only built-in array with another delimiter.
+const BOX_ARRAY: u32 = 1020;
+
 /// The types of a database itself, such as domains, have this id or a higher one.
 const FIRST_OWN_TYPE: u32 = 16_384;
 
@@ -38,7 +41,7 @@ impl Parameter {
             return Ok(scalar_text(json)?.map_or(Self::Null, Self::Text));
         }
         // A request is refused before it takes a connection.
-        array_text(json, 1)?;
+        array_text(json, ',', 1)?;
         Ok(Self::List(json.to_owned()))
     }
 
@@ -64,7 +67,8 @@ impl Parameter {
             return Ok(Some(json.into()));
         }
 
-        let array = array_text(json, 1)?;
+        let delimiter = if type_id == Some(BOX_ARRAY) { ';' } else { ',' };
+        let array = array_text(json, delimiter, 1)?;
         let is_built_in = type_id.is_some_and(|id| id < FIRST_OWN_TYPE);
         Ok(Some(if array == "{}" && !is_built_in { UNAMBIGUOUS_EMPTY_ARRAY.into() } else { array.into() }))
     }
@@ -78,17 +82,17 @@ fn scalar_text(json: &str) -> Result<Option<String>, SqlError> {
     }
 }
 
-fn array_text(json: &str, depth: usize) -> Result<String, SqlError> {
+fn array_text(json: &str, delimiter: char, depth: usize) -> Result<String, SqlError> {
     if depth > MAX_DIMENSIONS {
         return Err(SqlError::bad_request(format!("a list may have {MAX_DIMENSIONS} dimensions: pass JSON as text")));
     }
     let mut array = String::from("{");
     for (index, element) in serde_json::from_str::<Vec<&RawValue>>(json).map_err(invalid_json)?.iter().enumerate() {
         if index > 0 {
-            array.push(',');
+            array.push(delimiter);
         }
         if element.get().starts_with('[') {
-            array.push_str(&array_text(element.get(), depth + 1)?);
+            array.push_str(&array_text(element.get(), delimiter, depth + 1)?);
         } else if let Some(text) = scalar_text(element.get())? {
             array.extend(["\"", &text.replace('\\', r"\\").replace('"', "\\\""), "\""]);
         } else {

@@ -38,6 +38,7 @@ export default {
       promise: await failure(env.DB.query("select $1", [Promise.resolve(1)])),
       halfPair: (await env.DB.query("select $1::text a", ["\ud83d"])).rows[0].a,
       lists: (await env.DB.query("select $1::jsonb a, $2::json b", [[], [1, "a", true, { b: [] }]])).rows,
+      extremes: (await env.DB.query("select $1::float8[]::text a, $2::date[] b", [[-0], ["-000043-03-15", "+010000-01-01"].map((text) => new Date(text))])).rows,
       variables: Object.keys(process.env).sort(),
     });
   },
@@ -87,7 +88,8 @@ createServer(async (request, response) => {
   const [{ rows: [{ a, b }] }] = await db.transaction([["select $1::int8 a, $2::bytea b", [2n ** 62n, Buffer.from("hi")]]]);
   const error = await db.transaction(["create table n ()"], { readOnly: true }).catch((error) => error);
   const { rows: [{ list }] } = await db.query("select $1::jsonb list", [[1, true, { a: [] }]]);
-  response.end(JSON.stringify([a, b.toString(), error.code, list]));
+  const { rows: [extremes] } = await db.query("select $1::float8::text a, $2::date b", [-0, new Date("0000-01-01")]);
+  response.end(JSON.stringify([a, b.toString(), error.code, list, extremes]));
 }).listen(process.env.PORT, "127.0.0.1");
 "#;
 
@@ -148,13 +150,14 @@ async fn scripts_and_programs_run_statements_that_end_with_their_call() {
         "promise": ["TypeError", null, null],
         "halfPair": "\u{fffd}",
         "lists": [{ "a": [], "b": [1, "a", true, { "b": [] }] }],
+        "extremes": [{ "a": "{-0}", "b": ["0044-03-15 BC", "10000-01-01"] }],
         "variables": ["NODE_ENV", "ONRUSH_STATE_URL"],
     });
     assert_eq!(call(&cluster, 0, "web").await, expected);
     assert_eq!(call(&cluster, 0, "python/check").await, json!(["23505", "p_pkey"]));
     assert_eq!(
         call(&cluster, 0, "node/check").await,
-        json!(["4611686018427387904", "hi", "25006", [1, true, { "a": [] }]])
+        json!(["4611686018427387904", "hi", "25006", [1, true, { "a": [] }], { "a": "-0", "b": "0001-01-01 BC" }])
     );
 
     tokio::select! {

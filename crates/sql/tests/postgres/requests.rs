@@ -209,6 +209,7 @@ async fn a_list_is_json_or_an_array_as_the_statement_expects_and_never_an_object
     for name in ["int4[]", "jsonb[]", "mood[]"] {
         assert_eq!(run(&format!("select to_json($1::{name}) v"), &json!([])).await, json!([]), "{name}");
     }
+    assert_eq!(run("select cardinality($1::box[]) v", &json!(["1,1,0,0", "2,2,0,0"])).await, 2);
     assert_eq!(run("select from missing where a = $1", &json!([])).await, "42P01");
 
     for (name, code) in [("jsonb", json!("22P02")), ("int4[]", Value::Null)] {

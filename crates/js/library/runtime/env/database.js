@@ -33,7 +33,7 @@ export function createDatabase(name) {
      * @returns {Promise<Result>}
      */
     async query(text, parameters) {
-      const content = host.encodeText(JSON.stringify(toStatement(text, parameters)));
+      const content = host.encodeText(toStatement(text, parameters));
       return decodeBytes(await sendSmall("POST", path, [], content, readDocument));
     },
 
@@ -47,7 +47,7 @@ export function createDatabase(name) {
         throw new TypeError("invalid statements: expected a list of [text, parameters], which is sent as a whole");
       }
       const queries = statements.map((entry) => (Array.isArray(entry) ? toStatement(...entry) : toStatement(entry)));
-      const content = host.encodeText(JSON.stringify({ queries }));
+      const content = host.encodeText(`{"queries":[${queries}]}`);
       const { results } = await sendSmall("POST", path, toHeaders(options), content, readDocument);
       return results.map(decodeBytes);
     },
@@ -62,27 +62,39 @@ function toStatement(query, parameters = []) {
   if (typeof query !== "string" || !Array.isArray(parameters)) {
     throw new TypeError("invalid statement: expected its text, and a list of values for $1, $2 and so on");
   }
-  return { query, params: parameters.map(toParameter) };
+  return `{"query":${JSON.stringify(query)},"params":${toJson(parameters)}}`;
 }
 
 /**
+ * `JSON.stringify` would refuse big integers, and lose `NaN` and the sign of zero.
  * @param {unknown} value
- * @returns {unknown}
+ * @returns {string}
  */
-function toParameter(value) {
-  if (value === null || typeof value === "boolean" || Number.isFinite(value)) return value;
-  if (typeof value === "string") return value.toWellFormed();
-  if (typeof value === "number" || typeof value === "bigint") return String(value);
+function toJson(value) {
+  if (Object.is(value, -0)) return "-0";
+  if (typeof value === "number" && !Number.isFinite(value)) return `"${value}"`;
+  if (value === null || ["number", "bigint", "boolean"].includes(typeof value)) return String(value);
+  if (typeof value === "string") return JSON.stringify(value.toWellFormed());
   if (typeof value !== "object") throw new TypeError(`invalid parameter: ${typeof value}; pass null for NULL`);
-  if (Array.isArray(value)) return value.map(toParameter);
-  if (value instanceof Date) return value.toISOString();
+  if (Array.isArray(value)) return `[${Array.from(value, toJson)}]`;
+  if (value instanceof Date) return `"${formatDate(value)}"`;
   if (value instanceof Promise || value instanceof Map || value instanceof Set) {
     throw new TypeError(`invalid parameter: a ${value.constructor.name} has no JSON; await or convert it`);
   }
-  if (!isBytes(value)) return value;
+  if (!isBytes(value)) return JSON.stringify(value);
 
   const view = ArrayBuffer.isView(value) ? value : new DataView(value);
-  return `\\x${new Uint8Array(view.buffer, view.byteOffset, view.byteLength).toHex()}`;
+  return `"\\\\x${new Uint8Array(view.buffer, view.byteOffset, view.byteLength).toHex()}"`;
+}
+
+/**
+ * PostgreSQL has no year 0, and no sign before a year.
+ * @param {Date} date
+ */
+function formatDate(date) {
+  const year = date.getUTCFullYear();
+  const text = date.toISOString().replace(/^[+-]?\d+/, String(year > 0 ? year : 1 - year).padStart(4, "0"));
+  return year > 0 ? text : `${text} BC`;
 }
 
 /**
