@@ -25,6 +25,8 @@ pub(crate) struct LocalArtifact {
     pub(crate) handlers: Vec<Handler>,
     /// What a bundle reads from `env`.
     pub(crate) variables: BTreeSet<String>,
+    /// Where a bundle passes its request on to an origin server.
+    pub(crate) origin_fetch: Option<String>,
 }
 
 /// Reads a component, or a module for WASI preview 1.
@@ -62,8 +64,8 @@ pub(crate) fn bundle(path: &Path) -> Result<LocalArtifact, CliError> {
     let bundle = onrush_js_bundle::bundle(path).map_err(|error| CliError::bad_request(error.to_string()))?;
     bundle.warnings.iter().for_each(|warning| output::print_note(format_args!("warning: {warning}")));
     inspection::check_imports(path, &bundle.files);
-    let Bundle { bytes, files, handlers, variables, .. } = bundle;
-    Ok(LocalArtifact { sources: files, handlers, variables, ..LocalArtifact::new(path, bytes)? })
+    let Bundle { bytes, files, handlers, variables, origin_fetch, .. } = bundle;
+    Ok(LocalArtifact { sources: files, handlers, variables, origin_fetch, ..LocalArtifact::new(path, bytes)? })
 }
 
 impl LocalArtifact {
@@ -79,7 +81,14 @@ impl LocalArtifact {
         }
         let digest = Digest(sha2::Sha256::digest(&bytes).into());
         let id = ArtifactRef { digest, size: bytes.len() as u64 };
-        Ok(Self { bytes: bytes.into(), id, sources: Vec::new(), handlers: Vec::new(), variables: BTreeSet::new() })
+        Ok(Self {
+            bytes: bytes.into(),
+            id,
+            sources: Vec::new(),
+            handlers: Vec::new(),
+            variables: BTreeSet::new(),
+            origin_fetch: None,
+        })
     }
 }
 

@@ -16,6 +16,8 @@ pub struct Bundle {
     /// The names in upper case that the project's own code reads from `env`. If it computes names, also `*`, and
     /// patterns such as `LINK_*` for its templates.
     pub variables: BTreeSet<String>,
+    /// `file:line` of the first `fetch(request)` that may pass the incoming request on.
+    pub origin_fetch: Option<String>,
 }
 
 /// A property of the default export, such as `fetch`.

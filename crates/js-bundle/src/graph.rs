@@ -14,7 +14,7 @@ use crate::{
     paths::{directory_of, file_name, relative, with_slashes},
     patterns::expand_templates,
     problems::{NODE_ADVICE, Problems, SourceFile},
-    resolve::{Resolution, ResolveError, Resolver, Syntax},
+    resolve::{Resolution, ResolveError, Resolver, SERVER_MODULES, Syntax},
     scan::{Request, RequestKind},
     source_map,
     text::{InvalidBytes, read_text},
@@ -188,7 +188,12 @@ impl Walk<'_> {
         }
         let syntax = if matches!(request.kind, RequestKind::Require(_)) { Syntax::Require } else { Syntax::Import };
         let directory = directory_of(&self.graph.modules[importer].path);
-        let (found, is_installed) = match self.resolver.resolve(directory, specifier, syntax)? {
+        let resolved = self.resolver.resolve(directory, specifier, syntax);
+        let is_server = matches!(request.kind, RequestKind::Import) && SERVER_MODULES.contains(&specifier);
+        if is_server && matches!(resolved, Err(ResolveError::Builtin)) {
+            return Ok(Target::Engine);
+        }
+        let (found, is_installed) = match resolved? {
             Resolution::Engine(name) if name == specifier => return Ok(Target::Engine),
             Resolution::Engine(name) => {
                 let code = format!("module.exports = require({name:?});");

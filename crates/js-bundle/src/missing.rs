@@ -6,7 +6,7 @@ use crate::{
     graph::{ENTRY, Module, ModuleId, Target},
     link::is_service_worker,
     problems::{NODE_ADVICE, Problems},
-    resolve::NATIVE_PACKAGES,
+    resolve::{NATIVE_PACKAGES, SERVER_MODULES},
     scan::{Features, Request},
     unresolved::describe_importers,
 };
@@ -68,6 +68,10 @@ const ASYNC_HOOKS_EXPORTS: &str = "AsyncLocalStorage, AsyncResource";
 /// Must match the engine's `runtime/workers-module.js`.
 const WORKERS_EXPORTS: &str = "env, waitUntil";
 
+/// Must match the engine's `node/http.js` and `runtime/node-server-module.js`.
+const HTTP_EXPORTS: &str = "createServer, IncomingMessage, Server, ServerResponse";
+const NODE_SERVER_EXPORTS: &str = "handleAsNodeRequest, httpServerHandler";
+
 pub(crate) fn find_missing_global(name: &str) -> Option<&'static MissingGlobal> {
     MISSING_GLOBALS.iter().find(|global| global.name == name)
 }
@@ -76,25 +80,39 @@ pub(crate) fn report_missing(modules: &[Module], problems: &mut Problems) {
     report_handlers(&modules[ENTRY], problems);
     report_globals(modules, problems);
     report_platform_data(modules, problems);
-    for (id, module) in modules.iter().enumerate() {
-        for (request, _) in module.requests().filter(|(_, target)| *target == Target::Engine) {
+    let has_server = engine_requests(modules).any(|(_, request)| request.specifier == "cloudflare:node");
+    for (id, request) in engine_requests(modules) {
+        if has_server || !SERVER_MODULES.contains(&request.specifier.as_str()) {
             report_exports(modules, id, request, problems);
+        } else {
+            let message = format!(
+                "cannot import {:?}: scripts have only its server, for httpServerHandler of cloudflare:node; \
+                 {NODE_ADVICE}",
+                request.specifier
+            );
+            let describe = || modules[id].file().describe(request.offset, &message) + &describe_importers(modules, id);
+            problems.add_error(describe);
         }
     }
     report_native_packages(modules, problems);
 }
 
+/// The imports of the engine's modules, each with its importer.
+fn engine_requests(modules: &[Module]) -> impl Iterator<Item = (ModuleId, &Request)> {
+    modules.iter().enumerate().flat_map(|(id, module)| {
+        module.requests().filter(|(_, target)| *target == Target::Engine).map(move |(request, _)| (id, request))
+    })
+}
+
 /// Reports the first import of each package that the engine replaces.
 fn report_native_packages(modules: &[Module], problems: &mut Problems) {
     let mut reported = HashSet::new();
-    for (id, module) in modules.iter().enumerate() {
-        for (request, _) in module.requests().filter(|(_, target)| *target == Target::Engine) {
-            let name = request.specifier.as_str();
-            if NATIVE_PACKAGES.contains(&name) && reported.insert(name) {
-                let message = format!("Onrush's native code replaces the package {name}; the hashes are the same");
-                let describe = || module.file().describe(request.offset, &message) + &describe_importers(modules, id);
-                problems.add_warning(describe);
-            }
+    for (id, request) in engine_requests(modules) {
+        let name = request.specifier.as_str();
+        if NATIVE_PACKAGES.contains(&name) && reported.insert(name) {
+            let message = format!("Onrush's native code replaces the package {name}; the hashes are the same");
+            let describe = || modules[id].file().describe(request.offset, &message) + &describe_importers(modules, id);
+            problems.add_warning(describe);
         }
     }
 }
@@ -130,11 +148,6 @@ fn report_platform_data(modules: &[Module], problems: &mut Problems) {
         |it| it.request_cf,
         "request.cf has none of Cloudflare's data; the client's address is in x-forwarded-for",
     );
-    report_first(
-        |it| it.origin_fetch,
-        "if this is the incoming request, it calls the function again, unless the variable WORKER_ORIGIN has the \
-         URL of an origin server",
-    );
 }
 
 /// Reports the first use of each global, in the user's code if there is one.
@@ -164,6 +177,8 @@ fn report_exports(modules: &[Module], importer: ModuleId, request: &Request, pro
         "async_hooks" | "node:async_hooks" => ASYNC_HOOKS_EXPORTS,
         "crypto" | "node:crypto" => CRYPTO_EXPORTS,
         "cloudflare:workers" => WORKERS_EXPORTS,
+        "cloudflare:node" => NODE_SERVER_EXPORTS,
+        "http" | "node:http" => HTTP_EXPORTS,
         _ => return,
     };
     let is_missing = |name: &str| name != "default" && !exports.split(", ").any(|export| export == name);

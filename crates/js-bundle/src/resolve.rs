@@ -17,7 +17,7 @@ use std::{
 };
 
 pub(crate) use self::{
-    builtins::{ENGINE_MODULES, NATIVE_PACKAGES},
+    builtins::{ENGINE_MODULES, NATIVE_PACKAGES, SERVER_MODULES},
     files::{find_file, find_other_case},
     tsconfig::TsConfig,
 };

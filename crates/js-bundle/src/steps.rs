@@ -27,8 +27,9 @@ pub(crate) fn build(source: &Path, node_path: Vec<PathBuf>) -> Result<Bundle, Bu
     graph.files.extend(resolver.config_files());
     let handlers = list_handlers(&graph.modules[graph::ENTRY]);
     let variables = list_variables(&graph.modules);
+    let origin_fetch = find_origin_fetch(&graph.modules);
     let bytes = artifact::write(&graph.modules)?;
-    Ok(Bundle { bytes, files: graph.files.into_iter().collect(), warnings, handlers, variables })
+    Ok(Bundle { bytes, files: graph.files.into_iter().collect(), warnings, handlers, variables, origin_fetch })
 }
 
 fn list_variables(modules: &[graph::Module]) -> BTreeSet<String> {
@@ -48,6 +49,11 @@ fn list_variables(modules: &[graph::Module]) -> BTreeSet<String> {
         }
     }
     variables
+}
+
+fn find_origin_fetch(modules: &[graph::Module]) -> Option<String> {
+    let mut own_code = modules.iter().filter(|module| !module.is_package);
+    own_code.find_map(|module| Some(module.file().locate(module.compiled.scan.features.origin_fetch?)))
 }
 
 fn list_handlers(entry: &graph::Module) -> Vec<Handler> {

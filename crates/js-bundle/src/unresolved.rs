@@ -98,7 +98,7 @@ impl Failure<'_> {
             ),
             ResolveError::MissingPackage(name) => format!("the package is not installed; run `npm install {name}`"),
             ResolveError::Builtin if specifier.starts_with("cloudflare:") => {
-                "of Cloudflare's modules, only `env` and `waitUntil` of cloudflare:workers exist here".into()
+                "of Cloudflare's modules, only parts of cloudflare:workers and cloudflare:node exist here".into()
             }
             ResolveError::Builtin => {
                 let available = ENGINE_MODULES.join(", ");

@@ -178,6 +178,13 @@ pub(crate) async fn a_worker_deploys_from_its_wrangler_file(cluster: &Cluster) {
     fs::write(project.path().join("wrangler.jsonc"), WRANGLER).unwrap();
     assert!(run(&format!("up --api {api}")).await.stderr.contains("cannot exist in Onrush: AI (ai)"));
 
+    let lone = "addEventListener('fetch', (event) => event.respondWith(LINKS.get('a') ?? fetch(event.request)))";
+    fs::write(project.path().join("lone.js"), lone).unwrap();
+    let warnings = run(&format!("deploy lone.js --api {api}")).await.stderr;
+    assert!(warnings.contains("not set: LINKS") && warnings.contains("lone.js:1: if this `fetch`"), "{warnings}");
+    let deployed = run(&format!("deploy lone.js --store links --env WORKER_ORIGIN=http://a.invalid --api {api}")).await;
+    assert!(deployed.code == 0 && !deployed.stderr.contains("warning"), "{deployed:?}");
+
     let deployed = run(&format!("up --env live --api {api}")).await;
     assert!(deployed.code == 0 && deployed.stderr.contains("that are not set: API_KEY"), "{deployed:?}");
     run(&format!("invoke shop -p /send --env live --api {api}")).await.success();

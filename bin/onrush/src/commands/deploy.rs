@@ -25,7 +25,7 @@ use serde::Serialize;
 use self::{
     code::{CodeSource, FunctionToDeploy, SourceCache},
     script::{ScriptTarget, find_script_target},
-    unbound_variables::bind_secrets,
+    unbound_variables::{bind_secrets, describe_unbound_variables},
     uncalled_handlers::find_uncalled_handlers,
 };
 pub(super) use self::{
@@ -258,7 +258,8 @@ fn warn_of_ineffective_settings(function: &FunctionToDeploy) {
 
 fn warn_of_script(function: &FunctionToDeploy, manifest: Option<&Manifest>) {
     let Some(code) = function.main_file() else { return };
-    for warning in find_uncalled_handlers(&function.name.name, &code.handlers, manifest) {
+    let uncalled = find_uncalled_handlers(&function.name.name, &code.handlers, manifest);
+    for warning in uncalled.into_iter().chain(describe_unbound_variables(&function.spec, code)) {
         output::print_note(format_args!("warning: {}: {warning}", function.name));
     }
 }

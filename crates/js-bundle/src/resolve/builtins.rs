@@ -3,6 +3,9 @@
 /// Must match `NODE_MODULES` in the engine's `runtime/modules.js`.
 pub(crate) const ENGINE_MODULES: [&str; 7] = ["async_hooks", "buffer", "crypto", "events", "path", "process", "util"];
 
+/// A server of Node as a handler. Only `import` declarations get these. Must match `SERVER_MODULES` in the same file.
+pub(crate) const SERVER_MODULES: [&str; 3] = ["cloudflare:node", "http", "node:http"];
+
 /// Packages that the engine replaces with native code. Must match `NATIVE_PACKAGES` in the same file.
 pub(crate) const NATIVE_PACKAGES: [&str; 3] = ["@node-rs/argon2", "bcrypt", "bcryptjs"];
 

@@ -50,8 +50,15 @@ fn imports_that_cannot_work_are_reported_together() {
     let project = Project::new(&[("index.js", &entry), ("a.wasm", ""), ("a.node", "")]);
     let error = project.error();
     let lines: Vec<_> = error.lines().filter(|line| line.starts_with("index.js:")).collect();
-    let expected =
-        ["`npm install @s/p`", "no such file", "Node program", "`env`", "URLs", "WebAssembly", "native addon"];
+    let expected = [
+        "`npm install @s/p`",
+        "no such file",
+        "Node program",
+        "cloudflare:workers",
+        "URLs",
+        "WebAssembly",
+        "native addon",
+    ];
     assert_eq!(lines.len(), expected.len(), "{error}");
     lines.iter().zip(expected).for_each(|(line, part)| assert_contains(line, &[part]));
 }

@@ -54,13 +54,11 @@ fn what_other_platforms_pass_to_a_handler_is_reported() {
         ("export default { fetch: (request) => [\n(request as any).cf.colo, request.cf] }", "request.cf has none"),
         ("export default { get: (c) => \nc.req.raw.cf?.country }", "2:1: request.cf has none"),
         ("export default (_, env) => env.A.put('a', 'b', {\nmetadata: {} })", "2:1: keys have no metadata"),
-        ("export default (request) => \nfetch(request)", "2:1: if this is the incoming request"),
-        ("export default (request) => \nfetch(request, {})", "2:1: if this is the incoming request"),
     ] {
         let warnings = Project::new(&[("index.ts", entry)]).bundle().warnings;
         assert!(warnings.len() == 1 && warnings[0].contains(expected), "{entry}: {warnings:#?}");
     }
-    let entry = "export default (request, env, context) => context.waitUntil(env.cf, request = 'a', fetch(request))";
+    let entry = "export default (request, env, context) => context.waitUntil(env.cf)";
     assert_eq!(Project::new(&[("index.ts", entry)]).bundle().warnings, [""; 0]);
 }
 
@@ -76,6 +74,28 @@ fn the_handlers_are_listed_with_their_lines() {
     let handlers = Project::new(&[("index.ts", entry)]).bundle().handlers;
     let listed: Vec<_> = handlers.iter().map(|handler| format!("{} {}", handler.name, handler.place)).collect();
     assert_eq!(listed, ["fetch index.ts:2", "scheduled index.ts:3"]);
+}
+
+#[test]
+fn a_request_that_is_passed_on_is_located() {
+    for (call, expected) in
+        [("fetch(request)", true), ("fetch(request, {})", true), ("fetch(request = 1), fetch(request)", false)]
+    {
+        let bundle = Project::new(&[("index.js", &format!("export default (request) => \n{call}"))]).bundle();
+        assert_eq!(bundle.origin_fetch.as_deref(), expected.then_some("index.js:2"), "{call}");
+    }
+}
+
+#[test]
+fn http_is_only_a_server_for_a_handler() {
+    let server = "import { createServer } from 'node:http'; createServer().listen(80);";
+    let error = Project::new(&[("index.js", &format!("{server} export default {{}}"))]).error();
+    assert_contains(&error, &["index.js:1:30: cannot import \"node:http\"", "nodejs"]);
+
+    let handler = "import { httpServerHandler } from 'cloudflare:node'; export default httpServerHandler(80);";
+    assert_eq!(Project::new(&[("index.js", &format!("{server}{handler}"))]).bundle().warnings, [""; 0]);
+    let error = Project::new(&[("index.js", &format!("import {{ get }} from 'http'; {handler}"))]).error();
+    assert_contains(&error, &["http has no get here"]);
 }
 
 #[test]

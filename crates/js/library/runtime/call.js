@@ -179,9 +179,14 @@ function dispatch(target, method, url) {
  * @param {Headers} headers
  */
 function setClientAddress(headers) {
-  const address = headers.get("x-onrush-client-address") ?? headers.get("x-forwarded-for")?.split(",").at(-1)?.trim();
+  const address = findClientAddress(headers);
   if (address) headers.set("cf-connecting-ip", address);
   else headers.delete("cf-connecting-ip");
+}
+
+/** @param {Headers} headers */
+export function findClientAddress(headers) {
+  return headers.get("x-onrush-client-address") ?? headers.get("x-forwarded-for")?.split(",").at(-1)?.trim();
 }
 
 /**

@@ -5,12 +5,14 @@ import asyncHooks from "../node/async_hooks.js";
 import buffer from "../node/buffer.js";
 import crypto from "../node/crypto.js";
 import events from "../node/events.js";
+import "../node/http.js";
 import path from "../node/path.js";
 import process from "../node/process.js";
 import util from "../node/util.js";
 import argon2 from "../packages/argon2.js";
 import bcrypt from "../packages/bcrypt.js";
 import { COMMONJS_PREFIX, modules } from "./bundle.js";
+import "./node-server-module.js";
 import { linkRequiredModules, requireEsModule } from "./require-esm.js";
 import * as workers from "./workers-module.js";
 
@@ -29,6 +31,14 @@ const NATIVE_PACKAGES = new Map([
 const THIS_MODULE = "onrush:runtime/modules.js";
 const WORKERS_MODULE = "cloudflare:workers";
 
+/** Only `import` declarations get these. Packages probe for `http` with `require` and `import()` to find a client. */
+const SERVER_MODULES = new Map([
+  ["cloudflare:node", "onrush:runtime/node-server-module.js"],
+  ["http", "onrush:node/http.js"],
+  ["node:http", "onrush:node/http.js"],
+]);
+let isCompiling = false;
+
 /**
  * The ES modules that QuickJS has compiled.
  * @type {Set<string>}
@@ -43,6 +53,7 @@ const commonJs = new Map();
 
 /** Compiles every module, so that a syntax error refuses the deploy and no call has to parse. */
 export function compileModules() {
+  isCompiling = true;
   for (const module of modules.values()) {
     if (module.format === "cjs") {
       const source = `${COMMONJS_PREFIX}${compilableCode(module)}\n})`;
@@ -52,6 +63,7 @@ export function compileModules() {
     }
   }
   linkRequiredModules();
+  isCompiling = false;
 }
 
 /**
@@ -65,7 +77,8 @@ export function resolveImport(importer, specifier) {
   const { imports = [], dynamicImports = [] } = modules.get(importer) ?? {};
   const name =
     findTarget(imports, specifier) ?? findTarget(dynamicImports, specifier) ?? NATIVE_PACKAGES.get(specifier)?.name;
-  return name ?? `onrush:node/${nodeModuleName(importer, specifier, "ERR_MODULE_NOT_FOUND")}.js`;
+  const server = isCompiling ? SERVER_MODULES.get(specifier) : undefined;
+  return name ?? server ?? `onrush:node/${nodeModuleName(importer, specifier, "ERR_MODULE_NOT_FOUND")}.js`;
 }
 
 /**

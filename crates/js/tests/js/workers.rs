@@ -1,6 +1,7 @@
-//! What only Workers have: the syntax of service workers, and streams of a fixed length.
+//! What only Workers have: the syntax of service workers, streams of a fixed length, and servers of Node.
 
 use http::header::CONTENT_LENGTH;
+use onrush_invoke::Body;
 
 use crate::fixture::{JsFixture, read_text};
 
@@ -41,4 +42,30 @@ async fn a_stream_of_a_fixed_length_declares_it_and_fails_with_another() {
 
     let errors = function.text("/other").await;
     assert!(errors.contains("fewer than its 3") && errors.contains("more than its 3"), "{errors}");
+}
+
+#[tokio::test]
+async fn a_server_of_node_is_a_handler() {
+    let code = "
+        import { httpServerHandler } from 'cloudflare:node';
+        import http from 'node:http';
+        http.createServer(async (request, response) => {
+          if (request.url === '/echo?a') return request.setEncoding('utf8').pipe(response);
+          if (request.url === '/empty') return response.writeHead(204).end('dropped');
+          const client = await import('node:' + 'http').catch(() => 'none');
+          response.setHeader('X-Kept', request.headers.host).setHeader('Set-Cookie', 'replaced');
+          response.writeHead(201, 'Created', { 'set-cookie': ['a', 'b'] }).end(`${request.method} ${client}`);
+        }).listen(8080);
+        export default httpServerHandler({ port: 8080 });";
+    let function = JsFixture::new().deploy(code).await;
+
+    let response = function.get("/").await.unwrap();
+    assert_eq!((response.status().as_u16(), &response.headers()["x-kept"]), (201, &"shop.example".parse().unwrap()));
+    assert_eq!(response.headers().get_all("set-cookie").iter().collect::<Vec<_>>(), ["a", "b"]);
+    assert_eq!(read_text(response).await, "GET none");
+    assert_eq!(function.text("/empty").await, "");
+
+    let text = "a€".repeat(500_000);
+    let request = http::Request::post("http://shop.example/echo?a").body(Body::whole(text.clone())).unwrap();
+    assert!(read_text(function.call(request).await.unwrap()).await == text);
 }

@@ -1,11 +1,38 @@
-//! What a Worker reads from `env` without declaring it. On Cloudflare, its secrets need no declaration.
+//! What a script reads from `env` without declaring it. On Cloudflare, a Worker's secrets need no declaration.
 
 use onrush_proto::v1::ListSecretsRequest;
 use onrush_types::{Code, FunctionSpec, secret_variable};
 use serde_json::Value;
 
 use super::FunctionToDeploy;
-use crate::{client::ApiClient, error::CliError, manifest::wrangler::BINDINGS_VARIABLE, output};
+use crate::{
+    artifact::LocalArtifact, client::ApiClient, error::CliError, manifest::wrangler::BINDINGS_VARIABLE, output,
+};
+
+/// The engine passes requests for the function's own host on to this server.
+const ORIGIN_VARIABLE: &str = "WORKER_ORIGIN";
+
+/// A warning for each kind of variable that a script needs and lacks. [`bind_secrets`] checks the names of a Worker.
+pub(super) fn describe_unbound_variables(spec: &FunctionSpec, code: &LocalArtifact) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if let Some(place) = code.origin_fetch.as_ref().filter(|_| !spec.environment.contains_key(ORIGIN_VARIABLE)) {
+        warnings.push(format!(
+            "{place}: if this `fetch` gets the incoming request, it calls the function again. Give the URL of its \
+             origin server as the variable {ORIGIN_VARIABLE}, in `environment` or Wrangler's `vars`"
+        ));
+    }
+
+    let is_unbound = |name: &&String| !name.ends_with('*') && !is_bound(spec, &Value::Null, name);
+    let names: Vec<_> = code.variables.iter().filter(is_unbound).cloned().collect();
+    if !names.is_empty() && !spec.environment.contains_key(BINDINGS_VARIABLE) {
+        warnings.push(format!(
+            "the code reads variables that are not set: {}. List each that it needs in `environment`, `secrets` or \
+             `stores`, or with --env, --secret or --store",
+            output::join_names(&names)
+        ));
+    }
+    warnings
+}
 
 /// Gives a Worker the secrets of its namespace that its own code names, and warns of the names that remain.
 pub(super) async fn bind_secrets(client: &ApiClient, function: &mut FunctionToDeploy) -> Result<(), CliError> {
@@ -32,7 +59,7 @@ pub(super) async fn bind_secrets(client: &ApiClient, function: &mut FunctionToDe
     if let Some(first) = names.first() {
         output::print_note(format_args!(
             "warning: {name}: the code reads variables that are not set: {}. For a secret, run \
-             `onrush secret set {first}`, and deploy again",
+             `onrush secret set {first} --value VALUE`, and deploy again",
             output::join_names(&names)
         ));
     }

@@ -1,4 +1,4 @@
-//! Recognises a project that exports a fetch handler, as for Workers or with Hono.
+//! Recognises a project that has a fetch handler, as for Workers or with Hono.
 
 use std::path::Path;
 
@@ -26,7 +26,9 @@ pub(super) fn recognize(directory: &Path) -> Option<Project> {
         let text = read_text(&directory.join(name));
         let has_default = text.contains("export default") || text.contains("default }") || text.contains("default}");
         let has_sign = SIGNS.iter().any(|sign| text.contains(sign) || package_text.contains(sign));
-        has_default && has_sign && !text.contains(".listen(")
+        // Beside a page, a listener belongs to a browser's service worker.
+        let has_listener = text.contains("respondWith(") && !directory.join("index.html").is_file();
+        (has_default && has_sign && !text.contains(".listen(")) || has_listener
     };
     let named = package["main"].as_str().map(str::to_owned).into_iter();
     let usual = ENTRIES.iter().flat_map(|entry| EXTENSIONS.map(|extension| format!("{entry}.{extension}")));

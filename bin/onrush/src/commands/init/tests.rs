@@ -54,6 +54,7 @@ fn each_kind_of_project_gets_a_valid_manifest() {
         (&[("package.json", "{}"), ("index.js", "exports.handler = 1")], r#"handler = "index.handler""#),
         (&[("package.json", "{}"), ("src/index.ts", "export default new Hono()")], r#"source = "src/index.ts""#),
         (&[package, ("index.js", "export default new Hono()")], r#"runtime = "nodejs""#),
+        (&[("index.js", "addEventListener('fetch', (e) => e.respondWith(a))")], r#"source = "index.js""#),
         (&[("main.ts", "export default {fetch(r){return Response.json(1)}}")], r#"source = "main.ts""#),
         (&[("Procfile", "web: ./serve")], "command = \"./serve\"\nhttp = true"),
         (&[("go.mod", ""), ("cmd/api/main.go", "package main")], "go build -o bootstrap ./cmd/api"),

@@ -130,6 +130,9 @@ for (const name of Object.getOwnPropertyNames(Emitter.prototype)) {
 }
 Object.assign(EventEmitter.prototype, { addListener: Emitter.prototype.on, off: Emitter.prototype.removeListener });
 
+/** `EventEmitter` with the type of a class, for `extends`. */
+export const EmitterClass = /** @type {typeof Emitter} */ (/** @type {unknown} */ (EventEmitter));
+
 /** @param {Emitter} emitter */
 function reset(emitter) {
   emitter._events = Object.create(null);
