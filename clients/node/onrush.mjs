@@ -317,17 +317,27 @@ function toJson(value) {
   if (Object.is(value, -0)) return "-0";
   if (typeof value === "number" && !Number.isFinite(value)) return `"${value}"`;
   if (value === null || ["number", "bigint", "boolean"].includes(typeof value)) return String(value);
-  if (typeof value === "string") return JSON.stringify(value);
+  // Replaces half of a surrogate pair, as any conversion to UTF-8 does.
+  if (typeof value === "string") return JSON.stringify(value.replace(/\p{Surrogate}/gu, "\ufffd"));
   if (typeof value !== "object") throw new TypeError(`invalid parameter: ${typeof value}; pass null for NULL`);
   if (Array.isArray(value)) return `[${Array.from(value, toJson)}]`;
   if (value instanceof Date) return `"${formatDate(value)}"`;
-  if (value instanceof Promise || value instanceof Map || value instanceof Set) {
-    throw new TypeError(`invalid parameter: a ${value.constructor.name} has no JSON; await or convert it`);
-  }
 
   const view = value instanceof ArrayBuffer ? new DataView(value) : value;
-  if (!ArrayBuffer.isView(view)) return JSON.stringify(value);
+  if (!ArrayBuffer.isView(view)) return JSON.stringify(value, checkHasJson);
   return `"\\\\x${Buffer.from(view.buffer, view.byteOffset, view.byteLength).toString("hex")}"`;
+}
+
+/**
+ * Refuses what `JSON.stringify` would turn into `{}`, such as a promise, a map or a blob.
+ * @param {string} _key
+ * @param {unknown} value
+ */
+function checkHasJson(_key, value) {
+  if (typeof value !== "object" || value === null) return value;
+  const kind = Object.prototype.toString.call(value).slice("[object ".length, -1);
+  if (kind === "Object" || kind === "Array") return value;
+  throw new TypeError(`invalid parameter: a ${kind} has no JSON; await or convert it`);
 }
 
 /**

@@ -51,7 +51,9 @@ class Database:
         return [_to_result(result) for result in self._send({"queries": queries}, headers)["results"]]
 
     def _send(self, document: dict[str, Any], headers: dict[str, str]) -> Any:
-        return self._transport.request("POST", self._path, json.dumps(document).encode(), headers).json()
+        # Raises for NaN within a dictionary, and for half of a surrogate pair.
+        body = json.dumps(document, allow_nan=False, ensure_ascii=False).encode()
+        return self._transport.request("POST", self._path, body, headers).json()
 
 
 def _to_statement(text: str, parameters: Sequence[Any] = ()) -> dict[str, Any]:

@@ -3,7 +3,6 @@
 mod authentication; // passwords and SCRAM
 mod connector; // TCP, TLS and the start of a session
 mod exchange; // one request and the reset of its session
-mod parameter_types; // whether a list is an array or JSON
 
 use std::{
     future::poll_fn,

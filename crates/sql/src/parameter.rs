@@ -4,23 +4,10 @@ use std::borrow::Cow;
 
 use serde_json::value::RawValue;
 
-use crate::{
-    SqlError,
-    request_json::invalid_json,
-    value_json::{Encoding, Scalar},
-};
+use crate::{SqlError, request_json::invalid_json};
 
 /// As in PostgreSQL.
 const MAX_DIMENSIONS: usize = 6;
-
-/// The only built-in array with another delimiter.
-const BOX_ARRAY: u32 = 1020;
-
-/// The types of a database itself, such as domains, have this id or a higher one.
-const FIRST_OWN_TYPE: u32 = 16_384;
-
-/// `{}` is also a JSON object. A form feed is white space only in arrays, so a domain over `json` refuses this text.
-const UNAMBIGUOUS_EMPTY_ARRAY: &str = "{\u{c}}";
 
 /// The value of one placeholder.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -31,6 +18,19 @@ pub enum Parameter {
     Text(String),
     /// A list in JSON. It stays JSON where the statement expects that, and otherwise becomes an array.
     List(String),
+}
+
+/// How a placeholder takes a list.
+#[derive(Clone, Copy)]
+pub(crate) enum ListFormat {
+    Json,
+    Array { delimiter: char },
+}
+
+impl Default for ListFormat {
+    fn default() -> Self {
+        Self::Array { delimiter: ',' }
+    }
 }
 
 impl Parameter {
@@ -56,21 +56,13 @@ impl Parameter {
         matches!(self, Self::List(_))
     }
 
-    /// The text for a placeholder of this type, if that is known. `None` is NULL.
-    pub(crate) fn encode(&self, type_id: Option<u32>) -> Result<Option<Cow<'_, str>>, SqlError> {
-        let json = match self {
-            Self::Null => return Ok(None),
-            Self::Text(text) => return Ok(Some(text.into())),
-            Self::List(json) => json,
-        };
-        if type_id.map(Encoding::of_type) == Some(Encoding::Scalar(Scalar::Json)) {
-            return Ok(Some(json.into()));
-        }
-
-        let delimiter = if type_id == Some(BOX_ARRAY) { ';' } else { ',' };
-        let array = array_text(json, delimiter, 1)?;
-        let is_built_in = type_id.is_some_and(|id| id < FIRST_OWN_TYPE);
-        Ok(Some(if array == "{}" && !is_built_in { UNAMBIGUOUS_EMPTY_ARRAY.into() } else { array.into() }))
+    /// Its text; `None` is NULL.
+    pub(crate) fn encode(&self, format: ListFormat) -> Result<Option<Cow<'_, str>>, SqlError> {
+        Ok(match (self, format) {
+            (Self::Null, _) => None,
+            (Self::Text(text), _) | (Self::List(text), ListFormat::Json) => Some(text.into()),
+            (Self::List(json), ListFormat::Array { delimiter }) => Some(array_text(json, delimiter, 1)?.into()),
+        })
     }
 }
 

@@ -86,6 +86,7 @@ fn read_flag(headers: &HeaderMap, name: &'static str) -> Result<Option<bool>, Sq
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::parameter::ListFormat;
 
     fn parse(headers: &[(&'static str, &str)], body: &str) -> Result<SqlRequest, SqlError> {
         let headers = headers.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap())).collect();
@@ -97,7 +98,8 @@ mod tests {
         let body = r#"{"query":"","params":[null, 12345678901234567890.10, true, "a\n", {"a": 1}, [[1,null],["\"\\","NULL"]]]}"#;
         let parameters = parse(&[], body).unwrap().statements.remove(0).parameters;
         let texts = ["12345678901234567890.10", "true", "a\n", r#"{"a": 1}"#, r#"{{"1",NULL},{"\"\\","NULL"}}"#];
-        let encoded: Vec<_> = parameters.iter().map(|parameter| parameter.encode(None).unwrap()).collect();
+        let encoded: Vec<_> =
+            parameters.iter().map(|parameter| parameter.encode(ListFormat::default()).unwrap()).collect();
         assert_eq!(encoded[0], None);
         assert_eq!(encoded[1..], texts.map(|text| Some(text.into())));
     }

@@ -381,7 +381,7 @@ interface Database {
   ): Promise<QueryResult[]>;
 }
 
-/** A list is an array of PostgreSQL, bytes are `bytea`, a `Date` is its ISO text, and any other object is JSON. */
+/** A list is an array or JSON, as the statement expects. Bytes are `bytea`, and other objects but `Date` JSON. */
 type SqlValue = string | number | bigint | boolean | null | object;
 
 /** `bigint`, `numeric` and times are strings, so that they stay exact. `bytea` is a `Uint8Array`. */

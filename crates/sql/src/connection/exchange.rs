@@ -1,5 +1,7 @@
 //! One request on one connection. Its statements, its commit and the reset of the session are one pipeline, so locks
-//! are never held across a round trip, and the server responds once.
+//! are not held across a round trip, and the server responds once.
+
+mod lists; // the exception: statements with lists
 
 use std::{borrow::Cow, io};
 
@@ -8,11 +10,8 @@ use onrush_types::Code;
 use postgres_protocol::message::{backend::Message, frontend};
 use tokio::time::Instant;
 
-use super::{
-    Connection, MessageStream,
-    parameter_types::{ParameterTypes, look_up_types},
-};
-use crate::{MAX_BYTES, SqlError, SqlRequest, Statement, result_json::ResultWriter};
+use super::{Connection, MessageStream};
+use crate::{MAX_BYTES, Parameter, SqlError, SqlRequest, Statement, parameter::ListFormat, result_json::ResultWriter};
 
 /// The status of a session outside of a transaction.
 const IDLE: u8 = b'I';
@@ -67,8 +66,11 @@ impl<'a> Exchange<'a> {
 
     /// Returns the status of the session.
     async fn run_request(&mut self, stream: &mut MessageStream) -> Result<u8, SqlError> {
-        let types = look_up_types(self.request, stream).await?;
-        write_pipeline(self.request, &types, &mut stream.outgoing)?;
+        self.write_statements(stream).await?;
+        if self.error.is_none() {
+            write_end(self.request, &mut stream.outgoing)?;
+        }
+        frontend::sync(&mut stream.outgoing);
         let status = self.read_until_ready(stream).await?;
         let Some(script) = self.request.script().filter(|_| self.error.is_none()) else { return Ok(status) };
 
@@ -84,23 +86,48 @@ impl<'a> Exchange<'a> {
         Ok(status)
     }
 
+    /// Stops at the first error that it learns of.
+    async fn write_statements(&mut self, stream: &mut MessageStream) -> Result<(), SqlError> {
+        let request = self.request;
+        if let Some(transaction) = &request.transaction {
+            write_command(&transaction.begin, &mut stream.outgoing)?;
+        }
+        for statement in &request.statements {
+            let mut formats = Vec::new();
+            if statement.parameters.iter().any(Parameter::is_list) {
+                // Boxed, because it would enlarge the future of all requests.
+                formats = Box::pin(self.find_list_formats(statement, stream)).await?;
+            }
+            if self.error.is_some() {
+                break;
+            }
+            write_statement(statement, &formats, &mut stream.outgoing)?;
+        }
+        Ok(())
+    }
+
     /// Returns the status of the session.
     async fn read_until_ready(&mut self, stream: &mut MessageStream) -> Result<u8, SqlError> {
         loop {
-            let message = stream.receive().await.map_err(describe_read_error)?;
-            match message {
+            match stream.receive().await.map_err(describe_read_error)? {
                 Message::ReadyForQuery(body) => return Ok(body.status()),
-                Message::ErrorResponse(body) => self.record_error(SqlError::from_server(&body))?,
-                Message::CopyInResponse(_) | Message::CopyOutResponse(_) => {
-                    let may_have_committed = matches!(message, Message::CopyOutResponse(_));
-                    let error =
-                        SqlError::bad_request("COPY with STDIN or STDOUT is not supported: use INSERT or SELECT");
-                    return Err(SqlError { may_have_committed, ..error });
-                }
-                _ => self.record_progress(&message).map_err(describe_read_error)?,
+                message => self.record(message)?,
             }
-            self.has_answered = true;
         }
+    }
+
+    fn record(&mut self, message: Message) -> Result<(), SqlError> {
+        match message {
+            Message::ErrorResponse(body) => self.record_error(SqlError::from_server(&body))?,
+            Message::CopyInResponse(_) | Message::CopyOutResponse(_) => {
+                let may_have_committed = matches!(message, Message::CopyOutResponse(_));
+                let error = SqlError::bad_request("COPY with STDIN or STDOUT is not supported: use INSERT or SELECT");
+                return Err(SqlError { may_have_committed, ..error });
+            }
+            _ => self.record_progress(&message).map_err(describe_read_error)?,
+        }
+        self.has_answered = true;
+        Ok(())
     }
 
     fn record_progress(&mut self, message: &Message) -> io::Result<()> {
@@ -164,13 +191,8 @@ async fn reset(stream: &mut MessageStream, status: u8) -> io::Result<()> {
     }
 }
 
-fn write_pipeline(request: &SqlRequest, types: &ParameterTypes<'_>, buffer: &mut BytesMut) -> Result<(), SqlError> {
-    if let Some(transaction) = &request.transaction {
-        write_command(&transaction.begin, buffer)?;
-    }
-    for statement in &request.statements {
-        write_statement(statement, types.get(statement.text.as_str()).map_or(&[], Vec::as_slice), buffer)?;
-    }
+/// The commit and the reset.
+fn write_end(request: &SqlRequest, buffer: &mut BytesMut) -> io::Result<()> {
     if request.transaction.is_none() {
         // The reset must follow a COMMIT. This takes over the statement's implicit transaction; before the statement,
         // it would forbid VACUUM and the like.
@@ -180,7 +202,6 @@ fn write_pipeline(request: &SqlRequest, types: &ParameterTypes<'_>, buffer: &mut
         write_command("COMMIT", buffer)?;
         write_command(RESET, buffer)?;
     }
-    frontend::sync(buffer);
     Ok(())
 }
 
@@ -190,9 +211,9 @@ fn write_command(text: &str, buffer: &mut BytesMut) -> io::Result<()> {
     frontend::execute("", 0, buffer)
 }
 
-fn write_statement(statement: &Statement, types: &[u32], buffer: &mut BytesMut) -> Result<(), SqlError> {
+fn write_statement(statement: &Statement, formats: &[ListFormat], buffer: &mut BytesMut) -> Result<(), SqlError> {
     let parameters = statement.parameters.iter().enumerate();
-    let texts = parameters.map(|(index, parameter)| parameter.encode(types.get(index).copied()));
+    let texts = parameters.map(|(index, parameter)| parameter.encode(formats.get(index).copied().unwrap_or_default()));
     write_portal(&statement.text, &texts.collect::<Result<Vec<_>, _>>()?, buffer)?;
     frontend::describe(b'P', "", buffer)?;
     Ok(frontend::execute("", 0, buffer)?)

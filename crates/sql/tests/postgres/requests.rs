@@ -203,8 +203,9 @@ async fn a_list_is_json_or_an_array_as_the_statement_expects_and_never_an_object
     for list in [json!([]), json!([[]]), json!([1, "a", null, { "b": [] }])] {
         assert_eq!(run("select $1::json v", &list).await, list);
         assert_eq!(run("insert into t (a) values ($1) returning a v", &list).await, list);
-        assert_eq!(run("insert into t (b) values ($1::jsonb) returning b v", &list).await, list);
-        assert_eq!(run("insert into t (b) values ($1) returning b v", &list).await, "22P02");
+        assert_eq!(run("insert into t (b) values ($1) returning b v", &list).await, list);
+        assert_eq!(run("select 'a' in ($1) v", &list).await, "bad_request");
+        assert_eq!(run("select $1::bytea v", &list).await, "bad_request");
     }
     for name in ["int4[]", "jsonb[]", "mood[]"] {
         assert_eq!(run(&format!("select to_json($1::{name}) v"), &json!([])).await, json!([]), "{name}");
@@ -212,9 +213,17 @@ async fn a_list_is_json_or_an_array_as_the_statement_expects_and_never_an_object
     assert_eq!(run("select cardinality($1::box[]) v", &json!(["1,1,0,0", "2,2,0,0"])).await, 2);
     assert_eq!(run("select from missing where a = $1", &json!([])).await, "42P01");
 
-    for (name, code) in [("jsonb", json!("22P02")), ("int4[]", Value::Null)] {
-        let insert = json!({ "query": "insert into n values ($1)", "params": [[]] });
-        let body = json!({ "queries": [{ "query": format!("create table n (a {name})") }, insert] });
-        assert_eq!(post(&node, "/v1/sql/db", &[], body).await.1["code"], code, "{name}");
+    // Earlier statements decide the type. If they fail, or the list is refused, nothing is committed.
+    for (first, expected) in [
+        ("create table n (a text)", json!("bad_request")),
+        ("select 1 / 0", json!("22012")),
+        ("create table n (a int4[])", json!([{ "a": [] }])),
+        ("alter table n alter a type tags using to_jsonb(a)", json!([{ "a": [] }])),
+    ] {
+        let insert = json!({ "query": "insert into n values ($1) returning a", "params": [[]] });
+        let body = json!({ "queries": [{ "query": first }, insert, { "query": "select 7 b" }] });
+        let (_, reply) = post(&node, "/v1/sql/db", &[], body).await;
+        assert_eq!(reply.get("code").unwrap_or(&reply["results"][1]["rows"]), &expected, "{first}: {reply}");
+        assert!(expected.is_string() || reply["results"][2]["rows"] == json!([{ "b": 7 }]), "{reply}");
     }
 }

@@ -78,13 +78,22 @@ function toJson(value) {
   if (typeof value !== "object") throw new TypeError(`invalid parameter: ${typeof value}; pass null for NULL`);
   if (Array.isArray(value)) return `[${Array.from(value, toJson)}]`;
   if (value instanceof Date) return `"${formatDate(value)}"`;
-  if (value instanceof Promise || value instanceof Map || value instanceof Set) {
-    throw new TypeError(`invalid parameter: a ${value.constructor.name} has no JSON; await or convert it`);
-  }
-  if (!isBytes(value)) return JSON.stringify(value);
+  if (!isBytes(value)) return JSON.stringify(value, checkHasJson);
 
   const view = ArrayBuffer.isView(value) ? value : new DataView(value);
   return `"\\\\x${new Uint8Array(view.buffer, view.byteOffset, view.byteLength).toHex()}"`;
+}
+
+/**
+ * Refuses what `JSON.stringify` would turn into `{}`, such as a promise, a map or a blob.
+ * @param {string} _key
+ * @param {unknown} value
+ */
+function checkHasJson(_key, value) {
+  if (typeof value !== "object" || value === null) return value;
+  const kind = Object.prototype.toString.call(value).slice("[object ".length, -1);
+  if (kind === "Object" || kind === "Array") return value;
+  throw new TypeError(`invalid parameter: a ${kind} has no JSON; await or convert it`);
 }
 
 /**
