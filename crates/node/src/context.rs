@@ -98,6 +98,7 @@ impl NodeContext {
             groups: Arc::clone(&data.group_host),
             queue: Arc::clone(&data.calls),
             channels: Arc::clone(&data.channels),
+            databases: Arc::clone(&data.databases),
             calls: base.calls.clone(),
             audit,
             gossip,

@@ -76,7 +76,7 @@ pub(crate) fn start_databases(node: &RunningNode, context: &NodeContext, supervi
 
 fn list_members(voters: &BTreeSet<NodeId>, view: &ClusterView) -> Members {
     let state = |id: NodeId| match view.get(id) {
-        Some(node) if node.is_stopping() => VoterState::Stopping,
+        Some(node) if node.alive && node.draining => VoterState::Stopping,
         Some(node) if node.alive => VoterState::Serving,
         _ => VoterState::Suspected,
     };

@@ -13,6 +13,7 @@ use onrush_gossip::GossipHandle;
 use onrush_kv_raft::GroupHost;
 use onrush_proto::control::{IssuedCertificate, LocalNode};
 use onrush_seams::WallClock;
+use onrush_sql::Databases;
 use onrush_stats::{CallStats, DayHistory, NodeReport, RouteQuery, RouteReport};
 use onrush_trust::PrivateNetwork;
 use onrush_types::{Code, CodedError, MemberReport, NodeId, Revision};
@@ -33,6 +34,7 @@ pub(crate) struct LocalControl {
     pub(crate) groups: Arc<GroupHost>,
     pub(crate) queue: Arc<CallQueue>,
     pub(crate) channels: Arc<Channels>,
+    pub(crate) databases: Arc<Databases>,
     /// The calls that this node takes from clients.
     pub(crate) calls: Arc<CallStats>,
     pub(crate) audit: Arc<AuditLog>,
@@ -123,11 +125,12 @@ impl LocalNode for LocalControl {
     fn inspect(&self) -> MemberReport {
         let mut replicas = self.groups.report();
         replicas.push(self.consensus.report());
+        // One call may be in several of these counts.
+        let running_calls = self.worker.in_flight().max(self.queue.attempts_in_flight());
         MemberReport {
             replicas,
             is_draining: self.health.is_in(&Phase::Draining) || self.health.is_in(&Phase::Stopping),
-            // An attempt that this node has sent to its own worker is in both counts.
-            running_calls: self.worker.in_flight().max(self.queue.attempts_in_flight()) as u64,
+            running_calls: running_calls.max(self.databases.count_unfinished()) as u64,
             clock_offset_ms: self.cluster_clock.deviation_ms(),
         }
     }

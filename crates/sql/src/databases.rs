@@ -148,6 +148,11 @@ impl Databases {
         self.entries.lock().get(&entry_key(database)).map(|entry| entry.pool.status()).unwrap_or_default()
     }
 
+    /// The connections for which a drain of this node waits.
+    pub fn count_unfinished(&self) -> usize {
+        self.entries.lock().values().map(|entry| entry.pool.count_unfinished() as usize).sum()
+    }
+
     /// The pool of each voter; `None` if it does not answer.
     pub async fn status(&self, database: &Database) -> Vec<(NodeId, Option<PoolStatus>)> {
         let members = self.members();

@@ -167,6 +167,12 @@ impl Pool {
         state.queue.may_start(caller, state.free(), Instant::now())
     }
 
+    /// The connections that run a request, or that exceed the share and are not closed yet.
+    pub(crate) fn count_unfinished(&self) -> u32 {
+        let state = self.state.lock();
+        state.busy.max(state.slots().saturating_sub(state.share.connections))
+    }
+
     pub(crate) fn status(&self) -> PoolStatus {
         let state = self.state.lock();
         let error = state.server.as_ref().err().or(state.failure.as_ref().map(|(error, _)| error));

@@ -9,7 +9,7 @@ use onrush_types::{DatabaseName, NodeId, stable_hash};
 pub enum VoterState {
     /// It is alive.
     Serving,
-    /// Its process is shutting down.
+    /// It is drained, or its process is shutting down.
     Stopping,
     /// It is dead, or only out of reach.
     Suspected,
@@ -35,6 +35,13 @@ impl Members {
 
     pub(crate) fn has_serving_holder(&self, shares: &Shares) -> bool {
         shares.keys().any(|node| self.voters.get(node) == Some(&VoterState::Serving))
+    }
+
+    /// What a node may use of its share. A voter that stops leaves it unused, because once it is removed, the others
+    /// can no longer ask what it still holds.
+    pub(crate) fn usable_share(&self, node: NodeId, shares: &Shares) -> Option<u32> {
+        let is_leaving = self.voters.get(&node) == Some(&VoterState::Stopping) && self.has_serving_holder(shares);
+        shares.get(&node).copied().filter(|_| !is_leaving)
     }
 
     /// The regular shares, unless they leave the database without a serving holder, which takes fewer connections than
@@ -103,6 +110,6 @@ mod tests {
     #[test]
     fn a_single_node_keeps_its_connections_while_it_stops() {
         let members = Members { voters: [(NodeId(1), VoterState::Stopping)].into(), spares: Vec::new() };
-        assert_eq!(members.shares(&database(), 5, &BTreeSet::new()), [(NodeId(1), 5)].into());
+        assert_eq!(members.usable_share(NodeId(1), &members.shares(&database(), 5, &BTreeSet::new())), Some(5));
     }
 }

@@ -69,8 +69,8 @@ impl Databases {
             state.needed_at = Instant::now();
         }
         let Database { name, spec } = &state.database;
-        let share = self.members().shares(name, spec.connections, &state.exited).remove(&self.me);
-        match share {
+        let members = self.members();
+        match members.usable_share(self.me, &members.shares(name, spec.connections, &state.exited)) {
             Some(share) => entry.pool.configure(share, self.read_url(&state.database)),
             None => entry.pool.configure(0, Err(SqlError::unavailable("this node has no share"))),
         }

@@ -101,6 +101,29 @@ async fn a_new_voter_waits_until_the_former_one_has_closed_its_connections() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_drained_voter_finishes_its_requests_and_closes_its_connections() {
+    let server = Postgres::start();
+    server.psql("create table gate (); grant all on gate to app");
+    let (_, nodes) = start_cluster(&server, 3, 6);
+    nodes[2].query("select 1").await.unwrap();
+    wait_until("the voter has its share", || nodes[2].status().limit == 2).await;
+    let slow = nodes[2].spawn("web", AWAIT_GATE);
+    await_sessions(&server, "query like 'do %'", 1).await;
+
+    let mut members = serving_voters(1..=3);
+    members.voters.insert(NodeId(3), VoterState::Stopping);
+    nodes.iter().for_each(|node| node.databases.update(members.clone()));
+    nodes[2].query("select 1").await.expect("another voter serves it");
+    wait_until("only the running request is left", || nodes[2].status().claim == 1).await;
+    assert_eq!(nodes[2].databases.count_unfinished(), 1);
+
+    server.psql("insert into gate default values");
+    slow.await.unwrap().unwrap();
+    wait_until("its connections are closed", || nodes[2].databases.count_unfinished() == 0).await;
+    assert_eq!(nodes[2].status().claim, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_voter_that_has_not_learned_of_a_new_one_respects_its_claim() {
     let server = Postgres::start();
     let (_, nodes) = start_cluster(&server, 4, 3);
