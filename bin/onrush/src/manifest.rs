@@ -238,6 +238,7 @@ impl Manifest {
     }
 
     fn parse_wrangler(path: &Path, text: &str, directory: PathBuf, environment: Option<&str>) -> Result<Self, String> {
+        wrangler::check_environment(environment)?;
         let file = wrangler::WranglerFile::parse(path, text)?;
         let translation = file.translate(&file.name().ok_or("has no valid `name`; add one at its top")?, None)?;
         if let Some(why) = translation.describe_missing(environment) {

@@ -4,6 +4,7 @@ use onrush_invoke::{InvokeError, Reached};
 use onrush_types::Code;
 use wasmtime::{PoolConcurrencyLimitError, Trap, WasmBacktrace};
 use wasmtime_wasi::I32Exit;
+use wasmtime_wasi_http::FieldMapError;
 
 use crate::limits::ReachedLimit;
 
@@ -59,6 +60,10 @@ impl GuestFailure {
         }
         if let Some(I32Exit(status)) = error.downcast_ref::<I32Exit>() {
             return Self::Function(format!("the function exited with status {status} instead of answering"));
+        }
+        if error.downcast_ref::<FieldMapError>() == Some(&FieldMapError::TotalSizeTooBig) {
+            let text = "the headers of the function's response or request are too large ([tune.wasm] header-bytes)";
+            return Self::Function(text.to_owned());
         }
         if error.root_cause().to_string().starts_with(LARGE_EXIT_STATUS) {
             let text = "the function exited with a status above 125, such as 255 or -1, instead of answering";

@@ -177,6 +177,10 @@ pub(crate) async fn a_worker_deploys_from_its_wrangler_file(cluster: &Cluster) {
     fs::write(project.path().join("index.js"), WORKER).unwrap();
     fs::write(project.path().join("wrangler.jsonc"), WRANGLER).unwrap();
     assert!(run(&format!("up --api {api}")).await.stderr.contains("cannot exist in Onrush: AI (ai)"));
+    let directory = project.path().to_str().unwrap();
+    let refused =
+        process::run(Path::new("env"), &["-C", directory, "CLOUDFLARE_ENV=live", EXE, "up", "--api", &api]).await;
+    assert!(refused.code != 0 && refused.stderr.contains("pass --env live"), "{refused:?}");
 
     let lone = "addEventListener('fetch', (event) => event.respondWith(LINKS.get('a') ?? fetch(event.request)))";
     fs::write(project.path().join("lone.js"), lone).unwrap();

@@ -59,6 +59,14 @@ pub(crate) fn is_wrangler_file(path: &Path) -> bool {
     path.file_name().is_some_and(|name| name.to_string_lossy().split('.').any(|part| part == "wrangler"))
 }
 
+/// Wrangler also takes its environment from a variable. Ignoring that would put a test's code into production.
+pub(crate) fn check_environment(environment: Option<&str>) -> Result<(), String> {
+    match std::env::var_os("CLOUDFLARE_ENV").filter(|name| environment.is_none() && !name.is_empty()) {
+        Some(name) => Err(format!("CLOUDFLARE_ENV is set; pass --env {}, or unset the variable", name.display())),
+        None => Ok(()),
+    }
+}
+
 impl WranglerFile {
     /// The path says whether the text is TOML, and where `package.json` is.
     pub(crate) fn parse(path: &Path, text: &str) -> Result<Self, String> {

@@ -65,6 +65,8 @@ async fn a_failure_ends_its_call_alone_and_says_why() {
           '/text': () => 'hello',
           '/nothing': async () => {},
           '/parse': () => JSON.parse(''),
+          '/headers': () => new Response('', { headers: { a: 'a'.repeat(2e5) } }),
+          '/fetch': () => fetch('http://a.invalid', { headers: { a: 'a'.repeat(2e5) } }),
           '/': () => new Response('fine'),
         };
         export default (request: Request) => handlers[new URL(request.url).pathname]();";
@@ -81,6 +83,8 @@ async fn a_failure_ends_its_call_alone_and_says_why() {
         ("/loop", Code::DeadlineExceeded, "timeout"),
         ("/wait", Code::FunctionFailed, "a promise that never settles"),
         ("/text", Code::FunctionFailed, "returned a value of type string; expected a Response"),
+        ("/headers", Code::FunctionFailed, "too large ([tune.wasm] header-bytes)"),
+        ("/fetch", Code::FunctionFailed, "too large ([tune.wasm] header-bytes)"),
         ("/nothing", Code::FunctionFailed, "returned undefined; expected a Response"),
     ] {
         let error = function.get(path).await.err().unwrap();

@@ -9,6 +9,9 @@ import { URL } from "../../web/url.js";
 /** The largest page of keys or objects. */
 const MAX_PAGE_SIZE = 1000;
 
+/** A longer name might not fit into a URL. */
+const MAX_SEGMENT_LENGTH = 7000;
+
 /**
  * Returns the options that have a value. Refuses unknown ones, because an ignored option could lose data silently.
  * @template {object} Options
@@ -64,6 +67,8 @@ export function encodeSegment(what, value) {
   if (text === "" || text === "." || text === ".." || !text.isWellFormed()) {
     throw new TypeError(`invalid ${what} ${JSON.stringify(text)}: expected Unicode text other than "", "." and ".."`);
   }
+  // The node checks the exact limit, which is lower.
+  if (text.length > MAX_SEGMENT_LENGTH) throw new TypeError(`invalid ${what}: ${text.length} characters are too many`);
   return encodeURIComponent(text);
 }
 

@@ -25,6 +25,12 @@ import { REQUEST_HANDLES, requestLimit, UPLOAD_HANDLES } from "./request-limit.j
 
 const USER_AGENT = "Onrush";
 
+/** The errors of WASI whose names do not explain them. */
+const CAUSES = new Map([
+  ["DnsError", "DnsError: the host's name does not resolve"],
+  ["HttpResponseHeaderSectionSize", "the response has more than 100 headers, or they are too large"],
+]);
+
 /**
  * Resolves when the response's head arrives, which may be before the request's body is sent.
  * @param {OutgoingRequest} request
@@ -135,7 +141,7 @@ function openDownload(handle, list, heldHandles, onEnd) {
  * @param {string} reason
  */
 export function networkError(url, reason) {
-  const cause = reason.startsWith("DnsError(") ? "DnsError: the host's name does not resolve" : reason;
+  const cause = CAUSES.get(reason.split("(", 1)[0]) ?? reason;
   // The path and the query are not shown, because they may contain credentials.
   return new TypeError(`fetch failed for ${url.split("/", 3).join("/")}: ${cause}`);
 }
