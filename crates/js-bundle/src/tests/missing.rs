@@ -79,7 +79,7 @@ fn the_handlers_are_listed_with_their_lines() {
 #[test]
 fn a_request_that_is_passed_on_is_located() {
     for (call, expected) in
-        [("fetch(request)", true), ("fetch(request, {})", true), ("fetch(request = 1), fetch(request)", false)]
+        [("fetch(request)", true), ("fetch(request, {})", true), ("[request = 1, fetch(request)]", false)]
     {
         let bundle = Project::new(&[("index.js", &format!("export default (request) => \n{call}"))]).bundle();
         assert_eq!(bundle.origin_fetch.as_deref(), expected.then_some("index.js:2"), "{call}");
