@@ -52,6 +52,13 @@ async fn a_server_of_node_is_a_handler() {
         http.createServer(async (request, response) => {
           if (request.url === '/echo?a') return request.setEncoding('utf8').pipe(response);
           if (request.url === '/empty') return response.writeHead(204).end('dropped');
+          if (request.url === '/read') {
+            const { writeHead } = response;
+            response.writeHead = (status) => writeHead.call(response, status + 2, { 'x-late': 'a' });
+            let text = '';
+            request.on('readable', () => { for (let chunk; (chunk = request.read()); ) text += chunk; });
+            return request.on('end', () => response.end(`${text} ${response.finished}`));
+          }
           const client = await import('node:' + 'http').catch(() => 'none');
           response.setHeader('X-Kept', request.headers.host).setHeader('Set-Cookie', 'replaced');
           response.writeHead(201, 'Created', { 'set-cookie': ['a', 'b'] }).end(`${request.method} ${client}`);
@@ -64,6 +71,10 @@ async fn a_server_of_node_is_a_handler() {
     assert_eq!(response.headers().get_all("set-cookie").iter().collect::<Vec<_>>(), ["a", "b"]);
     assert_eq!(read_text(response).await, "GET none");
     assert_eq!(function.text("/empty").await, "");
+
+    let response = function.call(http::Request::post("/read").body(Body::whole("abc")).unwrap()).await.unwrap();
+    assert!(response.status() == 202 && response.headers()["x-late"] == "a");
+    assert_eq!(read_text(response).await, "abc false");
 
     let text = "a€".repeat(500_000);
     let request = http::Request::post("http://shop.example/echo?a").body(Body::whole(text.clone())).unwrap();

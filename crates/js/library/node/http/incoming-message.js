@@ -11,6 +11,11 @@ export class IncomingMessage extends EmitterClass {
   /** @type {TextDecoder | undefined} */
   #decoder;
   #isFlowing = false;
+  /**
+   * The chunks that `read` has not returned yet.
+   * @type {(string | Uint8Array)[]}
+   */
+  #unread = [];
   /** @type {PromiseWithResolvers<void> | undefined} */
   #pause;
 
@@ -30,7 +35,7 @@ export class IncomingMessage extends EmitterClass {
 
   /** @type {(name: string | symbol, listener: Function) => this} */
   on(name, listener) {
-    if (name === "data") this.#startFlowing();
+    if (name === "data" || name === "readable") this.#startFlowing();
     return super.on(name, listener);
   }
 
@@ -44,6 +49,12 @@ export class IncomingMessage extends EmitterClass {
     if (!/^utf-?8$/i.test(encoding)) throw new RangeError(`unsupported encoding ${encoding}: convert the buffers`);
     this.#decoder = new TextDecoder("utf-8", { ignoreBOM: true });
     return this;
+  }
+
+  /** @param {number} [size] */
+  read(size) {
+    if (size !== undefined) throw new RangeError("unsupported size: call read() without one");
+    return this.#unread.shift() ?? null;
   }
 
   pause() {
@@ -83,6 +94,9 @@ export class IncomingMessage extends EmitterClass {
       for await (const chunk of this) {
         await this.#pause?.promise;
         this.emit("data", chunk);
+        if (this.listenerCount("readable") === 0) continue;
+        this.#unread.push(chunk);
+        this.emit("readable");
       }
     } catch (error) {
       this.emit("error", error);

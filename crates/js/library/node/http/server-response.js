@@ -16,6 +16,7 @@ export class ServerResponse extends EmitterClass {
   statusCode = 200;
   headersSent = false;
   writableEnded = false;
+  writableFinished = false;
   /** @type {Map<string, HeaderValue>} */
   #headers = new Map();
   /** @type {((response: Response) => void) | undefined} */
@@ -34,17 +35,24 @@ export class ServerResponse extends EmitterClass {
     this.#respond = respond;
   }
 
+  get finished() {
+    return this.writableEnded;
+  }
+
   /** @type {(name: string, value: HeaderValue) => this} */
   setHeader(name, value) {
     this.#checkHeadIsOpen();
     if (value === undefined) throw invalidType(`the header ${name}`, "a string, a number or a list", value);
+    // Throws for a character that HTTP does not allow.
+    new Headers().set(name, `${value}`);
     this.#headers.set(name.toLowerCase(), value);
     return this;
   }
 
   /** @type {(name: string, value: HeaderValue) => this} */
   appendHeader(name, value) {
-    return this.setHeader(name, [this.getHeader(name) ?? [], value].flat().map(String));
+    const earlier = this.getHeader(name);
+    return this.setHeader(name, earlier === undefined ? value : [earlier, value].flat().map(String));
   }
 
   /** @param {string} name */
@@ -85,6 +93,7 @@ export class ServerResponse extends EmitterClass {
 
   flushHeaders() {
     if (!this.#respond) return;
+    this.#closeHead();
     if (isNullBodyStatus(this.statusCode)) return this.#send(null);
     const source = {
       start: (/** @type {ReadableStreamDefaultController} */ controller) => {
@@ -127,11 +136,13 @@ export class ServerResponse extends EmitterClass {
     if (typeof callback === "function") this.once("finish", callback);
     const bytes = toBuffer(typeof parameters[0] === "function" ? "" : (parameters[0] ?? ""), parameters[1]);
 
+    this.#closeHead();
     if (this.#respond) this.#send(isNullBodyStatus(this.statusCode) ? null : bytes);
     else if (bytes.length > 0) this.#body?.enqueue(bytes);
     this.#body?.close();
     this.writableEnded = true;
     queueMicrotask(() => {
+      this.writableFinished = true;
       this.emit("finish");
       this.emit("close");
     });
@@ -144,7 +155,11 @@ export class ServerResponse extends EmitterClass {
     for (const [name, values] of this.#headers) for (const value of [values].flat()) headers.append(name, `${value}`);
     this.#respond?.(new Response(/** @type {never} */ (body), { status: this.statusCode, headers }));
     this.#respond = undefined;
-    this.headersSent = true;
+  }
+
+  /** Through `writeHead`, which middleware wraps to add its headers last. */
+  #closeHead() {
+    if (!this.headersSent) this.writeHead(this.statusCode);
   }
 
   #checkHeadIsOpen() {
