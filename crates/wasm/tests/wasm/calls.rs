@@ -101,7 +101,7 @@ async fn the_error_of_a_failing_guest_names_the_function_and_the_reason() {
         ("/exit", "exited with status"),
         ("/silent", "without an answer"),
         ("/error", "on purpose"),
-        ("/headers?10000000", "exceeds limit"),
+        ("/headers?10000000", "header-bytes"),
         ("/handles", "trapped|failed"),
         ("/random?1000000", "failed|trapped"),
         ("/short", "aborted its reply"),

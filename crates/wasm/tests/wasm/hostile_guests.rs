@@ -65,7 +65,7 @@ async fn components_cannot_exceed_their_limits() {
         ("/recurse", Code::FunctionFailed, "stack|memory"),
         ("/calls", Code::DeadlineExceeded, "longer than its time"),
         ("/handles", Code::FunctionFailed, "trapped|failed"),
-        ("/headers?10000000", Code::FunctionFailed, "exceeds limit"),
+        ("/headers?10000000", Code::FunctionFailed, "header-bytes"),
     ] {
         let error = guest.send(path, Body::empty(), SHORT_TIMEOUT * 3).await.unwrap_err();
         assert_eq!(error.code, code, "{path}: {error}");
