@@ -24,6 +24,9 @@ export default {
       { isolationLevel: "Serializable" },
     );
 
+    const refusal = async (value) => (await failure(env.DB.query("select $1", [value])))[0];
+    const farDates = [new Date("-000043-03-15"), new Date("+010000-01-01")];
+
     // As Neon's driver does.
     const host = new URL(env.DB.connectionString).hostname.replace(/^[^.]+\./, "api.");
     const headers = { "Neon-Connection-String": env.DB.connectionString, "Neon-Raw-Text-Output": "true", "Neon-Array-Mode": "true" };
@@ -36,10 +39,10 @@ export default {
       duplicate: await failure(env.DB.query("insert into t values (1)")),
       missing: await failure(env.DB.query("select $1", [undefined])),
       promise: await failure(env.DB.query("select $1", [Promise.resolve(1)])),
-      withoutJson: await Promise.all([new Blob([]), { a: new Set() }].map(async (value) => (await failure(env.DB.query("select $1", [value])))[0])),
+      withoutJson: [await refusal(new Blob([])), await refusal({ a: new Set() })],
       halfPair: (await env.DB.query("select $1::text a", ["\ud83d"])).rows[0].a,
       lists: (await env.DB.query("select $1::jsonb a, $2::json b", [[], [1, "a", true, { b: [] }]])).rows,
-      extremes: (await env.DB.query("select $1::float8[]::text a, $2::date[] b", [[-0], ["-000043-03-15", "+010000-01-01"].map((text) => new Date(text))])).rows,
+      extremes: (await env.DB.query("select $1::float8[]::text a, $2::date[] b", [[-0], farDates])).rows,
       variables: Object.keys(process.env).sort(),
     });
   },
