@@ -28,7 +28,7 @@ pub struct MemberReport {
     pub replicas: Vec<ReplicaReport>,
     /// Whether the node is drained or stopping.
     pub is_draining: bool,
-    /// Calls that run on the node, and asynchronous attempts that it has sent.
+    /// Calls that run on the node, asynchronous attempts that it has sent, or its unfinished database connections.
     pub running_calls: u64,
     /// How far the machine's clock is ahead of the cluster's time; negative if it is behind.
     pub clock_offset_ms: i64,

@@ -59,7 +59,7 @@ pub(super) async fn bind_secrets(client: &ApiClient, function: &mut FunctionToDe
     if let Some(first) = names.first() {
         output::print_note(format_args!(
             "warning: {name}: the code reads variables that are not set: {}. For a secret, run \
-             `onrush secret set {first} --value VALUE`, and deploy again",
+             `onrush secret set {first} @FILE`, and deploy again",
             output::join_names(&names)
         ));
     }

@@ -116,7 +116,7 @@ export class HostReader {
 }
 
 /** @param {string} error */
-export function readFailure(error) {
+function readFailure(error) {
   const limit = /^HttpResponseBodySize\(Some\((\d+)/.exec(error)?.[1];
   const reason = limit ? `a response has at most ${limit} bytes ([tune.wasm.egress] body-bytes)` : error;
   return new TypeError(`cannot read the body: ${reason}`);
