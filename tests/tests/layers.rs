@@ -13,6 +13,7 @@ const LAYERS: &[(&str, u8)] = &[
     ("onrush-types", 0),
     ("onrush-seams", 0),
     ("onrush-system", 0),
+    ("onrush-table", 0),
     ("onrush-js-bundle", 0),
     ("onrush-commit", 0),
     ("onrush-catalog", 1),

@@ -1,0 +1,218 @@
+//! The map: its overlay, and how a flush moves that into the base.
+
+use std::{
+    fmt,
+    ops::Range,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+};
+
+use imbl::{OrdMap, ordmap::DiffItem};
+use parking_lot::Mutex;
+
+use crate::{
+    BaseRows, ReadError, RowBytes, Scan,
+    gaps::{Gaps, HiddenMark},
+    successor,
+};
+
+/// The memory of a row in the overlay, beside its key and its value.
+const ROW_OVERHEAD: u64 = 96;
+
+/// The range of all keys. Each begins with a byte from 1 to 0xfe, so the owner of the disk can store rows of its own.
+pub fn all_keys() -> Range<RowBytes> {
+    Arc::from([1])..Arc::from([0xff])
+}
+
+/// An ordered map. Without a base, all rows are in memory.
+#[derive(Clone, Default)]
+pub struct Table {
+    /// The rows that were written after the base.
+    pub(crate) overlay: OrdMap<RowBytes, RowBytes>,
+    /// The keys of the base whose rows were deleted or replaced, each with the number of its mark.
+    pub(crate) hidden: OrdMap<RowBytes, u64>,
+    pub(crate) last_hidden: Option<HiddenMark>,
+    pub(crate) base: Option<Arc<Base>>,
+    overlay_bytes: u64,
+}
+
+/// The rows on disk, with what all tables over them share.
+pub(crate) struct Base {
+    pub(crate) rows: Arc<dyn BaseRows>,
+    pub(crate) gaps: Mutex<Gaps>,
+    next_mark: AtomicU64,
+}
+
+impl fmt::Debug for Table {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Table({} rows in memory, {} hidden)", self.overlay.len(), self.hidden.len())
+    }
+}
+
+impl Table {
+    /// The rows of a base, without changes.
+    pub fn over(rows: Arc<dyn BaseRows>) -> Self {
+        let base = Base { rows, gaps: Mutex::default(), next_mark: AtomicU64::new(0) };
+        Self { base: Some(Arc::new(base)), ..Self::default() }
+    }
+
+    /// Whether rows were flushed.
+    pub fn has_base(&self) -> bool {
+        self.base.is_some()
+    }
+
+    /// About the memory that a flush would free.
+    pub fn overlay_bytes(&self) -> u64 {
+        self.overlay_bytes
+    }
+
+    /// Whether reads may wait for the disk.
+    pub fn may_block(&self) -> bool {
+        self.base.as_ref().is_some_and(|base| base.rows.exceeds_cache())
+    }
+
+    /// Whether [`get`](Self::get) may wait for the disk.
+    pub fn may_block_on(&self, key: &[u8]) -> bool {
+        self.may_block()
+            && !self.overlay.contains_key(key)
+            && self.base.as_ref().is_some_and(|base| !base.rows.is_cached(key))
+    }
+
+    /// The value of a key.
+    pub fn get(&self, key: &[u8]) -> Option<RowBytes> {
+        self.overlay.get(key).cloned().or_else(|| self.get_from_base(key))
+    }
+
+    /// The rows of a range, in order. They are read as they are needed.
+    pub fn scan(&self, range: Range<RowBytes>) -> Scan<'_> {
+        Scan::new(self, range)
+    }
+
+    /// Inserts a row, and returns the value that it replaces.
+    pub fn insert(&mut self, key: RowBytes, value: RowBytes) -> Option<RowBytes> {
+        self.insert_into_overlay(key.clone(), value).or_else(|| self.hide_if_present(&key))
+    }
+
+    /// Inserts a row whose key is known to be absent, without reading the base.
+    pub fn insert_absent(&mut self, key: RowBytes, value: RowBytes) {
+        self.insert_into_overlay(key, value);
+    }
+
+    /// Removes a row, and returns its value.
+    pub fn remove(&mut self, key: &RowBytes) -> Option<RowBytes> {
+        self.remove_from_overlay(key).or_else(|| self.hide_if_present(key))
+    }
+
+    /// Removes a row that is known to be present, without reading the base.
+    pub fn remove_present(&mut self, key: &RowBytes) {
+        if self.remove_from_overlay(key).is_none() {
+            self.hide(key);
+        }
+    }
+
+    /// What a flush writes to the base: keys with their new values, and `None` for deleted ones. A row that was
+    /// inserted and removed since the last flush is not among them.
+    pub fn changes(&self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
+        let deleted = self.hidden.keys().filter(|key| !self.overlay.contains_key(*key));
+        let written = self.overlay.iter().map(|(key, value)| (&**key, Some(&**value)));
+        deleted.map(|key| (&**key, None)).chain(written)
+    }
+
+    /// The same rows over a new base, which has the rows of `flushed`. This table is `flushed` with later changes; the
+    /// time depends only on those.
+    #[must_use]
+    pub fn rebase(&self, flushed: &Self, rows: Arc<dyn BaseRows>) -> Self {
+        let mut rebased = Self::over(rows);
+        rebased.inherit_gaps(self, flushed);
+
+        for change in flushed.hidden.diff(&self.hidden) {
+            if let DiffItem::Add(key, _) = change {
+                rebased.hide(key);
+            }
+        }
+        for change in flushed.overlay.diff(&self.overlay) {
+            match change {
+                DiffItem::Add(key, value) => rebased.insert_absent(key.clone(), value.clone()),
+                DiffItem::Remove(key, _) => rebased.hide(key),
+                DiffItem::Update { new: (key, value), .. } => {
+                    rebased.hide(key);
+                    rebased.insert_absent(key.clone(), value.clone());
+                }
+            }
+        }
+        rebased
+    }
+
+    /// Stops the caller as a failed read does: for a row that is not what was written.
+    pub fn fail(&self, why: impl fmt::Display) -> ! {
+        let error = ReadError(why.to_string());
+        if let Some(base) = &self.base {
+            base.rows.report(&error);
+        }
+        error.unwind()
+    }
+
+    pub(crate) fn has_mark(&self, mark: &HiddenMark) -> bool {
+        self.hidden.get(&mark.key) == Some(&mark.number)
+    }
+
+    /// Keeps the parts of each gap before and after the rows that the flush has written into it.
+    fn inherit_gaps(&self, previous: &Self, flushed: &Self) {
+        let (Some(old), Some(new)) = (&previous.base, &self.base) else { return };
+        let ranges = old.gaps.lock().ranges(|mark| previous.has_mark(mark));
+
+        let mut gaps = new.gaps.lock();
+        for range in ranges {
+            let written = || flushed.overlay.range(range.clone()).map(|(key, _)| key);
+            let parts = match (written().next(), written().next_back()) {
+                (Some(first), Some(last)) => vec![range.start.clone()..first.clone(), successor(last)..range.end],
+                _ => vec![range],
+            };
+            for part in parts.into_iter().filter(|part| !part.is_empty()) {
+                gaps.insert(part, None, |_| false);
+            }
+        }
+    }
+
+    fn get_from_base(&self, key: &[u8]) -> Option<RowBytes> {
+        let base = self.base.as_ref().filter(|_| !self.hidden.contains_key(key))?;
+        base.rows.get(key).unwrap_or_else(|error| self.fail(error))
+    }
+
+    fn hide_if_present(&mut self, key: &RowBytes) -> Option<RowBytes> {
+        let value = self.get_from_base(key)?;
+        self.hide(key);
+        Some(value)
+    }
+
+    fn hide(&mut self, key: &RowBytes) {
+        let Some(base) = &self.base else { return };
+        let number = base.next_mark.fetch_add(1, Ordering::Relaxed);
+        self.hidden.insert(key.clone(), number);
+        self.last_hidden = Some(HiddenMark { key: key.clone(), number });
+        self.overlay_bytes += memory_of(key, &[]);
+    }
+
+    fn insert_into_overlay(&mut self, key: RowBytes, value: RowBytes) -> Option<RowBytes> {
+        let key_bytes = memory_of(&key, &[]);
+        self.overlay_bytes += memory_of(&key, &value);
+        let replaced = self.overlay.insert(key, value)?;
+        self.overlay_bytes -= key_bytes + replaced.len() as u64;
+        Some(replaced)
+    }
+
+    fn remove_from_overlay(&mut self, key: &[u8]) -> Option<RowBytes> {
+        let value = self.overlay.remove(key)?;
+        self.overlay_bytes -= memory_of(key, &value);
+        Some(value)
+    }
+}
+
+const fn memory_of(key: &[u8], value: &[u8]) -> u64 {
+    ROW_OVERHEAD + (key.len() + value.len()) as u64
+}
+
+#[cfg(test)]
+mod tests;
