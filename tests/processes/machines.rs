@@ -7,6 +7,8 @@ mod burst_workers;
 mod data_directory;
 #[path = "machines/lasting_nodes.rs"]
 mod lasting_nodes;
+#[path = "machines/stores_on_disk.rs"]
+mod stores_on_disk;
 
 use std::collections::BTreeSet;
 

@@ -158,15 +158,3 @@ async fn the_command_line_sets_gets_lists_and_deletes_keys() {
     let missing = kv(&["get", "user/1"]).await;
     assert!(missing.code == 1 && missing.stdout.is_empty(), "{missing:?}");
 }
-
-#[tokio::test(flavor = "multi_thread")]
-async fn quotas_that_cannot_fit_into_memory_are_reported_at_the_start() {
-    let small = "[tune.stores]\nnamespace-bytes = '1MiB'\ntotal-bytes = '1MiB'\n\
-                 [tune.calls]\nnamespace-bytes = '16MiB'\ntotal-bytes = '16MiB'";
-    let huge = "[tune.stores]\ntotal-bytes = '16TiB'\nstorage.max-snapshot = '32TiB'";
-    for (settings, is_reported) in [(small, false), (huge, true)] {
-        let mut cluster = Cluster::start_with(EXE, 1, settings).await;
-        let log = cluster.members[0].running().log();
-        assert_eq!(log.contains("do not fit into this node's memory"), is_reported, "{log}");
-    }
-}

@@ -171,6 +171,8 @@ interface Backlog {
   calls: number;
   keys: { key: string; calls: number }[];
   more: boolean;
+  drain_seconds?: number;
+  exceeds_max_age?: boolean;
 }
 interface DeployedFunction extends Named, Version {
   changed_revision: number;

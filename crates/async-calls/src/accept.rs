@@ -111,7 +111,7 @@ impl CallQueue {
         function: &FunctionName,
         key: Option<&IdempotencyKey>,
     ) -> Result<(), CodedError> {
-        self.unless_duplicate(self.usage.check(function), key).await?;
+        self.unless_duplicate(self.usage.check(function, self.supports(Feature::Tables)), key).await?;
         self.admit(&function.namespace, key).await
     }
 

@@ -2,7 +2,7 @@
 
 use std::{cmp::Reverse, time::Duration};
 
-use onrush_kv::{Consistency, KeyRange, StoreError, Write};
+use onrush_kv::{Consistency, Entry, Key, KeyRange, StoreError, Write};
 use onrush_types::FunctionName;
 use tokio::time::Instant;
 
@@ -17,6 +17,9 @@ const MAX_LISTED: usize = 100;
 
 /// Maximum number of keys that are scanned to find the largest.
 const MAX_READ: usize = 20_000;
+
+/// Maximum number of counters that one round of the sweep reads.
+const SWEEP_PAGE: usize = 1_000;
 
 /// How long the counter of a key stays at zero before it is deleted.
 const KEEP_UNUSED: Duration = Duration::from_secs(5);
@@ -77,6 +80,10 @@ impl CallQueue {
 pub(crate) struct CounterSweep {
     /// `None` before the first pass.
     last: Option<SweepPass>,
+    /// Counters that have changed after this revision are skipped.
+    unused_since: u64,
+    /// The last counter that was read; `None` between passes.
+    cursor: Option<Key>,
 }
 
 struct SweepPass {
@@ -85,15 +92,21 @@ struct SweepPass {
 }
 
 impl CounterSweep {
+    /// Reads the next page of a pass.
     pub(crate) fn deletions(&mut self, view: CallsView<'_>) -> Vec<Vec<Write>> {
-        if self.last.as_ref().is_some_and(|last| last.at.elapsed() < KEEP_UNUSED) {
-            return Vec::new();
+        if self.cursor.is_none() {
+            if self.last.as_ref().is_some_and(|last| last.at.elapsed() < KEEP_UNUSED) {
+                return Vec::new();
+            }
+            let pass = SweepPass { at: Instant::now(), revision: view.state.revision };
+            let Some(previous) = self.last.replace(pass) else { return Vec::new() };
+            self.unused_since = previous.revision;
         }
 
-        let pass = SweepPass { at: Instant::now(), revision: view.state.revision };
-        let Some(SweepPass { revision, .. }) = self.last.replace(pass) else { return Vec::new() };
-        let counters = view.entries(KEY_COUNTS);
-        let unused = counters.filter(|(_, entry)| entry.revision <= revision && entry.as_counter() == Some(0));
-        unused.map(|(key, entry)| delete_unchanged_row(key.clone(), entry.revision)).collect()
+        let page: Vec<_> = view.entries_after(KEY_COUNTS, self.cursor.as_ref()).take(SWEEP_PAGE).collect();
+        self.cursor = page.get(SWEEP_PAGE - 1).map(|(key, _)| key.clone());
+        let is_unused = |entry: &Entry| entry.revision <= self.unused_since && entry.as_counter() == Some(0);
+        let unused = page.into_iter().filter(|(_, entry)| is_unused(entry));
+        unused.map(|(key, entry)| delete_unchanged_row(key, entry.revision)).collect()
     }
 }

@@ -11,14 +11,14 @@
 use bytes::Bytes;
 use onrush_catalog::Catalog;
 use onrush_kv::{Change, Condition, Consistency, Entry, Key, KeyRange, KeySpace, StoreError, Write};
-use onrush_types::{Code, InvocationId, Label, TriggerSource};
+use onrush_types::{Code, InvocationId, Label, StoreName, TriggerSource};
 
 use crate::{
     CallQueue,
     changes::waiting_row,
     encoding::Stored as _,
     record::CallRecord,
-    rows::{CallsView, announced_prefix, call_key, calls_store, health_prefix, order_key, running_key},
+    rows::{CallsView, announced_prefix, call_key, health_prefix, order_key, running_key},
     triggers::schedule_orders,
 };
 
@@ -83,25 +83,23 @@ impl CallsView<'_> {
     }
 }
 
-/// Returns the writes that hold all restored calls and the triggers that could start more, and their counts. Pure.
-pub fn hold_calls(state: &KeySpace, catalog: &Catalog) -> (Vec<Write>, HeldWork) {
-    let store = calls_store();
-    let view = CallsView { state, store: &store, now_ms: 0 };
-    let delete_all = |prefix: &str| view.entries(prefix).map(|(key, _)| delete(key.clone()));
-    let mut writes: Vec<_> = delete_all("w/").chain(delete_all("r/")).collect();
+/// Returns the writes that hold all restored calls and the triggers that could start more, and their counts. Pure. The
+/// writes are made as they are needed, since there are two for each call.
+pub fn hold_calls<'a>(
+    state: &'a KeySpace,
+    store: &'a StoreName,
+    catalog: &Catalog,
+) -> (impl Iterator<Item = Write> + use<'a>, HeldWork) {
+    let view = CallsView { state, store, now_ms: 0 };
     // Trigger health from the original cluster does not apply to this cluster.
-    writes.extend(delete_all(&health_prefix(None)));
+    let mut prefixes = vec!["w/".to_owned(), "r/".to_owned(), health_prefix(None)];
     // Otherwise new ticks of a schedule with `overlap = "queue"` would wait behind the held ones.
-    for order in schedule_orders(view) {
-        writes.extend(delete_all(&format!("o/{order}/")));
-    }
+    prefixes.extend(schedule_orders(view).map(|order| format!("o/{order}/")));
+    let deletions = prefixes.into_iter().flat_map(move |prefix| view.entries(&prefix)).map(|(key, _)| delete(key));
 
-    let mut held = HeldWork::default();
-    for id in view.entries("c/").filter_map(|(key, _)| last_id(key)) {
-        writes.push(set(held_call_key(id), Bytes::new()));
-        held.calls += 1;
-    }
-
+    let calls = move || view.entries("c/").filter_map(|(key, _)| last_id(&key));
+    let mut held = HeldWork { calls: calls().count() as u64, ..HeldWork::default() };
+    let mut writes = Vec::new();
     for function in catalog.functions.values() {
         let namespace = &function.name.namespace;
         for (name, trigger) in &function.triggers {
@@ -117,7 +115,7 @@ pub fn hold_calls(state: &KeySpace, catalog: &Catalog) -> (Vec<Write>, HeldWork)
             }
         }
     }
-    (writes, held)
+    (deletions.chain(calls().map(|id| set(held_call_key(id), Bytes::new()))).chain(writes), held)
 }
 
 fn last_id(key: &Key) -> Option<InvocationId> {

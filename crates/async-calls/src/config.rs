@@ -9,20 +9,26 @@ use serde::{Deserialize, Serialize};
 
 use crate::{changes::Retention, outcome::RetryBackoffs, record::CallPolicy, triggers::MissedLimits};
 
+/// The default quotas on a small disk, and before cluster version 9.
+const MINIMUM_QUOTA: Quota = Quota::fixed(256 << 20, 512 << 20, u64::MAX);
+
 /// Settings of asynchronous calls.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Config {
-    /// Memory and disk for [all calls](docs/guides/async.md) and runs on each replica, at most half of
-    /// `[tune.stores] storage.max-snapshot`. The last eighth is reserved for the results of accepted calls. Clients get
-    /// 503 only if namespaces exceed their shares.
-    pub total_bytes: ByteSize,
+    /// Space for [all calls](docs/guides/async.md) and runs on each replica. The last eighth is reserved for the
+    /// results of accepted calls. Clients get 503 only if namespaces exceed their shares. Default: an eighth of the
+    /// smallest voter's disk, at least 512 MiB.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub total_bytes: Option<ByteSize>,
     /// Maximum size of the calls, runs, results, dead letters and idempotency keys of a namespace, without bodies above
     /// 64 KiB. Its [share](docs/guides/async.md#space) shrinks as the store fills up. Beyond it, its oldest results and
-    /// dead letters get 404, and new calls 429.
-    pub namespace_bytes: ByteSize,
-    /// Maximum number of unfinished calls per function; further ones get 429.
-    pub waiting: u32,
+    /// dead letters get 404, and new calls 429. Default: half of `total-bytes`, at least 256 MiB.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub namespace_bytes: Option<ByteSize>,
+    /// Maximum number of unfinished calls per function; further ones get 429. Default: only their space is limited.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub waiting: Option<u32>,
     /// Maximum size of a request body; a larger one gets 413.
     pub max_body: ByteSize,
     /// Maximum size of the body of a stored response. For a larger one, only the status and headers are kept, and a
@@ -78,9 +84,9 @@ pub struct Config {
 impl Default for Config {
     fn default() -> Self {
         Self {
-            total_bytes: ByteSize::mib(512),
-            namespace_bytes: ByteSize::mib(256),
-            waiting: 500_000,
+            total_bytes: None,
+            namespace_bytes: None,
+            waiting: None,
             max_body: ByteSize::mib(6),
             max_reply: ByteSize::mib(6),
             running: None,
@@ -103,18 +109,14 @@ impl Default for Config {
 }
 
 impl Config {
-    /// Validates the settings. Each message starts with the name of a setting. `max_snapshot` is the stores' snapshot
-    /// limit: a new member of the group receives all calls in one snapshot.
-    pub fn problems(&self, max_snapshot: ByteSize) -> Vec<String> {
+    /// Validates the settings. Each message starts with the name of a setting.
+    pub fn problems(&self) -> Vec<String> {
+        let limits = self.limits();
         let rules = [
-            (self.namespace_bytes <= self.total_bytes, "namespace-bytes: must not be above total-bytes"),
-            (
-                self.total_bytes.0 <= max_snapshot.0 / 2,
-                "total-bytes: must be at most half of [tune.stores] storage.max-snapshot",
-            ),
-            (self.total_bytes >= ByteSize::mib(16), "total-bytes: must be at least 16MiB"),
+            (limits.namespace_bytes <= limits.total_bytes, "namespace-bytes: must not be above total-bytes"),
+            (limits.total_bytes >= 16 << 20, "total-bytes: must be at least 16MiB"),
             (self.running != Some(0), "running: must be above 0"),
-            (self.waiting > 0, "waiting: must be above 0"),
+            (self.waiting != Some(0), "waiting: must be above 0"),
             (!self.retry_pause.is_zero(), "retry-pause: must be above 0"),
             (
                 self.missed_after >= Duration::from_secs(10),
@@ -130,15 +132,27 @@ impl Config {
         self.running.unwrap_or_else(|| slots.saturating_mul(128).clamp(1_024, 65_536))
     }
 
+    /// `namespace-bytes` and `total-bytes`. The store does not know the first: all calls are in one namespace of it.
+    pub(crate) fn limits(&self) -> Quota {
+        let bytes = |size: Option<ByteSize>| size.map(|size| size.0);
+        Quota::from_settings(bytes(self.namespace_bytes), bytes(self.total_bytes), MINIMUM_QUOTA)
+    }
+
     /// The quota for new calls. The remaining space is reserved for finishing accepted calls.
     pub fn accept_quota(&self) -> Quota {
-        let bytes = self.total_bytes.0 / 8 * 7;
-        Quota { namespace_bytes: bytes, total_bytes: bytes, content_bytes: u64::MAX }
+        self.eighths_of_total(7)
     }
 
     /// The quota for all writes except new calls.
     pub fn quota(&self) -> Quota {
-        Quota { namespace_bytes: self.total_bytes.0, total_bytes: self.total_bytes.0, content_bytes: u64::MAX }
+        self.eighths_of_total(8)
+    }
+
+    fn eighths_of_total(&self, eighths: u32) -> Quota {
+        let limits = self.limits();
+        let bytes = limits.total_bytes - limits.total_bytes / 8 * u64::from(8 - eighths);
+        let share = limits.total_share / 8 * eighths;
+        Quota { namespace_share: share, total_share: share, ..Quota::fixed(bytes, bytes, u64::MAX) }
     }
 
     /// `keep-results` and `keep-dead-letters`, in milliseconds.
@@ -186,7 +200,7 @@ mod tests {
     #[test]
     fn the_defaults_are_valid_and_read_back() {
         let config = Config::default();
-        assert_eq!(config.problems(ByteSize::gib(1)), Vec::<String>::new());
+        assert_eq!(config.problems(), Vec::<String>::new());
         assert_eq!(toml::from_str::<Config>(&toml::to_string(&config).unwrap()).unwrap(), config);
         assert!(toml::from_str::<Config>("retry = 1").is_err());
     }
@@ -200,8 +214,8 @@ mod tests {
 
     #[test]
     fn each_violated_rule_names_its_setting() {
-        let invalid = Config { total_bytes: ByteSize::gib(1), retry_pause: Duration::ZERO, ..Config::default() };
-        let problems = invalid.problems(ByteSize::gib(1)).join("\n");
+        let invalid = Config { total_bytes: Some(ByteSize::mib(1)), retry_pause: Duration::ZERO, ..Config::default() };
+        let problems = invalid.problems().join("\n");
         assert!(problems.contains("total-bytes") && problems.contains("retry-pause"), "{problems}");
     }
 }

@@ -7,6 +7,7 @@
 mod attempts; // this node's attempts
 mod commit; // writes the transitions of a round
 mod demand; // the backlogs that more workers would shorten
+mod drain; // how long a backlog takes
 mod failure_log; // lines for lost attempts and dead letters
 mod growth; // raises the concurrency limits of long calls
 mod limits; // rates and concurrency
@@ -25,7 +26,7 @@ use std::{
 use onrush_catalog::serves;
 use onrush_invoke::{Invoke, LoadProbe};
 use onrush_kv::{KeySpace, StoreReplica, Write};
-use onrush_types::{ClusterView, InvocationId, NodeId};
+use onrush_types::{ClusterView, FunctionName, InvocationId, NodeId};
 use tokio::{
     sync::{mpsc, watch},
     task::{AbortHandle, JoinSet},
@@ -34,7 +35,7 @@ use tokio::{
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use tracing::warn;
 
-use self::{failure_log::FailureLog, growth::ProbedLoad, reminders::Reminders, start::Progress};
+use self::{drain::DrainMeter, failure_log::FailureLog, growth::ProbedLoad, reminders::Reminders, start::Progress};
 use crate::{
     CallQueue, ClockStep, ClockStepDetector,
     aimd_limit::AimdLimit,
@@ -97,6 +98,8 @@ struct DispatcherState {
     observed: BTreeMap<InvocationId, ObservedAttempt>,
     last_recovery: Option<Instant>,
     last_survey: Option<Instant>,
+    /// For the functions with a backlog in the last survey.
+    drain_meters: BTreeMap<FunctionName, DrainMeter>,
     reminders: Reminders,
     clock_step_detector: ClockStepDetector,
     /// The last clock step.
@@ -216,6 +219,7 @@ impl Dispatcher {
                 self.queue.demand.set_backlogs(Vec::new());
                 state.missing.clear();
                 state.observed.clear();
+                state.drain_meters.clear();
             }
             leading_at = store_state.as_ref().map(|leading| leading.revision);
             self.run_round(store_state, &mut state).await;
@@ -231,8 +235,10 @@ impl Dispatcher {
     /// `store_state` is `None` unless this node is the leader.
     async fn run_round(&self, store_state: Option<Arc<KeySpace>>, state: &mut DispatcherState) {
         let is_leading = store_state.is_some();
-        let transitions = self.plan_transitions(store_state.as_deref(), state);
-        drop(store_state);
+        let transitions = match store_state {
+            Some(store_state) => store_state.read_in_place(|| self.plan_transitions(Some(&store_state), state)),
+            None => self.plan_transitions(None, state),
+        };
         self.probe_for_stalled(state);
         self.queue.attempts.set_count(state.in_flight() + transitions.len());
 

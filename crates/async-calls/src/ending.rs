@@ -6,7 +6,7 @@ use onrush_kv::Write;
 use onrush_types::{AsyncPolicy, FunctionName, InvocationId};
 
 use crate::{
-    CallQueue, RowAccounting,
+    CallQueue, RowEviction,
     changes::{accept_writes, end_writes},
     follow_up::{FollowUpContext, follow_up_calls},
     record::{CallPolicy, EndedCall, StoredRequest},
@@ -20,7 +20,7 @@ pub trait EndObserver: Send + Sync + 'static {
     fn writes_on_end(&self, id: InvocationId, ended: &EndedCall) -> Vec<Write>;
 
     /// How the feature's rows count against their namespaces, if it has any.
-    fn row_accounting(&self) -> Option<&dyn RowAccounting> {
+    fn row_eviction(&self) -> Option<&dyn RowEviction> {
         None
     }
 }

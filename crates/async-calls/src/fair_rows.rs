@@ -10,7 +10,7 @@ const MAX_FLOWS: usize = 1_024;
 /// The pseudo-flow of calls without a key, and of calls whose delay or backoff has just elapsed.
 pub(crate) const UNKEYED: &str = "";
 
-type FlowRows<'a> = Box<dyn Iterator<Item = WaitingRow<'a>> + 'a>;
+type FlowRows<'a> = Box<dyn Iterator<Item = WaitingRow> + 'a>;
 
 /// Iterates over the due rows of a queue, visiting flows lazily.
 pub(crate) struct FairRows<'a, 'q, A> {
@@ -22,7 +22,7 @@ pub(crate) struct FairRows<'a, 'q, A> {
     /// The flow that was visited last, in this round or an earlier one.
     pub(crate) cursor: String,
     /// The first flow visited. Reaching it again completes the cycle.
-    first: Option<&'a str>,
+    first: Option<String>,
     visits_left: usize,
     /// The remaining rows of the visited flows.
     visited: VecDeque<FlowRows<'a>>,
@@ -41,28 +41,28 @@ impl<'a, 'q, A: FnMut(&str) -> usize> FairRows<'a, 'q, A> {
 
     fn visit_next_flow(&mut self) -> Option<FlowRows<'a>> {
         self.visits_left = self.visits_left.checked_sub(1)?;
-        let flow = self.view.next_flow(self.queue, &self.cursor).unwrap_or(UNKEYED);
-        if self.first == Some(flow) {
+        let flow = self.view.next_flow(self.queue, &self.cursor).unwrap_or_else(|| UNKEYED.to_owned());
+        if self.first.as_ref() == Some(&flow) {
             self.visits_left = 0;
             return None;
         }
-        self.first.get_or_insert(flow);
-        flow.clone_into(&mut self.cursor);
+        self.first.get_or_insert_with(|| flow.clone());
+        self.cursor.clone_from(&flow);
 
         if flow == UNKEYED {
             return Some(Box::new(self.view.due_rows(self.queue, self.turn)));
         }
-        match (self.allowance)(flow) {
+        match (self.allowance)(&flow) {
             0 => Some(Box::new(std::iter::empty())),
-            calls => Some(Box::new(self.view.flow_rows(self.queue, flow).take(calls))),
+            calls => Some(Box::new(self.view.flow_rows(self.queue, &flow).take(calls))),
         }
     }
 }
 
-impl<'a, A: FnMut(&str) -> usize> Iterator for FairRows<'a, '_, A> {
-    type Item = WaitingRow<'a>;
+impl<A: FnMut(&str) -> usize> Iterator for FairRows<'_, '_, A> {
+    type Item = WaitingRow;
 
-    fn next(&mut self) -> Option<WaitingRow<'a>> {
+    fn next(&mut self) -> Option<WaitingRow> {
         loop {
             let mut rows = self.visit_next_flow().or_else(|| self.visited.pop_front())?;
             if let Some(row) = rows.next() {

@@ -171,6 +171,7 @@ pub fn observed_queue(
     end_observers: Vec<Arc<dyn EndObserver>>,
     clock: FakeClock,
 ) -> Arc<CallQueue> {
+    keys.set_accounting(crate::CALL_ACCOUNTING);
     let rules = AddressRules { allow_networks: vec!["127.0.0.1".parse().unwrap()], ..AddressRules::default() };
     let callbacks = CallbackClient::new(rules, None, Arc::new(|_: &Label| vec![[7; 32]])).unwrap();
     let parts = CallQueueParts {
@@ -220,6 +221,7 @@ pub fn view_of_nodes(nodes: &[(u64, u64, bool)]) -> ClusterView {
         alive: *alive,
         disk_full: false,
         disk_low: false,
+        disk_bytes: 0,
         version: String::new(),
         levels: ClusterVersionRange::SUPPORTED,
         lacks: Vec::new(),

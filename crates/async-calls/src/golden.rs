@@ -64,9 +64,10 @@ fn with_key() -> CallOptions {
 
 fn stored_rows(keys: &FakeKeyValueStore, is_wanted: impl Fn(&str) -> bool) -> String {
     let state = keys.state();
-    let rows = state.entries.iter().filter(|(key, _)| is_wanted(key.key.as_str())).map(|(key, entry)| {
-        Write::new(key.key.clone(), Change::Set { value: entry.value.clone(), expires_ms: entry.expires_ms })
-    });
+    let rows = state
+        .entries()
+        .filter(|(key, _)| is_wanted(key.key.as_str()))
+        .map(|(key, entry)| Write::new(key.key, Change::Set { value: entry.value, expires_ms: entry.expires_ms }));
     format_rows(&rows.collect::<Vec<_>>())
 }
 

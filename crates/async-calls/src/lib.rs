@@ -74,7 +74,7 @@ pub use self::{
     queue::{CallQueue, CallQueueParts},
     result_response::{CALL_STATE, accepted_response},
     rows::calls_store,
-    space::{Pressure, RowAccounting, RowCharge, RowKind, row_bytes},
+    space::{CALL_ACCOUNTING, Pressure, RowEviction},
     triggers::{
         Announcement, Event, EventFollower, EventSink, EventSource, FormerId, ReadSecret, Scheduler, TriggerState,
         TriggerStatus, Webhook, WebhookResponse, Webhooks, check_trigger, pause_schedules, restart_schedules,

@@ -37,7 +37,7 @@ pub(crate) fn delete_ended_pauses(view: CallsView<'_>, catalog: &Catalog) -> Vec
     let rows = view.entries("p/");
     let ended =
         rows.filter(|(key, entry)| function_in(key).is_some_and(|name| has_ended(&entry.value, &name, catalog)));
-    ended.map(|(key, entry)| delete_unchanged_row(key.clone(), entry.revision)).collect()
+    ended.map(|(key, entry)| delete_unchanged_row(key, entry.revision)).collect()
 }
 
 impl CallQueue {

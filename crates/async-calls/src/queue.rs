@@ -24,7 +24,7 @@ use crate::{
     metrics,
     record::{CallEnd, CallRecord, EndedCall, StoredBody, StoredCall, StoredRequest},
     rows::{call_key, calls_store, dead_letter_key, ended_key, request_key},
-    space::{KnownPressures, RowAccounting, WritesInFlight},
+    space::{KnownPressures, RowEviction, WritesInFlight},
     triggers::HealthReports,
     usage::UsageLimits,
 };
@@ -210,8 +210,8 @@ impl CallQueue {
     }
 
     /// The other features that have rows in the store of calls.
-    pub(crate) fn row_accountings(&self) -> impl Iterator<Item = &dyn RowAccounting> {
-        self.parts.end_observers.iter().filter_map(|observer| observer.row_accounting())
+    pub(crate) fn row_evictions(&self) -> impl Iterator<Item = &dyn RowEviction> {
+        self.parts.end_observers.iter().filter_map(|observer| observer.row_eviction())
     }
 
     /// The keys with which receivers verify a namespace's callbacks.

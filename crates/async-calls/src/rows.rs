@@ -24,9 +24,8 @@
 //! A `w/` row is a hint to check a call at that time. It may be stale, and an extra check is harmless. The rows of
 //! flows and rates exist from cluster version 8.
 
-use std::sync::Arc;
-
-use onrush_kv::{Entry, EntryKey, Key, KeySpace, StoreError};
+use bytes::Bytes;
+use onrush_kv::{Entry, Key, KeySpace, StoreError};
 use onrush_types::{DEFAULT_NAMESPACE, FunctionName, InvocationId, Label, StoreName};
 
 use crate::{
@@ -213,34 +212,41 @@ impl QueueName {
 }
 
 /// A row that says when to check a call.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct WaitingRow<'a> {
-    pub(crate) key: &'a Key,
-    namespace: &'a str,
-    receiver: &'a str,
-    /// The name of the flow in which the row is.
-    pub(crate) flow: Option<&'a str>,
+#[derive(Debug, Clone)]
+pub(crate) struct WaitingRow {
+    pub(crate) key: Key,
     pub(crate) due_ms: u64,
     pub(crate) id: InvocationId,
-    /// If set, the row refers to the first call with this ordering key instead of the call `id`.
-    pub(crate) order: Option<&'a str>,
+    is_in_flow: bool,
+    value: Bytes,
 }
 
-impl<'a> WaitingRow<'a> {
-    fn parse(key: &'a Key, entry: &'a Entry) -> Option<Self> {
-        let mut parts = key.as_str().split('/').skip(1);
-        let namespace = parts.next()?;
-        let receiver = parts.next()?;
+impl WaitingRow {
+    fn parse((key, entry): (Key, Entry)) -> Option<Self> {
+        let mut parts = key.as_str().split('/').skip(3);
         let place = parts.next()?;
-        let flow = place.strip_prefix('~');
-        let due_ms = if flow.is_some() { IMMEDIATELY } else { u64::from_str_radix(place, 16).ok()? };
+        let is_in_flow = place.starts_with('~');
+        let due_ms = if is_in_flow { IMMEDIATELY } else { u64::from_str_radix(place, 16).ok()? };
         let id = parts.last()?.parse().ok()?;
-        let order = std::str::from_utf8(&entry.value).ok().filter(|text| !text.is_empty());
-        Some(Self { key, namespace, receiver, flow, due_ms, id, order })
+        Some(Self { key, due_ms, id, is_in_flow, value: entry.value })
+    }
+
+    fn part(&self, index: usize) -> &str {
+        self.key.as_str().split('/').nth(index).unwrap_or_default()
     }
 
     pub(crate) fn queue(&self) -> QueueName {
-        QueueName { namespace: self.namespace.to_owned(), receiver: self.receiver.to_owned() }
+        QueueName { namespace: self.part(1).to_owned(), receiver: self.part(2).to_owned() }
+    }
+
+    /// The name of the flow in which the row is.
+    pub(crate) fn flow(&self) -> Option<&str> {
+        self.is_in_flow.then(|| &self.part(3)[1..])
+    }
+
+    /// If set, the row refers to the first call with this ordering key instead of the call `id`.
+    pub(crate) fn order(&self) -> Option<&str> {
+        std::str::from_utf8(&self.value).ok().filter(|text| !text.is_empty())
     }
 
     /// When the call became due. For a call without a delay, this is the timestamp in its id.
@@ -285,9 +291,8 @@ impl<'a> CallsView<'a> {
         self.now_ms.min(self.state.time_ms)
     }
 
-    pub(crate) fn entry(self, key: &Key) -> Option<&'a Arc<Entry>> {
-        let state: &'a KeySpace = self.state;
-        state.get(&EntryKey::new(self.store, key), self.store_time_ms())
+    pub(crate) fn entry(self, key: &Key) -> Option<Entry> {
+        self.state.get(self.store, key, self.store_time_ms())
     }
 
     pub(crate) fn revision(self, key: &Key) -> Option<u64> {
@@ -305,9 +310,9 @@ impl<'a> CallsView<'a> {
         Ok(Some((T::decode(&entry.value)?, entry.revision)))
     }
 
-    /// Iterates over the entries with this prefix in key order, lazily and without copying.
-    pub(crate) fn entries(self, prefix: &str) -> impl Iterator<Item = (&'a Key, &'a Entry)> + use<'a> {
-        self.entries_from(prefix, key(prefix.to_owned()))
+    /// Iterates over the entries with this prefix in key order, lazily.
+    pub(crate) fn entries(self, prefix: &str) -> impl Iterator<Item = (Key, Entry)> + use<'a> {
+        self.entries_from(prefix, prefix)
     }
 
     /// Like [`Self::entries`], but starts after the key `after`.
@@ -315,53 +320,45 @@ impl<'a> CallsView<'a> {
         self,
         prefix: &str,
         after: Option<&Key>,
-    ) -> impl Iterator<Item = (&'a Key, &'a Entry)> + use<'a> {
+    ) -> impl Iterator<Item = (Key, Entry)> + use<'a> {
+        let entries = self.entries_from(prefix, after.map_or(prefix, Key::as_str));
         let after = after.cloned();
-        let first = after.clone().unwrap_or_else(|| key(prefix.to_owned()));
-        self.entries_from(prefix, first).skip_while(move |(key, _)| Some(*key) == after.as_ref())
+        entries.skip_while(move |(key, _)| Some(key) == after.as_ref())
     }
 
-    fn entries_from(self, prefix: &str, first: Key) -> impl Iterator<Item = (&'a Key, &'a Entry)> + use<'a> {
-        let Self { state, store, .. } = self;
-        let now_ms = self.store_time_ms();
-        let prefix = prefix.to_owned();
-        let range = state.entries.range(EntryKey::new(store, &first)..);
-        range
-            .take_while(move |(key, _)| key.store == *store && key.key.as_str().starts_with(&prefix))
-            .filter(move |(_, entry)| !entry.is_expired(now_ms))
-            .map(|(key, entry)| (&key.key, &**entry))
+    fn entries_from(self, prefix: &str, first: &str) -> impl Iterator<Item = (Key, Entry)> + use<'a> {
+        self.state.scan(self.store, prefix, first, self.store_time_ms())
     }
 
     /// The rows of a queue from `due_ms` on, excluding flow rows.
-    fn rows_from(self, queue: &QueueName, due_ms: u64) -> impl Iterator<Item = WaitingRow<'a>> + use<'a> {
+    fn rows_from(self, queue: &QueueName, due_ms: u64) -> impl Iterator<Item = WaitingRow> + use<'a> {
         let prefix = queue.prefix();
-        let first = key(format!("{prefix}{due_ms:012x}"));
-        self.waiting_rows(&prefix, first).take_while(|row| row.flow.is_none())
+        self.waiting_rows(&prefix, &format!("{prefix}{due_ms:012x}")).take_while(|row| !row.is_in_flow)
     }
 
     /// The rows of a queue whose delay or backoff has not elapsed.
-    pub(crate) fn later_rows(self, queue: &QueueName) -> impl Iterator<Item = WaitingRow<'a>> + use<'a> {
+    pub(crate) fn later_rows(self, queue: &QueueName) -> impl Iterator<Item = WaitingRow> + use<'a> {
         self.rows_from(queue, self.now_ms.saturating_add(1))
     }
 
-    fn waiting_rows(self, prefix: &str, first: Key) -> impl Iterator<Item = WaitingRow<'a>> + use<'a> {
-        self.entries_from(prefix, first).filter_map(|(key, entry)| WaitingRow::parse(key, entry)).fuse()
+    fn waiting_rows(self, prefix: &str, first: &str) -> impl Iterator<Item = WaitingRow> + use<'a> {
+        self.entries_from(prefix, first).filter_map(WaitingRow::parse).fuse()
     }
 
-    pub(crate) fn flow_rows(self, queue: &QueueName, flow: &str) -> impl Iterator<Item = WaitingRow<'a>> + use<'a> {
+    pub(crate) fn flow_rows(self, queue: &QueueName, flow: &str) -> impl Iterator<Item = WaitingRow> + use<'a> {
         let prefix = format!("{}~{flow}/", queue.prefix());
-        self.waiting_rows(&prefix, key(prefix.clone()))
+        self.waiting_rows(&prefix, &prefix)
     }
 
-    pub(crate) fn first_flow_row(self, queue: &QueueName) -> Option<WaitingRow<'a>> {
+    pub(crate) fn first_flow_row(self, queue: &QueueName) -> Option<WaitingRow> {
         let prefix = format!("{}~", queue.prefix());
-        self.waiting_rows(&prefix, key(prefix.clone())).next()
+        self.waiting_rows(&prefix, &prefix).next()
     }
 
     /// The name of the next flow that has rows. The cost does not depend on the number of rows.
-    pub(crate) fn next_flow(self, queue: &QueueName, after: &str) -> Option<&'a str> {
+    pub(crate) fn next_flow(self, queue: &QueueName, after: &str) -> Option<String> {
         let prefix = format!("{}~", queue.prefix());
-        self.waiting_rows(&prefix, key(format!("{prefix}{after}0"))).next()?.flow
+        self.waiting_rows(&prefix, &format!("{prefix}{after}0")).next()?.flow().map(str::to_owned)
     }
 
     /// The calls with an attempt in progress.
@@ -371,7 +368,7 @@ impl<'a> CallsView<'a> {
 
     /// The due rows of a queue. New calls alternate with delayed calls, so that a steady stream of new calls cannot
     /// starve retries.
-    pub(crate) fn due_rows(self, queue: &QueueName, first: Turn) -> impl Iterator<Item = WaitingRow<'a>> + use<'a> {
+    pub(crate) fn due_rows(self, queue: &QueueName, first: Turn) -> impl Iterator<Item = WaitingRow> + use<'a> {
         let now_ms = self.now_ms;
         let mut new = self.rows_from(queue, IMMEDIATELY).take_while(|row| row.due_ms == IMMEDIATELY).fuse();
         let mut timed = self.rows_from(queue, IMMEDIATELY + 1).take_while(move |row| row.due_ms <= now_ms).fuse();
@@ -386,19 +383,18 @@ impl<'a> CallsView<'a> {
     }
 
     /// The first waiting row after this key, in any queue.
-    pub(crate) fn next_waiting_row(self, after: Option<&Key>) -> Option<WaitingRow<'a>> {
-        self.entries_after("w/", after).find_map(|(key, entry)| WaitingRow::parse(key, entry))
+    pub(crate) fn next_waiting_row(self, after: Option<&Key>) -> Option<WaitingRow> {
+        self.entries_after("w/", after).find_map(WaitingRow::parse)
     }
 
     /// The first row of the next queue. The cost does not depend on the length of the queues.
-    pub(crate) fn next_queue(self, after: Option<&QueueName>) -> Option<WaitingRow<'a>> {
+    pub(crate) fn next_queue(self, after: Option<&QueueName>) -> Option<WaitingRow> {
         let first = after.map_or_else(|| key("w/".to_owned()), QueueName::end);
-        let (key, entry) = self.entries_from("w/", first).next()?;
-        WaitingRow::parse(key, entry)
+        WaitingRow::parse(self.entries_from("w/", first.as_str()).next()?)
     }
 
     /// The first row of each queue.
-    pub(crate) fn queues(self) -> impl Iterator<Item = WaitingRow<'a>> + use<'a> {
+    pub(crate) fn queues(self) -> impl Iterator<Item = WaitingRow> + use<'a> {
         std::iter::successors(self.next_queue(None), move |row| self.next_queue(Some(&row.queue())))
     }
 
@@ -438,13 +434,13 @@ mod tests {
         while let Some(row) = next {
             assert_eq!(row.due_ms, IMMEDIATELY, "the first row of {:?}", row.queue());
             next = view.next_queue(Some(&row.queue()));
-            found.push(row.receiver);
+            found.push(row.queue().receiver);
         }
         found.sort_unstable();
         assert_eq!(found, receivers);
         let due: Vec<_> = view.due_rows(&queue("mail"), Turn::New).map(|row| row.due_ms).collect();
         assert_eq!(due, [IMMEDIATELY, 1, IMMEDIATELY, 2, IMMEDIATELY], "in turns");
         let later = view.next_waiting_row(Some(&queue("mail").end_of_due_rows(10))).unwrap();
-        assert_eq!((later.receiver, later.due_ms), ("mail", 1_000));
+        assert_eq!((later.queue().receiver.as_str(), later.due_ms), ("mail", 1_000));
     }
 }

@@ -20,8 +20,8 @@ pub(crate) struct ReadyCall {
 }
 
 /// The call that a row leads to. `None` if the row is stale: the event that the call waits for writes a new row.
-pub(crate) fn follow_row(view: CallsView<'_>, row: &WaitingRow<'_>) -> Result<Option<ReadyCall>, StoreError> {
-    let id = match row.order {
+pub(crate) fn follow_row(view: CallsView<'_>, row: &WaitingRow) -> Result<Option<ReadyCall>, StoreError> {
+    let id = match row.order() {
         None => Some(row.id),
         // Calls with the same ordering key run sequentially. The end of each call writes a row for the next.
         Some(order) => view.first_in_order(order),

@@ -6,7 +6,7 @@ mod deletion; // evicts results and dead letters
 use std::{sync::Arc, time::Duration};
 
 use onrush_kv::StoreReplica;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 pub(crate) use self::deletion::EarlyDeletion;
 use crate::{CallQueue, backlog::CounterSweep, pauses::delete_ended_pauses, rows::CallsView, space::SpaceKeeper};
@@ -17,22 +17,15 @@ const MIN_INTERVAL: Duration = Duration::from_millis(20);
 /// The time between two rounds while the store does not change.
 const IDLE_INTERVAL: Duration = Duration::from_millis(500);
 
-/// How long a former leader keeps its accounts in case it is re-elected. Rebuilding them reads all rows.
-const KEEP_ACCOUNTS: Duration = Duration::from_secs(10);
-
 /// Runs whenever this node leads, until it is dropped.
 pub(crate) async fn run_upkeep(queue: Arc<CallQueue>, replica: Arc<dyn StoreReplica>) {
     replica.wait_until_hosted().await;
 
     let mut space = SpaceKeeper::default();
     let mut counters = CounterSweep::default();
-    let mut led_at = Instant::now();
     loop {
         let Some(state) = replica.leading_state() else {
             *queue.fullest_share.lock() = 0.0;
-            if led_at.elapsed() > KEEP_ACCOUNTS {
-                space = SpaceKeeper::default();
-            }
             sleep(IDLE_INTERVAL).await;
             continue;
         };
@@ -41,9 +34,8 @@ pub(crate) async fn run_upkeep(queue: Arc<CallQueue>, replica: Arc<dyn StoreRepl
         let catalog = Arc::clone(&queue.parts.catalog.borrow());
         let view = CallsView { state: &state, store: &queue.store, now_ms: 0 };
         queue.write_changes(delete_ended_pauses(view, &catalog)).await;
-        queue.write_changes(counters.deletions(view)).await;
+        queue.write_changes(state.read_in_place(|| counters.deletions(view))).await;
 
-        led_at = Instant::now();
         let revision = state.revision;
         drop(state);
         let _has_changed = timeout(IDLE_INTERVAL, replica.wait_for_change(revision)).await.is_ok();

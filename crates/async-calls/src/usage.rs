@@ -19,6 +19,8 @@ const MAX_TOTALS: usize = 10_000;
 pub(crate) struct UsageLimits {
     max_calls: i64,
     max_bytes: i64,
+    /// Whether `max_bytes` is only the minimum once the calls are on disk. The leader enforces the real limit.
+    follows_disk: bool,
     /// By the name of a function, or of a namespace.
     totals: Mutex<BTreeMap<String, (i64, Instant)>>,
 }
@@ -26,14 +28,15 @@ pub(crate) struct UsageLimits {
 impl UsageLimits {
     pub(crate) fn new(config: &Config) -> Self {
         Self {
-            max_calls: config.waiting.into(),
-            max_bytes: i64::try_from(config.namespace_bytes.0).unwrap_or(i64::MAX),
+            max_calls: config.waiting.map_or(i64::MAX, i64::from),
+            max_bytes: i64::try_from(config.limits().namespace_bytes).unwrap_or(i64::MAX),
+            follows_disk: config.limits().namespace_share > 0,
             totals: Mutex::default(),
         }
     }
 
     /// Refuses a call if its function or its namespace has too many.
-    pub(crate) fn check(&self, function: &FunctionName) -> Result<(), CodedError> {
+    pub(crate) fn check(&self, function: &FunctionName, has_tables: bool) -> Result<(), CodedError> {
         let refused = |why| Err(CodedError { code: Code::RateLimited, why });
         let totals = self.totals.lock();
         let total = |name: &str| {
@@ -47,7 +50,8 @@ impl UsageLimits {
                 self.max_calls
             ));
         }
-        if let Some(bytes) = total(function.namespace.as_str()).filter(|bytes| *bytes >= self.max_bytes) {
+        let is_full = |bytes: &i64| *bytes >= self.max_bytes && !(has_tables && self.follows_disk);
+        if let Some(bytes) = total(function.namespace.as_str()).filter(is_full) {
             return refused(format!(
                 "the calls of namespace {} that have not ended take {bytes} bytes, and {} are allowed ([tune.calls] \
                  namespace-bytes)",
@@ -78,16 +82,16 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_full_function_or_namespace_is_refused_until_its_total_is_outdated() {
-        let config = Config { waiting: 10, namespace_bytes: ByteSize::b(100), ..Config::default() };
+        let config = Config { waiting: Some(10), namespace_bytes: Some(ByteSize::b(100)), ..Config::default() };
         let limits = UsageLimits::new(&config);
         let name = |text: &str| FunctionName::new("shop".parse().unwrap(), text.parse().unwrap());
-        assert_eq!(limits.check(&name("mail")), Ok(()));
+        assert_eq!(limits.check(&name("mail"), true), Ok(()));
         limits.record(&name("mail"), &[10, 99]);
-        assert!(limits.check(&name("mail")).unwrap_err().why.contains("waiting"));
-        assert_eq!(limits.check(&name("other")), Ok(()));
+        assert!(limits.check(&name("mail"), true).unwrap_err().why.contains("waiting"));
+        assert_eq!(limits.check(&name("other"), true), Ok(()));
         limits.record(&name("other"), &[1, 100]);
-        assert!(limits.check(&name("third")).unwrap_err().why.contains("namespace-bytes"));
+        assert!(limits.check(&name("third"), true).unwrap_err().why.contains("namespace-bytes"));
         tokio::time::advance(MAX_AGE).await;
-        assert_eq!(limits.check(&name("mail")), Ok(()));
+        assert_eq!(limits.check(&name("mail"), true), Ok(()));
     }
 }

@@ -65,6 +65,7 @@ pub fn node_info(id: u64) -> NodeInfo {
         alive: true,
         disk_full: false,
         disk_low: false,
+        disk_bytes: 0,
         version: String::new(),
         levels: ClusterVersionRange::SUPPORTED,
         lacks: Vec::new(),

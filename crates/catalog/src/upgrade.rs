@@ -253,6 +253,7 @@ pub(crate) mod tests {
             alive: newest > 0,
             disk_full: false,
             disk_low: false,
+            disk_bytes: 0,
             version: String::new(),
             levels: ClusterVersionRange { oldest: ClusterVersion(1), newest: ClusterVersion(newest) },
             lacks: Vec::new(),

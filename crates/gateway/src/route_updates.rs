@@ -193,6 +193,7 @@ mod tests {
                 alive,
                 disk_full: false,
                 disk_low: false,
+                disk_bytes: 0,
                 version: String::new(),
                 levels: onrush_types::ClusterVersionRange::SUPPORTED,
                 lacks: Vec::new(),

@@ -72,6 +72,7 @@ pub fn node(id: u64) -> NodeInfo {
         alive: true,
         disk_full: false,
         disk_low: false,
+        disk_bytes: 0,
         version: "0.0.0".to_owned(),
         levels: onrush_types::ClusterVersionRange::SUPPORTED,
         lacks: Vec::new(),

@@ -171,6 +171,11 @@ impl GossipHandle {
         self.inner.update_own(|own| own.disk_low = disk_low);
     }
 
+    /// Announces the size of this node's disk.
+    pub fn set_disk_bytes(&self, disk_bytes: u64) {
+        self.inner.update_own(|own| own.disk_bytes = disk_bytes);
+    }
+
     /// Tells the other nodes that this one has new addresses.
     pub fn set_addresses(&self, addresses: NodeAddresses) {
         self.inner.update_own(|own| own.addresses = addresses);

@@ -52,6 +52,8 @@ const LACKS: &str = "lacks";
 const DISK: &str = "disk";
 const DISK_FULL: &str = "full";
 const DISK_LOW: &str = "low";
+/// The size of the disk in bytes. Missing while it is unknown.
+const DISK_SIZE: &str = "disk-size";
 /// Three digits, each `0` or `1`: ready, draining, left.
 pub(crate) const STATE: &str = "state";
 
@@ -106,6 +108,7 @@ impl NodeMetadata {
             alive: true,
             disk_full: false,
             disk_low: false,
+            disk_bytes: 0,
             version: self.version.clone(),
             levels: self.levels,
             lacks: self.lacks.clone(),
@@ -124,7 +127,7 @@ fn parse_gossip_name(name: &str) -> Option<NodeId> {
     (id.0 > 0 && gossip_name(id) == name).then_some(id)
 }
 
-/// All key-value pairs of a node. [`STATE`], [`DISK`] and the addresses may change later.
+/// All key-value pairs of a node. The state, the disk and the addresses may change later.
 pub(crate) fn encode_metadata(info: &NodeInfo, left: bool) -> Vec<(String, String)> {
     let mut pairs = vec![
         (NAME, info.name.to_string()),
@@ -151,6 +154,7 @@ pub(crate) fn encode_metadata(info: &NodeInfo, left: bool) -> Vec<(String, Strin
     if info.roles != info.roles.basic() {
         pairs.push((ALL_ROLES, info.roles.to_string()));
     }
+    pairs.extend((info.disk_bytes > 0).then(|| (DISK_SIZE, info.disk_bytes.to_string())));
     pairs.extend(info.zone.clone().map(|zone| (ZONE, zone)));
     let lacks: Vec<_> = info.lacks.iter().map(|layer| layer.name()).collect();
     pairs.extend(Some((LACKS, lacks.join(","))).filter(|_| !lacks.is_empty()));
@@ -207,6 +211,7 @@ pub(crate) fn parse_metadata(
         alive: alive && !left,
         disk_full: metadata.value(DISK) == Some(DISK_FULL),
         disk_low: matches!(metadata.value(DISK), Some(DISK_FULL | DISK_LOW)),
+        disk_bytes: metadata.value(DISK_SIZE).and_then(|bytes| bytes.parse().ok()).unwrap_or_default(),
         version: text(VERSION)?.to_owned(),
         levels: match metadata.value(LEVELS) {
             Some(levels) => levels.parse().map_err(|_| invalid(LEVELS, levels))?,
@@ -280,7 +285,8 @@ pub(crate) mod tests {
             let info = NodeInfo { ready, draining, ..node_info(7) };
             assert_eq!(parse_metadata("n7", 1, true, &metadata(&info)), Ok(info));
         }
-        let info = NodeInfo { zone: None, lacks: Vec::new(), disk_full: true, disk_low: true, ..node_info(7) };
+        let info =
+            NodeInfo { zone: None, lacks: Vec::new(), disk_full: true, disk_low: true, disk_bytes: 9, ..node_info(7) };
         assert_eq!(parse_metadata("n7", 1, true, &metadata(&info)), Ok(info));
         let info = NodeInfo { roles: Roles::EPHEMERAL, ..node_info(7) };
         assert_eq!(metadata(&info)[ROLES], "gateway,worker");

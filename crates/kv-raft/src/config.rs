@@ -14,16 +14,22 @@ pub(crate) const MAX_WRITE_BYTES: usize = 1 << 20;
 /// What keys, conditions and the other fields of a write may add to its values.
 const ENCODING_BYTES: u64 = 512 << 10;
 
-/// Settings of key-value stores. Their nodes keep them in memory and on disk.
+/// The default quotas on a small disk, and before cluster version 9.
+const MINIMUM_QUOTA: Quota = Quota::fixed(64 << 20, 256 << 20, u64::MAX);
+
+/// Settings of key-value stores.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Config {
     /// Maximum size of all stores of a namespace. Each key counts with its value plus 64 bytes. Beyond it, writes get
-    /// 413; deletes still succeed.
-    pub namespace_bytes: ByteSize,
-    /// Maximum size of all stores of the cluster, which replicas keep in memory. Beyond it, writes get 413; deletes
-    /// still succeed.
-    pub total_bytes: ByteSize,
+    /// 413; deletes still succeed. Default: a 16th of the smallest voter's disk, or half of a configured
+    /// `total-bytes`; at least 64 MiB.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub namespace_bytes: Option<ByteSize>,
+    /// Maximum size of all stores of the cluster. Beyond it, writes get 413; deletes still succeed. Default: an eighth
+    /// of the smallest voter's disk, at least 256 MiB.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub total_bytes: Option<ByteSize>,
     /// The leader's heartbeat interval. Raise it for [distant nodes](docs/operate/production.md#network).
     #[serde(with = "humantime_serde")]
     pub heartbeat: Duration,
@@ -50,8 +56,8 @@ impl Default for Config {
     fn default() -> Self {
         let raft = GroupConfig::default();
         Self {
-            namespace_bytes: ByteSize::mib(64),
-            total_bytes: ByteSize::mib(256),
+            namespace_bytes: None,
+            total_bytes: None,
             heartbeat: raft.heartbeat,
             election_min: raft.election_min,
             election_max: raft.election_max,
@@ -66,15 +72,9 @@ impl Default for Config {
 impl Config {
     /// All violated rules, as messages that begin with the name of the setting.
     pub fn problems(&self) -> Vec<String> {
-        let rules = [
-            (self.namespace_bytes <= self.total_bytes, "total-bytes: must not be below namespace-bytes"),
-            // Encoding adds to a state, and a member that joins gets all of it in one snapshot.
-            (
-                self.total_bytes.0 <= self.storage.max_snapshot.0 / 2,
-                "storage.max-snapshot: must be at least twice total-bytes",
-            ),
-        ];
-        let own_problems = rules.into_iter().filter(|(holds, _)| !holds).map(|(_, problem)| problem.to_owned());
+        let is_inverted =
+            self.namespace_bytes.zip(self.total_bytes).is_some_and(|(namespace, total)| namespace > total);
+        let own_problems = is_inverted.then(|| "total-bytes: must not be below namespace-bytes".to_owned());
         // The group's `lag-threshold` follows from `snapshot-every`, and its `longest-wait` is `timeout` here.
         let group = GroupConfig { lag_threshold: u64::MAX, ..self.group_config(ClusterVersionRange::SUPPORTED) };
         let group_problems = group.problems().into_iter().map(|problem| problem.replace("longest-wait:", "timeout:"));
@@ -109,7 +109,8 @@ impl Config {
 
     /// Without a limit for the content that values name.
     pub fn quota(&self) -> Quota {
-        Quota { namespace_bytes: self.namespace_bytes.0, total_bytes: self.total_bytes.0, content_bytes: u64::MAX }
+        let bytes = |size: Option<ByteSize>| size.map(|size| size.0);
+        Quota::from_settings(bytes(self.namespace_bytes), bytes(self.total_bytes), MINIMUM_QUOTA)
     }
 }
 
@@ -120,7 +121,11 @@ mod tests {
     #[test]
     fn the_defaults_are_valid_and_violated_rules_are_reported() {
         assert_eq!(Config::default().problems(), Vec::<String>::new());
-        let invalid = Config { namespace_bytes: ByteSize::gib(1), ..Config::default() };
+        let invalid = Config {
+            namespace_bytes: Some(ByteSize::gib(1)),
+            total_bytes: Some(ByteSize::mib(1)),
+            ..Config::default()
+        };
         assert!(invalid.problems().join("\n").contains("namespace-bytes"));
     }
 }

@@ -322,6 +322,10 @@ impl GroupHost {
         let member = GroupMember { group, node: *me };
         let linger = if group == StoreGroup::Calls.id() { CALLS_LINGER } else { Duration::ZERO };
         let config = GroupConfig { linger, ..self.config.group_config(*versions) };
+        if group == StoreGroup::Calls.id() {
+            let accounting = self.context.call_accounting;
+            storage.prepare_states(move |state| state.set_accounting(accounting)).await.map_err(HostError::Stopped)?;
+        }
         let raft = RaftGroup::start(member, config, storage, Arc::clone(network)).await?;
         add_detector(group, raft.rollback_detector());
         registry.add(&raft);

@@ -3,6 +3,7 @@
 use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
 
 use onrush_catalog::{Catalog, CatalogStore};
+use onrush_kv::Accounting;
 use onrush_proto::stores::StoresClient;
 use onrush_raft::{GroupId, GroupRegistry, PeerNetwork, RollbackDetector};
 use onrush_seams::WallClock;
@@ -39,6 +40,8 @@ pub struct HostContext {
     pub peers: StoresClient,
     /// For expiry.
     pub clock: Arc<dyn WallClock>,
+    /// Charges the entries of the calls to their namespaces.
+    pub call_accounting: Accounting,
     /// Gets the detector of each group that starts, so that peers with a disk that was set back are refused.
     pub add_detector: Arc<dyn Fn(GroupId, RollbackDetector) + Send + Sync>,
 }

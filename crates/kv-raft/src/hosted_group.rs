@@ -1,5 +1,6 @@
 //! One replica and its tasks.
 
+mod disk_size; // what default quotas are a share of
 mod operations; // reads, writes and expiry
 mod retirement; // when the replica has left its group
 
@@ -40,7 +41,7 @@ pub(crate) struct HostedGroup {
 
 impl HostedGroup {
     pub(crate) fn new(group: Arc<RaftGroup<KeySpaceState>>, config: Config, context: HostContext) -> Self {
-        let stamps = operations::stamp_proposals(&group, &context);
+        let stamps = operations::stamp_proposals(&group, &context, &config);
         Self {
             group,
             config,
@@ -124,7 +125,7 @@ impl HostedGroup {
         let name = StoreGroup::name(self.group.member().group);
         let mut voters = self.group.voters();
         loop {
-            self.delete_expired().await;
+            self.propose_upkeep().await;
             let voter_count = voters.borrow_and_update().len();
             metrics::record_usage(name, &self.group.view().borrow(), voter_count);
             // Cannot fail before the time is over: the sender lives as long as `self`.

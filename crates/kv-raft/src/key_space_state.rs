@@ -1,14 +1,16 @@
-//! The stores of a group as the state machine of its Raft group. On disk they are a snapshot and the log behind it.
+//! The stores of a group as the state machine of its Raft group. On disk they are a table, or before cluster version
+//! 9 a snapshot, and the log behind that.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use onrush_kv::{Change, KeySpace, Outcome, Proposal, Write};
+use onrush_kv::{Accounting, Change, KeySpace, Outcome, Proposal, Write};
 use onrush_proto::{
     internal,
     stores::{decode_key_space, encode_key_space},
 };
 use onrush_raft::{FormatError, RowFormat, StateMachine};
+use onrush_table::Table;
 use onrush_types::{ClusterVersion, Feature};
 use prost::Message;
 
@@ -19,7 +21,7 @@ pub(crate) const VERSION: ClusterVersion = Feature::Stores.since();
 const FIELDS_BYTES: usize = 64;
 
 /// The stores of a group. Cheap to clone.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Default)]
 pub(crate) struct KeySpaceState {
     keys: Arc<KeySpace>,
 }
@@ -27,6 +29,10 @@ pub(crate) struct KeySpaceState {
 impl KeySpaceState {
     pub(crate) fn new(keys: KeySpace) -> Self {
         Self { keys: Arc::new(keys) }
+    }
+
+    pub(crate) fn set_accounting(&mut self, accounting: Accounting) {
+        Arc::make_mut(&mut self.keys).set_accounting(accounting);
     }
 }
 
@@ -48,7 +54,19 @@ impl StateMachine for KeySpaceState {
     }
 
     fn version(keys: &KeySpace) -> ClusterVersion {
-        if keys.timeline.is_some() { Feature::ClusterTime.since() } else { VERSION }
+        version_with(keys.timeline.is_some(), keys.is_on_disk())
+    }
+
+    fn table(keys: &KeySpace) -> Option<&Table> {
+        keys.is_on_disk().then_some(&keys.table)
+    }
+
+    fn set_table(&mut self, table: Table) {
+        Arc::make_mut(&mut self.keys).table = table;
+    }
+
+    fn matches_table(&self) -> bool {
+        self.keys.matches_checksum()
     }
 
     fn estimated_bytes(keys: &KeySpace) -> u64 {
@@ -64,7 +82,7 @@ impl StateMachine for KeySpaceState {
     }
 
     fn required_version(proposal: &Proposal) -> ClusterVersion {
-        if proposal.stamp.is_some() { Feature::ClusterTime.since() } else { VERSION }
+        version_with(proposal.stamp.is_some(), proposal.disk_bytes > 0)
     }
 
     fn encode_command(proposal: &Proposal) -> Vec<u8> {
@@ -84,7 +102,7 @@ impl StateMachine for KeySpaceState {
             };
             write.key.as_str().len() + value + FIELDS_BYTES
         };
-        proposal.writes.iter().map(size).sum::<usize>() + 4 * FIELDS_BYTES
+        proposal.writes.iter().map(size).sum::<usize>() + 5 * FIELDS_BYTES
     }
 
     fn encode_outcome(outcome: &Outcome) -> Vec<u8> {
@@ -93,6 +111,14 @@ impl StateMachine for KeySpaceState {
 
     fn decode_outcome(bytes: Bytes) -> Result<Outcome, FormatError> {
         decode::<internal::StoreOutcome>("StoreOutcome", bytes)?.try_into().map_err(to_raft_error)
+    }
+}
+
+const fn version_with(has_stamps: bool, has_table: bool) -> ClusterVersion {
+    match (has_stamps, has_table) {
+        (_, true) => Feature::Tables.since(),
+        (true, false) => Feature::ClusterTime.since(),
+        (false, false) => VERSION,
     }
 }
 
@@ -107,6 +133,9 @@ fn to_raft_error(error: onrush_proto::FormatError) -> FormatError {
         onrush_proto::FormatError::Newer { what, found, known } => FormatError::Newer { what, found, known },
     }
 }
+
+#[cfg(test)]
+mod table_tests;
 
 #[cfg(test)]
 mod tests {
@@ -137,10 +166,10 @@ mod tests {
     }
 
     #[test]
-    fn only_stamps_need_version_8() {
+    fn only_stamps_need_version_8_and_only_tables_version_9() {
         let mut state = KeySpaceState::default();
-        for (stamp, version) in [(None, 7), (Some(STAMP), 8)] {
-            let proposal = Proposal { stamp, ..proposal(1, vec![write("a", Some("1"))]) };
+        for (stamp, disk_bytes, version) in [(None, 0, 7), (Some(STAMP), 0, 8), (Some(STAMP), 1, 9)] {
+            let proposal = Proposal { stamp, disk_bytes, ..proposal(1, vec![write("a", Some("1"))]) };
             state.apply(&proposal);
             assert_eq!(KeySpaceState::required_version(&proposal), ClusterVersion(version));
             assert_eq!(state.encode_snapshot()[0], version);
@@ -186,7 +215,7 @@ mod tests {
         let (disk, keys) = disk_with_snapshot();
         disk.cut_power();
         let mut storage = open(&disk).unwrap();
-        assert_eq!(storage.view.borrow().entries.len(), 1);
+        assert_eq!(storage.view.borrow().key_count(), 1);
         storage.apply_log();
         assert_eq!(*storage.view.borrow(), keys);
     }
@@ -203,6 +232,6 @@ mod tests {
         disk.put_snapshot(Bytes::from_static(b"damaged"));
         let mut storage = open(&disk).unwrap();
         storage.apply_log();
-        assert_eq!(storage.view.borrow().entries.len(), 1, "from the complete log");
+        assert_eq!(storage.view.borrow().key_count(), 1, "from the complete log");
     }
 }

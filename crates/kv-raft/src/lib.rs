@@ -25,9 +25,10 @@ mod shared_additions; // group commit for hot counters
 #[cfg(feature = "test-util")]
 pub mod simulation; // groups on simulated disks
 mod started_replicas; // notices a replica that was lost
+mod stopped_group; // a state that is being restored
 
 pub use self::{
-    backup::{GroupBackup, apply_writes, encode_backup_parts},
+    backup::{backup_parts, encode_backup_part},
     config::Config,
     group_host::{GroupHost, HostError, StoreGroup, StoredGroups, open_groups},
     health::MemberReports,
@@ -35,4 +36,5 @@ pub use self::{
     local_replica::LocalReplica,
     recovery::{StoredReplica, install_group, read_replica},
     replicated_store::ReplicatedStore,
+    stopped_group::{PartError, StoppedGroup},
 };

@@ -5,6 +5,7 @@ use onrush_kv::{KeySpace, StoreError};
 const REQUESTS: &str = "onrush_store_requests_total";
 const BYTES: &str = "onrush_store_bytes";
 const KEYS: &str = "onrush_store_keys";
+const CHECKSUM: &str = "onrush_store_checksum";
 const VOTERS: &str = "onrush_store_voters";
 
 pub(crate) fn describe() {
@@ -15,6 +16,10 @@ pub(crate) fn describe() {
     );
     metrics::describe_gauge!(BYTES, "size of the keys and values in this node's replica, by `group`");
     metrics::describe_gauge!(KEYS, "keys in this node's replica, by `group`");
+    metrics::describe_gauge!(
+        CHECKSUM,
+        "hash of all entries in this node's replica, by `group`; equal on all replicas while nothing is written"
+    );
     metrics::describe_gauge!(
         VOTERS,
         "voters of the Raft `group`, as this node's replica knows them; 0 on a former replica"
@@ -29,7 +34,8 @@ pub(crate) fn record_request(group: &'static str, kind: &'static str, error: Opt
 #[expect(clippy::cast_precision_loss, reason = "figures for people")]
 pub(crate) fn record_usage(group: &'static str, state: &KeySpace, voters: usize) {
     metrics::gauge!(BYTES, "group" => group).set(state.stored_bytes(None) as f64);
-    metrics::gauge!(KEYS, "group" => group).set(state.entries.len() as f64);
+    metrics::gauge!(KEYS, "group" => group).set(state.key_count() as f64);
+    metrics::gauge!(CHECKSUM, "group" => group).set((state.checksum() >> 16) as f64);
     metrics::gauge!(VOTERS, "group" => group).set(voters as f64);
 }
 

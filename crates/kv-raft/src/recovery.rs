@@ -8,7 +8,8 @@ use onrush_raft::{
     StateMachine as _,
     storage::{StorageConfig, StorageOpenError, read_member, reset_to_single_voter},
 };
-use onrush_types::NodeId;
+use onrush_system::DiskSpace;
+use onrush_types::{Feature, NodeId};
 
 use crate::{
     HostError, StoreGroup,
@@ -81,7 +82,7 @@ pub fn install_group(
 ) -> Result<(), HostError> {
     let path = group_dir(dir, group.id());
     let failed = |cause| HostError::Directory { path: path.clone(), cause };
-    let state = KeySpaceState::new(state);
+    let state = KeySpaceState::new(in_form_of(catalog, state, DiskSpace::of(dir.parent().unwrap_or(dir))));
     let reset = || reset_to_single_voter(&path, config, node, |old: &mut KeySpaceState| *old = state.clone());
     match reset() {
         Err(StorageOpenError::Damaged { .. }) => {
@@ -99,6 +100,14 @@ pub fn install_group(
     started_replicas::clear(dir).map_err(failed)?;
     catalog.groups.insert(group.id().0, GroupRecord { founder: node, is_formed: false });
     Ok(())
+}
+
+/// A state that is stored as the catalog's cluster version says. The leader corrects the size of the disk.
+pub(crate) fn in_form_of(catalog: &Catalog, mut state: KeySpace, disk: Option<DiskSpace>) -> KeySpace {
+    if catalog.level().supports(Feature::Tables) {
+        state.disk_bytes = disk.map_or(state.disk_bytes, |disk| disk.total).max(1);
+    }
+    state
 }
 
 #[cfg(test)]
@@ -140,7 +149,7 @@ mod tests {
         for _ in 0..2 {
             install_group(dir.path(), &config, NodeId(1), StoreGroup::Keys, state_with_key(), &mut catalog).unwrap();
             let replica = read(1, &catalog).unwrap().unwrap();
-            assert!(replica.state.entries.len() == 1 && !replica.has_left, "{replica:?}");
+            assert!(replica.state.key_count() == 1 && !replica.has_left, "{replica:?}");
             assert!(read(2, &catalog).unwrap().unwrap().has_left, "node 2 is not a member");
             assert!(StoreGroup::Keys.record(&catalog).is_some());
 

@@ -66,6 +66,7 @@ impl Propose for GroupClient {
             store: store.clone(),
             writes,
             quota: self.quota,
+            disk_bytes: 0,
         };
         match self.host.execute_anywhere(self.group.id(), StoreOperation::Write(proposal), Consistency::Fresh).await? {
             StoreReply::Outcome(outcome) => Ok(outcome),

@@ -4,11 +4,8 @@
 use onrush_types::{Code, Label, StoreName};
 
 use crate::{
-    Change, Condition, Conflict, Entry, EntryKey, KeySpace, Outcome, Proposal, Quota, RememberedRequest, Write, Written,
+    Change, Condition, Conflict, Entry, KeySpace, Outcome, Proposal, Quota, RememberedRequest, Write, Written,
 };
-
-/// Each proposal deletes up to this many expired entries, so that expiry never takes long.
-const EXPIRED_PER_PROPOSAL: usize = 64;
 
 /// How long outcomes are remembered, for repeated request ids: longer than a proposal is repeated.
 const REMEMBERED_MS: u64 = 20_000;
@@ -31,15 +28,13 @@ impl KeySpace {
             None if self.timeline.is_some() => 0,
             None => self.advance_to_proposer(proposal.at_ms),
         };
+        if proposal.disk_bytes > 0 {
+            self.disk_bytes = proposal.disk_bytes;
+        }
         self.delete_expired();
         let outcome = self.execute(proposal);
         self.remember(proposal.request, elapsed_ms, outcome.clone());
         outcome
-    }
-
-    /// Whether entries have expired that no proposal has deleted yet.
-    pub fn has_expired_entries(&self, now_ms: u64) -> bool {
-        self.expirations.get_min().is_some_and(|(expires_ms, _)| *expires_ms <= now_ms)
     }
 
     /// The rule of cluster version 7. Returns the milliseconds that have elapsed.
@@ -47,16 +42,6 @@ impl KeySpace {
         let elapsed_ms = at_ms.saturating_sub(self.time_ms);
         self.time_ms += elapsed_ms;
         elapsed_ms
-    }
-
-    fn delete_expired(&mut self) {
-        for _ in 0..EXPIRED_PER_PROPOSAL {
-            let Some((expires_ms, key)) = self.expirations.get_min().cloned() else { return };
-            if expires_ms > self.time_ms {
-                return;
-            }
-            self.remove(&key);
-        }
     }
 
     fn remember(&mut self, request: onrush_types::RequestId, elapsed_ms: u64, outcome: Outcome) {
@@ -78,19 +63,29 @@ impl KeySpace {
     fn execute(&mut self, proposal: &Proposal) -> Outcome {
         let before = self.clone();
         let mut written = Written { revision: self.revision + 1, counters: Vec::new() };
-        let store = self.shared_name(&proposal.store);
         for write in &proposal.writes {
-            if let Err(outcome) = self.execute_write(&store, write, proposal.at_ms, &mut written) {
+            if let Err(outcome) = self.execute_write(&proposal.store, write, proposal.at_ms, &mut written) {
                 *self = before;
                 return outcome;
             }
         }
-        if let Some(refusal) = self.exceeded_quota(&before, &proposal.store, proposal.quota) {
+        if let Some(refusal) = self.exceeded_quota(&before, &proposal.store, proposal.quota.on_disk(self.disk_bytes)) {
             *self = before;
             return refusal;
         }
         self.revision = written.revision;
+        drop(before);
+        self.charge_dependent_entries(proposal);
         Outcome::Written(written)
+    }
+
+    fn charge_dependent_entries(&mut self, proposal: &Proposal) {
+        let Some(accounting) = self.accounting else { return };
+        for write in proposal.writes.iter().filter(|write| write.change != Change::Delete) {
+            if let Some(charge) = (accounting.dependent)(self, &write.key) {
+                self.set_charge(&proposal.store, &write.key, Some(charge));
+            }
+        }
     }
 
     fn execute_write(
@@ -100,10 +95,10 @@ impl KeySpace {
         at_ms: u64,
         written: &mut Written,
     ) -> Result<(), Outcome> {
-        let key = EntryKey::new(store, &write.key);
         // Most writes replace or delete whatever is there.
         let needs_current = write.condition != Condition::None || matches!(write.change, Change::Add { .. });
-        let current = if needs_current { self.get(&key, self.time_ms) } else { None };
+        let current = if needs_current { self.get(store, &write.key, self.time_ms) } else { None };
+        let current = current.as_ref();
         let revision = current.map(|entry| entry.revision);
         let holds = match write.condition {
             Condition::None => true,
@@ -115,7 +110,7 @@ impl KeySpace {
         }
         let entry = match &write.change {
             Change::Delete => {
-                self.remove(&key);
+                self.remove(store, &write.key);
                 return Ok(());
             }
             Change::Set { value, expires_ms } => {
@@ -129,14 +124,14 @@ impl KeySpace {
                 content_bytes: *content_bytes,
             },
             Change::Add { amount, expires_ms } => {
-                let start = current.map_or(Some(0), |entry| entry.as_counter());
+                let start = current.map_or(Some(0), Entry::as_counter);
                 let total = start.and_then(|start| start.checked_add(*amount)).ok_or_else(|| not_a_counter(write))?;
                 let expires_ms = current.map_or(self.translate_expiry(*expires_ms, at_ms), |entry| entry.expires_ms);
                 written.counters.push(total);
                 Entry { value: total.to_string().into(), revision: written.revision, expires_ms, content_bytes: 0 }
             }
         };
-        self.insert(key, entry);
+        self.insert(store, &write.key, entry);
         Ok(())
     }
 

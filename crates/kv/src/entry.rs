@@ -21,11 +21,6 @@ impl Key {
     pub fn as_str(&self) -> &str {
         &self.0
     }
-
-    /// The lower bound of all keys with a prefix, which may be empty.
-    pub(crate) fn lower_bound(prefix: &str) -> Self {
-        Self(prefix.into())
-    }
 }
 
 impl FromStr for Key {

@@ -13,7 +13,7 @@ use onrush_types::{Code, DEFAULT_NAMESPACE, Label, RequestId, StoreName};
 use parking_lot::Mutex;
 
 use crate::{
-    Consistency, Entry, EntryKey, Key, KeyPage, KeyRange, KeySpace, KeyValueStore, Outcome, Proposal, Quota,
+    Accounting, Consistency, Entry, Key, KeyPage, KeyRange, KeySpace, KeyValueStore, Outcome, Proposal, Quota,
     StoreError, StoreReplica, StoreUsage, Write, Written,
 };
 
@@ -30,6 +30,16 @@ impl FakeKeyValueStore {
     /// Sets the time, in milliseconds since 1970.
     pub fn set_time(&self, now_ms: u64) {
         self.state.lock().time_ms = now_ms;
+    }
+
+    /// See [`KeySpace::set_accounting`].
+    pub fn set_accounting(&self, accounting: Accounting) {
+        self.state.lock().set_accounting(accounting);
+    }
+
+    /// The keys of all stores, in order.
+    pub fn keys(&self) -> Vec<String> {
+        self.state.lock().entries().map(|(key, _)| key.key.to_string()).collect()
     }
 
     /// Simulates the loss of the majority, or its return.
@@ -64,9 +74,9 @@ impl FakeKeyValueStore {
 #[expect(clippy::expect_used, reason = "the texts are constants")]
 pub fn proposal(at_ms: u64, writes: Vec<Write>) -> Proposal {
     let label: Label = DEFAULT_NAMESPACE.parse().expect("a label");
-    let quota = Quota { namespace_bytes: u64::MAX, total_bytes: u64::MAX, content_bytes: u64::MAX };
+    let quota = Quota::fixed(u64::MAX, u64::MAX, u64::MAX);
     let store = StoreName::new(label.clone(), label);
-    Proposal { request: RequestId::new(), at_ms, stamp: None, store, writes, quota }
+    Proposal { request: RequestId::new(), at_ms, stamp: None, store, writes, quota, disk_bytes: 0 }
 }
 
 #[async_trait]
@@ -81,7 +91,7 @@ impl KeyValueStore for FakeKeyValueStore {
             self.check_quorum()?;
         }
         let state = self.state.lock();
-        let read = |key| state.get(&EntryKey::new(store, key), state.time_ms).map(|entry| Entry::clone(entry));
+        let read = |key| state.get(store, key, state.time_ms);
         Ok(keys.iter().map(read).collect())
     }
 

@@ -1,14 +1,14 @@
-//! The state of one group of stores. Its maps are persistent: a copy costs a few pointers.
+//! The state of one group of stores: its entries in a [`Table`], and their totals. A copy costs a few pointers.
 
-use std::sync::Arc;
-
-use imbl::{OrdMap, OrdSet, Vector};
+use imbl::{OrdMap, Vector};
+use onrush_table::{RowBytes, Table};
 use onrush_types::{Label, RequestId, StoreName};
 
-use crate::{Entry, Key, Outcome, Timeline};
-
-/// What an entry costs beside its key and its value, in bytes.
-const ENTRY_OVERHEAD: u64 = 64;
+use crate::{
+    Account, Accounting, Entry, Key, Outcome, StoreUsage, Timeline,
+    rows::{self, EntryRow},
+    totals::{Sizes, Totals},
+};
 
 /// A key with its store.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -24,58 +24,6 @@ impl EntryKey {
     pub fn new(store: &StoreName, key: &Key) -> Self {
         Self { store: store.clone(), key: key.clone() }
     }
-
-    /// The space that the entry takes from its namespace's quota.
-    pub(crate) fn stored_bytes(&self, entry: &Entry) -> u64 {
-        ENTRY_OVERHEAD + (self.key.as_str().len() + entry.value.len()) as u64
-    }
-}
-
-/// What a store contains.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct StoreUsage {
-    /// The store.
-    pub name: StoreName,
-    /// Number of keys, including expired ones that are not deleted yet.
-    pub keys: u64,
-    /// Size of keys and values with their overhead.
-    pub bytes: u64,
-    /// Size of the content that the values name.
-    pub content_bytes: u64,
-}
-
-/// What the entries of a store or of a namespace need.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-struct Totals {
-    keys: u64,
-    bytes: u64,
-    /// Saturating, since it consists of numbers from proposers.
-    content_bytes: u64,
-}
-
-impl Totals {
-    fn add(&mut self, size: u64, entry: &Entry) {
-        self.keys += 1;
-        self.bytes += size;
-        self.content_bytes = self.content_bytes.saturating_add(entry.content_bytes);
-    }
-
-    /// Returns whether nothing is left.
-    fn subtract(&mut self, size: u64, entry: &Entry) -> bool {
-        self.keys -= 1;
-        self.bytes -= size;
-        self.content_bytes = self.content_bytes.saturating_sub(entry.content_bytes);
-        self.keys == 0
-    }
-}
-
-/// Adds an entry to the totals with this name. `OrdMap::entry` would clone the name and search twice.
-fn add_to_totals<N: Ord + Clone>(all: &mut OrdMap<N, Totals>, name: &N, size: u64, entry: &Entry) {
-    if let Some(totals) = all.get_mut(name) {
-        totals.add(size, entry);
-        return;
-    }
-    all.entry(name.clone()).or_default().add(size, entry);
 }
 
 /// A request whose outcome is remembered.
@@ -87,8 +35,8 @@ pub struct RememberedRequest {
     pub at_ms: u64,
 }
 
-/// All stores of a group.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+/// All stores of a group. A failed read of its disk unwinds: see [`catch_read_error`](crate::catch_read_error).
+#[derive(Debug, Clone, Default)]
 pub struct KeySpace {
     /// Incremented by each accepted proposal.
     pub revision: u64,
@@ -96,24 +44,36 @@ pub struct KeySpace {
     pub time_ms: u64,
     /// None until a leader has stamped a proposal.
     pub timeline: Option<Timeline>,
-    /// All entries, ordered by store and key.
-    pub entries: OrdMap<EntryKey, Arc<Entry>>,
-    /// The totals of each store.
-    usage: OrdMap<StoreName, Totals>,
-    /// The totals of each namespace.
-    namespace_usage: OrdMap<Label, Totals>,
-    /// Size of all entries.
-    total_bytes: u64,
-    /// The entries that expire, by time.
-    pub(crate) expirations: OrdSet<(u64, EntryKey)>,
+    /// The size of the smallest voter's disk. 0 while the group is in memory, as it is before cluster version 9.
+    pub disk_bytes: u64,
+    /// The entries and their indexes. Its owner may move rows to the disk, and must not change them.
+    pub table: Table,
     /// First outcomes by request id.
     pub outcomes: OrdMap<RequestId, Outcome>,
     /// The remembered requests in the order of their arrival; the oldest is dropped first.
     pub request_order: Vector<RememberedRequest>,
+    pub(crate) totals: Totals,
+    pub(crate) checksum: u64,
+    /// The sum of the steps of the time since the group is on disk. Rows have the group's own time, without them.
+    pub(crate) stepped_ms: i64,
+    /// No entry expires before this, on the group's own clock. Saves a look at the index for most proposals.
+    pub(crate) no_expiry_before_ms: u64,
+    pub(crate) accounting: Option<Accounting>,
+    pub(crate) accounts: OrdMap<Label, Account>,
+}
+
+/// Reads all entries.
+impl PartialEq for KeySpace {
+    fn eq(&self, other: &Self) -> bool {
+        (self.revision, self.time_ms, self.timeline) == (other.revision, other.time_ms, other.timeline)
+            && (&self.outcomes, &self.request_order) == (&other.outcomes, &other.request_order)
+            && (self.disk_bytes, self.checksum, &self.totals) == (other.disk_bytes, other.checksum, &other.totals)
+            && self.entries().eq(other.entries())
+    }
 }
 
 impl KeySpace {
-    /// A state with these entries and remembered requests.
+    /// A state in memory with these entries and remembered requests.
     pub fn restore(
         revision: u64,
         time_ms: u64,
@@ -121,9 +81,8 @@ impl KeySpace {
         requests: impl IntoIterator<Item = (RememberedRequest, Outcome)>,
     ) -> Self {
         let mut state = Self { revision, time_ms, ..Self::default() };
-        for (mut key, entry) in entries {
-            key.store = state.shared_name(&key.store);
-            state.insert(key, entry);
+        for (EntryKey { store, key }, entry) in entries {
+            state.insert(&store, &key, entry);
         }
         for (request, outcome) in requests {
             state.outcomes.insert(request.request, outcome);
@@ -132,16 +91,16 @@ impl KeySpace {
         state
     }
 
-    /// An entry that exists at this time.
-    pub fn get(&self, key: &EntryKey, now_ms: u64) -> Option<&Arc<Entry>> {
-        self.entries.get(key).filter(|entry| !entry.is_expired(now_ms))
+    /// Whether the entries are stored as a table, and not as a snapshot of the memory.
+    pub const fn is_on_disk(&self) -> bool {
+        self.disk_bytes > 0
     }
 
     /// The stores of a namespace, or of all.
     pub fn stores(&self, namespace: Option<&Label>) -> impl Iterator<Item = StoreUsage> {
         let is_wanted = move |name: &StoreName| namespace.is_none_or(|namespace| name.namespace == *namespace);
-        let usage = self.usage.iter().filter(move |(name, _)| is_wanted(name));
-        usage.map(|(name, Totals { keys, bytes, content_bytes })| StoreUsage {
+        let usage = self.totals.stores.iter().filter(move |(name, _)| is_wanted(name));
+        usage.map(|(name, Sizes { keys, bytes, content_bytes })| StoreUsage {
             name: name.clone(),
             keys: *keys,
             bytes: *bytes,
@@ -149,67 +108,89 @@ impl KeySpace {
         })
     }
 
+    /// The number of entries, including expired ones that are not deleted yet.
+    pub const fn key_count(&self) -> u64 {
+        self.totals.all.keys
+    }
+
+    /// A hash of all entries. Replicas that have applied the same log have the same one.
+    pub const fn checksum(&self) -> u64 {
+        self.checksum
+    }
+
     /// The size of all entries of a namespace, or of all.
     pub fn stored_bytes(&self, namespace: Option<&Label>) -> u64 {
         match namespace {
-            Some(namespace) => self.namespace_usage.get(namespace).map_or(0, |totals| totals.bytes),
-            None => self.total_bytes,
+            Some(namespace) => self.totals.namespaces.get(namespace).map_or(0, |sizes| sizes.bytes),
+            None => self.totals.all.bytes,
         }
     }
 
     /// The size of the content that the entries of a namespace name.
     pub fn content_bytes(&self, namespace: &Label) -> u64 {
-        self.namespace_usage.get(namespace).map_or(0, |totals| totals.content_bytes)
+        self.totals.namespaces.get(namespace).map_or(0, |sizes| sizes.content_bytes)
     }
 
     /// The namespaces that have entries.
     pub fn namespaces(&self) -> impl Iterator<Item = &Label> {
-        self.namespace_usage.keys()
+        self.totals.namespaces.keys()
     }
 
-    /// The copy of a store's name that all its entries share. That saves memory, and makes comparisons of keys quick.
-    pub(crate) fn shared_name(&self, store: &StoreName) -> StoreName {
-        self.usage.get_key_value(store).map_or(store, |(name, _)| name).clone()
+    /// Inserts or replaces an entry, without a condition or a quota.
+    pub fn insert(&mut self, store: &StoreName, key: &Key, mut entry: Entry) {
+        entry.expires_ms = entry.expires_ms.map(|expires_ms| self.to_own_time(expires_ms));
+        let charge = self.accounting.and_then(|accounting| (accounting.direct)(key, &entry.value));
+        self.insert_row(store, key, &EntryRow { entry, charge });
     }
 
-    /// Inserts or replaces an entry. Its key should have the [shared name](Self::shared_name) of its store.
-    pub(crate) fn insert(&mut self, key: EntryKey, entry: Entry) {
-        let entry = Arc::new(entry);
-        if let Some(replaced) = self.entries.insert(key.clone(), Arc::clone(&entry)) {
-            self.subtract(&key, &replaced);
+    /// Removes an entry, if it exists.
+    pub fn remove(&mut self, store: &StoreName, key: &Key) {
+        let row_key = rows::entry_key(store, key);
+        if let Some(removed) = self.table.remove(&row_key) {
+            self.subtract(store, key, &row_key, removed);
         }
-        let size = key.stored_bytes(&entry);
-        add_to_totals(&mut self.usage, &key.store, size, &entry);
-        add_to_totals(&mut self.namespace_usage, &key.store.namespace, size, &entry);
-        self.total_bytes += size;
+    }
+
+    pub(crate) fn insert_row(&mut self, store: &StoreName, key: &Key, row: &EntryRow) {
+        let row_key = rows::entry_key(store, key);
+        if let Some(replaced) = self.table.insert(row_key.clone(), row.encode()) {
+            self.subtract(store, key, &row_key, replaced);
+        }
+
+        let EntryRow { entry, charge } = row;
+        self.totals.add(store, Sizes::of(key, entry));
+        self.checksum = self.checksum.wrapping_add(rows::checksum(&row_key, entry));
         if let Some(expires_ms) = entry.expires_ms {
-            self.expirations.insert((expires_ms, key));
+            self.table.insert_absent(rows::expiry_key(expires_ms, &row_key), RowBytes::default());
+            self.no_expiry_before_ms = self.no_expiry_before_ms.min(expires_ms);
+        }
+        if let Some(charge) = charge {
+            self.add_charge(&row_key, entry, charge);
         }
     }
 
-    /// Removes an entry; false if there is none.
-    pub(crate) fn remove(&mut self, key: &EntryKey) -> bool {
-        let Some(entry) = self.entries.remove(key) else { return false };
-        self.subtract(key, &entry);
-        true
-    }
-
-    /// Forgets the expiry and the size of an entry that is no longer there.
-    fn subtract(&mut self, key: &EntryKey, entry: &Entry) {
+    /// Removes a row that is no longer there from the totals and the indexes.
+    fn subtract(&mut self, store: &StoreName, key: &Key, row_key: &[u8], row: RowBytes) {
+        let EntryRow { entry, charge } = self.decode_row(row);
+        self.totals.subtract(store, Sizes::of(key, &entry));
+        self.checksum = self.checksum.wrapping_sub(rows::checksum(row_key, &entry));
         if let Some(expires_ms) = entry.expires_ms {
-            self.expirations.remove(&(expires_ms, key.clone()));
+            self.table.remove_present(&rows::expiry_key(expires_ms, row_key));
         }
-        let size = key.stored_bytes(entry);
-        self.total_bytes -= size;
-        if let Some(totals) = self.usage.get_mut(&key.store)
-            && totals.subtract(size, entry)
-        {
-            self.usage.remove(&key.store);
+        if let Some(charge) = charge {
+            self.remove_charge(row_key, &entry, &charge);
         }
-        if let Some(totals) = self.namespace_usage.get_mut(&key.store.namespace)
-            && totals.subtract(size, entry)
-        {
-            self.namespace_usage.remove(&key.store.namespace);
-        }
+    }
+
+    pub(crate) fn decode_row(&self, row: RowBytes) -> EntryRow {
+        self.check_decoded(EntryRow::decode(row))
+    }
+
+    /// A row that does not decode counts as a failed read.
+    pub(crate) fn check_decoded<T>(&self, decoded: Option<T>) -> T {
+        decoded.unwrap_or_else(|| self.table.fail("a row is malformed"))
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -8,8 +8,8 @@ use onrush_types::{Label, RequestId, StoreName};
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::{
-    Consistency, Entry, EntryKey, Key, KeyPage, KeyRange, KeySpace, KeyValueStore, Proposal, Quota, StampClock,
-    StoreError, StoreUsage, Write, Written,
+    Consistency, Entry, Key, KeyPage, KeyRange, KeySpace, KeyValueStore, Proposal, Quota, StampClock, StoreError,
+    StoreUsage, Write, Written,
 };
 
 /// Stores that end with their process.
@@ -37,7 +37,7 @@ impl MemoryStore {
 impl KeyValueStore for MemoryStore {
     async fn get(&self, store: &StoreName, keys: &[Key], _: Consistency) -> Result<Vec<Option<Entry>>, StoreError> {
         let state = self.current_state();
-        let read = |key| state.get(&EntryKey::new(store, key), state.time_ms).map(|entry| Entry::clone(entry));
+        let read = |key| state.get(store, key, state.time_ms);
         Ok(keys.iter().map(read).collect())
     }
 
@@ -55,6 +55,7 @@ impl KeyValueStore for MemoryStore {
             store: store.clone(),
             writes,
             quota: self.quota,
+            disk_bytes: 0,
         };
         self.state.lock().apply(&proposal).into_result()
     }
@@ -74,7 +75,7 @@ mod tests {
 
     #[tokio::test]
     async fn keys_are_kept_within_the_quota_and_until_they_expire() {
-        let quota = Quota { namespace_bytes: 100, total_bytes: 100, content_bytes: 0 };
+        let quota = Quota::fixed(100, 100, 0);
         let keys = MemoryStore::new(Arc::new(SystemClock), quota);
         let store = proposal(0, Vec::new()).store;
         let write = |key: &str, expires_ms| {

@@ -1,8 +1,14 @@
-//! Lists of keys.
+//! Reads of entries: by key, by prefix, and in pages.
 
+use std::ops::Range;
+
+use onrush_table::{Row, RowBytes, successor};
 use onrush_types::StoreName;
 
-use crate::{Entry, EntryKey, Key, KeySpace};
+use crate::{
+    Entry, EntryKey, Key, KeySpace,
+    rows::{self, EntryRow},
+};
 
 /// Maximum number of keys in one page.
 pub const MAX_PAGE_KEYS: usize = 1_000;
@@ -31,18 +37,33 @@ pub struct KeyPage {
 }
 
 impl KeySpace {
+    /// An entry that exists at this time.
+    pub fn get(&self, store: &StoreName, key: &Key, now_ms: u64) -> Option<Entry> {
+        let entry = self.with_cluster_time(self.get_row(store, key)?.entry);
+        (!entry.is_expired(now_ms)).then_some(entry)
+    }
+
+    /// The entries with a prefix that exist at this time, from the key `first` on. They are read as they are needed.
+    pub fn scan<'a>(
+        &'a self,
+        store: &'a StoreName,
+        prefix: &str,
+        first: &str,
+        now_ms: u64,
+    ) -> impl Iterator<Item = (Key, Entry)> + use<'a> {
+        self.table.scan(rows::entries_of_store(store, prefix, first)).filter_map(move |(row_key, row)| {
+            let entry = self.with_cluster_time(self.decode_row(row).entry);
+            (!entry.is_expired(now_ms)).then(|| (self.check_decoded(rows::read_key(store, &row_key)), entry))
+        })
+    }
+
     /// A page of a store's keys at this time.
     pub fn list(&self, store: &StoreName, range: &KeyRange, now_ms: u64) -> KeyPage {
         let limit = if range.limit == 0 { MAX_PAGE_KEYS } else { range.limit.min(MAX_PAGE_KEYS) };
-        let prefix = Key::lower_bound(&range.prefix);
-        let first = range.after.clone().unwrap_or_else(|| prefix.clone()).max(prefix);
         let mut page = KeyPage::default();
         let mut bytes = 0;
-        for (EntryKey { store: owner, key }, entry) in self.entries.range(EntryKey::new(store, &first)..) {
-            if owner != store || !key.as_str().starts_with(&range.prefix) {
-                break;
-            }
-            if entry.is_expired(now_ms) || range.after.as_ref() == Some(key) {
+        for (key, entry) in self.scan(store, &range.prefix, range.after.as_ref().map_or("", Key::as_str), now_ms) {
+            if range.after.as_ref() == Some(&key) {
                 continue;
             }
             bytes += key.as_str().len() + entry.value.len();
@@ -50,8 +71,40 @@ impl KeySpace {
                 page.has_more = true;
                 break;
             }
-            page.entries.push((key.clone(), Entry::clone(entry)));
+            page.entries.push((key, entry));
         }
         page
+    }
+
+    /// All entries in order, including expired ones that are not deleted yet.
+    pub fn entries(&self) -> impl Iterator<Item = (EntryKey, Entry)> {
+        self.entries_after(None)
+    }
+
+    /// The same, after this key.
+    pub fn entries_after(&self, after: Option<&EntryKey>) -> impl Iterator<Item = (EntryKey, Entry)> + use<'_> {
+        let mut range = rows::all_entries();
+        if let Some(EntryKey { store, key }) = after {
+            range.start = successor(&rows::entry_key(store, key));
+        }
+        self.read_rows(range).map(|(key, row)| (key, self.with_cluster_time(row.entry)))
+    }
+
+    /// Whether [`get`](Self::get) may wait for the disk.
+    pub fn may_block_on(&self, store: &StoreName, key: &Key) -> bool {
+        self.table.may_block() && self.table.may_block_on(&rows::entry_key(store, key))
+    }
+
+    pub(crate) fn get_row(&self, store: &StoreName, key: &Key) -> Option<EntryRow> {
+        self.table.get(&rows::entry_key(store, key)).map(|row| self.decode_row(row))
+    }
+
+    pub(crate) fn entry_rows(&self) -> impl Iterator<Item = (EntryKey, EntryRow)> {
+        self.read_rows(rows::all_entries())
+    }
+
+    fn read_rows(&self, range: Range<RowBytes>) -> impl Iterator<Item = (EntryKey, EntryRow)> {
+        let read = |(key, row): Row| (self.check_decoded(rows::read_entry_key(&key)), self.decode_row(row));
+        self.table.scan(range).map(read)
     }
 }

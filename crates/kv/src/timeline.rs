@@ -10,7 +10,7 @@ use onrush_seams::WallClock;
 use onrush_types::RequestId;
 use tokio::time::Instant;
 
-use crate::{Entry, KeySpace};
+use crate::KeySpace;
 
 /// Smaller differences between two clocks are measurement errors, not steps.
 const TOLERANCE_MS: u64 = 1_000;
@@ -70,7 +70,7 @@ pub struct Timeline {
 impl KeySpace {
     /// Whether a leader without writes should propose an empty one: to delete entries, or to record the time.
     pub fn needs_stamp(&self, stamp: &LeaderStamp) -> bool {
-        if self.expirations.is_empty() {
+        if self.expiries().next().is_none() {
             return false;
         }
         let Some(timeline) = self.timeline.filter(|timeline| timeline.clock == stamp.clock) else {
@@ -124,21 +124,6 @@ impl KeySpace {
             }
             Some(_) | None => Some(gap_ms),
         }
-    }
-
-    /// Sets the time from `from_ms` to `to_ms`. Deletes all entries that have expired by `from_ms`; the others keep
-    /// their remaining life and their revision.
-    fn step(&mut self, from_ms: u64, to_ms: u64) {
-        for (expires_ms, key) in std::mem::take(&mut self.expirations) {
-            if expires_ms <= from_ms {
-                self.remove(&key);
-            } else if let Some(entry) = self.entries.get_mut(&key) {
-                let moved_ms = to_ms.saturating_add(expires_ms - from_ms);
-                *entry = Arc::new(Entry { expires_ms: Some(moved_ms), ..Entry::clone(entry) });
-                self.expirations.insert((moved_ms, key));
-            }
-        }
-        self.time_ms = to_ms;
     }
 }
 

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use onrush_types::{Code, RequestId, StoreName};
 
-use crate::{Conflict, Key, LeaderStamp, StoreError};
+use crate::{Conflict, Key, LeaderStamp, Quota, StoreError};
 
 /// Maximum number of writes in one proposal.
 pub const MAX_WRITES: usize = 1_000;
@@ -68,18 +68,6 @@ impl Write {
     }
 }
 
-/// How much the proposer lets a namespace and a whole group store, in bytes. Part of the proposal, so that all replicas
-/// decide alike whatever their settings are.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Quota {
-    /// For the stores of one namespace.
-    pub namespace_bytes: u64,
-    /// For all stores of the group.
-    pub total_bytes: u64,
-    /// For the content that the values of one namespace name.
-    pub content_bytes: u64,
-}
-
 /// Writes to one store that take effect together or not at all.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Proposal {
@@ -95,6 +83,9 @@ pub struct Proposal {
     pub writes: Vec<Write>,
     /// Limits for the writes that need space.
     pub quota: Quota,
+    /// The size of the smallest voter's disk, or 0 if it has not changed. The leader sets it from cluster version 9 on,
+    /// and the first such proposal moves the group to the disk.
+    pub disk_bytes: u64,
 }
 
 /// The result of writes that took effect.

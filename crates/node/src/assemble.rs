@@ -24,7 +24,6 @@ use crate::{
     guest_threads::GuestThreads,
     health::Health,
     listeners::{ClientListeners, Listeners},
-    memory_check::warn_of_quotas_beyond_memory,
     name_cache::NameCache,
     node_base::NodeBase,
     node_name::default_name,
@@ -62,7 +61,6 @@ impl Node {
         let is_ephemeral = settings.roles.ephemeral;
         let open = move || DataDir::open(&data_dir).and_then(|dir| prepare_directory(&dir, is_ephemeral).map(|()| dir));
         let dir = tokio::task::spawn_blocking(open).await??;
-        warn_of_quotas_beyond_memory(&settings);
         let cluster_clock = open_clock(&dir);
         let trust = open_private_network(&settings, &dir, cluster_clock.clone())?;
         if trust.is_some()

@@ -76,15 +76,17 @@ pub(crate) async fn wait_for_space<F: Future<Output = bool>>(
     info!("disk has space again, exiting for a restart");
 }
 
-/// Calls `announce` whenever the level of the disk of `dir` changes, until `stop` is cancelled. Raft fails only later,
-/// when the space that its database has reserved is used up. `snapshot_bytes` is the size of the largest store group.
+/// Calls `announce` whenever the level or the size of the disk of `dir` changes, until `stop` is cancelled. Raft fails
+/// only later, when the space that its database has reserved is used up. `snapshot_bytes` is what the stores may write
+/// beside what they have.
 pub(crate) async fn watch_disk(
     dir: PathBuf,
     snapshot_bytes: impl Fn() -> u64,
-    announce: impl Fn(DiskLevel),
+    announce: impl Fn(DiskLevel, u64),
     stop: CancellationToken,
 ) {
     let mut level = DiskLevel::Normal;
+    let mut size = 0;
     loop {
         let checked = dir.clone();
         // A disk that hangs must not occupy a thread that serves sockets.
@@ -96,9 +98,14 @@ pub(crate) async fn watch_disk(
         if let Ok(Some(space)) = space {
             let snapshot_bytes = snapshot_bytes();
             let current = space.level(snapshot_bytes, level);
-            if std::mem::replace(&mut level, current) != current {
+            if current != level {
                 log_level(current, space);
-                announce(current);
+            }
+            // Some file systems report a size that varies a little.
+            if current != level || space.total.abs_diff(size) > size / 64 {
+                level = current;
+                size = space.total;
+                announce(level, size);
             }
             if space.free < 4 * space.store_reserve(snapshot_bytes) {
                 interval = QUICK_CHECK_INTERVAL;

@@ -37,7 +37,6 @@ mod listen_addresses;
 mod listeners;
 mod local_control; // operations that this node performs for its peers
 mod local_state; // stores without a cluster
-mod memory_check; // whether the quotas of the stores fit into memory
 mod metrics;
 mod monitoring; // metrics and log lines about the cluster and the machine
 mod name_cache; // name lookups that survive slow name servers

@@ -74,31 +74,43 @@ impl QuotaMonitor {
     fn used_quotas(&self) -> [(&'static str, f64); 5] {
         let groups = [StoreGroup::Keys, StoreGroup::Objects];
         let states: Vec<_> = groups.into_iter().filter_map(|group| self.host.local_state(group)).collect();
-        let largest = largest_sizes(&states);
         // With S3, the disk is a cache that is meant to be full.
         let object_bytes = if self.objects.is_in_service() { 0 } else { self.objects.stored_bytes() };
-        let ratio = |used: u64, limit: u64| used as f64 / limit.max(1) as f64;
+        let used = used_parts(&states, self.quota);
         [
-            ("stores.namespace-bytes", ratio(largest.namespace_bytes, self.quota.namespace_bytes)),
-            ("stores.total-bytes", ratio(largest.total_bytes, self.quota.total_bytes)),
-            ("objects.max-namespace", ratio(largest.content_bytes, self.quota.content_bytes)),
+            ("stores.namespace-bytes", used.namespace),
+            ("stores.total-bytes", used.total),
+            ("objects.max-namespace", used.content),
             ("objects.max-total", ratio(object_bytes, self.max_object_bytes)),
             ("calls.namespace-bytes", self.calls.fullest_share()),
         ]
     }
 }
 
-/// The smallest quota into which each of these groups fits.
-fn largest_sizes(states: &[Arc<KeySpace>]) -> Quota {
-    let mut largest = Quota { namespace_bytes: 0, total_bytes: 0, content_bytes: 0 };
+fn ratio(used: u64, limit: u64) -> f64 {
+    used as f64 / limit.max(1) as f64
+}
+
+/// How much of each limit of a [`Quota`] is used.
+#[derive(Default)]
+struct UsedParts {
+    namespace: f64,
+    total: f64,
+    content: f64,
+}
+
+/// By the fullest of these groups, and of their namespaces.
+fn used_parts(states: &[Arc<KeySpace>], quota: Quota) -> UsedParts {
+    let mut used = UsedParts::default();
     for state in states {
-        largest.total_bytes = largest.total_bytes.max(state.stored_bytes(None));
+        let quota = quota.on_disk(state.disk_bytes);
+        used.total = used.total.max(ratio(state.stored_bytes(None), quota.total_bytes));
         for namespace in state.namespaces() {
-            largest.namespace_bytes = largest.namespace_bytes.max(state.stored_bytes(Some(namespace)));
-            largest.content_bytes = largest.content_bytes.max(state.content_bytes(namespace));
+            used.namespace = used.namespace.max(ratio(state.stored_bytes(Some(namespace)), quota.namespace_bytes));
+            used.content = used.content.max(ratio(state.content_bytes(namespace), quota.content_bytes));
         }
     }
-    largest
+    used
 }
 
 /// The time until the first lasting token expires. `lives` are in milliseconds since the Unix epoch.

@@ -10,8 +10,7 @@ use std::collections::BTreeMap;
 
 pub use onrush_catalog::Catalog;
 pub use onrush_catalog_raft::{NodeIdentity, RecoveredNode};
-use onrush_kv::KeySpace;
-use onrush_kv_raft::StoreGroup;
+use onrush_kv_raft::{StoppedGroup, StoreGroup};
 pub use onrush_trust::{AuthorityScope, SharedKeys};
 use onrush_types::{ClusterVersion, Feature};
 
@@ -40,9 +39,9 @@ fn continued_revision(known: u64, now_ms: u64) -> u64 {
 }
 
 /// Adds the group of keys if it is missing. The lost cluster may have created it later, and handed out its revisions.
-fn add_key_group(states: &mut BTreeMap<StoreGroup, KeySpace>, catalog: &Catalog) {
+fn add_key_group(groups: &mut BTreeMap<StoreGroup, StoppedGroup>, catalog: &Catalog) {
     if catalog.level() >= WITH_STORES {
-        states.entry(StoreGroup::Keys).or_default();
+        groups.entry(StoreGroup::Keys).or_default();
     }
 }
 

@@ -39,7 +39,7 @@ use crate::{
     listeners::ClientListeners,
     node_base::NodeBase,
     stop_handover::hand_over,
-    store_guard::largest_group_bytes,
+    store_guard::largest_rewrite_bytes,
     supervisor::{Stage, Supervisor},
     telemetry,
 };
@@ -158,12 +158,13 @@ impl RunningNode {
         let stop = supervisor.stop_of(Stage::Consensus);
         let dir = self.base.dir.path().to_owned();
         let gossip = self.gossip.clone();
-        let announce = move |level| {
+        let announce = move |level, disk_bytes| {
+            gossip.set_disk_bytes(disk_bytes);
             gossip.set_disk_low(level >= DiskLevel::Low);
             gossip.set_disk_full(level == DiskLevel::Full);
         };
         let host = self.data.group_host.clone();
-        let watch = watch_disk(dir.clone(), move || largest_group_bytes(&host), announce, stop.clone());
+        let watch = watch_disk(dir.clone(), move || largest_rewrite_bytes(&host), announce, stop.clone());
         supervisor.spawn(Stage::Consensus, "free disk space", succeed(watch));
 
         let groups = self.data.group_host.clone();

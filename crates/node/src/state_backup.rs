@@ -23,12 +23,17 @@ use std::{
 };
 
 use async_trait::async_trait;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use onrush_api::{BackupOptions, BackupSource, BackupStream};
 use onrush_catalog::{ArtifactStore, Catalog, CatalogStore};
 use onrush_kv::{AllEntries, Consistency, Entry, EntryKey, KeySpace, KeyValueStore as _, StoreError};
-use onrush_kv_raft::{GroupHost, ReplicatedStore, StoreGroup, encode_backup_parts};
+use onrush_kv_raft::{GroupHost, ReplicatedStore, StoreGroup, encode_backup_part};
 use onrush_objects::{EmbeddedObjects, content_of};
-use onrush_proto::{catalog::encode_catalog, group_snapshots::GroupSnapshotsClient};
+use onrush_proto::{
+    catalog::encode_catalog,
+    group_snapshots::{GroupSnapshotsClient, PartStream},
+    stores::decode_key_space,
+};
 use onrush_seams::WallClock;
 use onrush_store_api::CALL_BODIES_STORE;
 use onrush_trust::PrivateNetwork;
@@ -68,9 +73,9 @@ pub(crate) struct StateBackup {
 /// One state of the catalog and of each group.
 struct ClusterSnapshot {
     /// `None` if only older builds have a replica.
-    calls: Option<Arc<KeySpace>>,
-    keys: Arc<KeySpace>,
-    object_names: Arc<KeySpace>,
+    calls: Option<PartStream>,
+    keys: PartStream,
+    object_names: PartStream,
     catalog: Arc<Catalog>,
 }
 
@@ -109,7 +114,7 @@ impl StateBackup {
     async fn take_snapshot(&self) -> Result<ClusterSnapshot, StoreError> {
         // So that this node knows which groups exist.
         self.read_catalog().await?;
-        let calls = self.host.snapshot(StoreGroup::Calls, &self.peers).await?;
+        let calls = self.host.backup(StoreGroup::Calls, &self.peers).await?;
         let keys = self.read_group(StoreGroup::Keys).await?;
         let object_names = self.read_group(StoreGroup::Objects).await?;
         Ok(ClusterSnapshot { calls, keys, object_names, catalog: self.read_catalog().await? })
@@ -121,16 +126,18 @@ impl StateBackup {
     }
 
     /// One state of a group or, from older builds, its entries page by page.
-    async fn read_group(&self, group: StoreGroup) -> Result<Arc<KeySpace>, StoreError> {
-        if let Some(state) = self.host.snapshot(group, &self.peers).await? {
-            return Ok(state);
+    async fn read_group(&self, group: StoreGroup) -> Result<PartStream, StoreError> {
+        if let Some(parts) = self.host.backup(group, &self.peers).await? {
+            return Ok(parts);
         }
+        // Now, so that no entry is newer than the catalog. Such a group is small enough for the memory.
         let mut pages = AllEntries::new(ReplicatedStore::new(Arc::clone(&self.host), group));
-        let mut entries = Vec::new();
+        let mut parts = Vec::new();
         while let Some((store, page)) = pages.next_page().await? {
-            entries.extend(page.into_iter().map(|(key, entry)| (EntryKey::new(&store, &key), entry)));
+            let entries = page.into_iter().map(|(key, entry)| (EntryKey::new(&store, &key), entry)).collect();
+            parts.push(Ok(encode_backup_part(&KeySpace::default(), entries)));
         }
-        Ok(Arc::new(KeySpace::restore(0, 0, entries, [])))
+        Ok(stream::iter(parts).boxed())
     }
 
     async fn find_object(&self, name: &EntryKey) -> Result<Option<Entry>, StoreError> {
@@ -163,7 +170,7 @@ impl BackupSource for StateBackup {
         let mut backup = RunningBackup { source: self, options, writer, manifest, sent: BTreeSet::new() };
         // Ends at the next chunk after the client has gone.
         tokio::spawn(async move {
-            if let Err(error) = backup.write_files(&snapshot).await {
+            if let Err(error) = backup.write_files(snapshot).await {
                 backup.writer.fail(error).await;
             }
         });
@@ -172,14 +179,14 @@ impl BackupSource for StateBackup {
 }
 
 impl RunningBackup {
-    async fn write_files(&mut self, snapshot: &ClusterSnapshot) -> Result<(), StoreError> {
+    async fn write_files(&mut self, snapshot: ClusterSnapshot) -> Result<(), StoreError> {
         self.writer.write(CATALOG, encode_catalog(&snapshot.catalog).into()).await?;
         self.write_code(&snapshot.catalog).await?;
-        self.write_parts(KEYS, &snapshot.keys, live_entries(&snapshot.keys)).await?;
-        if let Some(calls) = &snapshot.calls {
-            self.write_parts(CALLS, calls, live_entries(calls)).await?;
+        self.write_parts(KEYS, snapshot.keys).await?;
+        if let Some(calls) = snapshot.calls {
+            self.write_parts(CALLS, calls).await?;
         }
-        self.write_objects(&snapshot.object_names).await?;
+        self.write_object_parts(snapshot.object_names).await?;
 
         let manifest = serde_json::to_vec_pretty(&self.manifest);
         let manifest = manifest.map_err(|error| StoreError::new(Code::Internal, error.to_string()))?;
@@ -202,21 +209,33 @@ impl RunningBackup {
         Ok(())
     }
 
-    async fn write_parts(
-        &self,
-        folder: &str,
-        state: &KeySpace,
-        entries: impl Iterator<Item = (EntryKey, Entry)>,
-    ) -> Result<(), StoreError> {
-        for (index, part) in encode_backup_parts(state.revision, state.time_ms, entries).enumerate() {
-            self.writer.write(&format!("{folder}{:08}", index + 1), part.into()).await?;
+    async fn write_parts(&self, folder: &str, mut parts: PartStream) -> Result<(), StoreError> {
+        let mut number = 0;
+        while let Some(part) = parts.try_next().await? {
+            number += 1;
+            self.writer.write(&format!("{folder}{number:08}"), part).await?;
         }
         Ok(())
     }
 
-    async fn write_objects(&mut self, names: &KeySpace) -> Result<(), StoreError> {
+    /// Writes the names of each part after their content.
+    async fn write_object_parts(&mut self, mut parts: PartStream) -> Result<(), StoreError> {
+        let mut number = 0;
+        while let Some(part) = parts.try_next().await? {
+            let names = decode_key_space(&part).map_err(|error| StoreError::new(Code::Internal, error.to_string()))?;
+            let included = self.write_objects(names.entries().collect()).await?;
+            if !included.is_empty() {
+                number += 1;
+                self.writer.write(&format!("{OBJECT_NAMES}{number:08}"), encode_backup_part(&names, included)).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends the content of objects. Returns the names that the backup includes.
+    async fn write_objects(&mut self, names: Vec<(EntryKey, Entry)>) -> Result<Vec<(EntryKey, Entry)>, StoreError> {
         let mut included = Vec::new();
-        for (name, entry) in live_entries(names) {
+        for (name, entry) in names {
             // The large bodies of calls belong to their rows, and a bucket keeps them only until the calls expire.
             let is_body = name.store.name.as_str() == CALL_BODIES_STORE;
             let coverage = if is_body { ObjectCoverage::Content } else { self.manifest.coverage };
@@ -231,7 +250,7 @@ impl RunningBackup {
                 included.push((name, entry));
             }
         }
-        self.write_parts(OBJECT_NAMES, names, included.into_iter()).await
+        Ok(included)
     }
 
     /// Sends the content of an object. Returns its entry, which is a later one if the object was replaced and its
@@ -276,12 +295,6 @@ impl RunningBackup {
         self.manifest.unreadable.push(what);
         Ok(())
     }
-}
-
-/// By the group's time, so that a wrong clock on this node drops nothing.
-fn live_entries(state: &KeySpace) -> impl Iterator<Item = (EntryKey, Entry)> {
-    let live = state.entries.iter().filter(|(_, entry)| !entry.is_expired(state.time_ms));
-    live.map(|(key, entry)| (key.clone(), Entry::clone(entry)))
 }
 
 pub(crate) fn describe_object(name: &EntryKey) -> String {

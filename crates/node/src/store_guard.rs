@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use async_trait::async_trait;
 use onrush_catalog_raft::Consensus;
 use onrush_kv::{
-    Change, Consistency, Entry, Key, KeyPage, KeyRange, KeyValueStore, StoreError, StoreUsage, Write, Written,
+    Change, Consistency, Entry, Key, KeyPage, KeyRange, KeySpace, KeyValueStore, StoreError, StoreUsage, Write, Written,
 };
 use onrush_kv_raft::{GroupHost, StoreGroup};
 use onrush_types::{ClusterView, Code, Label, NodeId, StoreName};
@@ -13,10 +13,14 @@ use tokio::sync::watch;
 
 use crate::context::NodeContext;
 
-/// The size of the largest group of which this node has a replica.
-pub(crate) fn largest_group_bytes(host: &GroupHost) -> u64 {
+/// What one compaction of a table may write before it deletes its input.
+const COMPACTION_BYTES: u64 = 1 << 30;
+
+/// The most that a group of this node writes beside what it has: its next snapshot, or a compaction of its table.
+pub(crate) fn largest_rewrite_bytes(host: &GroupHost) -> u64 {
     let states = StoreGroup::ALL.into_iter().filter_map(|group| host.local_state(group));
-    states.map(|state| state.stored_bytes(None)).max().unwrap_or_default()
+    let max_bytes = |state: &KeySpace| if state.table.has_base() { COMPACTION_BYTES } else { u64::MAX };
+    states.map(|state| state.stored_bytes(None).min(max_bytes(&state))).max().unwrap_or_default()
 }
 
 /// What gossip says about the disks of the voters.

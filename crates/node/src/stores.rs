@@ -38,6 +38,7 @@ pub(crate) fn build_group_host(
         registry: Arc::clone(consensus.groups()),
         peers: StoresClient::new(context.connect_peers()),
         clock: Arc::clone(&context.clock),
+        call_accounting: onrush_workflows::ACCOUNTING,
         add_detector: Arc::new(move |group, detector| detectors.add_rollback_detector(group, detector)),
     };
     GroupHost::new(base.settings.tune.stores.clone(), host_context, stored)

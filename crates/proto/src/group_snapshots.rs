@@ -5,13 +5,13 @@ use std::{sync::Arc, time::Duration};
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::{
-    StreamExt as _,
+    StreamExt as _, TryStreamExt as _,
     stream::{self, BoxStream},
 };
 use onrush_kv::StoreError;
 use onrush_types::{ClusterId, Code, NodeId};
 use tokio::time::timeout;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response, Status, Streaming};
 
 use crate::{
     code_status,
@@ -25,8 +25,19 @@ use crate::{
 
 const CHUNK_BYTES: usize = 256 << 10;
 
-/// How long the client waits for each chunk. Before the first one, the other node encodes the whole state.
+/// How long the client waits for each chunk. Before the first one, an older build encodes the whole state.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Parts of a backup: snapshots with some entries of one state each.
+pub type PartStream = BoxStream<'static, Result<Bytes, StoreError>>;
+
+/// The state of a group from another node.
+pub enum RemoteSnapshot {
+    /// They are sent as they are read.
+    Parts(PartStream),
+    /// From a build whose groups are in memory.
+    Whole(Vec<u8>),
+}
 
 /// The replicas of this node.
 #[async_trait]
@@ -36,6 +47,12 @@ pub trait LocalSnapshots: Send + Sync {
     /// # Errors
     /// `unavailable` if this node has no replica, or the group has no quorum.
     async fn encode_snapshot(&self, group: u64) -> Result<Bytes, StoreError>;
+
+    /// The same state in parts.
+    ///
+    /// # Errors
+    /// As above.
+    async fn read_parts(&self, group: u64) -> Result<PartStream, StoreError>;
 }
 
 /// Serves [`LocalSnapshots`] to peers.
@@ -58,12 +75,19 @@ impl GroupSnapshots for GroupSnapshotsService {
 
     async fn read(&self, request: Request<GroupSnapshotRequest>) -> Result<Response<Self::ReadStream>, Status> {
         check_identity(&request, self.cluster, self.me)?;
-        let snapshot = self.snapshots.encode_snapshot(request.into_inner().group).await;
-        let snapshot = snapshot.map_err(|error| code_status(error.code(), error.to_string()))?;
+        let GroupSnapshotRequest { group, in_parts } = request.into_inner();
+        let to_status = |error: StoreError| code_status(error.code(), error.to_string());
+        if in_parts {
+            let parts =
+                stream::iter([Ok(Bytes::new())]).chain(self.snapshots.read_parts(group).await.map_err(to_status)?);
+            let chunks = parts.map_ok(|data| GroupSnapshotChunk { data, is_part: true }).map_err(to_status);
+            return Ok(Response::new(chunks.boxed()));
+        }
 
+        let snapshot = self.snapshots.encode_snapshot(group).await.map_err(to_status)?;
         let starts = (0..snapshot.len()).step_by(CHUNK_BYTES);
         let chunks = starts.map(move |start| snapshot.slice(start..snapshot.len().min(start + CHUNK_BYTES)));
-        Ok(Response::new(stream::iter(chunks).map(|data| Ok(GroupSnapshotChunk { data })).boxed()))
+        Ok(Response::new(stream::iter(chunks).map(|data| Ok(GroupSnapshotChunk { data, is_part: false })).boxed()))
     }
 }
 
@@ -79,28 +103,44 @@ impl GroupSnapshotsClient {
         Self { peers }
     }
 
-    /// See [`LocalSnapshots::encode_snapshot`]. `None` if the node's build does not have this service.
+    /// See [`LocalSnapshots::read_parts`]. `None` if the node's build does not have this service.
     ///
     /// # Errors
     /// `unavailable`, with the node's reason.
-    pub async fn read(&self, node: NodeId, group: u64) -> Result<Option<Vec<u8>>, StoreError> {
+    pub async fn read(&self, node: NodeId, group: u64) -> Result<Option<RemoteSnapshot>, StoreError> {
         match self.receive(node, group).await {
             Ok(snapshot) => Ok(Some(snapshot)),
             Err(status) if status.code() == tonic::Code::Unimplemented => Ok(None),
-            Err(status) => Err(StoreError::new(Code::Unavailable, format!("node {node}: {}", status.message()))),
+            Err(status) => Err(unavailable(node, &status)),
         }
     }
 
-    async fn receive(&self, node: NodeId, group: u64) -> Result<Vec<u8>, Status> {
-        let stalled = |_| Status::deadline_exceeded(format!("no response within {CHUNK_TIMEOUT:?}"));
+    async fn receive(&self, node: NodeId, group: u64) -> Result<RemoteSnapshot, Status> {
         let mut client = GrpcClient::new(self.peers.channel(node)?);
-        let response = timeout(CHUNK_TIMEOUT, client.read(GroupSnapshotRequest { group })).await.map_err(stalled)?;
-        let mut chunks = response?.into_inner();
+        let response = timeout(CHUNK_TIMEOUT, client.read(GroupSnapshotRequest { group, in_parts: true })).await;
+        let mut chunks = response.map_err(|_| stalled())??.into_inner();
 
         let mut snapshot = Vec::new();
-        while let Some(chunk) = timeout(CHUNK_TIMEOUT, chunks.message()).await.map_err(stalled)?? {
+        while let Some(chunk) = next_chunk(&mut chunks).await? {
+            if chunk.is_part {
+                let next = async |mut chunks| Ok(next_chunk(&mut chunks).await?.map(|chunk| (chunk.data, chunks)));
+                let parts = stream::try_unfold(chunks, next).map_err(move |status| unavailable(node, &status));
+                return Ok(RemoteSnapshot::Parts(parts.boxed()));
+            }
             snapshot.extend_from_slice(&chunk.data);
         }
-        Ok(snapshot)
+        Ok(RemoteSnapshot::Whole(snapshot))
     }
+}
+
+async fn next_chunk(chunks: &mut Streaming<GroupSnapshotChunk>) -> Result<Option<GroupSnapshotChunk>, Status> {
+    timeout(CHUNK_TIMEOUT, chunks.message()).await.map_err(|_| stalled())?
+}
+
+fn stalled() -> Status {
+    Status::deadline_exceeded(format!("no response within {CHUNK_TIMEOUT:?}"))
+}
+
+fn unavailable(node: NodeId, status: &Status) -> StoreError {
+    StoreError::new(Code::Unavailable, format!("node {node}: {}", status.message()))
 }

@@ -1,8 +1,8 @@
 //! Reports of nodes about their recent calls and their replicas.
 
 use onrush_stats::{
-    CallActivity, CallCost, Durations, FunctionActivity, FunctionBacklog, FunctionLoad, NodeReport, StartFailure,
-    WorkerLoad,
+    CallActivity, CallCost, DrainEstimate, Durations, FunctionActivity, FunctionBacklog, FunctionLoad, NodeReport,
+    StartFailure, WorkerLoad,
 };
 use onrush_types::{MemberReport, NodeId, ReplicaReport, VersionNumber};
 
@@ -131,13 +131,24 @@ fn decode_worker_load(worker: wire::WorkerLoad) -> WorkerLoad {
 }
 
 fn encode_backlog(backlog: FunctionBacklog) -> wire::FunctionBacklog {
-    let FunctionBacklog { name, due, running, max_per_s, max_running } = backlog;
-    wire::FunctionBacklog { name: Some(encode_name(&name)), due, running, max_per_s, max_running }
+    let FunctionBacklog { name, due, running, max_per_s, max_running, drain } = backlog;
+    let drain_seconds = drain.map(|drain| drain.seconds);
+    let exceeds_max_age = drain.is_some_and(|drain| drain.exceeds_max_age);
+    wire::FunctionBacklog {
+        name: Some(encode_name(&name)),
+        due,
+        running,
+        max_per_s,
+        max_running,
+        drain_seconds,
+        exceeds_max_age,
+    }
 }
 
 fn decode_backlog(backlog: wire::FunctionBacklog) -> Option<FunctionBacklog> {
-    let wire::FunctionBacklog { name, due, running, max_per_s, max_running } = backlog;
-    Some(FunctionBacklog { name: decode_name(name).ok()?, due, running, max_per_s, max_running })
+    let wire::FunctionBacklog { name, due, running, max_per_s, max_running, drain_seconds, exceeds_max_age } = backlog;
+    let drain = drain_seconds.map(|seconds| DrainEstimate { seconds, exceeds_max_age });
+    Some(FunctionBacklog { name: decode_name(name).ok()?, due, running, max_per_s, max_running, drain })
 }
 
 fn encode_activity(activity: &CallActivity) -> wire::CallActivity {
@@ -207,8 +218,15 @@ mod tests {
             is_stalled: true,
             has_refusals: true,
         };
-        let backlog =
-            FunctionBacklog { name: name.clone(), due: 9, running: 2, max_per_s: Some(0.5), max_running: Some(3) };
+        let drain = Some(DrainEstimate { seconds: 18, exceeds_max_age: true });
+        let backlog = FunctionBacklog {
+            name: name.clone(),
+            due: 9,
+            running: 2,
+            max_per_s: Some(0.5),
+            max_running: Some(3),
+            drain,
+        };
         let report = NodeReport {
             worker: Some(WorkerLoad { slots: 2, permits: 256, functions: vec![load] }),
             backlogs: vec![backlog],

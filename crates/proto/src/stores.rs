@@ -9,7 +9,7 @@ mod service; // the gRPC service and its client
 
 pub use self::{
     request::{StoreOperation, StoreReply, StoreRequest},
-    rows::{decode_key_space, encode_key_space},
+    rows::{decode_entries, decode_key_space, encode_entries, encode_key_space},
     service::{LocalStores, StoresClient, StoresService},
 };
 

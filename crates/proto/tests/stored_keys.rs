@@ -25,9 +25,9 @@ fn set(key: &str, value: &'static str, expires_ms: Option<u64>) -> Write {
 
 fn proposal(id: u128, at_ms: u64, store: &str, writes: Vec<Write>) -> Proposal {
     let store = StoreName::new("shop".parse().expect("a label"), store.parse().expect("a label"));
-    let quota = Quota { namespace_bytes: 2_000, total_bytes: 4_000, content_bytes: 1_000 };
+    let quota = Quota::fixed(2_000, 4_000, 1_000);
     let request = RequestId(Uuid::from_u128(id));
-    Proposal { request, at_ms, stamp: None, store, writes, quota }
+    Proposal { request, at_ms, stamp: None, store, writes, quota, disk_bytes: 0 }
 }
 
 /// Every kind of write and outcome, a repeated request, and a proposer whose clock is two hours ahead.

@@ -157,7 +157,8 @@ impl GroupConfig {
             max_payload_entries: self.max_payload_entries,
             replication_lag_threshold: self.lag_threshold,
             snapshot_policy: openraft::SnapshotPolicy::LogsSinceLast(self.snapshot_every),
-            max_in_snapshot_log_to_keep: self.keep_behind_snapshot,
+            // The group cuts the log itself.
+            max_in_snapshot_log_to_keep: u64::MAX,
             ..openraft::Config::default()
         }
     }

@@ -21,13 +21,13 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
     Departure, GroupConfig, GroupError, PeerNetwork, RollbackDetector, StartError, StateMachine,
-    append_timeout::AppendTimeouts,
     linearizable_read::ReadQueues,
+    log_compaction::SentSnapshots,
     peer_client::PeerClients,
     proposer::{self, ProposalQueue, Stamper},
     raft_types::{LogId, RaftHandle},
     reachability::Reachability,
-    storage::{IoWorker, LogSize, RowStore, Storage, StoredSnapshot},
+    storage::{IoWorker, LogSize, RowStore, Storage, StoredSnapshot, TableStore},
 };
 
 /// Capacity for appends from the leader that openraft has not taken yet. The leader sends one at a time, and again
@@ -70,8 +70,10 @@ pub struct RaftGroup<S: StateMachine> {
     pub(crate) departure: Option<Departure>,
     pub(crate) is_handing_over: AtomicBool,
     pub(crate) reachability: Arc<Reachability>,
-    /// Checks snapshots from the leader.
-    pub(crate) snapshot_worker: IoWorker,
+    pub(crate) sent_snapshots: SentSnapshots,
+    /// Stores and checks snapshots from the leader.
+    pub(crate) bulk_worker: IoWorker,
+    pub(crate) tables: Arc<dyn TableStore>,
     pub(crate) network: Arc<dyn PeerNetwork>,
     pub(crate) proposals: ProposalQueue<S>,
     pub(crate) stamper: OnceLock<Stamper<S>>,
@@ -111,18 +113,9 @@ impl<S: StateMachine> RaftGroup<S> {
         log.purge_only_applied(applied.clone());
         let view_sender = state.view_sender();
         let snapshot = state.stored_snapshot();
-        let snapshot_worker = state.snapshot_worker();
-        let removed = watch::Sender::new(false);
-        let reachability = Arc::<Reachability>::default();
-        let clients = PeerClients {
-            reachability: Arc::clone(&reachability),
-            member,
-            network: Arc::clone(&network),
-            max_message_bytes: config.max_message_bytes(),
-            view: view.clone(),
-            removed: removed.clone(),
-            append_timeouts: Arc::new(AppendTimeouts::new(&config)),
-        };
+        let tables = state.tables();
+        let clients = PeerClients::new(member, &config, Arc::clone(&network), view.clone(), log.bulk_worker());
+        let PeerClients { removed, reachability, sent_snapshots, bulk_worker, .. } = clients.clone();
         let openraft_config = openraft::Config { enable_elect: departure.is_none(), ..config.openraft(member.node) };
         let openraft_config = openraft_config.validate().map_err(|error| StartError(error.to_string()))?;
         let raft = RaftHandle::<S>::new(member.node.0, Arc::new(openraft_config), clients, log, state).await;
@@ -137,7 +130,9 @@ impl<S: StateMachine> RaftGroup<S> {
             departure,
             is_handing_over: AtomicBool::new(false),
             reachability,
-            snapshot_worker,
+            sent_snapshots,
+            bulk_worker,
+            tables,
             network,
             proposals: ProposalQueue::new(&config),
             stamper: OnceLock::new(),
@@ -186,6 +181,7 @@ impl<S: StateMachine> RaftGroup<S> {
         tokio::select! {
             biased;
             () = stop.cancelled() => Ok(()),
+            why = self.wait_for_read_failure() => Err(GroupError::Stopped(why)),
             why = self.watch_metrics() => Err(GroupError::Stopped(why)),
             why = self.limit_log() => Err(GroupError::Stopped(why)),
             never = self.watch_leader() => match never {},
@@ -262,6 +258,13 @@ impl<S: StateMachine> RaftGroup<S> {
     /// The last entry of this node's log.
     pub(crate) fn last_log(&self) -> Option<LogId> {
         self.raft.data_metrics().borrow().last_log
+    }
+
+    async fn wait_for_read_failure(&self) -> String {
+        // Cannot fail: the sender lives as long as `self`.
+        let mut failure = self.tables.read_failure();
+        let why = failure.wait_for(Option::is_some).await.ok().and_then(|why| why.clone());
+        why.unwrap_or_default()
     }
 
     /// Publishes the voters, and permits campaigns once the log has reached the departure. Returns when openraft has

@@ -22,7 +22,7 @@ mod group; // one group on this node: start, run, shut down
 mod handover; // leadership transfer
 mod leadership; // who leads, and whether there is a quorum
 mod linearizable_read; // read index: confirmations shared by all waiting reads
-mod log_compaction; // cuts the log by its size
+mod log_compaction; // when to build a snapshot, and how much of the log to keep
 mod logged_commands; // the commands of an entry, decoded once
 mod membership; // which member becomes a learner or a voter
 mod messages; // protobuf, generated from proto/onrush/internal/v1/raft.proto
@@ -39,6 +39,7 @@ mod reachability; // a leader that its followers cannot reach
 mod records; // messages to and from openraft's types: what is also stored
 mod rollback; // whether a peer's disk lacks what the peer has acknowledged
 mod seeded_runtime; // openraft's runtime with random numbers that a simulation can seed
+mod snapshot_transfer; // sends and receives a snapshot, with the rows of its table
 mod state_machine; // the trait
 mod status; // gRPC statuses with error codes, and what a failed call proves
 pub mod storage; // log, vote, state and snapshot on disk
@@ -56,6 +57,7 @@ pub use self::{
     pending_proposal::{CommittedBatch, ProposeFailure},
     raft_types::{LeaderId, LogId, Vote},
     rollback::{LogPosition, RollbackDetector},
+    snapshot_transfer::{MAX_TRANSFER_RATE, TransferPacer},
     state_machine::{RowBatch, RowFormat, StateMachine, StateRows},
     status::describe_status,
 };

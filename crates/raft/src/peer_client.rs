@@ -17,20 +17,20 @@ use tokio::{
 use tonic::Status;
 
 use crate::{
-    FormatError, GroupId, GroupMember, PeerChannel, PeerNetwork, StateMachine,
+    FormatError, GroupConfig, GroupMember, PeerChannel, PeerNetwork, StateMachine,
     append_timeout::AppendTimeouts,
     describe_status,
-    messages::{SnapshotChunk, SnapshotHead, raft_client::RaftClient, snapshot_chunk::Part},
-    peer_messages::describe_snapshot,
+    log_compaction::SentSnapshots,
+    messages::raft_client::RaftClient,
     raft_types::{AppendReply, AppendRequest, Snapshot, TypeConfig, Vote, VoteReply, VoteRequest},
     reachability::Reachability,
     records::{ProtobufRecord as _, read_required, to_u64},
+    snapshot_transfer::send_snapshot,
+    storage::IoWorker,
 };
 
 /// The pause after a peer was unreachable.
 const UNREACHABLE_PAUSE: Duration = Duration::from_millis(200);
-/// Size of a snapshot's chunks.
-const CHUNK_BYTES: usize = 256 << 10;
 /// A slower link counts as broken while a snapshot is sent, in bytes per second.
 const MIN_SNAPSHOT_RATE: u64 = 1 << 20;
 
@@ -46,6 +46,31 @@ pub(crate) struct PeerClients<S: StateMachine> {
     pub(crate) removed: watch::Sender<bool>,
     pub(crate) append_timeouts: Arc<AppendTimeouts>,
     pub(crate) reachability: Arc<Reachability>,
+    pub(crate) sent_snapshots: SentSnapshots,
+    /// Reads the rows of snapshots.
+    pub(crate) bulk_worker: IoWorker,
+}
+
+impl<S: StateMachine> PeerClients<S> {
+    pub(crate) fn new(
+        member: GroupMember,
+        config: &GroupConfig,
+        network: Arc<dyn PeerNetwork>,
+        view: watch::Receiver<Arc<S::View>>,
+        bulk_worker: IoWorker,
+    ) -> Self {
+        Self {
+            member,
+            network,
+            max_message_bytes: config.max_message_bytes(),
+            view,
+            removed: watch::Sender::new(false),
+            append_timeouts: Arc::new(AppendTimeouts::new(config)),
+            reachability: Arc::default(),
+            sent_snapshots: SentSnapshots::default(),
+            bulk_worker,
+        }
+    }
 }
 
 impl<S: StateMachine> Clone for PeerClients<S> {
@@ -58,6 +83,8 @@ impl<S: StateMachine> Clone for PeerClients<S> {
             removed: self.removed.clone(),
             append_timeouts: Arc::clone(&self.append_timeouts),
             reachability: Arc::clone(&self.reachability),
+            sent_snapshots: Arc::clone(&self.sent_snapshots),
+            bulk_worker: self.bulk_worker.clone(),
         }
     }
 }
@@ -155,9 +182,12 @@ impl<S: StateMachine> RaftNetwork<TypeConfig<S>> for PeerClient<S> {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<u64>, StreamingError<TypeConfig<S>, Fatal<u64>>> {
-        let limit = snapshot_timeout(option.hard_ttl(), snapshot.snapshot.size());
+        let PeerClients { member, view, sent_snapshots, bulk_worker, .. } = &self.clients;
+        let table_bytes = snapshot.snapshot.table().map_or(0, |_| S::estimated_bytes(&view.borrow()));
+        let limit = snapshot_timeout(option.hard_ttl(), snapshot.snapshot.size().saturating_add(table_bytes));
+        sent_snapshots.lock().insert(self.peer, snapshot.meta.last_log_id.map_or(0, |id| id.index));
+        let chunks = send_snapshot(member.group, vote, &snapshot, table_bytes, bulk_worker.clone());
         let send = async {
-            let chunks = tokio_stream::iter(split_snapshot(self.clients.member.group, vote, &snapshot));
             let reply = self.connect().await?.install_snapshot(chunks).await;
             reply.map_err(|status| self.call_failed(&status))
         };
@@ -167,6 +197,9 @@ impl<S: StateMachine> RaftNetwork<TypeConfig<S>> for PeerClient<S> {
             closed = cancel => return Err(closed.into()),
             reply = sent => reply,
         };
+        if !matches!(reply, Ok(Ok(_))) {
+            sent_snapshots.lock().remove(&self.peer);
+        }
         match reply {
             Ok(Ok(reply)) => {
                 let vote = read_required(reply.into_inner().vote, "SnapshotReply", "vote");
@@ -185,22 +218,6 @@ impl<S: StateMachine> RaftNetwork<TypeConfig<S>> for PeerClient<S> {
 /// The time limit for a snapshot: a fixed part, and one that grows with its size.
 fn snapshot_timeout(fixed: Duration, bytes: u64) -> Duration {
     fixed.saturating_add(Duration::from_secs(bytes / MIN_SNAPSHOT_RATE))
-}
-
-/// The head, then the file in chunks that share its memory.
-fn split_snapshot<S: StateMachine>(
-    group: GroupId,
-    vote: Vote,
-    snapshot: &Snapshot<S>,
-) -> impl Iterator<Item = SnapshotChunk> + Send + use<S> {
-    let meta = Some(describe_snapshot(&snapshot.meta, &snapshot.snapshot));
-    let head = SnapshotHead { vote: Some(vote.to_message()), meta, group: group.0 };
-    let bytes = snapshot.snapshot.bytes().clone();
-    let data = (0..bytes.len()).step_by(CHUNK_BYTES).map(move |start| {
-        let end = bytes.len().min(start + CHUNK_BYTES);
-        SnapshotChunk { part: Some(Part::Data(bytes.slice(start..end))) }
-    });
-    std::iter::once(SnapshotChunk { part: Some(Part::Head(head)) }).chain(data)
 }
 
 fn unreachable(status: &Status) -> Unreachable {

@@ -6,12 +6,13 @@
 use std::{collections::BTreeMap, fmt::Display, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use bytes::BytesMut;
-use onrush_types::{ClusterVersion, Code, NodeId};
+use onrush_table::catch_read_error;
+use onrush_types::{ClusterVersion, Code, Feature, NodeId};
 use openraft::raft::AppendEntriesResponse;
 use parking_lot::RwLock;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
+use tracing::warn;
 
 pub use crate::messages::{catalog_server::CatalogServer, raft_server::RaftServer};
 use crate::{
@@ -20,6 +21,7 @@ use crate::{
     messages::{self, SnapshotChunk, catalog_server::Catalog, raft_server::Raft, snapshot_chunk::Part},
     raft_types::{AppendRequest, Snapshot, SnapshotMeta, Vote, VoteRequest},
     records::{ProtobufRecord as _, read_required, read_snapshot_meta},
+    snapshot_transfer::{SnapshotReceiver, invalid_chunk},
     status::{coded_status, refusal},
     storage::SnapshotFile,
 };
@@ -178,8 +180,16 @@ impl<S: StateMachine> RaftGroup<S> {
     async fn check_snapshot(&self, file: &SnapshotFile, description: &SnapshotMeta) -> Result<(), Status> {
         let file = file.clone();
         let description = description.clone();
-        let check = move || Ok(file.decode_received::<S>(&description).map(drop));
-        let checked = self.snapshot_worker.run(check).await;
+        let check = move || {
+            let state = match file.decode_received::<S>(&description) {
+                Ok(state) => state,
+                Err(error) => return Ok(Err(error)),
+            };
+            let why = "its rows do not have the checksum of its state; check the leader's disk".to_owned();
+            let matches = file.table().is_none() || catch_read_error(|| state.machine.matches_table())?;
+            Ok(if matches { Ok(()) } else { Err(FormatError::Malformed { what: "snapshot", why }) })
+        };
+        let checked = self.bulk_worker.run(check).await;
         let Err(error) = checked.map_err(|fault| Status::internal(fault.to_string()))? else { return Ok(()) };
         if let FormatError::Newer { found, .. } = &error {
             self.check_version(*found)?;
@@ -242,9 +252,15 @@ impl<S: StateMachine> GroupEndpoint for RaftGroup<S> {
         let vote: Vote = read_required(head.vote, "SnapshotHead", "vote")?;
         self.check_leader(&vote)?;
         let meta = head.meta.ok_or_else(|| invalid_chunk("meta"))?;
-        let file = receive_snapshot(&meta, chunks, self.config.storage.max_snapshot.0).await?;
+        let mut receiver = SnapshotReceiver(chunks);
+        let mut file = receiver.file(&meta, self.config.storage.max_snapshot.0).await?;
+        if let Some(bytes) = head.table_bytes {
+            self.check_version(Feature::Tables.since().0.into())?;
+            let table = receiver.table(Arc::clone(&self.tables), bytes, &self.bulk_worker).await;
+            file = file.with_table(table.inspect_err(|status| log_refusal(S::NAME, status))?);
+        }
         let meta = read_snapshot_meta(meta)?;
-        self.check_snapshot(&file, &meta).await?;
+        self.check_snapshot(&file, &meta).await.inspect_err(|status| log_refusal(S::NAME, status))?;
         let snapshot = Snapshot::<S> { meta, snapshot: Box::new(file) };
         let installed = self.raft.install_full_snapshot(vote, snapshot).await;
         let reply = installed.map_err(|fatal| raft_stopped(&fatal))?;
@@ -285,38 +301,12 @@ impl<S: StateMachine> GroupEndpoint for RaftGroup<S> {
     }
 }
 
+fn log_refusal(state: &'static str, status: &Status) {
+    warn!(state, why = status.message(), "snapshot from the leader refused");
+}
+
 fn outdated_member() -> Status {
     coded_status(Code::Unavailable, "the sender has missed that this node left the group")
-}
-
-/// Receives a snapshot's file. One that exceeds `max_bytes` or its announced size is refused at once.
-async fn receive_snapshot(
-    meta: &messages::SnapshotMeta,
-    mut chunks: Streaming<SnapshotChunk>,
-    max_bytes: u64,
-) -> Result<SnapshotFile, Status> {
-    if meta.size > max_bytes {
-        let size = meta.size;
-        let why = format!("a snapshot of {size} bytes; this node accepts at most {max_bytes} (storage.max-snapshot)");
-        return Err(coded_status(Code::TooLarge, why));
-    }
-    let mut bytes = BytesMut::new();
-    while let Some(chunk) = chunks.message().await? {
-        let Some(Part::Data(data)) = chunk.part else { return Err(invalid_chunk("data")) };
-        if (bytes.len() + data.len()) as u64 > meta.size {
-            return Err(invalid_chunk("size"));
-        }
-        bytes.extend_from_slice(&data);
-    }
-    let file = SnapshotFile::new(bytes.freeze());
-    if file.size() != meta.size || file.crc32c() != meta.crc32c {
-        return Err(invalid_chunk("crc32c"));
-    }
-    Ok(file)
-}
-
-fn invalid_chunk(field: &'static str) -> Status {
-    FormatError::Field { what: "SnapshotChunk", field }.into()
 }
 
 fn raft_stopped(error: &impl Display) -> Status {

@@ -50,7 +50,21 @@ pub trait StateMachine: Clone + Default + fmt::Debug + Send + Sync + 'static {
         0
     }
 
-    /// The whole state, in bytes that name their version. Equal states must have equal bytes on every node.
+    /// The rows of a state that outgrows memory; `None` while its snapshots contain it all. The group flushes the table
+    /// and sends its rows to other members. A state that has a table must keep it.
+    fn table(_view: &Self::View) -> Option<&onrush_table::Table> {
+        None
+    }
+
+    /// Replaces the [`table`](Self::table) by one with the same rows, or gives a decoded snapshot its rows.
+    fn set_table(&mut self, _table: onrush_table::Table) {}
+
+    /// Whether a table from another member has the rows that the rest of the state describes. May read them all.
+    fn matches_table(&self) -> bool {
+        true
+    }
+
+    /// The state without its table, in bytes that name their version. Equal states must have equal bytes.
     fn encode_snapshot(&self) -> Vec<u8>;
 
     /// Reads what [`encode_snapshot`](Self::encode_snapshot) has written.

@@ -7,6 +7,7 @@
 //! in memory.
 mod applied_state; // the state machine with the index that it has reached, as rows
 mod config;
+mod current_state; // the state that entries change, and the flush of its table
 mod disk; // the interface: rows, one snapshot, one watermark
 #[cfg(any(test, feature = "test-util"))]
 pub(crate) mod driver; // commits entries without openraft
@@ -26,10 +27,15 @@ mod recent_entries; // the end of the log in memory
 #[cfg(feature = "rocksdb")]
 mod rocksdb_disk; // the interface over RocksDB and files
 #[cfg(feature = "rocksdb")]
+mod rocksdb_table; // tables in RocksDB
+#[cfg(feature = "rocksdb")]
+mod scratch_table; // for a state that is being restored
+#[cfg(feature = "rocksdb")]
 mod single_voter; // turns one member's data into a new group
 mod snapshot_file; // the snapshot's format
 mod state_store; // openraft's state machine storage
 mod stored_snapshot; // the snapshot that is kept, and when the next one is due
+mod table_files; // the interface to tables, and how one replaces another
 #[cfg_attr(not(feature = "rocksdb"), allow(dead_code, reason = "only files encode it"))]
 mod watermark; // how far the log must reach
 
@@ -51,10 +57,12 @@ pub(crate) use self::{
     snapshot_file::SnapshotFile,
     state_store::StateStore,
     stored_snapshot::StoredSnapshot,
+    table_files::{TableStore, TableVersion, append_rows},
 };
 #[cfg(feature = "rocksdb")]
 pub use self::{
     rocksdb_disk::{open, reset_to_single_voter},
+    scratch_table::ScratchTable,
     single_voter::{StoredMember, read_member},
 };
 use crate::{Departure, LogPosition, StateMachine};
@@ -73,6 +81,14 @@ pub struct Storage<S: StateMachine> {
 }
 
 impl<S: StateMachine> Storage<S> {
+    /// Lets `prepare` add what is not stored to the state: now, and to each snapshot from the leader.
+    ///
+    /// # Errors
+    /// The storage's thread has ended.
+    pub async fn prepare_states(&mut self, prepare: impl Fn(&mut S) + Send + Sync + 'static) -> Result<(), String> {
+        self.state.prepare_states(Arc::new(prepare)).await.map_err(|fault| fault.to_string())
+    }
+
     /// The vote and the last log entry on this disk, or the last applied one after a snapshot has gone beyond the log.
     ///
     /// # Errors

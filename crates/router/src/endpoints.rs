@@ -105,6 +105,7 @@ mod tests {
             alive: true,
             disk_full: false,
             disk_low: false,
+            disk_bytes: 0,
             version: String::new(),
             levels: onrush_types::ClusterVersionRange::SUPPORTED,
             lacks: Vec::new(),

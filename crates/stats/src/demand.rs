@@ -59,4 +59,15 @@ pub struct FunctionBacklog {
     pub max_per_s: Option<f64>,
     /// Attempts that may run concurrently.
     pub max_running: Option<u64>,
+    /// `None` until one of its calls has ended.
+    pub drain: Option<DrainEstimate>,
+}
+
+/// How long the calls that are due will take, at the recent rate.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct DrainEstimate {
+    /// Until the last of them starts.
+    pub seconds: u64,
+    /// Whether a call as old as the next one would reach its maximum age in that time.
+    pub exceeds_max_age: bool,
 }

@@ -83,6 +83,8 @@ pub enum Feature {
     SharedSetup,
     /// `custom-metadata` of objects.
     CustomMetadata,
+    /// Stores keep their entries on disk, and their quotas follow its size.
+    Tables,
 }
 
 impl Feature {
@@ -113,7 +115,8 @@ impl Feature {
             | Self::CrowdFilters
             | Self::Databases
             | Self::SharedSetup
-            | Self::CustomMetadata => 9,
+            | Self::CustomMetadata
+            | Self::Tables => 9,
         })
     }
 }

@@ -46,6 +46,8 @@ pub struct NodeInfo {
     pub disk_full: bool,
     /// Its disk has no space for stores to grow. Also set while it is full.
     pub disk_low: bool,
+    /// The size of the disk with its data directory; 0 if it is unknown, as for older builds.
+    pub disk_bytes: u64,
     /// The version of its onrush build.
     pub version: String,
     /// The cluster versions that it supports.

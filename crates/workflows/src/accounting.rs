@@ -1,8 +1,8 @@
 //! How the rows of workflows count against their namespaces in the store of calls. A run that has ended is evicted like
 //! a result, and one that has failed like a dead letter.
 
-use onrush_async_calls::{RowAccounting, RowCharge, RowKind, row_bytes};
-use onrush_kv::{Condition, Entry, Key, KeySpace, Write};
+use onrush_async_calls::{CALL_ACCOUNTING, RowEviction};
+use onrush_kv::{Accounting, Charge, ChargeKind, Condition, Key, KeySpace, Write, stored_bytes};
 use onrush_types::{InvocationId, WorkflowName};
 use serde::Deserialize;
 
@@ -18,8 +18,14 @@ use crate::{
 /// A run's rows in the indexes by workflow, by due time and by end.
 const INDEX_BYTES: u64 = 300;
 
-/// Charges the rows of runs and definitions to their namespaces.
-pub(crate) struct RunAccounting;
+/// Charges all rows in the store of calls, including those of runs and definitions.
+pub const ACCOUNTING: Accounting = Accounting {
+    direct: CALL_ACCOUNTING.direct,
+    dependent: |state, key| (CALL_ACCOUNTING.dependent)(state, key).or_else(|| charge_row(state, key)),
+};
+
+/// Evicts runs that have ended.
+pub(crate) struct RunEviction;
 
 /// The fields of a stored run that its accounting needs.
 #[derive(Deserialize)]
@@ -28,34 +34,31 @@ struct RunOwner {
     state: RunState,
 }
 
-impl RowAccounting for RunAccounting {
-    fn charge(&self, state: &KeySpace, key: &Key, entry: &Entry) -> Option<RowCharge> {
-        let own = row_bytes(key, entry);
-        if let Some(name) = key.as_str().strip_prefix(DEFINITIONS) {
-            return Some(RowCharge {
-                namespace: name.split('/').next()?.parse().ok()?,
-                bytes: own,
-                kind: RowKind::Pinned,
-            });
-        }
-
-        let id = run_in(key)?;
-        let view = RunsView::new(state, 0);
-        let state_key = state_key(id);
-        let run: RunOwner = decode(&view.get(&state_key)?.value).ok()?;
-        let namespace = run.workflow.namespace;
-        if *key != state_key {
-            return Some(RowCharge { namespace, bytes: own, kind: RowKind::Pinned });
-        }
-
-        let kind = match run.state {
-            RunState::Running => RowKind::Pinned,
-            RunState::Finished | RunState::Cancelled => RowKind::Result { frees: kept_bytes(&view, id, run.state) },
-            RunState::Failed => RowKind::DeadLetter { frees: kept_bytes(&view, id, run.state) },
-        };
-        Some(RowCharge { namespace, bytes: own + INDEX_BYTES, kind })
+fn charge_row(state: &KeySpace, key: &Key) -> Option<Charge> {
+    if let Some(name) = key.as_str().strip_prefix(DEFINITIONS) {
+        let bytes = stored_bytes(key, &RunsView::new(state, 0).get(key)?.value);
+        return Some(Charge { namespace: name.split('/').next()?.parse().ok()?, bytes, kind: ChargeKind::Pinned });
     }
 
+    let id = run_in(key)?;
+    let view = RunsView::new(state, 0);
+    let own = stored_bytes(key, &view.get(key)?.value);
+    let state_key = state_key(id);
+    let run: RunOwner = decode(&view.get(&state_key)?.value).ok()?;
+    let namespace = run.workflow.namespace;
+    if *key != state_key {
+        return Some(Charge { namespace, bytes: own, kind: ChargeKind::Pinned });
+    }
+
+    let kind = match run.state {
+        RunState::Running => ChargeKind::Pinned,
+        RunState::Finished | RunState::Cancelled => ChargeKind::Result { frees: kept_bytes(&view, id, run.state) },
+        RunState::Failed => ChargeKind::DeadLetter { frees: kept_bytes(&view, id, run.state) },
+    };
+    Some(Charge { namespace, bytes: own + INDEX_BYTES, kind })
+}
+
+impl RowEviction for RunEviction {
     fn eviction_writes(&self, state: &KeySpace, key: &Key) -> Vec<Write> {
         let view = RunsView::new(state, 0);
         let Some(stored) = run_in(key).and_then(|id| view.run(id).ok()?) else { return Vec::new() };
@@ -83,5 +86,6 @@ fn kept_bytes(view: &RunsView<'_>, id: InvocationId, state: RunState) -> u64 {
         RunState::Cancelled => *key == state_key(id),
     };
     let rows = view.rows(&run_prefix(id));
-    INDEX_BYTES + rows.iter().filter(|(key, _)| is_kept(key)).map(|(key, entry)| row_bytes(key, entry)).sum::<u64>()
+    INDEX_BYTES
+        + rows.iter().filter(|(key, _)| is_kept(key)).map(|(key, entry)| stored_bytes(key, &entry.value)).sum::<u64>()
 }

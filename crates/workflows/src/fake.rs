@@ -30,6 +30,7 @@ pub fn workflows_with(
     let rules = StepRules { config: Config::default(), calls: calls.clone(), catalog: catalog.clone() };
     let observer: Arc<dyn EndObserver> = StepObserver::new(rules.clone(), keys.clone());
     let queue = observed_queue(calls, keys, catalog, vec![observer], clock.clone());
+    keys.set_accounting(crate::ACCOUNTING);
     let parts = WorkflowsParts { rules, keys: keys.clone(), calls: Arc::clone(&queue), clock: Arc::new(clock) };
     (Workflows::new(parts), queue)
 }

@@ -34,6 +34,7 @@ mod step_data; // the input and output of steps
 mod workflows;
 
 pub use self::{
+    accounting::ACCOUNTING,
     backup::hold_runs,
     config::Config,
     observer::StepObserver,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use onrush_async_calls::{
-    EndObserver, RowAccounting,
+    EndObserver, RowEviction,
     record::{CallEnd, EndedCall, StoredBody},
 };
 use onrush_kv::{KeySpace, StoreReplica, Write};
@@ -12,7 +12,7 @@ use onrush_types::{InvocationId, WorkflowStep};
 
 use crate::{
     StepRules,
-    accounting::RunAccounting,
+    accounting::RunEviction,
     change::RunChange,
     encoding::encode,
     part::StepPart,
@@ -92,8 +92,8 @@ impl EndObserver for StepObserver {
         writes.unwrap_or_else(|| self.store_result_for_leader(&part, &result, ended.ended_ms))
     }
 
-    fn row_accounting(&self) -> Option<&dyn RowAccounting> {
-        Some(&RunAccounting)
+    fn row_eviction(&self) -> Option<&dyn RowEviction> {
+        Some(&RunEviction)
     }
 }
 

@@ -16,7 +16,7 @@
 
 use bytes::Bytes;
 use onrush_async_calls::calls_store;
-use onrush_kv::{Change, Condition, Entry, EntryKey, Key, KeyPage, KeyRange, KeySpace, StoreError, Write};
+use onrush_kv::{Change, Condition, Entry, Key, KeyPage, KeyRange, KeySpace, StoreError, Write};
 use onrush_types::{Code, InvocationId, Label, StoreName, WorkflowName};
 
 use crate::{
@@ -36,9 +36,6 @@ pub(crate) const FIRST_TIME: u64 = 2;
 
 /// The highest time in a key.
 const MAX_TIME: u64 = (1 << 48) - 1;
-
-/// Page size for the scan of due rows.
-const DUE_PAGE: usize = 16;
 
 pub(crate) const DUE: &str = "workflow/due/";
 pub(crate) const LIVE: &str = "workflow/live/";
@@ -196,21 +193,12 @@ impl<'a> RunsView<'a> {
     }
 
     pub(crate) fn get(&self, key: &Key) -> Option<Entry> {
-        self.state.get(&EntryKey::new(&self.store, key), self.store_time_ms()).map(|entry| Entry::clone(entry))
+        self.state.get(&self.store, key, self.store_time_ms())
     }
 
     /// All rows with this prefix.
     pub(crate) fn rows(&self, prefix: &str) -> Vec<(Key, Entry)> {
-        let mut rows = Vec::new();
-        let mut range = KeyRange { prefix: prefix.to_owned(), after: None, limit: 0 };
-        loop {
-            let page = self.state.list(&self.store, &range, self.store_time_ms());
-            range.after = page.entries.last().map(|(key, _)| key.clone());
-            rows.extend(page.entries);
-            if !page.has_more {
-                return rows;
-            }
-        }
+        self.state.scan(&self.store, prefix, prefix, self.store_time_ms()).collect()
     }
 
     /// A page of the rows that are not due yet.
@@ -220,21 +208,10 @@ impl<'a> RunsView<'a> {
         self.state.list(&self.store, &range, self.store_time_ms())
     }
 
-    /// The first due rows. Reads small pages, because every run also has a row that is not due yet.
+    /// The first due rows.
     pub(crate) fn due_rows(&self, limit: usize) -> Vec<DueRow> {
-        let mut due: Vec<DueRow> = Vec::new();
-        while due.len() < limit {
-            let after = due.last().map(|last| last.key.clone());
-            let range = KeyRange { prefix: DUE.to_owned(), after, limit: DUE_PAGE };
-            let rows = self.state.list(&self.store, &range, self.store_time_ms()).entries;
-            let rows = rows.iter().filter_map(DueRow::parse).take_while(|row| row.due_ms <= self.now_ms);
-            let before = due.len();
-            due.extend(rows);
-            if due.len() < before + DUE_PAGE {
-                break;
-            }
-        }
-        due
+        let rows = self.state.scan(&self.store, DUE, DUE, self.store_time_ms()).filter_map(|row| DueRow::parse(&row));
+        rows.take_while(|row| row.due_ms <= self.now_ms).take(limit).collect()
     }
 
     pub(crate) fn run(&self, id: InvocationId) -> Result<Option<StoredRun>, StoreError> {

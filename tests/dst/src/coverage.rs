@@ -35,6 +35,7 @@ const FAULT_EVENTS: &[&str] = &[
     "log truncations",
     "snapshots installed",
     "snapshot installs finished at start",
+    "tables flushed",
     "nodes that exited",
     "store operations during faults",
     "store operations without a replica",

@@ -54,6 +54,7 @@ impl MachineDisk {
         let counters = self.parts().map(MemoryDisk::counters);
         DiskCounters {
             truncations: counters.iter().map(|part| part.truncations).sum(),
+            flushes: counters.iter().map(|part| part.flushes).sum(),
             installs: counters.iter().map(|part| part.installs).sum(),
         }
     }

@@ -33,7 +33,7 @@ const MAX_TRIES: usize = 3;
 /// Runs last seconds. With the defaults, no call would be repeated after a failure, and no flood would fill the store.
 fn config(settings: RunSettings) -> Config {
     let RunSettings { kind, retention } = settings;
-    let total_bytes = if kind == RunKind::Operator { ByteSize::mib(1) } else { Config::default().total_bytes };
+    let total_bytes = if kind == RunKind::Operator { Some(ByteSize::mib(1)) } else { Config::default().total_bytes };
     Config {
         retry_pause: Duration::from_millis(50),
         longest_pause: Duration::from_millis(400),

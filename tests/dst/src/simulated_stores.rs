@@ -59,6 +59,7 @@ pub(crate) fn build_group_host(
         registry: Arc::clone(consensus.groups()),
         peers: StoresClient::new(peers()),
         clock: context.clock,
+        call_accounting: onrush_workflows::ACCOUNTING,
         add_detector: Arc::new(move |group, detector| detectors.add_rollback_detector(group, detector)),
     };
     GroupHost::new(config(), host_context, context.stored)

@@ -2,6 +2,8 @@
 
 mod letter_requests; // the requests that `dlq show` prints
 
+use std::time::Duration;
+
 use onrush_api::views::{AsyncCallView, BacklogView, DeadLettersView, HeldWorkView};
 use onrush_proto::v1::{
     AsyncCall, DeadLetterFilter, DeadLettersReply, DescribeCallRequest, DescribeHeldRequest, GetBacklogRequest,
@@ -209,12 +211,38 @@ async fn set_paused(context: &CommandContext, name: &str, paused: bool) -> Resul
 async fn print_status(context: &CommandContext, name: &str) -> Result<(), CliError> {
     let name = parse_function_name(name, context.namespace.as_deref())?;
     let request = GetPausedRequest { namespace: name.namespace.to_string(), function: name.name.to_string() };
-    let paused = context.connect().await?.calls().get_paused(request).await?.into_inner().paused;
-    let state = if paused { "paused" } else { "not paused" };
-    match context.format {
-        OutputFormat::Json => output::print_json(&json!({ "paused": paused })),
-        OutputFormat::Table => output::print_line(format_args!("the asynchronous calls of {name} are {state}")),
+    let mut calls = context.connect().await?.calls();
+    let paused = calls.get_paused(request.clone()).await?.into_inner().paused;
+    // Older nodes have no backlogs.
+    let backlog = calls.get_backlog(GetBacklogRequest { namespace: request.namespace, function: request.function });
+    let backlog = backlog.await.map(|reply| BacklogView::from(reply.into_inner())).ok();
+
+    if context.format == OutputFormat::Json {
+        let mut status = json!({ "paused": paused });
+        if let Some(BacklogView { drain_seconds: Some(seconds), exceeds_max_age, .. }) = backlog {
+            status["drain_seconds"] = seconds.into();
+            status["exceeds_max_age"] = exceeds_max_age.into();
+        }
+        return output::print_json(&status);
     }
+    let state = if paused { "paused" } else { "not paused" };
+    output::print_line(format_args!("the asynchronous calls of {name} are {state}"))?;
+    backlog.as_ref().map_or(Ok(()), print_drain)
+}
+
+fn print_drain(backlog: &BacklogView) -> Result<(), CliError> {
+    let Some(seconds) = backlog.drain_seconds else { return Ok(()) };
+    // An estimate of an hour has no seconds.
+    let unit = if seconds < 600 { 1 } else { 60 };
+    let time = humantime::format_duration(Duration::from_secs(seconds.div_ceil(unit).saturating_mul(unit)));
+    output::print_line(format_args!("at the current rate, the backlog drains in {time}"))?;
+    if backlog.exceeds_max_age == Some(true) {
+        output::print_note(
+            "warning: calls may reach their max-age first, and become dead letters. Add workers, or raise the \
+             function's limits; `onrush dlq redrive` starts dead letters again",
+        );
+    }
+    Ok(())
 }
 
 async fn print_backlog(context: &CommandContext, name: &str) -> Result<(), CliError> {
@@ -226,6 +254,7 @@ async fn print_backlog(context: &CommandContext, name: &str) -> Result<(), CliEr
     }
 
     output::print_line(format_args!("calls of {name} that wait or run: {}", backlog.calls))?;
+    print_drain(&backlog)?;
     let listed = backlog.keys.len();
     if listed > 0 {
         let rows = backlog.keys.into_iter().map(|one| [one.key, one.calls.to_string()]);

@@ -3,7 +3,7 @@
 import { action, form, navigate } from "../actions.js";
 import { change, get, getCalls, path, pathOf, search } from "../api.js";
 import { h } from "../dom.js";
-import { chosenNamespace, functionOf, parseName, plural, shortName, time } from "../format.js";
+import { chosenNamespace, duration, functionOf, parseName, plural, shortName, time } from "../format.js";
 import {
   badge,
   card,
@@ -78,8 +78,10 @@ function pauseControls(name, signal) {
 }
 
 /** @param {Backlog} backlog */
-const backlog = ({ calls, keys, more }) => [
+const backlog = ({ calls, keys, more, drain_seconds, exceeds_max_age }) => [
   hint(`${plural(calls, "call")} waiting or running.${more ? " Only the largest keys are listed." : ""}`),
+  drain_seconds != null && hint(`At the current rate, the backlog drains in ${duration(drain_seconds * 1000)}.`),
+  exceeds_max_age === true && hint("Calls may reach their max-age first. Add workers, or raise the function's limits."),
   keys.length > 0 &&
     table(
       keys,

@@ -6,6 +6,7 @@ use onrush_async_calls::{
     record::{CallEnd, CallRecord, StoredCall, Target},
 };
 use onrush_proto::v1;
+use onrush_stats::DrainEstimate;
 use onrush_types::{InvocationId, Label};
 
 use super::{field, namespace};
@@ -43,9 +44,15 @@ pub(crate) fn call_to_wire(id: InvocationId, call: &StoredCall) -> v1::AsyncCall
     }
 }
 
-pub(crate) fn backlog_to_wire(backlog: Backlog) -> v1::Backlog {
+pub(crate) fn backlog_to_wire((backlog, drain): (Backlog, Option<DrainEstimate>)) -> v1::Backlog {
     let keys = backlog.keys.into_iter().map(|KeyBacklog { key, calls }| v1::KeyBacklog { key, calls }).collect();
-    v1::Backlog { calls: backlog.calls, keys, more: backlog.has_more_keys }
+    v1::Backlog {
+        calls: backlog.calls,
+        keys,
+        more: backlog.has_more_keys,
+        drain_seconds: drain.map(|drain| drain.seconds),
+        exceeds_max_age: drain.is_some_and(|drain| drain.exceeds_max_age),
+    }
 }
 
 /// A page of calls.

@@ -11,6 +11,7 @@ use onrush_async_calls::{
 };
 use onrush_invoke::Body;
 use onrush_proto::v1;
+use onrush_stats::DrainEstimate;
 use onrush_store_api::verify_body;
 use onrush_types::{Code, FunctionName, FunctionRef, InvocationId, Label};
 
@@ -192,11 +193,13 @@ impl Api {
         Ok(self.parts.calls.is_paused(function).await?)
     }
 
-    /// The calls of a function that wait or run, in all and per key.
-    pub(crate) async fn backlog(&self, function: &FunctionName) -> Result<Backlog, ApiError> {
+    /// The calls of a function that wait or run, in all and per key, and how long they will take.
+    pub(crate) async fn backlog(&self, function: &FunctionName) -> Result<(Backlog, Option<DrainEstimate>), ApiError> {
         self.allow(Some(&function.namespace), Operation::ListCalls)?;
         self.find(function, false).await?;
-        Ok(self.parts.calls.backlog(function).await?)
+        let backlog = self.parts.calls.backlog(function).await?;
+        let drain = if backlog.calls > 0 { self.drain_estimate(function).await } else { None };
+        Ok((backlog, drain))
     }
 
     /// The keys with which receivers check the callbacks of a namespace.

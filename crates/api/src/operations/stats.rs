@@ -8,7 +8,7 @@ use std::{
 
 use futures::{Stream, stream};
 use onrush_catalog::Function;
-use onrush_stats::{CallActivity, NodeReport, ReportSource, wanted_workers};
+use onrush_stats::{CallActivity, DrainEstimate, NodeReport, ReportSource, wanted_workers};
 use onrush_types::{FunctionName, NodeId, RuntimeKind};
 use tokio::{
     sync::{Mutex, OwnedSemaphorePermit},
@@ -134,6 +134,13 @@ impl Api {
         let reports = self.reports.get(now.checked_sub(SHARED_FOR).unwrap_or(now)).await;
         let failures = self.start_failures(&reports, |name| *name == function.name);
         failures.into_iter().map(|StartFailureView { node, why, .. }| NotReady { node, why }).collect()
+    }
+
+    /// What the leader of the calls expects for a function's backlog.
+    pub(crate) async fn drain_estimate(&self, function: &FunctionName) -> Option<DrainEstimate> {
+        let now = Instant::now();
+        let reports = self.reports.get(now.checked_sub(SHARED_FOR).unwrap_or(now)).await;
+        reports.values().flat_map(|report| &report.backlogs).find(|backlog| backlog.name == *function)?.drain
     }
 
     /// The failures of the newest versions of the selected functions.

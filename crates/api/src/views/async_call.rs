@@ -109,6 +109,13 @@ pub struct BacklogView {
     pub keys: Vec<KeyBacklogView>,
     /// Whether further keys have calls.
     pub more: bool,
+    /// How long the calls that are due will take, at the recent rate. Missing without a backlog, before the first of
+    /// its calls has ended, and while the function is paused or answers 429 or 503.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub drain_seconds: Option<u64>,
+    /// Whether calls may reach their `max-age` in that time, and become dead letters. Present with `drain_seconds`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub exceeds_max_age: Option<bool>,
 }
 
 /// The calls of one key that wait or run.
@@ -124,7 +131,13 @@ pub struct KeyBacklogView {
 impl From<v1::Backlog> for BacklogView {
     fn from(backlog: v1::Backlog) -> Self {
         let keys = backlog.keys.into_iter().map(|v1::KeyBacklog { key, calls }| KeyBacklogView { key, calls });
-        Self { calls: backlog.calls, keys: keys.collect(), more: backlog.more }
+        Self {
+            calls: backlog.calls,
+            keys: keys.collect(),
+            more: backlog.more,
+            drain_seconds: backlog.drain_seconds,
+            exceeds_max_age: backlog.drain_seconds.map(|_| backlog.exceeds_max_age),
+        }
     }
 }
 

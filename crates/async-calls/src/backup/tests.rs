@@ -99,7 +99,9 @@ impl Bench {
     async fn restore(&self) -> HeldWork {
         let catalog = self.catalog.watch().borrow().clone();
         let state = self.keys.state();
-        let (mut writes, held) = hold_calls(&state, &catalog);
+        let store = crate::calls_store();
+        let (writes, held) = hold_calls(&state, &store, &catalog);
+        let mut writes: Vec<_> = writes.collect();
         writes.extend(restart_schedules(&state, &catalog, self.queue.parts.clock.now_ms()));
         self.keys.write(&self.queue.store, writes).await.unwrap();
 
@@ -202,7 +204,7 @@ async fn a_schedule_whose_state_is_newer_than_the_catalog_continues() {
     let bench = Bench::new().await;
     bench.set_schedule(json!({ "every": "2m" })).await;
     let rows = newer.keys.state();
-    let rows = rows.entries.iter().map(|(key, entry)| set(key.key.clone(), entry.value.clone()));
+    let rows = rows.entries().map(|(key, entry)| set(key.key, entry.value));
     bench.keys.write(&bench.queue.store, rows.collect()).await.unwrap();
     bench.restore().await;
     bench.start_scheduler();

@@ -195,7 +195,7 @@ fn a_dead_letter_is_sent_again_or_deleted_with_all_its_rows() {
     assert_eq!(apply(&mut state, again), None, "only once");
     apply(&mut state, end_writes(id, &letter, revision, &RETENTION)).unwrap();
     apply(&mut state, purge_writes(id, &letter.call.function)).unwrap();
-    let left: Vec<_> = state.entries.keys().map(|key| key.key.as_str().to_owned()).collect();
+    let left: Vec<_> = state.entries().map(|(key, _)| key.key.to_string()).collect();
     assert_eq!(left, ["n/default/mail", "s/default"], "only the totals");
 }
 
@@ -218,5 +218,5 @@ fn the_end_of_a_call_leaves_a_row_for_the_next_one_in_its_order() {
     let view = CallsView { state: &state, store: &store, now_ms: 1 };
     assert_eq!(view.first_in_order("ab"), Some(ids[1]));
     let rows: Vec<_> = view.due_rows(&QueueName::of(&call), crate::rows::Turn::New).collect();
-    assert!(rows.iter().any(|row| row.id == ids[0] && row.order == Some("ab")), "{rows:?}");
+    assert!(rows.iter().any(|row| row.id == ids[0] && row.order() == Some("ab")), "{rows:?}");
 }

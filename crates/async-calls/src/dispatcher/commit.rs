@@ -15,7 +15,7 @@ use crate::{
     encoding::Stored as _,
     follow_up::unused_requests,
     metrics,
-    record::CallRecord,
+    record::{CallEnd, CallRecord, Target},
     rows::{QueueName, call_key, running_key},
 };
 
@@ -135,6 +135,10 @@ impl Dispatcher {
             Effect::End { ended, request, .. } => {
                 metrics::count_end(ended.end);
                 self.log.log_end(id, &ended);
+                let has_run = matches!(ended.call.target, Target::Function(_)) && ended.end != CallEnd::TooOld;
+                if let Some(meter) = state.drain_meters.get_mut(&ended.call.function).filter(|_| has_run) {
+                    meter.record_end();
+                }
 
                 let unused = request.map(|request| unused_requests(id, &ended, &request)).unwrap_or_default();
                 if !unused.is_empty() {

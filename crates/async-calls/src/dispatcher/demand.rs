@@ -3,9 +3,10 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use onrush_stats::FunctionBacklog;
+use onrush_stats::{DrainEstimate, FunctionBacklog};
 use onrush_types::{FunctionName, QueueLimits};
 use tokio::time::Instant;
+use tracing::warn;
 
 use super::{Dispatcher, DispatcherState, limits::RoundLimits};
 use crate::{
@@ -40,6 +41,7 @@ impl Dispatcher {
         let counter = DueCounter { view, limits: &limits, max_rows: MAX_ROWS / functions.len().max(1) };
 
         let mut backlogs = Vec::new();
+        let mut meters = std::mem::take(&mut state.drain_meters);
         for name in functions {
             let queue = QueueName::of_function(&name);
             let aimd_limit = state.aimd_limits.get(&queue);
@@ -54,7 +56,15 @@ impl Dispatcher {
             let configured = self.queue.config.running.map(|limit| limit as u64);
             let max_running = function.concurrency.map(u64::from).into_iter().chain(configured).min();
             if due > 0 {
-                backlogs.push(FunctionBacklog { name, due, running, max_per_s, max_running });
+                let mut meter = meters.remove(&name).unwrap_or_default();
+                let drain = meter.estimate(due, counter.remaining_age(&queue), now);
+                if let Some(DrainEstimate { seconds, exceeds_max_age: true }) = drain
+                    && !std::mem::replace(&mut meter.has_warned, true)
+                {
+                    warn!(function = %name, due, seconds, "calls may reach max-age before their backlog has drained");
+                }
+                state.drain_meters.insert(name.clone(), meter);
+                backlogs.push(FunctionBacklog { name, due, running, max_per_s, max_running, drain });
             }
         }
         self.queue.demand.set_backlogs(backlogs);
@@ -78,8 +88,8 @@ impl DueCounter<'_> {
         let mut orders = BTreeSet::new();
         for row in FairRows::new(self.view, &queue, Turn::New, String::new(), allowance).take(self.max_rows) {
             read += 1;
-            match row.order {
-                Some(order) => drop(orders.insert(order)),
+            match row.order() {
+                Some(order) => drop(orders.insert(order.to_owned())),
                 None => unordered += 1,
             }
         }
@@ -99,6 +109,17 @@ impl DueCounter<'_> {
         let due = unfinished.unwrap_or_default().unsigned_abs().saturating_sub(running + later as u64);
         // Calls that share an ordering key say nothing about the rest of the queue.
         if ready < read as u64 { ready.max(due * unordered / read as u64) } else { ready.max(due) }
+    }
+
+    /// The time until the next call of a queue reaches its maximum age.
+    fn remaining_age(&self, queue: &QueueName) -> Option<Duration> {
+        let row = self.view.due_rows(queue, Turn::New).next().or_else(|| self.view.first_flow_row(queue))?;
+        let (mut call, _) = self.view.read::<CallRecord>(&call_key(row.id)).ok()??;
+        // The steps of a run wait for their turn without aging.
+        let max_age_ms = call.policy.max_age_ms;
+        call.discount_wait_for_turn(self.view.now_ms);
+        let remaining = Duration::from_millis(call.expires_ms().saturating_sub(self.view.now_ms));
+        (call.policy.max_age_ms == max_age_ms).then_some(remaining)
     }
 
     /// Whether the next call waits because it was refused, as all are in a cluster without workers.

@@ -48,7 +48,7 @@ impl Dispatcher {
         let mut transitions = Vec::new();
         let observed = std::mem::take(&mut state.observed);
         for (key, row) in view.entries("r/") {
-            let Some(id) = id_in(key) else { continue };
+            let Some(id) = id_in(&key) else { continue };
             if state.running.get(&id).is_some_and(|running| running.abort.is_some()) || changing.contains(&id) {
                 continue;
             }
@@ -64,7 +64,7 @@ impl Dispatcher {
             let running = RunningCall { queue: QueueName::of(&call), call, revision, request, abort: None };
             let mut transition = self.settle(id, running, outcome, state.clock_step);
             // The view may lack the takeover of the attempt.
-            transition.writes.splice(..0, delete_unchanged_row(key.clone(), row.revision));
+            transition.writes.splice(..0, delete_unchanged_row(key, row.revision));
             transitions.push(transition);
         }
 

@@ -42,7 +42,7 @@ impl Reminders {
             if row.due_ms <= view.now_ms {
                 // A backlog is skipped as a whole.
                 let queue = row.queue();
-                self.cursor = Some(if row.flow.is_some() { queue.end() } else { queue.end_of_due_rows(view.now_ms) });
+                self.cursor = Some(if row.flow().is_some() { queue.end() } else { queue.end_of_due_rows(view.now_ms) });
                 continue;
             }
             self.cursor = Some(row.key.clone());
@@ -51,12 +51,7 @@ impl Reminders {
         transitions
     }
 
-    fn remind(
-        &mut self,
-        view: CallsView<'_>,
-        row: &WaitingRow<'_>,
-        clock_step: Option<ClockStep>,
-    ) -> Option<Transition> {
+    fn remind(&mut self, view: CallsView<'_>, row: &WaitingRow, clock_step: Option<ClockStep>) -> Option<Transition> {
         if self.added.contains_key(&row.id) {
             return None;
         }

@@ -235,7 +235,7 @@ impl Progress {
     }
 
     /// An unreadable record must not block other calls. It is kept, because a later build may be able to read it.
-    fn report_unreadable(&mut self, row: &WaitingRow<'_>, reason: &StoreError) {
+    fn report_unreadable(&mut self, row: &WaitingRow, reason: &StoreError) {
         if self.unreadable.len() >= MAX_UNREADABLE {
             self.unreadable.clear();
         }
@@ -263,14 +263,14 @@ fn is_blocked(running: &BTreeMap<InvocationId, RunningCall>, ready: &ReadyCall) 
 
 /// Whether a call must move to another row instead of starting: a clock step has made it due, or it has a key but was
 /// found outside that key's flow. Updates the call's due time.
-fn must_move(call: &mut CallRecord, row: &WaitingRow<'_>, clock_step: Option<ClockStep>) -> bool {
+fn must_move(call: &mut CallRecord, row: &WaitingRow, clock_step: Option<ClockStep>) -> bool {
     let due_ms = call.due_ms;
     call.discount_clock_step(clock_step);
     if call.due_ms != due_ms {
         return true;
     }
 
-    let is_outside_flow = call.policy.flow.as_ref().is_some_and(|flow| row.flow != Some(flow.flow_name().as_str()));
+    let is_outside_flow = call.policy.flow.as_ref().is_some_and(|flow| row.flow() != Some(flow.flow_name().as_str()));
     if is_outside_flow {
         call.due_ms = IMMEDIATELY;
     }
@@ -288,8 +288,8 @@ fn postpone(ready: &ReadyCall, row: Key) -> Transition {
 
 /// Deletes a row that leads to no startable call. If the first call with the row's ordering key is not due yet,
 /// rewrites that call's own row, which a leader with a fast clock may have deleted.
-fn drop_stale_row(view: CallsView<'_>, row: &WaitingRow<'_>) -> Transition {
-    let first = row.order.and_then(|order| view.first_in_order(order));
+fn drop_stale_row(view: CallsView<'_>, row: &WaitingRow) -> Transition {
+    let first = row.order().and_then(|order| view.first_in_order(order));
     if let Some(id) = first
         && let Ok(Some((call, revision))) = view.read::<CallRecord>(&call_key(id))
         && call.lease.is_none()
@@ -298,6 +298,6 @@ fn drop_stale_row(view: CallsView<'_>, row: &WaitingRow<'_>) -> Transition {
         return postpone(&ReadyCall { id, call, revision }, row.key.clone());
     }
 
-    let writes = delete_unchanged_row(row.key.clone(), view.revision(row.key).unwrap_or_default());
+    let writes = delete_unchanged_row(row.key.clone(), view.revision(&row.key).unwrap_or_default());
     Transition { id: row.id, writes, effect: Effect::Nothing }
 }

@@ -335,7 +335,7 @@ async fn removing_a_function_ends_its_pause() {
     let id = bench.accept("a", CallOptions::default()).await;
     remove().await;
     assert_eq!(bench.end_of(id).await.end, CallEnd::FunctionGone);
-    assert!(!bench.keys.state().entries.keys().any(|key| key.key.as_str().starts_with("p/")));
+    assert!(!bench.keys.keys().iter().any(|key| key.starts_with("p/")));
 
     // A pause outlasts a deploy, and not a removal that a deploy follows immediately.
     bench.deploy(AsyncPolicy::default()).await;

@@ -96,7 +96,7 @@ async fn without_a_majority_nothing_is_accepted() {
 
 #[tokio::test]
 async fn a_function_with_too_many_calls_is_refused() {
-    let (queue, _) = new_queue(Config { waiting: 2, ..Config::default() }).await;
+    let (queue, _) = new_queue(Config { waiting: Some(2), ..Config::default() }).await;
     for _ in 0..2 {
         queue.accept(call("mail", vec![], CallOptions::default())).await.unwrap();
     }

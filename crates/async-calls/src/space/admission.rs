@@ -131,7 +131,7 @@ impl CallQueue {
 
     /// False below cluster version 8, where no pressure would stop the namespace's growth.
     async fn may_use_reserve(&self, namespace: &Label) -> bool {
-        let max_bytes = self.config.total_bytes.0 / 64;
+        let max_bytes = self.config.limits().total_bytes / 64;
         self.supports(Feature::FairCalls) && self.waiting_bytes(namespace).await.is_ok_and(|bytes| bytes < max_bytes)
     }
 

@@ -1,16 +1,13 @@
 //! Which namespace a row counts against, and whether it may be deleted early.
 
-use onrush_kv::{Entry, Key, KeySpace, Write};
-use onrush_types::Label;
+use bytes::Bytes;
+use onrush_kv::{Accounting, Charge, ChargeKind, Key, KeySpace, Write, stored_bytes};
 
 use crate::{
     encoding::CallOwner,
     idempotency::FirstRequest,
-    rows::{CallsView, call_key, dead_letter_key, ended_key},
+    rows::{CallsView, call_key, calls_store, dead_letter_key, ended_key},
 };
-
-/// The store's per-row overhead, in addition to the key and the value.
-const ROW_OVERHEAD: u64 = 64;
 
 /// The size of a request row, excluding its URI, headers and body.
 const REQUEST_ROW_BYTES: u64 = 128;
@@ -18,41 +15,11 @@ const REQUEST_ROW_BYTES: u64 = 128;
 /// The size of an ordering row or a dead letter's index row.
 const INDEX_ROW_BYTES: u64 = 150;
 
-/// What a row counts against a namespace's share.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RowCharge {
-    /// The namespace that is charged.
-    pub namespace: Label,
-    /// The size of the row, plus the size of dependent rows that have no charge of their own.
-    pub bytes: u64,
-    /// Decides whether and in which order the row is evicted.
-    pub kind: RowKind,
-}
-
-/// What may happen to a row when its namespace is out of space.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum RowKind {
-    /// Never evicted on its own.
-    Pinned,
-    /// An idempotency key, which is kept until it expires.
-    Key,
-    /// Evicted first.
-    Result {
-        /// The bytes of all rows that are deleted with it.
-        frees: u64,
-    },
-    /// Evicted once no result is left.
-    DeadLetter {
-        /// The bytes of all rows that are deleted with it.
-        frees: u64,
-    },
-}
+/// Charges the rows of calls and triggers.
+pub const CALL_ACCOUNTING: Accounting = Accounting { direct: direct_charge, dependent: old_key_charge };
 
 /// Another feature with rows in the store of calls, such as workflows.
-pub trait RowAccounting: Send + Sync {
-    /// The charge of a row of this state; `None` for the rows of other features.
-    fn charge(&self, state: &KeySpace, key: &Key, entry: &Entry) -> Option<RowCharge>;
-
+pub trait RowEviction: Send + Sync {
     /// The writes that delete a result or dead letter with all its rows; empty for the rows of other features. A long
     /// list is split into batches, so conditional writes must come first.
     fn eviction_writes(&self, state: &KeySpace, key: &Key) -> Vec<Write>;
@@ -61,41 +28,41 @@ pub trait RowAccounting: Send + Sync {
     fn count_eviction(&self);
 }
 
-/// The size of a row, as the store's quota counts it.
-pub fn row_bytes(key: &Key, entry: &Entry) -> u64 {
-    ROW_OVERHEAD + (key.as_str().len() + entry.value.len()) as u64
-}
-
 /// The charge of a call or trigger row that names its namespace. Requests and indexes are charged with their call.
-pub(super) fn direct_charge(key: &Key, entry: &Entry) -> Option<RowCharge> {
+fn direct_charge(key: &Key, value: &Bytes) -> Option<Charge> {
     let (prefix, rest) = key.as_str().split_once('/')?;
-    let own = row_bytes(key, entry);
+    let own = stored_bytes(key, value);
     let with_request = |call: &CallOwner| own + REQUEST_ROW_BYTES + call.request_bytes;
 
     let (namespace, bytes, kind) = match prefix {
         "c" => {
-            let call = CallOwner::of_call(&entry.value)?;
+            let call = CallOwner::of_call(value)?;
             let bytes = with_request(&call) + if call.is_ordered { INDEX_ROW_BYTES } else { 0 };
-            (call.namespace, bytes, RowKind::Pinned)
+            (call.namespace, bytes, ChargeKind::Pinned)
         }
-        "e" => (CallOwner::of_ended_call(&entry.value)?.namespace, own, RowKind::Result { frees: own }),
+        "e" => (CallOwner::of_ended_call(value)?.namespace, own, ChargeKind::Result { frees: own }),
         "x" => {
-            let call = CallOwner::of_ended_call(&entry.value)?;
+            let call = CallOwner::of_ended_call(value)?;
             let bytes = with_request(&call) + INDEX_ROW_BYTES;
-            (call.namespace, bytes, RowKind::DeadLetter { frees: bytes })
+            (call.namespace, bytes, ChargeKind::DeadLetter { frees: bytes })
         }
-        "k" => (FirstRequest::decode(&entry.value)?.namespace?, own, RowKind::Key),
-        "w" | "v" | "g" | "h" | "p" | "n" | "l" | "u" => (rest.split('/').next()?.parse().ok()?, own, RowKind::Pinned),
+        "k" => (FirstRequest::decode(value)?.namespace?, own, ChargeKind::Key),
+        "w" | "v" | "g" | "h" | "p" | "n" | "l" | "u" => {
+            (rest.split('/').next()?.parse().ok()?, own, ChargeKind::Pinned)
+        }
         _ => return None,
     };
-    Some(RowCharge { namespace, bytes, kind })
+    Some(Charge { namespace, bytes, kind })
 }
 
 /// The charge of an idempotency key from cluster version 7. The namespace is known only while the key's call is stored.
-pub(super) fn old_key_charge(view: CallsView<'_>, key: &Key, entry: &Entry) -> Option<RowCharge> {
+fn old_key_charge(state: &KeySpace, key: &Key) -> Option<Charge> {
     key.as_str().strip_prefix("k/")?;
-    let id = FirstRequest::decode(&entry.value)?.id;
-    let charge_of = |row: Key| direct_charge(&row, view.entry(&row)?);
+    let view = CallsView { state, store: &calls_store(), now_ms: 0 };
+    let value = view.entry(key)?.value;
+    let id = FirstRequest::decode(&value).filter(|first| first.namespace.is_none())?.id;
+
+    let charge_of = |row: Key| direct_charge(&row, &view.entry(&row)?.value);
     let call = [ended_key, call_key, dead_letter_key].into_iter().find_map(|row| charge_of(row(id)))?;
-    Some(RowCharge { namespace: call.namespace, bytes: row_bytes(key, entry), kind: RowKind::Key })
+    Some(Charge { namespace: call.namespace, bytes: stored_bytes(key, &value), kind: ChargeKind::Key })
 }

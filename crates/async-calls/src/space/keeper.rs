@@ -2,15 +2,14 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use onrush_kv::{Change, KeySpace, Write};
+use onrush_kv::{Change, Evictable, KeySpace, Write};
 use onrush_types::{Feature, Label};
 
 use super::{
-    Pressure, RowAccounting,
+    Pressure, RowEviction,
     admission::read_pressure,
-    ledger::{Evictable, Ledger},
     log::SpaceLog,
-    share::StoreSpace,
+    share::{StoreSpace, Usage},
 };
 use crate::{
     CallQueue, metrics,
@@ -18,11 +17,12 @@ use crate::{
     upkeep::EarlyDeletion,
 };
 
-/// The leader's accounting state.
+/// Maximum number of results and dead letters that one round evicts per namespace.
+const MAX_EVICTED: usize = 4_000;
+
+/// What the leader keeps between rounds.
 #[derive(Default)]
 pub(crate) struct SpaceKeeper {
-    /// `None` while the store is so small that no namespace can reach a limit.
-    ledger: Option<Ledger>,
     log: SpaceLog,
 }
 
@@ -31,51 +31,33 @@ struct Eviction<'a> {
     namespace: &'a Label,
     is_dead_letter: bool,
     /// `None` for a call.
-    feature: Option<&'a dyn RowAccounting>,
+    feature: Option<&'a dyn RowEviction>,
 }
 
 impl SpaceKeeper {
     /// Enforces the shares in this state of the store. The next round retries failed writes.
     pub(crate) async fn enforce(&mut self, queue: &Arc<CallQueue>, state: &Arc<KeySpace>) {
-        let stored = state.stored_bytes(None);
-        let space = StoreSpace::new(&queue.config, stored);
-        // Hysteresis, because rebuilding the ledger reads all rows.
-        let threshold = space.tracking_threshold() / if self.ledger.is_some() { 2 } else { 1 };
-        let mut ledger = self.ledger.take().filter(|_| stored >= threshold).unwrap_or_default();
-        if stored >= threshold {
-            ledger.update(state, queue).await;
-        }
-
+        let space = StoreSpace::new(&queue.config, state.stored_bytes(None), state.disk_bytes);
         let view = CallsView { state, store: &queue.store, now_ms: 0 };
-        let usages: Vec<_> = ledger.accounts.values().map(|account| account.usage).collect();
+        let usages: Vec<_> = state.accounts().map(|(_, account)| Usage::from(account)).collect();
         let share = space.share(&usages);
         *queue.fullest_share.lock() = usages.iter().map(|usage| usage.pinned_ratio(share)).fold(0.0, f64::max);
-        let pressures = if queue.supports(Feature::FairCalls) {
-            self.pressure_writes(view, &ledger, space, share)
-        } else {
-            Vec::new()
-        };
-        tokio::join!(queue.write_changes(pressures), self.evict(queue, view, &ledger, share));
+        let pressures =
+            if queue.supports(Feature::FairCalls) { self.pressure_writes(view, space, share) } else { Vec::new() };
+        tokio::join!(queue.write_changes(pressures), self.evict(queue, view, share));
 
         self.log.flush();
-        self.ledger = (stored >= threshold).then_some(ledger);
     }
 
     /// The writes that bring the stored pressures up to date.
-    fn pressure_writes(
-        &mut self,
-        view: CallsView<'_>,
-        ledger: &Ledger,
-        space: StoreSpace,
-        share: u64,
-    ) -> Vec<Vec<Write>> {
+    fn pressure_writes(&mut self, view: CallsView<'_>, space: StoreSpace, share: u64) -> Vec<Vec<Write>> {
         let mut stored: BTreeMap<_, _> =
-            view.entries(PRESSURES).filter_map(|(key, row)| read_pressure(key, row)).collect();
+            view.entries(PRESSURES).filter_map(|(key, row)| read_pressure(&key, &row)).collect();
 
         let mut changed = Vec::new();
-        for (namespace, account) in &ledger.accounts {
+        for (namespace, account) in view.state.accounts() {
             let previous = stored.remove(namespace).unwrap_or_default();
-            let pressure = space.pressure(account.usage, share, previous);
+            let pressure = space.pressure(account.into(), share, previous);
             if pressure > previous {
                 self.log.events_of(namespace).pressure = pressure;
             }
@@ -86,32 +68,59 @@ impl SpaceKeeper {
         changed
     }
 
-    async fn evict(&mut self, queue: &Arc<CallQueue>, view: CallsView<'_>, ledger: &Ledger, share: u64) {
+    async fn evict(&mut self, queue: &Arc<CallQueue>, view: CallsView<'_>, share: u64) {
         let mut evictions = Vec::new();
         let mut deletions = Vec::new();
-        for (namespace, account) in &ledger.accounts {
-            for evictable in account.excess(share) {
-                let Some((deletion, feature)) = plan_deletion(queue, view, evictable) else { continue };
-                evictions.push(Eviction { namespace, is_dead_letter: evictable.is_dead_letter, feature });
-                deletions.push(deletion);
+        for (namespace, account) in view.state.accounts() {
+            let usage = Usage::from(account);
+            if usage.evictable == 0 || usage.total <= usage.allowance(share) {
+                continue;
             }
+            view.state.read_in_place(|| {
+                for evictable in find_excess(usage, share, view.state.evictable(namespace)) {
+                    let Some((deletion, feature)) = plan_deletion(queue, view, &evictable) else { continue };
+                    evictions.push(Eviction { namespace, is_dead_letter: evictable.is_dead_letter, feature });
+                    deletions.push(deletion);
+                }
+            });
         }
 
         let are_deleted = queue.delete_early(deletions).await;
         for (eviction, _) in evictions.into_iter().zip(are_deleted).filter(|(_, is_deleted)| *is_deleted) {
             let events = self.log.events_of(eviction.namespace);
             *(if eviction.is_dead_letter { &mut events.dead_letters } else { &mut events.results }) += 1;
-            eviction.feature.map_or_else(metrics::count_evicted, RowAccounting::count_eviction);
+            eviction.feature.map_or_else(metrics::count_evicted, RowEviction::count_eviction);
         }
     }
 }
 
 impl CallQueue {
     /// The part of its share that the fullest namespace needs for unfinished calls and idempotency keys. 0 unless this
-    /// node leads the calls, and while all namespaces are far from their limits.
+    /// node leads the calls.
     pub fn fullest_share(&self) -> f64 {
         *self.fullest_share.lock()
     }
+}
+
+/// The rows to evict so that a namespace fits into its share.
+fn find_excess(usage: Usage, share: u64, rows: impl Iterator<Item = Evictable>) -> Vec<Evictable> {
+    let allowance = usage.allowance(share);
+    let mut target = allowance;
+    let mut remaining = usage.total;
+    let mut excess = Vec::new();
+
+    for evictable in rows.take(MAX_EVICTED) {
+        if remaining <= target {
+            break;
+        }
+        if evictable.is_dead_letter {
+            // Leaves headroom for results. Otherwise each new result would be evicted before its client reads it.
+            target = allowance - allowance / 16;
+        }
+        remaining = remaining.saturating_sub(evictable.frees);
+        excess.push(evictable);
+    }
+    excess
 }
 
 /// The deletion of a row, with the feature that it belongs to.
@@ -119,11 +128,11 @@ fn plan_deletion<'a>(
     queue: &'a CallQueue,
     view: CallsView<'_>,
     evictable: &Evictable,
-) -> Option<(EarlyDeletion, Option<&'a dyn RowAccounting>)> {
+) -> Option<(EarlyDeletion, Option<&'a dyn RowEviction>)> {
     if let Some(deletion) = EarlyDeletion::of_call(view, &evictable.key) {
         return Some((deletion, None));
     }
-    queue.row_accountings().find_map(|feature| {
+    queue.row_evictions().find_map(|feature| {
         let writes = feature.eviction_writes(view.state, &evictable.key);
         (!writes.is_empty()).then(|| (EarlyDeletion::of_rows(writes), Some(feature)))
     })

@@ -4,6 +4,8 @@
 //! like the dynamic thresholds of a switch's shared buffer: however many namespaces flood, space remains for the
 //! others.
 
+use onrush_kv::Account;
+
 use crate::Config;
 
 /// What the rows of one namespace take, in bytes.
@@ -51,6 +53,12 @@ impl Pressure {
     }
 }
 
+impl From<Account> for Usage {
+    fn from(Account { total, keys, evictable }: Account) -> Self {
+        Self { total, keys, evictable }
+    }
+}
+
 impl Usage {
     /// The bytes that cannot be evicted.
     const fn pinned(self) -> u64 {
@@ -85,15 +93,11 @@ pub(crate) struct StoreSpace {
 }
 
 impl StoreSpace {
-    pub(crate) fn new(config: &Config, stored: u64) -> Self {
-        let capacity = config.accept_quota().total_bytes;
-        let reserve = (config.total_bytes.0 - capacity) / 2;
-        Self { namespace_limit: config.namespace_bytes.0, capacity, reserve, stored }
-    }
-
-    /// Below this size of the store no namespace can reach a limit, so usage need not be tracked.
-    pub(crate) fn tracking_threshold(self) -> u64 {
-        self.namespace_limit.min(self.capacity / 2) / 2
+    pub(crate) fn new(config: &Config, stored: u64, disk_bytes: u64) -> Self {
+        let limits = config.limits().on_disk(disk_bytes);
+        let capacity = config.accept_quota().on_disk(disk_bytes).total_bytes;
+        let reserve = (limits.total_bytes - capacity) / 2;
+        Self { namespace_limit: limits.namespace_bytes, capacity, reserve, stored }
     }
 
     /// The share of each of these namespaces.
@@ -156,7 +160,7 @@ mod tests {
 
     fn space(usages: &[Usage], unattributed_mib: u64) -> StoreSpace {
         let stored = usages.iter().map(|usage| usage.total).sum::<u64>() + unattributed_mib * MIB;
-        StoreSpace::new(&Config::default(), stored)
+        StoreSpace::new(&Config::default(), stored, 0)
     }
 
     #[test]

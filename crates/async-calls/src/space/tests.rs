@@ -7,12 +7,11 @@ use bytesize::ByteSize;
 use http::{Request, Response};
 use onrush_catalog::{CatalogStore as _, Command, fake::FakeStore};
 use onrush_invoke::{Body, Invocation, Invoke, InvokeError, LoadReport, Reply};
-use onrush_kv::{Change, KeyValueStore as _, Write, fake::FakeKeyValueStore};
+use onrush_kv::{Change, KeySpace, KeyValueStore as _, Write, fake::FakeKeyValueStore};
 use onrush_types::{ClusterVersion, ClusterView, Code, CodedError, FunctionName, InvocationId};
 use tokio::{sync::watch, time::sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::ledger::Ledger;
 use crate::{
     CallOptions, CallQueue, Config, Dispatcher, NewCall, calls_store,
     fake::{catalog_with, commit, deploy, queue, view_of_nodes},
@@ -58,7 +57,11 @@ impl Bench {
 
     async fn start_with(catalog: &FakeStore, total: u64) -> Self {
         let keys = Arc::new(FakeKeyValueStore::default());
-        let config = Config { total_bytes: ByteSize(total), namespace_bytes: ByteSize(total / 2), ..Config::default() };
+        let config = Config {
+            total_bytes: Some(ByteSize(total)),
+            namespace_bytes: Some(ByteSize(total / 2)),
+            ..Config::default()
+        };
         let queue = queue(config, &keys, catalog.watch());
         let nodes = watch::Sender::new(Arc::new(view_of_nodes(&[(1, 1, true)])));
         let dispatcher = Dispatcher::new(Arc::clone(&queue), Arc::new(Job), keys.clone(), nodes.subscribe());
@@ -116,7 +119,7 @@ impl Bench {
     }
 
     async fn assert_shop_is_unharmed(&self) {
-        let new = self.send("shop", "/200/9", 9, with_key(self.keys.state().entries.len())).await.unwrap();
+        let new = self.send("shop", "/200/9", 9, with_key(self.keys.keys().len())).await.unwrap();
         sleep(Duration::from_secs(5)).await;
         assert_eq!(self.are_known(&self.of_shop).await, [true, true], "another namespace has lost data");
         assert_eq!(self.queue.find(new).await.unwrap().unwrap().state(), "finished");
@@ -218,7 +221,7 @@ async fn rows_of_version_7_count_against_their_namespace() {
     }
     bench.assert_shop_is_unharmed().await;
     let is_new_row = |key: &str, value: &[u8]| key.starts_with("f/") || (key.starts_with("k/") && value[0] != 1);
-    assert!(!bench.keys.state().entries.iter().any(|(key, entry)| is_new_row(key.key.as_str(), &entry.value)));
+    assert!(!bench.keys.state().entries().any(|(key, entry)| is_new_row(key.key.as_str(), &entry.value)));
 
     commit(&catalog, Command::SetLevel { level: ClusterVersion::NEWEST, held: false }).await;
     sleep(Duration::from_secs(2)).await;
@@ -252,21 +255,20 @@ async fn replies_of_an_overfull_namespace_become_objects() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_new_leader_finds_the_usage_that_the_last_one_has_tracked() {
+async fn the_usage_that_proposals_have_tracked_is_that_of_the_rows() {
     let bench = Bench::start().await;
-    let mut tracked = Ledger::default();
     for number in 0..300 {
         let options = CallOptions { order_key: (number % 5 == 0).then(|| "a".to_owned()), ..with_key(number) };
         let path = ["/200/20000", "/400/9", "/500/0"][number % 3];
         bench.send(["lab", "lab2"][number % 2], path, number * 10, options).await.unwrap();
         sleep(Duration::from_millis(70)).await;
-        tracked.update(&bench.keys.state(), &bench.queue).await;
     }
 
-    let mut rebuilt = Ledger::default();
-    rebuilt.update(&bench.keys.state(), &bench.queue).await;
-    assert_eq!(tracked.accounts, rebuilt.accounts);
-    let charged: u64 = rebuilt.accounts.values().map(|account| account.usage.total).sum();
+    let tracked = bench.keys.state();
+    let mut rebuilt = KeySpace::restore(tracked.revision, tracked.time_ms, tracked.entries(), []);
+    rebuilt.set_accounting(super::CALL_ACCOUNTING);
+    assert_eq!(tracked.accounts().collect::<Vec<_>>(), rebuilt.accounts().collect::<Vec<_>>());
+    let charged: u64 = rebuilt.accounts().map(|(_, account)| account.total).sum();
     let stored = bench.keys.state().stored_bytes(None);
     assert!(charged.abs_diff(stored) < stored / 100, "{charged} of {stored} bytes");
 }

@@ -60,8 +60,8 @@ impl EventSink {
 
 /// Bounds the calls that run or wait for a retry, too: they may take a quarter of the namespace's space.
 fn max_unfinished(config: &Config, body_bytes: u64) -> u64 {
-    let by_space = config.namespace_bytes.0 / 4 / (CALL_BYTES + body_bytes.min(MAX_INLINE_BYTES));
-    by_space.min(u64::from(config.waiting) / 2).max(1)
+    let by_space = config.limits().namespace_bytes / 4 / (CALL_BYTES + body_bytes.min(MAX_INLINE_BYTES));
+    by_space.min(config.waiting.map_or(u64::MAX, u64::from) / 2).max(1)
 }
 
 #[cfg(test)]
@@ -76,7 +76,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_source_waits_while_its_function_has_many_calls_or_they_take_much_space() {
-        let small = Config { namespace_bytes: ByteSize::mib(1), ..Config::default() };
+        let small = Config { namespace_bytes: Some(ByteSize::mib(1)), ..Config::default() };
         for (config, body_bytes, expected) in
             [(Config::default(), 256, BATCH), (small.clone(), 256, 113), (small, 1 << 20, 3)]
         {

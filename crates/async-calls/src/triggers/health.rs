@@ -304,10 +304,10 @@ pub(super) fn survey_health(view: CallsView<'_>, catalog: &Catalog) -> HealthSur
     let mut survey = HealthSurvey::default();
     for (key, entry) in view.entries(&health_prefix(None)) {
         let Ok(health) = <TriggerHealth as Stored>::decode(&entry.value) else { continue };
-        match find_trigger(key).filter(|trigger| trigger.changed.0 == health.definition) {
+        match find_trigger(&key).filter(|trigger| trigger.changed.0 == health.definition) {
             Some(trigger) if health.is_failing(view.now_ms) => survey.failing.push(trigger.spec.source.kind()),
             None if health.definition <= catalog.revision.0 => {
-                survey.outdated.push(delete_unchanged_row(key.clone(), entry.revision));
+                survey.outdated.push(delete_unchanged_row(key, entry.revision));
             }
             Some(_) | None => {}
         }

@@ -47,7 +47,7 @@ pub fn pause_schedules(state: &KeySpace) -> Vec<Write> {
     for (key, entry) in view.entries(&schedule_prefix(None)) {
         let Ok(known) = <ScheduleState as Stored>::decode(&entry.value) else { continue };
         let value = Stored::encode(&ScheduleState { is_paused: true, ..known });
-        writes.push(Write::new(key.clone(), Change::Set { value, expires_ms: None }));
+        writes.push(Write::new(key, Change::Set { value, expires_ms: None }));
     }
     writes
 }

@@ -4,6 +4,7 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
+use bytes::Bytes;
 use futures::future::join_all;
 use onrush_catalog::Catalog;
 use onrush_kv::{Change, Condition, KeySpace, StoreError, StoreReplica, Write};
@@ -283,10 +284,11 @@ fn find_outdated(view: CallsView<'_>, schedules: &Schedules, clean_until: u64) -
     let invalid = schedules.invalid.iter().map(|(trigger, _)| (trigger.function(), trigger.name()));
     let known: BTreeSet<_> =
         valid.chain(invalid).map(|(function, name)| schedule_key(&function.namespace, name)).collect();
-    let is_older = |value| <ScheduleState as Stored>::decode(value).is_ok_and(|state| state.definition <= clean_until);
+    let is_older =
+        |value: &Bytes| <ScheduleState as Stored>::decode(value).is_ok_and(|state| state.definition <= clean_until);
     let rows = view.entries(&schedule_prefix(None));
-    let outdated = rows.filter(|(key, entry)| !known.contains(*key) && is_older(&entry.value));
-    outdated.flat_map(|(key, _)| delete_row(key.clone())).collect()
+    let outdated = rows.filter(|(key, entry)| !known.contains(key) && is_older(&entry.value));
+    outdated.flat_map(|(key, _)| delete_row(key)).collect()
 }
 
 #[cfg(test)]

@@ -349,6 +349,7 @@ impl TestGateway {
                 alive: true,
                 disk_full: false,
                 disk_low: false,
+                disk_bytes: 0,
                 version: String::new(),
                 levels: onrush_types::ClusterVersionRange::SUPPORTED,
                 lacks: Vec::new(),

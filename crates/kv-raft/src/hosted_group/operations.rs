@@ -3,28 +3,38 @@
 use std::sync::Arc;
 
 use onrush_catalog::Catalog;
-use onrush_kv::{Consistency, EntryKey, KeyPage, KeySpace, Outcome, Proposal, StampClock, StoreError};
+use onrush_kv::{
+    Consistency, Key, KeyPage, KeySpace, Outcome, Proposal, Quota, StampClock, StoreError, catch_read_error,
+};
 use onrush_proto::stores::{StoreOperation, StoreReply, StoreRequest};
 use onrush_raft::{Leadership, ProposeError, RaftGroup};
 use onrush_types::{Code, DEFAULT_NAMESPACE, Feature, Label, RequestId, StoreName};
-use tokio::{sync::watch, time::Instant};
+use tokio::{sync::watch, task::spawn_blocking, time::Instant};
 
 use super::HostedGroup;
-use crate::{HostContext, key_space_state::KeySpaceState};
+use crate::{Config, HostContext, key_space_state::KeySpaceState};
 
 /// Maximum number of proposals that delete expired entries in one round.
 const DELETIONS_PER_ROUND: usize = 200;
 
 /// Makes a replica stamp the proposals that it appends as the leader. Returns the clock of the stamps.
-pub(super) fn stamp_proposals(group: &RaftGroup<KeySpaceState>, context: &HostContext) -> StampClock {
+pub(super) fn stamp_proposals(group: &RaftGroup<KeySpaceState>, context: &HostContext, config: &Config) -> StampClock {
     let stamps = StampClock::new(Arc::clone(&context.clock));
     let clock = stamps.clone();
     let catalog = context.catalog.clone();
     let view = group.view();
+    // A new member gets a group in memory as one snapshot, and encoding adds to its size.
+    let max_bytes_in_memory = config.storage.max_snapshot.0 / 2;
     group.stamp_commands(move |proposals| {
         let state = Arc::clone(&view.borrow());
         let stamp = uses_stamps(&state, &catalog).then(|| clock.stamp());
-        proposals.iter_mut().for_each(|proposal| proposal.stamp = stamp);
+        for proposal in proposals {
+            proposal.stamp = stamp;
+            if !state.is_on_disk() && proposal.disk_bytes == 0 {
+                let Quota { namespace_bytes, total_bytes, content_bytes, .. } = proposal.quota;
+                proposal.quota = Quota::fixed(namespace_bytes, total_bytes.min(max_bytes_in_memory), content_bytes);
+            }
+        }
     });
     stamps
 }
@@ -35,13 +45,15 @@ fn uses_stamps(state: &KeySpace, catalog: &watch::Receiver<Arc<Catalog>>) -> boo
 }
 
 impl HostedGroup {
-    /// Deletes entries that have expired without a later write, and records steps of the time.
-    pub(super) async fn delete_expired(&self) {
+    /// Deletes entries that have expired without a later write, and records steps of the time and the disks' size.
+    pub(super) async fn propose_upkeep(&self) {
         for _ in 0..DELETIONS_PER_ROUND {
             if self.group.leadership() != Leadership::Leader || !self.needs_empty_proposal() {
                 return;
             }
-            let Some(proposal) = self.empty_proposal() else { return };
+            let Some(mut proposal) = self.empty_proposal() else { return };
+            let disk_bytes = self.group.view().borrow().disk_bytes;
+            proposal.disk_bytes = self.changed_disk_bytes(disk_bytes);
             let deadline = Instant::now() + self.config.timeout;
             let Ok(committed) = self.group.propose_as_leader(vec![proposal], deadline).await else { return };
             self.group.wait_until_applied(committed.index, deadline).await;
@@ -50,10 +62,12 @@ impl HostedGroup {
 
     fn needs_empty_proposal(&self) -> bool {
         let state = Arc::clone(&self.group.view().borrow());
-        match uses_stamps(&state, &self.context.catalog) {
+        let has_expired = || match uses_stamps(&state, &self.context.catalog) {
             true => state.needs_stamp(&self.stamps.stamp()),
             false => state.has_expired_entries(self.context.clock.now_ms()),
-        }
+        };
+        // A failed read stops the replica.
+        self.changed_disk_bytes(state.disk_bytes) > 0 || catch_read_error(has_expired).unwrap_or(false)
     }
 
     /// A proposal that only advances the group's time.
@@ -66,6 +80,7 @@ impl HostedGroup {
             store: StoreName::new(label.clone(), label),
             writes: Vec::new(),
             quota: self.config.quota(),
+            disk_bytes: 0,
         })
     }
 
@@ -89,19 +104,19 @@ impl HostedGroup {
         let state = self.read_view(consistency, deadline).await?;
         let now_ms = self.context.clock.now_ms();
         if !uses_stamps(&state, &self.context.catalog) {
-            return Ok(read_state(&state, read, now_ms));
+            return read_state(&state, read, now_ms).await;
         }
 
         if consistency == Consistency::Fresh {
-            let reply = read_state(&state, read, state.time_ms);
+            let reply = read_state(&state, read, state.time_ms).await?;
             if !has_expired_entry(&reply, now_ms) {
                 return Ok(reply);
             }
             if let Some(advanced) = self.advance_time(deadline).await {
-                return Ok(read_state(&advanced, read, advanced.time_ms));
+                return read_state(&advanced, read, advanced.time_ms).await;
             }
         }
-        Ok(read_state(&state, read, now_ms.max(state.time_ms)))
+        read_state(&state, read, now_ms.max(state.time_ms)).await
     }
 
     /// The state at the leader's current time; none if the group accepts no writes.
@@ -139,13 +154,29 @@ fn has_expired_entry(reply: &StoreReply, now_ms: u64) -> bool {
     matches!(reply, StoreReply::Entries(entries, _) if entries.iter().any(|(_, entry)| entry.is_expired(now_ms)))
 }
 
-fn read_state(state: &KeySpace, operation: &StoreOperation, now_ms: u64) -> StoreReply {
+/// Reads on this thread unless that may wait for the disk.
+async fn read_state(state: &Arc<KeySpace>, operation: &StoreOperation, now_ms: u64) -> Result<StoreReply, StoreError> {
+    let failed = |why: String| StoreError::new(Code::Unavailable, format!("a replica of the store has failed: {why}"));
+    let may_block = match operation {
+        StoreOperation::Get { store, keys } => keys.iter().any(|key| state.may_block_on(store, key)),
+        StoreOperation::List { .. } => state.table.may_block(),
+        StoreOperation::Stores { .. } | StoreOperation::Write(_) => false,
+    };
+    let reply = if may_block {
+        let state = Arc::clone(state);
+        let operation = operation.clone();
+        let reply = spawn_blocking(move || catch_read_error(|| reply_to(&state, &operation, now_ms))).await;
+        reply.map_err(|error| failed(error.to_string()))?
+    } else {
+        catch_read_error(|| reply_to(state, operation, now_ms))
+    };
+    reply.map_err(|error| failed(error.to_string()))
+}
+
+fn reply_to(state: &KeySpace, operation: &StoreOperation, now_ms: u64) -> StoreReply {
     match operation {
         StoreOperation::Get { store, keys } => {
-            let entry = |key: &onrush_kv::Key| {
-                let entry = state.get(&EntryKey::new(store, key), now_ms)?;
-                Some((key.clone(), onrush_kv::Entry::clone(entry)))
-            };
+            let entry = |key: &Key| Some((key.clone(), state.get(store, key, now_ms)?));
             StoreReply::Entries(keys.iter().filter_map(entry).collect(), false)
         }
         StoreOperation::List { store, range } => {

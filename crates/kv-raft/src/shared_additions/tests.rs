@@ -45,7 +45,7 @@ impl Fixture {
             permits: Semaphore::new(0),
             proposals: Mutex::default(),
             failure: Mutex::default(),
-            quota: Quota { namespace_bytes, total_bytes: u64::MAX, content_bytes: u64::MAX },
+            quota: Quota::fixed(namespace_bytes, u64::MAX, u64::MAX),
         });
         Self { additions: SharedAdditions::new(Arc::clone(&store), 8), store }
     }
@@ -126,7 +126,7 @@ async fn the_addition_that_creates_the_counter_sets_its_expiry() {
         callers.push(fixture.start(Condition::None, 1, expires_ms).await);
     }
     assert_eq!(fixture.values(callers).await, [1, 1, 1, 2, 3].map(Ok), "the first two have expired immediately");
-    assert_eq!(fixture.store.state.lock().entries.values().next().unwrap().expires_ms, Some(500));
+    assert_eq!(fixture.store.state.lock().entries().next().unwrap().1.expires_ms, Some(500));
 }
 
 #[tokio::test(start_paused = true)]

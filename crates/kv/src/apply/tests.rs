@@ -19,7 +19,7 @@ fn add(name: &str, amount: i64) -> Write {
 }
 
 fn read(state: &KeySpace, name: &str, now_ms: u64) -> Option<String> {
-    let entry = state.get(&EntryKey::new(&proposal(0, vec![]).store, &key(name)), now_ms)?;
+    let entry = state.get(&proposal(0, vec![]).store, &key(name), now_ms)?;
     Some(String::from_utf8_lossy(&entry.value).into_owned())
 }
 
@@ -95,13 +95,13 @@ fn expired_entries_do_not_exist_and_are_deleted() {
     assert!(!state.has_expired_entries(99) && state.has_expired_entries(100));
     let create = Write { condition: Condition::Absent, ..set("s", "y") };
     assert!(matches!(state.apply(&proposal(100, vec![create])), Outcome::Written(_)));
-    assert!(!state.has_expired_entries(u64::MAX) && state.entries.len() == 2);
+    assert!(!state.has_expired_entries(u64::MAX) && state.key_count() == 2);
 }
 
 #[test]
 fn a_full_namespace_takes_only_writes_that_free_space() {
     let mut state = KeySpace::default();
-    let quota = Quota { namespace_bytes: 300, total_bytes: 1_000, content_bytes: 0 };
+    let quota = Quota::fixed(300, 1_000, 0);
     let limited = |writes| Proposal { quota, ..proposal(1, writes) };
     assert!(matches!(state.apply(&limited(vec![set("a", &"x".repeat(200))])), Outcome::Written(_)));
     let Outcome::Refused { code: Code::TooLarge, message } = state.apply(&limited(vec![set("b", "y")])) else {
@@ -114,7 +114,7 @@ fn a_full_namespace_takes_only_writes_that_free_space() {
 #[test]
 fn the_content_of_a_namespace_has_a_quota_of_its_own() {
     let mut state = KeySpace::default();
-    let quota = Quota { namespace_bytes: 9_999, total_bytes: 9_999, content_bytes: 100 };
+    let quota = Quota::fixed(9_999, 9_999, 100);
     let refer = |name: &str, content_bytes| {
         let change = Change::SetReference { value: "digest".into(), expires_ms: Some(50), content_bytes };
         Write::new(key(name), change)

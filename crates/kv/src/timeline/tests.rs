@@ -1,7 +1,8 @@
+use onrush_table::fake::FakeRows;
 use proptest::prelude::*;
 
 use super::*;
-use crate::{Change, Condition, EntryKey, Outcome, Proposal, Write, fake::proposal};
+use crate::{Change, Condition, Outcome, Proposal, Write, fake::proposal};
 
 const SECOND: i64 = 1_000;
 const MINUTE: i64 = 60 * SECOND;
@@ -52,7 +53,7 @@ impl Group {
     fn remaining(&mut self, name: &str) -> Option<i64> {
         let empty = Proposal { stamp: Some(self.stamp()), ..proposal(self.now_ms(), Vec::new()) };
         self.state.apply(&empty);
-        let entry = self.state.get(&EntryKey::new(&empty.store, &name.parse().unwrap()), self.state.time_ms)?;
+        let entry = self.state.get(&empty.store, &name.parse().unwrap(), self.state.time_ms)?;
         Some(i64::try_from(entry.expires_ms? - self.now_ms()).unwrap())
     }
 }
@@ -131,7 +132,7 @@ fn a_group_of_version_7_whose_time_is_ahead_recovers_and_its_expired_entries_sta
 
     assert!(group.lock("new", MINUTE) && !group.lock("new", MINUTE));
     assert_eq!(group.state.time_ms, group.now_ms());
-    assert_eq!(group.state.entries.len(), 2);
+    assert_eq!(group.state.key_count(), 2);
     assert_eq!(group.remaining("ahead"), Some(MINUTE));
 }
 
@@ -139,11 +140,31 @@ fn a_group_of_version_7_whose_time_is_ahead_recovers_and_its_expired_entries_sta
 fn a_restored_state_without_a_time_keeps_its_expiry_times() {
     let mut group = Group::new();
     group.lock("restored", HOUR);
-    let entries = group.state.entries.iter().map(|(key, entry)| (key.clone(), Entry::clone(entry)));
+    let entries = group.state.entries();
     group.state = KeySpace::restore(1, 0, entries.collect::<Vec<_>>(), []);
     group.real_ms += MINUTE;
     group.is_confirmed = false;
     assert_eq!(group.remaining("restored"), Some(59 * MINUTE));
+}
+
+#[test]
+fn a_step_changes_no_row_of_a_group_on_disk_and_revives_no_entry() {
+    for step_ms in STEPS {
+        let mut group = Group::new();
+        group.state.disk_bytes = 1;
+        for number in 0..1_000 {
+            group.lock(&format!("short-{number:03}"), MINUTE);
+            group.lock(&format!("long-{number}"), HOUR);
+        }
+        group.state.table = FakeRows::default().flush(&group.state.table);
+
+        group.real_ms += MINUTE;
+        group.error_ms = step_ms;
+        assert_eq!(group.remaining("short-999"), None);
+        assert_eq!(group.remaining("long-999"), Some(59 * MINUTE));
+        let written = group.state.table.changes().filter(|(_, value)| value.is_some()).count();
+        assert_eq!((written, group.state.key_count()), (0, 2_000 - 2 * 64), "two proposals have deleted some");
+    }
 }
 
 #[test]
@@ -184,9 +205,11 @@ proptest! {
 
     #[test]
     fn a_lock_is_held_for_its_ttl_in_real_time_whatever_steps_the_clocks_make(
-        events in prop::collection::vec((0..6_usize, 0..6_usize, 0..40_i64, "[a-c]", 1..60_i64), 1..60)
+        events in prop::collection::vec((0..6_usize, 0..6_usize, 0..40_i64, "[a-c]", 1..60_i64), 1..60),
+        disk_bytes in 0..2_u64,
     ) {
         let mut group = Group::new();
+        group.state.disk_bytes = disk_bytes;
         let mut held_until = std::collections::BTreeMap::new();
         for (leader_error, proposer_error, seconds, name, ttl_seconds) in events {
             group.real_ms += seconds * SECOND;
@@ -200,12 +223,15 @@ proptest! {
     }
 
     #[test]
-    fn no_stamp_causes_a_panic(stamps in prop::collection::vec(any::<(bool, u64, u64, bool, u64)>(), 1..20)) {
-        let mut state = KeySpace::default();
+    fn no_stamp_causes_a_panic(
+        stamps in prop::collection::vec(any::<(bool, u64, u64, bool, u64)>(), 1..20),
+        disk_bytes in 0..2_u64,
+    ) {
+        let mut state = KeySpace { disk_bytes, ..KeySpace::default() };
         for (clock, monotonic_ms, now_ms, is_confirmed, at_ms) in stamps {
             let stamp = LeaderStamp { clock: clock.into(), monotonic_ms, now_ms, is_confirmed };
             state.apply(&Proposal { stamp: Some(stamp), ..lock_proposal(at_ms, &at_ms.to_string(), i64::MAX) });
-            prop_assert_eq!(state.expirations.len(), state.entries.len());
+            prop_assert_eq!(state.expiries().count() as u64, state.key_count());
         }
     }
 }

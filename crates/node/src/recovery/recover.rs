@@ -11,7 +11,7 @@ use onrush_async_calls::{calls_store, restart_schedules};
 use onrush_catalog::Catalog;
 use onrush_catalog_raft::{DataDir, NodeIdentity, RecoveredNode, RecoveryError, StorageConfig, StoredCatalog};
 use onrush_kv::KeySpace;
-use onrush_kv_raft::{StoreGroup, StoredReplica, apply_writes, install_group, read_replica};
+use onrush_kv_raft::{StoppedGroup, StoreGroup, StoredReplica, install_group, read_replica};
 use onrush_objects::content_of;
 use onrush_seams::{SystemClock, TokioNetwork, WallClock as _};
 use onrush_trust::PrivateNetwork;
@@ -85,7 +85,7 @@ impl Recovery {
         Ok(recovery)
     }
 
-    /// Reads one replica after the other, so that at most two are in memory.
+    /// Reads one replica after the other, and keeps the best.
     fn compare_replicas(&mut self, group: StoreGroup) {
         let is_formed = group.record(&self.catalog).is_some_and(|record| record.is_formed);
         let mut report = GroupReport { name: group.label(), is_formed, copies: Vec::new() };
@@ -97,7 +97,7 @@ impl Recovery {
                 Ok(Some(StoredReplica { state, log_end, has_left })) => CopyState::Stored {
                     log_end: *log_end,
                     last_write_ms: Some(state.time_ms).filter(|time_ms| *time_ms > 0),
-                    entries: state.entries.len(),
+                    entries: usize::try_from(state.key_count()).unwrap_or(usize::MAX),
                     has_left: *has_left,
                 },
                 Ok(None) => CopyState::Missing,
@@ -156,13 +156,15 @@ impl Recovery {
         let now_ms = SystemClock.now_ms();
         let mut catalog = Catalog::clone(&self.catalog);
         catalog.revision = Revision(continued_revision(catalog.revision.0, now_ms));
-        let mut states = self.states.clone();
-        super::add_key_group(&mut states, &catalog);
-        for (group, mut state) in states {
+        let stopped = |(group, state): (&StoreGroup, &KeySpace)| (*group, StoppedGroup::in_memory(state.clone()));
+        let mut groups = self.states.iter().map(stopped).collect();
+        super::add_key_group(&mut groups, &catalog);
+        for (group, mut stopped) in groups {
             if group == StoreGroup::Calls {
-                let writes = restart_schedules(&state, &catalog, now_ms);
-                state = apply_writes(state, &calls_store(), writes);
+                stopped.write(&calls_store(), restart_schedules(&stopped.state, &catalog, now_ms))?;
+                stopped.charge(onrush_workflows::ACCOUNTING)?;
             }
+            let mut state = stopped.state;
             state.revision = continued_revision(state.revision, now_ms);
             install_group(&data_paths(dir).groups, &config, stored.identity.node, group, state, &mut catalog)?;
         }
@@ -203,8 +205,8 @@ impl Recovery {
     }
 
     fn object_contents(&self) -> impl Iterator<Item = ArtifactRef> {
-        let names = self.states.get(&StoreGroup::Objects).into_iter().flat_map(|state| state.entries.values());
-        names.filter_map(|entry| content_of(entry).ok())
+        let names = self.states.get(&StoreGroup::Objects).into_iter().flat_map(KeySpace::entries);
+        names.filter_map(|(_, entry)| content_of(&entry).ok())
     }
 }
 

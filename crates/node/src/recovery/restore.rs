@@ -1,8 +1,8 @@
 //! Restores a backup into an empty data directory.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
-    io::Read,
+    collections::{BTreeMap, BTreeSet, btree_map::Entry},
+    io::{self, Read},
     path::Path,
     sync::Arc,
 };
@@ -11,13 +11,13 @@ use anyhow::bail;
 use onrush_async_calls::{HeldWork, calls_store, hold_calls, pause_schedules, restart_schedules};
 use onrush_catalog::{Catalog, Command, Proposal};
 use onrush_catalog_raft::{DataDir, RecoveredNode, RecoveryError, StorageConfig};
-use onrush_kv::KeySpace;
-use onrush_kv_raft::{GroupBackup, StoreGroup, apply_writes, install_group};
+use onrush_kv::catch_read_error;
+use onrush_kv_raft::{StoppedGroup, StoreGroup, install_group};
 use onrush_objects::content_of;
 use onrush_seams::{SystemClock, TokioNetwork, WallClock as _};
 use onrush_trust::{AuthorityScope, PrivateNetwork, SharedKeys};
 use onrush_types::{ClusterId, Digest, Feature, Label, RequestId, Revision};
-use onrush_workflows::hold_runs;
+use onrush_workflows::{ACCOUNTING, hold_runs};
 
 use super::{
     BackupManifest, MissingArtifacts, add_key_group,
@@ -40,6 +40,9 @@ const MAX_AUTHORITY_PEERS: usize = 64;
 
 /// Bounds what is read of a file with entries. `onrush backup` writes about 1 MiB.
 const MAX_PART_BYTES: u64 = 64 << 20;
+
+/// The folder among the groups for their entries until they are installed. That writes them once more, in order.
+const SCRATCH: &str = "scratch";
 
 /// How a backup is restored.
 #[derive(Default)]
@@ -81,7 +84,7 @@ pub struct RestoreReport {
 pub struct BackupRestore {
     dir: DataDir,
     options: RestoreOptions,
-    groups: BTreeMap<StoreGroup, GroupBackup>,
+    groups: BTreeMap<StoreGroup, StoppedGroup>,
     /// The content of objects that was skipped.
     damaged: BTreeSet<Digest>,
 }
@@ -99,10 +102,7 @@ impl BackupRestore {
             return Err(RecoveryError::NotEmpty { path: data_dir.to_owned(), cluster: identity.cluster }.into());
         }
         // An interrupted restore of another backup may have left groups that this one does not replace.
-        match std::fs::remove_dir_all(data_paths(&dir).groups) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error.into()),
-            Ok(()) | Err(_) => {}
-        }
+        remove_folder(&data_paths(&dir).groups)?;
         Ok(Self { dir, options, groups: BTreeMap::new(), damaged: BTreeSet::new() })
     }
 
@@ -127,7 +127,14 @@ impl BackupRestore {
         let Some((_, group)) = folders.into_iter().find(|(folder, _)| name.starts_with(folder)) else { return Ok(()) };
         let mut part = Vec::new();
         bytes.take(MAX_PART_BYTES).read_to_end(&mut part)?;
-        Ok(self.groups.entry(group).or_default().add_part(&part)?)
+        let stopped = match self.groups.entry(group) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => new.insert(StoppedGroup::create(&paths.groups.join(SCRATCH))?),
+        };
+        if group == StoreGroup::Calls && stopped.state.key_count() == 0 {
+            stopped.state.set_accounting(ACCOUNTING);
+        }
+        Ok(catch_read_error(|| stopped.add_part(&part))??)
     }
 
     /// Returns false if the blob is damaged and may be skipped.
@@ -146,11 +153,16 @@ impl BackupRestore {
     ///
     /// # Errors
     /// The directory was used before, the keys are from another cluster, or the disk fails.
-    pub fn finish(mut self, mut catalog: Catalog, manifest: &BackupManifest) -> anyhow::Result<RestoreReport> {
-        let damaged_objects = self.drop_damaged_objects(manifest);
+    pub fn finish(self, catalog: Catalog, manifest: &BackupManifest) -> anyhow::Result<RestoreReport> {
+        catch_read_error(|| self.write_cluster(catalog, manifest))?
+    }
+
+    fn write_cluster(mut self, mut catalog: Catalog, manifest: &BackupManifest) -> anyhow::Result<RestoreReport> {
+        let damaged_objects = self.drop_damaged_objects(manifest)?;
         let scope = authority_scope(&catalog, &self.options.authority_names);
-        let Self { dir, options: RestoreOptions { name, is_insecure, old_keys, pauses_schedules, .. }, groups, .. } =
-            self;
+        let Self {
+            dir, options: RestoreOptions { name, is_insecure, old_keys, pauses_schedules, .. }, mut groups, ..
+        } = self;
         let name = name.map_or_else(|| default_name(DEFAULT_PEER_PORT), Ok)?;
         let now_ms = SystemClock.now_ms();
 
@@ -161,16 +173,11 @@ impl BackupRestore {
         let keys = (!is_insecure).then(|| inherited.map_or_else(SharedKeys::random, Ok)).transpose()?;
         encrypt_secrets(&mut catalog, &secrets, keys.as_ref())?;
 
-        let mut states = groups.into_iter().map(|(group, backup)| (group, backup.into_state())).collect();
-        add_key_group(&mut states, &catalog);
-        let held = hold_work(&mut states, &catalog, now_ms);
+        add_key_group(&mut groups, &catalog);
+        let held = hold_work(&mut groups, &catalog, now_ms, pauses_schedules)?;
         let config = StorageConfig::default();
         // Before the node has its identity, so that an interrupted restore can be repeated.
-        for (group, mut state) in states {
-            if group == StoreGroup::Calls && pauses_schedules {
-                let writes = pause_schedules(&state);
-                state = apply_writes(state, &calls_store(), writes);
-            }
+        for (group, StoppedGroup { mut state, .. }) in groups {
             state.revision = continued_revision(state.revision, now_ms);
             if !catalog.level().supports(Feature::ClusterTime) {
                 // Such a cluster cannot set a group's time back, so it must not inherit a time that is ahead.
@@ -178,6 +185,7 @@ impl BackupRestore {
             }
             install_group(&data_paths(&dir).groups, &config, catalog.last_node.next(), group, state, &mut catalog)?;
         }
+        remove_folder(&data_paths(&dir).groups.join(SCRATCH))?;
 
         keep_urls_expired(&mut catalog, manifest.created_ms, now_ms);
         let original = catalog.cluster.as_ref().map(|cluster| cluster.id);
@@ -194,17 +202,25 @@ impl BackupRestore {
     }
 
     /// Returns the objects whose content was skipped. They keep their names if a bucket may have the content.
-    fn drop_damaged_objects(&mut self, manifest: &BackupManifest) -> Vec<String> {
+    fn drop_damaged_objects(&mut self, manifest: &BackupManifest) -> io::Result<Vec<String>> {
         let mut damaged_objects = Vec::new();
-        let Some(names) = self.groups.get_mut(&StoreGroup::Objects) else { return damaged_objects };
+        let names = self.groups.get_mut(&StoreGroup::Objects).filter(|_| !self.damaged.is_empty());
+        let Some(names) = names else { return Ok(damaged_objects) };
         names.retain(|name, entry| {
             let is_damaged = content_of(entry).is_ok_and(|content| self.damaged.contains(&content.digest));
             if is_damaged {
                 damaged_objects.push(describe_object(name));
             }
             !is_damaged || manifest.has_s3
-        });
-        damaged_objects
+        })?;
+        Ok(damaged_objects)
+    }
+}
+
+fn remove_folder(path: &Path) -> io::Result<()> {
+    match std::fs::remove_dir_all(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        Ok(()) | Err(_) => Ok(()),
     }
 }
 
@@ -228,18 +244,27 @@ fn keep_urls_expired(catalog: &mut Catalog, backup_ms: u64, now_ms: u64) {
 }
 
 /// Holds what the original cluster may be running too, and lets schedules continue without repeating a tick.
-fn hold_work(states: &mut BTreeMap<StoreGroup, KeySpace>, catalog: &Catalog, now_ms: u64) -> HeldWork {
-    let state = states.remove(&StoreGroup::Calls).unwrap_or_default();
-    let (mut writes, held) = hold_calls(&state, catalog);
-    let (run_writes, runs) = hold_runs(&state);
-    writes.extend(run_writes);
-    writes.extend(restart_schedules(&state, catalog, now_ms));
-
-    let state = apply_writes(state, &calls_store(), writes);
-    if !state.entries.is_empty() {
-        states.insert(StoreGroup::Calls, state);
+fn hold_work(
+    groups: &mut BTreeMap<StoreGroup, StoppedGroup>,
+    catalog: &Catalog,
+    now_ms: u64,
+    pauses_schedules: bool,
+) -> io::Result<HeldWork> {
+    let mut calls = groups.remove(&StoreGroup::Calls).unwrap_or_default();
+    let restored = calls.state.clone();
+    let store = calls_store();
+    let (writes, held) = hold_calls(&restored, &store, catalog);
+    let (run_writes, runs) = hold_runs(&restored);
+    calls.write(&store, writes.chain(run_writes).chain(restart_schedules(&restored, catalog, now_ms)))?;
+    if pauses_schedules {
+        calls.write(&store, pause_schedules(&calls.state))?;
     }
-    HeldWork { runs, ..held }
+
+    calls.charge(ACCOUNTING)?;
+    if calls.state.key_count() > 0 {
+        groups.insert(StoreGroup::Calls, calls);
+    }
+    Ok(HeldWork { runs, ..held })
 }
 
 #[cfg(test)]

@@ -21,7 +21,7 @@ pub(super) fn check_components(problems: &mut Problems, tune: &ComponentSettings
     problems.add_table("tune.objects", tune.objects.problems());
     problems.add_table("tune.objects.s3", tune.objects.s3.iter().flat_map(onrush_objects::S3Config::problems));
     problems.add_table("tune.stores", tune.stores.problems());
-    problems.add_table("tune.calls", tune.calls.problems(tune.stores.storage.max_snapshot));
+    problems.add_table("tune.calls", tune.calls.problems());
     problems.add_table("tune.workflows", tune.workflows.problems(&tune.calls));
     problems.add_table("tune.acme", tune.acme.problems());
     problems.check("tune.acme.authorities", public_tls(tune.acme.authorities.as_deref()));

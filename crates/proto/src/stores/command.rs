@@ -25,6 +25,9 @@ impl From<&Proposal> for internal::StoreProposal {
             namespace_bytes: proposal.quota.namespace_bytes,
             total_bytes: proposal.quota.total_bytes,
             content_bytes: proposal.quota.content_bytes,
+            namespace_share: proposal.quota.namespace_share,
+            total_share: proposal.quota.total_share,
+            disk_bytes: proposal.disk_bytes,
         }
     }
 }
@@ -44,7 +47,10 @@ impl TryFrom<internal::StoreProposal> for Proposal {
                 namespace_bytes: wire.namespace_bytes,
                 total_bytes: wire.total_bytes,
                 content_bytes: wire.content_bytes,
+                namespace_share: wire.namespace_share,
+                total_share: wire.total_share,
             },
+            disk_bytes: wire.disk_bytes,
         })
     }
 }

@@ -1,7 +1,8 @@
-//! The state of a group as a snapshot, with one row for each entry and each remembered request.
+//! The state of a group as a snapshot, with one row for each remembered request, and for each entry unless those are
+//! in a table.
 
-use onrush_kv::{Entry, EntryKey, KeySpace, Outcome, RememberedRequest, Timeline};
-use onrush_types::ClusterVersion;
+use onrush_kv::{Account, Entry, EntryKey, KeySpace, Outcome, RememberedRequest, StoreUsage, TableSummary, Timeline};
+use onrush_types::{ClusterVersion, Label};
 use prost::Message;
 
 use super::{command::read_request_id, invalid, read_entry, read_store, write_entry};
@@ -10,6 +11,8 @@ use crate::{
     catalog::{decode_stored, encode_stored},
     internal::{self, KeySpaceHead},
 };
+
+type DecodedEntry = Result<(EntryKey, Entry), FormatError>;
 
 const SNAPSHOT: &str = "KeySpaceSnapshot";
 
@@ -23,7 +26,49 @@ const LENGTH_DELIMITED: usize = 2;
 
 fn head_row(state: &KeySpace) -> KeySpaceHead {
     let write = |Timeline { clock, monotonic_ms, rewound_ms }| internal::Timeline { clock, monotonic_ms, rewound_ms };
-    KeySpaceHead { revision: state.revision, time_ms: state.time_ms, timeline: state.timeline.map(write) }
+    KeySpaceHead {
+        revision: state.revision,
+        time_ms: state.time_ms,
+        timeline: state.timeline.map(write),
+        table: state.summary().map(write_summary),
+    }
+}
+
+fn write_summary(summary: TableSummary) -> internal::TableSummary {
+    let TableSummary { disk_bytes, stepped_ms, checksum, stores, accounts } = summary;
+    let store = |StoreUsage { name, keys, bytes, content_bytes }| internal::StoreUsage {
+        store: Some((&name).into()),
+        keys,
+        bytes,
+        content_bytes,
+    };
+    let account = |(namespace, Account { total, keys, evictable }): (Label, Account)| internal::NamespaceAccount {
+        namespace: namespace.to_string(),
+        total,
+        keys,
+        evictable,
+    };
+    let stores = stores.into_iter().map(store).collect();
+    let accounts = accounts.into_iter().map(account).collect();
+    internal::TableSummary { disk_bytes, stepped_ms, checksum, stores, accounts }
+}
+
+fn read_summary(summary: internal::TableSummary) -> Result<TableSummary, FormatError> {
+    const WHAT: &str = "TableSummary";
+    let internal::TableSummary { disk_bytes, stepped_ms, checksum, stores, accounts } = summary;
+    if disk_bytes == 0 {
+        return Err(invalid(WHAT, "disk_bytes"));
+    }
+
+    let store = |internal::StoreUsage { store, keys, bytes, content_bytes }| {
+        Ok(StoreUsage { name: read_store(WHAT, store)?, keys, bytes, content_bytes })
+    };
+    let account = |internal::NamespaceAccount { namespace, total, keys, evictable }| {
+        Ok((namespace.parse().map_err(|_| invalid(WHAT, "accounts"))?, Account { total, keys, evictable }))
+    };
+    let stores = stores.into_iter().map(store).collect::<Result<_, FormatError>>()?;
+    let accounts = accounts.into_iter().map(account).collect::<Result<_, FormatError>>()?;
+    Ok(TableSummary { disk_bytes, stepped_ms, checksum, stores, accounts })
 }
 
 const fn read_timeline(timeline: internal::Timeline) -> Timeline {
@@ -62,18 +107,38 @@ fn read_request_row(row: internal::StoreRequestRow) -> Result<(RememberedRequest
 pub fn encode_key_space(format: ClusterVersion, state: &KeySpace) -> Vec<u8> {
     let head = Some(head_row(state));
     let mut bytes = encode_stored(format, &internal::KeySpaceSnapshot { head, ..Default::default() });
-    // Usually enough, since it includes an overhead for each entry.
-    bytes.reserve(usize::try_from(state.stored_bytes(None)).unwrap_or_default());
-    let mut part = internal::KeySpaceSnapshot::default();
-    for (key, entry) in state.entries.iter() {
-        part.entries.push(entry_row(key, entry));
-        part.encode_raw(&mut bytes);
-        part.entries.clear();
+    if !state.is_on_disk() {
+        // Usually enough, since it includes an overhead for each entry.
+        bytes.reserve(usize::try_from(state.stored_bytes(None)).unwrap_or_default());
+        append_entries(&mut bytes, state.entries());
     }
+
+    let mut part = internal::KeySpaceSnapshot::default();
     let outcome = |request: &RememberedRequest| Some(request_row(*request, state.outcomes.get(&request.request)?));
     part.requests = state.request_order.iter().filter_map(outcome).collect();
     part.encode_raw(&mut bytes);
     bytes
+}
+
+/// Encodes entries as the snapshot of a state with this revision and this time.
+pub fn encode_entries(
+    format: ClusterVersion,
+    revision: u64,
+    time_ms: u64,
+    entries: impl Iterator<Item = (EntryKey, Entry)>,
+) -> Vec<u8> {
+    let mut bytes = encode_key_space(format, &KeySpace::restore(revision, time_ms, [], []));
+    append_entries(&mut bytes, entries);
+    bytes
+}
+
+fn append_entries(bytes: &mut Vec<u8>, entries: impl Iterator<Item = (EntryKey, Entry)>) {
+    let mut part = internal::KeySpaceSnapshot::default();
+    for (key, entry) in entries {
+        part.entries.push(entry_row(&key, &entry));
+        part.encode_raw(bytes);
+        part.entries.clear();
+    }
 }
 
 /// Decodes a state from [`encode_key_space`], one row at a time: beside the bytes, only the state takes memory.
@@ -81,6 +146,22 @@ pub fn encode_key_space(format: ClusterVersion, state: &KeySpace) -> Vec<u8> {
 /// # Errors
 /// The bytes are invalid, or have a newer format.
 pub fn decode_key_space(bytes: &[u8]) -> Result<KeySpace, FormatError> {
+    let (mut state, entries) = decode_entries(bytes)?;
+    for entry in entries {
+        let (EntryKey { store, key }, entry) = entry?;
+        if state.is_on_disk() {
+            return Err(invalid(SNAPSHOT, "entries"));
+        }
+        state.insert(&store, &key, entry);
+    }
+    Ok(state)
+}
+
+/// The state without its entries, and those as they are decoded.
+///
+/// # Errors
+/// The bytes are invalid, or have a newer format.
+pub fn decode_entries(bytes: &[u8]) -> Result<(KeySpace, impl Iterator<Item = DecodedEntry>), FormatError> {
     let (format, fields) = bytes.split_at(bytes.len().min(1));
     decode_stored::<()>(SNAPSHOT, format)?;
 
@@ -88,12 +169,12 @@ pub fn decode_key_space(bytes: &[u8]) -> Result<KeySpace, FormatError> {
     let requests = decode_rows(fields, REQUESTS_FIELD).map(|row| read_request_row(row?));
     let requests = requests.collect::<Result<Vec<_>, _>>()?;
 
-    let mut failure = None;
-    let entries = decode_rows(fields, ENTRIES_FIELD).map(|row| read_entry_row(row?));
-    let entries = entries.map_while(|entry| entry.map_err(|error| failure = Some(error)).ok());
-    let mut state = KeySpace::restore(head.revision, head.time_ms, entries, requests);
+    let mut state = KeySpace::restore(head.revision, head.time_ms, [], requests);
     state.timeline = head.timeline.map(read_timeline);
-    failure.map_or(Ok(state), Err)
+    if let Some(summary) = head.table {
+        state.set_summary(read_summary(summary)?);
+    }
+    Ok((state, decode_rows(fields, ENTRIES_FIELD).map(|row| read_entry_row(row?))))
 }
 
 /// The messages with this field number. Ends after the first error.

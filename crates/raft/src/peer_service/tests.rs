@@ -41,9 +41,10 @@ async fn install(
         vote: Some(Vote::new_committed(1, 1).to_message()),
         meta: Some(describe_snapshot(meta, file)),
         group: GroupId::DEFAULT.0,
+        table_bytes: None,
     };
     let chunks = [Part::Head(head), Part::Data(file.bytes().clone())].map(|part| SnapshotChunk { part: Some(part) });
-    follower.install_snapshot(tokio_stream::iter(chunks)).await.map(drop)
+    follower.install_snapshot(futures::stream::iter(chunks)).await.map(drop)
 }
 
 #[tokio::test]

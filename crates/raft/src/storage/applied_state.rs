@@ -36,20 +36,22 @@ impl<S: StateMachine> AppliedState<S> {
     /// Applies entries to a copy of this state.
     pub(crate) fn apply(&self, entries: &[Entry<S>]) -> Transition<S> {
         let mut state = self.clone();
-        let mut outcomes = Vec::with_capacity(entries.len());
-        for entry in entries {
-            outcomes.push(match &entry.payload {
-                EntryPayload::Blank => Vec::new(),
-                EntryPayload::Membership(membership) => {
-                    state.membership = StoredMembership::new(Some(entry.log_id), membership.clone());
-                    Vec::new()
-                }
-                EntryPayload::Normal(commands) => commands.iter().map(|command| state.machine.apply(command)).collect(),
-            });
-            state.applied = Some(entry.log_id);
-        }
+        let outcomes = entries.iter().map(|entry| state.apply_in_place(entry)).collect();
         let changes = state.changes_since(self);
         Transition { state, outcomes, changes }
+    }
+
+    /// Applies an entry, and returns the outcomes of its commands.
+    pub(crate) fn apply_in_place(&mut self, entry: &Entry<S>) -> Vec<S::Outcome> {
+        self.applied = Some(entry.log_id);
+        match &entry.payload {
+            EntryPayload::Blank => Vec::new(),
+            EntryPayload::Membership(membership) => {
+                self.membership = StoredMembership::new(Some(entry.log_id), membership.clone());
+                Vec::new()
+            }
+            EntryPayload::Normal(commands) => commands.iter().map(|command| self.machine.apply(command)).collect(),
+        }
     }
 
     /// All rows of this state, after the deletion of those that were there.

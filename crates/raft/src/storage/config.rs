@@ -11,7 +11,8 @@ use serde::{Deserialize, Serialize};
 pub struct StorageConfig {
     /// Size at which one write buffer of the database is flushed.
     pub write_buffer: ByteSize,
-    /// Maximum size of all write buffers together.
+    /// Maximum size of all write buffers together. A group of stores also keeps this much of its recent changes in
+    /// memory, and up to three times as much if the disk is slow.
     pub write_buffers_total: ByteSize,
     /// Size of the cache of blocks that were read from disk.
     pub block_cache: ByteSize,
@@ -19,14 +20,13 @@ pub struct StorageConfig {
     pub wal_total: ByteSize,
     /// Maximum number of open table files.
     pub open_files: u32,
-    /// Maximum size of a snapshot from another node; for stores, at least twice `total-bytes`. The
+    /// Maximum size of a snapshot from another node, without the entries that stores keep on disk. The
     /// [catalog](docs/reference/settings.md#catalog) is full at a quarter of it.
     ///
     /// A larger state could not be sent to a new node.
     pub max_snapshot: ByteSize,
-    /// Size of the Raft log at which a snapshot replaces its older entries. The log may grow to the size of its
-    /// snapshot, or to a quarter more than the stored keys. Snapshots pause for 20 times as long as they take, up to 30
-    /// s, and the log grows meanwhile.
+    /// Size of the Raft log at which a snapshot replaces its older entries. The catalog's may grow to the size of its
+    /// snapshot. A leader of stores keeps more for a follower that is behind, up to the size of their entries.
     pub max_log: ByteSize,
     /// Maximum size of one read of the log.
     ///

@@ -1,11 +1,11 @@
-//! The interface to the disk: rows, one snapshot, one watermark. Implemented by RocksDB with plain files, and in
-//! memory.
+//! The interface to the disk: rows, one snapshot, one watermark, tables. Implemented by RocksDB with plain files, and
+//! in memory.
 
 use std::{fmt, io, sync::Arc};
 
 use bytes::Bytes;
 
-use super::{error::StorageFault, watermark::Watermark};
+use super::{error::StorageFault, table_files::TableStore, watermark::Watermark};
 
 /// A column family.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -63,6 +63,7 @@ pub(crate) trait FileStore: Send + Sync {
 pub(crate) struct Disk {
     pub(crate) rows: Arc<dyn RowStore>,
     pub(crate) files: Arc<dyn FileStore>,
+    pub(crate) tables: Arc<dyn TableStore>,
 }
 
 impl fmt::Debug for Disk {

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use futures::FutureExt as _;
 use openraft::{
-    RaftLogReader as _,
+    RaftLogReader as _, RaftSnapshotBuilder as _,
     entry::RaftEntry as _,
     storage::{RaftLogStorage as _, RaftLogStorageExt as _, RaftStateMachine as _},
 };
@@ -23,7 +23,7 @@ const LEADER: u64 = 1;
 
 /// The result of a future that does not wait.
 pub(crate) fn now<F: Future>(future: F) -> F::Output {
-    future.now_or_never().expect("a disk in memory does not wait")
+    tokio::task::coop::unconstrained(future).now_or_never().expect("a disk in memory does not wait")
 }
 
 impl<S: StateMachine> Storage<S> {
@@ -105,8 +105,17 @@ impl<S: StateMachine> Storage<S> {
         now(self.log.purge(applied)).expect("the disk works");
     }
 
+    /// Stores a snapshot of the current state, which flushes its table. Works on all disks.
+    ///
+    /// # Errors
+    /// The disk's.
+    pub async fn build_snapshot(&mut self) -> Result<(), String> {
+        let built = self.state.get_snapshot_builder().await.build_snapshot().await;
+        built.map(drop).map_err(|error| error.to_string())
+    }
+
     /// A snapshot file of the current state.
     pub fn encode_snapshot(&self) -> Bytes {
-        SnapshotFile::encode(self.state.current()).1.bytes().clone()
+        SnapshotFile::encode(&self.state.current()).1.bytes().clone()
     }
 }

@@ -2,6 +2,8 @@
 
 use std::{io, path::PathBuf};
 
+use onrush_table::ReadError;
+
 use crate::FormatError;
 
 /// Why a directory cannot be opened, and what an operator can do.
@@ -67,6 +69,12 @@ pub enum StorageFault {
     /// A record that cannot be decoded.
     #[error(transparent)]
     Format(#[from] FormatError),
+}
+
+impl From<ReadError> for StorageFault {
+    fn from(error: ReadError) -> Self {
+        Self::Damaged(error.to_string())
+    }
 }
 
 impl StorageFault {

@@ -104,6 +104,15 @@ impl IoWorker {
             Self::BlockingPool => tokio::task::spawn_blocking(job).await.map_err(|_| panicked())?,
         }
     }
+
+    /// Drops a value where jobs run.
+    pub(crate) async fn drop_there(&self, value: impl Send + 'static) -> Result<(), StorageFault> {
+        let job = move || {
+            drop(value);
+            Ok(())
+        };
+        self.run(job).await
+    }
 }
 
 /// Waits for a job's result, and logs one that takes long.

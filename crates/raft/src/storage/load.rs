@@ -1,10 +1,12 @@
 //! Checks what is found at the start. An install that a crash interrupted is completed; anything inconsistent is
 //! refused.
 
+use std::io;
+
 use tracing::{error, info, warn};
 
 use super::{
-    LogSize, SnapshotFile, Storage, StorageConfig,
+    LogSize, SnapshotFile, Storage, StorageConfig, StoredSnapshot,
     applied_state::AppliedState,
     disk::{Disk, Durability, RowChange, Table},
     error::StorageFault,
@@ -13,7 +15,13 @@ use super::{
     log_store::{COMMITTED_KEY, LogStore, PURGED_KEY, WrittenLog, read_log_id, read_vote},
     state_store::{StateStore, StateWorkers},
 };
-use crate::{FormatError, StateMachine, raft_types::LogId};
+use crate::{
+    FormatError, StateMachine,
+    raft_types::{LogId, SnapshotMeta},
+};
+
+/// A state, and the stored snapshot.
+type FoundState<S> = (AppliedState<S>, Option<(SnapshotMeta, SnapshotFile)>);
 
 /// The key of a row that is written at each start.
 const OPENED_KEY: &[u8] = b"opened";
@@ -34,12 +42,13 @@ pub(crate) fn load<S: StateMachine>(
     let size = LogSize::default();
     let mut written = measure_log::<S>(&disk, &size)?;
     let (state, snapshot) = read_state::<S>(&disk, &written)?;
-    check_coverage::<S>(&written, state.applied, snapshot)?;
+    check_coverage::<S>(&written, state.applied, snapshot.as_ref().and_then(|(meta, _)| meta.last_log_id))?;
+    disk.tables.delete_others(snapshot.as_ref().and_then(|(_, file)| file.table()).map(|table| table.files.name()))?;
     sync_recovered(&disk, &mut written)?;
     let last = written.last.map(|id| id.index);
     info!(state = S::NAME, last, applied = state.applied.map(|id| id.index), "storage opened");
     let log = LogStore::new(disk.clone(), workers.log, workers.log_reads, config.max_read.as_u64(), written, size);
-    let state = StateStore::new(disk, workers.state, state, snapshot, config.max_snapshot.as_u64());
+    let state = StateStore::new(disk, workers.state, state, StoredSnapshot::new(snapshot), config);
     let view = state.view_sender().subscribe();
     let applied = state.applied();
     Ok(Storage { log, state, view, applied, departure: None })
@@ -77,20 +86,17 @@ fn measure_log<S: StateMachine>(disk: &Disk, size: &LogSize) -> Result<WrittenLo
     Ok(written)
 }
 
-/// The state from its rows, or from the snapshot if it has none or an install was interrupted; and the last log id of
-/// the stored snapshot.
-pub(super) fn read_state<S: StateMachine>(
-    disk: &Disk,
-    written: &WrittenLog,
-) -> Result<(AppliedState<S>, Option<LogId>), StorageFault> {
+/// The state from its rows, or from the snapshot if it has none or an install was interrupted.
+pub(super) fn read_state<S: StateMachine>(disk: &Disk, written: &WrittenLog) -> Result<FoundState<S>, StorageFault> {
     let Some(format) = S::ROWS else { return read_state_without_rows(disk, written) };
     let state = AppliedState::load(disk, &format)?;
     let Some(bytes) = disk.files.read_snapshot()? else { return Ok((state, None)) };
-    match SnapshotFile::new(bytes).decode::<S>() {
+    let file = SnapshotFile::new(bytes);
+    match file.decode::<S>() {
         Ok((meta, restored)) if meta.last_log_id > state.applied => {
             info!(last = %describe(meta.last_log_id), "completing the install of a snapshot");
             disk.rows.write(restored.replace_all(), Durability::Synced)?;
-            Ok((restored, meta.last_log_id))
+            Ok((restored, Some((meta, file))))
         }
         // A gap between the snapshot and the log would make it useless for other members. openraft builds another one.
         Ok((meta, _)) if meta.last_log_id < written.purged => {
@@ -98,7 +104,7 @@ pub(super) fn read_state<S: StateMachine>(
             disk.files.set_snapshot_aside()?;
             Ok((state, None))
         }
-        Ok((meta, _)) => Ok((state, meta.last_log_id)),
+        Ok((meta, _)) => Ok((state, Some((meta, file)))),
         Err(error) => {
             error!(%error, "stored snapshot is damaged and set aside; rows and log contain its state. Check the disk");
             disk.files.set_snapshot_aside()?;
@@ -107,15 +113,17 @@ pub(super) fn read_state<S: StateMachine>(
     }
 }
 
-/// The state from its snapshot, and the last log id in it.
-fn read_state_without_rows<S: StateMachine>(
-    disk: &Disk,
-    written: &WrittenLog,
-) -> Result<(AppliedState<S>, Option<LogId>), StorageFault> {
-    let Some(bytes) = disk.files.read_snapshot()? else { return Ok((AppliedState::default(), None)) };
-    match SnapshotFile::new(bytes).decode::<S>() {
-        Ok((meta, restored)) => Ok((restored, meta.last_log_id)),
-        Err(error @ FormatError::Newer { .. }) => Err(error.into()),
+/// The state from its snapshot.
+fn read_state_without_rows<S: StateMachine>(disk: &Disk, written: &WrittenLog) -> Result<FoundState<S>, StorageFault> {
+    let read = || {
+        let Some(file) = SnapshotFile::open(disk)? else { return Ok((AppliedState::default(), None)) };
+        let (meta, restored) = file.decode::<S>()?;
+        Ok((restored, Some((meta, file))))
+    };
+    match read() {
+        Ok(found) => Ok(found),
+        Err(error @ StorageFault::Format(FormatError::Newer { .. })) => Err(error),
+        Err(StorageFault::Io(error)) if error.kind() != io::ErrorKind::InvalidData => Err(error.into()),
         Err(error) if written.purged.is_some() => {
             Err(StorageFault::damaged(format!("the snapshot of its {} cannot be read: {error}", S::NAME)))
         }

@@ -35,6 +35,10 @@ pub(crate) const VOTE_KEY: &[u8] = b"vote";
 pub(crate) const COMMITTED_KEY: &[u8] = b"committed";
 pub(crate) const PURGED_KEY: &[u8] = b"purged";
 
+/// Appends wait while committed entries of this size are not applied. openraft keeps those in memory, and a follower
+/// that catches up receives entries faster than it applies them.
+const MAX_UNAPPLIED_BYTES: u64 = 32 << 20;
+
 /// Reads the log. Several readers may read at once.
 #[derive(Debug, Clone)]
 pub(crate) struct LogReader<S: StateMachine> {
@@ -96,6 +100,11 @@ impl<S: StateMachine> LogStore<S> {
         self.size.clone()
     }
 
+    /// Where long reads and writes run that neither the log nor the state may wait for.
+    pub(crate) fn bulk_worker(&self) -> IoWorker {
+        self.reader.worker.clone()
+    }
+
     /// Can be upgraded for as long as any part of the storage has the disk open.
     pub(crate) fn open_rows(&self) -> Weak<dyn RowStore> {
         Arc::downgrade(&self.disk.rows)
@@ -113,7 +122,7 @@ impl<S: StateMachine> LogStore<S> {
         let Some(applied) = &mut self.applied else { return Ok(()) };
         let reached = applied.wait_for(|applied| *applied >= index).await.map(drop);
         reached.map_err(|_| {
-            let why = format!("the {} has stopped without the effects of entries that were to be purged", S::NAME);
+            let why = format!("the {} has stopped without the effects of committed entries", S::NAME);
             StorageFault::Io(io::Error::other(why))
         })
     }
@@ -132,6 +141,11 @@ impl<S: StateMachine> LogStore<S> {
     }
 
     async fn append_entries(&mut self, entries: Vec<Entry<S>>) -> Result<(), StorageFault> {
+        let committed = self.written.committed.map(|id| id.index);
+        if let Some(index) = self.size.last_beyond(MAX_UNAPPLIED_BYTES).min(committed) {
+            self.wait_until_applied(index).await?;
+        }
+
         let mut next = self.written.clone();
         let disk = self.disk.clone();
         let write = move || {

@@ -3,11 +3,16 @@
 //!
 //! It distinguishes synced from ordered writes, so that power cuts can be simulated.
 
+mod tables;
+
 use std::{collections::BTreeMap, io, mem, sync::Arc};
 
 use bytes::Bytes;
+use onrush_table::fake::FakeRows;
 use parking_lot::Mutex;
+use tokio::sync::watch;
 
+use self::tables::MemoryTables;
 pub use super::io_worker::WriteDelay;
 use super::{
     Storage, StorageConfig, StorageFault, StorageOpenError,
@@ -31,6 +36,8 @@ pub struct DiskCounters {
     pub truncations: u64,
     /// States that were replaced by a snapshot, at once or by completing the install at the next start.
     pub installs: u64,
+    /// Synced writes of tables.
+    pub flushes: u64,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -40,6 +47,10 @@ struct DiskContent {
     synced: DiskImage,
     /// Later writes, of which any number may survive, in their order.
     unsynced: Vec<UnsyncedWrite>,
+    /// By name, with what is synced of them.
+    tables: BTreeMap<String, FakeRows>,
+    /// Selects the rows that the next flush loses.
+    is_lost: Option<fn(&[u8]) -> bool>,
     /// The number of writes that still succeed; `None` means all.
     writes_left: Option<u64>,
     /// The next snapshot is the last write that succeeds.
@@ -143,6 +154,21 @@ impl MemoryDisk {
         self.0.lock().fails_after_snapshot = true;
     }
 
+    /// Decides whether reads of the stored tables fail.
+    pub fn set_tables_failing(&self, is_failing: bool) {
+        self.0.lock().tables.values().for_each(|rows| rows.set_failing(is_failing));
+    }
+
+    /// Lets the next synced write of a table lose the rows with these keys, as a faulty disk would.
+    pub fn lose_table_rows(&self, is_lost: fn(&[u8]) -> bool) {
+        self.0.lock().is_lost = Some(is_lost);
+    }
+
+    fn to_disk(&self) -> Disk {
+        let tables = MemoryTables { disk: self.clone(), failure: watch::Sender::default() };
+        Disk { rows: Arc::new(self.clone()), files: Arc::new(self.clone()), tables: Arc::new(tables) }
+    }
+
     /// Replaces the disk by an empty one.
     pub fn replace(&self) {
         let mut content = self.0.lock();
@@ -227,7 +253,7 @@ pub fn reset_to_single_voter<S: StateMachine>(
     node: onrush_types::NodeId,
     change: impl FnOnce(&mut S),
 ) -> Result<S, StorageOpenError> {
-    let disk = Disk { rows: Arc::new(disk.clone()), files: Arc::new(disk.clone()) };
+    let disk = disk.to_disk();
     super::single_voter::reset(&disk, node, change).map_err(|fault| fault.at("memory".into()))
 }
 
@@ -236,7 +262,7 @@ fn open_with<S: StateMachine>(
     config: &StorageConfig,
     writer: &IoWorker,
 ) -> Result<Storage<S>, StorageOpenError> {
-    let disk = Disk { rows: Arc::new(disk.clone()), files: Arc::new(disk.clone()) };
+    let disk = disk.to_disk();
     let state = StateWorkers { state: writer.clone(), snapshot: writer.clone() };
     let workers = StorageWorkers { log: writer.clone(), log_reads: IoWorker::Inline, state };
     load(disk, workers, config).map_err(|fault| fault.at("memory".into()))

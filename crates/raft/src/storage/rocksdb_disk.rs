@@ -1,7 +1,7 @@
 //! The disk over RocksDB and two plain files.
 //!
-//! A directory contains `FORMAT` (which state machine it belongs to), `db/`, `snapshot` and `watermark`, and nothing
-//! else.
+//! A directory contains `FORMAT` (which state machine it belongs to), `db/`, `snapshot`, `watermark` and tables, and
+//! nothing else.
 
 use std::{
     io,
@@ -27,6 +27,7 @@ use super::{
     io_worker::IoWorker,
     load::{StorageWorkers, load, read_log},
     marker::{LAYOUT_VERSION, claim_directory},
+    rocksdb_table::{RocksDbTables, TableAccess},
     single_voter,
     state_store::StateWorkers,
 };
@@ -50,7 +51,7 @@ const STATE_COMPACTION_FILES: i32 = 16;
 pub fn open<S: StateMachine>(dir: &Path, config: &StorageConfig) -> Result<Storage<S>, StorageOpenError> {
     let at = |fault: StorageFault| fault.at(dir.to_owned());
     metrics::describe();
-    let disk = open_disk::<S>(dir, config)?;
+    let disk = open_disk::<S>(dir, config, TableAccess::ReadWrite)?;
     let workers = spawn_workers::<S>().map_err(|error| at(error.into()))?;
     load(disk, workers, config).map_err(at)
 }
@@ -66,17 +67,22 @@ pub fn reset_to_single_voter<S: StateMachine>(
     node: NodeId,
     change: impl FnOnce(&mut S),
 ) -> Result<S, StorageOpenError> {
-    let disk = open_disk::<S>(dir, config)?;
+    let disk = open_disk::<S>(dir, config, TableAccess::ReadOnly)?;
     single_voter::reset(&disk, node, change).map_err(|fault| fault.at(dir.to_owned()))
 }
 
-pub(super) fn open_disk<S: StateMachine>(dir: &Path, config: &StorageConfig) -> Result<Disk, StorageOpenError> {
+pub(super) fn open_disk<S: StateMachine>(
+    dir: &Path,
+    config: &StorageConfig,
+    access: TableAccess,
+) -> Result<Disk, StorageOpenError> {
     claim_directory::<S>(dir)?;
     let rows = match open_rows::<S>(dir, config, &database_options(config)) {
         Err(StorageOpenError::Damaged { why, .. }) => open_before_tear::<S>(dir, config, &why)?,
         opened => opened?,
     };
-    Ok(Disk { rows: Arc::new(rows), files: Arc::new(open_files(dir)?) })
+    let tables = Arc::new(RocksDbTables::new(dir, config, access));
+    Ok(Disk { rows: Arc::new(rows), files: Arc::new(open_files(dir)?), tables })
 }
 
 fn open_files(dir: &Path) -> Result<FileDirectory, StorageOpenError> {
@@ -96,7 +102,8 @@ fn open_before_tear<S: StateMachine>(
     options.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
     let db = DB::open_cf_descriptors_read_only(&options, dir.join("db"), column_families::<S>(config), false);
     let rows = RocksDbRows::<S> { db: db.map_err(|error| open_error(&error, dir))?, machine: PhantomData };
-    let found = Disk { rows: Arc::new(rows), files: Arc::new(open_files(dir)?) };
+    let tables = Arc::new(RocksDbTables::new(dir, config, TableAccess::ReadOnly));
+    let found = Disk { rows: Arc::new(rows), files: Arc::new(open_files(dir)?), tables };
     read_log::<S>(&found).map_err(|fault| fault.at(dir.to_owned()))?;
     drop(found);
     warn!(why, "end of the write-ahead log is torn, as after a power failure; all acknowledged entries are there");
@@ -177,7 +184,7 @@ fn column_families<S: StateMachine>(config: &StorageConfig) -> [ColumnFamilyDesc
     })
 }
 
-fn database_options(config: &StorageConfig) -> Options {
+pub(super) fn database_options(config: &StorageConfig) -> Options {
     let mut options = Options::default();
     options.create_if_missing(true);
     options.create_missing_column_families(true);
@@ -197,7 +204,7 @@ fn database_options(config: &StorageConfig) -> Options {
     options
 }
 
-fn to_usize(bytes: u64) -> usize {
+pub(super) fn to_usize(bytes: u64) -> usize {
     usize::try_from(bytes).unwrap_or(usize::MAX)
 }
 
@@ -223,7 +230,7 @@ fn open_error(error: &rocksdb::Error, dir: &Path) -> StorageOpenError {
     }
 }
 
-fn to_io_error(error: rocksdb::Error) -> io::Error {
+pub(super) fn to_io_error(error: rocksdb::Error) -> io::Error {
     let kind = match error.kind() {
         ErrorKind::Corruption => io::ErrorKind::InvalidData,
         _ => io::ErrorKind::Other,

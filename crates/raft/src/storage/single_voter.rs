@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, path::Path};
 
+use onrush_table::catch_read_error;
 use onrush_types::{ClusterVersion, NodeId};
 
 use super::{
@@ -13,6 +14,7 @@ use super::{
     log_chain,
     log_store::{COMMITTED_KEY, PURGED_KEY, VOTE_KEY, WrittenLog},
     rocksdb_disk::open_disk,
+    rocksdb_table::TableAccess,
 };
 use crate::{
     StateMachine,
@@ -40,7 +42,7 @@ pub struct StoredMember<S: StateMachine> {
 /// # Errors
 /// As for [`open`](super::open).
 pub fn read_member<S: StateMachine>(dir: &Path, config: &StorageConfig) -> Result<StoredMember<S>, StorageOpenError> {
-    read(&open_disk::<S>(dir, config)?).map_err(|fault| fault.at(dir.to_owned()))
+    read(&open_disk::<S>(dir, config, TableAccess::ReadOnly)?).map_err(|fault| fault.at(dir.to_owned()))
 }
 
 fn read<S: StateMachine>(disk: &Disk) -> Result<StoredMember<S>, StorageFault> {
@@ -63,18 +65,18 @@ fn read<S: StateMachine>(disk: &Disk) -> Result<StoredMember<S>, StorageFault> {
 
 /// Which of the last entries a majority had is no longer known. All acknowledged entries are among them.
 fn apply_whole_log<S: StateMachine>(disk: &Disk, written: &WrittenLog) -> Result<AppliedState<S>, StorageFault> {
-    let (state, _) = read_state::<S>(disk, written)?;
+    let (mut state, _) = read_state::<S>(disk, written)?;
     if state.applied < written.purged {
         return Err(StorageFault::damaged(format!("the state of its {} ends before its log begins", S::NAME)));
     }
 
-    let mut entries = Vec::new();
     let next_index = state.applied.map_or(0, |id| id.index + 1);
     disk.rows.scan(Table::Log, &log_chain::row_key(next_index), &mut |key, row| {
-        entries.push(log_chain::decode_row::<S>(key, row)?.entry);
+        let entry = log_chain::decode_row::<S>(key, row)?.entry;
+        catch_read_error(|| state.apply_in_place(&entry))?;
         Ok(true)
     })?;
-    Ok(state.apply(&entries).state)
+    Ok(state)
 }
 
 /// Applies the rest of the log, lets `change` edit the state, and makes `node` the only voter. The new log begins
@@ -95,8 +97,8 @@ pub(super) fn reset<S: StateMachine>(
     let id = LogId::new(LeaderId::new(term, node.0), last.map_or(0, |id| id.index) + 1);
     let membership = StoredMembership::new(Some(id), Membership::new(vec![BTreeSet::from([node.0])], None));
     let state = AppliedState { machine, applied: Some(id), membership };
-    let (_, file) = SnapshotFile::encode(&state);
-    disk.files.replace_snapshot(file.bytes())?;
+    // A table that this replaces is deleted at the next start.
+    catch_read_error(|| SnapshotFile::copy_of(&state, disk))??.1.store(disk)?;
 
     let vote = Vote::new(term, node.0);
     let mut changes = state.replace_all();

@@ -1,12 +1,18 @@
 //! The format of a snapshot file: magic, crc32c of the rest, the length of the description, the stored description,
 //! the state machine's bytes.
 
-use std::fmt;
+use std::{fmt, io, sync::Arc};
 
 use bytes::Bytes;
+use onrush_table::Table;
 use onrush_types::ClusterVersion;
 
-use super::applied_state::AppliedState;
+use super::{
+    applied_state::AppliedState,
+    disk::Disk,
+    error::StorageFault,
+    table_files::{HEAD_KEY, TableVersion, read_pointer},
+};
 use crate::{
     FormatError, StateMachine, messages,
     raft_types::SnapshotMeta,
@@ -20,23 +26,69 @@ const HEADER_BYTES: usize = 16;
 
 /// A snapshot as it is stored and sent: self-contained, with its own checksum.
 ///
-/// It is held in memory, like the state itself. The size of one from the network is limited by
+/// It is held in memory, except for the rows of a table. The size of one from the network is limited by
 /// [`StorageConfig::max_snapshot`](super::StorageConfig::max_snapshot).
-#[derive(Clone, PartialEq, Eq, Default)]
-pub(crate) struct SnapshotFile(Bytes);
+#[derive(Clone, Default)]
+pub(crate) struct SnapshotFile {
+    bytes: Bytes,
+    table: Option<TableVersion>,
+}
+
+impl PartialEq for SnapshotFile {
+    fn eq(&self, other: &Self) -> bool {
+        self.bytes == other.bytes
+    }
+}
 
 impl fmt::Debug for SnapshotFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "SnapshotFile({} bytes)", self.0.len())
+        write!(f, "SnapshotFile({} bytes)", self.bytes.len())
     }
 }
 
 impl SnapshotFile {
     pub(crate) fn new(bytes: Bytes) -> Self {
-        Self(bytes)
+        Self { bytes, table: None }
     }
 
-    /// Encodes a state. Equal states have equal bytes and equal ids on every node.
+    /// Reads the stored snapshot, and opens its table. Blocks on the disk.
+    pub(crate) fn open(disk: &Disk) -> io::Result<Option<Self>> {
+        let Some(bytes) = disk.files.read_snapshot()? else { return Ok(None) };
+        let Some(name) = read_pointer(&bytes) else { return Ok(Some(Self::new(bytes))) };
+
+        let table = TableVersion::new(disk.tables.open(name)?);
+        let head = table.rows.get(HEAD_KEY)?.unwrap_or_default();
+        Ok(Some(Self::new(Bytes::from_owner(head)).with_table(table)))
+    }
+
+    pub(crate) fn with_table(self, table: TableVersion) -> Self {
+        Self { table: Some(table), ..self }
+    }
+
+    pub(crate) const fn table(&self) -> Option<&TableVersion> {
+        self.table.as_ref()
+    }
+
+    /// Makes this the stored snapshot. Its table must be a new one. Blocks on the disk.
+    pub(crate) fn store(&self, disk: &Disk) -> io::Result<()> {
+        match &self.table {
+            Some(table) => table.commit(disk, &self.bytes),
+            None => disk.files.replace_snapshot(&self.bytes),
+        }
+    }
+
+    /// Encodes a state, and copies its table into a new one. Blocks on the disk.
+    pub(crate) fn copy_of<S: StateMachine>(
+        state: &AppliedState<S>,
+        disk: &Disk,
+    ) -> Result<(SnapshotMeta, Self), StorageFault> {
+        let (meta, file) = Self::encode(state);
+        let view = state.machine.view();
+        let Some(table) = S::table(view) else { return Ok((meta, file)) };
+        Ok((meta, file.with_table(TableVersion::copy_of(table, disk, S::estimated_bytes(view))?)))
+    }
+
+    /// Encodes a state without its table. Equal states have equal bytes and equal ids on every node.
     pub(crate) fn encode<S: StateMachine>(state: &AppliedState<S>) -> (SnapshotMeta, Self) {
         let mut bytes = state.machine.encode_snapshot();
         let position = state.applied.map_or_else(|| "empty".to_owned(), |id| id.to_string());
@@ -57,7 +109,7 @@ impl SnapshotFile {
         drop(bytes.splice(..0, head));
         let crc = crc32c::crc32c(&bytes[12..]);
         bytes[8..12].copy_from_slice(&crc.to_le_bytes());
-        (meta, Self(bytes.into()))
+        (meta, Self::new(bytes.into()))
     }
 
     /// Checks the checksum of the whole file and decodes its description.
@@ -67,7 +119,13 @@ impl SnapshotFile {
 
     pub(crate) fn decode<S: StateMachine>(&self) -> Result<(SnapshotMeta, AppliedState<S>), FormatError> {
         let (meta, machine) = self.split::<S>()?;
-        let machine = S::decode_snapshot(machine)?;
+        let mut machine = S::decode_snapshot(machine)?;
+        if S::table(machine.view()).is_some() != self.table.is_some() {
+            return Err(FormatError::Malformed { what: WHAT, why: "its table is missing, or not its own".to_owned() });
+        }
+        if let Some(table) = &self.table {
+            machine.set_table(Table::over(Arc::clone(&table.rows)));
+        }
         let state = AppliedState { machine, applied: meta.last_log_id, membership: meta.last_membership.clone() };
         Ok((meta, state))
     }
@@ -86,7 +144,7 @@ impl SnapshotFile {
 
     fn split<S: StateMachine>(&self) -> Result<(SnapshotMeta, &[u8]), FormatError> {
         let malformed = |why: &str| FormatError::Malformed { what: WHAT, why: why.to_owned() };
-        let bytes: &[u8] = &self.0;
+        let bytes: &[u8] = &self.bytes;
         let word = |at: usize| Some(u32::from_le_bytes(bytes.get(at..at + 4)?.try_into().ok()?));
         if bytes.get(..8) != Some(MAGIC) {
             return Err(malformed("it does not begin like a snapshot"));
@@ -106,15 +164,15 @@ impl SnapshotFile {
 
     /// The whole file. Slices share its memory.
     pub(crate) fn bytes(&self) -> &Bytes {
-        &self.0
+        &self.bytes
     }
 
     pub(crate) fn size(&self) -> u64 {
-        to_u64(self.0.len())
+        to_u64(self.bytes.len())
     }
 
     /// The checksum of the whole file, which detects a damaged transfer.
     pub(crate) fn crc32c(&self) -> u32 {
-        crc32c::crc32c(&self.0)
+        crc32c::crc32c(&self.bytes)
     }
 }

@@ -8,24 +8,36 @@
 //! same entries are applied again. A purge is a later synced write, so no entry is deleted before its effects are on
 //! disk. A state machine without rows writes nothing here: only entries that a stored snapshot contains are purged.
 
-use std::sync::Arc;
+use std::{fmt, sync::Arc};
 
+use onrush_table::catch_read_error;
 use openraft::{OptionalSend, RaftSnapshotBuilder, storage::RaftStateMachine};
-use tokio::{sync::watch, time::Instant};
+use tokio::{
+    sync::{Mutex, watch},
+    time::Instant,
+};
 use tracing::{error, info};
 
 use super::{
-    SnapshotFile, StoredSnapshot,
+    SnapshotFile, StorageConfig, StoredSnapshot, TableStore,
     applied_state::{AppliedState, Transition},
+    current_state::CurrentState,
     disk::{Disk, Durability},
     error::StorageFault,
     io_worker::IoWorker,
     log_store::any_error,
+    table_files::read_pointer,
 };
 use crate::{
     StateMachine,
     raft_types::{Entry, LogId, Snapshot, SnapshotMeta, StorageError, StorageIOError, StoredMembership, TypeConfig},
 };
+
+/// Entries wait for a flush once the overlay of a table has this many times the size at which a flush starts.
+const MAX_OVERLAY_FACTOR: u64 = 3;
+
+/// Adds what is not stored to a state.
+type Prepare<S> = Arc<dyn Fn(&mut S) + Send + Sync>;
 
 /// The threads of a [`StateStore`].
 #[derive(Debug)]
@@ -34,24 +46,25 @@ pub(crate) struct StateWorkers {
     pub(crate) snapshot: IoWorker,
 }
 
-#[derive(Debug)]
 pub(crate) struct StateStore<S: StateMachine> {
-    disk: Disk,
-    workers: StateWorkers,
-    snapshot: Arc<StoredSnapshot>,
+    current: Arc<CurrentState<S>>,
     max_snapshot: u64,
-    state: AppliedState<S>,
-    view: watch::Sender<Arc<S::View>>,
+    max_overlay: u64,
     applied: watch::Sender<u64>,
+    prepare: Option<Prepare<S>>,
+}
+
+impl<S: StateMachine> fmt::Debug for StateStore<S> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("StateStore")
+    }
 }
 
 /// Builds a snapshot of one state while entries are applied to the next ones.
-#[derive(Debug)]
-pub(crate) struct SnapshotBuilder<S> {
-    disk: Disk,
-    worker: IoWorker,
-    snapshot: Arc<StoredSnapshot>,
-    state: AppliedState<S>,
+pub(crate) struct SnapshotBuilder<S: StateMachine> {
+    current: Arc<CurrentState<S>>,
+    /// `None` for a state with a table, whose snapshot is a flush.
+    state: Option<AppliedState<S>>,
 }
 
 impl<S: StateMachine> StateStore<S> {
@@ -59,18 +72,25 @@ impl<S: StateMachine> StateStore<S> {
         disk: Disk,
         workers: StateWorkers,
         state: AppliedState<S>,
-        snapshot: Option<LogId>,
-        max_snapshot: u64,
+        snapshot: StoredSnapshot,
+        config: &StorageConfig,
     ) -> Self {
         let view = watch::Sender::new(Arc::clone(state.machine.view()));
         let applied = watch::Sender::new(state.applied.map_or(0, |id| id.index));
-        let snapshot = Arc::new(StoredSnapshot::new(snapshot));
-        Self { disk, workers, snapshot, max_snapshot, state, view, applied }
+        let snapshot = Arc::new(snapshot);
+        let state = Mutex::new(state);
+        Self {
+            current: Arc::new(CurrentState { disk, workers, snapshot, state, table_lock: Mutex::default(), view }),
+            max_snapshot: config.max_snapshot.0,
+            max_overlay: config.write_buffers_total.0.saturating_mul(MAX_OVERLAY_FACTOR),
+            applied,
+            prepare: None,
+        }
     }
 
     /// Keeps the last view readable after this store is gone: a node whose disk is full still serves calls.
     pub(crate) fn view_sender(&self) -> watch::Sender<Arc<S::View>> {
-        self.view.clone()
+        self.current.view.clone()
     }
 
     pub(crate) fn applied(&self) -> watch::Receiver<u64> {
@@ -78,36 +98,96 @@ impl<S: StateMachine> StateStore<S> {
     }
 
     pub(crate) fn stored_snapshot(&self) -> Arc<StoredSnapshot> {
-        Arc::clone(&self.snapshot)
+        Arc::clone(&self.current.snapshot)
     }
 
-    /// The thread for work with snapshots that entries must not wait for.
+    #[cfg(test)]
     pub(crate) fn snapshot_worker(&self) -> IoWorker {
-        self.workers.snapshot.clone()
+        self.current.workers.snapshot.clone()
+    }
+
+    pub(crate) fn tables(&self) -> Arc<dyn TableStore> {
+        Arc::clone(&self.current.disk.tables)
     }
 
     #[cfg(any(test, feature = "test-util"))]
-    pub(crate) fn current(&self) -> &AppliedState<S> {
-        &self.state
+    pub(crate) fn current(&self) -> AppliedState<S> {
+        self.current.state.try_lock().expect("no flush runs").clone()
+    }
+
+    pub(crate) async fn prepare_states(&mut self, prepare: Prepare<S>) -> Result<(), StorageFault> {
+        self.prepare = Some(Arc::clone(&prepare));
+        let mut locked = self.current.state.lock().await;
+        let mut state = locked.clone();
+        let change = move || {
+            catch_read_error(|| prepare(&mut state.machine))?;
+            Ok(state)
+        };
+        let state = self.current.workers.state.run(change).await?;
+        self.current.publish(&mut locked, state);
+        Ok(())
     }
 
     /// Publishes a state: first its view, then its index.
-    fn publish(&mut self, state: AppliedState<S>) {
-        let view = state.machine.view();
-        if !Arc::ptr_eq(self.state.machine.view(), view) {
-            self.view.send_replace(Arc::clone(view));
-        }
-        self.applied.send_replace(state.applied.map_or(0, |id| id.index));
-        self.state = state;
+    fn publish(&self, locked: &mut AppliedState<S>, state: AppliedState<S>) {
+        let index = state.applied.map_or(0, |id| id.index);
+        self.current.publish(locked, state);
+        self.applied.send_replace(index);
     }
 
-    fn snapshot_builder(&self) -> SnapshotBuilder<S> {
-        SnapshotBuilder {
-            disk: self.disk.clone(),
-            worker: self.workers.snapshot.clone(),
-            snapshot: Arc::clone(&self.snapshot),
-            state: self.state.clone(),
+    /// Whether the disk is slower than the writes. A state that is being converted was that large before.
+    fn is_overlay_full(&self) -> bool {
+        let view = self.current.view.borrow();
+        S::table(&view).is_some_and(|table| table.has_base() && table.overlay_bytes() >= self.max_overlay)
+    }
+
+    async fn apply_entries(&self, entries: Vec<Entry<S>>) -> Result<Vec<Vec<S::Outcome>>, StorageFault> {
+        if self.is_overlay_full() {
+            // A flush that is running may free enough.
+            drop(self.current.table_lock.lock().await);
+            if self.is_overlay_full() {
+                self.current.flush().await?;
+            }
         }
+
+        let mut locked = self.current.state.lock().await;
+        let state = locked.clone();
+        let disk = self.current.disk.clone();
+        let apply = move || {
+            let Transition { state, outcomes, changes } = catch_read_error(|| state.apply(&entries))?;
+            if !changes.is_empty() {
+                disk.rows.write(changes, Durability::Ordered)?;
+            }
+            Ok((state, outcomes))
+        };
+        let (state, outcomes) = self.current.workers.state.run(apply).await?;
+        self.publish(&mut locked, state);
+        Ok(outcomes)
+    }
+
+    /// Stores the file first, then all rows in one batch. A crash in between is completed at the next start, because
+    /// the file is then ahead of the rows.
+    async fn install(&self, meta: SnapshotMeta, file: SnapshotFile) -> Result<(), StorageFault> {
+        if file.size() > self.max_snapshot {
+            let why = format!("the snapshot has more than {} bytes (max-snapshot)", self.max_snapshot);
+            return Err(StorageFault::damaged(why));
+        }
+
+        let disk = self.current.disk.clone();
+        let snapshot = self.stored_snapshot();
+        let prepare = self.prepare.clone();
+        let install = move || {
+            let mut state = file.decode_received::<S>(&meta)?;
+            catch_read_error(|| prepare.iter().for_each(|prepare| prepare(&mut state.machine)))?;
+            snapshot.store(&disk, &meta, &file)?;
+            disk.rows.write(state.replace_all(), Durability::Synced)?;
+            Ok(state)
+        };
+        let _table = self.current.table_lock.lock().await;
+        let mut locked = self.current.state.lock().await;
+        let state = self.current.workers.state.run(install).await?;
+        self.publish(&mut locked, state);
+        Ok(())
     }
 }
 
@@ -115,7 +195,8 @@ impl<S: StateMachine> RaftStateMachine<TypeConfig<S>> for StateStore<S> {
     type SnapshotBuilder = SnapshotBuilder<S>;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), StorageError> {
-        Ok((self.state.applied, self.state.membership.clone()))
+        let state = self.current.state.lock().await;
+        Ok((state.applied, state.membership.clone()))
     }
 
     async fn apply<I>(&mut self, entries: I) -> Result<Vec<Vec<S::Outcome>>, StorageError>
@@ -123,50 +204,23 @@ impl<S: StateMachine> RaftStateMachine<TypeConfig<S>> for StateStore<S> {
         I: IntoIterator<Item = Entry<S>> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let entries: Vec<Entry<S>> = entries.into_iter().collect();
-        let state = self.state.clone();
-        let disk = self.disk.clone();
-        let apply = move || {
-            let Transition { state, outcomes, changes } = state.apply(&entries);
-            if !changes.is_empty() {
-                disk.rows.write(changes, Durability::Ordered)?;
-            }
-            Ok((state, outcomes))
-        };
-        let applied = self.workers.state.run(apply).await;
-        let (state, outcomes) = applied.map_err(|fault| StorageIOError::write_state_machine(any_error(fault)))?;
-        self.publish(state);
-        Ok(outcomes)
+        let applied = self.apply_entries(entries.into_iter().collect()).await;
+        Ok(applied.map_err(|fault| StorageIOError::write_state_machine(any_error(fault)))?)
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder<S> {
-        self.snapshot_builder()
+        let state = self.current.state.lock().await;
+        let state = S::table(state.machine.view()).is_none().then(|| state.clone());
+        SnapshotBuilder { current: Arc::clone(&self.current), state }
     }
 
     async fn begin_receiving_snapshot(&mut self) -> Result<Box<SnapshotFile>, StorageError> {
         Ok(Box::default())
     }
 
-    /// Stores the file first, then all rows in one batch. A crash in between is completed at the next start, because
-    /// the file is then ahead of the rows.
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, file: Box<SnapshotFile>) -> Result<(), StorageError> {
-        let disk = self.disk.clone();
-        let snapshot = Arc::clone(&self.snapshot);
-        let expected = meta.clone();
-        let max_snapshot = self.max_snapshot;
-        let install = move || {
-            if file.size() > max_snapshot {
-                let why = format!("the snapshot has more than {max_snapshot} bytes (max-snapshot)");
-                return Err(StorageFault::damaged(why));
-            }
-            let state = file.decode_received::<S>(&expected)?;
-            snapshot.store(&disk, state.applied, &file)?;
-            disk.rows.write(state.replace_all(), Durability::Synced)?;
-            Ok(state)
-        };
-        let installed = self.workers.state.run(install).await;
-        let signature = Some(meta.signature());
-        self.publish(installed.map_err(|fault| StorageIOError::write_snapshot(signature, any_error(fault)))?);
+        let installed = self.install(meta.clone(), *file).await;
+        installed.map_err(|fault| StorageIOError::write_snapshot(Some(meta.signature()), any_error(fault)))?;
         let last_index = meta.last_log_id.map(|id| id.index);
         info!(state = S::NAME, last_index, "installed a snapshot from the leader");
         Ok(())
@@ -177,25 +231,23 @@ impl<S: StateMachine> RaftStateMachine<TypeConfig<S>> for StateStore<S> {
     ///
     /// A damaged file is not a reason to stop: another one is built from the state in memory.
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<S>>, StorageError> {
-        let disk = self.disk.clone();
-        let snapshot = Arc::clone(&self.snapshot);
-        let read = move || {
-            let Some(bytes) = disk.files.read_snapshot()? else { return Ok(None) };
-            let file = SnapshotFile::new(bytes);
-            let meta = file.describe::<S>();
-            // Otherwise it is known, and that of a newer file may just have been set.
-            if snapshot.bytes() == 0 {
-                snapshot.set_size(&file, meta.as_ref().ok().and_then(|meta| meta.last_log_id));
-            }
-            Ok(Some((meta, file)))
-        };
-        let found = self.workers.state.run(read).await;
+        if let Some((meta, file)) = self.current.snapshot.with_table() {
+            return Ok(Some(Snapshot::<S> { meta, snapshot: Box::new(file) }));
+        }
+
+        let disk = self.current.disk.clone();
+        let read =
+            move || Ok(disk.files.read_snapshot()?.map(SnapshotFile::new).map(|file| (file.describe::<S>(), file)));
+        let found = self.current.workers.state.run(read).await;
         match found.map_err(|fault| StorageIOError::read_snapshot(None, any_error(fault)))? {
             None => Ok(None),
             Some((Ok(meta), file)) => Ok(Some(Snapshot::<S> { meta, snapshot: Box::new(file) })),
-            Some((Err(error), _)) => {
-                error!(state = S::NAME, %error, "stored snapshot is damaged, building another one; check the disk");
-                self.snapshot_builder().build().await.map(Some)
+            Some((Err(error), file)) => {
+                // Unless the first flush has just replaced it.
+                if read_pointer(file.bytes()).is_none() {
+                    error!(state = S::NAME, %error, "stored snapshot is damaged, building another one; check the disk");
+                }
+                self.get_snapshot_builder().await.build().await.map(Some)
             }
         }
     }
@@ -203,25 +255,32 @@ impl<S: StateMachine> RaftStateMachine<TypeConfig<S>> for StateStore<S> {
 
 impl<S: StateMachine> RaftSnapshotBuilder<TypeConfig<S>> for SnapshotBuilder<S> {
     async fn build_snapshot(&mut self) -> Result<Snapshot<S>, StorageError> {
-        tokio::time::sleep_until(self.snapshot.next_build()).await;
+        if self.state.is_some() {
+            tokio::time::sleep_until(self.current.snapshot.next_build()).await;
+        }
         self.build().await
     }
 }
 
 impl<S: StateMachine> SnapshotBuilder<S> {
     async fn build(&self) -> Result<Snapshot<S>, StorageError> {
-        let disk = self.disk.clone();
-        let snapshot = Arc::clone(&self.snapshot);
-        let state = self.state.clone();
+        let built = match &self.state {
+            Some(state) => self.encode(state.clone()).await,
+            None => self.current.flush().await,
+        };
+        Ok(built.map_err(|fault| StorageIOError::write_snapshot(None, any_error(fault)))?)
+    }
+
+    async fn encode(&self, state: AppliedState<S>) -> Result<Snapshot<S>, StorageFault> {
+        let disk = self.current.disk.clone();
+        let snapshot = Arc::clone(&self.current.snapshot);
         let build = move || {
             let started = Instant::now();
             let (meta, file) = SnapshotFile::encode(&state);
-            snapshot.store(&disk, state.applied, &file)?;
+            snapshot.store(&disk, &meta, &file)?;
             snapshot.pause_after(started.elapsed());
-            Ok((meta, file))
+            Ok(Snapshot::<S> { meta, snapshot: Box::new(file) })
         };
-        let built = self.worker.run(build).await;
-        let (meta, file) = built.map_err(|fault| StorageIOError::write_snapshot(None, any_error(fault)))?;
-        Ok(Snapshot::<S> { meta, snapshot: Box::new(file) })
+        self.current.workers.snapshot.run(build).await
     }
 }

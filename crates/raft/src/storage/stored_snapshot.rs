@@ -7,9 +7,19 @@ use std::{
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
+use tracing::info;
 
-use super::{SnapshotFile, disk::Disk, error::StorageFault};
-use crate::raft_types::LogId;
+use super::{
+    SnapshotFile,
+    applied_state::AppliedState,
+    disk::{Disk, Durability},
+    error::StorageFault,
+    table_files::{HEAD_KEY, TableVersion},
+};
+use crate::{
+    StateMachine,
+    raft_types::{LogId, SnapshotMeta},
+};
 
 /// The pause after a snapshot, in multiples of the time that it took to build. Without it, a large state under many
 /// writes would be written again and again. The log grows meanwhile, as it should for a large state (Ongaro's
@@ -23,23 +33,35 @@ const MAX_PAUSE: Duration = Duration::from_secs(30);
 pub(crate) struct StoredSnapshot {
     /// The last log id in the stored file.
     last: Mutex<Option<LogId>>,
-    /// Size and last index; 0 until a snapshot was built or read. Atomics, so that readers do not wait for the disk.
+    /// Size and last index; 0 without a snapshot. Atomics, so that readers do not wait for the disk.
     bytes: AtomicU64,
     last_index: AtomicU64,
     next_build: Mutex<Instant>,
+    /// The stored snapshot, if it has a table. That stays open.
+    with_table: Mutex<Option<(SnapshotMeta, SnapshotFile)>>,
 }
 
 impl StoredSnapshot {
-    pub(crate) fn new(last: Option<LogId>) -> Self {
-        Self {
-            last: Mutex::new(last),
+    /// `found` is what the disk has.
+    pub(crate) fn new(found: Option<(SnapshotMeta, SnapshotFile)>) -> Self {
+        let snapshot = Self {
+            last: Mutex::new(found.as_ref().and_then(|(meta, _)| meta.last_log_id)),
             bytes: AtomicU64::new(0),
             last_index: AtomicU64::new(0),
             next_build: Mutex::new(Instant::now()),
+            with_table: Mutex::default(),
+        };
+        if let Some((meta, file)) = found {
+            snapshot.remember(&meta, &file);
         }
+        snapshot
     }
 
-    /// The size of the latest snapshot.
+    pub(crate) fn with_table(&self) -> Option<(SnapshotMeta, SnapshotFile)> {
+        self.with_table.lock().clone()
+    }
+
+    /// The size of the latest snapshot, without its table.
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes.load(Ordering::Relaxed)
     }
@@ -47,11 +69,6 @@ impl StoredSnapshot {
     /// The index of the last entry in the latest snapshot.
     pub(crate) fn last_index(&self) -> u64 {
         self.last_index.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn set_size(&self, file: &SnapshotFile, last: Option<LogId>) {
-        self.bytes.store(file.size(), Ordering::Relaxed);
-        self.last_index.store(last.map_or(0, |id| id.index), Ordering::Relaxed);
     }
 
     pub(crate) fn next_build(&self) -> Instant {
@@ -62,14 +79,50 @@ impl StoredSnapshot {
         *self.next_build.lock() = Instant::now() + build_time.saturating_mul(PAUSE_FACTOR).min(MAX_PAUSE);
     }
 
-    /// Stores a snapshot, unless a newer one is stored already. Blocks on the disk.
-    pub(crate) fn store(&self, disk: &Disk, last: Option<LogId>, file: &SnapshotFile) -> Result<(), StorageFault> {
+    /// Stores a snapshot, unless a newer one is stored already. Its table must be a new one. Blocks on the disk.
+    pub(crate) fn store(&self, disk: &Disk, meta: &SnapshotMeta, file: &SnapshotFile) -> Result<(), StorageFault> {
         let mut stored = self.last.lock();
-        if last >= *stored {
-            disk.files.replace_snapshot(file.bytes())?;
-            *stored = last;
-            self.set_size(file, last);
+        if meta.last_log_id < *stored {
+            return Ok(());
+        }
+
+        file.store(disk)?;
+        *stored = meta.last_log_id;
+        let replaced = self.remember(meta, file);
+        if let Some(table) = replaced.as_ref().and_then(SnapshotFile::table) {
+            table.files.set_kept(false);
         }
         Ok(())
+    }
+
+    /// Stores a state whose table is over the stored one, or has no base yet. Blocks on the disk.
+    pub(crate) fn flush<S: StateMachine>(
+        &self,
+        disk: &Disk,
+        state: &AppliedState<S>,
+    ) -> Result<(SnapshotMeta, SnapshotFile), StorageFault> {
+        let stored = self.with_table().and_then(|(_, file)| file.table().cloned());
+        let Some((table, stored)) = S::table(state.machine.view()).zip(stored) else {
+            let (meta, file) = SnapshotFile::copy_of(state, disk)?;
+            self.store(disk, &meta, &file)?;
+            info!(state = S::NAME, bytes = S::estimated_bytes(state.machine.view()), "state moved to the disk");
+            return Ok((meta, file));
+        };
+
+        let (meta, file) = SnapshotFile::encode(state);
+        let head = (HEAD_KEY, Some(&file.bytes()[..]));
+        stored.files.write(&mut std::iter::once(head).chain(table.changes()), Durability::Synced)?;
+        let file = file.with_table(TableVersion::new(stored.files));
+        *self.last.lock() = meta.last_log_id;
+        self.remember(&meta, &file);
+        Ok((meta, file))
+    }
+
+    /// Returns the previous snapshot, if that had a table.
+    fn remember(&self, meta: &SnapshotMeta, file: &SnapshotFile) -> Option<SnapshotFile> {
+        self.bytes.store(file.size(), Ordering::Relaxed);
+        self.last_index.store(meta.last_log_id.map_or(0, |id| id.index), Ordering::Relaxed);
+        let current = file.table().map(|_| (meta.clone(), file.clone()));
+        std::mem::replace(&mut *self.with_table.lock(), current).map(|(_, file)| file)
     }
 }

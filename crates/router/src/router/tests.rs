@@ -148,6 +148,7 @@ fn info(id: u64) -> Arc<NodeInfo> {
         alive: true,
         disk_full: false,
         disk_low: false,
+        disk_bytes: 0,
         version: String::new(),
         levels: onrush_types::ClusterVersionRange::SUPPORTED,
         lacks: Vec::new(),

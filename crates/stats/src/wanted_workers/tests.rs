@@ -30,7 +30,7 @@ fn waiting(running: f64) -> FunctionLoad {
 }
 
 fn backlog(due: u64, running: u64) -> FunctionBacklog {
-    FunctionBacklog { name: name(), due, running, max_per_s: None, max_running: None }
+    FunctionBacklog { name: name(), due, running, max_per_s: None, max_running: None, drain: None }
 }
 
 /// Workers have 2 slots and 256 permits.

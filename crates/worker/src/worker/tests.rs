@@ -299,6 +299,7 @@ async fn a_functions_cap_is_divided_over_the_nodes_that_serve() {
         alive: true,
         disk_full: false,
         disk_low: false,
+        disk_bytes: 0,
         version: String::new(),
         levels: onrush_types::ClusterVersionRange::SUPPORTED,
         lacks: Vec::new(),

@@ -4,12 +4,14 @@
 use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context as _, ensure};
+use bytes::Bytes;
+use futures::TryStreamExt as _;
 use onrush_async_calls::{calls_store, hold_calls};
 use onrush_catalog::{Catalog, CatalogStore as _};
 use onrush_catalog_raft::DataDir;
-use onrush_kv::{Entry, KeyRange, KeySpace};
-use onrush_kv_raft::{GroupBackup, StoreGroup, apply_writes, encode_backup_parts};
-use onrush_workflows::hold_runs;
+use onrush_kv::{KeyRange, KeySpace};
+use onrush_kv_raft::{StoppedGroup, StoreGroup};
+use onrush_workflows::{ACCOUNTING, hold_runs};
 use parking_lot::Mutex;
 
 use super::{MachineState, OperatorRun, membership::MembershipChecker};
@@ -26,36 +28,32 @@ const REVISION_GAP: u64 = 1 << 32;
 
 struct Backup {
     catalog: Arc<Catalog>,
-    keys: Vec<Vec<u8>>,
-    calls: Vec<Vec<u8>>,
+    keys: Vec<Bytes>,
+    calls: Vec<Bytes>,
 }
 
 async fn take_backup(node: &RunningNode) -> Option<Backup> {
-    let encode = async |group| {
-        let state = node.stores.snapshot(group, &node.snapshots).await.ok()??;
-        let live = state.entries.iter().filter(|(_, entry)| !entry.is_expired(state.time_ms));
-        let entries = live.map(|(key, entry)| (key.clone(), Entry::clone(entry)));
-        Some(encode_backup_parts(state.revision, state.time_ms, entries).collect())
-    };
+    let encode = async |group| node.stores.backup(group, &node.snapshots).await.ok()??.try_collect().await.ok();
     let catalog = node.consensus.fresh(READ_TIMEOUT).await.ok()?;
     Some(Backup { catalog, calls: encode(StoreGroup::Calls).await?, keys: encode(StoreGroup::Keys).await? })
 }
 
-fn decode_group(parts: &[Vec<u8>]) -> anyhow::Result<KeySpace> {
-    let mut group = GroupBackup::default();
+fn decode_group(parts: &[Bytes]) -> anyhow::Result<KeySpace> {
+    let mut group = StoppedGroup::default();
     parts.iter().try_for_each(|part| group.add_part(part))?;
-    Ok(group.into_state())
+    Ok(group.state)
 }
 
 /// Writes the first node of the new cluster to an unused machine.
-fn install_backup(machine: &SimulatedMachine, backup: &Backup, calls: KeySpace) -> anyhow::Result<()> {
+fn install_backup(machine: &SimulatedMachine, backup: &Backup, calls: &KeySpace) -> anyhow::Result<()> {
     let mut catalog = Catalog::clone(&backup.catalog);
-    let (mut writes, _) = hold_calls(&calls, &catalog);
-    writes.extend(hold_runs(&calls).0);
-    let calls = apply_writes(calls, &calls_store(), writes);
+    let store = calls_store();
+    let mut held = StoppedGroup::in_memory(calls.clone());
+    held.write(&store, hold_calls(calls, &store, &catalog).0.chain(hold_runs(calls).0))?;
+    held.charge(ACCOUNTING)?;
 
     let disk = simulated_disk(&machine.disk, machine.write_latency());
-    for (group, mut state) in [(StoreGroup::Keys, decode_group(&backup.keys)?), (StoreGroup::Calls, calls)] {
+    for (group, mut state) in [(StoreGroup::Keys, decode_group(&backup.keys)?), (StoreGroup::Calls, held.state)] {
         state.revision += REVISION_GAP;
         disk.install_group(catalog.last_node.next(), group, state, &mut catalog)?;
     }
@@ -76,7 +74,7 @@ impl OperatorRun {
 
         let calls = decode_group(&backup.calls)?;
         self.forget_attempts_after(&calls);
-        install_backup(&self.cluster.machines[0], &backup, calls)?;
+        install_backup(&self.cluster.machines[0], &backup, &calls)?;
         self.install(0, &[0]);
         self.check_held()?;
 

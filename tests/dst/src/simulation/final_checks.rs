@@ -78,5 +78,6 @@ pub(crate) fn count_final_events(cluster: &SimulatedCluster, invariants: &Invari
     coverage.add("terms with a leader", invariants.term_count() as u64);
     coverage.add("voter sets", invariants.voter_set_count() as u64);
     coverage.add("log truncations", disk_tallies().map(|tally| tally.truncations).sum());
+    coverage.add("tables flushed", disk_tallies().map(|tally| tally.flushes).sum());
     coverage.add("snapshots installed", disk_tallies().map(|tally| tally.installs).sum());
 }

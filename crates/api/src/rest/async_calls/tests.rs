@@ -50,7 +50,9 @@ async fn restored_calls_are_counted_and_released_with_an_audit_line() {
     deploy(&bench, "hello").await;
     let accepted = start(&bench, "function=hello").await;
     let location = accepted.headers()["location"].to_str().unwrap().to_owned();
-    let (writes, _) = onrush_async_calls::hold_calls(&bench.call_rows.state(), &Catalog::default());
+    let state = bench.call_rows.state();
+    let store = onrush_async_calls::calls_store();
+    let writes = onrush_async_calls::hold_calls(&state, &store, &Catalog::default()).0.collect();
     bench.call_rows.write(&onrush_async_calls::calls_store(), writes).await.unwrap();
     let _nodes = run_calls(&bench);
 

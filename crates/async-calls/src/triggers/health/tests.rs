@@ -62,7 +62,7 @@ async fn a_trigger_fails_until_its_stream_exists_and_keeps_the_error_until_it_is
     assert_eq!(state_after(&bench, 3_600).await.0, TriggerState::Active);
     bench.set(None).await;
     sleep(Duration::from_secs(10)).await;
-    assert!(!bench.keys.state().entries.keys().any(|key| key.key.as_str().starts_with("h/")));
+    assert!(!bench.keys.keys().iter().any(|key| key.starts_with("h/")));
 }
 
 #[tokio::test(start_paused = true)]
@@ -70,7 +70,7 @@ async fn nothing_is_stored_below_version_8() {
     let bench = TriggerBench::at_version(nats("ORDERS"), ClusterVersion(7)).await;
     follow(&bench, &bench.queue);
     assert_eq!(state_after(&bench, 600).await.0, TriggerState::Unknown);
-    assert!(bench.keys.state().entries.is_empty());
+    assert!(bench.keys.keys().is_empty());
     commit(&bench.catalog, Command::SetLevel { level: ClusterVersion::NEWEST, held: false }).await;
     assert_eq!(state_after(&bench, 1).await.0, TriggerState::Active);
 }
@@ -91,7 +91,7 @@ async fn a_flood_of_wrong_signatures_costs_few_writes_and_does_not_change_the_st
 #[tokio::test(start_paused = true)]
 async fn a_failure_on_one_node_ends_with_a_success_on_another_or_expires() {
     let bench = TriggerBench::new(json!({ "webhook": { "secret": "key" } })).await;
-    let full = bench.other_node(Config { waiting: 1, ..Config::default() });
+    let full = bench.other_node(Config { waiting: Some(1), ..Config::default() });
     follow(&bench, &bench.queue);
     follow(&bench, &full);
     let deliver = async |queue| bench.sink_on(queue).accept(InvocationId::new(), Event::default()).await.is_ok();

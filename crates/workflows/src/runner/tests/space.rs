@@ -38,7 +38,7 @@ async fn a_flood_of_runs_evicts_its_own_oldest_ones_and_keeps_their_keys() {
     assert_eq!(bench.end_of(last).await.end, CallEnd::Finished);
     assert_eq!(bench.workflows.start(with_key()).await, Ok(first));
     assert_eq!(bench.workflows.find(first).await.unwrap_err().code, Code::NotFound, "the key starts no second run");
-    assert!(!bench.keys.state().entries.keys().any(|key| key.key.as_str().contains(&first.to_string())));
+    assert!(!bench.keys.keys().iter().any(|key| key.contains(&first.to_string())));
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,0 +1,88 @@
+//! Tells a group the size of its smallest voter's disk, of which its default quotas are a share. The first time, that
+//! moves the group from memory to the disk.
+
+use std::collections::BTreeSet;
+
+use onrush_types::{ClusterView, Feature, NodeId};
+
+use super::HostedGroup;
+
+/// Smaller changes than this part are ignored: some file systems report a size that varies.
+const TOLERANCE_DIVISOR: u64 = 32;
+
+impl HostedGroup {
+    /// The size that the leader should propose; 0 for none.
+    pub(super) fn changed_disk_bytes(&self, current: u64) -> u64 {
+        if !self.context.catalog.borrow().level().supports(Feature::Tables) {
+            return 0;
+        }
+        // The catalog's voters, since a new group starts with only one of them.
+        changed_disk_bytes(current, &self.context.voters.borrow(), &self.context.view.borrow()).unwrap_or_default()
+    }
+}
+
+/// A voter that gossip does not know may have the smallest disk, so the size does not grow then. A group stays in
+/// memory until each voter has the space for a second copy of it.
+fn changed_disk_bytes(current: u64, voters: &BTreeSet<NodeId>, view: &ClusterView) -> Option<u64> {
+    let known = || voters.iter().filter_map(|id| view.get(*id)).filter(|node| node.disk_bytes > 0);
+    let smallest = known().map(|node| node.disk_bytes).min()?;
+    if smallest > current && known().count() < voters.len() {
+        return None;
+    }
+    if current == 0 && known().any(|node| node.disk_low) {
+        return None;
+    }
+    (smallest.abs_diff(current) > current / TOLERANCE_DIVISOR).then_some(smallest)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use onrush_types::{ClusterVersionRange, NodeAddresses, NodeInfo, Roles};
+
+    use super::*;
+
+    fn node(id: u64, disk_bytes: u64, disk_low: bool) -> (NodeId, Arc<NodeInfo>) {
+        let address = "127.0.0.1:1".parse().unwrap();
+        let node = NodeInfo {
+            id: NodeId(id),
+            name: "n".parse().unwrap(),
+            addresses: NodeAddresses { gateway: address, api: address, peer: address },
+            roles: Roles::default(),
+            slots: 1,
+            speed: 100,
+            zone: None,
+            generation: 1,
+            draining: false,
+            ready: true,
+            alive: true,
+            disk_full: false,
+            disk_low,
+            disk_bytes,
+            version: "0".to_owned(),
+            levels: ClusterVersionRange::SUPPORTED,
+            lacks: Vec::new(),
+        };
+        (node.id, Arc::new(node))
+    }
+
+    #[test]
+    fn the_size_is_that_of_the_smallest_voter_and_grows_only_when_all_are_known() {
+        for (current, second_voter, expected) in [
+            (0, Some((900, false)), Some(900)),
+            (0, Some((900, true)), None),
+            (0, None, None),
+            (500, Some((2_000, true)), Some(1_000)),
+            (500, None, None),
+            (2_000, None, Some(1_000)),
+            (990, Some((2_000, false)), None),
+        ] {
+            let mut view = ClusterView::empty(NodeId(1));
+            view.nodes.extend([node(1, 1_000, false), node(3, 1, true)]);
+            view.nodes.extend(second_voter.map(|(bytes, is_low)| node(2, bytes, is_low)));
+            let voters = [1, 2].map(NodeId).into();
+            assert_eq!(changed_disk_bytes(current, &voters, &view), expected, "{current} {second_voter:?}");
+        }
+    }
+}

@@ -1,0 +1,155 @@
+//! The life of a group on disk: conversion, flushes, damage, and its way to other members.
+
+mod members; // three replicas over a network in memory
+
+use std::{fs, path::Path};
+
+use onrush_kv::{Change, Write, catch_read_error, fake::proposal};
+use onrush_raft::storage::{
+    self, Storage, StorageConfig,
+    memory_disk::{self, MemoryDisk},
+};
+use onrush_types::NodeId;
+
+use super::*;
+
+fn set(key: usize, value: impl Into<Bytes>) -> Write {
+    Write::new(format!("key-{key:06}").parse().unwrap(), Change::Set { value: value.into(), expires_ms: None })
+}
+
+fn delete(key: usize) -> Write {
+    Write { change: Change::Delete, ..set(key, "") }
+}
+
+fn move_to_disk() -> Proposal {
+    Proposal { disk_bytes: 1 << 30, ..proposal(1, Vec::new()) }
+}
+
+fn open(disk: &MemoryDisk) -> Storage<KeySpaceState> {
+    let mut storage = memory_disk::open(disk, &StorageConfig::default()).unwrap();
+    storage.apply_log();
+    storage
+}
+
+#[tokio::test]
+async fn a_power_cut_at_any_write_of_a_conversion_or_a_flush_loses_nothing() {
+    let add = || Write::new("count".parse().unwrap(), Change::Add { amount: 1, expires_ms: Some(9) });
+    let rounds = [
+        vec![proposal(1, vec![set(1, "a"), set(2, "a"), add()])],
+        vec![move_to_disk(), proposal(2, vec![delete(1), set(3, "b"), add()])],
+        vec![proposal(3, vec![delete(2), set(3, "c"), add()])],
+        vec![proposal(10, vec![set(1, "d")])],
+    ];
+    let mut failures = 0;
+    for (last_round, writes_left) in (1..rounds.len()).flat_map(|round| (0..5).map(move |left| (round, left))) {
+        let disk = MemoryDisk::new();
+        let mut storage = open(&disk);
+        let mut expected = KeySpace::default();
+        for (round, proposals) in rounds.iter().enumerate().take(last_round + 1) {
+            proposals.iter().for_each(|proposal| drop(expected.apply(proposal)));
+            storage.commit(1, proposals.clone());
+            disk.fail_after((round == last_round).then_some(writes_left));
+            let is_built = storage.build_snapshot().await.is_ok();
+            disk.fail_after(None);
+            failures += usize::from(!is_built);
+            if is_built {
+                storage.purge_applied();
+            }
+        }
+        drop(storage);
+
+        disk.cut_power();
+        let state = Arc::clone(&open(&disk).view.borrow());
+        assert!(*state == expected && state.matches_checksum(), "round {last_round}, {writes_left} writes");
+    }
+    assert_eq!(failures, 3 + 1 + 1, "a conversion has three writes, and a flush one");
+}
+
+#[tokio::test]
+async fn a_flush_frees_the_memory_of_an_idle_group() {
+    let disk = MemoryDisk::new();
+    let mut storage = open(&disk);
+    storage.commit(1, vec![proposal(1, (0..100).map(|key| set(key, "x")).collect()), move_to_disk()]);
+    storage.build_snapshot().await.unwrap();
+
+    let state = Arc::clone(&storage.view.borrow());
+    assert_eq!((state.table.overlay_bytes(), state.entries().count()), (0, 100));
+}
+
+#[tokio::test]
+async fn entries_wait_for_a_disk_that_is_slower_than_the_writes() {
+    let config = StorageConfig { write_buffers_total: bytesize::ByteSize::kib(10), ..StorageConfig::default() };
+    let mut storage = memory_disk::open::<KeySpaceState>(&MemoryDisk::new(), &config).unwrap();
+    storage.commit(1, vec![move_to_disk()]);
+    storage.build_snapshot().await.unwrap();
+    for key in 0..200 {
+        storage.commit(1, vec![proposal(1, vec![set(key, vec![7; 1_000])])]);
+        assert!(storage.view.borrow().table.overlay_bytes() < 40 << 10);
+    }
+}
+
+/// A directory whose entries are only in its table.
+fn write_directory(dir: &Path) -> KeySpace {
+    let mut state = KeySpace::default();
+    state.apply(&move_to_disk());
+    state.apply(&proposal(1, (0..1_000).map(|key| set(key, format!("{:x}", key * 7_919))).collect()));
+    let replace = |old: &mut KeySpaceState| *old = KeySpaceState::new(state.clone());
+    storage::reset_to_single_voter(dir, &StorageConfig::default(), NodeId(1), replace).unwrap();
+    state
+}
+
+fn table_directories(dir: &Path) -> Vec<std::path::PathBuf> {
+    let paths = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
+    paths.filter(|path| path.file_name().unwrap().to_str().unwrap().starts_with("table-")).collect()
+}
+
+#[test]
+fn a_table_that_was_replaced_is_deleted_at_the_next_start() {
+    let dir = tempfile::tempdir().unwrap();
+    write_directory(dir.path());
+    let expected = write_directory(dir.path());
+    assert_eq!(table_directories(dir.path()).len(), 2);
+
+    let storage = storage::open::<KeySpaceState>(dir.path(), &StorageConfig::default()).unwrap();
+    assert!(**storage.view.borrow() == expected);
+    assert_eq!(table_directories(dir.path()).len(), 1);
+}
+
+#[test]
+fn a_damaged_file_of_a_table_is_refused_or_fails_its_read_and_never_hides_an_entry() {
+    type Damage = fn(&Path);
+    let remove: Damage = |file| fs::remove_file(file).unwrap();
+    let empty: Damage = |file| fs::write(file, "").unwrap();
+    let change: Damage = |file| {
+        let mut bytes = fs::read(file).unwrap();
+        let middle = bytes.len() / 2;
+        bytes.get_mut(middle).into_iter().for_each(|byte| *byte ^= 1);
+        fs::write(file, bytes).unwrap();
+    };
+
+    let mut refusals = 0;
+    let mut failed_reads = 0;
+    for name in ["CURRENT", "MANIFEST", ".sst", "OPTIONS", "IDENTITY"] {
+        for damage in [remove, empty, change] {
+            let dir = tempfile::tempdir().unwrap();
+            let expected = write_directory(dir.path());
+            let files = fs::read_dir(&table_directories(dir.path())[0]).unwrap().map(|entry| entry.unwrap().path());
+            files
+                .filter(|path| path.file_name().unwrap().to_str().unwrap().contains(name))
+                .for_each(|file| damage(&file));
+
+            match storage::open::<KeySpaceState>(dir.path(), &StorageConfig::default()) {
+                Ok(storage) => match catch_read_error(|| **storage.view.borrow() == expected) {
+                    Ok(is_whole) => assert!(is_whole, "{name}"),
+                    Err(_) => failed_reads += 1,
+                },
+                Err(error) => {
+                    assert!(error.to_string().contains("onrush node remove"), "{name}: {error}");
+                    assert_eq!(table_directories(dir.path()).len(), 1, "{name}: what is left is kept");
+                    refusals += 1;
+                }
+            }
+        }
+    }
+    assert!(refusals >= 8 && failed_reads == 1, "{refusals} refusals, {failed_reads} failed reads");
+}

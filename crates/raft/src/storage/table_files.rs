@@ -1,0 +1,104 @@
+//! The interface to tables on disk, which hold the rows of a state that outgrows memory.
+//!
+//! A directory has one table that counts: the one that its file `snapshot` names. Others are being written, or were
+//! replaced and still have readers. The row with [`HEAD_KEY`] has the rest of the state, with its last log id.
+
+use std::{io, sync::Arc};
+
+use bytes::Bytes;
+use onrush_table::{BaseRows, MAX_PAGE_BYTES, Row, Table, all_keys, catch_read_error};
+use tokio::sync::watch;
+
+use super::{
+    disk::{Disk, Durability},
+    error::StorageFault,
+};
+
+/// The key of the row with the [`SnapshotFile`](super::SnapshotFile).
+pub(crate) const HEAD_KEY: &[u8] = &[0];
+
+/// What the file `snapshot` has before the name of a table.
+const POINTER: &[u8] = b"onrush table ";
+
+/// Keys with their new values; `None` deletes.
+pub(crate) type TableChanges<'a, 'b> = &'a mut dyn Iterator<Item = (&'b [u8], Option<&'b [u8]>)>;
+
+/// The tables of one directory.
+pub(crate) trait TableStore: Send + Sync {
+    /// An empty table that is not kept. Fails if the disk has no space for rows of this size.
+    fn create(&self, bytes: u64) -> io::Result<Arc<dyn TableFiles>>;
+    /// A table that is kept.
+    fn open(&self, name: &str) -> io::Result<Arc<dyn TableFiles>>;
+    /// Deletes what a crash has left.
+    fn delete_others(&self, kept: Option<&str>) -> io::Result<()>;
+    /// Why a read of the table that is kept has failed.
+    fn read_failure(&self) -> watch::Receiver<Option<String>>;
+}
+
+/// One table.
+pub(crate) trait TableFiles: Send + Sync {
+    fn name(&self) -> &str;
+    /// Writes all changes atomically. Only a synced write is durable, together with all before it.
+    fn write(&self, changes: TableChanges<'_, '_>, durability: Durability) -> io::Result<()>;
+    /// The rows as they are now.
+    fn rows(self: Arc<Self>) -> Arc<dyn BaseRows>;
+    /// A table that is not kept is deleted after its last reader.
+    fn set_kept(&self, is_kept: bool);
+}
+
+/// The rows of one snapshot.
+#[derive(Clone)]
+pub(crate) struct TableVersion {
+    pub(crate) files: Arc<dyn TableFiles>,
+    pub(crate) rows: Arc<dyn BaseRows>,
+}
+
+impl TableVersion {
+    pub(crate) fn new(files: Arc<dyn TableFiles>) -> Self {
+        Self { rows: Arc::clone(&files).rows(), files }
+    }
+
+    /// Copies all rows into a new table, which does not count yet. Blocks on the disk.
+    pub(crate) fn copy_of(table: &Table, disk: &Disk, bytes: u64) -> Result<Self, StorageFault> {
+        let files = disk.tables.create(bytes)?;
+        catch_read_error(|| {
+            let mut rows = table.scan(all_keys()).peekable();
+            while rows.peek().is_some() {
+                append_rows(&*files, &take_page(&mut rows))?;
+            }
+            io::Result::Ok(())
+        })??;
+        Ok(Self::new(files))
+    }
+
+    /// Makes a new table the one that counts. A crash leaves it or the previous snapshot.
+    pub(crate) fn commit(&self, disk: &Disk, head: &[u8]) -> io::Result<()> {
+        self.files.write(&mut std::iter::once((HEAD_KEY, Some(head))), Durability::Synced)?;
+        // Before the file is replaced, which may take effect although it fails.
+        self.files.set_kept(true);
+        disk.files.replace_snapshot(&Bytes::from([POINTER, self.files.name().as_bytes()].concat()))
+    }
+}
+
+/// Adds rows to a table that does not count yet.
+pub(crate) fn append_rows(files: &dyn TableFiles, rows: &[Row]) -> io::Result<()> {
+    files.write(&mut rows.iter().map(|(key, value)| (&**key, Some(&**value))), Durability::Ordered)
+}
+
+fn take_page(rows: &mut impl Iterator<Item = Row>) -> Vec<Row> {
+    let mut page = Vec::new();
+    let mut bytes = 0;
+    while bytes < MAX_PAGE_BYTES
+        && let Some(row) = rows.next()
+    {
+        bytes += row.0.len() + row.1.len();
+        page.push(row);
+    }
+    page
+}
+
+/// The name of the table that the file `snapshot` points to; `None` if the file is a snapshot itself.
+pub(crate) fn read_pointer(file: &[u8]) -> Option<&str> {
+    let name = std::str::from_utf8(file.strip_prefix(POINTER)?).ok()?;
+    name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-').then_some(name)
+}

@@ -1,0 +1,129 @@
+//! Keys and calls on disk: beyond the quotas of a group in memory, and on their way from there.
+
+use onrush_tests::{Cluster, cluster::TIMEOUT, process, stores::wait_for_voters, wait};
+
+use super::{EXE, QUICK_STOP, assert_readable, names, put_both};
+
+const MIB: usize = 1 << 20;
+
+fn large_value(number: usize) -> String {
+    format!("{number:08}").repeat(MIB / 8)
+}
+
+async fn put_large(cluster: &Cluster, number: usize) -> Result<(), String> {
+    let url = format!("{}/v1/keys/large/{number}", cluster.members[0].api());
+    let reply = cluster.http.put(url).body(large_value(number)).send().await.unwrap();
+    if reply.status().is_success() { Ok(()) } else { Err(reply.text().await.unwrap()) }
+}
+
+async fn assert_large(cluster: &Cluster, node: usize, numbers: &[usize]) {
+    for number in numbers {
+        let url = format!("{}/v1/keys/large/{number}", cluster.members[node].api());
+        let value = cluster.http.get(url).send().await.unwrap().text().await.unwrap();
+        assert!(value == large_value(*number), "key {number}: {}", &value[..value.len().min(200)]);
+    }
+}
+
+/// Waits until all running nodes have the same keys.
+async fn wait_for_equal_checksums(cluster: &Cluster) {
+    let are_equal = async || {
+        let mut lines = Vec::new();
+        for member in &cluster.members {
+            let metrics = cluster.http.get(format!("{}/metrics", member.api())).send().await.unwrap();
+            let metrics = metrics.text().await.unwrap();
+            let is_checksum = |line: &&str| line.starts_with("onrush_store_checksum{group=\"keys\"}");
+            lines.push(metrics.lines().find(is_checksum).map(str::to_owned));
+        }
+        let are_equal = lines.iter().all(|line| line.is_some() && *line == lines[0]);
+        if are_equal { Ok(()) } else { Err(format!("{lines:?}")) }
+    };
+    wait::until("equal checksums", TIMEOUT, are_equal).await;
+}
+
+fn has_table(cluster: &Cluster, node: usize) -> Result<(), String> {
+    let snapshot = std::fs::read(cluster.members[node].dir().join("groups/1/snapshot")).unwrap_or_default();
+    if snapshot.starts_with(b"onrush table ") { Ok(()) } else { Err(format!("node {node} has no table")) }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keys_beyond_the_quota_of_memory_reach_new_voters_a_backup_and_a_recovered_cluster() {
+    let mut cluster = Cluster::start_with(EXE, 1, QUICK_STOP).await;
+    put_both(&cluster, 0, "first").await;
+    wait::until("a table", TIMEOUT, async || has_table(&cluster, 0)).await;
+    for number in 0..80 {
+        put_large(&cluster, number).await.unwrap();
+    }
+
+    for name in ["n2", "n3"] {
+        cluster.join(name).await;
+    }
+    wait_for_voters(&cluster, "keys").await;
+    wait_for_equal_checksums(&cluster).await;
+    assert!(cluster.members[2].running().log().contains("installed a snapshot from the leader"));
+
+    let file = cluster.root().join("backup.onrush").display().to_string();
+    cluster.onrush(1, &["backup", &file]).await.success();
+    for member in &mut cluster.members {
+        member.kill().await;
+    }
+    let mut restored = Cluster::new(EXE, 1, "");
+    let dir = restored.members[0].dir().display().to_string();
+    process::run(EXE.as_ref(), &["restore", &file, "--data-dir", &dir, "--name", "n1", "--insecure"]).await.success();
+    has_table(&restored, 0).unwrap();
+    restored.start_all().await;
+    assert_large(&restored, 0, &[0, 40, 79]).await;
+
+    let survivor = cluster.members[0].dir().display().to_string();
+    let other = cluster.members[2].dir().display().to_string();
+    process::run(EXE.as_ref(), &["recover", "--data-dir", &survivor, "--from", &other, "--yes"]).await.success();
+    cluster.restart(0).await;
+    assert_large(&cluster, 0, &[0, 40, 79]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_group_moves_to_the_disk_with_the_cluster_version_although_its_nodes_are_killed() {
+    let settings = format!("{QUICK_STOP}[tune.consensus]\nhighest-level = 8\n");
+    let mut cluster = Cluster::start_with(EXE, 3, &settings).await;
+
+    let written = names("early", 3);
+    for name in &written {
+        put_both(&cluster, 0, name).await;
+    }
+    wait_for_voters(&cluster, "keys").await;
+    for number in 0..63 {
+        put_large(&cluster, number).await.unwrap();
+    }
+    let refusal = put_large(&cluster, 63).await.unwrap_err();
+    assert!(refusal.contains("namespace-bytes") && has_table(&cluster, 0).is_err(), "{refusal}");
+
+    std::fs::write(&cluster.members[0].config, QUICK_STOP).unwrap();
+    for node in 0..3 {
+        cluster.members[node].kill().await;
+        cluster.restart(node).await;
+    }
+    let finalize = async || {
+        let output = cluster.onrush(0, &["cluster", "upgrade", "--finalize"]).await;
+        if output.code == 0 { Ok(()) } else { Err(output.stderr) }
+    };
+    wait::until("the new cluster version", TIMEOUT, finalize).await;
+
+    // As soon as a node has begun to write its table.
+    let group = cluster.members[0].dir().join("groups/1");
+    let has_begun = async || {
+        let mut names = std::fs::read_dir(&group).unwrap().map(|entry| entry.unwrap().file_name());
+        if names.any(|name| name.to_string_lossy().starts_with("table-")) { Ok(()) } else { Err(String::new()) }
+    };
+    wait::until("the conversion", TIMEOUT, has_begun).await;
+    for member in &mut cluster.members {
+        member.kill().await;
+    }
+
+    cluster.start_all().await;
+    for node in 0..3 {
+        wait::until("a table", TIMEOUT, async || has_table(&cluster, node)).await;
+    }
+    wait::until("space for more keys", TIMEOUT, async || put_large(&cluster, 63).await).await;
+    wait_for_equal_checksums(&cluster).await;
+    assert_readable(&cluster, 1, &written).await;
+    assert_large(&cluster, 2, &[0, 62, 63]).await;
+}
