@@ -32,7 +32,7 @@ help() {
                     the time from saving a file to the new reply under `onrush up --watch`, for each template
   bench bursts ONRUSH [CASE...] [--beside FILE]
                     bursts from zero, around a broken node, beside a backlog, under a rate limit; JavaScript;
-                    machines; PostgreSQL (--help)
+                    machines; PostgreSQL; ten million keys and calls (--help)
   bench handlers ONRUSH --packages FOLDER [HANDLER...] [--beside FILE]
                     the processor time of typical scripts, beside Deno; the folder has their libraries (--help)
   sim [OPTIONS]     simulate load balancing over 1,000 nodes, compare it with queueing theory and other policies, and

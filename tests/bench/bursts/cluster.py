@@ -14,15 +14,18 @@ sys.path.append(str(Path(__file__).resolve().parents[2]))
 from node_process import NodeProcess, wait_until
 
 ROOT = Path(__file__).resolve().parents[3]
-SERVER_CORE = max(os.sched_getaffinity(0))
-LOAD_CORE = min(os.sched_getaffinity(0))
+ALL_CORES = os.sched_getaffinity(0)
+SERVER_CORE = max(ALL_CORES)
+LOAD_CORE = min(ALL_CORES)
 
 
 class Node(NodeProcess):
-    def __init__(self, binary: Path, directory: Path, settings: str, core: int) -> None:
+    def __init__(self, binary: Path, directory: Path, settings: str, core: int | None) -> None:
+        """Without a core, the node runs wherever this process may."""
         file = directory.with_suffix(".toml")
         file.write_text(settings)
-        super().__init__(binary, directory, "--insecure", "--config", str(file), wrapper=["taskset", "-c", str(core)])
+        wrapper = [] if core is None else ["taskset", "-c", str(core)]
+        super().__init__(binary, directory, "--insecure", "--config", str(file), wrapper=wrapper)
 
     def status(self) -> Any:
         return json.loads(self.run("cluster", "status", "-o", "json"))
@@ -31,7 +34,7 @@ class Node(NodeProcess):
         return f"http://{self.addresses[listener].removeprefix('http://')}{path}"
 
     def metric(self, name: str) -> float:
-        """The sum over all labels."""
+        """The sum over all labels, unless the name includes them."""
         with urllib.request.urlopen(self.url("/metrics", "api")) as response:
             lines = response.read().decode().splitlines()
         return sum(float(line.rsplit(" ", 1)[1]) for line in lines if line.startswith((f"{name} ", f"{name}{{")))
@@ -48,7 +51,7 @@ class Node(NodeProcess):
 
 
 @contextmanager
-def cluster(binary: Path, size: int, settings: str = "", core: int = SERVER_CORE) -> Iterator[list[Node]]:
+def cluster(binary: Path, size: int, settings: str = "", core: int | None = SERVER_CORE) -> Iterator[list[Node]]:
     """Nodes named n1, n2 and so on, which all vote."""
     with tempfile.TemporaryDirectory() as directory:
         nodes = [Node(binary, Path(directory, f"n{number + 1}"), settings, core) for number in range(size)]
