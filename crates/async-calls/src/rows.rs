@@ -292,7 +292,7 @@ impl<'a> CallsView<'a> {
     }
 
     pub(crate) fn entry(self, key: &Key) -> Option<Entry> {
-        self.state.get(self.store, key, self.store_time_ms())
+        self.state.get_reading_ahead(self.store, key, self.store_time_ms())
     }
 
     pub(crate) fn revision(self, key: &Key) -> Option<u64> {

@@ -97,7 +97,7 @@ impl KeySpace {
     ) -> Result<(), Outcome> {
         // Most writes replace or delete whatever is there.
         let needs_current = write.condition != Condition::None || matches!(write.change, Change::Add { .. });
-        let current = if needs_current { self.get(store, &write.key, self.time_ms) } else { None };
+        let current = if needs_current { self.get_reading_ahead(store, &write.key, self.time_ms) } else { None };
         let current = current.as_ref();
         let revision = current.map(|entry| entry.revision);
         let holds = match write.condition {

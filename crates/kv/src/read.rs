@@ -39,8 +39,16 @@ pub struct KeyPage {
 impl KeySpace {
     /// An entry that exists at this time.
     pub fn get(&self, store: &StoreName, key: &Key, now_ms: u64) -> Option<Entry> {
-        let entry = self.with_cluster_time(self.get_row(store, key)?.entry);
-        (!entry.is_expired(now_ms)).then_some(entry)
+        self.read_entry(self.table.get(&rows::entry_key(store, key))?, now_ms)
+    }
+
+    /// The same for callers that tend to use keys in order, and may wait for the disk.
+    pub fn get_reading_ahead(&self, store: &StoreName, key: &Key, now_ms: u64) -> Option<Entry> {
+        self.read_entry(self.table.get_reading_ahead(&rows::entry_key(store, key))?, now_ms)
+    }
+
+    fn read_entry(&self, row: RowBytes, now_ms: u64) -> Option<Entry> {
+        Some(self.with_cluster_time(self.decode_row(row).entry)).filter(|entry| !entry.is_expired(now_ms))
     }
 
     /// The entries with a prefix that exist at this time, from the key `first` on. They are read as they are needed.
@@ -52,8 +60,8 @@ impl KeySpace {
         now_ms: u64,
     ) -> impl Iterator<Item = (Key, Entry)> + use<'a> {
         self.table.scan(rows::entries_of_store(store, prefix, first)).filter_map(move |(row_key, row)| {
-            let entry = self.with_cluster_time(self.decode_row(row).entry);
-            (!entry.is_expired(now_ms)).then(|| (self.check_decoded(rows::read_key(store, &row_key)), entry))
+            let entry = self.read_entry(row, now_ms)?;
+            Some((self.check_decoded(rows::read_key(store, &row_key)), entry))
         })
     }
 

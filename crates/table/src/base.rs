@@ -46,6 +46,15 @@ pub trait BaseRows: Send + Sync + 'static {
     /// The disk's.
     fn scan(&self, range: Range<&[u8]>, max_rows: usize) -> io::Result<RowPage>;
 
+    /// The same for rows that may not be needed. The page may be full early, even without a row, where many deleted rows
+    /// follow.
+    ///
+    /// # Errors
+    /// The disk's.
+    fn read_ahead(&self, range: Range<&[u8]>, max_rows: usize) -> io::Result<RowPage> {
+        self.scan(range, max_rows)
+    }
+
     /// Whether there are more rows than the cache holds, so that reads may wait for the disk.
     fn exceeds_cache(&self) -> bool {
         false

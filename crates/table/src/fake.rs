@@ -13,12 +13,13 @@ use imbl::OrdMap;
 
 use crate::{BaseRows, RowBytes, RowPage, Table};
 
-/// Rows that stand for a disk. A copy is another version of them, and shares the switch and the counter.
+/// Rows that stand for a disk. A copy is another version of them, and shares the switch and the counters.
 #[derive(Debug, Clone, Default)]
 pub struct FakeRows {
     rows: OrdMap<RowBytes, RowBytes>,
     is_failing: Arc<AtomicBool>,
     scanned: Arc<AtomicU64>,
+    lookups: Arc<AtomicU64>,
 }
 
 impl FakeRows {
@@ -53,6 +54,11 @@ impl FakeRows {
         self.scanned.load(SeqCst)
     }
 
+    /// The number of keys that were looked up one by one.
+    pub fn lookups(&self) -> u64 {
+        self.lookups.load(SeqCst)
+    }
+
     fn check(&self) -> io::Result<()> {
         if self.is_failing.load(SeqCst) { Err(io::Error::other("this disk was told to fail")) } else { Ok(()) }
     }
@@ -61,6 +67,7 @@ impl FakeRows {
 impl BaseRows for FakeRows {
     fn get(&self, key: &[u8]) -> io::Result<Option<RowBytes>> {
         self.check()?;
+        self.lookups.fetch_add(1, SeqCst);
         Ok(self.rows.get(key).cloned())
     }
 

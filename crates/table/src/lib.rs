@@ -9,6 +9,7 @@ mod base; // the interface to the rows on disk
 #[cfg(any(test, feature = "test-util"))]
 pub mod fake; // a base in memory
 mod gaps; // ranges of the base without visible rows
+mod page_cache; // serves keys that are used in order
 mod read_error;
 mod scan; // iterates over both parts
 mod table;

@@ -1,15 +1,16 @@
 //! Iterates over a range of a table: the rows of the overlay, merged with those of the base that are not hidden.
 
-use std::{iter::Peekable, ops::Range, vec};
+use std::{iter::Peekable, ops::Range, sync::Arc};
 
 use imbl::{ordmap::RangedIter, shared_ptr::DefaultSharedPtr};
 
-use crate::{Row, RowBytes, Table, successor, table::Base};
+use crate::{Row, RowBytes, Table, page_cache::Page, successor, table::Base};
 
 /// Each page of a scan has this many times the rows of the last. Most scans need only their first row.
-const PAGE_GROWTH: usize = 8;
+const PAGE_GROWTH: usize = 16;
 
-const MAX_PAGE_ROWS: usize = 2_048;
+/// Pages of this size belong to long scans, and are not cached.
+const MAX_PAGE_ROWS: usize = 4_096;
 
 /// A run of hidden rows is remembered as a gap from this length on.
 const MIN_GAP_ROWS: usize = 16;
@@ -46,7 +47,8 @@ struct BaseScan<'a> {
     range: Range<RowBytes>,
     /// The first key that is not read yet.
     position: RowBytes,
-    page: vec::IntoIter<Row>,
+    /// With the indexes of its rows that are not returned yet.
+    page: Option<(Arc<Page>, Range<usize>)>,
     page_rows: usize,
     /// The key of the last row that was returned.
     last: Option<RowBytes>,
@@ -56,7 +58,7 @@ struct BaseScan<'a> {
 impl<'a> BaseScan<'a> {
     fn new(table: &'a Table, base: &'a Base, range: Range<RowBytes>) -> Self {
         let position = range.start.clone();
-        Self { table, base, range, position, page: Vec::new().into_iter(), page_rows: 1, last: None, has_read: false }
+        Self { table, base, range, position, page: None, page_rows: 1, last: None, has_read: false }
     }
 
     /// Reads the next page outside the known gaps; false at the end of the range.
@@ -70,13 +72,28 @@ impl<'a> BaseScan<'a> {
             return false;
         }
 
-        let page = self.base.rows.scan(&*span.start..&*span.end, self.page_rows);
-        let page = page.unwrap_or_else(|error| self.table.fail(error));
-        self.position = page.rows.last().filter(|_| page.is_full).map_or(span.end, |(key, _)| successor(key));
-        self.page = page.rows.into_iter();
-        self.page_rows = (self.page_rows * PAGE_GROWTH).min(MAX_PAGE_ROWS);
+        let cached = self.base.pages.lock().find(&span.start);
+        let page = cached.unwrap_or_else(|| self.read_from_disk(span.clone()));
+        self.position = span.end.min(page.range.end.clone());
+        let rows = page.position(&span.start)..page.position(&self.position);
+        self.page = Some((page, rows));
         self.has_read = true;
         true
+    }
+
+    fn read_from_disk(&mut self, span: Range<RowBytes>) -> Arc<Page> {
+        let rows = self.base.rows.scan(&*span.start..&*span.end, self.page_rows);
+        let page = Page::new(span, rows.unwrap_or_else(|error| self.table.fail(error)));
+        if self.page_rows < MAX_PAGE_ROWS {
+            self.base.pages.lock().insert(Arc::clone(&page));
+        }
+        self.page_rows = (self.page_rows * PAGE_GROWTH).min(MAX_PAGE_ROWS);
+        page
+    }
+
+    fn next_in_page(&mut self) -> Option<Row> {
+        let (page, rows) = self.page.as_mut()?;
+        page.rows.get(rows.next()?).cloned()
     }
 
     /// Remembers that there is no visible row between the last one and `end`.
@@ -93,7 +110,7 @@ impl Iterator for BaseScan<'_> {
     fn next(&mut self) -> Option<Row> {
         let mut skipped = 0;
         loop {
-            let Some((key, value)) = self.page.next() else {
+            let Some((key, value)) = self.next_in_page() else {
                 if self.read_page() {
                     continue;
                 }

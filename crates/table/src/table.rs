@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use crate::{
     BaseRows, ReadError, RowBytes, Scan,
     gaps::{Gaps, HiddenMark},
+    page_cache::{Page, PageCache, READ_AHEAD_ROWS},
     successor,
 };
 
@@ -42,7 +43,14 @@ pub struct Table {
 pub(crate) struct Base {
     pub(crate) rows: Arc<dyn BaseRows>,
     pub(crate) gaps: Mutex<Gaps>,
+    pub(crate) pages: Mutex<PageCache>,
     next_mark: AtomicU64,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ReadAhead {
+    Yes,
+    No,
 }
 
 impl fmt::Debug for Table {
@@ -54,7 +62,7 @@ impl fmt::Debug for Table {
 impl Table {
     /// The rows of a base, without changes.
     pub fn over(rows: Arc<dyn BaseRows>) -> Self {
-        let base = Base { rows, gaps: Mutex::default(), next_mark: AtomicU64::new(0) };
+        let base = Base { rows, gaps: Mutex::default(), pages: Mutex::default(), next_mark: AtomicU64::new(0) };
         Self { base: Some(Arc::new(base)), ..Self::default() }
     }
 
@@ -82,7 +90,12 @@ impl Table {
 
     /// The value of a key.
     pub fn get(&self, key: &[u8]) -> Option<RowBytes> {
-        self.overlay.get(key).cloned().or_else(|| self.get_from_base(key))
+        self.overlay.get(key).cloned().or_else(|| self.get_from_base(key, ReadAhead::No))
+    }
+
+    /// The same for callers that tend to use keys in order, and may wait for the disk.
+    pub fn get_reading_ahead(&self, key: &[u8]) -> Option<RowBytes> {
+        self.overlay.get(key).cloned().or_else(|| self.get_from_base(key, ReadAhead::Yes))
     }
 
     /// The rows of a range, in order. They are read as they are needed.
@@ -125,7 +138,7 @@ impl Table {
     #[must_use]
     pub fn rebase(&self, flushed: &Self, rows: Arc<dyn BaseRows>) -> Self {
         let mut rebased = Self::over(rows);
-        rebased.inherit_gaps(self, flushed);
+        rebased.inherit_caches(self, flushed);
 
         for change in flushed.hidden.diff(&self.hidden) {
             if let DiffItem::Add(key, _) = change {
@@ -159,8 +172,9 @@ impl Table {
     }
 
     /// Keeps the parts of each gap before and after the rows that the flush has written into it.
-    fn inherit_gaps(&self, previous: &Self, flushed: &Self) {
+    fn inherit_caches(&self, previous: &Self, flushed: &Self) {
         let (Some(old), Some(new)) = (&previous.base, &self.base) else { return };
+        *new.pages.lock() = old.pages.lock().successor();
         let ranges = old.gaps.lock().ranges(|mark| previous.has_mark(mark));
 
         let mut gaps = new.gaps.lock();
@@ -176,13 +190,36 @@ impl Table {
         }
     }
 
-    fn get_from_base(&self, key: &[u8]) -> Option<RowBytes> {
+    fn get_from_base(&self, key: &[u8], read_ahead: ReadAhead) -> Option<RowBytes> {
         let base = self.base.as_ref().filter(|_| !self.hidden.contains_key(key))?;
+        if read_ahead == ReadAhead::Yes
+            && let Some(page) = self.find_page(base, key)
+        {
+            return page.get(key);
+        }
         base.rows.get(key).unwrap_or_else(|error| self.fail(error))
     }
 
+    /// A page that covers a key, if there is one or it is worth reading.
+    fn find_page(&self, base: &Base, key: &[u8]) -> Option<Arc<Page>> {
+        let mut pages = base.pages.lock();
+        let found = pages.look_up(key);
+        if found.is_some() || !pages.take_credit() {
+            return found;
+        }
+        drop(pages);
+
+        let range = RowBytes::from(key)..all_keys().end;
+        let rows = base.rows.read_ahead(&*range.start..&*range.end, READ_AHEAD_ROWS);
+        let page = Page::new(range, rows.unwrap_or_else(|error| self.fail(error)));
+        (!page.range.is_empty()).then(|| {
+            base.pages.lock().insert(Arc::clone(&page));
+            page
+        })
+    }
+
     fn hide_if_present(&mut self, key: &RowBytes) -> Option<RowBytes> {
-        let value = self.get_from_base(key)?;
+        let value = self.get_from_base(key, ReadAhead::Yes)?;
         self.hide(key);
         Some(value)
     }

@@ -37,7 +37,7 @@ const TABLES: [Table; 3] = [Table::Log, Table::Meta, Table::State];
 /// The interval at which a directory in use is tried again.
 const LOCK_RETRY: Duration = Duration::from_millis(20);
 /// The most that a write batch needs for a change beside its key and its row, including its own header.
-const CHANGE_OVERHEAD: usize = 24;
+pub(super) const CHANGE_OVERHEAD: usize = 24;
 /// Flushed files of the state at which they are compacted; RocksDB's default is 4. Each of them spans all keys, so a
 /// compaction rewrites the whole next level. More files only slow down reads, and the state is read once, at the start.
 const STATE_COMPACTION_FILES: i32 = 16;
@@ -116,6 +116,7 @@ fn spawn_workers<S: StateMachine>() -> io::Result<StorageWorkers> {
     Ok(StorageWorkers {
         log: IoWorker::spawn_thread("raft-log")?,
         log_reads: IoWorker::BlockingPool,
+        bulk: IoWorker::BlockingPool,
         state: StateWorkers { state, snapshot },
     })
 }

@@ -25,7 +25,7 @@ use tracing::{error, warn};
 use super::{
     StorageConfig,
     disk::Durability,
-    rocksdb_disk::{database_options, to_io_error, to_usize},
+    rocksdb_disk::{CHANGE_OVERHEAD, database_options, to_io_error, to_usize},
     table_files::{TableChanges, TableFiles, TableStore},
 };
 
@@ -43,6 +43,9 @@ const COMPACTION_FILES: i32 = 8;
 
 /// A file is compacted if this many of twice as many consecutive rows are deletions, as at the head of a queue.
 const DELETIONS_TO_COMPACT: usize = 8_192;
+
+/// Reading ahead ends at this many deleted rows.
+const MAX_SKIPPED_AHEAD: u64 = 512;
 
 /// Whether tables are opened for a running replica, or only read, which needs no lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -135,6 +138,7 @@ fn table_options(config: &StorageConfig) -> io::Result<Options> {
     blocks.set_partition_filters(true);
     blocks.set_cache_index_and_filter_blocks(true);
     blocks.set_pin_top_level_index_and_filter(true);
+    blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
 
     let mut options = database_options(config);
     options.set_block_based_table_factory(&blocks);
@@ -174,7 +178,9 @@ impl TableFiles for RocksDbTable {
 
     /// A batch goes into one write buffer, and that becomes one file.
     fn write(&self, changes: TableChanges<'_, '_>, durability: Durability) -> io::Result<()> {
-        let mut batch = WriteBatch::default();
+        let changes: Vec<_> = changes.collect();
+        let bytes = changes.iter().map(|(key, value)| key.len() + value.map_or(0, <[u8]>::len) + CHANGE_OVERHEAD);
+        let mut batch = WriteBatch::with_capacity_bytes(bytes.sum());
         for (key, value) in changes {
             match value {
                 Some(value) => batch.put(key, value),
@@ -240,14 +246,8 @@ struct RocksDbRows {
     exceeds_cache: bool,
 }
 
-impl BaseRows for RocksDbRows {
-    fn get(&self, key: &[u8]) -> io::Result<Option<RowBytes>> {
-        let value = self.version.borrow_dependent().get_pinned(key).map_err(to_io_error)?;
-        Ok(value.map(|value| RowBytes::from(&*value)))
-    }
-
-    fn scan(&self, range: Range<&[u8]>, max_rows: usize) -> io::Result<RowPage> {
-        let mut options = ReadOptions::default();
+impl RocksDbRows {
+    fn read_page(&self, range: Range<&[u8]>, max_rows: usize, mut options: ReadOptions) -> io::Result<RowPage> {
         options.set_iterate_upper_bound(range.end);
         // A long scan would evict the hot keys.
         options.fill_cache(max_rows < 1_000);
@@ -262,8 +262,28 @@ impl BaseRows for RocksDbRows {
             }
             cursor.next();
         }
-        cursor.status().map_err(to_io_error)?;
+        match cursor.status() {
+            Err(error) if error.kind() == ErrorKind::Incomplete => page.is_full = true,
+            status => status.map_err(to_io_error)?,
+        }
         Ok(page)
+    }
+}
+
+impl BaseRows for RocksDbRows {
+    fn get(&self, key: &[u8]) -> io::Result<Option<RowBytes>> {
+        let value = self.version.borrow_dependent().get_pinned(key).map_err(to_io_error)?;
+        Ok(value.map(|value| RowBytes::from(&*value)))
+    }
+
+    fn scan(&self, range: Range<&[u8]>, max_rows: usize) -> io::Result<RowPage> {
+        self.read_page(range, max_rows, ReadOptions::default())
+    }
+
+    fn read_ahead(&self, range: Range<&[u8]>, max_rows: usize) -> io::Result<RowPage> {
+        let mut options = ReadOptions::default();
+        options.set_max_skippable_internal_keys(MAX_SKIPPED_AHEAD);
+        self.read_page(range, max_rows, options)
     }
 
     fn exceeds_cache(&self) -> bool {

@@ -44,6 +44,23 @@ fn the_head_of_a_queue_is_found_without_skipping_the_rows_that_were_deleted() {
 }
 
 #[test]
+fn keys_in_order_are_read_ahead_and_random_ones_hardly() {
+    const ROWS: u16 = 30_000;
+    let (mut table, disk) = flushed_table(ROWS);
+    for number in 0..ROWS {
+        assert!(table.remove(&key(number)).is_some() && table.insert(key(ROWS + number), value(1)).is_none());
+    }
+    assert!(disk.lookups() < 1_000, "{} lookups", disk.lookups());
+
+    let (table, disk) = flushed_table(ROWS);
+    for number in 0..2_000_u32 {
+        let scattered = u16::try_from(number * 7_919 % u32::from(ROWS)).unwrap();
+        assert!(table.get_reading_ahead(&key(scattered)).is_some());
+    }
+    assert!(disk.scanned_rows() < 2_000, "{} rows were read ahead", disk.scanned_rows());
+}
+
+#[test]
 fn a_gap_holds_neither_for_an_older_copy_nor_for_one_that_has_deleted_other_rows() {
     let (older, _) = flushed_table(200);
     let without = |numbers: Range<u16>| {
