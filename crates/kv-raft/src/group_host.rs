@@ -95,7 +95,10 @@ pub enum HostError {
     #[error(transparent)]
     Start(#[from] StartError),
     /// A replica has stopped.
-    #[error("the key-value stores have stopped on this node: {0}. Check the disk before the node is started again")]
+    #[error(
+        "the key-value stores have stopped on this node: {0}. Check the disk before the node is started again. If a \
+         file is damaged, run `onrush node remove` for it on another node, and empty the data directory"
+    )]
     Stopped(String),
 }
 

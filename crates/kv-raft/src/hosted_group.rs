@@ -96,7 +96,9 @@ impl HostedGroup {
     pub(crate) fn can_serve(&self) -> bool {
         let member = self.group.member();
         let is_voter = self.group.is_voter(member.node);
-        if self.context.is_replica(member.group) {
+        if self.group.is_far_behind() {
+            false
+        } else if self.context.is_replica(member.group) {
             is_voter || *self.is_current.borrow()
         } else {
             is_voter && self.group.has_quorum()

@@ -184,6 +184,10 @@ async fn serve(
     };
     formed?;
     node.serve_clients(listeners, supervisor)?;
+    tokio::select! {
+        () = node.report_ready() => {}
+        ended = supervisor.watch(stop) => return ended,
+    }
     supervisor.watch(stop).await
 }
 

@@ -220,10 +220,18 @@ impl RunningNode {
         if let Err(error) = self.consensus.fresh(self.base.settings.tune.node.catch_up).await {
             warn!(%error, "catalog may be outdated, since no majority answers: serving the state on disk");
         }
+    }
+
+    /// Reports this node as ready once its replicas of the stores have caught up, so that a rolling restart waits for
+    /// them. It serves meanwhile, and requests for stores go to other nodes.
+    pub(crate) async fn report_ready(&self) {
+        self.base.health.set_starting("this node is catching up with the cluster's keys and calls".to_owned());
         let stores = self.data.group_host.wait_until_current();
         if timeout(self.base.settings.tune.node.catch_up, stores).await.is_err() {
-            warn!("key-value stores are not available yet, since no majority of their nodes answers");
+            warn!("stores on this node are not current yet: they are still catching up, or no majority answers");
         }
+        self.base.health.set(Phase::Serving);
+        info!(node = %self.control.me, "ready");
     }
 
     /// Serves clients from now on.
@@ -253,9 +261,7 @@ impl RunningNode {
                 Ok(())
             });
         }
-        self.base.health.set(Phase::Serving);
         self.gossip.set_ready(true);
-        info!(node = %self.control.me, "ready");
         Ok(())
     }
 

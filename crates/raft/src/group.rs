@@ -4,7 +4,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{
         Arc, OnceLock, Weak,
-        atomic::{AtomicBool, AtomicUsize},
+        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
     },
 };
 
@@ -21,6 +21,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
     Departure, GroupConfig, GroupError, PeerNetwork, RollbackDetector, StartError, StateMachine,
+    campaign_block::CampaignBlocks,
     linearizable_read::ReadQueues,
     log_compaction::SentSnapshots,
     peer_client::PeerClients,
@@ -71,6 +72,11 @@ pub struct RaftGroup<S: StateMachine> {
     pub(crate) is_handing_over: AtomicBool,
     pub(crate) reachability: Arc<Reachability>,
     pub(crate) sent_snapshots: SentSnapshots,
+    /// The last index that a leader has reported as committed.
+    pub(crate) leader_commit: AtomicU64,
+    pub(crate) campaign_blocks: CampaignBlocks,
+    /// Has a further reference for each table that is being received.
+    pub(crate) receiving: Arc<()>,
     /// Stores and checks snapshots from the leader.
     pub(crate) bulk_worker: IoWorker,
     pub(crate) tables: Arc<dyn TableStore>,
@@ -107,14 +113,14 @@ impl<S: StateMachine> RaftGroup<S> {
         storage: Storage<S>,
         network: Arc<dyn PeerNetwork>,
     ) -> Result<Arc<Self>, StartError> {
-        let Storage { mut log, state, view, applied, departure } = storage;
+        let Storage { mut log, state, bulk_worker, view, applied, departure } = storage;
         let log_size = log.size();
         let open_rows = log.open_rows();
         log.purge_only_applied(applied.clone());
         let view_sender = state.view_sender();
         let snapshot = state.stored_snapshot();
         let tables = state.tables();
-        let clients = PeerClients::new(member, &config, Arc::clone(&network), view.clone(), log.bulk_worker());
+        let clients = PeerClients::new(member, &config, Arc::clone(&network), view.clone(), bulk_worker);
         let PeerClients { removed, reachability, sent_snapshots, bulk_worker, .. } = clients.clone();
         let openraft_config = openraft::Config { enable_elect: departure.is_none(), ..config.openraft(member.node) };
         let openraft_config = openraft_config.validate().map_err(|error| StartError(error.to_string()))?;
@@ -131,6 +137,9 @@ impl<S: StateMachine> RaftGroup<S> {
             is_handing_over: AtomicBool::new(false),
             reachability,
             sent_snapshots,
+            leader_commit: AtomicU64::default(),
+            campaign_blocks: CampaignBlocks::default(),
+            receiving: Arc::default(),
             bulk_worker,
             tables,
             network,
@@ -222,6 +231,12 @@ impl<S: StateMachine> RaftGroup<S> {
         *self.applied.borrow()
     }
 
+    /// Whether this node follows a leader that is far ahead, so that a read or a proposal here would wait for long.
+    pub fn is_far_behind(&self) -> bool {
+        let lag = self.leader_commit.load(Ordering::Relaxed).saturating_sub(self.applied_index());
+        Arc::strong_count(&self.receiving) > 1 || (lag > self.config.caught_up_lag && self.has_quorum())
+    }
+
     /// The size of the latest snapshot, 0 before the first, and the index of its last entry.
     pub fn snapshot_size(&self) -> SnapshotSize {
         SnapshotSize { bytes: self.snapshot.bytes(), last_index: self.snapshot.last_index() }
@@ -271,12 +286,10 @@ impl<S: StateMachine> RaftGroup<S> {
     /// stopped.
     async fn watch_metrics(&self) -> String {
         let mut metrics = self.raft.metrics();
-        let mut awaited = self.departure;
+        let mut awaited = self.departure.map(|departure| (departure, self.block_campaigns()));
         loop {
             self.publish_voters();
-            if awaited.take_if(|departure| !departure.is_after_log(self.last_log())).is_some() {
-                self.raft.runtime_config().elect(true);
-            }
+            drop(awaited.take_if(|(departure, _)| !departure.is_after_log(self.last_log())));
             let running_state = metrics.borrow_and_update().running_state.clone();
             if let Err(fatal) = running_state {
                 return fatal.to_string();

@@ -151,6 +151,7 @@ impl<S: StateMachine> RaftGroup<S> {
 
     /// Stops this node from starting elections.
     pub fn stop_campaigning(&self) {
+        *self.campaign_blocks.lock() += 1;
         self.raft.runtime_config().elect(false);
     }
 

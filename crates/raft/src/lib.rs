@@ -9,6 +9,7 @@
 //! services are served → [`RaftGroup::run`] until it stops → [`RaftGroup::shutdown`].
 mod append_timeout; // how long an append may take
 mod batch_collector; // which proposals share an entry
+mod campaign_block; // reasons not to campaign
 mod config;
 #[cfg(any(test, feature = "test-util"))]
 pub mod counter; // an example state machine

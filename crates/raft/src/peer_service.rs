@@ -3,16 +3,21 @@
 //!
 //! The services do not authenticate the sender. Serve them behind an interceptor that does.
 
-use std::{collections::BTreeMap, fmt::Display, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    fmt::Display,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use async_trait::async_trait;
 use onrush_table::catch_read_error;
 use onrush_types::{ClusterVersion, Code, Feature, NodeId};
 use openraft::raft::AppendEntriesResponse;
 use parking_lot::RwLock;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 use tonic::{Request, Response, Status, Streaming};
-use tracing::warn;
+use tracing::{info, warn};
 
 pub use crate::messages::{catalog_server::CatalogServer, raft_server::RaftServer};
 use crate::{
@@ -25,6 +30,8 @@ use crate::{
     status::{coded_status, refusal},
     storage::SnapshotFile,
 };
+
+const REFUSAL_DELAY: Duration = Duration::from_secs(2);
 
 /// What a group answers to other members.
 #[async_trait]
@@ -204,6 +211,7 @@ impl<S: StateMachine> GroupEndpoint for RaftGroup<S> {
         self.check_version(request.version)?;
         let request = AppendRequest::<S>::from_message(request)?;
         self.check_leader(&request.vote)?;
+        self.leader_commit.store(request.leader_commit.map_or(0, |id| id.index), Ordering::Relaxed);
         let leader_unreachable = self.reachability.is_unreachable(NodeId(request.vote.leader_id.node_id));
         // openraft's inbox is unbounded. A leader that stops waiting sends again, while its first request is still in
         // the inbox of a follower whose disk hangs. So the permit belongs to the request, not to the caller.
@@ -252,15 +260,27 @@ impl<S: StateMachine> GroupEndpoint for RaftGroup<S> {
         let vote: Vote = read_required(head.vote, "SnapshotHead", "vote")?;
         self.check_leader(&vote)?;
         let meta = head.meta.ok_or_else(|| invalid_chunk("meta"))?;
+        let _transfer = head.table_bytes.map(|_| self.block_campaigns_for_snapshot());
         let mut receiver = SnapshotReceiver(chunks);
         let mut file = receiver.file(&meta, self.config.storage.max_snapshot.0).await?;
         if let Some(bytes) = head.table_bytes {
             self.check_version(Feature::Tables.since().0.into())?;
-            let table = receiver.table(Arc::clone(&self.tables), bytes, &self.bulk_worker).await;
-            file = file.with_table(table.inspect_err(|status| log_refusal(S::NAME, status))?);
+            info!(
+                state = S::NAME,
+                group = self.member.group.0,
+                mib = bytes >> 20,
+                "receiving a snapshot from the leader"
+            );
+            match receiver.table(Arc::clone(&self.tables), bytes, &self.bulk_worker).await {
+                Ok(table) => file = file.with_table(table),
+                Err(status) => return Err(refuse_slowly(S::NAME, status).await),
+            }
         }
         let meta = read_snapshot_meta(meta)?;
-        self.check_snapshot(&file, &meta).await.inspect_err(|status| log_refusal(S::NAME, status))?;
+        match self.check_snapshot(&file, &meta).await {
+            Err(status) if file.table().is_some() => return Err(refuse_slowly(S::NAME, status).await),
+            checked => checked?,
+        }
         let snapshot = Snapshot::<S> { meta, snapshot: Box::new(file) };
         let installed = self.raft.install_full_snapshot(vote, snapshot).await;
         let reply = installed.map_err(|fatal| raft_stopped(&fatal))?;
@@ -301,8 +321,11 @@ impl<S: StateMachine> GroupEndpoint for RaftGroup<S> {
     }
 }
 
-fn log_refusal(state: &'static str, status: &Status) {
+/// The leader sends its table again immediately, and a full or damaged disk does not get better that quickly.
+async fn refuse_slowly(state: &'static str, status: Status) -> Status {
     warn!(state, why = status.message(), "snapshot from the leader refused");
+    sleep(REFUSAL_DELAY).await;
+    status
 }
 
 fn outdated_member() -> Status {

@@ -72,6 +72,7 @@ use crate::{Departure, LogPosition, StateMachine};
 pub struct Storage<S: StateMachine> {
     pub(crate) log: LogStore<S>,
     pub(crate) state: StateStore<S>,
+    pub(crate) bulk_worker: IoWorker,
     /// The latest view of the state; notifies on every change.
     pub view: watch::Receiver<Arc<S::View>>,
     /// The index of the last applied entry, 0 before the first. Notifies after `view` shows the entry's effects.

@@ -227,7 +227,9 @@ async fn print_status(context: &CommandContext, name: &str) -> Result<(), CliErr
     }
     let state = if paused { "paused" } else { "not paused" };
     output::print_line(format_args!("the asynchronous calls of {name} are {state}"))?;
-    backlog.as_ref().map_or(Ok(()), print_drain)
+    backlog.as_ref().map_or(Ok(()), print_drain)?;
+    print_held_hint(context).await;
+    Ok(())
 }
 
 fn print_drain(backlog: &BacklogView) -> Result<(), CliError> {
@@ -263,6 +265,7 @@ async fn print_backlog(context: &CommandContext, name: &str) -> Result<(), CliEr
     if backlog.more {
         output::print_note(format_args!("further keys have calls; these are the {listed} with the most"));
     }
+    print_held_hint(context).await;
     Ok(())
 }
 

@@ -72,10 +72,11 @@ pub(super) fn run(args: &RestoreArgs, format: OutputFormat) -> Result<(), CliErr
         restore.restore_file(&name, &mut entry).map_err(|error| invalid(&format_args!("{name}: {error:#}")))?;
         has_objects |= name.starts_with(OBJECTS);
     }
-    progress.finish();
 
+    progress.start_step("writing the keys and calls".to_owned());
     let manifest = manifest.unwrap_or_else(|| manifest_of_older_build(has_objects));
     let report = restore.finish(catalog, &manifest)?;
+    progress.finish();
     match format {
         OutputFormat::Json => print_document(&report, &manifest),
         OutputFormat::Table => print_report(&report, &manifest, &args.data_dir),

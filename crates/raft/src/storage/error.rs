@@ -47,7 +47,7 @@ pub enum StorageOpenError {
     #[error(
         "data directory {dir} is damaged: {why}. A node must not continue without what it has acknowledged to \
          others. If the rest of the cluster is running, rejoin it as a new node: run `onrush node remove NAME` on \
-         another node, move {dir} away and start this node again. If this was the only copy, restore a backup"
+         another node, move its whole --data-dir away and start it again. If this was the only copy, restore a backup"
     )]
     Damaged {
         /// The directory.

@@ -30,6 +30,8 @@ const OPENED_KEY: &[u8] = b"opened";
 pub(crate) struct StorageWorkers {
     pub(crate) log: IoWorker,
     pub(crate) log_reads: IoWorker,
+    /// For long reads and writes that neither the log nor the state may wait for.
+    pub(crate) bulk: IoWorker,
     pub(crate) state: StateWorkers,
 }
 
@@ -51,7 +53,7 @@ pub(crate) fn load<S: StateMachine>(
     let state = StateStore::new(disk, workers.state, state, StoredSnapshot::new(snapshot), config);
     let view = state.view_sender().subscribe();
     let applied = state.applied();
-    Ok(Storage { log, state, view, applied, departure: None })
+    Ok(Storage { log, state, bulk_worker: workers.bulk, view, applied, departure: None })
 }
 
 #[cfg(feature = "rocksdb")]

@@ -100,11 +100,6 @@ impl<S: StateMachine> LogStore<S> {
         self.size.clone()
     }
 
-    /// Where long reads and writes run that neither the log nor the state may wait for.
-    pub(crate) fn bulk_worker(&self) -> IoWorker {
-        self.reader.worker.clone()
-    }
-
     /// Can be upgraded for as long as any part of the storage has the disk open.
     pub(crate) fn open_rows(&self) -> Weak<dyn RowStore> {
         Arc::downgrade(&self.disk.rows)

@@ -264,7 +264,7 @@ fn open_with<S: StateMachine>(
 ) -> Result<Storage<S>, StorageOpenError> {
     let disk = disk.to_disk();
     let state = StateWorkers { state: writer.clone(), snapshot: writer.clone() };
-    let workers = StorageWorkers { log: writer.clone(), log_reads: IoWorker::Inline, state };
+    let workers = StorageWorkers { log: writer.clone(), log_reads: IoWorker::Inline, bulk: writer.clone(), state };
     load(disk, workers, config).map_err(|fault| fault.at("memory".into()))
 }
 

@@ -22,11 +22,13 @@ use crate::Config;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Default)]
-struct MemoryNetwork(Arc<Mutex<BTreeMap<NodeId, Routes>>>);
+struct MemoryNetwork {
+    nodes: Arc<Mutex<BTreeMap<NodeId, Routes>>>,
+}
 
 impl PeerNetwork for MemoryNetwork {
     fn channel(&self, peer: NodeId) -> Result<PeerChannel, Status> {
-        self.0.lock().get(&peer).cloned().map(box_channel).ok_or_else(|| Status::unavailable("down"))
+        self.nodes.lock().get(&peer).cloned().map(box_channel).ok_or_else(|| Status::unavailable("down"))
     }
 }
 
@@ -36,11 +38,14 @@ struct Member {
     running: JoinHandle<Result<(), GroupError>>,
 }
 
-/// The group has node 1 as its voter, and all other nodes that run as learners.
+/// Node 1 votes, or nodes 1 to 3 once they all run. Other nodes are learners.
 async fn start(node: u64, network: &MemoryNetwork, write_time: Duration) -> Member {
+    start_on(MemoryDisk::new(), node, network, write_time).await
+}
+
+async fn start_on(disk: MemoryDisk, node: u64, network: &MemoryNetwork, write_time: Duration) -> Member {
     let config: GroupConfig =
         Config { snapshot_every: 20, ..Config::default() }.group_config(ClusterVersionRange::SUPPORTED);
-    let disk = MemoryDisk::new();
     let storage = memory_disk::open_delayed(&disk, &config.storage, WriteDelay::new(move || write_time)).unwrap();
     let member = GroupMember { group: GroupId(1), node: NodeId(node) };
     let group = RaftGroup::start(member, config, storage, Arc::new(network.clone())).await.unwrap();
@@ -48,14 +53,15 @@ async fn start(node: u64, network: &MemoryNetwork, write_time: Duration) -> Memb
     let registry = Arc::new(GroupRegistry::default());
     registry.add(&group);
     let (raft, catalog) = registry.services(4 << 20);
-    network.0.lock().insert(member.node, Routes::new(raft).add_service(catalog));
+    network.nodes.lock().insert(member.node, Routes::new(raft).add_service(catalog));
 
-    let nodes = |network: &MemoryNetwork| network.0.lock().keys().copied().collect::<BTreeSet<_>>();
+    let nodes = |network: &MemoryNetwork| network.nodes.lock().keys().copied().collect::<BTreeSet<_>>();
     let for_target = network.clone();
     let for_liveness = network.clone();
     let target = move |_: &BTreeSet<NodeId>| {
-        let eligible = [NodeId(1)].into();
-        Some(MembershipTarget { nodes: nodes(&for_target), eligible, voters: 1, ..MembershipTarget::default() })
+        let nodes = nodes(&for_target);
+        let eligible: BTreeSet<_> = if nodes.len() == 3 { nodes.clone() } else { [NodeId(1)].into() };
+        Some(MembershipTarget { nodes, voters: eligible.len(), eligible, ..MembershipTarget::default() })
     };
     let liveness = move || Liveness { alive: nodes(&for_liveness), draining: BTreeSet::new() };
     tokio::spawn(Arc::clone(&group).maintain_membership(target, liveness, CancellationToken::new()));
@@ -92,13 +98,36 @@ async fn a_slow_member_catches_up_under_writes_with_one_snapshot() {
     let leader = Member::lead(&network).await;
     // The install takes as long as several snapshots of the leader.
     let slow = start(2, &network, Duration::from_millis(400)).await;
+    let mut was_far_behind = false;
     for round in 0..600 {
+        was_far_behind |= slow.group.is_far_behind();
         leader.propose(proposal(1, vec![set(round % 200, "later"), delete((round + 100) % 200)])).await;
     }
 
     assert!(slow.group.wait_until_applied(leader.group.applied_index(), Instant::now() + TIMEOUT).await);
     assert!(slow.state() == leader.state() && slow.state().matches_checksum());
     assert_eq!(slow.disk.counters().installs, 1);
+    assert!(was_far_behind && !slow.group.is_far_behind());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_voter_does_not_campaign_while_it_receives_a_table_for_many_election_timeouts() {
+    let network = MemoryNetwork::default();
+    let leader = Member::lead(&network).await;
+    let _second = start(2, &network, Duration::ZERO).await;
+    let third = start(3, &network, Duration::ZERO).await;
+    leader.group.voters().wait_for(|voters| voters.len() == 3).await.unwrap();
+
+    // It misses more than the state is worth.
+    third.group.shutdown().await;
+    for round in 0..400 {
+        leader.propose(proposal(1, vec![set(round % 100, vec![8; 20_000])])).await;
+    }
+    let term = leader.group.term();
+    let third = start_on(third.disk, 3, &network, Duration::from_millis(250)).await;
+
+    assert!(third.group.wait_until_applied(leader.group.applied_index(), Instant::now() + TIMEOUT).await);
+    assert_eq!((leader.group.term(), third.disk.counters().installs), (term, 2));
 }
 
 #[tokio::test(start_paused = true)]
