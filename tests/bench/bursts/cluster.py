@@ -5,7 +5,7 @@ import os
 import sys
 import tempfile
 import urllib.request
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
@@ -51,11 +51,18 @@ class Node(NodeProcess):
 
 
 @contextmanager
-def cluster(binary: Path, size: int, settings: str = "", core: int | None = SERVER_CORE) -> Iterator[list[Node]]:
-    """Nodes named n1, n2 and so on, which all vote."""
+def cluster(
+    binary: Path,
+    size: int,
+    settings: str = "",
+    core: int | None = SERVER_CORE,
+    prepare: Callable[[Node], None] = lambda _: None,
+) -> Iterator[list[Node]]:
+    """Nodes named n1, n2 and so on, which all vote. `prepare` may write the data directory of the first."""
     with tempfile.TemporaryDirectory() as directory:
         nodes = [Node(binary, Path(directory, f"n{number + 1}"), settings, core) for number in range(size)]
         try:
+            prepare(nodes[0])
             nodes[0].start()
             for node in nodes[1:]:
                 node.start("--seed", nodes[0].addresses["peer"])

@@ -1,4 +1,4 @@
-"""Cases with stores that outgrow memory. The nodes and the load share all cores, since filling takes long."""
+"""Cases with stores that outgrow memory. The nodes and the load share all cores."""
 
 import itertools
 import os
@@ -11,13 +11,15 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 from cluster import ALL_CORES, Node, cluster, wait_until
+from key_backup import add_keys
 from load import Figures
 
 MILLION = 1_000_000
 CONNECTIONS = 256
-FUNCTION = "tests/guests/prebuilt/hello-lean.wasm"
+FUNCTION = "examples/prebuilt/hello-lean.wasm"
 SEEDS = itertools.count(1)
 
 
@@ -69,8 +71,12 @@ def peak_mib(nodes: list[Node]) -> float:
     return max(int(status.split("VmHWM:")[1].split()[0]) for status in statuses) / 1024
 
 
-def group_status(node: Node, workload: Workload) -> dict[str, object]:
+def group_status(node: Node, workload: Workload) -> dict[str, Any]:
     return next((group for group in node.status()["groups"] if group["name"] == workload.group), {})
+
+
+def node_id(node: Node) -> int:
+    return int(next(known["id"] for known in node.status()["nodes"] if known["name"] == node.name))
 
 
 def wait_for_equal_replicas(nodes: list[Node], workload: Workload) -> None:
@@ -79,7 +85,7 @@ def wait_for_equal_replicas(nodes: list[Node], workload: Workload) -> None:
 
 
 def change_leader(nodes: list[Node], workload: Workload) -> float:
-    leader = next(node for node in nodes if node.name == group_status(nodes[0], workload)["leader"])
+    leader = next(node for node in nodes if node_id(node) == group_status(nodes[0], workload)["leader"])
     other = next(node for node in nodes if node is not leader)
     seconds = seconds_until(lambda: workload.write_once(other), "a write", leader.kill)
     leader.start()
@@ -108,7 +114,7 @@ def replace_voter(nodes: list[Node], workload: Workload) -> float:
             nodes.append(new)
             new.start("--seed", nodes[0].addresses["peer"])
             seconds = seconds_until(
-                lambda: new.name in str(group_status(nodes[0], workload).get("voters")),
+                lambda: node_id(new) in group_status(nodes[0], workload).get("voters", []),
                 "the new voter",
                 lambda: nodes[0].run("node", "drain", old.name, "--no-wait"),
             )
@@ -120,32 +126,32 @@ def replace_voter(nodes: list[Node], workload: Workload) -> float:
     return seconds
 
 
+def restore(file: Path, node: Node) -> Figures:
+    command = [str(node.binary), "restore", str(file), "--insecure", "--name", node.name]
+    started = time.monotonic()
+    with subprocess.Popen([*command, "--data-dir", str(node.directory)], stdout=subprocess.DEVNULL) as process:
+        _, status, usage = os.wait4(process.pid, 0)
+    if status != 0:
+        raise RuntimeError("the restore failed")
+    file.unlink()
+    return {"restore, s": time.monotonic() - started, "restore, peak MiB": usage.ru_maxrss / 1024}
+
+
 def back_up_and_restore(source: Node, workload: Workload) -> Figures:
     file = source.directory.with_name("backup.onrush")
-    backup_seconds = seconds_until(lambda: True, "a backup", lambda: source.run("backup", str(file)))
-
+    figures = {"backup, s": seconds_until(file.is_file, "a backup", lambda: source.run("backup", str(file)))}
     with Node(source.binary, source.directory.with_name(f"restored-{next(SEEDS)}"), "", None) as restored:
-        command = [str(source.binary), "restore", str(file), "--insecure", "--name", restored.name, "--data-dir"]
-        started = time.monotonic()
-        with subprocess.Popen([*command, str(restored.directory)], stdout=subprocess.DEVNULL) as process:
-            _, status, usage = os.wait4(process.pid, 0)
-        restore_seconds = time.monotonic() - started
-        file.unlink()
-        if status != 0:
-            raise RuntimeError("the restore failed")
-
-        # A restored call has a marker in place of its waiting row.
+        figures |= restore(file, restored)
         restored.start()
-        wait_until(lambda: workload.count(restored) == workload.count(source), "all entries of the backup")
-    return {"backup, s": backup_seconds, "restore, s": restore_seconds, "restore, peak MiB": usage.ru_maxrss / 1024}
+        # A restored call has a marker in place of its waiting row, and so another checksum.
+        metric = f'onrush_store_{"checksum" if workload is KEYS else "keys"}{{group="{workload.group}"}}'
+        wait_until(lambda: restored.metric(metric) == source.metric(metric), "all entries of the backup")
+    return figures
 
 
-def measure_size(nodes: list[Node], workload: Workload, count: int) -> Figures:
-    while (missing := count - workload.count(nodes[0])) > 0:
-        rate = workload.rate(nodes[0], 30 if missing > MILLION else 5)
-        print(f"bursts: {count - missing:.0f} {workload.group}, {rate:.0f} per second", file=sys.stderr)
-
-    figures = {"writes/s": workload.rate(nodes[0], 10), "peak MiB of a voter, while filling": peak_mib(nodes)}
+def measure(nodes: list[Node], workload: Workload) -> Figures:
+    millions = workload.count(nodes[0]) / MILLION
+    figures = {"writes/s": workload.rate(nodes[0], 20), "peak MiB of a voter, under writes": peak_mib(nodes)}
     figures["change of leader, s"] = change_leader(nodes, workload)
     figures["restart, s"] = restart(nodes, workload)
     figures["new voter under writes, s"] = replace_voter(nodes, workload)
@@ -153,7 +159,13 @@ def measure_size(nodes: list[Node], workload: Workload, count: int) -> Figures:
     figures |= back_up_and_restore(nodes[0], workload)
     figures["peak MiB of a voter, afterwards"] = peak_mib(nodes)
     print(f"bursts: {figures}", file=sys.stderr)
-    return {f"{count // MILLION} million: {name}": figure for name, figure in figures.items()}
+    return {f"{millions:.0f} million: {name}": figure for name, figure in figures.items()}
+
+
+def accept_calls(nodes: list[Node], count: int) -> None:
+    while (missing := count - CALLS.count(nodes[0])) > 0:
+        rate = CALLS.rate(nodes[0], 30 if missing > MILLION else 5)
+        print(f"bursts: {count - missing:.0f} calls wait, and {rate:.0f} are accepted per second", file=sys.stderr)
 
 
 def drain(nodes: list[Node]) -> Figures:
@@ -175,25 +187,46 @@ def drain(nodes: list[Node]) -> Figures:
 
 
 @contextmanager
-def unpinned_cluster(binary: Path) -> Iterator[list[Node]]:
+def all_cores() -> Iterator[None]:
     pinned = os.sched_getaffinity(0)
     os.sched_setaffinity(0, ALL_CORES)
     try:
-        with cluster(binary, 3, core=None) as nodes:
-            yield nodes
+        yield
     finally:
         os.sched_setaffinity(0, pinned)
 
 
+@contextmanager
+def cluster_with_keys(binary: Path, size: int, count: int, core: int | None = None) -> Iterator[list[Node]]:
+    def restore_keys(node: Node) -> None:
+        file = node.directory.with_name("keys.onrush")
+        with cluster(binary, 1) as [empty]:
+            empty.run("backup", str(file))
+        add_keys(file, "votes", count)
+        print(f"bursts: {count} keys, {restore(file, node)}", file=sys.stderr)
+
+    with cluster(binary, size, core=core, prepare=restore_keys) as nodes:
+        wait_until(lambda: all(KEYS.count(node) == count for node in nodes), "the replicas", timeout_seconds=1_800)
+        wait_until(lambda: len(group_status(nodes[0], KEYS)["voters"]) == size, "their votes")
+        yield nodes
+
+
 def many_keys(binary: Path) -> Figures:
-    """One and ten million random keys of 100 bytes on three nodes: memory, restarts, a new voter, a backup."""
-    with unpinned_cluster(binary) as nodes:
-        return measure_size(nodes, KEYS, MILLION) | measure_size(nodes, KEYS, 10 * MILLION)
+    """One and ten million keys of 100 bytes on three nodes, and random writes: memory, restarts, copies."""
+    figures: Figures = {}
+    for count in [MILLION, 10 * MILLION]:
+        with all_cores(), cluster_with_keys(binary, 3, count) as nodes:
+            figures |= measure(nodes, KEYS)
+    return figures
 
 
 def many_calls(binary: Path) -> Figures:
-    """The same with waiting calls of 256 bytes, which then drain."""
-    with unpinned_cluster(binary) as nodes:
+    """The same with waiting calls of 256 bytes, which then drain. Takes an hour."""
+    figures: Figures = {}
+    with all_cores(), cluster(binary, 3, core=None) as nodes:
         nodes[0].deploy_component("job", FUNCTION)
         nodes[0].run("queue", "pause", "job")
-        return measure_size(nodes, CALLS, MILLION) | measure_size(nodes, CALLS, 10 * MILLION) | drain(nodes)
+        for count in [MILLION, 10 * MILLION]:
+            accept_calls(nodes, count)
+            figures |= measure(nodes, CALLS)
+        return figures | drain(nodes)
