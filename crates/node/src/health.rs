@@ -76,6 +76,10 @@ impl Health {
         }
     }
 
+    pub(crate) async fn wait_until_started(&self) {
+        let _closed = self.phase.subscribe().wait_for(|phase| !matches!(phase, Phase::Starting(_))).await.is_err();
+    }
+
     pub(crate) async fn wait_until_serving(&self) {
         let mut phase = self.phase.subscribe();
         // `self` keeps the sender, so there is no other end than the phase.

@@ -65,6 +65,11 @@ impl LocalControl {
 #[async_trait]
 impl LocalNode for LocalControl {
     async fn set_draining(&self, draining: bool) {
+        // A node that serves while its stores catch up is shown as ready, so its drain must not be ignored.
+        let view = Arc::clone(&self.gossip.view().borrow());
+        if view.get(view.me).is_some_and(|me| me.ready) {
+            self.health.wait_until_started().await;
+        }
         if !self.health.set_draining(draining) {
             return;
         }

@@ -53,7 +53,7 @@ Examples:
 Examples:
   onrush queue resume mail")]
     Resume(QueueFunctionArgs),
-    /// Show whether the calls of a function are paused
+    /// Show whether the calls of a function are paused, and how long its backlog will take
     #[command(after_help = "\
 Examples:
   onrush queue status mail")]

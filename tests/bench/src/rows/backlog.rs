@@ -36,8 +36,8 @@ const DIRECT_CLIENTS: u32 = 32;
 /// How long other calls, and then catalog writes, are measured in each turn.
 const TURN_DURATION: Duration = Duration::from_secs(4);
 const LATENCY_GOALS: Goals = Goals { threshold: 1.1, target: 1.05 };
-/// In MiB. The threshold is twice the space that the nodes give to calls, because a snapshot is in memory, too.
-const MEMORY_GOALS: Goals = Goals { threshold: 6_144.0, target: 2_048.0 };
+/// In MiB.
+const MEMORY_GOALS: Goals = Goals { threshold: 1_024.0, target: 512.0 };
 
 /// A cluster, and what others than the waiting calls got from it.
 struct MeasuredCluster {

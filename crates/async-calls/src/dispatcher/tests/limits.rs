@@ -206,6 +206,20 @@ async fn a_backlog_includes_its_source_names_its_limits_and_ends_with_a_pause() 
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_backlog_says_how_long_it_takes_and_whether_calls_become_too_old_first() {
+    for (max_age, exceeds_max_age) in [(200 * SECOND, false), (90 * SECOND, true)] {
+        let cluster = LimitedBench::new("rate = '10/s'", Duration::ZERO).await;
+        let policy = AsyncPolicy { max_age: Some(max_age), ..AsyncPolicy::default() };
+        cluster.send("", 1_000, &CallOptions { policy, ..CallOptions::default() }).await;
+        let _leader = cluster.lead_as(1);
+        sleep(41 * SECOND).await;
+
+        let drain = cluster.bench.queue.backlogs()[0].drain.unwrap();
+        assert!((55..=65).contains(&drain.seconds) && drain.exceeds_max_age == exceeds_max_age, "{drain:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn refusals_of_workers_leave_a_backlog_but_those_of_the_function_do_not() {
     for is_function in [false, true] {
         let invoke = FakeInvoke::new();
