@@ -1,9 +1,9 @@
 //! Per-namespace quotas in the store of calls. A namespace that floods the store loses only its own data, and only its
 //! own requests are refused.
 //!
-//! Each row is charged to a namespace when it is written, and the store keeps the totals. The leader evicts what exceeds
-//! a namespace's share, and publishes the namespace's [`Pressure`] in a row that every node reads before it accepts a
-//! call.
+//! Each row is charged to a namespace when it is written, and the store keeps the totals. The leader evicts what
+//! exceeds a namespace's share, and publishes the namespace's [`Pressure`] in a row that every node reads before it
+//! accepts a call.
 
 mod admission; // refuses requests of namespaces that are out of space
 mod charge; // which namespace a row counts against

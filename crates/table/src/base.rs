@@ -46,8 +46,8 @@ pub trait BaseRows: Send + Sync + 'static {
     /// The disk's.
     fn scan(&self, range: Range<&[u8]>, max_rows: usize) -> io::Result<RowPage>;
 
-    /// The same for rows that may not be needed. The page may be full early, even without a row, where many deleted rows
-    /// follow.
+    /// The same for rows that may not be needed. The page may be full early, even without a row, where many deleted
+    /// rows follow.
     ///
     /// # Errors
     /// The disk's.
