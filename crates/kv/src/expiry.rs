@@ -47,7 +47,7 @@ impl KeySpace {
             return;
         }
 
-        // The rule of cluster version 8, whose totals must agree with those of older builds.
+        // The rule of cluster version 8, under which older builds must reach the same totals.
         for (expires_ms, EntryKey { store, key }) in self.clone().expiries() {
             if expires_ms <= from_ms {
                 self.remove(&store, &key);

@@ -31,7 +31,7 @@ impl KeySpace {
         })
     }
 
-    /// Makes a state without entries that of a table, which the caller then sets.
+    /// Sets the totals of a state without entries. The caller then sets its table.
     pub fn set_summary(&mut self, summary: TableSummary) {
         self.disk_bytes = summary.disk_bytes;
         self.stepped_ms = summary.stepped_ms;

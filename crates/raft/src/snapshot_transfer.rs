@@ -31,7 +31,7 @@ pub const MAX_TRANSFER_RATE: u64 = 64 << 20;
 /// A recipient gives up on a sender that is silent for this long, and deletes what it has.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Keeps a transfer at [`MAX_TRANSFER_RATE`]. Time that a slow reader loses is not made up for.
+/// Keeps a transfer at [`MAX_TRANSFER_RATE`]. A slow reader earns no burst afterwards.
 #[derive(Debug, Default)]
 pub struct TransferPacer(Option<Instant>);
 

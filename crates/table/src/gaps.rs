@@ -51,7 +51,7 @@ impl Gaps {
         start..end
     }
 
-    /// Adds a gap that a table with the mark `since` has found. Those of newer tables are kept instead.
+    /// Adds a gap that a table with the mark `since` has found. Gaps of newer tables take precedence.
     pub(crate) fn insert(
         &mut self,
         range: Range<RowBytes>,

@@ -1,4 +1,4 @@
-//! Iterates over a range of a table: the rows of the overlay, merged with those of the base that are not hidden.
+//! Iterates over a range of a table: the rows of the overlay, merged with the visible rows of the base.
 
 use std::{iter::Peekable, ops::Range, sync::Arc};
 

@@ -18,7 +18,7 @@ use crate::{
 /// A run's rows in the indexes by workflow, by due time and by end.
 const INDEX_BYTES: u64 = 300;
 
-/// Charges all rows in the store of calls, including those of runs and definitions.
+/// Charges all rows in the store of calls, including the rows of runs and definitions.
 pub const ACCOUNTING: Accounting = Accounting {
     direct: CALL_ACCOUNTING.direct,
     dependent: |state, key| (CALL_ACCOUNTING.dependent)(state, key).or_else(|| charge_row(state, key)),
