@@ -1,6 +1,7 @@
 //! One process: started with a way for calls to reach it, and ended together with all processes that it has started.
 
 use std::{
+    io,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -13,9 +14,10 @@ use onrush_seams::{Entropy as _, OsEntropy, WallClock};
 use onrush_types::{FunctionSpec, InvocationId, LAMBDA_FUNCTION_NAME, LAMBDA_PREFIX, LogStream, SecretValue};
 use parking_lot::Mutex;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group, test_kill_process_group};
-use tokio::{io::AsyncRead, process::Child, time::Instant};
+use tokio::{process::Child, time::Instant};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+use self::output_pipe::OutputPipe;
 use crate::{
     Config,
     confine::{ProgramHandle, RunningProgram, Sandbox},
@@ -35,6 +37,7 @@ use crate::{
     version_files::VersionFiles,
 };
 
+mod output_pipe;
 mod start_outcome; // waits until a process is ready, and explains why it is not
 
 /// Begins the reason of a process that has ended; its exit status follows.
@@ -116,6 +119,15 @@ impl ProcessTemplate {
         }
     }
 
+    fn take_output(&self, child: &mut Child) -> io::Result<[Arc<OutputPipe>; 2]> {
+        let (stdout, stderr) = child.stdout.take().zip(child.stderr.take()).ok_or(io::ErrorKind::BrokenPipe)?;
+        let lines = |stream| LineWriter::new(Arc::clone(&self.log), stream, self.config.line);
+        Ok([
+            OutputPipe::new(stdout.into_owned_fd()?, lines(LogStream::Stdout))?,
+            OutputPipe::new(stderr.into_owned_fd()?, lines(LogStream::Stderr))?,
+        ])
+    }
+
     /// Adds a line of the platform to the function's log.
     fn log_event(&self, text: &str) {
         self.log.line(None, LogStream::Platform, text);
@@ -137,7 +149,7 @@ pub(crate) struct ProcessInstance {
     pub(crate) start_cost: StartCost,
     /// `None` while the program runs, which a pre-fork server always does.
     frozen: Mutex<Option<FrozenTree>>,
-    output: [LineWriter; 2],
+    output: [Arc<OutputPipe>; 2],
     group: ProcessGroup,
     program: Arc<ProgramHandle>,
     /// Ends the server that the process reaches on loopback.
@@ -192,12 +204,9 @@ impl ProcessInstance {
         let RunningProgram { mut child, handle: program } =
             started.map_err(|why| format!("{} cannot be started: {why}", template.entry.name))?;
         let http_port = port.map(|port| HttpPort::new(port, reserved, Arc::clone(&program)));
-        let output = [LogStream::Stdout, LogStream::Stderr]
-            .map(|stream| LineWriter::new(Arc::clone(&template.log), stream, template.config.line));
-        let [stdout_lines, stderr_lines] = output.clone();
-        let stdout = tokio::spawn(copy_output(child.stdout.take(), stdout_lines));
-        let stderr = tokio::spawn(copy_output(child.stderr.take(), stderr_lines));
         let group = ProcessGroup::of(&child);
+        let output = template.take_output(&mut child).map_err(|error| format!("its output cannot be read: {error}"))?;
+        let copies = output.clone().map(|pipe| tokio::spawn(pipe.copy_all()));
         let exit = ExitWatcher {
             session: Arc::clone(&session),
             template: Arc::clone(template),
@@ -221,7 +230,7 @@ impl ProcessInstance {
             _egress: egress,
             template: Arc::clone(template),
         };
-        instance.finish_start(&clock, &node_ports, is_trial, [stdout, stderr]).await
+        instance.finish_start(&clock, &node_ports, is_trial, copies).await
     }
 
     /// Whether replies may continue after the call's deadline.
@@ -232,8 +241,14 @@ impl ProcessInstance {
     /// Assigns further output to this call, if the process has one call at a time.
     pub(crate) fn assign_output(&self, call: InvocationId) {
         if self.template.max_calls() == 1 {
-            self.output.iter().for_each(|lines| lines.begin(call));
+            self.output.iter().for_each(|pipe| pipe.lines.begin(call));
         }
+    }
+
+    /// Logs what the process has written before its reply. The reply may overtake that, which would then be missing
+    /// from the call's log, or be assigned to the next call.
+    pub(crate) fn log_waiting_output(&self) {
+        self.output.iter().for_each(|pipe| pipe.copy_waiting());
     }
 
     /// Empty after the end of the process, whose id may then belong to another one.
@@ -387,13 +402,4 @@ impl ExitWatcher {
         self.has_ended.cancel();
         drop(self.tracked);
     }
-}
-
-/// Copies output to the log until the program closes the pipe. The pipe is never closed here, because that would end a
-/// program that writes to it.
-async fn copy_output(pipe: Option<impl AsyncRead + Send + Unpin>, mut lines: LineWriter) {
-    let Some(mut pipe) = pipe else { return };
-    // An error ends the output like its normal end.
-    tokio::io::copy(&mut pipe, &mut lines).await.ok();
-    lines.end();
 }

@@ -233,6 +233,7 @@ async fn forward(
     };
     drop(sender.send(response));
     let written = if is_streaming { Ok(written.await) } else { deadline.bound(written).await };
+    lease.instance().log_waiting_output();
     // The inner error means that the process has ended, which the pool notices itself.
     if !matches!(written, Ok(Ok(true) | Err(_))) {
         lease.discard_late(call);
@@ -252,8 +253,9 @@ async fn send_event(
         let lease = lease.running(parent.clone());
         let instance = lease.instance();
         instance.assign_output(event.id);
-        let reply = instance.session.send_call(event.clone());
-        match deadline.bound(reply).await {
+        let reply = deadline.bound(instance.session.send_call(event.clone())).await;
+        instance.log_waiting_output();
+        match reply {
             Ok(Ok(reply)) => return Ok((lease, reply)),
             // The process ended before it fetched the call, so another one may run it.
             Ok(Err(_)) if instance.session.is_unfetched(event.id) && attempt < MAX_ATTEMPTS => {}

@@ -21,7 +21,6 @@ async fn a_program_stays_warm_and_its_output_is_logged() {
     let pid = first.split(' ').next().unwrap();
     assert_eq!(first, format!("{pid} 1 hi hunter2 nothing of the node"));
     assert_eq!(second, format!("{pid} 2 hi hunter2 nothing of the node"));
-    wait_until("its lines", || bench.log.contains("call 2 of shop")).await;
     let [first_call, second_call] = ["call 1 of shop", "call 2 of shop"].map(|line| bench.log.call_of(line).unwrap());
     assert_ne!(first_call, second_call, "each line belongs to its call");
     let pid = pid.to_owned();
