@@ -28,6 +28,9 @@ const HAS_EXPIRY: u8 = 1;
 const HAS_CONTENT: u8 = 2;
 const HAS_CHARGE: u8 = 4;
 
+/// What precedes the value in the row of an entry.
+const MAX_FIELDS_BYTES: usize = 128;
+
 /// An entry as it is stored.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct EntryRow {
@@ -39,7 +42,7 @@ pub(crate) struct EntryRow {
 impl EntryRow {
     pub(crate) fn encode(&self) -> RowBytes {
         let Entry { value, revision, expires_ms, content_bytes } = &self.entry;
-        let mut row = Vec::with_capacity(value.len() + 128);
+        let mut row = Vec::with_capacity(MAX_FIELDS_BYTES);
         row.put_u8(0);
         row.put_u64(*revision);
         if let Some(expires_ms) = expires_ms {
@@ -54,8 +57,7 @@ impl EntryRow {
             row[0] |= HAS_CHARGE;
             write_charge(&mut row, charge);
         }
-        row.put_slice(value);
-        row.into()
+        join(&[&row, value])
     }
 
     /// The value shares the memory of the row.
@@ -71,6 +73,14 @@ impl EntryRow {
         let value = if fields.is_empty() { Bytes::new() } else { Bytes::from_owner(row).slice(start..) };
         Some(Self { entry: Entry { value, revision, expires_ms, content_bytes }, charge })
     }
+}
+
+/// Copies each part once; an `Arc` from a `Vec` would copy it again.
+fn join(parts: &[&[u8]]) -> RowBytes {
+    let mut joined: RowBytes = std::iter::repeat_n(0, parts.iter().map(|part| part.len()).sum()).collect();
+    let mut rest = Arc::make_mut(&mut joined);
+    parts.iter().for_each(|part| rest.put_slice(part));
+    joined
 }
 
 fn write_charge(row: &mut Vec<u8>, charge: &Charge) {
@@ -111,9 +121,7 @@ fn take_label(bytes: &mut &[u8]) -> Option<Label> {
 
 fn store_key(store: &StoreName, text: &str, suffix: &[u8]) -> RowBytes {
     let StoreName { namespace, name } = store;
-    [&[ENTRIES], namespace.as_str().as_bytes(), &[0], name.as_str().as_bytes(), &[0], text.as_bytes(), suffix]
-        .concat()
-        .into()
+    join(&[&[ENTRIES], namespace.as_str().as_bytes(), &[0], name.as_str().as_bytes(), &[0], text.as_bytes(), suffix])
 }
 
 /// The key of an entry's row.
@@ -143,7 +151,7 @@ pub(crate) fn read_entry_key(row_key: &[u8]) -> Option<EntryKey> {
 }
 
 pub(crate) fn expiry_key(expires_ms: u64, row_key: &[u8]) -> RowBytes {
-    [&[EXPIRIES], &expires_ms.to_be_bytes()[..], row_key].concat().into()
+    join(&[&[EXPIRIES], &expires_ms.to_be_bytes(), row_key])
 }
 
 pub(crate) fn all_expiries() -> Range<RowBytes> {
@@ -159,7 +167,7 @@ pub(crate) fn read_expiry_key(index_key: &[u8]) -> Option<(u64, &[u8])> {
 /// Sorts in eviction order: results before dead letters, then oldest first, without relying on clocks.
 pub(crate) fn evictable_key(charge: &Charge, revision: u64, row_key: &[u8]) -> RowBytes {
     let class = u8::from(matches!(charge.kind, ChargeKind::DeadLetter { .. }));
-    [&[EVICTABLE], charge.namespace.as_str().as_bytes(), &[0, class], &revision.to_be_bytes(), row_key].concat().into()
+    join(&[&[EVICTABLE], charge.namespace.as_str().as_bytes(), &[0, class], &revision.to_be_bytes(), row_key])
 }
 
 pub(crate) fn evictable_of(namespace: &Label) -> Range<RowBytes> {

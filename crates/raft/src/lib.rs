@@ -58,7 +58,7 @@ pub use self::{
     pending_proposal::{CommittedBatch, ProposeFailure},
     raft_types::{LeaderId, LogId, Vote},
     rollback::{LogPosition, RollbackDetector},
-    snapshot_transfer::{MAX_TRANSFER_RATE, TransferPacer},
+    snapshot_transfer::TransferPacer,
     state_machine::{RowBatch, RowFormat, StateMachine, StateRows},
     status::describe_status,
 };

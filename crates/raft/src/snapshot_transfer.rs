@@ -26,12 +26,12 @@ use crate::{
 const CHUNK_BYTES: usize = 256 << 10;
 
 /// The rows of a table are sent at most at this rate, in bytes per second, which leaves disk and network to the log.
-pub const MAX_TRANSFER_RATE: u64 = 64 << 20;
+const MAX_TRANSFER_RATE: u64 = 64 << 20;
 
 /// A recipient gives up on a sender that is silent for this long, and deletes what it has.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Keeps a transfer at [`MAX_TRANSFER_RATE`]. A slow reader earns no burst afterwards.
+/// Keeps a transfer at 64 MiB per second. A slow reader earns no burst afterwards.
 #[derive(Debug, Default)]
 pub struct TransferPacer(Option<Instant>);
 

@@ -28,6 +28,7 @@ mod recent_entries; // the end of the log in memory
 mod rocksdb_disk; // the interface over RocksDB and files
 #[cfg(feature = "rocksdb")]
 mod rocksdb_table; // tables in RocksDB
+mod rocksdb_table_options;
 #[cfg(feature = "rocksdb")]
 mod scratch_table; // for a state that is being restored
 #[cfg(feature = "rocksdb")]

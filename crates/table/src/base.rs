@@ -11,7 +11,7 @@ pub type RowBytes = Arc<[u8]>;
 pub type Row = (RowBytes, RowBytes);
 
 /// A page ends with the row that reaches this size.
-pub const MAX_PAGE_BYTES: usize = 256 << 10;
+const MAX_PAGE_BYTES: usize = 256 << 10;
 
 /// Consecutive rows.
 #[derive(Debug, Default)]
@@ -24,7 +24,7 @@ pub struct RowPage {
 }
 
 impl RowPage {
-    /// Appends a row, and notes whether the page has reached `max_rows` or [`MAX_PAGE_BYTES`].
+    /// Appends a row, and notes whether the page has reached `max_rows` or 256 KiB.
     pub fn push(&mut self, row: Row, max_rows: usize) {
         self.bytes += row.0.len() + row.1.len();
         self.rows.push(row);
@@ -60,9 +60,12 @@ pub trait BaseRows: Send + Sync + 'static {
         false
     }
 
-    /// Whether [`get`](Self::get) can answer from the cache.
-    fn is_cached(&self, _key: &[u8]) -> bool {
-        true
+    /// Like [`get`](Self::get), but never waits for the disk.
+    ///
+    /// # Errors
+    /// [`io::ErrorKind::WouldBlock`] if the cache cannot answer.
+    fn get_cached(&self, key: &[u8]) -> io::Result<Option<RowBytes>> {
+        self.get(key)
     }
 
     /// Tells the owner of the rows that they cannot be trusted any more.

@@ -11,11 +11,12 @@ pub mod fake; // a base in memory
 mod gaps; // ranges of the base without visible rows
 mod page_cache; // serves keys that are used in order
 mod read_error;
+mod row_cache; // serves hot keys
 mod scan; // iterates over both parts
 mod table;
 
 pub use self::{
-    base::{BaseRows, MAX_PAGE_BYTES, Row, RowBytes, RowPage, successor},
+    base::{BaseRows, Row, RowBytes, RowPage, successor},
     read_error::{ReadError, catch_read_error},
     scan::Scan,
     table::{Table, all_keys},

@@ -16,6 +16,7 @@ use crate::{
     BaseRows, ReadError, RowBytes, Scan,
     gaps::{Gaps, HiddenMark},
     page_cache::{Page, PageCache, READ_AHEAD_ROWS},
+    row_cache::RowCache,
     successor,
 };
 
@@ -44,13 +45,8 @@ pub(crate) struct Base {
     pub(crate) rows: Arc<dyn BaseRows>,
     pub(crate) gaps: Mutex<Gaps>,
     pub(crate) pages: Mutex<PageCache>,
+    hot_rows: RowCache,
     next_mark: AtomicU64,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum ReadAhead {
-    Yes,
-    No,
 }
 
 impl fmt::Debug for Table {
@@ -62,7 +58,13 @@ impl fmt::Debug for Table {
 impl Table {
     /// The rows of a base, without changes.
     pub fn over(rows: Arc<dyn BaseRows>) -> Self {
-        let base = Base { rows, gaps: Mutex::default(), pages: Mutex::default(), next_mark: AtomicU64::new(0) };
+        let base = Base {
+            rows,
+            gaps: Mutex::default(),
+            pages: Mutex::default(),
+            hot_rows: RowCache::default(),
+            next_mark: AtomicU64::new(0),
+        };
         Self { base: Some(Arc::new(base)), ..Self::default() }
     }
 
@@ -83,19 +85,23 @@ impl Table {
 
     /// Whether [`get`](Self::get) may wait for the disk.
     pub fn may_block_on(&self, key: &[u8]) -> bool {
-        self.may_block()
-            && !self.overlay.contains_key(key)
-            && self.base.as_ref().is_some_and(|base| !base.rows.is_cached(key))
+        let Some(base) = self.base.as_deref().filter(|base| base.rows.exceeds_cache()) else { return false };
+        if base.hot_rows.get(key).is_some() || self.overlay.contains_key(key) {
+            return false;
+        }
+
+        // Any other error is repeated by the read that follows.
+        base.rows.get_cached(key).map(|value| base.hot_rows.insert(key, value)).is_err()
     }
 
     /// The value of a key.
     pub fn get(&self, key: &[u8]) -> Option<RowBytes> {
-        self.overlay.get(key).cloned().or_else(|| self.get_from_base(key, ReadAhead::No))
+        self.overlay.get(key).cloned().or_else(|| self.get_hot_row(key))
     }
 
     /// The same for callers that tend to use keys in order, and may wait for the disk.
     pub fn get_reading_ahead(&self, key: &[u8]) -> Option<RowBytes> {
-        self.overlay.get(key).cloned().or_else(|| self.get_from_base(key, ReadAhead::Yes))
+        self.overlay.get(key).cloned().or_else(|| self.get_from_base(key))
     }
 
     /// The rows of a range, in order. They are read as they are needed.
@@ -125,12 +131,19 @@ impl Table {
         }
     }
 
-    /// What a flush writes to the base: keys with their new values, and `None` for deleted ones. A row that was
-    /// inserted and removed since the last flush is not among them.
+    /// What a flush writes to the base: keys in order, with their new values, and `None` for deleted ones. A row that
+    /// was inserted and removed since the last flush is not among them.
     pub fn changes(&self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
-        let deleted = self.hidden.keys().filter(|key| !self.overlay.contains_key(*key));
-        let written = self.overlay.iter().map(|(key, value)| (&**key, Some(&**value)));
-        deleted.map(|key| (&**key, None)).chain(written)
+        let mut hidden = self.hidden.keys().peekable();
+        let mut written = self.overlay.iter().peekable();
+        std::iter::from_fn(move || {
+            if let Some(key) = hidden.next_if(|key| written.peek().is_none_or(|(written, _)| key < written)) {
+                return Some((&**key, None));
+            }
+            let (key, value) = written.next()?;
+            hidden.next_if_eq(&key);
+            Some((&**key, Some(&**value)))
+        })
     }
 
     /// The same rows over a new base, which has the rows of `flushed`. This table is `flushed` with later changes; the
@@ -190,14 +203,28 @@ impl Table {
         }
     }
 
-    fn get_from_base(&self, key: &[u8], read_ahead: ReadAhead) -> Option<RowBytes> {
-        let base = self.base.as_ref().filter(|_| !self.hidden.contains_key(key))?;
-        if read_ahead == ReadAhead::Yes
-            && let Some(page) = self.find_page(base, key)
-        {
-            return page.get(key);
+    /// The base, unless its row with this key is hidden.
+    fn base_of(&self, key: &[u8]) -> Option<&Base> {
+        self.base.as_deref().filter(|_| !self.hidden.contains_key(key))
+    }
+
+    fn get_hot_row(&self, key: &[u8]) -> Option<RowBytes> {
+        let base = self.base_of(key)?;
+        if let Some(row) = base.hot_rows.get(key) {
+            return row.value;
         }
-        base.rows.get(key).unwrap_or_else(|error| self.fail(error))
+
+        let value = base.rows.get(key).unwrap_or_else(|error| self.fail(error));
+        base.hot_rows.insert(key, value.clone());
+        value
+    }
+
+    fn get_from_base(&self, key: &[u8]) -> Option<RowBytes> {
+        let base = self.base_of(key)?;
+        match self.find_page(base, key) {
+            Some(page) => page.get(key),
+            None => base.rows.get(key).unwrap_or_else(|error| self.fail(error)),
+        }
     }
 
     /// A page that covers a key, if there is one or it is worth reading.
@@ -219,7 +246,7 @@ impl Table {
     }
 
     fn hide_if_present(&mut self, key: &RowBytes) -> Option<RowBytes> {
-        let value = self.get_from_base(key, ReadAhead::Yes)?;
+        let value = self.get_from_base(key)?;
         self.hide(key);
         Some(value)
     }

@@ -4,12 +4,13 @@ mod members; // three replicas over a network in memory
 
 use std::{fs, path::Path};
 
-use onrush_kv::{Change, Write, catch_read_error, fake::proposal};
+use onrush_kv::{Change, Quota, Write, catch_read_error, fake::proposal};
 use onrush_raft::storage::{
     self, Storage, StorageConfig,
     memory_disk::{self, MemoryDisk},
 };
 use onrush_types::NodeId;
+use rand::{RngExt as _, SeedableRng as _, rngs::SmallRng};
 
 use super::*;
 
@@ -115,6 +116,49 @@ fn a_table_that_was_replaced_is_deleted_at_the_next_start() {
     assert_eq!(table_directories(dir.path()).len(), 1);
 }
 
+#[tokio::test]
+async fn a_flush_on_a_real_disk_outlasts_the_file_that_a_killed_one_has_left() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut expected = write_directory(dir.path());
+    let table = table_directories(dir.path()).remove(0);
+    for round in 0..3 {
+        let files = fs::read_dir(&table).unwrap().map(|entry| entry.unwrap().path());
+        let newest = files.filter(|path| path.extension().is_some_and(|extension| extension == "sst")).max().unwrap();
+        fs::hard_link(newest, table.join("incoming")).unwrap();
+
+        let mut storage = storage::open::<KeySpaceState>(dir.path(), &StorageConfig::default()).unwrap();
+        let change = proposal(2, vec![set(round, "new"), delete(10 + round), set(2_000 + round, "new")]);
+        expected.apply(&change);
+        storage.commit_on_any_disk(9, vec![change]).await;
+        storage.build_snapshot().await.unwrap();
+    }
+
+    let storage = storage::open::<KeySpaceState>(dir.path(), &StorageConfig::default()).unwrap();
+    assert!(**storage.view.borrow() == expected);
+}
+
+#[test]
+fn a_key_of_a_large_table_may_block_only_until_it_is_cached() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut random = SmallRng::seed_from_u64(1);
+    let values: Vec<Vec<u8>> =
+        (0..10_000).map(|key| (0..100 + key % 2 * 2_500).map(|_| random.random()).collect()).collect();
+    let writes: Vec<_> = values.iter().enumerate().map(|(key, value)| set(key, value.clone())).collect();
+    let mut state = KeySpace::default();
+    state.apply(&Proposal { writes: writes.clone(), quota: Quota::fixed(u64::MAX, u64::MAX, 0), ..move_to_disk() });
+    let replace = |old: &mut KeySpaceState| *old = KeySpaceState::new(state.clone());
+    storage::reset_to_single_voter(dir.path(), &StorageConfig::default(), NodeId(1), replace).unwrap();
+
+    let storage = storage::open::<KeySpaceState>(dir.path(), &StorageConfig::default()).unwrap();
+    let state = Arc::clone(&storage.view.borrow());
+    let store = move_to_disk().store;
+    for (Write { key, .. }, value) in writes.iter().zip(&values).step_by(501) {
+        assert!(state.may_block_on(&store, key), "{key}");
+        assert_eq!(state.get(&store, key, 0).unwrap().value, value);
+        assert!(!state.may_block_on(&store, key), "{key}");
+    }
+}
+
 #[test]
 fn a_damaged_file_of_a_table_is_refused_or_fails_its_read_and_never_hides_an_entry() {
     type Damage = fn(&Path);
@@ -134,9 +178,8 @@ fn a_damaged_file_of_a_table_is_refused_or_fails_its_read_and_never_hides_an_ent
             let dir = tempfile::tempdir().unwrap();
             let expected = write_directory(dir.path());
             let files = fs::read_dir(&table_directories(dir.path())[0]).unwrap().map(|entry| entry.unwrap().path());
-            files
-                .filter(|path| path.file_name().unwrap().to_str().unwrap().contains(name))
-                .for_each(|file| damage(&file));
+            let files = files.filter(|path| path.file_name().unwrap().to_str().unwrap().contains(name));
+            damage(&files.max_by_key(|file| file.metadata().unwrap().len()).unwrap());
 
             match storage::open::<KeySpaceState>(dir.path(), &StorageConfig::default()) {
                 Ok(storage) => match catch_read_error(|| **storage.view.borrow() == expected) {

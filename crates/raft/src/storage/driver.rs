@@ -32,8 +32,16 @@ impl<S: StateMachine> Storage<S> {
     /// # Panics
     /// If the disk fails.
     pub fn commit(&mut self, term: u64, commands: Vec<S::Command>) -> Vec<S::Outcome> {
+        now(self.commit_on_any_disk(term, commands))
+    }
+
+    /// The same for a disk with threads of its own.
+    ///
+    /// # Panics
+    /// If the disk fails.
+    pub async fn commit_on_any_disk(&mut self, term: u64, commands: Vec<S::Command>) -> Vec<S::Outcome> {
         let commands = LoggedCommands::encode(&commands).expect("the commands read back");
-        self.commit_payload(term, EntryPayload::Normal(commands))
+        self.commit_payload(term, EntryPayload::Normal(commands)).await
     }
 
     /// Appends an empty entry and applies it.
@@ -41,7 +49,7 @@ impl<S: StateMachine> Storage<S> {
     /// # Panics
     /// If the disk fails.
     pub fn commit_blank(&mut self, term: u64) {
-        self.commit_payload(term, EntryPayload::Blank);
+        now(self.commit_payload(term, EntryPayload::Blank));
     }
 
     /// Appends a membership and applies it: one set of voters, or two during a joint change, and learners.
@@ -49,14 +57,14 @@ impl<S: StateMachine> Storage<S> {
     /// # Panics
     /// If the disk fails.
     pub fn commit_membership(&mut self, term: u64, voters: Vec<BTreeSet<u64>>, learners: BTreeSet<u64>) {
-        self.commit_payload(term, EntryPayload::Membership(Membership::new(voters, learners)));
+        now(self.commit_payload(term, EntryPayload::Membership(Membership::new(voters, learners))));
     }
 
-    fn commit_payload(&mut self, term: u64, payload: EntryPayload<S>) -> Vec<S::Outcome> {
+    async fn commit_payload(&mut self, term: u64, payload: EntryPayload<S>) -> Vec<S::Outcome> {
         let log_id = LogId::new(LeaderId::new(term, LEADER), self.next_index());
         let entry = Entry::<S> { log_id, payload };
-        now(self.log.blocking_append([entry.clone()])).expect("the disk works");
-        let outcomes = now(self.state.apply([entry])).expect("the disk works");
+        self.log.blocking_append([entry.clone()]).await.expect("the disk works");
+        let outcomes = self.state.apply([entry]).await.expect("the disk works");
         outcomes.into_iter().next().unwrap_or_default()
     }
 

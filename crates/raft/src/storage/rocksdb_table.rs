@@ -16,8 +16,8 @@ use onrush_system::{DiskSpace, sync_dir};
 use onrush_table::{BaseRows, ReadError, RowBytes, RowPage};
 use onrush_types::RequestId;
 use rocksdb::{
-    BlockBasedIndexType, BlockBasedOptions, Cache, DB, DBCompressionType, Env, ErrorKind, Options, ReadOptions,
-    ReadTier, Snapshot, WriteBatch, WriteOptions,
+    DB, ErrorKind, IngestExternalFileOptions, Options, ReadOptions, ReadTier, Snapshot, SstFileWriter, WriteBatch,
+    WriteOptions,
 };
 use tokio::sync::watch;
 use tracing::{error, warn};
@@ -25,24 +25,15 @@ use tracing::{error, warn};
 use super::{
     StorageConfig,
     disk::Durability,
-    rocksdb_disk::{CHANGE_OVERHEAD, database_options, to_io_error, to_usize},
+    rocksdb_disk::{CHANGE_OVERHEAD, to_io_error, to_usize},
+    rocksdb_table_options::{CACHE_BYTES, table_options},
     table_files::{TableChanges, TableFiles, TableStore},
 };
 
 const PREFIX: &str = "table-";
 
-/// For blocks, indexes and filters together. The kernel's page cache holds what exceeds it.
-const CACHE_BYTES: usize = 32 << 20;
-
-/// The threads for compactions, and those for flushes, which all databases of a process share. Each database uses one
-/// of each, so the tables of three groups leave one to the logs.
-const BACKGROUND_THREADS: i32 = 4;
-
-/// Flushed files at which they are compacted. Each spans all keys, so a compaction rewrites the whole next level.
-const COMPACTION_FILES: i32 = 8;
-
-/// A file is compacted if this many of twice as many consecutive rows are deletions, as at the head of a queue.
-const DELETIONS_TO_COMPACT: usize = 8_192;
+/// The file of a flush, until the database has taken it.
+const INCOMING_FILE: &str = "incoming";
 
 /// Reading ahead ends at this many deleted rows.
 const MAX_SKIPPED_AHEAD: u64 = 512;
@@ -70,9 +61,9 @@ impl RocksDbTables {
         self.dir.join(format!("{PREFIX}{name}"))
     }
 
-    fn table(&self, name: String, db: DB, is_kept: bool) -> Arc<dyn TableFiles> {
+    fn table(&self, name: String, db: DB, options: Options, is_kept: bool) -> Arc<dyn TableFiles> {
         let failure = self.failure.clone();
-        Arc::new(RocksDbTable { name, db: Some(db), is_kept: AtomicBool::new(is_kept), failure })
+        Arc::new(RocksDbTable { name, db: Some(db), options, is_kept: AtomicBool::new(is_kept), failure })
     }
 }
 
@@ -85,8 +76,9 @@ impl TableStore for RocksDbTables {
 
         // A name is never used twice: a reader may still have the table of a deleted replica open.
         let name = RequestId::new().0.to_string();
-        let db = DB::open(&table_options(&self.config)?, self.path(&name)).map_err(to_io_error)?;
-        let table = self.table(name, db, false);
+        let options = table_options(&self.config)?;
+        let db = DB::open(&options, self.path(&name)).map_err(to_io_error)?;
+        let table = self.table(name, db, options, false);
         sync_dir(&self.dir)?;
         Ok(table)
     }
@@ -106,7 +98,7 @@ impl TableStore for RocksDbTables {
             true => io::Error::new(io::ErrorKind::InvalidData, error),
             false => to_io_error(error),
         })?;
-        Ok(self.table(name.to_owned(), db, true))
+        Ok(self.table(name.to_owned(), db, options, true))
     }
 
     fn delete_others(&self, kept: Option<&str>) -> io::Result<()> {
@@ -125,42 +117,11 @@ impl TableStore for RocksDbTables {
     }
 }
 
-fn table_options(config: &StorageConfig) -> io::Result<Options> {
-    let mut env = Env::new().map_err(to_io_error)?;
-    env.set_low_priority_background_threads(BACKGROUND_THREADS);
-    env.set_high_priority_background_threads(BACKGROUND_THREADS);
-
-    // Partitioned, so that the indexes and filters of any number of rows share the cache.
-    let mut blocks = BlockBasedOptions::default();
-    blocks.set_block_cache(&Cache::new_lru_cache(CACHE_BYTES));
-    blocks.set_bloom_filter(10.0, false);
-    blocks.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
-    blocks.set_partition_filters(true);
-    blocks.set_cache_index_and_filter_blocks(true);
-    blocks.set_pin_top_level_index_and_filter(true);
-    blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
-
-    let mut options = database_options(config);
-    options.set_block_based_table_factory(&blocks);
-    options.set_write_buffer_size(to_usize(config.write_buffer.as_u64()));
-    options.set_db_write_buffer_size(0);
-    options.set_compression_type(DBCompressionType::Lz4);
-    options.set_level_zero_file_num_compaction_trigger(COMPACTION_FILES);
-    options.set_level_zero_slowdown_writes_trigger(COMPACTION_FILES * 4);
-    options.set_level_zero_stop_writes_trigger(COMPACTION_FILES * 6);
-    options.set_max_bytes_for_level_base(128 << 20);
-    options.add_compact_on_deletion_collector_factory(2 * DELETIONS_TO_COMPACT, DELETIONS_TO_COMPACT, 0.0);
-    // The syncs of the logs must not wait for a whole file.
-    options.set_bytes_per_sync(1 << 20);
-    // Otherwise the last reader of a file deletes it.
-    options.set_avoid_unnecessary_blocking_io(true);
-    Ok(options)
-}
-
 struct RocksDbTable {
     name: String,
     /// `None` only while it is dropped.
     db: Option<DB>,
+    options: Options,
     is_kept: AtomicBool,
     failure: watch::Sender<Option<String>>,
 }
@@ -169,15 +130,8 @@ impl RocksDbTable {
     fn db(&self) -> &DB {
         self.db.as_ref().expect("it is only taken by drop")
     }
-}
 
-impl TableFiles for RocksDbTable {
-    fn name(&self) -> &str {
-        &self.name
-    }
-
-    /// A batch goes into one write buffer, and that becomes one file.
-    fn write(&self, changes: TableChanges<'_, '_>, durability: Durability) -> io::Result<()> {
+    fn write_buffered(&self, changes: TableChanges<'_, '_>) -> io::Result<()> {
         let changes: Vec<_> = changes.collect();
         let bytes = changes.iter().map(|(key, value)| key.len() + value.map_or(0, <[u8]>::len) + CHANGE_OVERHEAD);
         let mut batch = WriteBatch::with_capacity_bytes(bytes.sum());
@@ -191,10 +145,50 @@ impl TableFiles for RocksDbTable {
         let mut options = WriteOptions::default();
         options.disable_wal(true);
         options.set_memtable_insert_hint_per_batch(true);
-        self.db().write_opt(batch, &options).map_err(to_io_error)?;
+        self.db().write_opt(batch, &options).map_err(to_io_error)
+    }
+
+    /// Adds the changes as one synced file. A batch and a write buffer would be two more copies of them, and RocksDB
+    /// would compact after each flush with many deletions.
+    fn write_file(&self, changes: TableChanges<'_, '_>) -> io::Result<()> {
+        // What a crash has left may be a second link to a file of the database, and must not be truncated.
+        let path = self.db().path().join(INCOMING_FILE);
+        if path.try_exists()? {
+            fs::remove_file(&path)?;
+        }
+
+        let mut writer = SstFileWriter::create(&self.options);
+        writer.open(&path).map_err(to_io_error)?;
+        for (key, value) in changes {
+            let written = match value {
+                Some(value) => writer.put(key, value),
+                None => writer.delete(key),
+            };
+            written.map_err(to_io_error)?;
+        }
+        writer.finish().map_err(to_io_error)?;
+        // The writer evicts its file from the kernel's cache, although the latest rows are the most likely to be read.
+        io::copy(&mut fs::File::open(&path)?, &mut io::sink())?;
+
+        let mut options = IngestExternalFileOptions::default();
+        options.set_move_files(true);
+        self.db().ingest_external_file_opts(&options, vec![path]).map_err(to_io_error)
+    }
+}
+
+impl TableFiles for RocksDbTable {
+    fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn write(&self, changes: TableChanges<'_, '_>, durability: Durability) -> io::Result<()> {
         match durability {
-            Durability::Synced => self.db().flush().map_err(to_io_error),
-            Durability::Ordered => Ok(()),
+            Durability::Ordered => self.write_buffered(changes),
+            Durability::Synced => {
+                // Also waits while compactions are far behind.
+                self.db().flush().map_err(to_io_error)?;
+                self.write_file(changes)
+            }
         }
     }
 
@@ -290,11 +284,13 @@ impl BaseRows for RocksDbRows {
         self.exceeds_cache
     }
 
-    fn is_cached(&self, key: &[u8]) -> bool {
+    fn get_cached(&self, key: &[u8]) -> io::Result<Option<RowBytes>> {
         let mut options = ReadOptions::default();
         options.set_read_tier(ReadTier::BlockCache);
-        let found = self.version.borrow_dependent().get_pinned_opt(key, options);
-        !found.is_err_and(|error| error.kind() == ErrorKind::Incomplete)
+        match self.version.borrow_dependent().get_pinned_opt(key, options) {
+            Err(error) if error.kind() == ErrorKind::Incomplete => Err(io::ErrorKind::WouldBlock.into()),
+            found => Ok(found.map_err(to_io_error)?.map(|value| RowBytes::from(&*value))),
+        }
     }
 
     fn report(&self, error: &ReadError) {

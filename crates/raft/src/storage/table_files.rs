@@ -6,7 +6,7 @@
 use std::{io, sync::Arc};
 
 use bytes::Bytes;
-use onrush_table::{BaseRows, MAX_PAGE_BYTES, Row, Table, all_keys, catch_read_error};
+use onrush_table::{BaseRows, Row, RowPage, Table, all_keys, catch_read_error};
 use tokio::sync::watch;
 
 use super::{
@@ -38,7 +38,8 @@ pub(crate) trait TableStore: Send + Sync {
 /// One table.
 pub(crate) trait TableFiles: Send + Sync {
     fn name(&self) -> &str;
-    /// Writes all changes atomically. Only a synced write is durable, together with all before it.
+    /// Writes changes atomically. Their keys are in order. Only a synced write is durable, together with all before it;
+    /// it must not be empty.
     fn write(&self, changes: TableChanges<'_, '_>, durability: Durability) -> io::Result<()>;
     /// The rows as they are now.
     fn rows(self: Arc<Self>) -> Arc<dyn BaseRows>;
@@ -62,11 +63,14 @@ impl TableVersion {
     pub(crate) fn copy_of(table: &Table, disk: &Disk, bytes: u64) -> Result<Self, StorageFault> {
         let files = disk.tables.create(bytes)?;
         catch_read_error(|| {
-            let mut rows = table.scan(all_keys()).peekable();
-            while rows.peek().is_some() {
-                append_rows(&*files, &take_page(&mut rows))?;
+            let mut page = RowPage::default();
+            for row in table.scan(all_keys()) {
+                page.push(row, usize::MAX);
+                if page.is_full {
+                    append_rows(&*files, &std::mem::take(&mut page).rows)?;
+                }
             }
-            io::Result::Ok(())
+            append_rows(&*files, &page.rows)
         })??;
         Ok(Self::new(files))
     }
@@ -83,18 +87,6 @@ impl TableVersion {
 /// Adds rows to a table that does not count yet.
 pub(crate) fn append_rows(files: &dyn TableFiles, rows: &[Row]) -> io::Result<()> {
     files.write(&mut rows.iter().map(|(key, value)| (&**key, Some(&**value))), Durability::Ordered)
-}
-
-fn take_page(rows: &mut impl Iterator<Item = Row>) -> Vec<Row> {
-    let mut page = Vec::new();
-    let mut bytes = 0;
-    while bytes < MAX_PAGE_BYTES
-        && let Some(row) = rows.next()
-    {
-        bytes += row.0.len() + row.1.len();
-        page.push(row);
-    }
-    page
 }
 
 /// The name of the table that the file `snapshot` points to; `None` if the file is a snapshot itself.

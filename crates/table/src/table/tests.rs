@@ -61,6 +61,21 @@ fn keys_in_order_are_read_ahead_and_random_ones_hardly() {
 }
 
 #[test]
+fn a_hot_key_is_read_once_and_follows_its_changes() {
+    let (mut table, mut disk) = flushed_table(1);
+    for _ in 0..10 {
+        assert_eq!((table.get(&key(0)), table.get(&key(1))), (Some(value(0)), None));
+    }
+    assert_eq!(disk.lookups(), 2);
+
+    table.remove_present(&key(0));
+    table.insert_absent(key(1), value(1));
+    for table in [disk.flush(&table), table] {
+        assert_eq!((table.get(&key(0)), table.get(&key(1))), (None, Some(value(1))));
+    }
+}
+
+#[test]
 fn a_gap_holds_neither_for_an_older_copy_nor_for_one_that_has_deleted_other_rows() {
     let (older, _) = flushed_table(200);
     let without = |numbers: Range<u16>| {
@@ -147,12 +162,16 @@ proptest! {
                 Step::Scan(numbers, rows) => {
                     current.check_scan(key(numbers.start)..key(numbers.end), rows);
                     kept.check_scan(key(numbers.start)..key(numbers.end), rows);
+                    for key in numbers.map(key) {
+                        prop_assert_eq!(current.table.get(&key), current.oracle.get(&key).cloned());
+                    }
                 }
                 Step::Flush => {
                     may_roll_back = false;
                     match flushing.take() {
                         None => flushing = Some(current.table.clone()),
                         Some(flushed) => {
+                            prop_assert!(flushed.changes().is_sorted_by(|one, next| one.0 < next.0));
                             disk.write(flushed.changes());
                             current.table = current.table.rebase(&flushed, Arc::new(disk.clone()));
                         }

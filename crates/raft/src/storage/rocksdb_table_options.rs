@@ -1,0 +1,66 @@
+//! How RocksDB caches and compacts a table, which may be a queue or have random keys.
+
+use std::io;
+
+use rocksdb::{BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, Env, Options};
+
+use super::{
+    StorageConfig,
+    rocksdb_disk::{database_options, to_io_error, to_usize},
+};
+
+/// For blocks, indexes and filters together. The kernel's page cache holds what exceeds it.
+pub(super) const CACHE_BYTES: usize = 32 << 20;
+
+/// The threads for compactions, and those for flushes, which all databases of a process share. Each database uses one
+/// of each, so the tables of three groups leave one to the logs.
+const BACKGROUND_THREADS: i32 = 4;
+
+/// Flushed files at which they are compacted. Each spans all keys, so a compaction rewrites the whole next level.
+const COMPACTION_FILES: i32 = 12;
+
+/// A file is compacted if this many of twice as many consecutive rows are deletions, as at the head of a queue.
+const DELETIONS_TO_COMPACT: usize = 8_192;
+
+/// The size of compacted files in the first level; it triples with each further one. A small file of a queue seldom
+/// has rows of two kinds, and then moves to the next level without being rewritten.
+const FIRST_FILE_BYTES: u64 = 8 << 20;
+
+/// A file ends before it spans more of the next level. The head and the tail of a queue are gigabytes apart.
+const MAX_COMPACTION_BYTES: u64 = 128 << 20;
+
+pub(super) fn table_options(config: &StorageConfig) -> io::Result<Options> {
+    let mut env = Env::new().map_err(to_io_error)?;
+    env.set_low_priority_background_threads(BACKGROUND_THREADS);
+    env.set_high_priority_background_threads(BACKGROUND_THREADS);
+
+    // Partitioned, so that the indexes and filters of any number of rows share the cache.
+    let mut blocks = BlockBasedOptions::default();
+    blocks.set_block_cache(&Cache::new_lru_cache(CACHE_BYTES));
+    blocks.set_block_size(8 << 10);
+    blocks.set_bloom_filter(10.0, false);
+    blocks.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
+    blocks.set_partition_filters(true);
+    blocks.set_cache_index_and_filter_blocks(true);
+    blocks.set_pin_top_level_index_and_filter(true);
+    blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
+
+    let mut options = database_options(config);
+    options.set_block_based_table_factory(&blocks);
+    options.set_write_buffer_size(to_usize(config.write_buffer.as_u64()));
+    options.set_db_write_buffer_size(0);
+    options.set_compression_type(DBCompressionType::Lz4);
+    options.set_level_zero_file_num_compaction_trigger(COMPACTION_FILES);
+    options.set_level_zero_slowdown_writes_trigger(COMPACTION_FILES * 3);
+    options.set_level_zero_stop_writes_trigger(COMPACTION_FILES * 4);
+    options.set_max_bytes_for_level_base(64 << 20);
+    options.set_target_file_size_base(FIRST_FILE_BYTES);
+    options.set_target_file_size_multiplier(3);
+    options.set_max_compaction_bytes(MAX_COMPACTION_BYTES);
+    options.add_compact_on_deletion_collector_factory(2 * DELETIONS_TO_COMPACT, DELETIONS_TO_COMPACT, 0.0);
+    // The syncs of the logs must not wait for a whole file.
+    options.set_bytes_per_sync(1 << 20);
+    // Otherwise the last reader of a file deletes it.
+    options.set_avoid_unnecessary_blocking_io(true);
+    Ok(options)
+}
