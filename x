@@ -65,6 +65,8 @@ help() {
                       service             the systemd unit: killed, short of memory, stopped; in containers
                       certificates        ten renewals by ACME while leaders are killed; takes 11 minutes
                       upgrade OLD_BINARY  a rolling upgrade from an older onrush, under load
+                      full-stores OLD_BINARY [BINARY]
+                                          the same from 0.1.0, with keys, objects and calls at their quotas
   isolation         run the tests of process isolation in a virtual machine whose kernel has every layer
                     (takes minutes)
   fuzz [TARGET... | list] [--seconds N]
@@ -240,8 +242,14 @@ chaos() {
       # A build without stores has no groups to move.
       local only=
       "$1" kv --help >/dev/null 2>&1 || only=two_versions
-      ONRUSH_OLD_BINARY=$(realpath "$1") exec cargo test --locked -p onrush --test upgrade -- --nocapture \
+      ONRUSH_OLD_BINARY=$(realpath "$1") exec cargo test --locked --workspace --test upgrade -- --nocapture \
         --test-threads 1 ${only:+"$only"}
+      ;;
+    full-stores)
+      (($# == 1 || $# == 2)) || die "usage: ./x chaos full-stores OLD_BINARY [BINARY]"
+      need_packages "to fill the stores" python3 wrk
+      (($# == 2)) || cargo build --release --locked -p onrush
+      exec python3 -B "$root/tests/full_stores/run.py" "$1" "${2:-$target/release/onrush}"
       ;;
     *) die "unknown scenario $mode: ./x help lists them" ;;
   esac

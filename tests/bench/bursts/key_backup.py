@@ -18,9 +18,9 @@ def field(number: int, content: bytes) -> bytes:
     return bytes([number << 3 | 2, *length]) + content
 
 
-def add_keys(backup: Path, store: str, count: int) -> None:
+def add_keys(backup: Path, store: str, count: int, namespace: str = "default") -> None:
     """The keys are hexadecimal numbers at equal distances, and their values are random."""
-    name = field(1, field(1, b"default") + field(2, store.encode()))
+    name = field(1, field(1, namespace.encode()) + field(2, store.encode()))
     entry = field(1, b"K" * KEY_DIGITS) + field(2, b"V" * VALUE_BYTES) + b"\x18\x01"
     row = field(2, name + field(2, entry)).replace(b"%", b"%%")
     template = row.replace(b"K" * KEY_DIGITS, b"%%0%dx" % KEY_DIGITS).replace(b"V" * VALUE_BYTES, b"%b")
@@ -33,4 +33,4 @@ def add_keys(backup: Path, store: str, count: int) -> None:
                 template % ((first + index) * distance, values[index * VALUE_BYTES : (index + 1) * VALUE_BYTES])
                 for index in range(min(KEYS_PER_PART, count - first))
             ]
-            archive.writestr(f"keys/{first:012}", PART_HEAD + b"".join(rows))
+            archive.writestr(f"keys/{namespace}-{first:012}", PART_HEAD + b"".join(rows))

@@ -7,7 +7,7 @@ import sys
 import threading
 import time
 import urllib.request
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -197,16 +197,22 @@ def all_cores() -> Iterator[None]:
 
 
 @contextmanager
-def cluster_with_keys(binary: Path, size: int, count: int, core: int | None = None) -> Iterator[list[Node]]:
+def cluster_with_keys(
+    binary: Path, size: int, count: int, core: int | None = None, namespaces: Sequence[str] = ("default",)
+) -> Iterator[list[Node]]:
+    """Each namespace has `count` keys in its store `votes`."""
+    total = count * len(namespaces)
+
     def restore_keys(node: Node) -> None:
         file = node.directory.with_name("keys.onrush")
         with cluster(binary, 1) as [empty]:
             empty.run("backup", str(file))
-        add_keys(file, "votes", count)
-        print(f"bursts: {count} keys, {restore(file, node)}", file=sys.stderr)
+        for namespace in namespaces:
+            add_keys(file, "votes", count, namespace)
+        print(f"bursts: {total} keys, {restore(file, node)}", file=sys.stderr)
 
     with cluster(binary, size, core=core, prepare=restore_keys) as nodes:
-        wait_until(lambda: all(KEYS.count(node) == count for node in nodes), "the replicas", timeout_seconds=1_800)
+        wait_until(lambda: all(KEYS.count(node) == total for node in nodes), "the replicas", timeout_seconds=1_800)
         wait_until(lambda: len(group_status(nodes[0], KEYS)["voters"]) == size, "their votes")
         yield nodes
 
