@@ -1,36 +1,13 @@
-//! The command line: starts nodes, and is the client of the API.
+//! Sets up the process, and runs a command.
 //!
-//! Knows: flags, manifests, and how results are printed.
-//! Does not know: the rules of the cluster, which are behind the API.
-#![allow(
-    rustdoc::bare_urls,
-    rustdoc::broken_intra_doc_links,
-    reason = "doc comments on arguments are help texts, which show NAME[@VERSION] and URLs literally"
-)]
-#![warn(clippy::print_stderr, reason = "eprintln! panics if standard error is closed; use output::print_note")]
-mod args; // commands and flags
-mod artifact; // wasm files and bundles
-mod client; // the connection to the API
-mod commands; // one file per command, or for a few related ones
-mod contexts; // the clusters that `login` has saved
-mod derived_name; // names of functions from names of files
-mod dotenv; // .env files
-mod error; // why a command failed
-mod image; // finds the image that a user names
-mod manifest; // onrush.toml and spin.toml
-mod output; // tables, JSON, notes
-mod package; // zip files of programs
-mod progress; // progress of uploads and deploys
-mod similar_name; // "did you mean ...?"
+//! This crate's level of optimisation is also the linker's, so it is high. Code belongs in `onrush-cli`, which compiles
+//! faster.
 #[cfg(target_env = "gnu")]
 mod static_resolver; // name resolution without shared libraries
-mod temporary_file; // files that appear under their name once they are complete
 
 use std::process::ExitCode;
 
 use onrush_process::confine;
-
-use crate::error::CliError;
 
 /// mimalloc is fastest for many small allocations on many threads.
 #[global_allocator]
@@ -52,14 +29,5 @@ fn main() -> ExitCode {
     if cfg!(target_feature = "crt-static") {
         static_resolver::use_built_in_services();
     }
-    let cli = args::parse_command_line();
-    let format = cli.format();
-    match commands::run(cli) {
-        Ok(code) => code,
-        Err(CliError::OutputClosed) => ExitCode::SUCCESS,
-        Err(error) => {
-            error.print(format);
-            error.exit_code()
-        }
-    }
+    onrush_cli::run()
 }
