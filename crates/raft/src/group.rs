@@ -13,6 +13,7 @@ use openraft::{
     EmptyNode,
     error::{InitializeError, RaftError},
 };
+use parking_lot::Mutex;
 use tokio::{
     sync::{Semaphore, watch},
     time::{Instant, sleep},
@@ -28,6 +29,7 @@ use crate::{
     proposer::{self, ProposalQueue, Stamper},
     raft_types::{LogId, RaftHandle},
     reachability::Reachability,
+    rollback::GrantedVotes,
     storage::{IoWorker, LogSize, RowStore, Storage, StoredSnapshot, TableStore},
 };
 
@@ -71,6 +73,7 @@ pub struct RaftGroup<S: StateMachine> {
     pub(crate) departure: Option<Departure>,
     pub(crate) is_handing_over: AtomicBool,
     pub(crate) reachability: Arc<Reachability>,
+    granted_votes: Arc<Mutex<GrantedVotes>>,
     pub(crate) sent_snapshots: SentSnapshots,
     /// The last index that a leader has reported as committed.
     pub(crate) leader_commit: AtomicU64,
@@ -121,7 +124,7 @@ impl<S: StateMachine> RaftGroup<S> {
         let snapshot = state.stored_snapshot();
         let tables = state.tables();
         let clients = PeerClients::new(member, &config, Arc::clone(&network), view.clone(), bulk_worker);
-        let PeerClients { removed, reachability, sent_snapshots, bulk_worker, .. } = clients.clone();
+        let PeerClients { removed, reachability, granted_votes, sent_snapshots, bulk_worker, .. } = clients.clone();
         let openraft_config = openraft::Config { enable_elect: departure.is_none(), ..config.openraft(member.node) };
         let openraft_config = openraft_config.validate().map_err(|error| StartError(error.to_string()))?;
         let raft = RaftHandle::<S>::new(member.node.0, Arc::new(openraft_config), clients, log, state).await;
@@ -136,6 +139,7 @@ impl<S: StateMachine> RaftGroup<S> {
             departure,
             is_handing_over: AtomicBool::new(false),
             reachability,
+            granted_votes,
             sent_snapshots,
             leader_commit: AtomicU64::default(),
             campaign_blocks: CampaignBlocks::default(),
@@ -252,7 +256,7 @@ impl<S: StateMachine> RaftGroup<S> {
 
     /// Compares what peers have on disk with what they have acknowledged.
     pub fn rollback_detector(&self) -> RollbackDetector {
-        RollbackDetector::new(self.raft.metrics(), self.raft.data_metrics())
+        RollbackDetector::new(self.raft.metrics(), self.raft.data_metrics(), Arc::clone(&self.granted_votes))
     }
 
     /// Waits until the group has a version that this node does not support, and returns what to do about it.

@@ -9,6 +9,7 @@ use openraft::{
     network::{Backoff, RPCOption, RaftNetwork, RaftNetworkFactory},
     raft::SnapshotResponse,
 };
+use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::{
     sync::watch,
@@ -25,6 +26,7 @@ use crate::{
     raft_types::{AppendReply, AppendRequest, Snapshot, TypeConfig, Vote, VoteReply, VoteRequest},
     reachability::Reachability,
     records::{ProtobufRecord as _, read_required, to_u64},
+    rollback::GrantedVotes,
     snapshot_transfer::send_snapshot,
     storage::IoWorker,
 };
@@ -46,6 +48,7 @@ pub(crate) struct PeerClients<S: StateMachine> {
     pub(crate) removed: watch::Sender<bool>,
     pub(crate) append_timeouts: Arc<AppendTimeouts>,
     pub(crate) reachability: Arc<Reachability>,
+    pub(crate) granted_votes: Arc<Mutex<GrantedVotes>>,
     pub(crate) sent_snapshots: SentSnapshots,
     /// Reads the rows of snapshots.
     pub(crate) bulk_worker: IoWorker,
@@ -67,6 +70,7 @@ impl<S: StateMachine> PeerClients<S> {
             removed: watch::Sender::new(false),
             append_timeouts: Arc::new(AppendTimeouts::new(config)),
             reachability: Arc::default(),
+            granted_votes: Arc::default(),
             sent_snapshots: SentSnapshots::default(),
             bulk_worker,
         }
@@ -83,6 +87,7 @@ impl<S: StateMachine> Clone for PeerClients<S> {
             removed: self.removed.clone(),
             append_timeouts: Arc::clone(&self.append_timeouts),
             reachability: Arc::clone(&self.reachability),
+            granted_votes: Arc::clone(&self.granted_votes),
             sent_snapshots: Arc::clone(&self.sent_snapshots),
             bulk_worker: self.bulk_worker.clone(),
         }
@@ -168,11 +173,12 @@ impl<S: StateMachine> RaftNetwork<TypeConfig<S>> for PeerClient<S> {
                 self.call_failed(&status)
             })
         };
-        match timeout(limit, vote).await {
-            Ok(Ok(reply)) => VoteReply::from_message(reply.into_inner()).map_err(|error| invalid_reply(&error).into()),
-            Ok(Err(unreachable)) => Err(unreachable.into()),
-            Err(_) => Err(self.timed_out(RPCTypes::Vote, limit).into()),
+        let reply = timeout(limit, vote).await.map_err(|_| self.timed_out(RPCTypes::Vote, limit))??;
+        let reply = VoteReply::from_message(reply.into_inner()).map_err(|error| invalid_reply(&error))?;
+        if reply.vote_granted {
+            self.clients.granted_votes.lock().record(self.peer, rpc.vote);
         }
+        Ok(reply)
     }
 
     async fn full_snapshot(

@@ -1,8 +1,11 @@
 //! Whether a peer's disk lacks votes or entries that the peer has acknowledged: it is a copy, or was set back to an
 //! older state.
 
+use std::{collections::BTreeSet, sync::Arc};
+
 use onrush_types::NodeId;
 use openraft::metrics::RaftDataMetrics;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::raft_types::{LogId, RaftMetrics, Vote};
@@ -16,22 +19,54 @@ pub struct LogPosition {
     pub last_log: Option<LogId>,
 }
 
+/// The peers that have voted for this node in its latest election. openraft does not report them.
+#[derive(Debug, Default)]
+pub(crate) struct GrantedVotes {
+    vote: Vote,
+    voters: BTreeSet<NodeId>,
+}
+
+impl GrantedVotes {
+    pub(crate) fn record(&mut self, voter: NodeId, vote: Vote) {
+        if vote > self.vote {
+            *self = Self { vote, voters: BTreeSet::new() };
+        }
+        if vote == self.vote {
+            self.voters.insert(voter);
+        }
+    }
+
+    /// Only the election of this node's current term as the leader counts. After a lost one, the voter may have left
+    /// the group and deleted its vote without this node's knowledge.
+    fn is_forgotten(&self, voter: NodeId, found: &LogPosition, metrics: &RaftMetrics) -> bool {
+        let has_won = metrics.state.is_leader() && metrics.vote.leader_id == self.vote.leader_id;
+        has_won && self.voters.contains(&voter) && found.vote < Some(self.vote)
+    }
+}
+
 /// Detects peers whose disk was set back.
 #[derive(Debug, Clone)]
 pub struct RollbackDetector {
     metrics: watch::Receiver<RaftMetrics>,
     log: watch::Receiver<RaftDataMetrics<u64>>,
+    granted_votes: Arc<Mutex<GrantedVotes>>,
 }
 
 impl RollbackDetector {
-    pub(crate) fn new(metrics: watch::Receiver<RaftMetrics>, log: watch::Receiver<RaftDataMetrics<u64>>) -> Self {
-        Self { metrics, log }
+    pub(crate) fn new(
+        metrics: watch::Receiver<RaftMetrics>,
+        log: watch::Receiver<RaftDataMetrics<u64>>,
+        granted_votes: Arc<Mutex<GrantedVotes>>,
+    ) -> Self {
+        Self { metrics, log, granted_votes }
     }
 
     /// Whether `peer` started from a disk at `found` although it had acknowledged more to this node.
     pub fn has_rolled_back(&self, peer: NodeId, found: &LogPosition) -> bool {
         let last_log = self.log.borrow().last_log;
-        lacks_acknowledged(peer, found, &self.metrics.borrow(), last_log)
+        let metrics = self.metrics.borrow();
+        lacks_acknowledged(peer, found, &metrics, last_log)
+            || self.granted_votes.lock().is_forgotten(peer, found, &metrics)
     }
 }
 

@@ -8,8 +8,8 @@ use std::{
 };
 
 use onrush_raft::{
-    Departure, GroupConfig, GroupId, GroupMember, GroupRegistry, Leadership, Liveness, MembershipTarget, PeerChannel,
-    PeerNetwork, RaftGroup, box_channel,
+    Departure, GroupConfig, GroupId, GroupMember, GroupRegistry, Leadership, Liveness, LogPosition, MembershipTarget,
+    PeerChannel, PeerNetwork, RaftGroup, box_channel,
     counter::{Addition, Counter},
     storage::{
         Table,
@@ -373,4 +373,23 @@ async fn a_voter_that_has_lost_its_log_elects_no_leader() {
     assert!(!third.group.wait_for_quorum(TIMEOUT).await, "node 3 lacks an acknowledged write");
     let _first = start_node(NodeId(1), &disks[0], &network).await;
     assert_eq!(third.total().await, 5);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_leader_detects_a_forgotten_vote_before_any_entry_is_acknowledged() {
+    let network = MemoryNetwork { round_trip: Duration::from_millis(10), ..MemoryNetwork::default() };
+    let [first, second, third] = start_three(&[(); 3].map(|()| MemoryDisk::new()), &network).await;
+    first.add(1, 1).await;
+    let before = LogPosition { vote: first.group.vote(), last_log: None };
+    first.stop(&network).await;
+
+    let (leader, voter) = tokio::select! {
+        () = second.group.wait_until_elected() => (&second.group, &third.group),
+        () = third.group.wait_until_elected() => (&third.group, &second.group),
+    };
+    let after = LogPosition { vote: voter.vote(), last_log: None };
+    let detector = leader.rollback_detector();
+    assert!(detector.has_rolled_back(voter.member().node, &before), "it could follow the former leader again");
+    assert!(!detector.has_rolled_back(voter.member().node, &after));
+    assert!(!detector.has_rolled_back(NodeId(1), &before), "node 1 has not voted");
 }
