@@ -25,8 +25,8 @@ pub struct Config {
     /// This is the interval of wasmtime's epochs.
     #[serde(with = "humantime_serde")]
     pub tick: Duration,
-    /// A function that computes at most this long on average runs on the thread of its request. A call that takes
-    /// longer moves to the guest threads. `0s`: never.
+    /// A function that on average computes at most this long without a wait, and four times as long in all, runs on the
+    /// thread of its request. A call that takes longer moves to the guest threads. `0s`: never.
     ///
     /// Offloading a call costs as much as a tiny function itself.
     #[serde(with = "humantime_serde")]

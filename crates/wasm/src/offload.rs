@@ -38,6 +38,10 @@ const WEIGHT: u64 = 8;
 /// must not make a quick function look long. One that has become long is offloaded after half a dozen calls.
 const MAX_OUTLIER: u64 = 2;
 
+/// A call that waits, as for a store, may compute this many times the quick limit in all, if none of its polls exceeds
+/// the limit. It blocks its thread no longer than other quick calls, and offloading it costs two handovers per wait.
+const QUICK_POLLS: u64 = 4;
+
 /// Measures how long the calls of one version compute, and runs them on the right threads.
 pub(crate) struct OffloadPolicy {
     /// Calls with at most this average are quick, in nanoseconds; 0 if all calls are offloaded.
@@ -63,7 +67,7 @@ impl OffloadPolicy {
         is_quick: bool,
         guest_threads: &Handle,
     ) -> impl Future<Output = Option<AbortHandle>> {
-        let clock = if is_quick { ComputeClock::Wall } else { ComputeClock::ThreadCpu };
+        let clock = if is_quick && self.is_tiny() { ComputeClock::Wall } else { ComputeClock::ThreadCpu };
         // Boxed before anything else: the work has some kilobytes, which a future around it would copy once more.
         let policy = Arc::clone(self);
         let work = box_future(|| MeasuredWork { work: create_work(), policy, total: 0, longest_poll: 0, clock });
@@ -85,9 +89,13 @@ impl OffloadPolicy {
     /// their reader is woken once for all of them instead of once for each, which costs about as much as such a
     /// function. This delays the reply by the time that the others compute, so only tiny functions do it.
     pub(crate) async fn yield_if_tiny(&self) {
-        if self.average.load(Ordering::Relaxed) <= TINY.min(self.quick_limit) {
+        if self.is_tiny() {
             yield_now().await;
         }
+    }
+
+    fn is_tiny(&self) -> bool {
+        self.average.load(Ordering::Relaxed) <= TINY.min(self.quick_limit)
     }
 
     /// Whether calls start on the thread that has the request.
@@ -102,11 +110,12 @@ impl OffloadPolicy {
 
     /// Records the compute time of a call. Of two calls that end at the same moment, one may be lost, which does no
     /// harm.
-    fn record_call(&self, nanos: u64) {
+    fn record_call(&self, total: u64, longest_poll: u64) {
+        let nanos = longest_poll.max(total / QUICK_POLLS);
         let average = self.average.load(Ordering::Relaxed);
         self.average.store(updated_average(average, nanos, self.quick_limit), Ordering::Relaxed);
         if nanos > self.quick_limit {
-            self.long_total.fetch_add(nanos, Ordering::Relaxed);
+            self.long_total.fetch_add(total, Ordering::Relaxed);
         }
     }
 }
@@ -140,10 +149,10 @@ fn for_guest_thread<F>(mut work: Pin<Box<MeasuredWork<F>>>) -> Pin<Box<MeasuredW
 /// Measures how long a poll computes.
 #[derive(Debug, Clone, Copy)]
 enum ComputeClock {
-    /// Cheap, and accurate on threads that are rarely preempted, such as those that serve sockets.
+    /// For tiny functions, which are rarely preempted, and to which two system calls would add much.
     Wall,
-    /// The CPU time of the thread. Guest threads are preempted during calls. By the wall clock, quick functions on a
-    /// busy core would look long, would therefore stay on these threads, and would look longer still.
+    /// The CPU time of the thread. By the wall clock, quick functions on a busy core would look long, would therefore
+    /// move to the guest threads, and would look longer still.
     ThreadCpu,
 }
 
@@ -196,13 +205,13 @@ impl<F: Future<Output = ()>> Future for MeasuredWork<F> {
         *this.total = this.total.saturating_add(nanos);
         *this.longest_poll = nanos.max(*this.longest_poll);
         ready!(polled);
-        this.policy.record_call(*this.total);
+        this.policy.record_call(*this.total, *this.longest_poll);
         Poll::Ready(())
     }
 }
 
 impl<F> MeasuredWork<F> {
-    /// Whether a single poll has computed for longer than a quick call does in total.
+    /// Whether a single poll has computed for longer than the quick limit.
     fn is_long(&self) -> bool {
         self.longest_poll > self.policy.quick_limit
     }
@@ -292,6 +301,15 @@ mod tests {
         assert!(calls <= Some(6), "{calls:?}");
     }
 
+    #[test]
+    fn a_call_with_a_few_short_polls_is_quick_and_one_with_many_or_a_long_one_is_not() {
+        for (polls, each, expected) in [(2, 400_000, true), (20, 400_000, false), (1, 600_000, false)] {
+            let policy = OffloadPolicy::new(Duration::from_nanos(QUICK_LIMIT));
+            policy.record_call(polls * each, each);
+            assert_eq!(policy.is_quick(), expected, "{polls} polls of {each} ns");
+        }
+    }
+
     /// A runtime with a single thread for guests.
     struct GuestThread {
         runtime: tokio::runtime::Runtime,
@@ -318,8 +336,8 @@ mod tests {
         let work = async move {
             for _ in 0..polls {
                 seen.lock().push(thread::current().id());
-                let start = Instant::now();
-                while start.elapsed() < busy {
+                let start = thread_cpu_time();
+                while thread_cpu_time() - start < busy {
                     std::hint::spin_loop();
                 }
                 yield_now().await;
