@@ -337,6 +337,18 @@ impl ArtifactStore for LocalArtifactStore {
         Ok(chunks.concat().into())
     }
 
+    async fn fetch_range(&self, artifact: ArtifactRef, range: Range<u64>) -> Result<Bytes, ArtifactError> {
+        if let Ok(bytes) = self.read_range(artifact, range.clone()).await {
+            return Ok(bytes);
+        }
+        if let Err(error) = self.open(artifact).await {
+            tracing::debug!(%error, digest = %artifact.digest, "no local copy, reading from another node");
+        }
+        let chunks = self.stream(artifact, range, crate::ReadCaching::PassThrough).await?;
+        let chunks = chunks.try_collect::<Vec<_>>().await;
+        Ok(chunks.map_err(|error| ArtifactError::Unavailable(error.to_string()))?.concat().into())
+    }
+
     async fn inventory(&self, request: InventoryRequest) -> Result<Inventory, ArtifactError> {
         self.state.take_inventory(request).await
     }

@@ -131,6 +131,15 @@ pub trait ArtifactStore: Send + Sync {
         part.ok_or_else(|| ArtifactError::Rejected(format!("the artifact has no bytes {range:?}")))
     }
 
+    /// Like [`Self::read_range`], but replaces a copy that is missing or damaged. If this node cannot store one, as
+    /// with a full disk, it reads from another node.
+    ///
+    /// # Errors
+    /// No node that can be reached has the artifact.
+    async fn fetch_range(&self, artifact: ArtifactRef, range: Range<u64>) -> Result<Bytes, ArtifactError> {
+        self.read_range(artifact, range).await
+    }
+
     /// Which of some blobs are on this node.
     ///
     /// # Errors

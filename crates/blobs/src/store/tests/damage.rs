@@ -154,6 +154,7 @@ async fn a_read_needs_no_space_and_a_range_fetches_only_that_range() {
         }
         assert!(read(&fixture.store, large, 0..large.size).await.unwrap() == content);
         assert!(read(&fixture.store, large, 70_000..70_003).await.unwrap() == content[70_000..70_003]);
+        assert!(fixture.store.fetch_range(large, 70_000..90_000).await.unwrap() == content[70_000..90_000]);
         assert_eq!(read(&fixture.store, peer.add(b"hello"), 1..4).await.unwrap(), b"ell");
     }
     assert_eq!(fixture.store.usage().blobs, 0);
