@@ -37,6 +37,9 @@ export default {
     const [, verb, name] = new URL(request.url).pathname.split("/");
     if (verb === "publish") return Response.json(await env.LIVE.publish(name, await request.text()));
     if (verb === "socket") return env.LIVE.subscribe(name, request, { messages: true, meta: "ada", initial: "hello" });
+    if (verb === "meta") return env.LIVE.subscribe(name, request, { meta: { user: "ada" } });
+    if (verb === "latest") return Response.json(await env.LIVE.publish(name, "", { latest: "false" }));
+    if (verb === "close") return env.LIVE.close(4000, "x".repeat(124));
     if (verb === "race") await env.LIVE.publish(name, { during: "the call" });
     if (verb !== "raw") return env.LIVE.subscribe(name, request);
     const headers = { "grip-hold": "stream", "grip-channel": name, "cache-control": "max-age=60" };
@@ -183,6 +186,9 @@ async fn held_responses_are_not_shared_and_bad_input_is_refused(cluster: &Cluste
     let api = cluster.members[0].api();
     for (request, status, expected) in [
         (cluster.http.get(format!("{gateway}/raw/other")), 502, "to the function's `channels`"),
+        (cluster.http.get(format!("{gateway}/meta/a")), 502, "invalid meta"),
+        (cluster.http.get(format!("{gateway}/latest/a")), 502, "invalid latest"),
+        (cluster.http.get(format!("{gateway}/close/a")), 502, "123 bytes"),
         (cluster.http.post(format!("{api}/v1/channels/live")).body(vec![b'x'; 70_000]), 413, "64 KiB"),
         (cluster.http.post(format!("{api}/v1/channels/live")).body(vec![0xff]), 400, "UTF-8"),
         (cluster.http.post(format!("{api}/v1/channels/live?ttl=1")), 400, "ttl"),

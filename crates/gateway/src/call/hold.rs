@@ -38,6 +38,9 @@ use crate::{
 
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 
+/// Polyfills of `EventSource`, and the clients of Mercure and Nchan, each have their own spelling.
+const RESUME_PARAMETERS: [&str; 3] = ["last-event-id", "last_event_id", "lastEventId"];
+
 /// Tells nginx and similar proxies to pass on each event immediately.
 const ACCEL_BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
 
@@ -135,7 +138,9 @@ fn last_event_id(parts: &request::Parts) -> Option<String> {
     if let Some(id) = parts.headers.get(LAST_EVENT_ID) {
         return Some(String::from_utf8_lossy(id.as_bytes()).into_owned());
     }
-    let id = parts.uri.query()?.split('&').find_map(|parameter| parameter.strip_prefix("last-event-id="))?;
+    let mut parameters = parts.uri.query()?.split('&').filter_map(|parameter| parameter.split_once('='));
+    let (_, id) =
+        parameters.find(|(name, _)| RESUME_PARAMETERS.iter().any(|known| name.eq_ignore_ascii_case(known)))?;
     Some(percent_decode_str(id).decode_utf8_lossy().into_owned())
 }
 
@@ -248,5 +253,20 @@ impl HeldClient {
             }
         };
         response
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_client_resumes_with_each_spelling_of_the_parameter() {
+        let find =
+            |name| last_event_id(&http::Request::get(format!("/?a&{name}=1%2C2")).body(()).unwrap().into_parts().0);
+        for name in ["last-event-id", "Last-Event-ID", "lastEventId", "lastEventID", "last_event_id"] {
+            assert_eq!(find(name).as_deref(), Some("1,2"), "{name}");
+        }
+        assert_eq!(find("event-id"), None);
     }
 }

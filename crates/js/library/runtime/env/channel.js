@@ -20,6 +20,7 @@ import { expectText, sendSmall } from "./small-request.js";
 
 const SOCKET_EVENTS = "application/websocket-events";
 const CARRIAGE_RETURN = 13;
+const MAX_CLOSE_BYTES = 125;
 const NO_STATUS_CODE = 1005;
 const ABNORMAL_CLOSURE = 1006;
 
@@ -35,6 +36,7 @@ export function createChannel(name) {
       if (!(request instanceof Request)) throw new TypeError("invalid request: expected subscribe(name, request)");
       const given = readOptions(options, ["initial", "messages", "meta", "headers"]);
       const { initial, messages, meta } = given;
+      if (typeof meta === "object") throw new TypeError("invalid meta: expected text, such as an id or JSON");
       const isSocket = request.headers.get("grip-transport") === "websocket";
 
       const headers = new Headers(given.headers);
@@ -57,7 +59,8 @@ export function createChannel(name) {
      * @returns {Promise<{ id: string }>}
      */
     async publish(path, value, options) {
-      const { latest } = readOptions(options, ["latest"]);
+      const { latest = false } = readOptions(options, ["latest"]);
+      if (typeof latest !== "boolean") throw new TypeError("invalid latest: expected true or false");
       const target = `channels/${channelPath(name, path)}${latest ? "?latest=true" : ""}`;
       return JSON.parse(await sendSmall("POST", target, [], host.encodeText(toText(value)), expectText));
     },
@@ -84,6 +87,7 @@ export function createChannel(name) {
     /** The response to a received message that closes its WebSocket. */
     close(code = 1000, reason = "") {
       const payload = concatenate([Uint8Array.of(code >> 8, code), host.encodeText(reason)]);
+      if (payload.length > MAX_CLOSE_BYTES) throw new RangeError("invalid reason: expected at most 123 bytes");
       return socketResponse([encodeEvent("CLOSE", payload)]);
     },
   };
