@@ -118,6 +118,8 @@ pub(crate) struct CallLogEntry {
     /// What the client has asked for, in case the call fails.
     pub(crate) error_format: ErrorFormat,
     response_bytes: u64,
+    /// The `content-length` of a stream. After that many bytes, HTTP/1.1 drops the stream without reading its end.
+    pub(crate) declared_bytes: Option<u64>,
     code: Option<&'static str>,
     is_complete: bool,
 }
@@ -150,6 +152,7 @@ impl CallLogEntry {
             wants_timing: parts.headers.get(TIMING).is_some_and(|value| value.as_bytes() == b"1"),
             error_format: ErrorFormat::of_request(&parts.headers),
             response_bytes: 0,
+            declared_bytes: None,
             code: None,
             is_complete: false,
         })
@@ -239,6 +242,13 @@ impl CallLogEntry {
         }
     }
 
+    /// The client is not told why its function has failed. The function's own log lacks what only the gateway finds,
+    /// such as an invalid header.
+    pub(crate) fn log_hidden_reason(&mut self, error: &InvokeError) {
+        self.code = Some(error.code.name());
+        self.log_failure("function failed", error.message(), false);
+    }
+
     /// The reply has ended early.
     pub(crate) fn record_body_error(&mut self, error: &BodyError) {
         self.code = Some(error.code.name());
@@ -294,7 +304,8 @@ impl CallLogEntry {
 
 impl Drop for CallLogEntry {
     fn drop(&mut self) {
-        let is_answered = self.status.is_some() && (self.is_complete || !self.has_response_body());
+        let is_complete = self.is_complete || self.declared_bytes == Some(self.response_bytes);
+        let is_answered = self.status.is_some() && (is_complete || !self.has_response_body());
         if self.code.is_none() && !is_answered {
             self.code = Some(CANCELLED);
             self.log_failure("call cancelled", "the connection was closed before the reply was complete", false);

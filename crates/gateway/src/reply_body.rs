@@ -14,7 +14,7 @@ use std::{
 };
 
 use bytes::{Bytes, BytesMut};
-use http::Response;
+use http::{Response, header::CONTENT_LENGTH};
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use onrush_channels::EventStream;
 use onrush_invoke::{Body, BodyError};
@@ -158,6 +158,10 @@ pub(crate) fn track_response(
     in_flight.set_status(status);
     if let Some(log) = &mut log {
         log.finish_head(status, response.headers_mut());
+        if matches!(response.body().content, ReplyContent::Stream { .. }) {
+            let length = response.headers().get(CONTENT_LENGTH);
+            log.declared_bytes = length.and_then(|length| length.to_str().ok()?.parse().ok());
+        }
     }
     let body = response.body_mut();
     body._in_flight = Some(in_flight);

@@ -215,7 +215,8 @@ async fn route_failure_response(
     let is_public =
         cluster.authenticator.is_some() && route.filters.as_ref().is_ok_and(|filters| filters.replaces_cluster_auth());
     if is_public && error.code == Code::FunctionFailed && error.origin == Origin::Function {
-        error = InvokeError::function(error.code, "the function failed; its log has the reason");
+        log.log_hidden_reason(&error);
+        error = InvokeError::function(error.code, "the function failed; its log or the gateway's has the reason");
     }
     let mut response = failure_response(gateway, &error, log);
     if log.error_format == ErrorFormat::Page {

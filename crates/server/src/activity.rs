@@ -181,9 +181,12 @@ impl ConnectionActivity {
         self.unauthenticated_in_flight.fetch_sub(1, Relaxed);
     }
 
-    /// The peer cancelled a request before its reply was complete.
+    /// The peer cancelled a request before its reply was complete. HTTP/1.1 cannot, without closing the connection; it
+    /// drops a body before its end once the declared length is sent.
     pub(crate) fn record_cancellation(&self) {
-        self.recent_cancellations.fetch_add(1, Relaxed);
+        if self.is_http2.load(Relaxed) {
+            self.recent_cancellations.fetch_add(1, Relaxed);
+        }
     }
 
     /// Whether the peer cancelled more than `limit` requests since the last check, and at least half of all. Never
@@ -356,6 +359,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn cancellations_exceed_the_limit_only_if_they_are_half_of_the_requests() {
         let activity = new_activity();
+        activity.set_http2();
         let requests = |completed, cancelled| {
             for _ in 0..completed + cancelled {
                 activity.start_request();

@@ -12,10 +12,12 @@ use onrush_gateway::Config;
 use onrush_invoke::{Body, Invocation, InvokeError};
 use onrush_types::{CallOutcome, Code};
 use serde_json::{Value, json};
-use tokio::sync::Notify;
+use tokio::{io::AsyncWriteExt as _, sync::Notify};
 use tracing::subscriber::DefaultGuard;
 
-use crate::harness::{TestGateway, body_channel, echo, read_to_close, read_until, start_gateway, wait_until};
+use crate::harness::{
+    TestGateway, body_channel, echo, read_to_close, read_until, start_gateway, start_private_gateway, wait_until,
+};
 
 /// The log lines of the current thread, on which a test and its gateway run.
 #[derive(Clone, Default)]
@@ -105,6 +107,19 @@ async fn a_call_that_the_platform_refuses_or_loses_leaves_one_log_line() {
 }
 
 #[tokio::test]
+async fn a_reason_that_a_public_route_hides_from_its_client_is_logged() {
+    let (log, _guard) = CapturedLog::start();
+    let answer = |_| async { Ok(Response::builder().header("content-length", 9).body(Body::from("short")).unwrap()) };
+    let gateway = start_private_gateway(Some(Arc::default()), Config::default(), answer).await;
+    gateway.set_route("open", json!({ "path": "/", "function": "hello", "filters": [{ "use": "public" }] })).await;
+
+    let response = gateway.get("/").await;
+    assert_eq!(response.status, 502);
+    assert!(!String::from_utf8_lossy(&response.body).contains("content-length"));
+    assert!(log.wait_for(response.header("x-onrush-invocation")).await.contains("declared content-length 9"));
+}
+
+#[tokio::test]
 async fn a_client_that_disconnects_before_the_end_of_the_reply_leaves_a_log_line() {
     let (log, _guard) = CapturedLog::start();
     let gateway = start_gateway(Config::default(), never_answer).await;
@@ -121,6 +136,30 @@ async fn a_client_that_disconnects_before_the_end_of_the_reply_leaves_a_log_line
     drop(stream);
     let line = log.wait_for("call cancelled").await;
     assert!(line.contains("node=\"worker-7\"") && line.contains("code=\"cancelled\""), "{line}");
+}
+
+#[tokio::test]
+async fn a_stream_that_has_sent_its_declared_length_is_not_cancelled() {
+    let (log, _guard) = CapturedLog::start();
+    let answer = |_| async {
+        let (sender, body) = body_channel();
+        tokio::spawn(async move {
+            sender.send(Ok(Bytes::from("whole"))).await.unwrap();
+            sender.closed().await;
+        });
+        Ok(Response::builder().header("content-length", 5).body(Body::stream(body)).unwrap())
+    };
+    let mut config = Config::default();
+    config.server.http2_max_resets = 1;
+    let gateway = start_gateway(config, answer).await;
+
+    let mut stream = gateway.send_raw(b"").await;
+    for _ in 0..5 {
+        stream.write_all(b"GET /function/hello HTTP/1.1\r\nhost: h\r\n\r\n").await.unwrap();
+        read_until(&mut stream, "whole").await;
+    }
+    wait_until(|| gateway.call_records.count() == 5).await;
+    assert_eq!(log.lines_with("call cancelled"), [""; 0]);
 }
 
 #[tokio::test]
