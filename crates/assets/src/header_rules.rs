@@ -1,8 +1,17 @@
 //! The file `_headers`: patterns, each followed by lines `Name: value` or `! Name`. All rules that match apply. Pure.
 
-use http::{HeaderMap, HeaderName, HeaderValue, header::SET_COOKIE};
+use std::borrow::Cow;
 
-use crate::{RuleError, path_pattern::PathPattern, site::rule_lines};
+use http::{
+    HeaderMap, HeaderName, HeaderValue,
+    header::{CONTENT_TYPE, SET_COOKIE},
+};
+
+use crate::{
+    RuleError,
+    path_pattern::{PathPattern, strip_scheme},
+    site::rule_lines,
+};
 
 /// Each request is compared with all of them.
 const MAX_RULES: usize = 100;
@@ -22,6 +31,8 @@ struct HeaderRule {
     line: usize,
     pattern: PathPattern,
     has_host: bool,
+    /// The pattern ends with `.html`, which a page's address usually lacks.
+    names_page_file: bool,
     changes: Vec<HeaderChange>,
 }
 
@@ -44,10 +55,15 @@ impl HeaderRules {
     }
 
     fn add(&mut self, line: usize, content: &str) -> Result<(), String> {
-        let with_host = content.strip_prefix("https://").or_else(|| content.strip_prefix("http://"));
+        let with_host = strip_scheme(content).map(normalize_host).transpose()?;
         if with_host.is_some() || content.starts_with('/') {
-            let pattern = PathPattern::with_placeholders(with_host.unwrap_or(content))?;
-            self.0.push(HeaderRule { line, pattern, has_host: with_host.is_some(), changes: Vec::new() });
+            self.0.push(HeaderRule {
+                line,
+                pattern: PathPattern::with_placeholders(with_host.as_deref().unwrap_or(content))?,
+                has_host: with_host.is_some(),
+                names_page_file: content.ends_with(".html"),
+                changes: Vec::new(),
+            });
         } else {
             let rule = self.0.last_mut().ok_or("expected a path such as /* before the first header")?;
             rule.changes.push(parse_change(content)?);
@@ -59,18 +75,18 @@ impl HeaderRules {
     }
 
     /// The first rule that sets a header replaces its default; later ones add to its list of values.
-    pub(crate) fn apply(&self, host: &str, path: &str, headers: &mut HeaderMap) {
+    pub(crate) fn apply(&self, host: &str, path: &str, file_path: &str, headers: &mut HeaderMap) {
         let mut already_set = Vec::new();
         for rule in &self.0 {
-            let with_host = rule.has_host.then(|| format!("{host}{path}"));
-            let subject = with_host.as_deref().unwrap_or(path);
-            if !rule.pattern.matches(subject) {
-                continue;
+            let mut subject = rule.find_match(host, path);
+            if subject.is_none() && rule.names_page_file {
+                subject = rule.find_match(host, file_path);
             }
+            let Some(subject) = subject.as_deref() else { continue };
             for change in &rule.changes {
                 match change {
                     HeaderChange::Remove(name) => drop(headers.remove(name)),
-                    HeaderChange::Set(name, value) if already_set.contains(&name) => {
+                    HeaderChange::Set(name, value) if already_set.contains(&name) && name != CONTENT_TYPE => {
                         add_value(headers, name, rule.expand(subject, value));
                     }
                     HeaderChange::Set(name, value) => {
@@ -84,6 +100,12 @@ impl HeaderRules {
 }
 
 impl HeaderRule {
+    /// The text that the pattern matches, if it does.
+    fn find_match<'p>(&self, host: &str, path: &'p str) -> Option<Cow<'p, str>> {
+        let subject = if self.has_host { Cow::Owned(host.to_ascii_lowercase() + path) } else { Cow::Borrowed(path) };
+        self.pattern.matches(&subject).then_some(subject)
+    }
+
     fn expand(&self, subject: &str, value: &HeaderValue) -> HeaderValue {
         let Ok(template) = value.to_str() else { return value.clone() };
         let expanded = self.pattern.expand(subject, template);
@@ -92,6 +114,19 @@ impl HeaderRule {
         }
         HeaderValue::from_str(&expanded).unwrap_or_else(|_| value.clone())
     }
+}
+
+/// A pattern with its host in lower case, except for the names of placeholders.
+fn normalize_host(pattern: &str) -> Result<String, String> {
+    let default_path = if pattern.ends_with('*') { "" } else { "/" };
+    let (host, path) = pattern.find('/').map_or((pattern, default_path), |slash| pattern.split_at(slash));
+    if host.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok()) {
+        return Err(format!("{host} has a port, but only the host is compared; remove it"));
+    }
+    let labels = host.split('.');
+    let labels: Vec<_> =
+        labels.map(|label| if label.contains(':') { label.to_owned() } else { label.to_ascii_lowercase() }).collect();
+    Ok(labels.join(".") + path)
 }
 
 fn add_value(headers: &mut HeaderMap, name: &HeaderName, value: HeaderValue) {
@@ -117,6 +152,11 @@ fn parse_change(line: &str) -> Result<HeaderChange, String> {
 fn parse_name(text: &str) -> Result<HeaderName, String> {
     let text = text.trim();
     let name: HeaderName = text.parse().map_err(|_| format!("{text:?} is not the name of a header"))?;
+    if name == "basic-auth" {
+        return Err(
+            "Basic-Auth would protect nothing and send its password to every client; use the filter `auth`".into()
+        );
+    }
     if RESERVED.contains(&name.as_str()) || name.as_str().starts_with("x-onrush-") {
         return Err(format!("the gateway sets {name}; remove this line"));
     }

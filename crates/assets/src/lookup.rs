@@ -17,6 +17,9 @@ use crate::{
 /// How many folders above a path are searched for its 404 page, before the site's root.
 const MAX_FOLDER_DEPTH: usize = 16;
 
+/// Browsers give up after this many redirects.
+const MAX_REDIRECTS: usize = 20;
+
 /// The sender of a request for a file. It decides what happens if there is none.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Requester {
@@ -70,6 +73,21 @@ impl Site {
     /// The file at the destination of a rule.
     pub(crate) fn find_rewritten(&self, url: &str) -> Option<&SiteFile> {
         self.find_file(&decode_path(url.split(['?', '#']).next()?)?)
+    }
+
+    /// Whether a browser that follows the redirects from this URL never gets a response.
+    pub(crate) fn redirects_endlessly(&self, url: &str) -> bool {
+        let mut urls = std::iter::successors(Some(url.to_owned()), |url| self.find_location(url));
+        urls.nth(MAX_REDIRECTS).is_some()
+    }
+
+    fn find_location(&self, url: &str) -> Option<String> {
+        let path = decode_path(url.split(['?', '#']).next()?).filter(|path| !self.is_function_first(path))?;
+        match self.look_up(&path) {
+            Lookup::Redirect(rule) if rule.url.starts_with('/') => Some(rule.url.into_owned()),
+            Lookup::Moved(_, address) => Some(address),
+            _ => None,
+        }
     }
 
     /// The file that has this path as one of its names.

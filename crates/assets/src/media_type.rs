@@ -28,6 +28,7 @@ pub(crate) fn content_type(path: &str) -> String {
     match find_media_type(path) {
         Some(text) if text.starts_with("text/") => format!("{text}; charset=utf-8"),
         Some(other) => other.to_owned(),
+        None if path.ends_with("/apple-app-site-association") => "application/json".to_owned(),
         None => "application/octet-stream".to_owned(),
     }
 }

@@ -104,7 +104,7 @@ pub fn pack(source: SiteSource, mut on_progress: impl FnMut(usize)) -> Result<Ve
     }
 
     let json = serde_json::to_vec(&index).ok().filter(|json| json.len() as u64 <= MAX_INDEX_BYTES);
-    Site::new(index, archive.len() as u64)?.check_rewrites()?;
+    Site::new(index, archive.len() as u64)?.check_destinations()?;
     append_index(&mut archive, &json.ok_or(PackError::IndexTooLarge)?);
     Ok(archive)
 }

@@ -20,14 +20,19 @@ const SPLAT: &str = "splat";
 /// Maximum length of a pattern.
 const MAX_PATTERN_BYTES: usize = 2_000;
 
-/// The path of the file that a URL's path names. `None` if no file can have it.
+/// Stands for `%2F` in a decoded path. A slash would give a file a second name, and no file has this character.
+pub(crate) const ENCODED_SLASH: &str = "\0";
+
+/// Decodes a URL's path, for lookups of files and rules. `None` if it is not text.
 pub(crate) fn decode_path(path: &str) -> Option<Cow<'_, str>> {
     if !path.contains('%') {
         return Some(Cow::Borrowed(path));
     }
-    let decoded = percent_decode_str(path).decode_utf8().ok()?;
-    // An encoded slash would give a file a second name.
-    (decoded.matches('/').count() == path.matches('/').count()).then_some(decoded)
+    if path.contains("%00") {
+        return None;
+    }
+    let path = path.replace("%2F", ENCODED_SLASH).replace("%2f", ENCODED_SLASH);
+    Some(Cow::Owned(percent_decode_str(&path).decode_utf8().ok()?.into_owned()))
 }
 
 /// A decoded path as a URL has it.
@@ -85,6 +90,7 @@ impl PathPattern {
         if text.len() > MAX_PATTERN_BYTES {
             return Err(format!("a pattern has {} bytes; the limit is {MAX_PATTERN_BYTES}", text.len()));
         }
+        check_bare_path(text)?;
         Regex::new(&format!("(?s)^{expression}$")).map(Self).map_err(|_| format!("{text} is not a valid pattern"))
     }
 
@@ -108,7 +114,8 @@ impl PathPattern {
             match placeholder_name(part).and_then(|name| Some((name, captures.name(name)?))) {
                 Some((name, value)) => {
                     let reserved = if expanded.contains('?') { PARAMETER } else { PATH };
-                    expanded.extend(utf8_percent_encode(value.as_str(), reserved));
+                    let encoded = utf8_percent_encode(value.as_str(), reserved).to_string();
+                    expanded.push_str(&encoded.replace("%00", "%2F"));
                     expanded.push_str(&part[name.len()..]);
                 }
                 None => expanded.extend([":", part]),
@@ -116,6 +123,20 @@ impl PathPattern {
         }
         Cow::Owned(expanded)
     }
+}
+
+/// Refuses what could match no request.
+pub(crate) fn check_bare_path(text: &str) -> Result<(), String> {
+    if text.contains(['?', '#']) {
+        return Err(format!("{text} has a query or a fragment, but only the path is compared; remove it"));
+    }
+    Ok(())
+}
+
+/// What follows `https://` or `http://`, in either case.
+pub(crate) fn strip_scheme(url: &str) -> Option<&str> {
+    let (scheme, rest) = url.split_once("://")?;
+    (scheme.eq_ignore_ascii_case("https") || scheme.eq_ignore_ascii_case("http")).then_some(rest)
 }
 
 /// Whether a pattern has `*` or a placeholder.
@@ -126,9 +147,9 @@ pub(crate) fn has_placeholders(text: &str) -> bool {
 /// The name at the start of the text that follows a colon.
 pub(crate) fn placeholder_name(text: &str) -> Option<&str> {
     let end = text.find(|next: char| !next.is_ascii_alphanumeric() && next != '_').unwrap_or(text.len());
-    text.starts_with(|first: char| first.is_ascii_alphabetic()).then(|| &text[..end])
+    text.starts_with(|first: char| first.is_ascii_alphabetic() || first == '_').then(|| &text[..end])
 }
 
 fn escape_literal(text: &str) -> String {
-    regex::escape(&percent_decode_str(text).decode_utf8_lossy())
+    regex::escape(&decode_path(text).unwrap_or(Cow::Borrowed(text)))
 }

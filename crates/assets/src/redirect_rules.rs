@@ -1,12 +1,17 @@
 //! The file `_redirects`: one rule per line, `SOURCE DESTINATION [STATUS]`. The first rule that matches applies. Pure.
 
-use std::{borrow::Cow, collections::HashMap};
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, HashMap},
+};
 
 use http::StatusCode;
 
 use crate::{
     RuleError,
-    path_pattern::{PathPattern, decode_path, encode_url, has_placeholders, placeholder_name},
+    path_pattern::{
+        PathPattern, check_bare_path, decode_path, encode_url, has_placeholders, placeholder_name, strip_scheme,
+    },
     site::rule_lines,
 };
 
@@ -52,12 +57,11 @@ impl RedirectRules {
             [source, url, status] => (source, url, parse_status(status)?),
             _ => return Err("expected SOURCE DESTINATION and an optional status, such as /old /new 301".to_owned()),
         };
-        if !source.starts_with('/') || source.contains('?') {
-            return Err(format!(
-                "the source {source} is not a path without a query; redirect hosts with the filter `redirect`"
-            ));
+        if !source.starts_with('/') {
+            return Err(format!("the source {source} is not a path; redirect hosts with the filter `redirect`"));
         }
-        let is_absolute = url.starts_with("https://") || url.starts_with("http://");
+        check_bare_path(source)?;
+        let is_absolute = strip_scheme(url).is_some();
         if !is_absolute && (!url.starts_with('/') || url.starts_with("//")) {
             return Err(format!("the destination {url} is neither a path such as /new nor an https:// address"));
         }
@@ -89,11 +93,11 @@ impl RedirectRules {
         Ok(())
     }
 
-    /// The line and the destination of each rule with status 200 that always leads to the same file.
-    pub(crate) fn fixed_rewrites(&self) -> impl Iterator<Item = (usize, &str)> {
+    /// The line and the destination of each rule that always leads to the same path of the site.
+    pub(crate) fn fixed_destinations(&self) -> BTreeMap<usize, Redirect<'_>> {
         let all = self.exact.values().chain(self.patterns.iter().map(|(_, destination)| destination));
-        let fixed = all.filter(|destination| destination.status == StatusCode::OK && !destination.url.contains(':'));
-        fixed.map(|destination| (destination.line, destination.url.as_str()))
+        let fixed = all.filter(|destination| !destination.url.contains(':'));
+        fixed.map(|Destination { line, url, status }| (*line, Redirect { url: url.into(), status: *status })).collect()
     }
 
     pub(crate) fn find(&self, path: &str) -> Option<Redirect<'_>> {
@@ -118,5 +122,10 @@ fn parse_status(text: &str) -> Result<StatusCode, String> {
     let number = text.strip_suffix('!').filter(|number| *number != "200").unwrap_or(text).parse().ok();
     let status = number.filter(|number| matches!(number, 200 | 301..=303 | 307 | 308));
     let status = status.and_then(|number| StatusCode::from_u16(number).ok());
-    status.ok_or_else(|| format!("invalid status {text}: expected 301, 302, 303, 307, 308 or 200"))
+    let advice = match text {
+        "404" => "remove this line, and name the page 404.html, which `not-found = \"404-page\"` serves",
+        "200!" => "a rule with 200 never replaces an existing file; remove the `!`",
+        _ => "expected 301, 302, 303, 307, 308 or 200",
+    };
+    status.ok_or_else(|| format!("invalid status {text}: {advice}"))
 }

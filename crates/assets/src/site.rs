@@ -2,15 +2,15 @@
 
 use std::collections::HashMap;
 
-use http::HeaderValue;
+use http::{HeaderValue, StatusCode};
 
 use crate::{
     SiteOptions,
     archive::{ArchiveIndex, Extent, IndexedFile},
     header_rules::HeaderRules,
     media_type::content_type,
-    path_pattern::PathPattern,
-    redirect_rules::RedirectRules,
+    path_pattern::{ENCODED_SLASH, PathPattern},
+    redirect_rules::{Redirect, RedirectRules},
 };
 
 /// Maximum number of patterns in `function-first`.
@@ -32,7 +32,8 @@ impl RuleError {
 
 /// The lines of a file of rules with their numbers, trimmed, without comments and empty lines.
 pub(crate) fn rule_lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
-    (1..).zip(text.lines().map(str::trim)).filter(|(_, line)| !line.is_empty() && !line.starts_with('#'))
+    let lines = text.lines().flat_map(|line| line.split('\r'));
+    (1..).zip(lines.map(str::trim)).filter(|(_, line)| !line.is_empty() && !line.starts_with('#'))
 }
 
 /// The files of a version, and the rules for serving them.
@@ -113,13 +114,18 @@ impl Site {
         self.files.len()
     }
 
-    /// Refuses a rule with status 200 whose file does not exist.
-    pub(crate) fn check_rewrites(&self) -> Result<(), RuleError> {
-        let mut rewrites = self.redirects.fixed_rewrites();
-        match rewrites.find(|(_, url)| self.find_rewritten(url).is_none()) {
-            Some((line, url)) => Err(RuleError::in_line("_redirects", line, format!("there is no file {url}"))),
-            None => Ok(()),
+    /// Refuses a rule with status 200 whose file does not exist, and a redirect into a loop.
+    pub(crate) fn check_destinations(&self) -> Result<(), RuleError> {
+        for (line, Redirect { url, status }) in self.redirects.fixed_destinations() {
+            if status == StatusCode::OK && self.find_rewritten(&url).is_none() {
+                return Err(RuleError::in_line("_redirects", line, format!("there is no file {url}")));
+            }
+            if status != StatusCode::OK && self.redirects_endlessly(&url) {
+                let reason = format!("{url} leads into a loop of redirects; to serve it at the source, use status 200");
+                return Err(RuleError::in_line("_redirects", line, reason));
+            }
         }
+        Ok(())
     }
 
     pub(crate) fn is_function_first(&self, path: &str) -> bool {
@@ -130,7 +136,8 @@ impl Site {
 
 impl SiteFile {
     fn new(path: &str, file: &IndexedFile, content_bytes: u64) -> Option<Self> {
-        let is_name = |name: &str| !matches!(name, "" | "." | "..") && !name.contains('\\');
+        let is_name =
+            |name: &str| !matches!(name, "" | "." | "..") && !name.contains('\\') && !name.contains(ENCODED_SLASH);
         let mut extents = [Some(file.plain), file.brotli, file.gzip].into_iter().flatten();
         let is_valid = path.strip_prefix('/')?.split('/').all(is_name)
             && file.tag.bytes().all(|byte| byte.is_ascii_alphanumeric())

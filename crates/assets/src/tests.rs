@@ -235,6 +235,9 @@ async fn the_first_matching_redirect_applies() {
         ("/old//example.com", "308 /example.com"),
         ("/old/%5Cexample.com%0D%0Aa:b", "308 /%5Cexample.com%0D%0Aa:b"),
         ("/wiki?q=1\nx-forwarded-prefix: /site", "302 https://example.com/%C3%BC?q=1#top"),
+        ("/old/a%2Fb%252F%2500", "308 /a%2Fb%252F%2500"),
+        ("/old/%2fexample.com", "308 /%2Fexample.com"),
+        ("/users/a%2Fb", "200 /index.html"),
         ("/anything", "200 /index.html"),
         ("/app.js", "200 /app.js"),
         ("/missing.js", "404 Not Found"),
@@ -258,6 +261,17 @@ async fn all_matching_header_rules_apply() {
     assert_eq!(site.headers("/assets/b.js").await["cache-control"], "public, max-age=0, must-revalidate");
 }
 
+#[tokio::test]
+async fn rules_apply_in_their_other_spellings() {
+    let headers = "_headers=HTTPS://A.Test/*\r  Content-Type: a/b\r/*.html\r  X-Page: :splat\r  Content-Type: c/d";
+    let site = Fixture::new(&[headers, "_redirects=# old\r/u/:_/* HTTPS://b.test/:_", "/index.html", "/a.txt"], "{}");
+    site.expect(&[("/u/1/2", "302 HTTPS://b.test/1")]).await;
+    let page = site.headers("/\nhost: a.test").await;
+    assert_eq!(page["x-page"], "index");
+    assert_eq!(page["content-type"], "c/d");
+    assert_eq!(site.headers("/a.txt\nhost: a.TEST").await["content-type"], "a/b");
+}
+
 #[test]
 fn an_invalid_rule_is_refused_with_its_line() {
     for (file, expected) in [
@@ -272,12 +286,19 @@ fn an_invalid_rule_is_refused_with_its_line() {
         ("_redirects=/app/* /ap/index.html 200", "line 1: there is no file /ap/index.html"),
         ("_redirects=/*/* /b", "has * twice"),
         (&format!("_redirects={}", "/a/* /b\n".repeat(101)), "line 101: too many rules"),
+        ("_redirects=/a /b\n/b /a?x", "line 1: /b leads into a loop"),
+        ("_redirects=/ /index.html 301", "leads into a loop"),
+        ("_redirects=/* /index.html", "leads into a loop"),
+        ("_redirects=/a#x /b", "a query or a fragment"),
+        ("_headers=/?a\n A: b", "a query or a fragment"),
+        ("_headers=https://a.test:8443/*\n A: b", "has a port"),
+        ("_headers=/*\n Basic-Auth: ada:secret", "use the filter `auth`"),
         ("_headers=A: b", "_headers, line 1: expected a path"),
         ("_headers=/a\n/b\n A: b", "line 1: no header follows"),
         ("_headers=/a\n A b: c", "not the name of a header"),
         ("_headers=/a\n Content-Length: 1", "the gateway sets content-length"),
     ] {
-        let error = pack_files(&[file], "{}").unwrap_err().to_string();
+        let error = pack_files(&[file, "/index.html"], "{}").unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
     }
     assert!(pack_files(&[], r#"{"function-first": ["/api/{*rest}"]}"#).is_err());

@@ -172,6 +172,9 @@ impl FolderListing {
         if !metadata.is_file() {
             return Err(refuse("is not a regular file"));
         }
+        if ["_headers", "_redirects"].contains(&name.to_ascii_lowercase().trim_end_matches(".txt")) {
+            return Err(format!("{name} would be published, not applied: name it `_headers` or `_redirects`").into());
+        }
         let extension = target.extension().unwrap_or_default().to_ascii_lowercase();
         if SERVER_EXTENSIONS.iter().any(|known| extension == *known) {
             return Err(refuse("is code for a server, and would be published as text"));
@@ -217,6 +220,9 @@ impl FolderListing {
 
     fn print_notes(&self, directory: &Path) {
         let shown = directory.display();
+        if self.code.is_none() && directory.join("_worker.js").exists() {
+            output::print_note(format_args!("warning: {shown}: _worker.js does not run unless `source` names it"));
+        }
         if !self.left_out.is_empty() {
             let names = name_some(&self.left_out);
             output::print_note(format_args!("note: {shown}: not published, as they may have credentials: {names}"));
@@ -290,6 +296,9 @@ mod tests {
         assert!(refusal(&|root| fs::remove_file(root.join("index.html")).unwrap()).contains("no files"));
         assert!(refusal(&|root| fs::write(root.join("a\nb"), "").unwrap()).contains("control character"));
         assert!(refusal(&|root| fs::write(root.join("mail.PHP"), "").unwrap()).contains("code for a server"));
+        for name in ["_REDIRECTS", "_headers.txt"] {
+            assert!(refusal(&|root| fs::write(root.join(name), "").unwrap()).contains("not applied"), "{name}");
+        }
         let rules = |root: &Path| fs::write(root.join("_redirects"), "\u{feff}/a /b\r\n\r\n/c").unwrap();
         assert!(refusal(&rules).contains("_redirects, line 3"));
         let huge = |root: &Path| fs::File::create(root.join("film.mp4")).unwrap().set_len(2 << 30).unwrap();
