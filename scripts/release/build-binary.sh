@@ -50,7 +50,7 @@ build_with_profile() {
   local profdata profile
   (($(nproc) >= 2)) || die "training needs two cores: use --fast"
   profdata=$(find_profdata)
-  need_packages "to generate load and pin processes to cores" wrk util-linux
+  need_packages "to run the benchmarks that train the binary" wrk util-linux nginx-light
   say "building an instrumented binary (step 1 of 3)"
   build -Cprofile-generate
   cargo build --release --locked -p onrush-bench

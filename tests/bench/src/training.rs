@@ -1,4 +1,4 @@
-//! The load from which `./x release` optimises its binary: the workloads of the rows, without their peers.
+//! The load from which `./x release` optimises its binary: the workloads of the rows, mostly without their peers.
 //!
 //! Nodes write their profiles when they exit, so rows that kill them cannot be used.
 
@@ -13,8 +13,8 @@ use crate::{
 
 /// How many calls the row `backlog` accepts and then runs.
 pub(crate) const WAITING_CALLS: usize = 30_000;
-/// Rows that need no other system, and so run as they are.
-const WHOLE_ROWS: [&str; 3] = ["program", "overload", "backlog"];
+/// Rows that run as they are. Code that no workload reaches is optimised for size.
+const WHOLE_ROWS: [&str; 6] = ["program", "overload", "backlog", "files", "visitors", "counter"];
 const CALL_TURNS: usize = 3;
 const LABEL: &str = "instrumented";
 
