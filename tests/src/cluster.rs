@@ -24,6 +24,7 @@ pub const WITHOUT_LOAD_SHEDDING: &str =
     "[tune.node]\nguest-niceness = 0\n[tune.worker]\noverload-patience = \"60s\"\ndelay-limit = \"60s\"\n";
 
 /// A node with its ports and its data directory, which outlive its process.
+#[derive(Debug)]
 pub struct Member {
     /// Its name.
     pub name: String,

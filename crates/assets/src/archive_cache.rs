@@ -1,18 +1,21 @@
-//! The parts of archives that are in memory: their indexes, and their content in blocks. Both are bounded (LRU), and
+//! The parts of archives that are in memory: their indexes, and their content in blocks. Both are bounded, and
 //! concurrent misses share one read. The artifact store verifies what is read.
 
-use std::{ops::Range, sync::Arc};
+use std::{hash::Hash, ops::Range, sync::Arc};
 
 use bytes::Bytes;
 use futures::{TryStreamExt as _, stream};
 use http_body::Frame;
 use http_body_util::StreamBody;
 use metrics::Counter;
-use moka::{policy::EvictionPolicy, sync::Cache};
 use onrush_catalog::{ArtifactError, ArtifactStore, MAX_RANGE_BYTES};
 use onrush_invoke::{Body, BodyError};
+use onrush_server::SendfileCache;
 use onrush_types::{ArtifactRef, Digest};
-use tokio::sync::OnceCell;
+use quick_cache::{
+    DefaultHashBuilder, OptionsBuilder, Weighter,
+    sync::{Cache, DefaultLifecycle},
+};
 
 use crate::{
     archive::{ArchiveIndex, Extent, TRAILER_BYTES, locate_index},
@@ -31,40 +34,53 @@ const MEMORY_PER_INDEX_BYTE: u64 = 5;
 /// An estimate of what a cache takes for an entry, beside its content.
 const ENTRY_BYTES: u64 = 256;
 
+/// The number of entries for which a cache remembers evicted keys.
+const EXPECTED_ENTRIES: usize = 4_096;
+
+#[derive(Clone)]
 struct LoadedSite {
     site: Arc<Site>,
     memory_bytes: u64,
 }
 
+/// Weighs entries by their memory.
+#[derive(Clone)]
+struct MemoryWeighter;
+
+impl<K> Weighter<K, LoadedSite> for MemoryWeighter {
+    fn weight(&self, _: &K, loaded: &LoadedSite) -> u64 {
+        loaded.memory_bytes + ENTRY_BYTES
+    }
+}
+
+impl<K> Weighter<K, Bytes> for MemoryWeighter {
+    fn weight(&self, _: &K, block: &Bytes) -> u64 {
+        block.len() as u64 + ENTRY_BYTES
+    }
+}
+
 pub(crate) struct ArchiveCache {
     pub(crate) artifacts: Arc<dyn ArtifactStore>,
-    sites: Cache<Digest, Arc<OnceCell<LoadedSite>>>,
-    blocks: Cache<(Digest, Extent), Arc<OnceCell<Bytes>>>,
+    pub(crate) sendfile: Arc<SendfileCache>,
+    sites: Cache<Digest, LoadedSite, MemoryWeighter>,
+    blocks: Cache<(Digest, Extent), Bytes, MemoryWeighter>,
     read_bytes: Counter,
 }
 
 impl ArchiveCache {
     pub(crate) fn new(artifacts: Arc<dyn ArtifactStore>, read_bytes: Counter) -> Arc<Self> {
-        let sites = Cache::builder().max_capacity(INDEX_CACHE_BYTES).eviction_policy(EvictionPolicy::lru());
-        let sites = sites.weigher(|_, cell: &Arc<OnceCell<LoadedSite>>| {
-            entry_weight(cell.get().map_or(0, |loaded| loaded.memory_bytes))
-        });
-        let blocks = Cache::builder().max_capacity(CONTENT_CACHE_BYTES).eviction_policy(EvictionPolicy::lru());
-        let blocks = blocks.weigher(|(_, block): &(Digest, Extent), _| entry_weight(block.size));
-        Arc::new(Self { artifacts, sites: sites.build(), blocks: blocks.build(), read_bytes })
+        let sites = new_cache(INDEX_CACHE_BYTES);
+        let blocks = new_cache(CONTENT_CACHE_BYTES);
+        Arc::new(Self { artifacts, sendfile: Arc::default(), sites, blocks, read_bytes })
     }
 
     /// # Errors
     /// [`ArtifactError::Rejected`] if the artifact is not a valid archive.
     pub(crate) async fn site(&self, archive: ArtifactRef) -> Result<Arc<Site>, ArtifactError> {
-        let cell = self.sites.get_with(archive.digest, Arc::default);
-        if let Some(loaded) = cell.get() {
-            return Ok(Arc::clone(&loaded.site));
+        if let Some(loaded) = self.sites.get(&archive.digest) {
+            return Ok(loaded.site);
         }
-        let site = Arc::clone(&Box::pin(cell.get_or_try_init(|| self.load_site(archive))).await?.site);
-        // Weighs the entry again.
-        self.sites.insert(archive.digest, cell);
-        Ok(site)
+        Ok(Box::pin(self.sites.get_or_insert_async(&archive.digest, self.load_site(archive))).await?.site)
     }
 
     async fn load_site(&self, archive: ArtifactRef) -> Result<LoadedSite, ArtifactError> {
@@ -121,24 +137,21 @@ impl ArchiveCache {
         range: Range<u64>,
     ) -> Result<Bytes, ArtifactError> {
         let block = block_at(file, range.start);
-        let cell = self.blocks.get_with((archive.digest, block), Arc::default);
-        let bytes = match cell.get() {
+        let key = (archive.digest, block);
+        let bytes = match self.blocks.get(&key) {
             Some(bytes) => bytes,
-            None => Box::pin(cell.get_or_try_init(|| self.read(archive, block.range()))).await?,
+            None => Box::pin(self.blocks.get_or_insert_async(&key, self.load_block(archive, block))).await?,
         };
         let offset = block.at - file.at;
         Ok(bytes.slice((range.start - offset) as usize..(range.end - offset).min(block.size) as usize))
     }
 
-    /// Reads from the local copy. If that is missing or damaged, another one is pulled.
+    async fn load_block(&self, archive: ArtifactRef, block: Extent) -> Result<Bytes, ArtifactError> {
+        Ok(self.sendfile.register(self.read(archive, block.range()).await?))
+    }
+
     async fn read(&self, archive: ArtifactRef, range: Range<u64>) -> Result<Bytes, ArtifactError> {
-        let bytes = match self.artifacts.read_range(archive, range.clone()).await {
-            Ok(bytes) => bytes,
-            Err(_) => {
-                self.artifacts.open(archive).await?;
-                self.artifacts.read_range(archive, range.clone()).await?
-            }
-        };
+        let bytes = self.artifacts.fetch_range(archive, range.clone()).await?;
         if bytes.len() as u64 != range.end - range.start {
             return Err(ArtifactError::Internal(format!("the artifact {} is incomplete", archive.digest)));
         }
@@ -153,6 +166,13 @@ fn block_at(file: Extent, position: u64) -> Extent {
     Extent { at: file.at + offset, size: (file.size - offset).min(BLOCK_BYTES) }
 }
 
-fn entry_weight(content_bytes: u64) -> u32 {
-    u32::try_from(content_bytes + ENTRY_BYTES).unwrap_or(u32::MAX)
+/// With one shard, because an entry must fit into a shard, and the largest index takes more than half of the capacity.
+fn new_cache<K: Eq + Hash, V: Clone>(capacity_bytes: u64) -> Cache<K, V, MemoryWeighter>
+where
+    MemoryWeighter: Weighter<K, V>,
+{
+    let mut options = OptionsBuilder::new();
+    options.shards(1).weight_capacity(capacity_bytes).estimated_items_capacity(EXPECTED_ENTRIES);
+    let options = options.build().expect("both capacities are set");
+    Cache::with_options(options, MemoryWeighter, DefaultHashBuilder::default(), DefaultLifecycle::default())
 }

@@ -11,6 +11,7 @@ use http::{
 use onrush_catalog::{ArtifactError, ArtifactStore, Catalog};
 use onrush_invoke::{Body, InvokeError};
 use onrush_seams::WallClock;
+use onrush_server::SendfileCache;
 use onrush_types::{ArtifactRef, Code, FunctionName};
 use tokio::{
     sync::watch,
@@ -98,6 +99,11 @@ impl Assets {
     /// The name of the node that serves the files.
     pub const fn node(&self) -> &Arc<str> {
         &self.node
+    }
+
+    /// Lets a listener send the content of hot files without a copy.
+    pub fn sendfile_cache(&self) -> Arc<SendfileCache> {
+        Arc::clone(&self.cache.sendfile)
     }
 
     /// Checks an archive for a deploy.

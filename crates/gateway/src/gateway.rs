@@ -220,10 +220,13 @@ impl Gateway {
 
     async fn serve_until_drained(
         mut self,
-        server: Server<AnyListener>,
+        mut server: Server<AnyListener>,
         drain: CancellationToken,
         force: CancellationToken,
     ) -> ServerSummary {
+        if let Some(assets) = &self.assets {
+            server = server.with_sendfile(assets.sendfile_cache());
+        }
         self.drain = drain.clone();
         let gateway = Arc::new(self);
         // The listener of a private cluster adds TLS to its connections.

@@ -44,6 +44,7 @@ pub(crate) struct MatchedRoute {
     filters: Arc<FilterStack>,
     function_uri: FunctionUri,
     covering: Vec<CoveringRoute>,
+    has_other_guards: bool,
     reply_context: ReplyContext,
     redirect: Option<Box<Response<()>>>,
     tickets: RequestTickets,
@@ -53,7 +54,8 @@ pub(crate) struct MatchedRoute {
 
 pub(crate) async fn match_route(cluster: &ClusterContext, parts: &Parts) -> Result<MatchedRoute, NoRoute> {
     let table = cluster.routes.current_table().await;
-    let RouteChoice { entry, filters, function_uri, covering, redirect } = choose_route(&table, parts)?;
+    let RouteChoice { entry, filters, function_uri, covering, has_other_guards, redirect } =
+        choose_route(&table, parts)?;
 
     let mut tickets = RequestTickets::default();
     for route in covering.iter().map(|other| &other.entry).chain([&entry]) {
@@ -65,6 +67,7 @@ pub(crate) async fn match_route(cluster: &ClusterContext, parts: &Parts) -> Resu
         filters,
         function_uri,
         covering,
+        has_other_guards,
         reply_context,
         redirect,
         tickets,
@@ -112,9 +115,9 @@ impl MatchedRoute {
         };
 
         let target = resolve_route_target(cluster, &self.entry, admitted.qualifier)?;
-        if target.assets.is_some() {
-            let Self { entry: route, covering, function_uri, .. } = &*self;
-            let request = AdmittedRequest { passing, route, covering, target: &target, function_uri };
+        if self.has_other_guards && target.assets.is_some() {
+            let Self { covering, function_uri, .. } = &*self;
+            let request = AdmittedRequest { passing, covering, target: &target, function_uri };
             for guard in request.check_file_guards(gateway, cluster).await? {
                 self.tickets.require(&*cluster.routes.current_table().await, &guard);
             }

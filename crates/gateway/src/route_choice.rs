@@ -30,6 +30,8 @@ pub(crate) struct RouteChoice {
     pub(crate) filters: Arc<FilterStack>,
     pub(crate) function_uri: FunctionUri,
     pub(crate) covering: Vec<CoveringRoute>,
+    /// Whether another route to the function has guards, which may apply to another name of a static file.
+    pub(crate) has_other_guards: bool,
     /// The response of the filter `redirect`, for clients that the other filters admit.
     pub(crate) redirect: Option<Box<Response<()>>>,
 }
@@ -99,17 +101,19 @@ pub(crate) fn choose_route(table: &RouteTable, parts: &Parts) -> Result<RouteCho
     }
     let function_path = function_uri.path_and_query.path();
     let request = RoutedRequest { parts, route: entry, host_priority, function_path, ignores_hosts: is_rewritten };
+    let function_routes = site.function_routes(entry);
+    let has_other_guards = function_routes.as_ref().is_some_and(|routes| routes.has_other_guards);
     if redirect.is_some() {
         // No handler runs, so there is none to guard.
         covering.clear();
     } else {
-        request.find_covering_routes(site.function_routes(entry).as_ref(), &mut covering)?;
+        request.find_covering_routes(function_routes.as_ref(), &mut covering)?;
     }
     let mut filters = Arc::clone(own_filters);
     for other in &covering {
         Arc::make_mut(&mut filters).inherit(&other.entry.name, usable_filters(&other.entry)?, other.inheritance);
     }
-    Ok(RouteChoice { entry: Arc::clone(entry), filters, function_uri, covering, redirect })
+    Ok(RouteChoice { entry: Arc::clone(entry), filters, function_uri, covering, has_other_guards, redirect })
 }
 
 fn usable_filters(entry: &RouteEntry) -> Result<&Arc<FilterStack>, InvokeError> {

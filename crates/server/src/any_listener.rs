@@ -2,17 +2,21 @@
 //! type, so the listeners of a node share one of the first, and its routers one of the second.
 
 use std::{
+    any::Any,
     io,
     net::SocketAddr,
     pin::Pin,
+    sync::Arc,
     task::{Context, Poll},
 };
 
-use onrush_seams::Connection;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::{
+    io::{AsyncRead, AsyncWrite, ReadBuf},
+    net::TcpStream,
+};
 use tokio_util::sync::CancellationToken;
 
-use crate::{Accept, Server, ServerSummary, TlsFlag, adapt_tower};
+use crate::{Accept, SendfileCache, Server, ServerSummary, TlsFlag, adapt_tower};
 
 /// A server that runs until it has drained. A function that is not generic and returns this box has its future compiled
 /// in its own crate, at that crate's level of optimisation.
@@ -21,18 +25,34 @@ pub type Serving = Pin<Box<dyn Future<Output = ServerSummary> + Send>>;
 type Accepting<'l> = Pin<Box<dyn Future<Output = io::Result<(AnyConnection, SocketAddr)>> + Send + 'l>>;
 
 /// A listener of any kind. It costs a dynamic call for each read and write.
-pub struct AnyListener(Box<dyn DynAccept>);
+pub struct AnyListener {
+    inner: Box<dyn DynAccept>,
+    pub(crate) sendfile: Option<Arc<SendfileCache>>,
+}
 
 /// A connection of an [`AnyListener`].
 pub struct AnyConnection {
-    stream: Connection,
+    stream: Box<dyn AnyStream>,
     tls_flag: Option<TlsFlag>,
+    /// [`Accept::plain_socket`] for the type of `stream`.
+    plain_socket: fn(&dyn Any) -> Option<&TcpStream>,
+    sendfile: Option<Arc<SendfileCache>>,
+}
+
+trait AnyStream: Any + AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: Any + AsyncRead + AsyncWrite + Send + Unpin> AnyStream for T {}
+
+impl AnyListener {
+    pub(crate) fn new(listener: impl Accept + Sync) -> Self {
+        Self { inner: Box::new(listener), sendfile: None }
+    }
 }
 
 trait DynAccept: Send + Sync {
     fn address(&self) -> io::Result<SocketAddr>;
 
-    fn accept_any(&self) -> Accepting<'_>;
+    fn accept_any(&self, sendfile: Option<Arc<SendfileCache>>) -> Accepting<'_>;
 }
 
 impl<A: Accept + Sync> DynAccept for A {
@@ -40,10 +60,16 @@ impl<A: Accept + Sync> DynAccept for A {
         self.local_addr()
     }
 
-    fn accept_any(&self) -> Accepting<'_> {
+    fn accept_any(&self, sendfile: Option<Arc<SendfileCache>>) -> Accepting<'_> {
         Box::pin(async move {
             let (stream, peer) = self.accept().await?;
-            Ok((AnyConnection { tls_flag: A::tls_flag(&stream), stream: Box::new(stream) }, peer))
+            let connection = AnyConnection {
+                tls_flag: A::tls_flag(&stream),
+                stream: Box::new(stream),
+                plain_socket: |stream| A::plain_socket(stream.downcast_ref()?),
+                sendfile,
+            };
+            Ok((connection, peer))
         })
     }
 }
@@ -52,11 +78,11 @@ impl Accept for AnyListener {
     type Io = AnyConnection;
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
-        (*self.0).address()
+        (*self.inner).address()
     }
 
     fn accept(&self) -> impl Future<Output = io::Result<(AnyConnection, SocketAddr)>> + Send {
-        (*self.0).accept_any()
+        (*self.inner).accept_any(self.sendfile.clone())
     }
 
     fn tls_flag(connection: &AnyConnection) -> Option<TlsFlag> {
@@ -67,11 +93,17 @@ impl Accept for AnyListener {
 impl<A: Accept + Sync> Server<A> {
     /// Hides the type of the listener.
     pub fn into_any(self) -> Server<AnyListener> {
-        self.map_listener(|listener| AnyListener(Box::new(listener)))
+        self.map_listener(AnyListener::new)
     }
 }
 
 impl Server<AnyListener> {
+    /// Sends the hot buffers of `cache` without a copy, on connections without TLS.
+    #[must_use]
+    pub fn with_sendfile(self, cache: Arc<SendfileCache>) -> Self {
+        self.map_listener(|listener| AnyListener { sendfile: Some(cache), ..listener })
+    }
+
     /// Serves a router until `drain`, then finishes the requests in flight. Each request has its
     /// [`PeerAddress`](crate::PeerAddress) as an extension.
     #[inline(never)]
@@ -96,6 +128,12 @@ impl AsyncWrite for AnyConnection {
         cx: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        if let Some(cache) = &self.sendfile
+            && let Some(socket) = (self.plain_socket)(&*self.stream)
+            && let Some(written) = cache.poll_write(socket, cx, slices)
+        {
+            return written;
+        }
         Pin::new(&mut self.stream).poll_write_vectored(cx, slices)
     }
 

@@ -62,6 +62,11 @@ pub trait Accept: Send + 'static {
     fn tls_flag(_connection: &Self::Io) -> Option<TlsFlag> {
         None
     }
+
+    /// The socket of a connection, if writes reach it unchanged and unbuffered.
+    fn plain_socket(_connection: &Self::Io) -> Option<&TcpStream> {
+        None
+    }
 }
 
 impl Accept for TcpListener {
@@ -78,6 +83,10 @@ impl Accept for TcpListener {
         }
         stream.set_nodelay(true)?;
         Ok((stream, peer))
+    }
+
+    fn plain_socket(connection: &TcpStream) -> Option<&TcpStream> {
+        Some(connection)
     }
 }
 

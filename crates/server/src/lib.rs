@@ -19,6 +19,7 @@ mod open_file_limit; // the process's limit of open files
 mod per_ip_limit; // connections per client address
 mod reply_progress; // detects replies that the peer does not read
 mod request_body; // fails if its client cancels; discards what a service leaves unread
+mod sendfile; // sends hot buffers without a copy
 mod serve; // accept, drain, force
 mod service; // reports requests to `activity`; adapts tower services
 mod tls_flag; // whether a connection has chosen TLS
@@ -30,6 +31,7 @@ pub use self::{
     held::HeldResponse,
     open_file_limit::{max_connections_for, open_file_limit, open_files_for, raise_open_file_limit},
     request_body::{IncomingBody, IncompleteBody},
+    sendfile::SendfileCache,
     serve::{BoundServer, Server, ServerSummary},
     service::{PeerAddress, Unauthenticated, adapt_tower},
     tls_flag::TlsFlag,

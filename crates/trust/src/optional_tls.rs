@@ -11,7 +11,7 @@ use std::{
     task::{Context, Poll, ready},
 };
 
-use onrush_seams::Connection;
+use onrush_seams::{Connection, Stream};
 use onrush_server::{Accept, TlsFlag};
 use rustls::ServerConfig;
 use tokio::{
@@ -40,8 +40,9 @@ impl Accept for OptionalTlsListener {
     async fn accept(&self) -> io::Result<(Self::Io, SocketAddr)> {
         let (socket, peer) = Accept::accept(&self.inner).await?;
         let connection = OptionalTlsConnection {
-            undecided: Some(socket),
-            stream: None,
+            plain: Some(socket),
+            tls: None,
+            is_decided: false,
             peer,
             config: Arc::clone(&self.config),
             tls_flag: TlsFlag::default(),
@@ -52,38 +53,46 @@ impl Accept for OptionalTlsListener {
     fn tls_flag(connection: &Self::Io) -> Option<TlsFlag> {
         Some(connection.tls_flag.clone())
     }
+
+    fn plain_socket(connection: &Self::Io) -> Option<&TcpStream> {
+        connection.plain.as_ref().filter(|_| connection.is_decided)
+    }
 }
 
 /// A connection that detects its protocol when it is first read or written, so a silent client delays no other.
 pub struct OptionalTlsConnection {
-    /// The socket until its first byte arrives. It then moves into `stream`.
-    undecided: Option<TcpStream>,
-    stream: Option<Connection>,
+    /// Moves into `tls` if the first byte starts a handshake.
+    plain: Option<TcpStream>,
+    tls: Option<Connection>,
+    /// Whether the first byte has arrived.
+    is_decided: bool,
     peer: SocketAddr,
     config: Arc<ServerConfig>,
     tls_flag: TlsFlag,
 }
 
 impl OptionalTlsConnection {
-    fn poll_stream(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Pin<&mut Connection>>> {
-        if let Some(socket) = &self.undecided {
+    fn poll_stream(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Pin<&mut dyn Stream>>> {
+        if !self.is_decided
+            && let Some(socket) = &self.plain
+        {
             let mut first = [0_u8];
             ready!(socket.poll_peek(cx, &mut ReadBuf::new(&mut first)))?;
-            let socket = self.undecided.take();
-            self.stream = socket.map(|socket| self.open_stream(socket, first[0]));
+            self.is_decided = true;
+            if let Some(socket) = self.plain.take_if(|_| first == [HANDSHAKE_RECORD]) {
+                self.tls_flag.set();
+                self.tls = Some(Box::new(TlsConnection::new(socket, self.peer, Arc::clone(&self.config))));
+            }
         }
-        match &mut self.stream {
-            Some(stream) => Poll::Ready(Ok(Pin::new(stream))),
-            None => Poll::Ready(Err(io::ErrorKind::NotConnected.into())),
-        }
+        Poll::Ready(self.current_stream())
     }
 
-    fn open_stream(&self, socket: TcpStream, first_byte: u8) -> Connection {
-        if first_byte != HANDSHAKE_RECORD {
-            return Box::new(socket);
+    fn current_stream(&mut self) -> io::Result<Pin<&mut dyn Stream>> {
+        match (&mut self.plain, &mut self.tls) {
+            (Some(socket), _) => Ok(Pin::new(socket)),
+            (None, Some(stream)) => Ok(Pin::new(&mut **stream)),
+            (None, None) => Err(io::ErrorKind::NotConnected.into()),
         }
-        self.tls_flag.set();
-        Box::new(TlsConnection::new(socket, self.peer, Arc::clone(&self.config)))
     }
 }
 
@@ -111,16 +120,10 @@ impl AsyncWrite for OptionalTlsConnection {
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match &mut self.get_mut().stream {
-            Some(stream) => Pin::new(stream).poll_flush(cx),
-            None => Poll::Ready(Ok(())),
-        }
+        self.get_mut().current_stream()?.poll_flush(cx)
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match &mut self.get_mut().stream {
-            Some(stream) => Pin::new(stream).poll_shutdown(cx),
-            None => Poll::Ready(Ok(())),
-        }
+        self.get_mut().current_stream()?.poll_shutdown(cx)
     }
 }

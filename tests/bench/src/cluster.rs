@@ -12,15 +12,13 @@ use std::{
 
 use anyhow::{Context as _, bail};
 use futures::future::try_join_all;
+use onrush_tests::Member;
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::process::Command;
 
 pub(crate) use self::calls::CALLED_FUNCTION;
-use crate::{
-    context::BenchContext,
-    server_process::{ServerProcess, free_port},
-};
+use crate::{context::BenchContext, server_process::ServerProcess};
 
 /// How often a condition is checked, every 50 ms, before the wait for it fails.
 const MAX_POLLS: usize = 600;
@@ -33,9 +31,7 @@ pub(crate) struct ClusterNode {
     pub(crate) server: Option<ServerProcess>,
     arguments: Vec<String>,
     core: usize,
-    gateway_port: u16,
-    api_port: u16,
-    log: PathBuf,
+    member: Member,
 }
 
 /// The nodes of a cluster and their settings.
@@ -69,17 +65,17 @@ pub(crate) struct OnrushCluster {
 impl ClusterNode {
     /// The URL of its gateway, without a path.
     pub(crate) fn gateway(&self) -> String {
-        format!("http://{}", self.gateway_address())
+        self.member.gateway()
     }
 
     /// The address of its gateway, `IP:PORT`.
     pub(crate) fn gateway_address(&self) -> String {
-        format!("127.0.0.1:{}", self.gateway_port)
+        self.gateway().replace("http://", "")
     }
 
     /// The URL of its API, without a path.
     pub(crate) fn api(&self) -> String {
-        format!("http://127.0.0.1:{}", self.api_port)
+        self.member.api()
     }
 
     /// Its process.
@@ -91,7 +87,7 @@ impl ClusterNode {
     }
 
     fn start(&mut self, program: &Path) -> anyhow::Result<()> {
-        self.server = Some(ServerProcess::start(self.core, program, &self.arguments, &self.log)?);
+        self.server = Some(ServerProcess::start(self.core, program, &self.arguments, &self.member.log_path())?);
         Ok(())
     }
 
@@ -203,7 +199,7 @@ impl OnrushCluster {
         command.args(arguments);
         if self.private {
             let token = self.secret_argument("admin-token");
-            command.args(["--api", &format!("127.0.0.1:{}", node.api_port), "--token", &token]);
+            command.args(["--api", &node.api().replace("http://", ""), "--token", &token]);
         } else {
             command.args(["--api", &node.api()]);
         }
@@ -245,36 +241,20 @@ impl OnrushCluster {
 
 /// Prepares the nodes' arguments. Those with the role `control` are the seeds.
 fn create_nodes(context: &BenchContext, spec: &ClusterSpec, dir: &Path) -> anyhow::Result<Vec<ClusterNode>> {
-    let settings = dir.join("node.toml");
-    std::fs::write(&settings, &spec.settings)?;
-    let peer_ports = spec.roles.iter().map(|_| free_port()).collect::<anyhow::Result<Vec<_>>>()?;
-    let may_vote = |roles: &str| roles.is_empty() || roles.contains("control");
-    let voters = spec.roles.iter().zip(&peer_ports).filter(|(roles, _)| may_vote(roles));
-    let seed_ports: Vec<_> = voters.map(|(_, port)| port).collect();
+    let members: Vec<_> = (1..=spec.roles.len()).map(|number| Member::new(&format!("n{number}"), dir)).collect();
+    let voters = members.iter().zip(&spec.roles).filter(|(_, roles)| roles.is_empty() || roles.contains("control"));
+    let seeds: Vec<_> = voters.map(|(member, _)| member.peer()).collect();
+
     let mut nodes = Vec::new();
-    for (index, (roles, peer_port)) in spec.roles.iter().zip(&peer_ports).enumerate() {
-        let name = format!("n{}", index + 1);
-        let gateway_port = free_port()?;
-        let api_port = free_port()?;
-        let mut line = format!(
-            "start{} --name {name} --voters {} --gateway 127.0.0.1:{gateway_port} --api 127.0.0.1:{api_port} \
-             --peer 127.0.0.1:{peer_port}",
-            if spec.private { "" } else { " --insecure" },
-            if seed_ports.len() >= 3 { 3 } else { 1 }
-        );
-        for port in &seed_ports {
-            line += &format!(" --seed 127.0.0.1:{port}");
-        }
+    for (index, (member, roles)) in members.into_iter().zip(&spec.roles).enumerate() {
+        std::fs::write(&member.config, &spec.settings)?;
+        let mut arguments = vec!["start".to_owned(), format!("--voters={}", if seeds.len() >= 3 { 3 } else { 1 })];
+        arguments.extend(if spec.private { member.private(&seeds, None) } else { member.arguments(&seeds) });
         if !roles.is_empty() {
-            line += &format!(" --roles {roles}");
+            arguments.push(format!("--roles={roles}"));
         }
-        let mut arguments: Vec<_> = line.split(' ').map(str::to_owned).collect();
-        let data_dir = dir.join(&name);
-        arguments.extend(["--config".to_owned(), settings.display().to_string()]);
-        arguments.extend(["--data-dir".to_owned(), data_dir.display().to_string()]);
         let core = spec.cores.get(index).or(spec.cores.last()).copied().unwrap_or(context.cores.server);
-        let log = data_dir.with_extension("log");
-        nodes.push(ClusterNode { name, server: None, arguments, core, gateway_port, api_port, log });
+        nodes.push(ClusterNode { name: member.name.clone(), server: None, arguments, core, member });
     }
     Ok(nodes)
 }

@@ -24,7 +24,6 @@ use crate::{
 /// A request that has passed the filters of its route and of the covering ones.
 pub(crate) struct AdmittedRequest<'r> {
     pub(crate) passing: FilterRequest<'r>,
-    pub(crate) route: &'r RouteEntry,
     pub(crate) covering: &'r [CoveringRoute],
     pub(crate) target: &'r ResolvedTarget,
     pub(crate) function_uri: &'r FunctionUri,
@@ -46,9 +45,6 @@ impl AdmittedRequest<'_> {
         let table = cluster.routes.current_table().await;
         let authority = if table.has_hosts() { Some(headers::request_authority(parts)?) } else { None };
         let host = authority.as_ref().map_or("", http::uri::Authority::host);
-        if !table.site(host).function_routes(self.route).is_some_and(|routes| routes.has_other_guards) {
-            return Ok(Vec::new());
-        }
         let Some(names) = Box::pin(assets.file_names(request)).await? else { return Ok(Vec::new()) };
 
         let guards = self.find_guards(&table, host, &names)?;
@@ -67,7 +63,7 @@ impl AdmittedRequest<'_> {
         let parts = self.passing.parts;
         let site = table.site(host);
         let requested = normalize_path(parts.uri.path()).unwrap_or_default();
-        // Found again, because routes are compared by identity, and the table may be newer than `self.route`.
+        // Found again, because routes are compared by identity, and the table may be newer than the first choice.
         let matched = find_route(&site, &requested, parts).map_err(|no_route| no_route.error)?;
         let route = &**matched.entry;
         let Some(routes) = site.function_routes(route) else { return Ok(Vec::new()) };
