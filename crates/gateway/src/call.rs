@@ -169,8 +169,6 @@ async fn process_call(
     log: &mut CallLogEntry,
 ) -> Result<CallReply, InvokeError> {
     if let Some(reply) = find_file(gateway, &mut call, time).await? {
-        // Files are written in a row, like stored replies, which saves a seventh of a small one under load.
-        tokio::task::yield_now().await;
         return answer_early(gateway, call, reply, time, log).await;
     }
     if let Some(upgrade) = UpgradeRequest::take_from(&mut call) {
