@@ -35,9 +35,10 @@ pub(crate) async fn run(context: &BenchContext) -> anyhow::Result<RowResult> {
     cluster.wait_for_replicas(context, "keys").await?;
 
     let turn = async |script: &mut CalledScript| {
-        cpu_micros_each(&cluster.servers(), script.call_all_nodes(context, &cluster)).await
+        cpu_micros_each(&cluster.servers(), script.call_all_nodes(context, &cluster, CONNECTIONS)).await
     };
-    // A warm-up.
+    // A warm-up. With all connections on cold instances, a slow processor would exceed the 2 s that `wrk` allows.
+    scripts[0].call_all_nodes(context, &cluster, CONNECTIONS.map(|count| count / 3)).await?;
     for script in &mut scripts {
         turn(script).await?;
     }
@@ -58,9 +59,14 @@ pub(crate) async fn run(context: &BenchContext) -> anyhow::Result<RowResult> {
 
 impl CalledScript {
     /// Returns the number of calls.
-    async fn call_all_nodes(&mut self, context: &BenchContext, cluster: &OnrushCluster) -> anyhow::Result<f64> {
+    async fn call_all_nodes(
+        &mut self,
+        context: &BenchContext,
+        cluster: &OnrushCluster,
+        connections: [usize; 3],
+    ) -> anyhow::Result<f64> {
         let path = self.path;
-        let loads = cluster.nodes.iter().zip(CONNECTIONS).map(|(node, connections)| async move {
+        let loads = cluster.nodes.iter().zip(connections).map(|(node, connections)| async move {
             let url = format!("{}{path}", node.gateway());
             let target = WrkTarget { url: &url, connections, script: None };
             // In a short turn, the abandoned calls at its end would be a large part of the cost.
