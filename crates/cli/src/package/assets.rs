@@ -220,7 +220,7 @@ impl FolderListing {
 
     fn print_notes(&self, directory: &Path) {
         let shown = directory.display();
-        if self.code.is_none() && directory.join("_worker.js").exists() {
+        if self.code.is_none() && fs::metadata(directory.join("_worker.js")).is_ok() {
             output::print_note(format_args!("warning: {shown}: _worker.js does not run unless `source` names it"));
         }
         if !self.left_out.is_empty() {
