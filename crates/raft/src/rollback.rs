@@ -36,11 +36,12 @@ impl GrantedVotes {
         }
     }
 
-    /// Only the election of this node's current term as the leader counts. After a lost one, the voter may have left
-    /// the group and deleted its vote without this node's knowledge.
+    /// A node that has left the group may have deleted its vote. Only a leader knows the current voters, so a lost
+    /// election does not count.
     fn is_forgotten(&self, voter: NodeId, found: &LogPosition, metrics: &RaftMetrics) -> bool {
         let has_won = metrics.state.is_leader() && metrics.vote.leader_id == self.vote.leader_id;
-        has_won && self.voters.contains(&voter) && found.vote < Some(self.vote)
+        let is_voter = metrics.membership_config.membership().voter_ids().any(|id| id == voter.0);
+        has_won && is_voter && self.voters.contains(&voter) && found.vote < Some(self.vote)
     }
 }
 
