@@ -13,7 +13,6 @@ use openraft::{
     EmptyNode,
     error::{InitializeError, RaftError},
 };
-use parking_lot::Mutex;
 use tokio::{
     sync::{Semaphore, watch},
     time::{Instant, sleep},
@@ -29,7 +28,7 @@ use crate::{
     proposer::{self, ProposalQueue, Stamper},
     raft_types::{LogId, RaftHandle},
     reachability::Reachability,
-    rollback::GrantedVotes,
+    rollback::PeerPromises,
     storage::{IoWorker, LogSize, RowStore, Storage, StoredSnapshot, TableStore},
 };
 
@@ -73,7 +72,7 @@ pub struct RaftGroup<S: StateMachine> {
     pub(crate) departure: Option<Departure>,
     pub(crate) is_handing_over: AtomicBool,
     pub(crate) reachability: Arc<Reachability>,
-    granted_votes: Arc<Mutex<GrantedVotes>>,
+    pub(crate) promises: Arc<PeerPromises>,
     pub(crate) sent_snapshots: SentSnapshots,
     /// The last index that a leader has reported as committed.
     pub(crate) leader_commit: AtomicU64,
@@ -113,9 +112,10 @@ impl<S: StateMachine> RaftGroup<S> {
     pub async fn start(
         member: GroupMember,
         config: GroupConfig,
-        storage: Storage<S>,
+        mut storage: Storage<S>,
         network: Arc<dyn PeerNetwork>,
     ) -> Result<Arc<Self>, StartError> {
+        let position = storage.position().await.map_err(StartError)?;
         let Storage { mut log, state, bulk_worker, view, applied, departure } = storage;
         let log_size = log.size();
         let open_rows = log.open_rows();
@@ -124,7 +124,8 @@ impl<S: StateMachine> RaftGroup<S> {
         let snapshot = state.stored_snapshot();
         let tables = state.tables();
         let clients = PeerClients::new(member, &config, Arc::clone(&network), view.clone(), bulk_worker);
-        let PeerClients { removed, reachability, granted_votes, sent_snapshots, bulk_worker, .. } = clients.clone();
+        let PeerClients { removed, reachability, promises, sent_snapshots, bulk_worker, .. } = clients.clone();
+        promises.record_last_leader(position);
         let openraft_config = openraft::Config { enable_elect: departure.is_none(), ..config.openraft(member.node) };
         let openraft_config = openraft_config.validate().map_err(|error| StartError(error.to_string()))?;
         let raft = RaftHandle::<S>::new(member.node.0, Arc::new(openraft_config), clients, log, state).await;
@@ -139,7 +140,7 @@ impl<S: StateMachine> RaftGroup<S> {
             departure,
             is_handing_over: AtomicBool::new(false),
             reachability,
-            granted_votes,
+            promises,
             sent_snapshots,
             leader_commit: AtomicU64::default(),
             campaign_blocks: CampaignBlocks::default(),
@@ -256,7 +257,7 @@ impl<S: StateMachine> RaftGroup<S> {
 
     /// Compares what peers have on disk with what they have acknowledged.
     pub fn rollback_detector(&self) -> RollbackDetector {
-        RollbackDetector::new(self.raft.metrics(), self.raft.data_metrics(), Arc::clone(&self.granted_votes))
+        RollbackDetector { metrics: self.raft.metrics(), promises: Arc::clone(&self.promises) }
     }
 
     /// Waits until the group has a version that this node does not support, and returns what to do about it.
@@ -291,8 +292,14 @@ impl<S: StateMachine> RaftGroup<S> {
     async fn watch_metrics(&self) -> String {
         let mut metrics = self.raft.metrics();
         let mut awaited = self.departure.map(|departure| (departure, self.block_campaigns()));
+        let mut known_membership = None;
         loop {
             self.publish_voters();
+            let membership = Arc::clone(&metrics.borrow().membership_config);
+            if known_membership != *membership.log_id() {
+                known_membership = *membership.log_id();
+                self.promises.retain_members(membership.membership());
+            }
             drop(awaited.take_if(|(departure, _)| !departure.is_after_log(self.last_log())));
             let running_state = metrics.borrow_and_update().running_state.clone();
             if let Err(fatal) = running_state {

@@ -9,7 +9,6 @@ use openraft::{
     network::{Backoff, RPCOption, RaftNetwork, RaftNetworkFactory},
     raft::SnapshotResponse,
 };
-use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::{
     sync::watch,
@@ -18,7 +17,7 @@ use tokio::{
 use tonic::Status;
 
 use crate::{
-    FormatError, GroupConfig, GroupMember, PeerChannel, PeerNetwork, StateMachine,
+    FormatError, GroupConfig, GroupMember, LogPosition, PeerChannel, PeerNetwork, StateMachine,
     append_timeout::AppendTimeouts,
     describe_status,
     log_compaction::SentSnapshots,
@@ -26,7 +25,7 @@ use crate::{
     raft_types::{AppendReply, AppendRequest, Snapshot, TypeConfig, Vote, VoteReply, VoteRequest},
     reachability::Reachability,
     records::{ProtobufRecord as _, read_required, to_u64},
-    rollback::GrantedVotes,
+    rollback::PeerPromises,
     snapshot_transfer::send_snapshot,
     storage::IoWorker,
 };
@@ -48,7 +47,7 @@ pub(crate) struct PeerClients<S: StateMachine> {
     pub(crate) removed: watch::Sender<bool>,
     pub(crate) append_timeouts: Arc<AppendTimeouts>,
     pub(crate) reachability: Arc<Reachability>,
-    pub(crate) granted_votes: Arc<Mutex<GrantedVotes>>,
+    pub(crate) promises: Arc<PeerPromises>,
     pub(crate) sent_snapshots: SentSnapshots,
     /// Reads the rows of snapshots.
     pub(crate) bulk_worker: IoWorker,
@@ -70,7 +69,7 @@ impl<S: StateMachine> PeerClients<S> {
             removed: watch::Sender::new(false),
             append_timeouts: Arc::new(AppendTimeouts::new(config)),
             reachability: Arc::default(),
-            granted_votes: Arc::default(),
+            promises: Arc::default(),
             sent_snapshots: SentSnapshots::default(),
             bulk_worker,
         }
@@ -87,7 +86,7 @@ impl<S: StateMachine> Clone for PeerClients<S> {
             removed: self.removed.clone(),
             append_timeouts: Arc::clone(&self.append_timeouts),
             reachability: Arc::clone(&self.reachability),
-            granted_votes: Arc::clone(&self.granted_votes),
+            promises: Arc::clone(&self.promises),
             sent_snapshots: Arc::clone(&self.sent_snapshots),
             bulk_worker: self.bulk_worker.clone(),
         }
@@ -148,7 +147,11 @@ impl<S: StateMachine> RaftNetwork<TypeConfig<S>> for PeerClient<S> {
             Ok(Ok(reply)) => {
                 timeouts.record(self.peer, bytes, started.elapsed());
                 self.clients.reachability.record_follower(self.peer, reply.get_ref().leader_unreachable);
-                AppendReply::from_message(reply.into_inner()).map_err(|error| invalid_reply(&error).into())
+                let reply = AppendReply::from_message(reply.into_inner()).map_err(|error| invalid_reply(&error))?;
+                if reply.is_success() {
+                    self.clients.promises.record(self.peer, LogPosition::of_append(&rpc));
+                }
+                Ok(reply)
             }
             Ok(Err(unreachable)) => Err(unreachable.into()),
             Err(_) => {
@@ -176,7 +179,7 @@ impl<S: StateMachine> RaftNetwork<TypeConfig<S>> for PeerClient<S> {
         let reply = timeout(limit, vote).await.map_err(|_| self.timed_out(RPCTypes::Vote, limit))??;
         let reply = VoteReply::from_message(reply.into_inner()).map_err(|error| invalid_reply(&error))?;
         if reply.vote_granted {
-            self.clients.granted_votes.lock().record(self.peer, rpc.vote);
+            self.clients.promises.record_vote(self.peer, rpc.vote);
         }
         Ok(reply)
     }
@@ -208,8 +211,13 @@ impl<S: StateMachine> RaftNetwork<TypeConfig<S>> for PeerClient<S> {
         }
         match reply {
             Ok(Ok(reply)) => {
-                let vote = read_required(reply.into_inner().vote, "SnapshotReply", "vote");
-                Ok(SnapshotResponse::new(vote.map_err(|error| invalid_reply(&error))?))
+                let peer_vote = read_required(reply.into_inner().vote, "SnapshotReply", "vote");
+                let peer_vote: Vote = peer_vote.map_err(|error| invalid_reply(&error))?;
+                if peer_vote == vote {
+                    let position = LogPosition { vote: Some(vote), last_log: snapshot.meta.last_log_id };
+                    self.clients.promises.record(self.peer, position);
+                }
+                Ok(SnapshotResponse::new(peer_vote))
             }
             Ok(Err(unreachable)) => Err(unreachable.into()),
             Err(_) => Err(self.timed_out(RPCTypes::InstallSnapshot, limit).into()),

@@ -21,7 +21,7 @@ use tracing::{info, warn};
 
 pub use crate::messages::{catalog_server::CatalogServer, raft_server::RaftServer};
 use crate::{
-    FormatError, GroupId, RaftGroup, StateMachine,
+    FormatError, GroupId, LogPosition, RaftGroup, StateMachine,
     linearizable_read::ReadIndexFailure,
     messages::{self, SnapshotChunk, catalog_server::Catalog, raft_server::Raft, snapshot_chunk::Part},
     raft_types::{AppendRequest, Snapshot, SnapshotMeta, Vote, VoteRequest},
@@ -212,7 +212,9 @@ impl<S: StateMachine> GroupEndpoint for RaftGroup<S> {
         let request = AppendRequest::<S>::from_message(request)?;
         self.check_leader(&request.vote)?;
         self.leader_commit.store(request.leader_commit.map_or(0, |id| id.index), Ordering::Relaxed);
-        let leader_unreachable = self.reachability.is_unreachable(NodeId(request.vote.leader_id.node_id));
+        let leader = NodeId(request.vote.leader_id.node_id);
+        self.promises.record(leader, LogPosition::of_append(&request));
+        let leader_unreachable = self.reachability.is_unreachable(leader);
         // openraft's inbox is unbounded. A leader that stops waiting sends again, while its first request is still in
         // the inbox of a follower whose disk hangs. So the permit belongs to the request, not to the caller.
         let permit = Arc::clone(&self.pending_appends).try_acquire_owned();

@@ -1,17 +1,21 @@
 //! Whether a peer's disk lacks votes or entries that the peer has acknowledged: it is a copy, or was set back to an
 //! older state.
+//!
+//! The position of a disk never decreases, so what a peer has shown once holds in all later terms.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc};
 
 use onrush_types::NodeId;
-use openraft::metrics::RaftDataMetrics;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use crate::raft_types::{LogId, RaftMetrics, Vote};
+use crate::{
+    StateMachine,
+    raft_types::{AppendRequest, LogId, Membership, RaftMetrics, Vote},
+};
 
-/// How far a disk is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+/// How far a disk is. The vote is compared first, because a later leader may truncate the log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Default)]
 pub struct LogPosition {
     /// The latest vote.
     pub vote: Option<Vote>,
@@ -19,112 +23,128 @@ pub struct LogPosition {
     pub last_log: Option<LogId>,
 }
 
-/// The peers that have voted for this node in its latest election. openraft does not report them.
-#[derive(Debug, Default)]
-pub(crate) struct GrantedVotes {
-    vote: Vote,
-    voters: BTreeSet<NodeId>,
+impl LogPosition {
+    /// The minimum for the sender of a request, and for a follower that has accepted it.
+    pub(crate) fn of_append<S: StateMachine>(request: &AppendRequest<S>) -> Self {
+        let last_log = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
+        Self { vote: Some(request.vote), last_log }
+    }
 }
 
-impl GrantedVotes {
-    pub(crate) fn record(&mut self, voter: NodeId, vote: Vote) {
-        if vote > self.vote {
-            *self = Self { vote, voters: BTreeSet::new() };
-        }
-        if vote == self.vote {
-            self.voters.insert(voter);
+/// What each member has shown this process about its disk. openraft forgets it at each election.
+#[derive(Debug, Default)]
+pub(crate) struct PeerPromises(Mutex<BTreeMap<NodeId, Promise>>);
+
+#[derive(Debug, Clone, Copy, Default)]
+struct Promise {
+    /// The most that the peer has acknowledged as a follower, or sent as a leader.
+    position: LogPosition,
+    /// Its latest vote for this node.
+    granted: Option<Vote>,
+}
+
+impl PeerPromises {
+    /// A position without an entry does not count: a node that never got one leaves without a departure.
+    pub(crate) fn record(&self, peer: NodeId, position: LogPosition) {
+        let mut promises = self.0.lock();
+        let promise = promises.entry(peer).or_default();
+        if position.last_log.is_some() && position > promise.position {
+            promise.position = position;
         }
     }
 
-    /// A node that has left the group may have deleted its vote. Only a leader knows the current voters, so a lost
-    /// election does not count.
-    fn is_forgotten(&self, voter: NodeId, found: &LogPosition, metrics: &RaftMetrics) -> bool {
-        let has_won = metrics.state.is_leader() && metrics.vote.leader_id == self.vote.leader_id;
-        let is_voter = metrics.membership_config.membership().voter_ids().any(|id| id == voter.0);
-        has_won && is_voter && self.voters.contains(&voter) && found.vote < Some(self.vote)
+    pub(crate) fn record_vote(&self, peer: NodeId, vote: Vote) {
+        let mut promises = self.0.lock();
+        let promise = promises.entry(peer).or_default();
+        if Some(vote) > promise.granted {
+            promise.granted = Some(vote);
+        }
+    }
+
+    /// Records what this node's own disk shows about the leader that it followed before its start.
+    pub(crate) fn record_last_leader(&self, own: LogPosition) {
+        let Some(vote) = own.vote.filter(|vote| vote.committed) else { return };
+        let last_log = own.last_log.filter(|last| last.leader_id == vote.leader_id);
+        self.0.lock().entry(NodeId(vote.leader_id.node_id)).or_default().position = LogPosition { last_log, ..own };
+    }
+
+    pub(crate) fn retain_members(&self, membership: &Membership) {
+        self.0.lock().retain(|peer, _| membership.get_node(&peer.0).is_some());
+    }
+
+    fn is_broken(&self, peer: NodeId, found: &LogPosition, metrics: &RaftMetrics) -> bool {
+        let Some(promise) = self.0.lock().get(&peer).copied() else { return false };
+        // A node that has left the group may have deleted its vote. Only a leader knows the current voters, so a lost
+        // election does not count.
+        let granted = promise.granted.filter(|vote| vote.leader_id == metrics.vote.leader_id);
+        let is_voter = metrics.membership_config.membership().voter_ids().any(|id| id == peer.0);
+        *found < promise.position || (metrics.state.is_leader() && is_voter && found.vote < granted)
     }
 }
 
 /// Detects peers whose disk was set back.
 #[derive(Debug, Clone)]
 pub struct RollbackDetector {
-    metrics: watch::Receiver<RaftMetrics>,
-    log: watch::Receiver<RaftDataMetrics<u64>>,
-    granted_votes: Arc<Mutex<GrantedVotes>>,
+    pub(crate) metrics: watch::Receiver<RaftMetrics>,
+    pub(crate) promises: Arc<PeerPromises>,
 }
 
 impl RollbackDetector {
-    pub(crate) fn new(
-        metrics: watch::Receiver<RaftMetrics>,
-        log: watch::Receiver<RaftDataMetrics<u64>>,
-        granted_votes: Arc<Mutex<GrantedVotes>>,
-    ) -> Self {
-        Self { metrics, log, granted_votes }
-    }
-
     /// Whether `peer` started from a disk at `found` although it had acknowledged more to this node.
     pub fn has_rolled_back(&self, peer: NodeId, found: &LogPosition) -> bool {
-        let last_log = self.log.borrow().last_log;
-        let metrics = self.metrics.borrow();
-        lacks_acknowledged(peer, found, &metrics, last_log)
-            || self.granted_votes.lock().is_forgotten(peer, found, &metrics)
+        self.promises.is_broken(peer, found, &self.metrics.borrow())
     }
-}
-
-/// Compares the peer's position with the votes and entries that it has acknowledged to this leader, or that it has
-/// sent here as a leader. A node that has followed a later leader since then may have dropped entries legitimately.
-fn lacks_acknowledged(peer: NodeId, found: &LogPosition, metrics: &RaftMetrics, last_log: Option<LogId>) -> bool {
-    let vote = Some(metrics.vote);
-    let is_leader = metrics.state.is_leader();
-    let acknowledged = if is_leader {
-        metrics.replication.as_ref().and_then(|followers| followers.get(&peer.0).copied().flatten())
-    } else {
-        last_log.filter(|last| last.leader_id.node_id == peer.0)
-    };
-    let was_leader = metrics.vote.committed && metrics.vote.leader_id.node_id == peer.0;
-    let has_acknowledged_vote = was_leader || (is_leader && acknowledged.is_some());
-    has_acknowledged_vote && (found.vote < vote || (found.vote == vote && found.last_log < acknowledged))
 }
 
 #[cfg(test)]
 mod tests {
-    use openraft::ServerState;
-
     use super::*;
-    use crate::raft_types::LeaderId;
+    use crate::{Departure, raft_types::LeaderId};
 
     const PEER: NodeId = NodeId(3);
 
-    fn entry(term: u64, leader: u64, index: u64) -> Option<LogId> {
-        Some(LogId::new(LeaderId::new(term, leader), index))
+    /// With a vote for node 3, and a log that it has written.
+    fn position(term: u64, log_term: u64, index: u64) -> LogPosition {
+        let last_log = Some(LogId::new(LeaderId::new(log_term, PEER.0), index));
+        LogPosition { vote: Some(Vote::new_committed(term, PEER.0)), last_log }
+    }
+
+    fn is_refused(promises: &PeerPromises, found: LogPosition) -> bool {
+        promises.is_broken(PEER, &found, &RaftMetrics::new_initial(1))
     }
 
     #[test]
-    fn a_leader_detects_a_follower_without_acknowledged_entries() {
-        let mut metrics = RaftMetrics::new_initial(1);
-        metrics.state = ServerState::Leader;
-        metrics.vote = Vote::new_committed(5, 1);
-        let lacks = |vote, last_log, metrics: &RaftMetrics| {
-            lacks_acknowledged(PEER, &LogPosition { vote: Some(vote), last_log }, metrics, None)
-        };
-        assert!(!lacks(Vote::new_committed(4, 2), entry(4, 2, 7), &metrics), "it was away during this term");
-        metrics.replication = Some([(3, entry(5, 1, 9))].into());
-        assert!(lacks(Vote::new_committed(4, 2), entry(4, 2, 7), &metrics));
-        assert!(lacks(Vote::new_committed(5, 1), entry(5, 1, 8), &metrics));
-        assert!(!lacks(Vote::new_committed(5, 1), entry(5, 1, 9), &metrics));
-        assert!(!lacks(Vote::new_committed(6, 2), entry(5, 1, 8), &metrics), "a later leader has truncated its log");
+    fn a_disk_must_have_the_highest_position_that_its_node_has_shown() {
+        let promises = PeerPromises::default();
+        assert!(!is_refused(&promises, position(4, 4, 7)), "it was away");
+        promises.record(PEER, position(5, 5, 9));
+        promises.record(PEER, position(5, 5, 8));
+
+        assert!(is_refused(&promises, position(4, 4, 12)));
+        assert!(is_refused(&promises, position(5, 5, 8)));
+        assert!(!is_refused(&promises, position(5, 5, 9)));
+        assert!(!is_refused(&promises, position(6, 5, 8)), "a later leader has truncated its log");
     }
 
     #[test]
-    fn a_follower_detects_a_former_leader_without_entries_that_it_has_sent() {
-        let mut metrics = RaftMetrics::new_initial(1);
-        metrics.state = ServerState::Follower;
-        metrics.vote = Vote::new_committed(5, 3);
-        let lacks = |vote, last_log| {
-            lacks_acknowledged(PEER, &LogPosition { vote: Some(vote), last_log }, &metrics, entry(5, 3, 9))
-        };
-        assert!(lacks(Vote::new_committed(4, 3), entry(4, 3, 9)));
-        assert!(lacks(Vote::new_committed(5, 3), entry(5, 3, 8)));
-        assert!(!lacks(Vote::new_committed(5, 3), entry(5, 3, 10)));
+    fn a_node_that_has_left_the_group_is_accepted_by_one_that_has_missed_that() {
+        let promises = PeerPromises::default();
+        promises.record(PEER, position(5, 5, 9));
+        promises.record_vote(PEER, Vote::new(8, 1));
+
+        let departure: Departure = "5 3 10".parse().unwrap();
+        assert!(!is_refused(&promises, departure.raise(LogPosition::default())));
+        assert!(is_refused(&promises, LogPosition::default()));
+    }
+
+    #[test]
+    fn a_restarted_follower_knows_only_the_entries_that_its_leader_has_written() {
+        let promises = PeerPromises::default();
+        promises.record_last_leader(position(5, 5, 9));
+        assert!(is_refused(&promises, position(5, 5, 8)));
+
+        promises.record_last_leader(position(5, 4, 9));
+        assert!(is_refused(&promises, position(4, 4, 9)));
+        assert!(!is_refused(&promises, position(5, 4, 8)));
     }
 }

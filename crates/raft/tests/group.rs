@@ -380,7 +380,9 @@ async fn a_new_leader_detects_a_forgotten_vote_before_any_entry_is_acknowledged(
     let network = MemoryNetwork { round_trip: Duration::from_millis(10), ..MemoryNetwork::default() };
     let [first, second, third] = start_three(&[(); 3].map(|()| MemoryDisk::new()), &network).await;
     first.add(1, 1).await;
-    let before = LogPosition { vote: first.group.vote(), last_log: None };
+    let vote = first.group.vote().unwrap();
+    let last_log = Some(onrush_raft::LogId::new(vote.leader_id, first.group.applied_index()));
+    let before = LogPosition { vote: Some(vote), last_log };
     first.stop(&network).await;
 
     let (leader, voter) = tokio::select! {
@@ -392,4 +394,22 @@ async fn a_new_leader_detects_a_forgotten_vote_before_any_entry_is_acknowledged(
     assert!(detector.has_rolled_back(voter.member().node, &before), "it could follow the former leader again");
     assert!(!detector.has_rolled_back(voter.member().node, &after));
     assert!(!detector.has_rolled_back(NodeId(1), &before), "node 1 has not voted");
+}
+
+#[tokio::test(start_paused = true)]
+async fn lost_entries_are_detected_after_further_elections() {
+    let network = MemoryNetwork::default();
+    let disks = [(); 3].map(|()| MemoryDisk::new());
+    let [first, second, third] = start_three(&disks, &network).await;
+    first.add(1, 1).await;
+    assert_eq!((second.total().await, third.total().await), (1, 1));
+    let without_entries = LogPosition { vote: first.group.vote(), last_log: None };
+    let former_leader = first.group.rollback_detector();
+    first.stop(&network).await;
+    assert_eq!(second.add(2, 1).await, 2);
+
+    assert!(former_leader.has_rolled_back(NodeId(3), &without_entries));
+    for follower in [&second, &third] {
+        assert!(follower.group.rollback_detector().has_rolled_back(NodeId(1), &without_entries));
+    }
 }
