@@ -67,6 +67,25 @@ async fn a_power_cut_at_any_write_of_a_conversion_or_a_flush_loses_nothing() {
 }
 
 #[tokio::test]
+async fn a_conversion_without_space_keeps_the_old_snapshot_and_succeeds_later() {
+    let disk = MemoryDisk::new();
+    let mut storage = open(&disk);
+    storage.commit(1, vec![proposal(1, (0..100).map(|key| set(key, "x")).collect())]);
+    storage.build_snapshot().await.unwrap();
+    storage.purge_applied();
+    storage.commit(1, vec![move_to_disk()]);
+    disk.set_space_for_tables(Some(1_000));
+    assert!(storage.build_snapshot().await.is_err());
+    drop(storage);
+
+    disk.set_space_for_tables(None);
+    let mut storage = open(&disk);
+    storage.build_snapshot().await.unwrap();
+    let state = Arc::clone(&storage.view.borrow());
+    assert!(state.table.has_base() && state.entries().count() == 100);
+}
+
+#[tokio::test]
 async fn a_flush_frees_the_memory_of_an_idle_group() {
     let disk = MemoryDisk::new();
     let mut storage = open(&disk);
@@ -181,10 +200,14 @@ fn a_damaged_file_of_a_table_is_refused_or_fails_its_read_and_never_hides_an_ent
             let files = files.filter(|path| path.file_name().unwrap().to_str().unwrap().contains(name));
             damage(&files.max_by_key(|file| file.metadata().unwrap().len()).unwrap());
 
+            let is_recoverable = storage::read_member::<KeySpaceState>(dir.path(), &StorageConfig::default()).is_ok();
             match storage::open::<KeySpaceState>(dir.path(), &StorageConfig::default()) {
                 Ok(storage) => match catch_read_error(|| **storage.view.borrow() == expected) {
-                    Ok(is_whole) => assert!(is_whole, "{name}"),
-                    Err(_) => failed_reads += 1,
+                    Ok(is_whole) => assert!(is_whole && is_recoverable, "{name}"),
+                    Err(_) => {
+                        assert!(!is_recoverable, "{name}: `recover` could choose this replica");
+                        failed_reads += 1;
+                    }
                 },
                 Err(error) => {
                     assert!(error.to_string().contains("onrush node remove"), "{name}: {error}");

@@ -53,6 +53,7 @@ struct DiskContent {
     is_lost: Option<fn(&[u8]) -> bool>,
     /// The number of writes that still succeed; `None` means all.
     writes_left: Option<u64>,
+    space_for_tables: Option<u64>,
     /// The next snapshot is the last write that succeeds.
     fails_after_snapshot: bool,
     counters: DiskCounters,
@@ -152,6 +153,11 @@ impl MemoryDisk {
     /// Lets writes succeed up to the next snapshot file and fails all later ones, so that the rows cannot follow it.
     pub fn fail_after_snapshot(&self) {
         self.0.lock().fails_after_snapshot = true;
+    }
+
+    /// Refuses new tables of more bytes than this.
+    pub fn set_space_for_tables(&self, bytes: Option<u64>) {
+        self.0.lock().space_for_tables = bytes;
     }
 
     /// Decides whether reads of the stored tables fail.

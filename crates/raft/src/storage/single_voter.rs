@@ -76,6 +76,14 @@ fn apply_whole_log<S: StateMachine>(disk: &Disk, written: &WrittenLog) -> Result
         catch_read_error(|| state.apply_in_place(&entry))?;
         Ok(true)
     })?;
+
+    // A table opens without being read, and a damaged one must not be preferred to another member's.
+    let is_intact = S::table(state.machine.view()).is_none()
+        || catch_read_error(|| state.machine.matches_table())
+            .map_err(|error| StorageFault::damaged(error.to_string()))?;
+    if !is_intact {
+        return Err(StorageFault::damaged("the rows of its table do not have their checksum"));
+    }
     Ok(state)
 }
 

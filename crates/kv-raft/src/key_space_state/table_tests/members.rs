@@ -145,6 +145,23 @@ async fn a_table_without_the_rows_of_its_checksum_is_not_installed() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_member_without_space_for_the_table_delays_no_write_and_gets_it_later() {
+    let network = MemoryNetwork::default();
+    let leader = Member::lead(&network).await;
+    let disk = MemoryDisk::new();
+    disk.set_space_for_tables(Some(1 << 20));
+    let follower = start_on(disk, 2, &network, Duration::ZERO).await;
+    for key in 100..300 {
+        leader.propose(proposal(1, vec![set(key, "later")])).await;
+    }
+    assert!(follower.group.applied_index() == 0 && !follower.running.is_finished());
+
+    follower.disk.set_space_for_tables(None);
+    assert!(follower.group.wait_until_applied(leader.group.applied_index(), Instant::now() + TIMEOUT).await);
+    assert!(follower.state() == leader.state());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_failed_read_stops_the_replica_and_changes_nothing() {
     for is_write in [false, true] {
         let leader = Member::lead(&MemoryNetwork::default()).await;

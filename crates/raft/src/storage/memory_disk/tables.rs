@@ -36,7 +36,10 @@ impl MemoryTables {
 }
 
 impl TableStore for MemoryTables {
-    fn create(&self, _bytes: u64) -> io::Result<Arc<dyn TableFiles>> {
+    fn create(&self, bytes: u64) -> io::Result<Arc<dyn TableFiles>> {
+        if self.disk.0.lock().space_for_tables.is_some_and(|space| space < bytes) {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
         Ok(self.table(NEXT_NAME.fetch_add(1, Ordering::Relaxed).to_string(), FakeRows::default(), false))
     }
 
