@@ -64,6 +64,11 @@ impl HealthCollector {
         health
     }
 
+    /// The health of the groups alone. Unlike the count of copies, it takes no longer with more objects.
+    pub(crate) async fn assess_groups(&self) -> ClusterHealth {
+        self.local.groups.assess(&self.collect_reports(true).await).await
+    }
+
     /// `copies_age` is how old the count of copies may be; without it, nothing is taken from gossip or earlier counts.
     async fn assess(&self, copies_age: Option<Duration>) -> ClusterHealth {
         let reports = self.collect_reports(copies_age.is_none()).await;

@@ -1,7 +1,7 @@
 //! A stop that would cost a quorum or a last copy first hands them to another node, as a drain does. Any other stop
 //! moves nothing, because the node is expected back.
 
-use std::time::Duration;
+use std::{future::pending, time::Duration};
 
 use onrush_api::StallDetector;
 use onrush_catalog::{HealthAge, NodeHealth};
@@ -11,6 +11,9 @@ use tracing::{info, warn};
 use crate::cluster_control::ClusterControl;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
+
+/// How long the handover of votes waits for the count of copies.
+const COUNT_WAIT: Duration = Duration::from_secs(2);
 
 /// The stop's grace has ended while the cluster still needed this node.
 #[derive(Debug, thiserror::Error)]
@@ -26,7 +29,8 @@ pub(crate) async fn hand_over(control: &ClusterControl, deadline: Instant) -> Re
     if !has_staying_peer(control) || !control.local.consensus.has_quorum() {
         return Ok(());
     }
-    let Ok(mut health) = timeout_at(deadline, check(control)).await else {
+    let groups = async { control.health.assess_groups().await.nodes.remove(&control.me).unwrap_or_default() };
+    let Ok(mut health) = timeout_at(deadline, Box::pin(find_needs(check(control), groups))).await else {
         warn!("stopping without knowing whether this node has last copies: counting them takes too long");
         return Ok(());
     };
@@ -50,6 +54,24 @@ pub(crate) async fn hand_over(control: &ClusterControl, deadline: Instant) -> Re
     Ok(())
 }
 
+/// The complete check, unless it is slow and the groups alone show that a handover is needed.
+async fn find_needs(
+    complete: impl Future<Output = NodeHealth>,
+    groups: impl Future<Output = NodeHealth>,
+) -> NodeHealth {
+    let by_groups = async {
+        sleep(COUNT_WAIT).await;
+        let mut health = groups.await;
+        health.pending.push("counting the copies of objects".to_owned());
+        if health.has_successor { health } else { pending().await }
+    };
+    tokio::select! {
+        biased;
+        health = complete => health,
+        health = by_groups => health,
+    }
+}
+
 /// Returns when everything is handed over, or nothing moves any more. Leaves the latest check in `health`.
 async fn wait_for_handover(control: &ClusterControl, health: &mut NodeHealth) {
     let mut stall = StallDetector::default();
@@ -66,4 +88,23 @@ async fn check(control: &ClusterControl) -> NodeHealth {
 /// False if the whole cluster stops.
 fn has_staying_peer(control: &ClusterControl) -> bool {
     control.view.borrow().alive().any(|node| node.id != control.me && !node.draining && !node.roles.ephemeral)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_count_of_copies_delays_no_handover_of_votes() {
+        let count_time = COUNT_WAIT * 100;
+        for has_successor in [true, false] {
+            let started = Instant::now();
+            let complete = async {
+                sleep(count_time).await;
+                NodeHealth::default()
+            };
+            let health = find_needs(complete, async { NodeHealth { has_successor, ..NodeHealth::default() } }).await;
+            assert_eq!((health.has_successor, started.elapsed() < count_time), (has_successor, has_successor));
+        }
+    }
 }
