@@ -7,7 +7,6 @@ use onrush_invoke::Body;
 use onrush_kv::{Consistency, Entry, Key, KeyRange, KeyValueStore, StoreError};
 use onrush_seams::WallClock;
 use onrush_types::{Code, Feature, InvocationId, Label, StoreName};
-use parking_lot::Mutex;
 use tokio::{
     sync::{Semaphore, watch},
     time::{Instant, sleep},
@@ -64,7 +63,6 @@ pub struct CallQueue {
     pub(crate) usage: UsageLimits,
     waiters: Semaphore,
     pub(crate) pressures: KnownPressures,
-    pub(crate) fullest_share: Mutex<f64>,
     pub(crate) writes_in_flight: WritesInFlight,
     pub(crate) attempts: LocalAttempts,
     pub(crate) health: HealthReports,
@@ -81,7 +79,6 @@ impl CallQueue {
             usage: UsageLimits::new(&config),
             waiters: Semaphore::new(config.waiters),
             pressures: KnownPressures::default(),
-            fullest_share: Mutex::default(),
             writes_in_flight: WritesInFlight::default(),
             attempts: LocalAttempts::new(),
             health: HealthReports::default(),

@@ -25,7 +25,6 @@ pub(crate) async fn run_upkeep(queue: Arc<CallQueue>, replica: Arc<dyn StoreRepl
     let mut counters = CounterSweep::default();
     loop {
         let Some(state) = replica.leading_state() else {
-            *queue.fullest_share.lock() = 0.0;
             sleep(IDLE_INTERVAL).await;
             continue;
         };

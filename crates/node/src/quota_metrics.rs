@@ -1,6 +1,6 @@
 //! Exports how much of each quota is used, and when the next token expires, so that operators are warned in time.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use metrics::{describe_gauge, gauge};
 use onrush_async_calls::CallQueue;
@@ -9,8 +9,10 @@ use onrush_kv::{KeySpace, Quota};
 use onrush_kv_raft::{GroupHost, StoreGroup};
 use onrush_objects::EmbeddedObjects;
 use onrush_seams::WallClock;
+use onrush_types::Label;
 use tokio::{sync::watch, time::interval};
 use tokio_util::sync::CancellationToken;
+use tracing::warn;
 
 use crate::{context::NodeContext, running_node::RunningNode};
 
@@ -18,6 +20,10 @@ const QUOTA_USED: &str = "onrush_node_quota_used_ratio";
 const TOKEN_REMAINING: &str = "onrush_cluster_token_remaining_seconds";
 
 const INTERVAL: Duration = Duration::from_secs(2);
+
+/// A namespace is logged when it reaches this part of a quota, and again after it was below the second one.
+const WARNING_RATIO: f64 = 0.8;
+const RECOVERED_RATIO: f64 = 0.7;
 
 /// A token with a shorter life is meant to expire.
 const LASTING_TOKEN_MS: u64 = 28 * 24 * 3_600 * 1_000;
@@ -58,10 +64,19 @@ impl QuotaMonitor {
             "seconds until the next token expires that was created for 28 days or more; `NaN` if there is none"
         );
         let mut ticks = interval(INTERVAL);
+        let mut warned = BTreeSet::new();
         while stop.run_until_cancelled(ticks.tick()).await.is_some() {
-            for (setting, used) in self.used_quotas() {
-                gauge!(QUOTA_USED, "setting" => setting).set(used);
+            let used = self.used_quotas();
+            gauge!(QUOTA_USED, "setting" => "stores.total-bytes").set(used.total);
+            gauge!(QUOTA_USED, "setting" => "objects.max-total").set(self.used_object_space());
+            for (setting, parts) in used.by_setting() {
+                gauge!(QUOTA_USED, "setting" => setting).set(parts.iter().map(|(_, part)| *part).fold(0.0, f64::max));
             }
+            let almost_full = used.find_almost_full(&warned);
+            for (setting, namespace) in almost_full.difference(&warned) {
+                warn!(%namespace, setting, "namespace has used 80 % of a quota");
+            }
+            warned = almost_full;
 
             let catalog = self.catalog.borrow().clone();
             let lives = catalog.tokens.values().map(|token| token.created_ms..token.expires_ms);
@@ -71,19 +86,16 @@ impl QuotaMonitor {
         Ok(())
     }
 
-    fn used_quotas(&self) -> [(&'static str, f64); 5] {
+    fn used_quotas(&self) -> UsedParts {
         let groups = [StoreGroup::Keys, StoreGroup::Objects];
         let states: Vec<_> = groups.into_iter().filter_map(|group| self.host.local_state(group)).collect();
-        // With S3, the disk is a cache that is meant to be full.
-        let object_bytes = if self.objects.is_in_service() { 0 } else { self.objects.stored_bytes() };
-        let used = used_parts(&states, self.quota);
-        [
-            ("stores.namespace-bytes", used.namespace),
-            ("stores.total-bytes", used.total),
-            ("objects.max-namespace", used.content),
-            ("objects.max-total", ratio(object_bytes, self.max_object_bytes)),
-            ("calls.namespace-bytes", self.calls.fullest_share()),
-        ]
+        let calls = self.host.local_state(StoreGroup::Calls).map(|state| self.calls.used_shares(&state));
+        UsedParts { calls: calls.unwrap_or_default(), ..used_parts(&states, self.quota) }
+    }
+
+    /// With S3, the disk is a cache that is meant to be full.
+    fn used_object_space(&self) -> f64 {
+        if self.objects.is_in_service() { 0.0 } else { ratio(self.objects.stored_bytes(), self.max_object_bytes) }
     }
 }
 
@@ -91,23 +103,51 @@ fn ratio(used: u64, limit: u64) -> f64 {
     used as f64 / limit.max(1) as f64
 }
 
-/// How much of each limit of a [`Quota`] is used.
+/// Settings, each with a namespace.
+type NamespaceQuotas = BTreeSet<(&'static str, Label)>;
+
+/// How much of each quota is used.
 #[derive(Default)]
 struct UsedParts {
-    namespace: f64,
+    /// By the fullest group.
     total: f64,
-    content: f64,
+    stores: Vec<(Label, f64)>,
+    content: Vec<(Label, f64)>,
+    calls: Vec<(Label, f64)>,
 }
 
-/// By the fullest of these groups, and of their namespaces.
+impl UsedParts {
+    fn by_setting(&self) -> [(&'static str, &[(Label, f64)]); 3] {
+        [
+            ("stores.namespace-bytes", &self.stores),
+            ("objects.max-namespace", &self.content),
+            ("calls.namespace-bytes", &self.calls),
+        ]
+    }
+
+    fn find_almost_full(&self, previous: &NamespaceQuotas) -> NamespaceQuotas {
+        let mut found = BTreeSet::new();
+        for (setting, parts) in self.by_setting() {
+            for (namespace, part) in parts.iter().filter(|(_, part)| *part >= RECOVERED_RATIO) {
+                let quota = (setting, namespace.clone());
+                if *part >= WARNING_RATIO || previous.contains(&quota) {
+                    found.insert(quota);
+                }
+            }
+        }
+        found
+    }
+}
+
+/// Without the calls.
 fn used_parts(states: &[Arc<KeySpace>], quota: Quota) -> UsedParts {
     let mut used = UsedParts::default();
     for state in states {
         let quota = quota.on_disk(state.disk_bytes);
         used.total = used.total.max(ratio(state.stored_bytes(None), quota.total_bytes));
         for namespace in state.namespaces() {
-            used.namespace = used.namespace.max(ratio(state.stored_bytes(Some(namespace)), quota.namespace_bytes));
-            used.content = used.content.max(ratio(state.content_bytes(namespace), quota.content_bytes));
+            used.stores.push((namespace.clone(), ratio(state.stored_bytes(Some(namespace)), quota.namespace_bytes)));
+            used.content.push((namespace.clone(), ratio(state.content_bytes(namespace), quota.content_bytes)));
         }
     }
     used
@@ -122,6 +162,16 @@ fn next_expiry(lives: impl Iterator<Item = std::ops::Range<u64>>, now_ms: u64) -
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_namespace_stays_almost_full_until_it_is_well_below_the_warning() {
+        let mut warned = BTreeSet::new();
+        for (part, expected) in [(0.75, 0), (0.8, 1), (0.75, 1), (0.6, 0)] {
+            let used = UsedParts { calls: vec![("shop".parse().unwrap(), part)], ..UsedParts::default() };
+            warned = used.find_almost_full(&warned);
+            assert_eq!(warned.len(), expected, "{part}");
+        }
+    }
 
     #[test]
     fn only_lasting_tokens_that_are_still_valid_count() {

@@ -127,3 +127,26 @@ async fn a_full_group_moves_to_the_disk_with_the_cluster_version_although_its_no
     assert_readable(&cluster, 1, &written).await;
     assert_large(&cluster, 2, &[0, 62, 63]).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_voter_warns_of_an_almost_full_queue_and_names_its_namespace() {
+    let mut cluster = Cluster::start_with(EXE, 3, "[tune.calls]\nnamespace-bytes = '4MiB'\n").await;
+    cluster.deploy(0, "echo", "echo", &[]).await;
+    cluster.onrush(0, &["queue", "pause", "echo"]).await.success();
+    wait_for_voters(&cluster, "calls").await;
+    let url = format!("{}/async-function/echo", cluster.members[0].gateway());
+    for _ in 0..70 {
+        // The last ones may be refused.
+        cluster.http.post(&url).body(vec![7; 60_000]).send().await.unwrap();
+    }
+
+    for node in 0..3 {
+        let has_warned = async || {
+            let status = cluster.onrush(node, &["cluster", "status"]).await;
+            let text = status.stdout + &status.stderr + &cluster.members[node].running().log();
+            let is_named = text.lines().any(|line| line.contains("80 % of a quota") && line.contains("default"));
+            if is_named && text.contains("% of [tune.calls] namespace-bytes is used") { Ok(()) } else { Err(text) }
+        };
+        wait::until("the warning", TIMEOUT, has_warned).await;
+    }
+}

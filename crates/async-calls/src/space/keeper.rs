@@ -37,11 +37,8 @@ struct Eviction<'a> {
 impl SpaceKeeper {
     /// Enforces the shares in this state of the store. The next round retries failed writes.
     pub(crate) async fn enforce(&mut self, queue: &Arc<CallQueue>, state: &Arc<KeySpace>) {
-        let space = StoreSpace::new(&queue.config, state.stored_bytes(None), state.disk_bytes);
+        let (space, share) = queue.divide_space(state);
         let view = CallsView { state, store: &queue.store, now_ms: 0 };
-        let usages: Vec<_> = state.accounts().map(|(_, account)| Usage::from(account)).collect();
-        let share = space.share(&usages);
-        *queue.fullest_share.lock() = usages.iter().map(|usage| usage.pinned_ratio(share)).fold(0.0, f64::max);
         let pressures =
             if queue.supports(Feature::FairCalls) { self.pressure_writes(view, space, share) } else { Vec::new() };
         tokio::join!(queue.write_changes(pressures), self.evict(queue, view, share));
@@ -95,10 +92,18 @@ impl SpaceKeeper {
 }
 
 impl CallQueue {
-    /// The part of its share that the fullest namespace needs for unfinished calls and idempotency keys. 0 unless this
-    /// node leads the calls.
-    pub fn fullest_share(&self) -> f64 {
-        *self.fullest_share.lock()
+    /// The part of its share that each namespace needs for unfinished calls and idempotency keys, in any replica.
+    pub fn used_shares(&self, state: &KeySpace) -> Vec<(Label, f64)> {
+        let (_, share) = self.divide_space(state);
+        let accounts = state.accounts();
+        accounts.map(|(namespace, account)| (namespace.clone(), Usage::from(account).pinned_ratio(share))).collect()
+    }
+
+    /// The space of the store, and the share of a namespace.
+    fn divide_space(&self, state: &KeySpace) -> (StoreSpace, u64) {
+        let space = StoreSpace::new(&self.config, state.stored_bytes(None), state.disk_bytes);
+        let usages: Vec<_> = state.accounts().map(|(_, account)| Usage::from(account)).collect();
+        (space, space.share(&usages))
     }
 }
 

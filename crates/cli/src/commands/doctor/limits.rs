@@ -75,7 +75,10 @@ pub(super) fn check_quotas<'a>(metrics: impl Iterator<Item = &'a str>) -> Vec<Fi
     let findings = fullest.into_iter().filter(|(_, used)| *used >= WARNING_RATIO).map(|(setting, used)| {
         let (section, key) = setting.split_once('.').unwrap_or_default();
         let found = format!("{:.0} % of [tune.{section}] {key} is used", (used * 100.0).floor());
-        let remedy = "Delete data, or raise the setting on all nodes";
+        let remedy = match key.contains("namespace") {
+            true => "Delete data, or raise the setting on all nodes. The log of a voter names the namespace",
+            false => "Delete data, or raise the setting on all nodes",
+        };
         if used >= FULL_RATIO { Finding::wrong("quota", found, remedy) } else { Finding::note("quota", found, remedy) }
     });
     findings.collect()
