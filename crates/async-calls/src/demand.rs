@@ -57,7 +57,7 @@ impl KnownDemand {
 }
 
 impl CallQueue {
-    /// The backlogs that more workers would shorten. Empty unless this node leads the calls.
+    /// The backlogs with calls that could start, or with an estimate. Empty unless this node leads the calls.
     pub fn backlogs(&self) -> Vec<FunctionBacklog> {
         self.demand.backlogs.lock().clone()
     }

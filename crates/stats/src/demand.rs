@@ -51,7 +51,7 @@ pub struct CallCost {
 pub struct FunctionBacklog {
     /// The function.
     pub name: FunctionName,
-    /// Calls that are due, including messages that wait in a broker.
+    /// Calls that more workers could start now, including messages that wait in a broker.
     pub due: u64,
     /// Attempts in progress.
     pub running: u64,

@@ -124,7 +124,7 @@ fn group_by_function(reports: &BTreeMap<NodeId, NodeReport>) -> BTreeMap<&Functi
         for function in report.functions.iter().filter(|function| function.activity.unserved_per_s > 0.0) {
             functions.entry(&function.name).or_default().unserved_per_s += function.activity.unserved_per_s;
         }
-        for backlog in &report.backlogs {
+        for backlog in report.backlogs.iter().filter(|backlog| backlog.due > 0) {
             functions.entry(&backlog.name).or_default().backlog = Some(backlog);
         }
     }

@@ -140,12 +140,12 @@ impl DispatcherState {
             AttemptOutcome::Responded(response) if response.status == 429 || response.status == 503 => {
                 aimd_limit.record_throttling(Instant::now());
             }
-            AttemptOutcome::Responded(_) => aimd_limit.record_response(load),
+            // The calls of a removed function need no worker, and would otherwise end four at a time.
+            AttemptOutcome::Responded(_) | AttemptOutcome::FunctionGone { .. } => aimd_limit.record_response(load),
             AttemptOutcome::Failed { .. }
             | AttemptOutcome::Lost(_)
             | AttemptOutcome::Interrupted
             | AttemptOutcome::Unstored { .. }
-            | AttemptOutcome::FunctionGone { .. }
             | AttemptOutcome::Undeliverable { .. } => aimd_limit.record_end(),
         }
 

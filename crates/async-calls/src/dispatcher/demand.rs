@@ -1,5 +1,7 @@
 //! Finds the backlogs that more workers would shorten. Calls that a pause, a delay, an order or the limit of a key
 //! holds back do not count, and neither do those of a function that answers 429 or 503.
+//!
+//! The time that a backlog takes is estimated from all its calls that are not delayed.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -45,25 +47,33 @@ impl Dispatcher {
         for name in functions {
             let queue = QueueName::of_function(&name);
             let aimd_limit = state.aimd_limits.get(&queue);
-            if is_paused(view, &name, &catalog) || aimd_limit.is_some_and(|limit| limit.is_throttled(now)) {
+            if is_paused(view, &name, &catalog) {
                 continue;
             }
 
             let function = limits.of_queue(&queue);
             let running = aimd_limit.map_or(0, AimdLimit::running) as u64;
-            let due = counter.count(&name, &function, running) + in_sources.get(&name).copied().unwrap_or_default();
+            let in_source = in_sources.get(&name).copied().unwrap_or_default();
+            let is_throttled = aimd_limit.is_some_and(|limit| limit.is_throttled(now));
+            let due = if is_throttled { 0 } else { counter.count(&name, &function, running) + in_source };
+            let waiting = due.max(counter.count_waiting(&name, running) + in_source);
+            if waiting == 0 {
+                continue;
+            }
+
+            let mut meter = meters.remove(&name).unwrap_or_default();
+            let drain = meter.estimate(waiting, counter.remaining_age(&queue), now);
+            if let Some(DrainEstimate { seconds, exceeds_max_age: true }) = drain
+                && !std::mem::replace(&mut meter.has_warned, true)
+            {
+                warn!(function = %name, waiting, seconds, "calls may reach max-age before their backlog has drained");
+            }
+            state.drain_meters.insert(name.clone(), meter);
+
             let max_per_s = function.rate.map(|rate| rate.interval().as_secs_f64().recip());
             let configured = self.queue.config.running.map(|limit| limit as u64);
             let max_running = function.concurrency.map(u64::from).into_iter().chain(configured).min();
-            if due > 0 {
-                let mut meter = meters.remove(&name).unwrap_or_default();
-                let drain = meter.estimate(due, counter.remaining_age(&queue), now);
-                if let Some(DrainEstimate { seconds, exceeds_max_age: true }) = drain
-                    && !std::mem::replace(&mut meter.has_warned, true)
-                {
-                    warn!(function = %name, due, seconds, "calls may reach max-age before their backlog has drained");
-                }
-                state.drain_meters.insert(name.clone(), meter);
+            if due > 0 || drain.is_some() {
                 backlogs.push(FunctionBacklog { name, due, running, max_per_s, max_running, drain });
             }
         }
@@ -105,10 +115,27 @@ impl DueCounter<'_> {
         if later == self.max_rows {
             return ready;
         }
-        let unfinished = self.view.entry(&count_key(name)).and_then(|entry| entry.as_counter());
-        let due = unfinished.unwrap_or_default().unsigned_abs().saturating_sub(running + later as u64);
+        let due = self.count_unfinished(name).saturating_sub(running + later as u64);
         // Calls that share an ordering key say nothing about the rest of the queue.
         if ready < read as u64 { ready.max(due * unordered / read as u64) } else { ready.max(due) }
+    }
+
+    /// The calls that neither run nor are delayed. If both kinds are too many to read, delayed ones are included.
+    fn count_waiting(&self, name: &FunctionName, running: u64) -> u64 {
+        let queue = QueueName::of_function(name);
+        let later = self.view.later_rows(&queue).take(self.max_rows).count();
+        if later == self.max_rows {
+            let rows = FairRows::new(self.view, &queue, Turn::New, String::new(), |_: &str| usize::MAX);
+            let due = rows.take(self.max_rows).count();
+            if due < self.max_rows {
+                return due as u64;
+            }
+        }
+        self.count_unfinished(name).saturating_sub(running + later as u64)
+    }
+
+    fn count_unfinished(&self, name: &FunctionName) -> u64 {
+        self.view.entry(&count_key(name)).and_then(|entry| entry.as_counter()).unwrap_or_default().unsigned_abs()
     }
 
     /// The time until the next call of a queue reaches its maximum age.

@@ -207,10 +207,14 @@ async fn a_backlog_includes_its_source_names_its_limits_and_ends_with_a_pause() 
 
 #[tokio::test(start_paused = true)]
 async fn a_backlog_says_how_long_it_takes_and_whether_calls_become_too_old_first() {
-    for (max_age, exceeds_max_age) in [(200 * SECOND, false), (90 * SECOND, true)] {
-        let cluster = LimitedBench::new("rate = '10/s'", Duration::ZERO).await;
+    for (limits, key, max_age, exceeds_max_age) in [
+        ("rate = '10/s'", "", 200 * SECOND, false),
+        ("rate = '10/s'", "", 90 * SECOND, true),
+        ("per-key = { rate = '10/s' }", "a", 90 * SECOND, true),
+    ] {
+        let cluster = LimitedBench::new(limits, Duration::ZERO).await;
         let policy = AsyncPolicy { max_age: Some(max_age), ..AsyncPolicy::default() };
-        cluster.send("", 1_000, &CallOptions { policy, ..CallOptions::default() }).await;
+        cluster.send(key, 1_000, &CallOptions { policy, ..CallOptions::default() }).await;
         let _leader = cluster.lead_as(1);
         sleep(41 * SECOND).await;
 
