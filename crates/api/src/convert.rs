@@ -26,8 +26,8 @@ pub(crate) use self::program::{artifact_from_wire, artifact_to_wire, image_from_
 pub(crate) use self::{
     app::{add_database, app_name, app_to_wire, certificate_to_wire, database_spec, release_done, release_request},
     async_call::{
-        backlog_to_wire, call_id, call_to_wire, held_work_to_wire, letter_change_to_wire, letter_filter,
-        optional_namespace, page_to_wire, stored_request_to_wire,
+        backlog_to_wire, call_id, call_to_wire, held_work_to_wire, letter_change, letter_filter, optional_namespace,
+        page_to_wire, stored_request_to_wire,
     },
     queue_limits::queue_limits,
     release::{alias_name, alias_request, alias_to_wire, publish_request, published_to_wire, set_alias_reply},

@@ -28,6 +28,8 @@ pub struct LetterFilter {
     pub id: Option<InvocationId>,
     /// Selects dead letters by the reason for their failure.
     pub end: Option<CallEnd>,
+    /// Selects those after the `next` of a page or of a change.
+    pub after: Option<String>,
 }
 
 /// One page of dead letters. A filtered page can be empty although more pages follow.
@@ -40,14 +42,14 @@ pub struct LetterPage {
 }
 
 /// The result of a redrive or a purge.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct LetterChange {
     /// The number of dead letters that were redriven or purged.
     pub changed: usize,
     /// The number of dead letters that could not be redriven because their request has expired.
     pub skipped: usize,
-    /// Whether the operation stopped at its limit.
-    pub has_more: bool,
+    /// Where to continue, if the operation stopped at its limit.
+    pub next: Option<String>,
 }
 
 impl LetterFilter {
@@ -59,36 +61,49 @@ impl LetterFilter {
         }
     }
 
-    fn matches(&self, id: InvocationId, letter: &EndedCall) -> bool {
-        self.id.is_none_or(|wanted| wanted == id) && self.end.is_none_or(|wanted| wanted == letter.end)
+    fn matches(&self, letter: &EndedCall) -> bool {
+        let FunctionName { namespace, name } = &letter.call.function;
+        let has_name = self.function.as_ref().is_none_or(|wanted| wanted == name);
+        self.namespace.as_ref().is_none_or(|wanted| wanted == namespace && has_name)
+            && self.end.is_none_or(|wanted| wanted == letter.end)
     }
 }
 
-/// Parses the function and the id from the key of an index row.
-fn parse_index(key: &Key) -> Option<(FunctionName, InvocationId)> {
-    let mut parts = key.as_str().split('/').skip(1);
-    let function = FunctionName::new(parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
-    Some((function, parts.next()?.parse().ok()?))
+/// Parses the id from the key of an index row.
+fn parse_index(key: &Key) -> Option<InvocationId> {
+    key.as_str().rsplit('/').next()?.parse().ok()
 }
 
 impl CallQueue {
-    /// Lists one page of dead letters. `after` is the previous page's [`LetterPage::next`].
+    /// Lists one page of dead letters.
     ///
     /// # Errors
     /// The store is unavailable.
-    pub async fn dead_letters(&self, filter: &LetterFilter, after: Option<&str>) -> Result<LetterPage, StoreError> {
-        let found = self.find_letters(filter, after).await?;
+    pub async fn dead_letters(&self, filter: &LetterFilter) -> Result<LetterPage, StoreError> {
+        let found = self.find_letters(filter, PAGE).await?;
         let letters = found.letters.into_iter().map(|FoundLetter { id, letter, .. }| (id, letter)).collect();
         Ok(LetterPage { letters, next: found.next })
     }
 
-    async fn find_letters(&self, filter: &LetterFilter, after: Option<&str>) -> Result<FoundLetters, StoreError> {
-        let after = after.and_then(|after| format!("d/{after}").parse().ok());
-        let range = KeyRange { prefix: filter.prefix(), after, limit: PAGE };
+    /// The ids of up to `limit` dead letters that may match, and the cursor after them if there are more.
+    async fn read_index(
+        &self,
+        filter: &LetterFilter,
+        limit: usize,
+    ) -> Result<(Vec<InvocationId>, Option<String>), StoreError> {
+        if let Some(id) = filter.id {
+            return Ok((vec![id], None));
+        }
+        let after = filter.after.as_ref().and_then(|after| format!("d/{after}").parse().ok());
+        let range = KeyRange { prefix: filter.prefix(), after, limit: limit.clamp(1, PAGE) };
         let index = self.parts.keys.list(&self.store, &range, Consistency::Fresh).await?;
-        let last = index.entries.last().map(|(key, _)| key.as_str().trim_start_matches("d/").to_owned());
+        let last = index.entries.last().and_then(|(key, _)| key.as_str().strip_prefix("d/"));
+        let ids = index.entries.iter().filter_map(|(key, _)| parse_index(key)).collect();
+        Ok((ids, last.filter(|_| index.has_more).map(str::to_owned)))
+    }
 
-        let ids: Vec<_> = index.entries.iter().filter_map(|(key, _)| parse_index(key)).map(|(_, id)| id).collect();
+    async fn find_letters(&self, filter: &LetterFilter, limit: usize) -> Result<FoundLetters, StoreError> {
+        let (ids, next) = self.read_index(filter, limit).await?;
         let keys: Vec<_> = ids.iter().map(|id| dead_letter_key(*id)).collect();
         let entries = self.parts.keys.get(&self.store, &keys, Consistency::Fresh).await?;
 
@@ -96,11 +111,11 @@ impl CallQueue {
         for (id, entry) in ids.into_iter().zip(entries) {
             let Some(entry) = entry else { continue };
             let letter = EndedCall::decode(&entry.value)?;
-            if filter.matches(id, &letter) {
+            if filter.matches(&letter) {
                 letters.push(FoundLetter { id, letter, revision: entry.revision });
             }
         }
-        Ok(FoundLetters { letters, next: last.filter(|_| index.has_more) })
+        Ok(FoundLetters { letters, next })
     }
 
     /// Redrives up to `limit` dead letters, resetting their attempts and age. `per_second` spreads their start times.
@@ -114,16 +129,11 @@ impl CallQueue {
         limit: usize,
     ) -> Result<LetterChange, StoreError> {
         let mut change = LetterChange::default();
-        let mut after = None;
+        let mut filter = filter.clone();
         loop {
-            let page = self.find_letters(filter, after.as_deref()).await?;
+            let page = self.find_letters(&filter, limit - change.changed).await?;
             let mut writes = Vec::new();
             for FoundLetter { id, letter, revision } in page.letters {
-                if change.changed >= limit {
-                    self.write_all(writes).await?;
-                    return Ok(LetterChange { has_more: true, ..change });
-                }
-
                 let delay_ms = per_second.map_or(0, |rate| change.changed as u64 * 1_000 / u64::from(rate.max(1)));
                 match self.revive(id, letter.call, delay_ms).await? {
                     Some(revived) => {
@@ -135,8 +145,10 @@ impl CallQueue {
             }
 
             self.write_all(writes).await?;
-            let Some(next) = page.next else { return Ok(change) };
-            after = Some(next);
+            if page.next.is_none() || change.changed >= limit {
+                return Ok(LetterChange { next: page.next, ..change });
+            }
+            filter.after = page.next;
         }
     }
 
@@ -180,12 +192,9 @@ impl CallQueue {
     /// A read or write failed. Some dead letters may already have been deleted.
     pub async fn purge(&self, filter: &LetterFilter, limit: usize) -> Result<LetterChange, StoreError> {
         let mut change = LetterChange::default();
-        let mut after = None;
+        let mut filter = filter.clone();
         loop {
-            let page = self.find_letters(filter, after.as_deref()).await?;
-            let mut letters = page.letters;
-            change.has_more = letters.len() > limit - change.changed;
-            letters.truncate(limit - change.changed);
+            let FoundLetters { letters, next } = self.find_letters(&filter, limit - change.changed).await?;
             change.changed += letters.len();
 
             let mut bodies = Vec::new();
@@ -198,8 +207,10 @@ impl CallQueue {
             self.write_all(purges).await?;
             self.delete_bodies(&bodies).await;
 
-            let Some(next) = page.next.filter(|_| !change.has_more) else { return Ok(change) };
-            after = Some(next);
+            if next.is_none() || change.changed >= limit {
+                return Ok(LetterChange { next, ..change });
+            }
+            filter.after = next;
         }
     }
 

@@ -10,7 +10,7 @@ use onrush_stats::DrainEstimate;
 use onrush_types::{InvocationId, Label};
 
 use super::{field, namespace};
-use crate::{ApiError, operations::CallPage};
+use crate::{ApiError, operations::CallPage, views::DeadLettersView};
 
 /// A call without its request and its reply.
 pub(crate) fn call_to_wire(id: InvocationId, call: &StoredCall) -> v1::AsyncCall {
@@ -72,7 +72,7 @@ pub(crate) fn optional_namespace(text: &str) -> Result<Option<Label>, ApiError> 
 }
 
 /// Which dead letters a request is about.
-pub(crate) fn letter_filter(wire: &v1::DeadLetterFilter) -> Result<LetterFilter, ApiError> {
+pub(crate) fn letter_filter(wire: &v1::DeadLetterFilter, after: String) -> Result<LetterFilter, ApiError> {
     let v1::DeadLetterFilter { namespace, function, id, reason } = wire;
     if namespace.is_empty() && !function.is_empty() {
         return Err(ApiError::bad_request("namespace: required with a function"));
@@ -87,13 +87,19 @@ pub(crate) fn letter_filter(wire: &v1::DeadLetterFilter) -> Result<LetterFilter,
         function: (!function.is_empty()).then(|| field("function", function)).transpose()?,
         id: (!id.is_empty()).then(|| call_id(id)).transpose()?,
         end: (!reason.is_empty()).then(parse_end).transpose()?,
+        after: Some(after).filter(|after| !after.is_empty()),
     })
 }
 
 /// What a change of dead letters has done.
-pub(crate) fn letter_change_to_wire(change: LetterChange) -> v1::DeadLettersReply {
+pub(crate) fn letter_change(change: LetterChange) -> DeadLettersView {
     let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
-    v1::DeadLettersReply { changed: count(change.changed), skipped: count(change.skipped), more: change.has_more }
+    DeadLettersView {
+        changed: count(change.changed),
+        skipped: count(change.skipped),
+        more: change.next.is_some(),
+        next: change.next,
+    }
 }
 
 pub(crate) const fn held_work_to_wire(held: onrush_async_calls::HeldWork) -> v1::HeldWork {

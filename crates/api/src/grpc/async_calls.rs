@@ -80,20 +80,20 @@ impl Calls for GrpcService {
         request: Request<ListDeadLettersRequest>,
     ) -> Result<Response<ListCallsReply>, Status> {
         let ListDeadLettersRequest { filter, after } = request.into_inner();
-        let filter = convert::letter_filter(&filter.unwrap_or_default())?;
-        Ok(Response::new(convert::page_to_wire(&self.0.dead_letters(&filter, &after).await?)))
+        let filter = convert::letter_filter(&filter.unwrap_or_default(), after)?;
+        Ok(Response::new(convert::page_to_wire(&self.0.dead_letters(&filter).await?)))
     }
 
     async fn redrive(&self, request: Request<RedriveRequest>) -> Result<Response<DeadLettersReply>, Status> {
         let RedriveRequest { filter, per_second } = request.into_inner();
-        let filter = convert::letter_filter(&filter.unwrap_or_default())?;
+        let filter = convert::letter_filter(&filter.unwrap_or_default(), String::new())?;
         let change = self.0.redrive(filter, Some(per_second).filter(|rate| *rate > 0)).await?;
-        Ok(Response::new(convert::letter_change_to_wire(change)))
+        Ok(Response::new(convert::letter_change(change).into()))
     }
 
     async fn purge(&self, request: Request<PurgeRequest>) -> Result<Response<DeadLettersReply>, Status> {
-        let filter = convert::letter_filter(&request.into_inner().filter.unwrap_or_default())?;
-        Ok(Response::new(convert::letter_change_to_wire(self.0.purge(filter).await?)))
+        let filter = convert::letter_filter(&request.into_inner().filter.unwrap_or_default(), String::new())?;
+        Ok(Response::new(convert::letter_change(self.0.purge(filter).await?).into()))
     }
 
     async fn get_paused(&self, request: Request<GetPausedRequest>) -> Result<Response<GetPausedReply>, Status> {

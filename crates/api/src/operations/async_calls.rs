@@ -144,9 +144,9 @@ impl Api {
     }
 
     /// Dead letters, in the same way.
-    pub(crate) async fn dead_letters(&self, filter: &LetterFilter, after: &str) -> Result<CallPage, ApiError> {
+    pub(crate) async fn dead_letters(&self, filter: &LetterFilter) -> Result<CallPage, ApiError> {
         self.allow_list(filter.namespace.as_ref(), Operation::ListCalls)?;
-        let page = self.parts.calls.dead_letters(filter, Some(after).filter(|after| !after.is_empty())).await?;
+        let page = self.parts.calls.dead_letters(filter).await?;
         let letters = page.letters.into_iter().map(|(id, letter)| (id, StoredCall::Ended(Box::new(letter)))).collect();
         Ok(CallPage { calls: self.readable(letters, filter.namespace.as_ref()), next: page.next })
     }

@@ -93,7 +93,7 @@ struct LetterQuery {
     id: String,
     /// Only dead letters with this reason, such as `too_old`.
     reason: String,
-    /// For lists: `next` of the previous page.
+    /// `next` of the previous response.
     after: String,
     /// For a redrive: calls that start per second; 0 for no limit.
     rate: u32,
@@ -256,7 +256,7 @@ async fn list_dead_letters(
     QueryParams(query): QueryParams<LetterQuery>,
 ) -> JsonResult<AsyncCallPageView> {
     let (filter, after, _) = query.into_parts();
-    let page = api.dead_letters(&convert::letter_filter(&filter)?, &after).await?;
+    let page = api.dead_letters(&convert::letter_filter(&filter, after)?).await?;
     Ok(Json(convert::page_to_wire(&page).into()))
 }
 
@@ -270,9 +270,9 @@ async fn redrive_dead_letters(
     State(api): State<Arc<Api>>,
     QueryParams(query): QueryParams<LetterQuery>,
 ) -> JsonResult<DeadLettersView> {
-    let (filter, _, per_second) = query.into_parts();
-    let change = api.redrive(convert::letter_filter(&filter)?, per_second).await?;
-    Ok(Json(convert::letter_change_to_wire(change).into()))
+    let (filter, after, per_second) = query.into_parts();
+    let change = api.redrive(convert::letter_filter(&filter, after)?, per_second).await?;
+    Ok(Json(convert::letter_change(change)))
 }
 
 /// Deletes dead letters.
@@ -285,8 +285,9 @@ async fn purge_dead_letters(
     State(api): State<Arc<Api>>,
     QueryParams(query): QueryParams<LetterQuery>,
 ) -> JsonResult<DeadLettersView> {
-    let change = api.purge(convert::letter_filter(&query.into_parts().0)?).await?;
-    Ok(Json(convert::letter_change_to_wire(change).into()))
+    let (filter, after, _) = query.into_parts();
+    let change = api.purge(convert::letter_filter(&filter, after)?).await?;
+    Ok(Json(convert::letter_change(change)))
 }
 
 /// Returns whether the function's asynchronous calls are paused.

@@ -1,7 +1,7 @@
 //! Documents of asynchronous calls.
 
 use onrush_proto::v1;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::openapi::enums::{CallState, DeadLetterReason};
@@ -142,7 +142,7 @@ impl From<v1::Backlog> for BacklogView {
 }
 
 /// What a change of dead letters has done.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 #[schema(as = DeadLetters)]
 pub struct DeadLettersView {
     /// Dead letters that were sent again or deleted.
@@ -151,12 +151,14 @@ pub struct DeadLettersView {
     pub skipped: u32,
     /// Whether there are more than one request changes.
     pub more: bool,
+    /// With `more`: the `after` of the next request, which then skips calls that have failed again.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub next: Option<String>,
 }
 
-impl From<v1::DeadLettersReply> for DeadLettersView {
-    fn from(reply: v1::DeadLettersReply) -> Self {
-        let v1::DeadLettersReply { changed, skipped, more } = reply;
-        Self { changed, skipped, more }
+impl From<DeadLettersView> for v1::DeadLettersReply {
+    fn from(view: DeadLettersView) -> Self {
+        Self { changed: view.changed, skipped: view.skipped, more: view.more }
     }
 }
 

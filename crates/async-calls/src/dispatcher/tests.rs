@@ -104,6 +104,35 @@ async fn a_call_runs_and_its_reply_is_kept() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_redrive_in_parts_sends_each_letter_once_although_it_fails_again() {
+    let invoke = FakeInvoke::new();
+    let bench = Bench::start(invoke.clone()).await;
+    for _ in 0..20 {
+        invoke.then(Ok(Response::builder().status(400).body(Body::empty()).unwrap())).await;
+    }
+    let mut ids = Vec::new();
+    for _ in 0..5 {
+        ids.push(bench.accept("a", CallOptions::default()).await);
+    }
+
+    let mut filter = LetterFilter::default();
+    for expected in [(2, true), (2, true), (1, false)] {
+        for id in &ids {
+            bench.end_of(*id).await;
+        }
+        let change = bench.queue.redrive(&filter, None, 2).await.unwrap();
+        assert_eq!((change.changed, change.next.is_some()), expected);
+        filter.after = change.next;
+    }
+
+    bench.end_of(ids[0]).await;
+    for (namespace, expected) in [("other", 0), ("default", 1)] {
+        let one = LetterFilter { namespace: namespace.parse().ok(), id: Some(ids[0]), ..LetterFilter::default() };
+        assert_eq!(bench.queue.purge(&one, 9).await.unwrap().changed, expected, "{namespace}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_failing_call_is_repeated_and_then_a_dead_letter_that_can_be_sent_again() {
     let invoke = FakeInvoke::new();
     let bench = Bench::start(invoke.clone()).await;
@@ -116,12 +145,12 @@ async fn a_failing_call_is_repeated_and_then_a_dead_letter_that_can_be_sent_agai
     assert_eq!(ended.why, "trap");
 
     let filter = LetterFilter { namespace: Some(mail().namespace), ..LetterFilter::default() };
-    let letters = bench.queue.dead_letters(&filter, None).await.unwrap().letters;
+    let letters = bench.queue.dead_letters(&filter).await.unwrap().letters;
     assert_eq!(letters.iter().map(|(id, _)| *id).collect::<Vec<_>>(), [id]);
 
     assert_eq!(bench.queue.redrive(&filter, Some(1), 10).await.unwrap().changed, 1);
     assert_eq!(bench.end_of(id).await.end, CallEnd::Finished);
-    assert!(bench.queue.dead_letters(&filter, None).await.unwrap().letters.is_empty());
+    assert!(bench.queue.dead_letters(&filter).await.unwrap().letters.is_empty());
 }
 
 #[tokio::test(start_paused = true)]

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use onrush_api::views::{AsyncCallView, BacklogView, DeadLettersView, HeldWorkView};
 use onrush_proto::v1::{
-    AsyncCall, DeadLetterFilter, DeadLettersReply, DescribeCallRequest, DescribeHeldRequest, GetBacklogRequest,
-    GetPausedRequest, GetResultReply, HeldWork, InvokeRequest, ListCallsRequest, ListDeadLettersRequest, PurgeRequest,
-    RedriveRequest, ReleaseRequest, SetPausedRequest,
+    AsyncCall, DeadLetterFilter, DescribeCallRequest, DescribeHeldRequest, GetBacklogRequest, GetPausedRequest,
+    GetResultReply, HeldWork, InvokeRequest, ListCallsRequest, ListDeadLettersRequest, ReleaseRequest,
+    SetPausedRequest,
 };
 use onrush_types::{Code, DEFAULT_NAMESPACE, InvocationId};
-use reqwest::{Body, Response};
+use reqwest::{Body, Method, Response};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -29,6 +29,9 @@ use crate::{
 
 /// Maximum number of calls in a list.
 const MAX_LISTED: usize = 1_000;
+
+/// A page has 100 calls of all namespaces before it is filtered.
+const MAX_PAGES: usize = 10_000;
 
 /// Has a call accepted, and prints its id.
 pub(super) async fn start(context: &CommandContext, request: InvokeRequest) -> Result<(), CliError> {
@@ -94,13 +97,16 @@ async fn list(context: &CommandContext) -> Result<(), CliError> {
     let namespace = context.namespace.clone().unwrap_or_default();
     let mut request = ListCallsRequest { namespace, after: String::new(), limit: 0 };
     let mut calls = Vec::new();
-    loop {
+    for _ in 0..MAX_PAGES {
         let page = client.calls().list(request.clone()).await?.into_inner();
         calls.extend(page.calls);
         request.after = page.next;
         if request.after.is_empty() || calls.len() >= MAX_LISTED {
             break;
         }
+    }
+    if !request.after.is_empty() && calls.len() < MAX_LISTED {
+        output::print_note("only the oldest million calls were searched; `onrush queue backlog NAME` counts all");
     }
     print_calls(context, calls, !request.after.is_empty(), "no asynchronous calls wait or run")?;
     print_held_hint(context).await;
@@ -380,42 +386,51 @@ fn describe_letter(call: &AsyncCall) -> String {
 
 async fn redrive(context: &CommandContext, args: &LetterArgs, rate: Option<u32>) -> Result<(), CliError> {
     let filter = letter_filter(context, args, DEFAULT_NAMESPACE)?;
-    let client = context.connect().await?;
-    let mut total = DeadLettersReply::default();
-    loop {
-        let request = RedriveRequest { filter: Some(filter.clone()), per_second: rate.unwrap_or_default() };
-        let reply = client.calls().redrive(request).await?.into_inner();
-        add(&mut total, &reply);
-        // With a rate, the next ones begin after these.
-        if !reply.more || rate.is_some() {
-            return print_change(context, &filter, total, "sent again").await;
-        }
-    }
+    let total = change_letters(context, Method::POST, "/v1/dead-letters/redrive", &filter, rate).await?;
+    print_change(context, &filter, total, "sent again").await
 }
 
 async fn purge(context: &CommandContext, args: &LetterArgs) -> Result<(), CliError> {
     let filter = letter_filter(context, args, DEFAULT_NAMESPACE)?;
-    let client = context.connect().await?;
-    let mut total = DeadLettersReply::default();
-    loop {
-        let reply = client.calls().purge(PurgeRequest { filter: Some(filter.clone()) }).await?.into_inner();
-        add(&mut total, &reply);
-        if !reply.more {
-            return print_change(context, &filter, total, "deleted").await;
-        }
-    }
+    let total = change_letters(context, Method::DELETE, "/v1/dead-letters", &filter, None).await?;
+    print_change(context, &filter, total, "deleted").await
 }
 
-fn add(total: &mut DeadLettersReply, reply: &DeadLettersReply) {
-    total.changed += reply.changed;
-    total.skipped = reply.skipped;
-    total.more = reply.more;
+/// Repeats a request until it has covered all letters. With a rate it stops after one, whose calls must begin first.
+async fn change_letters(
+    context: &CommandContext,
+    method: Method,
+    path: &str,
+    filter: &DeadLetterFilter,
+    rate: Option<u32>,
+) -> Result<DeadLettersView, CliError> {
+    let client = context.connect().await?;
+    let DeadLetterFilter { namespace, function, id, reason } = filter;
+    let mut total = DeadLettersView::default();
+    loop {
+        let query = form_urlencoded::Serializer::new(String::new())
+            .extend_pairs([("namespace", namespace), ("function", function), ("id", id), ("reason", reason)])
+            .extend_pairs(total.next.iter().map(|next| ("after", next)))
+            .extend_pairs(rate.map(|rate| ("rate", rate.to_string())))
+            .finish();
+        let request = http::Request::builder().method(&method).uri(format!("{path}?{query}")).body(Body::default());
+        let response = client.send(request.map_err(|error| CliError::bad_request(error.to_string()))?).await?;
+        let part = response.json::<DeadLettersView>().await;
+        let part = part.map_err(|error| CliError::new(Code::OutcomeUnknown, format!("invalid response: {error}")))?;
+
+        // An older node has no cursor, so each request skips the same letters again.
+        let skipped = part.skipped + if total.next.is_some() { total.skipped } else { 0 };
+        total = DeadLettersView { changed: total.changed + part.changed, skipped, ..part };
+        if !total.more || rate.is_some() {
+            return Ok(total);
+        }
+    }
 }
 
 async fn print_change(
     context: &CommandContext,
     filter: &DeadLetterFilter,
-    total: DeadLettersReply,
+    total: DeadLettersView,
     done: &str,
 ) -> Result<(), CliError> {
     // Not an error, because dead letters outlive their function.
@@ -426,7 +441,7 @@ async fn print_change(
         output::print_note(format_args!("warning: {why}"));
     }
     if context.format == OutputFormat::Json {
-        return output::print_json(&DeadLettersView::from(total));
+        return output::print_json(&total);
     }
     output::print_line(format_args!("{} dead letters {done}", total.changed))?;
     if total.skipped > 0 {

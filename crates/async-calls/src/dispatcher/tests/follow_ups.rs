@@ -79,7 +79,7 @@ async fn a_function_that_is_its_own_destination_runs_16_times_and_leaves_a_dead_
     let depths: Vec<_> = recorder.requests.lock().iter().map(|(_, headers, _)| header_depth(headers)).collect();
     assert_eq!(depths, (1..=16).collect::<Vec<_>>());
     let filter = LetterFilter::default();
-    let letters = bench.queue.dead_letters(&filter, None).await.unwrap().letters;
+    let letters = bench.queue.dead_letters(&filter).await.unwrap().letters;
     assert!(letters.len() == 1 && letters[0].1.why.contains("chain of 16 calls"), "{letters:?}");
 
     bench.queue.redrive(&filter, None, 1).await.unwrap();
