@@ -12,8 +12,7 @@ mod operation; // the permission of each operation
 use std::sync::{Arc, LazyLock};
 
 use axum::{
-    extract::{Request, State},
-    middleware::Next,
+    extract::Request,
     response::{IntoResponse as _, Response},
 };
 use http::{HeaderMap, Uri, header};
@@ -79,9 +78,13 @@ impl ReadAccess {
 const PUBLIC_SERVICES: [&str; 2] = ["/grpc.health.v1.Health/", "/grpc.reflection."];
 
 /// Middleware: authenticates the caller and stores it for the duration of the request.
-pub(crate) async fn authenticate(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
+pub(crate) async fn authenticate<F: Future<Output = Response>>(
+    api: &Api,
+    request: Request,
+    next: impl FnOnce(Request) -> F,
+) -> Response {
     if api.parts.authority.is_none() {
-        return next.run(request).await;
+        return next(request).await;
     }
     let kind = request.headers().get(header::CONTENT_TYPE).map(|kind| kind.as_bytes());
     let is_grpc = kind.is_some_and(|kind| kind.starts_with(b"application/grpc"));
@@ -138,13 +141,17 @@ impl Api {
         Ok(())
     }
 
-    async fn run_authenticated(&self, request: Request, next: Next) -> Result<Response, ApiError> {
+    async fn run_authenticated<F: Future<Output = Response>>(
+        &self,
+        request: Request,
+        next: impl FnOnce(Request) -> F,
+    ) -> Result<Response, ApiError> {
         let caller = self.find_caller(request.headers(), request.uri())?;
         match caller {
             // Refused before the body is read.
             Caller::Anonymous if !is_public(request.uri().path()) => Err(token_required()),
-            Caller::Anonymous => self.anonymous_requests.run(CALLER.scope(Caller::Anonymous, next.run(request))).await,
-            caller => Ok(CALLER.scope(caller, next.run(request)).await),
+            Caller::Anonymous => self.anonymous_requests.run(CALLER.scope(Caller::Anonymous, next(request))).await,
+            caller => Ok(CALLER.scope(caller, next(request)).await),
         }
     }
 

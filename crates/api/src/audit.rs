@@ -15,11 +15,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use axum::{
-    extract::{Request, State},
-    middleware::Next,
-    response::Response,
-};
+use axum::{extract::Request, response::Response};
 use onrush_server::PeerAddress;
 use onrush_types::{Code, RequestId, Revision};
 use tracing::error;
@@ -117,10 +113,14 @@ pub(crate) fn set_refusal(code: Code) {
 }
 
 /// Middleware: records requests that wanted to change something and were refused before the change began.
-pub(crate) async fn record_refusals(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
+pub(crate) async fn record_refusals<F: Future<Output = Response>>(
+    api: &Api,
+    request: Request,
+    next: impl FnOnce(Request) -> F,
+) -> Response {
     let context = AuditContext::new(&request);
     let is_change = change::is_change(request.method(), request.uri().path(), api.parts.frontends.is_call);
-    let response = CONTEXT.scope(Arc::clone(&context), next.run(request)).await;
+    let response = CONTEXT.scope(Arc::clone(&context), next(request)).await;
     if is_change && !context.details().is_recorded {
         api.record_refusal(&context, record::outcome(&response)).await;
     }

@@ -3,10 +3,10 @@
 //! Browsers send `Origin` with every change, and `Sec-Fetch-Site` to HTTPS and loopback URLs. Other clients send
 //! neither, so they can use any name for the node.
 
-use std::{net::IpAddr, sync::Arc};
+use std::net::IpAddr;
 
 use axum::{
-    extract::{Request, State},
+    extract::Request,
     middleware::Next,
     response::{IntoResponse as _, Response},
 };
@@ -59,7 +59,7 @@ const fn default_port(is_https: bool) -> u16 {
 }
 
 /// Middleware: refuses requests for hosts that are not allowed, and changes from pages of other sites.
-pub(crate) async fn refuse_other_sites(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
+pub(crate) async fn refuse_other_sites(api: &Api, request: Request, next: Next) -> Response {
     match api.check_host(&request).and_then(|()| api.check_page(&request)) {
         Ok(()) => next.run(request).await,
         Err(why) => ApiError::new(Code::Forbidden, why).into_response(),

@@ -168,18 +168,19 @@ impl Api {
         self.run_owned(permit, with_author(work)).await
     }
 
-    /// The same for a change that has its permit already.
-    async fn run_owned<T: Send + 'static>(
+    /// The same for a change that has its permit already. It is boxed, because each wrapper would copy it.
+    fn run_owned<T: Send + 'static>(
         self: &Arc<Self>,
         permit: OwnedSemaphorePermit,
         work: impl Future<Output = Result<T, ApiError>> + Send + 'static,
-    ) -> Result<T, ApiError> {
+    ) -> impl Future<Output = Result<T, ApiError>> {
+        let work = Box::pin(work);
         let task = self.tasks.spawn(self.run_recorded(as_platform(async move {
             let outcome = work.await;
             drop(permit);
             outcome
         })));
-        task.await.unwrap_or_else(|error| Err(lost_outcome(&error)))
+        async { task.await.unwrap_or_else(|error| Err(lost_outcome(&error))) }
     }
 }
 

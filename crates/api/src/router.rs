@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use axum::{
     Router,
-    extract::{DefaultBodyLimit, Request},
-    middleware,
+    extract::{DefaultBodyLimit, Request, State},
+    middleware::{self, Next},
     response::{IntoResponse as _, Response},
     routing::MethodRouter,
 };
@@ -57,11 +57,15 @@ fn build_router(api: Arc<Api>, grpc: Routes) -> Router {
         .method_not_allowed_fallback(method_not_allowed)
         .fallback(fallback)
         // Handlers limit their bodies themselves, because an artifact may be larger than a document.
-        .layer(DefaultBodyLimit::disable())
-        .layer(middleware::from_fn_with_state(Arc::clone(&api), cross_site::refuse_other_sites))
-        .layer(middleware::from_fn_with_state(Arc::clone(&api), access::authenticate))
-        .layer(middleware::from_fn_with_state(Arc::clone(&api), audit::record_refusals))
+        .layer((middleware::from_fn_with_state(Arc::clone(&api), guard_request), DefaultBodyLimit::disable()))
         .with_state(api)
+}
+
+/// All checks are one layer, because each layer clones those inside it for every request.
+async fn guard_request(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
+    let check_site = |request| cross_site::refuse_other_sites(&api, request, next);
+    let authenticate = |request| access::authenticate(&api, request, check_site);
+    audit::record_refusals(&api, request, authenticate).await
 }
 
 /// axum adds the `Allow` header.

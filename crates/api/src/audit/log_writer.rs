@@ -23,6 +23,9 @@ use crate::AuditConfig;
 /// Maximum number of lines that wait for the disk.
 const MAX_PENDING: usize = 1_024;
 
+/// This many lines are written without waiting for more.
+const MAX_GATHERED: usize = 64;
+
 /// Why a line is not on disk.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
@@ -81,19 +84,38 @@ impl RollingLog {
     /// Appends a line. Returns when it is in the file, which is not flushed yet.
     pub(super) async fn write(self: &Arc<Self>, line: String) -> Result<(), WriteError> {
         let (written, outcome) = oneshot::channel();
-        let has_writer = {
+        let waiting = {
             let mut pending = self.pending();
             if pending.lines.len() >= MAX_PENDING {
                 return Err(WriteError(format!("{MAX_PENDING} lines are waiting for the disk already")));
             }
             pending.lines.push(PendingLine { line, written });
-            std::mem::replace(&mut pending.has_writer, true)
+            pending.lines.len()
         };
-        if !has_writer {
+        if waiting == 1 {
+            // Requests that are ready add their lines first. Otherwise each line would wake a thread, and be woken by
+            // it. In a task, because the caller may be cancelled.
             let log = Arc::clone(self);
-            tokio::task::spawn_blocking(move || log.write_pending());
+            tokio::spawn(async move {
+                tokio::task::yield_now().await;
+                log.start_writer();
+            });
+        } else if waiting == MAX_GATHERED {
+            self.start_writer();
         }
         outcome.await.unwrap_or_else(|_| Err(WriteError("this node is shutting down".to_owned())))
+    }
+
+    fn start_writer(self: &Arc<Self>) {
+        let mut pending = self.pending();
+        if pending.has_writer || pending.lines.is_empty() {
+            return;
+        }
+        pending.has_writer = true;
+        drop(pending);
+
+        let log = Arc::clone(self);
+        tokio::task::spawn_blocking(move || log.write_pending());
     }
 
     /// Returns when all lines that were written before are flushed to the disk.
@@ -297,6 +319,15 @@ mod tests {
         assert_eq!(log.newest(2, |_| true).unwrap(), ["line 28", "line 29"]);
         assert_eq!(log.newest(7, |_| true).unwrap().first().unwrap(), "line 23", "an older file is read as well");
         assert_eq!(log.newest(2, |line| line < "line 22").unwrap(), ["line 20", "line 21"]);
+    }
+
+    #[tokio::test]
+    async fn the_line_of_a_cancelled_request_is_written_and_delays_no_other() {
+        let folder = tempfile::tempdir().unwrap();
+        let log = open_log(folder.path(), 1_000, 2);
+        assert_eq!(futures::FutureExt::now_or_never(log.write("cancelled".to_owned())), None);
+        log.write("next".to_owned()).await.unwrap();
+        assert_eq!(log.newest(9, |_| true).unwrap(), ["cancelled", "next"]);
     }
 
     #[tokio::test]
