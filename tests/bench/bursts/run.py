@@ -15,7 +15,7 @@ from load import Figures
 from machines import idle_nodes, many_idle_nodes, new_worker
 from programs import broken_node, from_zero, resume
 from queues import backlog, keyed
-from stores import many_calls, many_keys
+from stores import many_calls, many_keys, most_keys
 
 CASES: dict[str, Callable[[Path], Figures]] = {
     case.__name__.replace("_", "-"): case
@@ -24,7 +24,7 @@ CASES: dict[str, Callable[[Path], Figures]] = {
         *(js_hello, js_no_scan, js_first_call, js_density),
         *(new_worker, idle_nodes, many_idle_nodes),
         *(sql_overload, sql_cost),
-        *(many_keys, many_calls),
+        *(many_keys, most_keys, many_calls),
     ]
 }
 

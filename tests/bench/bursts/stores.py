@@ -172,18 +172,18 @@ def drain(nodes: list[Node]) -> Figures:
     total = CALLS.count(nodes[0])
     nodes[0].run("queue", "resume", "job")
 
-    def wait_for_part(part: float) -> float:
-        while sum(node.metric("onrush_calls_ended_total") for node in nodes) < total * part:
+    figures: Figures = {}
+    ended = 0.0
+    for tenth in range(1, 11):
+        before, started = ended, time.monotonic()
+        # The count includes a few other rows.
+        while ended < total * 0.0999 * tenth:
             time.sleep(0.5)
-        return time.monotonic()
-
-    # The count includes a few other rows.
-    start, first_tenth, last_tenth, end = (wait_for_part(part) for part in [0, 0.1, 0.899, 0.999])
-    return {
-        "drain of the first tenth, calls/s": total / 10 / (first_tenth - start),
-        "drain of the last tenth, calls/s": total / 10 / (end - last_tenth),
-        "peak MiB of a voter, while draining": peak_mib(nodes),
-    }
+            ended = sum(node.metric("onrush_calls_ended_total") for node in nodes)
+        rate = (ended - before) / (time.monotonic() - started)
+        print(f"bursts: {ended:.0f} calls have ended, {rate:.0f} per second", file=sys.stderr)
+        figures[f"drain of tenth {tenth}, calls/s"] = rate
+    return figures | {"peak MiB of a voter, while draining": peak_mib(nodes)}
 
 
 @contextmanager
@@ -226,8 +226,15 @@ def many_keys(binary: Path) -> Figures:
     return figures
 
 
+def most_keys(binary: Path) -> Figures:
+    """A hundred million keys in two namespaces on one node. Needs a disk of 150 GB, with 40 GB free."""
+    with all_cores(), cluster_with_keys(binary, 1, 50 * MILLION, namespaces=["default", "other"]) as nodes:
+        figures = {"writes/s": KEYS.rate(nodes[0], 20), "peak MiB, under writes": peak_mib(nodes)}
+        return figures | {"restart, s": restart(nodes, KEYS)}
+
+
 def many_calls(binary: Path) -> Figures:
-    """The same with waiting calls of 256 bytes, which then drain. Takes an hour."""
+    """As many-keys, with waiting calls of 256 bytes, which then drain. Takes an hour."""
     figures: Figures = {}
     with all_cores(), cluster(binary, 3, core=None) as nodes:
         nodes[0].deploy_component("job", FUNCTION)
