@@ -7,6 +7,7 @@ pub mod cluster; // several nodes with the same seed list
 pub mod comparison; // the same requests to two platforms
 pub mod guests; // where compiled functions are
 pub mod load; // a constant number of concurrent calls
+pub mod logged_process; // a child process with a log file
 pub mod ports;
 pub mod postgres; // a real server
 pub mod private; // nodes and clients with credentials
@@ -18,6 +19,7 @@ pub mod wait; // polls conditions, with a time limit
 
 pub use self::{
     cluster::{Cluster, Member},
+    logged_process::LoggedProcess,
     postgres::Postgres,
     process::{NodeProcess, Output},
     serve_process::ServeProcess,

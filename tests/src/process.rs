@@ -1,15 +1,13 @@
 //! Runs `onrush` commands and nodes as processes.
 
-use std::{
-    path::{Path, PathBuf},
-    process::Stdio,
-    time::Duration,
-};
+use std::{path::Path, process::Stdio, time::Duration};
 
 use tokio::{
     io::{AsyncBufReadExt, BufReader, Lines},
-    process::{Child, ChildStdout, Command},
+    process::{ChildStdout, Command},
 };
+
+use crate::logged_process::{LoggedProcess, read_status_bytes};
 
 /// The result of a command.
 #[derive(Debug)]
@@ -61,9 +59,8 @@ pub async fn run(exe: &Path, arguments: &[&str]) -> Output {
 /// A running `onrush start`; killed when it is dropped.
 #[derive(Debug)]
 pub struct NodeProcess {
-    child: Child,
+    process: LoggedProcess,
     lines: Lines<BufReader<ChildStdout>>,
-    log: PathBuf,
 }
 
 impl NodeProcess {
@@ -80,19 +77,10 @@ impl NodeProcess {
     /// # Panics
     /// If it cannot be started.
     pub fn start_with_environment(exe: &Path, arguments: &[String], variables: &[(&str, &Path)], log: &Path) -> Self {
-        let file = std::fs::File::options().create(true).append(true).open(log).expect("a log file");
-        let mut child = Command::new(exe)
-            .arg("start")
-            .args(arguments)
-            .envs(variables.iter().copied())
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(file)
-            .kill_on_drop(true)
-            .spawn()
-            .unwrap_or_else(|error| panic!("{}: {error}", exe.display()));
-        let stdout = child.stdout.take().expect("stdout is piped");
-        Self { child, lines: BufReader::new(stdout).lines(), log: log.to_owned() }
+        let mut command = Command::new(exe);
+        command.arg("start").args(arguments).envs(variables.iter().copied());
+        let (process, stdout) = LoggedProcess::start_piped(&mut command, log).expect("a running node");
+        Self { process, lines: BufReader::new(stdout).lines() }
     }
 
     /// Waits until the node prints `ready`. Returns the lines before that.
@@ -124,7 +112,7 @@ impl NodeProcess {
     /// # Panics
     /// If the process cannot be killed.
     pub async fn kill(&mut self) {
-        self.child.kill().await.expect("the process can be killed");
+        self.process.kill().await.expect("the process can be killed");
     }
 
     /// Sends a signal.
@@ -132,8 +120,7 @@ impl NodeProcess {
     /// # Panics
     /// If the process has exited.
     pub fn signal(&self, signal: rustix::process::Signal) {
-        let pid = self.child.id().and_then(|id| rustix::process::Pid::from_raw(id.cast_signed()));
-        rustix::process::kill_process(pid.expect("a running process"), signal).expect("it can be signalled");
+        self.process.signal(signal).expect("a running process");
     }
 
     /// Waits for the end of the process. Returns its exit code, or -1 if a signal ended it.
@@ -141,23 +128,17 @@ impl NodeProcess {
     /// # Panics
     /// After `limit`; with its log.
     pub async fn ended(&mut self, limit: Duration) -> i32 {
-        match tokio::time::timeout(limit, self.child.wait()).await {
-            Ok(status) => status.expect("the process can be waited for").code().unwrap_or(-1),
-            Err(_) => panic!("the node did not end within {limit:?}:\n{}", self.log()),
-        }
+        self.process.wait(limit).await.expect("the node exits").code().unwrap_or(-1)
     }
 
     /// Its log so far.
     pub fn log(&self) -> String {
-        std::fs::read_to_string(&self.log).unwrap_or_default()
+        self.process.log()
     }
 
     /// Its process id.
-    ///
-    /// # Panics
-    /// If the process has exited.
-    pub fn pid(&self) -> u32 {
-        self.child.id().expect("a running process")
+    pub const fn pid(&self) -> u32 {
+        self.process.pid()
     }
 
     /// Its resident memory in bytes.
@@ -165,8 +146,6 @@ impl NodeProcess {
     /// # Panics
     /// If the process has exited.
     pub fn resident(&self) -> u64 {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid())).expect("a running process");
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).expect("a resident size");
-        line.trim().trim_end_matches(" kB").trim().parse::<u64>().expect("a number") * 1024
+        read_status_bytes(self.pid(), "VmRSS").expect("a running process")
     }
 }

@@ -1,22 +1,12 @@
 //! A server that is measured: its process, pinned to one core, with its CPU time and memory.
 
-use std::{
-    collections::BTreeSet,
-    ffi::OsStr,
-    fs,
-    net::TcpListener,
-    path::{Path, PathBuf},
-    process::Stdio,
-    time::Duration,
-};
+use std::{collections::BTreeSet, ffi::OsStr, fs, net::TcpListener, path::Path, time::Duration};
 
 use anyhow::{Context as _, bail};
+use onrush_tests::logged_process::{LoggedProcess, read_status_bytes};
 use parking_lot::Mutex;
-use rustix::process::{Pid, Signal};
-use tokio::{
-    process::{Child, Command},
-    time::Instant,
-};
+use rustix::process::Signal;
+use tokio::{process::Command, time::Instant};
 
 /// How long a server may take to start on a busy machine.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
@@ -28,9 +18,7 @@ pub(crate) const DEFAULT_OPENSSL: &str = "/dev/null";
 #[derive(Debug)]
 pub(crate) struct ServerProcess {
     name: String,
-    child: Child,
-    pid: u32,
-    log: PathBuf,
+    process: LoggedProcess,
 }
 
 impl ServerProcess {
@@ -42,31 +30,17 @@ impl ServerProcess {
         log: &Path,
     ) -> anyhow::Result<Self> {
         let name = program.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        let output = fs::File::create(log).with_context(|| format!("cannot write {}", log.display()))?;
-        let child = Command::new("taskset")
-            .args(["-c", &core.to_string()])
-            .arg(program)
-            .args(arguments)
-            // With it, wasmtime captures a backtrace per call. All servers run without.
-            .env("RUST_BACKTRACE", "0")
-            .env("OPENSSL_CONF", DEFAULT_OPENSSL)
-            .stdin(Stdio::null())
-            .stderr(output.try_clone()?)
-            .stdout(output)
-            .kill_on_drop(true)
-            .spawn()
-            .with_context(|| format!("cannot start {} with `taskset`", program.display()))?;
-        let pid = child.id().with_context(|| format!("{name} exited at once"))?;
-        Ok(Self { name, child, pid, log: log.to_owned() })
+        // A server is ready when its log says so, and an earlier one may have said that.
+        fs::write(log, "").with_context(|| format!("cannot write {}", log.display()))?;
+        let mut command = Command::new("taskset");
+        command.args(["-c", &core.to_string()]).arg(program).args(arguments);
+        // With the first, wasmtime would capture a backtrace per call.
+        command.env("RUST_BACKTRACE", "0").env("OPENSSL_CONF", DEFAULT_OPENSSL);
+        Ok(Self { name, process: LoggedProcess::start(&mut command, log)? })
     }
 
     pub(crate) const fn pid(&self) -> u32 {
-        self.pid
-    }
-
-    /// Its standard output and error so far.
-    fn output(&self) -> String {
-        fs::read_to_string(&self.log).unwrap_or_default()
+        self.process.pid()
     }
 
     /// Waits until `is_ready`, which gets the server's output, returns true. `condition` names it in errors.
@@ -77,15 +51,15 @@ impl ServerProcess {
     ) -> anyhow::Result<()> {
         let start = Instant::now();
         loop {
-            if is_ready(&self.output()).await {
+            if is_ready(&self.process.log()).await {
                 return Ok(());
             }
-            if let Some(status) = self.child.try_wait()? {
-                let output = last_lines(&self.output());
+            if let Some(status) = self.process.exit_status() {
+                let output = self.process.log_tail();
                 bail!("{} exited ({status}) while waiting for {condition}:\n{output}", self.name);
             }
             if start.elapsed() > START_TIMEOUT {
-                let output = last_lines(&self.output());
+                let output = self.process.log_tail();
                 bail!("{} did not start within {START_TIMEOUT:?}, waiting for {condition}:\n{output}", self.name);
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -102,52 +76,41 @@ impl ServerProcess {
 
     /// The CPU time of the server and its children so far, in steps of 10 ms.
     pub(crate) fn cpu_time(&self) -> anyhow::Result<Duration> {
-        with_children(self.pid).into_iter().map(cpu_time_of).sum()
+        with_children(self.pid()).into_iter().map(cpu_time_of).sum()
     }
 
     /// The same to the microsecond, from the scheduler. Lacks the threads that have ended.
     pub(crate) fn precise_cpu_time(&self) -> anyhow::Result<Duration> {
-        with_children(self.pid).into_iter().map(precise_cpu_time_of).sum()
+        with_children(self.pid()).into_iter().map(precise_cpu_time_of).sum()
     }
 
     /// The resident memory of the server and its children, in bytes.
     pub(crate) fn resident_bytes(&self) -> anyhow::Result<u64> {
-        with_children(self.pid).into_iter().map(resident_bytes_of).sum()
+        with_children(self.pid()).into_iter().map(resident_bytes_of).sum()
     }
 
     /// The most resident memory that the server has had, without its children, in bytes.
     pub(crate) fn peak_resident_bytes(&self) -> anyhow::Result<u64> {
-        read_status_bytes(self.pid, "VmHWM")
+        read_status_bytes(self.pid(), "VmHWM")
     }
 
     pub(crate) fn signal(&self, signal: Signal) -> anyhow::Result<()> {
-        send_signal(self.pid, signal)
+        self.process.signal(signal)
     }
 
     /// Stops the server gracefully, and kills it if it does not exit in time.
     pub(crate) async fn stop(mut self) {
         let signalled = self.signal(Signal::TERM);
-        if signalled.is_ok() && tokio::time::timeout(Duration::from_secs(8), self.child.wait()).await.is_ok() {
+        if signalled.is_ok() && self.process.wait(Duration::from_secs(8)).await.is_ok() {
             return;
         }
-        drop(self.child.kill().await);
+        drop(self.process.kill().await);
     }
 
     /// `kill -9`.
     pub(crate) async fn kill(mut self) -> anyhow::Result<()> {
-        Ok(self.child.kill().await?)
+        self.process.kill().await
     }
-}
-
-/// Sends a signal to a process that this program has started.
-pub(crate) fn send_signal(pid: u32, signal: Signal) -> anyhow::Result<()> {
-    let pid = Pid::from_raw(pid.cast_signed()).with_context(|| format!("invalid process id {pid}"))?;
-    rustix::process::kill_process(pid, signal).context("the process has exited")
-}
-
-fn last_lines(text: &str) -> String {
-    let lines: Vec<_> = text.lines().collect();
-    lines[lines.len().saturating_sub(15)..].join("\n")
 }
 
 /// A process and its children. The measured servers have no grandchildren that stay.
@@ -179,14 +142,6 @@ fn parse_cpu_ticks(stat: &str) -> Option<u64> {
 
 fn resident_bytes_of(pid: u32) -> anyhow::Result<u64> {
     read_status_bytes(pid, "VmRSS")
-}
-
-fn read_status_bytes(pid: u32, field: &str) -> anyhow::Result<u64> {
-    let status =
-        fs::read_to_string(format!("/proc/{pid}/status")).with_context(|| format!("process {pid} has exited"))?;
-    let line = status.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':'));
-    let line = line.with_context(|| format!("/proc/{pid}/status has no {field}"))?;
-    Ok(line.trim().trim_end_matches(" kB").trim().parse::<u64>()? * 1024)
 }
 
 /// Finds a free port on loopback, for servers that cannot report the port that they took. Never returns a port twice.

@@ -2,7 +2,6 @@
 
 pub(crate) mod compose;
 pub(crate) mod namespaces;
-mod node_process;
 mod star_network;
 mod sync_delay;
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use bytes::Bytes;
 use http::Uri;
+use onrush_tests::logged_process::send_signal;
 use rustix::process::Signal;
 
 use crate::{
@@ -15,7 +16,6 @@ use crate::{
     methods::durable_writes::{self, WriteKind, Writers},
     peers::etcd::EtcdCluster,
     results::{ResultTable, RowResult},
-    server_process::send_signal,
     statistics::LatencyHistogram,
 };
 

@@ -12,6 +12,7 @@ use std::{
 use anyhow::Context as _;
 use bytes::Bytes;
 use http::Uri;
+use onrush_tests::logged_process::send_signal;
 use rustix::process::Signal;
 
 use crate::{
@@ -24,7 +25,6 @@ use crate::{
     },
     number_format::format_number,
     results::{ResultTable, RowResult},
-    server_process::send_signal,
     statistics::median,
 };
 

@@ -12,6 +12,7 @@ use std::{
 
 use anyhow::{Context as _, bail, ensure};
 use async_trait::async_trait;
+use onrush_tests::LoggedProcess;
 use rustix::process::Signal;
 use tokio::{
     process::Command,
@@ -20,7 +21,6 @@ use tokio::{
 
 use super::{
     NodeAddress, NodeEnvironment,
-    node_process::NodeProcess,
     star_network::{HUB, StarNetwork, node_address, node_name},
     sync_delay::SyncDelay,
 };
@@ -32,6 +32,12 @@ const DISK_SIZE: &str = "256m";
 const LARGE_DISK_SIZE: &str = "2g";
 /// For a debug build on a busy machine.
 const READY_TIMEOUT: Duration = Duration::from_secs(90);
+/// How long a graceful shutdown may take: a node drains for 2 s and waits up to 30 s for calls.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(50);
+/// How long a signal may take to have its effect.
+const SIGNAL_TIMEOUT: Duration = Duration::from_secs(10);
+/// The shortest time between two starts of a node that exits by itself.
+const RESTART_DELAY: Duration = Duration::from_secs(1);
 /// `RocksDB` preallocates a whole write buffer, and with the default size would not notice a full disk for minutes.
 const SMALL_WRITE_BUFFER: &str = "[tune.consensus.storage]\nwrite-buffer = \"64KiB\"\n";
 /// Lets functions call the execution counter, at the hub, and repeats asynchronous calls soon.
@@ -46,7 +52,7 @@ pub(crate) struct NamespaceCluster {
     exe: PathBuf,
     logs: PathBuf,
     network: StarNetwork,
-    nodes: Vec<Option<NodeProcess>>,
+    nodes: Vec<Option<LoggedProcess>>,
     http: reqwest::Client,
     sync_delays: BTreeMap<usize, SyncDelay>,
     /// Clock skews in seconds, if the scenario needs them.
@@ -102,7 +108,7 @@ impl NamespaceCluster {
             command.env("LD_PRELOAD", LIBFAKETIME).env("FAKETIME_TIMESTAMP_FILE", skew_path(node));
             command.env("FAKETIME_CACHE_DURATION", "1").env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
         }
-        self.nodes[node] = Some(NodeProcess::start(command, &log_path(&self.logs, node))?);
+        self.nodes[node] = Some(LoggedProcess::start(&mut command, &log_path(&self.logs, node))?);
         Ok(())
     }
 
@@ -116,7 +122,7 @@ impl NamespaceCluster {
                 return Ok(());
             }
             let process = self.process(node)?;
-            if !process.is_running() {
+            if process.exit_status().is_some() {
                 let name = node_name(node);
                 ensure!(!was_restarted, "{name} exited before it was ready:\n{}", process.log_tail());
                 self.launch(node)?;
@@ -127,7 +133,7 @@ impl NamespaceCluster {
         bail!("{} was not ready within {READY_TIMEOUT:?}:\n{}", node_name(node), self.process(node)?.log_tail())
     }
 
-    fn process(&mut self, node: usize) -> anyhow::Result<&mut NodeProcess> {
+    fn process(&mut self, node: usize) -> anyhow::Result<&mut LoggedProcess> {
         self.nodes[node].as_mut().with_context(|| format!("{} does not run", node_name(node)))
     }
 }
@@ -179,7 +185,7 @@ impl NodeEnvironment for NamespaceCluster {
             self.process(*node)?.signal(Signal::KILL)?;
         }
         for node in nodes {
-            self.process(*node)?.wait_killed().await?;
+            self.process(*node)?.wait(SIGNAL_TIMEOUT).await?;
             self.nodes[*node] = None;
         }
         Ok(())
@@ -188,14 +194,15 @@ impl NodeEnvironment for NamespaceCluster {
     async fn stop(&mut self, node: usize) -> anyhow::Result<()> {
         let process = self.process(node)?;
         process.signal(Signal::TERM)?;
-        process.wait_stopped().await?;
+        let status = process.wait(SHUTDOWN_TIMEOUT).await?;
+        ensure!(status.success(), "a node did not stop gracefully:\n{}", process.log_tail());
         self.nodes[node] = None;
         Ok(())
     }
 
     async fn start(&mut self, nodes: &[usize]) -> anyhow::Result<()> {
         for node in nodes {
-            let is_running = self.nodes[*node].as_mut().is_some_and(NodeProcess::is_running);
+            let is_running = self.nodes[*node].as_mut().is_some_and(|process| process.exit_status().is_none());
             if !is_running {
                 self.launch(*node)?;
             }
@@ -208,7 +215,10 @@ impl NodeEnvironment for NamespaceCluster {
 
     async fn restart_exited(&mut self) -> anyhow::Result<()> {
         for node in 0..self.nodes.len() {
-            if self.nodes[node].as_mut().is_some_and(NodeProcess::is_restartable) {
+            if let Some(process) = &mut self.nodes[node]
+                && process.exit_status().is_some()
+                && process.started.elapsed() > RESTART_DELAY
+            {
                 self.launch(node)?;
             }
         }
@@ -216,12 +226,23 @@ impl NodeEnvironment for NamespaceCluster {
     }
 
     async fn pause(&mut self, node: usize) -> anyhow::Result<()> {
-        self.process(node)?.pause().await
+        let process = self.process(node)?;
+        process.signal(Signal::STOP)?;
+        let signalled = Instant::now();
+        while signalled.elapsed() < SIGNAL_TIMEOUT {
+            let stat = fs::read_to_string(format!("/proc/{}/stat", process.pid()))?;
+            // The state follows the name, which is in brackets and may contain spaces and brackets itself.
+            if stat.rsplit(") ").next().is_some_and(|rest| rest.starts_with('T')) {
+                return Ok(());
+            }
+            sleep(Duration::from_millis(5)).await;
+        }
+        bail!("a node was not paused within {SIGNAL_TIMEOUT:?}")
     }
 
     async fn resume(&mut self, node: usize) -> anyhow::Result<()> {
         if let Some(process) = &mut self.nodes[node]
-            && process.is_running()
+            && process.exit_status().is_none()
         {
             process.signal(Signal::CONT)?;
         }
@@ -266,7 +287,7 @@ impl NodeEnvironment for NamespaceCluster {
             previous.detach().await?;
         }
         if !delay.is_zero() {
-            let process_id = self.process(node)?.id()?;
+            let process_id = self.process(node)?.pid();
             self.sync_delays.insert(node, SyncDelay::attach(process_id, delay).await?);
         }
         Ok(())
