@@ -22,13 +22,16 @@ use http_body::Body;
 use parking_lot::Mutex;
 use tokio::{
     io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadBuf},
-    time::timeout,
+    time::{Sleep, sleep, timeout},
 };
 
 use crate::activity::ConnectionActivity;
 
 /// Maximum number of frames in one chunk, which is one write.
 const MAX_FRAMES: usize = 62;
+
+/// Up to this size, the pieces of a chunk are copied together, which costs less than a vectored write.
+const MAX_JOINED_BYTES: usize = 512;
 
 /// A response extension: the response is held. Its body has no length, and must end when the listener drains. Also
 /// for a 101, whose upgraded connection is held.
@@ -194,6 +197,7 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin + 'static> AsyncWrite for Detachab
                 body,
                 pieces: VecDeque::new(),
                 write_timeout: this.write_timeout,
+                stall: None,
                 _activity: Arc::clone(&this.activity),
             });
             // An error ends the connection, like the end of the body.
@@ -215,6 +219,8 @@ struct ChunkWriter<T> {
     /// What is left to write of the current chunk.
     pieces: VecDeque<Bytes>,
     write_timeout: Duration,
+    /// Runs while the stream accepts no bytes.
+    stall: Option<Pin<Box<Sleep>>>,
     _activity: Arc<ConnectionActivity>,
 }
 
@@ -222,12 +228,9 @@ impl<T: AsyncRead + AsyncWrite + Unpin> ChunkWriter<T> {
     async fn run(&mut self) -> io::Result<()> {
         loop {
             let is_last = poll_fn(|cx| self.poll_chunk(cx)).await?;
-            while !self.pieces.is_empty() {
-                timeout(self.write_timeout, poll_fn(|cx| self.poll_write_pieces(cx))).await??;
-            }
-            timeout(self.write_timeout, self.stream.flush()).await??;
+            poll_fn(|cx| self.poll_send(cx)).await?;
             if is_last {
-                return timeout(self.write_timeout, self.stream.shutdown()).await?;
+                return Box::pin(timeout(self.write_timeout, self.stream.shutdown())).await?;
             }
             self.pieces.shrink_to(4);
         }
@@ -270,11 +273,32 @@ impl<T: AsyncRead + AsyncWrite + Unpin> ChunkWriter<T> {
         }
     }
 
+    /// Writes and flushes the current chunk. Only a stream that blocks gets a timer.
+    fn poll_send(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        loop {
+            let is_written = self.pieces.is_empty();
+            let step = if is_written { Pin::new(&mut self.stream).poll_flush(cx) } else { self.poll_write_pieces(cx) };
+            if step?.is_pending() {
+                let stall = self.stall.get_or_insert_with(|| Box::pin(sleep(self.write_timeout)));
+                return stall.as_mut().poll(cx).map(|()| Err(io::ErrorKind::TimedOut.into()));
+            }
+            self.stall = None;
+            if is_written {
+                return Poll::Ready(Ok(()));
+            }
+        }
+    }
+
     fn poll_write_pieces(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let mut slices = [IoSlice::new(&[]); MAX_FRAMES + 2];
-        let count = self.pieces.len().min(slices.len());
-        slices.iter_mut().zip(&self.pieces).for_each(|(slice, piece)| *slice = IoSlice::new(piece));
-        let mut written = ready!(Pin::new(&mut self.stream).poll_write_vectored(cx, &slices[..count]))?;
+        let stream = Pin::new(&mut self.stream);
+        let mut joined = [0; MAX_JOINED_BYTES];
+        let mut cursor = io::Cursor::new(&mut joined[..]);
+        let mut written = if self.pieces.iter().all(|piece| io::Write::write_all(&mut cursor, piece).is_ok()) {
+            ready!(stream.poll_write(cx, &cursor.get_ref()[..cursor.position() as usize]))?
+        } else {
+            let slices: Vec<_> = self.pieces.iter().map(|piece| IoSlice::new(piece)).collect();
+            ready!(stream.poll_write_vectored(cx, &slices))?
+        };
         if written == 0 {
             return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
         }
