@@ -7,7 +7,7 @@ use std::{
     net::SocketAddr,
     pin::Pin,
     sync::Arc,
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
 };
 
 use tokio::{
@@ -16,7 +16,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use crate::{Accept, SendfileCache, Server, ServerSummary, TlsFlag, adapt_tower};
+use crate::{Accept, SendfileCache, Server, ServerSummary, TlsFlag, adapt_tower, sendfile::ClientSpeed};
 
 /// A server that runs until it has drained. A function that is not generic and returns this box has its future compiled
 /// in its own crate, at that crate's level of optimisation.
@@ -37,6 +37,7 @@ pub struct AnyConnection {
     /// [`Accept::plain_socket`] for the type of `stream`.
     plain_socket: fn(&dyn Any) -> Option<&TcpStream>,
     sendfile: Option<Arc<SendfileCache>>,
+    speed: ClientSpeed,
 }
 
 trait AnyStream: Any + AsyncRead + AsyncWrite + Send + Unpin {}
@@ -68,6 +69,7 @@ impl<A: Accept + Sync> DynAccept for A {
                 stream: Box::new(stream),
                 plain_socket: |stream| A::plain_socket(stream.downcast_ref()?),
                 sendfile,
+                speed: ClientSpeed::default(),
             };
             Ok((connection, peer))
         })
@@ -128,11 +130,14 @@ impl AsyncWrite for AnyConnection {
         cx: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        if let Some(cache) = &self.sendfile
-            && let Some(socket) = (self.plain_socket)(&*self.stream)
+        let this = &mut *self;
+        if let Some(cache) = &this.sendfile
+            && let Some(socket) = (this.plain_socket)(&*this.stream)
             && let Some(written) = cache.poll_write(socket, cx, slices)
         {
-            return written;
+            let written = ready!(written)?;
+            this.speed.record_write(socket, written)?;
+            return Poll::Ready(Ok(written));
         }
         Pin::new(&mut self.stream).poll_write_vectored(cx, slices)
     }

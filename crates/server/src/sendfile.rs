@@ -22,8 +22,12 @@ use rustix::{
 use tokio::{io::Interest, net::TcpStream};
 use tracing::debug;
 
-/// Copying fewer bytes costs less than a second system call. The default frames of HTTP/2 are below it.
-const MIN_BYTES: usize = (16 << 10) + 1;
+pub(crate) use self::fast_client::ClientSpeed;
+
+mod fast_client; // more unsent bytes for clients that read quickly
+
+/// Copying fewer bytes costs no more than a second system call and the lookup.
+const MIN_BYTES: usize = 48 << 10;
 
 /// A buffer gets a file after this many writes. That bounds the cost of files that are evicted before they are used.
 const HOT_WRITES: u32 = 64;
