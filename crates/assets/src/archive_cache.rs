@@ -3,7 +3,7 @@
 
 use std::{hash::Hash, ops::Range, sync::Arc};
 
-use bytes::Bytes;
+use bytes::{Buf as _, Bytes};
 use futures::{TryStreamExt as _, stream};
 use http_body::Frame;
 use http_body_util::StreamBody;
@@ -77,10 +77,26 @@ impl ArchiveCache {
     /// # Errors
     /// [`ArtifactError::Rejected`] if the artifact is not a valid archive.
     pub(crate) async fn site(&self, archive: ArtifactRef) -> Result<Arc<Site>, ArtifactError> {
-        if let Some(loaded) = self.sites.get(&archive.digest) {
-            return Ok(loaded.site);
+        if let Some(site) = self.loaded_site(archive) {
+            return Ok(site);
         }
         Ok(Box::pin(self.sites.get_or_insert_async(&archive.digest, self.load_site(archive))).await?.site)
+    }
+
+    pub(crate) fn loaded_site(&self, archive: ArtifactRef) -> Option<Arc<Site>> {
+        Some(self.sites.get(&archive.digest)?.site)
+    }
+
+    /// A range of a file, if it is empty, or lies in the file's first block and that is in memory.
+    pub(crate) fn loaded_range(&self, archive: ArtifactRef, file: Extent, range: Range<u64>) -> Option<Bytes> {
+        if range.is_empty() {
+            return Some(Bytes::new());
+        }
+        let block = Some(block_at(file, 0)).filter(|block| range.end <= block.size)?;
+        let mut bytes = self.blocks.get(&(archive.digest, block))?;
+        bytes.truncate(range.end as usize);
+        bytes.advance(range.start as usize);
+        Some(bytes)
     }
 
     async fn load_site(&self, archive: ArtifactRef) -> Result<LoadedSite, ArtifactError> {

@@ -134,6 +134,21 @@ impl Assets {
         Ok(response.inspect(|response| self.metrics.count_response(response.status())))
     }
 
+    /// The response of [`Self::respond`] to a `GET`, if that is a file at its own address, in one block that is in
+    /// memory.
+    pub fn respond_from_memory(&self, request: FileRequest<'_>) -> Option<Response<Bytes>> {
+        let site = self.cache.loaded_site(request.archive)?;
+        let path = decode_path(request.path)?;
+        if request.requester == Requester::ClientOfCode && site.is_function_first(&path) {
+            return None;
+        }
+        let Lookup::File(file) = site.look_up(&path) else { return None };
+        let FileHead { response, content, range } = file_head(&site, file, StatusCode::OK, &path, request.parts);
+        let body = self.cache.loaded_range(request.archive, content, range)?;
+        self.metrics.count_response(response.status());
+        Some(response.map(|()| body))
+    }
+
     async fn find_response(&self, request: FileRequest<'_>) -> Result<Option<Response<Body>>, ArtifactError> {
         let site = self.cache.site(request.archive).await?;
         let Some(path) = decode_path(request.path) else { return Ok(None) };

@@ -38,7 +38,9 @@ pub(crate) fn file_head(site: &Site, file: &SiteFile, status: StatusCode, path: 
     headers.insert(CONTENT_TYPE, file.content_type.clone());
     headers.insert(CACHE_CONTROL, REVALIDATE);
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
-    site.headers.apply(request_host(request), path, &file.path, &mut headers);
+    if !site.headers.is_empty() {
+        site.headers.apply(request_host(request), path, &file.path, &mut headers);
+    }
 
     let has_range = request.headers.contains_key(RANGE);
     let Representation { extent, etag } = choose_encoding(file, &request.headers, has_range, &mut headers);

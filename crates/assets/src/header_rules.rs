@@ -20,8 +20,21 @@ const MAX_RULES: usize = 100;
 const MAX_CHANGES: usize = 1_000;
 
 /// Headers that describe the transfer, which the gateway sets.
-const RESERVED: [&str; 8] =
-    ["connection", "content-length", "content-range", "etag", "keep-alive", "trailer", "transfer-encoding", "upgrade"];
+const RESERVED: [&str; 10] = [
+    "connection",
+    "content-length",
+    "content-range",
+    "etag",
+    "http2-settings",
+    "keep-alive",
+    "te",
+    "trailer",
+    "transfer-encoding",
+    "upgrade",
+];
+
+/// Headers for the gateway and for proxies, which no client gets from a function.
+const RESERVED_PREFIXES: [&str; 4] = ["grip-", "grip_", "proxy-", "x-onrush-"];
 
 #[derive(Debug, Default)]
 pub(crate) struct HeaderRules(Vec<HeaderRule>);
@@ -72,6 +85,10 @@ impl HeaderRules {
             return Err(format!("too many rules: the limits are {MAX_RULES} paths and {MAX_CHANGES} headers"));
         }
         Ok(())
+    }
+
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.0.is_empty()
     }
 
     /// The first rule that sets a header replaces its default; later ones add to its list of values.
@@ -157,7 +174,7 @@ fn parse_name(text: &str) -> Result<HeaderName, String> {
             "Basic-Auth would protect nothing and send its password to every client; use the filter `auth`".into()
         );
     }
-    if RESERVED.contains(&name.as_str()) || name.as_str().starts_with("x-onrush-") {
+    if RESERVED.contains(&name.as_str()) || RESERVED_PREFIXES.iter().any(|prefix| name.as_str().starts_with(prefix)) {
         return Err(format!("the gateway sets {name}; remove this line"));
     }
     Ok(name)

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use http::{HeaderValue, StatusCode};
+use quick_cache::DefaultHashBuilder;
 
 use crate::{
     SiteOptions,
@@ -44,7 +45,7 @@ pub(crate) struct Site {
     pub(crate) redirects: RedirectRules,
     function_paths: Vec<PathPattern>,
     function_exceptions: Vec<PathPattern>,
-    files: HashMap<String, SiteFile>,
+    files: HashMap<String, SiteFile, DefaultHashBuilder>,
 }
 
 /// A file, with the header values that its responses share.
@@ -72,7 +73,7 @@ impl Site {
             redirects: RedirectRules::parse(&index.redirects)?,
             function_paths: Vec::new(),
             function_exceptions: Vec::new(),
-            files: HashMap::with_capacity(index.files.len()),
+            files: HashMap::with_capacity_and_hasher(index.files.len(), DefaultHashBuilder::default()),
             options: index.options,
         };
         site.compile_function_first().map_err(|reason| RuleError { location: "function-first".to_owned(), reason })?;

@@ -136,8 +136,19 @@ impl Fixture {
         let path = parts.uri.path();
         let prefix = Some(forwarded_prefix(&parts));
         let request = FileRequest { function, archive: *archive, requester: *requester, parts: &parts, path, prefix };
-        let (head, body) = self.assets.respond(request).await.unwrap()?.into_parts();
-        Some(Response::from_parts(head, body.collect(usize::MAX).await.unwrap()))
+        let Some((head, body)) = self.assets.respond(request).await.unwrap().map(Response::into_parts) else {
+            assert!(
+                method != "GET"
+                    || parts.headers.contains_key("upgrade")
+                    || self.assets.respond_from_memory(request).is_none()
+            );
+            return None;
+        };
+        let body = body.collect(usize::MAX).await.unwrap();
+        if let Some(hot) = self.assets.respond_from_memory(request).filter(|_| method == "GET") {
+            assert_eq!((hot.status(), hot.headers(), hot.body()), (head.status, &head.headers, &body), "{path}");
+        }
+        Some(Response::from_parts(head, body))
     }
 
     async fn headers(&self, request: &str) -> HeaderMap {
@@ -293,6 +304,7 @@ fn an_invalid_rule_is_refused_with_its_line() {
         ("_headers=/?a\n A: b", "a query or a fragment"),
         ("_headers=https://a.test:8443/*\n A: b", "has a port"),
         ("_headers=/*\n Basic-Auth: ada:secret", "use the filter `auth`"),
+        ("_headers=/*\n Grip-Hold: stream", "remove this line"),
         ("_headers=A: b", "_headers, line 1: expected a path"),
         ("_headers=/a\n/b\n A: b", "line 1: no header follows"),
         ("_headers=/a\n A b: c", "not the name of a header"),

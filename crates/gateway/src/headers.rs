@@ -18,7 +18,7 @@ use onrush_types::Code;
 
 use crate::{client_connection::ClientConnection, function_uri::FunctionUri};
 
-const TIMEOUT: HeaderName = HeaderName::from_static("x-onrush-timeout");
+pub(crate) const TIMEOUT: HeaderName = HeaderName::from_static("x-onrush-timeout");
 
 fn bad_request(message: impl Into<String>) -> InvokeError {
     InvokeError::refused(Code::BadRequest, message)

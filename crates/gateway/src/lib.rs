@@ -18,6 +18,7 @@ pub mod fuzzing; // entry points for fuzzing
 mod gateway; // construction and serving
 mod headers; // the head of a request, as the gateway and as the function see it
 mod health;
+mod hot_file; // static files that need no step of a call
 mod metrics;
 mod path_readings; // what servers can make of a path (pure)
 mod refusal_cache; // repeats refusals during a flood

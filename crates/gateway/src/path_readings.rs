@@ -55,14 +55,19 @@ pub(crate) fn normalize_path(path: &str) -> Option<Cow<'_, str>> {
 }
 
 pub(crate) fn has_dot_segments(path: &str) -> bool {
-    let may_have_dots = path.starts_with('.') || path.contains("/.");
+    let may_have_dots = path.starts_with('.') || has_pair(path, *b"/.");
     may_have_dots && path.split('/').any(|segment| matches!(segment, "." | ".."))
+}
+
+/// `str::contains` calls `memcmp` for each byte of a short path.
+pub(crate) fn has_pair(path: &str, pair: [u8; 2]) -> bool {
+    path.as_bytes().array_windows().any(|window| *window == pair)
 }
 
 /// Whether a path has no reading but itself. Does not allocate.
 pub(crate) fn is_unambiguous(path: &str) -> bool {
     !path.bytes().any(|byte| matches!(byte, b'%' | b';' | b'\\'))
-        && !path.contains("//")
+        && !has_pair(path, *b"//")
         && !has_dot_segments(path)
         && !path.split('/').any(is_index_file)
 }
@@ -96,7 +101,7 @@ pub(crate) fn find_readings(path: &str) -> Result<Vec<PathReading<'_>>, TooManyR
 /// What a path in normal form means to servers that take `%2F` and `\` for slashes, merge them and resolve dots. `None`
 /// if it has no such separators.
 pub(crate) fn resolve_separators(path: &str) -> Option<String> {
-    if !path.bytes().any(|byte| matches!(byte, b'%' | b'\\')) && !path.contains("//") {
+    if !path.bytes().any(|byte| matches!(byte, b'%' | b'\\')) && !has_pair(path, *b"//") {
         return None;
     }
     let steps: [Step; 4] = [replace_backslashes, decode_slashes, merge_slashes, resolve_dots];

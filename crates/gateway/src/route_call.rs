@@ -33,8 +33,8 @@ use crate::{
     gateway::{ClusterContext, Gateway},
     headers,
     refusal_shaper::RefusedCall,
-    route_choice::{AdmittedRequest, CoveringRoute, NoRoute, RouteChoice, choose_route},
-    route_table::RouteEntry,
+    route_choice::{AdmittedRequest, CoveringRoute, RouteChoice},
+    route_table::{RouteEntry, RouteTable},
     target::{ResolvedTarget, resolve_target},
 };
 
@@ -52,31 +52,28 @@ pub(crate) struct MatchedRoute {
     status: Option<StatusCode>,
 }
 
-pub(crate) async fn match_route(cluster: &ClusterContext, parts: &Parts) -> Result<MatchedRoute, NoRoute> {
-    let table = cluster.routes.current_table().await;
-    let RouteChoice { entry, filters, function_uri, covering, has_other_guards, redirect } =
-        choose_route(&table, parts)?;
-
-    let mut tickets = RequestTickets::default();
-    for route in covering.iter().map(|other| &other.entry).chain([&entry]) {
-        tickets.require(&table, route);
-    }
-    let reply_context = filters.note(parts);
-    Ok(MatchedRoute {
-        entry,
-        filters,
-        function_uri,
-        covering,
-        has_other_guards,
-        reply_context,
-        redirect,
-        tickets,
-        personal_header: None,
-        status: None,
-    })
-}
-
 impl MatchedRoute {
+    pub(crate) fn new(table: &RouteTable, choice: RouteChoice, parts: &Parts) -> Self {
+        let RouteChoice { entry, filters, function_uri, covering, has_other_guards, redirect } = choice;
+        let mut tickets = RequestTickets::default();
+        for route in covering.iter().map(|other| &other.entry).chain([&entry]) {
+            tickets.require(table, route);
+        }
+        let reply_context = filters.note(parts);
+        Self {
+            entry,
+            filters,
+            function_uri,
+            covering,
+            has_other_guards,
+            reply_context,
+            redirect,
+            tickets,
+            personal_header: None,
+            status: None,
+        }
+    }
+
     /// Calls the route's function if the filters admit the request.
     pub(crate) async fn call(
         &mut self,
@@ -88,9 +85,7 @@ impl MatchedRoute {
         log: &mut CallLogEntry,
     ) -> Result<CallReply, FilterRejection> {
         log.set_function(&self.entry.function);
-        if let Some(stats) = gateway.call_logger.stats() {
-            self.entry.counter.get_or_init(|| stats.add_route_counter(&self.entry.name));
-        }
+        self.entry.counter_in(gateway.call_logger.stats());
 
         // Before the filters, so that unauthorized requests do not count against limits. Browsers send preflight
         // requests without a token.

@@ -72,7 +72,8 @@ impl RouteUpdates {
         let is_current = |table: &Arc<RouteTable>| table.is_built_from(&self.catalog.borrow());
         self.rebuild_needed.notify_one();
         let mut tables = self.table.subscribe();
-        let rebuilt = tokio::time::timeout(REBUILD_TIMEOUT, tables.wait_for(is_current)).await;
+        // Boxed, so that this rare case does not enlarge the future of every request.
+        let rebuilt = Box::pin(tokio::time::timeout(REBUILD_TIMEOUT, tables.wait_for(is_current))).await;
         match rebuilt {
             Ok(Ok(table)) => table.clone(),
             // Outdated routes are better than none.

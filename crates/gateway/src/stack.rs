@@ -3,7 +3,7 @@
 //! 1. health checks;
 //! 2. a function by its name, an asynchronous call, a webhook, an object by its signed URL, or a route with its
 //!    filters;
-//! 3. the call;
+//! 3. the call, unless a static file answers;
 //! 4. the response.
 //!
 //! Calls by a function's name pass no filters and do not pay for them. The order of the filters is in
@@ -38,9 +38,11 @@ use crate::{
     function_uri::FunctionUri,
     gateway::{ClusterContext, Gateway, ServedFunctions},
     headers,
+    hot_file::answer_hot_file,
     metrics::{InFlightRequest, count_refusal},
     reply_body::{ReplyBody, track_response},
-    route_call::{answer_challenge, match_route},
+    route_call::{MatchedRoute, answer_challenge},
+    route_choice::{NoRoute, choose_route},
     route_table::RouteEntry,
     signed_url::answer_signed_url,
     target::{ResolvedTarget, parse_reference, resolve_target},
@@ -77,8 +79,7 @@ pub(crate) async fn answer_request(
             "/readyz" => return health_response(gateway.check_readiness(cluster), "ready"),
             _ => match find_named_function(gateway, cluster, client, &mut parts) {
                 Some(function) => function,
-                // Boxed, so that other requests do not enlarge the future of calls by name.
-                None => return box_future(|| answer_other_path(gateway, cluster, client, parts, body)).await,
+                None => return answer_other_path(gateway, cluster, client, parts, body).await,
             },
         },
     };
@@ -116,7 +117,8 @@ fn refuse_transfer_coding(
     track_response(response, in_flight, Some(log))
 }
 
-/// Answers a request that is not a call by a function's name.
+/// Answers a request that is not a call by a function's name. Its steps are boxed, so that they do not enlarge the
+/// future of all requests.
 async fn answer_other_path(
     gateway: &Gateway,
     cluster: &ClusterContext,
@@ -136,19 +138,32 @@ async fn answer_other_path(
     if let Some(objects) = find_signed_objects(gateway, &parts.uri) {
         return Box::pin(answer_signed_url(gateway, objects, client, parts, body)).await;
     }
-    answer_by_route(gateway, cluster, client, parts, body).await
+
+    let table = cluster.routes.current_table().await;
+    let choice = choose_route(&table, &parts);
+    if let Ok(route) = &choice
+        && let Some(response) = answer_hot_file(gateway, cluster, client, route, &parts)
+    {
+        // Files are written in a row, like stored replies.
+        tokio::task::yield_now().await;
+        return response;
+    }
+    let route = choice.map(|choice| MatchedRoute::new(&table, choice, &parts));
+    drop(table);
+    box_future(|| answer_by_route(gateway, cluster, client, route, parts, body)).await
 }
 
 async fn answer_by_route(
     gateway: &Gateway,
     cluster: &ClusterContext,
     client: &ClientConnection,
+    route: Result<MatchedRoute, NoRoute>,
     parts: Parts,
     body: IncomingBody,
 ) -> Response<ReplyBody> {
     let (in_flight, mut log) = start_request(gateway, client, &parts);
     log.error_format = log.error_format.for_route();
-    let mut route = match match_route(cluster, &parts).await {
+    let mut route = match route {
         Ok(route) => route,
         Err(no_route) => {
             let mut response = failure_response(gateway, &no_route.error, &mut log);

@@ -1,6 +1,6 @@
 //! Static files on real nodes: in front of a script, behind guards, across releases, and while nodes come and go.
 
-use std::{fs, path::Path};
+use std::{collections::BTreeSet, fs, path::Path};
 
 use onrush_tests::{Cluster, cluster::TIMEOUT, wait};
 use reqwest::{Client, Response, redirect::Policy};
@@ -108,6 +108,53 @@ async fn a_site_with_a_script_is_guarded_released_and_rolled_back() {
     cluster.onrush(0, &["rollback", "--app", "shop"]).await.success();
     assert_eq!(read("/", &reload).await, "200 one");
     assert_eq!(read("/app-2.js", &[]).await, "200 second");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_file_in_memory_is_counted_and_follows_each_change_of_its_routes_and_versions() {
+    let cluster = Cluster::start(EXE, 1).await;
+    let folder = cluster.root().join("public");
+    let run = async |arguments: &[&str]| cluster.onrush(0, arguments).await.success();
+    let deploy = async |text| {
+        write_files(&folder, &[("page.html", text)]);
+        run(&["deploy", "site", "--assets", &folder.display().to_string()]).await;
+    };
+    let route = async |name, path, function, flags: &[&str]| {
+        run(&[&["route", "set", name, "--path", path, "--function", function], flags].concat()).await;
+    };
+    let read = async |headers| status_and_text(get(&cluster, 0, "/page", headers).await).await;
+    deploy("one").await;
+    route("all", "/{*rest}", "site", &[]).await;
+
+    let first = get(&cluster, 0, "/page", &[]).await;
+    let second = get(&cluster, 0, "/page", &[]).await;
+    assert!(first.headers().keys().eq(second.headers().keys()), "{first:?} {second:?}");
+    assert_eq!(read(&[("range", "bytes=1-1")]).await, "206 n");
+    assert!(read(&[("x-onrush-timeout", "soon")]).await.starts_with("400"));
+    let is_counted = async || {
+        let url = format!("{}/v1/stats/routes", cluster.members[0].api());
+        let stats: serde_json::Value = cluster.http.get(url).send().await.unwrap().json().await.unwrap();
+        if stats["routes"][0]["requests"]["2xx"] == 3 { Ok(()) } else { Err(stats["routes"].to_string()) }
+    };
+    wait::until("the requests of the route", TIMEOUT, is_counted).await;
+
+    // On its own route, on one for its other name, and on one that lenient servers would take for it.
+    for (name, path) in [("all", "/{*rest}"), ("other", "/page.html"), ("other", "/PAGE")] {
+        route(name, path, "site", &["--filter", r#"{ use = "ip-allow", allow = ["192.0.2.0/24"] }"#]).await;
+        assert!(read(&[]).await.starts_with("403"), "{path}");
+        route(name, path, "site", &[]).await;
+        assert_eq!(read(&[]).await, "200 one", "{path}");
+    }
+
+    deploy("two").await;
+    assert_eq!(read(&[]).await, "200 two");
+    run(&["alias", "set", "site", "live", "1=50,2=50"]).await;
+    route("all", "/{*rest}", "site@live", &[]).await;
+    let mut seen = BTreeSet::new();
+    for _ in 0..60 {
+        seen.insert(read(&[]).await);
+    }
+    assert_eq!(Vec::from_iter(seen), ["200 one", "200 two"]);
 }
 
 /// Changes a byte in each of a node's artifacts that contains `text`.

@@ -19,7 +19,7 @@ use onrush_types::RouteSpec;
 
 use super::{CoveringRoute, ambiguous_path, overrides::Overrides};
 use crate::{
-    path_readings::{PathReading, climbs_above, find_readings, fold_path, has_dot_segments, is_unambiguous},
+    path_readings::{PathReading, climbs_above, find_readings, fold_path, has_dot_segments, has_pair, is_unambiguous},
     route_table::{FunctionRoutes, HostPriority, PatternMatch, RouteEntry, Specificity},
 };
 
@@ -54,9 +54,7 @@ impl RoutedRequest<'_> {
     ) -> Result<(), InvokeError> {
         let path = self.function_path;
         let Some(routes) = routes else {
-            let may_climb = path.bytes().any(|byte| matches!(byte, b'.' | b'%'))
-                && !is_unambiguous(path)
-                && RouteSpec::normal_path(path).contains("..");
+            let may_climb = has_pair(&RouteSpec::normal_path(path), *b"..") && !is_unambiguous(path);
             return if may_climb { self.check_readings(path, false).map(drop) } else { Ok(()) };
         };
 

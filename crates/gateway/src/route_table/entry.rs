@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use http::Method;
 use onrush_catalog::Route;
 use onrush_filters::{FilterStack, WaitingRoom};
-use onrush_stats::RouteCounter;
+use onrush_stats::{CallStats, RouteCounter};
 use onrush_types::{FunctionName, FunctionRef, PathSegment, Qualifier, RouteFilter, RouteName, RouteSpec, segments};
 
 use super::{TableContext, function_pattern::FunctionPattern};
@@ -26,6 +26,8 @@ pub(crate) struct RouteEntry {
     pub(crate) is_guarded: bool,
     /// Whether it is guarded, or has limits or `headers`.
     pub(crate) is_restricted: bool,
+    /// Whether it admits every client, and changes neither requests nor replies.
+    pub(crate) is_transparent: bool,
     /// The paths that its function sees. A redirect has none, so it neither guards nor exempts a handler.
     pub(crate) function_patterns: Vec<FunctionPattern>,
     /// Set by its first request, if the gateway keeps statistics.
@@ -48,6 +50,7 @@ impl RouteEntry {
             replaces_prefix: find_rewrite(&route.spec).is_some_and(|rewrite| rewrite.parameters.contains_key("prefix")),
             is_guarded,
             is_restricted: is_guarded || stack.is_some_and(FilterStack::has_restrictions),
+            is_transparent: !is_guarded && route.spec.filters.iter().all(|used| used.filter == "public"),
             function_patterns: if redirects { Vec::new() } else { FunctionPattern::for_route(path, &rewritten) },
             filters,
             counter: OnceLock::new(),
@@ -59,9 +62,18 @@ impl RouteEntry {
         self.filters.as_ref().ok()?.waiting_room()
     }
 
+    /// Creates the counter at the route's first request.
+    pub(crate) fn counter_in(&self, stats: Option<&CallStats>) -> Option<&Arc<RouteCounter>> {
+        stats.map(|stats| self.counter.get_or_init(|| stats.add_route_counter(&self.name)))
+    }
+
+    pub(crate) fn qualifier(&self) -> &Qualifier {
+        &self.route.spec.qualifier
+    }
+
     /// The version that the route calls, or that with another qualifier.
     pub(crate) fn function_ref(&self, qualifier: Option<&Qualifier>) -> FunctionRef {
-        let qualifier = qualifier.unwrap_or(&self.route.spec.qualifier).clone();
+        let qualifier = qualifier.unwrap_or(self.qualifier()).clone();
         FunctionRef { function: self.function.clone(), qualifier }
     }
 

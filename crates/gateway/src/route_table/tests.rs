@@ -26,6 +26,21 @@ fn find(table: &RouteTable, host: &str, path: &str, method: &str) -> String {
 }
 
 #[test]
+fn only_a_route_without_filters_and_tokens_is_transparent() {
+    for (is_private, filters, expected) in [
+        (false, json!([]), true),
+        (true, json!([]), false),
+        (true, json!([{ "use": "public" }]), true),
+        (true, json!([{ "use": "public" }, { "use": "compress" }]), false),
+        (false, json!([{ "use": "of-a-later-version" }]), false),
+    ] {
+        let (_, route) = route("site", json!({ "path": "/", "filters": filters }));
+        let entry = RouteEntry::new(&route, None, &TableContext { is_private, ..TableContext::default() });
+        assert_eq!(entry.is_transparent, expected, "{is_private}, {filters}");
+    }
+}
+
+#[test]
 fn specific_hosts_and_literal_segments_have_priority() {
     let table = table(vec![
         route("exact", json!({ "host": "a.example.com", "path": "/x" })),
