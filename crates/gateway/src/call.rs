@@ -24,7 +24,7 @@ use self::{
     async_request::AsyncRequest,
     call_time::CallTime,
     early_reply::{EarlyLookup, answer_early, look_up},
-    files::find_file,
+    files::{DOWNLOAD_LIMIT, find_file},
     hold::{HeldClient, call_and_hold},
     upgrade::{UpgradeRequest, UpgradedConnection, call_with_upgrade},
 };
@@ -169,8 +169,9 @@ async fn process_call(
     log: &mut CallLogEntry,
 ) -> Result<CallReply, InvokeError> {
     if let Some(reply) = find_file(gateway, &mut call, time).await? {
-        return answer_early(gateway, call, reply, time, log).await;
+        return answer_early(gateway, call, reply, DOWNLOAD_LIMIT, log).await;
     }
+    let limit = stream_limit(gateway, call.target.streaming, time.deadline);
     if let Some(upgrade) = UpgradeRequest::take_from(&mut call) {
         return Box::pin(call_with_upgrade(gateway, client, call, time, upgrade, log)).await;
     }
@@ -179,7 +180,7 @@ async fn process_call(
     }
     headers::refuse_other_protocols(&call.parts)?;
     let early_share = match look_up(gateway, client, &mut call, time, log).await? {
-        EarlyLookup::Found(reply) => return answer_early(gateway, call, reply, time, log).await,
+        EarlyLookup::Found(reply) => return answer_early(gateway, call, reply, limit, log).await,
         EarlyLookup::Miss(share) => share,
     };
     let id = log.id();
@@ -204,7 +205,6 @@ async fn process_call(
     }
     let request = Request::from_parts(parts, body);
     let span = tracing::debug_span!("call", invocation = %id, function = %target.target.function);
-    let limit = stream_limit(gateway, target.streaming, deadline);
     let invocation = Invocation { id, target: target.target, deadline, attempt: 1, sharing, event: None, request };
     // Other connections read their requests first, so that calls run in a row while their code is in the processor's
     // cache. Under load this saves a tenth of a small call; a single call does not wait. Most shared calls run no code.

@@ -89,6 +89,7 @@ async fn a_site_with_a_script_is_guarded_released_and_rolled_back() {
     let key = ("sec-websocket-key", "dGhlIHNhbXBsZSBub25jZQ==");
     let handshake = [("connection", "upgrade"), ("upgrade", "websocket"), ("sec-websocket-version", "13"), key];
     assert_eq!(read("/", &handshake).await, "404 from the script");
+    assert_eq!(read("/app-1.js", &[("connection", "upgrade"), ("upgrade", "h2c")]).await, "200 first");
     assert_eq!(get(&cluster, 0, "/function/web", &[BROWSER]).await.headers()["location"], "/function/web/");
     assert_eq!(cluster.onrush(0, &["invoke", "web", "-p", "/app-1.js"]).await.success().trim(), "first");
 
@@ -155,6 +156,16 @@ async fn a_file_in_memory_is_counted_and_follows_each_change_of_its_routes_and_v
         seen.insert(read(&[]).await);
     }
     assert_eq!(Vec::from_iter(seen), ["200 one", "200 two"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_download_may_take_longer_for_a_block_than_a_stream_may_be_idle() {
+    let cluster = Cluster::start_with(EXE, 1, "[tune.gateway]\nstream-idle-timeout = '1ms'\n").await;
+    let folder = cluster.root().join("public");
+    let content = "0123456789".repeat(2 << 20);
+    write_files(&folder, &[("film.mp4", &content)]);
+    cluster.onrush(0, &["deploy", "site", "--assets", &folder.display().to_string()]).await.success();
+    assert!(get(&cluster, 0, "/function/site/film.mp4", &[]).await.bytes().await.unwrap() == content);
 }
 
 /// Changes a byte in each of a node's artifacts that contains `text`.

@@ -9,11 +9,10 @@ use hyper::body::Body as _;
 use onrush_filters::ShareDecision;
 use onrush_invoke::{Body, InvokeError, Reached, Reply};
 
-use super::{
-    CallReply, CallReplyBody, CallTime, FunctionCall, finish_reply, share_request, start_trace, stream_limit,
-    take_permit,
+use super::{CallReply, CallReplyBody, CallTime, FunctionCall, finish_reply, share_request, start_trace, take_permit};
+use crate::{
+    call_log::CallLogEntry, client_connection::ClientConnection, gateway::Gateway, headers, reply_body::StreamLimit,
 };
-use crate::{call_log::CallLogEntry, client_connection::ClientConnection, gateway::Gateway, headers};
 
 /// What the cache has for a request.
 pub(super) enum EarlyLookup {
@@ -60,13 +59,12 @@ pub(super) async fn answer_early(
     gateway: &Gateway,
     mut call: Box<FunctionCall<'_>>,
     reply: Reply,
-    time: CallTime,
+    limit: StreamLimit,
     log: &mut CallLogEntry,
 ) -> Result<CallReply, InvokeError> {
     start_trace(gateway, &mut call.parts.headers, log);
     log.set_reached(Reached::MaybeRan);
     log.set_node(&reply.node);
-    let limit = stream_limit(gateway, call.target.streaming, time.deadline);
     let permit = take_permit(&mut call.route);
     let is_head = call.parts.method == Method::HEAD;
     let (head, body) = finish_reply(gateway, log.id(), reply, is_head, call.route.take()).await?;

@@ -1,15 +1,25 @@
 //! Answers a request with a static file of its function. It needs no permit and no worker, so files are served while
 //! the function is overloaded.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
-use http::{HeaderValue, Response, StatusCode, header::LOCATION, request::Parts};
+use http::{
+    HeaderValue, Response, StatusCode,
+    header::{LOCATION, UPGRADE},
+    request::Parts,
+};
 use onrush_assets::FileRequest;
 use onrush_channels::grip;
 use onrush_invoke::{Body, InvokeError, LoadReport, Reached, Reply, box_future, headers::is_navigation};
 
 use super::{CallTime, FunctionCall};
-use crate::{function_uri::FunctionUri, gateway::Gateway, target::ResolvedTarget};
+use crate::{
+    function_uri::FunctionUri, gateway::Gateway, headers::upgrade_protocol, reply_body::StreamLimit,
+    target::ResolvedTarget,
+};
+
+/// A download shows progress here only once for each block of 1 MiB. The server ends those that stall, by their bytes.
+pub(super) const DOWNLOAD_LIMIT: StreamLimit = StreamLimit::Idle(Duration::from_secs(3_600));
 
 /// `None` if the request is for the function's code.
 pub(super) async fn find_file(
@@ -18,6 +28,10 @@ pub(super) async fn find_file(
     time: CallTime,
 ) -> Result<Option<Reply>, InvokeError> {
     let Some(assets) = &gateway.assets else { return Ok(None) };
+    // The code gets upgrades, but an offer such as `h2c` is none.
+    if call.target.assets.is_some() && upgrade_protocol(&call.parts.headers).is_none() {
+        call.parts.headers.remove(UPGRADE);
+    }
     let Some(request) = file_request(&call.target, &call.parts, &call.function_uri) else { return Ok(None) };
     // The request for a WebSocket, which has become an ordinary one for a function with channels.
     if call.target.with_channels.is_some() && call.parts.headers.contains_key(grip::TRANSPORT) {
@@ -35,8 +49,6 @@ pub(super) async fn find_file(
 
     // Files are written in a row, like stored replies, which saves a seventh of a small one under load.
     tokio::task::yield_now().await;
-    // A download may take longer than the function's timeout.
-    call.target.streaming = true;
     Ok(Some(Reply { response, node: Arc::clone(assets.node()), load: LoadReport::default() }))
 }
 
