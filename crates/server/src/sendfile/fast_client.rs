@@ -40,7 +40,7 @@ impl ClientSpeed {
 
         *self = Self::Fast;
         let socket = SockRef::from(socket);
-        // 0 is the kernel's default, which is no limit.
+        // 0 selects the kernel's default, which is unlimited.
         if (1..FAST_BYTES).contains(&socket.tcp_notsent_lowat()?) {
             socket.set_tcp_notsent_lowat(FAST_BYTES)?;
         }
