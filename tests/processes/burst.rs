@@ -109,6 +109,10 @@ async fn ten_thousand_identical_requests_cost_one_execution_per_cluster() {
         cluster_with(&["coalesce lock-age=60s scope=cluster host=false", "cache ttl=10m scope=cluster host=false"])
             .await;
     let replies = send_burst(&cluster, &[0, 1, 2], "/shared?id&sleep=1500").await;
+    for member in &cluster.members {
+        let log = std::fs::read_to_string(member.log_path()).unwrap();
+        assert!(!log.contains("member is dead"), "the key's owner is only busy");
+    }
     let (ids, counts) = executions(&replies);
     assert_eq!(ids.len(), 1, "{counts:?}");
     assert_eq!(counts["forwarded"], 1, "{counts:?}");

@@ -21,6 +21,7 @@ use crate::{
     cluster_time::open_clock,
     components::build_components,
     ephemeral::{MembershipExpired, may_join_again, prepare_directory},
+    gossip_thread::GossipThread,
     guest_threads::GuestThreads,
     health::Health,
     listeners::{ClientListeners, Listeners},
@@ -73,7 +74,8 @@ impl Node {
             Some(trust) => Arc::clone(trust) as Arc<dyn Network>,
             None => Arc::new(TokioNetwork),
         });
-        let (listeners, gossip_socket) = Listeners::bind_with_gossip(&settings, &network).await?;
+        let gossip_thread = GossipThread::start()?;
+        let (listeners, gossip_socket) = Listeners::bind_with_gossip(&settings, &network, &gossip_thread).await?;
         let addresses = listeners.addresses();
         let finder = AddressFinder {
             bound: addresses,
@@ -103,6 +105,7 @@ impl Node {
             calls: CallStats::new(node.counted_functions),
             health: Health::new(),
             gossip_socket,
+            gossip_thread,
             own_addresses,
             introduction,
             peer_routes: PeerRoutes::new(routes, trust.clone()),

@@ -84,7 +84,7 @@ pub(crate) async fn join_gossip(
     };
     let config = settings.tune.gossip.clone();
     let gossip = GossipHandle::join(config, me, identity.cluster, settings.seeds.clone(), base.gossip_socket.clone());
-    Ok(Arc::new(gossip.await?))
+    Ok(Arc::new(base.gossip_thread.spawn(gossip).await??))
 }
 
 /// Starts Raft, and creates the context of the other components.

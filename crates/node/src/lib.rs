@@ -28,6 +28,7 @@ mod disk_full;
 mod ephemeral; // what only an ephemeral node does
 mod formation; // when a new cluster is complete
 mod function_data; // stores, objects, calls and workflows
+mod gossip_thread;
 mod guest_threads;
 mod health; // readiness
 mod join; // identity, gossip and Raft, in this order

@@ -15,6 +15,7 @@ use crate::{
     ListenAddresses, Settings,
     acme::PlainHttpListener,
     connection_budget::ConnectionBudget,
+    gossip_thread::GossipThread,
     node_base::NodeBase,
     not_ready, peer_server,
     supervisor::{Stage, Supervisor},
@@ -92,11 +93,12 @@ impl Listeners {
     pub(crate) async fn bind_with_gossip(
         settings: &Settings,
         network: &Arc<dyn Network>,
+        gossip_thread: &GossipThread,
     ) -> anyhow::Result<(Self, GossipSocket)> {
         let mut retries = if settings.peer.port() == 0 { PORT_RETRIES } else { 0 };
         loop {
             let listeners = Self::bind(settings)?;
-            match GossipSocket::bind(Arc::clone(network), listeners.peer.local_addr()).await {
+            match gossip_thread.spawn(GossipSocket::bind(Arc::clone(network), listeners.peer.local_addr())).await? {
                 Err(GossipError::PortInUse(_)) if retries > 0 => retries -= 1,
                 socket => return Ok((listeners, socket?)),
             }

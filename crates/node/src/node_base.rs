@@ -11,8 +11,8 @@ use onrush_trust::{HostCertificates, PrivateNetwork, Vault};
 use onrush_types::Label;
 
 use crate::{
-    Settings, guest_threads::GuestThreads, health::Health, own_addresses::OwnAddresses, peer_server::PeerRoutes,
-    telemetry, traces::TraceExporter,
+    Settings, gossip_thread::GossipThread, guest_threads::GuestThreads, health::Health, own_addresses::OwnAddresses,
+    peer_server::PeerRoutes, telemetry, traces::TraceExporter,
 };
 
 /// The parts of a node that exist before it belongs to a cluster.
@@ -36,6 +36,7 @@ pub(crate) struct NodeBase {
     pub(crate) traces: Option<Arc<TraceExporter>>,
     pub(crate) health: Health,
     pub(crate) gossip_socket: GossipSocket,
+    pub(crate) gossip_thread: GossipThread,
     pub(crate) own_addresses: Arc<OwnAddresses>,
     pub(crate) introduction: Arc<JoinContext>,
     pub(crate) peer_routes: PeerRoutes,

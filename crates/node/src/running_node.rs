@@ -82,7 +82,8 @@ impl RunningNode {
     /// Starts the components' background tasks.
     pub(crate) fn start_tasks(&self, artifacts: Arc<LocalArtifactStore>, supervisor: &mut Supervisor) {
         let gossip = GossipHandle::clone(&self.gossip).run(supervisor.stop_of(Stage::Membership));
-        supervisor.spawn(Stage::Membership, "gossip", async { Ok(gossip.await?) });
+        let gossip = self.base.gossip_thread.spawn(gossip);
+        supervisor.spawn(Stage::Membership, "gossip", async { Ok(gossip.await??) });
         let released = Arc::<ReleasedSpace>::default();
         self.start_consensus(Arc::clone(&released), supervisor);
         self.start_stores(released, supervisor);

@@ -155,7 +155,7 @@ pub struct NodeConfig {
     /// How long everything else may take to stop.
     #[serde(with = "humantime_serde")]
     pub stop_grace: Duration,
-    /// Threads for sockets, gRPC, gossip and quick functions. 0: one per core.
+    /// Threads for sockets, gRPC and quick functions. 0: one per core.
     pub io_threads: usize,
     /// Threads for other functions, and as many again for calls that must not wait behind calls of other namespaces. 0:
     /// one per core.
