@@ -65,7 +65,7 @@ step() {
   if ((status != 0)); then
     verdict=FAILED
     failures+=("$name")
-    failure_ends+=("==> the end of the failed step $name" "$(tail -n 30 "$log")")
+    failure_ends+=("==> the end of the failed step $name" "$(tail -n 60 "$log")")
     # A step may also fail before it runs any test.
     ((bad > 0)) || bad=1
   elif grep -aqE '^skipped( \(unsupported\))?: ' "$log"; then
