@@ -280,6 +280,12 @@ impl Consensus {
         Some((vote.leader_id.term, NodeId(vote.leader_id.node_id), vote.committed))
     }
 
+    /// The term of the last entry in this node's log.
+    #[cfg(any(test, feature = "test-util"))]
+    pub fn last_log_term(&self) -> Option<u64> {
+        self.group.last_log_term()
+    }
+
     /// The index of the last applied log entry, and the catalog after it.
     #[cfg(any(test, feature = "test-util"))]
     pub fn applied(&self) -> (u64, Arc<Catalog>) {

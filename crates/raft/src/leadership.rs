@@ -163,6 +163,12 @@ impl<S: StateMachine> RaftGroup<S> {
         (vote.leader_id.term > 0).then_some(vote)
     }
 
+    /// The term of the last entry in this node's log.
+    #[cfg(any(test, feature = "test-util"))]
+    pub fn last_log_term(&self) -> Option<u64> {
+        self.last_log().map(|last| last.leader_id.term)
+    }
+
     /// Why a proposal finds no quorum, and what to do about it.
     pub fn no_quorum_reason(&self) -> String {
         let voters = self.voters.borrow().iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");

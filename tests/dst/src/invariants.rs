@@ -20,11 +20,16 @@ use crate::{
     simulated_stores::STORE_GROUPS,
 };
 
+/// The term, the candidate, and whether a quorum has elected it.
+type Vote = (u64, NodeId, bool);
+
 /// Remembers what nodes have shown so far.
 #[derive(Default)]
 pub(crate) struct InvariantChecker {
-    /// The latest vote of each node: the term, the candidate, and whether a quorum has elected it.
-    votes: BTreeMap<NodeId, (u64, NodeId, bool)>,
+    /// The latest vote of each node.
+    votes: BTreeMap<NodeId, Vote>,
+    /// The latest one on which peers may rely: the node has granted it, or has accepted an entry of its term.
+    promised_votes: BTreeMap<NodeId, Vote>,
     /// Terms that had a leader.
     terms: BTreeSet<u64>,
     /// The catalog after each log entry.
@@ -118,7 +123,19 @@ impl InvariantChecker {
         if is_elected {
             self.terms.insert(term);
         }
+        if !is_elected || node.last_log_term() == Some(term) {
+            self.promised_votes.insert(id, vote);
+        }
         Ok(())
+    }
+
+    /// For a disk that is set back on purpose. It may lose a term that its node has only learned from a reply, since no
+    /// peer can know about that.
+    pub(crate) fn forget_learned_term(&mut self, node: NodeId) {
+        match self.promised_votes.get(&node) {
+            Some(promised) => self.votes.insert(node, *promised),
+            None => self.votes.remove(&node),
+        };
     }
 
     fn check_catalog(&mut self, index: usize, machine_epoch: u32, node: &Consensus) -> anyhow::Result<()> {

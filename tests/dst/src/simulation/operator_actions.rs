@@ -58,6 +58,9 @@ impl Simulation {
         let Some((index, snapshot)) = self.cluster.take_snapshot() else { return Ok(()) };
         self.cluster.count_event(OperatorAction::RollBackDisk.event());
         self.has_lost_disk = true;
+        if let Some(node) = self.cluster.machines[index].running_node() {
+            self.invariants.forget_learned_term(node.identity().node);
+        }
         cut_power(&mut self.sim, &self.cluster, index);
         self.cluster.machines[index].roll_back(&snapshot)?;
         self.start(index)?;
