@@ -40,6 +40,7 @@ mod reachability; // a leader that its followers cannot reach
 mod records; // messages to and from openraft's types: what is also stored
 mod rollback; // whether a peer's disk lacks what the peer has acknowledged
 mod seeded_runtime; // openraft's runtime with random numbers that a simulation can seed
+mod shrink_detector; // when a table gives back the space of deleted rows
 mod snapshot_transfer; // sends and receives a snapshot, with the rows of its table
 mod state_machine; // the trait
 mod status; // gRPC statuses with error codes, and what a failed call proves

@@ -6,9 +6,13 @@ use std::{collections::BTreeMap, sync::Arc};
 use onrush_types::NodeId;
 use openraft::error::Fatal;
 use parking_lot::Mutex;
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use crate::{RaftGroup, StateMachine, raft_types::LogId};
+use crate::{
+    RaftGroup, StateMachine,
+    raft_types::LogId,
+    shrink_detector::{ReclaimStep, ShrinkDetector},
+};
 
 /// This fraction of the limit stays in the log, for followers that are slightly late.
 const KEPT_FRACTION: u64 = 4;
@@ -24,12 +28,24 @@ impl<S: StateMachine> RaftGroup<S> {
     pub(crate) async fn limit_log(&self) -> String {
         let mut ticks = interval(self.config.heartbeat);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut detector = ShrinkDetector::default();
         loop {
             ticks.tick().await;
-            if let Err(fatal) = self.cut_log().await {
+            if let Err(fatal) = self.cut_log().await.and(self.reclaim_space(&mut detector).await) {
                 return fatal.to_string();
             }
         }
+    }
+
+    async fn reclaim_space(&self, detector: &mut ShrinkDetector) -> Result<(), Fatal<u64>> {
+        let Some(files) = self.snapshot.table_files() else { return Ok(()) };
+        let state_bytes = S::estimated_bytes(&self.view.borrow());
+        match detector.observe(state_bytes, Instant::now()) {
+            Some(ReclaimStep::Flush) => self.raft.trigger().snapshot().await?,
+            Some(ReclaimStep::Compact) => files.start_compaction(),
+            None => {}
+        }
+        Ok(())
     }
 
     async fn cut_log(&self) -> Result<(), Fatal<u64>> {

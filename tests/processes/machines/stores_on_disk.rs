@@ -128,6 +128,35 @@ async fn a_full_group_moves_to_the_disk_with_the_cluster_version_although_its_no
     assert_large(&cluster, 2, &[0, 62, 63]).await;
 }
 
+fn table_bytes(cluster: &Cluster) -> u64 {
+    let group = std::fs::read_dir(cluster.members[0].dir().join("groups/1")).unwrap().flatten();
+    let tables = group.filter(|entry| entry.file_name().to_string_lossy().starts_with("table-"));
+    let files = tables.flat_map(|table| std::fs::read_dir(table.path()).unwrap().flatten());
+    files.filter_map(|file| file.metadata().ok()).map(|file| file.len()).sum()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_space_of_deleted_keys_returns_without_further_writes() {
+    let cluster = Cluster::start_with(EXE, 1, QUICK_STOP).await;
+    put_both(&cluster, 0, "kept").await;
+    wait::until("a table", TIMEOUT, async || has_table(&cluster, 0)).await;
+    for number in 0..40 {
+        put_large(&cluster, number).await.unwrap();
+    }
+    let has_size = |sizes: std::ops::Range<u64>| {
+        let mib = table_bytes(&cluster) >> 20;
+        if sizes.contains(&mib) { Ok(()) } else { Err(format!("{mib} MiB")) }
+    };
+    wait::until("a flush", TIMEOUT, async || has_size(30..u64::MAX)).await;
+
+    for number in 0..40 {
+        let url = format!("{}/v1/keys/large/{number}", cluster.members[0].api());
+        assert!(cluster.http.delete(url).send().await.unwrap().status().is_success());
+    }
+    wait::until("a compaction", TIMEOUT, async || has_size(0..1)).await;
+    assert_readable(&cluster, 0, &["kept".to_owned()]).await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn every_voter_warns_of_an_almost_full_queue_and_names_its_namespace() {
     let mut cluster = Cluster::start_with(EXE, 3, "[tune.calls]\nnamespace-bytes = '4MiB'\n").await;

@@ -175,7 +175,9 @@ fn column_families<S: StateMachine>(config: &StorageConfig) -> [ColumnFamilyDesc
         options.set_block_based_table_factory(&blocks);
         options.set_write_buffer_size(to_usize(config.write_buffer.as_u64()));
         options.set_max_write_buffer_number(2);
-        options.set_compression_type(DBCompressionType::Lz4);
+        // Entries of the log are deleted soon after they are flushed.
+        let compression = if table == Table::Log { DBCompressionType::None } else { DBCompressionType::Lz4 };
+        options.set_compression_type(compression);
         if table == Table::State {
             options.set_level_zero_file_num_compaction_trigger(STATE_COMPACTION_FILES);
             options.set_level_zero_slowdown_writes_trigger(STATE_COMPACTION_FILES * 3);

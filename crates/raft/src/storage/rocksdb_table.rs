@@ -16,8 +16,8 @@ use onrush_system::{DiskSpace, sync_dir};
 use onrush_table::{BaseRows, ReadError, RowBytes, RowPage};
 use onrush_types::RequestId;
 use rocksdb::{
-    DB, ErrorKind, IngestExternalFileOptions, Options, ReadOptions, ReadTier, Snapshot, SstFileWriter, WriteBatch,
-    WriteOptions,
+    BottommostLevelCompaction, CompactOptions, DB, ErrorKind, IngestExternalFileOptions, Options, ReadOptions,
+    ReadTier, Snapshot, SstFileWriter, WriteBatch, WriteOptions,
 };
 use tokio::sync::watch;
 use tracing::{error, warn};
@@ -26,7 +26,7 @@ use super::{
     StorageConfig,
     disk::Durability,
     rocksdb_disk::{CHANGE_OVERHEAD, to_io_error, to_usize},
-    rocksdb_table_options::{CACHE_BYTES, table_options},
+    rocksdb_table_options::{CACHE_BYTES, flush_options, table_options},
     table_files::{TableChanges, TableFiles, TableStore},
 };
 
@@ -61,9 +61,14 @@ impl RocksDbTables {
         self.dir.join(format!("{PREFIX}{name}"))
     }
 
+    fn options(&self) -> io::Result<Options> {
+        table_options(&self.config, DiskSpace::of(&self.dir).map_or(0, |space| space.total))
+    }
+
     fn table(&self, name: String, db: DB, options: Options, is_kept: bool) -> Arc<dyn TableFiles> {
         let failure = self.failure.clone();
-        Arc::new(RocksDbTable { name, db: Some(db), options, is_kept: AtomicBool::new(is_kept), failure })
+        let flush_options = flush_options(options);
+        Arc::new(RocksDbTable { name, db: Some(db), flush_options, is_kept: AtomicBool::new(is_kept), failure })
     }
 }
 
@@ -76,7 +81,7 @@ impl TableStore for RocksDbTables {
 
         // A name is never used twice: a reader may still have the table of a deleted replica open.
         let name = RequestId::new().0.to_string();
-        let options = table_options(&self.config)?;
+        let options = self.options()?;
         let db = DB::open(&options, self.path(&name)).map_err(to_io_error)?;
         let table = self.table(name, db, options, false);
         sync_dir(&self.dir)?;
@@ -89,7 +94,7 @@ impl TableStore for RocksDbTables {
             return Err(io::Error::new(io::ErrorKind::InvalidData, format!("{PREFIX}{name} is missing")));
         }
 
-        let options = table_options(&self.config)?;
+        let options = self.options()?;
         let db = match self.access {
             TableAccess::ReadWrite => DB::open(&options, path),
             TableAccess::ReadOnly => DB::open_for_read_only(&options, path, false),
@@ -121,7 +126,7 @@ struct RocksDbTable {
     name: String,
     /// `None` only while it is dropped.
     db: Option<DB>,
-    options: Options,
+    flush_options: Options,
     is_kept: AtomicBool,
     failure: watch::Sender<Option<String>>,
 }
@@ -157,7 +162,7 @@ impl RocksDbTable {
             fs::remove_file(&path)?;
         }
 
-        let mut writer = SstFileWriter::create(&self.options);
+        let mut writer = SstFileWriter::create(&self.flush_options);
         writer.open(&path).map_err(to_io_error)?;
         for (key, value) in changes {
             let written = match value {
@@ -197,6 +202,18 @@ impl TableFiles for RocksDbTable {
         // Blocks are cached without compression.
         let exceeds_cache = file_bytes.is_none_or(|bytes| to_usize(bytes) > CACHE_BYTES / 4);
         Arc::new(RocksDbRows { version: DatabaseVersion::new(self, |table| table.db().snapshot()), exceeds_cache })
+    }
+
+    fn start_compaction(self: Arc<Self>) {
+        let compact = move || {
+            let mut options = CompactOptions::default();
+            // An earlier compaction may have moved deleted rows there, for a reader.
+            options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
+            self.db().compact_range_opt(None::<&[u8]>, None::<&[u8]>, &options);
+        };
+        if let Err(error) = thread::Builder::new().name("raft-compact".to_owned()).spawn(compact) {
+            warn!(%error, "space of deleted entries returns only with later writes");
+        }
     }
 
     fn set_kept(&self, is_kept: bool) {

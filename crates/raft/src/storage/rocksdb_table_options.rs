@@ -19,6 +19,13 @@ const BACKGROUND_THREADS: i32 = 4;
 /// Flushed files at which they are compacted. Each spans all keys, so a compaction rewrites the whole next level.
 const COMPACTION_FILES: i32 = 12;
 
+/// They are also compacted when they reach this share of the disk. Until then, replaced rows keep their space.
+const UNCOMPACTED_DISK_FRACTION: u64 = 64;
+
+/// The bounds of that share. The upper one is that of [`COMPACTION_FILES`] full flushes.
+const MIN_UNCOMPACTED_BYTES: u64 = 64 << 20;
+const MAX_UNCOMPACTED_BYTES: u64 = 384 << 20;
+
 /// A file is compacted if this many of twice as many consecutive rows are deletions, as at the head of a queue.
 const DELETIONS_TO_COMPACT: usize = 8_192;
 
@@ -29,7 +36,7 @@ const FIRST_FILE_BYTES: u64 = 8 << 20;
 /// A file ends before it spans more of the next level. The head and the tail of a queue are gigabytes apart.
 const MAX_COMPACTION_BYTES: u64 = 128 << 20;
 
-pub(super) fn table_options(config: &StorageConfig) -> io::Result<Options> {
+pub(super) fn table_options(config: &StorageConfig, disk_bytes: u64) -> io::Result<Options> {
     let mut env = Env::new().map_err(to_io_error)?;
     env.set_low_priority_background_threads(BACKGROUND_THREADS);
     env.set_high_priority_background_threads(BACKGROUND_THREADS);
@@ -53,7 +60,7 @@ pub(super) fn table_options(config: &StorageConfig) -> io::Result<Options> {
     options.set_level_zero_file_num_compaction_trigger(COMPACTION_FILES);
     options.set_level_zero_slowdown_writes_trigger(COMPACTION_FILES * 3);
     options.set_level_zero_stop_writes_trigger(COMPACTION_FILES * 4);
-    options.set_max_bytes_for_level_base(64 << 20);
+    options.set_max_bytes_for_level_base(uncompacted_bytes(disk_bytes));
     options.set_target_file_size_base(FIRST_FILE_BYTES);
     options.set_target_file_size_multiplier(3);
     options.set_max_compaction_bytes(MAX_COMPACTION_BYTES);
@@ -63,4 +70,14 @@ pub(super) fn table_options(config: &StorageConfig) -> io::Result<Options> {
     // Otherwise the last reader of a file deletes it.
     options.set_avoid_unnecessary_blocking_io(true);
     Ok(options)
+}
+
+/// A flushed file is short-lived, and is written while a burst needs the processor. Its compaction compresses it.
+pub(super) fn flush_options(mut options: Options) -> Options {
+    options.set_compression_type(DBCompressionType::None);
+    options
+}
+
+fn uncompacted_bytes(disk_bytes: u64) -> u64 {
+    (disk_bytes / UNCOMPACTED_DISK_FRACTION).clamp(MIN_UNCOMPACTED_BYTES, MAX_UNCOMPACTED_BYTES)
 }

@@ -1,7 +1,10 @@
 //! The one snapshot that is kept, and when the next one may be built.
 
 use std::{
-    sync::atomic::{AtomicU64, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
     time::Duration,
 };
 
@@ -14,7 +17,7 @@ use super::{
     applied_state::AppliedState,
     disk::{Disk, Durability},
     error::StorageFault,
-    table_files::{HEAD_KEY, TableVersion},
+    table_files::{HEAD_KEY, TableFiles, TableVersion},
 };
 use crate::{
     StateMachine,
@@ -59,6 +62,13 @@ impl StoredSnapshot {
 
     pub(crate) fn with_table(&self) -> Option<(SnapshotMeta, SnapshotFile)> {
         self.with_table.lock().clone()
+    }
+
+    /// The table of the latest snapshot, if it has one.
+    pub(crate) fn table_files(&self) -> Option<Arc<dyn TableFiles>> {
+        let snapshot = self.with_table.lock();
+        let (_, file) = snapshot.as_ref()?;
+        Some(Arc::clone(&file.table()?.files))
     }
 
     /// The size of the latest snapshot, without its table.

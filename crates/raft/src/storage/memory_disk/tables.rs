@@ -91,6 +91,9 @@ impl TableFiles for MemoryTable {
         Arc::new(MemoryRows { rows, is_kept: Arc::clone(&self.is_kept), failure: self.store.failure.clone() })
     }
 
+    /// Deleted rows take no space here.
+    fn start_compaction(self: Arc<Self>) {}
+
     fn set_kept(&self, is_kept: bool) {
         self.is_kept.store(is_kept, Ordering::SeqCst);
         if !is_kept {
