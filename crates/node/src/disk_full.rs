@@ -5,7 +5,10 @@ use std::{
     fs::{self, File},
     io,
     path::{Path, PathBuf},
-    sync::atomic::{AtomicU64, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
     time::Duration,
 };
 
@@ -36,19 +39,25 @@ pub(crate) const fn restart_bytes(snapshot_bytes: u64) -> u64 {
     START_BYTES + 2 * snapshot_bytes
 }
 
-/// The space that the databases of stopped groups had preallocated. Closing them frees it, but a restart takes it
-/// again, so it does not count as free.
+/// The Raft groups of this node that have failed.
 #[derive(Default)]
-pub(crate) struct ReleasedSpace(AtomicU64);
+pub(crate) struct FailedGroups {
+    /// What their databases had preallocated. Closing them frees it, but a restart takes it again, so it does not count
+    /// as free.
+    released_bytes: AtomicU64,
+    /// They return only with a restart, so the disk counts as full until then.
+    wait_for_space: AtomicBool,
+}
 
-impl ReleasedSpace {
+impl FailedGroups {
     /// A database preallocates its write-ahead log, up to the total size of its write buffers.
     pub(crate) fn add_databases(&self, count: u64, write_buffers_bytes: u64) {
-        self.0.fetch_add(write_buffers_bytes.saturating_add(MANIFEST_BYTES).saturating_mul(count), Ordering::Relaxed);
+        let bytes = write_buffers_bytes.saturating_add(MANIFEST_BYTES).saturating_mul(count);
+        self.released_bytes.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    fn bytes(&self) -> u64 {
-        self.0.load(Ordering::Relaxed)
+    fn released_bytes(&self) -> u64 {
+        self.released_bytes.load(Ordering::Relaxed)
     }
 }
 
@@ -57,15 +66,16 @@ impl ReleasedSpace {
 pub(crate) async fn wait_for_space<F: Future<Output = bool>>(
     fits: impl Fn(u64) -> F,
     needed: u64,
-    released: &ReleasedSpace,
+    failed: &FailedGroups,
     stop: &CancellationToken,
 ) {
-    let has_space = |bytes: u64| fits(bytes.saturating_add(released.bytes()));
+    let has_space = |bytes: u64| fits(bytes.saturating_add(failed.released_bytes()));
     if has_space(FULL_BELOW).await {
         return;
     }
+    failed.wait_for_space.store(true, Ordering::Relaxed);
     error!(
-        needed_mib = needed.saturating_add(released.bytes()) >> 20,
+        needed_mib = needed.saturating_add(failed.released_bytes()) >> 20,
         "disk full: this node serves calls but receives no changes, and exits for a restart once there is space"
     );
     while !has_space(needed).await {
@@ -82,6 +92,7 @@ pub(crate) async fn wait_for_space<F: Future<Output = bool>>(
 pub(crate) async fn watch_disk(
     dir: PathBuf,
     snapshot_bytes: impl Fn() -> u64,
+    failed: Arc<FailedGroups>,
     announce: impl Fn(DiskLevel, u64),
     stop: CancellationToken,
 ) {
@@ -97,7 +108,8 @@ pub(crate) async fn watch_disk(
         let mut interval = CHECK_INTERVAL;
         if let Ok(Some(space)) = space {
             let snapshot_bytes = snapshot_bytes();
-            let current = space.level(snapshot_bytes, level);
+            let has_failed = failed.wait_for_space.load(Ordering::Relaxed);
+            let current = if has_failed { DiskLevel::Full } else { space.level(snapshot_bytes, level) };
             if current != level {
                 log_level(current, space);
             }
@@ -140,11 +152,11 @@ pub(crate) async fn fits_on_disk(dir: PathBuf, bytes: u64) -> bool {
         if space.and_then(|space| space.inodes).is_some_and(|inodes| inodes.free < START_INODES) {
             return false;
         }
-        match allocate(&dir, bytes) {
-            // Not every file system can reserve space.
-            Err(error) if error.kind() == io::ErrorKind::Unsupported => space.is_none_or(|space| space.free >= bytes),
-            allocated => !allocated.is_err_and(|error| is_out_of_space(&error)),
+        // A reservation that fails takes all free space for a moment, which the groups that still run need.
+        if space.is_some_and(|space| space.free < bytes) {
+            return false;
         }
+        !allocate(&dir, bytes).is_err_and(|error| is_out_of_space(&error))
     });
     fits.await.unwrap_or(true)
 }
@@ -173,9 +185,9 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn only_a_full_disk_delays_the_exit_and_only_until_a_start_can_succeed() {
         let stop = CancellationToken::new();
-        let released = ReleasedSpace::default();
+        let failed = FailedGroups::default();
         let started = Instant::now();
-        wait_for_space(|_| ready(true), START_BYTES, &released, &stop).await;
+        wait_for_space(|_| ready(true), START_BYTES, &failed, &stop).await;
         assert_eq!(started.elapsed(), Duration::ZERO, "Raft failed for another reason");
         let free = Cell::new(0);
         let fits = |bytes: u64| {
@@ -183,23 +195,41 @@ mod tests {
             ready(bytes + (32 << 20) <= free.get())
         };
         // The catalog's snapshot has 32 MiB, so 64 MiB are not enough.
-        wait_for_space(fits, restart_bytes(32 << 20), &released, &stop).await;
+        wait_for_space(fits, restart_bytes(32 << 20), &failed, &stop).await;
         assert_eq!(started.elapsed(), CHECK_INTERVAL * 3);
         stop.cancel();
-        wait_for_space(|_| ready(false), START_BYTES, &released, &stop).await;
+        wait_for_space(|_| ready(false), START_BYTES, &failed, &stop).await;
     }
 
     #[tokio::test(start_paused = true)]
     async fn space_that_closed_databases_have_released_does_not_end_the_wait() {
         let stop = CancellationToken::new();
-        let released = ReleasedSpace::default();
-        released.add_databases(3, 32 << 20);
+        let failed = FailedGroups::default();
+        failed.add_databases(3, 32 << 20);
         let free = Cell::new(108 << 20);
-        let mut waiting = pin!(wait_for_space(|bytes| ready(bytes <= free.get()), START_BYTES, &released, &stop));
+        let mut waiting = pin!(wait_for_space(|bytes| ready(bytes <= free.get()), START_BYTES, &failed, &stop));
         assert!(timeout(CHECK_INTERVAL * 10, &mut waiting).await.is_err(), "the disk is as full as before");
 
         free.set(free.get() + START_BYTES);
         timeout(CHECK_INTERVAL * 2, waiting).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_disk_counts_as_full_for_as_long_as_a_group_waits_for_space() {
+        let dir = tempfile::tempdir().unwrap();
+        let failed = Arc::<FailedGroups>::default();
+        let stopped = CancellationToken::new();
+        stopped.cancel();
+        wait_for_space(|_| ready(false), START_BYTES, &failed, &stopped).await;
+
+        let stop = CancellationToken::new();
+        let announced = Cell::new(None);
+        let announce = |level, _| {
+            announced.set(Some(level));
+            stop.cancel();
+        };
+        watch_disk(dir.path().to_owned(), || 0, failed, announce, stop.clone()).await;
+        assert_eq!(announced.get(), Some(DiskLevel::Full));
     }
 
     #[tokio::test]

@@ -30,7 +30,7 @@ use crate::{
     bootstrap_tokens::register_bootstrap_tokens,
     call_counting::CountedInvoke,
     cluster_control::ClusterControl,
-    disk_full::{ReleasedSpace, fits_on_disk, restart_bytes, wait_for_space, watch_disk},
+    disk_full::{FailedGroups, fits_on_disk, restart_bytes, wait_for_space, watch_disk},
     ephemeral::prewarm,
     formation::wait_until_formed,
     function_data::FunctionData,
@@ -84,9 +84,9 @@ impl RunningNode {
         let gossip = GossipHandle::clone(&self.gossip).run(supervisor.stop_of(Stage::Membership));
         let gossip = self.base.gossip_thread.spawn(gossip);
         supervisor.spawn(Stage::Membership, "gossip", async { Ok(gossip.await??) });
-        let released = Arc::<ReleasedSpace>::default();
-        self.start_consensus(Arc::clone(&released), supervisor);
-        self.start_stores(released, supervisor);
+        let failed = Arc::<FailedGroups>::default();
+        self.start_consensus(Arc::clone(&failed), supervisor);
+        self.start_stores(failed, supervisor);
         self.start_address_updates(supervisor);
         let repair = artifacts.run(supervisor.stop_of(Stage::Work));
         supervisor.spawn(Stage::Work, "artifacts", succeed(repair));
@@ -138,7 +138,7 @@ impl RunningNode {
         supervisor.spawn(Stage::Work, "events", succeed(events));
     }
 
-    fn start_consensus(&self, released: Arc<ReleasedSpace>, supervisor: &mut Supervisor) {
+    fn start_consensus(&self, failed: Arc<FailedGroups>, supervisor: &mut Supervisor) {
         let stop = supervisor.stop_of(Stage::Consensus);
         let consensus = self.consensus.clone();
         let dir = self.base.dir.path().to_owned();
@@ -146,16 +146,16 @@ impl RunningNode {
         supervisor.spawn(Stage::Consensus, "consensus", async move {
             let ended = consensus.clone().run(stop.clone()).await;
             if matches!(ended, Err(RunError::Stopped(_))) {
-                released.add_databases(1, write_buffers.0);
+                failed.add_databases(1, write_buffers.0);
                 let needed = restart_bytes(consensus.snapshot_bytes());
-                wait_for_space(|bytes| fits_on_disk(dir.clone(), bytes), needed, &released, &stop).await;
+                wait_for_space(|bytes| fits_on_disk(dir.clone(), bytes), needed, &failed, &stop).await;
             }
             Ok(ended?)
         });
     }
 
     /// Runs the replicas of the stores. Like the catalog, they stop on a full disk, while the node serves on.
-    fn start_stores(&self, released: Arc<ReleasedSpace>, supervisor: &mut Supervisor) {
+    fn start_stores(&self, failed: Arc<FailedGroups>, supervisor: &mut Supervisor) {
         let stop = supervisor.stop_of(Stage::Consensus);
         let dir = self.base.dir.path().to_owned();
         let gossip = self.gossip.clone();
@@ -165,7 +165,8 @@ impl RunningNode {
             gossip.set_disk_full(level == DiskLevel::Full);
         };
         let host = self.data.group_host.clone();
-        let watch = watch_disk(dir.clone(), move || largest_rewrite_bytes(&host), announce, stop.clone());
+        let rewrite_bytes = move || largest_rewrite_bytes(&host);
+        let watch = watch_disk(dir.clone(), rewrite_bytes, Arc::clone(&failed), announce, stop.clone());
         supervisor.spawn(Stage::Consensus, "free disk space", succeed(watch));
 
         let groups = self.data.group_host.clone();
@@ -174,9 +175,9 @@ impl RunningNode {
         supervisor.spawn(Stage::Consensus, "key-value stores", async move {
             let ended = groups.run(stop.clone()).await;
             if ended.is_err() {
-                released.add_databases(STORE_GROUPS, write_buffers.0);
+                failed.add_databases(STORE_GROUPS, write_buffers.0);
                 let needed = restart_bytes(consensus.snapshot_bytes());
-                wait_for_space(|bytes| fits_on_disk(dir.clone(), bytes), needed, &released, &stop).await;
+                wait_for_space(|bytes| fits_on_disk(dir.clone(), bytes), needed, &failed, &stop).await;
             }
             Ok(ended?)
         });

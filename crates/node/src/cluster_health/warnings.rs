@@ -15,6 +15,7 @@ pub(super) fn find_warnings(
     warnings.extend(check_holders(catalog, view, voters));
     warnings.extend(check_zones(catalog, view, voters));
     warnings.extend(check_links(health, catalog, view));
+    warnings.extend(check_disks(view, voters));
     warnings
 }
 
@@ -44,6 +45,18 @@ fn check_zones(catalog: &Catalog, view: &ClusterView, voters: &BTreeSet<NodeId>)
             "zone {zone} has {count} of {} voters, so there is no quorum without it. Run nodes with the role control \
              in three zones",
             voters.len()
+        )
+    })
+}
+
+fn check_disks(view: &ClusterView, voters: &BTreeSet<NodeId>) -> Option<String> {
+    let low = view.alive().filter(|node| node.disk_low && voters.contains(&node.id));
+    let names: Vec<_> = low.map(|node| node.name.as_str()).collect();
+    (!names.is_empty()).then(|| {
+        format!(
+            "the disk is almost full on {}. Unless most voters have space, keys, objects and calls accept only \
+             deletes: free space, or enlarge the disk",
+            names.join(", ")
         )
     })
 }
