@@ -63,7 +63,9 @@ async fn a_backup_over_rest_can_be_restored() {
     original.members[0].kill().await;
 
     let mut restored = Cluster::new(EXE, 1, "");
-    restore(&file, &restored.members[0], &["--insecure"]).await.success();
+    let said = restore(&file, &restored.members[0], &["--insecure"]).await;
+    assert!(said.stderr.matches("restoring ").count() < 3, "a log gets no line for each file: {said:?}");
+    said.success();
     restored.start_all().await;
     assert_eq!(restored.onrush(0, &["invoke", "echo", "-d", "ping"]).await.success().trim(), "ping");
     let object = restored.http.get(format!("{}/v1/objects/files/a", restored.members[0].api())).send().await.unwrap();
@@ -202,6 +204,10 @@ async fn damaged_objects_fail_a_backup_and_a_restore_unless_they_are_skipped() {
     let mut restored = Cluster::new(EXE, 1, "");
     let refused = restore(&file, &restored.members[0], &["--insecure"]).await;
     assert!(refused.code == 1 && refused.stderr.contains("--skip-unreadable"), "{refused:?}");
+    restored.launch(0);
+    let node = restored.members[0].running();
+    assert!(node.ended(TIMEOUT).await == 1 && node.log().contains("did not finish"), "{}", node.log());
+    restored.members[0].process = None;
     let said = restore(&file, &restored.members[0], &["--insecure", "--skip-unreadable"]).await;
     assert!(said.code == 0 && said.stderr.contains("damaged-on-disk"), "{said:?}");
     assert!(said.stderr.contains("damaged-in-backup"), "{said:?}");

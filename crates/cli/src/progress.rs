@@ -6,15 +6,19 @@ use std::{
 };
 
 use indicatif::{ProgressBar, ProgressStyle};
+use onrush_system::LogLimit;
 
 use crate::{args::OutputFormat, output};
+
+/// The shortest time between two lines about parts of one step.
+const PART_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Reports the progress of a command.
 pub(crate) enum ProgressReporter {
     /// For a terminal.
     Bar(ProgressBar),
     /// For a log or a pipe.
-    Lines,
+    Lines(LogLimit),
     /// Only warnings, as with `-o json`.
     Silent,
 }
@@ -29,7 +33,7 @@ impl ProgressReporter {
                 bar.enable_steady_tick(Duration::from_millis(100));
                 Self::Bar(bar)
             }
-            OutputFormat::Table => Self::Lines,
+            OutputFormat::Table => Self::Lines(LogLimit::new(PART_INTERVAL)),
         }
     }
 
@@ -42,7 +46,7 @@ impl ProgressReporter {
     pub(crate) fn upload_counter(&self) -> impl Fn(u64) + Send + 'static {
         let bar = match self {
             Self::Bar(bar) => Some(bar.clone()),
-            Self::Lines | Self::Silent => None,
+            Self::Lines(_) | Self::Silent => None,
         };
         move |size| bar.iter().for_each(|bar| bar.inc(size))
     }
@@ -67,12 +71,19 @@ impl ProgressReporter {
         self.show(text);
     }
 
+    /// One of many parts of a step starts. A log gets only some of them.
+    pub(crate) fn start_part(&self, text: String) {
+        if !matches!(self, Self::Lines(limit) if limit.admit().is_none()) {
+            self.start_step(text);
+        }
+    }
+
     /// Prints a warning above the progress bar, also with `-o json`.
     pub(crate) fn warn(&self, text: impl std::fmt::Display) {
         let print = || output::print_note(format_args!("warning: {text}"));
         match self {
             Self::Bar(bar) => bar.suspend(print),
-            Self::Lines | Self::Silent => print(),
+            Self::Lines(_) | Self::Silent => print(),
         }
     }
 
@@ -86,7 +97,7 @@ impl ProgressReporter {
     fn show(&self, text: String) {
         match self {
             Self::Bar(bar) => bar.set_message(output::replace_control_characters(&text)),
-            Self::Lines => output::print_note(text),
+            Self::Lines(_) => output::print_note(text),
             Self::Silent => {}
         }
     }

@@ -31,6 +31,7 @@ use crate::{
     own_addresses::OwnAddresses,
     peer_server::PeerRoutes,
     private_network::open_private_network,
+    recovery::refuse_unfinished_restore,
     running_node::RunningNode,
     supervisor::Supervisor,
     telemetry,
@@ -62,6 +63,7 @@ impl Node {
         let is_ephemeral = settings.roles.ephemeral;
         let open = move || DataDir::open(&data_dir).and_then(|dir| prepare_directory(&dir, is_ephemeral).map(|()| dir));
         let dir = tokio::task::spawn_blocking(open).await??;
+        refuse_unfinished_restore(&dir)?;
         let cluster_clock = open_clock(&dir);
         let trust = open_private_network(&settings, &dir, cluster_clock.clone())?;
         if trust.is_some()

@@ -18,6 +18,8 @@ pub(crate) struct DataPaths {
     pub(crate) objects: PathBuf,
     /// Unpacked functions that are programs.
     pub(crate) programs: PathBuf,
+    /// An empty file that exists from the start of a restore until it has succeeded.
+    pub(crate) restore_marker: PathBuf,
 }
 
 pub(crate) fn data_paths(dir: &DataDir) -> DataPaths {
@@ -31,5 +33,6 @@ pub(crate) fn data_paths(dir: &DataDir) -> DataPaths {
         logs: dir.join("logs"),
         objects: dir.join("objects"),
         programs: dir.join("programs"),
+        restore_marker: dir.join("restore-unfinished"),
     }
 }

@@ -14,6 +14,7 @@ use onrush_kv_raft::{StoppedGroup, StoreGroup};
 pub use onrush_trust::{AuthorityScope, SharedKeys};
 use onrush_types::{ClusterVersion, Feature};
 
+pub(crate) use self::restore::refuse_unfinished_restore;
 pub use self::{
     blobs::MissingArtifacts,
     recover::Recovery,

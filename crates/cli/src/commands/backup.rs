@@ -109,7 +109,7 @@ impl Download<'_> {
         let mut archive = Archive::new(zip);
         while let Some(piece) = self.pieces.message().await? {
             if piece.file != archive.current_file() {
-                self.progress.start_step(format!("receiving {}", piece.file));
+                self.progress.start_part(format!("receiving {}", piece.file));
                 archive.start_file(piece.file).map_err(|error| self.failed(error))?;
             }
             archive.append(&piece.data).map_err(|error| self.failed(error))?;

@@ -138,7 +138,7 @@ fn count_bytes(bytes: FileStream, sent: &Arc<AtomicU64>, progress: &ProgressRepo
     let sent = Arc::clone(sent);
     let bar = match progress {
         ProgressReporter::Bar(bar) => Some(bar.clone()),
-        ProgressReporter::Lines | ProgressReporter::Silent => None,
+        ProgressReporter::Lines(_) | ProgressReporter::Silent => None,
     };
     let count = move |chunk: &Bytes| {
         sent.fetch_add(chunk.len() as u64, Relaxed);

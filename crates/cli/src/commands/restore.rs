@@ -65,10 +65,11 @@ pub(super) fn run(args: &RestoreArgs, format: OutputFormat) -> Result<(), CliErr
     let mut restore = BackupRestore::open(&args.data_dir, options)?;
     let progress = ProgressReporter::new(format);
     let mut has_objects = false;
-    for index in 0..zip.len() {
+    let file_count = zip.len();
+    for index in 0..file_count {
         let mut entry = zip.by_index(index).map_err(|error| invalid(&error))?;
         let name = entry.name().map_err(|error| invalid(&error))?.into_owned();
-        progress.start_step(format!("restoring {name}"));
+        progress.start_part(format!("restoring {name}, file {} of {file_count}", index + 1));
         restore.restore_file(&name, &mut entry).map_err(|error| invalid(&format_args!("{name}: {error:#}")))?;
         has_objects |= name.starts_with(OBJECTS);
     }

@@ -68,7 +68,7 @@ pub(crate) fn read(
     let mut reported = 0;
     let packed = onrush_assets::pack(source, |done| {
         if done - reported >= REPORTED_FILES {
-            progress.start_step(format!("{shown}: compressing, {done} of {} files", paths.len()));
+            progress.start_part(format!("{shown}: compressing, {done} of {} files", paths.len()));
             reported = done;
         }
     });

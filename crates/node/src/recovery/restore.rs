@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map::Entry},
+    fs::{self, File},
     io::{self, Read},
     path::Path,
     sync::Arc,
@@ -15,6 +16,7 @@ use onrush_kv::catch_read_error;
 use onrush_kv_raft::{StoppedGroup, StoreGroup, install_group};
 use onrush_objects::content_of;
 use onrush_seams::{SystemClock, TokioNetwork, WallClock as _};
+use onrush_system::sync_dir;
 use onrush_trust::{AuthorityScope, PrivateNetwork, SharedKeys};
 use onrush_types::{ClusterId, Digest, Feature, Label, RequestId, Revision};
 use onrush_workflows::{ACCOUNTING, hold_runs};
@@ -101,6 +103,8 @@ impl BackupRestore {
         if let Some(identity) = dir.identity()? {
             return Err(RecoveryError::NotEmpty { path: data_dir.to_owned(), cluster: identity.cluster }.into());
         }
+        File::create(data_paths(&dir).restore_marker)?;
+        sync_dir(dir.path())?;
         // An interrupted restore of another backup may have left groups that this one does not replace.
         remove_folder(&data_paths(&dir).groups)?;
         Ok(Self { dir, options, groups: BTreeMap::new(), damaged: BTreeSet::new() })
@@ -198,6 +202,8 @@ impl BackupRestore {
             trust.set_authority_scope(scope);
             trust.form_cluster_with_keys(keys, node.identity.cluster, node.identity.node, PLACEHOLDER_PEER, now_ms)?;
         }
+        fs::remove_file(data_paths(&dir).restore_marker)?;
+        sync_dir(dir.path())?;
         Ok(RestoreReport { node, original, held, dropped_tokens, has_lost_key, damaged_objects, missing })
     }
 
@@ -217,8 +223,16 @@ impl BackupRestore {
     }
 }
 
+/// A node would form an empty cluster in the directory of a restore that has failed.
+pub(crate) fn refuse_unfinished_restore(dir: &DataDir) -> anyhow::Result<()> {
+    if data_paths(dir).restore_marker.try_exists()? {
+        bail!("a restore into {} did not finish: run `onrush restore` again, or delete it", dir.path().display());
+    }
+    Ok(())
+}
+
 fn remove_folder(path: &Path) -> io::Result<()> {
-    match std::fs::remove_dir_all(path) {
+    match fs::remove_dir_all(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         Ok(()) | Err(_) => Ok(()),
     }
