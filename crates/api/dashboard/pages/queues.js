@@ -81,7 +81,7 @@ function pauseControls(name, signal) {
 const backlog = ({ calls, keys, more, drain_seconds, exceeds_max_age }) => [
   hint(`${plural(calls, "call")} waiting or running.${more ? " Only the largest keys are listed." : ""}`),
   drain_seconds != null && hint(`At the current rate, the backlog drains in ${duration(drain_seconds * 1000)}.`),
-  exceeds_max_age === true && hint("Calls may reach their max-age first. Add workers, or raise the function's limits."),
+  exceeds_max_age === true && hint("Calls may reach max-age first. Add workers, or raise the rate or concurrency."),
   keys.length > 0 &&
     table(
       keys,

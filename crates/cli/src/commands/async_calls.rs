@@ -247,7 +247,8 @@ fn print_drain(backlog: &BacklogView) -> Result<(), CliError> {
     if backlog.exceeds_max_age == Some(true) {
         output::print_note(
             "warning: calls may reach their max-age first, and become dead letters. Add workers, or raise the \
-             function's limits; `onrush dlq redrive` starts dead letters again",
+             function's rate or concurrency. A higher max-age applies only to new calls; `onrush dlq redrive` starts \
+             dead letters again",
         );
     }
     Ok(())
