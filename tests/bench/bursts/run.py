@@ -15,7 +15,7 @@ from load import Figures
 from machines import idle_nodes, many_idle_nodes, new_worker
 from programs import broken_node, from_zero, resume
 from queues import backlog, keyed
-from stores import many_calls, many_keys, most_keys
+from stores import drain, long_drain, many_calls, many_keys, most_keys
 
 CASES: dict[str, Callable[[Path], Figures]] = {
     case.__name__.replace("_", "-"): case
@@ -24,7 +24,7 @@ CASES: dict[str, Callable[[Path], Figures]] = {
         *(js_hello, js_no_scan, js_first_call, js_density),
         *(new_worker, idle_nodes, many_idle_nodes),
         *(sql_overload, sql_cost),
-        *(many_keys, most_keys, many_calls),
+        *(many_keys, most_keys, many_calls, drain, long_drain),
     ]
 }
 
@@ -43,7 +43,7 @@ def main() -> int:
     cases = "\n".join(f"{name:16} {case.__doc__}" for name, case in CASES.items())
     parser = argparse.ArgumentParser(description=__doc__, epilog=cases, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("onrush", type=Path, help="a release build")
-    parser.add_argument("cases", nargs="*", help="default: all; resume, keyed and many-* take ten minutes or more")
+    parser.add_argument("cases", nargs="*", help="default: all; some take ten minutes or more")
     parser.add_argument("--beside", type=Path, help="another build, for a second column")
     arguments = parser.parse_args()
     if unknown := set(arguments.cases) - set(CASES):

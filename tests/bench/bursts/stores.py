@@ -168,7 +168,7 @@ def accept_calls(nodes: list[Node], count: int) -> None:
         print(f"bursts: {count - missing:.0f} calls wait, and {rate:.0f} are accepted per second", file=sys.stderr)
 
 
-def drain(nodes: list[Node]) -> Figures:
+def measure_drain(nodes: list[Node]) -> Figures:
     total = CALLS.count(nodes[0])
     nodes[0].run("queue", "resume", "job")
 
@@ -233,13 +233,31 @@ def most_keys(binary: Path) -> Figures:
         return figures | {"restart, s": restart(nodes, KEYS)}
 
 
-def many_calls(binary: Path) -> Figures:
-    """As many-keys, with waiting calls of 256 bytes, which then drain. Takes an hour."""
-    figures: Figures = {}
+@contextmanager
+def cluster_with_paused_queue(binary: Path) -> Iterator[list[Node]]:
     with all_cores(), cluster(binary, 3, core=None) as nodes:
         nodes[0].deploy_component("job", FUNCTION)
         nodes[0].run("queue", "pause", "job")
+        yield nodes
+
+
+def many_calls(binary: Path) -> Figures:
+    """As many-keys, with waiting calls of 256 bytes."""
+    figures: Figures = {}
+    with cluster_with_paused_queue(binary) as nodes:
         for count in [MILLION, 10 * MILLION]:
             accept_calls(nodes, count)
             figures |= measure(nodes, CALLS)
-        return figures | drain(nodes)
+    return figures
+
+
+def drain(binary: Path, count: int = MILLION) -> Figures:
+    """The rate in each tenth of a backlog of a million calls."""
+    with cluster_with_paused_queue(binary) as nodes:
+        accept_calls(nodes, count)
+        return measure_drain(nodes)
+
+
+def long_drain(binary: Path) -> Figures:
+    """The same with ten million. Takes an hour."""
+    return drain(binary, 10 * MILLION)
