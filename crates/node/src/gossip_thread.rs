@@ -3,19 +3,17 @@
 
 use std::io;
 
-use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::runtime::Builder;
 use tokio_util::task::AbortOnDropHandle;
 
-/// A runtime with one thread. It ends in the background when this is dropped.
-pub(crate) struct GossipThread {
-    handle: Handle,
-    runtime: Option<Runtime>,
-}
+use crate::background_runtime::BackgroundRuntime;
+
+/// A runtime with one thread.
+pub(crate) struct GossipThread(BackgroundRuntime);
 
 impl GossipThread {
     pub(crate) fn start() -> io::Result<Self> {
-        let runtime = Builder::new_multi_thread().worker_threads(1).thread_name("gossip").enable_all().build()?;
-        Ok(Self { handle: runtime.handle().clone(), runtime: Some(runtime) })
+        BackgroundRuntime::start(Builder::new_multi_thread().worker_threads(1).thread_name("gossip")).map(Self)
     }
 
     /// The sockets that `work` binds, and the tasks that it spawns, also belong to this thread.
@@ -23,14 +21,6 @@ impl GossipThread {
         &self,
         work: impl Future<Output = T> + Send + 'static,
     ) -> AbortOnDropHandle<T> {
-        AbortOnDropHandle::new(self.handle.spawn(work))
-    }
-}
-
-impl Drop for GossipThread {
-    fn drop(&mut self) {
-        if let Some(runtime) = self.runtime.take() {
-            runtime.shutdown_background();
-        }
+        AbortOnDropHandle::new(self.0.handle().spawn(work))
     }
 }

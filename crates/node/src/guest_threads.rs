@@ -4,15 +4,17 @@
 use std::thread::available_parallelism;
 
 use onrush_wasm::GuestHandles;
-use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::runtime::Builder;
+
+use crate::background_runtime::BackgroundRuntime;
 
 /// The niceness of express threads is that of the others divided by this.
 const EXPRESS_DIVISOR: i32 = 8;
 
-/// The runtimes for guests. They end in the background when this is dropped.
+/// The runtimes for guests.
 pub(crate) struct GuestThreads {
-    normal: Option<Runtime>,
-    express: Option<Runtime>,
+    normal: BackgroundRuntime,
+    express: BackgroundRuntime,
 }
 
 impl GuestThreads {
@@ -22,20 +24,17 @@ impl GuestThreads {
         let niceness = i32::from(niceness.min(19));
         let threads = if threads == 0 { available_parallelism().map_or(1, usize::from) } else { threads };
         Ok(Self {
-            normal: Some(build_runtime("guest", threads, niceness)?),
-            express: Some(build_runtime("guest-express", threads, niceness / EXPRESS_DIVISOR)?),
+            normal: build_runtime("guest", threads, niceness)?,
+            express: build_runtime("guest-express", threads, niceness / EXPRESS_DIVISOR)?,
         })
     }
 
     pub(crate) fn handles(&self) -> GuestHandles {
-        let handle = |runtime: &Option<Runtime>| {
-            runtime.as_ref().map_or_else(Handle::current, |runtime| runtime.handle().clone())
-        };
-        GuestHandles { normal: handle(&self.normal), express: handle(&self.express) }
+        GuestHandles { normal: self.normal.handle().clone(), express: self.express.handle().clone() }
     }
 }
 
-fn build_runtime(name: &str, threads: usize, niceness: i32) -> std::io::Result<Runtime> {
+fn build_runtime(name: &str, threads: usize, niceness: i32) -> std::io::Result<BackgroundRuntime> {
     let mut builder = Builder::new_multi_thread();
     // `cargo install --git` does not read `.cargo/config.toml`, which sets this.
     #[cfg(tokio_unstable)]
@@ -49,18 +48,8 @@ fn build_runtime(name: &str, threads: usize, niceness: i32) -> std::io::Result<R
         .on_thread_start(move || {
             // Linux has a niceness for each thread. If it cannot be changed, guests compete as equals.
             let _refused = rustix::process::setpriority_process(None, niceness).is_err();
-        })
-        .enable_all()
-        .build()
-}
-
-impl Drop for GuestThreads {
-    fn drop(&mut self) {
-        // Without this, dropping a runtime would block, which tokio forbids inside another runtime.
-        for runtime in [self.normal.take(), self.express.take()].into_iter().flatten() {
-            runtime.shutdown_background();
-        }
-    }
+        });
+    BackgroundRuntime::start(&mut builder)
 }
 
 #[cfg(test)]

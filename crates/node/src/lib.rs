@@ -6,6 +6,7 @@ mod acme; // certificates for the hosts of routes
 mod address_book; // the addresses of peers
 mod advertise; // finds the addresses that other nodes use for this one
 mod assemble; // a node's life, from its data directory to its end; start reading here
+mod background_runtime;
 mod bootstrap_tokens; // registers a new cluster's first tokens
 mod call_counting; // which calls are counted where
 mod calls; // the queue of asynchronous calls

@@ -23,6 +23,12 @@ pub(crate) fn largest_rewrite_bytes(host: &GroupHost) -> u64 {
     states.map(|state| state.stored_bytes(None).min(max_bytes(&state))).max().unwrap_or_default()
 }
 
+/// The names of the living voters whose disks are almost full.
+pub(crate) fn voters_with_low_disk<'a>(view: &'a ClusterView, voters: &BTreeSet<NodeId>) -> Vec<&'a str> {
+    let known = voters.iter().filter_map(|id| view.get(*id));
+    known.filter(|node| node.alive && node.disk_low).map(|node| node.name.as_str()).collect()
+}
+
 /// What gossip says about the disks of the voters.
 #[derive(Clone)]
 pub(crate) struct VoterDisks {
@@ -44,13 +50,13 @@ impl VoterDisks {
     fn check_space(&self) -> Result<(), StoreError> {
         let view = self.view.borrow();
         let voters = self.voters.borrow();
-        let known = || voters.iter().filter_map(|id| view.get(*id));
-        let low: Vec<_> = known().filter(|node| node.alive && node.disk_low).map(|node| node.name.as_str()).collect();
+        let low = voters_with_low_disk(&view, &voters);
         if low.is_empty() {
             return Ok(());
         }
 
-        let with_space = voters.len() - low.len() - known().filter(|node| !node.alive).count();
+        let dead = voters.iter().filter_map(|id| view.get(*id)).filter(|node| !node.alive).count();
+        let with_space = voters.len() - low.len() - dead;
         if with_space > voters.len() / 2 {
             return Ok(());
         }

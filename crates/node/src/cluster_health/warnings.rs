@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use onrush_catalog::{Catalog, ClusterHealth, MIN_REPLICAS, storage_nodes};
 use onrush_types::{ClusterView, NodeId};
 
+use crate::store_guard::voters_with_low_disk;
+
 pub(super) fn find_warnings(
     health: &ClusterHealth,
     catalog: &Catalog,
@@ -50,8 +52,7 @@ fn check_zones(catalog: &Catalog, view: &ClusterView, voters: &BTreeSet<NodeId>)
 }
 
 fn check_disks(view: &ClusterView, voters: &BTreeSet<NodeId>) -> Option<String> {
-    let low = view.alive().filter(|node| node.disk_low && voters.contains(&node.id));
-    let names: Vec<_> = low.map(|node| node.name.as_str()).collect();
+    let names = voters_with_low_disk(view, voters);
     (!names.is_empty()).then(|| {
         format!(
             "the disk is almost full on {}. Unless most voters have space, keys, objects and calls accept only \
