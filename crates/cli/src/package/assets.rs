@@ -65,11 +65,9 @@ pub(crate) fn read(
         redirects: read_rules("_redirects")?,
         files: listing.files,
     };
-    let mut reported = 0;
     let packed = onrush_assets::pack(source, |done| {
-        if done - reported >= REPORTED_FILES {
+        if paths.len() >= REPORTED_FILES {
             progress.start_part(format!("{shown}: compressing, {done} of {} files", paths.len()));
-            reported = done;
         }
     });
     let bytes = packed.map_err(|error| in_folder(Code::BadRequest, error.to_string()))?;
