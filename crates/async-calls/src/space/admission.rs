@@ -75,11 +75,11 @@ impl CallQueue {
             Pressure::None => return Ok(()),
             Pressure::FullOfKeys => format!(
                 "namespace {namespace} has no space for further idempotency keys until older ones expire; requests \
-                 without a key are accepted ([tune.calls] namespace-bytes, keep-keys)"
+                 without a key are accepted ([tune.calls] namespace-bytes, total-bytes, keep-keys)"
             ),
             Pressure::Full | Pressure::Overfull => format!(
                 "the calls and runs of namespace {namespace} that have not ended take all of its space; try again \
-                 later ([tune.calls] namespace-bytes)"
+                 later ([tune.calls] namespace-bytes, or its share of total-bytes)"
             ),
         };
         Err(CodedError { code: Code::RateLimited, why })

@@ -37,7 +37,8 @@ impl SpaceLog {
             if results + dead_letters > 0 {
                 warn!(
                     %namespace, results, dead_letters,
-                    "namespace is out of space: oldest results and dead letters deleted ([tune.calls] namespace-bytes)"
+                    "namespace is out of space: oldest results and dead letters deleted \
+                     ([tune.calls] namespace-bytes, total-bytes)"
                 );
             }
             if pressure != Pressure::None {
@@ -45,7 +46,7 @@ impl SpaceLog {
                     if pressure == Pressure::FullOfKeys { "new idempotency keys" } else { "new calls and runs" };
                 warn!(
                     %namespace, refused,
-                    "namespace is out of space: refusing requests ([tune.calls] namespace-bytes)"
+                    "namespace is out of space: refusing requests ([tune.calls] namespace-bytes, total-bytes)"
                 );
             }
         }

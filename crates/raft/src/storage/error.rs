@@ -36,12 +36,12 @@ pub enum StorageOpenError {
         known: u32,
     },
     /// It cannot be read or written.
-    #[error("data directory {dir} cannot be used: {source}; check its owner, its permissions and the disk")]
+    #[error("data directory {dir} cannot be used: {cause}; {}", advice_for(cause))]
     Io {
         /// The directory.
         dir: PathBuf,
-        /// The cause.
-        source: io::Error,
+        /// The error of the operating system or of the database.
+        cause: io::Error,
     },
     /// Its content is inconsistent: the disk has lost or changed something that this node had acknowledged.
     #[error(
@@ -55,6 +55,13 @@ pub enum StorageOpenError {
         /// The inconsistency.
         why: String,
     },
+}
+
+fn advice_for(cause: &io::Error) -> &'static str {
+    if cause.kind() == io::ErrorKind::StorageFull {
+        return "free space, or enlarge the disk";
+    }
+    "check its owner, its permissions and the disk"
 }
 
 /// What is wrong on a disk, before the directory is known.
@@ -89,7 +96,7 @@ impl StorageFault {
             Self::Io(source) if source.kind() == io::ErrorKind::InvalidData => {
                 StorageOpenError::Damaged { dir, why: source.to_string() }
             }
-            Self::Io(source) => StorageOpenError::Io { dir, source },
+            Self::Io(cause) => StorageOpenError::Io { dir, cause },
             Self::Damaged(why) => StorageOpenError::Damaged { dir, why },
             Self::Format(FormatError::Newer { found, known, .. }) => StorageOpenError::Newer { dir, found, known },
             Self::Format(other @ (FormatError::Malformed { .. } | FormatError::Field { .. })) => {
@@ -104,5 +111,19 @@ impl StorageFault {
             Self::Io(error) => error,
             other @ (Self::Damaged(_) | Self::Format(_)) => io::Error::new(io::ErrorKind::InvalidData, other),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::error::Error as _;
+
+    use super::*;
+
+    #[test]
+    fn a_full_disk_is_reported_once_and_not_as_a_matter_of_permissions() {
+        let error = StorageFault::Io(io::Error::new(io::ErrorKind::StorageFull, "no space")).at("/data".into());
+        assert_eq!(error.to_string(), "data directory /data cannot be used: no space; free space, or enlarge the disk");
+        assert!(error.source().is_none());
     }
 }

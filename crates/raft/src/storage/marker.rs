@@ -13,7 +13,7 @@ const MARKER_FILE: &str = "FORMAT";
 
 /// Checks that a directory belongs to this state machine, and marks it where it is empty or missing.
 pub(crate) fn claim_directory<S: StateMachine>(dir: &Path) -> Result<(), StorageOpenError> {
-    let failed = |source| StorageOpenError::Io { dir: dir.to_owned(), source };
+    let failed = |cause| StorageOpenError::Io { dir: dir.to_owned(), cause };
     let not_ours = |why: String| StorageOpenError::NotOurs { dir: dir.to_owned(), why };
     let wrong_marker = || not_ours(format!("its file {MARKER_FILE} belongs to another program"));
     match fs::metadata(dir) {

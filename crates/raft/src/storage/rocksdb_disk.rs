@@ -229,13 +229,14 @@ fn open_error(error: &rocksdb::Error, dir: &Path) -> StorageOpenError {
         ErrorKind::InvalidArgument if error.as_ref().contains("olumn families not opened") => {
             StorageOpenError::Newer { dir, found: LAYOUT_VERSION + 1, known: LAYOUT_VERSION }
         }
-        _ => StorageOpenError::Io { dir, source: to_io_error(error.clone()) },
+        _ => StorageOpenError::Io { dir, cause: to_io_error(error.clone()) },
     }
 }
 
 pub(super) fn to_io_error(error: rocksdb::Error) -> io::Error {
     let kind = match error.kind() {
         ErrorKind::Corruption => io::ErrorKind::InvalidData,
+        ErrorKind::IOError if error.as_ref().contains("No space left") => io::ErrorKind::StorageFull,
         _ => io::ErrorKind::Other,
     };
     io::Error::new(kind, error)
