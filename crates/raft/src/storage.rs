@@ -27,7 +27,10 @@ mod recent_entries; // the end of the log in memory
 #[cfg(feature = "rocksdb")]
 mod rocksdb_disk; // the interface over RocksDB and files
 #[cfg(feature = "rocksdb")]
+mod rocksdb_flush; // the changes of a table as files
+#[cfg(feature = "rocksdb")]
 mod rocksdb_table; // tables in RocksDB
+#[cfg(feature = "rocksdb")]
 mod rocksdb_table_options;
 #[cfg(feature = "rocksdb")]
 mod scratch_table; // for a state that is being restored

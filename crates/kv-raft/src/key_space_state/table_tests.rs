@@ -143,7 +143,7 @@ async fn a_flush_on_a_real_disk_outlasts_the_file_that_a_killed_one_has_left() {
     for round in 0..3 {
         let files = fs::read_dir(&table).unwrap().map(|entry| entry.unwrap().path());
         let newest = files.filter(|path| path.extension().is_some_and(|extension| extension == "sst")).max().unwrap();
-        fs::hard_link(newest, table.join("incoming")).unwrap();
+        fs::hard_link(newest, table.join("incoming-0")).unwrap();
 
         let mut storage = storage::open::<KeySpaceState>(dir.path(), &StorageConfig::default()).unwrap();
         let change = proposal(2, vec![set(round, "new"), delete(10 + round), set(2_000 + round, "new")]);

@@ -18,7 +18,8 @@ pub struct StorageConfig {
     pub block_cache: ByteSize,
     /// Size at which old parts of the write-ahead log are flushed.
     pub wal_total: ByteSize,
-    /// Maximum number of open table files.
+    /// Maximum number of open files of one database. The entries of stores may also keep a 16th of the process's limit
+    /// open, if that is more.
     pub open_files: u32,
     /// Maximum size of a snapshot from another node, without the entries that stores keep on disk. The
     /// [catalog](docs/reference/settings.md#catalog) is full at a quarter of it.

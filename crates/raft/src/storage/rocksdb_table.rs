@@ -16,8 +16,8 @@ use onrush_system::{DiskSpace, sync_dir};
 use onrush_table::{BaseRows, ReadError, RowBytes, RowPage};
 use onrush_types::RequestId;
 use rocksdb::{
-    BottommostLevelCompaction, CompactOptions, DB, ErrorKind, IngestExternalFileOptions, Options, ReadOptions,
-    ReadTier, Snapshot, SstFileWriter, WriteBatch, WriteOptions,
+    BottommostLevelCompaction, CompactOptions, DB, ErrorKind, Options, ReadOptions, ReadTier, Snapshot, WriteBatch,
+    WriteOptions,
 };
 use tokio::sync::watch;
 use tracing::{error, warn};
@@ -26,14 +26,12 @@ use super::{
     StorageConfig,
     disk::Durability,
     rocksdb_disk::{CHANGE_OVERHEAD, to_io_error, to_usize},
+    rocksdb_flush::ingest,
     rocksdb_table_options::{CACHE_BYTES, flush_options, table_options},
-    table_files::{TableChanges, TableFiles, TableStore},
+    table_files::{Change, TableChanges, TableFiles, TableStore},
 };
 
 const PREFIX: &str = "table-";
-
-/// The file of a flush, until the database has taken it.
-const INCOMING_FILE: &str = "incoming";
 
 /// Reading ahead ends at this many deleted rows.
 const MAX_SKIPPED_AHEAD: u64 = 512;
@@ -136,8 +134,7 @@ impl RocksDbTable {
         self.db.as_ref().expect("it is only taken by drop")
     }
 
-    fn write_buffered(&self, changes: TableChanges<'_, '_>) -> io::Result<()> {
-        let changes: Vec<_> = changes.collect();
+    fn write_buffered(&self, changes: Vec<Change<'_>>) -> io::Result<()> {
         let bytes = changes.iter().map(|(key, value)| key.len() + value.map_or(0, <[u8]>::len) + CHANGE_OVERHEAD);
         let mut batch = WriteBatch::with_capacity_bytes(bytes.sum());
         for (key, value) in changes {
@@ -152,33 +149,6 @@ impl RocksDbTable {
         options.set_memtable_insert_hint_per_batch(true);
         self.db().write_opt(batch, &options).map_err(to_io_error)
     }
-
-    /// Adds the changes as one synced file. A batch and a write buffer would be two more copies of them, and RocksDB
-    /// would compact after each flush with many deletions.
-    fn write_file(&self, changes: TableChanges<'_, '_>) -> io::Result<()> {
-        // What a crash has left may be a second link to a file of the database, and must not be truncated.
-        let path = self.db().path().join(INCOMING_FILE);
-        if path.try_exists()? {
-            fs::remove_file(&path)?;
-        }
-
-        let mut writer = SstFileWriter::create(&self.flush_options);
-        writer.open(&path).map_err(to_io_error)?;
-        for (key, value) in changes {
-            let written = match value {
-                Some(value) => writer.put(key, value),
-                None => writer.delete(key),
-            };
-            written.map_err(to_io_error)?;
-        }
-        writer.finish().map_err(to_io_error)?;
-        // The writer evicts its file from the kernel's cache, although the latest rows are the most likely to be read.
-        io::copy(&mut fs::File::open(&path)?, &mut io::sink())?;
-
-        let mut options = IngestExternalFileOptions::default();
-        options.set_move_files(true);
-        self.db().ingest_external_file_opts(&options, vec![path]).map_err(to_io_error)
-    }
 }
 
 impl TableFiles for RocksDbTable {
@@ -187,12 +157,13 @@ impl TableFiles for RocksDbTable {
     }
 
     fn write(&self, changes: TableChanges<'_, '_>, durability: Durability) -> io::Result<()> {
+        let changes: Vec<_> = changes.collect();
         match durability {
             Durability::Ordered => self.write_buffered(changes),
             Durability::Synced => {
                 // Also waits while compactions are far behind.
                 self.db().flush().map_err(to_io_error)?;
-                self.write_file(changes)
+                ingest(self.db(), &self.flush_options, &changes)
             }
         }
     }

@@ -3,6 +3,7 @@
 use std::io;
 
 use rocksdb::{BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, Env, Options};
+use rustix::process::{Resource, getrlimit};
 
 use super::{
     StorageConfig,
@@ -16,7 +17,7 @@ pub(super) const CACHE_BYTES: usize = 32 << 20;
 /// of each, so the tables of three groups leave one to the logs.
 const BACKGROUND_THREADS: i32 = 4;
 
-/// Flushed files at which they are compacted. Each spans all keys, so a compaction rewrites the whole next level.
+/// Flushed files at which they are compacted. With random keys, a compaction rewrites the whole next level.
 const COMPACTION_FILES: i32 = 12;
 
 /// They are also compacted when they reach this share of the disk. Until then, replaced rows keep their space.
@@ -29,12 +30,15 @@ const MAX_UNCOMPACTED_BYTES: u64 = 384 << 20;
 /// A file is compacted if this many of twice as many consecutive rows are deletions, as at the head of a queue.
 const DELETIONS_TO_COMPACT: usize = 8_192;
 
-/// The size of compacted files in the first level; it triples with each further one. A small file of a queue seldom
-/// has rows of two kinds, and then moves to the next level without being rewritten.
-const FIRST_FILE_BYTES: u64 = 8 << 20;
+/// The size of compacted files in the first level; it triples with each further one. The files at the ends of a queue
+/// are rewritten again and again, so they are small.
+const FIRST_FILE_BYTES: u64 = 2 << 20;
 
 /// A file ends before it spans more of the next level. The head and the tail of a queue are gigabytes apart.
 const MAX_COMPACTION_BYTES: u64 = 128 << 20;
+
+/// A table may keep this fraction of the process's files open. With fewer than it has, most random reads open one.
+const OPEN_FILES_FRACTION: u64 = 16;
 
 pub(super) fn table_options(config: &StorageConfig, disk_bytes: u64) -> io::Result<Options> {
     let mut env = Env::new().map_err(to_io_error)?;
@@ -54,6 +58,7 @@ pub(super) fn table_options(config: &StorageConfig, disk_bytes: u64) -> io::Resu
 
     let mut options = database_options(config);
     options.set_block_based_table_factory(&blocks);
+    options.set_max_open_files(max_open_files(config));
     options.set_write_buffer_size(to_usize(config.write_buffer.as_u64()));
     options.set_db_write_buffer_size(0);
     options.set_compression_type(DBCompressionType::Lz4);
@@ -76,6 +81,11 @@ pub(super) fn table_options(config: &StorageConfig, disk_bytes: u64) -> io::Resu
 pub(super) fn flush_options(mut options: Options) -> Options {
     options.set_compression_type(DBCompressionType::None);
     options
+}
+
+fn max_open_files(config: &StorageConfig) -> i32 {
+    let share = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX) / OPEN_FILES_FRACTION;
+    i32::try_from(share.max(config.open_files.into())).unwrap_or(i32::MAX)
 }
 
 fn uncompacted_bytes(disk_bytes: u64) -> u64 {

@@ -20,8 +20,10 @@ pub(crate) const HEAD_KEY: &[u8] = &[0];
 /// What the file `snapshot` has before the name of a table.
 const POINTER: &[u8] = b"onrush table ";
 
-/// Keys with their new values; `None` deletes.
-pub(crate) type TableChanges<'a, 'b> = &'a mut dyn Iterator<Item = (&'b [u8], Option<&'b [u8]>)>;
+/// A key with its new value; `None` deletes.
+pub(crate) type Change<'a> = (&'a [u8], Option<&'a [u8]>);
+
+pub(crate) type TableChanges<'a, 'b> = &'a mut dyn Iterator<Item = Change<'b>>;
 
 /// The tables of one directory.
 pub(crate) trait TableStore: Send + Sync {
