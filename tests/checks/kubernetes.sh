@@ -69,8 +69,9 @@ YAML
 check_permissions() {
   local account=system:serviceaccount:default:test-control status
   [[ $(kubectl auth can-i list secrets --as "$account") == no ]] || fail "control pods may list Secrets"
+  # Without a body: over HTTP/2, curl 7.88 can lose a response that arrives while it is still sending.
   status=$(ONRUSH_TOKEN=$(read_secret stats-token) request --no-fail --output /dev/null --write-out '%{http_code}' \
-    --request PUT --data value "https://$ONRUSH_API/v1/keys/data/forbidden")
+    --request PUT "https://$ONRUSH_API/v1/keys/data/forbidden")
   [[ $status == 403 ]] || fail "a write with the autoscaler's token got $status"
 }
 
