@@ -19,7 +19,7 @@ pub(crate) fn build_channels(base: &NodeBase, context: &NodeContext) -> Arc<Chan
     let network = Arc::clone(&context.network);
     let address_book = Arc::clone(&context.address_book);
     let peers = ChannelClient::new(move || PeerChannels::new(cluster, Arc::clone(&network), address_book.clone()));
-    let max_held = base.settings.tune.gateway.server.held_limit(onrush_server::open_file_limit());
+    let max_held = base.settings.tune.gateway.server.held_limit(onrush_system::open_file_limit());
     let channels = Channels::new(context.me, Arc::new(peers), max_held);
     // Until its task runs, the node must not take itself for the owner of all channels.
     channels.set_owner_candidates(&[]);

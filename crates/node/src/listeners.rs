@@ -107,7 +107,7 @@ impl Listeners {
 
     fn bind(settings: &Settings) -> anyhow::Result<Self> {
         // Every connection is an open file. With many connections, opening other files must not fail.
-        let open_files = onrush_server::raise_open_file_limit();
+        let open_files = onrush_system::raise_open_file_limit();
         let acme = &settings.tune.acme;
         let server = &settings.tune.gateway.server;
         let configured = ConnectionBudget {

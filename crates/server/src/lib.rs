@@ -15,7 +15,7 @@ mod held; // responses that stay open, such as subscriptions
 mod malformed_head; // the response to a request that cannot be parsed
 mod metrics;
 mod monitored_stream; // reports reads and writes to `activity`
-mod open_file_limit; // the process's limit of open files
+mod open_file_limit; // the connections that a limit of open files allows
 mod per_ip_limit; // connections per client address
 mod reply_progress; // detects replies that the peer does not read
 mod request_body; // fails if its client cancels; discards what a service leaves unread
@@ -29,7 +29,7 @@ pub use self::{
     bind::{Accept, BindError},
     config::Config,
     held::HeldResponse,
-    open_file_limit::{max_connections_for, open_file_limit, open_files_for, raise_open_file_limit},
+    open_file_limit::{max_connections_for, open_files_for},
     request_body::{IncomingBody, IncompleteBody},
     sendfile::SendfileCache,
     serve::{BoundServer, Server, ServerSummary},

@@ -1,23 +1,7 @@
-//! The process's limit of open files. Each connection takes one.
-
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+//! How many connections a limit of open files allows. Each connection takes one.
 
 /// Files that a small limit leaves for other purposes than connections.
 const SMALL_RESERVE: usize = 1_024;
-
-/// Maximum number of files that this process may have open.
-pub fn open_file_limit() -> usize {
-    getrlimit(Resource::Nofile).current.map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX))
-}
-
-/// Raises the soft limit to the hard one, which needs no privileges: distributions start services with 1,024 of the
-/// many files that they allow. Returns the limit that holds now.
-pub fn raise_open_file_limit() -> usize {
-    let maximum = getrlimit(Resource::Nofile).maximum;
-    // If that fails, the limit stays as it was.
-    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).ok();
-    open_file_limit()
-}
 
 /// Number of connections for a limit of open files. A quarter of the files stays for other listeners, peers and the
 /// disk; of a small limit up to half.

@@ -12,7 +12,7 @@ use std::{
 use http::{Request, Response};
 use http_body::Body;
 use hyper::{body::Incoming, service::Service};
-use onrush_system::run_with_deferred;
+use onrush_system::{open_file_limit, run_with_deferred};
 use onrush_types::Backoff;
 use tokio::{
     net::TcpListener,
@@ -31,7 +31,7 @@ use crate::{
     eviction::{ConnectionSlot, choose_evictions},
     held::{DetachedResponse, HeldCounts},
     metrics::ListenerMetrics,
-    open_file_limit::{max_connections_for, open_file_limit, open_files_for},
+    open_file_limit::{max_connections_for, open_files_for},
     per_ip_limit::{ClientNetwork, PerIpLimit, PerIpPermit},
 };
 

@@ -7,7 +7,7 @@ mod deferred_work; // runs work when its thread is idle
 mod disk_reserve; // keeps bytes and inodes free for Raft
 mod log_limit; // keeps repeated log lines from filling the disk
 mod memory_limit; // how much memory this process may use
-mod open_files; // keeps open files free for Raft
+mod open_files; // the limit of open files; keeps some free for Raft
 mod replace_file; // replaces a file atomically
 mod sync_dir; // makes the names in a directory durable
 
@@ -18,7 +18,7 @@ pub use self::{
     disk_reserve::{DiskLevel, DiskReserve, DiskSpace, Inodes},
     log_limit::LogLimit,
     memory_limit::{MemoryHeadroom, MemoryLimit},
-    open_files::OpenFiles,
+    open_files::{OpenFiles, open_file_limit, raise_open_file_limit},
     replace_file::replace_file,
     sync_dir::sync_dir,
 };

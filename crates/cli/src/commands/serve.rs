@@ -62,7 +62,7 @@ async fn serve(args: ServeArgs, guests: Handle) -> Result<(), CliError> {
     let scratch = tempfile::Builder::new().prefix("onrush-serve-").tempdir()?;
     let code = read_code(&args.file, scratch.path())?;
     let config = onrush_gateway::Config::default();
-    onrush_server::raise_open_file_limit();
+    onrush_system::raise_open_file_limit();
     let server = BoundServer::bind(config.server.clone(), args.addr);
     let server = server.map_err(|error| CliError::new(Code::Conflict, format!("--addr: {error}")))?;
     let state =

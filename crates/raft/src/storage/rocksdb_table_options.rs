@@ -2,8 +2,8 @@
 
 use std::io;
 
+use onrush_system::open_file_limit;
 use rocksdb::{BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, Env, Options};
-use rustix::process::{Resource, getrlimit};
 
 use super::{
     StorageConfig,
@@ -38,7 +38,7 @@ const FIRST_FILE_BYTES: u64 = 2 << 20;
 const MAX_COMPACTION_BYTES: u64 = 128 << 20;
 
 /// A table may keep this fraction of the process's files open. With fewer than it has, most random reads open one.
-const OPEN_FILES_FRACTION: u64 = 16;
+const OPEN_FILES_FRACTION: usize = 16;
 
 pub(super) fn table_options(config: &StorageConfig, disk_bytes: u64) -> io::Result<Options> {
     let mut env = Env::new().map_err(to_io_error)?;
@@ -58,7 +58,7 @@ pub(super) fn table_options(config: &StorageConfig, disk_bytes: u64) -> io::Resu
 
     let mut options = database_options(config);
     options.set_block_based_table_factory(&blocks);
-    options.set_max_open_files(max_open_files(config));
+    options.set_max_open_files(max_open_files(config, open_file_limit()));
     options.set_write_buffer_size(to_usize(config.write_buffer.as_u64()));
     options.set_db_write_buffer_size(0);
     options.set_compression_type(DBCompressionType::Lz4);
@@ -83,11 +83,23 @@ pub(super) fn flush_options(mut options: Options) -> Options {
     options
 }
 
-fn max_open_files(config: &StorageConfig) -> i32 {
-    let share = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX) / OPEN_FILES_FRACTION;
-    i32::try_from(share.max(config.open_files.into())).unwrap_or(i32::MAX)
+fn max_open_files(config: &StorageConfig, process_limit: usize) -> i32 {
+    let share = process_limit / OPEN_FILES_FRACTION;
+    i32::try_from(share.max(to_usize(config.open_files.into()))).unwrap_or(i32::MAX)
 }
 
 fn uncompacted_bytes(disk_bytes: u64) -> u64 {
     (disk_bytes / UNCOMPACTED_DISK_FRACTION).clamp(MIN_UNCOMPACTED_BYTES, MAX_UNCOMPACTED_BYTES)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_table_opens_its_share_of_files_or_the_configured_number() {
+        for (process_limit, expected) in [(1_024, 256), (524_288, 32_768), (usize::MAX, i32::MAX)] {
+            assert_eq!(max_open_files(&StorageConfig::default(), process_limit), expected);
+        }
+    }
 }

@@ -5,7 +5,8 @@
 
 use std::num::NonZeroUsize;
 
-use onrush_server::{Config, open_file_limit, raise_open_file_limit};
+use onrush_server::Config;
+use onrush_system::{open_file_limit, raise_open_file_limit};
 use tokio::{io::AsyncWriteExt, net::TcpStream};
 
 use crate::test_server::{GET, TestServer, read_to_close, send_request, start, wait_until};
