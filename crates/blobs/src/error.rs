@@ -9,11 +9,11 @@ pub enum Error {
     #[error("invalid setting of the artifact store: {0}")]
     Config(&'static str),
     /// The directory cannot be used.
-    #[error("cannot open the artifact store in {}: {source}; check its owner and the free space", dir.display())]
+    #[error("cannot open the artifact store in {}: {cause}; check its owner and the free space", dir.display())]
     Directory {
         /// The store's directory.
         dir: PathBuf,
         /// The error of the operating system.
-        source: io::Error,
+        cause: io::Error,
     },
 }

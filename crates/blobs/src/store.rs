@@ -209,7 +209,7 @@ impl LocalArtifactStore {
         };
         let opened = tokio::task::spawn_blocking(move || BlobDir::open(root, limits)).await;
         let opened = opened.unwrap_or_else(|error| Err(std::io::Error::other(error)));
-        let blobs = Arc::new(opened.map_err(|source| Error::Directory { dir, source })?);
+        let blobs = Arc::new(opened.map_err(|cause| Error::Directory { dir, cause })?);
         let state = StoreState {
             content,
             references,

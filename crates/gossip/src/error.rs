@@ -9,12 +9,12 @@ pub enum GossipError {
     #[error("UDP port {0} is in use: another process gossips there; stop it or choose another peer address")]
     PortInUse(SocketAddr),
     /// The address cannot be bound for another reason.
-    #[error("cannot bind UDP {address} for gossip: {source}")]
+    #[error("cannot bind UDP {address} for gossip: {cause}")]
     Bind {
         /// The address.
         address: SocketAddr,
         /// The operating system's error.
-        source: io::Error,
+        cause: io::Error,
     },
     /// A setting or the node's own metadata is invalid.
     #[error("gossip cannot start: {0}")]

@@ -51,9 +51,9 @@ impl GossipSocket {
     /// # Errors
     /// [`GossipError::PortInUse`] or [`GossipError::Bind`].
     pub async fn bind(network: Arc<dyn Network>, address: SocketAddr) -> Result<Self, GossipError> {
-        let datagrams = network.datagrams(address).await.map_err(|source| match source.kind() {
+        let datagrams = network.datagrams(address).await.map_err(|cause| match cause.kind() {
             io::ErrorKind::AddrInUse => GossipError::PortInUse(address),
-            _ => GossipError::Bind { address, source },
+            _ => GossipError::Bind { address, cause },
         })?;
         Ok(Self { network, datagrams })
     }
