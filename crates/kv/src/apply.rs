@@ -5,6 +5,7 @@ use onrush_types::{Code, Label, StoreName};
 
 use crate::{
     Change, Condition, Conflict, Entry, KeySpace, Outcome, Proposal, Quota, RememberedRequest, Write, Written,
+    rows::EntryRow, totals::Totals,
 };
 
 /// How long outcomes are remembered, for repeated request ids: longer than a proposal is repeated.
@@ -59,24 +60,46 @@ impl KeySpace {
         }
     }
 
-    /// Makes all writes or none of them.
+    /// Makes all writes or none of them. A copy of the state for the second case would make each proposal copy the
+    /// nodes of the table that it changes.
     fn execute(&mut self, proposal: &Proposal) -> Outcome {
-        let before = self.clone();
-        let mut written = Written { revision: self.revision + 1, counters: Vec::new() };
-        for write in &proposal.writes {
-            if let Err(outcome) = self.execute_write(&proposal.store, write, proposal.at_ms, &mut written) {
-                *self = before;
-                return outcome;
+        let totals = self.totals.clone();
+        let mut replaced = Vec::with_capacity(proposal.writes.len());
+        match self.execute_writes(proposal, &totals, &mut replaced) {
+            Ok(written) => {
+                self.revision = written.revision;
+                self.charge_dependent_entries(proposal);
+                Outcome::Written(written)
+            }
+            Err(refusal) => {
+                for (write, row) in proposal.writes.iter().zip(replaced).rev() {
+                    match row {
+                        Some(row) => self.insert_row(&proposal.store, &write.key, &row),
+                        None => self.remove_row(&proposal.store, &write.key),
+                    };
+                }
+                // A sum that has saturated does not return by subtraction.
+                self.totals = totals;
+                refusal
             }
         }
-        if let Some(refusal) = self.exceeded_quota(&before, &proposal.store, proposal.quota.on_disk(self.disk_bytes)) {
-            *self = before;
-            return refusal;
+    }
+
+    /// Adds the previous row of each write that it makes to `replaced`.
+    fn execute_writes(
+        &mut self,
+        proposal: &Proposal,
+        before: &Totals,
+        replaced: &mut Vec<Option<EntryRow>>,
+    ) -> Result<Written, Outcome> {
+        let mut written = Written { revision: self.revision + 1, counters: Vec::new() };
+        for write in &proposal.writes {
+            replaced.push(self.execute_write(&proposal.store, write, proposal.at_ms, &mut written)?);
         }
-        self.revision = written.revision;
-        drop(before);
-        self.charge_dependent_entries(proposal);
-        Outcome::Written(written)
+        match self.exceeded_quota(before, &proposal.store, proposal.quota.on_disk(self.disk_bytes)) {
+            Some(refusal) => Err(refusal),
+            None => Ok(written),
+        }
     }
 
     fn charge_dependent_entries(&mut self, proposal: &Proposal) {
@@ -94,7 +117,7 @@ impl KeySpace {
         write: &Write,
         at_ms: u64,
         written: &mut Written,
-    ) -> Result<(), Outcome> {
+    ) -> Result<Option<EntryRow>, Outcome> {
         // Most writes replace or delete whatever is there.
         let needs_current = write.condition != Condition::None || matches!(write.change, Change::Add { .. });
         let current = if needs_current { self.get_reading_ahead(store, &write.key, self.time_ms) } else { None };
@@ -109,10 +132,7 @@ impl KeySpace {
             return Err(Outcome::Conflict(Conflict { key: write.key.clone(), revision }));
         }
         let entry = match &write.change {
-            Change::Delete => {
-                self.remove(store, &write.key);
-                return Ok(());
-            }
+            Change::Delete => return Ok(self.remove_row(store, &write.key)),
             Change::Set { value, expires_ms } => {
                 let expires_ms = self.translate_expiry(*expires_ms, at_ms);
                 Entry { value: value.clone(), revision: written.revision, expires_ms, content_bytes: 0 }
@@ -131,12 +151,11 @@ impl KeySpace {
                 Entry { value: total.to_string().into(), revision: written.revision, expires_ms, content_bytes: 0 }
             }
         };
-        self.insert(store, &write.key, entry);
-        Ok(())
+        Ok(self.insert_row(store, &write.key, &self.to_row(&write.key, entry)))
     }
 
     /// The refusal of writes that need more space than there is. Those that free space are always allowed.
-    fn exceeded_quota(&self, before: &Self, store: &StoreName, quota: Quota) -> Option<Outcome> {
+    fn exceeded_quota(&self, before: &Totals, store: &StoreName, quota: Quota) -> Option<Outcome> {
         let namespace = &store.namespace;
         let content = self.content_bytes(namespace);
         if content > quota.content_bytes && content > before.content_bytes(namespace) {

@@ -120,15 +120,12 @@ impl KeySpace {
 
     /// The size of all entries of a namespace, or of all.
     pub fn stored_bytes(&self, namespace: Option<&Label>) -> u64 {
-        match namespace {
-            Some(namespace) => self.totals.namespaces.get(namespace).map_or(0, |sizes| sizes.bytes),
-            None => self.totals.all.bytes,
-        }
+        self.totals.stored_bytes(namespace)
     }
 
     /// The size of the content that the entries of a namespace name.
     pub fn content_bytes(&self, namespace: &Label) -> u64 {
-        self.totals.namespaces.get(namespace).map_or(0, |sizes| sizes.content_bytes)
+        self.totals.content_bytes(namespace)
     }
 
     /// The namespaces that have entries.
@@ -137,25 +134,33 @@ impl KeySpace {
     }
 
     /// Inserts or replaces an entry, without a condition or a quota.
-    pub fn insert(&mut self, store: &StoreName, key: &Key, mut entry: Entry) {
-        entry.expires_ms = entry.expires_ms.map(|expires_ms| self.to_own_time(expires_ms));
-        let charge = self.accounting.and_then(|accounting| (accounting.direct)(key, &entry.value));
-        self.insert_row(store, key, &EntryRow { entry, charge });
+    pub fn insert(&mut self, store: &StoreName, key: &Key, entry: Entry) {
+        self.insert_row(store, key, &self.to_row(key, entry));
     }
 
     /// Removes an entry, if it exists.
     pub fn remove(&mut self, store: &StoreName, key: &Key) {
-        let row_key = rows::entry_key(store, key);
-        if let Some(removed) = self.table.remove(&row_key) {
-            self.subtract(store, key, &row_key, removed);
-        }
+        self.remove_row(store, key);
     }
 
-    pub(crate) fn insert_row(&mut self, store: &StoreName, key: &Key, row: &EntryRow) {
+    pub(crate) fn to_row(&self, key: &Key, mut entry: Entry) -> EntryRow {
+        entry.expires_ms = entry.expires_ms.map(|expires_ms| self.to_own_time(expires_ms));
+        let charge = self.accounting.and_then(|accounting| (accounting.direct)(key, &entry.value));
+        EntryRow { entry, charge }
+    }
+
+    /// Returns the row that was there.
+    pub(crate) fn remove_row(&mut self, store: &StoreName, key: &Key) -> Option<EntryRow> {
         let row_key = rows::entry_key(store, key);
-        if let Some(replaced) = self.table.insert(row_key.clone(), row.encode()) {
-            self.subtract(store, key, &row_key, replaced);
-        }
+        let removed = self.table.remove(&row_key)?;
+        Some(self.subtract(store, key, &row_key, removed))
+    }
+
+    /// Returns the row that was there.
+    pub(crate) fn insert_row(&mut self, store: &StoreName, key: &Key, row: &EntryRow) -> Option<EntryRow> {
+        let row_key = rows::entry_key(store, key);
+        let replaced = self.table.insert(row_key.clone(), row.encode());
+        let replaced = replaced.map(|replaced| self.subtract(store, key, &row_key, replaced));
 
         let EntryRow { entry, charge } = row;
         self.totals.add(store, Sizes::of(key, entry));
@@ -167,19 +172,21 @@ impl KeySpace {
         if let Some(charge) = charge {
             self.add_charge(&row_key, entry, charge);
         }
+        replaced
     }
 
-    /// Removes a row that is no longer there from the totals and the indexes.
-    fn subtract(&mut self, store: &StoreName, key: &Key, row_key: &[u8], row: RowBytes) {
+    /// Removes a row that is no longer there from the totals and the indexes, and returns it decoded.
+    fn subtract(&mut self, store: &StoreName, key: &Key, row_key: &[u8], row: RowBytes) -> EntryRow {
         let EntryRow { entry, charge } = self.decode_row(row);
         self.totals.subtract(store, Sizes::of(key, &entry));
         self.checksum = self.checksum.wrapping_sub(rows::checksum(row_key, &entry));
         if let Some(expires_ms) = entry.expires_ms {
             self.table.remove_present(&rows::expiry_key(expires_ms, row_key));
         }
-        if let Some(charge) = charge {
-            self.remove_charge(row_key, &entry, &charge);
+        if let Some(charge) = &charge {
+            self.remove_charge(row_key, &entry, charge);
         }
+        EntryRow { entry, charge }
     }
 
     pub(crate) fn decode_row(&self, row: RowBytes) -> EntryRow {

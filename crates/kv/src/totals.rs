@@ -54,6 +54,17 @@ pub(crate) struct Totals {
 }
 
 impl Totals {
+    pub(crate) fn stored_bytes(&self, namespace: Option<&Label>) -> u64 {
+        match namespace {
+            Some(namespace) => self.namespaces.get(namespace).map_or(0, |sizes| sizes.bytes),
+            None => self.all.bytes,
+        }
+    }
+
+    pub(crate) fn content_bytes(&self, namespace: &Label) -> u64 {
+        self.namespaces.get(namespace).map_or(0, |sizes| sizes.content_bytes)
+    }
+
     pub(crate) fn add(&mut self, store: &StoreName, sizes: Sizes) {
         add_to(&mut self.stores, store, sizes);
         add_to(&mut self.namespaces, &store.namespace, sizes);

@@ -44,6 +44,20 @@ fn a_condition_refuses_all_writes_of_a_proposal() {
 }
 
 #[test]
+fn a_refused_size_beyond_64_bits_leaves_the_totals_as_they_were() {
+    let mut state = KeySpace::default();
+    let reference = |name, content_bytes| {
+        let change = Change::SetReference { value: "x".into(), expires_ms: None, content_bytes };
+        Proposal { quota: Quota::fixed(1_000, 1_000, 100), ..proposal(1, vec![Write::new(key(name), change)]) }
+    };
+    state.apply(&reference("small", 7));
+
+    let huge = reference("huge", u64::MAX);
+    assert!(matches!(state.apply(&huge), Outcome::Refused { code: Code::TooLarge, .. }));
+    assert_eq!(state.content_bytes(&huge.store.namespace), 7);
+}
+
+#[test]
 fn a_repeated_request_returns_its_first_outcome_and_has_no_effect() {
     let mut state = KeySpace::default();
     let increment = proposal(1, vec![add("n", 2)]);

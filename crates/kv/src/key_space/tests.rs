@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
-use onrush_table::fake::FakeRows;
+use onrush_table::{all_keys, fake::FakeRows};
 use proptest::{prelude::*, test_runner::RngSeed};
 
 use super::*;
@@ -92,11 +92,16 @@ proptest! {
         for (at_ms, (number, writes, event)) in (0..).step_by(5).zip(steps) {
             let quota = Quota::fixed(2_500, 3_500, 30);
             let proposal = Proposal { store: store(number), quota, ..proposal(at_ms, writes) };
+            let mut unwritten = on_disk.clone();
             let outcome = in_memory.apply(&proposal);
             prop_assert_eq!(&on_disk.apply(&proposal), &outcome);
             map.retain(|_, entry: &mut Entry| !entry.is_expired(at_ms));
             if let Outcome::Written(written) = outcome {
                 record(&mut map, &proposal, written.revision);
+            } else {
+                unwritten.apply(&Proposal { writes: Vec::new(), ..proposal.clone() });
+                prop_assert!(on_disk.table.scan(all_keys()).eq(unwritten.table.scan(all_keys())), "also the indexes");
+                prop_assert_eq!((&on_disk.totals, &on_disk.accounts), (&unwritten.totals, &unwritten.accounts));
             }
 
             if event < 2 {
