@@ -3,12 +3,20 @@
 //! An entry costs each member a sync and several hand-overs, whatever its size. Members that each have one proposal in
 //! flight fall into groups whose entries alternate. A leader that lingers for those of the last entry joins the groups.
 
+use std::{sync::Arc, time::Duration};
+
+use parking_lot::Mutex;
 use tokio::{
     sync::mpsc,
     time::{Instant, timeout_at},
 };
 
 use crate::{GroupConfig, StateMachine, pending_proposal::PendingProposal};
+
+/// The longest time for which proposals are collected while another entry is in flight. Agreement on a large entry
+/// costs little more than on a small one, so few large entries carry more. An entry that takes longer, such as one
+/// whose leader has died, does not delay the next.
+pub(crate) const MAX_BATCH_DELAY: Duration = Duration::from_millis(10);
 
 /// The reader of a node's proposals.
 pub(crate) struct BatchCollector<'a, S: StateMachine> {
@@ -17,12 +25,15 @@ pub(crate) struct BatchCollector<'a, S: StateMachine> {
     held_back: Option<PendingProposal<S>>,
     /// The number of proposals in the last entry.
     last_len: usize,
+    /// How long the last entry took until it was decided. A proposal that misses the next one waits about as long, so
+    /// that is worth lingering.
+    pub(crate) last_agreement: Arc<Mutex<Duration>>,
     config: &'a GroupConfig,
 }
 
 impl<'a, S: StateMachine> BatchCollector<'a, S> {
-    pub(crate) const fn new(queue: mpsc::Receiver<PendingProposal<S>>, config: &'a GroupConfig) -> Self {
-        Self { queue, held_back: None, last_len: 0, config }
+    pub(crate) fn new(queue: mpsc::Receiver<PendingProposal<S>>, config: &'a GroupConfig) -> Self {
+        Self { queue, held_back: None, last_len: 0, last_agreement: Arc::default(), config }
     }
 
     /// The first proposal of the next entry; `None` once the queue is closed.
@@ -43,7 +54,7 @@ impl<'a, S: StateMachine> BatchCollector<'a, S> {
     /// entry is less than a quarter full.
     pub(crate) async fn collect(&mut self, first: PendingProposal<S>, expected: usize) -> Vec<PendingProposal<S>> {
         let GroupConfig { batch: max_count, batch_bytes, linger, .. } = *self.config;
-        let until = Instant::now() + linger;
+        let until = Instant::now() + linger.max((*self.last_agreement.lock()).min(MAX_BATCH_DELAY));
         let mut count = first.commands.len();
         let mut bytes = first.bytes as u64;
         let mut batch = vec![first];
@@ -68,8 +79,6 @@ impl<'a, S: StateMachine> BatchCollector<'a, S> {
 
 #[cfg(test)]
 mod tests {
-    use std::{sync::Arc, time::Duration};
-
     use tokio::{
         sync::{Semaphore, oneshot},
         time::sleep,
@@ -115,6 +124,19 @@ mod tests {
             assert_eq!(collector.collect(proposal(1), collector.expected(false)).await.len(), 1);
         }
         assert_eq!(start.elapsed(), LINGER, "the other caller has gone");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_entry_lingers_as_long_as_the_last_one_took_within_bounds() {
+        let config = GroupConfig { linger: Duration::from_millis(2), ..GroupConfig::default() };
+        let (_sender, queue) = mpsc::channel(8);
+        let mut collector = BatchCollector::new(queue, &config);
+        for (took_ms, expected, lingers_ms) in [(1, 2, 2), (6, 2, 6), (5_000, 2, 10), (6, 1, 0)] {
+            *collector.last_agreement.lock() = Duration::from_millis(took_ms);
+            let start = Instant::now();
+            collector.collect(proposal(1), expected).await;
+            assert_eq!(start.elapsed(), Duration::from_millis(lingers_ms), "after {took_ms} ms");
+        }
     }
 
     #[tokio::test(start_paused = true)]

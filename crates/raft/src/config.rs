@@ -40,8 +40,8 @@ pub struct GroupConfig {
     pub batch: usize,
     /// Maximum size of the commands in one entry.
     pub batch_bytes: ByteSize,
-    /// How long a leader waits for further proposals if several members have just made one. For groups whose members
-    /// batch their commands themselves, and zero for others.
+    /// How long a leader waits for further proposals if several members have just made one; longer if agreement on the
+    /// last entry took longer. For groups whose members batch their commands themselves, and zero for others.
     pub linger: Duration,
     /// Maximum number of entries that this node proposes at once.
     pub batches_in_flight: usize,

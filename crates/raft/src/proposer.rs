@@ -13,17 +13,12 @@ use tracing::debug;
 
 use crate::{
     GroupConfig, Leadership, ProposeError, RaftGroup, StateMachine,
-    batch_collector::BatchCollector,
+    batch_collector::{BatchCollector, MAX_BATCH_DELAY},
     leadership::{LeaderRoute, stopped_reason},
     logged_commands::LoggedCommands,
     pending_proposal::{CommittedBatch, LogPresence, PendingProposal, ProposeFailure},
     status::CallFailure,
 };
-
-/// The longest time for which proposals are collected while another entry is in flight. Agreement on a large entry
-/// costs little more than on a small one, so few large entries carry more. An entry that takes longer, such as one
-/// whose leader has died, does not delay the next.
-const MAX_BATCH_DELAY: Duration = Duration::from_millis(10);
 
 /// Changes the commands of an entry on the leader, before it appends them.
 pub(crate) type Stamper<S> = Box<dyn Fn(&mut [<S as StateMachine>::Command]) + Send + Sync>;
@@ -115,8 +110,11 @@ pub(crate) async fn run<S: StateMachine>(
         };
         let Some(Some((permits, batch))) = stop.run_until_cancelled(next).await else { return };
         let task = Arc::clone(&group);
+        let last_agreement = Arc::clone(&collector.last_agreement);
         group.tasks.spawn(async move {
+            let started = Instant::now();
             task.propose_until_decided(batch).await;
+            *last_agreement.lock() = started.elapsed();
             drop(permits);
         });
     }
