@@ -9,9 +9,9 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct StorageConfig {
-    /// Size at which one write buffer of the database is flushed.
+    /// Size of one write buffer of the database. The log fills up to four before they are flushed.
     pub write_buffer: ByteSize,
-    /// Maximum size of all write buffers together. A group of stores also keeps this much of its recent changes in
+    /// Maximum size of the catalog's write buffers together. A group of stores keeps this much of its recent changes in
     /// memory, and up to three times as much if the disk is slow.
     pub write_buffers_total: ByteSize,
     /// Size of the cache of blocks that were read from disk.

@@ -15,7 +15,8 @@ use std::{
 use onrush_types::NodeId;
 use rocksdb::{
     BlockBasedOptions, Cache, ColumnFamilyDescriptor, DB, DBCompressionType, DBRecoveryMode, Direction, ErrorKind,
-    IteratorMode, LogLevel, Options, ReadOptions, WriteBatch, WriteOptions,
+    FlushOptions, IteratorMode, LogLevel, Options, ReadOptions, WriteBatch, WriteOptions,
+    properties::NUM_IMMUTABLE_MEM_TABLE,
 };
 use tokio::time::Instant;
 use tracing::warn;
@@ -41,6 +42,8 @@ pub(super) const CHANGE_OVERHEAD: usize = 24;
 /// Flushed files of the state at which they are compacted; RocksDB's default is 4. Each of them spans all keys, so a
 /// compaction rewrites the whole next level. More files only slow down reads, and the state is read once, at the start.
 const STATE_COMPACTION_FILES: i32 = 16;
+/// Full write buffers of the log that wait for its next purge. What that deletes never reaches a sorted file.
+const WAITING_LOG_BUFFERS: i32 = 4;
 
 /// Opens a group's directory, which is created if it is missing. Blocks on the disk, and up to
 /// [`StorageConfig::lock_wait`] while another process has the directory open.
@@ -162,7 +165,12 @@ fn open_database<S: StateMachine>(
     config: &StorageConfig,
     options: &Options,
 ) -> Result<DB, rocksdb::Error> {
-    DB::open_cf_descriptors(options, path, column_families::<S>(config))
+    let mut options = options.clone();
+    if S::ROWS.is_none() {
+        // Only the log has write buffers here. The setting limits the changes that the table keeps in memory.
+        options.set_db_write_buffer_size(0);
+    }
+    DB::open_cf_descriptors(&options, path, column_families::<S>(config))
 }
 
 fn column_families<S: StateMachine>(config: &StorageConfig) -> [ColumnFamilyDescriptor; TABLES.len()] {
@@ -178,6 +186,10 @@ fn column_families<S: StateMachine>(config: &StorageConfig) -> [ColumnFamilyDesc
         // Entries of the log are deleted soon after they are flushed.
         let compression = if table == Table::Log { DBCompressionType::None } else { DBCompressionType::Lz4 };
         options.set_compression_type(compression);
+        if table == Table::Log {
+            options.set_min_write_buffer_number_to_merge(WAITING_LOG_BUFFERS);
+            options.set_max_write_buffer_number(WAITING_LOG_BUFFERS + 2);
+        }
         if table == Table::State {
             options.set_level_zero_file_num_compaction_trigger(STATE_COMPACTION_FILES);
             options.set_level_zero_slowdown_writes_trigger(STATE_COMPACTION_FILES * 3);
@@ -256,6 +268,19 @@ impl<S: StateMachine> RocksDbRows<S> {
         let name = family_name::<S>(table);
         self.db.cf_handle(name).ok_or_else(|| io::Error::other(format!("the database has no column family {name}")))
     }
+
+    /// Starts to flush what is left of the log's full write buffers, if it has any.
+    fn flush_log(&self) -> io::Result<()> {
+        let log = self.family(Table::Log)?;
+        if self.db.property_int_value_cf(log, NUM_IMMUTABLE_MEM_TABLE).map_err(to_io_error)? == Some(0) {
+            return Ok(());
+        }
+
+        let mut options = FlushOptions::default();
+        options.set_wait(false);
+        // The write-ahead log stays until both are flushed.
+        self.db.flush_cfs_opt(&[log, self.family(Table::Meta)?], &options).map_err(to_io_error)
+    }
 }
 
 impl<S: StateMachine> RowStore for RocksDbRows<S> {
@@ -277,6 +302,7 @@ impl<S: StateMachine> RowStore for RocksDbRows<S> {
     }
 
     fn write(&self, changes: Vec<RowChange>, durability: Durability) -> io::Result<()> {
+        let cuts_log = matches!(changes.first(), Some(RowChange::DeleteRange(Table::Log, ..)));
         let mut batch = WriteBatch::with_capacity_bytes(changes.iter().map(batch_bytes).sum());
         for change in changes {
             match change {
@@ -292,13 +318,17 @@ impl<S: StateMachine> RowStore for RocksDbRows<S> {
         if durability == Durability::Synced {
             metrics::record_sync(started.elapsed());
         }
+        if cuts_log {
+            self.flush_log()?;
+        }
         Ok(())
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use rocksdb::statistics::Ticker;
+    use bytesize::ByteSize;
+    use rocksdb::{WaitForCompactOptions, statistics::Ticker};
 
     use super::*;
     use crate::counter::Counter;
@@ -317,5 +347,24 @@ mod tests {
             options.get_ticker_count(Ticker::WalFileSynced) - before
         };
         assert_eq!((syncs(Durability::Ordered), syncs(Durability::Synced)), (0, 1));
+    }
+
+    #[test]
+    fn entries_that_are_purged_soon_reach_no_sorted_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let config = StorageConfig { write_buffer: ByteSize::mib(1), ..StorageConfig::default() };
+        let rows = open_rows::<Counter>(dir.path(), &config, &database_options(&config)).unwrap();
+        for index in 0..30 {
+            let entry = RowChange::Put(Table::Log, vec![index], vec![index; 100_000]);
+            rows.write(vec![entry], Durability::Ordered).unwrap();
+        }
+
+        rows.write(vec![RowChange::DeleteRange(Table::Log, vec![0], vec![28])], Durability::Synced).unwrap();
+        rows.db.wait_for_compact(&WaitForCompactOptions::default()).unwrap();
+
+        let flushed_bytes: usize = rows.db.live_files().unwrap().iter().map(|file| file.size).sum();
+        assert!((200_000..300_000).contains(&flushed_bytes), "{flushed_bytes}");
+        assert_eq!(rows.get(Table::Log, &[27]).unwrap(), None);
+        assert_eq!(rows.get(Table::Log, &[28]).unwrap(), Some(vec![28; 100_000]));
     }
 }
