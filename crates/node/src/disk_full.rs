@@ -50,9 +50,9 @@ pub(crate) struct FailedGroups {
 }
 
 impl FailedGroups {
-    /// A database preallocates its write-ahead log, up to the total size of its write buffers.
-    pub(crate) fn add_databases(&self, count: u64, write_buffers_bytes: u64) {
-        let bytes = write_buffers_bytes.saturating_add(MANIFEST_BYTES).saturating_mul(count);
+    /// A database preallocates its write-ahead log: a little more than one write buffer, so two are an upper bound.
+    pub(crate) fn add_databases(&self, count: u64, write_buffer_bytes: u64) {
+        let bytes = write_buffer_bytes.saturating_mul(2).saturating_add(MANIFEST_BYTES).saturating_mul(count);
         self.released_bytes.fetch_add(bytes, Ordering::Relaxed);
     }
 
@@ -205,7 +205,7 @@ mod tests {
     async fn space_that_closed_databases_have_released_does_not_end_the_wait() {
         let stop = CancellationToken::new();
         let failed = FailedGroups::default();
-        failed.add_databases(3, 32 << 20);
+        failed.add_databases(3, 16 << 20);
         let free = Cell::new(108 << 20);
         let mut waiting = pin!(wait_for_space(|bytes| ready(bytes <= free.get()), START_BYTES, &failed, &stop));
         assert!(timeout(CHECK_INTERVAL * 10, &mut waiting).await.is_err(), "the disk is as full as before");

@@ -142,11 +142,11 @@ impl RunningNode {
         let stop = supervisor.stop_of(Stage::Consensus);
         let consensus = self.consensus.clone();
         let dir = self.base.dir.path().to_owned();
-        let write_buffers = self.base.settings.tune.consensus.storage.write_buffers_total;
+        let write_buffer = self.base.settings.tune.consensus.storage.write_buffer;
         supervisor.spawn(Stage::Consensus, "consensus", async move {
             let ended = consensus.clone().run(stop.clone()).await;
             if matches!(ended, Err(RunError::Stopped(_))) {
-                failed.add_databases(1, write_buffers.0);
+                failed.add_databases(1, write_buffer.0);
                 let needed = restart_bytes(consensus.snapshot_bytes());
                 wait_for_space(|bytes| fits_on_disk(dir.clone(), bytes), needed, &failed, &stop).await;
             }
@@ -171,11 +171,11 @@ impl RunningNode {
 
         let groups = self.data.group_host.clone();
         let consensus = self.consensus.clone();
-        let write_buffers = self.base.settings.tune.stores.storage.write_buffers_total;
+        let write_buffer = self.base.settings.tune.stores.storage.write_buffer;
         supervisor.spawn(Stage::Consensus, "key-value stores", async move {
             let ended = groups.run(stop.clone()).await;
             if ended.is_err() {
-                failed.add_databases(STORE_GROUPS, write_buffers.0);
+                failed.add_databases(STORE_GROUPS, write_buffer.0);
                 let needed = restart_bytes(consensus.snapshot_bytes());
                 wait_for_space(|bytes| fits_on_disk(dir.clone(), bytes), needed, &failed, &stop).await;
             }

@@ -302,6 +302,7 @@ impl<S: StateMachine> RowStore for RocksDbRows<S> {
     }
 
     fn write(&self, changes: Vec<RowChange>, durability: Durability) -> io::Result<()> {
+        // A purge, or the rare truncation.
         let cuts_log = matches!(changes.first(), Some(RowChange::DeleteRange(Table::Log, ..)));
         let mut batch = WriteBatch::with_capacity_bytes(changes.iter().map(batch_bytes).sum());
         for change in changes {
