@@ -25,7 +25,8 @@ failures=() failure_ends=() skips=()
 log=$(mktemp)
 ONRUSH_SKIPS=$(mktemp)
 export ONRUSH_SKIPS
-trap 'rm -f "$log" "$ONRUSH_SKIPS"' EXIT
+idle_group=
+trap 'rm -f "$log" "$ONRUSH_SKIPS"; [[ -z $idle_group ]] || kill -- "-$idle_group" 2>/dev/null || true' EXIT
 
 # count PATTERN: sums the numbers before a word, over the summary lines of cargo test and nextest.
 count() {
@@ -97,7 +98,8 @@ build_programs() {
 
 # On the host, without optimisation. The example is a workspace of its own, so `--workspace` misses it.
 test_image_service() {
-  cargo test --locked --lib --manifest-path examples/image-service/Cargo.toml --target-dir "$target/tmp/image-service"
+  cargo test --locked --lib --manifest-path examples/image-service/Cargo.toml \
+    --target-dir "$target/tmp/image-service" "$@"
 }
 
 # In a subshell, because it exits if it cannot install.
@@ -113,6 +115,8 @@ run_tests() {
   fi
 }
 
+lint_rust() { cargo clippy --workspace --all-targets --locked -- -D warnings; }
+
 # With an example, dependencies have the features that they had for the lints, and are not checked again. The other
 # binaries have the names of their libraries.
 document() {
@@ -120,15 +124,26 @@ document() {
     --bin={onrush,onrush-bench,onrush-chaos,onrush-confine}
 }
 
-# Downloads that later steps need, while the lints use the cores. Those steps repeat what fails here, and report it.
+# Downloads that later steps need, while the build uses the cores. Those steps repeat what fails here, and report it.
 fetch_tools() {
   (install_test_tools) || true
   (use_venv python tests/programs/python.txt) || true
+  (use_venv python-tools tests/programs/python-tools.txt) || true
+}
+
+# Tests and checks wait for almost half of their time. This fills Cargo's cache for the last steps with only the
+# processor time that they leave. Those steps repeat what fails here, and report it.
+prepare_when_idle() {
+  chrt --idle --pid 0 "$BASHPID" || return 0
+  test_image_service --no-run || true
+  lint_rust || true
+  document || true
 }
 
 step "format" format
 ONRUSH_SKIPS=/dev/null fetch_tools </dev/null >/dev/null 2>&1 &
-step "lints" cargo clippy --workspace --all-targets --locked -- -D warnings
+# Tests start programs of other packages, which have to be built first, with the same features.
+step "build" cargo build --workspace --all-targets --locked
 wait
 step "lints of shell scripts" scripts/lint.sh shell
 step "lints of Python" scripts/lint.sh python
@@ -143,12 +158,13 @@ if [[ -f $python_dir/complete ]]; then export ONRUSH_PYTHON=$python_dir/bin/pyth
 step "uv, Poetry and Pipenv" use_venv python-tools tests/programs/python-tools.txt
 tools_dir=$(venv_path python-tools tests/programs/python-tools.txt)
 if [[ -f $tools_dir/complete ]]; then export ONRUSH_PYTHON_TOOLS=$tools_dir/bin; fi
-# Tests start programs of other packages, which have to be built first, with the same features.
-step "build" cargo build --workspace --all-targets --locked
+
+# In a process group of its own, so that an interrupted run can end it.
+set -m
+prepare_when_idle </dev/null >/dev/null 2>&1 &
+idle_group=$!
+set +m
 step "tests" run_tests
-step "doc tests" cargo test --workspace --doc --locked --no-fail-fast
-step "unit tests of the image service" test_image_service
-step "documentation" document
 step "systemd unit" tests/checks/unit.sh
 step "monitoring files" tests/checks/monitoring.sh "$target/debug/onrush"
 step "OpenAPI document" tests/checks/openapi.sh "$target/debug/onrush"
@@ -163,6 +179,14 @@ step "images as in Docker" tests/checks/containers.sh "$target/debug/onrush"
 step "released commands" python3 -B tests/clients/released_commands.py "$target/debug/onrush"
 step "demo" scripts/demo.sh --once --binary "$target/debug/onrush"
 step "compose check" tests/checks/compose.sh "$target/debug/onrush"
+
+printf '\nwaiting for the lints and the documentation\n'
+wait
+idle_group=
+step "lints" lint_rust
+step "documentation" document
+step "doc tests" cargo test --workspace --doc --locked --no-fail-fast
+step "unit tests of the image service" test_image_service
 
 # Some CI systems keep only the end of a log.
 if ((${#failures[@]})); then printf '\n%s\n' "${failure_ends[@]}"; fi
