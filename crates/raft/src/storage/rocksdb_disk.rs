@@ -15,8 +15,7 @@ use std::{
 use onrush_types::NodeId;
 use rocksdb::{
     BlockBasedOptions, Cache, ColumnFamilyDescriptor, DB, DBCompressionType, DBRecoveryMode, Direction, ErrorKind,
-    FlushOptions, IteratorMode, LogLevel, Options, ReadOptions, WriteBatch, WriteOptions,
-    properties::NUM_IMMUTABLE_MEM_TABLE,
+    FlushOptions, IteratorMode, LogLevel, Options, ReadOptions, WriteBatch, properties::NUM_IMMUTABLE_MEM_TABLE,
 };
 use tokio::time::Instant;
 use tracing::warn;
@@ -312,11 +311,13 @@ impl<S: StateMachine> RowStore for RocksDbRows<S> {
                 RowChange::DeleteRange(table, from, to) => batch.delete_range_cf(self.family(table)?, from, to),
             }
         }
-        let mut options = WriteOptions::default();
-        options.set_sync(durability == Durability::Synced);
+
         let started = Instant::now();
-        self.db.write_opt(batch, &options).map_err(to_io_error)?;
+        self.db.write(batch).map_err(to_io_error)?;
         if durability == Durability::Synced {
+            // Unlike a write with `sync`, this closes the write-ahead logs of full buffers. While those are open, each
+            // sync also writes and syncs the manifest.
+            self.db.flush_wal(true).map_err(to_io_error)?;
             metrics::record_sync(started.elapsed());
         }
         if cuts_log {
@@ -328,6 +329,8 @@ impl<S: StateMachine> RowStore for RocksDbRows<S> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use bytesize::ByteSize;
     use rocksdb::{WaitForCompactOptions, statistics::Ticker};
 
@@ -348,6 +351,25 @@ mod tests {
             options.get_ticker_count(Ticker::WalFileSynced) - before
         };
         assert_eq!((syncs(Durability::Ordered), syncs(Durability::Synced)), (0, 1));
+    }
+
+    #[test]
+    fn a_sync_leaves_the_manifest_alone_while_full_buffers_wait() {
+        let dir = tempfile::tempdir().unwrap();
+        let config = StorageConfig { write_buffer: ByteSize::mib(1), ..StorageConfig::default() };
+        let rows = open_rows::<Counter>(dir.path(), &config, &database_options(&config)).unwrap();
+        let append = |index, bytes| {
+            rows.write(vec![RowChange::Put(Table::Log, vec![index], vec![index; bytes])], Durability::Synced).unwrap();
+        };
+        (0..15).for_each(|index| append(index, 100_000));
+        let full_buffers = rows.db.property_int_value_cf(rows.family(Table::Log).unwrap(), NUM_IMMUTABLE_MEM_TABLE);
+        assert_eq!(full_buffers, Ok(Some(1)));
+        let manifest = rows.db.path().join(fs::read_to_string(rows.db.path().join("CURRENT")).unwrap().trim());
+        let bytes_before = manifest.metadata().unwrap().len();
+
+        append(15, 1);
+
+        assert_eq!(manifest.metadata().unwrap().len(), bytes_before);
     }
 
     #[test]
