@@ -102,13 +102,11 @@ impl TryFrom<internal::StoreWrite> for Write {
         };
         let expires_ms = wire.expires_ms;
         let change = match wire.change.ok_or_else(|| invalid(WHAT, "change"))? {
-            WireChange::Set(value) => {
-                let value = Bytes::copy_from_slice(&value);
-                match wire.content_bytes {
-                    None => Change::Set { value, expires_ms },
-                    Some(content_bytes) => Change::SetReference { value, expires_ms, content_bytes },
-                }
-            }
+            // The value shares the memory of its message. A table stores a copy.
+            WireChange::Set(value) => match wire.content_bytes {
+                None => Change::Set { value, expires_ms },
+                Some(content_bytes) => Change::SetReference { value, expires_ms, content_bytes },
+            },
             WireChange::Add(amount) => Change::Add { amount, expires_ms },
             WireChange::Delete(Nothing {}) => Change::Delete,
         };
