@@ -10,14 +10,14 @@ use bytesize::ByteSize;
 use onrush_catalog::Catalog;
 use onrush_proto::peers::{FindPeer, PeerChannels};
 use onrush_raft::{
-    CatalogServer, GroupId, GroupMember, GroupRegistry, PeerNetwork, PeerService, RaftGroup, RaftServer,
-    RollbackDetector, StartError, storage::StorageOpenError,
+    GroupId, GroupMember, GroupRegistry, PeerNetwork, RaftGroup, RollbackDetector, StartError,
+    storage::StorageOpenError,
 };
 use onrush_seams::{Network, WallClock};
 use onrush_types::{ClusterId, ClusterView, NodeId, ReplicaReport};
 use tokio::sync::watch;
 use tokio_util::task::TaskTracker;
-use tonic::service::interceptor::InterceptedService;
+use tonic::service::{Routes, interceptor::InterceptedService};
 
 use crate::{
     CatalogStorage, Config, DataDir, DataDirError, Handshakes, NodeIdentity, NodeRegistration,
@@ -213,18 +213,15 @@ impl Consensus {
         self.handshakes.add_rollback_detector(group, detector);
     }
 
-    /// What this node answers to other members. Must be served with [`join_service`](crate::join_service).
-    pub fn services(
-        &self,
-    ) -> (
-        InterceptedService<RaftServer<PeerService>, PeerRequestCheck>,
-        InterceptedService<CatalogServer<PeerService>, PeerRequestCheck>,
-    ) {
+    /// Adds what this node answers to other members. Must be served with [`join_service`](crate::join_service).
+    pub fn add_services(&self, routes: Routes) -> Routes {
         let largest_message = self.config.largest_message.max(LARGEST_GROUP_MESSAGE);
         let max_message_bytes = usize::try_from(largest_message.0).unwrap_or(usize::MAX);
         let (raft, catalog) = self.groups.services(max_message_bytes);
         let check = |needs_proof| PeerRequestCheck { handshakes: Arc::clone(&self.handshakes), needs_proof };
-        (InterceptedService::new(raft, check(true)), InterceptedService::new(catalog, check(false)))
+        routes
+            .add_service(InterceptedService::new(raft, check(true)))
+            .add_service(InterceptedService::new(catalog, check(false)))
     }
 
     /// The leader, as far as this node knows.

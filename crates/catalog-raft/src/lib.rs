@@ -54,7 +54,6 @@ pub use self::{
     join_service::{JoinContext, JoinService, join_service},
     member_service::{MemberService, member_service},
     node_registration::NodeRegistration,
-    peer_network::PeerRequestCheck,
     seeds::formation_voters,
 };
 

@@ -55,7 +55,7 @@ impl PeerNetwork for MemberNetwork {
 
 /// Refuses requests that are for another node or, for Raft's own messages, that come from an unproven process.
 #[derive(Clone)]
-pub struct PeerRequestCheck {
+pub(crate) struct PeerRequestCheck {
     pub(crate) handshakes: Arc<Handshakes>,
     pub(crate) needs_proof: bool,
 }

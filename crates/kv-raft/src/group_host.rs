@@ -10,6 +10,7 @@ use std::{
 };
 
 use async_trait::async_trait;
+use futures::future::BoxFuture;
 use onrush_kv::StoreError;
 use onrush_proto::stores::{LocalStores, StoreReply, StoreRequest};
 use onrush_raft::{
@@ -229,14 +230,18 @@ impl GroupHost {
     ///
     /// # Errors
     /// [`HostError`]: the process should exit.
-    pub async fn run(self: Arc<Self>, stop: CancellationToken) -> Result<(), HostError> {
-        let stop_groups = stop.child_token();
-        let mut groups = JoinSet::new();
-        let outcome = self.start_and_watch(&stop, &stop_groups, &mut groups).await;
-        stop_groups.cancel();
-        groups.join_all().await;
-        self.running.send_replace(BTreeMap::new());
-        outcome
+    // Boxed, so that Raft is compiled in this crate, which is optimised for speed.
+    #[inline(never)]
+    pub fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, Result<(), HostError>> {
+        Box::pin(async move {
+            let stop_groups = stop.child_token();
+            let mut groups = JoinSet::new();
+            let outcome = self.start_and_watch(&stop, &stop_groups, &mut groups).await;
+            stop_groups.cancel();
+            groups.join_all().await;
+            self.running.send_replace(BTreeMap::new());
+            outcome
+        })
     }
 
     async fn start_and_watch(

@@ -43,14 +43,12 @@ pub(crate) fn serve_peers(
         Arc::clone(&context.clock),
         base.trust.clone(),
     );
-    let (raft, catalog) = consensus.services();
     let artifacts = ArtifactsService::new(artifacts.clone(), cluster, me).with_objects(node.data.objects.content());
     let artifacts = if base.settings.roles.ephemeral { artifacts.only_as_cache() } else { artifacts };
-    let mut routes = Routes::new(join_service(base.introduction.clone()))
+    let mut routes = consensus
+        .add_services(Routes::new(join_service(base.introduction.clone())))
         .add_service(member_service(base.introduction.clone()))
         .add_service(GroupSnapshotsService::server(node.data.group_host.clone(), cluster, me))
-        .add_service(raft)
-        .add_service(catalog)
         .add_service(artifacts.into_server())
         .add_service(WorkerService::new(cached_worker.clone(), load_source(worker), cluster, me).into_server())
         .add_service(ChannelOwnerService::server(node.data.channels.owner().clone(), cluster, me))

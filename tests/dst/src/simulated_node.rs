@@ -226,11 +226,9 @@ pub(crate) async fn run_node(index: usize, cluster: Arc<SimulatedCluster>) -> an
 
 fn all_routes(node: &Arc<RunningNode>, introduction: &Arc<JoinContext>, worker: Arc<dyn Invoke>) -> Routes {
     let cluster = node.consensus.identity().cluster;
-    let (raft, catalog) = node.consensus.services();
-    Routes::new(join_service(Arc::clone(introduction)))
+    node.consensus
+        .add_services(Routes::new(join_service(Arc::clone(introduction))))
         .add_service(member_service(Arc::clone(introduction)))
-        .add_service(raft)
-        .add_service(catalog)
         .add_service(StoresService::server(node.stores.clone(), cluster, node.id()))
         .add_service(GroupSnapshotsService::server(node.stores.clone(), cluster, node.id()))
         .add_service(ControlService::server(node.clone(), cluster, node.id()))

@@ -219,8 +219,7 @@ impl StartingNode {
         let clock = Arc::new(SystemClock);
         let dependencies = ConsensusDependencies { network, find, clock, view: view.clone(), registration, handshakes };
         let consensus = Consensus::start(self.config, identity.clone(), dependencies, storage).await.unwrap();
-        let (raft, catalog) = consensus.services();
-        let routes = self.routes.lock().clone().add_service(raft).add_service(catalog);
+        let routes = consensus.add_services(self.routes.lock().clone());
         *self.routes.lock() = routes;
         let store = Arc::clone(&consensus) as Arc<dyn CatalogStore>;
         self.join_context.enable_admission(store, view, Arc::new(SystemClock), None);
