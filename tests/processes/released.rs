@@ -9,7 +9,8 @@ use onrush_tests::{
     Member, NodeProcess,
     cluster::TIMEOUT,
     private::{self, member},
-    process,
+    process::{self, Output},
+    wait,
 };
 use serde_json::Value;
 use tempfile::TempDir;
@@ -61,11 +62,15 @@ impl Node {
         }
     }
 
-    async fn run(&self, arguments: &[&str]) -> String {
+    async fn try_run(&self, arguments: &[&str]) -> Output {
         match &self.token {
-            Some(token) => private::onrush(&self.member, token, arguments).await.success(),
-            None => process::run(EXE.as_ref(), &[arguments, &["--api", &self.member.api()]].concat()).await.success(),
+            Some(token) => private::onrush(&self.member, token, arguments).await,
+            None => process::run(EXE.as_ref(), &[arguments, &["--api", &self.member.api()]].concat()).await,
         }
+    }
+
+    async fn run(&self, arguments: &[&str]) -> String {
+        self.try_run(arguments).await.success()
     }
 
     async fn json(&self, arguments: &[&str]) -> Value {
@@ -82,7 +87,15 @@ impl Node {
         self.assert_lists(&["alias", "list", "hello"], &["live"]).await;
         self.assert_lists(&["route", "list"], &["home"]).await;
         self.assert_lists(&["secret", "list"], &["api-key"]).await;
-        assert_eq!(self.run(&["invoke", "echo", "-d", "text"]).await, "text");
+
+        // The node compiles the function again, at a low priority. On a busy machine that outlasts a call's deadline.
+        let (reply, _) = wait::until("echo to be compiled", TIMEOUT, async || {
+            let reply = self.try_run(&["invoke", "echo", "-d", "text"]).await;
+            let is_compiling = reply.stderr.contains("deadline passed before the function started");
+            if is_compiling { Err(reply.stderr) } else { Ok(reply) }
+        })
+        .await;
+        assert_eq!(reply.success(), "text");
     }
 
     async fn check_stores_of_8bc6bc6(&self) {
