@@ -196,7 +196,7 @@ impl Consensus {
         });
     }
 
-    /// The Raft groups of this node, which share [`services`](Self::services).
+    /// The Raft groups of this node, which share [its services](Self::add_services).
     pub fn groups(&self) -> &Arc<GroupRegistry> {
         &self.groups
     }

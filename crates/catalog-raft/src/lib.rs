@@ -6,8 +6,8 @@
 //! accepted.
 //!
 //! The path of a node: [`DataDir::open`] → [`JoinContext`] served by [`join_service`] and [`member_service`] →
-//! [`find_identity`] → [`DataDir::open_storage`] → [`prove_identity`] → [`Consensus::start`] → [`Consensus::services`]
-//! served → [`Consensus::run`] until it stops → [`Consensus::shutdown`].
+//! [`find_identity`] → [`DataDir::open_storage`] → [`prove_identity`] → [`Consensus::start`] →
+//! [`Consensus::add_services`] → [`Consensus::run`] until it stops → [`Consensus::shutdown`].
 mod admission; // admits nodes to the cluster
 mod bootstrap; // how a node gets its identity
 mod bootstrap_error; // why a node gets no identity
