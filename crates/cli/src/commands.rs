@@ -40,8 +40,6 @@ mod triggers;
 mod watch; // `up --watch`
 mod workflows;
 
-use std::process::ExitCode;
-
 use tokio::runtime::{Builder, Runtime};
 
 use crate::{
@@ -69,7 +67,7 @@ impl CommandContext {
 }
 
 /// Runs a command.
-pub(crate) fn run(cli: Cli) -> Result<ExitCode, CliError> {
+pub(crate) fn run(cli: Cli) -> Result<(), CliError> {
     let context = CommandContext::from_flags(&cli)?;
     let function = cli.function().map(str::to_owned);
     let changes_cluster = cli.changes_cluster();
@@ -77,7 +75,7 @@ pub(crate) fn run(cli: Cli) -> Result<ExitCode, CliError> {
     // With `-o json`, a failure leaves only its JSON document on standard error.
     target.take_if(|_| context.format == OutputFormat::Table).into_iter().for_each(output::print_note);
 
-    let code = dispatch(context.clone(), cli.command).map_err(|error| {
+    dispatch(context.clone(), cli.command).map_err(|error| {
         let error = context.connection.explain(error);
         match &function {
             Some(function) => suggest_function(&context, function, changes_cluster, error),
@@ -85,14 +83,14 @@ pub(crate) fn run(cli: Cli) -> Result<ExitCode, CliError> {
         }
     })?;
     target.into_iter().for_each(output::print_note);
-    Ok(code)
+    Ok(())
 }
 
-fn dispatch(context: CommandContext, command: CliCommand) -> Result<ExitCode, CliError> {
+fn dispatch(context: CommandContext, command: CliCommand) -> Result<(), CliError> {
     match command {
         CliCommand::Start(args) => start::run(*args),
         CliCommand::Serve(args) => serve::run(args),
-        CliCommand::CompileComponent(args) => return Ok(serve::compile(args)),
+        CliCommand::CompileComponent(args) => serve::compile(args),
         CliCommand::Completion(args) => completion::run(&args),
         CliCommand::New(args) => new::run(&args, context.format),
         CliCommand::Init(args) => init::run(&args, context.format),
@@ -139,7 +137,6 @@ fn dispatch(context: CommandContext, command: CliCommand) -> Result<ExitCode, Cl
         CliCommand::Recover(args) => recover::run(&args, context.format),
         CliCommand::Cluster(command) => client_runtime()?.block_on(cluster::cluster(&context, command)),
     }
-    .map(|()| ExitCode::SUCCESS)
 }
 
 fn suggest_function(context: &CommandContext, function: &str, changes_cluster: bool, error: CliError) -> CliError {

@@ -1,6 +1,6 @@
 //! Why a command failed, as text or JSON, and its exit code.
 
-use std::{io, process::ExitCode};
+use std::io;
 
 use http::StatusCode;
 use onrush_proto::peers::never_connected;
@@ -65,11 +65,11 @@ impl CliError {
     }
 
     /// 1 for failures, 2 for wrong usage.
-    pub(crate) fn exit_code(&self) -> ExitCode {
+    pub(crate) fn exit_code(&self) -> u8 {
         match self {
-            Self::OutputClosed => ExitCode::SUCCESS,
-            Self::Failed { .. } | Self::Unreachable(_) => ExitCode::from(1),
-            Self::Usage(_) => ExitCode::from(2),
+            Self::OutputClosed => 0,
+            Self::Failed { .. } | Self::Unreachable(_) => 1,
+            Self::Usage(_) => 2,
         }
     }
 }

@@ -16,6 +16,7 @@ mod contexts; // the clusters that `login` has saved
 mod derived_name; // names of functions from names of files
 mod dotenv; // .env files
 mod error; // why a command failed
+mod exit; // ends the process
 mod image; // finds the image that a user names
 mod manifest; // onrush.toml and spin.toml
 mod output; // tables, JSON, notes
@@ -24,20 +25,17 @@ mod progress; // progress of uploads and deploys
 mod similar_name; // "did you mean ...?"
 mod temporary_file; // files that appear under their name once they are complete
 
-use std::process::ExitCode;
+use crate::{error::CliError, exit::exit};
 
-use crate::error::CliError;
-
-/// Runs the command in the arguments of the process.
-pub fn run() -> ExitCode {
+/// Runs the command in the arguments of the process, and ends the process.
+pub fn run() -> ! {
     let cli = args::parse_command_line();
     let format = cli.format();
     match commands::run(cli) {
-        Ok(code) => code,
-        Err(CliError::OutputClosed) => ExitCode::SUCCESS,
+        Ok(()) | Err(CliError::OutputClosed) => exit(0),
         Err(error) => {
             error.print(format);
-            error.exit_code()
+            exit(error.exit_code())
         }
     }
 }

@@ -8,7 +8,7 @@ use std::{
     io::Write,
     os::unix::process::ExitStatusExt,
     path::{Path, PathBuf},
-    process::{ExitCode, Stdio},
+    process::Stdio,
     thread::available_parallelism,
     time::Duration,
 };
@@ -105,20 +105,20 @@ fn time_limit_error(config: &Config) -> PrepareError {
 }
 
 /// The main function of the child process, with the arguments `IN OUT [BYTES OF MEMORY] [SECONDS OF CPU TIME] [bare]`.
-/// The binary calls it for its hidden subcommand `compile-component`.
+/// The binary calls it for its hidden subcommand `compile-component`. Returns the exit status.
 ///
 /// The binary has disabled transparent huge pages, as for the node. That is left so, because they round memory up, and
 /// the compiler shares that of the node and its functions.
-pub fn compile_component(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
+pub fn compile_component(arguments: impl IntoIterator<Item = OsString>) -> u8 {
     lower_priority(COMPILER_NICENESS);
     let (status, text) = match compile_with_arguments(arguments) {
-        Ok(()) => return ExitCode::SUCCESS,
+        Ok(()) => return 0,
         Err(PrepareError::Unfit(text)) => (UNFIT, text),
         Err(PrepareError::Failed(text)) => (1, text),
     };
     // An error here means that the parent has gone.
     writeln!(std::io::stderr(), "{text}").unwrap_or_default();
-    ExitCode::from(status)
+    status
 }
 
 fn compile_with_arguments(arguments: impl IntoIterator<Item = OsString>) -> Result<(), PrepareError> {

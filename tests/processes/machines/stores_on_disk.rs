@@ -179,3 +179,13 @@ async fn every_voter_warns_of_an_almost_full_queue_and_names_its_namespace() {
         wait::until("the warning", TIMEOUT, has_warned).await;
     }
 }
+
+/// The groups open one after the other, so the stop meets threads that are inside RocksDB.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_is_stopped_while_it_opens_its_stores_exits_with_success() {
+    for round in 0..10 {
+        let mut cluster = Cluster::start_with(EXE, 1, "[tune.node]\ndrain-notice = '0s'\n").await;
+        put_both(&cluster, 0, "first").await;
+        assert_eq!(cluster.members[0].terminate().await, 0, "round {round}");
+    }
+}

@@ -4,7 +4,6 @@ use std::{
     io::{self, IsTerminal as _},
     path::{Path, PathBuf},
     pin::pin,
-    process::ExitCode,
     sync::{Arc, mpsc},
     task::{Context, Poll},
     thread,
@@ -37,14 +36,15 @@ use crate::{
     args::{CompileComponentArgs, ServeArgs},
     artifact,
     error::CliError,
+    exit::exit,
     output,
 };
 
 /// Maximum number of log lines that wait for the terminal. Further lines are dropped.
 const MAX_QUEUED_LINES: usize = 1_024;
 
-pub(super) fn compile(args: CompileComponentArgs) -> ExitCode {
-    onrush_wasm::compile_component(args.arguments)
+pub(super) fn compile(args: CompileComponentArgs) -> ! {
+    exit(onrush_wasm::compile_component(args.arguments))
 }
 
 pub(super) fn run(args: ServeArgs) -> Result<(), CliError> {

@@ -12,7 +12,7 @@ use rustix::process::{Signal, set_parent_process_death_signal};
 use tokio_util::sync::CancellationToken;
 
 use super::signals::SignalHandlers;
-use crate::{args::StartArgs, error::CliError, output};
+use crate::{args::StartArgs, error::CliError, exit::exit, output};
 
 const INSECURE_WARNING: &str = "\
 WARNING: --insecure disables encryption and authentication.
@@ -144,7 +144,7 @@ async fn serve(settings: Settings, log_format: LogFormat) -> Result<(), CliError
             () = signals.wait_for_stop() => {
                 if stop.is_cancelled() {
                     announce(log_format, "second signal: stopping at once");
-                    std::process::exit(1);
+                    exit(1);
                 }
                 announce(log_format, "draining; a second signal stops the node at once");
                 stop.cancel();

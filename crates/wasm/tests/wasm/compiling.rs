@@ -40,14 +40,7 @@ fn write_real_compiler(folder: &Path) -> PathBuf {
 #[ignore = "other tests run it as their compiler process"]
 fn compiler_process() {
     let arguments = ["ONRUSH_TEST_IN", "ONRUSH_TEST_OUT"].map(|name| std::env::var_os(name).unwrap());
-    let status = compile_component(arguments);
-    // `ExitCode` does not tell its number, so this compares the debug output.
-    let is_unfit = format!("{status:?}") == format!("{:?}", std::process::ExitCode::from(65));
-    std::process::exit(if is_unfit {
-        65
-    } else {
-        i32::from(format!("{status:?}") != format!("{:?}", std::process::ExitCode::SUCCESS))
-    });
+    std::process::exit(compile_component(arguments).into());
 }
 
 fn child_fixture(compiler: impl FnOnce(&Path) -> PathBuf, config: Config) -> (WasmFixture, tempfile::TempDir) {
