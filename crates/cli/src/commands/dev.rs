@@ -36,7 +36,11 @@ use crate::{
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) async fn run(args: DevArgs, format: OutputFormat) -> Result<(), CliError> {
-    let settings = DevSettings::new(args.config.as_deref(), args.process_isolation)?;
+    let mut settings = DevSettings::new(args.config.as_deref(), args.process_isolation)?;
+    // Frequent gossip would keep a machine with many nodes busy.
+    if args.data_dir.is_none() && args.nodes <= 3 {
+        settings.shorten_start();
+    }
     let ports: Vec<NodePorts> = (0..args.nodes).map(|node| NodePorts::new(node, args.port_offset)).collect();
     ports.iter().try_for_each(NodePorts::check_free)?;
     if ports.iter().any(NodePorts::is_blocked_by_browsers) {

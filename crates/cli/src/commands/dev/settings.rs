@@ -28,6 +28,18 @@ print = true
 allow-networks = ["127.0.0.0/8", "::1"]
 "#;
 
+/// New nodes have no lost directory to wait for. Gossip is five times as frequent, and detects a dead node as late as
+/// usual.
+const QUICK_START: &str = r#"[tune.consensus]
+founding-wait = "0s"
+membership-interval = "50ms"
+seed-interval = "25ms"
+
+[tune.cluster]
+interval = "100ms"
+phi = 40.0
+"#;
+
 /// Keys that a file cannot set, and why.
 const RESERVED_KEYS: [(&[&str], &str); 4] = [
     (&["data-dir"], "takes the directory from --data-dir"),
@@ -56,6 +68,18 @@ impl DevSettings {
         }
         merge(&mut table, own);
         Ok(Self { table, process_isolation })
+    }
+
+    /// Lets a few new nodes form their cluster within a second, unless the user's file says otherwise.
+    pub(super) fn shorten_start(&mut self) {
+        let mut quick: Table = QUICK_START.parse().expect("the defaults are valid TOML");
+        // The keys of this table belong together, and it has two names.
+        let has_gossip = ["cluster", "gossip"].iter().any(|name| self.table["tune"].get(name).is_some());
+        if has_gossip && let Some(Value::Table(tune)) = quick.get_mut("tune") {
+            tune.remove("cluster");
+        }
+        merge(&mut quick, std::mem::take(&mut self.table));
+        self.table = quick;
     }
 
     /// Writes the file, which only the user can read, because settings may contain passwords.
@@ -110,7 +134,8 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("node.toml");
         fs::write(&path, config.unwrap_or_default()).unwrap();
-        let settings = DevSettings::new(config.map(|_| path.as_path()), isolation.map(str::to_owned))?;
+        let mut settings = DevSettings::new(config.map(|_| path.as_path()), isolation.map(str::to_owned))?;
+        settings.shorten_start();
         let read = RawSettings::from_file(&settings.write_into(directory.path())?);
         RawSettings { data_dir: Some("/data".into()), ..read.clone() }.resolve().unwrap();
         Ok((read, settings.process_isolation))
@@ -136,6 +161,18 @@ mod tests {
         assert_eq!((tune.worker.logs.lines, tune.worker.logs.print, isolation.as_str()), (7, true, "available"));
         assert!(tune.wasm.egress.allow_networks.is_empty());
         assert_eq!(node_settings(Some(config), Some("none")).unwrap().1, "none");
+    }
+
+    #[test]
+    fn gossip_is_quick_unless_the_file_configures_it_under_either_name() {
+        for (config, expected) in [
+            ("", (100, 40.0)),
+            ("[tune.cluster]\ninterval = '1s'", (1_000, 8.0)),
+            ("[tune.gossip]\nphi = 9.0", (500, 9.0)),
+        ] {
+            let gossip = node_settings(Some(config), None).unwrap().0.tune.unwrap().gossip;
+            assert_eq!((gossip.interval.as_millis(), gossip.phi), expected, "{config}");
+        }
     }
 
     #[test]
