@@ -34,6 +34,7 @@ mod workflows;
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 pub use onrush_catalog::SECRETS_PER_NAMESPACE;
 use onrush_catalog::{Catalog, Command, Function, Outcome, Proposal};
 use onrush_types::{Code, FunctionName, Label, RequestId, Revision};
@@ -174,7 +175,15 @@ impl Api {
         permit: OwnedSemaphorePermit,
         work: impl Future<Output = Result<T, ApiError>> + Send + 'static,
     ) -> impl Future<Output = Result<T, ApiError>> {
-        let work = Box::pin(work);
+        self.run_boxed(permit, Box::pin(work))
+    }
+
+    /// Compiled once for each type of result, and not for each change.
+    fn run_boxed<T: Send + 'static>(
+        self: &Arc<Self>,
+        permit: OwnedSemaphorePermit,
+        work: BoxFuture<'static, Result<T, ApiError>>,
+    ) -> impl Future<Output = Result<T, ApiError>> {
         let task = self.tasks.spawn(self.run_recorded(as_platform(async move {
             let outcome = work.await;
             drop(permit);

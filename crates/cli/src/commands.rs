@@ -40,6 +40,7 @@ mod triggers;
 mod watch; // `up --watch`
 mod workflows;
 
+use futures::FutureExt as _;
 use tokio::runtime::{Builder, Runtime};
 
 use crate::{
@@ -96,46 +97,46 @@ fn dispatch(context: CommandContext, command: CliCommand) -> Result<(), CliError
         CliCommand::Init(args) => init::run(&args, context.format),
         CliCommand::Build(args) => build::run(&context, &args),
         CliCommand::Token(TokenCommand::Reset(args)) => token::reset(&args, context.format),
-        CliCommand::Token(command) => client_runtime()?.block_on(token::run(&context, &command)),
-        CliCommand::Dev(args) => client_runtime()?.block_on(dev::run(args, context.format)),
-        CliCommand::Up(args) if args.watch => client_runtime()?.block_on(watch::run(&context, &args)),
-        CliCommand::Up(args) => client_runtime()?.block_on(deploy::up(&context, &args)),
-        CliCommand::Deploy(args) => client_runtime()?.block_on(deploy::run(&context, &args)),
-        CliCommand::Invoke(args) => client_runtime()?.block_on(invoke::run(&context, args)),
-        CliCommand::Result(args) => client_runtime()?.block_on(async_calls::result(&context, &args)),
-        CliCommand::Queue(command) => client_runtime()?.block_on(async_calls::queue(&context, &command)),
-        CliCommand::Dlq(command) => client_runtime()?.block_on(async_calls::dlq(&context, &command)),
-        CliCommand::Workflow(command) => client_runtime()?.block_on(workflows::run(&context, &command)),
-        CliCommand::List(args) => client_runtime()?.block_on(functions::list(&context, args.fresh)),
-        CliCommand::Describe(args) => client_runtime()?.block_on(functions::describe(&context, &args)),
-        CliCommand::Remove(args) => client_runtime()?.block_on(functions::remove(&context, &args)),
-        CliCommand::Logs(args) => client_runtime()?.block_on(logs::run(&context, &args)),
-        CliCommand::Doctor(args) => client_runtime()?.block_on(doctor::run(&context, &args)),
-        CliCommand::Top(args) => client_runtime()?.block_on(top::run(&context, &args)),
-        CliCommand::Schedule(command) => client_runtime()?.block_on(triggers::schedule(&context, &command)),
-        CliCommand::Trigger(command) => client_runtime()?.block_on(triggers::trigger(&context, &command)),
-        CliCommand::Publish(args) => client_runtime()?.block_on(releases::publish(&context, &args)),
-        CliCommand::Alias(command) => client_runtime()?.block_on(releases::alias(&context, &command)),
-        CliCommand::Rollback(args) => client_runtime()?.block_on(releases::rollback(&context, &args)),
-        CliCommand::Down(args) => client_runtime()?.block_on(down::run(&context, &args)),
-        CliCommand::App(command) => client_runtime()?.block_on(apps::app(&context, &command)),
-        CliCommand::Host(command) => client_runtime()?.block_on(apps::host(&context, &command)),
-        CliCommand::Login(args) => client_runtime()?.block_on(login::login(&context, &args)),
+        CliCommand::Token(command) => run_client(token::run(&context, &command)),
+        CliCommand::Dev(args) => run_client(dev::run(args, context.format)),
+        CliCommand::Up(args) if args.watch => run_client(watch::run(&context, &args)),
+        CliCommand::Up(args) => run_client(deploy::up(&context, &args)),
+        CliCommand::Deploy(args) => run_client(deploy::run(&context, &args)),
+        CliCommand::Invoke(args) => run_client(invoke::run(&context, args)),
+        CliCommand::Result(args) => run_client(async_calls::result(&context, &args)),
+        CliCommand::Queue(command) => run_client(async_calls::queue(&context, &command)),
+        CliCommand::Dlq(command) => run_client(async_calls::dlq(&context, &command)),
+        CliCommand::Workflow(command) => run_client(workflows::run(&context, &command)),
+        CliCommand::List(args) => run_client(functions::list(&context, args.fresh)),
+        CliCommand::Describe(args) => run_client(functions::describe(&context, &args)),
+        CliCommand::Remove(args) => run_client(functions::remove(&context, &args)),
+        CliCommand::Logs(args) => run_client(logs::run(&context, &args)),
+        CliCommand::Doctor(args) => run_client(doctor::run(&context, &args)),
+        CliCommand::Top(args) => run_client(top::run(&context, &args)),
+        CliCommand::Schedule(command) => run_client(triggers::schedule(&context, &command)),
+        CliCommand::Trigger(command) => run_client(triggers::trigger(&context, &command)),
+        CliCommand::Publish(args) => run_client(releases::publish(&context, &args)),
+        CliCommand::Alias(command) => run_client(releases::alias(&context, &command)),
+        CliCommand::Rollback(args) => run_client(releases::rollback(&context, &args)),
+        CliCommand::Down(args) => run_client(down::run(&context, &args)),
+        CliCommand::App(command) => run_client(apps::app(&context, &command)),
+        CliCommand::Host(command) => run_client(apps::host(&context, &command)),
+        CliCommand::Login(args) => run_client(login::login(&context, &args)),
         CliCommand::Context(command) => login::context(&command, context.format),
-        CliCommand::Dashboard(args) => client_runtime()?.block_on(dashboard::run(&context, &args)),
-        CliCommand::Route(command) => client_runtime()?.block_on(routes::route(&context, command)),
-        CliCommand::Filter(command) => client_runtime()?.block_on(routes::filter(&context, command)),
-        CliCommand::Node(command) => client_runtime()?.block_on(cluster::node(&context, command)),
-        CliCommand::Audit(args) => client_runtime()?.block_on(audit::run(&context, &args)),
-        CliCommand::Secret(command) => client_runtime()?.block_on(secret::run(&context, &command)),
-        CliCommand::Kv(command) => client_runtime()?.block_on(kv::run(&context, &command)),
-        CliCommand::Object(command) => client_runtime()?.block_on(object::run(&context, &command)),
-        CliCommand::Db(command) => client_runtime()?.block_on(db::run(&context, &command)),
-        CliCommand::Channel(command) => client_runtime()?.block_on(channel::run(&context, &command)),
-        CliCommand::Backup(args) => client_runtime()?.block_on(backup::run(&context, &args)),
+        CliCommand::Dashboard(args) => run_client(dashboard::run(&context, &args)),
+        CliCommand::Route(command) => run_client(routes::route(&context, command)),
+        CliCommand::Filter(command) => run_client(routes::filter(&context, command)),
+        CliCommand::Node(command) => run_client(cluster::node(&context, command)),
+        CliCommand::Audit(args) => run_client(audit::run(&context, &args)),
+        CliCommand::Secret(command) => run_client(secret::run(&context, &command)),
+        CliCommand::Kv(command) => run_client(kv::run(&context, &command)),
+        CliCommand::Object(command) => run_client(object::run(&context, &command)),
+        CliCommand::Db(command) => run_client(db::run(&context, &command)),
+        CliCommand::Channel(command) => run_client(channel::run(&context, &command)),
+        CliCommand::Backup(args) => run_client(backup::run(&context, &args)),
         CliCommand::Restore(args) => restore::run(&args, context.format),
         CliCommand::Recover(args) => recover::run(&args, context.format),
-        CliCommand::Cluster(command) => client_runtime()?.block_on(cluster::cluster(&context, command)),
+        CliCommand::Cluster(command) => run_client(cluster::cluster(&context, command)),
     }
 }
 
@@ -144,6 +145,11 @@ fn suggest_function(context: &CommandContext, function: &str, changes_cluster: b
         Ok(runtime) => runtime.block_on(missing_function::add_suggestion(context, function, changes_cluster, error)),
         Err(_) => error,
     }
+}
+
+/// Runs a command that is a client. It is boxed, so that tokio's code to run it is compiled once.
+fn run_client(command: impl Future<Output = Result<(), CliError>>) -> Result<(), CliError> {
+    client_runtime()?.block_on(command.boxed_local())
 }
 
 /// A runtime with one thread, which is enough for a client.

@@ -3,6 +3,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use futures::future::BoxFuture;
 use tokio::{
     task::{JoinError, JoinSet},
     time::{Instant, timeout_at},
@@ -64,6 +65,11 @@ impl Supervisor {
     where
         F: Future<Output = anyhow::Result<()>> + Send + 'static,
     {
+        self.spawn_boxed(stage, name, Box::pin(task));
+    }
+
+    /// Not generic, so that tokio's code for a task is compiled once.
+    fn spawn_boxed(&mut self, stage: Stage, name: &'static str, task: BoxFuture<'static, anyhow::Result<()>>) {
         self.running.entry(stage).or_default().push(name);
         self.tasks.spawn(async move { EndedTask { stage, name, result: task.await } });
     }
