@@ -96,13 +96,25 @@ const LIBRARIES: [&str; 12] = [
 /// nothing else.
 pub(crate) fn parse_filter(text: &str) -> anyhow::Result<EnvFilter> {
     let directives: Vec<_> = text.split(',').map(rename_moved_target).collect();
-    // Commas in braces separate fields, not directives.
-    if text.contains('{') {
-        return Ok(EnvFilter::try_new(directives.join(","))?);
+    let mut checked = Vec::new();
+    for directive in &directives {
+        // Commas in braces separate fields, not directives.
+        let directive = if text.contains('{') { directive } else { check_directive(directive.trim())? };
+        checked.push(limit_level(directive));
     }
-    let directives: Vec<_> =
-        directives.iter().map(|directive| check_directive(directive.trim())).collect::<Result<_, _>>()?;
-    Ok(EnvFilter::try_new(directives.join(","))?)
+    Ok(EnvFilter::try_new(checked.join(","))?)
+}
+
+/// Replaces the level `trace`, which is not compiled in, by `debug`. [`EnvFilter`] would print a warning that is no
+/// line of a JSON log.
+fn limit_level(directive: &str) -> String {
+    let (selector, level) = directive.split_at(directive.rfind('=').map_or(0, |index| index + 1));
+    match level.parse() {
+        Ok(LevelFilter::TRACE) => format!("{selector}debug"),
+        // A module or span without a level has all levels.
+        Err(_) if selector.is_empty() || level.ends_with(']') => format!("{directive}=debug"),
+        _ => directive.to_owned(),
+    }
 }
 
 /// Replaces the target of a directive if it has moved.
@@ -174,8 +186,11 @@ mod tests {
             ("WARN", "warn"),
             ("2", "warn"),
             ("info, onrush_router=debug", "onrush_router=debug,info"),
-            ("onrush_router", "onrush_router=trace"),
-            ("tower_http::trace", "tower_http::trace=trace"),
+            ("onrush_router", "onrush_router=debug"),
+            ("TRACE", "debug"),
+            ("warn,h2=trace", "h2=debug,warn"),
+            ("[span{field=value}]", "[span{field=value}]=debug"),
+            ("tower_http::trace", "tower_http::trace=debug"),
             (DEFAULT_FILTER, "wasmtime=error,openraft=off,chitchat=warn,info"),
         ] {
             assert_eq!(parse_filter(text).unwrap().to_string(), expected, "{text}");
@@ -192,9 +207,9 @@ mod tests {
     fn filters_for_former_crates_apply_to_their_successors() {
         for (text, expected) in [
             ("onrush_cluster=debug", "onrush_gossip=debug"),
-            ("onrush_cluster", "onrush_gossip=trace"),
+            ("onrush_cluster", "onrush_gossip=debug"),
             ("info, onrush_sharing::flight=debug", "onrush_cache::flight=debug,info"),
-            ("onrush_runtime::wasm=trace", "onrush_wasm=trace"),
+            ("onrush_runtime::wasm=trace", "onrush_wasm=debug"),
             ("onrush_runtime::process::pool=warn", "onrush_process::pool=warn"),
             ("onrush_artifacts=debug", "onrush_blobs=debug"),
             ("onrush_calls::dispatcher=debug", "onrush_async_calls::dispatcher=debug"),

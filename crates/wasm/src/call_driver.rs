@@ -19,7 +19,7 @@ use tokio::{
     task::coop::unconstrained,
     time::{Instant, Sleep, sleep_until},
 };
-use tracing::trace;
+use tracing::debug;
 use wasmtime_wasi_http::WasiBody;
 
 use crate::{
@@ -155,7 +155,7 @@ impl CallDriver {
         if let Some(caller) = self.caller.take()
             && caller.send(reply).is_err()
         {
-            trace!("caller has gone before the reply");
+            debug!("caller has gone before the reply");
         }
     }
 
