@@ -1,6 +1,14 @@
 //! Keys and calls on disk: beyond the quotas of a group in memory, and on their way from there.
 
-use onrush_tests::{Cluster, cluster::TIMEOUT, process, stores::wait_for_voters, wait};
+use std::path::Path;
+
+use onrush_tests::{
+    Cluster,
+    cluster::TIMEOUT,
+    process::{self, NodeProcess},
+    stores::wait_for_voters,
+    wait,
+};
 
 use super::{EXE, QUICK_STOP, assert_readable, names, put_both};
 
@@ -180,12 +188,21 @@ async fn every_voter_warns_of_an_almost_full_queue_and_names_its_namespace() {
     }
 }
 
-/// The groups open one after the other, so the stop meets threads that are inside RocksDB.
+/// Exit handlers destroy the global state of RocksDB, which aborts a thread that is still inside it. That race is too
+/// rare to provoke, so this asks the dynamic linker what it has called.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_is_stopped_while_it_opens_its_stores_exits_with_success() {
-    for round in 0..10 {
-        let mut cluster = Cluster::start_with(EXE, 1, "[tune.node]\ndrain-notice = '0s'\n").await;
-        put_both(&cluster, 0, "first").await;
-        assert_eq!(cluster.members[0].terminate().await, 0, "round {round}");
-    }
+async fn a_node_stops_without_exit_handlers() {
+    let cluster = Cluster::new(EXE, 1, QUICK_STOP);
+    let member = &cluster.members[0];
+    let variables = [("LD_DEBUG", Path::new("files"))];
+    let mut node =
+        NodeProcess::start_with_environment(cluster.exe(), &member.arguments(&[]), &variables, &member.log_path());
+    node.ready(TIMEOUT).await;
+    let prefix = format!(" {}:\tcalling", node.pid());
+
+    node.signal(rustix::process::Signal::TERM);
+    assert_eq!(node.ended(TIMEOUT).await, 0);
+    let log = node.log();
+    assert!(log.contains(&format!("{prefix} init")), "{log}");
+    assert!(!log.contains(&format!("{prefix} fini")), "{log}");
 }
