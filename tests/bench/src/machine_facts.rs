@@ -17,7 +17,7 @@ pub(crate) struct MachineFacts {
     pub(crate) date: String,
     /// The measured commit, with a `+` if there were uncommitted changes.
     pub(crate) commit: String,
-    /// The versions of all compared programs.
+    /// The versions of all compared programs. Onrush is first.
     pub(crate) versions: Vec<String>,
     /// The share of the machine that other processes used meanwhile, in percent.
     pub(crate) others_percent: f64,
@@ -44,6 +44,11 @@ impl MachineFacts {
             others_percent: (others_percent * 10.0).round() / 10.0,
             load_average: fs::read_to_string("/proc/loadavg").unwrap_or_default().trim().to_owned(),
         })
+    }
+
+    /// The output of `onrush --version`, which names the commit.
+    pub(crate) fn build(&self) -> &str {
+        self.versions.first().map_or("", String::as_str)
     }
 }
 

@@ -3,7 +3,7 @@
 //! The page has figures and methods. Verdicts, large tables, the versions of peers and the machine's load are only
 //! printed after a run.
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 
 use crate::{
     claim::ClaimVerdict,
@@ -18,21 +18,37 @@ const END: &str = "<!-- /bench:rows -->";
 /// The page shows the claims of a row in place of a table with more cells.
 const MAX_PAGE_CELLS: usize = 24;
 
-/// Returns the page with new results between its markers. Rows without results keep their sections.
+/// Returns the page with these results between its markers. Rows without results are left out.
 pub(crate) fn update_page(page: &str, results: &[SavedResult]) -> anyhow::Result<String> {
     let missing = || format!("the page needs the lines `{BEGIN}` and `{END}`: the results go between them");
     let (before, rest) = page.split_once(BEGIN).with_context(missing)?;
-    let (sections, after) = rest.split_once(END).with_context(missing)?;
-    let mut text = String::new();
+    let (_, after) = rest.split_once(END).with_context(missing)?;
+
+    let mut text = describe_build(results)?;
     for row in ALL_ROWS {
         if let Some(saved) = results.iter().find(|saved| saved.row == row.name) {
             let table = &saved.result.table;
             text += &format_section(saved, table.head.len() * table.lines.len() <= MAX_PAGE_CELLS);
-        } else if let Some(section) = sections.split("\n### ").find(|text| text.lines().next() == Some(row.name)) {
-            text += &format!("\n### {section}");
         }
     }
-    Ok(format!("{before}{BEGIN}\n{text}{END}{after}"))
+    Ok(format!("{before}{BEGIN}\n\n{text}{END}{after}"))
+}
+
+/// Names the version and the machine. Fails unless all results are of one build on one processor.
+fn describe_build(results: &[SavedResult]) -> anyhow::Result<String> {
+    let first = results.first().context("there are no results: run `./x bench all` first")?;
+    let facts = &first.facts;
+    for other in results {
+        ensure!(
+            other.facts.build() == facts.build() && other.facts.processor == facts.processor,
+            "the rows {} and {} are of different builds or processors: measure the older one again",
+            first.row,
+            other.row
+        );
+    }
+
+    let version = facts.build().split(' ').nth(1).unwrap_or_default();
+    Ok(wrap(&format!("Measured with Onrush {version} and Linux {} on an {}.", facts.kernel, facts.processor)))
 }
 
 fn with_unit(value: f64, unit: &str) -> String {
@@ -45,9 +61,10 @@ pub(crate) fn format_run(saved: &SavedResult) -> String {
     let mut text = format_section(saved, true);
     let facts = &saved.facts;
     text += &wrap(&format!(
-        "Commit {}, {} cores, Linux {}; {}. Others used {} % of the machine meanwhile (load average at the end {}).",
+        "Commit {}, {} cores ({}), Linux {}; {}. Others used {} % of the machine (load average at the end {}).",
         facts.commit,
         facts.cores,
+        facts.processor,
         facts.kernel,
         facts.versions.join("; "),
         facts.others_percent,
@@ -65,7 +82,7 @@ pub(crate) fn format_run(saved: &SavedResult) -> String {
     text + &format!("\n{}: {}\n", saved.row, verdict.label())
 }
 
-/// Formats the result of one row: its table or its claims, its method, and the version and processor.
+/// Formats the result of one row: its table or its claims, and its method.
 fn format_section(saved: &SavedResult, shows_table: bool) -> String {
     let RowResult { claims, table, notes } = &saved.result;
     let title = ALL_ROWS.iter().find(|row| row.name == saved.row).map_or("", |row| row.title);
@@ -83,10 +100,8 @@ fn format_section(saved: &SavedResult, shows_table: bool) -> String {
         text.push('\n');
     }
 
-    let facts = &saved.facts;
-    let version = facts.versions.first().and_then(|line| line.split(' ').nth(1)).unwrap_or_default();
-    let quick = if saved.quick { ", `--quick`" } else { "" };
-    text + &wrap(&format!("{} ({version}, {}{quick})", notes.join(" "), facts.processor))
+    let quick = if saved.quick { " (`--quick`)" } else { "" };
+    text + &wrap(&format!("{}{quick}", notes.join(" ")))
 }
 
 /// Formats a paragraph in lines of at most 118 characters.
@@ -133,7 +148,7 @@ mod tests {
 
     fn saved_result() -> SavedResult {
         let facts = MachineFacts {
-            processor: "a processor".into(),
+            processor: "AMD EPYC".into(),
             cores: 2,
             kernel: "6".into(),
             date: "2026-01-01".into(),
@@ -149,13 +164,27 @@ mod tests {
 
     #[test]
     fn results_go_between_the_markers_and_the_rest_stays() {
-        let page = format!("intro\n{BEGIN}\n\n### fresh\n\nSTALE\n\n### cached\n\nKEPT\n{END}\noutro\n");
+        let page = format!("intro\n{BEGIN}\n\n### fresh\n\nSTALE\n\n### cached\n\nSTALE\n{END}\noutro\n");
         let updated = update_page(&page, &[saved_result()]).unwrap();
         assert!(updated.starts_with("intro\n") && updated.ends_with("\noutro\n"), "{updated}");
         assert!(!updated.contains("STALE"), "{updated}");
-        assert!(updated.contains("- rate: 2.51 x\n\n(1, a processor, `--quick`)\n"), "{updated}");
-        assert!(updated.contains("\n\n### cached\n\nKEPT\n"), "{updated}");
+        assert!(updated.contains("Measured with Onrush 1 and Linux 6 on an AMD EPYC.\n"), "{updated}");
+        assert!(updated.contains("- rate: 2.51 x\n\n(`--quick`)\n"), "{updated}");
         assert_eq!(update_page(&updated, &[saved_result()]).unwrap(), updated, "a second update changes nothing");
+    }
+
+    #[test]
+    fn results_of_two_builds_or_processors_are_refused() {
+        let page = format!("{BEGIN}\n{END}");
+        let mut other_build = saved_result();
+        other_build.facts.versions = vec!["onrush 1 (commit def, cluster version 9)".into()];
+        let mut other_processor = saved_result();
+        other_processor.facts.processor = "Intel Xeon".into();
+
+        for other in [other_build, other_processor] {
+            let error = update_page(&page, &[saved_result(), other]).unwrap_err();
+            assert!(error.to_string().contains("different builds or processors"), "{error}");
+        }
     }
 
     #[test]
@@ -169,6 +198,6 @@ mod tests {
 
     #[test]
     fn a_page_without_markers_is_refused() {
-        assert!(update_page("nothing", &[]).is_err());
+        assert!(update_page("nothing", &[saved_result()]).is_err());
     }
 }
