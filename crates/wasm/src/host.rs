@@ -38,7 +38,7 @@ use crate::{
     limits::{InstanceLimits, LinearMemoryBudget},
     spin_variables,
     streamed_reply::ReplyState,
-    wasi_drafts,
+    wasi, wasi_drafts,
 };
 
 /// A static, because a constant is built and dropped with each use.
@@ -360,13 +360,13 @@ impl WasiHttpHooks for HttpHooks {
 /// toolchains can be linked.
 pub(crate) fn component_linker(engine: &Engine, world: World) -> wasmtime::Result<Linker<Host>> {
     let mut linker = Linker::new(engine);
-    wasmtime_wasi::p2::add_to_linker_async(&mut linker)?;
+    wasi::add_p2_to_linker(&mut linker)?;
     wasmtime_wasi_http::p2::add_only_http_to_linker_async(&mut linker)?;
     wasi_drafts::add_to_linker(&mut linker)?;
     spin_variables::add_to_linker(&mut linker, world)?;
     guest_state::add_to_linker(&mut linker, world)?;
     if world == World::P3 {
-        wasmtime_wasi::p3::add_to_linker(&mut linker)?;
+        wasi::add_p3_to_linker(&mut linker)?;
         wasmtime_wasi_http::p3::add_to_linker(&mut linker)?;
     }
     Ok(linker)

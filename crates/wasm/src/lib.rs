@@ -35,6 +35,7 @@ mod streamed_reply; // a body whose guest still runs
 mod tiering; // tier-up: compute-heavy functions are compiled a second time; unsafe
 mod user_cache; // compiled code that the nodes of `onrush dev` share
 mod version; // implements `Prepared`
+mod wasi; // WASI's command world, without files and sockets
 mod wasi_drafts; // wasi:config and wasi:logging
 mod yield_timer; // asynchronous calls offer their core to other threads; unsafe
 
