@@ -1,7 +1,6 @@
 //! Sets up the process, and runs a command.
 //!
-//! This crate's level of optimisation is also the linker's, so it is high. Code belongs in `onrush-cli`, which compiles
-//! faster.
+//! This crate is optimised for speed. Code belongs in `onrush-cli`, which compiles faster.
 #[cfg(target_env = "gnu")]
 mod static_resolver; // name resolution without shared libraries
 
