@@ -205,7 +205,7 @@ chaos() {
     workers)
       (($#)) || cargo build --release --locked -p onrush
       OPTIMISED_ONRUSH=$(realpath "${1:-$target/release/onrush}") \
-        exec cargo test --locked --workspace --test machines -- --ignored --nocapture thirty_nodes
+        exec cargo test --locked --workspace --test processes -- --ignored --nocapture thirty_nodes
       ;;
     routes)
       need_packages "to run servers behind the gateway" \
@@ -235,15 +235,15 @@ chaos() {
     service) exec "$root/tests/checks/service.sh" "$@" ;;
     certificates)
       need_packages "to run a certificate authority" pebble curl
-      exec cargo test --locked --workspace --test apps -- --ignored --nocapture ten_renewals
+      exec cargo test --locked --workspace --test processes -- --ignored --nocapture ten_renewals
       ;;
     upgrade)
       [[ $# == 1 && -x $1 ]] || die "usage: ./x chaos upgrade OLD_BINARY, an executable of an older onrush"
       # A build without stores has no groups to move.
-      local only=
-      "$1" kv --help >/dev/null 2>&1 || only=two_versions
-      ONRUSH_OLD_BINARY=$(realpath "$1") exec cargo test --locked --workspace --test upgrade -- --nocapture \
-        --test-threads 1 ${only:+"$only"}
+      local tests=upgrade::
+      "$1" kv --help >/dev/null 2>&1 || tests=upgrade::two_versions
+      ONRUSH_OLD_BINARY=$(realpath "$1") exec cargo test --locked --workspace --test processes -- --nocapture \
+        --test-threads 1 "$tests"
       ;;
     full-stores)
       (($# == 1 || $# == 2)) || die "usage: ./x chaos full-stores OLD_BINARY [BINARY]"

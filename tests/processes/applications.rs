@@ -1,6 +1,6 @@
 //! The examples `links` and `poll` in a burst: two hundred clients at once, while a node dies and the functions are
 //! deployed again. Nothing that a client was told is lost.
-#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "helpers of tests")]
+#![allow(clippy::print_stdout, reason = "a helper of the tests prints its counts")]
 
 use std::{
     collections::BTreeMap,
@@ -16,7 +16,7 @@ use onrush_tests::{Cluster, cluster::TIMEOUT, guests, skip, stores::wait_for_vot
 use reqwest::{Client, header::LOCATION, redirect::Policy};
 use tokio::task::JoinSet;
 
-const EXE: &str = env!("CARGO_BIN_EXE_onrush");
+use crate::EXE;
 
 /// Runs programs with the node's own permissions, because not every machine can isolate them.
 const NO_ISOLATION: &str = "process-isolation = \"none\"\n";

@@ -1,6 +1,5 @@
 //! Asynchronous calls: every node accepts them and knows their results, none is lost with a node, and URLs learn of
 //! their end.
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -12,7 +11,7 @@ use tokio::{
     net::{TcpListener, TcpStream},
 };
 
-const EXE: &str = env!("CARGO_BIN_EXE_onrush");
+use crate::EXE;
 
 /// Sends an asynchronous call of `echo` through one gateway.
 async fn send(cluster: &Cluster, node: usize, headers: &[(&str, &str)], body: String) -> Response {

@@ -1,5 +1,4 @@
 //! AWS's own Lambda clients, unmodified. A test is skipped if its client is not installed.
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
 use std::{
     path::{Path, PathBuf},
@@ -10,7 +9,7 @@ use std::{
 use onrush_tests::{Cluster, guests, skip};
 use tokio::process::Command;
 
-const EXE: &str = env!("CARGO_BIN_EXE_onrush");
+use crate::EXE;
 
 /// A Python interpreter with boto3: `ONRUSH_PYTHON`, or the system's.
 async fn find_python() -> Option<String> {

@@ -1,5 +1,4 @@
 //! A restored cluster answers as the original did, and starts none of its work before the operator says so.
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
 use std::{fs, path::Path};
 
@@ -13,7 +12,7 @@ use onrush_tests::{
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
-const EXE: &str = env!("CARGO_BIN_EXE_onrush");
+use crate::EXE;
 
 fn text(path: &Path) -> &str {
     path.to_str().unwrap()

@@ -14,7 +14,7 @@ use onrush_tests::{
 };
 use tokio::{sync::Barrier, task::JoinSet};
 
-const EXE: &str = env!("CARGO_BIN_EXE_onrush");
+use crate::EXE;
 
 /// The size of a burst.
 const REQUESTS: usize = 10_000;

@@ -1,6 +1,5 @@
 //! Wrong clocks: a minority harms nothing, and after a wrong majority the cluster recovers without reviving anything.
 //! libfaketime gives each node a system clock of its own.
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
 use std::{
     fs,
@@ -17,7 +16,7 @@ use onrush_tests::{
 };
 use serde_json::Value;
 
-const EXE: &str = env!("CARGO_BIN_EXE_onrush");
+use crate::EXE;
 
 /// In seconds.
 const HOUR: i64 = 3_600;

@@ -1,6 +1,5 @@
 //! Commands whose output is closed, or whose output file exists already, and the commands of the tutorial.
 
-#[path = "command_line/tutorial.rs"]
 mod tutorial;
 
 use std::{ffi::OsStr, os::unix::ffi::OsStrExt as _, process::Stdio};
@@ -14,7 +13,7 @@ use tokio::{
     time::timeout,
 };
 
-const EXE: &str = env!("CARGO_BIN_EXE_onrush");
+use crate::EXE;
 
 /// A pipe whose reading end is closed.
 fn closed_pipe() -> std::io::PipeWriter {

@@ -1,8 +1,6 @@
 //! Compatibility with other platforms: the same components in `onrush serve` and `wasmtime serve`, and Spin
 //! applications.
 
-#![allow(clippy::unwrap_used, reason = "tests; clippy exempts only the bodies of test functions")]
-
 use onrush_tests::{
     Cluster, ServeProcess,
     comparison::{ComparedRequest, assert_same, get, post, request},
@@ -10,7 +8,7 @@ use onrush_tests::{
 };
 use reqwest::Method;
 
-const EXE: &str = env!("CARGO_BIN_EXE_onrush");
+use crate::EXE;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn components_behave_as_in_wasmtime_serve() {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use onrush_tests::{Cluster, cluster::TIMEOUT, load::Load, load::summary, wait};
 use serde_json::Value;
 
-const EXE: &str = env!("CARGO_BIN_EXE_onrush");
+use crate::EXE;
 
 fn has_alive_nodes(status: &Value, count: usize) -> bool {
     status["nodes"].as_array().expect("nodes").iter().filter(|node| node["alive"] == true).count() == count

@@ -1,5 +1,4 @@
 //! The gateway with the operator's own certificate, as curl sees it.
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
 use std::{fs, path::Path};
 
@@ -8,7 +7,7 @@ use onrush_tests::{
     private, process, wait,
 };
 
-const EXE: &str = env!("CARGO_BIN_EXE_onrush");
+use crate::EXE;
 
 /// A certificate for `localhost`, its key and its authority.
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../crates/wasm/tests/wasm/tls");

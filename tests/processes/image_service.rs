@@ -1,5 +1,4 @@
 //! The example `image-service`, deployed with `onrush up` and compared with Pillow. A test is skipped without Pillow.
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
 use std::{fs, path::Path, process::Stdio, time::Duration};
 
@@ -7,7 +6,7 @@ use onrush_tests::{Cluster, guests, skip};
 use serde_json::Value;
 use tokio::process::Command;
 
-const EXE: &str = env!("CARGO_BIN_EXE_onrush");
+use crate::EXE;
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 

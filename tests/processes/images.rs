@@ -1,11 +1,7 @@
 //! Container images as functions, from archives and from a registry.
-#![allow(missing_docs, clippy::unwrap_used, reason = "tests; clippy exempts only the bodies of test functions")]
 
-#[path = "images/entry_points.rs"]
 mod entry_points;
-#[path = "images/life_cycle.rs"]
 mod life_cycle;
-#[path = "images/registry.rs"]
 mod registry;
 
 use std::{fs, path::Path};
@@ -21,8 +17,7 @@ use onrush_tests::{
 use serde_json::{Value, json};
 
 use self::registry::{Registry, digest_of};
-
-const EXE: &str = env!("CARGO_BIN_EXE_onrush");
+use crate::EXE;
 
 const ISOLATED: &str = "process-isolation = \"available\"\n";
 

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use onrush_tests::{Cluster, cluster::TIMEOUT, guests, wait};
 
-const EXE: &str = env!("CARGO_BIN_EXE_onrush");
+use crate::EXE;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_function_deployed_through_one_node_is_served_by_all() {

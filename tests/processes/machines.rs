@@ -1,13 +1,8 @@
 //! Machines come and go without an operator, and lose files.
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
-#[path = "machines/burst_workers.rs"]
 mod burst_workers;
-#[path = "machines/data_directory.rs"]
 mod data_directory;
-#[path = "machines/lasting_nodes.rs"]
 mod lasting_nodes;
-#[path = "machines/stores_on_disk.rs"]
 mod stores_on_disk;
 
 use std::collections::BTreeSet;
@@ -15,7 +10,7 @@ use std::collections::BTreeSet;
 use onrush_tests::{Cluster, cluster::TIMEOUT, wait};
 use serde_json::Value;
 
-const EXE: &str = env!("CARGO_BIN_EXE_onrush");
+use crate::EXE;
 
 const QUICK_STOP: &str = "[tune.node]\ndrain-notice = '500ms'\n";
 

@@ -1,11 +1,10 @@
 //! Votes and data follow the members of a cluster, and commands refuse what would lose either.
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
 use onrush_tests::{Cluster, Member, cluster::TIMEOUT, stores::wait_for_voters, wait};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-const EXE: &str = env!("CARGO_BIN_EXE_onrush");
+use crate::EXE;
 
 const SETTINGS: &str = "[tune.node]\ndrain-notice = '500ms'\n";
 

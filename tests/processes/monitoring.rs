@@ -1,10 +1,9 @@
 //! Live numbers of a cluster, through its API and the command line.
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
 use onrush_tests::{Cluster, cluster::TIMEOUT, wait};
 use serde_json::{Value, json};
 
-const EXE: &str = env!("CARGO_BIN_EXE_onrush");
+use crate::EXE;
 
 async fn stats(cluster: &Cluster, node: usize) -> Value {
     let reply = cluster.http.get(format!("{}/v1/stats", cluster.members[node].api())).send().await.unwrap();

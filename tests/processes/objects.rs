@@ -1,10 +1,9 @@
 //! Objects: signed URLs at every gateway, also without one of the nodes; limits; the command line; repairs.
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
 use onrush_tests::{Cluster, cluster::TIMEOUT, stores::wait_for_voters, wait};
 use reqwest::{Method, Response};
 
-const EXE: &str = env!("CARGO_BIN_EXE_onrush");
+use crate::EXE;
 
 /// The size of the test's picture. It is sent in several pieces.
 const SIZE: usize = 300_000;

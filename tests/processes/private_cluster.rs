@@ -1,5 +1,4 @@
 //! A private cluster, which is the default: connections are encrypted, and nodes and clients need credentials.
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
 use std::process::Stdio;
 
@@ -19,7 +18,7 @@ use tokio::{
     time::timeout,
 };
 
-const EXE: &str = env!("CARGO_BIN_EXE_onrush");
+use crate::EXE;
 
 /// Calls a function over TLS and returns the status. `cluster_token` identifies the cluster's certificate authority.
 async fn call(node: &Member, cluster_token: &str, token: Option<&str>) -> u16 {

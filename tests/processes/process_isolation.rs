@@ -1,9 +1,8 @@
 //! Process isolation with the layers that this host supports.
-#![allow(missing_docs, clippy::unwrap_used, reason = "tests; clippy exempts only the bodies of test functions")]
 
 use onrush_tests::{Cluster, cluster::TIMEOUT, guests, skip, wait};
 
-const EXE: &str = env!("CARGO_BIN_EXE_onrush");
+use crate::EXE;
 
 /// Answers with its user's name. Leaves a background process that would run for long.
 const PROGRAM: &str = r#"setsid sleep "$LONG" &

@@ -1,5 +1,4 @@
 //! Functions that are native programs.
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
 use std::{path::Path, time::Duration};
 
@@ -10,7 +9,7 @@ use tokio::{
     net::TcpStream,
 };
 
-const EXE: &str = env!("CARGO_BIN_EXE_onrush");
+use crate::EXE;
 
 /// Runs programs with the node's own permissions.
 const NO_ISOLATION: &str = "process-isolation = \"none\"\n";

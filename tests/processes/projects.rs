@@ -1,9 +1,6 @@
 //! Projects that were not written for Onrush: Lambda handlers, servers with sessions, and what they expect of Linux.
-#![allow(missing_docs, clippy::unwrap_used, reason = "tests; clippy exempts only the bodies of test functions")]
 
-#[path = "projects/dependencies.rs"]
 mod dependencies;
-#[path = "projects/hosts.rs"]
 mod hosts;
 
 use std::{
@@ -24,7 +21,7 @@ use onrush_tests::{
 use serde_json::{Value, json};
 use zip::{ZipWriter, write::SimpleFileOptions};
 
-const EXE: &str = env!("CARGO_BIN_EXE_onrush");
+use crate::EXE;
 
 /// Evaluates the body of a POST as Python. A GET opens a session, or says whether the process knows the request's.
 const SERVER: &str = r#"

@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use onrush_tests::{Cluster, Member, NodeProcess, cluster::TIMEOUT, process, stores::wait_for_voters, wait};
 use serde_json::Value;
 
-const EXE: &str = env!("CARGO_BIN_EXE_onrush");
+use crate::EXE;
 
 fn has_three_voters(status: &Value) -> bool {
     let nodes = status["nodes"].as_array().expect("nodes");

@@ -1,7 +1,6 @@
 //! The data directories and backups that released builds have written, in `released/COMMIT.tar.xz`, open whole.
 //!
 //! Calls, runs and tokens in them have expired or will, so the tests check what is stored without a time limit.
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
 use std::path::{Path, PathBuf};
 
@@ -15,7 +14,7 @@ use onrush_tests::{
 use serde_json::Value;
 use tempfile::TempDir;
 
-const EXE: &str = env!("CARGO_BIN_EXE_onrush");
+use crate::EXE;
 
 /// The only node of a cluster with the data of a released build.
 struct Node {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use onrush_tests::{Cluster, cluster::TIMEOUT, wait};
 
-const EXE: &str = env!("CARGO_BIN_EXE_onrush");
+use crate::EXE;
 
 /// The different replies to 40 calls through one node.
 async fn distinct_replies(cluster: &Cluster, node: usize, path: &str) -> BTreeSet<(u16, Bytes)> {

@@ -10,7 +10,7 @@ use onrush_tests::{
 use rustix::process::Signal;
 use serde_json::Value;
 
-const EXE: &str = env!("CARGO_BIN_EXE_onrush");
+use crate::EXE;
 
 fn is_complete(status: &Value) -> bool {
     let nodes = status["nodes"].as_array().expect("nodes");

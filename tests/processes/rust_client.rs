@@ -1,5 +1,4 @@
 //! The Rust client and its example, against a private cluster of one node.
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
 #[allow(dead_code, reason = "`main` only reads the arguments")]
 #[path = "../../clients/rust/examples/tour.rs"]
@@ -17,7 +16,7 @@ use onrush_tests::{
     private::{member, onrush, start},
 };
 
-const EXE: &str = env!("CARGO_BIN_EXE_onrush");
+use crate::EXE;
 
 /// Starts a cluster. Returns its node, and options with the admin token.
 async fn start_node(root: &Path) -> (Member, ClientOptions) {

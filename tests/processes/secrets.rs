@@ -1,5 +1,4 @@
 //! Secrets: functions get those that they name, and no file, log or API reply contains their values.
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
 use std::path::Path;
 
@@ -13,7 +12,7 @@ use onrush_tests::{
 use onrush_trust::{Token, build_client_network};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-const EXE: &str = env!("CARGO_BIN_EXE_onrush");
+use crate::EXE;
 
 /// Unique values, to search for.
 const FIRST: &str = "first-value-7f3a9c0e5d";

@@ -1,5 +1,4 @@
 //! Key-value stores: every node has all keys, and neither concurrent changes nor the death of a node lose any.
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
 use std::{
     collections::BTreeSet,
@@ -19,7 +18,7 @@ use reqwest::Method;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-const EXE: &str = env!("CARGO_BIN_EXE_onrush");
+use crate::EXE;
 
 /// Concurrent writers of the same two keys.
 const WRITERS: usize = 8;

@@ -1,8 +1,6 @@
 //! Projects from `onrush new` compile and serve without changes. Templates whose compiler is not installed are
 //! skipped.
 
-#![allow(clippy::unwrap_used, reason = "tests; clippy exempts only the bodies of test functions")]
-
 use std::{
     path::{Path, PathBuf},
     process::Stdio,
@@ -15,7 +13,7 @@ use onrush_tests::{
 };
 use tokio::process::Command;
 
-const EXE: &str = env!("CARGO_BIN_EXE_onrush");
+use crate::EXE;
 
 /// Runs a command. Returns its output, or its errors if it fails. Also finds compilers beside the tests' Python.
 async fn run_command(folder: &Path, command: &[&str]) -> Result<String, String> {

@@ -1,6 +1,5 @@
 //! Ways back into a private cluster whose tokens are lost, and what nodes and clients say about tokens that do not
 //! work.
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
 use std::{path::Path, sync::Arc};
 
@@ -14,7 +13,7 @@ use onrush_tests::{
 use onrush_trust::PrivateNetwork;
 use onrush_types::{ClusterId, NodeId};
 
-const EXE: &str = env!("CARGO_BIN_EXE_onrush");
+use crate::EXE;
 
 fn admin_token(node: &Member) -> String {
     std::fs::read_to_string(node.dir().join("admin-token")).unwrap().trim().to_owned()

@@ -1,6 +1,5 @@
 //! Schedules and events with real processes: each tick starts one call although nodes are killed, and webhooks, uploads
 //! and messages of a broker start functions.
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,7 +15,7 @@ use tokio::{
     process::Command,
 };
 
-const EXE: &str = env!("CARGO_BIN_EXE_onrush");
+use crate::EXE;
 
 /// Lets results go to the test, and calls be repeated soon.
 const SETTINGS: &str = "[tune.wasm.egress]\nallow-networks = [\"127.0.0.1\"]\n[tune.calls]\nretry-pause = \"100ms\"\n";

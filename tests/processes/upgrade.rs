@@ -18,7 +18,8 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-const EXE: &str = env!("CARGO_BIN_EXE_onrush");
+use crate::EXE;
+
 /// The cluster version that nodes of the old version are limited to.
 const OLD_LEVEL: u64 = 6;
 

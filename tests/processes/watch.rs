@@ -1,5 +1,4 @@
 //! `onrush up --watch` deploys what is saved, and outlasts errors.
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
 use std::{
     fs::{self, File},
@@ -11,7 +10,7 @@ use onrush_tests::{Cluster, cluster::TIMEOUT, wait};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 
-const EXE: &str = env!("CARGO_BIN_EXE_onrush");
+use crate::EXE;
 
 const MANIFEST: &str = "[function.site]\nruntime = 'process'\nsource = 'out'\nhttp = true\nbuild = 'sh build.sh'\n";
 

@@ -1,5 +1,4 @@
 //! Workflows: they survive the loss of the node that leads them, and the example of the documentation works as it is.
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
 use std::{path::Path, process::Stdio};
 
@@ -7,7 +6,7 @@ use onrush_tests::{Cluster, cluster::TIMEOUT, guests, wait};
 use serde_json::{Value, json};
 use tokio::process::Command;
 
-const EXE: &str = env!("CARGO_BIN_EXE_onrush");
+use crate::EXE;
 
 /// Deploys `echo` and a workflow `order` with these steps.
 async fn deploy(cluster: &Cluster, steps: &str) {

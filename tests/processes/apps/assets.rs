@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, fs, path::Path};
 use onrush_tests::{Cluster, cluster::TIMEOUT, wait};
 use reqwest::{Client, Response, redirect::Policy};
 
-use crate::{EXE, up};
+use super::{EXE, up};
 
 const MANIFEST: &str = r#"
 app = "shop"

@@ -6,7 +6,7 @@ use onrush_tests::{Cluster, cluster::TIMEOUT, ports::Port, process, skip, wait};
 use serde_json::{Value, json};
 use tokio::process::{Child, Command};
 
-use crate::{EXE, up};
+use super::{EXE, up};
 
 /// A certificate for `localhost`, its key and its authority.
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../crates/wasm/tests/wasm/tls");

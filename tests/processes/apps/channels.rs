@@ -10,7 +10,7 @@ use tokio::{
     time::timeout,
 };
 
-use crate::{EXE, up};
+use super::{EXE, up};
 
 /// The second node owns `live/seats`, by a hash that all builds must compute alike.
 const OWNER: usize = 1;

@@ -11,7 +11,7 @@ use onrush_tests::{
 };
 use serde_json::json;
 
-use crate::{EXE, up, write_manifest};
+use super::{EXE, up, write_manifest};
 
 const SHOP: &str = "app = 'shop'\n[function.web]\nsource = HELLO\nstores = ['files']\nsecrets = ['key']\n\
                     [[route]]\nhost = 'dev.test'\nfunction = 'web'\n\

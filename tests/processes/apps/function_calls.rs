@@ -7,7 +7,7 @@ use onrush_tests::{Cluster, cluster::TIMEOUT, guests, skip, wait};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use crate::{EXE, up};
+use super::{EXE, up};
 
 /// `/relay/METHOD/PATH` sends its body to `$ONRUSH_STATE_URL/PATH`, and `/loop` calls `$NEXT`. `/meet/N` first waits
 /// for N concurrent calls. Other paths describe their request, and `/fail` fails.

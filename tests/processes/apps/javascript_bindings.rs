@@ -5,7 +5,7 @@ use std::fs;
 use onrush_tests::{Cluster, cluster::TIMEOUT, wait};
 use serde_json::{Value, json};
 
-use crate::{EXE, up};
+use super::{EXE, up};
 
 const PROGRAMS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/programs/bindings");
 
@@ -27,7 +27,7 @@ async fn a_javascript_function_uses_its_bindings() {
     wait_until_outlasts_the_response(&cluster).await;
     only_a_schedule_reaches_scheduled(&cluster).await;
     a_clash_of_names_refuses_the_deploy(&cluster).await;
-    crate::environments::a_worker_deploys_from_its_wrangler_file(&cluster).await;
+    super::environments::a_worker_deploys_from_its_wrangler_file(&cluster).await;
 }
 
 async fn a_file_that_is_passed_on_stays_compressed(cluster: &Cluster) {

@@ -10,7 +10,7 @@ use onrush_tests::{
     wait,
 };
 
-use crate::{EXE, up, write_manifest};
+use super::{EXE, up, write_manifest};
 
 /// Each function with its variable `RELEASE`.
 async fn live(cluster: &Cluster, node: usize) -> String {

@@ -6,7 +6,7 @@ use futures::future::join_all;
 use onrush_tests::{Cluster, Postgres, cluster::TIMEOUT, wait};
 use serde_json::{Value, json};
 
-use crate::{EXE, up};
+use super::{EXE, up};
 
 const SETTINGS: &str = "process-isolation = 'none'\n[tune.wasm.egress]\nallow-networks = ['127.0.0.0/8']\n";
 

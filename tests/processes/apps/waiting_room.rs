@@ -6,7 +6,7 @@ use futures::future::join_all;
 use onrush_tests::{Cluster, cluster::TIMEOUT, wait};
 use tokio::time::{Instant, sleep};
 
-use crate::{EXE, up};
+use super::{EXE, up};
 
 const SITE: &str = r#"
 [function.shop]

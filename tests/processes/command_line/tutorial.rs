@@ -1,5 +1,4 @@
 //! Runs the commands of `docs/start/tutorial.md`, and compares their output with the page.
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
 use std::{
     fs,

@@ -4,7 +4,7 @@ use onrush_image::fake::{FakeLayer, saved_image};
 use onrush_tests::{Cluster, cluster::TIMEOUT, wait};
 use serde_json::json;
 
-use crate::{EXE, ISOLATED, base_layer, deploy_archive, get, page_layer, process_state, run_script};
+use super::{EXE, ISOLATED, base_layer, deploy_archive, get, page_layer, process_state, run_script};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn calls_go_to_the_port_with_http_and_an_image_may_be_root_and_process_1() {

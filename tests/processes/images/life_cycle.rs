@@ -6,7 +6,7 @@ use onrush_image::fake::{FakeLayer, saved_image};
 use onrush_tests::{Cluster, cluster::TIMEOUT, process, wait};
 use rustix::process::Signal;
 
-use crate::{
+use super::{
     EXE, ISOLATED, base_layer, count_unpacked, deploy_archive, digest_of, get, page_layer, process_state, web_server,
 };
 

@@ -4,7 +4,7 @@ use std::{fs, path::Path};
 
 use onrush_tests::{Cluster, process::Output, skip};
 
-use crate::{start, write_project};
+use super::{start, write_project};
 
 const SETTINGS: &str = "[tune.gateway]\nfunction-hosts = true";
 
