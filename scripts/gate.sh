@@ -18,6 +18,12 @@ source "$root/scripts/lib/tools.sh"
 readonly TEST_PACKAGES=(
   bubblewrap busybox-static docker-registry libfaketime iproute2 nats-server nginx-light curl nodejs pebble perl
   git gunicorn openssl pgbouncer postgresql python3 python3-django python3-flask python3-pil python3-pip
+  python3-venv xz-utils
+)
+# Commands that may also come from elsewhere than Debian, and the packages to install if they are missing.
+declare -rA COMMAND_PACKAGES=(
+  [chromium]="chromium fonts-dejavu-core" [npm]=npm [promtool]=prometheus [shellcheck]=shellcheck
+  [systemd-analyze]=systemd
 )
 
 passed=0 failed=0 skipped=0
@@ -107,6 +113,18 @@ install_test_tools() {
   (need_packages "to run the tests" "${TEST_PACKAGES[@]}") || skip "not all of these are installed: ${TEST_PACKAGES[*]}"
 }
 
+# First of all, so that sudo asks for a password once, and not an hour later. Steps repeat what fails here, and report
+# it.
+install_all_packages() {
+  local command more packages=("${TEST_PACKAGES[@]}")
+  for command in "${!COMMAND_PACKAGES[@]}"; do
+    command -v "$command" >/dev/null && continue
+    read -ra more <<<"${COMMAND_PACKAGES[$command]}"
+    packages+=("${more[@]}")
+  done
+  (need_packages "to run the tests" "${packages[@]}") || true
+}
+
 run_tests() {
   if cargo nextest --version >/dev/null 2>&1; then
     cargo nextest run --workspace --locked --no-fail-fast
@@ -126,7 +144,6 @@ document() {
 
 # Downloads that later steps need, while the build uses the cores. Those steps repeat what fails here, and report it.
 fetch_tools() {
-  (install_test_tools) || true
   (use_venv python tests/programs/python.txt) || true
   (use_venv python-tools tests/programs/python-tools.txt) || true
 }
@@ -140,6 +157,7 @@ prepare_when_idle() {
   document || true
 }
 
+install_all_packages
 step "format" format
 ONRUSH_SKIPS=/dev/null fetch_tools </dev/null >/dev/null 2>&1 &
 # Tests start programs of other packages, which have to be built first, with the same features.
