@@ -25,6 +25,8 @@ help() {
   demo [--once]     start a cluster of three nodes on loopback, call a function, run until Ctrl-C
                     (--once: stop by itself; the exit code is 0 if all checks passed)
   test              all checks of CI: format, lints, tests, documentation, Docker Compose
+  test CRATE [FILTER]
+                    only the tests of this crate, with the same build (FILTER: those whose name contains it)
   bench [list | run ROW... | all | report] [--quick] [--binary FILE] [--beside FILE]
                     benchmarks against comparable systems; report writes docs/internals/benchmarks.md
                     (measures the build of `cargo install`, or --binary FILE; --beside: against another build, in turns)
@@ -81,9 +83,9 @@ help() {
 Missing Debian packages are installed with apt-get, through sudo unless you are root.
 CARGO_TARGET_DIR is honoured. Do not set RUSTFLAGS: it would replace the flags in .cargo/config.toml.
 
-  ./x demo                              see it work
-  ./x test                              before you send a change
-  cargo nextest run -p onrush-router    test a single crate
+  ./x demo            see it work
+  ./x test            before you send a change
+  ./x test router     test a single crate
 TEXT
 }
 
@@ -260,8 +262,20 @@ setup() {
   say "everything for a build is installed"
 }
 
+# test_crate NAME [FILTER]: NAME is `router`, `onrush-router` or `crates/router`.
+test_crate() {
+  local package runner=(cargo test --tests)
+  package=$(basename -- "$1")
+  [[ $package == onrush* ]] || package=onrush-$package
+  if cargo nextest --version >/dev/null 2>&1; then runner=(cargo nextest run); fi
+  # tests/features says why it is selected too.
+  exec "${runner[@]}" --locked -p "$package" -p onrush-features "${@:2}"
+}
+
 run_test() {
+  [[ ${1:-} != -* ]] || die "usage: ./x test [CRATE [FILTER]]"
   setup_host
+  (($# == 0)) || test_crate "$@"
   setup_lints
   exec "$root/scripts/gate.sh"
 }

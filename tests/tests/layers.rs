@@ -62,6 +62,7 @@ const LAYERS: &[(&str, u8)] = &[
     ("onrush-fuzz", 9),
     ("onrush-bench", 9),
     ("onrush-chaos", 9),
+    ("onrush-features", 10),
     // Depends on no product crate, so that every crate's tests may use it.
     ("onrush-tests", 0),
     ("onrush-linearizability", 0),
