@@ -135,10 +135,12 @@ run_tests() {
 
 lint_rust() { cargo clippy --workspace --all-targets --locked -- -D warnings; }
 
-# With an example, dependencies have the features that they had for the lints, and are not checked again. The other
-# binaries have the names of their libraries.
+# Reuses what the lints have checked. With an example, dependencies have the same features, and the first two variables
+# are what `cargo clippy` sets for our own crates. The other binaries have the names of their libraries.
 document() {
-  RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked --lib --example tour \
+  RUSTC_WORKSPACE_WRAPPER=$(rustc --print sysroot)/bin/clippy-driver \
+    CLIPPY_ARGS=-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__ RUSTDOCFLAGS="-D warnings" \
+    cargo doc --workspace --no-deps --locked --lib --example tour \
     --bin={onrush,onrush-bench,onrush-chaos,onrush-confine}
 }
 
