@@ -96,10 +96,7 @@ format() {
 
 # Test programs that use AWS's own Lambda runtime and SDK for Rust. Tests look for them in this directory.
 build_programs() {
-  local program
-  for program in lambda client; do
-    cargo build --locked --manifest-path "tests/programs/$program/Cargo.toml" --target-dir "$target/tmp/programs"
-  done
+  cargo build --locked --workspace --manifest-path tests/programs/Cargo.toml --target-dir "$target/tmp/programs"
 }
 
 # On the host, without optimisation. The example is a workspace of its own, so `--workspace` misses it.

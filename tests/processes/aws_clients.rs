@@ -87,8 +87,8 @@ async fn boto3_signatures_are_verified_if_keys_are_configured() {
 /// Builds `tests/programs/client`, which uses AWS's SDK for Rust, unless `./x test` has done that already.
 fn build_sdk_client() -> PathBuf {
     let target = Path::new(env!("CARGO_TARGET_TMPDIR")).join("programs");
-    let manifest = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/programs/client/Cargo.toml");
-    let arguments = ["build", "--quiet", "--locked", "--manifest-path"];
+    let manifest = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/programs/Cargo.toml");
+    let arguments = ["build", "--quiet", "--locked", "--workspace", "--bin=client", "--manifest-path"];
     let mut build = std::process::Command::new(env!("CARGO"));
     let built = build.args(arguments).arg(manifest).arg("--target-dir").arg(&target).status();
     assert!(built.unwrap().success(), "the program does not compile");

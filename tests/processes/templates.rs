@@ -176,7 +176,8 @@ async fn the_tests_of_the_wstd_template_pass() {
     run_command(home.path(), &[EXE, "new", "greeter", "--template", "rust-wstd"]).await.unwrap();
     // Keeps the compiled dependencies for the next run.
     let target = concat!(env!("CARGO_TARGET_TMPDIR"), "/rust-wstd");
-    let printed = run_command(&home.path().join("greeter"), &["cargo", "test", "--target-dir", target]).await.unwrap();
+    let command = ["cargo", "test", "--config=profile.dev.debug=false", "--target-dir", target];
+    let printed = run_command(&home.path().join("greeter"), &command).await.unwrap();
     assert!(printed.contains("3 passed"), "{printed}");
 }
 

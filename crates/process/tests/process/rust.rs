@@ -15,9 +15,9 @@ use super::bench::{Bench, LONG, read_body, wait_until};
 /// Builds the program in `tests/programs/lambda`, unless `./x test` has built it already.
 fn build_program() -> PathBuf {
     let target = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("programs");
-    let manifest = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../tests/programs/lambda/Cargo.toml");
+    let manifest = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../tests/programs/Cargo.toml");
     let built = Command::new(env!("CARGO"))
-        .args(["build", "--quiet", "--locked", "--manifest-path"])
+        .args(["build", "--quiet", "--locked", "--workspace", "--bin=lambda", "--manifest-path"])
         .arg(manifest)
         .arg("--target-dir")
         .arg(&target)
