@@ -132,7 +132,7 @@ lint() {
   setup_host
   setup_lints
   cargo fmt --all --check
-  cargo clippy --workspace --all-targets --locked -- -D warnings
+  lint_rust
   "$root/scripts/lint.sh"
 }
 

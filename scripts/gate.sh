@@ -11,6 +11,8 @@ cd "$root"
 target=${ONRUSH_X_TARGET:-${CARGO_TARGET_DIR:-$root/target}}
 readonly root target
 
+# shellcheck source=scripts/lib/build.sh
+source "$root/scripts/lib/build.sh"
 # shellcheck source=scripts/lib/tools.sh
 source "$root/scripts/lib/tools.sh"
 
@@ -130,15 +132,14 @@ run_tests() {
   fi
 }
 
-lint_rust() { cargo clippy --workspace --all-targets --locked -- -D warnings; }
-
-# Reuses what the lints have checked. With an example, dependencies have the same features, and the first two variables
-# are what `cargo clippy` sets for our own crates. The other binaries have the names of their libraries.
-document() {
-  RUSTC_WORKSPACE_WRAPPER=$(rustc --print sysroot)/bin/clippy-driver \
-    CLIPPY_ARGS=-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__ RUSTDOCFLAGS="-D warnings" \
-    cargo doc --workspace --no-deps --locked --lib --example tour \
-    --bin={onrush,onrush-bench,onrush-chaos,onrush-confine}
+# Rustdoc would parse every crate, but few have a code block in their comments. tests/features says why it is selected.
+run_doc_tests() {
+  local folder packages=(-p onrush-features)
+  for folder in $(grep -rlE --include='*.rs' '^ *//[/!] ```' {bin,clients,crates,tests}/*/src tests/src |
+    sed 's|/src/.*||' | sort -u); do
+    packages+=(-p "$(cargo pkgid --locked --manifest-path "$folder/Cargo.toml")")
+  done
+  cargo test --doc --locked --no-fail-fast "${packages[@]}"
 }
 
 # Downloads that later steps need, while the build uses the cores. Those steps repeat what fails here, and report it.
@@ -202,7 +203,7 @@ wait
 idle_group=
 step "lints" lint_rust
 step "documentation" document
-step "doc tests" cargo test --workspace --doc --locked --no-fail-fast
+step "doc tests" run_doc_tests
 step "unit tests of the image service" test_image_service
 
 # Some CI systems keep only the end of a log.
