@@ -132,16 +132,6 @@ run_tests() {
   fi
 }
 
-# Rustdoc would parse every crate, but few have a code block in their comments. tests/features says why it is selected.
-run_doc_tests() {
-  local folder packages=(-p onrush-features)
-  for folder in $(grep -rlE --include='*.rs' '^ *//[/!] ```' {bin,clients,crates,tests}/*/src tests/src |
-    sed 's|/src/.*||' | sort -u); do
-    packages+=(-p "$(cargo pkgid --locked --manifest-path "$folder/Cargo.toml")")
-  done
-  cargo test --doc --locked --no-fail-fast "${packages[@]}"
-}
-
 # Downloads that later steps need, while the build uses the cores. Those steps repeat what fails here, and report it.
 fetch_tools() {
   (use_venv python tests/programs/python.txt) || true
@@ -203,7 +193,7 @@ wait
 idle_group=
 step "lints" lint_rust
 step "documentation" document
-step "doc tests" run_doc_tests
+step "doc tests" cargo test --workspace --doc --locked --no-fail-fast
 step "unit tests of the image service" test_image_service
 
 # Some CI systems keep only the end of a log.

@@ -5,7 +5,7 @@
 # an example.
 build_binaries() { cargo build --locked --workspace --example tour "${@/#/--bin=}"; }
 
-# Not incremental: that makes the first check slower, and the gate runs it while the tests wait.
+# Incremental state would slow down the first check. Later ones matter less: the gate runs them while tests wait.
 lint_rust() { CARGO_INCREMENTAL=0 cargo clippy --workspace --all-targets --locked -- -D warnings; }
 
 # Reuses what lint_rust has checked. With an example, dependencies have the same features, and the two variables of
