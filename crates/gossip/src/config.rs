@@ -40,11 +40,6 @@ impl Default for Config {
 }
 
 impl Config {
-    /// For a few nodes on one machine, where fast failure detection costs nothing: an interval of 200 ms.
-    pub fn local() -> Self {
-        Self { interval: Duration::from_millis(200), ..Self::default() }
-    }
-
     /// All violated rules, as messages that begin with the name of the setting.
     pub fn problems(&self) -> Vec<&'static str> {
         let intervals = Duration::from_millis(10)..=Duration::from_secs(60);
@@ -77,11 +72,10 @@ mod tests {
 
     #[test]
     fn defaults_are_valid_and_read_back() {
-        for config in [Config::default(), Config::local()] {
-            assert_eq!(config.problem(), None);
-            let text = toml::to_string(&config).unwrap();
-            assert_eq!(toml::from_str::<Config>(&text).unwrap(), config);
-        }
+        let config = Config::default();
+        assert_eq!(config.problem(), None);
+        let text = toml::to_string(&config).unwrap();
+        assert_eq!(toml::from_str::<Config>(&text).unwrap(), config);
         assert!(toml::from_str::<Config>("intervall = \"1s\"").is_err());
     }
 
