@@ -21,7 +21,7 @@ pub(crate) enum Demand {
 
 /// How far a flow that was idle may be ahead of the others, in nanoseconds of compute time. Even rare calls come in
 /// bunches: without this credit, each call of a bunch would wait for one call of a flood.
-const BURST_CREDIT: u64 = 50_000_000;
+pub(crate) const BURST_CREDIT: u64 = 50_000_000;
 
 #[derive(Debug)]
 struct Flow {

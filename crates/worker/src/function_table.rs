@@ -46,6 +46,8 @@ pub(crate) struct NamespaceState {
     pub(crate) id: u64,
     /// The running calls of both kinds, then the computing ones of each, so that one operation changes two counts.
     calls: Arc<AtomicU64>,
+    /// Nanoseconds that the queue has charged it since it last had no waiting or computing call.
+    pub(crate) busy_time: AtomicU64,
 }
 
 /// The range of each count in [`NamespaceState::calls`].
@@ -55,6 +57,10 @@ const COUNT_RANGE: u64 = 1 << 20;
 const BACKGROUND_BIT: u64 = 1;
 
 impl NamespaceState {
+    const fn new(id: u64, calls: Arc<AtomicU64>) -> Self {
+        Self { id, calls, busy_time: AtomicU64::new(0) }
+    }
+
     pub(crate) const fn is_background(&self) -> bool {
         self.id & BACKGROUND_BIT != 0
     }
@@ -143,7 +149,7 @@ impl FunctionState {
     pub(crate) fn background(&self) -> &Arc<Self> {
         self.background.get_or_init(|| {
             let calls = Arc::clone(&self.namespace.calls);
-            let namespace = NamespaceState { id: self.namespace.id | BACKGROUND_BIT, calls };
+            let namespace = NamespaceState::new(self.namespace.id | BACKGROUND_BIT, calls);
             Self::new(self.id | BACKGROUND_BIT, Arc::new(namespace), Arc::clone(&self.running))
         })
     }
@@ -233,7 +239,7 @@ impl FunctionTable {
         if let Some(namespace) = self.namespaces.get(name).and_then(Weak::upgrade) {
             return namespace;
         }
-        let namespace = Arc::new(NamespaceState { id: self.next_id(), calls: Arc::default() });
+        let namespace = Arc::new(NamespaceState::new(self.next_id(), Arc::default()));
         drop_unused(&mut self.namespaces);
         self.namespaces.insert(name.clone(), Arc::downgrade(&namespace));
         namespace

@@ -6,7 +6,11 @@
 //! Within a function, calls that are already running go first; queued ones are served in the order that [`QueueMode`]
 //! gives. Asynchronous calls queue like a namespace of their own, which is charged more for its compute time.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{
+    collections::HashMap,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use tokio::time::Instant;
 
@@ -80,7 +84,7 @@ pub(crate) struct StartedCall<T> {
     pub(crate) ticket: T,
     /// The nanoseconds that its function was charged in advance.
     pub(crate) charged: u64,
-    /// Whether its namespace has few queued calls while others have many (a sparse flow in the terms of fq_codel).
+    /// Whether its namespace was idle a moment ago, and has fewer queued calls than others (fq_codel's sparse flow).
     pub(crate) is_sparse: bool,
 }
 
@@ -170,6 +174,9 @@ impl<T> CallQueue<T> {
         let queue = self.functions.entry(function.id).or_insert_with(|| FunctionQueue::new(function, now));
         queue.queued.insert(number, call);
         queue.bytes += request.bytes;
+        if !self.namespaces.contains_key(&function.namespace.id) && function.namespace.computing() == 0 {
+            function.namespace.busy_time.store(0, Ordering::Relaxed);
+        }
         let namespace = self.namespaces.entry(function.namespace.id).or_default();
         namespace.calls += 1;
         namespace.bytes += request.bytes;

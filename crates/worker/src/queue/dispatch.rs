@@ -1,12 +1,13 @@
 //! Which waiting call starts next.
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering};
 
 use tokio::time::Instant;
 
 use super::{CallQueue, DropReason, StartedCall};
 use crate::{
     call_counts::{CallCounts, Capacity},
+    fair_scheduler::BURST_CREDIT,
     function_table::NamespaceState,
     overload::QueueMode,
 };
@@ -79,7 +80,9 @@ impl<T> CallQueue<T> {
         } else {
             None
         };
+        let is_sparse = self.is_sparse(&function.namespace);
         if ticket.is_some() {
+            function.namespace.busy_time.fetch_add(charged, Ordering::Relaxed);
             if let Some(namespace) = self.namespaces.get_mut(&function.namespace.id) {
                 namespace.scheduler.start_call(function_id, charged);
             }
@@ -87,13 +90,15 @@ impl<T> CallQueue<T> {
             self.scheduler.start_call(function.namespace.id, weighted.unsigned_abs());
         }
         self.update_demand(function_id);
-        ticket.map(|ticket| StartedCall { ticket, charged, is_sparse: self.is_sparse(&function.namespace) })
+        ticket.map(|ticket| StartedCall { ticket, charged, is_sparse })
     }
 
-    /// Whether the namespace has less than half of an equal part of the queue.
+    /// Whether the namespace was idle a moment ago, and has less than an equal part of the queue. The length alone is
+    /// not enough: a flood that is being refused has a short queue too, and so have a few clients that never pause.
     fn is_sparse(&self, namespace: &NamespaceState) -> bool {
         let calls = self.namespaces.get(&namespace.id).map_or(0, |queue| queue.calls);
-        !namespace.is_background() && calls * 2 * self.namespaces.len() < self.calls
+        let was_idle = namespace.busy_time.load(Ordering::Relaxed) < BURST_CREDIT;
+        was_idle && !namespace.is_background() && calls * self.namespaces.len() < self.calls
     }
 
     /// Starts a queued call of this function. Drops those that it finds late, or too many in an overload.

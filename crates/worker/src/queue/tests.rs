@@ -567,6 +567,49 @@ fn calls_of_a_quiet_namespace_are_sparse_and_those_of_a_flood_are_not() {
     node.assert_empty();
 }
 
+/// Starts and ends 100 calls of `short`, which always has this many, beside the long queue of another namespace.
+/// Returns which of them were sparse.
+fn sparse_beside_a_long_queue(node: &mut TestQueue, short: &Arc<FunctionState>, calls: usize) -> Vec<bool> {
+    let long = node.function("long", "f", MS);
+    for _ in 0..200 {
+        node.enqueue(&long, 0).unwrap();
+    }
+    let mut sparse = Vec::new();
+    let mut sent = 0;
+    while sparse.len() < 100 {
+        while sent < 100 && sent < sparse.len() + calls {
+            node.enqueue(short, 1).unwrap();
+            sent += 1;
+        }
+        let started = node.queue.start_next(&node.counts, node.now).unwrap();
+        if started.ticket == 1 {
+            sparse.push(started.is_sparse);
+        }
+        node.finish(if started.ticket == 1 { short } else { &long }, Duration::ZERO);
+    }
+    sparse
+}
+
+#[test]
+fn a_short_queue_is_sparse_for_50_ms_after_its_namespace_was_idle() {
+    let mut node = TestQueue::new(AdmissionLimits { queued_calls: 2_000, ..LIMITS });
+    let short = node.function("short", "f", MS);
+    for _ in 0..2 {
+        assert_eq!(sparse_beside_a_long_queue(&mut node, &short, 4), [[true; 50], [false; 50]].concat());
+    }
+    assert_eq!(sparse_beside_a_long_queue(&mut node, &short, 1), [true; 100], "it is idle after each call");
+}
+
+#[test]
+fn a_namespace_that_computes_without_a_queue_is_not_idle() {
+    let mut node =
+        TestQueue::new(AdmissionLimits { capacity: Capacity { slots: 2, permits: 8 }, queued_calls: 2_000, ..LIMITS });
+    let short = node.function("short", "f", MS);
+    node.enqueue(&short, 1).unwrap();
+    assert_eq!(node.start_next(), Some(1));
+    assert_eq!(sparse_beside_a_long_queue(&mut node, &short, 1), [&[true; 49][..], &[false; 51]].concat());
+}
+
 #[test]
 fn asynchronous_calls_get_a_small_share_beside_synchronous_ones_and_no_spare_slot() {
     let mut node = TestQueue::new(AdmissionLimits { spare_slots: 1, queued_calls: 2_000, ..LIMITS });
