@@ -176,7 +176,7 @@ pub(crate) const ALL_ROWS: &[BenchRow] = &[
     },
     BenchRow {
         name: "backlog",
-        title: "A million asynchronous calls that wait: memory, and the p99 of other calls and of catalog writes",
+        title: "Many asynchronous calls that wait: memory, and the p99 of other calls and of catalog writes",
         threshold: "p99 1.1 times that without them",
         target: "1.05 times",
         measure: |context| Box::pin(backlog::run(context)),
@@ -197,7 +197,7 @@ pub(crate) const ALL_ROWS: &[BenchRow] = &[
     },
     BenchRow {
         name: "deploys",
-        title: "Five deploys in a row on three nodes, with calls through every gateway",
+        title: "Deploys in a row on three nodes, with calls through every gateway",
         threshold: "no failed call, 250 ms more than without a deploy",
         target: "100 ms",
         measure: |context| Box::pin(deploys::run(context)),
@@ -239,14 +239,14 @@ pub(crate) const ALL_ROWS: &[BenchRow] = &[
     },
     BenchRow {
         name: "density",
-        title: "10,000 functions registered on one node",
+        title: "Thousands of functions registered on one node",
         threshold: "it works",
         target: "under 1 GiB, first call within the cold threshold",
         measure: |context| Box::pin(density::run(context)),
     },
     BenchRow {
         name: "identical",
-        title: "10,000 identical requests at once: one gateway, three, three with scope = \"cluster\"",
+        title: "Thousands of identical requests at once: one gateway, three, three with scope = \"cluster\"",
         threshold: "1, 3 and 1 executions, all answered",
         target: "the same",
         measure: |context| Box::pin(identical::run(context)),

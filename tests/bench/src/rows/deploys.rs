@@ -90,10 +90,10 @@ pub(super) async fn run(context: &BenchContext) -> anyhow::Result<RowResult> {
         largest_increase = largest_increase.max(longest_ms(&impact.calls) - longest_ms(&impact.quiet_calls));
     }
     let mut notes = vec![format!(
-        "Each node compiles each of the {DEPLOYS} components. {CALL_RATE} calls per second at each gateway; nodes \
-         and clients share two cores."
+        "Each node compiles each component. {CALL_RATE} calls per second at each gateway; nodes and clients share two \
+         cores."
     )];
-    notes.extend(python_problem.map(|error| format!("Without the Python component: {error}.")));
+    notes.extend(python_problem.map(|error| format!("Without the Python component, whose build failed: {error}.")));
     Ok(RowResult {
         claims: vec![
             Claim::at_most("failed calls", "", Goals { threshold: 0.0, target: 0.0 }, failed_calls as f64),
@@ -146,7 +146,7 @@ async fn measure(context: &BenchContext, component: &DeployedComponent, dir: &Pa
             anyhow::ensure!(start.elapsed() < max_duration, "the deploys take longer than {max_duration:?}");
         }
     };
-    print_progress(format!("{}: {DEPLOYS} deploys in {:.1} s", component.name, duration.as_secs_f64()));
+    print_progress(format!("{}: {} deploys in {:.1} s", component.name, deploy_times.len(), duration.as_secs_f64()));
     cluster.stop().await;
     Ok(DeployImpact { deploy_times, quiet_calls, calls })
 }
