@@ -4,7 +4,7 @@ use std::{
     fs,
     future::Future,
     io,
-    net::{Ipv4Addr, Ipv6Addr, TcpListener, UdpSocket},
+    net::{Ipv4Addr, Ipv6Addr, UdpSocket},
     ops::Range,
     pin::Pin,
     sync::{
@@ -23,6 +23,7 @@ use hyper_util::{
 };
 use onrush_invoke::Body;
 use onrush_seams::{Entropy as _, OsEntropy};
+use tokio::net::TcpSocket;
 use tower::Service;
 
 use crate::{confine::ProgramHandle, server_connection::ServerConnection};
@@ -80,11 +81,12 @@ fn program_ports(outgoing: &str) -> Range<u16> {
     if larger.len() < MIN_PORTS { PORTS } else { larger }
 }
 
-/// Whether no program listens on a port, over IPv4 or IPv6.
+/// Whether any server can listen on a port, over IPv4 and IPv6. Closed connections keep a port for a minute from
+/// servers that do not set `SO_REUSEADDR`. A `TcpListener` sets it, and would not notice them.
 fn is_free(port: u16) -> bool {
-    let has_ipv4 = TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).is_ok();
+    let has_ipv4 = TcpSocket::new_v4().and_then(|socket| socket.bind((Ipv4Addr::UNSPECIFIED, port).into())).is_ok();
     // Other errors mean that the host has no IPv6.
-    let ipv6 = TcpListener::bind((Ipv6Addr::UNSPECIFIED, port)).map(drop);
+    let ipv6 = TcpSocket::new_v6().and_then(|socket| socket.bind((Ipv6Addr::UNSPECIFIED, port).into()));
     has_ipv4 && !ipv6.is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse)
 }
 
@@ -156,7 +158,11 @@ impl Service<Uri> for PortConnector {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
+    use std::{
+        collections::BTreeSet,
+        io::Read as _,
+        net::{TcpListener, TcpStream},
+    };
 
     use super::*;
 
@@ -184,5 +190,21 @@ mod tests {
     fn a_port_is_not_free_if_a_program_listens_on_it_over_ipv6() {
         let Ok(listener) = TcpListener::bind((Ipv6Addr::LOCALHOST, 0)) else { return };
         assert!(!is_free(listener.local_addr().unwrap().port()));
+    }
+
+    #[test]
+    fn a_port_is_not_free_while_it_has_closed_connections() {
+        let ipv4 = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        let ipv6 = TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).ok();
+        for listener in [ipv4].into_iter().chain(ipv6) {
+            let address = listener.local_addr().unwrap();
+            let mut client = TcpStream::connect(address).unwrap();
+            // The side that closes first keeps its port.
+            drop(listener.accept().unwrap());
+            client.read_to_end(&mut Vec::new()).unwrap();
+            drop((client, listener));
+
+            assert!(!is_free(address.port()), "{address}");
+        }
     }
 }
