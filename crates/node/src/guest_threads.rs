@@ -42,9 +42,9 @@ fn build_runtime(name: &str, threads: usize, niceness: i32) -> std::io::Result<B
     builder
         .worker_threads(threads)
         .thread_name(name)
-        // The worker's queue decides which call is next, not tokio's scheduler: an admitted call starts before other
-        // guests continue.
-        .global_queue_interval(1)
+        // Calls that start are in the global queue, and those that continue in the thread's own. The two alternate, so
+        // that the worker's queue decides which call is next. With 1, a flood would keep others from continuing.
+        .global_queue_interval(2)
         .on_thread_start(move || {
             // Linux has a niceness for each thread. If it cannot be changed, guests compete as equals.
             let _refused = rustix::process::setpriority_process(None, niceness).is_err();
@@ -54,7 +54,37 @@ fn build_runtime(name: &str, threads: usize, niceness: i32) -> std::io::Result<B
 
 #[cfg(test)]
 mod tests {
+    use std::sync::mpsc;
+
     use super::*;
+
+    #[test]
+    fn calls_that_start_and_calls_that_continue_alternate() {
+        let guests = GuestThreads::start(1, 0).unwrap();
+        let threads = guests.handles().normal;
+        let (log, order) = mpsc::channel();
+        let (resume, resumed) = mpsc::channel();
+        let own_log = log.clone();
+        threads.spawn(async move {
+            for _ in 0..20 {
+                let log = own_log.clone();
+                tokio::spawn(async move { log.send("continues") });
+            }
+            own_log.send("blocked").unwrap();
+            resumed.recv()
+        });
+        assert_eq!(order.recv(), Ok("blocked"));
+
+        for _ in 0..20 {
+            let log = log.clone();
+            threads.spawn(async move { log.send("starts") });
+        }
+        resume.send(()).unwrap();
+
+        let order: Vec<_> = order.iter().take(40).collect();
+        let started = order[..20].iter().filter(|call| **call == "starts").count();
+        assert!((9..=11).contains(&started), "{order:?}");
+    }
 
     #[tokio::test]
     async fn guests_run_on_separate_threads_with_a_lower_priority() {

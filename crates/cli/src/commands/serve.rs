@@ -49,7 +49,8 @@ pub(super) fn compile(args: CompileComponentArgs) -> ! {
 
 pub(super) fn run(args: ServeArgs) -> Result<(), CliError> {
     // Guests run on their own threads, so that they never block the threads that serve sockets.
-    let guests = Builder::new_multi_thread().thread_name("guest").global_queue_interval(1).enable_all().build()?;
+    // As in a node, calls that start and calls that continue alternate.
+    let guests = Builder::new_multi_thread().thread_name("guest").global_queue_interval(2).enable_all().build()?;
     let io = super::io_runtime::create(0)?;
     let outcome = io.block_on(serve(args, guests.handle().clone()));
     guests.shutdown_background();
