@@ -1,6 +1,6 @@
 //! The API as a whole: its dependencies and its limits.
 
-use std::sync::Arc;
+use std::{ops::Deref, sync::Arc};
 
 use axum::{Router, routing::MethodRouter};
 use http::{HeaderMap, Method, Uri};
@@ -110,7 +110,8 @@ impl Default for Frontends {
 /// The operations and their limits. `operations.rs` has the rules; `grpc` and `rest` translate.
 pub struct Api {
     pub(crate) config: Config,
-    pub(crate) parts: ApiDependencies,
+    /// Behind `dyn`, or the compiler visits every type in it again for each handler that must be `Send`.
+    pub(crate) parts: Box<dyn Deref<Target = ApiDependencies> + Send + Sync>,
     pub(crate) uploads: Arc<Semaphore>,
     pub(crate) changes: Arc<Semaphore>,
     /// Apart from `changes`, because an operator's statement may run for minutes.
@@ -149,7 +150,7 @@ impl Api {
             anonymous_requests: AnonymousRequests::default(),
             tasks: TaskTracker::new(),
             config,
-            parts,
+            parts: Box::new(Box::new(parts)),
         });
         platform.connect(Arc::<Self>::downgrade(&api));
         api
@@ -166,7 +167,7 @@ impl Api {
     }
 
     /// The URL scheme of this cluster's listeners.
-    pub const fn scheme(&self) -> &'static str {
+    pub fn scheme(&self) -> &'static str {
         if self.parts.authority.is_some() { "https" } else { "http" }
     }
 
