@@ -268,8 +268,9 @@ test_crate() {
   package=$(basename -- "$1")
   [[ $package == onrush* ]] || package=onrush-$package
   if cargo nextest --version >/dev/null 2>&1; then runner=(cargo nextest run); fi
-  # tests/features says why it is selected too.
-  exec "${runner[@]}" --locked -p "$package" -p onrush-features "${@:2}"
+  # tests/features says why it is selected too. The tested crate is the one that changes, so it is incremental.
+  exec "${runner[@]}" --locked -p "$package" -p onrush-features \
+    --config "profile.dev.package.$package.incremental=true" "${@:2}"
 }
 
 run_test() {
