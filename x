@@ -3,10 +3,12 @@
 set -euo pipefail
 
 caller_directory=$PWD
-root=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
+# It would redirect `cd`, also in the other scripts.
+unset CDPATH
+root=$(dirname "$(realpath "${BASH_SOURCE[0]}")")
 cd "$root"
 target=${CARGO_TARGET_DIR:-$root/target}
-cache=${XDG_CACHE_HOME:-$HOME/.cache}/onrush
+cache=${XDG_CACHE_HOME:-~/.cache}/onrush
 readonly caller_directory root target cache
 readonly MIN_RUST=1.95
 
@@ -89,14 +91,18 @@ CARGO_TARGET_DIR is honoured. Do not set RUSTFLAGS: it would replace the flags i
 TEXT
 }
 
-# setup_host [PACKAGE...]: checks the Rust version, and installs what a build needs together with these packages.
-setup_host() {
+check_rust() {
   command -v cargo >/dev/null || die "Rust was not found: install $MIN_RUST or newer from https://rustup.rs"
   local have
   have=$(rustc --version | sed -E 's/^rustc ([0-9]+\.[0-9]+).*/\1/')
   [[ $(printf '%s\n' "$MIN_RUST" "$have" | sort -V | head -n 1) == "$MIN_RUST" ]] ||
     die "Rust $have is too old, $MIN_RUST or newer is needed: run 'rustup update stable'"
-  if [[ -n ${RUSTFLAGS:-} ]]; then
+}
+
+# setup_host [PACKAGE...]: checks the Rust version, and installs what a build needs together with these packages.
+setup_host() {
+  check_rust
+  if [[ -v RUSTFLAGS ]]; then
     say "ignoring RUSTFLAGS, which would replace the flags in .cargo/config.toml"
     unset RUSTFLAGS
   fi
@@ -105,6 +111,7 @@ setup_host() {
 
 setup_lints() {
   local component
+  check_rust
   for component in rustfmt clippy; do
     cargo "${component/rustfmt/fmt}" --version >/dev/null 2>&1 && continue
     say "adding the Rust component $component"
@@ -120,7 +127,11 @@ setup_guests() {
     rustc-web cargo-web rust-web-src wasi-libc lld
 }
 
-demo() { setup_host curl ca-certificates; exec "$root/scripts/demo.sh" "$@"; }
+demo() {
+  [[ " $* " =~ \ (--help|-h)\  ]] || setup_host curl ca-certificates
+  exec "$root/scripts/demo.sh" "$@"
+}
+
 fmt() { setup_lints; cargo fmt --all; }
 guests() { setup_host; setup_guests; "$root/examples/build.sh" "$@"; }
 release() {
@@ -259,7 +270,7 @@ chaos() {
 
 setup() {
   setup_host
-  say "everything for a build is installed"
+  if command -v dpkg-query >/dev/null; then say "everything for a build is installed"; fi
 }
 
 # test_crate NAME [FILTER]: NAME is `router`, `onrush-router` or `crates/router`.
@@ -284,10 +295,16 @@ run_test() {
 verb=${1:-help}
 (($#)) && shift
 export ONRUSH_X_TARGET=$target ONRUSH_X_CACHE=$cache
+# Downloads may need the proxy, but it cannot reach the servers that tests start.
+if [[ -n ${http_proxy:-}${HTTP_PROXY:-}${https_proxy:-}${HTTPS_PROXY:-}${all_proxy:-}${ALL_PROXY:-} ]]; then
+  no_proxy=${no_proxy:-${NO_PROXY:-}}
+  [[ $no_proxy == '*' ]] || no_proxy=localhost,127.0.0.1,::1${no_proxy:+,$no_proxy}
+  export no_proxy NO_PROXY=$no_proxy
+fi
 case $verb in
   test) run_test "$@" ;;
   demo | bench | sim | chaos | isolation | fuzz | mutants | wpt) "$verb" "$@" ;;
   help | fmt | lint | guests | release | setup) "$verb" "$@" ;;
   -h | --help) help ;;
-  *) help >&2; exit 2 ;;
+  *) say "unknown verb '$verb': ./x help lists them"; exit 2 ;;
 esac

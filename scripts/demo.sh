@@ -4,7 +4,7 @@
 #   scripts/demo.sh [--once] [--binary ONRUSH]
 set -euo pipefail
 
-root=$(cd "$(dirname "$0")/.." && pwd)
+root=$(realpath "$(dirname "$0")/..")
 cd "$root"
 target=${ONRUSH_X_TARGET:-${CARGO_TARGET_DIR:-$root/target}}
 picture=examples/image/sample.jpg
@@ -76,6 +76,12 @@ free_port() {
   fail "no free port between $1 and $port"
 }
 
+# post_picture CURL_ARGUMENT...: prints the status, the seconds and the node of each call.
+post_picture() {
+  curl -sS --noproxy '*' -H 'content-type: image/jpeg' --data-binary "@$picture" \
+    -w '%{http_code} %{time_total} %header{x-onrush-node}\n' "$@"
+}
+
 # jpeg_size FILE: prints WIDTHxHEIGHT, from the frame header.
 jpeg_size() {
   od -An -v -tu1 "$1" | tr -s ' ' '\n' | awk '
@@ -109,7 +115,7 @@ for i in 0 1 2; do
   name=node$((i + 1))
   : >"$work/$name.out"
   # In a new session, so that Ctrl-C reaches only this script, which then stops the nodes.
-  setsid "$bin" start --insecure --name "$name" --data-dir "$work/$name" "${seeds[@]}" \
+  setsid "$bin" start --insecure --die-with-parent --name "$name" --data-dir "$work/$name" "${seeds[@]}" \
     --gateway "${gateways[i]}" --api "${apis[i]}" --peer "${peers[i]}" >"$work/$name.out" 2>"$work/$name.err" &
   nodes+=($!)
 done
@@ -132,8 +138,7 @@ say "deploying examples/image through node1"
 url="http://${gateways[1]}/function/image?w=$SIDE&h=$SIDE&fit=cover"
 say
 say "one picture through node2: $(jpeg_size "$picture"), $(stat -c %s "$picture") bytes"
-answer=$(curl -sS --max-time 60 -H 'content-type: image/jpeg' --data-binary "@$picture" -o "$work/thumbnail.jpg" \
-  -w '%{http_code} %{time_total} %header{x-onrush-node}' "$url") || fail "the call was not answered"
+answer=$(post_picture --max-time 60 -o "$work/thumbnail.jpg" "$url") || fail "the call was not answered"
 read -r status seconds node <<<"$answer"
 [[ $status == 200 ]] || fail "the call was answered with $status: $(head -c 300 "$work/thumbnail.jpg")"
 size=$(jpeg_size "$work/thumbnail.jpg")
@@ -145,8 +150,8 @@ say "$CALLS calls at once through node1"
 burst="http://${gateways[0]}/function/image?w=$SIDE&h=$SIDE&fit=cover"
 for ((i = 0; i < CALLS; i++)); do printf 'url = "%s"\noutput = "/dev/null"\n' "$burst"; done >"$work/urls"
 began=$(date +%s%N)
-curl -sS --max-time 120 -Z --parallel-immediate --parallel-max "$CALLS" -K "$work/urls" --data-binary "@$picture" \
-  -H 'content-type: image/jpeg' -w '%{http_code} %{time_total} %header{x-onrush-node}\n' >"$work/burst" 2>"$work/burst.err" ||
+post_picture --max-time 120 -Z --parallel-immediate --parallel-max "$CALLS" -K "$work/urls" \
+  >"$work/burst" 2>"$work/burst.err" ||
   { sort "$work/burst.err" | uniq -c | head -n 5; say "  (curl reported errors)"; }
 total=$((($(date +%s%N) - began) / 1000000))
 
@@ -171,4 +176,9 @@ The cluster stays up until Ctrl-C. Try, in another terminal:
   $bin list --api http://${apis[0]}
   $bin cluster status --api http://${apis[2]}
 TEXT
+if [[ ${apis[0]} != *:7070 || ${gateways[0]} != *:8080 ]]; then
+  say
+  say "A default port was in use. Functions are at http://${gateways[0]}/function/NAME, and onrush needs:"
+  say "  export ONRUSH_API=http://${apis[0]}"
+fi
 wait || true
