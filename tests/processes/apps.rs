@@ -4,6 +4,7 @@ mod assets;
 mod certificates;
 mod channels;
 mod dev_database;
+mod dev_signals;
 mod environments;
 mod function_calls;
 mod javascript_bindings;

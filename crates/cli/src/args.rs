@@ -83,10 +83,10 @@ static VERSION: LazyLock<String> = LazyLock::new(|| {
 #[command(name = "onrush", version = VERSION.as_str(), propagate_version = true, disable_help_subcommand = false)]
 #[command(after_help = "\
 First steps:
-  onrush dev                          start a cluster on this machine
-  onrush new hello                    create a project
-  cd hello && onrush up               build and deploy it
-  onrush invoke hello                 call it
+  onrush dev                              start a cluster on this machine
+  onrush new hello --template typescript  create a project
+  cd hello && onrush up                   deploy it
+  onrush invoke hello                     call it
 
 Exit codes: 0 success, 1 failure, 2 wrong usage. `onrush help COMMAND` shows all flags of a command, with examples.")]
 pub(crate) struct Cli {

@@ -17,7 +17,7 @@ use super::EXE;
 const EXAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/leaderboard");
 
 /// The API, the peer address, PostgreSQL and the gateway of one node, at the same offset.
-fn reserve_ports() -> (u16, Vec<Port>) {
+pub(super) fn reserve_ports() -> (u16, Vec<Port>) {
     loop {
         let api = Port::reserve();
         let offset = api.number() - 7070;

@@ -5,6 +5,7 @@ mod node_process;
 mod ports;
 mod postgres;
 mod settings;
+mod stop_signals;
 
 use std::{
     path::{Path, PathBuf},
@@ -13,11 +14,7 @@ use std::{
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use onrush_types::Code;
-use tokio::{
-    signal::unix::{SignalKind, signal},
-    task::JoinSet,
-    time::timeout,
-};
+use tokio::{task::JoinSet, time::timeout};
 
 pub(super) use self::databases::request_database;
 use self::{
@@ -25,6 +22,7 @@ use self::{
     node_process::{NodeOptions, NodeProcess},
     ports::{NodePorts, POSTGRES_PORT},
     settings::DevSettings,
+    stop_signals::StopSignals,
 };
 use crate::{
     args::{DevArgs, OutputFormat},
@@ -42,7 +40,7 @@ pub(super) async fn run(args: DevArgs, format: OutputFormat) -> Result<(), CliEr
         settings.shorten_start();
     }
     let ports: Vec<NodePorts> = (0..args.nodes).map(|node| NodePorts::new(node, args.port_offset)).collect();
-    ports.iter().try_for_each(NodePorts::check_free)?;
+    ports.iter().try_for_each(|ports| ports.check_free(args.port_offset))?;
     if ports.iter().any(NodePorts::is_blocked_by_browsers) {
         output::print_note("browsers refuse to open port 10080, which a gateway gets: use another --port-offset");
     }
@@ -58,11 +56,7 @@ pub(super) async fn run(args: DevArgs, format: OutputFormat) -> Result<(), CliEr
         process_isolation: settings.process_isolation,
     };
 
-    let mut interrupts = signal(SignalKind::interrupt())?;
-    let mut terminations = signal(SignalKind::terminate())?;
-    let mut stop_signal = async move || {
-        tokio::select! { _ = interrupts.recv() => {}, _ = terminations.recv() => {} }
-    };
+    let mut signals = StopSignals::install()?;
     output::print_note(format_args!(
         "starting {}...",
         if args.nodes == 1 { "a node".to_owned() } else { format!("{} nodes", args.nodes) }
@@ -80,12 +74,12 @@ pub(super) async fn run(args: DevArgs, format: OutputFormat) -> Result<(), CliEr
     };
     let outcome = tokio::select! {
         outcome = Box::pin(serve_all) => outcome,
-        () = stop_signal() => Ok(()),
+        () = signals.wait() => Ok(()),
     };
     output::print_note("stopping the nodes; press Ctrl-C again to stop them at once");
     tokio::select! {
         () = stop(&mut nodes) => {}
-        () = stop_signal() => nodes.iter_mut().for_each(NodeProcess::kill),
+        () = signals.wait() => nodes.iter_mut().for_each(NodeProcess::kill),
     }
     databases.stop().await;
     outcome
@@ -151,8 +145,8 @@ fn print_addresses(ports: &[NodePorts], format: OutputFormat) -> Result<(), CliE
         Some(_) | None => String::new(),
     };
     output::print_line(format_args!(
-        "\nNext, in another terminal:\n  onrush cluster status{api}\n  onrush new hello && cd hello && onrush \
-         up{api}\n  onrush invoke hello{api}\n\nPress Ctrl-C to stop all nodes."
+        "\nNext, in another terminal:\n  onrush cluster status{api}\n  onrush new hello --template typescript && cd \
+         hello && onrush up{api}\n  onrush invoke hello{api}\n\nPress Ctrl-C to stop all nodes."
     ))
 }
 

@@ -45,27 +45,24 @@ impl NodePorts {
         self.gateway == BLOCKED_BY_BROWSERS
     }
 
-    /// Checks that the ports are free.
-    pub(super) fn check_free(&self) -> Result<(), CliError> {
+    /// Checks that the ports are free. The error suggests another offset than `offset`.
+    pub(super) fn check_free(&self, offset: u16) -> Result<(), CliError> {
         for address in [self.gateway(), self.api(), self.peer()] {
-            explain_bind_error(address, TcpListener::bind(address).map(drop))?;
+            TcpListener::bind(address).map_err(|error| explain_bind_error(address, &error, offset))?;
         }
-        explain_bind_error(self.peer(), UdpSocket::bind(self.peer()).map(drop))
+        UdpSocket::bind(self.peer()).map_err(|error| explain_bind_error(self.peer(), &error, offset))?;
+        Ok(())
     }
 }
 
-fn explain_bind_error(address: SocketAddr, outcome: io::Result<()>) -> Result<(), CliError> {
-    outcome.map_err(|error| match error.kind() {
-        io::ErrorKind::AddrInUse => CliError::new(
-            Code::Conflict,
-            format!(
-                "port {} is in use. If another `onrush dev` is running, stop it, or use other ports: --port-offset \
-                 10000",
-                address.port()
-            ),
-        ),
-        _ => CliError::internal(format!("cannot listen on {address}: {error}")),
-    })
+fn explain_bind_error(address: SocketAddr, error: &io::Error, offset: u16) -> CliError {
+    if error.kind() != io::ErrorKind::AddrInUse {
+        return CliError::internal(format!("cannot listen on {address}: {error}"));
+    }
+    let port = address.port();
+    let other = if offset == 10_000 { 12_000 } else { 10_000 };
+    let advice = format!("If another `onrush dev` is running, stop it, or use other ports: --port-offset {other}");
+    CliError::new(Code::Conflict, format!("port {port} is in use. {advice}"))
 }
 
 #[cfg(test)]
@@ -103,7 +100,9 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
         let ports = NodePorts { gateway: port, api: port, peer: port };
-        let Err(CliError::Failed { message, .. }) = ports.check_free() else { panic!("the port is free") };
-        assert!(message.contains(&port.to_string()), "{message}");
+        for (offset, advice) in [(0, "--port-offset 10000"), (10_000, "--port-offset 12000")] {
+            let Err(CliError::Failed { message, .. }) = ports.check_free(offset) else { panic!("the port is free") };
+            assert!(message.contains(&port.to_string()) && message.ends_with(advice), "{message}");
+        }
     }
 }
