@@ -64,7 +64,10 @@ export function functionsPage({ signal }) {
   const draw = (/** @type {[DeployedFunction[], Day | null]} */ data) => {
     [functions, day] = data;
     if (!functions.length)
-      return hint("No functions yet. Drop a file under Deploy, or run `onrush new hello` and `onrush up`.");
+      return hint(
+        "No functions yet. Drop a file under Deploy, or run " +
+          "`onrush new hello --template typescript && cd hello && onrush up`.",
+      );
     showFrom(start);
     return list;
   };
