@@ -56,7 +56,7 @@ help() {
                       nodes [SCENARIO... | list | all] [--rounds N] [--calls N] [--call-rate N]
                                           real nodes with process, network, disk and clock faults; needs root
                       workers [BINARY]    3 -> 30 -> 3 nodes, ten times; the workers vanish with their disks
-                      routes [--old BINARY] [--server NAME] [--requests N] [--seed N]
+                      routes [--binary FILE] [--old BINARY] [--server NAME] [--requests N] [--seed N]
                                           requests that try to get past the filters of routes, to real servers
                       crowd [--binary FILE] [--visitors N] [--viewers N] [--rate N]
                                           20,000 visitors buy tickets, through two deploys and a killed node
@@ -223,7 +223,7 @@ chaos() {
     routes)
       need_packages "to run servers behind the gateway" \
         python3 python3-flask python3-django gunicorn nodejs node-express golang-go php-cli
-      build_binaries onrush
+      [[ " $* " == *" --binary "* ]] || build_binaries onrush
       exec python3 -B "$root/tests/routes/run.py" --binary "$target/debug/onrush" "$@"
       ;;
     crowd)
