@@ -26,8 +26,8 @@ pub(crate) use self::fast_client::ClientSpeed;
 
 mod fast_client; // more unsent bytes for clients that read quickly
 
-/// Copying fewer bytes costs no more than a second system call and the lookup.
-const MIN_BYTES: usize = 48 << 10;
+/// Copying fewer bytes costs as much as a second system call and the lookup. The default frames of HTTP/2 are below it.
+const MIN_BYTES: usize = (16 << 10) + 1;
 
 /// A buffer gets a file after this many writes. That bounds the cost of files that are evicted before they are used.
 const HOT_WRITES: u32 = 64;
