@@ -49,6 +49,14 @@ const GLOBALS = {
   self: globalThis,
 };
 
+// QuickJS creates a built-in method when it is first read. Otherwise each call would do that again, and write to pages
+// of the snapshot that the node then has to reset.
+const builtIns = Object.getOwnPropertyNames(globalThis).map((name) => Reflect.get(globalThis, name));
+for (const builtIn of [...builtIns, Object.getPrototypeOf(Uint8Array)]) {
+  Object.getOwnPropertyDescriptors(builtIn ?? {});
+  Object.getOwnPropertyDescriptors(builtIn?.prototype ?? {});
+}
+
 for (const [name, value] of Object.entries(GLOBALS)) {
   Object.defineProperty(globalThis, name, { value, writable: true, configurable: true });
 }
