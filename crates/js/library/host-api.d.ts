@@ -56,14 +56,18 @@ export interface Host {
   /** The body must be finished, also if it is empty. Without `content-length`, it is sent in chunks. */
   startRequest(method: string, url: string, headers: HeaderList): [exchange: number, body: number];
   awaitResponse(exchange: number, done: Completion<[status: number, headers: HeaderList, body: number]>): void;
-  /** A request below the node's own `$ONRUSH_STATE_URL`. The node copies the body, so it must be small. */
-  requestState(
+  /**
+   * A request below the node's own `$ONRUSH_STATE_URL`. The node copies the body, so it must be small. Resolves to the
+   * result of `convert`, which with `isText` gets the body as a string, and no headers.
+   */
+  requestState<Result>(
     method: string,
     path: string,
     headers: HeaderList,
     body: Uint8Array | null,
-    done: Completion<[status: number, headers: HeaderList, body: Bytes]>,
-  ): void;
+    convert: (status: number, body: never, headers: HeaderList) => Result,
+    isText: boolean,
+  ): Promise<Result>;
   /** Null is the end, which also closes the handle. */
   read(body: number, done: Completion<Bytes | null>): void;
   /** One write at a time for each body. */

@@ -11,11 +11,11 @@ use wasip2::{clocks::monotonic_clock, io::poll};
 use crate::{
     ambient::{Taint, reach_host},
     convert::define,
-    http::Operation,
+    http::{Operation, state_requests},
     interpreter::{call_hook, report_uncaught},
 };
 
-type Callback = Persistent<Function<'static>>;
+pub(crate) type Callback = Persistent<Function<'static>>;
 
 thread_local! {
     /// By deadline in nanoseconds, then by id, which is the order of their creation.
@@ -42,7 +42,7 @@ pub(crate) fn submit(operation: Operation, callback: Function<'_>) {
 pub(crate) fn run(ctx: &Ctx<'_>) {
     run_microtasks(ctx);
     while !IS_FINISHED.get() {
-        let has_progress = run_due_timer(ctx) | run_finished_operations(ctx);
+        let has_progress = run_due_timer(ctx) | run_finished_operations(ctx) | run_state_responses(ctx);
         if !has_progress && !wait_for_event() {
             call_hook(ctx, "abandonCall", ());
             break;
@@ -51,6 +51,7 @@ pub(crate) fn run(ctx: &Ctx<'_>) {
 
     IS_FINISHED.set(false);
     drop((TIMERS.take(), DEADLINES.take(), PENDING.take()));
+    state_requests::clear();
 }
 
 pub(crate) fn run_microtasks(ctx: &Ctx<'_>) {
@@ -110,10 +111,25 @@ fn run_finished_operations(ctx: &Ctx<'_>) -> bool {
     has_progress
 }
 
+/// Takes the responses that have arrived. If nothing else can happen, it waits for them, which saves four host calls.
+fn run_state_responses(ctx: &Ctx<'_>) -> bool {
+    let mut has_progress = false;
+    for _ in 0..state_requests::count_running() {
+        let may_wait = PENDING.with_borrow(VecDeque::is_empty) && next_timer().is_none();
+        if IS_FINISHED.get() || !state_requests::settle_next(ctx, may_wait) {
+            break;
+        }
+        run_microtasks(ctx);
+        has_progress = true;
+    }
+    has_progress
+}
+
 /// Blocks until a timer is due or an operation can continue. Returns false if there is nothing to wait for.
 fn wait_for_event() -> bool {
     let mut events: Vec<_> =
         PENDING.with_borrow(|pending| pending.iter().filter_map(|(operation, _)| operation.subscribe()).collect());
+    events.extend(state_requests::subscribe());
     events.extend(next_timer().map(|(deadline, _)| monotonic_clock::subscribe_instant(deadline)));
     if !events.is_empty() {
         poll::poll(&events.iter().collect::<Vec<_>>());

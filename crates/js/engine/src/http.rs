@@ -2,6 +2,7 @@
 pub(crate) mod handles; // open bodies and requests, by number
 pub(crate) mod headers;
 mod operation; // reads, writes and responses that may have to wait
+pub(crate) mod state_requests; // small requests to the cluster's state
 
 use rquickjs::{Ctx, Function, Object, Result};
 use wasip2::http::{
@@ -15,12 +16,11 @@ use crate::{
     ambient::{Taint, reach_host},
     convert::{Bytes, Text, define, type_error},
     event_loop::submit,
-    onrush::interpreter::call::StateRequest,
 };
 
 pub(crate) fn install<'js>(host: &Object<'js>) -> Result<()> {
     define(host, "startRequest", start_request)?;
-    define(host, "requestState", request_state)?;
+    define(host, "requestState", state_requests::start)?;
     define(host, "awaitResponse", |id: u32, callback: Function<'js>| submit(Operation::Response(id), callback))?;
     define(host, "read", |id: u32, callback: Function<'js>| submit(Operation::Read(id), callback))?;
     define(host, "write", |id: u32, bytes: Bytes, callback: Function<'js>| {
@@ -56,15 +56,6 @@ fn start_request(ctx: Ctx<'_>, method: Text, url: Text, headers: Vec<Text>) -> R
     let sink = request.body().ok().and_then(Sink::open).ok_or_else(|| type_error(&ctx, "cannot open the body"))?;
     let exchange = outgoing_handler::handle(request, None).map_err(|code| type_error(&ctx, &describe_error(&code)))?;
     Ok(vec![handles::insert(Handle::Exchange(exchange)), handles::insert(Handle::Sink(sink))])
-}
-
-/// Before the snapshot nothing is sent, and the callback is never called.
-fn request_state(method: Text, path: Text, list: Vec<Text>, body: Option<Bytes>, callback: Function<'_>) {
-    if reach_host(Taint::Request) {
-        let body = body.map(|bytes| bytes.0).unwrap_or_default();
-        let request = StateRequest::new(&method.0, &path.0, &headers::to_entries(&list, None), &body);
-        submit(Operation::State(request), callback);
-    }
 }
 
 fn describe_error(code: &ErrorCode) -> String {

@@ -13,7 +13,7 @@ use wasmtime_wasi_http::p2::body::HostIncomingBody;
 
 use super::{
     message::{HeaderList, encode_headers, parse_headers, whole_body},
-    state_request,
+    state_request::{self, StateRequests},
 };
 use crate::{
     host::Host,
@@ -41,6 +41,8 @@ pub(crate) struct SnapshotCall {
     headers: HeaderMap,
     body: Option<Body>,
     reply: ReplySlot,
+    /// `None` until the first one.
+    pub(super) state_requests: Option<Resource<StateRequests>>,
 }
 
 impl LinkedSnapshot {
@@ -64,12 +66,17 @@ impl SnapshotEntry {
     ) -> wasmtime::Result<()> {
         let url = absolute_url(&request)?;
         let (head, body) = request.into_parts();
-        store.data_mut().snapshot_call = Some(SnapshotCall { headers: head.headers, body: Some(body), reply });
+        let call = SnapshotCall { headers: head.headers, body: Some(body), reply, state_requests: None };
+        store.data_mut().snapshot_call = Some(call);
 
         let entry_point = self.0.typed::<(&str, &str), ()>(&*store)?;
         let outcome = entry_point.call_async(&mut *store, (head.method.as_str(), &url)).await;
-        store.data_mut().snapshot_call = None;
-        outcome
+        let call = store.data_mut().snapshot_call.take();
+        outcome?;
+        if let Some(requests) = call.and_then(|call| call.state_requests) {
+            store.data_mut().table().delete(requests)?;
+        }
+        Ok(())
     }
 }
 
@@ -108,7 +115,7 @@ pub(super) fn add_to_linker(linker: &mut Linker<Host>, max_header_bytes: usize) 
     })
 }
 
-fn current_call(host: &mut Host) -> wasmtime::Result<&mut SnapshotCall> {
+pub(super) fn current_call(host: &mut Host) -> wasmtime::Result<&mut SnapshotCall> {
     host.snapshot_call.as_mut().context("no call is running")
 }
 

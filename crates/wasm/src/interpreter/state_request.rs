@@ -1,94 +1,119 @@
-//! A snapshot's request to the cluster's state, whose two bodies are in memory.
+//! A snapshot's requests to the cluster's state, whose two bodies are in memory.
 
-use std::{
-    future::ready,
-    task::{self, Waker},
-};
+use std::future::ready;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use http::{HeaderMap, Request};
+use http::Request;
 use http_body_util::BodyExt as _;
+use tokio::task::{JoinError, JoinSet};
 use wasmtime::{
     StoreContextMut,
-    component::{LinkerInstance, Resource, ResourceType},
+    component::{ComponentType, LinkerInstance, Lower, Resource},
+    ensure,
 };
-use wasmtime_wasi::{
-    p2::{Pollable, subscribe},
-    runtime::{AbortOnDropJoinHandle, spawn},
-};
-use wasmtime_wasi_http::{Error as HttpError, WasiHttpView as _};
+use wasmtime_wasi::p2::{Pollable, subscribe};
+use wasmtime_wasi_http::{Error as HttpError, WasiBody, WasiHttpView as _};
 
-use super::message::{HeaderList, encode_headers, parse_headers, whole_body};
+use super::{
+    call::current_call,
+    message::{HeaderList, encode_headers, parse_headers, whole_body},
+};
 use crate::{guest_state::STATE_URL, host::Host};
+
+/// Limits the requests of a call whose responses it has not taken. The engine has this number too.
+const MAX_RUNNING: usize = 256;
 
 type Context<'a> = StoreContextMut<'a, Host>;
 
-/// The status, the encoded headers and the body, or a message for the function's author.
-type Outcome = Result<(u16, Vec<u8>, Bytes), String>;
+/// The id, the method, the path, the headers, the body, and whether the response's headers are needed.
+type StartArguments = (u32, String, String, HeaderList, Vec<u8>, bool);
 
-/// It runs in its own task, so that a guest that computes does not hold what other requests wait for.
-enum StateRequest {
-    Running(AbortOnDropJoinHandle<Outcome>),
-    Finished(Outcome),
+/// The error is a message for the function's author.
+type Outcome = Result<StateResponse, String>;
+
+#[derive(ComponentType, Lower)]
+#[component(record)]
+struct StateResponse {
+    status: u16,
+    headers: Vec<u8>,
+    body: Bytes,
+}
+
+/// The requests of one call, with their ids. Dropping it cancels them.
+#[derive(Default)]
+pub(super) struct StateRequests {
+    /// Each has its own task, so that a guest that computes does not hold what other requests wait for.
+    running: JoinSet<(u32, Outcome)>,
+    finished: Option<Result<(u32, Outcome), JoinError>>,
 }
 
 #[async_trait]
-impl Pollable for StateRequest {
+impl Pollable for StateRequests {
     async fn ready(&mut self) {
-        if let Self::Running(task) = self {
-            *self = Self::Finished(task.await);
+        if self.finished.is_none() {
+            self.finished = self.running.join_next().await;
         }
     }
 }
 
 pub(super) fn add_to_linker(linker: &mut LinkerInstance<'_, Host>, max_header_bytes: usize) -> wasmtime::Result<()> {
-    linker.resource("state-request", ResourceType::host::<StateRequest>(), |mut store, index| {
-        store.data_mut().table().delete(Resource::<StateRequest>::new_own(index))?;
-        Ok(())
+    linker.func_wrap("start-state-request", move |mut store: Context<'_>, arguments: StartArguments| {
+        start(store.data_mut(), arguments, max_header_bytes)
     })?;
-    linker.func_wrap(
-        "[constructor]state-request",
-        move |mut store: Context<'_>, (method, path, list, body): (String, String, HeaderList, Vec<u8>)| {
-            let host = store.data_mut();
-            let request = match parse_headers(host, list, max_header_bytes)? {
-                Some(headers) => start(host, &method, &path, headers, body),
-                None => StateRequest::Finished(Err("a header has a character that HTTP does not allow".to_owned())),
+    linker.func_wrap_async("take-state-response", |mut store: Context<'_>, (may_wait,): (bool,)| {
+        Box::new(async move {
+            let requests = open_requests(store.data_mut())?;
+            let StateRequests { running, finished } = store.data_mut().table().get_mut(&requests)?;
+            let next = match finished.take() {
+                None if may_wait => running.join_next().await,
+                None => running.try_join_next(),
+                finished => finished,
             };
-            Ok((host.table().push(request)?,))
-        },
-    )?;
-    linker.func_wrap(
-        "[method]state-request.subscribe",
-        |mut store: Context<'_>, (request,): (Resource<StateRequest>,)| {
-            Ok((subscribe(store.data_mut().table(), request)?,))
-        },
-    )?;
-    linker.func_wrap(
-        "[method]state-request.outcome",
-        |mut store: Context<'_>, (request,): (Resource<StateRequest>,)| {
-            let request = store.data_mut().table().get_mut(&request)?;
-            let _is_ready = request.ready().as_mut().poll(&mut task::Context::from_waker(Waker::noop()));
-            Ok((if let StateRequest::Finished(outcome) = request { Some(outcome.clone()) } else { None },))
-        },
-    )
+            Ok((next.transpose()?,))
+        })
+    })?;
+    linker.func_wrap("subscribe-state-responses", |mut store: Context<'_>, ()| {
+        let requests = open_requests(store.data_mut())?;
+        Ok((subscribe(store.data_mut().table(), requests)?,))
+    })
 }
 
-fn start(host: &mut Host, method: &str, path: &str, headers: HeaderMap, body: Vec<u8>) -> StateRequest {
-    let mut request =
-        match Request::builder().method(method).uri([STATE_URL, "/", path].concat()).body(whole_body(body)) {
-            Ok(request) => request,
-            Err(error) => return StateRequest::Finished(Err(error.to_string())),
-        };
-    *request.headers_mut() = headers;
+/// The requests of the current call. They are in the table, because a pollable can refer only to what is there.
+fn open_requests(host: &mut Host) -> wasmtime::Result<Resource<StateRequests>> {
+    if let Some(requests) = &current_call(host)?.state_requests {
+        return Ok(Resource::new_borrow(requests.rep()));
+    }
+    let requests = host.table().push(StateRequests::default())?;
+    Ok(Resource::new_borrow(current_call(host)?.state_requests.insert(requests).rep()))
+}
 
-    let sent = Box::into_pin(host.http().hooks.send_request(request, None, Box::new(ready(Ok(())))));
-    StateRequest::Running(spawn(async move {
-        let (response, _) = sent.await.map_err(describe_error)?;
+fn start(host: &mut Host, arguments: StartArguments, max_header_bytes: usize) -> wasmtime::Result<()> {
+    let (id, method, path, list, body, needs_headers) = arguments;
+    let request = match parse_headers(host, list, max_header_bytes)? {
+        Some(headers) => new_request(&method, &path, headers, body).map_err(|error| error.to_string()),
+        None => Err("a header has a character that HTTP does not allow".to_owned()),
+    };
+    let sent = request.map(|request| host.http().hooks.send_request(request, None, Box::new(ready(Ok(())))));
+    let receive = async move {
+        let (response, _) = Box::into_pin(sent?).await.map_err(describe_error)?;
         let (head, body) = response.into_parts();
-        let body = body.collect().await.map_err(describe_error)?;
-        Ok((head.status.as_u16(), encode_headers(&head.headers), body.to_bytes()))
-    }))
+        let headers = if needs_headers { encode_headers(&head.headers) } else { Vec::new() };
+        let body = body.collect().await.map_err(describe_error)?.to_bytes();
+        Ok(StateResponse { status: head.status.as_u16(), headers, body })
+    };
+
+    let requests = open_requests(host)?;
+    let running = &mut host.table().get_mut(&requests)?.running;
+    ensure!(running.len() < MAX_RUNNING, "bug: more than {MAX_RUNNING} requests to the cluster's state");
+    running.spawn(async move { (id, receive.await) });
+    Ok(())
+}
+
+fn new_request(method: &str, path: &str, headers: http::HeaderMap, body: Vec<u8>) -> http::Result<Request<WasiBody>> {
+    let mut request = Request::builder().method(method).uri([STATE_URL, "/", path].concat()).body(whole_body(body))?;
+    *request.headers_mut() = headers;
+    Ok(request)
 }
 
 fn describe_error(error: HttpError) -> String {

@@ -11,7 +11,6 @@ use super::{
     handles::{self, Handle, Source},
     headers,
 };
-use crate::onrush::interpreter::call::StateRequest;
 
 const MAX_READ_BYTES: u64 = 64 << 10;
 
@@ -20,7 +19,6 @@ pub(crate) enum Operation {
     Read(u32),
     Write { id: u32, bytes: Vec<u8>, written: usize },
     Response(u32),
-    State(StateRequest),
 }
 
 /// The value of a finished operation.
@@ -28,7 +26,6 @@ pub(crate) enum Output {
     Nothing,
     Chunk(Vec<u8>),
     Head { status: u16, headers: Vec<String>, body: u32 },
-    Whole { status: u16, headers: Vec<String>, body: Vec<u8> },
 }
 
 /// The error is a message for the function's author.
@@ -48,20 +45,12 @@ impl Operation {
                 (*written == bytes.len()).then_some(Ok(Output::Nothing))
             }),
             Self::Response(id) => try_receive(*id),
-            Self::State(request) => Some(request.outcome()?.map(|(status, lines, body)| Output::Whole {
-                status,
-                headers: headers::from_lines(&lines),
-                body,
-            })),
         }
     }
 
     /// The event after which it can continue. It must be dropped before JavaScript runs, which may close the handle.
     pub(crate) fn subscribe(&self) -> Option<Pollable> {
-        let id = match self {
-            Self::Read(id) | Self::Write { id, .. } | Self::Response(id) => id,
-            Self::State(request) => return Some(request.subscribe()),
-        };
+        let (Self::Read(id) | Self::Write { id, .. } | Self::Response(id)) = self;
         handles::with(*id, |handle| {
             Some(match handle? {
                 Handle::Source(source) => source.stream.subscribe(),
@@ -78,9 +67,6 @@ impl<'js> IntoJs<'js> for Output {
             Self::Nothing => Ok(Value::new_null(ctx.clone())),
             Self::Chunk(bytes) => TypedArray::new_copy(ctx.clone(), bytes).map(TypedArray::into_value),
             Self::Head { status, headers, body } => List((status, headers, body)).into_js(ctx),
-            Self::Whole { status, headers, body } => {
-                List((status, headers, TypedArray::new_copy(ctx.clone(), body)?)).into_js(ctx)
-            }
         }
     }
 }

@@ -4,7 +4,7 @@ import { host } from "../../host.js";
 import { concatenate } from "../../web/blob/bytes.js";
 import { Headers, Request, Response } from "../../web/fetch.js";
 import { encodeSegment, isBytes, readOptions } from "./input.js";
-import { expectText, sendSmall } from "./small-request.js";
+import { expectText, sendForText } from "./small-request.js";
 
 /** @typedef {string | number | null} Path A channel below the listed name; null or "" for that name itself. */
 /** @typedef {{ initial?: unknown, messages?: boolean, meta?: string, headers?: HeadersInit }} SubscribeOptions */
@@ -62,7 +62,7 @@ export function createChannel(name) {
       const { latest = false } = readOptions(options, ["latest"]);
       if (typeof latest !== "boolean") throw new TypeError("invalid latest: expected true or false");
       const target = `channels/${channelPath(name, path)}${latest ? "?latest=true" : ""}`;
-      return JSON.parse(await sendSmall("POST", target, [], host.encodeText(toText(value)), expectText));
+      return JSON.parse(await sendForText("POST", target, [], host.encodeText(toText(value)), expectText));
     },
 
     /**

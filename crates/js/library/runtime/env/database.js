@@ -3,7 +3,7 @@
 import { host } from "../../host.js";
 import { isBytes, readOptions } from "./input.js";
 import { parseError } from "./platform.js";
-import { sendSmall } from "./small-request.js";
+import { sendForText } from "./small-request.js";
 
 /** @typedef {{ rows: Record<string, unknown>[], fields: { name: string, dataTypeID: number }[] }} Result */
 /** @typedef {{ isolationLevel?: string, readOnly?: boolean, deferrable?: boolean }} TransactionOptions */
@@ -34,7 +34,7 @@ export function createDatabase(name) {
      */
     async query(text, parameters) {
       const content = host.encodeText(toStatement(text, parameters));
-      return decodeBytes(await sendSmall("POST", path, [], content, readDocument));
+      return decodeBytes(await sendForText("POST", path, [], content, readDocument));
     },
 
     /**
@@ -48,7 +48,7 @@ export function createDatabase(name) {
       }
       const queries = statements.map((entry) => (Array.isArray(entry) ? toStatement(...entry) : toStatement(entry)));
       const content = host.encodeText(`{"queries":[${queries}]}`);
-      const { results } = await sendSmall("POST", path, toHeaders(options), content, readDocument);
+      const { results } = await sendForText("POST", path, toHeaders(options), content, readDocument);
       return results.map(decodeBytes);
     },
   };
@@ -117,10 +117,9 @@ function toHeaders(options) {
 
 /**
  * @param {number} status
- * @param {import("../../host-api").Bytes} content
+ * @param {string} text
  */
-function readDocument(status, content) {
-  const text = host.decodeText(content);
+function readDocument(status, text) {
   if (status <= 299) return JSON.parse(text);
 
   const error = parseError(status, text);

@@ -8,7 +8,7 @@ import { toBytes } from "../../web/idl.js";
 import { decodeCursor, encodeCursor } from "./cursor.js";
 import { checkContent, checkPageSize, encodeSegment, formatSeconds, isBytes, readOptions } from "./input.js";
 import { mapConcurrently, send, withQuery } from "./platform.js";
-import { expectText, sendSmall } from "./small-request.js";
+import { expectText, sendForText, sendSmall } from "./small-request.js";
 
 /** @typedef {import("../../host-api").Bytes} Bytes */
 /** @typedef {string | { type?: string, cacheTtl?: number }} ReadOptions */
@@ -49,9 +49,10 @@ export function createKvNamespace(store) {
   const read = async (keys, options, wrap) => {
     const reader = options === undefined ? READERS.text : findReader(options);
     if (Array.isArray(keys)) return readMany(storePath, keys, reader, wrap);
+    if (reader === READERS.text && !wrap) return await sendForText("GET", keyPath(keys), [], null, toTextOrNull);
     return await sendSmall("GET", keyPath(keys), [], null, (status, content, list) => {
       if (status === 404) return wrap ? wrap(null, null) : null;
-      if (status !== 200) expectText(status, content);
+      if (status !== 200) expectText(status, host.decodeText(content));
       return wrap ? wrap(reader(content), Number(getHeader(list, "etag")?.slice(1, -1))) : reader(content);
     });
   };
@@ -108,10 +109,15 @@ export function createKvNamespace(store) {
      * @param {number} [amount]
      * @param {Expiry} [options]
      */
-    async increment(key, amount = 1, options = undefined) {
-      let path = `${keyPath(key)}?add=${amount === 1 ? "1" : encodeURIComponent(amount)}`;
-      if (options !== undefined) path = withTtl(path, "&", readOptions(options, ["expiration", "expirationTtl"]));
-      return +(await sendSmall("POST", path, [], null, expectText));
+    increment(key, amount = 1, options = undefined) {
+      // Not `async`, which would add a second promise.
+      try {
+        let path = `${keyPath(key)}?add=${amount === 1 ? "1" : encodeURIComponent(amount)}`;
+        if (options !== undefined) path = withTtl(path, "&", readOptions(options, ["expiration", "expirationTtl"]));
+        return sendForText("POST", path, [], null, toSum);
+      } catch (error) {
+        return Promise.reject(error);
+      }
     },
   };
 }
@@ -122,6 +128,22 @@ export function createKvNamespace(store) {
  */
 function toEntry(value, revision) {
   return { value, metadata: null, cacheStatus: null, revision };
+}
+
+/**
+ * @param {number} status
+ * @param {string} text
+ */
+function toTextOrNull(status, text) {
+  return status === 404 ? null : expectText(status, text);
+}
+
+/**
+ * @param {number} status
+ * @param {string} text
+ */
+function toSum(status, text) {
+  return +expectText(status, text);
 }
 
 /** @param {unknown} value */
@@ -139,20 +161,20 @@ function isPrimitive(value) {
  * @returns {Promise<boolean | undefined>}
  */
 function write(method, path, condition, body) {
-  /** @type {(status: number, content: Bytes) => boolean | undefined} */
-  const convert = (status, content) => {
+  /** @type {(status: number, text: string) => boolean | undefined} */
+  const convert = (status, text) => {
     if (status === PRECONDITION_FAILED) return false;
-    if (status !== 204) expectText(status, content);
+    expectText(status, text);
     return condition && true;
   };
   const list = condition ?? [];
-  if (body === null) return sendSmall(method, path, list, null, convert);
-  if (typeof body === "string") return sendSmall(method, path, list, host.encodeText(body), convert);
+  if (body === null) return sendForText(method, path, list, null, convert);
+  if (typeof body === "string") return sendForText(method, path, list, host.encodeText(body), convert);
   // A copy, because the request may have to wait for its turn.
-  if (isBytes(body)) return sendSmall(method, path, list, new Uint8Array(toBytes(body)), convert);
+  if (isBytes(body)) return sendForText(method, path, list, new Uint8Array(toBytes(body)), convert);
 
   const sent = send(method, path, { headers: list.length > 0 ? { [list[0]]: list[1] } : {}, body });
-  return sent.then(async (response) => convert(response.status, await response.bytes()));
+  return sent.then(async (response) => convert(response.status, await response.text()));
 }
 
 /**
@@ -225,7 +247,7 @@ function toKeyParameter(key) {
  * @returns {Promise<KeyPage>}
  */
 async function readPage(path) {
-  return JSON.parse(await sendSmall("GET", path, [], null, expectText));
+  return JSON.parse(await sendForText("GET", path, [], null, expectText));
 }
 
 /**

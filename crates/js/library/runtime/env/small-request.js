@@ -1,4 +1,4 @@
-// Requests below `$ONRUSH_STATE_URL` whose bodies are in memory. They use the engine's callbacks directly: `Request`,
+// Requests below `$ONRUSH_STATE_URL` whose bodies are in memory. They use the engine directly: `Request`,
 // `Response`, streams and their promises would cost twice as much as a whole call that does nothing.
 
 import { host } from "../../host.js";
@@ -10,13 +10,12 @@ import { parseError, platformUrl } from "./platform.js";
 
 /** @typedef {import("../../host-api").Bytes} Bytes */
 /** @typedef {import("../../host-api").HeaderList} HeaderList */
+/** @typedef {[status: number, content: Bytes, list: HeaderList]} WholeResponse */
 
 /**
  * @template Result
  * @typedef {(status: number, content: Bytes, list: HeaderList) => Result} Converter
  */
-
-/** @typedef {import("../../host-api").Completion<[status: number, list: HeaderList, content: Bytes]>} Completion */
 
 /** A larger body is streamed to the node. */
 const MAX_WHOLE_BYTES = 64 << 10;
@@ -32,33 +31,37 @@ const MAX_WHOLE_BYTES = 64 << 10;
  * @returns {Promise<Result>}
  */
 export function sendSmall(method, path, list, content, convert) {
-  const limit = requestLimit();
-  const handles = content ? UPLOAD_HANDLES : REQUEST_HANDLES;
+  if (isDirect(content)) return host.requestState(method, path, list, content, convert, false);
+  return sendInTurn(method, path, list, content).then((response) => convert(...response));
+}
 
-  /** @type {(resolve: (result: Result) => void, reject: (error: unknown) => void) => void} */
-  const start = (resolve, reject) => {
-    /** @type {Completion} */
-    const finish = (error, response) => {
-      try {
-        if (error === undefined) resolve(convert(response[0], response[2], response[1]));
-        else reject(networkError(platformUrl(path), error));
-      } catch (thrown) {
-        reject(thrown);
-      }
-      limit.release(handles);
-    };
+/**
+ * The same for a response that is text. It is cheaper, because `convert` gets no headers.
+ * @template Result
+ * @param {string} method
+ * @param {string} path
+ * @param {HeaderList} list
+ * @param {Uint8Array | null} content
+ * @param {(status: number, text: string) => Result} convert
+ * @returns {Promise<Result>}
+ */
+export function sendForText(method, path, list, content, convert) {
+  if (isDirect(content)) return host.requestState(method, path, list, content, convert, true);
+  return sendInTurn(method, path, list, content).then(([status, bytes]) => convert(status, host.decodeText(bytes)));
+}
 
-    const isDirect = settings.variables[STATE_URL_VARIABLE] === undefined && (content?.length ?? 0) <= MAX_WHOLE_BYTES;
-    try {
-      (isDirect ? host.requestState : sendAsStream)(method, path, list, content, finish);
-    } catch (error) {
-      limit.release(handles);
-      reject(networkError(platformUrl(path), /** @type {Error} */ (error).message));
-    }
-  };
+/** @param {Uint8Array | null} content */
+function isDirect(content) {
+  return settings.variables[STATE_URL_VARIABLE] === undefined && (content?.length ?? 0) <= MAX_WHOLE_BYTES;
+}
 
-  const turn = limit.acquire(handles);
-  return turn ? turn.then(() => new Promise(start)) : new Promise(start);
+/**
+ * Called by the engine for a request that has no response.
+ * @param {string} reason
+ * @returns {never}
+ */
+export function throwStateFailure(reason) {
+  throw networkError(platformUrl(""), reason);
 }
 
 /**
@@ -66,34 +69,57 @@ export function sendSmall(method, path, list, content, convert) {
  * @param {string} path
  * @param {HeaderList} list
  * @param {Uint8Array | null} content
- * @param {Completion} finish
+ * @returns {Promise<WholeResponse>}
  */
-function sendAsStream(method, path, list, content, finish) {
+async function sendInTurn(method, path, list, content) {
+  const limit = requestLimit();
+  const handles = content ? UPLOAD_HANDLES : REQUEST_HANDLES;
+  const turn = limit.acquire(handles);
+  if (turn) await turn;
+  try {
+    return await sendAsStream(method, path, list, content);
+  } catch (error) {
+    return throwStateFailure(/** @type {Error} */ (error).message);
+  } finally {
+    limit.release(handles);
+  }
+}
+
+/**
+ * @param {string} method
+ * @param {string} path
+ * @param {HeaderList} list
+ * @param {Uint8Array | null} content
+ * @returns {Promise<WholeResponse>}
+ */
+function sendAsStream(method, path, list, content) {
   const [exchange, sink] = host.startRequest(method, platformUrl(path), list);
   if (content) host.write(sink, content, (error) => (error ? host.close : host.finishBody)(sink));
   else host.finishBody(sink);
 
-  host.awaitResponse(exchange, (error, head) => {
-    if (error !== undefined) return finish(error, /** @type {never} */ (undefined));
-    /** @type {Bytes[]} */
-    const chunks = [];
-    /** @type {import("../../host-api").Completion<Bytes | null>} */
-    const receive = (failure, chunk) => {
-      if (!chunk) return finish(failure, [head[0], head[1], concatenate(chunks)]);
-      chunks.push(chunk);
+  return new Promise((resolve, reject) => {
+    host.awaitResponse(exchange, (error, head) => {
+      if (error !== undefined) return reject(new Error(error));
+      /** @type {Bytes[]} */
+      const chunks = [];
+      /** @type {import("../../host-api").Completion<Bytes | null>} */
+      const receive = (failure, chunk) => {
+        if (failure !== undefined) return reject(new Error(failure));
+        if (!chunk) return resolve([head[0], concatenate(chunks), head[1]]);
+        chunks.push(chunk);
+        host.read(head[2], receive);
+      };
       host.read(head[2], receive);
-    };
-    host.read(head[2], receive);
+    });
   });
 }
 
 /**
  * The text of a successful response. Throws the error of any other.
  * @param {number} status
- * @param {Bytes} content
+ * @param {string} text
  */
-export function expectText(status, content) {
-  const text = host.decodeText(content);
+export function expectText(status, text) {
   if (status > 299) throw parseError(status, text);
   return text;
 }
