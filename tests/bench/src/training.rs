@@ -14,7 +14,7 @@ use crate::{
 /// How many calls the row `backlog` accepts and then runs.
 pub(crate) const WAITING_CALLS: usize = 30_000;
 /// Rows that run as they are. Code that no workload reaches is optimised for size.
-const WHOLE_ROWS: [&str; 5] = ["program", "overload", "backlog", "files", "visitors"];
+const WHOLE_ROWS: [&str; 6] = ["program", "overload", "backlog", "files", "visitors", "counter"];
 const CALL_TURNS: usize = 3;
 const LABEL: &str = "instrumented";
 
