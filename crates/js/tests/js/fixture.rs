@@ -36,6 +36,7 @@ impl RecordedLog {
 
 pub(crate) struct JsFixture {
     runtime: Arc<JsRuntime>,
+    pub(crate) wasm: Arc<WasmRuntime>,
     pub(crate) log: Arc<RecordedLog>,
     /// The settings of the next function.
     pub(crate) spec: FunctionSpec,
@@ -66,7 +67,8 @@ impl JsFixture {
         let _lock = lock_shared_cache();
         let wasm = WasmRuntime::new(config, tokio::runtime::Handle::current(), shared_cache()).unwrap();
         Self {
-            runtime: JsRuntime::new(wasm, engine),
+            runtime: JsRuntime::new(Arc::clone(&wasm), engine),
+            wasm,
             log: Arc::default(),
             spec: FunctionSpec::new(RuntimeKind::Js, ArtifactRef { digest: Digest([0; 32]), size: 1 }),
             secret: "",
@@ -76,7 +78,7 @@ impl JsFixture {
 
     /// Keeps the project and the cache, as an upgraded node does.
     pub(crate) fn restart(&mut self, engine: InterpreterSource) {
-        self.runtime = Self::with(Config::default(), engine).runtime;
+        Self { runtime: self.runtime, wasm: self.wasm, .. } = Self::with(Config::default(), engine);
     }
 
     /// Adds a file to the project.

@@ -9,5 +9,6 @@ mod modules; // the order of modules, and links between their formats
 mod outgoing; // `fetch` to a real server
 mod refusals; // what a deploy refuses
 mod snapshots; // what a snapshot may contain
+mod state_requests; // requests to a store, beside timers and the end of a call
 mod warm_up; // requests before the snapshot
 mod workers; // service workers, and their streams
