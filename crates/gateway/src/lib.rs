@@ -40,3 +40,6 @@ pub use self::{
     gateway::{Gateway, GatewayDependencies, StandaloneFunction},
     health::HealthCheck,
 };
+
+#[cfg(test)]
+mod tests;

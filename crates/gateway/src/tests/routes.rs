@@ -6,12 +6,12 @@ use bytes::Bytes;
 use http::Response;
 use http_body_util::Full;
 use hyper_util::{client::legacy::Client, rt::TokioExecutor};
-use onrush_gateway::{Config, Gateway, StandaloneFunction};
 use onrush_invoke::{Body, CallTarget, Invocation, Invoke, InvokeError};
 use onrush_types::{Code, Limits, Revision, VersionNumber};
 use serde_json::json;
 
-use crate::harness::{FakeFunction, echo, read_to_close, read_until, serve, start_gateway};
+use super::harness::{FakeFunction, echo, read_to_close, read_until, serve, start_gateway};
+use crate::{Config, Gateway, StandaloneFunction};
 
 #[tokio::test]
 async fn a_function_is_called_by_its_name_and_sees_the_rest_of_the_path() {

@@ -1,11 +1,11 @@
 //! Filters of a route also apply to other spellings of its path, and keep their counters.
 
 use http_body_util::Full;
-use onrush_gateway::Config;
 use serde_json::{Value, json};
 use sha2::Digest as _;
 
-use crate::harness::{TestGateway, TestResponse, echo, start_gateway};
+use super::harness::{TestGateway, TestResponse, echo, start_gateway};
+use crate::Config;
 
 fn auth(keys: &[&str]) -> Value {
     let hash = |key: &&str| onrush_types::Digest(sha2::Sha256::digest(key).into()).to_string();

@@ -2,11 +2,11 @@
 
 use http::Response;
 use http_body_util::Full;
-use onrush_gateway::Config;
 use onrush_invoke::Body;
 use serde_json::json;
 
-use crate::harness::{Joined, TestGateway, TestResponse, start_gateway};
+use super::harness::{Joined, TestGateway, TestResponse, start_gateway};
+use crate::Config;
 
 /// Starts a gateway with a cache, and the route `/r/{tenant}/x` with these filters.
 async fn start(config: Config, filters: serde_json::Value) -> TestGateway {

@@ -2,12 +2,12 @@
 
 use http_body_util::Full;
 use onrush_catalog::Command;
-use onrush_gateway::Config;
 use onrush_trust::Authenticator;
 use onrush_types::{EncryptedValue, FunctionName, KeyId, Label, SecretName};
 use serde_json::json;
 
-use crate::harness::{TestGateway, TestResponse, echo, start_private_gateway};
+use super::harness::{TestGateway, TestResponse, echo, start_private_gateway};
+use crate::Config;
 
 /// That of the example in GitHub's documentation.
 const SIGNATURE: &str = "sha256=757107ea0eb2509fc211221cce984b8a37570b6d7586c22c46f4379c8b043e17";

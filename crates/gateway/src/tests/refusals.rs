@@ -9,7 +9,6 @@ use std::{
 };
 
 use http::Response;
-use onrush_gateway::Config;
 use onrush_invoke::{Body, Invocation, InvokeError};
 use onrush_types::Code;
 use tokio::{
@@ -17,7 +16,8 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use crate::harness::{TestGateway, start_gateway, wait_until};
+use super::harness::{TestGateway, start_gateway, wait_until};
+use crate::Config;
 
 /// Starts a gateway whose calls are all refused, and which delays refusals above one per second and core. Also
 /// returns the number of cores, so of refusals that are answered at once.

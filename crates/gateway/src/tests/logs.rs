@@ -8,16 +8,16 @@ use std::{
 use bytes::Bytes;
 use http::Response;
 use http_body_util::Full;
-use onrush_gateway::Config;
 use onrush_invoke::{Body, Invocation, InvokeError};
 use onrush_types::{CallOutcome, Code};
 use serde_json::{Value, json};
 use tokio::{io::AsyncWriteExt as _, sync::Notify};
 use tracing::subscriber::DefaultGuard;
 
-use crate::harness::{
+use super::harness::{
     TestGateway, body_channel, echo, read_to_close, read_until, start_gateway, start_private_gateway, wait_until,
 };
+use crate::Config;
 
 /// The log lines of the current thread, on which a test and its gateway run.
 #[derive(Clone, Default)]

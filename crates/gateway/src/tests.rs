@@ -1,6 +1,6 @@
 //! The gateway over real sockets, with a fake function behind it.
-
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "helpers of tests fail by panicking")]
+//!
+//! As a program of their own, these tests would make each change compile the crate twice and link it twice.
 
 mod aliases;
 mod async_calls;

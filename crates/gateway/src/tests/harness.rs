@@ -20,7 +20,6 @@ use hyper_util::{
 };
 use onrush_async_calls::{CallQueue, Webhooks};
 use onrush_catalog::{CatalogStore, Command, Proposal, fake::FakeStore};
-use onrush_gateway::{CallRecord, CallSink, Config, Gateway, GatewayDependencies, HealthCheck};
 use onrush_invoke::{
     Body, BodyError, CallTarget, Deadline, Invocation, Invoke, InvokeError, JoinFuture, LoadReport, Reply, SharingKey,
     SharingOptions,
@@ -41,6 +40,8 @@ use tokio::{
     task::JoinHandle,
 };
 use tokio_util::sync::CancellationToken;
+
+use crate::{CallRecord, CallSink, Config, Gateway, GatewayDependencies, HealthCheck};
 
 /// Health checks that a test can fail.
 #[derive(Default)]
@@ -416,8 +417,9 @@ pub(crate) async fn read_until(stream: &mut TcpStream, wanted: &str) -> String {
 
 pub(crate) async fn wait_until(condition: impl Fn() -> bool) {
     let wait = async {
+        let mut checks = tokio::time::interval(Duration::from_millis(1));
         while !condition() {
-            tokio::task::yield_now().await;
+            checks.tick().await;
         }
     };
     tokio::time::timeout(Duration::from_secs(10), wait).await.expect("the condition holds in time");

@@ -1,11 +1,11 @@
 //! Aliases: the weighted choice of a version for each call.
 
 use onrush_catalog::Command;
-use onrush_gateway::Config;
 use onrush_types::{FunctionName, VersionNumber};
 use serde_json::json;
 
-use crate::harness::{TestGateway, echo, start_gateway};
+use super::harness::{TestGateway, echo, start_gateway};
+use crate::Config;
 
 fn hello() -> FunctionName {
     FunctionName::new("default".parse().unwrap(), "hello".parse().unwrap())

@@ -4,7 +4,6 @@ use std::{sync::Arc, time::Duration};
 
 use http_body_util::Full;
 use onrush_async_calls::{Dispatcher, fake::view_of_nodes};
-use onrush_gateway::Config;
 use onrush_invoke::{Invoke, InvokeError};
 use onrush_trust::Authenticator;
 use onrush_types::{ClusterView, Code};
@@ -12,7 +11,8 @@ use serde_json::json;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::harness::{TestGateway, TestResponse, echo, start_gateway, start_private_gateway};
+use super::harness::{TestGateway, TestResponse, echo, start_gateway, start_private_gateway};
+use crate::Config;
 
 /// Runs the accepted calls with the gateway's function, as long as the result is kept.
 fn run_calls(gateway: &TestGateway) -> watch::Sender<Arc<ClusterView>> {

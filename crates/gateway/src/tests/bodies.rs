@@ -6,12 +6,12 @@ use bytes::Bytes;
 use http::Response;
 use http_body_util::BodyExt;
 use hyper_util::{client::legacy::Client, rt::TokioExecutor};
-use onrush_gateway::Config;
 use onrush_invoke::{Body, Invocation, InvokeError};
 use onrush_types::FunctionSpec;
 use tokio::io::AsyncWriteExt;
 
-use crate::harness::{body_channel, echo, read_to_close, read_until, start_gateway};
+use super::harness::{body_channel, echo, read_to_close, read_until, start_gateway};
+use crate::Config;
 
 /// Answers with the length of the request's body.
 async fn answer_length(call: Invocation) -> Result<Response<Body>, InvokeError> {

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use http::header::AUTHORIZATION;
 use http_body_util::Full;
 use onrush_catalog::CatalogStore as _;
-use onrush_gateway::Config;
 use onrush_trust::{Authenticator, OidcIssuer};
 use serde_json::json;
 use tokio::{
@@ -14,7 +13,8 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use crate::harness::{echo, start_private_gateway, wait_until};
+use super::harness::{echo, start_private_gateway, wait_until};
+use crate::Config;
 
 /// Signed with `crates/filters/src/filter/auth/keys/ec.pem`, a key made for tests, and good until the year 2100: for
 /// `onrush`, and for another service of the same provider.

@@ -7,7 +7,6 @@ use http::{
     header::{ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_REQUEST_METHOD, CACHE_CONTROL, CONTENT_TYPE, ORIGIN, RANGE},
 };
 use http_body_util::Full;
-use onrush_gateway::Config;
 use onrush_invoke::Body;
 use onrush_kv::fake::FakeKeyValueStore;
 use onrush_seams::SystemClock;
@@ -15,7 +14,8 @@ use onrush_store_api::{ClusterState, StateAccess, StoreScope, fake::FakeObjectSt
 use onrush_trust::Authenticator;
 use serde_json::{Value, json};
 
-use crate::harness::{TestGateway, TestResponse, echo, read_to_close, start_gateway, start_private_gateway};
+use super::harness::{TestGateway, TestResponse, echo, read_to_close, start_gateway, start_private_gateway};
+use crate::Config;
 
 /// A URL for `cat.png`, as the API returns it. All fake stores have the same keys.
 async fn sign(query: &str) -> String {

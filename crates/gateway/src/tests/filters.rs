@@ -10,13 +10,13 @@ use std::{
 
 use http::Response;
 use http_body_util::Full;
-use onrush_gateway::Config;
 use onrush_invoke::{Body, Invocation, InvokeError, SharingOptions, SharingScope};
 use onrush_types::{Code, FunctionSpec, VersionNumber};
 use serde_json::json;
 use sha2::Digest as _;
 
-use crate::harness::{TestGateway, TestResponse, echo, read_to_close, read_until, start_gateway};
+use super::harness::{TestGateway, TestResponse, echo, read_to_close, read_until, start_gateway};
+use crate::Config;
 
 fn idempotent(spec: &mut FunctionSpec) {
     spec.idempotent = true;
@@ -174,7 +174,7 @@ async fn a_rate_limit_per_key_counts_only_authenticated_requests() {
 #[tokio::test]
 async fn a_concurrency_permit_is_held_until_the_last_byte_of_the_reply() {
     let gateway = start_with_filters(json!([{ "use": "concurrency-limit", "limit": 1 }]), |_| async {
-        let (sender, body) = crate::harness::body_channel();
+        let (sender, body) = super::harness::body_channel();
         sender.send(Ok("first".into())).await.unwrap();
         tokio::spawn(async move { sender.closed().await });
         Ok(Response::new(Body::stream(body)))

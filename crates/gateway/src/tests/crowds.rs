@@ -2,12 +2,12 @@
 
 use http::Response;
 use http_body_util::Full;
-use onrush_gateway::Config;
 use onrush_invoke::Body;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
-use crate::harness::{TestGateway, TestResponse, start_gateway};
+use super::harness::{TestGateway, TestResponse, start_gateway};
+use crate::Config;
 
 async fn start() -> TestGateway {
     let gateway = start_gateway(Config::default(), async |_| Ok(Response::new(Body::from("called")))).await;

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use http::Response;
-use onrush_gateway::Config;
 use onrush_invoke::{Body, Invocation, InvokeError, UPGRADE};
 use onrush_types::{FunctionSpec, RuntimeKind};
 use serde_json::json;
 use tokio::io::AsyncWriteExt as _;
 
-use crate::harness::{TestGateway, read_to_close, read_until, start_gateway};
+use super::harness::{TestGateway, read_to_close, read_until, start_gateway};
+use crate::Config;
 
 /// Accepts every upgrade, and sends all bytes back. `x-shared` tells whether the reply may be shared.
 async fn accept_upgrade(call: Invocation) -> Result<Response<Body>, InvokeError> {

@@ -11,14 +11,14 @@ use std::{
 use bytes::Bytes;
 use http::Response;
 use http_body_util::{BodyExt, Full};
-use onrush_gateway::Config;
 use onrush_invoke::{Body, BodyError, Invocation, InvokeError, Reached};
 use onrush_types::{Code, FunctionSpec};
 use tokio::time::Instant;
 
-use crate::harness::{
+use super::harness::{
     RunningCall, TestGateway, body_channel, echo, read_to_close, read_until, start_gateway, wait_until,
 };
+use crate::Config;
 
 async fn never_answer(_: Invocation) -> Result<Response<Body>, InvokeError> {
     std::future::pending().await
