@@ -278,7 +278,8 @@ test_crate() {
   local package runner=(cargo test --tests)
   package=$(basename -- "$1")
   [[ $package == onrush* ]] || package=onrush-$package
-  if cargo nextest --version >/dev/null 2>&1; then runner=(cargo nextest run); fi
+  # Real nodes need the schedule in .config/nextest.toml. Elsewhere, a process per test costs as much as the tests.
+  if [[ $package == onrush ]] && cargo nextest --version >/dev/null 2>&1; then runner=(cargo nextest run); fi
   # tests/features says why it is selected too. The tested crate is the one that changes, so it is incremental.
   exec "${runner[@]}" --locked -p "$package" -p onrush-features \
     --config "profile.dev.package.$package.incremental=true" "${@:2}"
