@@ -52,6 +52,14 @@ async fn a_hot_buffer_is_sent_from_its_file_and_a_copy_of_it_is_not() {
     assert!(transfer(&cache, Bytes::copy_from_slice(&buffer)).await.starts_with(b"<\0\x01"));
 }
 
+#[test]
+fn only_a_buffer_above_16_kib_gets_a_file() {
+    let cache = Arc::<SendfileCache>::default();
+    for (size, gets_file) in [(16 << 10, false), ((16 << 10) + 1, true)] {
+        assert_eq!(make_hot(&cache, &cache.register(patterned(size))).is_some(), gets_file, "{size} bytes");
+    }
+}
+
 #[tokio::test]
 async fn a_client_that_disconnects_fails_the_write() {
     let cache = Arc::default();
