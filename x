@@ -295,6 +295,12 @@ run_test() {
 
 verb=${1:-help}
 (($#)) && shift
+# The verbs look for the word `--binary`, to know whether they have to build.
+arguments=()
+for argument; do
+  if [[ $argument == --binary=* ]]; then arguments+=(--binary "${argument#*=}"); else arguments+=("$argument"); fi
+done
+set -- "${arguments[@]}"
 export ONRUSH_X_TARGET=$target ONRUSH_X_CACHE=$cache
 # Downloads may need the proxy, but it cannot reach the servers that tests start.
 if [[ -n ${http_proxy:-}${HTTP_PROXY:-}${https_proxy:-}${HTTPS_PROXY:-}${all_proxy:-}${ALL_PROXY:-} ]]; then
