@@ -55,7 +55,7 @@ build_with_profile() {
   build -Cprofile-generate
   cargo build --release --locked -p onrush-bench
 
-  say "training it for about five minutes (step 2 of 3)"
+  say "training it for about eight minutes (step 2 of 3)"
   rm -rf "$profiles"
   # Thousands of connections on both sides.
   ulimit -n "$(ulimit -Hn)" || true
