@@ -2,15 +2,18 @@
 
 use bytesize::ByteSize;
 use onrush_catalog::{Command, Proposal};
-use onrush_raft::StateMachine as _;
+use onrush_raft::{SnapshotSize, StateMachine as _};
 use onrush_types::{Code, CodedError};
 use tracing::debug;
 
 use crate::{Consensus, catalog_state::CatalogState};
 
-/// The catalog is full at this part of the largest snapshot. It is measured whenever a snapshot is built. What is
-/// added until the next one, up to `snapshot-every` entries of `batch-bytes`, fits into the rest.
+/// The catalog is full at this part of the largest snapshot. It is measured whenever a snapshot is built.
 const FULL_AT_DIVISOR: u64 = 4;
+
+/// Snapshots pause between builds, and a disk may stall. Additions wait once the changes that no snapshot has measured
+/// are this many times the limit, so that the catalog still fits into the largest snapshot.
+const MAX_UNMEASURED_FACTOR: u64 = 2;
 
 impl Consensus {
     /// Refuses a proposal that is too large for one entry of the log.
@@ -34,25 +37,55 @@ impl Consensus {
     pub(crate) async fn check_catalog_size(&self, proposal: &Proposal) -> Result<(), CodedError> {
         let limit = self.config.storage.max_snapshot.0 / FULL_AT_DIVISOR;
         let snapshot = self.group.snapshot_size();
-        if snapshot.bytes < limit || !proposal.command.grows_catalog() {
+        if snapshot.bytes.max(snapshot.later_bytes) < limit || !proposal.command.grows_catalog() {
             return Ok(());
         }
         let catalog = self.catalog.borrow().clone();
         if catalog.preview(proposal).revision == catalog.revision {
             return Ok(());
         }
-        // Something may have been removed since the last snapshot.
+        // The catalog may have grown or shrunk since the last snapshot.
         if snapshot.last_index < self.group.applied_index()
             && let Err(error) = self.group.build_snapshot().await
         {
             debug!(%error, "catalog cannot be measured again");
         }
+        check_space(snapshot, limit)
+    }
+}
+
+fn check_space(snapshot: SnapshotSize, limit: u64) -> Result<(), CodedError> {
+    if snapshot.bytes >= limit {
         let why = format!(
             "the catalog has {} and is full from {} on (a quarter of `max-snapshot` in [tune.consensus.storage]). \
              Remove unused functions, releases, routes or secrets, and try again in a minute",
             ByteSize(snapshot.bytes),
             ByteSize(limit),
         );
-        Err(CodedError { code: Code::TooLarge, why })
+        return Err(CodedError { code: Code::TooLarge, why });
+    }
+    if snapshot.later_bytes >= limit * MAX_UNMEASURED_FACTOR {
+        let why = format!(
+            "the catalog has received {} of changes since its size was measured, and may be full; try again in a minute",
+            ByteSize(snapshot.later_bytes),
+        );
+        return Err(CodedError { code: Code::Unavailable, why });
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn additions_wait_while_snapshots_are_far_behind() {
+        let code = |bytes, later_bytes| {
+            check_space(SnapshotSize { bytes, last_index: 1, later_bytes }, 100).map_err(|refusal| refusal.code)
+        };
+        assert_eq!(code(99, 199), Ok(()));
+        assert_eq!(code(0, 200), Err(Code::Unavailable));
+        assert_eq!(code(100, 0), Err(Code::TooLarge));
+        assert_eq!(code(100, 200), Err(Code::TooLarge));
     }
 }

@@ -343,7 +343,7 @@ async fn a_change_that_is_too_large_is_refused() {
 async fn a_full_catalog_accepts_nothing_more_until_something_is_removed() {
     let mut cluster = TestCluster::new(1, 1).await;
     let storage = StorageConfig { max_snapshot: ByteSize::kib(256), ..StorageConfig::default() };
-    cluster.config = Config { snapshot_every: 5, storage, ..Config::default() };
+    cluster.config = Config { storage, ..Config::default() };
     let node = cluster.start(0).await.unwrap();
     let mut catalog = node.consensus.watch();
     let _formed = timeout(TIMEOUT, catalog.wait_for(|catalog| catalog.cluster.is_some())).await.unwrap().is_ok();
@@ -356,11 +356,15 @@ async fn a_full_catalog_accepts_nothing_more_until_something_is_removed() {
     };
     let mut taken = 0;
     let refusal = loop {
-        match put(taken).await.unwrap().outcome {
+        let settled = || async {
+            let outcome = put(taken).await.unwrap().outcome;
+            (!matches!(&outcome, Outcome::Refused(refusal) if refusal.code == Code::Unavailable)).then_some(outcome)
+        };
+        match wait_for("a measured catalog", settled).await {
             Outcome::Refused(refusal) => break refusal,
             _ => taken += 1,
         }
-        assert!(taken < 100, "1.6 MiB exceed the limit");
+        assert!(taken < 16, "the catalog no longer fits into the largest snapshot");
     };
     assert_eq!(refusal.code, Code::TooLarge, "{refusal}");
     assert!(taken >= 4, "64 KiB have room for more than {taken} functions");

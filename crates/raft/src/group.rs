@@ -242,9 +242,10 @@ impl<S: StateMachine> RaftGroup<S> {
         Arc::strong_count(&self.receiving) > 1 || (lag > self.config.caught_up_lag && self.has_quorum())
     }
 
-    /// The size of the latest snapshot, 0 before the first, and the index of its last entry.
+    /// The size of the latest snapshot, 0 before the first, and of the log that follows it.
     pub fn snapshot_size(&self) -> SnapshotSize {
-        SnapshotSize { bytes: self.snapshot.bytes(), last_index: self.snapshot.last_index() }
+        let last_index = self.snapshot.last_index();
+        SnapshotSize { bytes: self.snapshot.bytes(), last_index, later_bytes: self.log_size.bytes_after(last_index) }
     }
 
     /// Starts building a snapshot.
@@ -319,4 +320,6 @@ pub struct SnapshotSize {
     pub bytes: u64,
     /// The index of the last entry in it.
     pub last_index: u64,
+    /// The size of the entries after it, or up to 64 KiB and one entry more.
+    pub later_bytes: u64,
 }

@@ -34,6 +34,12 @@ impl LogSize {
         self.0.lock().retain(|segment| segment.last_index > index);
     }
 
+    /// The size of the entries after `index`.
+    pub(crate) fn bytes_after(&self, index: u64) -> u64 {
+        let segments = self.0.lock();
+        segments.iter().rev().take_while(|segment| segment.last_index > index).map(|segment| segment.bytes).sum()
+    }
+
     /// The newest entry that must be purged so that at most `bytes` remain; none if the log is that small.
     pub(crate) fn last_beyond(&self, bytes: u64) -> Option<u64> {
         let mut total = 0_u64;
@@ -55,6 +61,7 @@ mod tests {
         (1..=10).for_each(|index| size.append(index, SEGMENT_BYTES));
         assert_eq!(size.last_beyond(10 * SEGMENT_BYTES), None);
         assert_eq!(size.last_beyond(3 * SEGMENT_BYTES), Some(7));
+        assert_eq!((size.bytes_after(7), size.bytes_after(10)), (3 * SEGMENT_BYTES, 0));
 
         size.truncate_from(9);
         assert_eq!(size.last_beyond(3 * SEGMENT_BYTES), Some(5));
