@@ -1,6 +1,10 @@
 //! Computes the delay of a refusal with the generic cell rate algorithm (GCRA, ITU-T I.371), per namespace. Pure.
 
-use std::{collections::HashMap, net::IpAddr, time::Duration};
+use std::{
+    collections::{HashMap, hash_map::Entry},
+    net::IpAddr,
+    time::Duration,
+};
 
 use onrush_types::Label;
 use tokio::time::Instant;
@@ -94,17 +98,20 @@ impl RefusalBudgets {
         self.sweep(now);
         let latest = now + self.effect.max_delay();
         let full_budget = now.checked_sub(BURST).unwrap_or(now);
-        let due = self.due.get(namespace).map_or(full_budget, |due| (*due).clamp(full_budget, latest));
-        let next_due = (due + self.interval * self.over_budget.max(1)).min(latest);
-        match self.due.get_mut(namespace) {
-            Some(due) => *due = next_due,
-            None => drop(self.due.insert(namespace.clone(), next_due)),
-        }
-        let is_early_retry = self.retry_after.get(&client_address).is_some_and(|after| *after > now);
+        let next_due = match self.due.get_mut(namespace) {
+            Some(due) => due,
+            None => self.due.entry(namespace.clone()).or_insert(full_budget),
+        };
+        let due = (*next_due).clamp(full_budget, latest);
+        *next_due = (due + self.interval * self.over_budget.max(1)).min(latest);
+
+        let has_room = self.retry_after.len() < MAX_ADDRESSES;
+        let client = self.retry_after.entry(client_address);
+        let is_early_retry = matches!(&client, Entry::Occupied(after) if *after.get() > now);
         let delay = if is_early_retry { due.saturating_duration_since(now) } else { Duration::ZERO };
         let delay = if delay.is_zero() { delay } else { self.effect.apply(delay, now) };
-        if is_early_retry || self.retry_after.len() < MAX_ADDRESSES {
-            self.retry_after.insert(client_address, now + delay + RETRY_AFTER);
+        if is_early_retry || has_room {
+            client.insert_entry(now + delay + RETRY_AFTER);
         }
         delay
     }
@@ -159,18 +166,20 @@ mod tests {
     fn simulate<const SECONDS: usize>(mut budgets: RefusalBudgets, clients: &[(&str, u32)]) -> Vec<[u32; SECONDS]> {
         let start = Instant::now() + Duration::from_secs(10);
         let mut refusals = vec![[0; SECONDS]; clients.len()];
+        let names: Vec<Label> = clients.iter().map(|(name, _)| name.parse().unwrap()).collect();
+        // By nanoseconds since the start.
         let mut calls = BinaryHeap::new();
         for (namespace, (_, count)) in clients.iter().enumerate() {
-            calls.extend((0..*count).map(|client| Reverse((start, namespace, client))));
+            calls.extend((0..*count).map(|client| Reverse((0, namespace, client))));
         }
-        while let Some(Reverse((now, namespace, client))) = calls.pop() {
-            let name = clients[namespace].0.parse().unwrap();
+        while let Some(Reverse((nanos, namespace, client))) = calls.pop() {
             let address = address(client * 16 + u32::try_from(namespace).unwrap());
-            let answered = now + budgets.charge(&name, address, now);
-            let second = usize::try_from((answered - start).as_secs()).unwrap();
+            let delay = budgets.charge(&names[namespace], address, start + Duration::from_nanos(nanos));
+            let answered = nanos + u64::try_from(delay.as_nanos()).unwrap();
+            let second = usize::try_from(answered / 1_000_000_000).unwrap();
             if let Some(count) = refusals[namespace].get_mut(second) {
                 *count += 1;
-                calls.push(Reverse((answered + Duration::from_micros(100), namespace, client)));
+                calls.push(Reverse((answered + 100_000, namespace, client)));
             }
         }
         refusals
