@@ -280,9 +280,11 @@ test_crate() {
   [[ $package == onrush* ]] || package=onrush-$package
   # Real nodes need the schedule in .config/nextest.toml. Elsewhere, a process per test costs as much as the tests.
   if [[ $package == onrush ]] && cargo nextest --version >/dev/null 2>&1; then runner=(cargo nextest run); fi
-  # tests/features says why it is selected too. The tested crate is the one that changes, so it is incremental.
+  # tests/features says why it is selected too. The tested crate is the one that changes, so it is incremental. With
+  # fewer units than modules, rustc merges them by size, and one changed line regroups dozens.
   exec "${runner[@]}" --locked -p "$package" -p onrush-features \
-    --config "profile.dev.package.$package.incremental=true" "${@:2}"
+    --config "profile.dev.package.$package.incremental=true" \
+    --config "profile.dev.package.$package.codegen-units=4096" "${@:2}"
 }
 
 run_test() {
