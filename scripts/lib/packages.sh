@@ -3,15 +3,16 @@
 
 # need_packages PURPOSE PACKAGE...: PURPOSE begins with "to", such as "to compile guests".
 need_packages() {
-  local purpose=$1 package missing=()
+  local purpose=$1 package known missing=()
   shift
   if ! command -v dpkg-query >/dev/null; then
     printf 'x: not a Debian system: make sure that these packages are installed (%s): %s\n' "$purpose" "$*" >&2
     return
   fi
+  # shellcheck disable=SC2016 # variables of dpkg, not of the shell
+  known=$(dpkg-query -W -f='<${Package} ${db:Status-Abbrev}>' "$@" 2>/dev/null) || true
   for package in "$@"; do
-    # shellcheck disable=SC2016 # a variable of dpkg, not of the shell
-    [[ $(dpkg-query -W -f='${db:Status-Abbrev}' "$package" 2>/dev/null) == ii* ]] || missing+=("$package")
+    [[ $known == *"<$package ii"* ]] || missing+=("$package")
   done
   ((${#missing[@]})) || return 0
   local command="apt-get install -y --no-install-recommends ${missing[*]}"
