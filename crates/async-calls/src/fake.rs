@@ -21,9 +21,10 @@ use onrush_types::{
 use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
 use tokio::{sync::watch, time::Instant};
+use tokio_util::sync::CancellationToken;
 
 use crate::{
-    CallQueue, CallQueueParts, CallbackClient, Config, EndObserver,
+    CallQueue, CallQueueParts, CallbackClient, Config, Dispatcher, EndObserver,
     bodies::{BodyName, BodyStore, to_store_error},
     record::{CallPolicy, CallRecord, IMMEDIATELY, LargeBody, Target},
 };
@@ -146,6 +147,11 @@ impl WallClock for FakeClock {
     fn now_ms(&self) -> u64 {
         1_000 + to_millis(self.started.elapsed() + *self.ahead.lock())
     }
+}
+
+/// Runs a dispatcher until the test ends. A crate that spawned it itself would compile all of it again.
+pub fn spawn_dispatcher(dispatcher: Dispatcher) {
+    tokio::spawn(dispatcher.run(CancellationToken::new()));
 }
 
 /// A queue over these stores, whose callbacks may go to loopback addresses.

@@ -176,17 +176,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn settings_read_back_and_an_invalid_network_is_named() {
-        let mut config = Config::default();
-        config.trusted_proxies.push("10.0.0.0/8".parse().unwrap());
-        let text = toml::to_string(&config).unwrap();
-        assert_eq!(toml::from_str::<Config>(&text).unwrap(), config);
-        let error = toml::from_str::<Config>("trusted-proxies = [\"10.0.0.0/99\"]").unwrap_err();
-        assert!(error.to_string().contains("10.0.0.0/99"));
-        assert_eq!(toml::from_str::<Config>("access-log = \"json\"").unwrap().access_log, AccessLogFormat::Json);
-    }
-
-    #[test]
     fn proxies_are_trusted_by_network() {
         let config = Config { trusted_proxies: vec!["10.1.0.0/16".parse().unwrap()], ..Config::default() };
         assert!(config.trusts("10.1.2.3".parse().unwrap()));

@@ -136,7 +136,8 @@ mod tests {
                 connection_permits: Semaphore::new(2),
                 drain: CancellationToken::new(),
             };
-            for _ in 0..10_000 {
+            // The budget of two seconds, on up to 500 cores.
+            for _ in 0..1_000 {
                 client.refuse(Code::Overloaded, 30_000);
             }
             client

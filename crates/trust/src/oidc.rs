@@ -172,6 +172,12 @@ impl OidcIssuer {
         }))
     }
 
+    /// Runs until the test ends. A crate that spawned [`Self::run`] itself would compile an HTTP client again.
+    #[cfg(feature = "test-util")]
+    pub fn spawn_for_test(self: &Arc<Self>) {
+        tokio::spawn(Arc::clone(self).run(CancellationToken::new()));
+    }
+
     /// Keeps the provider's keys up to date until `stop`.
     pub async fn run(self: Arc<Self>, stop: CancellationToken) {
         loop {

@@ -3,13 +3,15 @@
 use std::{sync::Arc, time::Duration};
 
 use http_body_util::Full;
-use onrush_async_calls::{Dispatcher, fake::view_of_nodes};
+use onrush_async_calls::{
+    Dispatcher,
+    fake::{spawn_dispatcher, view_of_nodes},
+};
 use onrush_invoke::{Invoke, InvokeError};
 use onrush_trust::Authenticator;
 use onrush_types::{ClusterView, Code};
 use serde_json::json;
 use tokio::sync::watch;
-use tokio_util::sync::CancellationToken;
 
 use super::harness::{TestGateway, TestResponse, echo, start_gateway, start_private_gateway};
 use crate::Config;
@@ -20,7 +22,7 @@ fn run_calls(gateway: &TestGateway) -> watch::Sender<Arc<ClusterView>> {
     let queue = gateway.queue.clone().unwrap();
     let invoke = Arc::clone(&gateway.function) as Arc<dyn Invoke>;
     let dispatcher = Dispatcher::new(queue, invoke, gateway.keys.clone(), nodes.subscribe());
-    tokio::spawn(dispatcher.run(CancellationToken::new()));
+    spawn_dispatcher(dispatcher);
     nodes
 }
 

@@ -4,13 +4,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::Response;
-use http_body_util::BodyExt;
-use hyper_util::{client::legacy::Client, rt::TokioExecutor};
+use http_body_util::{BodyExt, Either, Full};
 use onrush_invoke::{Body, Invocation, InvokeError};
 use onrush_types::FunctionSpec;
 use tokio::io::AsyncWriteExt;
 
-use super::harness::{body_channel, echo, read_to_close, read_until, start_gateway};
+use super::harness::{body_channel, echo, new_client, read_to_close, read_until, spawn, start_gateway};
 use crate::Config;
 
 /// Answers with the length of the request's body.
@@ -20,7 +19,7 @@ async fn answer_length(call: Invocation) -> Result<Response<Body>, InvokeError> 
 }
 
 fn patterned(length: usize) -> Bytes {
-    (0..length).map(|index| u8::try_from(index % 251).unwrap()).collect::<Vec<_>>().into()
+    Bytes::from((0..251).collect::<Vec<u8>>().repeat(length.div_ceil(251))).slice(..length)
 }
 
 #[tokio::test]
@@ -49,9 +48,9 @@ async fn a_body_that_exceeds_the_memory_for_buffering_is_streamed() {
 async fn request_and_reply_are_streamed_at_the_same_time_on_both_protocols() {
     let gateway = start_gateway(Config::default(), echo).await;
     for http2_only in [false, true] {
-        let client = Client::builder(TokioExecutor::new()).http2_only(http2_only).build_http();
+        let client = new_client(http2_only);
         let (sender, body) = body_channel();
-        let request = gateway.request("POST", "/function/hello").body(body).unwrap();
+        let request = gateway.request("POST", "/function/hello").body(Either::Right(body)).unwrap();
         // The reply's head arrives long before the end of the request's body.
         sender.send(Ok(patterned(4_096))).await.unwrap();
         let mut reply = client.request(request).await.unwrap().into_body();
@@ -180,7 +179,7 @@ async fn a_reply_that_is_complete_at_once_has_a_length_and_others_are_chunked() 
         let slow = call.request.uri().path() == "/slow";
         sender.send(Ok(Bytes::from("one"))).await.unwrap();
         if slow {
-            tokio::spawn(async move { sender.closed().await });
+            spawn(async move { sender.closed().await });
         } else {
             drop(sender);
         }
@@ -211,8 +210,8 @@ async fn trailers_of_a_reply_reach_the_client() {
         Ok(Response::new(Body::stream(next)))
     });
     let gateway = gateway.await;
-    let client = Client::builder(TokioExecutor::new()).http2_only(true).build_http();
-    let request = gateway.request("GET", "/function/hello").body(http_body_util::Empty::<Bytes>::new()).unwrap();
+    let client = new_client(true);
+    let request = gateway.request("GET", "/function/hello").body(Either::Left(Full::default())).unwrap();
     let collected = client.request(request).await.unwrap().into_body().collect().await.unwrap();
     assert_eq!(collected.trailers().unwrap()["x-sum"], "7");
     assert_eq!(collected.to_bytes(), "data");

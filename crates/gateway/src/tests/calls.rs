@@ -10,13 +10,15 @@ use std::{
 
 use bytes::Bytes;
 use http::Response;
-use http_body_util::{BodyExt, Full};
+use http_body_util::{BodyExt, Either, Full};
+use hyper_util::client::legacy::connect::HttpInfo;
 use onrush_invoke::{Body, BodyError, Invocation, InvokeError, Reached};
 use onrush_types::{Code, FunctionSpec};
 use tokio::time::Instant;
 
 use super::harness::{
-    RunningCall, TestGateway, body_channel, echo, read_to_close, read_until, start_gateway, wait_until,
+    RunningCall, TestGateway, body_channel, echo, new_client, read_to_close, read_until, spawn, start_gateway,
+    wait_until,
 };
 use crate::Config;
 
@@ -201,7 +203,7 @@ async fn start_streaming_gateway(config: Config) -> (TestGateway, Arc<AtomicUsiz
             sender.send(Ok(Bytes::from("first"))).await.unwrap();
             // The body owns the guard, because the reply outlives this future.
             body.guard = Some(running);
-            tokio::spawn(async move { sender.closed().await });
+            spawn(async move { sender.closed().await });
             Ok(Response::new(Body::stream(body)))
         }
     };
@@ -216,15 +218,15 @@ async fn a_timeout_during_the_reply_makes_it_visibly_incomplete() {
     let text = read_to_close(&mut stream).await;
     assert!(text.contains("first") && !text.contains("\r\n0\r\n"), "there is no final chunk: {text}");
     wait_until(|| held.load(SeqCst) == 0).await;
-    let io = hyper_util::rt::TokioIo::new(tokio::net::TcpStream::connect(gateway.address).await.unwrap());
-    let executor = hyper_util::rt::TokioExecutor::new();
-    let (mut client, connection) = hyper::client::conn::http2::handshake(executor, io).await.unwrap();
-    tokio::spawn(connection);
-    let request = gateway.request("GET", "/function/short").body(Full::<Bytes>::default()).unwrap();
-    let reply = client.send_request(request).await.unwrap();
+
+    let client = new_client(true);
+    let get = |path| client.request(gateway.request("GET", path).body(Either::Left(Full::default())).unwrap());
+    let local_address = |reply: &Response<_>| reply.extensions().get::<HttpInfo>().unwrap().local_addr();
+    let reply = get("/function/short").await.unwrap();
+    let connection = local_address(&reply);
     assert_eq!(reply.status(), 200);
     assert!(reply.into_body().collect().await.is_err(), "the stream is reset");
-    assert!(!client.is_closed(), "the connection stays open");
+    assert_eq!(local_address(&get("/healthz").await.unwrap()), connection, "the connection stays open");
 }
 
 #[tokio::test]
@@ -251,7 +253,7 @@ async fn a_call_ends_at_its_timeout_even_if_its_client_does_not_read() {
         async move {
             let (sender, mut body) = body_channel();
             body.guard = Some(running);
-            tokio::spawn(async move { while sender.send(Ok(Bytes::from(vec![0; 64 << 10]))).await.is_ok() {} });
+            spawn(async move { while sender.send(Ok(Bytes::from(vec![0; 64 << 10]))).await.is_ok() {} });
             Ok(Response::new(Body::stream(body)))
         }
     };
@@ -272,7 +274,7 @@ async fn an_error_after_the_head_breaks_the_connection() {
         if early {
             sender.send(broken).await.unwrap();
         } else {
-            tokio::spawn(async move {
+            spawn(async move {
                 sender.send(Ok(Bytes::from("first"))).await.unwrap();
                 sender.send(broken).await.unwrap();
             });

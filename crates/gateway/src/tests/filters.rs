@@ -15,7 +15,7 @@ use onrush_types::{Code, FunctionSpec, VersionNumber};
 use serde_json::json;
 use sha2::Digest as _;
 
-use super::harness::{TestGateway, TestResponse, echo, read_to_close, read_until, start_gateway};
+use super::harness::{TestGateway, TestResponse, echo, read_to_close, read_until, spawn, start_gateway};
 use crate::Config;
 
 fn idempotent(spec: &mut FunctionSpec) {
@@ -176,7 +176,7 @@ async fn a_concurrency_permit_is_held_until_the_last_byte_of_the_reply() {
     let gateway = start_with_filters(json!([{ "use": "concurrency-limit", "limit": 1 }]), |_| async {
         let (sender, body) = super::harness::body_channel();
         sender.send(Ok("first".into())).await.unwrap();
-        tokio::spawn(async move { sender.closed().await });
+        spawn(async move { sender.closed().await });
         Ok(Response::new(Body::stream(body)))
     });
     let gateway = gateway.await;

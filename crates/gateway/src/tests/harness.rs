@@ -12,7 +12,7 @@ use std::{
 use async_trait::async_trait;
 use bytes::Bytes;
 use http::{Request, Response, StatusCode};
-use http_body_util::{BodyExt, Full};
+use http_body_util::{BodyExt, Either, Full};
 use hyper::body::Body as HttpBody;
 use hyper_util::{
     client::legacy::{Client, connect::HttpConnector},
@@ -201,7 +201,14 @@ pub(crate) struct TestGateway {
     pub(crate) drain: CancellationToken,
     pub(crate) force: CancellationToken,
     pub(crate) server: JoinHandle<ServerSummary>,
-    pub(crate) client: Client<HttpConnector, Full<Bytes>>,
+    pub(crate) client: TestClient,
+}
+
+/// One type for whole and streamed bodies: each other one would compile hyper's client again.
+pub(crate) type TestClient = Client<HttpConnector, Either<Full<Bytes>, ChannelBody>>;
+
+pub(crate) fn new_client(http2_only: bool) -> TestClient {
+    Client::builder(TokioExecutor::new()).http2_only(http2_only).build_http()
 }
 
 /// Starts a gateway whose functions all answer in this way. The function `hello` exists already.
@@ -210,7 +217,7 @@ where
     F: Fn(Invocation) -> R + Send + Sync + 'static,
     R: Future<Output = Result<Response<Body>, InvokeError>> + Send + 'static,
 {
-    start_private_gateway(None, config, answer).await
+    start_with_function(None, config, FakeFunction::new(answer)).await
 }
 
 /// The same for a private cluster, if there is an authenticator.
@@ -223,7 +230,15 @@ where
     F: Fn(Invocation) -> R + Send + Sync + 'static,
     R: Future<Output = Result<Response<Body>, InvokeError>> + Send + 'static,
 {
-    let function = FakeFunction::new(answer);
+    start_with_function(authenticator, config, FakeFunction::new(answer)).await
+}
+
+/// Not generic, so that it is compiled once for all tests.
+async fn start_with_function(
+    authenticator: Option<Arc<Authenticator>>,
+    config: Config,
+    function: Arc<FakeFunction>,
+) -> TestGateway {
     let store = FakeStore::new();
     let health = Arc::<FakeHealth>::default();
     let view = watch::Sender::new(Arc::new(ClusterView::empty(NodeId(1))));
@@ -267,8 +282,13 @@ pub(crate) fn serve(gateway: Gateway, config: Config, function: Arc<FakeFunction
         server: tokio::spawn(gateway.serve(bound.into_any(), drain.clone(), force.clone())),
         drain,
         force,
-        client: Client::builder(TokioExecutor::new()).build_http(),
+        client: new_client(false),
     }
+}
+
+/// Like [`tokio::spawn`], which compiles 200 functions for each type of future.
+pub(crate) fn spawn(task: impl Future<Output = ()> + Send + 'static) {
+    tokio::spawn(Box::pin(task) as std::pin::Pin<Box<dyn Future<Output = ()> + Send>>);
 }
 
 /// Answers with the request's body.
@@ -368,7 +388,7 @@ impl TestGateway {
     }
 
     pub(crate) async fn send(&self, request: Request<Full<Bytes>>) -> TestResponse {
-        let (parts, body) = self.client.request(request).await.unwrap().into_parts();
+        let (parts, body) = self.client.request(request.map(Either::Left)).await.unwrap().into_parts();
         let body = body.collect().await.unwrap().to_bytes();
         TestResponse { status: parts.status, headers: parts.headers, body }
     }

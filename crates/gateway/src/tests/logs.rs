@@ -15,7 +15,7 @@ use tokio::{io::AsyncWriteExt as _, sync::Notify};
 use tracing::subscriber::DefaultGuard;
 
 use super::harness::{
-    TestGateway, body_channel, echo, read_to_close, read_until, start_gateway, start_private_gateway, wait_until,
+    TestGateway, body_channel, echo, read_to_close, read_until, spawn, start_gateway, start_private_gateway, wait_until,
 };
 use crate::Config;
 
@@ -67,7 +67,7 @@ async fn start_two_step_gateway() -> (TestGateway, Arc<Notify>) {
         let notified = Arc::clone(&notified);
         async move {
             let (sender, body) = body_channel();
-            tokio::spawn(async move {
+            spawn(async move {
                 sender.send(Ok(Bytes::from("first"))).await.unwrap();
                 notified.notified().await;
             });
@@ -143,7 +143,7 @@ async fn a_stream_that_has_sent_its_declared_length_is_not_cancelled() {
     let (log, _guard) = CapturedLog::start();
     let answer = |_| async {
         let (sender, body) = body_channel();
-        tokio::spawn(async move {
+        spawn(async move {
             sender.send(Ok(Bytes::from("whole"))).await.unwrap();
             sender.closed().await;
         });

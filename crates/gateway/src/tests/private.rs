@@ -11,9 +11,8 @@ use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpListener,
 };
-use tokio_util::sync::CancellationToken;
 
-use super::harness::{echo, start_private_gateway, wait_until};
+use super::harness::{echo, spawn, start_private_gateway, wait_until};
 use crate::Config;
 
 /// Signed with `crates/filters/src/filter/auth/keys/ec.pem`, a key made for tests, and good until the year 2100: for
@@ -39,14 +38,14 @@ async fn provider() -> Arc<OidcIssuer> {
         "y": "Fmbpa0UqnMd46bNaHOiwI6-qmSqUi2r2tfHb70lQjGQ",
     });
     let keys = json!({ "keys": [key] }).to_string();
-    tokio::spawn(async move {
+    spawn(async move {
         let (mut connection, _) = listener.accept().await.unwrap();
         assert!(connection.read(&mut [0; 4_096]).await.unwrap() > 0);
         let answer = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{keys}", keys.len());
         connection.write_all(answer.as_bytes()).await.unwrap();
     });
     let issuer = OidcIssuer::new(serde_json::from_value(config).unwrap()).unwrap();
-    tokio::spawn(Arc::clone(&issuer).run(CancellationToken::new()));
+    issuer.spawn_for_test();
     issuer
 }
 

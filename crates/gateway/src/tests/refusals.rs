@@ -1,22 +1,16 @@
 //! Delayed refusals for clients that retry at once.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering::SeqCst},
-    },
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use http::Response;
 use onrush_invoke::{Body, Invocation, InvokeError};
 use onrush_types::Code;
 use tokio::{
-    task::JoinSet,
+    task::JoinHandle,
     time::{Instant, timeout},
 };
 
-use super::harness::{TestGateway, start_gateway, wait_until};
+use super::harness::{TestGateway, TestResponse, start_gateway, wait_until};
 use crate::Config;
 
 /// Starts a gateway whose calls are all refused, and which delays refusals above one per second and core. Also
@@ -35,30 +29,25 @@ async fn start_refusing_gateway() -> (Arc<TestGateway>, usize) {
     (Arc::new(start_gateway(config, refuse).await), cores)
 }
 
+fn spawn_calls(gateway: &Arc<TestGateway>, path: &'static str, count: usize) -> Vec<JoinHandle<TestResponse>> {
+    let gateways = std::iter::repeat_n(Arc::clone(gateway), count);
+    gateways.map(|gateway| tokio::spawn(async move { gateway.get(path).await })).collect()
+}
+
 #[tokio::test]
 async fn delayed_refusals_do_not_delay_other_requests_and_end_with_a_drain() {
     let (gateway, at_once) = start_refusing_gateway().await;
-    let answered = Arc::new(AtomicUsize::new(0));
     let all = 12 * at_once;
-    let calls: Vec<_> = (0..all)
-        .map(|_| {
-            let gateway = Arc::clone(&gateway);
-            let answered = Arc::clone(&answered);
-            tokio::spawn(async move {
-                let response = gateway.get("/function/hello").await;
-                answered.fetch_add(1, SeqCst);
-                (response.status.as_u16(), response.header("retry-after").to_owned())
-            })
-        })
-        .collect();
-    wait_until(|| gateway.function.calls.lock().unwrap().len() == all && answered.load(SeqCst) >= at_once).await;
-    assert!(answered.load(SeqCst) < all, "the others are delayed");
+    let calls = spawn_calls(&gateway, "/function/hello", all);
+    let answered = || calls.iter().filter(|call| call.is_finished()).count();
+    wait_until(|| gateway.function.calls.lock().unwrap().len() == all && answered() >= at_once).await;
+    assert!(answered() < all, "the others are delayed");
     let healthy = timeout(Duration::from_secs(5), gateway.get("/healthz")).await;
     assert_eq!(healthy.expect("health is not delayed").status, 200);
     gateway.drain.cancel();
     for call in calls {
-        let answer = timeout(Duration::from_secs(5), call).await.expect("a draining node delays nothing");
-        assert_eq!(answer.unwrap(), (503, "2".to_owned()));
+        let answer = timeout(Duration::from_secs(5), call).await.expect("a draining node delays nothing").unwrap();
+        assert_eq!((answer.status.as_u16(), answer.header("retry-after")), (503, "2"));
     }
 }
 
@@ -70,12 +59,10 @@ async fn refusals_of_filters_are_delayed_too() {
         .set_route("limited", serde_json::json!({ "path": "/limited", "function": "hello", "filters": limit }))
         .await;
     let started = Instant::now();
-    let mut calls = JoinSet::new();
-    for _ in 0..4 * at_once {
-        let gateway = Arc::clone(&gateway);
-        calls.spawn(async move { gateway.get("/limited").await.status.as_u16() });
+    let mut statuses = Vec::new();
+    for call in spawn_calls(&gateway, "/limited", 4 * at_once) {
+        statuses.push(call.await.unwrap().status.as_u16());
     }
-    let statuses = calls.join_all().await;
     assert_eq!(statuses.iter().filter(|status| **status == 429).count(), 4 * at_once - 1, "{statuses:?}");
     assert!(started.elapsed() > Duration::from_millis(900), "{:?}", started.elapsed());
 }

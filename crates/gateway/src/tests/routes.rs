@@ -4,13 +4,12 @@ use std::sync::{Arc, atomic::Ordering::SeqCst};
 
 use bytes::Bytes;
 use http::Response;
-use http_body_util::Full;
-use hyper_util::{client::legacy::Client, rt::TokioExecutor};
+use http_body_util::{Either, Full};
 use onrush_invoke::{Body, CallTarget, Invocation, Invoke, InvokeError};
 use onrush_types::{Code, Limits, Revision, VersionNumber};
 use serde_json::json;
 
-use super::harness::{FakeFunction, echo, read_to_close, read_until, serve, start_gateway};
+use super::harness::{FakeFunction, echo, new_client, read_to_close, read_until, serve, start_gateway};
 use crate::{Config, Gateway, StandaloneFunction};
 
 #[tokio::test]
@@ -60,9 +59,9 @@ async fn a_function_learns_the_prefix_that_was_removed_from_its_path() {
 #[tokio::test]
 async fn cookies_of_http2_clients_arrive_as_one_field() {
     let gateway = start_gateway(Config::default(), echo).await;
-    let client = Client::builder(TokioExecutor::new()).http2_only(true).build_http();
+    let client = new_client(true);
     let request = gateway.request("GET", "/function/hello").header("cookie", "session=abc").header("cookie", "a=1");
-    assert_eq!(client.request(request.body(Full::<Bytes>::default()).unwrap()).await.unwrap().status(), 200);
+    assert_eq!(client.request(request.body(Either::Left(Full::default())).unwrap()).await.unwrap().status(), 200);
     let headers = gateway.take_last_call().parts.headers;
     assert_eq!(headers.get_all("cookie").iter().collect::<Vec<_>>(), ["session=abc; a=1"]);
 }

@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use http::Response;
 use onrush_async_calls::{
     CallQueue, Dispatcher,
-    fake::{FakeClock, catalog_with, view_of_nodes},
+    fake::{FakeClock, catalog_with, spawn_dispatcher, view_of_nodes},
     record::{CallEnd, EndedCall, StoredBody, StoredCall},
 };
 use onrush_catalog::{CatalogStore as _, fake::FakeStore};
@@ -99,7 +99,7 @@ impl Bench {
         let (workflows, queue) = workflows_with(config, &keys, catalog.watch(), clock);
         let nodes = watch::Sender::new(Arc::new(view_of_nodes(&[(1, 1, true)])));
         let dispatcher = Dispatcher::new(queue.clone(), functions.clone(), keys.clone(), nodes.subscribe());
-        tokio::spawn(dispatcher.run(CancellationToken::new()));
+        spawn_dispatcher(dispatcher);
         tokio::spawn(Runner::new(workflows.clone(), keys.clone()).run(CancellationToken::new()));
         let spec = serde_json::from_value(json!({ "steps": steps })).unwrap();
         assert_eq!(workflows.set(&order(), &spec).await, Ok(true));

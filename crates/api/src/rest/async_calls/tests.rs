@@ -2,13 +2,15 @@ use std::{sync::Arc, time::Duration};
 
 use axum::body::Body;
 use http::{Request, Response};
-use onrush_async_calls::{Dispatcher, fake::view_of_nodes};
+use onrush_async_calls::{
+    Dispatcher,
+    fake::{spawn_dispatcher, view_of_nodes},
+};
 use onrush_catalog::Command;
 use onrush_invoke::{Invoke, InvokeError, headers::INVOCATION};
 use onrush_types::{ArtifactRef, ClusterView, Code, Digest, FunctionName, FunctionSpec, RuntimeKind};
 use serde_json::{Value, json};
 use tokio::sync::watch;
-use tokio_util::sync::CancellationToken;
 use tower::ServiceExt as _;
 
 use crate::testing::{Bench, ask, bench, commit, private_bench, token};
@@ -26,7 +28,7 @@ fn run_calls(bench: &Bench) -> watch::Sender<Arc<ClusterView>> {
     let nodes = watch::Sender::new(Arc::new(view_of_nodes(&[(1, 1, true)])));
     let invoke = Arc::clone(&bench.invoke) as Arc<dyn Invoke>;
     let dispatcher = Dispatcher::new(Arc::clone(&bench.calls), invoke, bench.call_rows.clone(), nodes.subscribe());
-    tokio::spawn(dispatcher.run(CancellationToken::new()));
+    spawn_dispatcher(dispatcher);
     nodes
 }
 

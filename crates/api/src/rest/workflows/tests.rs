@@ -2,7 +2,10 @@ use std::sync::Arc;
 
 use axum::body::{Body, to_bytes};
 use http::Request;
-use onrush_async_calls::{Dispatcher, fake::view_of_nodes};
+use onrush_async_calls::{
+    Dispatcher,
+    fake::{spawn_dispatcher, view_of_nodes},
+};
 use onrush_catalog::Command;
 use onrush_invoke::Invoke;
 use onrush_types::{ArtifactRef, ClusterView, Digest, FunctionName, FunctionSpec, RuntimeKind};
@@ -28,7 +31,7 @@ fn run_workflows(bench: &Bench) -> watch::Sender<Arc<ClusterView>> {
     let nodes = watch::Sender::new(Arc::new(view_of_nodes(&[(1, 1, true)])));
     let invoke = Arc::clone(&bench.invoke) as Arc<dyn Invoke>;
     let dispatcher = Dispatcher::new(Arc::clone(&bench.calls), invoke, bench.call_rows.clone(), nodes.subscribe());
-    tokio::spawn(dispatcher.run(CancellationToken::new()));
+    spawn_dispatcher(dispatcher);
     let runner = Runner::new(Arc::clone(&bench.workflows), bench.call_rows.clone());
     tokio::spawn(runner.run(CancellationToken::new()));
     nodes

@@ -31,17 +31,27 @@ fn any_routes() -> impl Strategy<Value = Vec<Arc<Route>>> {
     })
 }
 
-/// The route of a request at version 7, or else the routes that made it 405.
-fn match_directly<'r>(routes: &'r [Arc<Route>], path: &str, method: &str) -> Result<&'r Route, Vec<&'r Route>> {
-    let mut refusing = Vec::new();
-    for host in HOSTS {
-        let of_host = || routes.iter().map(|route| &**route).filter(move |route| route.spec.host.as_deref() == host);
-        let mut tree = matchit::Router::new();
-        for pattern in PATTERNS.into_iter().filter(|pattern| of_host().any(|route| route.spec.path == *pattern)) {
-            tree.insert(pattern, pattern).unwrap();
+/// The routes of a host, by pattern.
+type HostTree<'r> = matchit::Router<Vec<&'r Route>>;
+
+fn build_tree<'r>(routes: &'r [Arc<Route>], host: Option<&str>) -> HostTree<'r> {
+    let mut tree = HostTree::new();
+    for pattern in PATTERNS {
+        let is_candidate = |route: &&Route| route.spec.host.as_deref() == host && route.spec.path == pattern;
+        let candidates: Vec<_> = routes.iter().map(|route| &**route).filter(is_candidate).collect();
+        if !candidates.is_empty() {
+            tree.insert(pattern, candidates).unwrap();
         }
+    }
+    tree
+}
+
+/// The route of a request at version 7, or else the routes that made it 405.
+fn match_directly<'r>(trees: &[HostTree<'r>], path: &str, method: &str) -> Result<&'r Route, Vec<&'r Route>> {
+    let mut refusing = Vec::new();
+    for tree in trees {
         let Ok(matched) = tree.at(path) else { continue };
-        let candidates: Vec<_> = of_host().filter(|route| route.spec.path == *matched.value).collect();
+        let candidates = matched.value;
         let listing = |method: &str| {
             let accepts =
                 |route: &&Route| route.spec.methods.is_empty() || route.spec.methods.iter().any(|name| name == method);
@@ -61,10 +71,11 @@ proptest! {
     #[test]
     fn no_request_passes_a_guard_that_stopped_it_at_version_7(routes in any_routes()) {
         let table = table(routes.iter().map(|route| (route.name.clone(), Arc::clone(route))).collect());
+        let trees = HOSTS.map(|host| build_tree(&routes, host));
         let requests = PATHS.into_iter().flat_map(|path| ["GET", "HEAD", "POST", "PUT"].map(|name| (path, name)));
         for (path, method) in requests {
             let parts = request(method, path, &[]);
-            let before = match_directly(&routes, path, method);
+            let before = match_directly(&trees, path, method);
             let Ok(choice) = choose_route(&table, &parts) else {
                 prop_assert!(before.is_err() || path.contains("//"), "{method} {path} is no longer served");
                 continue;

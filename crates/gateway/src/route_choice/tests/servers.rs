@@ -1,6 +1,8 @@
 //! Models of common servers, written without the gateway's readings. The function has a handler for each route. A
 //! request that the gateway lets through must have passed the guard of the handler that each server runs.
 
+use std::sync::LazyLock;
+
 use percent_encoding::percent_decode_str;
 use proptest::{prelude::*, sample::select, test_runner::RngSeed};
 
@@ -104,13 +106,20 @@ const ROUTES: [TestRoute; 11] = [
     ("/panel/{*rest}", Some(("/panel", "/inner")), "/inner/*"),
 ];
 
-/// The priority of a handler, if the server's router matches it with this path.
-fn match_handler(server: &Server, pattern: &str, path: &str) -> Option<Vec<u8>> {
+/// For each route, the priority of its handler if the server's router matches it with this path.
+fn match_handlers(server: &Server, path: &str) -> [Option<Vec<u8>>; ROUTES.len()] {
+    static PATTERNS: LazyLock<[Vec<&str>; ROUTES.len()]> =
+        LazyLock::new(|| ROUTES.map(|(_, _, pattern)| pattern.split('/').skip(1).collect()));
     let path = if server.ignores_case { path.to_lowercase() } else { path.to_owned() };
     let path = if server.ignores_final_slash { path.strip_suffix('/').unwrap_or(&path) } else { &path };
-    let mut segments = path.split('/').skip(1);
+    let segments: Vec<_> = path.split('/').skip(1).collect();
+    PATTERNS.each_ref().map(|pattern| match_handler(server, pattern, &segments))
+}
+
+fn match_handler(server: &Server, pattern: &[&str], segments: &[&str]) -> Option<Vec<u8>> {
+    let mut segments = segments.iter().copied();
     let mut priority = Vec::new();
-    for expected in pattern.split('/').skip(1) {
+    for &expected in pattern {
         priority.push(match (expected, segments.next()) {
             ("*", next) => return (next.is_some() || server.ignores_final_slash).then(|| [priority, vec![0]].concat()),
             (":", Some(segment)) if !segment.is_empty() => 1,
@@ -140,8 +149,8 @@ proptest! {
         guards in prop::collection::vec(prop::option::weighted(0.7, any::<bool>()), ROUTES.len()),
         paths in prop::collection::vec(any_path(), 100),
     ) {
-        let present = || guards.iter().enumerate().filter_map(|(index, is_guarded)| Some((index, (*is_guarded)?)));
-        let table = table(present().map(|(index, is_guarded)| {
+        let present: Vec<_> = (0..ROUTES.len()).filter_map(|index| Some((index, guards[index]?))).collect();
+        let table = table(present.iter().map(|&(index, is_guarded)| {
             let (path, rewrite, _) = ROUTES[index];
             let rewrite = rewrite.map(|(prefix, to)| json!({ "use": "rewrite", "prefix": prefix, "to": to }));
             let filters: Vec<_> = rewrite.into_iter().chain(is_guarded.then(auth)).collect();
@@ -150,15 +159,25 @@ proptest! {
 
         for path in &paths {
             let Ok(choice) = choose_route(&table, &request("GET", path, &[])) else { continue };
-            let applied = || choice.covering.iter().map(|other| &other.entry).chain([&choice.entry]);
+            let applied = choice.covering.iter().map(|other| &other.entry).chain([&choice.entry]);
+            let applied: Vec<usize> = applied.map(|entry| entry.name.name.as_str()[1..].parse().unwrap()).collect();
+            let mut checked = Vec::new();
             for server in &SERVERS {
                 let read = (server.read)(choice.function_uri.path_and_query.path());
-                let priority = |index: usize| match_handler(server, ROUTES[index].2, &read);
-                let Some(best) = present().filter_map(|(index, _)| priority(index)).max() else { continue };
+                // Most servers agree on most paths.
+                let reading = (server.ignores_case, server.ignores_final_slash, read.clone());
+                if checked.contains(&reading) {
+                    continue;
+                }
+                checked.push(reading);
+
+                let priorities = match_handlers(server, &read);
+                let Some(best) = present.iter().filter_map(|(index, _)| priorities[*index].as_ref()).max() else {
+                    continue;
+                };
                 // Several routes may lead to one handler.
-                let is_applied = |index| applied().any(|entry| entry.name.name.as_str() == format!("r{index}"));
-                let mut routes = present().filter(|(index, _)| priority(*index).as_ref() == Some(&best));
-                let is_allowed = routes.any(|(index, is_guarded)| !is_guarded || is_applied(index));
+                let mut routes = present.iter().filter(|(index, _)| priorities[*index].as_ref() == Some(best));
+                let is_allowed = routes.any(|&(index, is_guarded)| !is_guarded || applied.contains(&index));
                 prop_assert!(is_allowed, "{} reads {path} as {read}; routed to {}", server.name, choice.entry.name);
             }
         }

@@ -153,6 +153,19 @@ fn find_sizes(path: &str, table: &toml::Table, sizes: &mut Vec<String>) {
 }
 
 #[test]
+fn the_settings_of_the_gateway_read_back_and_an_invalid_network_is_named() {
+    use onrush_gateway::{AccessLogFormat, Config};
+
+    let mut config = Config::default();
+    config.trusted_proxies.push("10.0.0.0/8".parse().unwrap());
+    let text = toml::to_string(&config).unwrap();
+    assert_eq!(toml::from_str::<Config>(&text).unwrap(), config);
+    let error = toml::from_str::<Config>("trusted-proxies = [\"10.0.0.0/99\"]").unwrap_err();
+    assert!(error.to_string().contains("10.0.0.0/99"));
+    assert_eq!(toml::from_str::<Config>("access-log = \"json\"").unwrap().access_log, AccessLogFormat::Json);
+}
+
+#[test]
 fn every_size_takes_a_unit_or_a_number_of_bytes() {
     let ComponentSettings { api, gateway, process, wasm, worker, .. } = ComponentSettings::default();
     let gateway = onrush_gateway::Config { body_limit: Some(1), ..gateway };
