@@ -66,7 +66,7 @@ fn check_space(snapshot: SnapshotSize, limit: u64) -> Result<(), CodedError> {
     }
     if snapshot.later_bytes >= limit * MAX_UNMEASURED_FACTOR {
         let why = format!(
-            "the catalog has received {} of changes since its size was measured, and may be full; try again in a minute",
+            "the catalog has had {} of changes since its size was measured, and may be full; try again in a minute",
             ByteSize(snapshot.later_bytes),
         );
         return Err(CodedError { code: Code::Unavailable, why });
