@@ -9,6 +9,7 @@ use onrush_async_calls::{
 };
 use onrush_invoke::{Body, Deadline, FunctionPath, InvokeError};
 use onrush_kv::StoreError;
+use onrush_route_table::FunctionUri;
 use onrush_server::IncomingBody;
 use onrush_types::{Code, CodedError, InvocationId, Permission};
 
@@ -16,7 +17,6 @@ use crate::{
     authorization::{authenticate, challenge, check_call_by_name, check_permission, remove_token},
     call_log::CallLogEntry,
     client_connection::ClientConnection,
-    function_uri::FunctionUri,
     gateway::{ClusterContext, Gateway},
     headers,
     reply_body::{ReplyBody, track_response},

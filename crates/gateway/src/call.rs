@@ -14,6 +14,7 @@ use onrush_invoke::{
     Body, BodyError, Deadline, DeadlineExceeded, Invocation, InvokeError, Reached, Reply, TraceContext, WorkerTiming,
     headers::depth::{DEPTH, next_depth},
 };
+use onrush_route_table::{FunctionUri, RouteEntry};
 use onrush_seams::Entropy;
 use onrush_server::IncomingBody;
 use onrush_types::{Code, InvocationId};
@@ -32,14 +33,12 @@ use crate::{
     call_log::CallLogEntry,
     client_connection::ClientConnection,
     error::id_header,
-    function_uri::FunctionUri,
     gateway::Gateway,
     headers,
     metrics::InFlightRequest,
     refusal_shaper::RefusedCall,
     reply_body::{BufferedBody, ReplyBody, StreamLimit, buffer_available, track_response},
     request_body::RequestBody,
-    route_table::RouteEntry,
     target::ResolvedTarget,
 };
 

@@ -8,13 +8,13 @@ use http::{
     header::{CACHE_CONTROL, CONTENT_TYPE},
 };
 use onrush_invoke::{InvokeError, headers::is_navigation};
+use onrush_route_table::RouteEntry;
 use onrush_types::InvocationId;
 use tokio::time::timeout;
 
 use crate::{
     gateway::{ClusterContext, Gateway},
     reply_body::ReplyBody,
-    route_table::RouteEntry,
 };
 
 /// How long a response waits for a site's own page that is not in memory.

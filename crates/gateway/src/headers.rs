@@ -14,9 +14,10 @@ use onrush_invoke::{
     InvokeError,
     headers::{ForwardedRequest, append_via, keep_client_headers, rewrite_request_headers},
 };
+use onrush_route_table::{FunctionUri, request_authority};
 use onrush_types::Code;
 
-use crate::{client_connection::ClientConnection, function_uri::FunctionUri};
+use crate::client_connection::ClientConnection;
 
 pub(crate) const TIMEOUT: HeaderName = HeaderName::from_static("x-onrush-timeout");
 
@@ -63,21 +64,6 @@ pub(crate) fn client_timeout(headers: &HeaderMap) -> Result<Option<Duration>, In
             "invalid x-onrush-timeout: expected milliseconds or a number with a unit, such as 250 or 2s, and not 0",
         )
     })
-}
-
-/// The host that the request is for: the authority of its URI, else the `Host` header.
-pub(crate) fn request_authority(parts: &Parts) -> Result<Authority, InvokeError> {
-    if let Some(authority) = parts.uri.authority() {
-        return Ok(authority.clone());
-    }
-    let mut hosts = parts.headers.get_all(HOST).iter();
-    match (hosts.next(), hosts.next()) {
-        (Some(host), None) if !host.as_bytes().contains(&b'@') => Authority::try_from(host.as_bytes())
-            .map_err(|_| bad_request("invalid Host header: expected HOST or HOST:PORT")),
-        (None, _) if parts.version <= Version::HTTP_10 => Ok(Authority::from_static("localhost")),
-        (None, _) => Err(bad_request("missing Host header")),
-        _ => Err(bad_request("invalid Host header: expected exactly one, without user information")),
-    }
 }
 
 /// The error for a transfer coding other than `chunked`. The function would get the body as it is, and without the

@@ -5,6 +5,7 @@
 
 use http::{Method, Response, header::UPGRADE, request::Parts};
 use onrush_assets::{FileRequest, Requester};
+use onrush_route_table::RouteChoice;
 
 use crate::{
     client_connection::ClientConnection,
@@ -12,7 +13,6 @@ use crate::{
     gateway::{ClusterContext, Gateway},
     headers,
     reply_body::{ReplyBody, track_response},
-    route_choice::RouteChoice,
     stack::start_request,
 };
 

@@ -12,7 +12,6 @@ mod client_connection; // what all requests of a connection share
 mod config;
 mod error; // errors -> responses
 mod error_page; // errors for browsers
-mod function_uri; // the part of a path that a function sees
 #[cfg(feature = "test-util")]
 pub mod fuzzing; // entry points for fuzzing
 mod gateway; // construction and serving
@@ -20,14 +19,11 @@ mod headers; // the head of a request, as the gateway and as the function see it
 mod health;
 mod hot_file; // static files that need no step of a call
 mod metrics;
-mod path_readings; // what servers can make of a path (pure)
 mod refusal_cache; // repeats refusals during a flood
 mod refusal_shaper; // delays refusals of clients that retry at once
 mod reply_body;
 mod request_body;
 mod route_call; // a request that matches a route
-mod route_choice; // which route serves a request, and which filters apply (pure)
-mod route_table; // host, path and method -> route (pure)
 mod route_updates; // rebuilds the route table when the catalog changes
 mod signed_url; // objects for requests without a token
 mod stack; // the path of a request, in order

@@ -1,6 +1,7 @@
 //! Requests that match a route: its filters admit them, then its function is called.
 
 mod challenge; // of ACME authorities
+mod file_guards; // of the other names of a static file
 mod route_metrics; // of shared replies and waiting rooms
 mod tickets; // of waiting rooms
 
@@ -13,6 +14,7 @@ use http::{
 };
 use onrush_filters::{FilterRejection, FilterRequest, FilterStack, ReplyContext, preflight_method};
 use onrush_invoke::{Deadline, InvokeError};
+use onrush_route_table::{CoveringRoute, FunctionUri, RouteChoice, RouteEntry, RouteTable};
 use onrush_seams::Entropy;
 use onrush_server::IncomingBody;
 
@@ -21,6 +23,7 @@ pub(crate) use self::{
     route_metrics::RouteMetrics,
 };
 use self::{
+    file_guards::AdmittedRequest,
     route_metrics::{PersonalHeader, find_cache_result},
     tickets::RequestTickets,
 };
@@ -29,12 +32,9 @@ use crate::{
     call::{CallReply, FunctionCall, RouteContext, call_function},
     call_log::CallLogEntry,
     client_connection::ClientConnection,
-    function_uri::FunctionUri,
     gateway::{ClusterContext, Gateway},
     headers,
     refusal_shaper::RefusedCall,
-    route_choice::{AdmittedRequest, CoveringRoute, RouteChoice},
-    route_table::{RouteEntry, RouteTable},
     target::{ResolvedTarget, resolve_target},
 };
 

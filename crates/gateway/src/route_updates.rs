@@ -6,13 +6,13 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use onrush_catalog::Catalog;
+use onrush_route_table::{RouteTable, TableContext};
 use onrush_types::{ClusterView, FunctionName};
 use tokio::sync::{Notify, watch};
 
 use crate::{
     Config,
     route_call::{ChallengeResponder, RouteMetrics},
-    route_table::{RouteTable, TableContext},
 };
 
 /// Maximum time that a request waits for the routes of the current catalog. Building them takes milliseconds.

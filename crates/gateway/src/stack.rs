@@ -21,6 +21,7 @@ use http::{
 use hyper::body::Body as _;
 use onrush_filters::{AnswerBody, FilterRejection};
 use onrush_invoke::{FunctionPath, InvokeError, Reached, box_future};
+use onrush_route_table::{FunctionUri, NoRoute, RouteEntry, choose_route};
 use onrush_seams::{Entropy, WallClock};
 use onrush_server::IncomingBody;
 use onrush_store_api::SignedObjects;
@@ -35,15 +36,12 @@ use crate::{
     client_connection::ClientConnection,
     error::{error_response, id_header},
     error_page::{ErrorFormat, read_own_page, use_own_error_page},
-    function_uri::FunctionUri,
     gateway::{ClusterContext, Gateway, ServedFunctions},
     headers,
     hot_file::answer_hot_file,
     metrics::{InFlightRequest, count_refusal},
     reply_body::{ReplyBody, track_response},
     route_call::{MatchedRoute, answer_challenge},
-    route_choice::{NoRoute, choose_route},
-    route_table::RouteEntry,
     signed_url::answer_signed_url,
     target::{ResolvedTarget, parse_reference, resolve_target},
     webhook::{answer_webhook, find_webhook},

@@ -8,13 +8,13 @@ use http::{
 };
 use onrush_async_calls::{Event, Webhook, WebhookResponse, accepted_response};
 use onrush_invoke::{Body, Deadline, InvokeError, Reached, headers::depth::header_depth};
+use onrush_route_table::FunctionUri;
 use onrush_server::IncomingBody;
 
 use crate::{
     async_function::{status_path, to_refusal},
     call_log::CallLogEntry,
     client_connection::ClientConnection,
-    function_uri::FunctionUri,
     gateway::{ClusterContext, Gateway},
     headers,
     reply_body::{ReplyBody, track_response},

@@ -37,7 +37,7 @@ pub const ALL_TARGETS: [FuzzTarget; 11] = [
         |input| onrush_process::fuzzing::check_reply(&expand_repeats(input)),
         onrush_process::fuzzing::reply_seeds,
     ),
-    target("routes", onrush_gateway::fuzzing::check_routes, onrush_gateway::fuzzing::route_seeds),
+    target("routes", onrush_route_table::fuzzing::check_routes, onrush_route_table::fuzzing::route_seeds),
     target("stored", stored::check, stored::seeds),
     target("tokens", |input| tokens::check(&expand_repeats(input)), tokens::seeds),
 ];

@@ -11,12 +11,10 @@ use http::{
 use onrush_assets::FileRequest;
 use onrush_channels::grip;
 use onrush_invoke::{Body, InvokeError, LoadReport, Reached, Reply, box_future, headers::is_navigation};
+use onrush_route_table::FunctionUri;
 
 use super::{CallTime, FunctionCall};
-use crate::{
-    function_uri::FunctionUri, gateway::Gateway, headers::upgrade_protocol, reply_body::StreamLimit,
-    target::ResolvedTarget,
-};
+use crate::{gateway::Gateway, headers::upgrade_protocol, reply_body::StreamLimit, target::ResolvedTarget};
 
 /// A download shows progress here only once for each block of 1 MiB. The server ends those that stall, by their bytes.
 pub(super) const DOWNLOAD_LIMIT: StreamLimit = StreamLimit::Idle(Duration::from_secs(3_600));

@@ -32,7 +32,7 @@ impl Gateway {
 pub(crate) fn answer_challenge(cluster: &ClusterContext, parts: &Parts) -> Option<Response<ReplyBody>> {
     let respond = cluster.routes.challenges.as_ref().filter(|_| parts.method == Method::GET)?;
     let path = Some(parts.uri.path()).filter(|path| path.starts_with("/.well-known/"))?;
-    let authority = crate::headers::request_authority(parts).ok()?;
+    let authority = onrush_route_table::request_authority(parts).ok()?;
     let mut response = Response::new(ReplyBody::complete(respond(authority.host(), path)?.into()));
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
     response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));

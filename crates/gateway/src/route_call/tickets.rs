@@ -8,14 +8,10 @@ use http::{
     request::Parts,
 };
 use onrush_filters::{FilterRejection, RoomRequest, TicketSigner, WaitingRoom};
+use onrush_route_table::{RouteEntry, RouteTable, SharedRoom};
 use onrush_seams::{Entropy as _, OsEntropy};
 
-use crate::{
-    client_connection::ClientConnection,
-    gateway::ClusterContext,
-    metrics::count_refusal,
-    route_table::{RouteEntry, RouteTable, SharedRoom},
-};
+use crate::{client_connection::ClientConnection, gateway::ClusterContext, metrics::count_refusal};
 
 #[derive(Default)]
 pub(super) struct RequestTickets {

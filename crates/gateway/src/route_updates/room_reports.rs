@@ -4,13 +4,14 @@ use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use onrush_filters::{QueueReport, TicketQueue};
+use onrush_route_table::TicketContext;
 use onrush_seams::WallClock;
 use onrush_trust::Vault;
 use onrush_types::{ClusterId, NodeId};
 use tokio::sync::watch;
 
 use super::RouteUpdates;
-use crate::{Gateway, gateway::ServedFunctions, route_table::TicketContext};
+use crate::{Gateway, gateway::ServedFunctions};
 
 /// Keeps a message below a megabyte.
 const ROOMS_PER_MESSAGE: usize = 16;

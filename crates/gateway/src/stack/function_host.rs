@@ -2,6 +2,7 @@
 
 use http::{HeaderValue, Response, request::Parts, uri::PathAndQuery};
 use onrush_invoke::InvokeError;
+use onrush_route_table::{FunctionUri, request_authority};
 use onrush_types::FunctionRef;
 
 use super::{NamedFunction, find_signed_objects};
@@ -9,9 +10,7 @@ use crate::{
     async_function::is_async_path,
     authorization::{check_call_by_name, check_permission, remove_token},
     client_connection::ClientConnection,
-    function_uri::FunctionUri,
     gateway::{ClusterContext, Gateway},
-    headers::request_authority,
     target::resolve_target,
     webhook::find_webhook,
 };

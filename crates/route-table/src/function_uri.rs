@@ -4,20 +4,21 @@ use http::{HeaderValue, uri::PathAndQuery};
 
 /// The path and query that a function sees.
 #[derive(Debug, Clone)]
-pub(crate) struct FunctionUri {
-    pub(crate) path_and_query: PathAndQuery,
+pub struct FunctionUri {
+    /// After `rewrite`, and without the prefix.
+    pub path_and_query: PathAndQuery,
     /// The beginning of the requested path that was removed. Functions need it for links to themselves.
-    pub(crate) removed_prefix: Option<HeaderValue>,
+    pub removed_prefix: Option<HeaderValue>,
 }
 
 impl FunctionUri {
     /// A path without a removed prefix.
-    pub(crate) const fn new(path_and_query: PathAndQuery) -> Self {
+    pub const fn new(path_and_query: PathAndQuery) -> Self {
         Self { path_and_query, removed_prefix: None }
     }
 
     /// What is left of the path `requested` after its prefix was removed: `/`, or the end of it.
-    pub(crate) fn without_prefix(requested: &str, path_and_query: PathAndQuery) -> Self {
+    pub fn without_prefix(requested: &str, path_and_query: PathAndQuery) -> Self {
         let inner = path_and_query.path();
         let prefix = requested.strip_suffix(inner).or_else(|| (inner == "/").then_some(requested));
         let prefix = prefix.filter(|prefix| !prefix.is_empty());

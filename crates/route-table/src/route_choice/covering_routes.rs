@@ -8,7 +8,7 @@
 //! A route of a better host has priority. But the function may have one handler for all hosts, so a guard also holds
 //! against a less specific path of a better host.
 
-pub(super) mod file_guards; // the same for the other names of a static file
+pub(super) mod routed_file; // the same for the other names of a static file
 
 use std::{borrow::Cow, ptr, sync::Arc};
 

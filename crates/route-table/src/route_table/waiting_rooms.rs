@@ -17,11 +17,13 @@ const KEY_PURPOSE: &str = "waiting room";
 
 /// What tickets depend on. It must be the same on all gateways.
 #[derive(Clone)]
-pub(crate) struct TicketContext {
-    pub(crate) vault: Vault,
+pub struct TicketContext {
+    /// The source of the keys that sign tickets.
+    pub vault: Vault,
     /// Part of each key. Under `--insecure` it is the only part that the gateway's clients do not know.
-    pub(crate) cluster: String,
-    pub(crate) clock: Arc<dyn WallClock>,
+    pub cluster: String,
+    /// The time by which tickets are admitted and expire.
+    pub clock: Arc<dyn WallClock>,
 }
 
 impl Default for TicketContext {
@@ -31,7 +33,7 @@ impl Default for TicketContext {
 }
 
 /// A queue with its routes.
-pub(crate) struct SharedRoom {
+pub struct SharedRoom {
     /// Sorted. The first one names the room in reports.
     routes: Vec<RouteName>,
     /// The filter with the strictest `tickets-per-ip`.
@@ -41,20 +43,23 @@ pub(crate) struct SharedRoom {
 }
 
 impl SharedRoom {
-    pub(crate) fn name(&self) -> String {
+    /// Its name in reports and metrics.
+    pub fn name(&self) -> String {
         self.routes[0].to_string()
     }
 
-    pub(crate) fn lock_queue(&self) -> MutexGuard<'_, TicketQueue> {
+    /// Its queue on this gateway.
+    pub fn lock_queue(&self) -> MutexGuard<'_, TicketQueue> {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn check(&self, request: RoomRequest<'_>) -> RoomDecision {
+    /// Checks a request's ticket, or issues one.
+    pub fn check(&self, request: RoomRequest<'_>) -> RoomDecision {
         self.filter.check(&self.queue, &self.signer.read(), request)
     }
 
     /// Starts the queue's next round, and follows a rotation of the cluster's keys.
-    pub(crate) fn tick(&self, context: &TableContext) -> Option<QueueReport> {
+    pub fn tick(&self, context: &TableContext) -> Option<QueueReport> {
         self.derive_keys(&context.tickets);
         self.lock_queue().tick(&self.filter, context.gateways.count(), context.tickets.clock.now_ms())
     }
@@ -71,7 +76,7 @@ impl SharedRoom {
 
 /// All rooms of a route table.
 #[derive(Default)]
-pub(crate) struct WaitingRooms {
+pub struct WaitingRooms {
     by_route: HashMap<RouteName, Arc<SharedRoom>>,
     by_name: HashMap<String, Arc<SharedRoom>>,
 }
@@ -116,11 +121,13 @@ impl WaitingRooms {
         rooms
     }
 
-    pub(crate) fn of_route(&self, entry: &RouteEntry) -> Option<&Arc<SharedRoom>> {
+    /// The room of a route.
+    pub fn of_route(&self, entry: &RouteEntry) -> Option<&Arc<SharedRoom>> {
         entry.waiting_room().and_then(|_| self.by_route.get(&entry.name))
     }
 
-    pub(crate) const fn by_name(&self) -> &HashMap<String, Arc<SharedRoom>> {
+    /// All rooms, by [`SharedRoom::name`].
+    pub const fn by_name(&self) -> &HashMap<String, Arc<SharedRoom>> {
         &self.by_name
     }
 }

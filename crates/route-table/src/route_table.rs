@@ -24,11 +24,13 @@ use onrush_catalog::{Catalog, Route};
 use onrush_filters::GatewayCount;
 use onrush_types::{FunctionName, Label, RouteName, RouteSpec, segments};
 
-pub(crate) use self::{
+pub use self::{
     entry::RouteEntry,
+    waiting_rooms::{SharedRoom, TicketContext, WaitingRooms},
+};
+pub(crate) use self::{
     function_pattern::Specificity,
     function_routes::{FunctionRoutes, PatternMatch},
-    waiting_rooms::{SharedRoom, TicketContext, WaitingRooms},
 };
 use self::{
     function_routes::FunctionTree,
@@ -40,17 +42,20 @@ type CatalogRoutes = OrdMap<RouteName, Arc<Route>>;
 
 /// What routes depend on besides the catalog.
 #[derive(Clone, Default)]
-pub(crate) struct TableContext {
-    pub(crate) gateways: GatewayCount,
+pub struct TableContext {
+    /// The number of gateways that share limits and queues.
+    pub gateways: GatewayCount,
     /// Whether routes with neither `auth` nor `public` require a token of the cluster.
-    pub(crate) is_private: bool,
-    pub(crate) tickets: TicketContext,
+    pub is_private: bool,
+    /// For the waiting rooms.
+    pub tickets: TicketContext,
     /// The routes at the start of this gateway. Their waiting rooms may have a queue already.
-    pub(crate) first_routes: CatalogRoutes,
+    pub first_routes: CatalogRoutes,
 }
 
+/// All routes, prepared for requests.
 #[derive(Default)]
-pub(crate) struct RouteTable {
+pub struct RouteTable {
     /// The catalog's routes from which the table was built.
     source: CatalogRoutes,
     entries: HashMap<RouteName, Arc<RouteEntry>>,
@@ -60,7 +65,8 @@ pub(crate) struct RouteTable {
     wildcard_hosts: HashMap<String, HostRoutes>,
     every_host: HostRoutes,
     grants: Grants,
-    pub(crate) waiting_rooms: WaitingRooms,
+    /// The queues of its routes.
+    pub waiting_rooms: WaitingRooms,
 }
 
 /// The routes of one host.
@@ -126,7 +132,7 @@ impl HostRoutes {
 
 impl RouteTable {
     /// Builds the table of the catalog's routes. Entries that did not change since `previous` are kept.
-    pub(crate) fn build(routes: &CatalogRoutes, previous: &Self, context: &TableContext) -> Self {
+    pub fn build(routes: &CatalogRoutes, previous: &Self, context: &TableContext) -> Self {
         let prepare = |(name, route): (&RouteName, &Arc<Route>)| match previous.entries.get(name) {
             Some(known) if known.route == *route => Arc::clone(known),
             known => Arc::new(RouteEntry::new(route, known, context)),
@@ -155,7 +161,7 @@ impl RouteTable {
     }
 
     /// Leaves each granted host to the routes of its owner.
-    pub(crate) fn with_grants(self, grants: &CatalogGrants) -> Self {
+    pub fn with_grants(self, grants: &CatalogGrants) -> Self {
         Self { grants: Grants::new(grants), ..self }
     }
 
@@ -168,7 +174,7 @@ impl RouteTable {
     }
 
     /// Whether the table was built from the routes and grants of this catalog.
-    pub(crate) fn is_built_from(&self, catalog: &Catalog) -> bool {
+    pub fn is_built_from(&self, catalog: &Catalog) -> bool {
         let has_routes = self.source.ptr_eq(&catalog.routes) || (self.source.is_empty() && catalog.routes.is_empty());
         has_routes && self.grants.is_built_from(&catalog.hosts)
     }
@@ -178,12 +184,13 @@ impl RouteTable {
         !(self.exact_hosts.is_empty() && self.wildcard_hosts.is_empty() && self.grants.is_empty())
     }
 
-    pub(crate) fn has_route_to(&self, function: &FunctionName) -> bool {
+    /// Whether any route calls the function.
+    pub fn has_route_to(&self, function: &FunctionName) -> bool {
         self.routed_functions.contains(function)
     }
 
     /// One guarded route of each function that has none in `previous`.
-    pub(crate) fn newly_guarded(&self, previous: &Self) -> Vec<&RouteEntry> {
+    pub fn newly_guarded(&self, previous: &Self) -> Vec<&RouteEntry> {
         let mut known: HashSet<_> =
             previous.entries.values().filter(|entry| entry.is_guarded).map(|entry| &entry.function).collect();
         self.entries

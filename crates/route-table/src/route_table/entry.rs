@@ -5,33 +5,38 @@ use std::sync::{Arc, OnceLock};
 use http::Method;
 use onrush_catalog::Route;
 use onrush_filters::{FilterStack, WaitingRoom};
+use onrush_invoke::InvokeError;
 use onrush_stats::{CallStats, RouteCounter};
-use onrush_types::{FunctionName, FunctionRef, PathSegment, Qualifier, RouteFilter, RouteName, RouteSpec, segments};
+use onrush_types::{
+    Code, FunctionName, FunctionRef, PathSegment, Qualifier, RouteFilter, RouteName, RouteSpec, segments,
+};
 
 use super::{TableContext, function_pattern::FunctionPattern};
 
 /// A route with its filters built.
-pub(crate) struct RouteEntry {
-    pub(crate) name: RouteName,
+pub struct RouteEntry {
+    /// The route's name, with its namespace.
+    pub name: RouteName,
     pub(super) route: Arc<Route>,
-    pub(crate) function: FunctionName,
+    /// The function that it calls.
+    pub function: FunctionName,
     /// Empty for a route that accepts all methods.
     pub(super) methods: Vec<Method>,
     /// Or why this node cannot build the filters. The route must not be served without them.
-    pub(crate) filters: Result<Arc<FilterStack>, String>,
+    pub filters: Result<Arc<FilterStack>, String>,
     /// Whether its filter `rewrite` replaces the beginning of the path.
     pub(crate) replaces_prefix: bool,
     /// Whether it admits only certain clients: by `auth`, `ip-allow`, `waiting-room` or the tokens of a private
     /// cluster. Unknown filters count as guards.
-    pub(crate) is_guarded: bool,
+    pub is_guarded: bool,
     /// Whether it is guarded, or has limits or `headers`.
     pub(crate) is_restricted: bool,
     /// Whether it admits every client, and changes neither requests nor replies.
-    pub(crate) is_transparent: bool,
+    pub is_transparent: bool,
     /// The paths that its function sees. A redirect has none, so it neither guards nor exempts a handler.
     pub(crate) function_patterns: Vec<FunctionPattern>,
     /// Set by its first request, if the gateway keeps statistics.
-    pub(crate) counter: OnceLock<Arc<RouteCounter>>,
+    pub counter: OnceLock<Arc<RouteCounter>>,
 }
 
 impl RouteEntry {
@@ -58,27 +63,40 @@ impl RouteEntry {
         }
     }
 
-    pub(crate) fn waiting_room(&self) -> Option<&Arc<WaitingRoom>> {
+    /// Its filters.
+    ///
+    /// # Errors
+    /// `unavailable` if this node cannot build them.
+    pub fn usable_filters(&self) -> Result<&Arc<FilterStack>, InvokeError> {
+        self.filters.as_ref().map_err(|reason| {
+            let message = format!("this node cannot serve the route {}: {reason}", self.name);
+            InvokeError::refused(Code::Unavailable, message)
+        })
+    }
+
+    /// Its filter `waiting-room`.
+    pub fn waiting_room(&self) -> Option<&Arc<WaitingRoom>> {
         self.filters.as_ref().ok()?.waiting_room()
     }
 
     /// Creates the counter at the route's first request.
-    pub(crate) fn counter_in(&self, stats: Option<&CallStats>) -> Option<&Arc<RouteCounter>> {
+    pub fn counter_in(&self, stats: Option<&CallStats>) -> Option<&Arc<RouteCounter>> {
         stats.map(|stats| self.counter.get_or_init(|| stats.add_route_counter(&self.name)))
     }
 
-    pub(crate) fn qualifier(&self) -> &Qualifier {
+    /// The version or alias that it calls.
+    pub fn qualifier(&self) -> &Qualifier {
         &self.route.spec.qualifier
     }
 
     /// The version that the route calls, or that with another qualifier.
-    pub(crate) fn function_ref(&self, qualifier: Option<&Qualifier>) -> FunctionRef {
+    pub fn function_ref(&self, qualifier: Option<&Qualifier>) -> FunctionRef {
         let qualifier = qualifier.unwrap_or(self.qualifier()).clone();
         FunctionRef { function: self.function.clone(), qualifier }
     }
 
     /// The value of a parameter in a path that matches the route.
-    pub(crate) fn parameter<'p>(&self, path: &'p str, name: &str) -> Option<&'p str> {
+    pub fn parameter<'p>(&self, path: &'p str, name: &str) -> Option<&'p str> {
         segments(&self.route.spec.path).enumerate().find_map(|(index, segment)| match segment {
             PathSegment::Parameter(known) if known == name => path.split('/').nth(index + 1),
             PathSegment::Rest(known) if known == name => path.splitn(index + 2, '/').nth(index + 1),

@@ -15,36 +15,41 @@ use onrush_invoke::InvokeError;
 use onrush_types::Code;
 
 use self::covering_routes::RoutedRequest;
-pub(crate) use self::covering_routes::file_guards::AdmittedRequest;
+pub use self::covering_routes::routed_file::RoutedFile;
 use crate::{
     function_uri::FunctionUri,
-    headers,
     path_readings::{normalize_path, resolve_separators},
+    request_authority::request_authority,
     route_table::{RouteEntry, RouteMatch, RouteMiss, RouteTable, SiteRoutes},
 };
 
 /// How a request is served.
-pub(crate) struct RouteChoice {
-    pub(crate) entry: Arc<RouteEntry>,
+pub struct RouteChoice {
+    /// The route that serves it.
+    pub entry: Arc<RouteEntry>,
     /// The route's filters, and those that it inherits from `covering`.
-    pub(crate) filters: Arc<FilterStack>,
-    pub(crate) function_uri: FunctionUri,
-    pub(crate) covering: Vec<CoveringRoute>,
+    pub filters: Arc<FilterStack>,
+    /// What the function sees of the path.
+    pub function_uri: FunctionUri,
+    /// The other routes whose filters apply.
+    pub covering: Vec<CoveringRoute>,
     /// Whether another route to the function has guards, which may apply to another name of a static file.
-    pub(crate) has_other_guards: bool,
+    pub has_other_guards: bool,
     /// The response of the filter `redirect`, for clients that the other filters admit.
-    pub(crate) redirect: Option<Box<Response<()>>>,
+    pub redirect: Option<Box<Response<()>>>,
 }
 
 /// Another route whose filters a request must pass.
-pub(crate) struct CoveringRoute {
-    pub(crate) entry: Arc<RouteEntry>,
+pub struct CoveringRoute {
+    /// That route.
+    pub entry: Arc<RouteEntry>,
     inheritance: Inheritance,
 }
 
 /// Why a request has no route.
-pub(crate) struct NoRoute {
-    pub(crate) error: InvokeError,
+pub struct NoRoute {
+    /// What the client is told.
+    pub error: InvokeError,
     /// Set if the path has routes for other methods: the response is 405 then.
     allowed_methods: Option<Box<HeaderValue>>,
 }
@@ -57,7 +62,7 @@ impl From<InvokeError> for NoRoute {
 
 impl NoRoute {
     /// Adds to the error response what HTTP requires for a method that is not allowed.
-    pub(crate) fn complete_response<B>(self, response: &mut Response<B>) {
+    pub fn complete_response<B>(self, response: &mut Response<B>) {
         if let Some(methods) = self.allowed_methods {
             response.headers_mut().insert(ALLOW, *methods);
             *response.status_mut() = StatusCode::METHOD_NOT_ALLOWED;
@@ -74,17 +79,20 @@ impl CoveringRoute {
     }
 }
 
-pub(crate) fn choose_route(table: &RouteTable, parts: &Parts) -> Result<RouteChoice, NoRoute> {
+/// Chooses the route of a request.
+///
+/// # Errors
+/// If no route matches, if the path is ambiguous, or if this node cannot build a filter that applies.
+pub fn choose_route(table: &RouteTable, parts: &Parts) -> Result<RouteChoice, NoRoute> {
     let target = parts.uri.path_and_query().map_or_else(|| Cow::Owned(PathAndQuery::from_static("/")), Cow::Borrowed);
     let has_dots =
         || InvokeError::refused(Code::BadRequest, "invalid path: it contains . or .. segments; resolve them");
     let path = normalize_path(target.path()).ok_or_else(has_dots)?;
-    let authority = if table.has_hosts() { Some(headers::request_authority(parts)?) } else { None };
-    let site = table.site(authority.as_ref().map_or("", http::uri::Authority::host));
+    let site = find_site(table, parts)?;
     let RouteMatch { entry, host_priority, passed_guards, .. } = find_route(&site, &path, parts)?;
     check_separators(&site, &path, parts, entry)?;
 
-    let own_filters = usable_filters(entry)?;
+    let own_filters = entry.usable_filters()?;
     let redirect = own_filters.redirect(&path, target.query(), |name| entry.parameter(&path, name))?.map(Box::new);
     let rewritten = own_filters.path(&path, target.query(), |name| entry.parameter(&path, name))?;
     let is_rewritten = rewritten.is_some();
@@ -111,15 +119,14 @@ pub(crate) fn choose_route(table: &RouteTable, parts: &Parts) -> Result<RouteCho
     }
     let mut filters = Arc::clone(own_filters);
     for other in &covering {
-        Arc::make_mut(&mut filters).inherit(&other.entry.name, usable_filters(&other.entry)?, other.inheritance);
+        Arc::make_mut(&mut filters).inherit(&other.entry.name, other.entry.usable_filters()?, other.inheritance);
     }
     Ok(RouteChoice { entry: Arc::clone(entry), filters, function_uri, covering, has_other_guards, redirect })
 }
 
-fn usable_filters(entry: &RouteEntry) -> Result<&Arc<FilterStack>, InvokeError> {
-    entry.filters.as_ref().map_err(|reason| {
-        InvokeError::refused(Code::Unavailable, format!("this node cannot serve the route {}: {reason}", entry.name))
-    })
+fn find_site<'t>(table: &'t RouteTable, parts: &Parts) -> Result<SiteRoutes<'t>, InvokeError> {
+    let authority = if table.has_hosts() { Some(request_authority(parts)?) } else { None };
+    Ok(table.site(authority.as_ref().map_or("", http::uri::Authority::host)))
 }
 
 /// Refuses a path whose unusual separators hide that it belongs to a route with restrictions, of whichever function.
