@@ -6,9 +6,8 @@ use std::{
 };
 
 use onrush_image::{ImageError, SourceImage, host_architecture};
-use tempfile::TempDir;
 
-use crate::{error::CliError, output, package::inspection};
+use crate::{error::CliError, output, package::inspection, scratch_directory::ScratchDirectory};
 
 /// Programs that build and save images, with the same arguments.
 const ENGINES: [&str; 2] = ["docker", "podman"];
@@ -19,7 +18,7 @@ const DOCKERFILES: [&str; 2] = ["Dockerfile", "Containerfile"];
 pub(crate) struct LocalImage {
     pub(crate) source: SourceImage,
     /// Has the archive that an engine has saved.
-    _saved: Option<TempDir>,
+    _saved: Option<ScratchDirectory>,
 }
 
 /// What is needed to find an image.
@@ -107,7 +106,7 @@ impl ImageRequest<'_> {
     }
 
     async fn save(&self, engine: &str, name: &str) -> Result<LocalImage, CliError> {
-        let folder = tempfile::tempdir()?;
+        let folder = ScratchDirectory::new("image")?;
         let archive = folder.path().join("image.tar");
         // Without a tag, the engine would save all tags.
         let has_tag = name.rsplit('/').next().is_some_and(|last| last.contains(':'));

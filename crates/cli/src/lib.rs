@@ -22,6 +22,7 @@ mod manifest; // onrush.toml and spin.toml
 mod output; // tables, JSON, notes
 mod package; // zip files of programs
 mod progress; // progress of uploads and deploys
+mod scratch_directory; // temporary directories, and those that killed commands left
 mod similar_name; // "did you mean ...?"
 mod temporary_file; // files that appear under their name once they are complete
 

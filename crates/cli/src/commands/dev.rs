@@ -28,6 +28,7 @@ use crate::{
     args::{DevArgs, OutputFormat},
     error::CliError,
     output,
+    scratch_directory::ScratchDirectory,
 };
 
 /// Time limit for the nodes to form their cluster.
@@ -172,15 +173,14 @@ fn check_node_count(directory: &Path, nodes: u16) -> Result<(), CliError> {
 }
 
 /// Creates the data directory. Without `--data-dir`, it is a temporary directory with a guard that deletes it.
-fn open_directory(data_dir: Option<PathBuf>) -> Result<(PathBuf, Option<tempfile::TempDir>), CliError> {
+fn open_directory(data_dir: Option<PathBuf>) -> Result<(PathBuf, Option<ScratchDirectory>), CliError> {
     if let Some(directory) = data_dir {
         let convert_error = |error| CliError::internal(format!("--data-dir {}: {error}", directory.display()));
         std::fs::create_dir_all(&directory).map_err(convert_error)?;
+        ScratchDirectory::preserve(&directory);
         return Ok((directory, None));
     }
-    let temporary = tempfile::Builder::new().prefix("onrush-dev-").tempdir();
-    let temporary =
-        temporary.map_err(|error| CliError::internal(format!("cannot create a temporary directory: {error}")))?;
+    let temporary = ScratchDirectory::new("dev")?;
     Ok((temporary.path().to_owned(), Some(temporary)))
 }
 

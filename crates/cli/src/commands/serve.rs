@@ -38,6 +38,7 @@ use crate::{
     error::CliError,
     exit::exit,
     output,
+    scratch_directory::ScratchDirectory,
 };
 
 /// Maximum number of log lines that wait for the terminal. Further lines are dropped.
@@ -60,7 +61,7 @@ pub(super) fn run(args: ServeArgs) -> Result<(), CliError> {
 async fn serve(args: ServeArgs, guests: Handle) -> Result<(), CliError> {
     let mut signals = SignalHandlers::install()?;
     // The file is checked before the port is bound, because it is the more frequent mistake.
-    let scratch = tempfile::Builder::new().prefix("onrush-serve-").tempdir()?;
+    let scratch = ScratchDirectory::new("serve")?;
     let code = read_code(&args.file, scratch.path())?;
     let config = onrush_gateway::Config::default();
     onrush_system::raise_open_file_limit();

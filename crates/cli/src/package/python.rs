@@ -22,7 +22,7 @@ use onrush_proto::v1::Platform;
 use self::{c_library::CLibrary, cache::CacheEntry, plan::InstallPlan};
 pub(crate) use self::{project::PythonProject, version::VersionPin};
 use super::{create_zip, entries::PackageEntries, inspection};
-use crate::{artifact::LocalArtifact, error::CliError, output};
+use crate::{artifact::LocalArtifact, error::CliError, output, scratch_directory::ScratchDirectory};
 
 /// Some packages, such as Streamlit, take a path without this name for a checkout of their source.
 const SITE_PACKAGES: &str = "site-packages";
@@ -70,7 +70,7 @@ pub(crate) fn install_for_platform(
 
 /// A zip with only the command `python`, which Debian and many images lack. Dependencies bring their own.
 pub(crate) fn create_launcher(minor: u8) -> Result<LocalArtifact, CliError> {
-    let folder = tempfile::tempdir()?;
+    let folder = ScratchDirectory::new("python")?;
     scripts::write_launcher(&folder.path().join(SITE_PACKAGES), minor)?;
     LocalArtifact::new(Path::new("python"), create_zip(&PackageEntries::collect(folder.path())?)?)
 }
@@ -81,7 +81,7 @@ fn install_plan(
     target: &PythonTarget,
     entry: Option<CacheEntry>,
 ) -> Result<Vec<u8>, CliError> {
-    let folder = tempfile::tempdir()?;
+    let folder = ScratchDirectory::new("python")?;
     let installed = folder.path().join(SITE_PACKAGES);
     fs::create_dir(&installed)?;
     installer::run(&project.directory, plan, target, &installed)?;

@@ -11,7 +11,7 @@ use super::{
     PythonTarget,
     plan::{InstallPlan, InstallStep, LockTool, RequirementList},
 };
-use crate::{error::CliError, image::succeeds, output};
+use crate::{error::CliError, image::succeeds, output, scratch_directory::ScratchDirectory};
 
 /// What uv and pip print if an index does not answer.
 const NETWORK_ERRORS: [&str; 4] =
@@ -95,7 +95,7 @@ impl Installer {
     ) -> io::Result<Option<String>> {
         for step in &plan.steps {
             // pip skips folders that exist, but namespace packages share theirs.
-            let folder = tempfile::tempdir()?;
+            let folder = ScratchDirectory::new("python")?;
             let output = folder.path().join(super::SITE_PACKAGES);
             fs::create_dir(&output)?;
             let mut command = self.command(plan, target, folder.path())?;
