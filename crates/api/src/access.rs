@@ -86,8 +86,7 @@ pub(crate) async fn authenticate<F: Future<Output = Response>>(
     if api.parts.authority.is_none() {
         return next(request).await;
     }
-    let kind = request.headers().get(header::CONTENT_TYPE).map(|kind| kind.as_bytes());
-    let is_grpc = kind.is_some_and(|kind| kind.starts_with(b"application/grpc"));
+    let is_grpc = crate::grpc::is_grpc(request.headers());
     let challenge = Challenge::new(request.headers());
     let mut response = match api.run_authenticated(request, next).await {
         Ok(response) => response,

@@ -14,7 +14,7 @@ use http::{Method, Uri, header, uri::Authority};
 use onrush_types::Code;
 use serde::{Deserialize, Serialize};
 
-use crate::{Api, ApiError};
+use crate::{Api, ApiError, grpc::is_grpc};
 
 /// The scheme, host and port of a page, such as `http://onrush.example.com:7070`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,6 +62,7 @@ const fn default_port(is_https: bool) -> u16 {
 pub(crate) async fn refuse_other_sites(api: &Api, request: Request, next: Next) -> Response {
     match api.check_host(&request).and_then(|()| api.check_page(&request)) {
         Ok(()) => next.run(request).await,
+        Err(why) if is_grpc(request.headers()) => tonic::Status::from(ApiError::new(Code::Forbidden, why)).into_http(),
         Err(why) => ApiError::new(Code::Forbidden, why).into_response(),
     }
 }
@@ -74,7 +75,8 @@ impl Api {
         if allowed.is_empty() || self.is_allowed_host(host) {
             return Ok(());
         }
-        Err(format!("this node does not answer for the host {host:?}: expected {}", allowed.join(", ")))
+        let allowed = allowed.join(", ");
+        Err(format!("this node does not answer for the host {host:?}: expected {allowed} ([tune.api] allowed-hosts)"))
     }
 
     fn check_page(&self, request: &Request) -> Result<(), String> {

@@ -44,6 +44,11 @@ const MESSAGE_OVERHEAD: usize = 1 << 20;
 /// Size of a release with the migrations of several databases.
 const MAX_RELEASE_BYTES: usize = 4 * crate::operations::MAX_MIGRATION_BYTES;
 
+/// Whether the client of a request expects errors as a gRPC status.
+pub(crate) fn is_grpc(headers: &http::HeaderMap) -> bool {
+    headers.get(http::header::CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
+}
+
 /// All gRPC services, with reflection (both versions) and health.
 pub(crate) fn routes(api: &Arc<Api>) -> Result<Routes, ApiError> {
     let service = GrpcService(Arc::clone(api));

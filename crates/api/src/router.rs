@@ -9,7 +9,7 @@ use axum::{
     response::{IntoResponse as _, Response},
     routing::MethodRouter,
 };
-use http::{StatusCode, header};
+use http::StatusCode;
 use onrush_types::Code;
 use tonic::service::Routes;
 use tower::ServiceExt as _;
@@ -45,8 +45,7 @@ fn build_router(api: Arc<Api>, grpc: Routes) -> Router {
             {
                 return handler.oneshot(request).await.into_response();
             }
-            let kind = request.headers().get(header::CONTENT_TYPE).map(|kind| kind.as_bytes());
-            if kind.is_some_and(|kind| kind.starts_with(b"application/grpc")) {
+            if grpc::is_grpc(request.headers()) {
                 return grpc.oneshot(request).await.into_response();
             }
             let why = format!("unknown path {}; /openapi.json lists all paths", request.uri().path());

@@ -92,3 +92,14 @@ fn an_origin_has_a_scheme_and_no_path() {
         assert!(PageOrigin::try_from(text.to_owned()).is_err(), "{text}");
     }
 }
+
+#[tokio::test]
+async fn a_grpc_client_gets_the_reason_why_its_host_is_refused() {
+    let bench = bench_with(Config { allowed_hosts: vec!["api.test".to_owned()], ..Config::default() });
+    let request = Request::post("http://127.0.0.1/grpc.health.v1.Health/Check");
+    let request = request.header("content-type", "application/grpc").body(Body::empty()).unwrap();
+    let response = bench.api.router().unwrap().oneshot(request).await.unwrap();
+    let status = tonic::Status::from_header_map(response.headers()).unwrap();
+    assert_eq!(status.code(), tonic::Code::PermissionDenied);
+    assert!(status.message().contains("expected api.test ([tune.api] allowed-hosts)"), "{status}");
+}
