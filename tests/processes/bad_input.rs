@@ -231,10 +231,12 @@ async fn usage_errors_say_what_to_do() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn serve_runs_one_component_until_sigint() {
+async fn serve_runs_one_component_until_sigint_and_keeps_its_code() {
+    let cache = tempfile::tempdir().unwrap();
     let file = guests::component("hello").display().to_string();
     let mut child = tokio::process::Command::new(EXE)
         .args(["serve", &file, "--addr", "127.0.0.1:0"])
+        .env("XDG_CACHE_HOME", cache.path())
         .stderr(std::process::Stdio::piped())
         .kill_on_drop(true)
         .spawn()
@@ -244,6 +246,8 @@ async fn serve_runs_one_component_until_sigint() {
     let first = tokio::time::timeout(TIMEOUT, lines.next_line()).await.unwrap().unwrap().unwrap();
     let url = first.strip_prefix("Serving HTTP on ").unwrap_or_else(|| panic!("the first line is {first:?}"));
     assert_eq!(reqwest::get(url).await.unwrap().status(), 200);
+    let mut kept = std::fs::read_dir(cache.path().join("onrush/compiled")).unwrap().flatten();
+    assert!(kept.any(|file| file.metadata().is_ok_and(|metadata| metadata.len() > 0)));
     let pid = rustix::process::Pid::from_raw(child.id().unwrap().cast_signed()).unwrap();
     rustix::process::kill_process(pid, rustix::process::Signal::INT).unwrap();
     let status = tokio::time::timeout(Duration::from_secs(10), child.wait()).await.unwrap().unwrap();

@@ -46,6 +46,7 @@ impl ServeProcess {
         let scratch = tempfile::tempdir().expect("a temporary folder");
         let mut child = Command::new(program)
             .env("TMPDIR", scratch.path())
+            .env("XDG_CACHE_HOME", scratch.path())
             .arg("serve")
             .args(["--addr", "127.0.0.1:0"])
             .args(arguments)

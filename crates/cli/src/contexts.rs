@@ -10,7 +10,7 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use crate::{args::DEFAULT_API, error::CliError, temporary_file};
+use crate::{args::DEFAULT_API, error::CliError, temporary_file, user_folders::find_user_folder};
 
 /// The context that always exists: the cluster of `onrush dev`.
 pub(crate) const LOCAL: &str = "local";
@@ -44,9 +44,7 @@ pub(crate) struct Contexts {
 impl Contexts {
     /// None without a home directory.
     fn path() -> Option<PathBuf> {
-        let absolute = |name| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
-        let folder = absolute("XDG_CONFIG_HOME").or_else(|| Some(absolute("HOME")?.join(".config")))?;
-        Some(folder.join("onrush/contexts.toml"))
+        Some(find_user_folder("XDG_CONFIG_HOME", ".config")?.join("onrush/contexts.toml"))
     }
 
     /// Empty if there is no file.

@@ -25,6 +25,7 @@ mod progress; // progress of uploads and deploys
 mod scratch_directory; // temporary directories, and those that killed commands left
 mod similar_name; // "did you mean ...?"
 mod temporary_file; // files that appear under their name once they are complete
+mod user_folders; // caches and settings in the home directory
 
 use crate::{error::CliError, exit::exit};
 

@@ -7,7 +7,7 @@
 //! - This node, or another one of its private cluster, compiled the code from a verified artifact. Code from another
 //!   node is accepted only after a key of the cluster has proved its origin
 //!   ([`CodePeers`](onrush_runtime::CodePeers)).
-//!   Under `onrush dev`, it may also come from an intact file that only this user can change (`user_cache.rs`).
+//!   Under `dev` and `serve`, it may come from an intact file that only this user can change (`user_cache.rs`).
 //! - A checksum is recorded when the code arrives, and verified before each load.
 #![allow(unsafe_code, reason = "deserialize_file is unsafe; the module's documentation has the safety argument")]
 

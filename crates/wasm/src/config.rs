@@ -131,7 +131,7 @@ pub struct Config {
     /// artifact store.
     #[serde(skip)]
     pub disk_reserve: DiskReserve,
-    /// A folder in which the nodes of a user share compiled code. Set for `onrush dev`.
+    /// A folder in which the nodes of a user share compiled code. Set for `onrush dev` and `onrush serve`.
     #[serde(skip)]
     pub user_cache: Option<PathBuf>,
 }

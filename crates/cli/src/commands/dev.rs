@@ -86,13 +86,6 @@ pub(super) async fn run(args: DevArgs, format: OutputFormat) -> Result<(), CliEr
     outcome
 }
 
-/// Where the nodes keep compiled code for later starts. None without a home directory.
-pub(super) fn code_cache_folder() -> Option<PathBuf> {
-    let absolute = |name| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
-    let cache = absolute("XDG_CACHE_HOME").or_else(|| Some(absolute("HOME")?.join(".cache")))?;
-    Some(cache.join("onrush/compiled"))
-}
-
 /// Waits until all nodes are ready, prints their addresses, and waits until all nodes have ended.
 async fn serve(nodes: &mut [NodeProcess], ports: &[NodePorts], format: OutputFormat) -> Result<(), CliError> {
     let all_ready = async {

@@ -39,6 +39,7 @@ use crate::{
     exit::exit,
     output,
     scratch_directory::ScratchDirectory,
+    user_folders::code_cache_folder,
 };
 
 /// Maximum number of log lines that wait for the terminal. Further lines are dropped.
@@ -159,7 +160,7 @@ async fn prepare(
         allow_networks: args.allow_networks.clone(),
         ..onrush_wasm::EgressConfig::default()
     };
-    let config = onrush_wasm::Config { egress, ..onrush_wasm::Config::default() };
+    let config = onrush_wasm::Config { egress, user_cache: code_cache_folder(), ..onrush_wasm::Config::default() };
     let runtime = WasmRuntime::new(config, guests, cache_dir);
     let runtime = runtime.map_err(|error| CliError::internal(error.to_string()))?;
     if let Some(state) = state {

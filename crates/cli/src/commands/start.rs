@@ -37,7 +37,7 @@ pub(super) fn run(args: StartArgs) -> Result<(), CliError> {
         CliError::Usage(problems.join("\n       "))
     })?;
     if is_dev_node {
-        settings.tune.wasm.user_cache = super::dev::code_cache_folder();
+        settings.tune.wasm.user_cache = crate::user_folders::code_cache_folder();
         settings.tune.node.warms_up_engine = true;
     }
     if settings.insecure && !is_dev_node {

@@ -1,0 +1,17 @@
+//! The user's folders, as the XDG base directory specification defines them.
+
+use std::{env, path::PathBuf};
+
+/// The folder in `variable`, or else `default` in the home directory. Empty and relative values count as unset.
+pub(crate) fn find_user_folder(variable: &str, default: &str) -> Option<PathBuf> {
+    read_absolute_path(variable).or_else(|| Some(read_absolute_path("HOME")?.join(default)))
+}
+
+/// Where `dev` and `serve` keep compiled code for later starts.
+pub(crate) fn code_cache_folder() -> Option<PathBuf> {
+    Some(find_user_folder("XDG_CACHE_HOME", ".cache")?.join("onrush/compiled"))
+}
+
+fn read_absolute_path(variable: &str) -> Option<PathBuf> {
+    env::var_os(variable).map(PathBuf::from).filter(|path| path.is_absolute())
+}
