@@ -243,6 +243,29 @@ async fn a_project_of_uv_gets_its_sources_and_its_lock() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_damaged_cache_is_replaced_by_the_same_zip_with_bytecode() {
+    let Some(shop) = Fixture::start().await else { return };
+    shop.publish_all("public", 1);
+    shop.write("requirements.txt", "greeter");
+    for tools in [Tools::OnlyPip, Tools::All] {
+        // An empty variable counts as unset.
+        shop.run(tools, &["XDG_CACHE_HOME=", EXE, "up"]).await.success();
+        let cache = shop.cluster.root().join(format!("home-{tools:?}/.cache/onrush/dependencies"));
+        let file = fs::read_dir(cache).unwrap().next().unwrap().unwrap().path();
+        let intact = fs::read(&file).unwrap();
+        assert!(String::from_utf8_lossy(&intact).contains("__pycache__/greeter.cpython"), "{tools:?}");
+        let cached = shop.run(tools, &[EXE, "up"]).await;
+        assert!(cached.code == 0 && !cached.stderr.contains("installing"), "{cached:?}");
+
+        for length in [0, intact.len() / 2] {
+            fs::write(&file, &intact[..length]).unwrap();
+            shop.run(tools, &[EXE, "up"]).await.success();
+            assert!(fs::read(&file).unwrap() == intact, "{tools:?}: the second installation differs");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_member_of_a_uv_workspace_gets_the_lock_of_the_root() {
     let Some(shop) = Fixture::start().await else { return };
     shop.publish_all("public", 1);

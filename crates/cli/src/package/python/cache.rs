@@ -3,7 +3,7 @@
 use std::{
     env,
     fs::{self, File},
-    io::{self, Read as _},
+    io::{self, Read as _, Write as _},
     os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
 };
@@ -16,11 +16,12 @@ use super::{
     PythonTarget,
     plan::{InstallPlan, find_local_path},
 };
+use crate::user_folders::find_user_folder;
 
 /// Raise it when the same inputs give another zip.
-const FORMAT: u8 = 3;
+const FORMAT: u8 = 4;
 
-/// The place of a zip in the cache.
+/// The place of a zip in the cache. The file has the zip, followed by its SHA-256.
 pub(super) struct CacheEntry(PathBuf);
 
 impl CacheEntry {
@@ -55,15 +56,19 @@ impl CacheEntry {
         Some(Self(find_user_folder("XDG_CACHE_HOME", ".cache")?.join(name)))
     }
 
+    /// None if the file is missing or damaged.
     pub(super) fn read(&self) -> Option<Vec<u8>> {
-        fs::read(&self.0).ok()
+        let mut zip = fs::read(&self.0).ok()?;
+        let checksum = zip.split_off(zip.len().checked_sub(Sha256::output_size())?);
+        (Sha256::digest(&zip)[..] == checksum).then_some(zip)
     }
 
     pub(super) fn store(&self, zip: &[u8]) -> io::Result<()> {
         let folder = self.0.parent().unwrap_or(&self.0);
         fs::create_dir_all(folder)?;
-        let file = tempfile::NamedTempFile::new_in(folder)?;
-        fs::write(&file, zip)?;
+        let mut file = tempfile::NamedTempFile::new_in(folder)?;
+        file.write_all(zip)?;
+        file.write_all(&Sha256::digest(zip))?;
         file.persist(&self.0).map(drop).map_err(Into::into)
     }
 }
@@ -75,10 +80,6 @@ pub(super) fn list_archives(links: &Path) -> Vec<PathBuf> {
     wheels.retain(|path| path.extension().is_some_and(|extension| extension == "whl"));
     wheels.sort();
     wheels
-}
-
-fn find_user_folder(variable: &str, default: &str) -> Option<PathBuf> {
-    env::var_os(variable).map(PathBuf::from).or_else(|| Some(PathBuf::from(env::var_os("HOME")?).join(default)))
 }
 
 /// The usual files in which an index is chosen.

@@ -41,8 +41,7 @@ pub(super) fn run(
         plan.origin
     ));
 
-    loop {
-        let Some(printed) = installer.install(project, plan, target, installed)? else { return Ok(()) };
+    while let Some(printed) = installer.install(project, plan, target, installed)? {
         if plan.builds_sources || !MISSING_WHEEL_ERRORS.iter().any(|error| printed.contains(error)) {
             io::stderr().write_all(printed.as_bytes()).ok();
             return Err(explain_failure(&printed, plan, target));
@@ -50,6 +49,8 @@ pub(super) fn run(
         output::print_note(format_args!("a package has no wheel for the nodes, so it is built from its source"));
         plan.builds_sources = true;
     }
+    installer.compile_bytecode(project, *minor, installed);
+    Ok(())
 }
 
 /// Fails without uv. `subject` is what pip cannot read.
@@ -66,6 +67,12 @@ fn has_uv() -> bool {
     succeeds(Command::new("uv").arg("--version"))
 }
 
+/// The path that a command prints in `directory`, if it succeeds.
+fn read_path(command: &mut Command, directory: &Path) -> Option<PathBuf> {
+    let output = command.current_dir(directory).stdin(Stdio::null()).output().ok()?;
+    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim_end().into())
+}
+
 impl Installer {
     fn find(project: &Path, plan: &InstallPlan) -> Result<Self, CliError> {
         if let Some(subject) = &plan.needs_uv {
@@ -77,9 +84,8 @@ impl Installer {
         // With pyenv, `python3` fails in a project whose `.python-version` is not installed.
         for directory in [project, Path::new("/")] {
             let mut probe = Command::new("python3");
-            probe.args(["-c", "import pip, sys; print(sys.executable)"]).current_dir(directory).stdin(Stdio::null());
-            if let Some(found) = probe.output().ok().filter(|found| found.status.success()) {
-                return Ok(Self::Pip(String::from_utf8_lossy(&found.stdout).trim_end().into()));
+            if let Some(python) = read_path(probe.args(["-c", "import pip, sys; print(sys.executable)"]), directory) {
+                return Ok(Self::Pip(python));
             }
         }
         Err(CliError::bad_request("installing the project's requirements needs uv or pip; install one of them"))
@@ -118,7 +124,7 @@ impl Installer {
         match self {
             Self::Uv => {
                 command = Command::new("uv");
-                command.args(["pip", "install", "--compile-bytecode"]).env("UV_NO_EDITABLE", "1");
+                command.args(["pip", "install", "--no-compile-bytecode"]).env("UV_NO_EDITABLE", "1");
                 command.arg(format!("--python-platform={}", c_library.to_uv_platform(machine)));
                 // Unlike pip, uv applies `--only-binary` to directories and repositories too. It would also reuse the
                 // wheel of a directory until its pyproject.toml changes.
@@ -130,12 +136,27 @@ impl Installer {
                 command = Command::new(python);
                 command.arg(script).arg(describe_markers(target)).env("PIP_ROOT_USER_ACTION", "ignore");
                 command.args(["install", "--disable-pip-version-check", "--no-warn-conflicts", "--implementation=cp"]);
-                command.arg("--only-binary=:all:");
+                command.args(["--only-binary=:all:", "--no-compile"]);
                 command.args(c_library.to_pip_platforms(machine).iter().map(|name| format!("--platform={name}")));
             }
         }
         command.arg("--quiet").arg(format!("--python-version=3.{minor}.{patch}"));
+        // An installer that is killed leaves its downloads there.
+        command.env("TMPDIR", scratch);
         Ok(command)
+    }
+
+    /// The installer's own bytecode would contain its temporary path, which makes each installation a new version of
+    /// the function. Missing bytecode only slows down starts.
+    fn compile_bytecode(&self, project: &Path, minor: u8, installed: &Path) {
+        let python = match self {
+            Self::Pip(python) => Some(python.clone()),
+            Self::Uv => read_path(Command::new("uv").args(["python", "find", &format!("3.{minor}")]), project),
+        };
+        if let Some(python) = python {
+            let arguments = ["-I", "-m", "compileall", "-qq", "-j0", "-x", r"^\./bin/", "."];
+            succeeds(Command::new(python).args(arguments).current_dir(installed));
+        }
     }
 }
 
