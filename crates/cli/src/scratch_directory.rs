@@ -26,14 +26,8 @@ pub(crate) struct ScratchDirectory {
 impl ScratchDirectory {
     /// Creates a directory in `TMPDIR`, with `purpose` in its name.
     pub(crate) fn new(purpose: &str) -> io::Result<Self> {
-        let parent = env::temp_dir();
-        Self::new_in(&parent, purpose).map_err(|error| {
-            let shown = parent.display();
-            let kind = error.kind();
-            io::Error::new(
-                kind,
-                format!("cannot create a temporary directory in {shown}: {kind}; set TMPDIR to another"),
-            )
+        Self::new_in(&env::temp_dir(), purpose).map_err(|error| {
+            io::Error::new(error.kind(), format!("cannot create a temporary directory: {error}; check TMPDIR"))
         })
     }
 
