@@ -24,16 +24,17 @@ impl InterfaceError for String {
 }
 
 /// An interface whose errors have the type `E`.
-pub(super) struct Interface<'a, E> {
+///
+/// With `IS_ASYNC`, the functions are asynchronous for the guest. Only the engine for WASI 0.3 supports that. With a
+/// field in its place, each function would be compiled in both forms.
+pub(super) struct Interface<'a, E, const IS_ASYNC: bool = false> {
     pub(super) linker: LinkerInstance<'a, Host>,
-    is_async: bool,
     error: PhantomData<E>,
 }
 
-impl<'a, E: InterfaceError> Interface<'a, E> {
-    /// With `is_async`, the functions are asynchronous for the guest. Only the engine for WASI 0.3 supports that.
-    pub(super) fn new(linker: &'a mut Linker<Host>, name: &str, is_async: bool) -> wasmtime::Result<Self> {
-        Ok(Self { linker: linker.instance(name)?, is_async, error: PhantomData })
+impl<'a, E: InterfaceError, const IS_ASYNC: bool> Interface<'a, E, IS_ASYNC> {
+    pub(super) fn new(linker: &'a mut Linker<Host>, name: &str) -> wasmtime::Result<Self> {
+        Ok(Self { linker: linker.instance(name)?, error: PhantomData })
     }
 
     /// Adds a function that opens a store.
@@ -74,7 +75,7 @@ impl<'a, E: InterfaceError> Interface<'a, E> {
         R: Lower + 'static,
         F: Future<Output = Result<R, StoreError>> + Send + 'static,
     {
-        if self.is_async {
+        if IS_ASYNC {
             return self.linker.func_wrap_concurrent(name, move |accessor: &Accessor<Host>, arguments: P| {
                 let operation = accessor.with(|mut access| begin(access.data_mut(), arguments));
                 Box::pin(finish::<E, R, F>(operation))

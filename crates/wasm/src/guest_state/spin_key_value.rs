@@ -45,13 +45,13 @@ impl InterfaceError for SpinStoreError {
 }
 
 pub(super) fn add_to_linker(linker: &mut Linker<Host>, world: World) -> wasmtime::Result<()> {
-    let mut synchronous = Interface::<SpinStoreError>::new(linker, SYNCHRONOUS_NAME, false)?;
+    let mut synchronous = Interface::<SpinStoreError>::new(linker, SYNCHRONOUS_NAME)?;
     synchronous.add_bucket("store")?;
     synchronous.add_open("[static]store.open")?;
     synchronous
         .add("[method]store.get-keys", |host, (store,): (Resource<Bucket>,)| Ok(host.bucket(&store)?.list_all()))?;
     if world == World::P3 {
-        let mut asynchronous = Interface::<SpinStoreError>::new(linker, ASYNCHRONOUS_NAME, true)?;
+        let mut asynchronous = Interface::<SpinStoreError, true>::new(linker, ASYNCHRONOUS_NAME)?;
         asynchronous.add_bucket("store")?;
         asynchronous.add_open("[static]store.open")?;
         asynchronous.linker.func_wrap_concurrent(

@@ -55,7 +55,7 @@ pub(super) fn add_to_linker(linker: &mut Linker<Host>) -> wasmtime::Result<()> {
 
 /// All errors are texts.
 fn interface<'a>(linker: &'a mut Linker<Host>, name: &str) -> wasmtime::Result<Interface<'a, String>> {
-    Interface::new(linker, &format!("wasi:blobstore/{name}@0.2.0-draft"), false)
+    Interface::new(linker, &format!("wasi:blobstore/{name}@0.2.0-draft"))
 }
 
 fn add_resource<R: Send + 'static>(linker: &mut LinkerInstance<'_, Host>, name: &str) -> wasmtime::Result<()> {

@@ -103,7 +103,7 @@ fn interface<'a>(
     name: &str,
     draft: &str,
 ) -> wasmtime::Result<Interface<'a, KeyvalueError>> {
-    Interface::new(linker, &format!("wasi:keyvalue/{name}@{draft}"), false)
+    Interface::new(linker, &format!("wasi:keyvalue/{name}@{draft}"))
 }
 
 fn add_batch_writes(batch: &mut Interface<'_, KeyvalueError>) -> wasmtime::Result<()> {
