@@ -78,7 +78,7 @@ fn explain_account_refusal(error: instant_acme::Error) -> OrderError {
 /// The connection to the authority, for one order.
 #[derive(Clone)]
 pub(crate) struct AuthorityClient {
-    client: onrush_egress::HttpClient<BodyWrapper<Bytes>>,
+    client: onrush_egress::HttpClient,
     /// The `Retry-After` of the last refusal in seconds, which `instant-acme` does not pass on.
     retry_after: Arc<AtomicU64>,
 }

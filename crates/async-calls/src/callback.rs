@@ -31,7 +31,7 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 /// Sends signed requests to callback and destination URLs.
 pub struct CallbackClient {
     connector: HostConnector,
-    http: HttpClient<Full<Bytes>>,
+    http: HttpClient,
     signing_keys: SigningKeys,
 }
 

@@ -2,13 +2,15 @@
 
 use std::{error::Error, net::IpAddr, time::Duration};
 
-use http::{Uri, uri::Scheme};
+use bytes::Bytes;
+use http::{Request, Uri, uri::Scheme};
+use http_body_util::{BodyExt as _, combinators::UnsyncBoxBody};
 use hyper::body::Body;
 use hyper_rustls::HttpsConnector;
 use hyper_util::{
     client::{
         legacy::{
-            Client,
+            Client, ResponseFuture,
             connect::{HttpConnector, proxy::Tunnel},
         },
         proxy::matcher::Matcher,
@@ -23,8 +25,26 @@ use crate::{HostConnector, ProxyUrl};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A client whose requests have bodies of type `B`.
-pub type HttpClient<B> = Client<HttpsConnector<BoxCloneSyncService<Uri, TokioIo<TcpStream>, BoxError>>, B>;
+type BoxedConnector = BoxCloneSyncService<Uri, TokioIo<TcpStream>, BoxError>;
+type BoxedBody = UnsyncBoxBody<Bytes, BoxError>;
+
+/// Sends requests. Their bodies are boxed, because hyper's client is compiled again for each type of body.
+#[derive(Debug, Clone)]
+pub struct HttpClient(Client<HttpsConnector<BoxedConnector>, BoxedBody>);
+
+impl HttpClient {
+    /// Resolves when the head of the response has arrived.
+    pub fn request<B>(&self, request: Request<B>) -> ResponseFuture
+    where
+        B: Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static,
+    {
+        self.request_boxed(request.map(|body| body.map_err(Into::into).boxed_unsync()))
+    }
+
+    fn request_boxed(&self, request: Request<BoxedBody>) -> ResponseFuture {
+        self.0.request(request)
+    }
+}
 
 /// How a client reaches hosts.
 #[derive(Clone)]
@@ -39,13 +59,13 @@ pub enum Transport {
 
 impl Transport {
     /// Builds a client. `tls` applies to `https` URLs.
-    pub fn into_client<B: Body<Data: Send> + Send>(self, tls: ClientConfig) -> HttpClient<B> {
+    pub fn into_client(self, tls: ClientConfig) -> HttpClient {
         let mut builder = Client::builder(TokioExecutor::new());
         if !matches!(self, Self::Configured(_)) {
             builder.pool_max_idle_per_host(0);
         }
         let connector = BoxCloneSyncService::new(service_fn(move |url| self.clone().connect(url)));
-        builder.build(HttpsConnector::from((connector, tls)))
+        HttpClient(builder.build(HttpsConnector::from((connector, tls))))
     }
 
     async fn connect(self, url: Uri) -> Result<TokioIo<TcpStream>, BoxError> {
@@ -107,7 +127,11 @@ mod tests {
         String::from_utf8(head).unwrap()
     }
 
-    async fn start_proxy() -> (TcpListener, HttpClient<String>) {
+    fn get(client: &HttpClient, url: &str) -> ResponseFuture {
+        client.request(Request::get(url).body(String::new()).unwrap())
+    }
+
+    async fn start_proxy() -> (TcpListener, HttpClient) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let proxy = ProxyUrl::try_from(format!("http://me:p%40ss@{}", listener.local_addr().unwrap())).unwrap();
         (listener, Transport::Configured(Some(proxy)).into_client(public_tls(None).unwrap()))
@@ -120,7 +144,7 @@ mod tests {
             let (mut stream, _) = listener.accept().await.unwrap();
             (respond(&mut stream, "200 OK").await, respond(&mut stream, "204 No Content").await)
         };
-        let (response, (connect, request)) = tokio::join!(client.get("http://s3.invalid/a".parse().unwrap()), serve);
+        let (response, (connect, request)) = tokio::join!(get(&client, "http://s3.invalid/a"), serve);
         assert_eq!(response.unwrap().status(), 204);
         assert!(connect.starts_with("CONNECT s3.invalid:80 "), "{connect}");
         assert!(connect.contains("Proxy-Authorization: Basic bWU6cEBzcw==\r\n"), "{connect}");
@@ -128,10 +152,22 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_body_is_sent_with_its_length() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}/", listener.local_addr().unwrap());
+        let client = Transport::Configured(None).into_client(public_tls(None).unwrap());
+        let serve = async { respond(&mut listener.accept().await.unwrap().0, "204 No Content").await };
+        let request = Request::put(url).body("hello\r\n\r\n".to_owned()).unwrap();
+        let (response, request) = tokio::join!(client.request(request), serve);
+        assert_eq!(response.unwrap().status(), 204);
+        assert!(request.contains("content-length: 9\r\n"), "{request}");
+    }
+
+    #[tokio::test]
     async fn a_refusal_names_the_proxy_without_its_password() {
         let (listener, client) = start_proxy().await;
         let serve = async { respond(&mut listener.accept().await.unwrap().0, "407 Who").await };
-        let (response, connect) = tokio::join!(client.get("https://[2001:db8::1]/".parse().unwrap()), serve);
+        let (response, connect) = tokio::join!(get(&client, "https://[2001:db8::1]/"), serve);
         assert!(connect.starts_with("CONNECT [2001:db8::1]:443 "), "{connect}");
         let address = listener.local_addr().unwrap();
         let expected = format!("proxy http://{address}/: tunnel error: proxy authorization required");

@@ -43,7 +43,7 @@ impl Display for DocumentUrl {
 }
 
 /// Fetches documents.
-pub(crate) struct JsonFetcher(HttpClient<String>);
+pub(crate) struct JsonFetcher(HttpClient);
 
 impl JsonFetcher {
     /// Trusts the public certificate authorities, and those in the operator's file.

@@ -15,7 +15,7 @@ use crate::ImageError;
 pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Sends each request on a connection of its own, because a pull has few and large ones.
-pub(super) struct RegistryTransport(HttpClient<Full<Bytes>>);
+pub(super) struct RegistryTransport(HttpClient);
 
 impl RegistryTransport {
     pub(super) async fn new() -> Result<Self, ImageError> {

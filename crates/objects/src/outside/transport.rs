@@ -7,8 +7,7 @@ use http_body_util::BodyExt as _;
 use object_store::{
     ClientOptions,
     client::{
-        HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody, HttpResponse,
-        HttpResponseBody, HttpService,
+        HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpResponseBody, HttpService,
     },
 };
 use onrush_egress::{Transport, public_tls};
@@ -21,7 +20,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Connects the S3 client.
 #[derive(Debug, Clone)]
-pub(super) struct S3Transport(onrush_egress::HttpClient<HttpRequestBody>);
+pub(super) struct S3Transport(onrush_egress::HttpClient);
 
 impl S3Transport {
     pub(super) fn new(config: &S3Config) -> Result<Self, String> {
