@@ -42,9 +42,14 @@ impl<const A: u16, const B: u16, const C: u16, const D: u16, const E: u16, const
     IntoResponses for Errors<A, B, C, D, E, F, G, H>
 {
     fn responses() -> BTreeMap<String, RefOr<Response>> {
-        let statuses = [A, B, C, D, E, F, G, H].into_iter().filter(|status| *status != 0);
-        statuses.map(|status| (status.to_string(), error_response(status).into())).collect()
+        error_responses([A, B, C, D, E, F, G, H])
     }
+}
+
+/// Not generic, so that it is compiled once and not for each list of statuses.
+fn error_responses(statuses: [u16; 8]) -> BTreeMap<String, RefOr<Response>> {
+    let statuses = statuses.into_iter().filter(|status| *status != 0);
+    statuses.map(|status| (status.to_string(), error_response(status).into())).collect()
 }
 
 pub(super) fn error_response(status: u16) -> Response {
