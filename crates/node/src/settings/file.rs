@@ -1,4 +1,7 @@
 //! Reads the settings file. An invalid key is reported and left out, so that the other keys are still checked.
+//!
+//! The deserializers of all settings are large and run once. With `#[inline]` on the functions that lead to them, they
+//! are compiled in `cli`, without optimisation.
 
 use std::{collections::BTreeMap, fs, path::Path};
 
@@ -69,6 +72,7 @@ impl SettingsFile {
 
 impl RawSettings {
     /// Reads a settings file. [`resolve`](Self::resolve) reports its problems, also if it is unreadable.
+    #[inline]
     pub fn from_file(path: &Path) -> Self {
         let name = path.display().to_string();
         match fs::read(path).and_then(decode_text) {
@@ -79,6 +83,7 @@ impl RawSettings {
         }
     }
 
+    #[inline]
     pub(super) fn from_toml(name: String, text: &str) -> Self {
         let parsed = DeTable::parse(text).and_then(|spanned| Ok((spanned, text.parse::<Table>()?)));
         let (spanned, table) = match parsed {
@@ -114,6 +119,7 @@ struct InvalidKey {
 }
 
 /// serde stops at the first error. So the key of each error is removed, until the rest is valid.
+#[inline]
 fn deserialize_valid_keys(mut table: Table) -> (RawSettings, Vec<InvalidKey>) {
     let mut invalid_keys: Vec<InvalidKey> = Vec::new();
     loop {
