@@ -41,6 +41,7 @@ impl HttpClient {
         self.request_boxed(request.map(|body| body.map_err(Into::into).boxed_unsync()))
     }
 
+    /// Not generic, so that hyper's client is compiled in this crate and not in each caller's.
     fn request_boxed(&self, request: Request<BoxedBody>) -> ResponseFuture {
         self.0.request(request)
     }
