@@ -176,6 +176,7 @@ mod tests {
         assert_eq!(added, [false, true, false, false, true]);
     }
 
+    /// Disables the scan for the whole process, so no other unit test may depend on it.
     #[test]
     fn an_engine_still_resets_memory_after_its_scan_is_disabled() {
         let Some(scan) = DirtyScan::detect() else { return };

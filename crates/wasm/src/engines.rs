@@ -161,7 +161,7 @@ mod tests {
 
     #[test]
     fn code_of_the_compiler_engine_fits_the_serving_one() {
-        let engines = Engines::new(&Config { instances: 4, ..Config::default() }, true).unwrap();
+        let engines = Engines::new(&Config { instances: 4, ..Config::default() }, false).unwrap();
         let compiled_hash = |world, method| compatibility_hash(&compiler_engine(world, method).unwrap());
         for world in [World::P2, World::P3] {
             assert_eq!(compiled_hash(world, InterruptMethod::Epochs), compatibility_hash(engines.for_world(world)));
