@@ -16,7 +16,7 @@ impl ClusterVersion {
     /// The newest version that builds without cluster versions can read, and the version of clusters that they formed.
     pub const WITHOUT_VERSIONS: Self = Self(5);
     /// The newest version that this build supports.
-    pub const NEWEST: Self = Self(9);
+    pub const NEWEST: Self = Self(10);
 
     /// Whether a cluster at this version may use a feature.
     pub const fn supports(self, feature: Feature) -> bool {
@@ -85,6 +85,8 @@ pub enum Feature {
     CustomMetadata,
     /// Stores keep their entries on disk, and their quotas follow its size.
     Tables,
+    /// Read-only packages, owners of namespaces, grants of streams, and the other defaults that prevent loss and leaks.
+    SafeDefaults,
 }
 
 impl Feature {
@@ -117,6 +119,7 @@ impl Feature {
             | Self::SharedSetup
             | Self::CustomMetadata
             | Self::Tables => 9,
+            Self::SafeDefaults => 10,
         })
     }
 }
