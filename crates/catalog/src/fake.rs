@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use onrush_types::{ClusterId, RequestId, Roles};
+use onrush_types::{ClusterId, ClusterVersion, RequestId, Roles};
 use tokio::sync::watch;
 
 use crate::{Catalog, CatalogStore, Command, CommitError, Committed, Proposal};
@@ -15,7 +15,7 @@ pub struct FakeStore {
 }
 
 impl FakeStore {
-    /// A formed cluster of one node.
+    /// A formed cluster of one node, at the oldest supported version.
     pub fn new() -> Arc<Self> {
         let mut catalog = Catalog::default();
         let formed = label("node-1").map(|name| Command::FormCluster {
@@ -27,6 +27,9 @@ impl FakeStore {
         });
         if let Some(command) = formed {
             catalog.apply(&Proposal { request: RequestId::new(), at_ms: 0, command });
+        }
+        if let Some(cluster) = &mut catalog.cluster {
+            cluster.level = Some(ClusterVersion::OLDEST);
         }
         Arc::new(Self { catalog: watch::Sender::new(Arc::new(catalog)), has_quorum: true.into() })
     }

@@ -185,6 +185,8 @@ impl Catalog {
     pub fn reset_cluster(&mut self, cluster: ClusterId, only: NodeRecord) {
         if let Some(identity) = &mut self.cluster {
             identity.id = cluster;
+            // Its only member runs this build.
+            identity.level = identity.level.max(Some(ClusterVersion::OLDEST));
         }
         let record = GroupRecord { founder: only.id, is_formed: false };
         self.groups = self.groups.keys().map(|group| (*group, record.clone())).collect();
@@ -194,6 +196,11 @@ impl Catalog {
         self.requests = OrdMap::new();
         self.request_order = Vector::new();
         self.revision = self.revision.next();
+    }
+
+    /// False while the cluster has a version below [`ClusterVersion::OLDEST`], and so accepts no changes.
+    pub fn is_converted(&self) -> bool {
+        self.level() >= ClusterVersion::OLDEST
     }
 
     /// Functions of one namespace, by name.

@@ -15,6 +15,8 @@ impl ClusterVersion {
     pub const FIRST: Self = Self(3);
     /// The newest version that builds without cluster versions can read, and the version of clusters that they formed.
     pub const WITHOUT_VERSIONS: Self = Self(5);
+    /// The oldest version that this build runs at. An older cluster converts itself to it after a full stop.
+    pub const OLDEST: Self = Self(9);
     /// The newest version that this build supports.
     pub const NEWEST: Self = Self(10);
 
