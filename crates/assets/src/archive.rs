@@ -1,5 +1,5 @@
 //! The artifact with a version's files: their content, an index in JSON, and a trailer that locates the index.
-//! `docs/reference/assets.md` describes it for other writers.
+//! `docs/guides/assets.md` describes it for other writers.
 
 use std::{collections::BTreeMap, ops::Range};
 

@@ -1,4 +1,5 @@
-//! Raises the cluster version once all members have supported a higher one for a while (docs/internals/adr/0025).
+//! Raises the cluster version once all members have supported a higher one for a while
+//! (docs/internals/design/consensus.md).
 
 use std::{sync::Arc, time::Duration};
 

@@ -1,5 +1,5 @@
 //! Cluster versions and upgrades: the version that a command needs, and the one that all members support
-//! (docs/internals/adr/0025).
+//! (docs/internals/design/consensus.md).
 
 use onrush_types::{
     AsyncPolicy, ClusterVersion, ClusterView, Code, CodedError, EgressRule, Feature, FunctionSpec, Label, RuntimeKind,

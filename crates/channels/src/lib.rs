@@ -4,7 +4,7 @@
 //! connections, and the formats of server-sent events, WebSockets and GRIP.
 //! Does not know: how nodes reach each other ([`ChannelPeers`]), how a function is called ([`MessageHandler`]).
 //!
-//! The reasons are in `docs/internals/adr/0046-gateways-hold-subscribers.md`.
+//! The reasons are in `docs/internals/design/crowds.md`.
 mod budget; // held connections, fair between namespaces and clients
 mod channels; // the channels of one node: publish, subscribe, maintain
 mod event; // events and their ids

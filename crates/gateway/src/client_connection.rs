@@ -29,7 +29,7 @@ pub(crate) struct ClientConnection {
 }
 
 /// The gateway's logs and metrics, behind a reference count of one connection. Requests clone this one, because all
-/// cores would write the counts of the gateway (ADR 34).
+/// cores would write the counts of the gateway.
 pub(crate) struct RequestRecorders {
     pub(crate) logger: Arc<CallLogger>,
     pub(crate) metrics: Arc<GatewayMetrics>,

@@ -1,6 +1,6 @@
 //! Pulls from a registry: <https://github.com/opencontainers/distribution-spec/blob/main/spec.md#pull>.
 //!
-//! The reasons against a library are in `docs/internals/adr/0041-images.md`.
+//! The reasons against a library are in `docs/internals/design/programs.md`.
 
 mod credential_program; // runs a credential helper
 mod credentials; // challenges, and requests for tokens

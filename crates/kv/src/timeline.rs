@@ -1,4 +1,4 @@
-//! The time of a group from cluster version 8 on (docs/internals/adr/0036).
+//! The time of a group from cluster version 8 on (docs/internals/design/membership.md).
 //!
 //! The leader stamps each proposal with the cluster's time and with its own monotonic clock. Entries age by the
 //! monotonic clock. Any other change of the time is a step: it moves all expiry times along, so each entry keeps its

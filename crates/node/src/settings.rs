@@ -164,9 +164,9 @@ pub struct NodeConfig {
     pub guest_niceness: u8,
     /// Has no effect. It is accepted, with a warning, so that older settings files stay valid.
     pub large_code_pages: bool,
-    /// Maximum number of [connections](docs/internals/tuning.md#connections) to the peer port.
+    /// Maximum number of [connections](docs/reference/settings.md#connections) to the peer port.
     pub peer_connections: NonZeroUsize,
-    /// Maximum number of [connections](docs/internals/tuning.md#connections) to the API port.
+    /// Maximum number of [connections](docs/reference/settings.md#connections) to the API port.
     pub api_connections: NonZeroUsize,
     /// Functions with their own statistics and [metrics](docs/reference/metrics.md#functions): the most called ones.
     /// The others are counted together.

@@ -10,8 +10,7 @@
 //! has to forward bytes. The same holds for the addresses that stand for the hosts of `egress`. For HTTP servers it is
 //! the other way round: the init process stays and passes connections to the server's port.
 //!
-//! Reasons and alternatives: `docs/internals/adr/0018-programs-behind-layers.md`,
-//! `docs/internals/adr/0028-egress-of-isolated-programs.md`, `docs/internals/adr/0041-images.md`.
+//! Reasons and alternatives: `docs/internals/design/programs.md`.
 mod bubblewrap; // which files a program sees
 mod cgroups; // limits of memory, processes and processor time
 mod config;

@@ -3,7 +3,7 @@
 //! Knows: every message that crosses a socket or is stored, and its format version.
 //! Does not know: openraft, RocksDB, how anything is decided.
 //!
-//! Generated types do not leave this crate, with two exceptions (`docs/internals/adr/0003-where-prost-types-end.md`):
+//! Generated types do not leave this crate, with two exceptions (`docs/internals/design/build.md`):
 //! `consensus` converts Raft's records itself, because this crate must not depend on openraft, and `api` and `client`
 //! use the messages of the public services themselves.
 pub mod artifacts; // artifacts between nodes

@@ -22,7 +22,7 @@ pub const NODE_KEY: &str = "onrush-node";
 /// A stream's window bounds the memory that one unread body takes.
 const STREAM_WINDOW: u32 = 256 << 10;
 /// The connection's window must never be the bottleneck: a few unread bodies would stop all others
-/// (docs/internals/adr/0009-flow-control-between-nodes.md).
+/// (docs/internals/design/connections.md).
 const CONNECTION_WINDOW: u32 = 1 << 30;
 /// Maximum size of a frame from a peer, in bytes. With the default of 16 KiB a photo arrives in a dozen pieces, which
 /// are read, counted and joined one by one.

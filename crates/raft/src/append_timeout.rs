@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 
 use crate::{GroupConfig, seeded_runtime::MIN_TIMEOUT};
 
-/// What a peer receives in one round trip (docs/internals/adr/0009).
+/// What a peer receives in one round trip (docs/internals/design/connections.md).
 const WINDOW_BYTES: usize = 256 << 10;
 /// The limit in multiples of the expected time.
 const LIMIT_FACTOR: u32 = 2;

@@ -1,7 +1,7 @@
 //! Decides which route serves a request, which path its function sees, and which filters apply. Pure.
 //!
 //! One route serves the request. If the function may understand it as a request for another route, that route's
-//! restrictions apply in addition, or the request is refused. `docs/internals/adr/0039-routes-cover-all-readings.md`
+//! restrictions apply in addition, or the request is refused. `docs/internals/design/gateway.md`
 //! has the reasons.
 
 mod covering_routes; // other routes whose handler the function may run

@@ -2,7 +2,7 @@
 //!
 //! There are two stages, because their costs differ by orders of magnitude: `prepare` runs once per version and node
 //! (compile, map, unpack), `call` once per call. Instances belong to the runtime, because only the runtime knows when
-//! a guest has finished: `docs/internals/adr/0004-instances-belong-to-the-runtime.md`.
+//! a guest has finished: `docs/internals/design/wasm.md`.
 
 use std::{
     collections::BTreeMap,

@@ -3,7 +3,7 @@
 //! Knows: connections with their limits, timeouts, eviction, drain and forced end.
 //! Does not know: which service answers the requests.
 //!
-//! The reasons for an own loop are in `docs/internals/adr/0006-own-accept-loop.md`.
+//! The reasons for an own loop are in `docs/internals/design/connections.md`.
 mod accept_batch; // how many connections are accepted in a row
 mod activity; // what a connection is doing, and its timeouts
 mod any_listener; // one type for all listeners

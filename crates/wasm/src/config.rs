@@ -36,7 +36,7 @@ pub struct Config {
     #[serde(with = "humantime_serde")]
     pub async_yield: Duration,
     /// Total compute time, without quick calls, after which a version is
-    /// [recompiled](docs/internals/adr/0024-second-compilation-without-epochs.md) to code that is up to a tenth faster.
+    /// [recompiled](docs/internals/design/wasm.md) to code that is up to a tenth faster.
     /// Does not apply to functions with `reuse` or `streaming`, to WASI 0.3, or to CGI programs. `0s`: never.
     ///
     /// The faster code has no epoch checks.

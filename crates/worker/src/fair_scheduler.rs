@@ -1,5 +1,5 @@
 //! Start-time fair queueing (pure): which namespace is served next, and which of its functions. Why this and not a
-//! deficit round robin: `docs/internals/adr/0010-fair-queueing-by-start-time.md`.
+//! deficit round robin: `docs/internals/design/scheduling.md`.
 //!
 //! Each flow (a namespace, or a function in one) has a start tag: the compute time that it has been given, in
 //! nanoseconds of virtual time. The flow with the lowest tag is served next, which moves its tag by the cost of the

@@ -4,7 +4,7 @@
 //! burst, which this platform exists to serve, or a fixed number of clients that each wait for a reply before they
 //! send the next call. All of these calls can still be served in time, and such queues do not grow. So growth is what
 //! counts: a growing queue is served newest first, because the newest calls have most time left, and a queue that
-//! grows on, or stays very long, is an overload. See `docs/internals/adr/0011-a-burst-is-not-an-overload.md`.
+//! grows on, or stays very long, is an overload. See `docs/internals/design/scheduling.md`.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 // A random graph of modules in both formats, with cycles, in folders with their own package.json and tsconfig.json.
 //
 // Each module reports when it runs, and what it sees of the others. It leaves out the differences that
-// docs/reference/javascript.md lists, and reads imports from a cycle only in a call: earlier, the standard throws where
+// docs/guides/javascript.md lists, and reads imports from a cycle only in a call: earlier, the standard throws where
 // esbuild has `undefined`.
 
 import { addJsxLibraries, classes, ENUMS, jsx, STRICTNESS } from "./features.mjs";

@@ -1,5 +1,5 @@
 //! The table of permissions. Operations check their row, `/openapi.json` shows it, and tests compare it with each REST
-//! endpoint, each gRPC method and `docs/reference/security.md`.
+//! endpoint, each gRPC method and `docs/operate/security.md`.
 
 use std::fmt;
 

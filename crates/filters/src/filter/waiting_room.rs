@@ -1,7 +1,7 @@
 //! `waiting-room`: admits new clients at a fixed rate, in the order of their arrival.
 //!
 //! A signed cookie holds all that is known about a client. Gateways only count the waiting tickets by their time of
-//! arrival, and exchange these counts. `docs/internals/adr/0048-waiting-room.md` has the reasons.
+//! arrival, and exchange these counts. `docs/internals/design/crowds.md` has the reasons.
 
 mod queue; // the counts, and admission (pure)
 mod replays; // cookies that are sent more than once (pure)

@@ -1,5 +1,5 @@
 //! Small calls as messages on a shared gRPC stream, which saves the HTTP/2 request of each
-//! (docs/internals/adr/0033-small-calls-share-a-stream.md).
+//! (docs/internals/design/connections.md).
 mod batch; // several messages per write
 mod call_table; // the caller's calls on one stream
 mod client; // opens streams, and sends calls on them

@@ -155,11 +155,11 @@ fn each_operation_has_a_rest_endpoint() {
 #[test]
 fn the_manual_has_the_table() {
     let manual =
-        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/security.md")).unwrap();
+        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/operate/security.md")).unwrap();
     let row = |(operation, description): &(Operation, &str)| {
         format!("| {} | {} |\n", description.trim().trim_end_matches('.'), operation.requirement())
     };
     let rows: String = Operation::ALL.iter().map(row).collect();
     let table = format!("| operation | needs |\n|---|---|\n{rows}\n");
-    assert!(manual.contains(&table), "docs/reference/security.md must have this table:\n{table}");
+    assert!(manual.contains(&table), "docs/operate/security.md must have this table:\n{table}");
 }

@@ -84,7 +84,7 @@ impl WorkerStream {
             Err(status) => Err(InvokeError::refused(Code::Unavailable, status.message())),
         };
         let credit = Arc::new(Semaphore::new(REPLY_WINDOW as usize));
-        // Quick functions compute in the task of their call (ADR 15), so one task for all would use one core.
+        // Quick functions compute in the task of their call, so one task for all would use one core.
         let task = tokio::spawn(Arc::clone(&self.runner).run(id, call, Arc::clone(&credit)));
         self.calls.insert(id, SpawnedCall { task, credit });
         Ok(())
