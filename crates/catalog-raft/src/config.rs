@@ -61,7 +61,7 @@ pub struct Config {
     /// A voter that is dead for this long is replaced.
     #[serde(with = "humantime_serde")]
     pub voter_dead_after: Duration,
-    /// A learner that lacks at most this many log entries may become a voter.
+    /// A member that lacks more log entries than this does not count as a voter, and does not become one.
     pub caught_up_lag: u64,
     /// The interval at which the leader checks the membership and the cluster version.
     #[serde(with = "humantime_serde")]

@@ -5,9 +5,9 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
-use onrush_catalog::{Catalog, CatalogStore as _};
-use onrush_raft::{GroupError, Liveness, MembershipTarget};
-use onrush_types::{ClusterView, NodeId};
+use onrush_catalog::{CatalogStore as _, catalog_membership};
+use onrush_raft::{GroupError, Liveness};
+use onrush_types::NodeId;
 use tokio_util::sync::CancellationToken;
 
 use crate::{Consensus, RunError, registration, version_upgrade};
@@ -46,7 +46,10 @@ impl Consensus {
         let catalog = self.watch();
         let view = self.view.clone();
         let failure_detector = view.clone();
-        let target = move |members: &BTreeSet<NodeId>| membership_target(&catalog.borrow(), &view.borrow(), members);
+        let target = move |members: &BTreeSet<NodeId>| {
+            let drained = view.borrow().alive().filter(|node| node.is_drained()).map(|node| node.id).collect();
+            catalog_membership(&catalog.borrow(), members, drained)
+        };
         let liveness = move || Liveness::of(&failure_detector.borrow());
         Arc::clone(&self.group).maintain_membership(target, liveness, stop).await;
     }
@@ -67,19 +70,4 @@ impl Consensus {
             let _changed = refused.changed().await.is_ok();
         }
     }
-}
-
-/// All nodes of the catalog get the log; those with the role `control` may vote.
-fn membership_target(catalog: &Catalog, view: &ClusterView, members: &BTreeSet<NodeId>) -> Option<MembershipTarget> {
-    let cluster = catalog.cluster.as_ref()?;
-    let eligible = catalog.nodes.values().filter(|node| node.roles.control).map(|node| node.id);
-    Some(MembershipTarget {
-        nodes: catalog.nodes.keys().copied().collect(),
-        eligible: eligible.collect(),
-        voters: usize::from(cluster.voters),
-        follows_other_group: false,
-        removed: members.iter().copied().filter(|node| catalog.was_removed(*node)).collect(),
-        drained: view.alive().filter(|node| node.is_drained()).map(|node| node.id).collect(),
-        zones: catalog.nodes.values().filter_map(|node| Some((node.id, node.zone.clone()?))).collect(),
-    })
 }

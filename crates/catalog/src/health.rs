@@ -31,7 +31,7 @@ impl ClusterHealth {
 pub struct GroupHealth {
     /// `catalog`, `keys`, `objects` or `calls`.
     pub name: &'static str,
-    /// None without a quorum, and if only nodes with an older build hold the group.
+    /// None without a quorum.
     pub leader: Option<NodeId>,
     /// During a change of the membership, both the old and the new voters.
     pub voters: Vec<NodeId>,
@@ -54,7 +54,9 @@ pub struct NodeHealth {
     pub pending: Vec<String>,
     /// Whether another node could take over a vote or a copy that blocks the stop.
     pub has_successor: bool,
-    /// How far the machine's clock is ahead of the cluster's time; none if the node does not report it.
+    /// Whether a quorum needs the node only until other voters have caught up.
+    pub awaits_voters: bool,
+    /// How far the machine's clock is ahead of the cluster's time; none if the node does not respond.
     pub clock_offset_ms: Option<i64>,
 }
 

@@ -37,7 +37,9 @@ pub use self::{
     eras::{ERAS_KEPT, Eras},
     function::{Alias, Function, FunctionVersion, Release, Trigger},
     health::{ClusterHealth, GroupHealth, HealthAge, NodeHealth},
-    placement::{MIN_REPLICAS, owner_of, replica_nodes, serves, serving, share_of_cap, storage_nodes},
+    placement::{
+        MIN_REPLICAS, catalog_membership, owner_of, replica_nodes, serves, serving, share_of_cap, storage_nodes,
+    },
     secret::{ActiveKeys, SECRETS_IN_ALL, SECRETS_PER_NAMESPACE, SecretRecord, in_namespace},
     state::{
         ALIASES_PER_FUNCTION, Catalog, ClusterIdentity, DATABASES_PER_NAMESPACE, GroupRecord, HIGHEST_GROUP,

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use onrush_types::{ClusterView, Feature, FunctionName, NodeId, NodeInfo, mix_bits, stable_hash};
+use onrush_types::{ClusterView, Feature, FunctionName, MembershipTarget, NodeId, NodeInfo, mix_bits, stable_hash};
 
 use crate::Catalog;
 
@@ -71,6 +71,25 @@ pub fn owner_of(key: &[u8; 32], nodes: impl IntoIterator<Item = NodeId>) -> Opti
 fn weight(function: &FunctionName, node: NodeId) -> u64 {
     let name = function.namespace.as_str().bytes().chain([0]).chain(function.name.as_str().bytes());
     stable_hash(name.chain([0]).chain(node.0.to_le_bytes()))
+}
+
+/// The membership of the catalog's own group: all nodes get the log, and those with the role `control` may vote.
+pub fn catalog_membership(
+    catalog: &Catalog,
+    members: &BTreeSet<NodeId>,
+    drained: BTreeSet<NodeId>,
+) -> Option<MembershipTarget> {
+    let cluster = catalog.cluster.as_ref()?;
+    let eligible = catalog.nodes.values().filter(|node| node.roles.control).map(|node| node.id);
+    Some(MembershipTarget {
+        nodes: catalog.nodes.keys().copied().collect(),
+        eligible: eligible.collect(),
+        voters: usize::from(cluster.voters),
+        follows_other_group: false,
+        removed: members.iter().copied().filter(|node| catalog.was_removed(*node)).collect(),
+        drained,
+        zones: catalog.nodes.values().filter_map(|node| Some((node.id, node.zone.clone()?))).collect(),
+    })
 }
 
 #[cfg(test)]

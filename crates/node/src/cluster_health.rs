@@ -66,13 +66,13 @@ impl HealthCollector {
 
     /// The health of the groups alone. Unlike the count of copies, it takes no longer with more objects.
     pub(crate) async fn assess_groups(&self) -> ClusterHealth {
-        self.local.groups.assess(&self.collect_reports(true).await).await
+        self.local.groups.assess(&self.collect_reports(true).await)
     }
 
     /// `copies_age` is how old the count of copies may be; without it, nothing is taken from gossip or earlier counts.
     async fn assess(&self, copies_age: Option<Duration>) -> ClusterHealth {
         let reports = self.collect_reports(copies_age.is_none()).await;
-        let mut health = self.local.groups.assess(&reports).await;
+        let mut health = self.local.groups.assess(&reports);
 
         let lacks_quorum = |name| health.groups.iter().any(|group| !group.has_quorum && group.name == name);
         let copies = match copies_age {
@@ -88,7 +88,7 @@ impl HealthCollector {
         let storage = storage_nodes(&catalog, &voters, &view);
         let ephemeral = catalog.nodes.values().filter(|node| node.is_ephemeral(&view)).map(|node| node.id).collect();
         add_copies(&mut health, &copies, &CopyHolders { storage: &storage, ephemeral: &ephemeral });
-        health.warnings = find_warnings(&health, &catalog, &view, &voters);
+        health.warnings.extend(find_warnings(&health, &catalog, &view, &voters));
         health
     }
 
@@ -109,7 +109,7 @@ impl HealthCollector {
         // At the same moment as the other nodes, not after the slowest one.
         let own_report = self.local.inspect();
         let mut reports: MemberReports = join_all(reports).await.into_iter().flatten().collect();
-        reports.insert(view.me, Some(own_report));
+        reports.insert(view.me, own_report);
         reports
     }
 }

@@ -18,7 +18,6 @@ use onrush_nats::NatsSource;
 use onrush_router::Router;
 use onrush_runtime::Runtime;
 use onrush_system::DiskLevel;
-use onrush_types::NodeId;
 use onrush_worker::Worker;
 use onrush_workflows::Runner;
 use tokio::time::{Instant, interval, sleep, timeout, timeout_at};
@@ -323,12 +322,7 @@ impl RunningNode {
         let mut ticks = interval(HANDOVER_CHECK_INTERVAL);
         loop {
             ticks.tick().await;
-            let view = self.gossip.view().borrow().clone();
-            let can_take_over = |node: &NodeId| view.get(*node).is_some_and(|info| info.alive && !info.draining);
-            let mut replicas = self.data.group_host.report().into_iter().chain([self.consensus.report()]);
-            if !replicas.any(|replica| {
-                replica.leader == Some(self.control.me) && replica.voters.iter().flatten().any(can_take_over)
-            }) {
+            if !self.data.group_host.has_leadership_to_hand_over(self.consensus.report()) {
                 return;
             }
         }

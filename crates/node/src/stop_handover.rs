@@ -1,5 +1,5 @@
-//! A stop that would cost a quorum or a last copy first hands them to another node, as a drain does. Any other stop
-//! moves nothing, because the node is expected back.
+//! A stop that would cost a quorum or a last copy first hands them to another node, as a drain does, or waits
+//! for the voters that are catching up. Any other stop moves nothing, because the node is expected back.
 
 use std::{future::pending, time::Duration};
 
@@ -35,10 +35,10 @@ pub(crate) async fn hand_over(control: &ClusterControl, deadline: Instant) -> Re
         return Ok(());
     };
 
-    if health.has_successor {
+    if health.has_successor || health.awaits_voters {
         info!(needed = health.blockers.join("; "), "handing over before the stop");
         // A node that is ready and draining counts as drained.
-        control.local.gossip.set_ready(true);
+        control.local.gossip.set_ready(health.has_successor);
         let ended = timeout_at(deadline, wait_for_handover(control, &mut health)).await;
         control.local.gossip.set_ready(false);
         if ended.is_err() && !health.may_stop() {
@@ -63,7 +63,7 @@ async fn find_needs(
         sleep(COUNT_WAIT).await;
         let mut health = groups.await;
         health.pending.push("counting the copies of objects".to_owned());
-        if health.has_successor { health } else { pending().await }
+        if health.has_successor || health.awaits_voters { health } else { pending().await }
     };
     tokio::select! {
         biased;

@@ -318,21 +318,15 @@ impl ControlClient {
         RouteReport::decode(&self.client(node).ok()?.report_routes(request).await.ok()?.into_inner().json)
     }
 
-    /// See [`LocalNode::inspect`]. None if the node serves with an older build.
+    /// See [`LocalNode::inspect`].
     ///
     /// # Errors
     /// The node does not answer in time, or is still starting.
-    pub async fn inspect(&self, node: NodeId, timeout: Duration) -> Result<Option<MemberReport>, CodedError> {
+    pub async fn inspect(&self, node: NodeId, timeout: Duration) -> Result<MemberReport, CodedError> {
         let mut request = Request::new(wire::ReportRequest {});
         request.set_timeout(timeout);
-        match self.client(node)?.inspect(request).await {
-            Ok(reply) => Ok(Some(decode_member_report(reply.into_inner()))),
-            // A node that is still starting lacks the whole service.
-            Err(status) if status.code() == tonic::Code::Unimplemented => {
-                self.await_revision(node, Revision::default(), Duration::ZERO).await.map(|_| None)
-            }
-            Err(status) => Err(control_error(node, &status)),
-        }
+        let reply = self.client(node)?.inspect(request).await.map_err(|status| control_error(node, &status))?;
+        Ok(decode_member_report(reply.into_inner()))
     }
 
     /// See [`LocalNode::keys`].

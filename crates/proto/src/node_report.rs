@@ -68,6 +68,8 @@ pub(crate) fn encode_member_report(report: MemberReport) -> wire::MemberReport {
             next_voters: voters(1),
             membership_index: replica.membership_index,
             applied_index: replica.applied_index,
+            caught_up: replica.caught_up.iter().map(|node| node.0).collect(),
+            snapshot_refusal: replica.snapshot_refusal,
         }
     };
     wire::MemberReport {
@@ -88,6 +90,8 @@ pub(crate) fn decode_member_report(report: wire::MemberReport) -> MemberReport {
             voters: sets.map(|set| set.into_iter().map(NodeId).collect()).collect(),
             membership_index: replica.membership_index,
             applied_index: replica.applied_index,
+            caught_up: replica.caught_up.into_iter().map(NodeId).collect(),
+            snapshot_refusal: replica.snapshot_refusal,
         }
     };
     MemberReport {

@@ -55,7 +55,7 @@ pub struct GroupConfig {
     pub retry_pause: Duration,
     /// A voter that is dead for this long is replaced.
     pub voter_dead_after: Duration,
-    /// A learner that lacks at most this many entries may become a voter.
+    /// A member that lacks more log entries than this does not count as a voter, and does not become one.
     pub caught_up_lag: u64,
     /// The interval at which the leader compares the membership with its target.
     pub membership_interval: Duration,

@@ -22,6 +22,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use crate::{
     Departure, GroupConfig, GroupError, PeerNetwork, RollbackDetector, StartError, StateMachine,
     campaign_block::CampaignBlocks,
+    catch_up::CatchUp,
     linearizable_read::ReadQueues,
     log_compaction::SentSnapshots,
     peer_client::PeerClients,
@@ -77,6 +78,7 @@ pub struct RaftGroup<S: StateMachine> {
     /// The last index that a leader has reported as committed.
     pub(crate) leader_commit: AtomicU64,
     pub(crate) campaign_blocks: CampaignBlocks,
+    pub(crate) catch_up: CatchUp,
     /// Has a further reference for each table that is being received.
     pub(crate) receiving: Arc<()>,
     /// Stores and checks snapshots from the leader.
@@ -144,6 +146,7 @@ impl<S: StateMachine> RaftGroup<S> {
             sent_snapshots,
             leader_commit: AtomicU64::default(),
             campaign_blocks: CampaignBlocks::default(),
+            catch_up: CatchUp::default(),
             receiving: Arc::default(),
             bulk_worker,
             tables,

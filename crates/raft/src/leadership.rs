@@ -123,7 +123,8 @@ impl<S: StateMachine> RaftGroup<S> {
 
     /// What this replica knows about its group.
     pub fn report(&self) -> ReplicaReport {
-        let membership = Arc::clone(&self.raft.metrics().borrow().membership_config);
+        let metrics = self.raft.metrics().borrow().clone();
+        let membership = &metrics.membership_config;
         let to_nodes = |ids: &BTreeSet<u64>| ids.iter().copied().map(NodeId).collect();
         ReplicaReport {
             group: self.member.group.0,
@@ -132,6 +133,8 @@ impl<S: StateMachine> RaftGroup<S> {
             voters: membership.membership().get_joint_config().iter().map(to_nodes).collect(),
             membership_index: membership.log_id().map_or(0, |id| id.index),
             applied_index: self.applied_index(),
+            caught_up: self.find_caught_up(&metrics),
+            snapshot_refusal: self.catch_up.recent_refusal(),
         }
     }
 

@@ -10,6 +10,7 @@
 mod append_timeout; // how long an append may take
 mod batch_collector; // which proposals share an entry
 mod campaign_block; // reasons not to campaign
+mod catch_up; // which members have the log
 mod config;
 #[cfg(any(test, feature = "test-util"))]
 pub mod counter; // an example state machine
@@ -47,13 +48,16 @@ mod status; // gRPC statuses with error codes, and what a failed call proves
 pub mod storage; // log, vote, state and snapshot on disk
 mod stored_format; // the version byte in front of each stored message
 
+pub use onrush_types::MembershipTarget;
+
 pub use self::{
+    catch_up::reported_caught_up,
     config::GroupConfig,
     departure::Departure,
     error::{FormatError, GroupError, ProposeError, StartError},
     group::{GroupId, GroupMember, RaftGroup, SnapshotSize},
     leadership::Leadership,
-    membership::{Liveness, MembershipTarget, odd_voter_count},
+    membership::{Liveness, MembershipSituation, odd_voter_count},
     peer_network::{PeerChannel, PeerNetwork, box_channel},
     peer_service::{CatalogServer, GroupRegistry, PeerService, RaftServer},
     pending_proposal::{CommittedBatch, ProposeFailure},

@@ -1,44 +1,27 @@
 //! The rule by which the leader changes the membership. It is pure; [`keeper`] executes it, one change at a time.
 //!
+//! The checks of drains, removals and stops ask the same rule, with a situation that they build from reports.
+//!
+//! - A voter counts only while it is alive and has the log.
 //! - Every target node is at least a learner, so that it has the log and can be promoted.
 //! - Learners are promoted if they are eligible, alive and have caught up, in steps that keep the number of voters
 //!   odd: with two voters one failure stops writes just as with one, but there are two nodes that can fail.
-//! - A voter that is ineligible, drained or dead for long loses its vote only in the step that promotes its
-//!   replacement. The number of voters falls only if a voter was removed from the cluster, if there are more than
+//! - A voter that is ineligible or drained, or has not counted for long, loses its vote only in the step that promotes
+//!   its replacement. The number of voters falls only if a voter was removed from the cluster, if there are more than
 //!   wanted, or if drained voters are so many that the group would stop with them.
 //! - Voters are spread over zones. A healthy voter gives way only to a node in a zone with fewer voters.
 //! - A leader never demotes itself, and a leader that drains hands over before any other change.
-//! - A change whose new voters lack an alive majority is not begun: it could never be completed.
+//! - A change is not begun unless a majority of its new voters counts: it could never be completed.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
 };
 
-use onrush_types::{ClusterView, NodeId};
+use onrush_types::{ClusterView, MembershipTarget, NodeId};
 use tokio::time::Instant;
 
 mod keeper;
-
-/// What the membership should become, as far as nodes are alive.
-#[derive(Debug, Clone, Default)]
-pub struct MembershipTarget {
-    /// All nodes that should have the log.
-    pub nodes: BTreeSet<NodeId>,
-    /// Those of them that may vote.
-    pub eligible: BTreeSet<NodeId>,
-    /// The wanted number of voters.
-    pub voters: usize,
-    /// Whether the eligible nodes are the voters of another group. While one of them is dead, that group needs all
-    /// others anyway, so an even number of voters costs no availability and puts each write on a further disk.
-    pub follows_other_group: bool,
-    /// Members that were removed from the cluster. They lose their vote even without a replacement.
-    pub removed: BTreeSet<NodeId>,
-    /// Nodes that may leave for good, and so should not vote.
-    pub drained: BTreeSet<NodeId>,
-    /// The zones of the nodes that have one.
-    pub zones: BTreeMap<NodeId, String>,
-}
 
 /// What the failure detector knows.
 #[derive(Debug, Clone, Default)]
@@ -57,34 +40,76 @@ impl Liveness {
             draining: view.alive().filter(|node| node.draining || node.disk_full).map(|node| node.id).collect(),
         }
     }
+
+    /// Whether a member can acknowledge a write. No quorum may depend on any other.
+    pub fn counts(&self, node: NodeId, caught_up: &BTreeSet<NodeId>) -> bool {
+        self.alive.contains(&node) && caught_up.contains(&node)
+    }
+
+    /// Whether a member counts and stays, so that it can take over a vote, the leadership or a part in the quorum.
+    pub fn can_take_over(&self, node: NodeId, caught_up: &BTreeSet<NodeId>) -> bool {
+        self.counts(node, caught_up) && !self.draining.contains(&node)
+    }
 }
 
 /// Everything that the rule depends on.
 #[derive(Debug, Clone)]
-pub(crate) struct MembershipSituation<'a> {
+pub struct MembershipSituation<'a> {
     /// `None` while the group has no target yet.
-    pub(crate) target: Option<&'a MembershipTarget>,
+    pub target: Option<&'a MembershipTarget>,
     /// Raft's sets of voters: one, or two during a joint change.
-    pub(crate) voters: &'a [BTreeSet<NodeId>],
+    pub voters: &'a [BTreeSet<NodeId>],
     /// Voters and learners.
-    pub(crate) members: &'a BTreeSet<NodeId>,
-    pub(crate) leader: NodeId,
+    pub members: &'a BTreeSet<NodeId>,
+    /// The node that would make the change.
+    pub leader: NodeId,
     /// Includes the leader.
-    pub(crate) liveness: &'a Liveness,
-    /// Dead for long enough to be replaced.
-    pub(crate) long_dead: &'a BTreeSet<NodeId>,
-    /// Members whose log is nearly as long as the leader's.
-    pub(crate) caught_up: &'a BTreeSet<NodeId>,
+    pub liveness: &'a Liveness,
+    /// Members that have not counted for long enough to be replaced.
+    pub long_dead: &'a BTreeSet<NodeId>,
+    /// Members that have the log, with the leader.
+    pub caught_up: &'a BTreeSet<NodeId>,
 }
 
 impl MembershipSituation<'_> {
+    /// Whether the group still accepts writes once this node and all draining nodes have stopped.
+    pub fn keeps_quorum_without(&self, node: NodeId) -> bool {
+        self.has_quorum_of(|other| other != node && self.can_take_over(other))
+    }
+
+    /// Whether the chosen nodes are a majority in each set of voters.
+    pub fn has_quorum_of(&self, is_chosen: impl Fn(NodeId) -> bool) -> bool {
+        !self.voters.is_empty() && self.voters.iter().all(|voters| is_majority(voters, &is_chosen))
+    }
+
+    /// Whether another voter can take over the leadership.
+    pub fn has_successor(&self) -> bool {
+        self.hand_over_to(self.voters.iter().flatten()).is_some()
+    }
+
+    /// The nodes without a vote that can take one over.
+    pub fn candidates(&self) -> Vec<NodeId> {
+        let eligible = self.target.into_iter().flat_map(|target| &target.eligible).copied();
+        let has_vote = |node: &NodeId| self.voters.iter().any(|voters| voters.contains(node));
+        eligible.filter(|node| !has_vote(node) && self.can_take_over(*node)).collect()
+    }
+
+    /// Whether the leader is changing the voters, or is going to.
+    pub fn will_change_voters(&self) -> bool {
+        let [voters] = self.voters else { return true };
+        self.target.and_then(|target| best_voters(self, target, voters)).is_some_and(|best| best != *voters)
+    }
+
     fn is_alive(&self, node: NodeId) -> bool {
         self.liveness.alive.contains(&node)
     }
 
-    /// Whether a member can take over a vote or the leadership.
+    fn counts(&self, node: NodeId) -> bool {
+        self.liveness.counts(node, self.caught_up)
+    }
+
     fn can_take_over(&self, node: NodeId) -> bool {
-        self.is_alive(node) && self.caught_up.contains(&node) && !self.liveness.draining.contains(&node)
+        self.liveness.can_take_over(node, self.caught_up)
     }
 
     /// The change that makes one of these voters the leader; none if no voter can take over.
@@ -142,7 +167,7 @@ pub(crate) fn next_change(now: &MembershipSituation<'_>) -> Option<MembershipCha
     (!obsolete.is_empty()).then_some(MembershipChange::RemoveLearners(obsolete))
 }
 
-/// The best voters that are available now; none if they lack an alive majority.
+/// The best voters that are available now; none unless a majority of them counts.
 fn best_voters(
     now: &MembershipSituation<'_>,
     target: &MembershipTarget,
@@ -152,10 +177,9 @@ fn best_voters(
     let is_fit = |node: &NodeId| target.eligible.contains(node) && !now.long_dead.contains(node) && !is_drained(node);
     let mut current: Vec<_> = voters.difference(&target.removed).copied().collect();
     let is_stopping = |node: &NodeId| now.liveness.draining.contains(node);
-    current.sort_by_key(|node| (!now.is_alive(*node), is_drained(node), is_stopping(node), *node != now.leader, *node));
+    current.sort_by_key(|node| (!now.counts(*node), is_drained(node), is_stopping(node), *node != now.leader, *node));
     let (fit, unfit): (Vec<_>, Vec<_>) = current.into_iter().partition(is_fit);
-    let candidates: Vec<_> =
-        target.eligible.difference(voters).copied().filter(|node| now.can_take_over(*node)).collect();
+    let candidates = now.candidates();
 
     let available = fit.len() + candidates.len();
     let is_settled = |node: &NodeId| fit.contains(node) || candidates.contains(node) || !now.is_alive(*node);
@@ -168,10 +192,10 @@ fn best_voters(
         spread_over_zones(now, target, &fit, &candidates).into_iter().chain(unfit).take(count).collect();
 
     let staying: BTreeSet<_> = best.difference(&target.drained).copied().collect();
-    if staying.len() * 2 <= best.len() && has_alive_majority(now, &staying) {
+    if staying.len() * 2 <= best.len() && is_majority(&staying, |node| now.counts(node)) {
         best = staying;
     }
-    has_alive_majority(now, &best).then_some(best)
+    is_majority(&best, |node| now.counts(node)).then_some(best)
 }
 
 /// Orders voters and candidates so that the first node of each zone precedes the second one of any zone. Within that,
@@ -196,15 +220,15 @@ fn spread_over_zones(
         };
         nodes.push((earlier, *node));
     }
-    // With a voter down, fewer voters must keep the live ones, and a rebalance can wait.
-    if voters.iter().all(|node| now.is_alive(*node)) {
+    // With a voter down or behind, fewer voters must keep those that count, and a rebalance can wait.
+    if voters.iter().all(|node| now.counts(*node)) {
         nodes.sort_by_key(|(earlier, _)| *earlier);
     }
     nodes.into_iter().map(|(_, node)| node).collect()
 }
 
-fn has_alive_majority(now: &MembershipSituation<'_>, voters: &BTreeSet<NodeId>) -> bool {
-    voters.iter().filter(|node| now.is_alive(**node)).count() * 2 > voters.len()
+fn is_majority(voters: &BTreeSet<NodeId>, is_chosen: impl Fn(NodeId) -> bool) -> bool {
+    voters.iter().filter(|node| is_chosen(**node)).count() * 2 > voters.len()
 }
 
 /// The change from `voters` to `best`. A leader that is not among them first hands over, for which it may have to
@@ -226,7 +250,7 @@ fn step_towards(
     (best != *voters).then_some(MembershipChange::SetVoters(best))
 }
 
-/// For how long each member has been dead, as observed by this leader.
+/// For how long each member has not counted, as observed by this leader.
 #[derive(Debug, Default)]
 pub(crate) struct DeadMembers {
     since: BTreeMap<NodeId, Instant>,

@@ -182,6 +182,14 @@ impl<S: StateMachine> RaftGroup<S> {
         }
     }
 
+    /// The leader sends its table again immediately, and a full or damaged disk does not get better that quickly.
+    async fn refuse_slowly(&self, status: Status) -> Status {
+        warn!(state = S::NAME, why = status.message(), "snapshot from the leader refused");
+        self.catch_up.record_refusal(status.message());
+        sleep(REFUSAL_DELAY).await;
+        status
+    }
+
     /// Refuses a snapshot that could not be installed. openraft would stop for good during the install, although the
     /// state of this node is intact.
     async fn check_snapshot(&self, file: &SnapshotFile, description: &SnapshotMeta) -> Result<(), Status> {
@@ -275,12 +283,12 @@ impl<S: StateMachine> GroupEndpoint for RaftGroup<S> {
             );
             match receiver.table(Arc::clone(&self.tables), bytes, &self.bulk_worker).await {
                 Ok(table) => file = file.with_table(table),
-                Err(status) => return Err(refuse_slowly(S::NAME, status).await),
+                Err(status) => return Err(self.refuse_slowly(status).await),
             }
         }
         let meta = read_snapshot_meta(meta)?;
         match self.check_snapshot(&file, &meta).await {
-            Err(status) if file.table().is_some() => return Err(refuse_slowly(S::NAME, status).await),
+            Err(status) if file.table().is_some() => return Err(self.refuse_slowly(status).await),
             checked => checked?,
         }
         let snapshot = Snapshot::<S> { meta, snapshot: Box::new(file) };
@@ -321,13 +329,6 @@ impl<S: StateMachine> GroupEndpoint for RaftGroup<S> {
         }
         self.raft.trigger().elect().await.map_err(|fatal| raft_stopped(&fatal))
     }
-}
-
-/// The leader sends its table again immediately, and a full or damaged disk does not get better that quickly.
-async fn refuse_slowly(state: &'static str, status: Status) -> Status {
-    warn!(state, why = status.message(), "snapshot from the leader refused");
-    sleep(REFUSAL_DELAY).await;
-    status
 }
 
 fn outdated_member() -> Status {

@@ -174,6 +174,31 @@ async fn a_counter_survives_restarts_and_catches_up_by_snapshot() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_leader_reports_a_voter_as_caught_up_only_while_it_lacks_no_old_entry() {
+    let network = MemoryNetwork::default();
+    let first = start_node(NodeId(1), &MemoryDisk::new(), &network).await;
+    first.group.initialize().await.unwrap();
+    let second = start_node(NodeId(2), &MemoryDisk::new(), &network).await;
+    let third = start_node(NodeId(3), &MemoryDisk::new(), &network).await;
+    wait_for_three_voters(&first).await;
+    first.add(1, 5).await;
+    let caught_up = |node: &TestNode| node.group.report().caught_up.iter().map(|node| node.0).collect::<Vec<_>>();
+    sleep(Duration::from_secs(3)).await;
+    assert_eq!((caught_up(&first), caught_up(&second)), (vec![1, 2, 3], vec![]));
+
+    third.group.stop_campaigning();
+    network.firewalled.lock().insert(NodeId(3));
+    first.add(2, 1).await;
+    assert_eq!(caught_up(&first), [1, 2, 3], "the entry is recent");
+    sleep(Duration::from_secs(3)).await;
+    assert_eq!(caught_up(&first), [1, 2]);
+
+    network.firewalled.lock().clear();
+    sleep(TIMEOUT).await;
+    assert_eq!(caught_up(&first), [1, 2, 3]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn distant_nodes_accept_changes_and_reads() {
     let network = MemoryNetwork { round_trip: Duration::from_millis(150), ..MemoryNetwork::default() };
     let first = start_node(NodeId(1), &MemoryDisk::new(), &network).await;

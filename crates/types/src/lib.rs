@@ -19,6 +19,7 @@ mod isolation;
 mod label;
 mod log;
 mod member_report;
+mod membership_target; // the members and voters that a Raft group should have
 mod millis;
 mod name;
 mod node;
@@ -56,6 +57,7 @@ pub use self::{
     label::{Label, LabelError},
     log::{LogLine, LogStream},
     member_report::{MemberReport, ReplicaReport},
+    membership_target::MembershipTarget,
     millis::to_millis,
     name::{ACME_NAMESPACE, DEFAULT_NAMESPACE, FunctionName, FunctionRef, Qualifier, RefError},
     node::{ClusterView, NodeAddresses, NodeInfo},

@@ -19,6 +19,10 @@ pub struct ReplicaReport {
     pub membership_index: u64,
     /// The index of the last applied log entry.
     pub applied_index: u64,
+    /// The members that have the log, with the leader. Only a leader knows them, and the previous release reports none.
+    pub caught_up: BTreeSet<NodeId>,
+    /// Why the replica has just refused the snapshot that it needs.
+    pub snapshot_refusal: Option<String>,
 }
 
 /// What a node knows about itself. Unlike gossip, it is current when it arrives.

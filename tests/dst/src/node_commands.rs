@@ -142,7 +142,7 @@ impl RunningNode {
             Some((node, report.ok()?.ok()?))
         });
         let mut reports: MemberReports = join_all(reports).await.into_iter().flatten().collect();
-        reports.insert(self.id(), Some(self.inspect()));
-        self.stores.assess(&reports).await
+        reports.insert(self.id(), self.inspect());
+        self.stores.assess(&reports)
     }
 }

@@ -1,4 +1,4 @@
-use onrush_catalog::Command;
+use onrush_catalog::{Catalog, Command, GroupHealth};
 
 use super::*;
 use crate::placement::tests::{apply, catalog, ids};
@@ -15,21 +15,23 @@ struct TestCluster {
 
 impl TestCluster {
     fn new(nodes: u64, catalog_voters: &[u64], keys_voters: &[u64]) -> Self {
-        let mut catalog = catalog(nodes, 8);
+        let mut catalog = catalog(nodes, 9);
         apply(&mut catalog, Command::FormGroup { group: KEYS, founder: NodeId(1) });
         apply(&mut catalog, Command::ConfirmGroup { group: KEYS, founder: NodeId(1) });
-        let replica = |group, voters: &[u64]| ReplicaReport {
+        let replica = |node, group, voters: &[u64]| ReplicaReport {
             group,
             leader: Some(NodeId(voters[0])),
             has_quorum: true,
             voters: vec![ids(voters)],
             membership_index: 5,
             applied_index: 20,
+            caught_up: if node == voters[0] { (1..=nodes).map(NodeId).collect() } else { BTreeSet::new() },
+            snapshot_refusal: None,
         };
         let report = |node| {
-            let mut replicas = vec![replica(0, catalog_voters)];
-            replicas.extend(keys_voters.contains(&node).then(|| replica(KEYS, keys_voters)));
-            (NodeId(node), Some(MemberReport { replicas, ..MemberReport::default() }))
+            let mut replicas = vec![replica(node, 0, catalog_voters)];
+            replicas.extend(keys_voters.contains(&node).then(|| replica(node, KEYS, keys_voters)));
+            (NodeId(node), MemberReport { replicas, ..MemberReport::default() })
         };
         Self {
             catalog,
@@ -40,7 +42,7 @@ impl TestCluster {
     }
 
     fn report(&mut self, node: u64) -> &mut MemberReport {
-        self.reports.get_mut(&NodeId(node)).unwrap().as_mut().unwrap()
+        self.reports.get_mut(&NodeId(node)).unwrap()
     }
 
     fn with_down(mut self, nodes: &[u64]) -> Self {
@@ -53,14 +55,18 @@ impl TestCluster {
         self
     }
 
+    /// Node 1 leads the group, and is one entry ahead of these voters.
+    fn with_lagging(mut self, group: usize, nodes: &[u64]) -> Self {
+        let leader = &mut self.report(1).replicas[group];
+        leader.applied_index += 1;
+        leader.caught_up.retain(|node| !nodes.contains(&node.0));
+        self
+    }
+
     fn health(&self) -> ClusterHealth {
-        assess(
-            Placement { catalog: &self.catalog, voters: &self.voters },
-            &self.reports,
-            &BTreeSet::new(),
-            &self.full_disks,
-            &ClusterView::empty(NodeId(1)),
-        )
+        let placement = Placement { catalog: &self.catalog, voters: &self.voters };
+        let view = ClusterView::empty(NodeId(1));
+        ObservedCluster { placement, reports: &self.reports, full_disks: &self.full_disks, view: &view }.assess()
     }
 
     fn node(&self, node: u64) -> NodeHealth {
@@ -143,7 +149,11 @@ fn a_drained_node_is_done_once_it_has_handed_over_what_others_can_take() {
 
 #[test]
 fn a_drained_node_does_not_wait_for_a_group_that_cannot_grow() {
-    let pending = |draining| TestCluster::new(5, &[1, 2, 3, 4, 5], &[1, 2, 3]).with_draining(draining).node(2).pending;
+    let pending = |draining| {
+        let mut cluster = TestCluster::new(5, &[1, 2, 3, 4, 5], &[1, 2, 3]).with_draining(draining);
+        apply(&mut cluster.catalog, Command::SetVoters { wanted: 5 });
+        cluster.node(2).pending
+    };
     assert_eq!(pending(&[2]), ["moving its vote in keys"]);
     assert_eq!(pending(&[2, 5]), [""; 0]);
 }
@@ -179,15 +189,51 @@ fn no_voter_may_stop_until_a_smaller_number_of_voters_is_reached() {
     assert!(cluster.node(4).may_stop());
 }
 
+fn three_voters() -> TestCluster {
+    TestCluster::new(3, &[1, 2, 3], &[1, 2, 3])
+}
+
 #[test]
-fn a_group_on_older_builds_has_a_quorum_if_it_answers_and_spares_one_node() {
-    let mut cluster = TestCluster::new(5, &[1, 2, 3], &[4, 5]);
-    cluster.reports.extend([(NodeId(4), None), (NodeId(5), None)]);
-    let placement = Placement { catalog: &cluster.catalog, voters: &ids(&[4, 5]) };
-    let assess = |reports: &MemberReports| {
-        assess(placement, reports, &[GroupId(KEYS)].into(), &BTreeSet::new(), &ClusterView::empty(NodeId(1)))
-    };
-    assert!(assess(&cluster.reports).has_quorum() && assess(&cluster.reports).nodes[&NodeId(4)].may_stop());
-    cluster.reports.remove(&NodeId(5));
-    assert!(!assess(&cluster.reports).nodes[&NodeId(4)].may_stop());
+fn no_quorum_is_left_to_a_voter_that_lacks_the_log() {
+    for (group, name) in ["catalog", "keys"].into_iter().enumerate() {
+        let cluster = three_voters().with_lagging(group, &[3]);
+        assert_eq!(cluster.stoppable(), [3], "a voter without the log was counted");
+        let blocker = format!("{name}: the quorum needs this node, since n3 has not caught up");
+        assert_eq!(cluster.node(2).blockers, [blocker]);
+        assert_eq!(cluster.health().warnings, [format!("a vote in {name} does not count, since n3 has not caught up")]);
+
+        let cluster = cluster.with_down(&[2]);
+        assert!(!cluster.health().has_quorum() && cluster.stoppable().is_empty());
+    }
+}
+
+#[test]
+fn a_drained_node_waits_for_a_voter_only_if_that_can_catch_up() {
+    let mut cluster = three_voters().with_lagging(1, &[3]).with_draining(&[2]);
+    assert_eq!(cluster.node(2).pending, ["waiting for other voters to catch up in keys"]);
+    assert!(cluster.node(2).awaits_voters);
+
+    cluster.report(3).replicas[1].snapshot_refusal = Some("no space".to_owned());
+    let stuck = cluster.node(2);
+    assert_eq!(stuck.blockers, ["keys: the quorum needs this node, since n3 cannot catch up (no space)"]);
+    assert!(stuck.pending.is_empty() && !stuck.awaits_voters, "{stuck:?}");
+}
+
+#[test]
+fn no_vote_is_expected_to_move_to_a_node_that_cannot_catch_up() {
+    let mut cluster = TestCluster::new(4, &[1, 3, 4], &[1, 2, 3]).with_lagging(1, &[4]).with_draining(&[2]);
+    assert_eq!(cluster.node(2).pending, ["moving its vote in keys"]);
+    let refusal = Some("no space".to_owned());
+    cluster.report(4).replicas.push(ReplicaReport { group: KEYS, snapshot_refusal: refusal, ..Default::default() });
+    assert_eq!(cluster.node(2).pending, [""; 0]);
+}
+
+#[test]
+fn under_a_leader_of_the_previous_release_the_applied_entries_show_which_voters_count() {
+    let mut cluster = three_voters();
+    cluster.report(1).replicas[1].caught_up.clear();
+    assert_eq!(cluster.stoppable(), [1, 2, 3]);
+    cluster.report(1).replicas[1].applied_index = 1_000;
+    cluster.report(2).replicas[1].applied_index = 990;
+    assert_eq!(cluster.stoppable(), [3]);
 }

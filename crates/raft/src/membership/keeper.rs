@@ -1,10 +1,7 @@
 //! The leader's task that changes the membership towards its target. Nothing else may change it: two changes at once
 //! can leave a joint configuration behind while both callers see success.
 
-use std::{
-    collections::{BTreeSet, VecDeque},
-    sync::Arc,
-};
+use std::{collections::BTreeSet, sync::Arc};
 
 use onrush_types::NodeId;
 use openraft::{ChangeMembers, EmptyNode};
@@ -13,10 +10,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, info};
 
 use super::{DeadMembers, Liveness, MembershipChange, MembershipSituation, MembershipTarget, next_change};
-use crate::{Leadership, RaftGroup, StateMachine, raft_types::RaftMetrics};
-
-/// A member has caught up if it has all entries that the leader had applied this many rounds ago.
-const CAUGHT_UP_ROUNDS: usize = 8;
+use crate::{Leadership, RaftGroup, StateMachine};
 
 /// What a node has observed since it became the leader.
 #[derive(Default)]
@@ -24,8 +18,6 @@ struct Observations {
     /// The first round.
     since: Option<Instant>,
     dead: DeadMembers,
-    /// The applied index in each of the last rounds, the oldest first.
-    applied: VecDeque<u64>,
     /// Rotates through the successors.
     handovers: usize,
 }
@@ -48,6 +40,7 @@ impl<S: StateMachine> RaftGroup<S> {
                 // The next leader observes for itself: what this node saw before it was cut off proves nothing.
                 observed = Observations::default();
                 self.reachability.forget_followers();
+                self.catch_up.forget_samples();
                 continue;
             }
             let has_own_lease = observed.since.get_or_insert_with(Instant::now).elapsed() < self.config.election_max;
@@ -85,7 +78,9 @@ impl<S: StateMachine> RaftGroup<S> {
             liveness.draining.insert(self.member.node);
         }
         let now = Instant::now();
-        observed.dead.update(&members, &liveness.alive, now);
+        let caught_up = self.find_caught_up(&metrics);
+        let counted = members.iter().copied().filter(|node| liveness.counts(*node, &caught_up)).collect();
+        observed.dead.update(&members, &counted, now);
         next_change(&MembershipSituation {
             target: target(&members).as_ref(),
             voters: &voters,
@@ -93,22 +88,8 @@ impl<S: StateMachine> RaftGroup<S> {
             leader: self.member.node,
             liveness: &liveness,
             long_dead: &observed.dead.dead_for(self.config.voter_dead_after, now),
-            caught_up: &self.find_caught_up(&metrics, &mut observed.applied),
+            caught_up: &caught_up,
         })
-    }
-
-    /// The members that lack only few entries, and only recent ones: a short log may consist of large entries.
-    fn find_caught_up(&self, metrics: &RaftMetrics, applied: &mut VecDeque<u64>) -> BTreeSet<NodeId> {
-        if applied.len() == CAUGHT_UP_ROUNDS {
-            applied.pop_front();
-        }
-        applied.push_back(metrics.last_applied.map_or(0, |id| id.index));
-
-        let nearly_last = metrics.last_log_index.unwrap_or(0).saturating_sub(self.config.caught_up_lag);
-        let required = applied.front().map_or(nearly_last, |earlier| nearly_last.max(*earlier));
-        let followers = metrics.replication.iter().flatten();
-        let caught_up = followers.filter(|(_, matched)| matched.is_some_and(|id| id.index >= required));
-        caught_up.map(|(node, _)| NodeId(*node)).collect()
     }
 
     /// Hands over to the next of these voters. Writes wait during an attempt, so a failed one is followed by a pause.

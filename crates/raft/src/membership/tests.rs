@@ -273,6 +273,19 @@ fn with_fewer_wanted_voters_dead_ones_are_demoted_first() {
 }
 
 #[test]
+fn no_change_leaves_the_quorum_to_a_voter_that_lacks_the_log() {
+    let three = [1, 2, 3];
+    assert_eq!(TestGroup::new(without(target(3, 3), 2), &three, &three).with_late(&[3]).next(), None);
+    let five = [1, 2, 3, 4, 5];
+    assert_eq!(TestGroup::new(target(5, 3), &five, &five).with_late(&[2, 3]).next(), set_voters(&[1, 4, 5]));
+    assert_eq!(TestGroup::new(following(&three), &five, &five).with_late(&[2, 3]).next(), None);
+    assert_eq!(
+        TestGroup::new(target(4, 5), &[1, 2, 3, 4], &five[..4]).with_drained(&[2, 3]).with_late(&[4]).next(),
+        None
+    );
+}
+
+#[test]
 fn with_fewer_wanted_voters_stopping_ones_are_demoted_before_healthy_ones() {
     let all = [1, 2, 3, 4, 5];
     let group = TestGroup::new(target(5, 3), &all, &all).with_stopping(&[2, 3]);
