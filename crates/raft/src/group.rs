@@ -40,7 +40,7 @@ const MAX_PENDING_APPENDS: usize = 16;
 /// The id of a group, unique on its members. It travels in their messages.
 ///
 /// Builds without group ids take every message for one of the default group. Another group may be formed only once the
-/// cluster version excludes them (docs/internals/adr/0025).
+/// cluster version excludes them (docs/internals/design/consensus.md).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct GroupId(pub u64);
 
