@@ -285,6 +285,12 @@ pub(crate) enum CliCommand {
     Restore(RestoreArgs),
     /// Create a new cluster from a surviving node, after a permanent loss of quorum
     Recover(RecoverArgs),
+    /// List the tuning keys of a node's settings file, with their defaults
+    #[command(after_help = "\
+Examples:
+  onrush settings | grep -F '[tune.worker]'
+  onrush settings | grep timeout")]
+    Settings,
     /// Print a completion script for a shell
     Completion(CompletionArgs),
     /// Compiles a component. Nodes run it as a separate process, so that they can kill it.
@@ -424,6 +430,7 @@ impl Cli {
             | CliCommand::Result(_)
             | CliCommand::Login(_)
             | CliCommand::Context(_)
+            | CliCommand::Settings
             | CliCommand::Completion(_)
             | CliCommand::CompileComponent(_) => None,
         }

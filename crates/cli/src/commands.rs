@@ -31,6 +31,7 @@ mod restore;
 mod routes;
 mod secret;
 mod serve;
+mod settings;
 mod signals; // how `start` and `serve` react to signals
 mod start;
 mod target; // the cluster and namespace of a command
@@ -92,6 +93,7 @@ fn dispatch(context: CommandContext, command: CliCommand) -> Result<(), CliError
         CliCommand::Start(args) => start::run(*args),
         CliCommand::Serve(args) => serve::run(args),
         CliCommand::CompileComponent(args) => serve::compile(args),
+        CliCommand::Settings => settings::run(),
         CliCommand::Completion(args) => completion::run(&args),
         CliCommand::New(args) => new::run(&args, context.format),
         CliCommand::Init(args) => init::run(&args, context.format),

@@ -12,7 +12,7 @@ pub(super) const COMMAND_GROUPS: [(&str, &[&str]); 8] = [
     ("Route requests", &["route", "filter", "host"]),
     ("Store data", &["secret", "kv", "object", "db"]),
     ("Observe", &["logs", "top", "dashboard", "doctor", "audit"]),
-    ("Operate a cluster", &["start", "node", "cluster", "token", "backup", "restore", "recover"]),
+    ("Operate a cluster", &["start", "settings", "node", "cluster", "token", "backup", "restore", "recover"]),
     ("Set up this client", &["login", "context", "completion"]),
 ];
 

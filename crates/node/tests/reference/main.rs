@@ -6,5 +6,5 @@
 
 mod error_codes; // docs/reference/errors.md
 mod metric_descriptions; // docs/reference/metrics.md
-mod settings; // docs/reference/settings.md and docs/internals/tuning.md
+mod settings; // docs/reference/settings.md and `onrush settings`
 mod sources; // parsed source files, and their doc comments

@@ -4,12 +4,12 @@
 //! The meaning is the first paragraph of a field's doc comment. For an optional key, or one of [`VARYING_DEFAULTS`],
 //! that paragraph can end with `Default: TEXT.`, which becomes the default in the table.
 //!
-//! Each marker of `settings.md` names a table and the keys that it shows. All other keys go to `tuning.md`.
+//! Each marker of `settings.md` names a table and the keys that it shows. `onrush settings` prints all keys.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, fmt::Write as _};
 
 use onrush_node::settings::ComponentSettings;
-use onrush_reference::{assert_blocks, block_names, table};
+use onrush_reference::{assert_blocks, assert_page, block_names, table};
 use syn::{Attribute, Expr, Field, GenericArgument, Item, ItemStruct, PathArguments, Token, Type};
 use toml::{Table, Value};
 
@@ -42,8 +42,8 @@ fn the_page_has_every_key_with_its_default() {
     let root = find_struct(&sources, "node", &["ComponentSettings".to_owned()]).unwrap();
     let mut tables = TableRows::new();
     add_tables(&sources, &root, "tune", defaults, &mut tables);
+    assert_page("../../crates/cli/src/commands/settings.txt", &list_keys(&tables));
     assert_blocks("settings.md", take_listed_keys(&mut tables));
-    assert_blocks("../internals/tuning.md", BTreeMap::from([("tables".to_owned(), tuning_sections(tables))]));
 }
 
 /// The blocks of `settings.md`. Their rows are removed from `tables`.
@@ -69,14 +69,28 @@ fn take_listed_keys(tables: &mut TableRows) -> BTreeMap<String, String> {
     blocks
 }
 
-fn tuning_sections(tables: TableRows) -> String {
-    let mut sections = Vec::new();
-    for (path, rows) in tables.into_iter().filter(|(_, rows)| !rows.is_empty()) {
-        sections.push(format!("## `[{path}]`\n\n{}", table(HEADER, rows)));
+/// One line for each key, so that `grep` finds it together with its table.
+fn list_keys(tables: &TableRows) -> String {
+    let mut text = String::new();
+    for (path, rows) in tables {
+        for [key, default, meaning] in rows {
+            let key = key.trim_matches('`');
+            let line = format!("[{path}] {key} (default: {}): {meaning}", default.replace('`', ""));
+            writeln!(text, "{}", without_links(&line)).unwrap();
+        }
     }
-    // The links are relative to `docs/reference`.
-    let text = sections.join("\n").replace("](", "](../reference/");
-    text.replace("](../reference/../", "](../").replace("](../reference/http", "](http")
+    text
+}
+
+/// Replaces each Markdown link by its text.
+fn without_links(mut markdown: &str) -> String {
+    let mut text = String::new();
+    while let Some((before, target)) = markdown.split_once("](") {
+        let (start, label) = before.rsplit_once('[').unwrap();
+        text.extend([start, label]);
+        markdown = target.split_once(')').unwrap().1;
+    }
+    text + markdown
 }
 
 /// A struct that is a table of the settings file.
