@@ -17,7 +17,6 @@ use serde_json::json;
 
 use super::{
     CommandContext,
-    backup::explain_unsupported,
     invoke::{copy_body, write_to_file},
 };
 use crate::{
@@ -123,7 +122,6 @@ pub(super) async fn print_held_hint(context: &CommandContext) {
         more: bool,
     }
 
-    // Over REST, because older nodes would write an unknown gRPC method to their audit log.
     let read = async {
         let request = http::Request::get("/v1/held").body(Body::default()).ok()?;
         context.connect().await.ok()?.send(request).await.ok()?.json::<Held>().await.ok()
@@ -138,8 +136,7 @@ pub(super) async fn print_held_hint(context: &CommandContext) {
 }
 
 async fn print_held(context: &CommandContext) -> Result<(), CliError> {
-    let held = context.connect().await?.calls().describe_held(DescribeHeldRequest {}).await;
-    let held = held.map_err(|status| explain_unsupported("`queue release`", status))?.into_inner();
+    let held = context.connect().await?.calls().describe_held(DescribeHeldRequest {}).await?.into_inner();
     match context.format {
         OutputFormat::Json => output::print_json(&HeldWorkView::from(held)),
         OutputFormat::Table => output::print_line(format_args!("would release {}", describe_held(&held))),
@@ -150,8 +147,7 @@ async fn release(context: &CommandContext) -> Result<(), CliError> {
     let client = context.connect().await?;
     let mut total = HeldWork::default();
     loop {
-        let released = client.calls().release(ReleaseRequest {}).await;
-        let released = released.map_err(|status| explain_unsupported("`queue release`", status))?.into_inner();
+        let released = client.calls().release(ReleaseRequest {}).await?.into_inner();
         total.calls += released.calls;
         total.runs += released.runs;
         total.triggers += released.triggers;
@@ -219,7 +215,6 @@ async fn print_status(context: &CommandContext, name: &str) -> Result<(), CliErr
     let request = GetPausedRequest { namespace: name.namespace.to_string(), function: name.name.to_string() };
     let mut calls = context.connect().await?.calls();
     let paused = calls.get_paused(request.clone()).await?.into_inner().paused;
-    // Older nodes have no backlogs.
     let backlog = calls.get_backlog(GetBacklogRequest { namespace: request.namespace, function: request.function });
     let backlog = backlog.await.map(|reply| BacklogView::from(reply.into_inner())).ok();
 
@@ -419,9 +414,8 @@ async fn change_letters(
         let part = response.json::<DeadLettersView>().await;
         let part = part.map_err(|error| CliError::new(Code::OutcomeUnknown, format!("invalid response: {error}")))?;
 
-        // An older node has no cursor, so each request skips the same letters again.
-        let skipped = part.skipped + if total.next.is_some() { total.skipped } else { 0 };
-        total = DeadLettersView { changed: total.changed + part.changed, skipped, ..part };
+        total =
+            DeadLettersView { changed: total.changed + part.changed, skipped: total.skipped + part.skipped, ..part };
         if !total.more || rate.is_some() {
             return Ok(total);
         }

@@ -14,7 +14,7 @@ use std::{
 use onrush_node::recovery::{BackupManifest, ObjectCoverage};
 use onrush_proto::v1::{BackupPiece, BackupRequest};
 use serde_json::json;
-use tonic::{Status, Streaming};
+use tonic::Streaming;
 use zip::ZipWriter;
 
 use self::{
@@ -37,11 +37,8 @@ pub(super) async fn run(context: &CommandContext, args: &BackupArgs) -> Result<(
     }
     let request = BackupRequest { objects: args.objects };
     let mut cluster = context.connect().await?.cluster();
-    let pieces = if args.skip_unreadable {
-        cluster.backup_readable(request).await.map_err(|status| explain_unsupported("--skip-unreadable", status))?
-    } else {
-        cluster.backup(request).await?
-    };
+    let pieces =
+        if args.skip_unreadable { cluster.backup_readable(request).await? } else { cluster.backup(request).await? };
 
     let name = if is_stdout { "standard output".to_owned() } else { args.file.display().to_string() };
     let download =
@@ -65,14 +62,6 @@ pub(super) async fn run(context: &CommandContext, args: &BackupArgs) -> Result<(
         return Ok(());
     }
     output::print_line(result)
-}
-
-/// The error of a request that nodes with an older build do not know.
-pub(super) fn explain_unsupported(feature: &str, status: Status) -> CliError {
-    if status.code() != tonic::Code::Unimplemented {
-        return status.into();
-    }
-    CliError::bad_request(format!("this node does not support {feature}: upgrade it, or name another with --api"))
 }
 
 /// A backup that is being received.

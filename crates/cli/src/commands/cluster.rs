@@ -65,7 +65,6 @@ async fn status(context: &CommandContext) -> Result<(), CliError> {
         return output::print_json(&status);
     }
     let leader = status.leader.map_or_else(|| "unknown".to_owned(), |id| node_name(&status, id));
-    let has_groups = !status.groups.is_empty();
     for (key, value) in [
         ("cluster", status.cluster.as_deref().unwrap_or("not formed yet").to_owned()),
         ("leader", leader),
@@ -73,20 +72,15 @@ async fn status(context: &CommandContext) -> Result<(), CliError> {
         ("voters", status.voters.to_string()),
         ("level", describe_level(&status)),
         ("revision", status.revision.to_string()),
+        ("copies", describe_copies(&status)),
     ] {
         output::print_line(format_args!("{key:<10}{value}"))?;
-    }
-    // An older build reports neither groups nor copies.
-    if has_groups {
-        output::print_line(format_args!("{:<10}{}", "copies", describe_copies(&status)))?;
     }
     let notes = node_notes(&status);
     let groups = group_table(&status);
     // Scripts read the first table as the nodes.
     output::print_line(format_args!("\n{}", node_table(status.nodes)))?;
-    if has_groups {
-        output::print_line(format_args!("\n{groups}"))?;
-    }
+    output::print_line(format_args!("\n{groups}"))?;
     if !status.certificates.is_empty() {
         output::print_line(format_args!("\n{}", certificate_table(status.certificates)))?;
     }

@@ -7,7 +7,7 @@ use std::io::{self, IsTerminal as _, Read as _};
 use http::{Method, header::CONTENT_TYPE};
 use onrush_api::views::{DatabaseView, MigratedView};
 use onrush_proto::v1::ReleaseDatabase;
-use onrush_types::{Code, DatabaseName, Feature, Label, SecretName, decode_text};
+use onrush_types::{Code, DatabaseName, Label, SecretName, decode_text};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
@@ -34,30 +34,17 @@ pub(super) async fn run(context: &CommandContext, command: &DbCommand) -> Result
 /// Reads the migrations of a manifest's database. Under `onrush dev`, it also provides for a missing secret.
 pub(super) async fn prepare_database(
     context: &CommandContext,
-    client: &ApiClient,
     manifest: &Manifest,
     name: &DatabaseName,
     database: &ManifestDatabase,
 ) -> Result<ReleaseDatabase, CliError> {
     let folder = database.migrations.as_ref().map(|folder| manifest.directory.join(folder));
     let migrations = folder.map(|folder| migration_folder::read_migrations(&folder)).transpose()?.unwrap_or_default();
-    check_level(client).await?;
     if let Some(port) = context.connection.loopback_port() {
         dev::request_database(port, &SecretName::new(name.namespace.clone(), database.spec.secret.clone())).await?;
     }
     let secret = database.spec.secret.to_string();
     Ok(ReleaseDatabase { name: name.name.to_string(), secret, connections: database.spec.connections, migrations })
-}
-
-/// A node of an older build would drop the databases of a release, and report success.
-pub(super) async fn check_level(client: &ApiClient) -> Result<(), CliError> {
-    let level = client.brief_status().await?.level;
-    let needed = Feature::Databases.since();
-    if level >= u32::from(needed.0) {
-        return Ok(());
-    }
-    let why = format!("databases need level {needed}, and the cluster is at {level}; see `onrush cluster status`");
-    Err(CliError::new(Code::Conflict, why))
 }
 
 /// A result with rows as arrays, and values as `psql` prints them.
@@ -78,7 +65,7 @@ struct ResultColumn {
 async fn query(context: &CommandContext, args: &DbQueryArgs) -> Result<(), CliError> {
     let path = format!("{}/query", database_path(&parse_name(context, &args.name)?));
     let document = json!({ "query": read_sql(args.sql.as_deref())?, "params": args.values });
-    let client = connect(context).await?;
+    let client = context.connect().await?;
     if context.format == OutputFormat::Json {
         // As it is, because parsing would round the numbers in JSON columns.
         return output::print_line(send(&client, &path, &[], Some(&document)).await?);
@@ -106,8 +93,7 @@ async fn migrate(context: &CommandContext, args: &DbMigrateArgs) -> Result<(), C
             CliError::bad_request(format!("the manifest has no table [database.{}] with `migrations`", name.name))
         })?;
     let client = context.connect().await?;
-    let ReleaseDatabase { secret, migrations, .. } =
-        prepare_database(context, &client, &manifest, &name, database).await?;
+    let ReleaseDatabase { secret, migrations, .. } = prepare_database(context, &manifest, &name, database).await?;
 
     let document = json!({ "secret": secret, "migrations": migrations, "dry_run": args.dry_run });
     let path = format!("{}/migrate", database_path(&name));
@@ -130,7 +116,7 @@ async fn status(context: &CommandContext, name: Option<&str>) -> Result<(), CliE
         Some(name) => database_path(&parse_name(context, name)?),
         None => format!("/v1/databases?namespace={}", namespace.as_ref().map_or("", Label::as_str)),
     };
-    let response = send(&connect(context).await?, &path, &[], None).await?;
+    let response = send(&context.connect().await?, &path, &[], None).await?;
     match (context.format, name) {
         (OutputFormat::Json, _) => output::print_json(&parse_response::<Value>(&response)?),
         (OutputFormat::Table, Some(_)) => print_databases(&[parse_response(&response)?]),
@@ -194,12 +180,6 @@ fn read_sql(argument: Option<&str>) -> Result<String, CliError> {
     let mut bytes = Vec::new();
     input.take(MAX_READ_BYTES).read_to_end(&mut bytes)?;
     decode_text(bytes).map_err(|error| CliError::bad_request(format!("standard input {error}")))
-}
-
-async fn connect(context: &CommandContext) -> Result<ApiClient, CliError> {
-    let client = context.connect().await?;
-    check_level(&client).await?;
-    Ok(client)
 }
 
 /// `POST` with a document, else `GET`. Each of `flags` is a header with the value `true`.

@@ -19,7 +19,7 @@ use onrush_api::{
 };
 use onrush_js_bundle::is_script;
 use onrush_proto::v1::{self, DeployRequest, DeployStep, DescribeRequest};
-use onrush_types::{CallDestination, Code, Feature, FunctionName, Label, RequestId, RuntimeKind, RuntimeName};
+use onrush_types::{CallDestination, Code, FunctionName, Label, RequestId, RuntimeKind, RuntimeName};
 use serde::Serialize;
 
 use self::{
@@ -32,15 +32,12 @@ pub(super) use self::{
     release::{ReleaseFlags, find_app, follow, user_name},
     rollback::roll_back_app,
 };
-use super::{
-    CommandContext, build, ineffective_settings::find_ineffective_settings, missing_function, routes, triggers,
-    workflows,
-};
+use super::{CommandContext, build, ineffective_settings::find_ineffective_settings, missing_function};
 use crate::{
     args::{DeployArgs, OutputFormat, UpArgs},
     client::{ApiClient, parse_function_name, parse_function_ref},
     error::CliError,
-    manifest::{AssetFolder, Manifest, ManifestRoute},
+    manifest::{AssetFolder, Manifest},
     output,
     progress::ProgressReporter,
 };
@@ -152,46 +149,7 @@ pub(super) async fn deploy_manifest(
     for function in &mut functions {
         bind_secrets(&client, function).await?;
     }
-    let level = client.brief_status().await?.level;
-    if level >= u32::from(Feature::Releases.since().0) {
-        return release::run(context, &client, manifest, functions, name, flags).await;
-    }
-    if !manifest.databases.is_empty() {
-        super::db::check_level(&client).await?;
-    }
-    if manifest.app.is_some() || flags.needs_releases() {
-        let why = format!(
-            "`app`, --dry-run and --prune need level 8, and the cluster is at {level}; see `onrush cluster status`"
-        );
-        return Err(CliError::new(Code::Conflict, why));
-    }
-    deploy_in_steps(context, &client, manifest, functions, name).await
-}
-
-/// For a cluster without releases: the functions one by one, and then the rest.
-async fn deploy_in_steps(
-    context: &CommandContext,
-    client: &ApiClient,
-    manifest: &Manifest,
-    functions: Vec<FunctionToDeploy>,
-    name: Option<&str>,
-) -> Result<(), CliError> {
-    let namespace = routes::manifest_namespace(context)?;
-    let is_selected = |route: &&ManifestRoute| name.is_none_or(|name| route.spec.function.as_str() == name);
-    let selected_routes: Vec<_> = manifest.routes.iter().filter(is_selected).collect();
-    routes::check_conflicts(client, &namespace, &selected_routes).await?;
-    let deployed = deploy_functions(context, client, functions).await?;
-    let (set, outcome) = routes::set_routes(client, &namespace, &selected_routes).await;
-    if context.format == OutputFormat::Table {
-        set.iter().try_for_each(|set| output::print_line(routes::describe_change(set)))?;
-    }
-    if name.is_none() {
-        workflows::set_workflows(context, client, &namespace, manifest).await?;
-    }
-    routes::report_unlisted_routes(client, &namespace, manifest).await;
-    let triggered = triggers::set_manifest_triggers(context, client, &namespace, manifest, name).await;
-    print_result(context, deployed, set, name.is_some())?;
-    outcome.and(triggered)
+    release::run(context, &client, manifest, functions, name, flags).await
 }
 
 pub(super) fn function_name(context: &CommandContext, name: &Label) -> Result<FunctionName, CliError> {
@@ -238,7 +196,6 @@ async fn deploy_functions(
         function.upload(client, &progress, &mut Vec::new()).await?;
         let deployed = deploy(client, &function.name, spec_to_wire(&function.spec), None, &progress).await?;
         drop(progress);
-        check_limits_are_kept(function, &deployed)?;
         if context.format == OutputFormat::Table {
             report(client, &function.name, &deployed).await?;
         }
@@ -346,16 +303,6 @@ fn check_image(function: &FunctionToDeploy) -> Result<(), CliError> {
         return Ok(());
     }
     Err(CliError::bad_request(format!("{} cannot be deployed: {}", function.name, problems.join("; "))))
-}
-
-/// A node with an older build drops the limits without an error.
-fn check_limits_are_kept(function: &FunctionToDeploy, deployed: &DeployedView) -> Result<(), CliError> {
-    if function.spec.async_policy.queue.is_unlimited() || !deployed.function.latest.settings.queue.is_unlimited() {
-        return Ok(());
-    }
-    let why =
-        format!("{} was deployed without its `queue` limits: upgrade the cluster, and deploy again", function.name);
-    Err(CliError::new(Code::Conflict, why))
 }
 
 /// Prints the result of a deploy, followed by `detail`, and names the nodes that are not ready.

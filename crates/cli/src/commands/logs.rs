@@ -134,14 +134,11 @@ async fn open_log(client: &ApiClient, name: &FunctionName, args: &LogsArgs, tail
         tail: tail.max(1),
         follow: args.follow,
         since_ms,
-        grep: grep.clone(),
+        grep,
     };
     let lines = client.functions().logs(request).await?.into_inner();
 
-    // An older node does not filter. A line without a node says that one did not answer.
-    let passes = move |line: &LogLine| line.node.is_empty() || (line.at_ms >= since_ms && line.text.contains(&grep));
-    let lines =
-        lines.try_filter(move |line| ready(passes(line) && new_lines.as_mut().is_none_or(|new| new.is_new(line))));
+    let lines = lines.try_filter(move |line| ready(new_lines.as_mut().is_none_or(|new| new.is_new(line))));
     let function = name.clone();
     let lines = lines.map_ok(move |line| FunctionLine { function: function.clone(), line });
     if args.follow {

@@ -12,7 +12,6 @@ use onrush_node::recovery::{
     BackupManifest, BackupRestore, CATALOG, MANIFEST, OBJECTS, RestoreOptions, RestoreReport, SharedKeys,
 };
 use onrush_proto::catalog::decode_catalog;
-use onrush_types::Feature;
 use serde_json::json;
 use zip::{ZipArchive, result::ZipError};
 
@@ -55,12 +54,6 @@ pub(super) fn run(args: &RestoreArgs, format: OutputFormat) -> Result<(), CliErr
     let manifest = read_file(&mut zip, MANIFEST).map_err(|error| invalid(&error))?;
     let manifest = manifest.map(|bytes| serde_json::from_slice::<BackupManifest>(&bytes)).transpose();
     let manifest = manifest.map_err(|error| invalid(&format_args!("{MANIFEST}: {error}")))?;
-
-    if !args.authority_names.is_empty() && !catalog.level().supports(Feature::ConstrainedAuthority) {
-        let why =
-            "--authority-name: needs a backup of cluster version 8; with an older one, the authority has no limits";
-        return Err(CliError::Usage(why.to_owned()));
-    }
 
     let mut restore = BackupRestore::open(&args.data_dir, options)?;
     let progress = ProgressReporter::new(format);

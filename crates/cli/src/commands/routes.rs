@@ -85,56 +85,8 @@ pub(super) fn manifest_namespace(context: &CommandContext) -> Result<Label, CliE
     namespace.parse().map_err(|error| CliError::Usage(format!("--namespace: {error}")))
 }
 
-/// Checks, before anything is deployed, whether routes conflict with routes of the cluster.
-///
-/// # Errors
-/// All conflicts, each with the command that removes the other route.
-pub(super) async fn check_conflicts(
-    client: &ApiClient,
-    namespace: &Label,
-    routes: &[&ManifestRoute],
-) -> Result<(), CliError> {
-    if routes.is_empty() {
-        return Ok(());
-    }
-    let request = ListRoutesRequest { namespace: String::new(), fresh: false };
-    // Without the permission to list routes, the check is left to the cluster.
-    let Ok(reply) = client.routes().list(request).await else { return Ok(()) };
-    let existing: Vec<RouteView> = reply.into_inner().routes.into_iter().map(Into::into).collect();
-    let problems = find_conflicts(&existing, namespace, routes);
-    if problems.is_empty() { Ok(()) } else { Err(CliError::new(Code::Conflict, problems.join("\n"))) }
-}
-
-fn find_conflicts(existing: &[RouteView], namespace: &Label, routes: &[&ManifestRoute]) -> Vec<String> {
-    let is_replaced = |other: &&RouteView| {
-        other.namespace == namespace.as_str() && routes.iter().any(|route| route.name.as_str() == other.name)
-    };
-    let mut problems = Vec::new();
-    for other in existing.iter().filter(|other| !is_replaced(other)) {
-        for route in routes {
-            let other_spec = RouteSpec {
-                host: other.host.clone(),
-                path: other.path.clone(),
-                methods: other.methods.clone(),
-                ..route.spec.clone()
-            };
-            let Some(why) = route.spec.conflict_with(&other_spec) else { continue };
-            let RouteView { name, namespace: owner, .. } = other;
-            let advice = match owner == namespace.as_str() {
-                true => format!("To remove the other route, run `onrush route remove {name} -n {owner}`"),
-                false => "Give this namespace a host of its own".to_owned(),
-            };
-            problems.push(format!(
-                "route {:?} conflicts with {name}.{owner} in the cluster: {why}. Nothing was deployed. {advice}",
-                route.name.as_str()
-            ));
-        }
-    }
-    problems
-}
-
 /// Sets routes one by one. If the cluster refuses one, the others are set nevertheless; the error has all refusals.
-pub(super) async fn set_routes(
+async fn set_routes(
     client: &ApiClient,
     namespace: &Label,
     routes: &[&ManifestRoute],
@@ -328,20 +280,6 @@ fn print_filter(filter: FilterView) -> Result<(), CliError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn conflicts_with_routes_of_the_cluster_are_found() {
-        let text =
-            "[function.f]\nsource = \"f.wasm\"\n[[route]]\nname = \"new\"\npath = \"/a/{*rest}\"\nfunction = \"f\"\n";
-        let manifest = Manifest::parse(text, ".".into()).unwrap();
-        let routes: Vec<_> = manifest.routes.iter().collect();
-        let existing = |name: &str, path: &str| RouteView { host: None, path: path.to_owned(), ..shape(name, "f") };
-        let namespace: Label = "default".parse().unwrap();
-        let found = find_conflicts(&[existing("old", "/a/{*all}"), existing("other", "/b")], &namespace, &routes);
-        assert!(found.len() == 1 && found[0].contains("onrush route remove old"), "{found:?}");
-        let same_name = find_conflicts(&[existing("new", "/a/{*all}")], &namespace, &routes);
-        assert!(same_name.is_empty(), "a route of the same name is replaced");
-    }
 
     fn shape(name: &str, function: &str) -> RouteView {
         let route = v1::Route {

@@ -126,7 +126,7 @@ fn explain_delay(problem: Option<&str>, file: &dyn std::fmt::Display) -> String 
              If a majority of the voters is lost for good, create a new cluster with `onrush recover`"
         ),
         None => format!(
-            "the node did not react within {RESET_TIMEOUT:?}. It may still be starting, or run an older onrush. \
+            "the node did not react within {RESET_TIMEOUT:?}. It may still be starting. \
              Restart it, and it will write the token to {file}"
         ),
     }

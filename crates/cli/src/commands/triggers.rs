@@ -3,10 +3,8 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use onrush_api::views::TriggerView;
-use onrush_proto::v1::{
-    ListTriggersRequest, PauseScheduleRequest, RunScheduleRequest, SetTriggersRequest, Trigger, TriggerDefinition,
-};
-use onrush_types::{Code, FunctionName, Label, RequestId, TriggerSource, TriggerSpec};
+use onrush_proto::v1::{ListTriggersRequest, PauseScheduleRequest, RunScheduleRequest, Trigger};
+use onrush_types::{Label, TriggerSource, TriggerSpec};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
@@ -122,43 +120,6 @@ async fn set_paused(context: &CommandContext, name: &str, paused: bool) -> Resul
     }
 }
 
-/// Gives the functions of a manifest, or only the one with this name, exactly the triggers that the manifest has.
-pub(super) async fn set_manifest_triggers(
-    context: &CommandContext,
-    client: &ApiClient,
-    namespace: &Label,
-    manifest: &Manifest,
-    function: Option<&str>,
-) -> Result<(), CliError> {
-    let present = match read_triggers(client, namespace.to_string()).await {
-        Ok(present) => present,
-        // An older cluster has none, and a token that may deploy does not have to allow this.
-        Err(CliError::Failed { code: Code::Internal | Code::Forbidden, .. }) if manifest.triggers.is_empty() => {
-            return Ok(());
-        }
-        Err(error) => return Err(error),
-    };
-    let mut names = BTreeSet::new();
-    for (label, _) in manifest.select(function)? {
-        let wanted: Vec<_> = manifest.triggers.iter().filter(|trigger| trigger.function == *label).collect();
-        names.extend(wanted.iter().map(|trigger| trigger.name.as_str()));
-        let present: Vec<_> = present.iter().filter(|trigger| trigger.function == label.as_str()).collect();
-        if !is_equal(&wanted, &present) {
-            set_triggers(client, namespace, label, &wanted).await?;
-            if context.format == OutputFormat::Table {
-                report(&wanted, &present)?;
-            }
-        }
-        if context.format == OutputFormat::Table {
-            print_webhook_addresses(client, namespace, &wanted).await?;
-        }
-    }
-    if !names.is_empty() {
-        warn_of_failures(client, namespace, &names).await;
-    }
-    Ok(())
-}
-
 /// After a release: names the manifest's triggers that do not work.
 pub(super) async fn report_released(
     client: &ApiClient,
@@ -203,83 +164,7 @@ async fn warn_of_failures(client: &ApiClient, namespace: &Label, names: &BTreeSe
     }
 }
 
-/// Prints the URLs that the senders of webhooks need.
-async fn print_webhook_addresses(
-    client: &ApiClient,
-    namespace: &Label,
-    triggers: &[&ManifestTrigger],
-) -> Result<(), CliError> {
-    let mut webhooks = triggers.iter().filter(|trigger| trigger.spec.webhook().is_some()).peekable();
-    if webhooks.peek().is_none() {
-        return Ok(());
-    }
-
-    // The path alone is still a hint, so an error must not make the deploy fail.
-    let gateway = super::deploy::find_gateway_url(client).await.unwrap_or_default();
-    for trigger in webhooks {
-        let name = super::deploy::gateway_name(&FunctionName::new(namespace.clone(), trigger.name.clone()));
-        output::print_line(format_args!("webhook {}: POST {gateway}/webhook/{name}", trigger.name))?;
-    }
-    Ok(())
-}
-
-fn is_equal(wanted: &[&ManifestTrigger], present: &[&Trigger]) -> bool {
-    let is_present = |trigger: &&ManifestTrigger| {
-        let same_name = present.iter().find(|one| one.name == trigger.name.as_str());
-        same_name
-            .is_some_and(|one| serde_json::from_str::<TriggerSpec>(&one.spec).is_ok_and(|spec| spec == trigger.spec))
-    };
-    wanted.len() == present.len() && wanted.iter().all(is_present)
-}
-
-async fn set_triggers(
-    client: &ApiClient,
-    namespace: &Label,
-    function: &Label,
-    wanted: &[&ManifestTrigger],
-) -> Result<(), CliError> {
-    let define = |trigger: &&ManifestTrigger| -> Result<TriggerDefinition, CliError> {
-        Ok(TriggerDefinition { name: trigger.name.to_string(), spec: output::to_json_line(&trigger.spec)? })
-    };
-    let request = SetTriggersRequest {
-        namespace: namespace.to_string(),
-        function: function.to_string(),
-        triggers: wanted.iter().map(define).collect::<Result<_, _>>()?,
-        request_id: RequestId::new().to_string(),
-    };
-    client.triggers().set(request).await?;
-    Ok(())
-}
-
-fn report(wanted: &[&ManifestTrigger], present: &[&Trigger]) -> Result<(), CliError> {
-    wanted.iter().try_for_each(|trigger| output::print_line(describe_set(trigger)))?;
-    let names: BTreeSet<_> = wanted.iter().map(|trigger| trigger.name.as_str()).collect();
-    for Trigger { name, kind, .. } in present.iter().filter(|one| !names.contains(one.name.as_str())) {
-        output::print_line(format_args!("removed {} {name}, which is not in the manifest", kind_name(kind)))?;
-    }
-    Ok(())
-}
-
 /// Users know schedules by that name, and everything else as triggers.
 fn kind_name(kind: &str) -> &'static str {
     if kind == "schedule" { "schedule" } else { "trigger" }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_changed_triggers_are_set() {
-        let text = "[function.f]\nsource = 'f.wasm'\n[[schedule]]\nfunction = 'f'\nevery = '1m'";
-        let manifest = Manifest::parse(text, ".".into()).unwrap();
-        let wanted: Vec<_> = manifest.triggers.iter().collect();
-        let trigger = |name: &str, spec: &str| Trigger { name: name.into(), spec: spec.into(), ..Trigger::default() };
-        let same = trigger("f", r#"{"schedule":{"every":"60s"}}"#);
-        assert!(is_equal(&wanted, &[&same]));
-        for other in [trigger("g", &same.spec), trigger("f", r#"{"schedule":{"every":"61s"}}"#)] {
-            assert!(!is_equal(&wanted, &[&other]), "{other:?}");
-        }
-        assert!(!is_equal(&wanted, &[]) && !is_equal(&[], &[&same]) && is_equal(&[], &[]));
-    }
 }

@@ -1,20 +1,19 @@
-//! `workflow start|status|cancel|resume|signal|list|remove`, and the workflows of a manifest.
+//! `workflow start|status|cancel|resume|signal|list|remove`.
 
 use bytes::Bytes;
 use onrush_api::views::{WorkflowRunView, WorkflowView};
 use onrush_proto::v1::{
     CancelRunRequest, DescribeRunRequest, ListRunsRequest, ListWorkflowsRequest, RemoveWorkflowRequest,
-    ResumeRunRequest, SetWorkflowRequest, SignalRunRequest, StartRunRequest, Workflow, WorkflowRun, WorkflowRunStep,
+    ResumeRunRequest, SignalRunRequest, StartRunRequest, WorkflowRun, WorkflowRunStep,
 };
-use onrush_types::{Code, FunctionRef, InvocationId, Label, Qualifier, WorkflowName, WorkflowSpec, WorkflowStep};
+use onrush_types::{Code, FunctionRef, InvocationId, Qualifier, WorkflowName, WorkflowStep};
 use serde_json::{Value, json};
 
 use super::{CommandContext, async_calls::print_held_hint, invoke::read_data};
 use crate::{
     args::{OutputFormat, WorkflowCommand, WorkflowSignalArgs, WorkflowStartArgs},
-    client::{ApiClient, parse_function_ref},
+    client::parse_function_ref,
     error::CliError,
-    manifest::Manifest,
     output::{self, format_age, format_time, replace_control_characters},
 };
 
@@ -239,26 +238,6 @@ async fn remove(context: &CommandContext, name: &str) -> Result<(), CliError> {
         OutputFormat::Json => output::print_json(&json!({ "name": name.name, "namespace": name.namespace })),
         OutputFormat::Table => output::print_line(format_args!("removed workflow {name}")),
     }
-}
-
-/// Sets the workflows of a manifest, whose functions are deployed.
-pub(super) async fn set_workflows(
-    context: &CommandContext,
-    client: &ApiClient,
-    namespace: &Label,
-    manifest: &Manifest,
-) -> Result<(), CliError> {
-    for (name, WorkflowSpec { steps }) in &manifest.workflows {
-        let steps = output::to_json_line(steps)?;
-        let workflow = Workflow { namespace: namespace.to_string(), name: name.to_string(), steps };
-        let request = SetWorkflowRequest { workflow: Some(workflow) };
-        let is_changed = client.workflows().set(request).await?.into_inner().changed;
-        if context.format == OutputFormat::Table {
-            let outcome = if is_changed { "set" } else { "unchanged" };
-            output::print_line(format_args!("{outcome} workflow {name}.{namespace}"))?;
-        }
-    }
-    Ok(())
 }
 
 #[cfg(test)]

@@ -24,18 +24,15 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) async fn drain(client: &ApiClient, args: &DrainArgs) -> Result<(ChangeReply, &'static str), CliError> {
     let node = &args.target.node.node;
     let reply = client.cluster().drain(DrainRequest { node: node.clone(), undo: false }).await?.into_inner();
-    let draining = "finishes its running calls and accepts no new ones";
     if args.no_wait {
-        return Ok((reply, draining));
+        return Ok((reply, "finishes its running calls and accepts no new ones"));
     }
 
     let mut progress = Progress::new(node);
     let started = Instant::now();
     let mut stall = StallDetector::default();
     loop {
-        let Some(NodeCheck { may_stop, stop_blockers, pending }) = check(client, node).await? else {
-            return Ok((reply, draining));
-        };
+        let NodeCheck { may_stop, stop_blockers, pending } = check(client, node).await?;
         if pending.is_empty() && may_stop {
             return Ok((reply, "is drained and may be stopped"));
         }
@@ -66,12 +63,7 @@ pub(super) async fn remove(client: &ApiClient, args: &RemoveNodeArgs) -> Result<
     let request = RemoveNodeRequest { node: node.clone(), request_id: RequestId::new().to_string() };
     let mut cluster = client.cluster();
     if args.force {
-        let reply = match cluster.force_remove_node(request.clone()).await {
-            // Older builds never check.
-            Err(status) if status.code() == tonic::Code::Unimplemented => cluster.remove_node(request).await,
-            reply => reply,
-        };
-        return Ok(reply?.into_inner());
+        return Ok(cluster.force_remove_node(request).await?.into_inner());
     }
 
     let mut progress = Progress::new(node);
@@ -85,7 +77,7 @@ pub(super) async fn remove(client: &ApiClient, args: &RemoveNodeArgs) -> Result<
             Err(error @ CliError::Failed { code: Code::Unavailable, .. }) => error,
             decided => return Ok(decided?.into_inner()),
         };
-        let Ok(Some(NodeCheck { may_stop, pending, .. })) = check(client, node).await else { return Err(error) };
+        let Ok(NodeCheck { may_stop, pending, .. }) = check(client, node).await else { return Err(error) };
         if pending.is_empty() && !may_stop {
             return Err(error);
         }
@@ -96,12 +88,8 @@ pub(super) async fn remove(client: &ApiClient, args: &RemoveNodeArgs) -> Result<
     }
 }
 
-/// None if the node that is asked runs an older build.
-async fn check(client: &ApiClient, node: &str) -> Result<Option<NodeCheck>, CliError> {
-    match client.cluster().check_node(CheckNodeRequest { node: node.to_owned() }).await {
-        Err(status) if status.code() == tonic::Code::Unimplemented => Ok(None),
-        reply => Ok(Some(reply?.into_inner())),
-    }
+async fn check(client: &ApiClient, node: &str) -> Result<NodeCheck, CliError> {
+    Ok(client.cluster().check_node(CheckNodeRequest { node: node.to_owned() }).await?.into_inner())
 }
 
 fn timed_out(node: &str, pending: &[String]) -> CliError {
@@ -133,7 +121,7 @@ impl<'a> Progress<'a> {
         loop {
             sleep(PROGRESS_INTERVAL).await;
             // The removal itself reports any error.
-            if let Ok(Some(check)) = check(client, self.node).await {
+            if let Ok(check) = check(client, self.node).await {
                 self.show(&check.pending);
             }
         }

@@ -129,9 +129,7 @@ impl GatewayAddress {
 }
 
 fn describe_certificate(certificate: &Certificate) -> String {
-    let Certificate { state, error, reason, .. } = certificate;
-    // An older node reports only errors.
-    let reason = if reason.is_empty() { error } else { reason };
+    let Certificate { state, reason, .. } = certificate;
     match certificate.expires_ms {
         Some(expires_ms) if state == "valid" => {
             format!("  (certificate valid until {})", output::format_time(expires_ms))
@@ -160,7 +158,7 @@ mod tests {
             ..Certificate::default()
         };
         let failing =
-            Certificate { host: "www.test".into(), state: "failing".into(), error: "no DNS".into(), ..valid.clone() };
+            Certificate { host: "www.test".into(), state: "failing".into(), reason: "no DNS".into(), ..valid.clone() };
         let gateway = GatewayAddress {
             url: "https://10.0.0.1:443".to_owned(),
             certificates: vec![valid, failing],

@@ -29,7 +29,7 @@ impl Baseline {
     }
 
     /// Refuses to replace what another command has deployed since. The commit checks the release too, but not for a
-    /// single function, and not on an older node.
+    /// single function.
     pub(super) async fn check(
         self,
         context: &CommandContext,
@@ -75,14 +75,12 @@ async fn list_functions(context: &CommandContext, namespace: &Label) -> Result<O
     }
 }
 
-/// `None` without `app`, and for a node without releases.
+/// `None` without `app`, and for a token that may not read.
 async fn find_newest_release(context: &CommandContext, manifest: &Manifest) -> Result<Option<u64>, CliError> {
     let Some(app) = &manifest.app else { return Ok(None) };
     let request = ListAppsRequest { namespace: routes::manifest_namespace(context)?.to_string() };
     let apps = match context.connect().await?.apps().list(request).await {
-        Err(status) if matches!(status.code(), tonic::Code::Unimplemented | tonic::Code::PermissionDenied) => {
-            return Ok(None);
-        }
+        Err(status) if status.code() == tonic::Code::PermissionDenied => return Ok(None),
         reply => reply?.into_inner().apps,
     };
     let releases = apps.iter().filter(|known| known.name == app.as_str()).flat_map(|known| &known.releases);

@@ -10,8 +10,7 @@ use onrush_proto::v1::{
     self, DescribePlatformRequest, FindMissingRequest, Platform, UploadHead, UploadRequest, upload_request::Part,
 };
 use onrush_types::{
-    ArtifactRef, Code, Feature, FunctionName, FunctionSettings, FunctionSpec, Language, ManagedRuntime, RuntimeKind,
-    RuntimeName,
+    ArtifactRef, Code, FunctionName, FunctionSettings, FunctionSpec, Language, ManagedRuntime, RuntimeKind, RuntimeName,
 };
 use parking_lot::Mutex;
 use serde::Serialize;
@@ -49,8 +48,6 @@ pub(super) enum CodeSource<'a> {
 pub(super) struct SourceCache {
     code: Vec<(SourceKey, LocalArtifact)>,
     dependencies: Vec<(SourceKey, Option<LocalArtifact>)>,
-    /// The cluster version, once a function has needed it.
-    level: Option<u32>,
 }
 
 #[derive(Clone, PartialEq, Eq)]
@@ -118,36 +115,7 @@ impl FunctionToDeploy {
         };
         function.spec.assets = site.as_ref().map(|site| site.archive.id);
         function.site = site;
-        function.check_level(context, cache).await?;
         Ok(function)
-    }
-
-    /// A node of an older build would drop these settings, and report success.
-    async fn check_level(&self, context: &CommandContext, cache: &mut SourceCache) -> Result<(), CliError> {
-        let spec = &self.spec;
-        let (feature, keys) = match spec.assets {
-            Some(_) => (Feature::Assets, "`assets` needs"),
-            None if !spec.channels.is_empty() => (Feature::Channels, "`channels` needs"),
-            None if !spec.databases.is_empty() => (Feature::Databases, "`databases` needs"),
-            None if !spec.warm_up.is_empty() || spec.fetch_cache => {
-                (Feature::SharedSetup, "`warm-up` and `fetch-cache` need")
-            }
-            None if spec.process.has_container_settings() => {
-                (Feature::Containers, "`container`, `init`, `start-timeout` and `stop-timeout` need")
-            }
-            None => return Ok(()),
-        };
-        let level = match cache.level {
-            Some(level) => level,
-            None => *cache.level.insert(context.connect().await?.brief_status().await?.level),
-        };
-        let needed = feature.since();
-        if level >= u32::from(needed.0) {
-            return Ok(());
-        }
-        let name = &self.name;
-        let why = format!("{name}: {keys} level {needed}, and the cluster is at {level}; see `onrush cluster status`");
-        Err(CliError::new(Code::Conflict, why))
     }
 
     async fn read_code(
@@ -201,7 +169,7 @@ impl FunctionToDeploy {
         })?;
         let mut function =
             Self { name, spec: settings.into_spec(runtime, code.id), files: vec![code], image: None, site: None };
-        if function.spec.process.is_basic() && !function.spec.starts_work() && runtime.kind() != RuntimeKind::Js {
+        if runtime.managed().is_none() {
             return Ok(function);
         }
 
@@ -329,17 +297,9 @@ impl FunctionToDeploy {
     }
 }
 
-/// Also fails if the node is too old for the newer settings of programs, which it would drop without an error.
 async fn describe_platform(context: &CommandContext, runtime: Option<ManagedRuntime>) -> Result<Platform, CliError> {
     let request = DescribePlatformRequest { runtime: runtime.map(String::from).unwrap_or_default() };
-    match context.connect().await?.functions().describe_platform(request).await {
-        Err(status) if status.code() == tonic::Code::Unimplemented => Err(CliError::new(
-            Code::Conflict,
-            "the node runs an older onrush, without JavaScript, images, managed runtimes, `command`, `ready`, \
-             `affinity`, `freeze`, `calls` and `workflows`: upgrade the cluster, and deploy again",
-        )),
-        platform => Ok(platform?.into_inner()),
-    }
+    Ok(context.connect().await?.functions().describe_platform(request).await?.into_inner())
 }
 
 /// Refuses before the first layer is uploaded.

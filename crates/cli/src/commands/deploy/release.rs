@@ -52,10 +52,6 @@ impl ReleaseFlags {
     pub(crate) async fn starting_from(self, context: &CommandContext, manifest: &Manifest) -> Result<Self, CliError> {
         Ok(Self { baseline: Baseline::read(context, manifest).await?, ..self })
     }
-
-    pub(super) const fn needs_releases(self) -> bool {
-        self.is_dry_run || self.prune
-    }
 }
 
 /// The application with this name, if the cluster has it.
@@ -82,7 +78,7 @@ pub(super) async fn run(
     let request = ReleaseAppRequest {
         prune: flags.prune,
         expected_release: flags.baseline.and_then(|baseline| baseline.release).filter(|_| only.is_none()),
-        databases: prepare_databases(context, client, manifest, &functions, only).await.map_err(note_no_change)?,
+        databases: prepare_databases(context, manifest, &functions, only).await.map_err(note_no_change)?,
         ..build_request(manifest, &namespace, &functions, only)?
     };
 
@@ -134,7 +130,6 @@ pub(super) async fn run(
 /// The manifest's databases or, for a single function, the ones that it lists.
 async fn prepare_databases(
     context: &CommandContext,
-    client: &ApiClient,
     manifest: &Manifest,
     functions: &[FunctionToDeploy],
     only: Option<&str>,
@@ -144,7 +139,7 @@ async fn prepare_databases(
     let mut databases = Vec::new();
     for (name, database) in manifest.databases.iter().filter(|(name, _)| only.is_none() || is_listed(name)) {
         let name = DatabaseName::new(namespace.clone(), name.clone());
-        databases.push(Box::pin(db::prepare_database(context, client, manifest, &name, database)).await?);
+        databases.push(Box::pin(db::prepare_database(context, manifest, &name, database)).await?);
     }
     Ok(databases)
 }

@@ -46,7 +46,7 @@ pub(crate) async fn roll_back_app(context: &CommandContext, args: &RollbackArgs)
     }
 }
 
-/// The release with its time and commit, as far as the cluster still has them. An older node names no release.
+/// The release with its time and commit, as far as the cluster still has them.
 async fn describe_restored(client: &ApiClient, name: &FunctionName, number: Option<u64>) -> Option<String> {
     let number = number?;
     let releases = find_app(client, name).await.ok().flatten().map(|app| app.releases).unwrap_or_default();

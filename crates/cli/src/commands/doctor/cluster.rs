@@ -147,7 +147,7 @@ fn check_data(status: &StatusView) -> Vec<Finding> {
     let mut findings = Vec::new();
     let name_of = |id: u64| status.nodes.iter().find(|node| node.id == id).map(|node| node.name.clone());
     for group in status.groups.iter().filter(|group| group.quorum) {
-        let leader = group.leader.and_then(name_of).unwrap_or_else(|| "a node with an older build".to_owned());
+        let leader = group.leader.and_then(name_of).unwrap_or_else(|| "an unknown node".to_owned());
         let found = format!("led by {leader}, {} voters, lag {}", group.voters.len(), group.lag);
         findings.push(if group.lag > MAX_LAG {
             Finding::note(&group.name, found, "A voter is catching up, or its disk is slow")
