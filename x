@@ -150,8 +150,6 @@ lint() {
 bench() {
   setup_host
   case ${1:-list} in
-    # The former name of a row.
-    hello) bench run fresh "${@:2}" ;;
     run | all)
       need_packages "to generate load, pin processes to cores and run the compared systems" \
         wrk curl util-linux nginx-light libnginx-mod-nchan etcd-server nats-server

@@ -123,13 +123,6 @@ async fn a_json_log_has_only_json_lines_also_for_the_warning_of_insecure() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_setting_without_effect_is_accepted_with_a_warning() {
-    let mut cluster = Cluster::start_with(EXE, 1, "[tune.node]\nlarge-code-pages = true\n").await;
-    let log = cluster.members[0].running().log();
-    assert!(log.contains("large-code-pages has no effect"), "{log}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_misspelt_function_causes_a_warning_where_it_is_no_error() {
     let cluster = Cluster::start(EXE, 1).await;
     let hello = guests::component("hello").display().to_string();

@@ -8,7 +8,7 @@ use std::{
 
 use onrush_tests::{
     Cluster,
-    cluster::PATIENCE,
+    cluster::TIMEOUT,
     guests,
     private::{all_alive, member, onrush, start},
 };
@@ -156,11 +156,11 @@ async fn nodes_that_share_keys_compile_a_version_once() {
     let mut nodes = ["n1", "n2"].map(|name| member(EXE, name, root.path()));
     let seeds = [nodes[0].peer()];
     start(&mut nodes[0], &seeds, None);
-    nodes[0].running().ready(PATIENCE).await;
+    nodes[0].running().ready(TIMEOUT).await;
     let token = nodes[0].dir().join("join-token");
     let admin = std::fs::read_to_string(nodes[0].dir().join("admin-token")).unwrap().trim().to_owned();
     start(&mut nodes[1], &seeds, Some(&token));
-    nodes[1].running().ready(PATIENCE).await;
+    nodes[1].running().ready(TIMEOUT).await;
     // The second node asks the nodes that it sees itself.
     for node in &nodes {
         all_alive(node, &admin, 2).await;

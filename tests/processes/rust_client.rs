@@ -11,7 +11,7 @@ use onrush_client::{
     v1::{FunctionSpec, HttpHeader, set_key_request::Condition},
 };
 use onrush_tests::{
-    cluster::{Member, PATIENCE},
+    cluster::{Member, TIMEOUT},
     guests::component,
     private::{member, onrush, start},
 };
@@ -23,7 +23,7 @@ async fn start_node(root: &Path) -> (Member, ClientOptions) {
     let mut node = member(EXE, "n1", root);
     let seeds = [node.peer()];
     start(&mut node, &seeds, None);
-    node.running().ready(PATIENCE).await;
+    node.running().ready(TIMEOUT).await;
     let token = fs::read_to_string(node.dir().join("admin-token")).unwrap();
     let options = ClientOptions { token: Some(token), ..ClientOptions::new(node.api()) };
     (node, options)

@@ -5,7 +5,7 @@ use std::{path::Path, sync::Arc};
 
 use onrush_seams::TokioNetwork;
 use onrush_tests::{
-    cluster::{Member, PATIENCE},
+    cluster::{Member, TIMEOUT},
     private::{all_alive, member, onrush, start},
     process::{self, NodeProcess, Output},
     wait,
@@ -23,7 +23,7 @@ fn admin_token(node: &Member) -> String {
 async fn form_cluster(node: &mut Member) -> ([String; 1], String) {
     let seeds = [node.peer()];
     start(node, &seeds, None);
-    node.running().ready(PATIENCE).await;
+    node.running().ready(TIMEOUT).await;
     (seeds, admin_token(node))
 }
 
@@ -39,7 +39,7 @@ async fn a_recovered_cluster_has_new_first_tokens() {
     let (seeds, old) = form_cluster(&mut nodes[0]).await;
     let token = nodes[0].dir().join("join-token");
     start(&mut nodes[1], &seeds, Some(&token));
-    nodes[1].running().ready(PATIENCE).await;
+    nodes[1].running().ready(TIMEOUT).await;
     all_alive(&nodes[1], &old, 2).await;
     for node in &mut nodes[..2] {
         node.kill().await;
@@ -51,7 +51,7 @@ async fn a_recovered_cluster_has_new_first_tokens() {
     assert!(said.contains("admin-token"), "{said}");
     let seeds = [nodes[1].peer()];
     start(&mut nodes[1], &seeds, None);
-    nodes[1].running().ready(PATIENCE).await;
+    nodes[1].running().ready(TIMEOUT).await;
     let new = admin_token(&nodes[1]);
     assert_ne!(new, old);
     for token in [&new, &old] {
@@ -59,7 +59,7 @@ async fn a_recovered_cluster_has_new_first_tokens() {
     }
     let token = nodes[1].dir().join("join-token");
     start(&mut nodes[2], &seeds, Some(&token));
-    nodes[2].running().ready(PATIENCE).await;
+    nodes[2].running().ready(TIMEOUT).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -82,9 +82,9 @@ async fn a_node_makes_a_new_admin_token_whether_it_runs_or_not() {
     let said = reset(node.dir(), &[]).await.success();
     assert!(said.contains("does not run"), "{said}");
     start(&mut node, &seeds, None);
-    node.running().ready(PATIENCE).await;
+    node.running().ready(TIMEOUT).await;
     let newer = async || Some(admin_token(&node)).filter(|token| *token != new).ok_or("the old token".to_owned());
-    let (newer, _) = wait::until("another token", PATIENCE, newer).await;
+    let (newer, _) = wait::until("another token", TIMEOUT, newer).await;
     onrush(&node, &newer, &["token", "list"]).await.success();
 }
 
@@ -96,14 +96,14 @@ async fn without_a_majority_a_new_admin_token_comes_later() {
     let token = nodes[0].dir().join("join-token");
     for node in &mut nodes[1..] {
         start(node, &seeds, Some(&token));
-        node.running().ready(PATIENCE).await;
+        node.running().ready(TIMEOUT).await;
     }
     let all_vote = async || {
         let status = onrush(&nodes[0], &admin, &["cluster", "status", "-o", "json"]).await.json();
         let voters = status["nodes"].as_array().unwrap().iter().filter(|node| node["voter"] == true);
         if voters.count() == 3 { Ok(()) } else { Err(status.to_string()) }
     };
-    wait::until("three voters", PATIENCE, all_vote).await;
+    wait::until("three voters", TIMEOUT, all_vote).await;
     for node in &mut nodes[1..] {
         node.kill().await;
     }
@@ -112,7 +112,7 @@ async fn without_a_majority_a_new_admin_token_comes_later() {
     assert_eq!(admin_token(&nodes[0]), admin, "the old one is still there");
     start(&mut nodes[1], &seeds, None);
     let newer = async || Some(admin_token(&nodes[0])).filter(|token| *token != admin).ok_or("the old token".to_owned());
-    let (newer, _) = wait::until("another token", PATIENCE, newer).await;
+    let (newer, _) = wait::until("another token", TIMEOUT, newer).await;
     onrush(&nodes[0], &newer, &["token", "list"]).await.success();
 }
 
@@ -124,10 +124,10 @@ async fn a_node_that_can_make_no_token_says_why() {
     let mut arguments = nodes[1].private(&seeds, Some(&nodes[0].dir().join("join-token")));
     arguments.extend(["--roles", "gateway,worker"].map(str::to_owned));
     nodes[1].process = Some(NodeProcess::start(EXE.as_ref(), &arguments, &nodes[1].log_path()));
-    nodes[1].running().ready(PATIENCE).await;
+    nodes[1].running().ready(TIMEOUT).await;
     let open = nodes[2].arguments(&[]);
     nodes[2].process = Some(NodeProcess::start(EXE.as_ref(), &open, &nodes[2].log_path()));
-    nodes[2].running().ready(PATIENCE).await;
+    nodes[2].running().ready(TIMEOUT).await;
     let nowhere = root.path().join("nowhere");
     for (dir, why) in [
         (nodes[1].dir(), "does not have the role control"),
@@ -166,7 +166,7 @@ async fn a_join_token_that_cannot_be_read_is_not_taken_for_none() {
     std::fs::create_dir_all(node.dir().join("join-token")).unwrap();
     let seeds = [node.peer()];
     start(&mut node, &seeds, None);
-    assert_eq!(node.running().ended(PATIENCE).await, 1);
+    assert_eq!(node.running().ended(TIMEOUT).await, 1);
     let log = node.running().log();
     assert!(log.contains("join-token: the user of the node has to read it: "), "{log}");
 }

@@ -15,8 +15,6 @@ use crate::{
 
 /// How long a node may take to become ready, and a condition to hold, on a busy machine with two cores.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
-/// The former name of [`TIMEOUT`].
-pub const PATIENCE: Duration = TIMEOUT;
 
 /// Settings for tests that expect every call of a load to succeed. Guests normally run at a low priority, so another
 /// test on the same cores would starve them, and the node would rightly refuse calls as overload.

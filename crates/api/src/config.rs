@@ -11,8 +11,8 @@ use crate::PageOrigin;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Config {
-    /// Another name of `[tune.artifacts] max-artifact`. If both are set, the lower one applies.
-    #[serde(deserialize_with = "onrush_types::deserialize_size")]
+    /// The value of `[tune.artifacts] max-artifact`.
+    #[serde(skip)]
     pub max_artifact: u64,
     /// The [base image](docs/guides/projects.md#base-images) of each managed runtime: a name in a registry, or the
     /// absolute path of an archive on this node.

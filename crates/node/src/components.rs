@@ -191,8 +191,7 @@ async fn open_artifact_store(
     consensus: &Arc<Consensus>,
 ) -> anyhow::Result<Arc<LocalArtifactStore>> {
     let store_context = build_store_context(base, context, consensus, ArtifactClient::new(context.connect_peers()));
-    let mut config = base.settings.tune.artifacts.clone();
-    config.max_artifact.0 = base.settings.tune.max_artifact();
+    let config = base.settings.tune.artifacts.clone();
     Ok(LocalArtifactStore::open(config, data_paths(&base.dir).artifacts, store_context).await?)
 }
 
@@ -212,7 +211,7 @@ fn api_config(settings: &Settings) -> onrush_api::Config {
     onrush_api::Config {
         lacks_isolation,
         acme,
-        max_artifact: settings.tune.max_artifact(),
+        max_artifact: settings.tune.artifacts.max_artifact.0,
         ..settings.tune.api.clone()
     }
 }

@@ -98,7 +98,7 @@ pub struct ComponentSettings {
     /// Raft and the catalog.
     pub consensus: onrush_catalog_raft::Config,
     /// Gossip.
-    #[serde(rename = "cluster", alias = "gossip")]
+    #[serde(rename = "cluster")]
     pub gossip: onrush_gossip::Config,
     /// The cluster's time.
     pub clock: onrush_clock::Config,
@@ -115,7 +115,7 @@ pub struct ComponentSettings {
     /// Automatic certificates.
     pub acme: onrush_acme::Config,
     /// Coalesced calls and cached replies.
-    #[serde(rename = "sharing", alias = "cache")]
+    #[serde(rename = "sharing")]
     pub cache: onrush_cache::Config,
     /// gRPC and REST.
     pub api: onrush_api::Config,
@@ -162,8 +162,6 @@ pub struct NodeConfig {
     pub guest_threads: usize,
     /// The `nice` value of the guest threads: from 0, the priority of the node, to 19.
     pub guest_niceness: u8,
-    /// Has no effect. It is accepted, with a warning, so that older settings files stay valid.
-    pub large_code_pages: bool,
     /// Maximum number of [connections](docs/reference/settings.md#connections) to the peer port.
     pub peer_connections: NonZeroUsize,
     /// Maximum number of [connections](docs/reference/settings.md#connections) to the API port.
@@ -190,7 +188,6 @@ impl Default for NodeConfig {
             io_threads: 0,
             guest_threads: 0,
             guest_niceness: 10,
-            large_code_pages: false,
             peer_connections: onrush_server::Config::for_peers().max_connections,
             api_connections: onrush_server::Config::for_api().max_connections,
             counted_functions: 500,

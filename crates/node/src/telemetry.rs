@@ -70,22 +70,6 @@ pub fn init_node_logs(filter: &str, format: LogFormat, functions: FunctionOutput
     Ok(())
 }
 
-/// Targets that have moved or were renamed, and their current names. Filters with the former ones keep working. The
-/// first match counts, so modules come before their crates.
-const MOVED_TARGETS: [(&str, &str); 11] = [
-    ("onrush_calls::dispatcher::begin", "onrush_async_calls::dispatcher::start"),
-    ("onrush_objects::outside::sync", "onrush_objects::outside::collect"),
-    ("onrush_artifacts", "onrush_blobs"),
-    ("onrush_calls", "onrush_async_calls"),
-    ("onrush_consensus", "onrush_catalog_raft"),
-    ("onrush_state", "onrush_store_api"),
-    ("onrush_store", "onrush_kv_raft"),
-    ("onrush_cluster", "onrush_gossip"),
-    ("onrush_sharing", "onrush_cache"),
-    ("onrush_runtime::wasm", "onrush_wasm"),
-    ("onrush_runtime::process", "onrush_process"),
-];
-
 /// Libraries whose names are valid filters without a level.
 const LIBRARIES: [&str; 12] = [
     "openraft", "chitchat", "wasmtime", "hyper", "h2", "tonic", "tower", "axum", "rustls", "reqwest", "tokio",
@@ -95,9 +79,8 @@ const LIBRARIES: [&str; 12] = [
 /// Parses a filter, and refuses unknown levels. [`EnvFilter`] would take `verbose` for the name of a module and log
 /// nothing else.
 pub(crate) fn parse_filter(text: &str) -> anyhow::Result<EnvFilter> {
-    let directives: Vec<_> = text.split(',').map(rename_moved_target).collect();
     let mut checked = Vec::new();
-    for directive in &directives {
+    for directive in text.split(',') {
         // Commas in braces separate fields, not directives.
         let directive = if text.contains('{') { directive } else { check_directive(directive.trim())? };
         checked.push(limit_level(directive));
@@ -115,16 +98,6 @@ fn limit_level(directive: &str) -> String {
         Err(_) if selector.is_empty() || level.ends_with(']') => format!("{directive}=debug"),
         _ => directive.to_owned(),
     }
-}
-
-/// Replaces the target of a directive if it has moved.
-fn rename_moved_target(directive: &str) -> String {
-    let renamed = MOVED_TARGETS.iter().find_map(|(former, current)| {
-        let rest = directive.trim_start().strip_prefix(*former)?;
-        let is_whole_name = !rest.starts_with(|next: char| next.is_alphanumeric() || next == '_');
-        is_whole_name.then(|| format!("{current}{rest}"))
-    });
-    renamed.unwrap_or_else(|| directive.to_owned())
 }
 
 fn check_directive(text: &str) -> anyhow::Result<&str> {
@@ -196,35 +169,9 @@ mod tests {
             assert_eq!(parse_filter(text).unwrap().to_string(), expected, "{text}");
         }
         for invalid in ["verbose", "loud", "inof", "info,verbose", "info,x=loud", "\"info\""] {
-            let error = parse_filter(invalid).unwrap_err().to_string();
-            assert!(!error.is_empty(), "{invalid}");
+            assert!(parse_filter(invalid).is_err(), "{invalid}");
         }
         assert!(parse_filter("verbose").unwrap_err().to_string().contains("expected off, error, warn"));
         assert!(parse_filter("[span{field=value}]=debug").is_ok());
-    }
-
-    #[test]
-    fn filters_for_former_crates_apply_to_their_successors() {
-        for (text, expected) in [
-            ("onrush_cluster=debug", "onrush_gossip=debug"),
-            ("onrush_cluster", "onrush_gossip=debug"),
-            ("info, onrush_sharing::flight=debug", "onrush_cache::flight=debug,info"),
-            ("onrush_runtime::wasm=trace", "onrush_wasm=debug"),
-            ("onrush_runtime::process::pool=warn", "onrush_process::pool=warn"),
-            ("onrush_artifacts=debug", "onrush_blobs=debug"),
-            ("onrush_calls::dispatcher=debug", "onrush_async_calls::dispatcher=debug"),
-            ("onrush_calls::dispatcher::begin=off", "onrush_async_calls::dispatcher::start=off"),
-            ("onrush_objects::outside::sync=debug", "onrush_objects::outside::collect=debug"),
-            ("onrush_consensus=debug", "onrush_catalog_raft=debug"),
-            ("onrush_state=debug", "onrush_store_api=debug"),
-            ("onrush_store=debug", "onrush_kv_raft=debug"),
-            ("onrush_store_api=debug", "onrush_store_api=debug"),
-            ("onrush_runtime=debug", "onrush_runtime=debug"),
-            ("onrush_clusters=debug", "onrush_clusters=debug"),
-        ] {
-            assert_eq!(parse_filter(text).unwrap().to_string(), expected, "{text}");
-        }
-        let with_span = parse_filter("onrush_cluster[span{field=value}]=debug").unwrap().to_string();
-        assert!(with_span.contains("onrush_gossip["), "{with_span}");
     }
 }

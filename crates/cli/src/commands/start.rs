@@ -48,9 +48,6 @@ pub(super) fn run(args: StartArgs) -> Result<(), CliError> {
             "no seeds: a new node forms a cluster of its own, which others join with this node as their seed"
         );
     }
-    if settings.tune.node.large_code_pages {
-        tracing::warn!("[tune.node] large-code-pages has no effect any more; remove it");
-    }
     let runtime = super::io_runtime::create(settings.tune.node.io_threads)?;
     runtime.block_on(serve(settings, log_format))
 }

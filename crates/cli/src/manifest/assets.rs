@@ -18,16 +18,13 @@ pub(crate) struct AssetFolder {
     pub(crate) options: SiteOptions,
 }
 
-/// Wrangler's names of the keys are accepted too.
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 struct AssetTable {
     directory: PathBuf,
-    #[serde(alias = "not_found", alias = "not_found_handling")]
     not_found: Option<NotFound>,
-    #[serde(default, alias = "html_handling")]
+    #[serde(default)]
     html_handling: HtmlHandling,
-    #[serde(alias = "function_first", alias = "run_worker_first")]
     function_first: Option<FunctionFirst>,
 }
 

@@ -15,6 +15,10 @@ use crate::derived_name::derive_name;
 /// In the order in which Wrangler looks for them.
 pub(crate) const FILE_NAMES: [&str; 3] = ["wrangler.json", "wrangler.jsonc", "wrangler.toml"];
 
+/// Wrangler's keys of `assets`, and their names in a manifest.
+const ASSET_KEYS: [(&str, &str); 3] =
+    [("not_found_handling", "not-found"), ("html_handling", "html-handling"), ("run_worker_first", "function-first")];
+
 /// Keys that are translated, or that concern only Cloudflare or Wrangler itself.
 const KNOWN_KEYS: &str = "name main assets build triggers env vars secrets kv_namespaces r2_buckets queues services \
                           $schema account_id compatibility_date compatibility_flags dev keep_vars limits logpush \
@@ -151,6 +155,11 @@ impl WranglerFile {
         }
         if let Some(mut assets) = config["assets"].as_object().cloned() {
             assets.retain(|key, value| key != "binding" && (key != "not_found_handling" || value != "none"));
+            for (theirs, ours) in ASSET_KEYS {
+                if let Some(value) = assets.remove(theirs) {
+                    assets.insert(ours.to_owned(), value);
+                }
+            }
             function.insert("assets".to_owned(), assets.into());
         }
         if !inherited("main").is_string() {

@@ -9,10 +9,10 @@ use std::{
 use onrush_catalog_raft::DataDir;
 use onrush_lambda::KeyRing;
 use onrush_trust::{AuthorityScope, GatewayCertificate, OidcIssuer, Token, TokenKind, TrustError};
-use onrush_types::{Feature, decode_text, has_byte_order_mark};
+use onrush_types::{decode_text, has_byte_order_mark};
 use tracing::warn;
 
-use super::{AccessSettings, ComponentSettings, problems::Problems};
+use super::{AccessSettings, problems::Problems};
 
 pub(super) fn resolve_issuer(
     problems: &mut Problems,
@@ -71,19 +71,8 @@ pub(super) fn read_join_token(setting: &str, data_dir: Option<&Path>) -> Result<
 }
 
 /// The names for the authority of a cluster that this node forms.
-pub(super) fn resolve_authority_scope(
-    problems: &mut Problems,
-    names: &[String],
-    seeds: &[String],
-    tune: &ComponentSettings,
-) -> AuthorityScope {
+pub(super) fn resolve_authority_scope(problems: &mut Problems, names: &[String], seeds: &[String]) -> AuthorityScope {
     let parse = |name: &String| problems.check("authority-names", AuthorityScope::parse_domain(name));
     let domains = names.iter().filter_map(parse).collect();
-    if !tune.consensus.highest_level.supports(Feature::ConstrainedAuthority) {
-        if !names.is_empty() {
-            problems.add("authority-names", "needs cluster version 8, which [tune.consensus] highest-level rules out");
-        }
-        return AuthorityScope::Unlimited;
-    }
     AuthorityScope::Limited { peers: seeds.to_vec(), domains }
 }

@@ -17,9 +17,6 @@ use super::{RawSettings, SettingsProblem};
 /// The minimum similarity of an unknown key and its suggestion.
 const MIN_SIMILARITY: f64 = 0.7;
 
-/// Tables that have a second name, as in `ComponentSettings`.
-const TABLE_ALIASES: [(&str, &str); 2] = [("tune.cluster", "tune.gossip"), ("tune.sharing", "tune.cache")];
-
 /// A settings file, and the line of each of its keys.
 #[derive(Debug, Clone, Default)]
 pub(super) struct SettingsFile {
@@ -31,7 +28,6 @@ pub(super) struct SettingsFile {
 impl SettingsFile {
     /// A key with its place: `node.toml:7: [tune.stores] timeout`.
     pub(super) fn locate(&self, path: &str) -> String {
-        let path = &self.spell_as_written(path);
         let key = match path.rsplit_once('.') {
             Some((table, key)) => format!("[{table}] {key}"),
             None => path.to_owned(),
@@ -41,14 +37,6 @@ impl SettingsFile {
             None if self.name.is_empty() => key,
             None => format!("{}: {key}", self.name),
         }
-    }
-
-    /// Replaces the name of a table if the file uses its alias.
-    fn spell_as_written(&self, path: &str) -> String {
-        let mut used = TABLE_ALIASES.iter().filter(|(_, alias)| self.contains(alias));
-        let with_alias =
-            used.find_map(|(table, alias)| Some(format!("{alias}.{}", path.strip_prefix(table)?.strip_prefix('.')?)));
-        with_alias.unwrap_or_else(|| path.to_owned())
     }
 
     pub(super) fn has_keys(&self) -> bool {

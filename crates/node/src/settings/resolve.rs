@@ -43,7 +43,7 @@ impl RawSettings {
         check_components(&mut problems, &tune);
         let seeds = self.seeds.unwrap_or_default();
         let authority_names = self.authority_names.unwrap_or_default();
-        let authority_scope = resolve_authority_scope(&mut problems, &authority_names, &seeds, &tune);
+        let authority_scope = resolve_authority_scope(&mut problems, &authority_names, &seeds);
         let problems = problems.into_list();
         match (addresses, self.data_dir) {
             (Some(ListenAddresses { gateway, api, peer }), Some(data_dir)) if problems.is_empty() => Ok(Settings {

@@ -64,14 +64,6 @@ fn unknown_settings_in_a_file_are_refused_by_name() {
 }
 
 #[test]
-fn the_tables_of_gossip_and_the_cache_have_two_names() {
-    for text in ["[tune.cluster]\n[tune.sharing]\n", "[tune.gossip]\n[tune.cache]\n"] {
-        assert!(toml::from_str::<RawSettings>(text).unwrap().tune.is_some(), "{text}");
-    }
-    assert!(toml::from_str::<RawSettings>("[tune.cluster]\n[tune.gossip]\n").is_err(), "neither may be ignored");
-}
-
-#[test]
 fn the_identity_provider_is_checked() {
     let text = r#"
         data-dir = "/x"

@@ -73,8 +73,8 @@ impl DevSettings {
     /// Lets a few new nodes form their cluster within a second, unless the user's file says otherwise.
     pub(super) fn shorten_start(&mut self) {
         let mut quick: Table = QUICK_START.parse().expect("the defaults are valid TOML");
-        // The keys of this table belong together, and it has two names.
-        let has_gossip = ["cluster", "gossip"].iter().any(|name| self.table["tune"].get(name).is_some());
+        // The keys of this table belong together.
+        let has_gossip = self.table["tune"].get("cluster").is_some();
         if has_gossip && let Some(Value::Table(tune)) = quick.get_mut("tune") {
             tune.remove("cluster");
         }
@@ -164,11 +164,11 @@ mod tests {
     }
 
     #[test]
-    fn gossip_is_quick_unless_the_file_configures_it_under_either_name() {
+    fn gossip_is_quick_unless_the_file_configures_it() {
         for (config, expected) in [
             ("", (100, 40.0)),
             ("[tune.cluster]\ninterval = '1s'", (1_000, 8.0)),
-            ("[tune.gossip]\nphi = 9.0", (500, 9.0)),
+            ("[tune.cluster]\nphi = 9.0", (500, 9.0)),
         ] {
             let gossip = node_settings(Some(config), None).unwrap().0.tune.unwrap().gossip;
             assert_eq!((gossip.interval.as_millis(), gossip.phi), expected, "{config}");

@@ -42,6 +42,16 @@ fn bindings_keep_their_names_and_environments_do_not_inherit_them() {
 }
 
 #[test]
+fn the_keys_of_assets_are_translated() {
+    let text = "name = 'a'\nmain = 'a.js'\n[assets]\ndirectory = 'dist'\nhtml_handling = 'none'\n\
+                not_found_handling = 'single-page-application'\nrun_worker_first = ['/api/*']";
+    let manifest = read("wrangler.toml", text, None).unwrap();
+    let options = &manifest.functions.values().next().unwrap().assets.as_ref().unwrap().options;
+    assert_eq!((options.html_handling, options.not_found.is_some()), (onrush_assets::HtmlHandling::None, true));
+    assert_eq!(options.function_first, ["/api/*"]);
+}
+
+#[test]
 fn without_main_the_entry_is_what_package_json_passes_to_wrangler() {
     for (command, source) in [
         ("tsc a.ts && npx wrangler deploy --minify src/index.tsx", "src/index.tsx"),

@@ -16,7 +16,7 @@ fn messages(raw: RawSettings) -> Vec<String> {
 fn problems_of_all_kinds_and_sources_are_reported_together() {
     let text = "name = 'Not A Label'\nzone = ''\nroles = 'king'\ngatway = ':1'\n\
                 [tune.stores]\ntimeout = '20s'\nqueue = 'many'\n\
-                [tune.api]\nmax_json = 1\nmax-artifact = '1 page'\n\
+                [tune.api]\nmax_json = 1\nmax-call-body = '1 page'\n\
                 [tune.objects]\nmax-object = '100GiB'\n";
     let variables = environment(&[("ONRUSH_ROLES", "queen"), ("ONRUSH_VOTERS", "many"), ("ONRUSH_LOG", "verbose")]);
     let flags = RawSettings { zone: Some("\n".into()), ..valid() };
@@ -27,7 +27,7 @@ fn problems_of_all_kinds_and_sources_are_reported_together() {
         "node.toml:6: [tune.stores] timeout: must be below 10s",
         "node.toml:7: [tune.stores] queue: invalid type",
         "node.toml:9: [tune.api] max_json: unknown key `max_json`; did you mean `max-json`?",
-        "node.toml:10: [tune.api] max-artifact: invalid value: string \"1 page\", expected a size",
+        "node.toml:10: [tune.api] max-call-body: invalid value: string \"1 page\", expected a size",
         "node.toml: [tune.objects] collect-after: ",
         "ONRUSH_ROLES: ",
         "ONRUSH_VOTERS: ",
@@ -56,7 +56,7 @@ fn each_component_names_its_own_key() {
         "consensus.membership-interval = '0s'",
         "consensus.queue = 9223372036854775807",
         "cluster.phi = 0.5",
-        "gossip.phi = 0.5",
+        "cluster.phi = 0.5",
         "clock.max-peers = 1",
         "artifacts.max-pulls = 0",
         "objects.copies = 0",
@@ -95,11 +95,10 @@ fn settings_that_contradict_each_other_are_refused() {
 }
 
 #[test]
-fn an_authority_is_constrained_unless_older_builds_may_join() {
+fn an_authority_is_constrained() {
     let scope = |text: &str| file(&format!("data-dir = '/data'\n{text}")).resolve().unwrap().authority_scope;
     let limited = AuthorityScope::Limited { peers: vec!["a:1".into()], domains: vec!["example.com".into()] };
     assert_eq!(scope("seeds = ['a:1']\nauthority-names = ['*.example.com']"), limited);
-    assert_eq!(scope("tune.consensus.highest-level = 7"), AuthorityScope::Unlimited);
 }
 
 #[test]
