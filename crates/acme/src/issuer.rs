@@ -6,7 +6,7 @@ use futures::{StreamExt as _, stream};
 use onrush_catalog::{Catalog, CatalogStore, Command, NodeControl, Proposal};
 use onrush_seams::WallClock;
 use onrush_trust::Vault;
-use onrush_types::{Feature, RequestId, Revision, SecretName, SecretValue};
+use onrush_types::{RequestId, Revision, SecretName, SecretValue};
 use serde::Serialize;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -94,8 +94,7 @@ impl Issuer {
 
     fn is_leader(&self) -> bool {
         let status = self.parts.control.status();
-        // Older builds would let clients use the namespace of the records.
-        status.quorum && status.leader == Some(status.answered_by) && status.level.supports(Feature::Certificates)
+        status.quorum && status.leader == Some(status.answered_by) && self.parts.store.watch().borrow().is_converted()
     }
 
     async fn check(&self, state: &mut IssuerState) {
@@ -272,8 +271,7 @@ impl Issuer {
     }
 
     async fn save_host(&self, record: &HostRecord) -> Result<Revision, OrderError> {
-        let stored = record.for_version(self.parts.control.status().level);
-        self.save(host_secret(&record.host), &stored).await
+        self.save(host_secret(&record.host), record).await
     }
 
     async fn save(&self, name: SecretName, record: &(impl Serialize + Sync)) -> Result<Revision, OrderError> {

@@ -5,14 +5,11 @@ use std::collections::BTreeMap;
 
 use onrush_catalog::Catalog;
 use onrush_trust::Vault;
-use onrush_types::{ACME_NAMESPACE, ClusterVersion, Digest, SecretName};
+use onrush_types::{ACME_NAMESPACE, Digest, SecretName};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use sha2::{Digest as _, Sha256};
 
 const ACCOUNT: &str = "account";
-
-/// The first cluster version that stores `obtained_ms` and `settings`.
-const FULL_RECORDS_SINCE: ClusterVersion = ClusterVersion(9);
 
 /// The cluster's account at an authority.
 #[derive(Serialize, Deserialize)]
@@ -31,22 +28,6 @@ pub(crate) struct HostRecord {
     pub(crate) issued: Option<IssuedCertificate>,
     pub(crate) order: Option<PendingOrder>,
     pub(crate) failure: Option<OrderFailure>,
-}
-
-impl HostRecord {
-    /// A copy with only the fields that a cluster of this version stores.
-    pub(crate) fn for_version(&self, version: ClusterVersion) -> Self {
-        let mut record = self.clone();
-        if version < FULL_RECORDS_SINCE {
-            if let Some(issued) = &mut record.issued {
-                issued.obtained_ms = None;
-            }
-            if let Some(failure) = &mut record.failure {
-                failure.settings = None;
-            }
-        }
-        record
-    }
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -139,16 +120,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn version_8_stores_only_the_fields_of_its_release() {
+    fn a_record_of_version_8_is_read() {
         let issued = json!({ "directory": "d", "chain": "c", "key": "k", "not_before_ms": 1, "not_after_ms": 2 });
         let failure = json!({ "directory": "d", "why": "no", "count": 1, "at_ms": 3, "retry_ms": 4 });
         let released = json!({ "host": "a.example", "issued": issued, "order": null, "failure": failure });
-        let mut full = released.clone();
-        full["issued"]["obtained_ms"] = json!(5);
-        full["failure"]["settings"] = json!("digest");
 
-        let record: HostRecord = serde_json::from_value(full.clone()).unwrap();
-        assert_eq!(json!(record.for_version(ClusterVersion(8))), released);
-        assert_eq!(json!(record.for_version(ClusterVersion(9))), full);
+        let record: HostRecord = serde_json::from_value(released).unwrap();
+        assert!(record.issued.unwrap().obtained_ms.is_none() && record.failure.unwrap().settings.is_none());
     }
 }

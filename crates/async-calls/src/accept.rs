@@ -5,14 +5,13 @@ use std::time::Duration;
 use http::{Request, uri::PathAndQuery};
 use onrush_invoke::{Body, EventCall, headers::depth::check_depth};
 use onrush_kv::{Change, Conflict, StoreError, Write};
-use onrush_types::{Code, CodedError, Digest, Feature, FunctionName, FunctionRef, InvocationId, Qualifier, to_millis};
+use onrush_types::{Code, CodedError, Digest, FunctionName, FunctionRef, InvocationId, Qualifier, to_millis};
 use sha2::{Digest as _, Sha256};
 
 use crate::{
     CallOptions, CallQueue, FlowKey, IdempotencyKey,
     bodies::{BodyName, BodyPart, store_body},
     changes::{PreparedCall, accept_writes},
-    event_config::to_destination_of_version_7,
     metrics,
     options::remove_client_headers,
     record::{CallPolicy, CallRecord, IMMEDIATELY, OrderPosition, StoredBody, StoredRequest, Target, store_headers},
@@ -111,7 +110,7 @@ impl CallQueue {
         function: &FunctionName,
         key: Option<&IdempotencyKey>,
     ) -> Result<(), CodedError> {
-        self.unless_duplicate(self.usage.check(function, self.supports(Feature::Tables)), key).await?;
+        self.unless_duplicate(self.usage.check(function), key).await?;
         self.admit(&function.namespace, key).await
     }
 
@@ -152,12 +151,6 @@ impl CallQueue {
         let mut policy = self.config.call_policy(&version.spec.async_policy, &options.policy);
         policy.max_age_ms = policy.max_age_ms.saturating_add(to_millis(options.delay));
         policy.flow = options.key.clone().map(FlowKey::Client);
-        if !catalog.level().supports(Feature::FairCalls) {
-            // No function has limits yet.
-            policy.flow = None;
-            policy.on_success = policy.on_success.and_then(to_destination_of_version_7);
-            policy.on_failure = policy.on_failure.and_then(to_destination_of_version_7);
-        }
 
         Ok(CallPolicy { is_event, callback: options.callback.clone(), ..policy })
     }

@@ -15,7 +15,7 @@ use onrush_invoke::{
 };
 use onrush_kv::StoreError;
 use onrush_seams::{Entropy as _, OsEntropy};
-use onrush_types::{Code, Feature, InvocationId, Label, Origin, Qualifier, to_millis};
+use onrush_types::{Code, InvocationId, Label, Origin, Qualifier, to_millis};
 
 use crate::{
     CallQueue,
@@ -158,9 +158,7 @@ impl AttemptRunner {
             return AttemptOutcome::Undeliverable { reason: "the stored request is not valid".to_owned() }.into();
         };
 
-        // Below cluster version 8, a worker may have no `AttemptHost` in front of it.
-        let lease = call.lease.filter(|_| self.queue.supports(Feature::FairCalls));
-        let lease = lease.and_then(|lease| SentLease { sender: lease.node, revision }.to_header());
+        let lease = call.lease.and_then(|lease| SentLease { sender: lease.node, revision }.to_header());
         let is_hosted = lease.is_some();
         if let Some(lease) = lease {
             http_request.headers_mut().insert(&LEASE, lease);

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{changes::Retention, outcome::RetryBackoffs, record::CallPolicy, triggers::MissedLimits};
 
-/// The default quotas on a small disk, and before cluster version 9.
+/// The default quotas on a small disk.
 const MINIMUM_QUOTA: Quota = Quota::fixed(256 << 20, 512 << 20, u64::MAX);
 
 /// Settings of asynchronous calls.

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use onrush_catalog::Function;
-use onrush_lambda::{QualifiedName, alias_label, function_label};
+use onrush_lambda::{QualifiedName, alias_label};
 use onrush_types::{AsyncPolicy, LAMBDA_PREFIX, Qualifier, ReleaseNumber};
 use serde_json::Value;
 
@@ -47,10 +47,4 @@ pub fn convert_qualifier(function: &Function, qualifier: Option<&str>) -> Option
             Err(_) => Some(Qualifier::Alias(alias_label(text))),
         },
     }
-}
-
-/// A destination as cluster version 7 stores it: the name of a function, whose newest version is called.
-pub(crate) fn to_destination_of_version_7(destination: String) -> Option<String> {
-    let Some(named) = parse_function_arn(&destination) else { return Some(destination) };
-    matches!(named.qualifier.as_deref(), None | Some(LATEST)).then(|| function_label(&named.name).to_string())
 }

@@ -10,7 +10,7 @@ use http::HeaderName;
 use onrush_catalog::Catalog;
 use onrush_invoke::headers::depth::MAX_DEPTH;
 use onrush_lambda::{alias_label, function_label};
-use onrush_types::{CallDestination, Feature, FunctionName, InvocationId, Label, Qualifier};
+use onrush_types::{CallDestination, FunctionName, InvocationId, Label, Qualifier};
 
 pub(crate) use self::document::RESPONSE_NOT_STORED;
 use self::document::ResultDocument;
@@ -124,8 +124,7 @@ fn call_function(
 
     let version = function.and_then(|function| function.reachable(&qualifier).pop());
     let own = version.map(|version| version.spec.async_policy.clone()).unwrap_or_default();
-    let has_event_config = arn.is_some() && context.catalog.level().supports(Feature::QualifiedDestinations);
-    let configured = function.filter(|_| has_event_config).map(|function| event_policy(function, named.as_deref()));
+    let configured = function.filter(|_| arn.is_some()).map(|function| event_policy(function, named.as_deref()));
     let policy = context.config.call_policy(&own, &configured.unwrap_or_default());
 
     let policy = CallPolicy { is_event: arn.is_some(), ..policy };

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use onrush_kv::{Change, Condition, Consistency, Key, StoreError, Write};
-use onrush_types::{Code, CodedError, Digest, Feature, FunctionName, InvocationId, Label, to_millis};
+use onrush_types::{Code, CodedError, Digest, FunctionName, InvocationId, Label, to_millis};
 use uuid::Uuid;
 
 use crate::{
@@ -72,12 +72,9 @@ impl FirstRequest {
 impl CallQueue {
     /// The write that maps a key to this id and request. It conflicts if the key is in use.
     pub fn claim_key(&self, key: &IdempotencyKey, id: InvocationId, request: &Digest) -> Write {
-        let value = if self.supports(Feature::FairCalls) {
-            let digest = &request.0[..DIGEST_BYTES];
-            [&[COMPACT_VERSION][..], id.0.as_bytes(), digest, key.namespace.as_str().as_bytes()].concat().into()
-        } else {
-            KnownRequest { id: id.to_string().into(), digest: Bytes::copy_from_slice(&request.0) }.encode()
-        };
+        let digest = &request.0[..DIGEST_BYTES];
+        let value =
+            [&[COMPACT_VERSION][..], id.0.as_bytes(), digest, key.namespace.as_str().as_bytes()].concat().into();
         let expires_ms = Some(self.parts.clock.now_ms().saturating_add(to_millis(key.keep)));
         Write { key: key.row.clone(), condition: Condition::Absent, change: Change::Set { value, expires_ms } }
     }

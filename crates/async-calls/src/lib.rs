@@ -76,7 +76,7 @@ pub use self::{
     rows::calls_store,
     space::{CALL_ACCOUNTING, Pressure, RowEviction},
     triggers::{
-        Announcement, Event, EventFollower, EventSink, EventSource, FormerId, ReadSecret, Scheduler, TriggerState,
-        TriggerStatus, Webhook, WebhookResponse, Webhooks, check_trigger, pause_schedules, restart_schedules,
+        Announcement, Event, EventFollower, EventSink, EventSource, ReadSecret, Scheduler, TriggerState, TriggerStatus,
+        Webhook, WebhookResponse, Webhooks, check_trigger, pause_schedules, restart_schedules,
     },
 };

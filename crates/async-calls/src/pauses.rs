@@ -5,7 +5,7 @@
 
 use onrush_catalog::Catalog;
 use onrush_kv::{Change, Consistency, Key, StoreError, Write};
-use onrush_types::{Feature, FunctionName};
+use onrush_types::FunctionName;
 
 use crate::{
     CallQueue,
@@ -47,9 +47,7 @@ impl CallQueue {
     /// The store is unavailable.
     pub async fn set_paused(&self, function: &FunctionName, is_paused: bool) -> Result<(), StoreError> {
         let newest = self.parts.catalog.borrow().functions.get(function).map(|function| function.latest.number.0);
-        let value = newest
-            .filter(|_| self.supports(Feature::FairCalls))
-            .map_or_else(|| "1".to_owned(), |number| format!("v{number}"));
+        let value = newest.map_or_else(|| "1".to_owned(), |number| format!("v{number}"));
         let change = if is_paused { Change::Set { value: value.into(), expires_ms: None } } else { Change::Delete };
         self.parts.keys.write(&self.store, vec![Write::new(pause_key(function), change)]).await.map(drop)
     }

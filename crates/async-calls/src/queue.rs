@@ -6,7 +6,7 @@ use onrush_catalog::Catalog;
 use onrush_invoke::Body;
 use onrush_kv::{Consistency, Entry, Key, KeyRange, KeyValueStore, StoreError};
 use onrush_seams::WallClock;
-use onrush_types::{Code, Feature, InvocationId, Label, StoreName};
+use onrush_types::{Code, InvocationId, Label, StoreName};
 use tokio::{
     sync::{Semaphore, watch},
     time::{Instant, sleep},
@@ -199,11 +199,6 @@ impl CallQueue {
             }
         }
         Err(StoreError::new(Code::Unavailable, "the call changes all the time; try again"))
-    }
-
-    /// Whether the cluster version allows a feature.
-    pub fn supports(&self, feature: Feature) -> bool {
-        self.parts.catalog.borrow().level().supports(feature)
     }
 
     /// The other features that have rows in the store of calls.

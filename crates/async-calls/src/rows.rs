@@ -18,11 +18,10 @@
 //! | `n/NAMESPACE/FUNCTION`, `s/NAMESPACE` | number and bytes of calls that have not ended | always |
 //! | `t` | the last ticket | always |
 //! | `g/NAMESPACE/SCHEDULE` | the state of a schedule | until it is removed |
-//! | `h/NAMESPACE/TRIGGER` | the state and the last error of a trigger | from cluster version 8, until it is changed |
+//! | `h/NAMESPACE/TRIGGER` | the state and the last error of a trigger | until it is changed |
 //! | `v/NAMESPACE/TRIGGER/ID` | an event that is about to happen | until its call is accepted, or it expires |
 //!
-//! A `w/` row is a hint to check a call at that time. It may be stale, and an extra check is harmless. The rows of
-//! flows and rates exist from cluster version 8.
+//! A `w/` row is a hint to check a call at that time. It may be stale, and an extra check is harmless.
 
 use bytes::Bytes;
 use onrush_kv::{Entry, Key, KeySpace, StoreError};

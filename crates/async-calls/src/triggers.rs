@@ -23,7 +23,7 @@ mod webhook; // signed requests of other services
 
 pub use self::{
     announced::Announcement,
-    event::{Event, EventSink, EventSource, FormerId},
+    event::{Event, EventSink, EventSource},
     follower::EventFollower,
     health::TriggerState,
     manage::{TriggerStatus, check_trigger},

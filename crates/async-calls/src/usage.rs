@@ -19,7 +19,7 @@ const MAX_TOTALS: usize = 10_000;
 pub(crate) struct UsageLimits {
     max_calls: i64,
     max_bytes: i64,
-    /// Whether `max_bytes` is only the minimum once the calls are on disk. The leader enforces the real limit.
+    /// Whether `max_bytes` is only the minimum. The leader enforces the real limit.
     follows_disk: bool,
     /// By the name of a function, or of a namespace.
     totals: Mutex<BTreeMap<String, (i64, Instant)>>,
@@ -36,7 +36,7 @@ impl UsageLimits {
     }
 
     /// Refuses a call if its function or its namespace has too many.
-    pub(crate) fn check(&self, function: &FunctionName, has_tables: bool) -> Result<(), CodedError> {
+    pub(crate) fn check(&self, function: &FunctionName) -> Result<(), CodedError> {
         let refused = |why| Err(CodedError { code: Code::RateLimited, why });
         let totals = self.totals.lock();
         let total = |name: &str| {
@@ -50,7 +50,7 @@ impl UsageLimits {
                 self.max_calls
             ));
         }
-        let is_full = |bytes: &i64| *bytes >= self.max_bytes && !(has_tables && self.follows_disk);
+        let is_full = |bytes: &i64| *bytes >= self.max_bytes && !self.follows_disk;
         if let Some(bytes) = total(function.namespace.as_str()).filter(is_full) {
             return refused(format!(
                 "the calls of namespace {} that have not ended take {bytes} bytes, and {} are allowed ([tune.calls] \
@@ -85,13 +85,13 @@ mod tests {
         let config = Config { waiting: Some(10), namespace_bytes: Some(ByteSize::b(100)), ..Config::default() };
         let limits = UsageLimits::new(&config);
         let name = |text: &str| FunctionName::new("shop".parse().unwrap(), text.parse().unwrap());
-        assert_eq!(limits.check(&name("mail"), true), Ok(()));
+        assert_eq!(limits.check(&name("mail")), Ok(()));
         limits.record(&name("mail"), &[10, 99]);
-        assert!(limits.check(&name("mail"), true).unwrap_err().why.contains("waiting"));
-        assert_eq!(limits.check(&name("other"), true), Ok(()));
+        assert!(limits.check(&name("mail")).unwrap_err().why.contains("waiting"));
+        assert_eq!(limits.check(&name("other")), Ok(()));
         limits.record(&name("other"), &[1, 100]);
-        assert!(limits.check(&name("third"), true).unwrap_err().why.contains("namespace-bytes"));
+        assert!(limits.check(&name("third")).unwrap_err().why.contains("namespace-bytes"));
         tokio::time::advance(MAX_AGE).await;
-        assert_eq!(limits.check(&name("mail"), true), Ok(()));
+        assert_eq!(limits.check(&name("mail")), Ok(()));
     }
 }

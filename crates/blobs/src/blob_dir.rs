@@ -63,8 +63,6 @@ pub(crate) struct BlobLimits {
     pub(crate) max_quarantine: usize,
     pub(crate) reserve: DiskReserve,
     pub(crate) read_disk_space: ReadDiskSpace,
-    /// Whether the cluster version allows files with checksums.
-    pub(crate) may_save_checksums: Box<dyn Fn() -> bool + Send + Sync>,
 }
 
 /// Why there is no space for a blob.
@@ -202,7 +200,6 @@ impl BlobDir {
     /// Does not sync the file: checksums that are lost or wrong are computed again.
     fn save_checksums(&self, artifact: ArtifactRef, checksums: &BlockChecksums) {
         if artifact.size > QUICKLY_HASHED_BYTES
-            && (self.limits.may_save_checksums)()
             && let Err(error) = fs::write(self.checksums_path(artifact.digest), checksums.encode())
         {
             debug!(digest = %artifact.digest, %error, "failed to save the checksums of a blob");

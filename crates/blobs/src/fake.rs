@@ -228,7 +228,6 @@ impl ArtifactStore for FakeArtifacts {
 pub struct FakePeers {
     stores: Mutex<BTreeMap<NodeId, Arc<dyn ArtifactStore>>>,
     down: Mutex<BTreeSet<NodeId>>,
-    old_builds: Mutex<BTreeSet<NodeId>>,
     range_bytes: Mutex<u64>,
     pulls: Mutex<Vec<NodeId>>,
     pushes: Mutex<Vec<NodeId>>,
@@ -254,11 +253,6 @@ impl FakePeers {
         } else {
             nodes.remove(&NodeId(node))
         };
-    }
-
-    /// Makes a node respond as a build without ranges and inventories.
-    pub fn set_old_build(&self, node: u64) {
-        lock(&self.old_builds).insert(NodeId(node));
     }
 
     /// The size of all ranges that were pulled.
@@ -308,26 +302,15 @@ impl ArtifactPeers for FakePeers {
         store.read(digest).await
     }
 
-    async fn pull_range(
-        &self,
-        node: NodeId,
-        artifact: ArtifactRef,
-        range: Range<u64>,
-    ) -> Result<Option<Bytes>, ArtifactError> {
+    async fn pull_range(&self, node: NodeId, artifact: ArtifactRef, range: Range<u64>) -> Result<Bytes, ArtifactError> {
         let store = self.store_of(node)?;
-        if lock(&self.old_builds).contains(&node) {
-            return Ok(None);
-        }
         let bytes = store.read_range(artifact, range).await?;
         *lock(&self.range_bytes) += bytes.len() as u64;
-        Ok(Some(bytes))
+        Ok(bytes)
     }
 
-    async fn inventory_of(&self, node: NodeId, request: InventoryRequest) -> Result<Option<Inventory>, ArtifactError> {
+    async fn inventory_of(&self, node: NodeId, request: InventoryRequest) -> Result<Inventory, ArtifactError> {
         let store = self.store_of(node)?;
-        if lock(&self.old_builds).contains(&node) {
-            return Ok(None);
-        }
-        store.inventory(request).await.map(Some)
+        store.inventory(request).await
     }
 }

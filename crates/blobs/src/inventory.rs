@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use futures::{StreamExt as _, TryStreamExt as _, stream};
+use futures::{StreamExt as _, stream};
 use onrush_catalog::{ArtifactError, Inventory, InventoryRequest};
 use onrush_types::{ArtifactRef, Digest, NodeId};
 
@@ -38,12 +38,20 @@ impl StoreState {
         let look_up = move || (blobs.iter().map(|blob| files.has_file(*blob)).collect::<Vec<_>>(), blobs);
         let (is_stored, blobs) = access_disk(look_up).await?;
         if pull_missing {
-            self.request_copies(&blobs, &is_stored, self.links.me);
+            for (blob, _) in blobs.iter().zip(&is_stored).filter(|(_, is_stored)| !**is_stored) {
+                self.repair_queue.add(*blob, self.links.me);
+            }
         }
-        Ok(self.inventory_with_state(self.links.me, is_stored))
+
+        let member = self.placement().member(self.links.me).copied();
+        Ok(Inventory {
+            is_stored,
+            is_drained: member.is_some_and(|member| member.status == MemberStatus::Drained),
+            is_stopping: member.is_some_and(|member| member.is_stopping),
+        })
     }
 
-    /// Asks any node, also this one or one with an older build.
+    /// Asks any node, also this one.
     pub(crate) async fn request_inventory(
         &self,
         node: NodeId,
@@ -52,26 +60,7 @@ impl StoreState {
         if node == self.links.me {
             return self.take_inventory(request).await;
         }
-        let peers = &self.links.peers;
-        if let Some(inventory) = peers.inventory_of(node, request.clone()).await? {
-            return Ok(inventory);
-        }
-
-        let InventoryRequest { blobs, pull_missing } = request;
-        if blobs.is_empty() {
-            // A node that is still starting implements no request at all.
-            peers.size_on(node, Digest([0; 32])).await?;
-        }
-        let has_blob = |blob: ArtifactRef| async move {
-            peers.size_on(node, blob.digest).await.map(|size| size == Some(blob.size))
-        };
-        let responses = stream::iter(blobs.clone()).map(has_blob).buffered(CONCURRENT_SIZE_REQUESTS);
-        let is_stored: Vec<_> = responses.try_collect().await?;
-        if pull_missing {
-            // That build cannot be told to pull, so this node sends the copies.
-            self.request_copies(&blobs, &is_stored, node);
-        }
-        Ok(self.inventory_with_state(node, is_stored))
+        self.links.peers.inventory_of(node, request).await
     }
 
     /// An inventory does not read the files. So a copy that will be the only one after a drain is verified, and is
@@ -106,21 +95,6 @@ impl StoreState {
             } else {
                 copies.entry(digest).or_default().remove(&node);
             }
-        }
-    }
-
-    fn request_copies(&self, blobs: &[ArtifactRef], is_stored: &[bool], node: NodeId) {
-        for (blob, _) in blobs.iter().zip(is_stored).filter(|(_, is_stored)| !**is_stored) {
-            self.repair_queue.add(*blob, node);
-        }
-    }
-
-    fn inventory_with_state(&self, node: NodeId, is_stored: Vec<bool>) -> Inventory {
-        let member = self.placement().member(node).copied();
-        Inventory {
-            is_stored,
-            is_drained: member.is_some_and(|member| member.status == MemberStatus::Drained),
-            is_stopping: member.is_some_and(|member| member.is_stopping),
         }
     }
 }

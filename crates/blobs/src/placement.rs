@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use onrush_catalog::Catalog;
-use onrush_types::{Digest, Feature, NodeId, mix_bits};
+use onrush_types::{Digest, NodeId, mix_bits};
 
 use crate::{StoreContent, members::Member};
 
@@ -17,10 +17,9 @@ pub(crate) struct Placement {
     pub(crate) min_copies: usize,
     /// The number of holders of each blob.
     pub(crate) copies: usize,
-    /// Whether all voters are holders. They are for code, so that a cluster can be recovered from any one of them.
-    ranks_voters_first: bool,
-    /// Whether an upload must reach a majority of the voters. Builds before cluster version 8 rely on that.
-    pub(crate) uploads_to_voters: bool,
+    /// Whether all voters are holders, and an upload must reach a majority of them. That holds for code, so that a
+    /// cluster can be recovered from any one of them.
+    pub(crate) is_held_by_voters: bool,
 }
 
 impl Placement {
@@ -36,8 +35,7 @@ impl Placement {
             quorum,
             min_copies,
             copies: if is_code { min_copies.max(voters) } else { min_copies },
-            ranks_voters_first: is_code,
-            uploads_to_voters: is_code || !catalog.level().supports(Feature::PlacedCopies),
+            is_held_by_voters: is_code,
         }
     }
 
@@ -57,7 +55,7 @@ impl Placement {
     /// All members, in the order in which they should hold a blob. Those that only cache come last.
     pub(crate) fn rank(&self, digest: Digest) -> Vec<&Member> {
         let mut ranking: Vec<_> = self.members.iter().collect();
-        let class = |member: &Member| (member.kind, member.status, self.ranks_voters_first && !member.is_voter);
+        let class = |member: &Member| (member.kind, member.status, self.is_held_by_voters && !member.is_voter);
         ranking.sort_by_cached_key(|member| (class(member), rendezvous_weight(digest, &[member.id])));
 
         // The first member of each zone precedes the second one of any zone.
@@ -88,7 +86,7 @@ impl Placement {
     /// Whether each blob has the same holders in both placements.
     pub(crate) fn has_same_holders(&self, other: &Self) -> bool {
         let rank_key =
-            |member: &Member| (member.id, member.status, member.zone, self.ranks_voters_first && member.is_voter);
+            |member: &Member| (member.id, member.status, member.zone, self.is_held_by_voters && member.is_voter);
         self.copies == other.copies && self.storage().map(rank_key).eq(other.storage().map(rank_key))
     }
 

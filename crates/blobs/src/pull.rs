@@ -163,7 +163,7 @@ async fn pull_from_any(
 }
 
 /// The whole blob, not verified.
-pub(crate) async fn open_source(
+async fn open_source(
     state: &StoreState,
     source: BlobSource,
     artifact: ArtifactRef,

@@ -13,7 +13,7 @@ use crate::{
     arriving_blob::read_while_pulling,
     byte_streams::{resume_after_error, slice, verify_digest},
     checksums::BLOCK_BYTES,
-    pull::{BlobSource, BlobSources, open_source},
+    pull::{BlobSource, BlobSources},
     store::{LocalArtifactStore, StoreState},
 };
 
@@ -161,10 +161,7 @@ impl RemoteReader {
             (None, BlobSource::Node(node), _) => {
                 // Piece by piece, so that a slow client holds neither a permit nor the connection's window there.
                 let piece = start..end.min(start + MAX_RANGE_BYTES);
-                if let Some(chunk) = self.state.links.peers.pull_range(node, self.artifact, piece).await? {
-                    return Ok(chunk);
-                }
-                slice(open_source(&self.state, source, self.artifact).await?, start..end)
+                return self.state.links.peers.pull_range(node, self.artifact, piece).await;
             }
         };
 

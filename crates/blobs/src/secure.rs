@@ -172,7 +172,7 @@ impl<'a> BlobCopies<'a> {
         ranking.sort_by_key(|member| (is_failing(member), !member.is_alive));
         chosen.extend(ranking.iter().take(placement.copies).map(|member| member.id));
 
-        let voters = ranking.iter().filter(|member| placement.uploads_to_voters && member.is_voter);
+        let voters = ranking.iter().filter(|member| placement.is_held_by_voters && member.is_voter);
         chosen.extend(voters.map(|member| member.id));
         chosen.retain(|id| !self.nodes.contains_key(id));
         chosen
@@ -192,7 +192,7 @@ impl<'a> BlobCopies<'a> {
         count_stored(Member::is_storage) >= placement.quorum
             && has_all_it_can_get(Member::is_lasting)
             && (count_stored(Member::is_lasting) > 0 || !placement.members.iter().any(Member::is_lasting))
-            && (!placement.uploads_to_voters || has_all_it_can_get(|member| member.is_voter))
+            && (!placement.is_held_by_voters || has_all_it_can_get(|member| member.is_voter))
     }
 
     fn start_attempt(&self, node: NodeId, content: Option<Bytes>, backoff: Duration) {

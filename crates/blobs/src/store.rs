@@ -13,7 +13,7 @@ use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, future::BoxFuture};
 use onrush_catalog::{ArtifactError, ArtifactPeers, ArtifactStore, ByteStream, Catalog, Inventory, InventoryRequest};
 use onrush_system::DiskReserve;
-use onrush_types::{ArtifactRef, ClusterView, Digest, Feature, NodeId};
+use onrush_types::{ArtifactRef, ClusterView, Digest, NodeId};
 use tokio::{
     sync::{Notify, OwnedSemaphorePermit, Semaphore, SemaphorePermit, watch},
     time::Instant,
@@ -199,13 +199,11 @@ impl LocalArtifactStore {
             return Err(Error::Config(message));
         }
         let root = dir.clone();
-        let catalog = links.catalog.clone();
         let limits = BlobLimits {
             max_total: config.max_total.0,
             max_quarantine: config.quarantine,
             reserve: DiskReserve { bytes: config.reserve.0 },
             read_disk_space: Arc::clone(&links.disk_space),
-            may_save_checksums: Box::new(move || catalog.borrow().level().supports(Feature::PlacedCopies)),
         };
         let opened = tokio::task::spawn_blocking(move || BlobDir::open(root, limits)).await;
         let opened = opened.unwrap_or_else(|error| Err(std::io::Error::other(error)));

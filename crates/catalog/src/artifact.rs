@@ -174,28 +174,15 @@ pub trait ArtifactPeers: Send + Sync {
     /// [`ArtifactError::Missing`] if it has none, [`ArtifactError::Unavailable`] if the node cannot be reached.
     async fn pull(&self, node: NodeId, digest: Digest) -> Result<(ArtifactRef, ByteStream), ArtifactError>;
 
-    /// Reads a range of a node's copy, of at most [`MAX_RANGE_BYTES`]. `None` if the node's build cannot do that.
+    /// Reads a range of a node's copy, of at most [`MAX_RANGE_BYTES`].
     ///
     /// # Errors
     /// As for [`pull`](Self::pull).
-    async fn pull_range(
-        &self,
-        _node: NodeId,
-        _artifact: ArtifactRef,
-        _range: Range<u64>,
-    ) -> Result<Option<Bytes>, ArtifactError> {
-        Ok(None)
-    }
+    async fn pull_range(&self, node: NodeId, artifact: ArtifactRef, range: Range<u64>) -> Result<Bytes, ArtifactError>;
 
-    /// Asks a node which of some blobs it has. `None` if the node's build cannot do that.
+    /// Asks a node which of some blobs it has.
     ///
     /// # Errors
     /// [`ArtifactError::Unavailable`] if the node cannot be reached.
-    async fn inventory_of(
-        &self,
-        _node: NodeId,
-        _request: InventoryRequest,
-    ) -> Result<Option<Inventory>, ArtifactError> {
-        Ok(None)
-    }
+    async fn inventory_of(&self, node: NodeId, request: InventoryRequest) -> Result<Inventory, ArtifactError>;
 }

@@ -8,7 +8,6 @@ use std::sync::{
 use onrush_catalog::{Catalog, Eras};
 use onrush_proto::internal::TimeReport;
 use onrush_seams::WallClock;
-use onrush_types::Feature;
 use parking_lot::Mutex;
 use tokio::{
     sync::{Notify, watch},
@@ -49,8 +48,6 @@ pub struct ClusterClock {
     /// The time minus the monotonic clock.
     offset_ms: AtomicI64,
     is_confirmed: AtomicBool,
-    /// False below cluster version 8, whose catalog cannot end an era.
-    has_eras: AtomicBool,
     era: AtomicU64,
     /// The latest confirmed time in `era`.
     latest_ms: AtomicU64,
@@ -73,7 +70,6 @@ impl ClusterClock {
             started: Instant::now(),
             offset_ms: FOLLOWS_SYSTEM.into(),
             is_confirmed: false.into(),
-            has_eras: mark.is_some().into(),
             era: mark.map_or(0, |mark| mark.era).into(),
             latest_ms: mark.map_or(0, |mark| mark.latest_ms).into(),
             agreed: Mutex::new(stored.map(|stored| stored.agreed).unwrap_or_default()),
@@ -89,10 +85,10 @@ impl ClusterClock {
         if deviation_ms.unsigned_abs() <= TOLERANCE_MS { 0 } else { deviation_ms }
     }
 
-    /// What a later process of this node should know; none below cluster version 8.
-    pub fn mark(&self) -> Option<StoredTime> {
+    /// What a later process of this node should know.
+    pub fn mark(&self) -> StoredTime {
         let seen = TimeMark { era: self.era(), latest_ms: self.raise_latest() };
-        self.has_eras.load(SeqCst).then(|| StoredTime { seen, agreed: *self.agreed.lock() })
+        StoredTime { seen, agreed: *self.agreed.lock() }
     }
 
     /// Answers the other members' requests for the time.
@@ -148,7 +144,6 @@ impl ClusterClock {
 
     /// Takes the eras from the catalog, and stops following the system clock when the first other member joins.
     pub(crate) fn follow_catalog(&self, catalog: &Catalog) {
-        self.has_eras.store(catalog.level().supports(Feature::ClusterTime), SeqCst);
         self.eras.lock().clone_from(&catalog.eras);
         if self.era.swap(catalog.eras.current, SeqCst) != catalog.eras.current {
             self.latest_ms.store(self.agreed_ms(), SeqCst);
@@ -182,9 +177,6 @@ impl ClusterClock {
 
     /// Records the current time if it is confirmed. Returns the latest recorded one.
     fn raise_latest(&self) -> u64 {
-        if !self.has_eras.load(SeqCst) {
-            return 0;
-        }
         let latest_ms = self.latest_ms.load(SeqCst);
         let now_ms = if self.is_confirmed() { self.now_ms() } else { 0 };
         // At most one write in a millisecond, so that cores rarely compete for the value.

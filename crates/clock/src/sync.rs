@@ -88,7 +88,7 @@ impl ClockSync {
 
     /// The latest confirmed time of the last era that this node or one of `reports` knows, minus the monotonic clock.
     fn remembered_offset(&self, reports: &[ClockReport]) -> Option<i64> {
-        let marks = reports.iter().map(|report| report.mark).chain(self.clock.mark().map(|stored| stored.seen));
+        let marks = reports.iter().map(|report| report.mark).chain([self.clock.mark().seen]);
         let (_, latest_ms) = marks.map(|mark| (mark.era, mark.latest_ms)).max()?;
         (latest_ms > 0).then(|| to_signed(latest_ms) - self.clock.monotonic_ms())
     }

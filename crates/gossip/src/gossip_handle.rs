@@ -25,7 +25,7 @@ use crate::{
     Config, GossipError, NodeMetadata,
     membership_view::{DeadNodes, Incarnation, LocalNode, MembershipView, build_view},
     node_metadata::{encode_metadata, gossip_name},
-    transport::{PROTOCOL, SeamTransport, SplitCondition},
+    transport::{PROTOCOL, SeamTransport},
 };
 
 /// Number of peers that get a change directly; the others get it from those.
@@ -75,7 +75,6 @@ struct GossipState {
     view: watch::Sender<Arc<ClusterView>>,
     /// Returns addresses of members that gossip may not know.
     members: OnceLock<Box<dyn Fn() -> Vec<String> + Send + Sync>>,
-    may_split: SplitCondition,
     /// The own state changed and is not yet in gossip.
     own_changed: Notify,
     left: AtomicBool,
@@ -107,7 +106,7 @@ impl GossipHandle {
             return Err(GossipError::Invalid(problem));
         }
         let own = metadata.to_node_info();
-        let transport = SeamTransport { cluster, datagrams: socket.datagrams, may_split: Arc::default() };
+        let transport = SeamTransport { cluster, datagrams: socket.datagrams };
         let settings = chitchat_config(&config, &own, cluster, &seeds);
         let chitchat = spawn_chitchat(settings, encode_metadata(&own, false), &transport);
         let chitchat = chitchat.await.map_err(|error| GossipError::Start(format!("{error:#}")))?;
@@ -123,7 +122,6 @@ impl GossipHandle {
             own: Mutex::new(own),
             view: watch::Sender::new(Arc::new(ClusterView { me: id, nodes })),
             members: OnceLock::new(),
-            may_split: transport.may_split,
             own_changed: Notify::new(),
             left: AtomicBool::new(false),
             invalid_metadata_log: LogLimit::default(),
@@ -143,12 +141,6 @@ impl GossipHandle {
     pub fn contact_members(&self, members: impl Fn() -> Vec<String> + Send + Sync + 'static) {
         // A second call is ignored: a node has one catalog.
         let _first = self.inner.members.set(Box::new(members));
-    }
-
-    /// Splits messages that exceed an IP packet while `is_supported` says that all members can reassemble them. A
-    /// second call is ignored.
-    pub fn split_messages_if(&self, is_supported: impl Fn() -> bool + Send + Sync + 'static) {
-        let _first = self.inner.may_split.set(Box::new(is_supported));
     }
 
     /// Tells the other nodes whether this one drains, and so accepts no new calls.

@@ -10,7 +10,7 @@ use std::{
     io,
     net::{Ipv4Addr, SocketAddr},
     panic::AssertUnwindSafe,
-    sync::{Arc, OnceLock},
+    sync::Arc,
     time::Duration,
 };
 
@@ -42,14 +42,10 @@ const CODEC_TIMEOUT: Duration = Duration::from_secs(1);
 /// After this number of consecutive receive errors the socket counts as broken.
 const MAX_RECEIVE_ERRORS: u32 = 100;
 
-/// Tells whether all members can reassemble [`pieces`]. They cannot while it is unset.
-pub(crate) type SplitCondition = Arc<OnceLock<Box<dyn Fn() -> bool + Send + Sync>>>;
-
 /// Gives the socket that was bound before to chitchat.
 pub(crate) struct SeamTransport {
     pub(crate) cluster: ClusterId,
     pub(crate) datagrams: Arc<dyn DatagramSocket>,
-    pub(crate) may_split: SplitCondition,
 }
 
 #[async_trait]
@@ -64,7 +60,6 @@ impl SeamTransport {
         Ok(SeamSocket {
             cluster: self.cluster,
             datagrams: Arc::clone(&self.datagrams),
-            may_split: Arc::clone(&self.may_split),
             frame_number: 0,
             reassembly: Reassembly::default(),
             codec: LoopbackCodec::open().await?,
@@ -81,7 +76,6 @@ impl SeamTransport {
 struct SeamSocket {
     cluster: ClusterId,
     datagrams: Arc<dyn DatagramSocket>,
-    may_split: SplitCondition,
     frame_number: u8,
     reassembly: Reassembly,
     codec: LoopbackCodec,
@@ -147,8 +141,7 @@ impl Socket for SeamSocket {
 impl SeamSocket {
     async fn send_frame(&mut self, frame: Vec<u8>, to: SocketAddr) -> io::Result<()> {
         self.frame_number = self.frame_number.wrapping_add(1);
-        let may_split = self.may_split.get().is_some_and(|may_split| may_split());
-        for datagram in if may_split { pieces::split(frame, self.frame_number) } else { vec![frame] } {
+        for datagram in pieces::split(frame, self.frame_number) {
             self.datagrams.send_to(&datagram, to).await?;
         }
         Ok(())
@@ -333,7 +326,7 @@ mod tests {
     async fn pair(cluster: ClusterId) -> (Box<dyn Socket>, Arc<dyn DatagramSocket>) {
         let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         let datagrams = TokioNetwork.datagrams(loopback).await.unwrap();
-        let transport = SeamTransport { cluster, datagrams: Arc::clone(&datagrams), may_split: Arc::default() };
+        let transport = SeamTransport { cluster, datagrams: Arc::clone(&datagrams) };
         (transport.open(loopback).await.unwrap(), datagrams)
     }
 
@@ -369,21 +362,17 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_large_message_is_sent_in_small_datagrams_once_all_members_support_that() {
+    async fn a_large_message_is_sent_in_small_datagrams() {
         let cluster = ClusterId::new();
         let message = || ChitchatMessage::Syn { cluster_id: "c".repeat(5_000), digest: Default::default() };
         let large = || ChitchatEnvelope { version: PROTOCOL, message: message() };
         let (_, datagrams) = pair(cluster).await;
-        let transport = SeamTransport { cluster, datagrams, may_split: Arc::default() };
+        let transport = SeamTransport { cluster, datagrams };
         let mut sender = transport.open_socket().await.unwrap();
         let (mut receiver, raw) = pair(cluster).await;
         let to = raw.local_addr().unwrap();
         let mut buffer = vec![0; MAX_DATAGRAM];
 
-        sender.send(to, large()).await.unwrap();
-        assert!(raw.recv_from(&mut buffer).await.unwrap().0 > 5_000);
-
-        assert!(transport.may_split.set(Box::new(|| true)).is_ok());
         sender.send(to, large()).await.unwrap();
         assert!(raw.recv_from(&mut buffer).await.unwrap().0 < 1_200);
         sender.send(to, large()).await.unwrap();
@@ -407,7 +396,7 @@ mod tests {
         let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         let cluster = ClusterId::new();
         let datagrams = TokioNetwork.datagrams(loopback).await.unwrap();
-        let mut socket = SeamTransport { cluster, datagrams, may_split: Arc::default() }.open_socket().await.unwrap();
+        let mut socket = SeamTransport { cluster, datagrams }.open_socket().await.unwrap();
         // The codec was given a message that never arrives there.
         socket.decoding = Some(PendingMessage { from: loopback, length: 9, deadline: Instant::now() + CODEC_TIMEOUT });
         let (mut other, _) = pair(cluster).await;

@@ -8,55 +8,40 @@ use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 use onrush_kv::{Entry, EntryKey, KeySpace, StoreError, catch_read_error, stored_bytes};
 use onrush_proto::{
-    group_snapshots::{GroupSnapshotsClient, LocalSnapshots, PartStream, RemoteSnapshot},
-    stores::{decode_key_space, encode_entries, encode_key_space},
+    group_snapshots::{GroupSnapshotsClient, LocalSnapshots, PartStream},
+    stores::encode_entries,
 };
-use onrush_raft::{GroupId, StateMachine as _, TransferPacer};
+use onrush_raft::{GroupId, TransferPacer};
 use onrush_types::Code;
 use tokio::{task::spawn_blocking, time::Instant};
 
-use crate::{
-    GroupHost, StoreGroup,
-    key_space_state::{KeySpaceState, VERSION},
-};
+use crate::{GroupHost, StoreGroup, key_space_state::VERSION};
 
 /// A part ends after this many bytes of keys and values.
 const PART_BYTES: u64 = 1 << 20;
 
 impl GroupHost {
-    /// One state of a group, with every write that was acknowledged before. `None` if only older builds have a replica,
-    /// which cannot send it.
+    /// One state of a group, with every write that was acknowledged before.
     ///
     /// # Errors
     /// The group has no quorum.
-    pub async fn backup(
-        &self,
-        group: StoreGroup,
-        peers: &GroupSnapshotsClient,
-    ) -> Result<Option<PartStream>, StoreError> {
+    pub async fn backup(&self, group: StoreGroup, peers: &GroupSnapshotsClient) -> Result<PartStream, StoreError> {
         // The first request would create the group.
         if !self.exists(group) {
-            return Ok(Some(stream::empty().boxed()));
+            return Ok(stream::empty().boxed());
         }
         self.wait_until_formed(group.id(), Instant::now() + self.config.timeout).await?;
         let mut failure = match self.read_replica(group.id()).await {
-            Ok(state) => return Ok(Some(backup_parts(state))),
-            Err(error) => Some(error),
+            Ok(state) => return Ok(backup_parts(state)),
+            Err(error) => error,
         };
-
-        let mut has_older_build = false;
         for node in self.context.other_replicas(group.id()) {
             match peers.read(node, group.id().0).await {
-                Ok(Some(RemoteSnapshot::Parts(parts))) => return Ok(Some(parts)),
-                Ok(Some(RemoteSnapshot::Whole(bytes))) => {
-                    let state = spawn_blocking(move || decode_key_space(&bytes)).await.map_err(internal_error)?;
-                    return Ok(Some(backup_parts(Arc::new(state.map_err(internal_error)?))));
-                }
-                Ok(None) => has_older_build = true,
-                Err(error) => failure = Some(error),
+                Ok(parts) => return Ok(parts),
+                Err(error) => failure = error,
             }
         }
-        failure.filter(|_| !has_older_build).map_or(Ok(None), Err)
+        Err(failure)
     }
 
     async fn read_replica(&self, group: GroupId) -> Result<Arc<KeySpace>, StoreError> {
@@ -69,15 +54,6 @@ impl GroupHost {
 
 #[async_trait]
 impl LocalSnapshots for GroupHost {
-    async fn encode_snapshot(&self, group: u64) -> Result<Bytes, StoreError> {
-        let state = self.read_replica(GroupId(group)).await?;
-        if state.is_on_disk() {
-            return Err(StoreError::new(Code::Unavailable, "the store is on disk, and can only be sent in parts"));
-        }
-        let encode = move || encode_key_space(KeySpaceState::version(&state), &state).into();
-        spawn_blocking(encode).await.map_err(internal_error)
-    }
-
     async fn read_parts(&self, group: u64) -> Result<PartStream, StoreError> {
         self.read_replica(GroupId(group)).await.map(backup_parts)
     }

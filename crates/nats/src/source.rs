@@ -18,7 +18,7 @@ use async_nats::{
 };
 use async_trait::async_trait;
 use futures::{StreamExt as _, TryStreamExt as _};
-use onrush_async_calls::{Event, EventSink, EventSource, FormerId};
+use onrush_async_calls::{Event, EventSink, EventSource};
 use onrush_types::{Code, CodedError, InvocationId, TriggerSource};
 use tokio::{
     sync::{OnceCell, oneshot},
@@ -171,7 +171,6 @@ async fn accept(events: &EventSink, stream: &str, message: Message) -> Result<()
         // A stream that is created again uses the same numbers.
         id: Some(format!("{stream} {sequence} {}", info.published.unix_timestamp_nanos())),
         ignores_changes: true,
-        former_id: Some(FormerId { id: format!("{stream} {sequence}"), is_redelivery }),
         depth,
         query: None,
         headers,

@@ -79,11 +79,10 @@ pub(crate) fn start_time_records(base: &NodeBase, catalog: Arc<dyn CatalogStore>
 async fn write_marks(clock: Arc<ClusterClock>, file: PathBuf, stop: CancellationToken) -> anyhow::Result<()> {
     loop {
         let is_last = stop.run_until_cancelled(sleep(MARK_INTERVAL)).await.is_none();
-        if let Some(mark) = clock.mark() {
-            let file = file.clone();
-            if let Err(error) = spawn_blocking(move || write_mark(&file, mark)).await? {
-                debug!(%error, "latest time not stored");
-            }
+        let mark = clock.mark();
+        let file = file.clone();
+        if let Err(error) = spawn_blocking(move || write_mark(&file, mark)).await? {
+            debug!(%error, "latest time not stored");
         }
         if is_last {
             return Ok(());

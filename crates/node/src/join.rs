@@ -11,7 +11,7 @@ use onrush_catalog_raft::{
 use onrush_clock::ClockSync;
 use onrush_gossip::{GossipHandle, NodeMetadata};
 use onrush_kv_raft::{StoredGroups, open_groups};
-use onrush_types::{ClusterView, Feature, IsolationLayer, NodeId};
+use onrush_types::{ClusterView, IsolationLayer, NodeId};
 use tokio::sync::watch;
 use tracing::info;
 
@@ -111,8 +111,6 @@ pub(crate) async fn join_raft(
     let consensus = Consensus::start(base.settings.tune.consensus.clone(), identity, parts, proven.storage).await?;
     let catalog = consensus.watch();
     gossip.contact_members(find_silent_members(me, view.clone(), catalog.clone()));
-    let watched = catalog.clone();
-    gossip.split_messages_if(move || watched.borrow().level().supports(Feature::SplitGossip));
     address_book.set_catalog(catalog.clone());
     let network = Arc::clone(&base.network);
     let clock = Arc::clone(&base.clock);

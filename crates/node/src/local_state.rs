@@ -1,10 +1,11 @@
 //! The stores of a single process without a cluster: `onrush serve`.
 
-use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
+use std::{collections::BTreeSet, ops::Range, path::PathBuf, sync::Arc};
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use onrush_blobs::StoreContext;
-use onrush_catalog::{ArtifactError, ArtifactPeers, ByteStream, Catalog};
+use onrush_catalog::{ArtifactError, ArtifactPeers, ByteStream, Catalog, Inventory, InventoryRequest};
 use onrush_kv::{MemoryStore, Quota};
 use onrush_objects::{EmbeddedObjects, ObjectsContext};
 use onrush_seams::{SystemClock, WallClock};
@@ -65,6 +66,14 @@ impl ArtifactPeers for NoPeers {
 
     async fn pull(&self, _: NodeId, digest: Digest) -> Result<(ArtifactRef, ByteStream), ArtifactError> {
         Err(ArtifactError::Missing(digest))
+    }
+
+    async fn pull_range(&self, _: NodeId, artifact: ArtifactRef, _: Range<u64>) -> Result<Bytes, ArtifactError> {
+        Err(ArtifactError::Missing(artifact.digest))
+    }
+
+    async fn inventory_of(&self, _: NodeId, _: InventoryRequest) -> Result<Inventory, ArtifactError> {
+        Err(ArtifactError::Unavailable("there is no other node".to_owned()))
     }
 }
 

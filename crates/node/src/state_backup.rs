@@ -23,10 +23,10 @@ use std::{
 };
 
 use async_trait::async_trait;
-use futures::{StreamExt as _, TryStreamExt as _, stream};
+use futures::TryStreamExt as _;
 use onrush_api::{BackupOptions, BackupSource, BackupStream};
 use onrush_catalog::{ArtifactStore, Catalog, CatalogStore};
-use onrush_kv::{AllEntries, Consistency, Entry, EntryKey, KeySpace, KeyValueStore as _, StoreError};
+use onrush_kv::{Consistency, Entry, EntryKey, KeyValueStore as _, StoreError};
 use onrush_kv_raft::{GroupHost, ReplicatedStore, StoreGroup, encode_backup_part};
 use onrush_objects::{EmbeddedObjects, content_of};
 use onrush_proto::{
@@ -72,8 +72,7 @@ pub(crate) struct StateBackup {
 
 /// One state of the catalog and of each group.
 struct ClusterSnapshot {
-    /// `None` if only older builds have a replica.
-    calls: Option<PartStream>,
+    calls: PartStream,
     keys: PartStream,
     object_names: PartStream,
     catalog: Arc<Catalog>,
@@ -115,29 +114,14 @@ impl StateBackup {
         // So that this node knows which groups exist.
         self.read_catalog().await?;
         let calls = self.host.backup(StoreGroup::Calls, &self.peers).await?;
-        let keys = self.read_group(StoreGroup::Keys).await?;
-        let object_names = self.read_group(StoreGroup::Objects).await?;
+        let keys = self.host.backup(StoreGroup::Keys, &self.peers).await?;
+        let object_names = self.host.backup(StoreGroup::Objects, &self.peers).await?;
         Ok(ClusterSnapshot { calls, keys, object_names, catalog: self.read_catalog().await? })
     }
 
     async fn read_catalog(&self) -> Result<Arc<Catalog>, StoreError> {
         let catalog = self.catalog.fresh(self.catalog_timeout).await;
         catalog.map_err(|error| StoreError::new(error.code(), error.to_string()))
-    }
-
-    /// One state of a group or, from older builds, its entries page by page.
-    async fn read_group(&self, group: StoreGroup) -> Result<PartStream, StoreError> {
-        if let Some(parts) = self.host.backup(group, &self.peers).await? {
-            return Ok(parts);
-        }
-        // Now, so that no entry is newer than the catalog. Such a group is small enough for the memory.
-        let mut pages = AllEntries::new(ReplicatedStore::new(Arc::clone(&self.host), group));
-        let mut parts = Vec::new();
-        while let Some((store, page)) = pages.next_page().await? {
-            let entries = page.into_iter().map(|(key, entry)| (EntryKey::new(&store, &key), entry)).collect();
-            parts.push(Ok(encode_backup_part(&KeySpace::default(), entries)));
-        }
-        Ok(stream::iter(parts).boxed())
     }
 
     async fn find_object(&self, name: &EntryKey) -> Result<Option<Entry>, StoreError> {
@@ -156,7 +140,7 @@ impl BackupSource for StateBackup {
         let manifest = BackupManifest {
             created_ms: self.clock.now_ms(),
             key_id: shared_keys.map(|keys| keys.current().id().to_string()),
-            has_calls: snapshot.calls.is_some(),
+            has_calls: true,
             has_s3,
             coverage: match (options.with_objects, has_s3) {
                 (true, _) => ObjectCoverage::Content,
@@ -183,9 +167,7 @@ impl RunningBackup {
         self.writer.write(CATALOG, encode_catalog(&snapshot.catalog).into()).await?;
         self.write_code(&snapshot.catalog).await?;
         self.write_parts(KEYS, snapshot.keys).await?;
-        if let Some(calls) = snapshot.calls {
-            self.write_parts(CALLS, calls).await?;
-        }
+        self.write_parts(CALLS, snapshot.calls).await?;
         self.write_object_parts(snapshot.object_names).await?;
 
         let manifest = serde_json::to_vec_pretty(&self.manifest);

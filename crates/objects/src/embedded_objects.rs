@@ -5,19 +5,14 @@ use std::{convert::Infallible, future::pending, ops::Range, path::PathBuf, sync:
 use async_trait::async_trait;
 use http_body::Body as _;
 use onrush_blobs::{BackingStore, BlobCopies, CopySurvey, LocalArtifactStore, ReadCaching, StoreContent, StoreContext};
-use onrush_catalog::{ArtifactError, ArtifactStore, ByteStream, Catalog, Command};
+use onrush_catalog::{ArtifactError, ArtifactStore, ByteStream};
 use onrush_invoke::Body;
 use onrush_kv::{Change, Consistency, KeyPage, KeyRange, KeyValueStore, StoreError, exceeded_content_quota};
 use onrush_seams::WallClock;
-use onrush_store_api::{
-    NewObject, ObjectHeaders, ObjectInfo, ObjectName, ObjectPage, ObjectStore, Preconditions, UrlKey,
-};
+use onrush_store_api::{NewObject, ObjectInfo, ObjectName, ObjectPage, ObjectStore, Preconditions, UrlKey};
 use onrush_trust::Vault;
-use onrush_types::{ArtifactRef, ClusterVersion, Code, Feature, NodeId, StoreName};
-use tokio::{
-    sync::{Notify, watch},
-    time::timeout,
-};
+use onrush_types::{ArtifactRef, Code, StoreName};
+use tokio::{sync::Notify, time::timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -75,7 +70,6 @@ pub struct EmbeddedObjects {
     content: Arc<LocalArtifactStore>,
     /// The S3 service that has all content, if there is one.
     service: Option<S3Collector>,
-    catalog: watch::Receiver<Arc<Catalog>>,
     vault: Vault,
     clock: Arc<dyn WallClock>,
     metrics: ObjectMetrics,
@@ -92,8 +86,7 @@ impl EmbeddedObjects {
         }
         let ObjectsContext { metadata, has_metadata, vault, clock, node } = context;
         let references = Arc::new(ContentReferences { metadata: Arc::clone(&metadata), has_metadata });
-        let catalog = node.catalog.clone();
-        let folder = config.s3.as_ref().map(|s3| S3Folder::new(s3, catalog.clone()));
+        let folder = config.s3.as_ref().map(|s3| S3Folder::new(s3, node.catalog.clone()));
         let folder = folder.transpose().map_err(Error::Service)?.map(Arc::new);
         let backing = folder.clone().map(|folder| folder as Arc<dyn BackingStore>);
         let settings = config.content_store();
@@ -114,7 +107,6 @@ impl EmbeddedObjects {
             metadata,
             content,
             service,
-            catalog,
             vault,
             clock,
             metrics: ObjectMetrics::new(),
@@ -174,18 +166,6 @@ impl EmbeddedObjects {
         }
     }
 
-    /// Refuses requests while some nodes may run a build without objects.
-    fn check_level(&self) -> Result<(), StoreError> {
-        let catalog = self.catalog.borrow();
-        // The first use of objects forms a group. A process without a cluster needs none.
-        match catalog.allows(&Command::FormGroup { group: 1, founder: NodeId(1) }) {
-            Err(refusal) if catalog.cluster.is_some() => {
-                Err(StoreError::new(refusal.code, format!("objects cannot be used: {}", refusal.why)))
-            }
-            Ok(()) | Err(_) => Ok(()),
-        }
-    }
-
     /// Refuses an upload early if its namespace has no space for it. That takes two linearizable reads, so it waits
     /// until the upload turns out to be large. The store of the metadata decides about all uploads in the end.
     async fn check_space(&self, name: &ObjectName, announced: u64, large: &Notify) -> Result<(), StoreError> {
@@ -201,19 +181,6 @@ impl EmbeddedObjects {
         }
         let why = exceeded_content_quota(namespace, needed, self.max_namespace);
         Err(StoreError::new(Code::TooLarge, format!("{why} ([tune.objects] max-namespace)")))
-    }
-
-    /// The headers that are stored. Older builds cannot read metadata with any.
-    fn admit_headers(&self, headers: ObjectHeaders) -> Result<ObjectHeaders, StoreError> {
-        if headers.custom_metadata.is_some() {
-            self.require_version(Feature::CustomMetadata.since(), "an object with custom metadata")?;
-        }
-        let feature = "an object with content-disposition, content-encoding or cache-control";
-        match self.require_version(Feature::ObjectHeaders.since(), feature) {
-            Ok(()) => Ok(headers),
-            Err(_) if headers.is_incidental() => Ok(ObjectHeaders::default()),
-            Err(error) => Err(error),
-        }
     }
 
     /// Stores content on a quorum of nodes, or in the S3 service. In the first case, also returns its copies.
@@ -261,9 +228,7 @@ impl ObjectStore for EmbeddedObjects {
         object: NewObject,
         conditions: &Preconditions,
     ) -> Result<ObjectInfo, StoreError> {
-        self.check_level()?;
         let NewObject { content_type, headers, body, max_bytes, expires_ms } = object;
-        let headers = self.admit_headers(headers)?;
         let announced = body.size_hint().lower();
         let limit = max_bytes.map_or(self.max_object, |max_bytes| max_bytes.min(self.max_object));
         let upload = read_body(body, limit)?;
@@ -292,7 +257,6 @@ impl ObjectStore for EmbeddedObjects {
     }
 
     async fn head(&self, name: &ObjectName, consistency: Consistency) -> Result<Option<ObjectInfo>, StoreError> {
-        self.check_level()?;
         let entries = self.metadata.get(&name.store, std::slice::from_ref(&name.key), consistency).await?;
         entries.first().and_then(Option::as_ref).map(decode).transpose()
     }
@@ -323,7 +287,6 @@ impl ObjectStore for EmbeddedObjects {
         range: &KeyRange,
         consistency: Consistency,
     ) -> Result<ObjectPage, StoreError> {
-        self.check_level()?;
         let KeyPage { entries, has_more } = self.metadata.list(store, range, consistency).await?;
         let objects = entries.into_iter().map(|(key, entry)| Ok((key, decode(&entry)?)));
         Ok(ObjectPage { objects: objects.collect::<Result<_, StoreError>>()?, has_more })
@@ -332,19 +295,6 @@ impl ObjectStore for EmbeddedObjects {
     fn url_keys(&self, store: &StoreName) -> Vec<UrlKey> {
         let keys = self.vault.derive_keys(URL_KEYS, &store.to_string());
         keys.iter().map(|key| UrlKey(*key.expose())).collect()
-    }
-
-    fn require_version(&self, needed: ClusterVersion, feature: &str) -> Result<(), StoreError> {
-        let catalog = self.catalog.borrow();
-        let current = catalog.level();
-        if current >= needed || catalog.cluster.is_none() {
-            return Ok(());
-        }
-        let message = format!(
-            "{feature} needs level {needed}, and the cluster is at {current}. The level is raised when every node runs \
-             an onrush that supports it: `onrush cluster status` shows which do not"
-        );
-        Err(StoreError::new(Code::Conflict, message))
     }
 }
 

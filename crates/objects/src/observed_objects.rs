@@ -11,7 +11,7 @@ use onrush_invoke::Body;
 use onrush_kv::{Consistency, Key, KeyRange, StoreError};
 use onrush_seams::WallClock;
 use onrush_store_api::{NewObject, ObjectInfo, ObjectName, ObjectPage, ObjectStore, Preconditions, UrlKey};
-use onrush_types::{ClusterVersion, Code, CodedError, ObjectChange, StoreName, TriggerSource};
+use onrush_types::{Code, CodedError, ObjectChange, StoreName, TriggerSource};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::{sync::watch, time::sleep};
@@ -232,10 +232,6 @@ impl ObjectStore for ObservedObjects {
 
     fn url_keys(&self, store: &StoreName) -> Vec<UrlKey> {
         self.objects.url_keys(store)
-    }
-
-    fn require_version(&self, needed: ClusterVersion, feature: &str) -> Result<(), StoreError> {
-        self.objects.require_version(needed, feature)
     }
 }
 

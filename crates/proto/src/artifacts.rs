@@ -318,26 +318,20 @@ impl ArtifactPeers for ArtifactClient {
         Ok((artifact, decode_chunks(chunks, self.timeouts.idle)))
     }
 
-    async fn pull_range(
-        &self,
-        node: NodeId,
-        artifact: ArtifactRef,
-        range: Range<u64>,
-    ) -> Result<Option<Bytes>, ArtifactError> {
+    async fn pull_range(&self, node: NodeId, artifact: ArtifactRef, range: Range<u64>) -> Result<Bytes, ArtifactError> {
         let limit = self.timeouts.response;
         let mut client = self.connect(node)?;
         let Range { start, end } = range;
         let request = ArtifactRange { artifact: Some(artifact.into()), is_object: self.is_for_objects, start, end };
         let chunks = match timeout(limit, client.pull_range(request)).await.map_err(|_| timeout_error(node, limit))? {
             Ok(response) => decode_chunks(response.into_inner(), self.timeouts.idle),
-            Err(status) if status.code() == tonic::Code::Unimplemented => return Ok(None),
             Err(status) => return Err(self.convert_error(node, artifact.digest, &status)),
         };
         let bytes = collect_exactly(chunks, end.saturating_sub(start)).await;
-        bytes.map(Some).map_err(|error| ArtifactError::Unavailable(format!("node {node}: {error}")))
+        bytes.map_err(|error| ArtifactError::Unavailable(format!("node {node}: {error}")))
     }
 
-    async fn inventory_of(&self, node: NodeId, request: InventoryRequest) -> Result<Option<Inventory>, ArtifactError> {
+    async fn inventory_of(&self, node: NodeId, request: InventoryRequest) -> Result<Inventory, ArtifactError> {
         let InventoryRequest { blobs, pull_missing } = request;
         let count = blobs.len();
         // The node looks up a file for each blob.
@@ -349,14 +343,13 @@ impl ArtifactPeers for ArtifactClient {
         let response = timeout(limit, client.inventory(request)).await.map_err(|_| timeout_error(node, limit))?;
         let ArtifactInventory { is_stored, is_drained, is_stopping } = match response {
             Ok(response) => response.into_inner(),
-            Err(status) if status.code() == tonic::Code::Unimplemented => return Ok(None),
             Err(status) => return Err(self.convert_error(node, Digest([0; 32]), &status)),
         };
         if is_stored.len() != count {
             let why = format!("node {node} reported {} blobs instead of {count}", is_stored.len());
             return Err(ArtifactError::Unavailable(why));
         }
-        Ok(Some(Inventory { is_stored, is_drained, is_stopping }))
+        Ok(Inventory { is_stored, is_drained, is_stopping })
     }
 }
 

@@ -23,35 +23,19 @@ use crate::{
     peers::{PeerChannels, check_identity},
 };
 
-const CHUNK_BYTES: usize = 256 << 10;
-
-/// How long the client waits for each chunk. Before the first one, an older build encodes the whole state.
+/// How long the client waits for each chunk.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Parts of a backup: snapshots with some entries of one state each.
 pub type PartStream = BoxStream<'static, Result<Bytes, StoreError>>;
 
-/// The state of a group from another node.
-pub enum RemoteSnapshot {
-    /// They are sent as they are read.
-    Parts(PartStream),
-    /// From a build whose groups are in memory.
-    Whole(Vec<u8>),
-}
-
 /// The replicas of this node.
 #[async_trait]
 pub trait LocalSnapshots: Send + Sync {
-    /// The encoded state of a group, with every write that was acknowledged before.
+    /// The state of a group in parts, with every write that was acknowledged before.
     ///
     /// # Errors
     /// `unavailable` if this node has no replica, or the group has no quorum.
-    async fn encode_snapshot(&self, group: u64) -> Result<Bytes, StoreError>;
-
-    /// The same state in parts.
-    ///
-    /// # Errors
-    /// As above.
     async fn read_parts(&self, group: u64) -> Result<PartStream, StoreError>;
 }
 
@@ -75,19 +59,12 @@ impl GroupSnapshots for GroupSnapshotsService {
 
     async fn read(&self, request: Request<GroupSnapshotRequest>) -> Result<Response<Self::ReadStream>, Status> {
         check_identity(&request, self.cluster, self.me)?;
-        let GroupSnapshotRequest { group, in_parts } = request.into_inner();
+        let GroupSnapshotRequest { group, .. } = request.into_inner();
         let to_status = |error: StoreError| code_status(error.code(), error.to_string());
-        if in_parts {
-            let parts =
-                stream::iter([Ok(Bytes::new())]).chain(self.snapshots.read_parts(group).await.map_err(to_status)?);
-            let chunks = parts.map_ok(|data| GroupSnapshotChunk { data, is_part: true }).map_err(to_status);
-            return Ok(Response::new(chunks.boxed()));
-        }
-
-        let snapshot = self.snapshots.encode_snapshot(group).await.map_err(to_status)?;
-        let starts = (0..snapshot.len()).step_by(CHUNK_BYTES);
-        let chunks = starts.map(move |start| snapshot.slice(start..snapshot.len().min(start + CHUNK_BYTES)));
-        Ok(Response::new(stream::iter(chunks).map(|data| Ok(GroupSnapshotChunk { data, is_part: false })).boxed()))
+        // Clients of cluster version 9 take a stream without a chunk for a damaged snapshot.
+        let parts = stream::iter([Ok(Bytes::new())]).chain(self.snapshots.read_parts(group).await.map_err(to_status)?);
+        let chunks = parts.map_ok(|data| GroupSnapshotChunk { data, is_part: true }).map_err(to_status);
+        Ok(Response::new(chunks.boxed()))
     }
 }
 
@@ -103,33 +80,23 @@ impl GroupSnapshotsClient {
         Self { peers }
     }
 
-    /// See [`LocalSnapshots::read_parts`]. `None` if the node's build does not have this service.
+    /// See [`LocalSnapshots::read_parts`].
     ///
     /// # Errors
     /// `unavailable`, with the node's reason.
-    pub async fn read(&self, node: NodeId, group: u64) -> Result<Option<RemoteSnapshot>, StoreError> {
-        match self.receive(node, group).await {
-            Ok(snapshot) => Ok(Some(snapshot)),
-            Err(status) if status.code() == tonic::Code::Unimplemented => Ok(None),
-            Err(status) => Err(unavailable(node, &status)),
-        }
+    pub async fn read(&self, node: NodeId, group: u64) -> Result<PartStream, StoreError> {
+        self.receive(node, group).await.map_err(|status| unavailable(node, &status))
     }
 
-    async fn receive(&self, node: NodeId, group: u64) -> Result<RemoteSnapshot, Status> {
+    async fn receive(&self, node: NodeId, group: u64) -> Result<PartStream, Status> {
         let mut client = GrpcClient::new(self.peers.channel(node)?);
         let response = timeout(CHUNK_TIMEOUT, client.read(GroupSnapshotRequest { group, in_parts: true })).await;
         let mut chunks = response.map_err(|_| stalled())??.into_inner();
 
-        let mut snapshot = Vec::new();
-        while let Some(chunk) = next_chunk(&mut chunks).await? {
-            if chunk.is_part {
-                let next = async |mut chunks| Ok(next_chunk(&mut chunks).await?.map(|chunk| (chunk.data, chunks)));
-                let parts = stream::try_unfold(chunks, next).map_err(move |status| unavailable(node, &status));
-                return Ok(RemoteSnapshot::Parts(parts.boxed()));
-            }
-            snapshot.extend_from_slice(&chunk.data);
-        }
-        Ok(RemoteSnapshot::Whole(snapshot))
+        // The first chunk is empty.
+        next_chunk(&mut chunks).await?;
+        let next = async |mut chunks| Ok(next_chunk(&mut chunks).await?.map(|chunk| (chunk.data, chunks)));
+        Ok(stream::try_unfold(chunks, next).map_err(move |status| unavailable(node, &status)).boxed())
     }
 }
 

@@ -80,10 +80,7 @@ impl<S: StateMachine> RaftGroup<S> {
             let channel = self.network.authenticated_channel(successor).await?;
             RaftClient::new(channel).campaign(CampaignRequest { group: self.member.group.0, term: self.term() }).await
         };
-        match request.await {
-            Err(status) if status.code() != tonic::Code::Unimplemented => Err(describe_status(&status)),
-            Ok(_) | Err(_) => Ok(()),
-        }
+        request.await.map(drop).map_err(|status| describe_status(&status))
     }
 
     /// Whether this node is transferring its leadership, and so must neither propose nor confirm reads.

@@ -81,11 +81,7 @@ impl<S: StateMachine> RaftGroup<S> {
 
     async fn ping(&self, leader: NodeId) -> bool {
         let Ok(channel) = self.network.channel(leader) else { return false };
-        match timeout(PING_INTERVAL.max(self.config.election_max), CatalogClient::new(channel).ping(Empty {})).await {
-            Ok(Ok(_)) => true,
-            // An older build has answered.
-            Ok(Err(status)) => status.code() == tonic::Code::Unimplemented,
-            Err(_) => false,
-        }
+        let limit = PING_INTERVAL.max(self.config.election_max);
+        matches!(timeout(limit, CatalogClient::new(channel).ping(Empty {})).await, Ok(Ok(_)))
     }
 }

@@ -66,11 +66,9 @@ pub fn wanted_workers(reports: &BTreeMap<NodeId, NodeReport>, workers: &BTreeMap
             Some(load) => Resources { slots: load.slots.into(), permits: load.permits.into() },
             None => Resources::of_slots(worker.slots),
         };
-        match report {
-            // It may be too busy to report, so its silence must not remove a worker.
-            None => demand.add(size, TARGET_UTILIZATION),
-            Some(report) if report.worker.is_none() => demand.add(estimate_older_build(report, size), 1.0),
-            Some(_) => {}
+        // It may be too busy to report, so its silence must not remove a worker.
+        if report.is_none() {
+            demand.add(size, TARGET_UTILIZATION);
         }
         if worker.is_ephemeral { &mut ephemeral } else { &mut lasting }.push(size);
     }
@@ -107,12 +105,6 @@ fn mean(sizes: &[Resources]) -> Option<Resources> {
         mean.add(*size, 1.0 / sizes.len() as f64);
     }
     (!sizes.is_empty()).then_some(mean)
-}
-
-/// Older builds report their busy slots of the moment, and the rate and latency of the calls that reached them.
-fn estimate_older_build(report: &NodeReport, size: Resources) -> Resources {
-    let seconds = report.executed.durations.quantile_ms(0.5).unwrap_or_default() / 1_000.0;
-    Resources { slots: report.load.min(1.0) * size.slots, permits: report.executed.calls_per_s * seconds }
 }
 
 fn group_by_function(reports: &BTreeMap<NodeId, NodeReport>) -> BTreeMap<&FunctionName, FunctionDemand<'_>> {

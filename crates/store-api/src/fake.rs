@@ -14,7 +14,7 @@ use bytes::Bytes;
 use onrush_invoke::Body;
 use onrush_kv::{Conflict, Consistency, KeyRange, MAX_PAGE_KEYS, StoreError};
 use onrush_seams::WallClock;
-use onrush_types::{ClusterVersion, Digest, StoreName};
+use onrush_types::{Digest, StoreName};
 use sha2::{Digest as _, Sha256};
 
 use crate::{NewObject, ObjectInfo, ObjectName, ObjectPage, ObjectStore, Preconditions, UrlKey};
@@ -124,9 +124,5 @@ impl ObjectStore for FakeObjectStore {
 
     fn url_keys(&self, _: &StoreName) -> Vec<UrlKey> {
         vec![UrlKey([7; 32])]
-    }
-
-    fn require_version(&self, _: ClusterVersion, _: &str) -> Result<(), StoreError> {
-        Ok(())
     }
 }

@@ -53,14 +53,6 @@ impl ObjectHeaders {
         *self == Self::default()
     }
 
-    /// Whether there is at most the `cache-control` that HTTP clients add on their own to bypass caches.
-    pub fn is_incidental(&self) -> bool {
-        let bypasses_caches = |value: &HeaderValue| value == "no-cache" || value == "max-age=0";
-        self.content_disposition.is_none()
-            && self.content_encoding.is_none()
-            && self.cache_control.as_ref().is_none_or(bypasses_caches)
-    }
-
     /// The `cache-control` of a download by a URL that is valid for `seconds` more. No cache may keep it longer.
     pub(crate) fn limit_caching(&self, seconds: u64) -> String {
         let Some(stored) = &self.cache_control else { return format!("public, max-age={seconds}, immutable") };

@@ -5,7 +5,7 @@ use std::{fmt, ops::Range, sync::Arc};
 use async_trait::async_trait;
 use onrush_invoke::Body;
 use onrush_kv::{Consistency, Key, KeyRange, StoreError};
-use onrush_types::{ClusterVersion, Digest, StoreName};
+use onrush_types::{Digest, StoreName};
 
 use crate::{ObjectHeaders, Preconditions, Validators};
 
@@ -154,10 +154,4 @@ pub trait ObjectStore: Send + Sync + 'static {
     fn at_depth(&self, _depth: u32) -> Option<Arc<dyn ObjectStore>> {
         None
     }
-
-    /// Refuses a feature while the cluster may have nodes that lack it.
-    ///
-    /// # Errors
-    /// `conflict`, which names the feature: the cluster is below the needed version.
-    fn require_version(&self, needed: ClusterVersion, feature: &str) -> Result<(), StoreError>;
 }

@@ -10,7 +10,7 @@ use humantime::format_rfc3339_seconds;
 use onrush_invoke::Body;
 use onrush_kv::StoreError;
 use onrush_seams::WallClock;
-use onrush_types::{Code, Feature};
+use onrush_types::Code;
 
 use crate::{
     ObjectName, ObjectStore,
@@ -46,10 +46,6 @@ pub(crate) fn sign(
         return Err(bad_request(format!("{name} cannot be signed: send it with the request that uses the URL")));
     }
     let grant = read_grant(clock, name, parameters)?;
-    if grant.filename.is_some() || grant.ttl_seconds.is_some() {
-        // Older builds refuse URLs with these parameters.
-        objects.require_version(Feature::ObjectHeaders.since(), "a signed URL with filename or ttl")?;
-    }
 
     let keys = objects.url_keys(&grant.name.store);
     let no_keys = || StoreError::new(Code::Unavailable, "this node has no keys for signed URLs yet; try again");

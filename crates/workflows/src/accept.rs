@@ -101,7 +101,7 @@ pub(crate) fn accept_parts(
 /// Chooses the mechanism that keeps a call within its step's concurrency limit.
 fn concurrency_control(change: &RunChange<'_>, index: usize, concurrency: usize) -> ConcurrencyControl {
     let name = format!("{}-{}", change.id, change.run.attempt);
-    if concurrency > 1 && change.may_use_flows() {
+    if concurrency > 1 {
         let to_u32 = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
         return ConcurrencyControl::Flow(FlowKey::Step {
             name,
@@ -110,7 +110,7 @@ fn concurrency_control(change: &RunChange<'_>, index: usize, concurrency: usize)
         });
     }
     // Calls with the same ordering key run sequentially, even across retries.
-    ConcurrencyControl::Order(OrderPosition { key: format!("{name}-{}", index % concurrency), ticket: index as u64 })
+    ConcurrencyControl::Order(OrderPosition { key: format!("{name}-0"), ticket: index as u64 })
 }
 
 #[cfg(test)]

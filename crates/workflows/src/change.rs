@@ -165,11 +165,6 @@ impl<'a> RunChange<'a> {
         self.writes.extend(accept_writes(&call, &self.rules.retention()));
     }
 
-    /// Whether the cluster version supports flows.
-    pub(crate) fn may_use_flows(&self) -> bool {
-        self.rules.supports_inputs()
-    }
-
     fn allowed_ms(&self) -> u64 {
         self.rules.allowed_ms(&self.run.steps)
     }
@@ -183,9 +178,7 @@ impl<'a> RunChange<'a> {
     pub(crate) fn record_input(&mut self, input: &StepData) {
         let retention = self.rules.retention();
         let expires_ms = self.now_ms.saturating_add(retention.results_ms.min(retention.dead_letters_ms));
-        if self.rules.supports_inputs() {
-            self.writes.push(set(input_key(self.id, self.run.position), input.encode(), Some(expires_ms)));
-        }
+        self.writes.push(set(input_key(self.id, self.run.position), input.encode(), Some(expires_ms)));
     }
 
     /// The total size of the values written so far.

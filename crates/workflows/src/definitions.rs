@@ -1,11 +1,11 @@
 //! Creates, lists and removes workflow definitions. The definitions that releases make are in the catalog instead, and
 //! shadow these.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
 use onrush_async_calls::Pressure;
 use onrush_kv::{Consistency, KeyRange, StoreError};
-use onrush_types::{Code, CodedError, Feature, Label, WorkflowName, WorkflowSpec, WorkflowStep};
+use onrush_types::{Code, CodedError, Label, WorkflowName, WorkflowSpec};
 
 use crate::{
     Workflows,
@@ -89,10 +89,7 @@ impl Workflows {
     }
 
     fn check(&self, name: &WorkflowName, spec: &WorkflowSpec) -> Result<(), CodedError> {
-        let mut problems = spec.problems();
-        if !self.parts.rules.supports_inputs() {
-            problems.extend(self.problem_before_version_8(spec));
-        }
+        let problems = spec.problems();
         if !problems.is_empty() {
             let why = format!("workflow {name}: {}", problems.join("; "));
             return Err(CodedError { code: Code::BadRequest, why });
@@ -103,21 +100,6 @@ impl Workflows {
             return Ok(());
         }
         Err(CodedError { code: Code::NotFound, why: format!("workflow {name}: {}", missing.join("; ")) })
-    }
-
-    fn problem_before_version_8(&self, spec: &WorkflowSpec) -> Option<String> {
-        if spec.required_version() >= Feature::WorkflowInputs.since() {
-            return Some("steps: `path` and `into` need level 8; see `onrush cluster status`".to_owned());
-        }
-        let waits = spec.steps.iter().map(WorkflowStep::declared_wait).fold(Duration::ZERO, Duration::saturating_add);
-        let max_time = self.parts.rules.config.max_time;
-        (waits >= max_time).then(|| {
-            let [max_time, waits] = [max_time, waits].map(humantime_serde::re::humantime::format_duration);
-            format!(
-                "steps: below level 8, a run may take {max_time} ([tune.workflows] max-time), and the steps with \
-                 `wait` or `timeout` alone take {waits}"
-            )
-        })
     }
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use onrush_async_calls::{changes::Retention, record::CallPolicy};
 use onrush_catalog::Catalog;
-use onrush_types::{AsyncPolicy, Feature, FunctionName, WorkflowStep, to_millis};
+use onrush_types::{AsyncPolicy, FunctionName, WorkflowStep, to_millis};
 use tokio::sync::watch;
 
 use crate::Config;
@@ -32,14 +32,9 @@ impl StepRules {
         self.calls.retention()
     }
 
-    /// Whether the cluster version supports flows, stored inputs of steps, and waits beyond `max-time`.
-    pub(crate) fn supports_inputs(&self) -> bool {
-        self.catalog.borrow().level().supports(Feature::WorkflowInputs)
-    }
-
     /// How long a run with these steps may take, in milliseconds: `max-time`, and the waits that the steps declare.
     pub(crate) fn allowed_ms(&self, steps: &[WorkflowStep]) -> u64 {
-        let waits = steps.iter().filter(|_| self.supports_inputs()).map(|step| to_millis(step.declared_wait()));
+        let waits = steps.iter().map(|step| to_millis(step.declared_wait()));
         waits.fold(self.max_time_ms(), u64::saturating_add)
     }
 

@@ -97,8 +97,6 @@ fn with_node<F: AsyncFnOnce(&RunningNode)>(node: &Arc<RunningNode>, task: F) -> 
 async fn store_time_marks(node: Arc<RunningNode>, stop: CancellationToken) {
     while !stop.is_cancelled() {
         stop.run_until_cancelled(sleep(MARK_INTERVAL)).await;
-        if let Some(mark) = node.clock.mark() {
-            *node.cluster.machines[node.machine].time_mark.lock() = Some(mark);
-        }
+        *node.cluster.machines[node.machine].time_mark.lock() = Some(node.clock.mark());
     }
 }

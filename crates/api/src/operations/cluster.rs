@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use onrush_catalog::{Catalog, ClusterStatus, Command, HealthAge, KeyRotation, NodeRecord};
 use onrush_proto::v1;
-use onrush_types::{ClusterVersion, Code, Label, NodeId, RequestId, Revision};
+use onrush_types::{Code, Label, NodeId, RequestId, Revision};
 
 use crate::{
     Api, ApiError, Operation,
@@ -48,13 +48,6 @@ impl Api {
                 "these nodes are offline or run an onrush that is too old: {}. Upgrade them, or remove those that will \
                  not return (`onrush node remove`)",
                 names.join(", ")
-            );
-            return Err(ApiError::new(Code::Conflict, why));
-        }
-        if hold && level <= ClusterVersion::WITHOUT_VERSIONS {
-            let why = format!(
-                "a cluster at level {level} does not support this: give one node the setting highest-level = {level} \
-                 under [tune.consensus], which keeps the cluster at that level"
             );
             return Err(ApiError::new(Code::Conflict, why));
         }

@@ -7,7 +7,7 @@ use futures::future::join_all;
 use onrush_catalog::Catalog;
 use onrush_invoke::Deadline;
 use onrush_sql::{Caller, Database, SqlError, SqlRequest, Statement};
-use onrush_types::{Code, DatabaseName, DatabaseSpec, Feature, Label};
+use onrush_types::{Code, DatabaseName, DatabaseSpec, Label};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -151,11 +151,6 @@ pub(super) fn database_before_release(
     name: DatabaseName,
     spec: &DatabaseSpec,
 ) -> Result<Database, ApiError> {
-    if !catalog.level().supports(Feature::Databases) {
-        let level = Feature::Databases.since();
-        let why = format!("databases need cluster version {level}: `onrush cluster status` shows the older nodes");
-        return Err(ApiError::new(Code::Conflict, why));
-    }
     catalog.check_database(&name, spec)?;
     let live = catalog.databases.get(&name).filter(|live| live.secret == spec.secret);
     Ok(Database { spec: live.map_or(spec, |live| &**live).clone(), name })

@@ -27,11 +27,9 @@ impl Api {
         let permit = acquire_permit(&self.log_readers, "log readers")?;
         let namespace = function.namespace.clone();
         query.tail = query.tail.min(self.config.max_log_tail);
-        let lines = self.parts.control.logs(query.clone()).await?;
-        let lines = lines.filter(move |line| {
+        let lines = self.parts.control.logs(query).await?;
+        let lines = lines.inspect(move |_| {
             let _held = &permit;
-            // Nodes with an older build do not filter.
-            std::future::ready(line.as_ref().map_or(true, |line| query.matches(line)))
         });
         Ok(self.stream_while_allowed(lines, Some(&namespace), Operation::ReadLogs))
     }

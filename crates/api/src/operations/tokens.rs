@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use onrush_catalog::{Catalog, Command, Grant, Proposal, TokenRecord};
 use onrush_trust::{Secret, Token, TokenKind};
-use onrush_types::{Code, Feature, Label, Permission, Rate, RequestId, Revision, to_millis};
+use onrush_types::{Code, Label, Permission, Rate, RequestId, Revision, to_millis};
 use tokio::time::{Instant, sleep};
 
 use crate::{Api, ApiError, Operation, access::is_oidc_user};
@@ -109,10 +109,6 @@ impl Api {
 /// proposal is dated before the first expiry, and its token lives longer by the difference.
 pub(super) fn spare_other_tokens(proposal: &mut Proposal, catalog: &Catalog) {
     let Command::AddToken { life_ms, .. } = &mut proposal.command else { return };
-    // Older builds do not report their clocks, so the time is rarely confirmed during an upgrade.
-    if !catalog.level().supports(Feature::ClusterTime) {
-        return;
-    }
 
     let last_valid_ms = catalog.tokens.values().filter_map(|token| token.expires_ms.checked_sub(1));
     let at_ms = last_valid_ms.fold(proposal.at_ms, u64::min);
@@ -135,10 +131,7 @@ mod tests {
             Command::AddToken { name, hash: Digest([7; 32]), grant: Grant::Join(1), life_ms: 100, rate: None }
         };
         let mut catalog = Catalog::clone(&FakeStore::new().watch().borrow());
-        let upgrade = Command::SetLevel { level: Feature::ClusterTime.since(), held: false };
-        for command in [upgrade, add("earlier")] {
-            catalog.apply(&propose(1_000, command)).accepted().unwrap();
-        }
+        catalog.apply(&propose(1_000, add("earlier"))).accepted().unwrap();
 
         let mut ahead = propose(9_000, add("later"));
         spare_other_tokens(&mut ahead, &catalog);

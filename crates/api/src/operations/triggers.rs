@@ -42,7 +42,7 @@ impl Api {
         // Finding out that a cron line never fires takes some milliseconds.
         let checked = tokio::task::spawn_blocking(move || check_triggers(&owned, now_ms)).await;
         checked.map_err(|error| ApiError::new(Code::Internal, error.to_string()))??;
-        Ok(self.parts.calls.check_spellings(triggers)?)
+        Ok(())
     }
 
     /// The triggers of one namespace, or of all that the caller may read, by function and name.

@@ -10,7 +10,7 @@ use axum::{
 use http::Method;
 use onrush_channels::{ChannelName, Event, EventKind, MAX_MESSAGE_BYTES};
 use onrush_store_api::CallingFunction;
-use onrush_types::{Code, Feature};
+use onrush_types::Code;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 use utoipa::{IntoParams, ToSchema};
@@ -70,11 +70,6 @@ async fn publish_event(
     audit::about(AuditedChange::new("channel publish", &channel, None));
     api.allow(Some(channel.namespace()), Operation::PublishEvent)?;
     let event = read_event(request).await?;
-    if !api.catalog(false).await?.level().supports(Feature::Channels) {
-        let level = Feature::Channels.since();
-        let why = format!("channels need cluster version {level}: `onrush cluster status` shows the older nodes");
-        return Err(ApiError::new(Code::Conflict, why));
-    }
 
     let id = api.publish_event(channel, event).await?;
     Ok(Json(PublishedEvent { id: id.to_string() }))

@@ -293,8 +293,6 @@ async fn the_cluster_is_described_and_changed() {
 async fn an_upgrade_is_completed_or_suspended_and_outdated_nodes_are_named() {
     let bench = bench();
     let upgrade = "/v1/cluster/upgrade";
-    let (status, _, why) = refused(&bench, "PUT", upgrade, r#"{"hold":true}"#).await;
-    assert!(status == 409 && why.contains("highest-level = 5"), "{why}");
     bench.control.behind.lock().unwrap().push(onrush_types::NodeId(1));
     let (status, _, why) = refused(&bench, "PUT", upgrade, "{}").await;
     assert!(status == 409 && why.contains("node-1"), "{why}");

@@ -1,5 +1,5 @@
-//! The protocol between an attempt's sender and its host, from cluster version 8. Clients cannot set these headers, and
-//! functions do not see them.
+//! The protocol between an attempt's sender and its host. Clients cannot set these headers, and functions do not
+//! see them.
 
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue, StatusCode};

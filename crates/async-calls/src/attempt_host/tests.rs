@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use super::*;
 use crate::{
     CallOptions, Config, Dispatcher, NewCall,
-    fake::{catalog_with, deploy, queue, view_of_nodes},
+    fake::{catalog_with, queue, view_of_nodes},
     invariants::check_rows,
     record::{CallEnd, EndedCall, StoredBody, StoredCall},
 };
@@ -263,15 +263,4 @@ async fn a_drained_leader_sends_calls_to_the_others_within_their_limit() {
         assert_eq!(cluster.end_of(id).await.end, CallEnd::Finished);
     }
     assert_eq!(cluster.executions(), (6, 6));
-}
-
-#[tokio::test(start_paused = true)]
-async fn below_version_8_no_attempt_is_taken_over_and_none_uses_up_a_retry() {
-    let catalog = FakeStore::new();
-    deploy(&catalog, "export.default").await;
-    let mut cluster = Cluster::start_with(&catalog, 2, Function::default());
-    let id = cluster.send(1).await;
-    cluster.stop(1).await;
-    let ended = cluster.end_of(id).await;
-    assert_eq!((ended.end, ended.call.attempts, cluster.executions()), (CallEnd::Finished, 1, (2, 1)));
 }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use onrush_kv::{Consistency, Entry, Key, KeyRange, StoreError, Write};
-use onrush_types::{Code, CodedError, Feature, Label};
+use onrush_types::{Code, CodedError, Label};
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
@@ -63,7 +63,6 @@ impl CallQueue {
     pub async fn check_space(&self, namespace: &Label, refused_from: Pressure) -> Result<(), CodedError> {
         // Boxed, because it would enlarge the future of all requests.
         if self.pressures.claim_refresh()
-            && self.supports(Feature::FairCalls)
             && let Ok(Ok(pressures)) = Box::pin(timeout(READ_TIMEOUT, self.read_pressures())).await
         {
             self.pressures.replace(pressures);
@@ -129,10 +128,9 @@ impl CallQueue {
         }
     }
 
-    /// False below cluster version 8, where no pressure would stop the namespace's growth.
     async fn may_use_reserve(&self, namespace: &Label) -> bool {
         let max_bytes = self.config.limits().total_bytes / 64;
-        self.supports(Feature::FairCalls) && self.waiting_bytes(namespace).await.is_ok_and(|bytes| bytes < max_bytes)
+        self.waiting_bytes(namespace).await.is_ok_and(|bytes| bytes < max_bytes)
     }
 
     /// The total request size of a namespace's unfinished calls, read from the local replica.

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use onrush_kv::{Change, Evictable, KeySpace, Write};
-use onrush_types::{Feature, Label};
+use onrush_types::Label;
 
 use super::{
     Pressure, RowEviction,
@@ -39,8 +39,7 @@ impl SpaceKeeper {
     pub(crate) async fn enforce(&mut self, queue: &Arc<CallQueue>, state: &Arc<KeySpace>) {
         let (space, share) = queue.divide_space(state);
         let view = CallsView { state, store: &queue.store, now_ms: 0 };
-        let pressures =
-            if queue.supports(Feature::FairCalls) { self.pressure_writes(view, space, share) } else { Vec::new() };
+        let pressures = self.pressure_writes(view, space, share);
         tokio::join!(queue.write_changes(pressures), self.evict(queue, view, share));
 
         self.log.flush();

@@ -5,16 +5,17 @@ use std::{sync::Arc, time::Duration};
 use async_trait::async_trait;
 use bytesize::ByteSize;
 use http::{Request, Response};
-use onrush_catalog::{CatalogStore as _, Command, fake::FakeStore};
+use onrush_catalog::{CatalogStore as _, fake::FakeStore};
 use onrush_invoke::{Body, Invocation, Invoke, InvokeError, LoadReport, Reply};
 use onrush_kv::{Change, KeySpace, KeyValueStore as _, Write, fake::FakeKeyValueStore};
-use onrush_types::{ClusterVersion, ClusterView, Code, CodedError, FunctionName, InvocationId};
+use onrush_types::{ClusterView, Code, CodedError, FunctionName, InvocationId};
 use tokio::{sync::watch, time::sleep};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
     CallOptions, CallQueue, Config, Dispatcher, NewCall, calls_store,
-    fake::{catalog_with, commit, deploy, queue, view_of_nodes},
+    encoding::{KnownRequest, Stored as _},
+    fake::{catalog_with, queue, view_of_nodes},
     record::StoredBody,
 };
 
@@ -209,24 +210,17 @@ async fn a_namespace_full_of_keys_is_refused_only_new_keys() {
 
 #[tokio::test(start_paused = true)]
 async fn rows_of_version_7_count_against_their_namespace() {
-    let catalog = FakeStore::new();
-    for function in FUNCTIONS {
-        deploy(&catalog, function).await;
+    let bench = Bench::start_with(&*catalog_with(&FUNCTIONS).await, TOTAL / 4).await;
+    let id = bench.send("lab", "/200/0", 0, CallOptions::default()).await.unwrap();
+    let value = KnownRequest { id: id.to_string().into(), digest: vec![7; 32].into() }.encode();
+    for key in 0..2_500 {
+        let change = Change::Set { value: value.clone(), expires_ms: None };
+        let row = Write::new(format!("k/{key:064}").parse().unwrap(), change);
+        bench.keys.write(&calls_store(), vec![row]).await.unwrap();
     }
-    let bench = Bench::start_with(&catalog, TOTAL / 4).await;
-    let first = bench.send("lab", "/200/0", 0, with_key(0)).await.unwrap();
-    for key in 1..2_500 {
-        bench.send("lab", "/200/0", 0, with_key(key)).await.unwrap();
-        sleep(Duration::from_millis(10)).await;
-    }
-    bench.assert_shop_is_unharmed().await;
-    let is_new_row = |key: &str, value: &[u8]| key.starts_with("f/") || (key.starts_with("k/") && value[0] != 1);
-    assert!(!bench.keys.state().entries().any(|(key, entry)| is_new_row(key.key.as_str(), &entry.value)));
 
-    commit(&catalog, Command::SetLevel { level: ClusterVersion::NEWEST, held: false }).await;
     sleep(Duration::from_secs(2)).await;
-    assert_eq!(bench.send("lab", "/200/0", 0, with_key(9_999)).await.unwrap_err().code, Code::RateLimited);
-    assert_eq!(bench.send("lab", "/200/0", 0, with_key(0)).await, Ok(first));
+    assert_eq!(bench.send("lab", "/200/0", 0, with_key(1)).await.unwrap_err().code, Code::RateLimited);
     bench.assert_shop_is_unharmed().await;
 }
 

@@ -32,12 +32,8 @@ fn label(text: &str) -> Label {
 
 impl TriggerBench {
     pub(super) async fn new(trigger: Value) -> Self {
-        Self::at_version(trigger, ClusterVersion::NEWEST).await
-    }
-
-    pub(super) async fn at_version(trigger: Value, level: ClusterVersion) -> Self {
         let catalog = FakeStore::new();
-        commit(&catalog, Command::SetLevel { level, held: false }).await;
+        commit(&catalog, Command::SetLevel { level: ClusterVersion::NEWEST, held: false }).await;
         deploy(&catalog, "mail.default").await;
         let value = EncryptedValue { key: KeyId(1), bytes: vec![7; 50].into() };
         commit(&catalog, Command::SetSecret { name: SecretName::new(label("default"), label("key")), value }).await;

@@ -1,4 +1,4 @@
-//! Keeps schedules correct across wall clock errors, from cluster version 8. Pure.
+//! Keeps schedules correct across wall clock errors. Pure.
 //!
 //! A schedule remembers the time ranges whose ticks have fired. It can therefore follow a clock that is set back,
 //! without waiting for the time of its last run and without firing a tick twice.

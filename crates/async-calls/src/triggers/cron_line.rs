@@ -76,11 +76,6 @@ impl CronLine {
     }
 }
 
-/// Whether builds of cluster version 7 read this line. They do not know `5/15` and `/15`.
-pub(super) fn is_line_of_version_7(line: &str) -> bool {
-    CronParser::new().parse(line).is_ok()
-}
-
 /// A hint for a line in another scheduler's syntax.
 fn find_hint(line: &str) -> Option<&'static str> {
     let line = line.trim().to_ascii_lowercase();

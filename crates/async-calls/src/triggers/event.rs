@@ -8,7 +8,7 @@ use http::{HeaderMap, HeaderValue, Method, Request, Uri};
 use onrush_catalog::{Catalog, Function, Trigger};
 use onrush_invoke::Body;
 use onrush_types::{
-    Code, CodedError, Feature, FunctionName, FunctionRef, InvocationId, Label, Revision, TriggerSource, TriggerSpec,
+    Code, CodedError, FunctionName, FunctionRef, InvocationId, Label, Revision, TriggerSource, TriggerSpec,
 };
 
 use super::triggered_call::{TRIGGER, function_uri};
@@ -39,8 +39,6 @@ pub struct Event {
     pub id: Option<String>,
     /// Whether an event with a known id counts as a duplicate even if its request differs. Otherwise it is refused.
     pub ignores_changes: bool,
-    /// The id that builds of cluster version 7 give the event.
-    pub former_id: Option<FormerId>,
     /// How many calls have led to the event. An event that exceeds the depth limit becomes a dead letter.
     pub depth: u32,
     /// Appended to the query of the trigger's path.
@@ -49,16 +47,6 @@ pub struct Event {
     pub headers: HeaderMap,
     /// Passed to the function unchanged. At most [`EventSink::max_body`] bytes.
     pub body: Bytes,
-}
-
-/// A legacy event id that may not be unique, such as a sequence number in a stream that was recreated. It is used only
-/// where an older build could receive the same event.
-#[derive(Debug, Clone)]
-pub struct FormerId {
-    /// Must equal the id that an older build derives for the event.
-    pub id: String,
-    /// Whether the source has delivered the event before.
-    pub is_redelivery: bool,
 }
 
 /// Turns the events of one trigger into calls.
@@ -154,16 +142,6 @@ impl EventSink {
     }
 
     async fn accept_once(&self, call: InvocationId, event: &Event) -> Result<InvocationId, CodedError> {
-        if let Some(former) = &event.former_id
-            && self.must_use(former).await?
-        {
-            match self.accept_call(call, event, Some(&former.id)).await {
-                // The former id belongs to another event.
-                Err(error) if error.code == Code::Conflict => {}
-                accepted => return accepted,
-            }
-        }
-
         match (self.accept_call(call, event, event.id.as_deref()).await, &event.id) {
             (Err(error), Some(id)) if error.code == Code::Conflict => {
                 let first = if event.ignores_changes { self.find_call(id).await? } else { None };
@@ -173,16 +151,6 @@ impl EventSink {
             }
             (accepted, _) => accepted,
         }
-    }
-
-    /// Whether an older build may have accepted the event under its former id, or may get it next.
-    async fn must_use(&self, former: &FormerId) -> Result<bool, CodedError> {
-        let has_older_builds = !self.queue.supports(Feature::TriggerStates);
-        if !has_older_builds && !former.is_redelivery {
-            return Ok(false);
-        }
-        let is_in_use = self.find_call(&former.id).await?.is_some();
-        Ok(if is_in_use { former.is_redelivery } else { has_older_builds })
     }
 
     /// The call that was accepted for this event id, if any.

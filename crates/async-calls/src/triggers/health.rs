@@ -10,7 +10,7 @@ use std::{collections::BTreeMap, time::Duration};
 use bytes::Bytes;
 use onrush_catalog::Catalog;
 use onrush_kv::{Change, Consistency, Key, StoreError, Write};
-use onrush_types::{Feature, Label, TriggerSource, to_millis};
+use onrush_types::{Label, TriggerSource, to_millis};
 use parking_lot::Mutex;
 use prost::Message;
 use tokio::time::Instant;
@@ -254,9 +254,9 @@ impl HealthReports {
 }
 
 impl CallQueue {
-    /// Writes the reports that are due. Below cluster version 8 they stay in memory.
+    /// Writes the reports that are due.
     pub(super) async fn write_health(&self) {
-        while self.supports(Feature::TriggerStates) {
+        loop {
             let changes = self.health.take_due();
             if changes.is_empty() {
                 return;

@@ -7,7 +7,7 @@ use http::uri::PathAndQuery;
 use onrush_catalog::Trigger;
 use onrush_kv::{Change, Condition, Consistency, Key, KeyRange, StoreError, Write};
 use onrush_types::{
-    Code, CodedError, Feature, FunctionName, InvocationId, Label, Revision, ScheduleSpec, TriggerSource, TriggerSpec,
+    Code, CodedError, FunctionName, InvocationId, Label, Revision, ScheduleSpec, TriggerSource, TriggerSpec,
 };
 use tracing::debug;
 
@@ -15,7 +15,7 @@ use super::{
     health::{TriggerHealth, TriggerState},
     state::ScheduleState,
     time_zones::TimeZones,
-    timing::{Timing, check_schedule_version},
+    timing::Timing,
 };
 use crate::{
     CallQueue,
@@ -85,19 +85,6 @@ impl CallQueue {
         self.parts.keys.get(&self.store, &[ticket_key()], Consistency::Fresh).await.map(drop)
     }
 
-    /// Refuses schedules that some nodes of the cluster could not read.
-    ///
-    /// # Errors
-    /// `conflict` for a spelling that needs a newer cluster version.
-    pub fn check_spellings(&self, triggers: &BTreeMap<Label, TriggerSpec>) -> Result<(), CodedError> {
-        let version = self.parts.catalog.borrow().level();
-        for (name, schedule) in triggers.iter().filter_map(|(name, spec)| Some((name, spec.schedule()?))) {
-            check_schedule_version(schedule, version)
-                .map_err(|why| CodedError { code: Code::Conflict, why: format!("trigger {name}: {why}") })?;
-        }
-        Ok(())
-    }
-
     /// Lists the triggers of one namespace or of all namespaces, sorted by function and name.
     ///
     /// # Errors
@@ -156,7 +143,6 @@ impl CallQueue {
     }
 
     async fn read_health(&self, namespace: Option<&Label>, triggers: &mut [TriggerStatus]) -> Result<(), StoreError> {
-        let is_reported = self.supports(Feature::TriggerStates);
         let rows = self.read_rows(health_prefix(namespace)).await?;
         let held = self.read_rows(HELD_TRIGGERS.to_owned()).await?;
         let now_ms = self.parts.clock.now_ms();
@@ -168,7 +154,6 @@ impl CallQueue {
             let health = health.filter(|health| health.definition >= trigger.changed.0);
             trigger.state = match &health {
                 _ if held.contains_key(&held_trigger_key(namespace, &trigger.name)) => TriggerState::Held,
-                _ if !is_reported => TriggerState::Unknown,
                 Some(health) if health.is_failing(now_ms) => TriggerState::Failing,
                 None if matches!(trigger.spec.source, TriggerSource::Nats(_)) => TriggerState::Connecting,
                 Some(_) | None => TriggerState::Active,

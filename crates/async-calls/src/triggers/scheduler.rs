@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use onrush_catalog::Catalog;
 use onrush_kv::{Change, Condition, KeySpace, StoreError, StoreReplica, Write};
-use onrush_types::{Feature, InvocationId, Overlap};
+use onrush_types::{InvocationId, Overlap};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, error, warn};
@@ -16,7 +16,7 @@ use tracing::{debug, error, warn};
 use super::{
     EventSink,
     clock_errors::{ClockReading, plan_corrected_firing},
-    plan::{Firing, Schedule, plan_firing, plan_realignment},
+    plan::{Firing, Schedule, plan_realignment},
     state::ScheduleState,
     time_zones::TimeZones,
     timing::Timing,
@@ -139,7 +139,6 @@ impl Scheduler {
         clean_until: Option<u64>,
     ) -> Round<'a> {
         let view = CallsView { state, store: &self.queue.store, now_ms: clock.now_ms };
-        let corrects_clock = self.queue.supports(Feature::ClusterTime);
         let limits = self.queue.config.missed_limits();
         let mut round = Round::default();
 
@@ -162,10 +161,8 @@ impl Scheduler {
             let is_due = |state: &ScheduleState| state.next_ms.is_some_and(|next_ms| next_ms <= clock.now_ms);
             let to_check = stored.as_ref().filter(|state| !state.is_paused && (clock.must_check_next || is_due(state)));
             let realignment = to_check.and_then(|state| plan_realignment(schedule, state));
-            let firing = realignment.or_else(|| match corrects_clock {
-                true => plan_corrected_firing(schedule, stored.as_ref(), clock, limits, is_running),
-                false => plan_firing(schedule, stored.as_ref(), view.now_ms, limits, is_running),
-            });
+            let firing =
+                realignment.or_else(|| plan_corrected_firing(schedule, stored.as_ref(), clock, limits, is_running));
 
             match firing {
                 Some(firing) => round.writes.push(PlannedWrite { schedule, firing, revision }),

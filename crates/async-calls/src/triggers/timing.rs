@@ -5,12 +5,9 @@
 use std::iter;
 
 use jiff::Timestamp;
-use onrush_types::{ClusterVersion, Feature, ScheduleSpec, to_millis};
+use onrush_types::{ScheduleSpec, to_millis};
 
-use super::{
-    cron_line::{CronLine, is_line_of_version_7},
-    time_zones::{TimeZones, is_name_of_version_7},
-};
+use super::{cron_line::CronLine, time_zones::TimeZones};
 
 /// Maximum number of ticks that [`Timing::count`] counts.
 const MAX_COUNTED: usize = 1_000;
@@ -73,25 +70,6 @@ impl Timing {
     pub(crate) fn count(&self, first_ms: u64, end_ms: u64) -> u64 {
         let ticks = iter::successors(Some(first_ms), |tick| self.next_after(*tick));
         ticks.take_while(|tick| *tick < end_ms).take(MAX_COUNTED).count() as u64
-    }
-}
-
-/// Refuses a valid schedule that some nodes of a cluster at this version could not read, and would not fire.
-///
-/// # Errors
-/// Names the syntax that is too new, and what to write instead.
-pub(super) fn check_schedule_version(spec: &ScheduleSpec, version: ClusterVersion) -> Result<(), String> {
-    let needed = Feature::TriggerStates.since();
-    let too_new = |key: &str, text: &str, remedy: &str| {
-        Err(format!("{key}: {text:?} needs level {needed}, and the cluster is at {version}; until then, {remedy}"))
-    };
-    match (&spec.cron, &spec.timezone) {
-        _ if version >= needed => Ok(()),
-        (Some(line), _) if !is_line_of_version_7(line) => too_new("cron", line, "write 5/15 as 5-59/15"),
-        (_, Some(zone)) if !is_name_of_version_7(zone) => {
-            too_new("timezone", zone, "write an established name with its capitals, such as Europe/Berlin")
-        }
-        _ => Ok(()),
     }
 }
 

@@ -6,7 +6,7 @@ use std::{
 use async_trait::async_trait;
 use onrush_catalog::{CatalogStore as _, Command, Proposal, fake::FakeStore};
 use onrush_seams::WallClock;
-use onrush_types::{ClusterVersion, Feature, RequestId, Roles};
+use onrush_types::{RequestId, Roles};
 use tokio::{task::JoinHandle, time::Instant};
 
 use super::*;
@@ -76,12 +76,8 @@ struct Cluster {
 
 impl Cluster {
     async fn start(size: usize) -> Self {
-        Self::start_at(size, Feature::ClusterTime.since()).await
-    }
-
-    async fn start_at(size: usize, level: ClusterVersion) -> Self {
         let store = FakeStore::new();
-        for command in (1..size).map(join).chain([Command::SetLevel { level, held: false }]) {
+        for command in (1..size).map(join) {
             commit(&store, command).await;
         }
 
@@ -111,7 +107,7 @@ impl Cluster {
     fn stop_node(&mut self, index: usize) {
         self.tasks.remove(&index).unwrap().abort();
         let clock = self.source.0.lock().remove(&address(index)).unwrap();
-        self.marks.extend(clock.mark().map(|mark| (index, mark)));
+        self.marks.insert(index, clock.mark());
     }
 
     fn clock(&self, index: usize) -> Arc<ClusterClock> {
@@ -336,14 +332,4 @@ async fn a_future_time_that_only_one_node_remembers_ends_no_era() {
     cluster.start_node(0).await;
     settle().await;
     assert_eq!((cluster.era(), cluster.clock(0).latest_ms()), (0, cluster.clock(0).now_ms()));
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_cluster_of_version_7_steers_its_time_and_stores_nothing() {
-    let cluster = Cluster::start_at(3, ClusterVersion(7)).await;
-    cluster.set_clocks(0..2, -HOUR);
-    settle().await;
-    cluster.assert_all_at(-HOUR);
-    let clock = cluster.clock(2);
-    assert_eq!((cluster.era(), clock.mark(), clock.latest_ms()), (0, None, clock.now_ms()));
 }

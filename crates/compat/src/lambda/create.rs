@@ -59,11 +59,8 @@ pub(super) async fn create(api: &Arc<Api>, request: &LambdaRequest) -> LambdaRes
     let managed = text("Runtime").and_then(|name| name.parse().ok());
     let entry = EntrySettings { handler: text("Handler").map(str::to_owned), managed };
     let without_code = FunctionSpec::new(RuntimeKind::Process, ArtifactRef { digest: Digest([0; 32]), size: 0 });
-    let mut spec = FunctionSpec {
-        limits: default_limits(),
-        egress: egress_of(api, &catalog, tags.get(EGRESS_KEY)),
-        ..without_code
-    };
+    let mut spec =
+        FunctionSpec { limits: default_limits(), egress: egress_of(api, tags.get(EGRESS_KEY)), ..without_code };
     replace_code(api, request, entry, &mut spec).await?;
     apply_settings(&settings, &mut spec)?;
     store_identity(&mut spec, &named.name, &request.region);

@@ -7,7 +7,6 @@ use onrush_api::Api;
 use onrush_async_calls::event_config::{DESTINATIONS, EVENT_CONFIGS, convert_qualifier, parse_function_arn};
 use onrush_catalog::Function;
 use onrush_lambda::{ErrorKind, LambdaError};
-use onrush_types::Feature;
 use serde::Deserialize;
 use serde_json::{Map, Value, json as document};
 
@@ -15,7 +14,7 @@ use super::{
     LambdaResult,
     configuration::{LATEST, lambda_name},
     listing::page,
-    reply::{json, no_content, to_lambda_error},
+    reply::{json, no_content},
     request::LambdaRequest,
     stored_documents::StoredDocuments,
 };
@@ -117,11 +116,6 @@ async fn check_destination(api: &Api, request: &LambdaRequest, arn: &str) -> Res
     let named = named.ok_or_else(|| invalid("expected arn:aws:lambda:REGION:ACCOUNT:function:NAME[:QUALIFIER]"))?;
     let Some(qualifier) = named.qualifier.as_deref().filter(|qualifier| *qualifier != LATEST) else { return Ok(()) };
 
-    let needed = Feature::QualifiedDestinations.since();
-    let level = api.catalog(false).await.map_err(to_lambda_error)?.level();
-    if level < needed {
-        return Err(invalid(&format!("a version or alias needs level {needed}, and the cluster is at {level}")));
-    }
     match request.callable_function(api, &named).await {
         Ok(function) if has_qualifier(&function, qualifier) => Ok(()),
         Ok(_) | Err(_) => Err(invalid("there is no such version or alias")),

@@ -5,13 +5,9 @@ use std::{collections::BTreeMap, sync::Arc};
 use onrush_api::Api;
 use onrush_catalog::{Command, ExpectedAnnotations, Function};
 use onrush_lambda::LambdaError;
-use onrush_types::{ClusterVersion, Feature};
 use serde_json::Value;
 
 use super::{reply::to_lambda_error, request::LambdaRequest, settings::annotation_key};
-
-/// The first cluster version whose nodes know changes that depend on the present annotations.
-const CONDITIONAL_CHANGES: ClusterVersion = Feature::ConditionalAnnotations.since();
 
 /// The documents of one kind, which are stored as annotations.
 pub(super) struct StoredDocuments(pub(super) &'static str);
@@ -47,9 +43,6 @@ impl StoredDocuments {
         document: Option<&Value>,
         unchanged: Option<&str>,
     ) -> Result<(), LambdaError> {
-        // Nodes of a cluster that is being upgraded may not know the condition.
-        let level = api.catalog(false).await.map_err(to_lambda_error)?.level();
-        let unchanged = unchanged.filter(|_| level >= CONDITIONAL_CHANGES);
         let expected = unchanged.map(|scope| ExpectedAnnotations::select(&function.annotations, &self.key(scope)));
         let changes = BTreeMap::from([(self.key(name), document.map(ToString::to_string))]);
         let command = Command::Annotate { name: function.name.clone(), changes, expected };

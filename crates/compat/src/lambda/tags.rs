@@ -91,8 +91,7 @@ async fn annotate(
 ) -> LambdaResult {
     let key = tag_key(EGRESS_KEY);
     if let Some(value) = changes.get(&key).filter(|value| value.is_some() || function.annotations.contains_key(&key)) {
-        let catalog = api.catalog(false).await.map_err(to_lambda_error)?;
-        let spec = FunctionSpec { egress: egress_of(api, &catalog, value.as_ref()), ..function.latest.spec.clone() };
+        let spec = FunctionSpec { egress: egress_of(api, value.as_ref()), ..function.latest.spec.clone() };
         redeploy(api, request, function, spec).await?;
     }
     let command = Command::Annotate { name: function.name.clone(), changes, expected: None };

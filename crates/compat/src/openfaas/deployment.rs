@@ -7,7 +7,7 @@ use futures::StreamExt as _;
 use onrush_api::{Api, ApiError, frontend::parse_field};
 use onrush_catalog::{ArtifactError, Function, in_namespace};
 use onrush_types::{
-    Annotations, ArtifactRef, Digest, Feature, FunctionName, FunctionSpec, Limits, OPENFAAS_IMAGE as IMAGE, RuntimeKind,
+    Annotations, ArtifactRef, Digest, FunctionName, FunctionSpec, Limits, OPENFAAS_IMAGE as IMAGE, RuntimeKind,
 };
 use serde::{Deserialize, Serialize};
 
@@ -62,16 +62,13 @@ impl Deployment {
         let mut spec = find_code(api, &self.image).await?;
         let catalog = api.catalog(false).await?;
         spec.process.http = spec.runtime == RuntimeKind::Process;
-        // Older clusters accept the annotation without an effect.
-        let has_readiness = spec.process.http && catalog.level().supports(Feature::MoreRuntimes);
-        spec.process.ready = self.annotation(READY_PATH).filter(|_| has_readiness).cloned();
+        spec.process.ready = self.annotation(READY_PATH).filter(|_| spec.process.http).cloned();
         // An update keeps an `egress` that did not come from the annotation.
         let own_key = format!("{ANNOTATION}{EGRESS_KEY}");
         let previous = catalog.functions.get(&self.name()?).map(|function| &function.latest.spec);
         let kept =
             previous.filter(|it| self.annotation(EGRESS_KEY).is_none() && !it.annotations.contains_key(&own_key));
-        spec.egress =
-            kept.map_or_else(|| egress_of(api, &catalog, self.annotation(EGRESS_KEY)), |kept| kept.egress.clone());
+        spec.egress = kept.map_or_else(|| egress_of(api, self.annotation(EGRESS_KEY)), |kept| kept.egress.clone());
 
         spec.environment = self.env_vars.clone().unwrap_or_default();
         spec.secrets = self.secrets()?;

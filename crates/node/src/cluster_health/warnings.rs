@@ -36,7 +36,7 @@ fn check_holders(catalog: &Catalog, view: &ClusterView, voters: &BTreeSet<NodeId
 fn check_zones(catalog: &Catalog, view: &ClusterView, voters: &BTreeSet<NodeId>) -> Option<String> {
     let mut voters_by_zone = BTreeMap::<&str, usize>::new();
     for node in catalog.nodes.values() {
-        // Below cluster version 9, only gossip has the zones.
+        // Gossip has the zone before the node has registered it.
         if let Some(zone) = node.zone.as_deref().or_else(|| view.get(node.id)?.zone.as_deref()) {
             *voters_by_zone.entry(zone).or_default() += usize::from(voters.contains(&node.id));
         }

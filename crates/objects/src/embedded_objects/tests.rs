@@ -12,7 +12,7 @@ use onrush_blobs::{
 use onrush_invoke::BodyError;
 use onrush_kv::{Write, fake::FakeKeyValueStore};
 use onrush_store_api::{conformance::check_object_store, fake::FakeClock};
-use onrush_types::{ClusterVersion, ClusterView, Digest};
+use onrush_types::{ClusterView, Digest};
 
 use super::*;
 
@@ -159,43 +159,6 @@ async fn a_survey_counts_missing_copies_and_names_unavailable_objects() {
     let survey = fixture.store.survey_copies(Duration::ZERO).await.unwrap();
     assert_eq!((survey.missing_copies, survey.unavailable), (2, 1));
     assert_eq!(survey.examples, ["photos.shop/b"]);
-}
-
-#[tokio::test]
-async fn an_upload_is_refused_before_its_body_while_the_cluster_version_has_no_objects() {
-    let mut catalog = catalog_of(&[1, 2, 3]);
-    catalog.cluster.as_mut().unwrap().level = Some(ClusterVersion(6));
-    let fixture = Fixture::open(Config::default(), &Arc::default(), catalog).await;
-    let error = fixture.put("a", "hello").await.unwrap_err();
-    assert!(error.code() == Code::Conflict && error.to_string().contains("objects cannot be used"), "{error}");
-    assert_eq!((fixture.store.content.usage().blobs, fixture.peers.pushes().len()), (0, 0));
-}
-
-#[tokio::test]
-async fn headers_are_refused_while_older_builds_could_not_read_them() {
-    let mut catalog = catalog_of(&[1, 2, 3]);
-    catalog.cluster.as_mut().unwrap().level = Some(ClusterVersion(7));
-    let fixture = Fixture::open(Config::default(), &Arc::default(), catalog).await;
-    let put = async |cache_control: &str| {
-        let headers = ObjectHeaders { cache_control: cache_control.parse().ok(), ..ObjectHeaders::default() };
-        fixture.store.put(&name("a"), NewObject { headers, ..new_object("hello") }).await
-    };
-    let error = put("max-age=60").await.unwrap_err();
-    assert!(error.code() == Code::Conflict && error.to_string().contains("needs level 8"), "{error}");
-    assert_eq!(fixture.find("a").await, None);
-
-    put("no-cache").await.unwrap();
-    assert!(fixture.find("a").await.unwrap().headers.is_empty(), "clients add it on their own");
-}
-
-#[tokio::test]
-async fn custom_metadata_is_refused_while_older_builds_could_not_read_it() {
-    let mut catalog = catalog_of(&[1, 2, 3]);
-    catalog.cluster.as_mut().unwrap().level = Some(ClusterVersion(8));
-    let fixture = Fixture::open(Config::default(), &Arc::default(), catalog).await;
-    let headers = ObjectHeaders { custom_metadata: "{}".parse().ok(), ..ObjectHeaders::default() };
-    let error = fixture.store.put(&name("a"), NewObject { headers, ..new_object("hello") }).await.unwrap_err();
-    assert!(error.code() == Code::Conflict && error.to_string().contains("needs level 9"), "{error}");
 }
 
 #[tokio::test]

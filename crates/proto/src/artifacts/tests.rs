@@ -239,7 +239,7 @@ async fn a_range_is_read_and_one_beyond_the_artifact_is_refused() {
     assert_eq!(client.pull_range(NodeId(2), artifact, 0..1).await, Err(ArtifactError::Missing(DIGEST)));
     client.push(NodeId(2), artifact, byte_stream(large_artifact())).await.unwrap();
     let part = client.pull_range(NodeId(2), artifact, 7..600_000).await.unwrap();
-    assert!(part == Some(large_artifact().slice(7..600_000)));
+    assert!(part == large_artifact().slice(7..600_000));
     let refused = client.pull_range(NodeId(2), artifact, 7..artifact.size + 1).await;
     assert!(matches!(refused, Err(ArtifactError::Rejected(_))), "{refused:?}");
 }
@@ -251,15 +251,5 @@ async fn the_largest_inventory_fits_into_a_message() {
     let mut blobs = vec![ArtifactRef { digest: Digest([8; 32]), size: u64::MAX }; InventoryRequest::MAX_BLOBS];
     blobs[1] = large_artifact_ref();
     let inventory = client.inventory_of(NodeId(2), InventoryRequest { blobs, pull_missing: false }).await;
-    assert_eq!(inventory.unwrap().unwrap().is_stored[..3], [false, true, false]);
-}
-
-#[tokio::test]
-async fn a_build_without_ranges_and_inventories_is_recognized() {
-    let listener = TcpListener::bind(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).await.unwrap();
-    let client = client(ClusterId::new(), listener.local_addr().unwrap());
-    let router = tonic::transport::Server::builder().add_routes(tonic::service::Routes::default());
-    tokio::spawn(router.serve_with_incoming(TcpListenerStream::new(listener)));
-    assert_eq!(client.pull_range(NodeId(2), large_artifact_ref(), 0..1).await, Ok(None));
-    assert_eq!(client.inventory_of(NodeId(2), InventoryRequest::default()).await, Ok(None));
+    assert_eq!(inventory.unwrap().is_stored[..3], [false, true, false]);
 }

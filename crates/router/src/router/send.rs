@@ -32,7 +32,7 @@ impl Router {
                 let now = Instant::now();
                 let latency = to_micros(now.saturating_duration_since(started_at));
                 let LoadReport { busy, compute_us, timing, .. } = reply.load;
-                // Older builds do not report compute time.
+                // The mean is 0 until the worker has measured a call.
                 let compute_time = f64::from(if compute_us > 0 { compute_us } else { timing.instance_us });
                 let sample = LatencySample { function, latency, compute_time, busy };
                 // A failure says nothing about how long calls take there.

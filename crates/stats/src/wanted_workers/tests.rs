@@ -1,5 +1,3 @@
-use std::time::Duration;
-
 use super::*;
 use crate::{CallActivity, FunctionActivity, WorkerLoad};
 
@@ -162,17 +160,9 @@ fn without_lasting_workers_any_work_wants_the_first_one() {
 }
 
 #[test]
-fn silent_workers_are_kept_and_older_builds_are_estimated() {
-    let older = |load, calls_per_s| {
-        let mut executed = CallActivity { calls_per_s, ..CallActivity::default() };
-        executed.durations.record(Duration::from_secs(2));
-        no_workers().with_worker(false, Some(NodeReport { load, executed, ..NodeReport::default() }))
-    };
+fn silent_workers_are_kept() {
     check([
         ("a silent lasting worker", no_workers().with_worker(false, None), 0),
         ("a silent ephemeral worker", one_lasting(computing(1.6)).with_worker(true, None), 1),
-        ("an idle older build", older(0.0, 0.0), 0),
-        ("its slots are full", older(105.0, 1.0), 1),
-        ("its permits are full", older(0.0, 300.0), 2),
     ]);
 }

@@ -33,7 +33,7 @@ struct Backup {
 }
 
 async fn take_backup(node: &RunningNode) -> Option<Backup> {
-    let encode = async |group| node.stores.backup(group, &node.snapshots).await.ok()??.try_collect().await.ok();
+    let encode = async |group| node.stores.backup(group, &node.snapshots).await.ok()?.try_collect().await.ok();
     let catalog = node.consensus.fresh(READ_TIMEOUT).await.ok()?;
     Some(Backup { catalog, calls: encode(StoreGroup::Calls).await?, keys: encode(StoreGroup::Keys).await? })
 }

@@ -105,15 +105,3 @@ async fn triggers_of_other_namespaces_are_invisible() {
     assert_eq!(ask(&bench, "GET", "/v1/triggers", Some(&other)).await, (200, "[]".to_owned()));
     assert_eq!(ask(&bench, "GET", "/v1/triggers?namespace=default", Some(&other)).await.0, 403);
 }
-
-#[tokio::test]
-async fn what_older_builds_cannot_read_is_refused_below_version_8() {
-    let bench = bench();
-    commit(&bench, Command::SetLevel { level: ClusterVersion(7), held: false }).await;
-    deploy(&bench).await;
-    let steps = json!({ "a": { "schedule": { "cron": "5/15 * * * *" } } });
-    let (status, error) = set(&bench, steps.clone()).await;
-    assert!(status == 409 && error["message"].as_str().unwrap().contains("needs level 8"), "{status} {error}");
-    commit(&bench, Command::SetLevel { level: ClusterVersion::NEWEST, held: false }).await;
-    assert_eq!(set(&bench, steps).await.0, 200);
-}

@@ -3,7 +3,6 @@
 use bytes::Bytes;
 use http::HeaderMap;
 use onrush_invoke::{EventCall, headers::depth::header_depth};
-use onrush_types::ClusterVersion;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
@@ -168,18 +167,6 @@ async fn a_destination_of_an_event_can_be_an_alias_with_a_configuration_of_its_o
         assert_eq!((call.function, call.target), (archive.clone(), Target::Function(expected.parse().unwrap())));
         assert_eq!((call.policy.is_event, call.policy.retries), (true, retries));
         bench.queue.cancel(id).await.unwrap();
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn below_version_8_a_destination_is_stored_as_older_builds_read_it() {
-    let catalog = FakeStore::new();
-    commit(&catalog, Command::SetLevel { level: ClusterVersion(7), held: false }).await;
-    deploy(&catalog, "mail.default").await;
-    let queue = queue_with_clock(Config::default(), &Arc::default(), catalog.watch(), FakeClock::default());
-    for (qualifier, stored) in [("", Some("archive")), (":$LATEST", Some("archive")), (":live", None)] {
-        let id = queue.accept(event("{}".to_owned(), Some(format!("{ARN}:archive{qualifier}")))).await.unwrap();
-        assert_eq!(queue.find(id).await.unwrap().unwrap().record().policy.on_success.as_deref(), stored);
     }
 }
 

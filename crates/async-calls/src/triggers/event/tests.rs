@@ -1,28 +1,18 @@
-use onrush_catalog::Command;
-use onrush_types::ClusterVersion;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::{fake::commit, triggers::bench::TriggerBench};
+use crate::triggers::bench::TriggerBench;
 
 fn nats() -> Value {
     json!({ "nats": { "stream": "ORDERS" } })
 }
 
 /// The first message of the stream that was created at this time.
-fn message(created: u64, body: &'static str, is_redelivery: bool) -> Event {
-    let former_id = Some(FormerId { id: "ORDERS 1".to_owned(), is_redelivery });
-    Event {
-        id: Some(format!("ORDERS 1 {created}")),
-        ignores_changes: true,
-        former_id,
-        body: body.into(),
-        ..Event::default()
-    }
+fn message(created: u64, body: &'static str) -> Event {
+    Event { id: Some(format!("ORDERS 1 {created}")), ignores_changes: true, body: body.into(), ..Event::default() }
 }
 
-/// The same as a build of cluster version 7 accepts it.
-fn former_message(body: &'static str) -> Event {
+fn delivery(body: &'static str) -> Event {
     Event { id: Some("ORDERS 1".to_owned()), body: body.into(), ..Event::default() }
 }
 
@@ -32,30 +22,19 @@ async fn accept(bench: &TriggerBench, event: Event) -> InvocationId {
 
 #[tokio::test]
 async fn each_message_has_one_call_although_its_stream_was_created_again() {
-    for version in [7, 8] {
-        let bench = TriggerBench::at_version(nats(), ClusterVersion(version)).await;
-        for (created, body) in [(1, "same"), (2, "same"), (3, "other")] {
-            accept(&bench, message(created, body, false)).await;
-            accept(&bench, message(created, body, true)).await;
-            assert_eq!(bench.count_calls().await as u64, created, "{version} {body}");
-        }
+    let bench = TriggerBench::new(nats()).await;
+    for (created, body) in [(1, "same"), (2, "same"), (3, "other")] {
+        let first = accept(&bench, message(created, body)).await;
+        assert_eq!(accept(&bench, message(created, body)).await, first);
+        assert_eq!(bench.count_calls().await as u64, created, "{body}");
     }
-}
-
-#[tokio::test]
-async fn a_message_has_one_call_although_the_leader_changes_its_build() {
-    let bench = TriggerBench::at_version(nats(), ClusterVersion(7)).await;
-    let first = accept(&bench, message(1, "a", false)).await;
-    assert_eq!(accept(&bench, former_message("a")).await, first);
-    commit(&bench.catalog, Command::SetLevel { level: ClusterVersion::NEWEST, held: false }).await;
-    assert_eq!(accept(&bench, message(1, "a", true)).await, first);
 }
 
 #[tokio::test]
 async fn an_id_with_another_body_is_refused_in_the_words_of_senders() {
     let bench = TriggerBench::new(json!({ "webhook": { "secret": "key" } })).await;
-    accept(&bench, former_message("a")).await;
-    let refusal = bench.sink().accept(InvocationId::new(), former_message("b")).await.unwrap_err();
+    accept(&bench, delivery("a")).await;
+    let refusal = bench.sink().accept(InvocationId::new(), delivery("b")).await.unwrap_err();
     assert!(refusal.code == Code::Conflict && refusal.why.contains("an earlier delivery"), "{refusal}");
 }
 

@@ -1,14 +1,13 @@
 use std::{future::pending, sync::Arc};
 
 use async_trait::async_trait;
-use onrush_catalog::Command;
-use onrush_types::{ClusterVersion, Code, CodedError, InvocationId};
+use onrush_types::{Code, CodedError, InvocationId};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::*;
-use crate::{Config, Event, EventFollower, EventSource, Scheduler, fake::commit, triggers::bench::TriggerBench};
+use crate::{Config, Event, EventFollower, EventSource, Scheduler, triggers::bench::TriggerBench};
 
 /// A broker whose stream appears after this time.
 struct LateStream(Instant);
@@ -63,16 +62,6 @@ async fn a_trigger_fails_until_its_stream_exists_and_keeps_the_error_until_it_is
     bench.set(None).await;
     sleep(Duration::from_secs(10)).await;
     assert!(!bench.keys.keys().iter().any(|key| key.starts_with("h/")));
-}
-
-#[tokio::test(start_paused = true)]
-async fn nothing_is_stored_below_version_8() {
-    let bench = TriggerBench::at_version(nats("ORDERS"), ClusterVersion(7)).await;
-    follow(&bench, &bench.queue);
-    assert_eq!(state_after(&bench, 600).await.0, TriggerState::Unknown);
-    assert!(bench.keys.keys().is_empty());
-    commit(&bench.catalog, Command::SetLevel { level: ClusterVersion::NEWEST, held: false }).await;
-    assert_eq!(state_after(&bench, 1).await.0, TriggerState::Active);
 }
 
 #[tokio::test(start_paused = true)]

@@ -112,16 +112,6 @@ fn invalid_lines_and_zones_are_named_and_impossible_days_have_no_tick() {
 }
 
 #[test]
-fn spellings_that_older_builds_cannot_read_wait_for_version_8() {
-    let check = |line, zone, version| check_schedule_version(&spec(line, zone), ClusterVersion(version));
-    assert_eq!(check("5-59/15 2,14 * * *", BERLIN, 7), Ok(()));
-    for (line, zone) in [("5/15 * * * *", BERLIN), ("0 7 * * *", "europe/berlin")] {
-        assert!(check(line, zone, 7).unwrap_err().contains("needs level 8"), "{line} {zone}");
-        assert_eq!(check(line, zone, 8), Ok(()));
-    }
-}
-
-#[test]
 fn the_last_tick_and_the_next_one_enclose_a_time() {
     let every = ScheduleSpec { every: Some(Duration::from_secs(10)), ..ScheduleSpec::default() };
     let every = Timing::new(&every, 1_500, &mut TimeZones::default()).unwrap();

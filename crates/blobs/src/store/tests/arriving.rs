@@ -1,5 +1,8 @@
 //! Blobs that are read while they arrive from another node.
 
+use std::ops::Range;
+
+use onrush_catalog::{Inventory, InventoryRequest};
 use tokio::sync::mpsc;
 
 use super::*;
@@ -25,6 +28,14 @@ impl ArtifactPeers for SlowPeer {
         let bytes =
             stream::unfold(chunks, |mut chunks| async move { chunks.recv().await.map(|one| (Ok(one), chunks)) });
         Ok((self.artifact, bytes.boxed()))
+    }
+
+    async fn pull_range(&self, _: NodeId, artifact: ArtifactRef, _: Range<u64>) -> Result<Bytes, ArtifactError> {
+        Err(ArtifactError::Missing(artifact.digest))
+    }
+
+    async fn inventory_of(&self, _: NodeId, _: InventoryRequest) -> Result<Inventory, ArtifactError> {
+        Err(ArtifactError::Unavailable("it only sends".to_owned()))
     }
 }
 

@@ -2,7 +2,6 @@
 
 use std::os::unix::fs::FileExt as _;
 
-use onrush_types::ClusterVersion;
 use tokio::time::sleep;
 
 use super::{
@@ -129,16 +128,6 @@ async fn a_large_file_is_hashed_again_only_if_it_has_visibly_changed() {
 }
 
 #[tokio::test]
-async fn no_checksums_are_saved_before_version_8() {
-    let fixture = Fixture::new(Config::default()).await;
-    let mut catalog = catalog_of(&[1]);
-    catalog.cluster.as_mut().unwrap().level = Some(ClusterVersion(7));
-    fixture.catalog.send_replace(Arc::new(catalog));
-    fixture.put(&vec![7; usize::try_from(QUICKLY_HASHED_BYTES).unwrap() + 1]).await.unwrap();
-    assert!(fs::read_dir(fixture.root()).unwrap().all(|entry| entry.unwrap().path().is_dir()));
-}
-
-#[tokio::test]
 async fn a_read_needs_no_space_and_a_range_fetches_only_that_range() {
     let fixture = Fixture::new(Config::default()).await;
     let content = megabyte().repeat(3);
@@ -148,15 +137,10 @@ async fn a_read_needs_no_space_and_a_range_fetches_only_that_range() {
     assert_eq!((fixture.peers.range_bytes(), fixture.peers.pulls().len()), (1_500_000, 0));
 
     fixture.disk.lock().unwrap().free = 0;
-    for is_old_build in [false, true] {
-        if is_old_build {
-            fixture.peers.set_old_build(2);
-        }
-        assert!(read(&fixture.store, large, 0..large.size).await.unwrap() == content);
-        assert!(read(&fixture.store, large, 70_000..70_003).await.unwrap() == content[70_000..70_003]);
-        assert!(fixture.store.fetch_range(large, 70_000..90_000).await.unwrap() == content[70_000..90_000]);
-        assert_eq!(read(&fixture.store, peer.add(b"hello"), 1..4).await.unwrap(), b"ell");
-    }
+    assert!(read(&fixture.store, large, 0..large.size).await.unwrap() == content);
+    assert!(read(&fixture.store, large, 70_000..70_003).await.unwrap() == content[70_000..70_003]);
+    assert!(fixture.store.fetch_range(large, 70_000..90_000).await.unwrap() == content[70_000..90_000]);
+    assert_eq!(read(&fixture.store, peer.add(b"hello"), 1..4).await.unwrap(), b"ell");
     assert_eq!(fixture.store.usage().blobs, 0);
 }
 

@@ -1,6 +1,5 @@
 //! Copies follow the members of the cluster.
 
-use onrush_types::ClusterVersion;
 use tokio::time::sleep;
 
 use super::{
@@ -120,19 +119,12 @@ async fn a_restart_moves_nothing_and_a_long_absence_does() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_upload_goes_to_its_holders_and_before_version_8_also_to_the_voters() {
+async fn an_upload_goes_to_its_holders() {
     let mut cluster = Cluster::start(7).await;
     let content = content_held_by(&cluster, [4, 5, 6]);
     cluster.upload_content(4, content.clone()).await;
     sleep(MOMENT).await;
     assert_eq!(cluster.nodes_with(&content), [4, 5, 6]);
-
-    cluster
-        .catalog
-        .send_modify(|catalog| Arc::make_mut(catalog).cluster.as_mut().unwrap().level = Some(ClusterVersion(7)));
-    let content = content_held_by(&cluster, [5, 6, 7]);
-    cluster.upload_content(7, content.clone()).await;
-    assert!(cluster.nodes_with(&content).iter().filter(|id| **id <= 3).count() >= 2);
 }
 
 #[tokio::test(start_paused = true)]
@@ -184,20 +176,6 @@ async fn a_drain_neither_waits_for_dead_holders_nor_costs_a_copy() {
     sleep(MOMENT).await;
     cluster.retire(1).await;
     assert_eq!(cluster.fewest_copies(), 3);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_node_with_an_older_build_is_surveyed_and_gets_its_copies() {
-    let mut cluster = Cluster::start(1).await;
-    let artifact = cluster.upload_content(1, b"hello".to_vec()).await;
-    cluster.join(2).await;
-    cluster.stop(2);
-    let old_build = FakeArtifacts::new("");
-    cluster.peers.add(2, old_build.clone());
-    cluster.peers.set_old_build(2);
-    cluster.peers.set_down(2, false);
-    cluster.retire(1).await;
-    assert_eq!(old_build.local_size(artifact.digest).await, Some(5));
 }
 
 #[tokio::test(start_paused = true)]
