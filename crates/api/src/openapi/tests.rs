@@ -1,4 +1,4 @@
-use std::{collections::BTreeSet, fmt::Write as _};
+use std::collections::BTreeSet;
 
 use onrush_reference::{assert_page, table};
 use regex::Regex;
@@ -103,29 +103,18 @@ const INTRODUCTION: &str = "\
 
 <!-- Generated from the handlers in crates/api/src/rest. -->
 
-The API listener of every node serves these endpoints. `/openapi.json` describes their parameters, documents and
+The API listener of every node serves these paths. `/openapi.json` describes their methods, parameters, documents and
 [errors](errors.md), and is the input for generators of clients. A private cluster needs `Authorization: Bearer TOKEN`
-with the [permission](../operate/security.md) in the last column.
+with the [operation's permission](../operate/security.md#operations-and-their-permissions).
 ";
 
 #[test]
-fn the_page_has_every_endpoint() {
-    let row = |endpoint: &Endpoint| {
-        let (method, operation) = describe_operation(endpoint);
-        let parameters = operation["parameters"].as_array().unwrap().iter().filter(|one| one["in"] == "query");
-        let query: Vec<_> = parameters.map(|one| format!("`{}`", one["name"].as_str().unwrap())).collect();
-        [
-            format!("`{} {}`", method.to_uppercase(), endpoint.path.replace("{*", "{")),
-            operation["summary"].as_str().unwrap().trim_end_matches('.').to_owned(),
-            query.join(", "),
-            endpoint.operation.requirement().to_string(),
-        ]
-    };
-
-    let mut page = INTRODUCTION.to_owned();
+fn the_page_has_every_path() {
+    let mut rows = Vec::new();
     for group in rest::endpoint_groups() {
-        let table = table(["request", "effect", "query", "needs"], group.endpoints.iter().map(row));
-        write!(page, "\n## {}\n\n{table}", group.description).unwrap();
+        let paths = group.endpoints.iter().map(|endpoint| format!("`{}`", endpoint.path.replace("{*", "{")));
+        let paths = Vec::from_iter(paths.collect::<BTreeSet<_>>());
+        rows.push([group.description.to_owned(), paths.join(", ")]);
     }
-    assert_page("rest.md", &page);
+    assert_page("rest.md", &format!("{INTRODUCTION}\n{}", table(["topic", "paths"], rows)));
 }
