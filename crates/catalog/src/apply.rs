@@ -21,6 +21,7 @@ mod routes;
 mod secrets;
 mod tokens;
 mod triggers;
+mod withheld_files;
 
 impl Catalog {
     /// Applies a proposal and returns its outcome. A request id that was applied before returns its first outcome.
@@ -28,8 +29,10 @@ impl Catalog {
         if let Some(first) = self.requests.get(&proposal.request) {
             return first.clone();
         }
+        let routes = self.routes.clone();
         let outcome = match self.execute(proposal) {
             Ok(Effect::Changed(outcome)) => {
+                self.withhold_files(&routes);
                 self.revision = self.revision.next();
                 outcome
             }

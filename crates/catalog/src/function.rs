@@ -32,6 +32,9 @@ pub struct Function {
     pub annotations: Arc<Annotations>,
     /// Schedules and other triggers by name. No other function of the namespace has one with the same name.
     pub triggers: OrdMap<Label, Arc<Trigger>>,
+    /// By a route's path: the last version whose static files there were less public than that path is now. See
+    /// [`Catalog::withholds_file`](crate::Catalog::withholds_file).
+    pub withheld_files: OrdMap<String, VersionNumber>,
 }
 
 impl Function {
@@ -105,6 +108,7 @@ impl Function {
             cap: None,
             annotations: Arc::default(),
             triggers: OrdMap::new(),
+            withheld_files: OrdMap::new(),
         }
     }
 

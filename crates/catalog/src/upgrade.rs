@@ -95,7 +95,9 @@ fn version_of_release(content: &ReleaseContent) -> ClusterVersion {
 /// The first cluster version whose builds drop no field of this spec.
 fn version_of_fields(spec: &FunctionSpec) -> ClusterVersion {
     let is_js = spec.runtime == RuntimeKind::Js;
-    if spec.assets.is_some() || spec.runtime == RuntimeKind::Static {
+    if spec.process.scratch.is_some() {
+        Feature::SafeDefaults.since()
+    } else if spec.assets.is_some() || spec.runtime == RuntimeKind::Static {
         Feature::Assets.since()
     } else if !spec.channels.is_empty() {
         Feature::Channels.since()

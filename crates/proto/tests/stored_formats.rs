@@ -511,6 +511,7 @@ fn programs() -> impl Strategy<Value = ProcessSpec> {
             stop_timeout: has_image.then_some(Duration::ZERO),
             init: freeze,
             container: is_cookie,
+            scratch: freeze.then(|| text(".cache").into_iter().collect()),
             managed: text("python3.12").and_then(|name| name.parse().ok()),
             image: has_image.then(|| Box::new(image)),
             dependencies: has_image.then(|| blob(4)),

@@ -57,6 +57,7 @@ impl From<&Function> for internal::FunctionRow {
             cap: function.cap,
             annotations: (*function.annotations).clone(),
             triggers: function.triggers.iter().map(|(name, trigger)| trigger::row(name, trigger)).collect(),
+            withheld_files: function.withheld_files.iter().map(|(path, last)| (path.clone(), last.0)).collect(),
         }
     }
 }
@@ -83,6 +84,7 @@ impl TryFrom<internal::FunctionRow> for Function {
         function.last_release = ReleaseNumber(row.last_release);
         function.cap = row.cap;
         function.annotations = Arc::new(row.annotations);
+        function.withheld_files.extend(row.withheld_files.into_iter().map(|(path, last)| (path, VersionNumber(last))));
         for row in row.releases {
             let release = Release {
                 version: VersionNumber(row.version),

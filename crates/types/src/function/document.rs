@@ -107,6 +107,10 @@ macro_rules! with_function_settings {
             #[serde(default, skip_serializing_if = "std::ops::Not::not")]
             #[arg(long, requires = "program")]
             container: bool,
+            /// Paths whose files may vanish at any time, such as .cache; . for all. The rest of a package is read-only.
+            #[serde(default, skip_serializing_if = "Vec::is_empty")]
+            #[arg(long, value_name = "PATH", requires = "program")]
+            scratch: Vec<String>,
             /// Environment variables.
             #[serde(default)]
             #[arg(skip)]
@@ -238,6 +242,7 @@ impl FunctionSettings {
             stop_timeout: self.stop_timeout,
             init: self.init.unwrap_or(true),
             container: self.container,
+            scratch: Some(self.scratch).filter(|paths| !paths.is_empty()),
             managed: runtime.managed(),
             image: None,
             dependencies: None,

@@ -16,6 +16,9 @@ const MAX_COMMAND_BYTES: usize = 4 << 10;
 /// Maximum length of names, paths and references, in bytes.
 const MAX_NAME_BYTES: usize = 512;
 
+/// Maximum number of paths in `scratch`.
+const MAX_SCRATCH_PATHS: usize = 32;
+
 /// Maximum time for a start or a stop.
 const MAX_TIMEOUT: Duration = Duration::from_mins(15);
 
@@ -51,6 +54,10 @@ pub struct ProcessSpec {
     pub init: bool,
     /// The program runs as in a container: without the variables of Lambda, and isolated under `onrush dev` too.
     pub container: bool,
+    /// The paths whose files may vanish. The rest of the package is read-only, and may not have a database. `None` for
+    /// versions from before that rule and of the Lambda API, which are not checked.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub scratch: Option<Vec<String>>,
     /// The interpreter that the platform provides.
     pub managed: Option<ManagedRuntime>,
     /// The root file system; none means the node's own programs and libraries.
@@ -106,6 +113,7 @@ impl Default for ProcessSpec {
             stop_timeout: None,
             init: true,
             container: false,
+            scratch: None,
             managed: None,
             image: None,
             dependencies: None,
@@ -152,6 +160,7 @@ impl ProcessSpec {
             (self.stop_timeout.is_some(), "stop-timeout"),
             (!self.init, "init"),
             (self.container, "container"),
+            (self.scratch.is_some(), "scratch"),
             (self.managed.is_some(), "runtime"),
             (self.image.is_some(), "image"),
             (self.dependencies.is_some(), "dependencies"),
@@ -212,6 +221,13 @@ impl ProcessSpec {
         let is_timeout = |time: Duration| !time.is_zero() && time <= MAX_TIMEOUT;
         check(self.start_timeout.is_none_or(is_timeout), "start-timeout", "must be above 0s and at most 15m");
         check(self.stop_timeout.is_none_or(|time| time <= MAX_TIMEOUT), "stop-timeout", "must be at most 15m");
+
+        let scratch = self.scratch.as_deref().unwrap_or_default();
+        check(scratch.len() <= MAX_SCRATCH_PATHS, "scratch", &format!("at most {MAX_SCRATCH_PATHS} paths"));
+        for path in scratch {
+            let why = format!("{path:?}: expected a path such as .cache, or . for all, without .., ~, $, * and \\");
+            check(is_plain_path(path), "scratch", &why);
+        }
         problems
     }
 }
@@ -219,6 +235,15 @@ impl ProcessSpec {
 /// Whether the text is short, not empty, and has only visible ASCII characters.
 fn is_word(text: &str) -> bool {
     (1..=MAX_NAME_BYTES).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic())
+}
+
+/// Whether the text is a path that no shell would expand, and that does not lead upwards.
+fn is_plain_path(text: &str) -> bool {
+    (1..=MAX_NAME_BYTES).contains(&text.len())
+        && text.trim() == text
+        && !text.starts_with('~')
+        && !text.contains(|sign: char| sign.is_control() || "$*\\".contains(sign))
+        && text.split('/').all(|name| name != "..")
 }
 
 #[cfg(test)]
@@ -251,6 +276,8 @@ mod tests {
             (server(|it| it.port = Some(80)), "port"),
             (server(|it| it.user = Some("root".into())), "user"),
             (server(|it| it.init = false), "init"),
+            (server(|it| it.scratch = Some(vec!["a/../..".into()])), "scratch"),
+            (server(|it| it.scratch = Some(vec!["*.db".into()])), "scratch"),
             (server(|it| it.start_timeout = Some(Duration::ZERO)), "start-timeout"),
             (server(|it| it.stop_timeout = Some(2 * MAX_TIMEOUT)), "stop-timeout"),
             (server(|it| it.managed = Some("python".parse().unwrap())), "runtime"),
