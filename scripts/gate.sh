@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # All checks of CI; run by `./x test` after it has installed the tools. A failed step does not stop the later ones.
 # The last line is: N passed, N failed, N skipped. Each test counts, and each step that has none counts as one.
+# Above it are the times of the steps and of the slowest tests.
 #
 # Skips are listed before that line. With CI=true, a skip for a missing tool is a failure; a skip for something that no
 # package provides is not. Checks report skips with scripts/lib/skip.sh, tests with tests/src/skip.rs.
@@ -13,6 +14,8 @@ readonly root target
 
 # shellcheck source=scripts/lib/build.sh
 source "$root/scripts/lib/build.sh"
+# shellcheck source=scripts/lib/steps.sh
+source "$root/scripts/lib/steps.sh"
 # shellcheck source=scripts/lib/tools.sh
 source "$root/scripts/lib/tools.sh"
 
@@ -28,64 +31,8 @@ declare -rA COMMAND_PACKAGES=(
   [systemd-analyze]=systemd
 )
 
-passed=0 failed=0 skipped=0
-failures=() failure_ends=() skips=()
-log=$(mktemp)
-ONRUSH_SKIPS=$(mktemp)
-export ONRUSH_SKIPS
 idle_group=
-trap 'rm -f "$log" "$ONRUSH_SKIPS"; [[ -z $idle_group ]] || kill -- "-$idle_group" 2>/dev/null || true' EXIT
-
-# count PATTERN: sums the numbers before a word, over the summary lines of cargo test and nextest.
-count() {
-  sed -E 's/\x1b\[[0-9;]*m//g' "$log" | grep -aE '^test result:|^ +Summary \[' |
-    grep -oE "[0-9]+ (tests? )?($1)" | awk '{ sum += $1 } END { print sum + 0 }' || true
-}
-
-# list_skips STEP: what the last step has skipped and why, one line for each.
-list_skips() {
-  sort -u "$ONRUSH_SKIPS"
-  sed -nE "s/^skipped: /$1: /p; s/^skipped \(unsupported\): /$1: unsupported: /p" "$log"
-}
-
-# step NAME COMMAND...: runs a command, shows its output and adds its results to the totals.
-step() {
-  local name=$1 started=$SECONDS verdict=passed status=0
-  shift
-  printf '\n==> %s\n' "$name"
-  : >"$ONRUSH_SKIPS"
-  # Not `... || status=$?`: that would switch errexit off inside the step.
-  set +e
-  (set -e; "$@") </dev/null 2>&1 | tee "$log"
-  status=${PIPESTATUS[0]}
-  set -e
-
-  local good bad ignored returned_early
-  good=$(count passed) bad=$(count 'failed|timed out|exec failed') ignored=$(count 'skipped|ignored')
-  # The test runner has counted these tests as passed. A test may have several lines.
-  returned_early=$(sed 's/: .*//' "$ONRUSH_SKIPS" | sort -u | wc -l)
-  good=$((good > returned_early ? good - returned_early : 0)) ignored=$((ignored + returned_early))
-  mapfile -t -O "${#skips[@]}" skips < <(list_skips "$name")
-  if [[ ${CI:-} == true ]] && grep -aq '^skipped: ' "$log"; then
-    echo "a tool is missing, which is a failure in CI"
-    status=1
-  fi
-
-  if ((status != 0)); then
-    verdict=FAILED
-    failures+=("$name")
-    failure_ends+=("==> the end of the failed step $name" "$(tail -n 60 "$log")")
-    # A step may also fail before it runs any test.
-    ((bad > 0)) || bad=1
-  elif grep -aqE '^skipped( \(unsupported\))?: ' "$log"; then
-    verdict=skipped
-    ignored=$((ignored + 1))
-  elif ((good + bad + ignored == 0)) && [[ $name != *tests* ]]; then
-    good=1
-  fi
-  passed=$((passed + good)) failed=$((failed + bad)) skipped=$((skipped + ignored))
-  printf '==> %s: %s in %d s\n' "$name" "$verdict" "$((SECONDS - started))"
-}
+trap 'end_steps; [[ -z $idle_group ]] || kill -- "-$idle_group" 2>/dev/null || true' EXIT
 
 format() {
   local manifest
@@ -126,7 +73,8 @@ install_all_packages() {
 
 run_tests() {
   if cargo nextest --version >/dev/null 2>&1; then
-    cargo nextest run --workspace --locked --no-fail-fast
+    # Most tests wait for most of their time. .config/nextest.toml limits those that compute.
+    cargo nextest run --workspace --locked --no-fail-fast --test-threads "${NEXTEST_TEST_THREADS:-$((2 * $(nproc)))}"
   else
     cargo test --workspace --locked --no-fail-fast --lib --bins --tests
   fi
@@ -138,8 +86,8 @@ fetch_tools() {
   (use_venv python-tools tests/programs/python-tools.txt) || true
 }
 
-# Tests and checks wait for almost half of their time. This fills Cargo's cache for the last steps with only the
-# processor time that they leave. Those steps repeat what fails here, and report it.
+# Fills Cargo's cache for the last steps with only the processor time that tests and checks leave. Those steps repeat
+# what fails here, and report it.
 prepare_when_idle() {
   chrt --idle --pid 0 "$BASHPID" || return 0
   test_image_service --no-run || true
@@ -149,15 +97,16 @@ prepare_when_idle() {
 
 install_all_packages
 step "format" format
-ONRUSH_SKIPS=/dev/null fetch_tools </dev/null >/dev/null 2>&1 &
+fetch_tools </dev/null >/dev/null 2>&1 &
 # Tests start programs of other packages, which have to be built first, with the same features.
 step "build" cargo build --workspace --all-targets --locked
 wait
-step "lints of shell scripts" scripts/lint.sh shell
-step "lints of Python" scripts/lint.sh python
-step "lints of JavaScript and TypeScript" scripts/lint.sh javascript
-step "licenses" tests/checks/licenses.sh
-step "guests match their sources" examples/build.sh --check
+start_step "lints of Python" scripts/lint.sh python
+start_step "lints of JavaScript and TypeScript" scripts/lint.sh javascript
+start_step "lints of shell scripts" scripts/lint.sh shell
+start_step "licenses" tests/checks/licenses.sh
+start_step "guests match their sources" examples/build.sh --check
+wait_for_steps
 step "programs on lambda_runtime and aws-sdk-lambda" build_programs
 step "Debian packages" install_test_tools
 step "Python with awslambdaric, boto3 and compilers" use_venv python tests/programs/python.txt
@@ -173,18 +122,26 @@ prepare_when_idle </dev/null >/dev/null 2>&1 &
 idle_group=$!
 set +m
 step "tests" run_tests
-step "systemd unit" tests/checks/unit.sh
-step "monitoring files" tests/checks/monitoring.sh "$target/debug/onrush"
-step "OpenAPI document" tests/checks/openapi.sh "$target/debug/onrush"
-step "dashboard" tests/checks/dashboard.sh "$target/debug/onrush"
-step "page of the image service" tests/checks/image-service.sh "$target/debug/onrush"
-step "pages of the example tickets" tests/checks/tickets.sh "$target/debug/onrush"
-step "Python client" tests/checks/python-client.sh "$target/debug/onrush"
-step "Node.js client" tests/checks/node-client.sh "$target/debug/onrush"
-step "modules agree with esbuild" tests/checks/modules.sh "$target/debug/onrush"
-step "example receipts" tests/checks/receipts.sh "$target/debug/onrush"
-step "images as in Docker" tests/checks/containers.sh "$target/debug/onrush"
-step "released commands" python3 -B tests/clients/released_commands.py "$target/debug/onrush"
+
+# The nodes of the checks share compiled code with those of the tests (tests/src/shortcuts.rs).
+export ONRUSH_CODE_CACHE
+ONRUSH_CODE_CACHE=$(realpath -m "$target/tmp/compiled-code")
+# The longest first, and the browsers apart.
+start_step "OpenAPI document" tests/checks/openapi.sh "$target/debug/onrush"
+start_step "dashboard" tests/checks/dashboard.sh "$target/debug/onrush"
+start_step "example receipts" tests/checks/receipts.sh "$target/debug/onrush"
+start_step "modules agree with esbuild" tests/checks/modules.sh "$target/debug/onrush"
+start_step "Python client" tests/checks/python-client.sh "$target/debug/onrush"
+start_step "pages of the example tickets" tests/checks/tickets.sh "$target/debug/onrush"
+start_step "released commands" python3 -B tests/clients/released_commands.py "$target/debug/onrush"
+start_step "Node.js client" tests/checks/node-client.sh "$target/debug/onrush"
+start_step "page of the image service" tests/checks/image-service.sh "$target/debug/onrush"
+start_step "systemd unit" tests/checks/unit.sh
+start_step "monitoring files" tests/checks/monitoring.sh "$target/debug/onrush"
+start_step "images as in Docker" tests/checks/containers.sh "$target/debug/onrush"
+wait_for_steps
+unset ONRUSH_CODE_CACHE
+# These need the cores for their bursts.
 step "demo" scripts/demo.sh --once --binary "$target/debug/onrush"
 step "compose check" tests/checks/compose.sh "$target/debug/onrush"
 
@@ -193,13 +150,8 @@ wait
 idle_group=
 step "lints" lint_rust
 step "documentation" document
-step "doc tests" cargo test --workspace --doc --locked --no-fail-fast
-step "unit tests of the image service" test_image_service
+start_step "doc tests" cargo test --workspace --doc --locked --no-fail-fast
+start_step "unit tests of the image service" test_image_service
+wait_for_steps
 
-# Some CI systems keep only the end of a log.
-if ((${#failures[@]})); then printf '\n%s\n' "${failure_ends[@]}"; fi
-printf '\ntotal: %d min %d s\n' "$((SECONDS / 60))" "$((SECONDS % 60))"
-if ((${#skips[@]})); then printf 'skipped: %s\n' "${skips[@]}"; fi
-if ((${#failures[@]})); then printf 'failed: %s\n' "${failures[@]}"; fi
-printf '%d passed, %d failed, %d skipped\n' "$passed" "$failed" "$skipped"
-((failed == 0))
+report_steps

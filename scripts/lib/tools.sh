@@ -15,6 +15,13 @@ use_command() {
   command -v "$1" >/dev/null || skip "no $1 command (Debian: ${*:3})"
 }
 
+# lock_tool FOLDER: waits for other checks that install the same tool. Sets $tool_lock to the descriptor to close.
+lock_tool() {
+  mkdir -p "$(dirname "$1")"
+  exec {tool_lock}>"$1.lock"
+  flock "$tool_lock"
+}
+
 # venv_path NAME REQUIREMENTS: where the virtual environment with these packages is cached.
 venv_path() { echo "$tools_cache/$1/$({ cat "$2"; python3 --version 2>&1 || true; } | sha256sum | cut -c 1-16)"; }
 
@@ -23,13 +30,15 @@ use_venv() {
   python3 -c 'import ensurepip, venv' 2>/dev/null || (need_packages "to install Python packages" python3-venv) || true
   python3 -c 'import ensurepip, venv' 2>/dev/null || skip "no python3 with venv (Debian: python3-venv)"
   venv=$(venv_path "$1" "$2")
-  if [[ -f $venv/complete ]]; then return; fi
-
-  # Not built elsewhere and moved: installed scripts contain the path.
-  rm -rf "$venv"
-  python3 -m venv "$venv"
-  "$venv/bin/python" -m pip install --quiet -r "$2" || skip "the packages of $2 are not available"
-  touch "$venv/complete"
+  lock_tool "$venv"
+  if [[ ! -f $venv/complete ]]; then
+    # Not built elsewhere and moved: installed scripts contain the path.
+    rm -rf "$venv"
+    python3 -m venv "$venv"
+    "$venv/bin/python" -m pip install --quiet -r "$2" || skip "the packages of $2 are not available"
+    touch "$venv/complete"
+  fi
+  exec {tool_lock}>&-
 }
 
 # use_conda NAME PACKAGE...: sets $conda to an environment with these packages of conda-forge.
@@ -38,10 +47,14 @@ use_conda() {
   if [[ -f $conda/complete ]]; then return; fi
 
   command -v micromamba >/dev/null || skip_unsupported "no micromamba command to install ${*:2} from conda-forge"
-  rm -rf "$conda"
-  micromamba create --quiet --yes --prefix "$conda" --override-channels --channel conda-forge "${@:2}" ||
-    skip "${*:2} could not be installed from conda-forge"
-  touch "$conda/complete"
+  lock_tool "$conda"
+  if [[ ! -f $conda/complete ]]; then
+    rm -rf "$conda"
+    micromamba create --quiet --yes --prefix "$conda" --override-channels --channel conda-forge "${@:2}" ||
+      skip "${*:2} could not be installed from conda-forge"
+    touch "$conda/complete"
+  fi
+  exec {tool_lock}>&-
 }
 
 # use_browser REQUIREMENTS: installs Chromium and sets $venv to its driver.

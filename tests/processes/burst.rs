@@ -162,7 +162,7 @@ async fn an_invalid_filter_is_refused_with_its_position() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_busy_function_is_recompiled_while_it_serves() {
-    let cluster = Cluster::start_with(EXE, 1, "[tune.wasm]\nquick = \"0s\"\ntier-up = \"1ms\"\n").await;
+    let cluster = Cluster::start_compiling(EXE, 1, "[tune.wasm]\nquick = \"0s\"\ntier-up = \"1ms\"\n").await;
     cluster.deploy(0, "work", "work", &[]).await;
     let compiled = cluster.members[0].dir().join("compiled");
     wait::until("the second compilation", TIMEOUT, async || {

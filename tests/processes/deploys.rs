@@ -100,7 +100,7 @@ fn assert_none_failed(calls: &[Ended]) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deploy_disturbs_no_call() {
-    let cluster = Cluster::start(EXE, 3).await;
+    let cluster = Cluster::start_compiling(EXE, 3, "").await;
     let image = guests::component("image");
     let deploy = async |number: u8| {
         let file = changed(&image, cluster.root(), number).display().to_string();

@@ -146,7 +146,8 @@ async fn a_joining_node_gets_calls_and_a_drained_one_does_not() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_graceful_shutdown_loses_no_call() {
-    let mut cluster = Cluster::start(EXE, 3).await;
+    // With the default `drain-notice`.
+    let mut cluster = Cluster::start_with(EXE, 3, "[tune.node]\n").await;
     cluster.deploy(0, "hello", "hello", &[]).await;
     // Clients use the other gateways, which forward calls to the stopping node until it has drained.
     let urls: Vec<_> = [1, 2].map(|node| format!("{}/function/hello", cluster.members[node].gateway())).to_vec();

@@ -10,6 +10,7 @@ use serde_json::Value;
 use crate::{
     ports::Port,
     process::{self, NodeProcess, Output},
+    shortcuts::{CODE_CACHE_VARIABLE, with_quick_stop},
     wait,
 };
 
@@ -158,6 +159,7 @@ pub struct Cluster {
     pub members: Vec<Member>,
     /// An HTTP client for tests.
     pub http: reqwest::Client,
+    shares_code: bool,
     exe: PathBuf,
     seeds: Vec<String>,
     root: tempfile::TempDir,
@@ -182,17 +184,28 @@ impl Cluster {
         cluster
     }
 
-    /// The same, without starting the nodes.
+    /// The same, for tests of compilation: no node takes compiled code from other nodes of tests.
+    ///
+    /// # Panics
+    /// If one takes too long.
+    pub async fn start_compiling(exe: &str, count: usize, settings: &str) -> Self {
+        let mut cluster = Self::new(exe, count, settings);
+        cluster.shares_code = false;
+        cluster.start_all().await;
+        cluster
+    }
+
+    /// Like [`start_with`](Self::start_with), without starting the nodes.
     ///
     /// # Panics
     /// If files cannot be written.
     pub fn new(exe: &str, count: usize, settings: &str) -> Self {
         let root = tempfile::tempdir().expect("a directory");
-        std::fs::write(root.path().join("onrush-node.toml"), settings).expect("a settings file");
+        std::fs::write(root.path().join("onrush-node.toml"), with_quick_stop(settings)).expect("a settings file");
         let members: Vec<_> = (1..=count).map(|i| Member::new(&format!("n{i}"), root.path())).collect();
         let seeds = members.iter().map(Member::peer).collect();
         let http = reqwest::Client::builder().timeout(TIMEOUT).build().expect("a client");
-        Self { members, http, exe: exe.into(), seeds, root }
+        Self { members, http, shares_code: true, exe: exe.into(), seeds, root }
     }
 
     /// Starts the nodes that do not run, and waits until every node sees that all are ready.
@@ -231,7 +244,9 @@ impl Cluster {
     pub fn launch(&mut self, index: usize) {
         let member = &mut self.members[index];
         let exe = member.exe.as_ref().unwrap_or(&self.exe);
-        let process = NodeProcess::start(exe, &member.arguments(&self.seeds), &member.log_path());
+        let variables = if self.shares_code { Vec::new() } else { vec![(CODE_CACHE_VARIABLE, Path::new(""))] };
+        let arguments = member.arguments(&self.seeds);
+        let process = NodeProcess::start_with_environment(exe, &arguments, &variables, &member.log_path());
         member.process = Some(process);
     }
 

@@ -13,6 +13,7 @@ pub mod postgres; // a real server
 pub mod private; // nodes and clients with credentials
 pub mod process; // `onrush` commands and node processes
 pub mod serve_process; // `onrush serve` and `wasmtime serve`
+pub mod shortcuts; // shared compiled code and quick stops, only for tests
 pub mod skip; // tests that cannot run on this machine
 pub mod stores; // key-value stores while nodes die
 pub mod wait; // polls conditions, with a time limit

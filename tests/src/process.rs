@@ -7,7 +7,10 @@ use tokio::{
     process::{ChildStdout, Command},
 };
 
-use crate::logged_process::{LoggedProcess, read_status_bytes};
+use crate::{
+    logged_process::{LoggedProcess, read_status_bytes},
+    shortcuts::{CODE_CACHE_VARIABLE, code_cache},
+};
 
 /// The result of a command.
 #[derive(Debug)]
@@ -78,6 +81,7 @@ impl NodeProcess {
     /// If it cannot be started.
     pub fn start_with_environment(exe: &Path, arguments: &[String], variables: &[(&str, &Path)], log: &Path) -> Self {
         let mut command = Command::new(exe);
+        command.env(CODE_CACHE_VARIABLE, code_cache().unwrap_or_default());
         command.arg("start").args(arguments).envs(variables.iter().copied());
         let (process, stdout) = LoggedProcess::start_piped(&mut command, log).expect("a running node");
         Self { process, lines: BufReader::new(stdout).lines() }

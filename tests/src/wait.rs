@@ -2,9 +2,14 @@
 
 use std::time::Duration;
 
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
+
+use crate::shortcuts::is_test;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// In tests, the interval grows to this. Most polls start a command, so that waiting would otherwise fill a core.
+const MAX_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Polls until `condition` returns a value. Returns the value, and how long it took.
 ///
@@ -15,16 +20,16 @@ where
     F: AsyncFnMut() -> Result<T, String>,
 {
     let started = Instant::now();
-    let mut ticks = tokio::time::interval(POLL_INTERVAL);
-    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let max_interval = if is_test() { MAX_POLL_INTERVAL } else { POLL_INTERVAL };
     let mut last_error = String::from("the condition was never polled");
     while started.elapsed() < limit {
-        ticks.tick().await;
+        let next_poll = Instant::now() + (started.elapsed() / 4).clamp(POLL_INTERVAL, max_interval);
         match tokio::time::timeout(limit.saturating_sub(started.elapsed()), condition()).await {
             Ok(Ok(value)) => return (value, started.elapsed()),
             Ok(Err(error)) => last_error = error,
             Err(_) => last_error = format!("{last_error}; the last poll did not end"),
         }
+        sleep_until(next_poll).await;
     }
     panic!("waited {limit:?} for {what}: {last_error}");
 }

@@ -12,6 +12,11 @@ pub(crate) fn code_cache_folder() -> Option<PathBuf> {
     Some(find_user_folder("XDG_CACHE_HOME", ".cache")?.join("onrush/compiled"))
 }
 
+/// Where the nodes of `start` share compiled code. Tests set it, because they start hundreds on one machine.
+pub(crate) fn shared_code_folder() -> Option<PathBuf> {
+    read_absolute_path("ONRUSH_CODE_CACHE")
+}
+
 fn read_absolute_path(variable: &str) -> Option<PathBuf> {
     env::var_os(variable).map(PathBuf::from).filter(|path| path.is_absolute())
 }
