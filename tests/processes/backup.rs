@@ -55,7 +55,7 @@ async fn a_backup_over_rest_can_be_restored() {
     let api = original.members[0].api();
     let stored = original.http.put(format!("{api}/v1/objects/files/a")).body("content").send().await.unwrap();
     assert!(stored.status().is_success());
-    let backup = original.http.post(format!("{api}/v1/backup?objects")).send().await.unwrap();
+    let backup = original.http.post(format!("{api}/v1/backup")).send().await.unwrap();
     let file = original.root().join("backup.onrush");
     fs::write(&file, backup.bytes().await.unwrap()).unwrap();
     assert!(original.onrush(0, &["audit"]).await.success().contains("POST /v1/backup"));
@@ -192,11 +192,11 @@ async fn damaged_objects_fail_a_backup_and_a_restore_unless_they_are_skipped() {
     damage(&original.members[0].dir().join("objects").join(&digest[..2]).join(&digest), "the content");
 
     let file = original.root().join("backup");
-    let without = original.onrush(0, &["backup", text(&file)]).await;
+    let without = original.onrush(0, &["backup", text(&file), "--no-objects"]).await;
     assert!(without.code == 0 && without.stderr.contains("not in the backup: 3 objects"), "{without:?}");
-    let failed = original.onrush(0, &["backup", text(&file), "--objects"]).await;
+    let failed = original.onrush(0, &["backup", text(&file)]).await;
     assert!(failed.code == 1 && failed.stderr.contains("damaged-on-disk"), "{failed:?}");
-    let partial = read_json(&original, &["backup", text(&file), "--objects", "--skip-unreadable"]).await;
+    let partial = read_json(&original, &["backup", text(&file), "--skip-unreadable"]).await;
     assert_eq!(partial["unreadable"], json!([r#"object "damaged-on-disk" of store photos.default"#]));
 
     damage(&file, &content("damaged-in-backup"));
@@ -223,7 +223,7 @@ async fn damaged_objects_fail_a_backup_and_a_restore_unless_they_are_skipped() {
 async fn a_truncated_backup_is_refused_even_if_it_ends_with_an_older_backup() {
     let original = Cluster::start(EXE, 1).await;
     let [older, file] = ["older", "backup"].map(|name| original.root().join(name));
-    original.onrush(0, &["backup", text(&older)]).await.success();
+    original.onrush(0, &["backup", text(&older), "--no-objects"]).await.success();
     original.onrush(0, &["object", "put", "older", text(&older)]).await.success();
     original.onrush(0, &["backup", text(&file), "--objects"]).await.success();
 

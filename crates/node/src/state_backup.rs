@@ -142,7 +142,7 @@ impl BackupSource for StateBackup {
             key_id: shared_keys.map(|keys| keys.current().id().to_string()),
             has_calls: true,
             has_s3,
-            coverage: match (options.with_objects, has_s3) {
+            coverage: match (options.with_objects.unwrap_or(!has_s3), has_s3) {
                 (true, _) => ObjectCoverage::Content,
                 (false, true) => ObjectCoverage::Names,
                 (false, false) => ObjectCoverage::Nothing,

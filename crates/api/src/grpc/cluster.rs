@@ -17,6 +17,10 @@ fn changed(outcome: Result<Revision, ApiError>) -> Result<Response<ChangeReply>,
     Ok(Response::new(ChangeReply { revision: outcome?.0 }))
 }
 
+fn wants_objects(request: BackupRequest) -> Option<bool> {
+    (request.objects || request.no_objects).then_some(request.objects)
+}
+
 fn backup_pieces(chunks: BackupStream) -> Response<ReplyStream<BackupPiece>> {
     let pieces = chunks.map(|chunk| match chunk {
         Ok((file, data)) => Ok(BackupPiece { file, data }),
@@ -77,14 +81,14 @@ impl Cluster for GrpcService {
     type BackupStream = ReplyStream<BackupPiece>;
 
     async fn backup(&self, request: Request<BackupRequest>) -> Result<Response<Self::BackupStream>, Status> {
-        let options = BackupOptions { with_objects: request.into_inner().objects, skips_unreadable: false };
+        let options = BackupOptions { with_objects: wants_objects(request.into_inner()), skips_unreadable: false };
         Ok(backup_pieces(self.0.backup(options).await?))
     }
 
     type BackupReadableStream = ReplyStream<BackupPiece>;
 
     async fn backup_readable(&self, request: Request<BackupRequest>) -> Result<Response<Self::BackupStream>, Status> {
-        let options = BackupOptions { with_objects: request.into_inner().objects, skips_unreadable: true };
+        let options = BackupOptions { with_objects: wants_objects(request.into_inner()), skips_unreadable: true };
         Ok(backup_pieces(self.0.backup(options).await?))
     }
 

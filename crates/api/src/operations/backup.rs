@@ -22,8 +22,8 @@ pub type BackupStream = BoxStream<'static, Result<(String, Bytes), StoreError>>;
 /// What a client wants in its backup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct BackupOptions {
-    /// The content of all objects.
-    pub with_objects: bool,
+    /// The content of all objects. By default it is included unless it is in an S3 service.
+    pub with_objects: Option<bool>,
     /// Objects and code that cannot be read are listed, and do not fail the backup.
     pub skips_unreadable: bool,
 }

@@ -31,12 +31,16 @@ endpoints! {
 #[serde(default, deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 struct BackupQuery {
-    /// Includes the content of all objects.
-    #[serde(deserialize_with = "parse_flag")]
-    objects: bool,
+    /// Whether to include the content of objects. Default: unless it is in an S3 service.
+    #[serde(deserialize_with = "parse_optional_flag")]
+    objects: Option<bool>,
     /// Omits objects and code without an intact copy, and lists them in the archive's `manifest.json`.
     #[serde(deserialize_with = "parse_flag")]
     skip_unreadable: bool,
+}
+
+fn parse_optional_flag<'de, D: serde::Deserializer<'de>>(value: D) -> Result<Option<bool>, D::Error> {
+    parse_flag(value).map(Some)
 }
 
 /// Returns a backup, as a file for `onrush restore`.

@@ -11,19 +11,22 @@ use super::{ClientArgs, OutputArgs};
 Examples:
   onrush backup monday.onrush
   onrush backup \"$(date +%F).onrush\" --token @admin-token
-  onrush backup all.onrush --objects
+  onrush backup small.onrush --no-objects
   onrush backup - | gzip > monday.onrush.gz
 
-The backup is a zip file with all functions and their code, routes, the keys of all stores, asynchronous calls, \
-workflows and their runs, and encrypted secrets. Protect it like the cluster itself. It does not contain the cluster's \
-key: to be able to restore the values of secrets, and to keep signed URLs valid, also keep a copy of a node's \
-trust.json, in a different place.")]
+The backup is a zip file with all functions and their code, routes, the keys of all stores, objects, asynchronous \
+calls, workflows and their runs, and encrypted secrets. Protect it like the cluster itself. It does not contain the \
+cluster's key: to be able to restore the values of secrets, and to keep signed URLs valid, also keep a copy of a \
+node's trust.json, in a different place.")]
 pub(crate) struct BackupArgs {
     /// The file to write, or - for standard output; an existing file is replaced once the backup is complete
     pub(crate) file: PathBuf,
-    /// Include the content of objects, which may be much larger than everything else
+    /// Include the content of objects even if it is in an S3 service
     #[arg(long)]
     pub(crate) objects: bool,
+    /// Leave out the content of objects, which may be much larger than everything else
+    #[arg(long, conflicts_with = "objects")]
+    pub(crate) no_objects: bool,
     /// Leave out and list objects and code that no node can read, instead of failing
     #[arg(long)]
     pub(crate) skip_unreadable: bool,

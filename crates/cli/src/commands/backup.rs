@@ -35,14 +35,14 @@ pub(super) async fn run(context: &CommandContext, args: &BackupArgs) -> Result<(
     if is_stdout && io::stdout().is_terminal() {
         return Err(CliError::Usage("a backup is binary data: redirect standard output, or name a file".to_owned()));
     }
-    let request = BackupRequest { objects: args.objects };
+    let request = BackupRequest { objects: args.objects, no_objects: args.no_objects };
     let mut cluster = context.connect().await?.cluster();
     let pieces =
         if args.skip_unreadable { cluster.backup_readable(request).await? } else { cluster.backup(request).await? };
 
     let name = if is_stdout { "standard output".to_owned() } else { args.file.display().to_string() };
-    let download =
-        Download { pieces: pieces.into_inner(), name: &name, progress: ProgressReporter::new(context.format) };
+    let progress = ProgressReporter::new(context.format);
+    let download = Download { pieces: pieces.into_inner(), name: &name, needs_objects: !args.no_objects, progress };
     let summary = if is_stdout {
         download.write_stream(io::stdout().as_fd().try_clone_to_owned().map(File::from)).await?
     } else if fs::metadata(&args.file).is_ok_and(|found| !found.is_file()) {
@@ -69,6 +69,7 @@ struct Download<'a> {
     pieces: Streaming<BackupPiece>,
     /// Where it is written, for messages.
     name: &'a str,
+    needs_objects: bool,
     progress: ProgressReporter,
 }
 
@@ -103,7 +104,14 @@ impl Download<'_> {
             }
             archive.append(&piece.data).map_err(|error| self.failed(error))?;
         }
-        archive.finish().map_err(|error| self.failed(error))
+        let summary = archive.finish().map_err(|error| self.failed(error))?;
+
+        let lacks_objects = |found: &BackupManifest| found.coverage == ObjectCoverage::Nothing && found.objects > 0;
+        if self.needs_objects && summary.manifest.as_ref().is_some_and(lacks_objects) {
+            let why = "the node runs the previous release, which has left out the objects: add --objects";
+            return Err(CliError::bad_request(why.to_owned()));
+        }
+        Ok(summary)
     }
 }
 

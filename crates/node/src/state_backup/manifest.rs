@@ -50,10 +50,10 @@ impl BackupManifest {
         let objects = self.objects;
         match self.coverage {
             ObjectCoverage::Nothing if self.created_ms == 0 => {
-                omissions.push("objects, if the cluster had any; `onrush backup --objects` includes them".to_owned());
+                omissions.push("objects, if the cluster had any".to_owned());
             }
             ObjectCoverage::Nothing if objects > 0 => {
-                omissions.push(format!("{objects} objects; `onrush backup --objects` includes them"));
+                omissions.push(format!("{objects} objects; a backup without --no-objects includes them"));
             }
             ObjectCoverage::Names if objects > 0 => omissions.push(format!(
                 "the content of {objects} objects, which is in the S3 bucket until they are deleted or replaced. A \
