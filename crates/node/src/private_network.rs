@@ -5,7 +5,7 @@ use std::{fs, io, sync::Arc};
 use anyhow::{Context as _, bail};
 use onrush_catalog_raft::DataDir;
 use onrush_seams::{TokioNetwork, WallClock};
-use onrush_trust::{PrivateNetwork, Token};
+use onrush_trust::{KeyStorage, PrivateNetwork, Token};
 use onrush_types::decode_text;
 
 use crate::Settings;
@@ -21,8 +21,15 @@ pub(crate) fn open_private_network(
         None if !has_identity && !settings.insecure => read_token_file(dir)?,
         token => token,
     };
-    let network =
-        PrivateNetwork::open_with_clock(dir.path(), Arc::new(TokioNetwork), clock, has_identity, token.as_deref())?;
+    let storage = if settings.roles.ephemeral { KeyStorage::Memory } else { KeyStorage::Disk };
+    let network = PrivateNetwork::open_with_clock(
+        dir.path(),
+        Arc::new(TokioNetwork),
+        clock,
+        has_identity,
+        token.as_deref(),
+        storage,
+    )?;
     network.set_authority_scope(settings.authority_scope.clone());
     match (settings.insecure, network.is_member()) {
         (true, true) => bail!(

@@ -298,6 +298,11 @@ impl RunningNode {
             warn!("catalog did not stop in time: the disk is slow or hangs");
         }
         supervisor.stop_all().await;
+        if self.base.settings.roles.ephemeral
+            && let Err(error) = crate::ephemeral::prepare_directory(&self.base.dir, true)
+        {
+            warn!(%error, "the catalog stays on the disk until the next start");
+        }
         Ok(handed_over?)
     }
 

@@ -44,7 +44,7 @@ pub use self::{
     gateway_certificate::GatewayCertificate,
     host_certificates::HostCertificates,
     join::{IssuedIdentity, JoinCredentials, bind_request_id, is_bound_to},
-    network::{BootstrapTokens, CertificateRenewal, PrivateNetwork},
+    network::{BootstrapTokens, CertificateRenewal, KeyStorage, PrivateNetwork},
     oidc::{ClaimRule, OidcConfig, OidcIssuer},
     optional_tls::{OptionalTlsConnection, OptionalTlsListener},
     secret::Secret,

@@ -67,14 +67,16 @@ impl MemberKeys {
         Ok(Some(keys))
     }
 
-    /// Writes the file, and the authority's certificate into `ca.pem` beside it, for clients that verify a server by a
-    /// file.
     pub(crate) fn write(&self, file: &Path) -> Result<(), TrustError> {
         let text = serde_json::to_vec_pretty(self).map_err(TrustError::at("the node's keys"))?;
-        write_private_file(file, &text)?;
+        write_private_file(file, &text)
+    }
+
+    /// Writes the authority's certificate into `ca.pem`, for clients that verify a server by a file.
+    pub(crate) fn write_authority(&self, dir: &Path) -> Result<(), TrustError> {
         let lines: Vec<_> = self.authority.as_bytes().chunks(64).map(String::from_utf8_lossy).collect();
         let pem = format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", lines.join("\n"));
-        write_private_file(&file.with_file_name("ca.pem"), pem.as_bytes())
+        write_private_file(&dir.join("ca.pem"), pem.as_bytes())
     }
 }
 

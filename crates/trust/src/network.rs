@@ -39,6 +39,7 @@ pub struct PrivateNetwork {
     /// Decides whether certificates have expired and datagrams are recent.
     clock: Arc<dyn WallClock>,
     dir: PathBuf,
+    key_storage: KeyStorage,
     join_token: Option<Token>,
     join_key: JoinKey,
     /// For the authority that this node creates if it forms a cluster.
@@ -48,6 +49,15 @@ pub struct PrivateNetwork {
     update: Mutex<()>,
     peers: Arc<ConnectedNodes>,
     expected_node: watch::Sender<Option<NodeId>>,
+}
+
+/// Where a node keeps its private key and the cluster's shared keys.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum KeyStorage {
+    /// In its data directory.
+    Disk,
+    /// Only in this process, for a node that joins anew at each start.
+    Memory,
 }
 
 /// The node's keys, if it belongs to a cluster, and the TLS configurations that follow from them.
@@ -103,7 +113,7 @@ impl PrivateNetwork {
     /// The files in the data directory that belong to one membership.
     pub const MEMBER_FILES: [&str; 2] = [KEYS_FILE, crate::join::KEY_FILE];
 
-    /// As [`open_with_clock`](Self::open_with_clock), with the system clock.
+    /// As [`open_with_clock`](Self::open_with_clock), with the system clock and keys on the disk.
     ///
     /// # Errors
     /// The text is not a join token, or stored keys are unreadable.
@@ -113,7 +123,7 @@ impl PrivateNetwork {
         has_identity: bool,
         join_token: Option<&str>,
     ) -> Result<Arc<Self>, TrustError> {
-        Self::open_with_clock(dir, inner, Arc::new(SystemClock), has_identity, join_token)
+        Self::open_with_clock(dir, inner, Arc::new(SystemClock), has_identity, join_token, KeyStorage::Disk)
     }
 
     /// Opens the network of the node with this data directory. `has_identity` says whether the directory holds a
@@ -127,6 +137,7 @@ impl PrivateNetwork {
         clock: Arc<dyn WallClock>,
         has_identity: bool,
         join_token: Option<&str>,
+        key_storage: KeyStorage,
     ) -> Result<Arc<Self>, TrustError> {
         let join_token = join_token.map(|text| Token::parse(text, TokenKind::Join)).transpose();
         let join_token = join_token.map_err(TrustError::at("--join-token"))?;
@@ -150,6 +161,7 @@ impl PrivateNetwork {
             inner,
             clock,
             dir: dir.to_owned(),
+            key_storage,
             join_token,
             join_key,
             authority_scope: Mutex::default(),
@@ -222,12 +234,15 @@ impl PrivateNetwork {
         self.peers.get(address)
     }
 
-    /// Writes the keys to disk and uses them for new connections.
+    /// Stores the keys and uses them for new connections.
     fn store_keys(&self, keys: MemberKeys) -> Result<(), TrustError> {
         let authority = keys.fingerprint();
         // Fails if a key and its certificate do not match, before anything is written.
         let membership = Membership::member(keys.clone(), Some(authority), &self.clock)?;
-        keys.write(&self.dir.join(KEYS_FILE))?;
+        if self.key_storage == KeyStorage::Disk {
+            keys.write(&self.dir.join(KEYS_FILE))?;
+        }
+        keys.write_authority(&self.dir)?;
         self.membership.store(Arc::new(membership));
         Ok(())
     }

@@ -182,8 +182,8 @@ async fn an_ephemeral_node_returns_after_a_silence_but_not_after_its_removal() {
     start(&mut worker, &seeds, Some(&token));
     worker.running().ready(TIMEOUT).await;
     all_alive(&first, &admin, 2).await;
-    let keys: Value = serde_json::from_slice(&std::fs::read(worker.dir().join("trust.json")).unwrap()).unwrap();
-    assert!(keys["authority_key"].is_null() && keys["certificate"].is_string());
+    let has_no_key = ["trust.json", "newcomer.pem"].iter().all(|file| !worker.dir().join(file).exists());
+    assert!(has_no_key && worker.dir().join("raft").is_dir());
     onrush(&worker, &admin, &["token", "create", "by-worker", "--allow", "shop:read"]).await.success();
 
     let id = id_of(&first, &admin, "w1").await.unwrap();
@@ -197,6 +197,7 @@ async fn an_ephemeral_node_returns_after_a_silence_but_not_after_its_removal() {
 
     onrush(&first, &admin, &["node", "remove", "w1"]).await.success();
     assert_eq!(worker.running().ended(TIMEOUT).await, 1);
+    assert!(!worker.dir().join("raft").exists(), "it leaves no catalog");
     assert_refused(&mut worker, &seeds, &token, "an operator has removed it").await;
 
     first.kill().await;

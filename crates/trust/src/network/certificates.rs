@@ -39,7 +39,9 @@ impl PrivateNetwork {
     /// The key cannot be written.
     pub fn join_credentials(&self) -> Result<Option<JoinCredentials>, TrustError> {
         let Some(token) = &self.join_token else { return Ok(None) };
-        self.join_key.store(&self.dir)?;
+        if self.key_storage == super::KeyStorage::Disk {
+            self.join_key.store(&self.dir)?;
+        }
         let public_key = self.join_key.public_key.clone();
         Ok(Some(JoinCredentials { token: token.name.clone(), secret: token.secret.clone(), public_key }))
     }

@@ -208,8 +208,15 @@ impl WallClock for FixedClock {
 
 /// The network of a member whose time of the cluster is `now_ms`.
 fn reopen_at(dir: &TempDir, now_ms: u64) -> Arc<PrivateNetwork> {
-    PrivateNetwork::open_with_clock(dir.path(), Arc::new(TokioNetwork), Arc::new(FixedClock(now_ms)), true, None)
-        .unwrap()
+    PrivateNetwork::open_with_clock(
+        dir.path(),
+        Arc::new(TokioNetwork),
+        Arc::new(FixedClock(now_ms)),
+        true,
+        None,
+        KeyStorage::Disk,
+    )
+    .unwrap()
 }
 
 #[tokio::test]
