@@ -329,15 +329,18 @@ function toJson(value) {
 }
 
 /**
- * Refuses what `JSON.stringify` would turn into `{}`, such as a promise, a map or a blob.
- * @param {string} _key
+ * Refuses what `JSON.stringify` would turn into `null` or `{}`, such as `NaN`, a promise, a map or a blob.
+ * @this {Record<string, unknown>}
+ * @param {string} key
  * @param {unknown} value
  */
-function checkHasJson(_key, value) {
+function checkHasJson(key, value) {
+  if (typeof value === "number" && !Number.isFinite(value)) throw new TypeError(`invalid value: ${value} has no JSON`);
+  if (value === null && this[key] instanceof Date) throw new TypeError("invalid value: an invalid date has no JSON");
   if (typeof value !== "object" || value === null) return value;
   const kind = Object.prototype.toString.call(value).slice("[object ".length, -1);
   if (kind === "Object" || kind === "Array") return value;
-  throw new TypeError(`invalid parameter: a ${kind} has no JSON; await or convert it`);
+  throw new TypeError(`invalid value: a ${kind} has no JSON; await or convert it`);
 }
 
 /**
@@ -531,7 +534,7 @@ function send(method, url, { query = {}, headers = {}, body }) {
     [ArrayBuffer, Blob, ReadableStream].some((type) => body instanceof type);
   if (!isRaw && !sent.has("content-type")) sent.set("content-type", "application/json");
 
-  const content = /** @type {BodyInit | undefined} */ (isRaw ? body : JSON.stringify(body));
+  const content = /** @type {BodyInit | undefined} */ (isRaw ? body : JSON.stringify(body, checkHasJson));
   // `fetch` requires `duplex` for a stream.
   const options = { method, headers: sent, body: content, duplex: "half" };
   return fetch(pairs.length ? `${url}?${pairs.join("&")}` : url, { ...options, redirect: "manual" });

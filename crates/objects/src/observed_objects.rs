@@ -11,7 +11,7 @@ use onrush_invoke::Body;
 use onrush_kv::{Consistency, Key, KeyRange, StoreError};
 use onrush_seams::WallClock;
 use onrush_store_api::{NewObject, ObjectInfo, ObjectName, ObjectPage, ObjectStore, Preconditions, UrlKey};
-use onrush_types::{Code, CodedError, ObjectChange, StoreName, TriggerSource};
+use onrush_types::{Code, CodedError, ObjectChange, ObjectsSpec, StoreName, TriggerSource};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::{sync::watch, time::sleep};
@@ -22,6 +22,9 @@ const RECOVERY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// How old they are then. Before that, the node that made them is probably still at work.
 const LEFT_BEHIND_MS: u64 = 30_000;
+
+/// Where the bindings of scripts keep the parts of multipart uploads (`crates/js/library/runtime/env/r2-list.js`).
+const UPLOADS_FOLDER: &str = ".multipart/";
 
 /// An object store whose changes start the functions that have triggers for them.
 #[derive(Clone)]
@@ -54,6 +57,11 @@ enum ChangeOutcome<'a> {
 
 type AnnouncedTriggers = Vec<(EventSink, Announcement)>;
 
+/// The parts of multipart uploads start only a trigger whose prefix names their folder.
+fn is_observed(trigger: &ObjectsSpec, key: &str, change: ObjectChange) -> bool {
+    trigger.matches(key, change) && (!key.starts_with(UPLOADS_FOLDER) || trigger.prefix.starts_with(UPLOADS_FOLDER))
+}
+
 impl ObservedObjects {
     /// Observes the changes that are made through the returned value.
     pub fn new(
@@ -69,7 +77,7 @@ impl ObservedObjects {
     fn find_triggers(&self, name: &ObjectName, change: ObjectChange) -> Vec<EventSink> {
         let is_wanted = |source: &TriggerSource| match source {
             TriggerSource::Objects(objects) => {
-                objects.store == name.store.name && objects.matches(name.key.as_str(), change)
+                objects.store == name.store.name && is_observed(objects, name.key.as_str(), change)
             }
             TriggerSource::Schedule(_) | TriggerSource::Webhook(_) | TriggerSource::Nats(_) => false,
         };
@@ -365,6 +373,16 @@ mod tests {
         assert!(bench.observed.put(&name("in/a"), photo()).await.is_err());
         assert_eq!(bench.objects.head(&name("in/a"), Consistency::Fresh).await, Ok(None));
         bench.observed.put(&name("out/a"), photo()).await.unwrap();
+    }
+
+    #[test]
+    fn the_parts_of_multipart_uploads_start_only_triggers_that_ask_for_them() {
+        let observes = |prefix: &str, key| {
+            let trigger = ObjectsSpec { store: "files".parse().unwrap(), prefix: prefix.to_owned(), on: Vec::new() };
+            is_observed(&trigger, key, ObjectChange::Put)
+        };
+        assert!(observes("", "a") && observes("", "a/.multipart/1") && observes(".multipart/", ".multipart/id/1"));
+        assert!(!observes("", ".multipart/id/1") && !observes(".", ".multipart/id/upload"));
     }
 
     #[tokio::test]

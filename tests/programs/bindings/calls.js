@@ -54,7 +54,10 @@ export const callTests = ({ PEER: peer, ORDER: order, DOOMED: doomed }) => ({
     equal(await peer.send(1, { idempotencyKey: "once", delaySeconds: 3600 }), { id });
     await fails(() => peer.send(1, { delaySeconds: 1e7 }), "at most 14 days");
     await fails(() => peer.send(1, invalid({ contentType: "v8" })), "invalid contentType");
+    const lossy = [undefined, new Set([1]), new Map(), Number.NaN, new Date(Number.NaN), new Uint8Array(1), () => 1];
+    for (const value of lossy) await fails(() => peer.send([{ a: [value] }]), "JSON cannot express");
     await fails(() => peer.send(undefined), "JSON cannot express");
+    await fails(() => peer.sendBatch([{ body: 1 }, { body: { ids: new Set([1]) } }]), 'Set (in "ids")');
   },
 
   async "a run waits for its event, and returns its output"() {

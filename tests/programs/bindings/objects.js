@@ -144,6 +144,7 @@ export const objectTests = ({ MY_DATA_BUCKET: bucket }) => ({
       equal([await bucket.head("joined"), names.some((name) => name.startsWith(".multipart"))], [null, false]);
     }
 
+    await fails(() => upload.complete([]), "at least one");
     await fails(() => upload.complete([replaced]), "part 2 was not uploaded");
     await fails(() => upload.complete([parts[0], parts[0]]), "part 10");
     await fails(() => upload.uploadPart(0, "a"), "invalid partNumber");

@@ -1,13 +1,12 @@
 // Evaluates the program before the snapshot, as far as its result is the same for every call.
 //
 // The steps are the modules in their order, and then the requests of `warm-up`. If one asks for the time, randomness, a
-// secret or I/O, the attempt is discarded, and the following attempts leave that step out. Each call evaluates the
-// modules that were left out.
+// secret or I/O, the attempt is discarded, and the following attempts leave that step out. Each call evaluates such
+// a module and all modules after it, which may depend on its side effects.
 
 import { host } from "../host.js";
 import { modules, openArtifact } from "./bundle.js";
 import { deferHandlers, prepareCalls, useHandlers } from "./call.js";
-import { hasSideEffects, listGlobals, withImporters } from "./deferral.js";
 import { cyclesLastOrder, evaluationOrder } from "./module-order.js";
 import { compileModules } from "./modules.js";
 import { buildRouters, watchRouters } from "./routers.js";
@@ -34,7 +33,6 @@ import { runWarmUp } from "./warm-up.js";
  * @property {number[]} omitted The steps that have ended earlier attempts.
  * @property {number} end The first step from which on all are left out.
  * @property {boolean} isLastChance Whether the next attempt must succeed.
- * @property {boolean} mayReorder Early bundles rely on all modules running in their order.
  */
 
 /** One less than `MAX_ATTEMPTS` in `onrush-wasm`. */
@@ -92,7 +90,6 @@ function planAttempt({ entry, standardOrder = false }, requests, hints) {
     omitted: hints.map(toStep),
     end: Math.min(...hints.filter((hint) => hint % 2 === 1).map(toStep)),
     isLastChance: hints.length + 1 >= MAX_DISCARDED_ATTEMPTS,
-    mayReorder: standardOrder,
   };
 }
 
@@ -101,13 +98,10 @@ function planAttempt({ entry, standardOrder = false }, requests, hints) {
  * @returns {Obstacle | undefined}
  */
 function evaluateModules(attempt) {
-  const { entry, order, omitted, end } = attempt;
-  const steps = order.slice(0, end);
-  const deferred = withImporters(steps.filter((_, step) => omitted.includes(step)));
+  const { entry, order, end } = attempt;
   if (isEntryDeferred(attempt)) deferHandlers(entry);
 
-  for (const [step, name] of steps.entries()) {
-    if (step >= Math.min(...omitted) && deferred.has(name)) continue;
+  for (const step of order.slice(0, end).keys()) {
     const obstacle = evaluateStep(attempt, step);
     if (obstacle) return obstacle;
   }
@@ -115,8 +109,8 @@ function evaluateModules(attempt) {
 }
 
 /** @param {Attempt} attempt */
-function isEntryDeferred({ order, omitted }) {
-  return omitted.some((step) => step < order.length);
+function isEntryDeferred({ order, end }) {
+  return end < order.length;
 }
 
 /**
@@ -125,27 +119,16 @@ function isEntryDeferred({ order, omitted }) {
  * @returns {Obstacle | undefined}
  */
 function evaluateStep(attempt, step) {
-  const { entry, order, omitted } = attempt;
+  const { entry, order } = attempt;
   const name = order[step];
-  const globals = listGlobals();
-  let namespace;
-  try {
-    namespace = evaluateModule(name, name === entry);
-  } catch (error) {
-    const first = Math.min(...omitted);
-    if (first > step) throw error;
-    const warning = `${name} fails unless earlier modules have run, so each call evaluates all after ${order[first]}`;
-    return { step: first, blocksRest: true, warning };
-  }
-
+  const namespace = evaluateModule(name, name === entry);
   const taint = host.taint();
   if (!taint) {
     if (namespace && name === entry) buildRouters(namespace);
     return undefined;
   }
-  const isIsolated = attempt.mayReorder && !attempt.isLastChance && namespace && !hasSideEffects(namespace, globals);
-  if (namespace && omitted.length === 0) checkModules(order.slice(step + 1), entry);
-  return { step, blocksRest: !isIsolated, warning: describeDeferral(attempt, name, taint, !isIsolated) };
+  if (namespace) checkModules(order.slice(step + 1), entry);
+  return { step, blocksRest: true, warning: describeDeferral(attempt, name, taint) };
 }
 
 /**
@@ -188,11 +171,10 @@ function evaluateModule(name, isEntry) {
  * @param {Attempt} attempt
  * @param {string} name
  * @param {Taint} taint
- * @param {boolean} blocksRest
  */
-function describeDeferral({ entry, requests, omitted }, name, taint, blocksRest) {
-  const others = name === entry ? "" : `, with the modules ${blocksRest ? "after it" : "that import it"}`;
-  const loss = requests.length > 0 && omitted.length === 0 ? ", and `warm-up` has no effect" : "";
+function describeDeferral({ entry, requests }, name, taint) {
+  const others = name === entry ? "" : ", with the modules after it";
+  const loss = requests.length > 0 ? ", and `warm-up` has no effect" : "";
   return (
     `${name} ${ACTIONS[taint]} at its top level, so each call evaluates it again${others}${loss}. ` +
     "Calls are faster if that happens inside the handler"

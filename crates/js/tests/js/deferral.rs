@@ -17,10 +17,8 @@ async fn evaluated_in_call(first: &str, others: &[(&str, &str)]) -> String {
     fixture.log.text()[at_deploy..].replace(".js\n", " ").trim_end().to_owned()
 }
 
-const CLOCK: &str = "export const start = Date.now();";
-
 #[tokio::test]
-async fn a_module_defers_only_itself_and_its_importers() {
+async fn all_modules_after_one_that_needs_a_call_keep_their_order() {
     let others = [
         ("pure.js", "export const a = 1;"),
         ("importer.js", "import './pure.js'; export { start } from './first.js';"),
@@ -28,7 +26,8 @@ async fn a_module_defers_only_itself_and_its_importers() {
         ("random.js", "exports.seed = Math.random();"),
         ("last.js", "import './pure.js';"),
     ];
-    assert_eq!(evaluated_in_call(CLOCK, &others).await, "first importer requirer random");
+    let evaluated = evaluated_in_call("export const start = Date.now();", &others).await;
+    assert_eq!(evaluated, "first pure importer requirer random last");
 }
 
 #[tokio::test]
@@ -47,10 +46,15 @@ async fn modules_stay_behind_one_whose_side_effects_they_may_need() {
 }
 
 #[tokio::test]
-async fn after_many_such_modules_all_later_ones_are_deferred() {
-    let names: Vec<_> = (0..8).map(|number| format!("{number}.js")).collect();
-    let mut others: Vec<_> = names.iter().map(|name| (name.as_str(), CLOCK)).collect();
-    others.insert(2, ("early.js", "export const a = 1;"));
-    others.push(("late.js", "export const a = 1;"));
-    assert_eq!(evaluated_in_call(CLOCK, &others).await, "first 0 1 2 3 4 5 6 7 late");
+async fn a_later_module_sees_the_secret_that_an_earlier_one_has_put_into_shared_settings() {
+    let mut fixture = JsFixture::new();
+    fixture.spec.secrets = ["password".to_owned()].into();
+    fixture.secret = "a-password";
+    fixture.write("settings.js", "export const settings = { password: null };");
+    let import = "import { settings } from './settings.js';";
+    fixture.write("load.js", &format!("{import} settings.password = process.env.PASSWORD; export const mode = 1;"));
+    fixture.write("guard.js", &format!("{import} export const {{ password }} = settings;"));
+    let entry = "import './load.js'; import { password } from './guard.js';
+                 export default () => new Response(String(password));";
+    assert_eq!(fixture.deploy(entry).await.text("/").await, "a-password");
 }

@@ -3,7 +3,7 @@
 import { host } from "../../host.js";
 import { concatenate } from "../../web/blob/bytes.js";
 import { Headers, Request, Response } from "../../web/fetch.js";
-import { encodeSegment, isBytes, readOptions } from "./input.js";
+import { encodeSegment, isBytes, readOptions, stringifyExactly } from "./input.js";
 import { expectText, sendForText } from "./small-request.js";
 
 /** @typedef {string | number | null} Path A channel below the listed name; null or "" for that name itself. */
@@ -106,9 +106,7 @@ function channelPath(name, path) {
 /** @param {unknown} value */
 function toText(value) {
   if (isBytes(value)) throw new TypeError("invalid value: events are text, so encode bytes, for example as base64");
-  const text = typeof value === "string" ? value : JSON.stringify(value);
-  if (text === undefined) throw new TypeError(`invalid value: JSON cannot express ${typeof value}`);
-  return text;
+  return typeof value === "string" ? value : stringifyExactly(value);
 }
 
 /** @param {unknown} message */

@@ -97,9 +97,44 @@ export function isBytes(value) {
  * @returns {import("./platform.js").RequestParts}
  */
 export function encodeJson(value) {
-  const body = JSON.stringify(value);
-  if (body === undefined) throw new TypeError(`invalid value: JSON cannot express ${typeof value}`);
-  return { headers: { "content-type": "application/json" }, body };
+  return { headers: { "content-type": "application/json" }, body: stringifyExactly(value) };
+}
+
+/**
+ * Refuses what `JSON.stringify` would drop, or turn into `null` or `{}`. Only a property may be `undefined`.
+ * @param {unknown} value
+ * @returns {string}
+ */
+export function stringifyExactly(value) {
+  if (value === undefined) throw inexpressible("undefined", "");
+  return JSON.stringify(value, checkExpressible);
+}
+
+/**
+ * @this {Record<string, unknown>}
+ * @param {string} key
+ * @param {unknown} value The result of `toJSON`, if there is such a method.
+ */
+function checkExpressible(key, value) {
+  const type = typeof value;
+  if (type === "string" || type === "boolean" || Number.isFinite(value)) return value;
+  if (type === "number") throw inexpressible(String(value), key);
+  if (value === null && this[key] instanceof Date) throw inexpressible("an invalid date", key);
+  if (value === null || (value === undefined && key !== "" && !Array.isArray(this))) return value;
+  if (type !== "object") throw inexpressible(type, key);
+
+  const kind = Object.prototype.toString.call(value).slice("[object ".length, -1);
+  if (kind === "Object" || kind === "Array") return value;
+  throw inexpressible(kind, key);
+}
+
+/**
+ * @param {string} what
+ * @param {string} key
+ */
+function inexpressible(what, key) {
+  const place = key === "" ? "" : ` (in ${JSON.stringify(key)})`;
+  return new TypeError(`invalid value: JSON cannot express ${what}${place}; convert it to plain objects, arrays or text`);
 }
 
 /**

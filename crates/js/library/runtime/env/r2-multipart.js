@@ -71,6 +71,9 @@ export class R2MultipartUpload {
 
   /** @param {UploadedPart[]} parts */
   async complete(parts) {
+    if (!Array.isArray(parts) || parts.length === 0) {
+      throw new TypeError("invalid parts: expected a list with at least one result of uploadPart");
+    }
     const { httpMetadata, customMetadata } = await this.#readDescription();
     const stored = await this.#listObjects();
     const sorted = parts.toSorted((first, second) => first.partNumber - second.partNumber);
