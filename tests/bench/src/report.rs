@@ -1,12 +1,12 @@
 //! Writes saved results as Markdown, between two markers of a page. The text around the markers stays.
 //!
-//! The page has figures and methods. Verdicts, large tables, the versions of peers and the machine's load are only
-//! printed after a run.
+//! The page has one line for each row. Tables, methods, the versions of peers and the machine's load are only printed
+//! after a run.
 
 use anyhow::{Context as _, ensure};
 
 use crate::{
-    claim::ClaimVerdict,
+    claim::{Claim, ClaimVerdict},
     number_format::format_number,
     results::{RowResult, SavedResult},
     rows::ALL_ROWS,
@@ -15,26 +15,33 @@ use crate::{
 const BEGIN: &str = "<!-- bench:rows -->";
 const END: &str = "<!-- /bench:rows -->";
 
-/// The page shows the claims of a row in place of a table with more cells.
-const MAX_PAGE_CELLS: usize = 24;
-
 /// Returns the page with these results between its markers. Rows without results are left out.
 pub(crate) fn update_page(page: &str, results: &[SavedResult]) -> anyhow::Result<String> {
     let missing = || format!("the page needs the lines `{BEGIN}` and `{END}`: the results go between them");
     let (before, rest) = page.split_once(BEGIN).with_context(missing)?;
     let (_, after) = rest.split_once(END).with_context(missing)?;
 
-    let mut text = describe_build(results)?;
+    let mut text = describe_build(results)? + "\n";
+    add_head(&mut text, &["row", "workload", "measured"]);
     for row in ALL_ROWS {
-        if let Some(saved) = results.iter().find(|saved| saved.row == row.name) {
-            let table = &saved.result.table;
-            text += &format_section(saved, table.head.len() * table.lines.len() <= MAX_PAGE_CELLS);
-        }
+        let Some(saved) = results.iter().find(|saved| saved.row == row.name) else { continue };
+        let name = format!("`{}`{}", row.name, if saved.quick { " (quick)" } else { "" });
+        let claims: Vec<_> = saved.result.claims.iter().map(format_claim).collect();
+        let measured = if claims.is_empty() { saved.result.notes.join(" ") } else { claims.join("; ") };
+        add_line(&mut text, &[&name, row.title, &measured]);
     }
-    Ok(format!("{before}{BEGIN}\n\n{text}{END}{after}"))
+    Ok(format!("{before}{BEGIN}\n\n{text}\n{END}{after}"))
 }
 
-/// Names the version and the machine. Fails unless all results are of one build on one processor.
+fn format_claim(claim: &Claim) -> String {
+    let figure = format!("{}: {}", claim.name, with_unit(claim.value, &claim.unit));
+    if claim.verdict() == ClaimVerdict::ThresholdMissed {
+        return format!("{figure}, which **misses** {}", with_unit(claim.threshold, &claim.unit));
+    }
+    figure
+}
+
+/// Names the commit and the machine. Fails unless all results are of one build on one processor.
 fn describe_build(results: &[SavedResult]) -> anyhow::Result<String> {
     let first = results.first().context("there are no results: run `./x bench all` first")?;
     let facts = &first.facts;
@@ -47,8 +54,7 @@ fn describe_build(results: &[SavedResult]) -> anyhow::Result<String> {
         );
     }
 
-    let version = facts.build().split(' ').nth(1).unwrap_or_default();
-    Ok(wrap(&format!("Measured with Onrush {version} and Linux {} on an {}.", facts.kernel, facts.processor)))
+    Ok(wrap(&format!("Measured with {} and Linux {} on an {}.", facts.build(), facts.kernel, facts.processor)))
 }
 
 fn with_unit(value: f64, unit: &str) -> String {
@@ -58,7 +64,7 @@ fn with_unit(value: f64, unit: &str) -> String {
 
 /// Formats the result of a run that has just ended, with its verdicts.
 pub(crate) fn format_run(saved: &SavedResult) -> String {
-    let mut text = format_section(saved, true);
+    let mut text = format_section(saved);
     let facts = &saved.facts;
     text += &wrap(&format!(
         "Commit {}, {} cores ({}), Linux {}; {}. Others used {} % of the machine (load average at the end {}).",
@@ -83,11 +89,11 @@ pub(crate) fn format_run(saved: &SavedResult) -> String {
 }
 
 /// Formats the result of one row: its table or its claims, and its method.
-fn format_section(saved: &SavedResult, shows_table: bool) -> String {
+fn format_section(saved: &SavedResult) -> String {
     let RowResult { claims, table, notes } = &saved.result;
     let title = ALL_ROWS.iter().find(|row| row.name == saved.row).map_or("", |row| row.title);
     let mut text = format!("\n### {}\n\n{}\n", saved.row, wrap(&format!("{title}.")));
-    if shows_table && !table.lines.is_empty() {
+    if !table.lines.is_empty() {
         add_head(&mut text, &as_strs(&table.head));
         for cells in &table.lines {
             add_line(&mut text, &as_strs(cells));
@@ -141,10 +147,7 @@ fn add_line(text: &mut String, cells: &[&str]) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        claim::{Claim, Goals},
-        machine_facts::MachineFacts,
-    };
+    use crate::{claim::Goals, machine_facts::MachineFacts};
 
     fn saved_result() -> SavedResult {
         let facts = MachineFacts {
@@ -168,9 +171,18 @@ mod tests {
         let updated = update_page(&page, &[saved_result()]).unwrap();
         assert!(updated.starts_with("intro\n") && updated.ends_with("\noutro\n"), "{updated}");
         assert!(!updated.contains("STALE"), "{updated}");
-        assert!(updated.contains("Measured with Onrush 1 and Linux 6 on an AMD EPYC.\n"), "{updated}");
-        assert!(updated.contains("- rate: 2.51 x\n\n(`--quick`)\n"), "{updated}");
+        assert!(
+            updated.contains("with onrush 1 (commit abc, cluster version 9) and Linux 6 on an AMD EPYC.\n"),
+            "{updated}"
+        );
+        assert!(updated.contains("` (quick) | ") && updated.contains("| rate: 2.51 x |\n"), "{updated}");
         assert_eq!(update_page(&updated, &[saved_result()]).unwrap(), updated, "a second update changes nothing");
+    }
+
+    #[test]
+    fn the_page_names_a_missed_threshold() {
+        let claim = Claim::at_least("rate", "x", Goals { threshold: 2.0, target: 3.5 }, 1.25);
+        assert_eq!(format_claim(&claim), "rate: 1.25 x, which **misses** 2 x");
     }
 
     #[test]
