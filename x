@@ -40,7 +40,7 @@ help() {
   bench handlers ONRUSH --packages FOLDER [HANDLER...] [--beside FILE]
                     the processor time of typical scripts, beside Deno; the folder has their libraries (--help)
   sim [OPTIONS]     simulate load balancing over 1,000 nodes, compare it with queueing theory and other policies, and
-                    write tables and plots into docs/internals/simulation
+                    write tables and plots into target/simulation
                     (takes minutes; --effort 10 is a quick version)
   fmt | lint        format the code; check format and lints, also of Python, shell, JavaScript and TypeScript
   guests [NAME...]  build the example functions and the guests of tests into their folders "prebuilt"
@@ -170,7 +170,7 @@ bench() {
 
 sim() {
   setup_host
-  exec nice -n 10 cargo run -p onrush-balancer-sim -- all --out docs/internals/simulation "$@"
+  exec nice -n 10 cargo run -p onrush-balancer-sim -- all --out "$target/simulation" "$@"
 }
 
 fuzz() {

@@ -27,7 +27,7 @@ enum SimCommand {
 #[derive(Args)]
 struct SimOptions {
     /// Directory for tables (Markdown) and plots (SVG).
-    #[arg(long, default_value = "docs/internals/simulation")]
+    #[arg(long, default_value = "target/simulation")]
     out: PathBuf,
     /// Seed of the first run; each further run takes the next.
     #[arg(long, default_value_t = 1)]
