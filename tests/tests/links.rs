@@ -1,4 +1,4 @@
-//! All relative links of the README, the guide for contributors and the manual lead to a file, and to a heading of it.
+//! All relative links of the manual and of the pages in the root lead to a file, and to a heading of it.
 
 use std::{
     collections::BTreeSet,
@@ -103,7 +103,7 @@ fn collect_pages(folder: &Path, pages: &mut Vec<PathBuf>) {
 #[test]
 fn all_relative_links_and_anchors_exist() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
-    let mut pages = vec![root.join("README.md"), root.join("CONTRIBUTING.md")];
+    let mut pages = vec![root.join("README.md"), root.join("CHANGELOG.md"), root.join("CONTRIBUTING.md")];
     collect_pages(&root.join("docs"), &mut pages);
     pages.sort();
 
