@@ -120,6 +120,8 @@ impl MessageStream {
 pub(crate) struct Connection {
     stream: MessageStream,
     pub(crate) backend: Arc<Backend>,
+    /// Through a pooler, each request may get another session. These statements reset it first.
+    pooler_reset: &'static [&'static str],
     /// The server may still be running a request.
     is_running: bool,
     pub(crate) opened_at: Instant,

@@ -57,10 +57,12 @@ pub struct Databases {
     runtime: Handle,
     members: Mutex<Arc<Members>>,
     /// By name and secret: the migrations of a release that changes the secret go to the new server.
-    entries: Mutex<BTreeMap<(DatabaseName, Label), Arc<DatabaseEntry>>>,
+    entries: Mutex<Entries>,
     /// The definitions of the releases that this node is preparing.
     uncommitted: Mutex<Vec<Weak<Database>>>,
 }
+
+type Entries = BTreeMap<(DatabaseName, Label), Arc<DatabaseEntry>>;
 
 /// A database that this node has had a request for.
 struct DatabaseEntry {
@@ -143,9 +145,16 @@ impl Databases {
         self.entry(database).pool.execute(caller, Arc::new(request), deadline).await
     }
 
+    /// Whether the URLs of two databases lead to the same tables.
+    pub fn has_same_tables(&self, first: &Database, second: &Database) -> bool {
+        let (Ok(first), Ok(second)) = (self.read_url(first), self.read_url(second)) else { return false };
+        (first.host, first.port, first.database, first.options)
+            == (second.host, second.port, second.database, second.options)
+    }
+
     /// This node's pool.
     pub fn report(&self, database: &Database) -> PoolStatus {
-        self.entries.lock().get(&entry_key(database)).map(|entry| entry.pool.status()).unwrap_or_default()
+        self.find_entry(&self.entries.lock(), database).map(|entry| entry.pool.status()).unwrap_or_default()
     }
 
     /// The connections for which a drain of this node waits.

@@ -30,6 +30,8 @@ const FIELD_NAMES: [(u8, &str); 17] = [
     (b'R', "routine"),
 ];
 
+pub(crate) const FAILED_STATEMENT: &str = "statement";
+
 /// An error can quote a value of any size.
 const MAX_FIELD_BYTES: usize = 8 << 10;
 
@@ -80,6 +82,11 @@ impl SqlError {
     /// PostgreSQL's code, such as `23505`.
     pub fn sqlstate(&self) -> Option<&str> {
         self.field("code")
+    }
+
+    /// For a [session](crate::SqlRequest::session), the index of the statement that has failed.
+    pub fn failed_statement(&self) -> Option<usize> {
+        self.field(FAILED_STATEMENT)?.parse().ok()
     }
 
     /// A field of PostgreSQL's error, such as `detail`.

@@ -59,7 +59,7 @@ pub struct Transaction {
 /// All that runs on one connection between two resets of its session.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SqlRequest {
-    /// Exactly one, unless there is a `transaction`.
+    /// Exactly one, unless there is a `transaction` or it is a [session](Self::session).
     pub statements: Vec<Statement>,
     /// With it, the results are a list.
     pub transaction: Option<Transaction>,
@@ -80,9 +80,24 @@ impl SqlRequest {
     }
 
     /// A transaction that ends with a script. The script is sent only if all statements have succeeded.
-    pub fn migration(statements: Vec<Statement>, script: String) -> Self {
-        let transaction = Transaction { begin: "BEGIN".to_owned(), script: Some(script) };
-        Self { statements, transaction: Some(transaction), raw_text: false }
+    pub fn migration(begin: String, statements: Vec<Statement>, script: String) -> Self {
+        Self { statements, transaction: Some(Transaction { begin, script: Some(script) }), raw_text: false }
+    }
+
+    /// Statements that start and end their transactions themselves, in one session. What follows the last `COMMIT` is
+    /// committed too. The results are not JSON, and an error tells [where it occurred](SqlError::failed_statement).
+    pub fn session(statements: Vec<Statement>) -> Self {
+        Self { statements, transaction: None, raw_text: false }
+    }
+
+    pub(crate) const fn is_session(&self) -> bool {
+        self.transaction.is_none() && self.statements.len() > 1
+    }
+
+    /// Whether its transaction stays open while the server waits for this node.
+    pub(crate) fn has_round_trips(&self) -> bool {
+        let has_list = |statement: &Statement| statement.parameters.iter().any(Parameter::is_list);
+        self.script().is_some() || (self.transaction.is_some() && self.statements.iter().any(has_list))
     }
 
     /// Asks for all values as text.
@@ -126,7 +141,7 @@ impl SqlRequest {
             let message = format!("a statement may have {MAX_PARAMETERS} parameters: pass many values as one array");
             return Err(SqlError::new(Code::TooLarge, message));
         }
-        if self.statements.iter().any(|statement| controls_transaction(&statement.text)) {
+        if !self.is_session() && self.statements.iter().any(|statement| controls_transaction(&statement.text)) {
             return Err(SqlError::bad_request(
                 "a statement cannot start or end a transaction, because no connection is held between requests: send \
                  all its statements in one request, with transaction([...]) or `queries`",

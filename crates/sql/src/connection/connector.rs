@@ -17,14 +17,27 @@ use tokio::{
 use tokio_rustls::TlsConnector;
 use tracing::debug;
 
-use super::{Connection, MessageStream, Socket, authentication::authenticate};
+use super::{Connection, MessageStream, Socket, authentication::authenticate, exchange::RESET};
 use crate::{
     SqlError,
     server_url::{ServerUrl, TlsMode},
 };
 
-/// Makes the server end a statement within a second after its node has died, even one that waits for a lock.
-const CLIENT_CHECK: (&str, &str) = ("client_connection_check_interval", "1000");
+/// Make the server end a session, and so release its locks, within a second after its node has died, and within ten
+/// seconds after the node's machine has vanished.
+const CLIENT_CHECKS: [(&str, &str); 5] = [
+    ("client_connection_check_interval", "1000"),
+    ("tcp_user_timeout", "10000"),
+    ("tcp_keepalives_idle", "5"),
+    ("tcp_keepalives_interval", "1"),
+    ("tcp_keepalives_count", "5"),
+];
+
+/// PgBouncer's code for a setting that it does not pass on.
+const PROTOCOL_VIOLATION: &str = "08P01";
+
+/// A reset also undoes the encoding that the pooler has set for this client.
+const RESET_AND_SET_ENCODING: [&str; 4] = [RESET, "BEGIN", "SET client_encoding = 'UTF8'", "COMMIT"];
 
 const CANCEL_TIMEOUT: Duration = Duration::from_secs(1);
 const CANCEL_INTERVAL: Duration = Duration::from_millis(250);
@@ -59,10 +72,17 @@ impl Connector {
 
     pub(crate) async fn connect(&self, server: &Arc<ServerUrl>) -> Result<Connection, SqlError> {
         let connect = async {
-            match self.start_session(server, Some(CLIENT_CHECK)).await {
-                // Poolers, and servers before version 14, refuse the setting.
-                Err(error) if error.message.contains(CLIENT_CHECK.0) => self.start_session(server, None).await,
-                outcome => outcome,
+            let is_in_url = |name: &str| server.options.as_ref().is_some_and(|options| options.contains(name));
+            let mut settings: Vec<_> = CLIENT_CHECKS.into_iter().filter(|(name, _)| !is_in_url(name)).collect();
+            let mut is_pooler = false;
+            loop {
+                let error = match self.start_session(server, &settings, is_pooler).await {
+                    Err(error) if settings.iter().any(|(name, _)| error.message.contains(name)) => error,
+                    outcome => return outcome,
+                };
+                // Poolers refuse all of them, and servers before version 14 some.
+                is_pooler = error.sqlstate() == Some(PROTOCOL_VIOLATION);
+                settings.retain(|(name, _)| !is_pooler && !error.message.contains(name));
             }
         };
         let too_slow = |_| SqlError::unavailable(format!("no answer within {:?}", server.connect_timeout));
@@ -72,7 +92,8 @@ impl Connector {
     async fn start_session(
         &self,
         server: &Arc<ServerUrl>,
-        setting: Option<(&str, &str)>,
+        settings: &[(&str, &str)],
+        is_pooler: bool,
     ) -> Result<Connection, SqlError> {
         let Transport { socket, address, certificate } = self.open_transport(&server.host, server).await?;
         let mut stream = MessageStream::new(socket);
@@ -83,24 +104,42 @@ impl Connector {
             ("client_encoding", "UTF8"),
         ];
         let options = server.options.as_deref().map(|options| ("options", options));
-        frontend::startup_message(parameters.into_iter().chain(options).chain(setting), &mut stream.outgoing)?;
+        let parameters = parameters.into_iter().chain(options).chain(settings.iter().copied());
+        frontend::startup_message(parameters, &mut stream.outgoing)?;
         authenticate(&mut stream, server, certificate.as_ref()).await?;
 
         let mut backend =
             Backend { connector: self.clone(), server: Arc::clone(server), address, process_id: 0, secret_key: 0 };
+        let mut is_utf8 = true;
         loop {
             match stream.receive().await? {
                 Message::BackendKeyData(key) => {
                     backend.process_id = key.process_id();
                     backend.secret_key = key.secret_key();
                 }
+                Message::ParameterStatus(status) if status.name()? == "server_encoding" => {
+                    is_utf8 = status.value()? == "UTF8";
+                }
                 Message::ErrorResponse(body) => return Err(SqlError::from_server(&body)),
                 Message::ReadyForQuery(_) => break,
                 _ => {}
             }
         }
+
+        let pooler_reset: &[&str] = match is_pooler || !is_own_process(&mut stream, backend.process_id).await? {
+            false => &[],
+            true if is_utf8 => &[RESET],
+            true => &RESET_AND_SET_ENCODING,
+        };
         let now = Instant::now();
-        Ok(Connection { stream, backend: Arc::new(backend), is_running: false, opened_at: now, used_at: now })
+        Ok(Connection {
+            stream,
+            backend: Arc::new(backend),
+            pooler_reset,
+            is_running: false,
+            opened_at: now,
+            used_at: now,
+        })
     }
 
     async fn open_transport(&self, host: &str, server: &ServerUrl) -> Result<Transport, SqlError> {
@@ -126,6 +165,19 @@ impl Connector {
         let tls = self.tls.connect(name, tcp).await.map_err(describe_tls_error)?;
         let certificate = tls.get_ref().1.peer_certificates().and_then(|chain| chain.first()).cloned();
         Ok(Transport { socket: Box::new(tls), address, certificate })
+    }
+}
+
+/// A pooler makes up the process id that it gives to its client.
+async fn is_own_process(stream: &mut MessageStream, process_id: i32) -> io::Result<bool> {
+    frontend::query(&format!("select where pg_catalog.pg_backend_pid() = {process_id}::bigint"), &mut stream.outgoing)?;
+    let mut is_own = false;
+    loop {
+        match stream.receive().await? {
+            Message::DataRow(_) => is_own = true,
+            Message::ReadyForQuery(_) => return Ok(is_own),
+            _ => {}
+        }
     }
 }
 

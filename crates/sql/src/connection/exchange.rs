@@ -11,12 +11,18 @@ use postgres_protocol::message::{backend::Message, frontend};
 use tokio::time::Instant;
 
 use super::{Connection, MessageStream};
-use crate::{MAX_BYTES, Parameter, SqlError, SqlRequest, Statement, parameter::ListFormat, result_json::ResultWriter};
+use crate::{
+    MAX_BYTES, Parameter, SqlError, SqlRequest, Statement, error::FAILED_STATEMENT, parameter::ListFormat,
+    result_json::ResultWriter,
+};
 
 /// The status of a session outside of a transaction.
 const IDLE: u8 = b'I';
 
-const RESET: &str = "DISCARD ALL";
+pub(super) const RESET: &str = "DISCARD ALL";
+
+/// Releases the locks of a transaction whose node has vanished between two round trips, also behind a pooler.
+const IDLE_LIMIT: &str = "SET LOCAL idle_in_transaction_session_timeout = '10s'";
 
 /// What the server has answered so far. It outlives [`Self::run`], which may be interrupted at any point.
 pub(crate) struct Exchange<'a> {
@@ -25,8 +31,12 @@ pub(crate) struct Exchange<'a> {
     /// The first error. After it, the server skips the rest of the pipeline.
     error: Option<SqlError>,
     has_answered: bool,
-    /// The statements of the pipeline that the server has finished, including `BEGIN`.
+    /// The statements of the pipeline that the server has finished, including the leading ones.
     finished: usize,
+    /// The statements that precede the request's own, such as `BEGIN`.
+    leading: usize,
+    /// The value of `finished` at which the request is committed. The reset follows.
+    commit_at: usize,
     is_committed: bool,
     is_reset: bool,
 }
@@ -34,13 +44,23 @@ pub(crate) struct Exchange<'a> {
 impl<'a> Exchange<'a> {
     pub(crate) fn new(request: &'a SqlRequest) -> Self {
         let results = ResultWriter::new(request);
-        Self { request, results, error: None, has_answered: false, finished: 0, is_committed: false, is_reset: false }
+        Self {
+            request,
+            results,
+            error: None,
+            has_answered: false,
+            finished: 0,
+            leading: 0,
+            commit_at: usize::MAX,
+            is_committed: false,
+            is_reset: false,
+        }
     }
 
     /// Returns whether the session is as new.
     pub(crate) async fn run(&mut self, connection: &mut Connection) -> bool {
         connection.is_running = true;
-        let status = match self.run_request(&mut connection.stream).await {
+        let status = match self.run_request(&mut connection.stream, connection.pooler_reset).await {
             Ok(status) => status,
             Err(error) => {
                 self.error.get_or_insert(error);
@@ -48,7 +68,7 @@ impl<'a> Exchange<'a> {
             }
         };
 
-        let is_reset = self.is_reset || reset(&mut connection.stream, status).await.is_ok();
+        let is_reset = self.is_reset || reset(&mut connection.stream, status).await.unwrap_or(false);
         connection.is_running = false;
         connection.used_at = Instant::now();
         connection.stream.shrink_buffers();
@@ -65,33 +85,67 @@ impl<'a> Exchange<'a> {
     }
 
     /// Returns the status of the session.
-    async fn run_request(&mut self, stream: &mut MessageStream) -> Result<u8, SqlError> {
+    async fn run_request(&mut self, stream: &mut MessageStream, pooler_reset: &[&str]) -> Result<u8, SqlError> {
+        let request = self.request;
+        let begin = request.transaction.as_ref().map(|transaction| transaction.begin.as_str());
+        for command in pooler_reset.iter().copied().chain(begin).chain(request.has_round_trips().then_some(IDLE_LIMIT))
+        {
+            write_command(command, &mut stream.outgoing)?;
+            self.leading += 1;
+        }
         self.write_statements(stream).await?;
-        if self.error.is_none() {
-            write_end(self.request, &mut stream.outgoing)?;
-        }
-        frontend::sync(&mut stream.outgoing);
-        let status = self.read_until_ready(stream).await?;
-        let Some(script) = self.request.script().filter(|_| self.error.is_none()) else { return Ok(status) };
+        let mut written = self.leading + request.statements.len();
 
-        // Not in the pipeline, which takes only single statements.
-        frontend::query(script, &mut stream.outgoing)?;
-        let status = self.read_until_ready(stream).await?;
-        if self.error.is_some() {
-            return Ok(status);
+        if let Some(script) = request.script() {
+            let mut status = self.synchronize(stream).await?;
+            if self.error.is_none() {
+                // Not in the pipeline, which takes only single statements.
+                frontend::query(script, &mut stream.outgoing)?;
+                status = self.read_until_ready(stream).await?;
+            }
+            if self.error.is_some() {
+                return Ok(status);
+            }
+            written = self.finished;
         }
-        frontend::query("COMMIT", &mut stream.outgoing)?;
-        let status = self.read_until_ready(stream).await?;
-        self.is_committed = self.error.is_none();
+        if self.error.is_none() {
+            self.write_end(written, &mut stream.outgoing)?;
+        }
+        if pooler_reset.is_empty() || begin.is_some() {
+            return self.synchronize(stream).await;
+        }
+
+        // After an error outside of a transaction, a pooler gives the session away, unless a reset is under way.
+        frontend::sync(&mut stream.outgoing);
+        write_command(RESET, &mut stream.outgoing)?;
+        self.synchronize(stream).await?;
+        let (status, is_reset) = read_reset(stream).await.map_err(describe_read_error)?;
+        self.is_reset = is_reset;
         Ok(status)
+    }
+
+    /// The commit and the reset, after this many statements.
+    fn write_end(&mut self, written: usize, buffer: &mut BytesMut) -> io::Result<()> {
+        self.commit_at = written + 1;
+        if self.request.transaction.is_none() {
+            // The reset must follow a COMMIT. This takes over the statement's implicit transaction; before the
+            // statement, it would forbid VACUUM and the like.
+            write_command("BEGIN", buffer)?;
+            self.commit_at += 1;
+        }
+        write_command("COMMIT", buffer)?;
+        write_command(RESET, buffer)
+    }
+
+    /// Ends a part of the pipeline. Returns the status of the session.
+    async fn synchronize(&mut self, stream: &mut MessageStream) -> Result<u8, SqlError> {
+        frontend::sync(&mut stream.outgoing);
+        self.read_until_ready(stream).await
     }
 
     /// Stops at the first error that it learns of.
     async fn write_statements(&mut self, stream: &mut MessageStream) -> Result<(), SqlError> {
         let request = self.request;
-        if let Some(transaction) = &request.transaction {
-            write_command(&transaction.begin, &mut stream.outgoing)?;
-        }
         for statement in &request.statements {
             let mut formats = Vec::new();
             if statement.parameters.iter().any(Parameter::is_list) {
@@ -131,19 +185,14 @@ impl<'a> Exchange<'a> {
     }
 
     fn record_progress(&mut self, message: &Message) -> io::Result<()> {
-        let statements = self.request.statements.len();
-        let first = usize::from(self.request.transaction.is_some());
-        if (first..first + statements).contains(&self.finished) {
+        if (self.leading..self.leading + self.request.statements.len()).contains(&self.finished) {
             self.record_result(message)?;
         }
         if matches!(message, Message::CommandComplete(_) | Message::EmptyQueryResponse) {
             self.finished += 1;
         }
-        if self.request.script().is_none() {
-            // Each pipeline has one BEGIN, and ends with COMMIT and the reset.
-            self.is_committed = self.finished >= statements + 2;
-            self.is_reset = self.finished == statements + 3;
-        }
+        self.is_committed = self.finished >= self.commit_at;
+        self.is_reset = self.finished > self.commit_at;
         Ok(())
     }
 
@@ -160,8 +209,12 @@ impl<'a> Exchange<'a> {
     }
 
     /// Fails if the error ends the session.
-    fn record_error(&mut self, error: SqlError) -> Result<(), SqlError> {
+    fn record_error(&mut self, mut error: SqlError) -> Result<(), SqlError> {
         if error.field("severity") == Some("ERROR") {
+            if self.request.is_session() {
+                let index = self.finished.saturating_sub(self.leading);
+                error.fields.insert(FAILED_STATEMENT.to_owned(), index.to_string());
+            }
             self.error.get_or_insert(error);
             return Ok(());
         }
@@ -175,34 +228,26 @@ impl<'a> Exchange<'a> {
     }
 }
 
-/// For a session in which the pipeline has not reached its own reset.
-async fn reset(stream: &mut MessageStream, status: u8) -> io::Result<()> {
+/// For a session in which the pipeline has not reached its own reset. Returns whether it has succeeded.
+async fn reset(stream: &mut MessageStream, status: u8) -> io::Result<bool> {
     if status != IDLE {
         write_command("ROLLBACK", &mut stream.outgoing)?;
     }
     write_command(RESET, &mut stream.outgoing)?;
     frontend::sync(&mut stream.outgoing);
+    Ok(read_reset(stream).await?.1)
+}
+
+/// Returns the status of the session, and whether the reset has succeeded.
+async fn read_reset(stream: &mut MessageStream) -> io::Result<(u8, bool)> {
+    let mut is_reset = true;
     loop {
         match stream.receive().await? {
-            Message::ReadyForQuery(_) => return Ok(()),
-            Message::ErrorResponse(_) => return Err(io::Error::other("the reset failed")),
+            Message::ReadyForQuery(body) => return Ok((body.status(), is_reset)),
+            Message::ErrorResponse(_) => is_reset = false,
             _ => {}
         }
     }
-}
-
-/// The commit and the reset.
-fn write_end(request: &SqlRequest, buffer: &mut BytesMut) -> io::Result<()> {
-    if request.transaction.is_none() {
-        // The reset must follow a COMMIT. This takes over the statement's implicit transaction; before the statement,
-        // it would forbid VACUUM and the like.
-        write_command("BEGIN", buffer)?;
-    }
-    if request.script().is_none() {
-        write_command("COMMIT", buffer)?;
-        write_command(RESET, buffer)?;
-    }
-    Ok(())
 }
 
 /// A statement without parameters and rows.

@@ -16,7 +16,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use super::{DatabaseEntry, Databases, EntryState, entry_key};
+use super::{DatabaseEntry, Databases, Entries, EntryState, entry_key};
 use crate::{Database, Members, NoReport, PoolStatus, SqlError, pool::Pool, server_url::ServerUrl};
 
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -41,19 +41,40 @@ impl Databases {
 
     pub(super) fn entry(self: &Arc<Self>, database: &Database) -> Arc<DatabaseEntry> {
         let mut entries = self.entries.lock();
-        let entry = entries.entry(entry_key(database)).or_insert_with(|| {
-            let state = EntryState { database: database.clone(), exited: BTreeSet::new(), needed_at: Instant::now() };
-            let entry = Arc::new(DatabaseEntry {
-                pool: Pool::new(database.name.clone(), self.connector.clone(), self.runtime.clone()),
-                state: Mutex::new(state),
-                in_flight: Mutex::default(),
-                changed: Notify::new(),
-            });
-            self.configure(&entry);
-            self.runtime.spawn(maintain(Arc::downgrade(self), Arc::clone(&entry)));
-            entry
+        if let Some(entry) = entries.get(&entry_key(database)) {
+            return Arc::clone(entry);
+        }
+        if let Some(entry) = self.find_entry(&entries, database) {
+            // Once a release has named the new secret, the pool follows that one.
+            if self.catalog.spec(&database.name).is_some_and(|spec| spec.secret == database.spec.secret) {
+                let former = std::mem::replace(&mut entry.state.lock().database, database.clone());
+                entries.remove(&entry_key(&former));
+                entries.insert(entry_key(database), Arc::clone(&entry));
+                self.configure(&entry);
+            }
+            return entry;
+        }
+
+        let state = EntryState { database: database.clone(), exited: BTreeSet::new(), needed_at: Instant::now() };
+        let entry = Arc::new(DatabaseEntry {
+            pool: Pool::new(database.name.clone(), self.connector.clone(), self.runtime.clone()),
+            state: Mutex::new(state),
+            in_flight: Mutex::default(),
+            changed: Notify::new(),
         });
-        Arc::clone(entry)
+        self.configure(&entry);
+        self.runtime.spawn(maintain(Arc::downgrade(self), Arc::clone(&entry)));
+        entries.insert(entry_key(database), Arc::clone(&entry));
+        entry
+    }
+
+    /// Secrets with the same URL share a pool, so that a change of the secret's name keeps the limit.
+    pub(super) fn find_entry(&self, entries: &Entries, database: &Database) -> Option<Arc<DatabaseEntry>> {
+        let has_same_url = |entry: &&Arc<DatabaseEntry>| {
+            let other = entry.state.lock().database.clone();
+            other.name == database.name && self.read_url(&other).is_ok_and(|url| self.read_url(database) == Ok(url))
+        };
+        entries.get(&entry_key(database)).or_else(|| entries.values().find(has_same_url)).cloned()
     }
 
     pub(super) async fn ask(&self, node: NodeId, database: &Database) -> Result<PoolStatus, NoReport> {
@@ -76,7 +97,7 @@ impl Databases {
         }
     }
 
-    fn read_url(&self, Database { name, spec }: &Database) -> Result<ServerUrl, SqlError> {
+    pub(super) fn read_url(&self, Database { name, spec }: &Database) -> Result<ServerUrl, SqlError> {
         let secret = SecretName::new(name.namespace.clone(), spec.secret.clone());
         let url = self.catalog.open_secret(&secret).map_err(SqlError::unavailable)?;
         let invalid = |why| SqlError::unavailable(format!("the secret {} is not a database's URL: {why}", spec.secret));

@@ -205,3 +205,12 @@ async fn a_flood_of_slow_statements_is_refused_alone() {
     }
     assert_eq!(server.psql("select to_regclass('late')"), "");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn another_secret_with_the_same_url_uses_the_same_connections() {
+    let server = Postgres::start();
+    let node = TestNode::alone(&server.url(), 1);
+    let process = node.query("select pg_backend_pid() v").await.unwrap();
+    node.catalog.spec.lock().as_mut().unwrap().secret = "renamed".parse().unwrap();
+    assert_eq!(node.query("select pg_backend_pid() v").await.unwrap(), process);
+}

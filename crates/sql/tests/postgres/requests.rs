@@ -169,7 +169,7 @@ async fn a_script_runs_only_after_its_statements_and_a_long_pipeline_does_not_bl
     node.query("create table applied (name text primary key)").await.unwrap();
     let migrate = |script: &str| {
         let record = Statement::plain("insert into applied values ('a')");
-        node.run("web", SqlRequest::migration(vec![record], script.to_owned()), PATIENCE)
+        node.run("web", SqlRequest::migration("BEGIN".to_owned(), vec![record], script.to_owned()), PATIENCE)
     };
     assert_eq!(migrate("create table t (); select 1 / 0").await.unwrap_err().sqlstate(), Some("22012"));
     migrate("begin; create table t (); select 1; commit").await.unwrap();

@@ -47,7 +47,7 @@ impl Exchange<'_> {
     async fn describe(&mut self, text: &str, stream: &mut MessageStream) -> Result<Vec<u32>, SqlError> {
         frontend::parse("", text, [], &mut stream.outgoing)?;
         frontend::describe(b'S', "", &mut stream.outgoing)?;
-        frontend::flush(&mut stream.outgoing);
+        self.request_responses(stream);
 
         let mut types = None;
         while self.error.is_none() {
@@ -55,14 +55,34 @@ impl Exchange<'_> {
                 (Message::ParameterDescription(body), _) => {
                     types = Some(body.parameters().collect().map_err(describe_read_error)?);
                 }
-                (Message::RowDescription(_) | Message::NoData, Some(types)) => return Ok(types),
+                (Message::RowDescription(_) | Message::NoData, Some(known)) => {
+                    types = Some(known);
+                    break;
+                }
                 (message, known) => {
                     types = known;
                     self.record(message)?;
                 }
             }
         }
-        Ok(Vec::new())
+        self.finish_responses(stream).await?;
+        Ok(types.filter(|_| self.error.is_none()).unwrap_or_default())
+    }
+
+    /// A transaction may hold locks, and only `Sync` starts the server's timer for idle transactions. Outside of one,
+    /// it would let a pooler change the session.
+    fn request_responses(&self, stream: &mut MessageStream) {
+        match self.request.transaction {
+            Some(_) => frontend::sync(&mut stream.outgoing),
+            None => frontend::flush(&mut stream.outgoing),
+        }
+    }
+
+    async fn finish_responses(&mut self, stream: &mut MessageStream) -> Result<(), SqlError> {
+        if self.request.transaction.is_some() {
+            self.read_until_ready(stream).await?;
+        }
+        Ok(())
     }
 
     /// `None` for a type that is not a list, and after an error.
@@ -78,7 +98,7 @@ impl Exchange<'_> {
         }
         write_portal(FORMAT_QUERY, &[Some(type_id.to_string().into())], &mut stream.outgoing)?;
         frontend::execute("", 0, &mut stream.outgoing)?;
-        frontend::flush(&mut stream.outgoing);
+        self.request_responses(stream);
 
         let mut format = None;
         while self.error.is_none() {
@@ -89,10 +109,11 @@ impl Exchange<'_> {
                         _ => ListFormat::Array { delimiter: char::from(*last) },
                     });
                 }
-                Message::CommandComplete(_) => return Ok(format),
+                Message::CommandComplete(_) => break,
                 message => self.record(message)?,
             }
         }
-        Ok(None)
+        self.finish_responses(stream).await?;
+        Ok(format.filter(|_| self.error.is_none()))
     }
 }
