@@ -48,7 +48,6 @@ pub(crate) use self::{
     databases::MigrationNames,
     deploy::{STEP_BUFFER, Step},
     images::ArchivedImages,
-    migrations::Migrations,
     routes::{RouteRequest, SetRouteOutcome},
     stats::ReportCache,
     stores::{StoreKind, StoreTarget},
@@ -61,7 +60,7 @@ pub use self::{
     call::{CallReply, CallRequest, ResolvedVersion},
     deploy::{DeployRequest, Deployed, NotReady, Progress, WARNING_STEP},
     logs::DEFAULT_TAIL,
-    migrations::MAX_MIGRATION_BYTES,
+    migrations::{MAX_MIGRATION_BYTES, MAX_MIGRATION_FILES, Migrations, is_migration_content},
     releases::{AliasName, AliasRequest, PublishRequest, Published, SetAliasOutcome},
     secrets::{SecretRequest, SecretWithUsers},
 };

@@ -7,7 +7,7 @@ use futures::future::join_all;
 use onrush_catalog::Catalog;
 use onrush_invoke::Deadline;
 use onrush_sql::{Caller, Database, SqlError, SqlRequest, Statement};
-use onrush_types::{Code, DatabaseName, DatabaseSpec, Label};
+use onrush_types::{Code, DatabaseName, DatabaseSpec, Feature, Label};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -17,7 +17,7 @@ use super::{
 use crate::{
     Api, ApiError, Operation,
     audit::{self, AuditedChange},
-    views::{DatabaseView, MigrationsView},
+    views::DatabaseView,
 };
 
 /// Time limit of an operator's statement.
@@ -48,11 +48,8 @@ impl Api {
         let database = find_database(&catalog, name)?;
         let mut view = self.view_database(&catalog, &database).await;
         view.problem = None;
-        match self.migrator(&database).read_history(PROBE_TIMEOUT).await {
-            Ok(history) => {
-                view.migrations =
-                    Some(MigrationsView { applied: history.applied.len(), last: history.last().cloned() });
-            }
+        match Box::pin(self.migrator(&catalog, &database).describe(PROBE_TIMEOUT)).await {
+            Ok(migrations) => view.migrations = Some(migrations),
             Err(error) => view.problem = Some(describe_sql_error(&error).message),
         }
         Ok(view)
@@ -96,24 +93,42 @@ impl Api {
         progress: Progress,
     ) -> Result<Vec<String>, ApiError> {
         let catalog = self.catalog(true).await?;
-        let database = match spec {
-            Some(spec) => database_before_release(&catalog, name, &spec)?,
-            None => find_database(&catalog, &name)?,
-        };
+        let database = choose_database(&catalog, name, spec.as_ref())?;
         let permit = acquire_permit(&self.queries, "queries")?;
         if is_dry_run {
-            return self.migrator(&database).preview(&files, &progress).await;
+            return Box::pin(self.migrator(&catalog, &database).preview(&files, &progress)).await;
         }
 
         let api = Arc::clone(self);
         self.run_owned(permit, async move {
             let mut applied = Vec::new();
-            match Box::pin(api.migrator(&database).apply(&files, &mut applied, &progress)).await {
+            match Box::pin(api.migrator(&catalog, &database).apply(&files, &mut applied, &progress)).await {
                 Ok(()) => Ok(applied),
                 Err(error) => Err(add_applied(error, &[(database.name.name.clone(), applied)].into())),
             }
         })
         .await
+    }
+
+    /// Lets a namespace migrate a database that has tables, and records the files up to `through` without running
+    /// them. Returns their names. The caller has checked the permission.
+    pub(crate) async fn adopt_database(
+        &self,
+        name: DatabaseName,
+        spec: Option<DatabaseSpec>,
+        files: &Migrations,
+        through: Option<&str>,
+        is_dry_run: bool,
+    ) -> Result<Vec<String>, ApiError> {
+        let catalog = self.catalog(true).await?;
+        if !catalog.level().supports(Feature::SafeDefaults) {
+            let version = Feature::SafeDefaults.since();
+            let why = format!("--adopt needs cluster version {version}: `onrush cluster status` shows the older nodes");
+            return Err(ApiError::new(Code::Conflict, why));
+        }
+        let database = choose_database(&catalog, name, spec.as_ref())?;
+        let _permit = acquire_permit(&self.queries, "queries")?;
+        Box::pin(self.migrator(&catalog, &database).adopt(files, through, is_dry_run)).await
     }
 
     /// Warns of a database without migrations that does not respond. The release does not depend on it.
@@ -125,8 +140,8 @@ impl Api {
         }
     }
 
-    pub(super) fn migrator<'a>(&'a self, database: &'a Database) -> Migrator<'a> {
-        Migrator { databases: &self.parts.databases, database }
+    pub(super) fn migrator<'a>(&'a self, catalog: &'a Catalog, database: &'a Database) -> Migrator<'a> {
+        Migrator { databases: &self.parts.databases, catalog, database }
     }
 
     async fn view_database(&self, catalog: &Catalog, database: &Database) -> DatabaseView {
@@ -143,6 +158,13 @@ fn find_database(catalog: &Catalog, name: &DatabaseName) -> Result<Database, Api
         ApiError::new(Code::NotFound, why)
     })?;
     Ok(Database { name: name.clone(), spec: (**spec).clone() })
+}
+
+fn choose_database(catalog: &Catalog, name: DatabaseName, spec: Option<&DatabaseSpec>) -> Result<Database, ApiError> {
+    match spec {
+        Some(spec) => database_before_release(catalog, name, spec),
+        None => find_database(catalog, &name),
+    }
 }
 
 /// The database that a definition names. A new limit applies only after its commit.

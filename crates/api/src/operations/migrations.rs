@@ -1,76 +1,61 @@
-//! Applies migrations, and keeps their history in the database itself. Each file is one transaction that takes an
-//! advisory lock and records the file, so concurrent deploys apply it once, also through PgBouncer.
+//! Applies migrations, and keeps their history in the database itself. Each file takes an advisory lock and is
+//! recorded in one transaction, so concurrent deploys apply it once, also through PgBouncer.
 
-mod plan; // which files are applied, and how (pure)
+mod execution; // runs one file
+mod folder; // recognizes the tool, and what each file is (pure)
+mod foreign; // the files of other tools (pure)
+mod history; // the tables of records
+mod plan; // which files are applied (pure)
+mod script; // how a file runs (pure)
+mod sections; // up and down within a file (pure)
 mod statements; // splits a script (pure)
+mod tool; // the order of each tool (pure)
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
+use onrush_catalog::Catalog;
 use onrush_invoke::Deadline;
 use onrush_sql::{Caller, Database, Databases, SqlError, SqlRequest, Statement};
 use onrush_types::Code;
 use serde::Deserialize;
 use tokio::time::{Instant, sleep};
 
-pub use self::plan::MAX_MIGRATION_BYTES;
-pub(crate) use self::plan::Migrations;
-use self::plan::{Migration, MigrationScript, last_name};
+pub use self::{
+    folder::is_migration_content,
+    plan::{MAX_MIGRATION_BYTES, MAX_MIGRATION_FILES, Migrations},
+};
+use self::{
+    history::{FAILED, FIRST_TABLE, FoundTable, HistoryTable, MigrationHistory, UnfinishedFile},
+    plan::{Checksums, PendingMigration},
+};
 use super::{Progress, WARNING_STEP, databases::describe_sql_error};
-use crate::ApiError;
-
-/// Time limit of a file, which includes the wait for the lock.
-const FILE_TIMEOUT: Duration = Duration::from_mins(15);
+use crate::{ApiError, views::MigrationsView};
 
 /// Time limit for reading the history, and for the wait until another deploy has finished a file without transaction.
 const HISTORY_TIMEOUT: Duration = Duration::from_mins(1);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The key is "onrush" in ASCII.
-const LOCK: &str = "select pg_advisory_xact_lock(x'6f6e72757368'::bigint)";
-
-/// `applied_at` is null while a file runs without a transaction.
-const CREATE_HISTORY: &str = "create table if not exists onrush_migrations \
-                              (name text primary key, sha256 text not null, applied_at timestamptz)";
-
-/// A history outside of the search path counts too, unless the URL has chosen the path: then it is another tenant's.
-const FIND_HISTORY: &str = "select relnamespace::regnamespace::text as schema, pg_table_is_visible(oid) as is_visible \
-                            from pg_class where relname = 'onrush_migrations' and (pg_table_is_visible(oid) \
-                            or has_table_privilege(oid, 'insert') \
-                            and (select source <> 'client' from pg_settings where name = 'search_path')) \
-                            order by is_visible desc";
-
-const UNIQUE_VIOLATION: &str = "23505";
-
-/// The migrations that a database has recorded.
-#[derive(Debug, Default)]
-pub(super) struct MigrationHistory {
-    has_table: bool,
-    /// Checksums by name.
-    pub(super) applied: BTreeMap<String, String>,
-    /// A file without transaction that has started and not finished.
-    unfinished: Option<String>,
-}
-
-impl MigrationHistory {
-    pub(super) fn last(&self) -> Option<&String> {
-        last_name(&self.applied)
-    }
-}
+const INSUFFICIENT_PRIVILEGE: &str = "42501";
 
 /// The migrations of one database.
 pub(super) struct Migrator<'a> {
     pub(super) databases: &'a Arc<Databases>,
+    pub(super) catalog: &'a Catalog,
     pub(super) database: &'a Database,
 }
 
 impl Migrator<'_> {
+    pub(super) async fn describe(&self, timeout: Duration) -> Result<MigrationsView, SqlError> {
+        let (applied, last) = self.read_history(timeout).await?.summarize();
+        Ok(MigrationsView { applied, last })
+    }
+
     /// The names of the files that [`Self::apply`] would apply. Changes nothing.
     pub(super) async fn preview(&self, files: &Migrations, progress: &Progress) -> Result<Vec<String>, ApiError> {
         let history = self.settled_history().await?;
-        self.warn_of_missing(files, &history, progress);
-        let pending = files.pending(&history.applied).map_err(|error| self.about_database(&error))?;
-        Ok(pending.iter().map(|(migration, _)| migration.name.clone()).collect())
+        self.warn_of_differences(files, &history, progress);
+        Ok(self.plan(files, &history)?.iter().map(|file| file.migration.name.clone()).collect())
     }
 
     /// Applies the new files, and adds each name to `applied`, so that the caller knows them after a failure too.
@@ -81,143 +66,162 @@ impl Migrator<'_> {
         progress: &Progress,
     ) -> Result<(), ApiError> {
         let mut history = self.settled_history().await?;
-        self.warn_of_missing(files, &history, progress);
+        self.warn_of_differences(files, &history, progress);
+        self.record_owners(&history).await?;
         // Each further round follows a file that another deploy has taken.
         'plan: loop {
-            let pending = files.pending(&history.applied).map_err(|error| self.about_database(&error))?;
-            for (migration, script) in pending {
+            for file in self.plan(files, &history)? {
+                let name = &file.migration.name;
                 if progress.is_abandoned() {
                     return Err(ApiError::new(Code::Conflict, "the client has disconnected"));
                 }
-                progress.report("migrating", format!("{}: {}", self.database.name.name, migration.name));
-                let is_own = self.apply_file(migration, script, history.has_table).await;
-                if !is_own.map_err(|error| self.about_database(&error))? {
+                progress.report("migrating", format!("{}: {name}", self.database.name.name));
+                if !Box::pin(self.apply_file(&file, &history)).await.map_err(|error| self.about_database(&error))? {
                     history = self.settled_history().await?;
                     continue 'plan;
                 }
-                history.has_table = true;
-                applied.push(migration.name.clone());
+                history.own.exists = true;
+                history.own.applied.insert(name.clone(), file.migration.checksum.clone());
+                applied.push(name.clone());
             }
             return Ok(());
         }
     }
 
-    pub(super) async fn read_history(&self, timeout: Duration) -> Result<MigrationHistory, SqlError> {
-        if !self.has_history(timeout).await? {
-            return Ok(MigrationHistory::default());
+    /// Gives the namespace a history, and records the files up to `through` without running them. Returns their names.
+    pub(super) async fn adopt(
+        &self,
+        files: &Migrations,
+        through: Option<&str>,
+        is_dry_run: bool,
+    ) -> Result<Vec<String>, ApiError> {
+        let adopted = through.map(|path| files.through(path)).transpose()?;
+        let history = self.read_history(HISTORY_TIMEOUT).await.map_err(|error| self.explain(&error))?;
+        let mut names = Vec::new();
+        let mut records = Checksums::new();
+        for file in adopted.into_iter().flatten() {
+            let recorded = history.own.applied.get(&file.name);
+            let is_current = |recorded: &String| file.is_recorded_as(recorded, history.own.is_former);
+            if !recorded.is_some_and(is_current) {
+                names.push(file.name.clone());
+                records.insert(file.name.clone(), file.checksum.clone());
+            }
+        }
+        if !is_dry_run {
+            let request = SqlRequest::transaction(history.own.locked([history.own.upsert(&records)]));
+            self.execute(request, HISTORY_TIMEOUT).await.map_err(|error| self.explain(&error))?;
+        }
+        Ok(names)
+    }
+
+    fn plan<'a>(
+        &self,
+        files: &'a Migrations,
+        history: &MigrationHistory,
+    ) -> Result<Vec<PendingMigration<'a>>, ApiError> {
+        let applied = history.applied(files);
+        let first_new = files.iter().find(|file| !applied.contains_key(&file.name));
+        if let Some((reason, file)) = history.adoption_reason().zip(first_new) {
+            let command = format!("onrush db migrate {} --adopt", self.database.name.name);
+            let why = format!(
+                "{reason}, so {} was not run. To migrate it from this namespace, run `{command} FILE` with the last \
+                 file that the database already has, or `{command}` if all new files are to run. To leave it as it \
+                 is, set migrations = \"\"",
+                file.name
+            );
+            return Err(self.about_database(&ApiError::new(Code::Conflict, why)));
+        }
+        files.pending(&applied, history.own.is_former).map_err(|error| self.about_database(&error))
+    }
+
+    async fn read_history(&self, timeout: Duration) -> Result<MigrationHistory, SqlError> {
+        let namespace = &self.database.name.namespace;
+        let tables: Vec<FoundTable> = self.select(history::find_tables(namespace), timeout).await?;
+        let further_name = history::further_table(namespace);
+        let further = find_visible(&tables, &further_name)?;
+        let first = find_visible(&tables, FIRST_TABLE)?;
+
+        let own_name = || vec![namespace.to_string()];
+        let owners = first.map(|table| table.owners().unwrap_or_else(|| self.find_former_owners()));
+        let is_first_own =
+            further.is_none() && owners.as_ref().is_none_or(|owners| owners.contains(&namespace.to_string()));
+        let first =
+            HistoryTable { name: FIRST_TABLE.to_owned(), owners: owners.unwrap_or_else(own_name), ..table_from(first) };
+        let some_table = tables.first().map(|table| format!("{}.{}", table.schema, table.name));
+        if is_first_own {
+            return Ok(MigrationHistory { own: self.read_records(first, timeout).await?, shared: None, some_table });
         }
 
+        let is_readable = tables.iter().any(|table| table.name == FIRST_TABLE && table.is_readable);
+        let shared = if is_readable { self.read_records(first, timeout).await? } else { first };
+        let own = HistoryTable { name: further_name.clone(), owners: own_name(), ..table_from(further) };
+        let own = self.read_records(own, timeout).await?;
+        Ok(MigrationHistory { own, shared: Some(shared).filter(|shared| shared.exists), some_table })
+    }
+
+    async fn read_records(&self, mut table: HistoryTable, timeout: Duration) -> Result<HistoryTable, SqlError> {
         #[derive(Deserialize)]
         struct Row {
             name: String,
             sha256: String,
-            done: bool,
+            is_done: bool,
         }
-        let all = Statement::plain("select name, sha256, applied_at is not null as done from onrush_migrations");
-        let mut history = MigrationHistory { has_table: true, ..MigrationHistory::default() };
-        for Row { name, sha256, done } in self.select(all, timeout).await? {
-            if done {
-                history.applied.insert(name, sha256);
+        if !table.exists {
+            return Ok(table);
+        }
+        for Row { name, sha256, is_done } in self.select(table.select(), timeout).await? {
+            if is_done {
+                table.applied.insert(name, sha256);
             } else {
-                history.unfinished = Some(name);
+                table.unfinished = Some(UnfinishedFile { name, has_failed: sha256 == FAILED });
             }
         }
-        Ok(history)
+        Ok(table)
     }
 
-    /// Fails if a changed `search_path` hides the table, since all files would be applied again.
-    async fn has_history(&self, timeout: Duration) -> Result<bool, SqlError> {
-        #[derive(Deserialize)]
-        struct Table {
-            schema: String,
-            is_visible: bool,
+    /// A history that names no owners belongs to the namespaces whose releases use it, or else to this one.
+    fn find_former_owners(&self) -> Vec<String> {
+        let mut owners = Vec::new();
+        for (name, spec) in &self.catalog.databases {
+            let other = Database { name: name.clone(), spec: (**spec).clone() };
+            if self.databases.has_same_tables(self.database, &other) {
+                owners.push(name.namespace.to_string());
+            }
         }
-        let tables = self.select(Statement::plain(FIND_HISTORY), timeout).await?;
-        let Some(Table { schema, is_visible: false }) = tables.first() else { return Ok(!tables.is_empty()) };
-        let why = format!(
-            "the table onrush_migrations is in the schema {schema}, which search_path lacks. Move it with \"alter \
-             table {schema}.onrush_migrations set schema NAME\", or for a history of its own, add \
-             options=-c%20search_path%3DNAME to the URL"
-        );
-        Err(SqlError::new(Code::Conflict, why))
+        if owners.is_empty() {
+            owners.push(self.database.name.namespace.to_string());
+        }
+        owners.sort();
+        owners.dedup();
+        owners
+    }
+
+    /// Writes down the owners of a history that lacks them, so that later namespaces do not become owners too.
+    async fn record_owners(&self, history: &MigrationHistory) -> Result<(), ApiError> {
+        let first = history.shared.as_ref().unwrap_or(&history.own);
+        if !first.exists || first.is_claimed {
+            return Ok(());
+        }
+        match self.execute(SqlRequest::transaction(first.locked([first.claim()])), HISTORY_TIMEOUT).await {
+            // Only the role that owns a table may comment on it.
+            Err(error) if error.sqlstate() != Some(INSUFFICIENT_PRIVILEGE) => Err(self.explain(&error)),
+            _ => Ok(()),
+        }
     }
 
     /// The history, once no file without transaction is running.
     async fn settled_history(&self) -> Result<MigrationHistory, ApiError> {
         let started = Instant::now();
         loop {
-            let history = self.read_history(HISTORY_TIMEOUT).await;
-            let history = history.map_err(|error| self.about_database(&describe_sql_error(&error)))?;
-            let Some(name) = &history.unfinished else { return Ok(history) };
-            if started.elapsed() > HISTORY_TIMEOUT {
-                let why = format!(
-                    "another deploy is applying migration {name}, or was interrupted. Try again later. If it does not \
-                     run any more, undo its effect, and run: onrush db query {} \"delete from onrush_migrations \
-                     where applied_at is null\"",
-                    self.database.name
-                );
+            let history = Box::pin(self.read_history(HISTORY_TIMEOUT)).await.map_err(|error| self.explain(&error))?;
+            let Some(UnfinishedFile { name, has_failed }) = &history.own.unfinished else { return Ok(history) };
+            if *has_failed || started.elapsed() > HISTORY_TIMEOUT {
+                let state = if *has_failed { "has failed" } else { "is still running elsewhere, or was interrupted" };
+                let why = format!("migration {name} {state}. {}", self.describe_partial_file(name, &history.own.name));
                 return Err(self.about_database(&ApiError::new(Code::Conflict, why)));
             }
             sleep(POLL_INTERVAL).await;
         }
-    }
-
-    /// False if another deploy has recorded the file first.
-    async fn apply_file(
-        &self,
-        migration: &Migration,
-        script: MigrationScript,
-        has_table: bool,
-    ) -> Result<bool, ApiError> {
-        let record = |applied_at: &str| {
-            let sql = format!("insert into onrush_migrations values ($1, $2, {applied_at})");
-            let insert = Statement::new(sql, [&migration.name, &migration.checksum].map(|text| Some(text.clone())));
-            let create = (!has_table).then(|| Statement::plain(CREATE_HISTORY));
-            [Statement::plain(LOCK)].into_iter().chain(create).chain([insert]).collect()
-        };
-        let (request, alone) = match script {
-            MigrationScript::Transaction(sql) => (SqlRequest::migration(record("now()"), sql), None),
-            MigrationScript::Alone { sql, index } => (SqlRequest::transaction(record("null")), Some((sql, index))),
-        };
-        match self.execute(request, FILE_TIMEOUT).await {
-            Ok(_) => {}
-            Err(error) if is_recorded_already(&error) => return Ok(false),
-            Err(error) => return Err(describe_failure(migration, &error)),
-        }
-        if let Some((sql, index)) = alone {
-            self.run_alone(migration, sql, index).await?;
-        }
-        Ok(true)
-    }
-
-    /// Runs a statement outside of a transaction. The file's unfinished row replaces the lock.
-    async fn run_alone(&self, migration: &Migration, sql: String, index: Option<String>) -> Result<(), ApiError> {
-        let failed = |error: SqlError| describe_failure(migration, &error);
-        let outcome = async {
-            self.refuse_invalid_index(migration, index).await?;
-            self.execute(SqlRequest::single(Statement::plain(sql)), FILE_TIMEOUT).await.map_err(failed)
-        };
-        let outcome = outcome.await;
-        let finish = match &outcome {
-            Ok(_) => "update onrush_migrations set applied_at = now() where name = $1",
-            Err(_) => "delete from onrush_migrations where name = $1",
-        };
-        let finish = SqlRequest::single(Statement::new(finish, [Some(migration.name.clone())]));
-        let finished = self.execute(finish, HISTORY_TIMEOUT).await.map_err(failed);
-        outcome.and(finished).map(drop)
-    }
-
-    /// A failed `CREATE INDEX CONCURRENTLY` leaves an invalid index, which `IF NOT EXISTS` would accept.
-    async fn refuse_invalid_index(&self, migration: &Migration, index: Option<String>) -> Result<(), ApiError> {
-        let Some(index) = index else { return Ok(()) };
-        let sql = "select from pg_index join pg_class on oid = indexrelid where not indisvalid and lower(relname) = $1";
-        let found = self.select::<serde::de::IgnoredAny>(Statement::new(sql, [Some(index.clone())]), HISTORY_TIMEOUT);
-        if found.await.map_err(|error| describe_failure(migration, &error))?.is_empty() {
-            return Ok(());
-        }
-        let name = &migration.name;
-        let why = format!("migration {name}: a failed attempt has left the index {index} invalid; drop it first");
-        Err(ApiError::new(Code::Conflict, why))
     }
 
     async fn select<R: serde::de::DeserializeOwned>(
@@ -239,13 +243,27 @@ impl Migrator<'_> {
     }
 
     /// An older commit, or one whose migrations were squashed, may still be deployed.
-    fn warn_of_missing(&self, files: &Migrations, history: &MigrationHistory, progress: &Progress) {
-        let missing = files.missing(&history.applied);
+    fn warn_of_differences(&self, files: &Migrations, history: &MigrationHistory, progress: &Progress) {
+        let database = &self.database.name;
+        let missing = files.missing(&history.own.applied);
         if let Some(last) = missing.last() {
-            let (name, count) = (&self.database.name, missing.len());
-            let why = format!("database {name} has applied migrations that the folder lacks: {count}, such as {last}");
+            let count = missing.len();
+            let why =
+                format!("database {database} has applied migrations that the folder lacks: {count}, such as {last}");
             progress.report(WARNING_STEP, why);
         }
+        for file in files.iter().filter(|_| history.own.is_former) {
+            if history.own.applied.get(&file.name).is_some_and(|recorded| file.was_cut_short(recorded)) {
+                let advice = "if the database lacks the others, repeat them in a new file";
+                let name = &file.name;
+                progress
+                    .report(WARNING_STEP, format!("only the first section of migration {name} was applied; {advice}"));
+            }
+        }
+    }
+
+    fn explain(&self, error: &SqlError) -> ApiError {
+        self.about_database(&describe_sql_error(error))
     }
 
     fn about_database(&self, error: &ApiError) -> ApiError {
@@ -253,14 +271,22 @@ impl Migrator<'_> {
     }
 }
 
-fn is_recorded_already(error: &SqlError) -> bool {
-    error.sqlstate() == Some(UNIQUE_VIOLATION) && error.field("table") == Some("onrush_migrations")
+fn table_from(found: Option<&FoundTable>) -> HistoryTable {
+    HistoryTable {
+        exists: found.is_some(),
+        is_claimed: found.is_some_and(|table| table.owners().is_some()),
+        is_former: found.is_some_and(FoundTable::is_former),
+        ..HistoryTable::default()
+    }
 }
 
-fn describe_failure(migration: &Migration, error: &SqlError) -> ApiError {
-    let position = error.field("position").and_then(|position| position.parse().ok());
-    let line = position.map(|position| format!(" in line {}", migration.line_of(position))).unwrap_or_default();
-    let described = describe_sql_error(error);
-    let advice = if error.may_have_committed { ". It may have been applied: the next attempt finds out" } else { "" };
-    ApiError::new(described.code, format!("migration {} failed{line}: {described}{advice}", migration.name))
+/// Fails if a changed `search_path` hides the table, since all files would be applied again.
+fn find_visible<'a>(tables: &'a [FoundTable], name: &str) -> Result<Option<&'a FoundTable>, SqlError> {
+    let found = tables.iter().find(|table| table.name == name);
+    let Some(FoundTable { schema, is_visible: false, .. }) = found else { return Ok(found) };
+    let why = format!(
+        "the table {name} is in the schema {schema}, which search_path lacks. Move it with \"alter table \
+         {schema}.{name} set schema NAME\", or for a history of its own, add options=-c%20search_path%3DNAME to the URL"
+    );
+    Err(SqlError::new(Code::Conflict, why))
 }

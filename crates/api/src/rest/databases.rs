@@ -38,7 +38,7 @@ endpoints! {
 #[serde(deny_unknown_fields)]
 #[schema(as = MigrateDatabase)]
 struct MigrateDocument {
-    /// The SQL by file name, also of the files that were applied before.
+    /// The content of the folder by path, also of the files that were applied before.
     #[serde(default)]
     migrations: BTreeMap<String, String>,
     /// The name of the secret with the URL. Default: as the last release has defined it.
@@ -46,6 +46,17 @@ struct MigrateDocument {
     /// Names the new files without applying them.
     #[serde(default)]
     dry_run: bool,
+    /// Runs nothing, and lets the namespace migrate a database that already has tables.
+    adopt: Option<AdoptDocument>,
+}
+
+/// What a database already has.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(as = AdoptDatabase)]
+struct AdoptDocument {
+    /// The last file that is recorded as applied. Default: none.
+    through: Option<String>,
 }
 
 /// Lists databases with their connections, waiting requests and errors.
@@ -116,6 +127,10 @@ async fn migrate_database(
         parse_document(&body).map_err(|why| ApiError::bad_request(format!("document: {why}")))?;
     let spec = document.secret.map(|secret| convert::database_spec(&secret, None)).transpose()?;
     let files = Migrations::new(document.migrations)?;
+    if let Some(AdoptDocument { through }) = document.adopt {
+        let applied = api.adopt_database(name, spec, &files, through.as_deref(), document.dry_run).await?;
+        return Ok(Json(MigratedView { applied, warnings: Vec::new() }));
+    }
 
     let migrate = |progress| api.migrate_database(name, spec, files, document.dry_run, progress);
     let (applied, warnings) = keep_warnings(migrate).await?;

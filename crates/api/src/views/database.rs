@@ -52,7 +52,7 @@ pub struct MigrationsView {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = Migrated)]
 pub struct MigratedView {
-    /// The files that were applied or, in a dry run, would be.
+    /// The files that were applied or adopted or, in a dry run, would be.
     pub applied: Vec<String>,
     /// What may not be intended, for people.
     pub warnings: Vec<String>,

@@ -41,6 +41,7 @@ pub(crate) struct DbQueryArgs {
 Examples:
   onrush db migrate db --dry-run
   onrush db migrate db --env production
+  onrush db migrate db --adopt 0007_seats.sql
 
 `onrush up` applies them too, before its release goes live.")]
 pub(crate) struct DbMigrateArgs {
@@ -52,6 +53,9 @@ pub(crate) struct DbMigrateArgs {
     /// Name the new files without applying them
     #[arg(long)]
     pub(crate) dry_run: bool,
+    /// Take over a database that has tables. Runs nothing, and records the migrations up to FILE as applied
+    #[arg(long, value_name = "FILE")]
+    pub(crate) adopt: Option<Option<String>>,
     #[command(flatten)]
     pub(crate) client: ClientArgs,
 }

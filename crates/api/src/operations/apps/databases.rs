@@ -43,7 +43,10 @@ impl Api {
         let mut pending = MigrationNames::new();
         for database in list_databases(catalog, plan)? {
             if let Some(files) = migrations.get(&database.name.name) {
-                pending.insert(database.name.name.clone(), self.migrator(&database).preview(files, progress).await?);
+                pending.insert(
+                    database.name.name.clone(),
+                    self.migrator(catalog, &database).preview(files, progress).await?,
+                );
             }
         }
         Ok(pending)
@@ -66,8 +69,10 @@ impl Api {
             let name = &database.name.name;
             match migrations.get(name) {
                 Some(files) => {
-                    let outcome =
-                        self.migrator(&database).apply(files, applied.entry(name.clone()).or_default(), progress).await;
+                    let outcome = self
+                        .migrator(catalog, &database)
+                        .apply(files, applied.entry(name.clone()).or_default(), progress)
+                        .await;
                     outcome.map_err(|error| add_applied(error, &applied))?;
                 }
                 None if plan.origin.restores.is_none() => self.probe_database(&database, progress).await,

@@ -1,257 +1,239 @@
-//! Which migrations are applied, in which order and how. Pure.
+//! Which migrations are applied, given a history. Pure.
+
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 
 use onrush_types::{Code, Digest};
 use sha2::{Digest as _, Sha256};
 
-use super::statements::{ScriptStatement, split_script};
+use super::{
+    folder::{FolderEntry, read_folder},
+    script::MigrationScript,
+    sections::{Refusal, UpScript},
+    statements::split_script,
+    tool::{Tool, number_prefix, sort_key},
+};
 use crate::ApiError;
 
 /// Maximum size of all migrations of a database.
 pub const MAX_MIGRATION_BYTES: usize = 4 << 20;
 
+/// Maximum number of files in the folder of a database's migrations.
+pub const MAX_MIGRATION_FILES: usize = 10_000;
+
 /// The longest name of a file in a folder of its own.
 const MAX_NAME_BYTES: usize = 511;
 
-/// Shorter numbers in names are compared by value. Longer ones are dates, with or without a time.
-const NUMBER_DIGITS: usize = 8;
+/// How many refused files an error names.
+const MAX_NAMED: usize = 10;
+
+/// Checksums by the names of applied files.
+pub(super) type Checksums = BTreeMap<String, String>;
 
 /// A file of migrations.
 #[derive(Debug)]
 pub(super) struct Migration {
     pub(super) name: String,
-    /// With Unix line ends, so that it is the same in a checkout on Windows.
-    sql: String,
-    /// The SHA-256 of `sql`, without white space at its end.
+    /// The SHA-256 of the text up to the end of the last up section, without white space at its end.
     pub(super) checksum: String,
+    /// What cluster version 9 runs and takes the checksum of. None if only the name counts.
+    former_text: Option<String>,
+    source_length: usize,
+    script: Result<UpScript, Refusal>,
+    /// It has no statement to run. It is not recorded, so that it can still be filled in.
+    is_empty: bool,
 }
 
-/// How a migration runs.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum MigrationScript {
-    /// In one transaction. Spaces replace the file's own commits, so that positions in errors stay valid.
-    Transaction(String),
-    /// One statement that PostgreSQL refuses in a transaction, and the name of the index that it creates.
-    Alone { sql: String, index: Option<String> },
+/// A file that is to be applied.
+pub(super) struct PendingMigration<'a> {
+    pub(super) migration: &'a Migration,
+    pub(super) up: &'a UpScript,
+    pub(super) script: MigrationScript,
 }
 
-/// The migrations of a database, in order.
+/// The migrations of a database, in the order of their tool.
 #[derive(Debug)]
-pub(crate) struct Migrations(Vec<Migration>);
+pub struct Migrations {
+    tool: Tool,
+    files: Vec<Migration>,
+}
 
 impl Migrations {
-    /// Files without a statement are left out, so that they can still be filled in.
-    pub(crate) fn new(files: BTreeMap<String, String>) -> Result<Self, ApiError> {
-        if files.values().map(String::len).sum::<usize>() > MAX_MIGRATION_BYTES {
-            let why = format!("migrations: the files of a database may have {} MiB", MAX_MIGRATION_BYTES >> 20);
+    /// Takes the content of a folder, by path.
+    ///
+    /// # Errors
+    /// If it exceeds a limit, or is not text.
+    pub fn new(mut files: BTreeMap<String, String>) -> Result<Self, ApiError> {
+        if files.len() > MAX_MIGRATION_FILES || files.values().map(String::len).sum::<usize>() > MAX_MIGRATION_BYTES {
+            let mebibytes = MAX_MIGRATION_BYTES >> 20;
+            let why = format!("migrations: a database may have {MAX_MIGRATION_FILES} files with {mebibytes} MiB");
             return Err(ApiError::new(Code::TooLarge, why));
         }
-        let mut migrations = Vec::new();
-        for (name, sql) in files {
+        for (name, text) in &mut files {
             if name.is_empty() || name.len() > MAX_NAME_BYTES || name.contains(char::is_control) {
                 return Err(ApiError::bad_request(format!("migrations: {name:?} is not the name of a file")));
             }
-            if sql.contains('\0') {
+            if text.contains('\0') {
                 return Err(ApiError::bad_request(format!("migration {name} contains NUL; save it in UTF-8")));
             }
-            let sql = sql.trim_start_matches('\u{feff}').replace("\r\n", "\n");
-            if !split_script(&sql).is_empty() {
-                let checksum = Digest(Sha256::digest(sql.trim_end()).into()).to_string();
-                migrations.push(Migration { name, sql, checksum });
-            }
+            // So that the checksum is the same in a checkout on Windows.
+            *text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
         }
-        migrations.sort_by_cached_key(|migration| sort_key(&migration.name));
-        Ok(Self(migrations))
+        let (tool, entries) = read_folder(&files).map_err(|why| ApiError::bad_request(format!("migrations: {why}")))?;
+        Ok(Self { tool, files: entries.into_iter().map(Migration::new).collect() })
     }
 
-    pub(crate) const fn is_empty(&self) -> bool {
-        self.0.is_empty()
+    /// The files as nodes of cluster version 9 expect them, which run all that they get, in the order of the names.
+    /// None if the result would differ from that of this version.
+    pub fn for_version_9(&self) -> Option<BTreeMap<String, String>> {
+        let pending = self.pending(&Checksums::new(), false).ok()?;
+        let is_in_order = pending.is_sorted_by_key(|file| sort_key(&file.migration.name));
+        let texts = pending.iter().map(|PendingMigration { migration, up, .. }| {
+            let text = migration.former_text.clone()?;
+            let is_same = hash(&text) == migration.checksum && split_script(&text).len() == split_script(&up.sql).len();
+            is_same.then(|| (migration.name.clone(), text))
+        });
+        texts.collect::<Option<_>>().filter(|_| is_in_order)
     }
 
-    /// The applied files that are not among these. `applied` has the checksums by name.
-    pub(super) fn missing<'a>(&self, applied: &'a BTreeMap<String, String>) -> Vec<&'a str> {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.iter().next().is_none()
+    }
+
+    /// Without the empty files.
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Migration> {
+        self.files.iter().filter(|file| !file.is_empty)
+    }
+
+    /// The files up to the one with this name, which may also be a path to it or to its folder.
+    pub(super) fn through(&self, path: &str) -> Result<impl Iterator<Item = &Migration>, ApiError> {
+        let path = format!("/{}", path.trim_end_matches('/'));
+        let is_named = |name: &str| path.ends_with(&format!("/{name}"));
+        let is_meant =
+            |file: &Migration| is_named(&file.name) || file.name.split_once('/').is_some_and(|it| is_named(it.0));
+        let last = self.files.iter().rposition(is_meant).ok_or_else(|| {
+            let example = self.iter().last().map(|file| format!(", such as {}", file.name)).unwrap_or_default();
+            ApiError::bad_request(format!("cannot adopt {}: expected a migration of the folder{example}", &path[1..]))
+        })?;
+        Ok(self.files[..=last].iter().filter(|file| !file.is_empty))
+    }
+
+    /// The applied files that are not among these.
+    pub(super) fn missing<'a>(&self, applied: &'a Checksums) -> Vec<&'a str> {
         let mut missing: BTreeMap<_, _> = applied.iter().collect();
-        for migration in &self.0 {
+        for migration in self.iter() {
             missing.remove(&migration.name);
         }
         missing.into_keys().map(String::as_str).collect()
     }
 
-    /// What is left to apply, or the first file that contradicts the history or cannot run.
-    pub(super) fn pending(
-        &self,
-        applied: &BTreeMap<String, String>,
-    ) -> Result<Vec<(&Migration, MigrationScript)>, ApiError> {
-        let last = last_name(applied);
-        let missing = self.missing(applied);
-        let conflict = |why| Err(ApiError::new(Code::Conflict, why));
-        let mut pending = Vec::new();
-        for migration @ Migration { name, checksum, .. } in &self.0 {
-            if let Some(known) = applied.get(name) {
-                if known != checksum {
-                    return conflict(format!(
-                        "migration {name} was changed after it was applied; restore it, and make the change in a new \
-                         file"
-                    ));
+    /// What is left to apply, or why it cannot run. `is_former` says that cluster version 9 has started the history.
+    pub(super) fn pending(&self, applied: &Checksums, is_former: bool) -> Result<Vec<PendingMigration<'_>>, ApiError> {
+        let mut pending: Vec<PendingMigration<'_>> = Vec::new();
+        let mut refusals = Vec::new();
+        for migration in self.iter().filter(|migration| !applied.contains_key(&migration.name)) {
+            let previous = pending.last().map(|previous| previous.migration.name.as_str());
+            match self.plan_file(migration, previous) {
+                Ok(file) => pending.push(file),
+                Err(Refusal { line, reason }) => {
+                    let line = line.map(|line| format!(", line {line}")).unwrap_or_default();
+                    refusals.push(format!("migration {}{line}: {reason}", migration.name));
                 }
-            } else if let Some(old) = missing.iter().find(|old| applied[**old] == *checksum) {
-                return conflict(format!("migration {name} was applied as {old}; give it that name again"));
-            } else if let Some(last) = last.filter(|last| sort_key(last) > sort_key(name)) {
-                return conflict(format!(
-                    "migration {name} is new, but sorts before {last}, which is applied; rename it to sort last"
-                ));
-            } else {
-                pending.push((migration, migration.script()?));
             }
         }
-        Ok(pending)
+        if !refusals.is_empty() {
+            let more = refusals.len().checked_sub(MAX_NAMED).filter(|more| *more > 0);
+            refusals.truncate(MAX_NAMED);
+            refusals.extend(more.map(|more| format!("and {more} more")));
+            return Err(ApiError::bad_request(refusals.join("\n")));
+        }
+
+        match self.find_conflict(applied, is_former) {
+            Some(why) => Err(ApiError::new(Code::Conflict, why)),
+            None => Ok(pending),
+        }
+    }
+
+    fn plan_file<'a>(&self, migration: &'a Migration, previous: Option<&str>) -> Result<PendingMigration<'a>, Refusal> {
+        let (tool, name) = (self.tool, migration.name.as_str());
+        let up = migration.script.as_ref().map_err(Clone::clone)?;
+        if let Some(previous) = previous {
+            if tool.unique_version(name).is_some_and(|version| Some(version) == tool.unique_version(previous)) {
+                return Err(Refusal::of_file(format!(
+                    "{previous} has the same number, which {tool} forbids; change it"
+                )));
+            }
+            if tool.is_order_ambiguous(previous, name) {
+                let why = format!("{tool} would apply it after {previous}; give their numbers the same length");
+                return Err(Refusal::of_file(why));
+            }
+        }
+        Ok(PendingMigration { migration, up, script: MigrationScript::plan(up)? })
+    }
+
+    /// The first file that contradicts the history.
+    fn find_conflict(&self, applied: &Checksums, is_former: bool) -> Option<String> {
+        let missing = self.missing(applied);
+        let files: Vec<_> = self.iter().collect();
+        files.iter().enumerate().find_map(|(index, migration)| {
+            let name = migration.name.as_str();
+            let accept = || format!("If the database needs no change, record it with `db migrate --adopt {name}`");
+            if let Some(recorded) = applied.get(name) {
+                let is_same = migration.is_recorded_as(recorded, is_former);
+                let advice = "restore it, and make the change in a new file";
+                return (!is_same)
+                    .then(|| format!("migration {name} was changed after it was applied; {advice}. {}", accept()));
+            }
+            if let Some(old) = missing.iter().find(|old| migration.has_checksum(&applied[**old])) {
+                return Some(format!("migration {name} was applied as {old}; give it that name again. {}", accept()));
+            }
+
+            // In both orders, since cluster version 9 has applied all folders in the order of the names.
+            let later = files[index..].iter().map(|file| file.name.as_str()).filter(|it| applied.contains_key(*it));
+            let key = sort_key(name);
+            let is_after = |other: &&str| number_prefix(other) == number_prefix(name) && sort_key(other) > key;
+            let last = later.chain(missing.iter().copied()).filter(is_after).max_by_key(|other| sort_key(other))?;
+            Some(format!("migration {name} is new, but sorts before {last}, which is applied; rename it to sort last"))
+        })
     }
 }
 
 impl Migration {
-    /// The line with the character at this position. Both count from 1.
-    pub(super) fn line_of(&self, position: usize) -> usize {
-        1 + self.sql.chars().take(position.saturating_sub(1)).filter(|letter| *letter == '\n').count()
+    fn new(FolderEntry { name, text, source_length, script }: FolderEntry) -> Self {
+        let checksum = hash(text.as_ref().map_or("", |text| &text[..source_length]));
+        let former_text = text.map(|text| cut_like_version_9(&text).to_owned());
+        let is_empty = script.as_ref().is_ok_and(|script| split_script(&script.sql).is_empty());
+        Self { name, checksum, former_text, source_length, script, is_empty }
     }
 
-    fn script(&self) -> Result<MigrationScript, ApiError> {
-        let statements = split_script(&self.sql);
-        let mut script = String::new();
-        let mut copied = 0;
-        for ScriptStatement { range, words } in &statements {
-            let words: Vec<_> = words.iter().map(String::as_str).collect();
-            let why = match words.as_slice() {
-                ["commit" | "end", ..] => {
-                    script.push_str(&self.sql[copied..range.start]);
-                    script.extend(self.sql[range.clone()].chars().map(|_| ' '));
-                    copied = range.end;
-                    continue;
-                }
-                words if is_refused_in_transaction(words) && statements.len() == 1 => {
-                    return Ok(MigrationScript::Alone { sql: self.sql.clone(), index: created_index(words) });
-                }
-                words if is_refused_in_transaction(words) => {
-                    "PostgreSQL cannot run this statement (CONCURRENTLY or VACUUM) in a transaction; put it alone in \
-                     a file of its own"
-                }
-                ["rollback", rest @ ..] if rest.contains(&"to") => continue,
-                ["rollback" | "abort", ..] | ["prepare", "transaction"] => {
-                    "a migration is one transaction, which this statement would end without a commit; remove it"
-                }
-                ["\\", ..] => "this is a command of psql, not SQL; remove it",
-                ["copy", ..] if words.contains(&"stdin") => "COPY FROM stdin needs psql; write INSERT instead",
-                _ => continue,
-            };
-            let line = 1 + self.sql[..range.start].matches('\n').count();
-            return Err(ApiError::bad_request(format!("migration {}, line {line}: {why}", self.name)));
-        }
-        Ok(MigrationScript::Transaction(script + &self.sql[copied..]))
+    pub(super) fn has_checksum(&self, recorded: &str) -> bool {
+        self.checksum == recorded || self.former_text.as_ref().is_none_or(|text| hash(text) == recorded)
+    }
+
+    /// Only in a history of cluster version 9 may a record lack sections. Elsewhere, they were added later.
+    pub(super) fn is_recorded_as(&self, recorded: &str, is_former: bool) -> bool {
+        self.has_checksum(recorded) && (is_former || !self.was_cut_short(recorded))
+    }
+
+    /// Whether the recorded checksum lacks an up section, which therefore has not run.
+    pub(super) fn was_cut_short(&self, recorded: &str) -> bool {
+        let is_shorter = |text: &String| text.len() < self.source_length && hash(text) == recorded;
+        self.checksum != recorded && self.script.is_ok() && self.former_text.as_ref().is_some_and(is_shorter)
     }
 }
 
-fn is_refused_in_transaction(words: &[&str]) -> bool {
-    match words {
-        ["create" | "drop" | "reindex" | "alter", ..] => words.contains(&"concurrently"),
-        words => words.first() == Some(&"vacuum"),
-    }
+fn hash(text: &str) -> String {
+    Digest(Sha256::digest(text.trim_end()).into()).to_string()
 }
 
-/// The name in `CREATE INDEX CONCURRENTLY [IF NOT EXISTS] name ON`, in lower case.
-fn created_index(words: &[&str]) -> Option<String> {
-    let name = words[..words.iter().position(|word| *word == "on")?].last()?;
-    (words[0] == "create" && *name != "concurrently").then(|| name.trim_matches('"').to_owned())
-}
-
-/// The applied file that sorts last.
-pub(super) fn last_name(applied: &BTreeMap<String, String>) -> Option<&String> {
-    applied.keys().max_by_key(|name| sort_key(name))
-}
-
-/// Pads numbers with zeros, so that `10_b.sql` comes after `9_a.sql`.
-fn sort_key(name: &str) -> Vec<u8> {
-    let mut key = Vec::new();
-    for part in name.as_bytes().chunk_by(|left, right| left.is_ascii_digit() == right.is_ascii_digit()) {
-        if part[0].is_ascii_digit() {
-            key.resize(key.len() + NUMBER_DIGITS.saturating_sub(part.len()), b'0');
-        }
-        key.extend(part);
-    }
-    key
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn migrations(files: &[(&str, &str)]) -> Migrations {
-        Migrations::new(files.iter().map(|(name, sql)| ((*name).to_owned(), (*sql).to_owned())).collect()).unwrap()
-    }
-
-    fn pending(files: &[(&str, &str)], applied: &[(&str, &str)]) -> Result<String, String> {
-        let applied = migrations(applied).0.into_iter().map(|it| (it.name, it.checksum)).collect();
-        let files = migrations(files);
-        let pending = files.pending(&applied).map_err(|error| error.message)?;
-        Ok(pending.iter().map(|(migration, _)| migration.name.as_str()).collect::<Vec<_>>().join(" "))
-    }
-
-    fn script(sql: &str) -> Result<MigrationScript, String> {
-        migrations(&[("1.sql", sql)]).0[0].script().map_err(|error| error.message)
-    }
-
-    #[test]
-    fn numbers_sort_by_value_and_dates_by_time() {
-        for order in ["1_a 2_b 10_c", "V9__a V10__b", "0009_a 0010_b", "20251231120000_a 20260101_b"] {
-            let files: Vec<_> = order.split(' ').map(|name| (name, "select")).collect();
-            assert_eq!(pending(&files, &[]).unwrap(), order);
-        }
-    }
-
-    #[test]
-    fn line_ends_empty_files_and_removed_files_do_not_change_the_history() {
-        let applied = [("1", "select 1"), ("2", "select\n2;\n")];
-        let files = [("0", "-- to do"), ("2", "\u{feff}select\r\n2;"), ("3", "select 3")];
-        assert_eq!(pending(&files, &applied).unwrap(), "3");
-    }
-
-    #[test]
-    fn files_that_contradict_the_history_are_refused() {
-        for (file, expected) in [
-            (("2", "select 3"), "2 was changed"),
-            (("3", "select 2"), "3 was applied as 2"),
-            (("1", "select 1"), "1 is new, but sorts before 2"),
-        ] {
-            let why = pending(&[file], &[("2", "select 2")]).unwrap_err();
-            assert!(why.contains(expected), "{why}");
-        }
-    }
-
-    #[test]
-    fn a_file_cannot_end_its_transaction() {
-        let kept = "savepoint a; rollback to a; refresh materialized view concurrently v;";
-        let expected = format!("BEGIN; select 'commit;';         {kept}    ");
-        let found = script(&format!("BEGIN; select 'commit;'; COMMIT; {kept} end"));
-        assert_eq!(found, Ok(MigrationScript::Transaction(expected)));
-
-        for (sql, expected) in [
-            ("select 1;\nROLLBACK;", "line 2: a migration is one transaction"),
-            ("select 1; create index concurrently on t (a)", "a file of its own"),
-            ("\\connect other\nselect 1", "a command of psql"),
-            ("COPY t (a) FROM stdin;\n1\n\\.", "write INSERT"),
-        ] {
-            let why = script(sql).unwrap_err();
-            assert!(why.contains(expected), "{why}");
-        }
-    }
-
-    #[test]
-    fn a_concurrent_index_runs_without_a_transaction() {
-        for (sql, index) in [
-            ("CREATE UNIQUE INDEX CONCURRENTLY IF NOT EXISTS \"By_Name\" ON t (a);", Some("by_name")),
-            ("create index concurrently on t (a)", None),
-            ("drop index concurrently a", None),
-        ] {
-            assert_eq!(script(sql), Ok(MigrationScript::Alone { sql: sql.into(), index: index.map(Into::into) }));
-        }
-    }
+/// Histories have checksums of this part of a file.
+fn cut_like_version_9(text: &str) -> &str {
+    let is_marker = |line: &str| {
+        let comment = line.trim().strip_prefix("--").unwrap_or_default().trim_start().to_lowercase();
+        let markers = ["+goose down", "migrate:down", "+migrate down", "down migration"];
+        markers.contains(&comment.as_str()) || comment.starts_with("migrate:down ")
+    };
+    &text[..text.split_inclusive('\n').take_while(|line| !is_marker(line)).map(str::len).sum()]
 }

@@ -8,7 +8,27 @@ pub(super) struct ScriptStatement {
     /// From its first token to its end, with the semicolon.
     pub(super) range: Range<usize>,
     /// Its keywords and names outside of parentheses, in lower case. A leading `\` counts as a word.
-    pub(super) words: Vec<String>,
+    words: Vec<String>,
+}
+
+impl ScriptStatement {
+    pub(super) fn words(&self) -> Vec<&str> {
+        self.words.iter().map(String::as_str).collect()
+    }
+}
+
+/// The comments outside of quotes, without the ends of their lines.
+pub(super) fn find_comments(script: &str) -> Vec<Range<usize>> {
+    let mut comments = Vec::new();
+    let mut at = 0;
+    while at < script.len() {
+        let (token, length) = next_token(&script[at..]);
+        if token == Token::Comment {
+            comments.push(at..at + length);
+        }
+        at += length;
+    }
+    comments
 }
 
 /// The statements, without empty ones.
@@ -23,7 +43,14 @@ pub(super) fn split_script(script: &str) -> Vec<ScriptStatement> {
         let start = at;
         let (token, length) = next_token(&script[at..]);
         at += length;
-        if token == Token::Blank || (token == Token::Symbol(';') && current.is_none()) {
+        if matches!(token, Token::Blank | Token::Comment) || (token == Token::Symbol(';') && current.is_none()) {
+            continue;
+        }
+        if token == Token::Symbol('\\') && current.is_none() {
+            // A command of psql ends with its line.
+            at += line_length(&script[at..]);
+            let command = script[start + 1..at].split_whitespace().next().unwrap_or_default();
+            statements.push(ScriptStatement { range: start..at, words: vec!["\\".to_owned(), command.to_owned()] });
             continue;
         }
 
@@ -33,7 +60,6 @@ pub(super) fn split_script(script: &str) -> Vec<ScriptStatement> {
             Token::Symbol(';') if parentheses == 0 && blocks == 0 => statements.extend(current.take()),
             Token::Symbol('(') => parentheses += 1,
             Token::Symbol(')') => parentheses = parentheses.saturating_sub(1),
-            Token::Symbol('\\') if statement.words.is_empty() => statement.words.push("\\".to_owned()),
             Token::Word if parentheses == 0 => {
                 let word = script[start..at].to_lowercase();
                 match word.as_str() {
@@ -44,7 +70,7 @@ pub(super) fn split_script(script: &str) -> Vec<ScriptStatement> {
                 }
                 statement.words.push(word);
             }
-            Token::Symbol(_) | Token::Word | Token::Text | Token::Blank => {}
+            Token::Symbol(_) | Token::Word | Token::Text | Token::Blank | Token::Comment => {}
         }
     }
     statements.extend(current);
@@ -53,8 +79,8 @@ pub(super) fn split_script(script: &str) -> Vec<ScriptStatement> {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Token {
-    /// White space or a comment.
     Blank,
+    Comment,
     /// A keyword, a number, or a name with its quotes.
     Word,
     /// A string constant.
@@ -67,8 +93,8 @@ fn next_token(text: &str) -> (Token, usize) {
     let through = |from: usize, end: &str| text[from..].find(end).map_or(text.len(), |at| from + at + end.len());
     let first = text.chars().next().unwrap_or(' ');
     match text.as_bytes() {
-        [b'-', b'-', ..] => (Token::Blank, through(2, "\n")),
-        [b'/', b'*', ..] => (Token::Blank, comment_length(text.as_bytes())),
+        [b'-', b'-', ..] => (Token::Comment, line_length(text)),
+        [b'/', b'*', ..] => (Token::Comment, comment_length(text.as_bytes())),
         [b'e' | b'E', b'\'', ..] => (Token::Text, escaped_text_length(text.as_bytes())),
         [b'\'', ..] => (Token::Text, through(1, "'")),
         [b'"', ..] => (Token::Word, through(1, "\"")),
@@ -79,6 +105,10 @@ fn next_token(text: &str) -> (Token, usize) {
         }
         _ => (Token::Symbol(first), 1),
     }
+}
+
+fn line_length(text: &str) -> usize {
+    text.find(['\n', '\r']).unwrap_or(text.len())
 }
 
 const fn is_word_letter(letter: char) -> bool {

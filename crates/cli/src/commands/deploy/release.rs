@@ -39,13 +39,15 @@ const MAX_NAMED: usize = 10;
 pub(crate) struct ReleaseFlags {
     is_dry_run: bool,
     prune: bool,
+    /// A file that was just saved may be unfinished, so migrations are only named.
+    is_watching: bool,
     /// `None` if anything may be replaced.
     baseline: Option<Baseline>,
 }
 
 impl ReleaseFlags {
     pub(crate) const fn of(args: &UpArgs) -> Self {
-        Self { is_dry_run: args.dry_run, prune: args.prune, baseline: None }
+        Self { is_dry_run: args.dry_run, prune: args.prune, is_watching: args.watch, baseline: None }
     }
 
     /// Notes what is live, so that whatever another pipeline deploys from now on is kept.
@@ -75,10 +77,10 @@ pub(super) async fn run(
     if let Some(baseline) = flags.baseline {
         baseline.check(context, manifest, &functions).await.map_err(note_no_change)?;
     }
-    let request = ReleaseAppRequest {
+    let mut request = ReleaseAppRequest {
         prune: flags.prune,
         expected_release: flags.baseline.and_then(|baseline| baseline.release).filter(|_| only.is_none()),
-        databases: prepare_databases(context, manifest, &functions, only).await.map_err(note_no_change)?,
+        databases: prepare_databases(context, client, manifest, &functions, only).await.map_err(note_no_change)?,
         ..build_request(manifest, &namespace, &functions, only)?
     };
 
@@ -90,6 +92,10 @@ pub(super) async fn run(
         drop(progress);
         let packages: Vec<_> = functions.iter().filter_map(FunctionToDeploy::list_package).collect();
         return print_plan(context, &planned, &packages, only.is_none());
+    }
+
+    if flags.is_watching {
+        withhold_migrations(&mut request, &planned);
     }
 
     let mut uploaded = Vec::new();
@@ -127,9 +133,22 @@ pub(super) async fn run(
     print_result(context, done.functions.into_iter().map(Into::into).collect(), routes, only.is_some())
 }
 
+/// Names the new migrations instead of applying them.
+fn withhold_migrations(request: &mut ReleaseAppRequest, planned: &ReleaseDone) {
+    for change in planned.changes.iter().filter(|change| change.kind == "migration") {
+        let database = change.detail.rsplit(' ').next().unwrap_or_default();
+        let name = &change.name;
+        output::print_note(format_args!("note: migration {name} is new; `onrush db migrate {database}` applies it"));
+    }
+    for database in &mut request.databases {
+        database.migrations.clear();
+    }
+}
+
 /// The manifest's databases or, for a single function, the ones that it lists.
 async fn prepare_databases(
     context: &CommandContext,
+    client: &ApiClient,
     manifest: &Manifest,
     functions: &[FunctionToDeploy],
     only: Option<&str>,
@@ -139,7 +158,7 @@ async fn prepare_databases(
     let mut databases = Vec::new();
     for (name, database) in manifest.databases.iter().filter(|(name, _)| only.is_none() || is_listed(name)) {
         let name = DatabaseName::new(namespace.clone(), name.clone());
-        databases.push(Box::pin(db::prepare_database(context, manifest, &name, database)).await?);
+        databases.push(Box::pin(db::prepare_database(context, client, manifest, &name, database)).await?);
     }
     Ok(databases)
 }
