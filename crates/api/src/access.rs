@@ -270,6 +270,12 @@ pub(crate) fn caller_identity() -> Option<String> {
     identity.ok().flatten()
 }
 
+/// Who the idempotency keys of the present request belong to. The functions that may call a target share theirs.
+pub(crate) fn idempotency_scope() -> String {
+    let is_function = CALLER.try_with(|caller| matches!(caller, Caller::Platform)).unwrap_or(false);
+    if is_function { "functions".to_owned() } else { caller_identity().unwrap_or_default() }
+}
+
 fn is_anonymous() -> bool {
     CALLER.try_with(|caller| matches!(caller, Caller::Anonymous)).unwrap_or(true)
 }

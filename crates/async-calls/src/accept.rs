@@ -44,13 +44,29 @@ impl CallQueue {
         self.accept_with_key_time(new, self.config.keep_keys).await
     }
 
+    /// Like [`Self::accept`], for a client that may read only its own results. Also returns whether the call is
+    /// known to be the client's.
+    ///
+    /// # Errors
+    /// As for [`Self::accept`].
+    pub async fn accept_with_ownership(&self, new: NewCall) -> Result<(InvocationId, bool), CodedError> {
+        let new_id = new.id;
+        let key = new.options.key_of_call(&new.function.function, self.config.keep_keys);
+        let id = self.accept(new).await?;
+        let is_own = match key {
+            Some(key) if id != new_id => self.was_used_by_caller(key).await,
+            Some(_) | None => true,
+        };
+        Ok((id, is_own))
+    }
+
     /// Like [`Self::accept`], but skips the depth check and keeps the idempotency key for `keep`.
     pub(crate) async fn accept_with_key_time(&self, new: NewCall, keep: Duration) -> Result<InvocationId, CodedError> {
         let NewCall { id, function, request, event, options } = new;
         let policy = self.policy_of(&function, &options, event.is_some())?;
         let FunctionRef { function, qualifier } = function;
 
-        let key = options.idempotency_key.as_ref().map(|key| IdempotencyKey::of_call(&function, key, keep));
+        let key = options.key_of_call(&function, keep);
         self.admit_call(&function, key.as_ref()).await?;
         if let Some(url) = &options.callback {
             self.parts.callbacks.check(url).await?;
@@ -121,7 +137,9 @@ impl CallQueue {
         keyed: Option<(IdempotencyKey, Digest)>,
     ) -> Result<InvocationId, CodedError> {
         let id = prepared.id;
-        prepared.key_claim = keyed.as_ref().map(|(key, digest)| self.claim_key(key, id, digest));
+        if let Some((key, digest)) = &keyed {
+            prepared.key_claim = self.claim_key(key, id, digest);
+        }
 
         let accepted = self.write_new(&prepared, keyed.as_ref()).await;
         match &accepted {
@@ -174,7 +192,7 @@ impl CallQueue {
                 Ok(prepared.id)
             }
             Err(StoreError::Conflict(Conflict { key: row, .. })) => match keyed {
-                Some((key, digest)) if row == key.row => self.find_first(key, digest).await,
+                Some((key, digest)) if key.has_row(&row) => self.find_first(key, digest).await,
                 // This write, or a schedule's write, was applied before.
                 Some(_) | None => Ok(prepared.id),
             },

@@ -38,14 +38,14 @@ pub struct PreparedCall {
     pub call: CallRecord,
     /// Stored in its own row, which attempts do not rewrite.
     pub request: StoredRequest,
-    /// The write that claims its idempotency key.
-    pub(crate) key_claim: Option<Write>,
+    /// The writes that claim its idempotency key.
+    pub(crate) key_claim: Vec<Write>,
 }
 
 impl PreparedCall {
     /// A call without an idempotency key.
     pub const fn new(id: InvocationId, call: CallRecord, request: StoredRequest) -> Self {
-        Self { id, call, request, key_claim: None }
+        Self { id, call, request, key_claim: Vec::new() }
     }
 }
 

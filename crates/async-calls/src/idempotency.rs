@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use onrush_kv::{Change, Condition, Consistency, Key, StoreError, Write};
-use onrush_types::{Code, CodedError, Digest, FunctionName, InvocationId, Label, to_millis};
+use onrush_types::{Code, CodedError, Digest, Feature, FunctionName, InvocationId, Label, to_millis};
 use uuid::Uuid;
 
 use crate::{
@@ -22,10 +22,12 @@ const COMPACT_VERSION: u8 = 2;
 /// Enough to detect a client that reuses a key for a different request.
 const DIGEST_BYTES: usize = 8;
 
-/// A client's idempotency key, hashed and scoped to one function or workflow.
+/// An idempotency key, hashed and scoped to one function or workflow.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IdempotencyKey {
-    pub(crate) row: Key,
+    row: Key,
+    /// The row that all callers shared below cluster version 10. `None` for the ids of events, which have no caller.
+    shared_row: Option<Key>,
     namespace: Label,
     keep: Duration,
 }
@@ -33,12 +35,24 @@ pub struct IdempotencyKey {
 impl IdempotencyKey {
     /// `parts` must include the name of the function or workflow. The key expires after `keep`.
     pub fn new(namespace: &Label, parts: &[&str], keep: Duration) -> Self {
-        Self { row: idempotency_key(&hash_text(parts)), namespace: namespace.clone(), keep }
+        Self { row: idempotency_key(&hash_text(parts)), shared_row: None, namespace: namespace.clone(), keep }
     }
 
     /// The key of a call of this function.
     pub(crate) fn of_call(function: &FunctionName, key: &str, keep: Duration) -> Self {
         Self::new(&function.namespace, &["idempotency", &function.to_string(), key], keep)
+    }
+
+    /// Separates the key from the same key of other callers.
+    #[must_use]
+    pub fn of_caller(self, caller: &str) -> Self {
+        let row = idempotency_key(&hash_text(&["caller", self.row.as_str(), caller]));
+        Self { row, shared_row: Some(self.row), ..self }
+    }
+
+    /// Whether a conflict on this row means that the key is in use.
+    pub fn has_row(&self, row: &Key) -> bool {
+        self.row == *row || self.shared_row.as_ref() == Some(row)
     }
 }
 
@@ -70,13 +84,28 @@ impl FirstRequest {
 }
 
 impl CallQueue {
-    /// The write that maps a key to this id and request. It conflicts if the key is in use.
-    pub fn claim_key(&self, key: &IdempotencyKey, id: InvocationId, request: &Digest) -> Write {
+    /// The writes that map a key to this id and request. They conflict if the key is in use.
+    pub fn claim_key(&self, key: &IdempotencyKey, id: InvocationId, request: &Digest) -> Vec<Write> {
         let digest = &request.0[..DIGEST_BYTES];
         let value =
             [&[COMPACT_VERSION][..], id.0.as_bytes(), digest, key.namespace.as_str().as_bytes()].concat().into();
         let expires_ms = Some(self.parts.clock.now_ms().saturating_add(to_millis(key.keep)));
-        Write { key: key.row.clone(), condition: Condition::Absent, change: Change::Set { value, expires_ms } }
+        let set = Change::Set { value, expires_ms };
+        let if_absent = |row: &Key, change| Write { key: row.clone(), condition: Condition::Absent, change };
+
+        let mut writes = vec![if_absent(&key.row, set.clone())];
+        if let Some(row) = &key.shared_row {
+            // A request must not run again if an earlier build has accepted it, or gets its retry. Deleting an absent
+            // row only checks the condition.
+            let has_only_new_builds = self.parts.catalog.borrow().level().supports(Feature::SafeDefaults);
+            writes.push(if_absent(row, if has_only_new_builds { Change::Delete } else { set }));
+        }
+        writes
+    }
+
+    /// Whether the key's caller has itself used it. A shared row does not say whose request it stands for.
+    pub(crate) async fn was_used_by_caller(&self, key: IdempotencyKey) -> bool {
+        matches!(self.read_key(&IdempotencyKey { shared_row: None, ..key }).await, Ok(Some(_)))
     }
 
     /// Returns the id of the first call or run with this key.
@@ -94,8 +123,12 @@ impl CallQueue {
     }
 
     pub(crate) async fn read_key(&self, key: &IdempotencyKey) -> Result<Option<FirstRequest>, StoreError> {
-        let found = self.parts.keys.get(&self.store, std::slice::from_ref(&key.row), Consistency::Fresh).await?;
-        let entry = found.into_iter().next().flatten();
+        let rows: Vec<_> = [&key.row].into_iter().chain(&key.shared_row).cloned().collect();
+        let found = self.parts.keys.get(&self.store, &rows, Consistency::Fresh).await?;
+        let entry = found.into_iter().flatten().next();
         entry.map(|entry| FirstRequest::decode(&entry.value).ok_or_else(unreadable)).transpose()
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -52,8 +52,7 @@ pub(crate) fn describe() {
     );
     describe_counter!(
         EVICTED,
-        "results and dead letters that were deleted early because their namespace was out of space; the leader's log \
-         names the namespace"
+        "results that were deleted early because their namespace was out of space; the leader's log names the namespace"
     );
     describe_counter!(TICKS, "runs of schedules, by `outcome`: `fired`, `missed`, or skipped as `overlapping`");
     describe_counter!(

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use http::{HeaderMap, HeaderName, HeaderValue};
 use onrush_invoke::headers::depth::requested_depth;
-use onrush_types::{AsyncPolicy, Code, CodedError};
+use onrush_types::{AsyncPolicy, Code, CodedError, FunctionName};
 
-use crate::follow_up::INCOMPLETE;
+use crate::{IdempotencyKey, follow_up::INCOMPLETE};
 
 /// Request header: repeating a request with the same key returns the first call.
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
@@ -40,6 +40,9 @@ pub const MAX_WAIT: Duration = Duration::from_secs(60);
 pub struct CallOptions {
     /// Repeating the request with the same key returns the first call.
     pub idempotency_key: Option<String>,
+    /// Who the idempotency key belongs to. It may contain credentials, and only its hash is stored. `None` for the
+    /// events of triggers.
+    pub caller: Option<String>,
     /// Calls of the function with the same key run sequentially, in the order in which they were accepted.
     pub order_key: Option<String>,
     /// Calls of the function with the same key share its limits per key.
@@ -64,12 +67,21 @@ impl CallOptions {
         let callback = read_value(headers, &CALLBACK)?;
         Ok(Self {
             idempotency_key: read_text(headers, &IDEMPOTENCY_KEY)?,
+            caller: Some(String::new()),
             order_key: read_text(headers, &ORDER_KEY)?,
             key: read_text(headers, &FLOW_KEY)?,
             delay: delay.unwrap_or_default(),
             callback: callback.map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned()),
             policy: AsyncPolicy::default(),
             depth: requested_depth(headers)?.unwrap_or_default(),
+        })
+    }
+
+    pub(crate) fn key_of_call(&self, function: &FunctionName, keep: Duration) -> Option<IdempotencyKey> {
+        let key = IdempotencyKey::of_call(function, self.idempotency_key.as_ref()?, keep);
+        Some(match &self.caller {
+            Some(caller) => key.of_caller(caller),
+            None => key,
         })
     }
 }

@@ -89,7 +89,7 @@ impl CallQueue {
         })
     }
 
-    /// Looks up a call. Returns `None` for an unknown id, and once a result or dead letter has expired or been evicted.
+    /// Looks up a call. Returns `None` for an unknown id, and once its result or dead letter has been deleted.
     ///
     /// # Errors
     /// The store is unavailable.

@@ -1,7 +1,7 @@
 //! The leader's background maintenance: enforces namespace shares, and deletes the pauses of removed functions and the
 //! counters of unused keys. It runs in its own task, so it does not delay calls.
 
-mod deletion; // evicts results and dead letters
+mod deletion; // evicts results
 
 use std::{sync::Arc, time::Duration};
 

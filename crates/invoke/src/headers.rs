@@ -1,6 +1,7 @@
 //! The headers of calls: which of them pass between clients and functions, and what functions learn about their
 //! clients. The gateway and the API apply the same rules.
 
+mod credentials; // which headers say who a client is
 pub mod depth; // how many calls have led to a call
 mod forwarded; // what the platform adds to requests
 
@@ -16,7 +17,10 @@ use http::{
     uri::Scheme,
 };
 
-pub use self::forwarded::{CLIENT_ADDRESS, ForwardedRequest, append_via};
+pub use self::{
+    credentials::is_credential_header,
+    forwarded::{CLIENT_ADDRESS, ForwardedRequest, append_via},
+};
 
 /// Reply header with the id of the call.
 pub const INVOCATION: HeaderName = HeaderName::from_static("x-onrush-invocation");

@@ -29,12 +29,12 @@ pub enum ChargeKind {
     Pinned,
     /// An idempotency key, which is kept until it expires.
     Key,
-    /// Evicted first.
+    /// Evicted, the oldest first.
     Result {
         /// The bytes of all entries that are deleted with it.
         frees: u64,
     },
-    /// Evicted once no result is left.
+    /// A dead letter, as builds before cluster version 10 have charged it. It counts as evictable, but is kept.
     DeadLetter {
         /// The bytes of all entries that are deleted with it.
         frees: u64,

@@ -78,5 +78,7 @@ pub use self::{
         MissedTicks, NatsSpec, ObjectChange, ObjectsSpec, Overlap, ScheduleSpec, TRIGGERS_PER_FUNCTION,
         TriggerDocument, TriggerSource, TriggerSpec, WebhookFormat, WebhookSpec,
     },
-    workflow::{ITEMS_PER_STEP, STEPS_PER_WORKFLOW, StepFunction, WorkflowName, WorkflowSpec, WorkflowStep},
+    workflow::{
+        ITEMS_PER_STEP, STEPS_PER_WORKFLOW, StepFunction, StoredWorkflow, WorkflowName, WorkflowSpec, WorkflowStep,
+    },
 };

@@ -59,6 +59,31 @@ impl fmt::Display for WorkflowName {
 pub struct WorkflowSpec {
     /// The steps in their order. Each gets the body that the one before has returned.
     pub steps: Vec<WorkflowStep>,
+    /// Whether only bodies with a JSON type, or with none, become JSON in arrays and members. Not set by users: see
+    /// [`Self::replacing`].
+    #[serde(skip)]
+    pub follows_types: bool,
+}
+
+/// A [`WorkflowSpec`] as it is stored.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct StoredWorkflow {
+    steps: Vec<WorkflowStep>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    follows_types: bool,
+}
+
+impl From<&WorkflowSpec> for StoredWorkflow {
+    fn from(spec: &WorkflowSpec) -> Self {
+        Self { steps: spec.steps.clone(), follows_types: spec.follows_types }
+    }
+}
+
+impl From<StoredWorkflow> for WorkflowSpec {
+    fn from(StoredWorkflow { steps, follows_types }: StoredWorkflow) -> Self {
+        Self { steps, follows_types }
+    }
 }
 
 /// A step. Users write the name of a function, or a table such as `{ each = "thumbnail" }`.
@@ -151,6 +176,16 @@ impl fmt::Display for WorkflowStep {
 }
 
 impl WorkflowSpec {
+    /// The definition to store in place of `deployed`. Unchanged steps keep their rule, because their functions may
+    /// rely on it.
+    #[must_use]
+    pub fn replacing(&self, deployed: Option<&Self>, version: ClusterVersion) -> Self {
+        match deployed {
+            Some(deployed) if deployed.steps == self.steps => deployed.clone(),
+            _ => Self { steps: self.steps.clone(), follows_types: version.supports(Feature::SafeDefaults) },
+        }
+    }
+
     /// All problems, each with its step; empty means that the workflow is valid.
     pub fn problems(&self) -> Vec<String> {
         if !(1..=STEPS_PER_WORKFLOW).contains(&self.steps.len()) {
@@ -279,6 +314,18 @@ mod tests {
             let found = problems(&steps);
             assert!(found.len() == 1 && found[0].contains(words), "{steps}: {found:?}");
         }
+    }
+
+    #[test]
+    fn only_new_steps_follow_content_types() {
+        let stored = |text| WorkflowSpec::from(serde_json::from_str::<StoredWorkflow>(text).unwrap());
+        let old = stored(r#"{"steps":["a"]}"#);
+        assert!(!old.replacing(Some(&old), ClusterVersion::NEWEST).follows_types);
+        assert!(stored(r#"{"steps":["b"]}"#).replacing(Some(&old), ClusterVersion::NEWEST).follows_types);
+
+        let encode = |version| json!(StoredWorkflow::from(&old.replacing(None, ClusterVersion(version))));
+        assert_eq!(encode(9), json!({ "steps": ["a"] }), "the previous build refuses other fields");
+        assert_eq!(encode(10), json!({ "steps": ["a"], "follows_types": true }));
     }
 
     #[test]

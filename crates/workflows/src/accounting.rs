@@ -1,5 +1,5 @@
 //! How the rows of workflows count against their namespaces in the store of calls. A run that has ended is evicted like
-//! a result, and one that has failed like a dead letter.
+//! a result, unless it has failed and can be resumed.
 
 use onrush_async_calls::{CALL_ACCOUNTING, RowEviction};
 use onrush_kv::{Accounting, Charge, ChargeKind, Condition, Key, KeySpace, Write, stored_bytes};
@@ -51,9 +51,8 @@ fn charge_row(state: &KeySpace, key: &Key) -> Option<Charge> {
     }
 
     let kind = match run.state {
-        RunState::Running => ChargeKind::Pinned,
+        RunState::Running | RunState::Failed => ChargeKind::Pinned,
         RunState::Finished | RunState::Cancelled => ChargeKind::Result { frees: kept_bytes(&view, id, run.state) },
-        RunState::Failed => ChargeKind::DeadLetter { frees: kept_bytes(&view, id, run.state) },
     };
     Some(Charge { namespace, bytes: own + INDEX_BYTES, kind })
 }
@@ -63,7 +62,6 @@ impl RowEviction for RunEviction {
         let view = RunsView::new(state, 0);
         let Some(stored) = run_in(key).and_then(|id| view.run(id).ok()?) else { return Vec::new() };
 
-        // It may have been resumed meanwhile.
         let mut writes = vec![Write { condition: Condition::Revision(stored.revision), ..delete(key.clone()) }];
         writes.push(delete(index_key(&stored.run.workflow, stored.run.started_ms, stored.id)));
         writes.extend(stored.run.ended_ms.map(|ended_ms| delete(ended_key(ended_ms, stored.id))));

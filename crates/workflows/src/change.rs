@@ -71,19 +71,27 @@ impl<'a> RunChange<'a> {
         self.end(RunState::Failed);
     }
 
-    /// Ends the run at a client's request.
+    /// Ends the run at a client's request. A failed run can then no longer be resumed, and is kept like a result.
     pub(crate) fn cancel(&mut self) {
-        self.run.record_end(self.now_ms, Some(StepFailure::new(CallEnd::Cancelled, "")));
+        if self.run.state == RunState::Failed {
+            self.reopen();
+        } else {
+            self.run.record_end(self.now_ms, Some(StepFailure::new(CallEnd::Cancelled, "")));
+        }
         self.end(RunState::Cancelled);
     }
 
     /// Restarts the failed step with its original input. In a fan-out step, only the failed calls run again.
     pub(crate) fn resume(&mut self, input: StepData) {
+        self.reopen();
+        self.start_step(input);
+    }
+
+    fn reopen(&mut self) {
         if let Some(ended_ms) = self.run.ended_ms.take() {
             self.writes.push(delete(ended_key(ended_ms, self.id)));
         }
         self.open();
-        self.start_step(input);
     }
 
     /// Excludes the time that a clock step has skipped from the run's wait and deadline. Returns whether either has

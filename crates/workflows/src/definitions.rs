@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 
 use onrush_async_calls::Pressure;
 use onrush_kv::{Consistency, KeyRange, StoreError};
-use onrush_types::{Code, CodedError, Label, WorkflowName, WorkflowSpec};
+use onrush_types::{Code, CodedError, Label, StoredWorkflow, WorkflowName, WorkflowSpec};
 
 use crate::{
     Workflows,
-    encoding::{decode, encode},
+    encoding::{decode_spec, encode},
     rows::{DEFINITIONS, definition_key, delete, set},
     workflows::to_coded_error,
 };
@@ -26,9 +26,12 @@ impl Workflows {
         self.check(name, spec)?;
         let key = definition_key(name);
         let found = self.get(std::slice::from_ref(&key), Consistency::Fresh).await.map_err(to_coded_error)?;
-        let value = encode(spec);
+        let entry = found.into_iter().next().flatten();
+        let deployed = entry.as_ref().and_then(|entry| decode_spec(&entry.value).ok());
+        let spec = spec.replacing(deployed.as_ref(), self.parts.rules.catalog.borrow().level());
+        let value = encode(&StoredWorkflow::from(&spec));
 
-        match found.into_iter().next().flatten() {
+        match entry {
             Some(entry) if entry.value == value => return Ok(false),
             Some(_) => {}
             None => self.check_count(&name.namespace).await?,
@@ -64,7 +67,7 @@ impl Workflows {
             range.after = page.entries.last().map(|(key, _)| key.clone());
             for (key, entry) in &page.entries {
                 if let Some(name) = parse_name(key.as_str()) {
-                    workflows.insert(name, decode(&entry.value)?);
+                    workflows.insert(name, decode_spec(&entry.value)?);
                 }
             }
             if !page.has_more {

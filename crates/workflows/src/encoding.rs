@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use onrush_kv::StoreError;
-use onrush_types::Code;
+use onrush_types::{Code, StoredWorkflow, WorkflowSpec};
 use serde::{Serialize, de::DeserializeOwned};
 
 const VERSION: u8 = 1;
@@ -12,6 +12,12 @@ pub(crate) fn encode(value: &impl Serialize) -> Bytes {
     let mut bytes = vec![VERSION];
     serde_json::to_writer(&mut bytes, value).expect("the records have no keys that JSON refuses");
     bytes.into()
+}
+
+/// # Errors
+/// As for [`decode`].
+pub(crate) fn decode_spec(bytes: &[u8]) -> Result<WorkflowSpec, StoreError> {
+    decode::<StoredWorkflow>(bytes).map(Into::into)
 }
 
 /// # Errors

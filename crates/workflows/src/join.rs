@@ -10,13 +10,14 @@ pub(crate) struct JoinedResponses {
 }
 
 impl JoinedResponses {
-    /// Appends a response as JSON if it is valid JSON, otherwise as text or base64. Returns the array's size in bytes.
-    pub(crate) fn add(&mut self, response: &[u8]) -> usize {
+    /// Appends a response as JSON if it is valid and may be JSON, otherwise as text or base64. Returns the array's size
+    /// in bytes.
+    pub(crate) fn add(&mut self, response: &[u8], may_be_json: bool) -> usize {
         self.json.push(if self.json.is_empty() { b'[' } else { b',' });
         match serde_json::from_slice::<&RawValue>(response) {
-            Ok(value) => self.json.extend_from_slice(value.get().as_bytes()),
+            Ok(value) if may_be_json => self.json.extend_from_slice(value.get().as_bytes()),
             Err(_) if response.is_empty() => self.json.extend_from_slice(b"null"),
-            Err(_) => {
+            Ok(_) | Err(_) => {
                 let text = std::str::from_utf8(response).map_or_else(|_| STANDARD.encode(response), str::to_owned);
                 self.json.extend_from_slice(Value::from(text).to_string().as_bytes());
             }
@@ -41,9 +42,10 @@ mod tests {
     fn responses_become_elements_of_an_array() {
         let mut joined = JoinedResponses::default();
         for response in [&b" {\"a\": 1.0}\n"[..], b"", b"two \"words\"", b"\xff"] {
-            joined.add(response);
+            joined.add(response, true);
         }
-        assert_eq!(joined.finish(), br#"[{"a": 1.0},null,"two \"words\"","/w=="]"#);
+        joined.add(b"12345", false);
+        assert_eq!(joined.finish(), br#"[{"a": 1.0},null,"two \"words\"","/w==","12345"]"#);
         assert_eq!(JoinedResponses::default().finish(), b"[]");
     }
 }

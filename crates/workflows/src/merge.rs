@@ -12,9 +12,9 @@ pub(crate) fn strip_byte_order_mark(json: &[u8]) -> &[u8] {
     json.strip_prefix("\u{feff}".as_bytes()).unwrap_or(json)
 }
 
-/// The JSON object `input` with `signal` as its member `into`. A signal that is not JSON becomes a string, and an empty
-/// one `null`. The other members keep their text, so large numbers are not rounded.
-pub(crate) fn merge_signal(input: &[u8], signal: &[u8], into: &str) -> Result<Vec<u8>, StepFailure> {
+/// The JSON object `input` with `signal` as its member `into`. A signal that `is_text` or is not JSON becomes a
+/// string, and an empty one `null`. The other members keep their text, so large numbers are not rounded.
+pub(crate) fn merge_signal(input: &[u8], signal: &[u8], is_text: bool, into: &str) -> Result<Vec<u8>, StepFailure> {
     let refuse = |error: serde_json::Error| {
         let why = format!("a signal with `into` needs a JSON object from the step before it: {error}");
         StepFailure::new(CallEnd::Permanent, &why)
@@ -22,8 +22,12 @@ pub(crate) fn merge_signal(input: &[u8], signal: &[u8], into: &str) -> Result<Ve
     let input = if input.is_empty() { b"{}" } else { strip_byte_order_mark(input) };
     let mut members: BTreeMap<String, Box<RawValue>> = serde_json::from_slice(input).map_err(refuse)?;
 
+    let is_text = is_text && !signal.is_empty();
     let signal = if signal.is_empty() { b"null" } else { strip_byte_order_mark(signal) };
-    let value = serde_json::from_slice(signal).or_else(|_| to_raw_value(&String::from_utf8_lossy(signal)));
+    let value = match serde_json::from_slice(signal) {
+        Ok(json) if !is_text => Ok(json),
+        Ok(_) | Err(_) => to_raw_value(&String::from_utf8_lossy(signal)),
+    };
     members.insert(into.to_owned(), value.map_err(refuse)?);
     serde_json::to_vec(&members).map_err(refuse)
 }
@@ -43,8 +47,9 @@ mod tests {
             ("\u{feff}{}", "yes \"sir\"", r#"{"paid":"yes \"sir\""}"#),
             ("", "", r#"{"paid":null}"#),
         ] {
-            assert_eq!(merge_signal(input.as_bytes(), signal.as_bytes(), "paid").unwrap(), expected.as_bytes());
+            assert_eq!(merge_signal(input.as_bytes(), signal.as_bytes(), false, "paid").unwrap(), expected.as_bytes());
         }
-        assert!(merge_signal(b"[1]", b"{}", "paid").unwrap_err().why.contains("needs a JSON object"));
+        assert_eq!(merge_signal(b"{}", b"12345", true, "code").unwrap(), br#"{"code":"12345"}"#);
+        assert!(merge_signal(b"[1]", b"{}", false, "paid").unwrap_err().why.contains("needs a JSON object"));
     }
 }

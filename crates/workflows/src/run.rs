@@ -21,6 +21,9 @@ pub struct Run {
     pub workflow: WorkflowName,
     /// The workflow's steps when the run started. Later changes do not affect the run.
     pub(crate) steps: Vec<WorkflowStep>,
+    /// See [`WorkflowSpec::follows_types`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) follows_types: bool,
     /// The digest of the body that the run was started with.
     pub(crate) input: Digest,
     /// How many calls and runs have led to this one.
@@ -134,6 +137,7 @@ impl Run {
         Self {
             workflow,
             steps: spec.steps,
+            follows_types: spec.follows_types,
             input,
             depth,
             started_ms,

@@ -2,17 +2,17 @@
 
 use onrush_async_calls::{IdempotencyKey, record::StoredBody};
 use onrush_invoke::{Body, headers::depth::MAX_DEPTH};
-use onrush_kv::{Consistency, Entry, StoreError};
-use onrush_types::{Code, CodedError, Digest, InvocationId, WorkflowName, WorkflowSpec};
+use onrush_kv::{Condition, Consistency, Entry, StoreError, Write};
+use onrush_types::{Code, CodedError, Digest, Feature, InvocationId, WorkflowName, WorkflowSpec};
 use sha2::{Digest as _, Sha256};
 use uuid::Builder;
 
 use crate::{
     Workflows,
     change::RunChange,
-    encoding::decode,
+    encoding::decode_spec,
     metrics,
-    rows::{definition_key, live_key, state_key},
+    rows::{definition_key, delete, live_key, run_in, state_key},
     run::Run,
     step_data::StepData,
     workflows::{refused, to_coded_error},
@@ -34,12 +34,20 @@ pub struct NewRun {
 }
 
 impl Workflows {
-    /// Starts a run, which then survives node failures. Returns the run's id or, if its idempotency key is already in
-    /// use, the id of the first run.
+    /// Starts a run for a client without credentials.
+    ///
+    /// # Errors
+    /// As for [`Self::start_as`].
+    pub async fn start(&self, new: NewRun) -> Result<InvocationId, CodedError> {
+        self.start_as("", new).await
+    }
+
+    /// Starts a run, which then survives node failures. Returns the run's id or, if `caller` has used the idempotency
+    /// key before, the id of the first run.
     ///
     /// # Errors
     /// The run was refused. After `outcome_unknown` it may have started, so retry with an idempotency key.
-    pub async fn start(&self, new: NewRun) -> Result<InvocationId, CodedError> {
+    pub async fn start_as(&self, caller: &str, new: NewRun) -> Result<InvocationId, CodedError> {
         let NewRun { workflow, content_type, body, idempotency_key, depth } = new;
         if depth >= MAX_DEPTH {
             let why = format!(
@@ -55,16 +63,29 @@ impl Workflows {
         let keep = self.parts.rules.calls.keep_keys;
         let key = idempotency_key
             .as_ref()
-            .map(|key| IdempotencyKey::new(&namespace, &["run", &workflow.to_string(), key], keep));
+            .map(|key| IdempotencyKey::new(&namespace, &["run", &workflow.to_string(), key], keep).of_caller(caller));
         calls.admit(&namespace, key.as_ref()).await?;
 
-        let id = idempotency_key.map_or_else(InvocationId::new, |key| derive_id(&workflow, &key));
+        // Below cluster version 10, all callers share the id of a key.
+        let shared_id = idempotency_key.as_ref().map(|key| derive_id(&format!("{workflow}/{key}")));
+        let id = match shared_id {
+            Some(shared_id) if self.parts.rules.catalog.borrow().level().supports(Feature::SafeDefaults) => {
+                derive_id(&format!("{shared_id} {caller}"))
+            }
+            Some(shared_id) => shared_id,
+            None => InvocationId::new(),
+        };
         let input = StepData { content_type, body: self.store_body(&namespace, &spec.steps, body).await? };
         let digest = digest_of(&input.body);
         let run = Run::new(workflow, spec, digest, depth, self.now_ms());
         let mut writes = RunChange::start(&self.parts.rules, id, run, input).into_writes();
         // The run's id deduplicates while the run is stored. This row still does after the run is evicted.
-        writes.extend(key.as_ref().map(|key| calls.claim_key(key, id, &digest)));
+        if let Some(key) = &key {
+            writes.extend(calls.claim_key(key, id, &digest));
+        }
+        if let Some(shared_id) = shared_id.filter(|shared_id| *shared_id != id) {
+            writes.push(Write { condition: Condition::Absent, ..delete(state_key(shared_id)) });
+        }
 
         match calls.write_admitted(&namespace, || writes.clone()).await {
             Ok(_) => {
@@ -72,8 +93,8 @@ impl Workflows {
                 Ok(id)
             }
             Err(StoreError::Conflict(conflict)) => match &key {
-                Some(key) if conflict.key != state_key(id) => calls.find_first(key, &digest).await,
-                Some(_) | None => self.check_first(id, digest).await,
+                Some(key) if key.has_row(&conflict.key) => calls.find_first(key, &digest).await,
+                Some(_) | None => self.check_first(run_in(&conflict.key).unwrap_or(id), digest).await,
             },
             Err(error) if error.code() == Code::TooLarge => {
                 let why = "the store of asynchronous calls and workflows is full; try again later ([tune.calls] \
@@ -96,7 +117,7 @@ impl Workflows {
         let released = self.parts.rules.catalog.borrow().workflows.get(workflow).cloned();
         let spec = match released {
             Some(spec) => WorkflowSpec::clone(&spec),
-            None => decode(&definition.ok_or_else(unknown)?.value).map_err(to_coded_error)?,
+            None => decode_spec(&definition.ok_or_else(unknown)?.value).map_err(to_coded_error)?,
         };
 
         let live = live.and_then(|entry| entry.as_counter()).unwrap_or_default();
@@ -122,8 +143,8 @@ impl Workflows {
 }
 
 /// Derives a run's id from its idempotency key.
-fn derive_id(workflow: &WorkflowName, key: &str) -> InvocationId {
-    let digest: [u8; 32] = Sha256::digest(format!("{workflow}/{key}")).into();
+fn derive_id(scoped_key: &str) -> InvocationId {
+    let digest: [u8; 32] = Sha256::digest(scoped_key).into();
     let mut bytes = [0; 16];
     bytes.copy_from_slice(&digest[..16]);
     InvocationId(Builder::from_custom_bytes(bytes).into_uuid())

@@ -29,6 +29,17 @@ impl StepData {
         Self { content_type: find_content_type(&response.headers), body: response.body.clone() }
     }
 
+    /// Whether its type says that it is something else than JSON, whatever it looks like.
+    pub(crate) fn has_other_type_than_json(&self) -> bool {
+        let essence = self.content_type.as_deref().and_then(|text| text.split(';').next()).unwrap_or_default();
+        let essence = essence.trim().to_ascii_lowercase();
+        !(essence.is_empty() || essence.ends_with("/json") || essence.ends_with("+json"))
+    }
+
+    pub(crate) fn is_plain_text(&self) -> bool {
+        self.content_type.as_ref().is_some_and(|text| text.to_ascii_lowercase().starts_with("text/plain"))
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         matches!(&self.body, StoredBody::Inline(bytes) if bytes.is_empty())
     }
@@ -67,6 +78,19 @@ fn find_content_type(headers: &[(String, Bytes)]) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn json_has_several_types() {
+        let is_other = |text: Option<&str>| {
+            StepData { content_type: text.map(str::to_owned), ..StepData::json("1") }.has_other_type_than_json()
+        };
+        assert!(
+            ![None, Some("Application/JSON ; charset=utf-8"), Some("application/ld+json")]
+                .map(is_other)
+                .contains(&true)
+        );
+        assert!(!["text/plain;charset=UTF-8", "application/x-ndjson"].map(Some).map(is_other).contains(&false));
+    }
 
     #[test]
     fn data_read_back_and_become_a_request() {

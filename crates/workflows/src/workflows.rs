@@ -194,12 +194,13 @@ impl Workflows {
         Ok(page)
     }
 
-    /// Cancels an unfinished run. Its calls are cancelled shortly afterwards. Returns the updated run.
+    /// Cancels a running or failed run. Its calls are cancelled shortly afterwards. Returns the updated run.
     ///
     /// # Errors
-    /// `conflict` if it has ended.
+    /// `conflict` if it has finished or was cancelled.
     pub async fn cancel(&self, id: InvocationId) -> Result<Run, CodedError> {
-        self.change(id, RunState::Running, "it cannot be cancelled", |change, _| change.cancel()).await
+        self.change(id, &[RunState::Running, RunState::Failed], "it cannot be cancelled", |change, _| change.cancel())
+            .await
     }
 
     /// Resumes a failed run at the failed step.
@@ -207,21 +208,22 @@ impl Workflows {
     /// # Errors
     /// `conflict` if it has not failed.
     pub async fn resume(&self, id: InvocationId) -> Result<Run, CodedError> {
-        self.change(id, RunState::Failed, "only failed runs can be resumed", |change, data| change.resume(data)).await
+        self.change(id, &[RunState::Failed], "only failed runs can be resumed", |change, data| change.resume(data))
+            .await
     }
 
-    /// Changes a run that is in the `expected` state. `change` receives the current step's input.
+    /// Changes a run that is in an `expected` state. `change` receives the current step's input.
     async fn change(
         &self,
         id: InvocationId,
-        expected: RunState,
+        expected: &[RunState],
         otherwise: &str,
         change: impl Fn(&mut RunChange<'_>, StepData),
     ) -> Result<Run, CodedError> {
         for _ in 0..MAX_TRIES {
             let found = self.read(id, Consistency::Fresh).await.map_err(to_coded_error)?;
             let (stored, data) = found.ok_or_else(|| unknown_run(id))?;
-            if stored.run.state != expected {
+            if !expected.contains(&stored.run.state) {
                 let why = format!("the run {id} is {}: {otherwise}", stored.run.state.name());
                 return Err(refused(Code::Conflict, why));
             }

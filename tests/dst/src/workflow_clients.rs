@@ -82,7 +82,7 @@ pub(crate) async fn define_workflow(node: &RunningNode) -> bool {
         WorkflowStep::All { functions: vec![function("r0"), function("r2")], retries },
         WorkflowStep::Call { function: function("r2"), retries },
     ];
-    node.workflows.set(&workflow_name(), &WorkflowSpec { steps }).await.is_ok()
+    node.workflows.set(&workflow_name(), &WorkflowSpec { steps, follows_types: false }).await.is_ok()
 }
 
 /// Runs the clients of one node, for as long as the node serves.

@@ -15,7 +15,8 @@ pub(crate) fn workflow_name(namespace_text: &str, name: &str) -> Result<Workflow
 /// Parses steps in the form of the manifest, as JSON.
 pub(crate) fn workflow_spec(steps: &str) -> Result<WorkflowSpec, ApiError> {
     let steps = serde_json::from_str(steps);
-    Ok(WorkflowSpec { steps: steps.map_err(|error| ApiError::bad_request(format!("steps: {error}")))? })
+    let steps = steps.map_err(|error| ApiError::bad_request(format!("steps: {error}")))?;
+    Ok(WorkflowSpec { steps, follows_types: false })
 }
 
 /// A workflow with its steps.

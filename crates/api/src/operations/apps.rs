@@ -92,6 +92,11 @@ impl Api {
         let catalog = self.catalog(true).await?;
         let name = app.clone().map(|name| AppName { namespace: namespace.clone(), name });
         let newest = name.and_then(|name| catalog.apps.get(&name)).map_or(0, |app| app.release_number());
+        let mut content = content;
+        for (name, spec) in &mut content.bindings.workflows {
+            let deployed = catalog.workflows.get(&WorkflowName::new(namespace.clone(), name.clone()));
+            *spec = spec.replacing(deployed.map(Arc::as_ref), catalog.level());
+        }
         let plan = ReleasePlan {
             expected: expected.unwrap_or(newest),
             may_use_any_host: self.may(None, Operation::SetRoute),

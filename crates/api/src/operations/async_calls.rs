@@ -18,6 +18,7 @@ use onrush_types::{Code, FunctionName, FunctionRef, InvocationId, Label};
 use super::{CallRequest, call::build_request, idle_limit::limit_idle};
 use crate::{
     Api, ApiError, Operation,
+    access::idempotency_scope,
     audit::{self, AuditedChange},
 };
 
@@ -70,6 +71,7 @@ impl Api {
         let request = build_request(&function.function, call, audit::client_address(), is_encrypted);
         let mut request = request.map_err(|error| ApiError::new(error.code, error.message()))?;
         request.headers_mut().extend(reserved);
+        let options = CallOptions { caller: Some(idempotency_scope()), ..options };
         Ok(self.parts.calls.accept(NewCall { id, function, request, event, options }).await?)
     }
 

@@ -12,6 +12,7 @@ use onrush_workflows::{NewRun, NewSignal, Run, RunPage, StepBody};
 use super::idle_limit::limit_idle;
 use crate::{
     Api, ApiError, Operation,
+    access::idempotency_scope,
     audit::{self, AuditedChange},
 };
 
@@ -24,6 +25,7 @@ impl Api {
     ) -> Result<bool, ApiError> {
         self.allow_workflow_change("workflow set", &name)?;
         if let Some(released) = self.find_released_workflow(&name).await? {
+            let spec = spec.replacing(Some(&released), self.parts.store.watch().borrow().level());
             let is_changed = *released != spec;
             return self.change_released_workflow(name, Some(spec)).await.map(|()| is_changed);
         }
@@ -77,7 +79,7 @@ impl Api {
     pub(crate) async fn start_run(&self, new: NewRun) -> Result<InvocationId, ApiError> {
         self.allow(Some(&new.workflow.namespace), Operation::AccessRun)?;
         let body = self.bound_body(new.body);
-        Ok(self.parts.workflows.start(NewRun { body, ..new }).await?)
+        Ok(self.parts.workflows.start_as(&idempotency_scope(), NewRun { body, ..new }).await?)
     }
 
     /// A body that fails if it stalls.

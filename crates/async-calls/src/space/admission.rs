@@ -77,8 +77,9 @@ impl CallQueue {
                  without a key are accepted ([tune.calls] namespace-bytes, total-bytes, keep-keys)"
             ),
             Pressure::Full | Pressure::Overfull => format!(
-                "the calls and runs of namespace {namespace} that have not ended take all of its space; try again \
-                 later ([tune.calls] namespace-bytes, or its share of total-bytes)"
+                "unfinished calls and runs, dead letters and failed runs take all the space of namespace {namespace}; \
+                 try again later, or free it with `onrush dlq redrive`, `onrush dlq purge` or `onrush workflow cancel \
+                 --failed` ([tune.calls] namespace-bytes, or its share of total-bytes)"
             ),
         };
         Err(CodedError { code: Code::RateLimited, why })

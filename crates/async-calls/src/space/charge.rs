@@ -20,7 +20,7 @@ pub const CALL_ACCOUNTING: Accounting = Accounting { direct: direct_charge, depe
 
 /// Another feature with rows in the store of calls, such as workflows.
 pub trait RowEviction: Send + Sync {
-    /// The writes that delete a result or dead letter with all its rows; empty for the rows of other features. A long
+    /// The writes that delete a result with all its rows; empty for the rows of other features. A long
     /// list is split into batches, so conditional writes must come first.
     fn eviction_writes(&self, state: &KeySpace, key: &Key) -> Vec<Write>;
 
@@ -44,7 +44,7 @@ fn direct_charge(key: &Key, value: &Bytes) -> Option<Charge> {
         "x" => {
             let call = CallOwner::of_ended_call(value)?;
             let bytes = with_request(&call) + INDEX_ROW_BYTES;
-            (call.namespace, bytes, ChargeKind::DeadLetter { frees: bytes })
+            (call.namespace, bytes, ChargeKind::Pinned)
         }
         "k" => (FirstRequest::decode(value)?.namespace?, own, ChargeKind::Key),
         "w" | "v" | "g" | "h" | "p" | "n" | "l" | "u" => {

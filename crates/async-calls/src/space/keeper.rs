@@ -1,8 +1,8 @@
-//! Keeps each namespace within its share: deletes its oldest results and dead letters, and publishes its pressure.
+//! Keeps each namespace within its share: deletes its oldest results, and publishes its pressure.
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use onrush_kv::{Change, Evictable, KeySpace, Write};
+use onrush_kv::{Account, Change, Evictable, KeySpace, Write};
 use onrush_types::Label;
 
 use super::{
@@ -17,8 +17,11 @@ use crate::{
     upkeep::EarlyDeletion,
 };
 
-/// Maximum number of results and dead letters that one round evicts per namespace.
+/// Maximum number of results that one round evicts per namespace.
 const MAX_EVICTED: usize = 4_000;
+
+/// With this many results, a namespace has space to free, whatever else it holds.
+const MAX_COUNTED: usize = 256;
 
 /// What the leader keeps between rounds.
 #[derive(Default)]
@@ -26,10 +29,9 @@ pub(crate) struct SpaceKeeper {
     log: SpaceLog,
 }
 
-/// A planned deletion of a result or dead letter.
+/// A planned deletion of a result.
 struct Eviction<'a> {
     namespace: &'a Label,
-    is_dead_letter: bool,
     /// `None` for a call.
     feature: Option<&'a dyn RowEviction>,
 }
@@ -53,7 +55,7 @@ impl SpaceKeeper {
         let mut changed = Vec::new();
         for (namespace, account) in view.state.accounts() {
             let previous = stored.remove(namespace).unwrap_or_default();
-            let pressure = space.pressure(account.into(), share, previous);
+            let pressure = space.pressure(find_usage(view.state, namespace, account, share), share, previous);
             if pressure > previous {
                 self.log.events_of(namespace).pressure = pressure;
             }
@@ -75,7 +77,7 @@ impl SpaceKeeper {
             view.state.read_in_place(|| {
                 for evictable in find_excess(usage, share, view.state.evictable(namespace)) {
                     let Some((deletion, feature)) = plan_deletion(queue, view, &evictable) else { continue };
-                    evictions.push(Eviction { namespace, is_dead_letter: evictable.is_dead_letter, feature });
+                    evictions.push(Eviction { namespace, feature });
                     deletions.push(deletion);
                 }
             });
@@ -83,19 +85,19 @@ impl SpaceKeeper {
 
         let are_deleted = queue.delete_early(deletions).await;
         for (eviction, _) in evictions.into_iter().zip(are_deleted).filter(|(_, is_deleted)| *is_deleted) {
-            let events = self.log.events_of(eviction.namespace);
-            *(if eviction.is_dead_letter { &mut events.dead_letters } else { &mut events.results }) += 1;
+            self.log.events_of(eviction.namespace).results += 1;
             eviction.feature.map_or_else(metrics::count_evicted, RowEviction::count_eviction);
         }
     }
 }
 
 impl CallQueue {
-    /// The part of its share that each namespace needs for unfinished calls and idempotency keys, in any replica.
+    /// The part of its share that each namespace needs for all but results, in any replica.
     pub fn used_shares(&self, state: &KeySpace) -> Vec<(Label, f64)> {
         let (_, share) = self.divide_space(state);
         let accounts = state.accounts();
-        accounts.map(|(namespace, account)| (namespace.clone(), Usage::from(account).pinned_ratio(share))).collect()
+        let used_share = |namespace, account| find_usage(state, namespace, account, share).pinned_ratio(share);
+        accounts.map(|(namespace, account)| (namespace.clone(), used_share(namespace, account))).collect()
     }
 
     /// The space of the store, and the share of a namespace.
@@ -106,20 +108,30 @@ impl CallQueue {
     }
 }
 
-/// The rows to evict so that a namespace fits into its share.
+/// Builds before cluster version 10 have charged dead letters as evictable, and a row keeps its charge. They follow
+/// the results in the index.
+fn find_usage(state: &KeySpace, namespace: &Label, account: Account, share: u64) -> Usage {
+    let usage = Usage::from(account);
+    if usage.evictable == 0 || usage.total < usage.allowance(share) / 8 * 7 {
+        return usage;
+    }
+    let mut results = 0;
+    for row in state.read_in_place(|| state.evictable(namespace).take(MAX_COUNTED).collect::<Vec<_>>()) {
+        if row.is_dead_letter {
+            return Usage { evictable: results, ..usage };
+        }
+        results += row.frees;
+    }
+    usage
+}
+
+/// The results to evict so that a namespace fits into its share.
 fn find_excess(usage: Usage, share: u64, rows: impl Iterator<Item = Evictable>) -> Vec<Evictable> {
-    let allowance = usage.allowance(share);
-    let mut target = allowance;
     let mut remaining = usage.total;
     let mut excess = Vec::new();
-
     for evictable in rows.take(MAX_EVICTED) {
-        if remaining <= target {
+        if remaining <= usage.allowance(share) || evictable.is_dead_letter {
             break;
-        }
-        if evictable.is_dead_letter {
-            // Leaves headroom for results. Otherwise each new result would be evicted before its client reads it.
-            target = allowance - allowance / 16;
         }
         remaining = remaining.saturating_sub(evictable.frees);
         excess.push(evictable);

@@ -15,7 +15,6 @@ const INTERVAL: Duration = Duration::from_secs(10);
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct SpaceEvents {
     pub(super) results: usize,
-    pub(super) dead_letters: usize,
     /// Set if the pressure has risen.
     pub(super) pressure: Pressure,
 }
@@ -33,12 +32,11 @@ impl SpaceLog {
 
     /// Writes the reports that are due.
     pub(super) fn flush(&mut self) {
-        for (namespace, SpaceEvents { results, dead_letters, pressure }) in self.take_due() {
-            if results + dead_letters > 0 {
+        for (namespace, SpaceEvents { results, pressure }) in self.take_due() {
+            if results > 0 {
                 warn!(
-                    %namespace, results, dead_letters,
-                    "namespace is out of space: oldest results and dead letters deleted \
-                     ([tune.calls] namespace-bytes, total-bytes)"
+                    %namespace, results,
+                    "namespace is out of space: oldest results deleted ([tune.calls] namespace-bytes, total-bytes)"
                 );
             }
             if pressure != Pressure::None {
@@ -71,8 +69,8 @@ mod tests {
         let mut log = SpaceLog::default();
         let lab: Label = "lab".parse().unwrap();
         let delete = |log: &mut SpaceLog| {
-            log.events_of(&lab).dead_letters += 1;
-            log.take_due().into_iter().map(|(_, events)| events.dead_letters).collect::<Vec<_>>()
+            log.events_of(&lab).results += 1;
+            log.take_due().into_iter().map(|(_, events)| events.results).collect::<Vec<_>>()
         };
         assert_eq!([delete(&mut log), delete(&mut log), delete(&mut log)], [vec![1], vec![], vec![]]);
         tokio::time::advance(INTERVAL).await;

@@ -15,7 +15,7 @@ pub(crate) struct Usage {
     pub(crate) total: u64,
     /// Idempotency keys.
     pub(crate) keys: u64,
-    /// Results and dead letters.
+    /// Results.
     pub(crate) evictable: u64,
 }
 

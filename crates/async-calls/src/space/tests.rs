@@ -7,7 +7,7 @@ use bytesize::ByteSize;
 use http::{Request, Response};
 use onrush_catalog::{CatalogStore as _, fake::FakeStore};
 use onrush_invoke::{Body, Invocation, Invoke, InvokeError, LoadReport, Reply};
-use onrush_kv::{Change, KeySpace, KeyValueStore as _, Write, fake::FakeKeyValueStore};
+use onrush_kv::{Accounting, Change, Charge, ChargeKind, KeySpace, KeyValueStore as _, Write, fake::FakeKeyValueStore};
 use onrush_types::{ClusterView, Code, CodedError, FunctionName, InvocationId};
 use tokio::{sync::watch, time::sleep};
 use tokio_util::sync::CancellationToken;
@@ -135,22 +135,49 @@ async fn a_namespace_that_floods_loses_only_its_own_data() {
     bench.assert_shop_is_unharmed().await;
     let known = bench.are_known(&results).await;
     assert!(known.is_sorted() && (90..105).contains(&known.iter().filter(|is| **is).count()), "the oldest go first");
-    assert_eq!(bench.are_known(&first_letter).await, [true], "results go before dead letters");
+    assert_eq!(bench.are_known(&first_letter).await, [true]);
+}
 
-    let letters = bench.flood("lab", "/400/0", 20_000, 250).await;
+#[tokio::test(start_paused = true)]
+async fn new_calls_are_refused_instead_of_evicting_dead_letters() {
+    let bench = Bench::start().await;
+    let mut letters = Vec::new();
+    let refusal = loop {
+        match bench.send("lab", "/400/0", 20_000, CallOptions::default()).await {
+            Ok(id) => letters.push(id),
+            Err(refusal) => break refusal,
+        }
+        assert!(letters.len() < 110, "no call was refused");
+        sleep(Duration::from_millis(200)).await;
+    };
+    assert!(refusal.code == Code::RateLimited && refusal.why.contains("dlq purge"), "{refusal}");
     bench.assert_shop_is_unharmed().await;
-    let known = bench.are_known(&[results, first_letter, letters].concat()).await;
-    assert!(known.is_sorted() && (90..105).contains(&known.iter().filter(|is| **is).count()), "{known:?}");
-    assert!(bench.keys.state().stored_bytes(None) < TOTAL / 2 + 10_000, "requests go with their dead letters");
+    assert!(letters.len() > 90 && !bench.are_known(&letters).await.contains(&false));
 
-    let latest = bench.flood("lab", "/200/20000", 0, 20).await;
-    assert!(bench.are_known(&latest).await[19], "dead letters leave room for new results");
+    // As an earlier build has charged them.
+    let mut state = KeySpace::clone(&bench.keys.state());
+    state.set_accounting(Accounting {
+        direct: |key, value| {
+            let charge = (super::CALL_ACCOUNTING.direct)(key, value)?;
+            let is_letter = key.as_str().starts_with("x/");
+            Some(if is_letter {
+                Charge { kind: ChargeKind::DeadLetter { frees: charge.bytes }, ..charge }
+            } else {
+                charge
+            })
+        },
+        ..super::CALL_ACCOUNTING
+    });
+    let state = Arc::new(state);
+    super::SpaceKeeper::default().enforce(&bench.queue, &state).await;
+    assert!(!bench.are_known(&letters).await.contains(&false));
+    assert!(bench.queue.used_shares(&state).iter().any(|(_, used)| *used >= 1.0));
 }
 
 #[tokio::test(start_paused = true)]
 async fn several_floods_leave_room_for_the_others() {
     let bench = Bench::start().await;
-    let flood = |namespace| bench.flood(namespace, "/400/0", 8_000, 300);
+    let flood = |namespace| bench.flood(namespace, "/200/8000", 0, 300);
     tokio::join!(flood("lab"), flood("lab2"), flood("lab3"));
     bench.assert_shop_is_unharmed().await;
 }

@@ -1,4 +1,4 @@
-//! Deletes results and dead letters before they expire, with their large bodies.
+//! Deletes results before they expire, with their large bodies.
 
 use std::sync::Arc;
 
@@ -11,9 +11,9 @@ use crate::{
     CallQueue,
     batch_writer::MAX_BATCH,
     bodies::{BodyName, unshared_bodies},
-    changes::{delete_row, delete_unchanged_row, purge_writes},
-    record::{EndedCall, StoredRequest},
-    rows::{CallsView, request_key},
+    changes::delete_row,
+    record::EndedCall,
+    rows::CallsView,
 };
 
 /// The writes that delete something, and the objects that are not needed afterwards.
@@ -27,19 +27,11 @@ impl EarlyDeletion {
         Self { writes, bodies: Vec::new() }
     }
 
-    /// Deletes the result or dead letter of a call. `None` for other rows.
+    /// Deletes the result of a call. `None` for other rows.
     pub(crate) fn of_call(view: CallsView<'_>, key: &Key) -> Option<Self> {
-        let id = key.as_str().strip_prefix("e/").or_else(|| key.as_str().strip_prefix("x/"))?;
-        let id: InvocationId = id.parse().ok()?;
-        let (ended, revision) = view.read::<EndedCall>(key).ok()??;
-        if !ended.end.is_dead_letter() {
-            return Some(Self { writes: delete_row(key.clone()), bodies: unshared_bodies(id, &ended, None) });
-        }
-
-        // Conditional, because a dead letter that was redriven still needs its request.
-        let writes = [delete_unchanged_row(key.clone(), revision), purge_writes(id, &ended.call.function)].concat();
-        let request = view.read::<StoredRequest>(&request_key(id)).ok().flatten().map(|(request, _)| request);
-        Some(Self { writes, bodies: unshared_bodies(id, &ended, request.as_ref()) })
+        let id: InvocationId = key.as_str().strip_prefix("e/")?.parse().ok()?;
+        let (ended, _) = view.read::<EndedCall>(key).ok()??;
+        Some(Self { writes: delete_row(key.clone()), bodies: unshared_bodies(id, &ended, None) })
     }
 }
 

@@ -32,8 +32,9 @@ Examples:
     #[command(after_help = "\
 Examples:
   onrush workflow cancel 0190163d-8694-739b-aea5-966c26f8ad91
-  onrush workflow cancel order")]
-    Cancel(WorkflowTargetArgs),
+  onrush workflow cancel order
+  onrush workflow cancel order --failed")]
+    Cancel(WorkflowCancelArgs),
     /// Let a failed run go on with the step that has failed
     #[command(after_help = "\
 Examples:
@@ -83,6 +84,18 @@ pub(crate) struct WorkflowTargetArgs {
     /// The id of a run, or NAME[.NAMESPACE] of a workflow
     #[arg(value_name = "ID_OR_NAME")]
     pub(crate) target: String,
+    #[command(flatten)]
+    pub(crate) client: ClientArgs,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct WorkflowCancelArgs {
+    /// The id of a run, or NAME[.NAMESPACE] of a workflow
+    #[arg(value_name = "ID_OR_NAME")]
+    pub(crate) target: String,
+    /// Give up the workflow's failed runs instead of its running ones, which frees their space
+    #[arg(long)]
+    pub(crate) failed: bool,
     #[command(flatten)]
     pub(crate) client: ClientArgs,
 }
@@ -139,7 +152,8 @@ impl WorkflowCommand {
     pub(super) const fn client_args(&self) -> &ClientArgs {
         match self {
             Self::Start(args) => &args.client,
-            Self::Status(args) | Self::Cancel(args) => &args.client,
+            Self::Status(args) => &args.client,
+            Self::Cancel(args) => &args.client,
             Self::Resume(args) => &args.client,
             Self::Input(args) | Self::Output(args) => &args.client,
             Self::Signal(args) => &args.client,

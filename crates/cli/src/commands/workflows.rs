@@ -26,7 +26,7 @@ pub(super) async fn run(context: &CommandContext, command: &WorkflowCommand) -> 
         },
         WorkflowCommand::Cancel(args) => match args.target.parse() {
             Ok(id) => cancel(context, id).await,
-            Err(_) => cancel_all(context, &args.target).await,
+            Err(_) => cancel_all(context, &args.target, if args.failed { "failed" } else { "running" }).await,
         },
         WorkflowCommand::Resume(args) => resume(context, args.id).await,
         WorkflowCommand::Input(args) => print_step(context, args, "input").await,
@@ -163,8 +163,8 @@ fn print_change(context: &CommandContext, run: WorkflowRun, done: &str) -> Resul
     }
 }
 
-/// Cancels all runs of a workflow that have not ended.
-async fn cancel_all(context: &CommandContext, name: &str) -> Result<(), CliError> {
+/// Cancels all runs of a workflow that are in this state.
+async fn cancel_all(context: &CommandContext, name: &str, state: &str) -> Result<(), CliError> {
     let name = parse_name(name, context)?;
     let client = context.connect().await?;
     let mut request = ListRunsRequest {
@@ -176,7 +176,7 @@ async fn cancel_all(context: &CommandContext, name: &str) -> Result<(), CliError
     let mut cancelled = Vec::new();
     loop {
         let page = client.workflows().list_runs(request.clone()).await?.into_inner();
-        for run in page.runs.into_iter().filter(|run| run.state == "running") {
+        for run in page.runs.into_iter().filter(|run| run.state == state) {
             match client.workflows().cancel(CancelRunRequest { id: run.id }).await.map_err(CliError::from) {
                 Ok(run) => cancelled.push(run.into_inner()),
                 // It has ended meanwhile.

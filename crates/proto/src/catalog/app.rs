@@ -6,7 +6,7 @@ use onrush_catalog::{
     App, AppName, AppRelease, Catalog, Command, ReleaseBindings, ReleaseContent, ReleaseOrigin, ReleasePlan,
     ReleaseRoute, Resource, ResourceKind,
 };
-use onrush_types::{FunctionName, Label, Revision, WorkflowName, WorkflowSpec};
+use onrush_types::{FunctionName, Label, Revision, StoredWorkflow, WorkflowName, WorkflowSpec};
 
 use super::{fields::label, function, invalid, trigger};
 use crate::{FormatError, internal};
@@ -34,11 +34,11 @@ fn decode_map<W, V>(
 
 fn encode_workflow(spec: &WorkflowSpec) -> String {
     // Fails only for maps whose keys are not text, which workflows do not have.
-    serde_json::to_string(spec).unwrap_or_default()
+    serde_json::to_string(&StoredWorkflow::from(spec)).unwrap_or_default()
 }
 
 fn decode_workflow(text: &str) -> Result<WorkflowSpec, FormatError> {
-    serde_json::from_str(text).map_err(|_| invalid(WORKFLOW, "spec"))
+    serde_json::from_str::<StoredWorkflow>(text).map(Into::into).map_err(|_| invalid(WORKFLOW, "spec"))
 }
 
 impl From<&ReleaseBindings> for internal::ReleaseBindings {

@@ -180,7 +180,7 @@ impl Model {
                 let mut joined = JoinedResponses::default();
                 for output in outputs {
                     let StoredBody::Inline(body) = output.body else { panic!() };
-                    joined.add(&body);
+                    joined.add(&body, true);
                 }
                 change.complete_step(StepData::json(joined.finish()));
             }

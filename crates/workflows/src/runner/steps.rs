@@ -133,8 +133,10 @@ impl Workflows {
         into: &str,
     ) -> Result<(), StoreError> {
         let json = self.read_body(input).await?;
+        // Only this type counts, because curl sends JSON as a form.
+        let is_text = stored.run.follows_types && signal.is_plain_text();
         let signal = self.read_body(signal).await?;
-        let merged = match json.and_then(|json| merge_signal(&json, &signal?, into)) {
+        let merged = match json.and_then(|json| merge_signal(&json, &signal?, is_text, into)) {
             Ok(json) if json.len() as u64 > self.parts.rules.calls.max_body.0 => {
                 Err(StepFailure::new(CallEnd::Permanent, "input and signal exceed [tune.calls] max-body together"))
             }
@@ -260,7 +262,8 @@ impl Workflows {
                 Ok(response) => response,
                 Err(failure) => return self.apply(stored, |change| change.fail_step(failure)).await,
             };
-            if joined.add(&response) >= max_bytes {
+            let may_be_json = !(stored.run.follows_types && output.has_other_type_than_json());
+            if joined.add(&response, may_be_json) >= max_bytes {
                 let why = format!("the replies have more than {max_bytes} bytes together ([tune.calls] max-body)");
                 let failure = StepFailure::new(CallEnd::Permanent, &why);
                 return self.apply(stored, |change| change.fail_step(failure)).await;

@@ -58,6 +58,7 @@ impl Invoke for Functions {
     async fn invoke(&self, call: Invocation) -> Result<Reply, InvokeError> {
         let name = call.target.function.name.to_string();
         assert!(call.request.headers().contains_key("x-onrush-run"));
+        let is_text = call.request.uri().path() == "/text";
         let body = call.request.into_body().collect(1 << 20).await?;
         *self.calls.lock().entry(format!("{name} {}", String::from_utf8_lossy(&body))).or_default() += 1;
         {
@@ -70,6 +71,9 @@ impl Invoke for Functions {
         self.running.lock().current -= 1;
         let is_refused = name == "double" && *self.refused.lock() == serde_json::from_slice::<Value>(&body).ok();
         let mut response = Response::new(Body::whole(self.answer(&name, &body).to_string()));
+        if is_text {
+            response.headers_mut().insert("content-type", "text/plain".parse().unwrap());
+        }
         if is_refused {
             *response.status_mut() = http::StatusCode::BAD_REQUEST;
         }
@@ -166,12 +170,17 @@ async fn a_failed_step_is_resumed_without_repeating_what_has_succeeded() {
     let id = bench.run("{}").await;
     let ended = bench.end_of(id).await;
     assert!(ended.end == CallEnd::Permanent && ended.why.contains("1 of 3 calls"), "{ended:?}");
-    assert_eq!(bench.workflows.cancel(id).await.unwrap_err().code, Code::Conflict);
     *bench.functions.refused.lock() = None;
     assert_eq!(bench.workflows.resume(id).await.unwrap().state, RunState::Running);
     assert_eq!(bench.result_of(id).await, "12");
     assert_eq!((bench.times("list {}"), bench.times("double 1"), bench.times("double 2")), (1, 1, 2));
     assert_eq!(bench.workflows.resume(id).await.unwrap_err().code, Code::Conflict);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reply_with_the_type_of_text_stays_text() {
+    let bench = Bench::start(json!([{ "all": ["echo/text", "echo"] }])).await;
+    assert_eq!(bench.result_of(bench.run("12345").await).await, r#"["12345",12345]"#);
 }
 
 #[tokio::test(start_paused = true)]
@@ -292,6 +301,10 @@ async fn repeating_a_request_with_its_key_returns_the_first_run() {
     assert_eq!(bench.workflows.start(with_key("2")).await.unwrap_err().code, Code::Conflict);
     assert_eq!(bench.result_of(first).await, "1");
     assert_eq!(bench.times("echo 1"), 1);
+
+    let of_ann = bench.workflows.start_as("token:ann", with_key("1")).await.unwrap();
+    assert_ne!(of_ann, first, "a key belongs to its caller");
+    assert_eq!(bench.workflows.start_as("token:ann", with_key("1")).await, Ok(of_ann));
 }
 
 #[tokio::test(start_paused = true)]

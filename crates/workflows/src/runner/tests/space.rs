@@ -81,3 +81,21 @@ async fn steps_with_many_calls_wait_for_space_instead_of_filling_the_store() {
     sleep(Duration::from_mins(10)).await;
     assert_eq!(bench.times("echo 1"), 4_000);
 }
+
+#[tokio::test(start_paused = true)]
+async fn failed_runs_keep_their_space_until_they_are_cancelled() {
+    let bench = start(json!([{ "signal": "paid", "timeout": "1s" }])).await;
+    let mut ids = Vec::new();
+    while let Ok(id) = bench.workflows.start(large_run()).await {
+        ids.push(id);
+        assert!(ids.len() < 110, "no run was refused");
+        sleep(Duration::from_secs(2)).await;
+    }
+    assert_shop_is_unharmed(&bench).await;
+    for id in ids {
+        assert_eq!(bench.workflows.find(id).await.unwrap().state, RunState::Failed);
+        assert_eq!(bench.workflows.cancel(id).await.unwrap().state, RunState::Cancelled);
+    }
+    sleep(Duration::from_secs(2)).await;
+    bench.workflows.start(large_run()).await.unwrap();
+}
