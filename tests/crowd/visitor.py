@@ -77,7 +77,7 @@ class Visitor:
         connection = await self.calls.connect_any()
         try:
             response = await send(connection, "GET /api/live", self.headers() | {"accept": "text/event-stream"})
-            if response.status != 200:
+            if response.status != 200 or "x-onrush-refusal" in response.headers:
                 return
             await self.load_seats()
             unread = b""

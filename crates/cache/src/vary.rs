@@ -1,7 +1,7 @@
 //! `Vary`: the request headers that select a reply, and the secondary cache keys made from them (RFC 9111, 4.1).
 
 use http::{HeaderMap, HeaderName, HeaderValue, header};
-use onrush_invoke::SharingKey;
+use onrush_invoke::{SharingKey, headers::is_credential_header};
 
 /// Replies that vary by more headers than this are not shared.
 const MAX_NAMES: usize = 16;
@@ -66,7 +66,8 @@ pub(crate) fn variant_key(key: SharingKey, names: &[HeaderName], request: &Heade
 /// Whether two requests have the same values of these headers, and the same credentials. Credentials are compared even
 /// if the key ignores them, so that a wrong key cannot leak one client's reply to another.
 pub(crate) fn requests_match(names: &[HeaderName], one: &HeaderMap, other: &HeaderMap) -> bool {
-    let mut names = names.iter().chain(&[header::AUTHORIZATION, header::COOKIE]);
+    let credentials = one.keys().chain(other.keys()).filter(|name| is_credential_header(name));
+    let mut names = names.iter().chain(credentials);
     names.all(|name| trimmed_values(one, name).eq(trimmed_values(other, name)))
 }
 
@@ -121,6 +122,7 @@ mod tests {
         assert!(requests_match(&[], &headers(&[("accept", "x")]), &headers(&[("accept", "y")])));
         assert!(!requests_match(&[header::ACCEPT], &headers(&[("accept", "x")]), &headers(&[("accept", "y")])));
         assert!(!requests_match(&[], &headers(&[("cookie", "x")]), &headers(&[])));
+        assert!(!requests_match(&[], &headers(&[]), &headers(&[("x-api-key", "x")])));
         assert!(!requests_match(&[], &headers(&[("authorization", "x")]), &headers(&[("authorization", "y")])));
     }
 }

@@ -10,7 +10,7 @@ use tracing::debug;
 
 use crate::{
     ChannelName, ChannelOwner, ChannelPeers, Event, EventId, EventKind, Subscriber, budget::HeldBudget,
-    metrics::ChannelMetrics, mirror::Mirrors, ring::StartPoint,
+    event::PublicId, metrics::ChannelMetrics, mirror::Mirrors, ring::StartPoint,
 };
 
 /// How long a publication waits for an owner. Longer than gossip takes to detect a dead node.
@@ -105,15 +105,15 @@ impl Channels {
         let permit = self.budget.acquire(function, client)?;
         // A client of several channels has an id for each.
         let mut ids = last_event_id.filter(|id| !id.trim().is_empty()).map(|ids| ids.split(','));
-        let new_since = ids.is_none().then_some(called_at);
+        let is_new = ids.is_none();
         let readers = channels.into_iter().map(|channel| {
             let start = match &mut ids {
-                Some(ids) => StartPoint::After(ids.next().and_then(EventId::parse)),
+                Some(ids) => StartPoint::After(ids.next().and_then(PublicId::parse)),
                 None => StartPoint::Since(called_at),
             };
             (self.mirrors.add_reader(channel), start)
         });
-        Ok(Subscriber::new(readers, new_since, permit, Arc::clone(&self.metrics)))
+        Ok(Subscriber::new(readers, called_at, is_new, permit, Arc::clone(&self.metrics)))
     }
 
     /// The number of held connections of each function that has any.

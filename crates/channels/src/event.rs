@@ -4,6 +4,7 @@ use std::{fmt, time::Duration};
 
 use bytes::Bytes;
 use onrush_types::{Code, CodedError};
+use ring::digest::{SHA256, digest};
 
 /// Maximum size of an event's data, and of a WebSocket message.
 pub const MAX_MESSAGE_BYTES: usize = 64 << 10;
@@ -55,22 +56,42 @@ impl Event {
 /// The position of an event in its channel.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EventId {
-    /// Chosen at random when an owner starts to number the channel's events.
+    /// Chosen at random when an owner starts to number the channel's events. Clients never see it.
     pub epoch: u64,
     /// Counts from 1. With 0, the id is the position before the first event.
     pub sequence: u64,
 }
 
-impl EventId {
+/// An id as clients know it. Its tag is a hash with the secret epoch, so a client cannot derive the ids of earlier
+/// events, which would let it read them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct PublicId {
+    tag: u64,
+    pub(crate) sequence: u64,
+}
+
+impl PublicId {
     pub(crate) fn parse(text: &str) -> Option<Self> {
-        let (epoch, sequence) = text.trim().split_once('-')?;
-        Some(Self { epoch: u64::from_str_radix(epoch, 16).ok()?, sequence: sequence.parse().ok()? })
+        let (tag, sequence) = text.trim().split_once('-')?;
+        Some(Self { tag: u64::from_str_radix(tag, 16).ok()?, sequence: sequence.parse().ok()? })
+    }
+
+    pub(crate) fn is_of_epoch(self, epoch: u64) -> bool {
+        self == EventId { epoch, sequence: self.sequence }.into()
     }
 }
 
+impl From<EventId> for PublicId {
+    fn from(EventId { epoch, sequence }: EventId) -> Self {
+        let hash = digest(&SHA256, [epoch.to_be_bytes(), sequence.to_be_bytes()].as_flattened());
+        Self { tag: hash.as_ref().first_chunk().copied().map_or(0, u64::from_be_bytes), sequence }
+    }
+}
+
+/// The form for clients.
 impl fmt::Display for EventId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:x}-{}", self.epoch, self.sequence)
+        write!(f, "{:x}-{}", PublicId::from(*self).tag, self.sequence)
     }
 }
 

@@ -8,6 +8,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use http_body::{Body, Frame};
 use onrush_seams::{Entropy as _, OsEntropy};
 
@@ -34,6 +35,13 @@ impl EventStream {
         }
         Self { preamble: Some(preamble.into()), subscriber: Some(subscriber) }
     }
+
+    /// Ends the stream when `unauthorized` completes.
+    pub fn close_when(&mut self, unauthorized: BoxFuture<'static, ()>) {
+        if let Some(subscriber) = &mut self.subscriber {
+            subscriber.unauthorized = Some(unauthorized);
+        }
+    }
 }
 
 impl Body for EventStream {
@@ -55,7 +63,7 @@ impl Body for EventStream {
             Delivery::Reset => format!("id: {}\nevent: reset\ndata: {{}}\n\n", subscriber.id()).into(),
             // Without an empty line, for which clients such as httpx-sse report an event.
             Delivery::KeepAlive => Bytes::from_static(b":\n"),
-            Delivery::Overrun | Delivery::Revoked => {
+            Delivery::Overrun | Delivery::Revoked | Delivery::Unauthorized => {
                 self.subscriber = None;
                 return Poll::Ready(None);
             }

@@ -1,7 +1,8 @@
 //! Bounds the age of events, and the memory of all channels on a node.
 
 use std::{
-    collections::HashMap,
+    cmp::Reverse,
+    collections::{BinaryHeap, HashMap},
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering::Relaxed},
@@ -26,6 +27,9 @@ pub(crate) const LATEST_VALUE_RETENTION: Duration = Duration::from_secs(24 * 60 
 
 /// Above this memory of a table, namespaces with more than their share lose history. A node has two tables.
 pub(crate) const MAX_TABLE_BYTES: usize = 128 << 20;
+
+/// What a full table is reduced to. The headroom makes evictions rare.
+const TARGET_BYTES: usize = MAX_TABLE_BYTES / 8 * 7;
 
 /// The memory of a channel beside its events.
 const CHANNEL_OVERHEAD_BYTES: usize = 1 << 10;
@@ -59,11 +63,42 @@ impl<T> RingTable<T> {
 
         let total = by_namespace.values().sum();
         if total > MAX_TABLE_BYTES {
-            let share = MAX_TABLE_BYTES / by_namespace.len();
-            rings.retain(|name, (ring, _)| by_namespace[name.namespace()] <= share || ring.halve());
+            for name in evict_oldest(&rings, by_namespace) {
+                rings.remove(&name);
+            }
         }
         total
     }
+}
+
+/// Discards the oldest events of the namespaces above their share. Returns the channels that are no longer needed.
+fn evict_oldest<T>(
+    rings: &HashMap<ChannelName, (Arc<Ring>, T)>,
+    mut by_namespace: HashMap<Label, usize>,
+) -> Vec<ChannelName> {
+    let share = TARGET_BYTES / by_namespace.len();
+    let mut total: usize = by_namespace.values().sum();
+    let rings: Vec<_> = rings.iter().map(|(name, (ring, _))| (name, ring)).collect();
+    let oldest_of = |index: usize| Some((Reverse(rings[index].1.oldest_evictable()?), index));
+    let mut oldest: BinaryHeap<_> = (0..rings.len()).filter_map(oldest_of).collect();
+
+    let mut unused = Vec::new();
+    while total > TARGET_BYTES
+        && let Some((_, index)) = oldest.pop()
+    {
+        let (name, ring) = rings[index];
+        let Some(used) = by_namespace.get_mut(name.namespace()).filter(|used| **used > share) else { continue };
+        let (mut freed, is_unused) = ring.evict_oldest();
+        if is_unused {
+            freed += CHANNEL_OVERHEAD_BYTES;
+            unused.push(name.clone());
+        } else {
+            oldest.extend(oldest_of(index));
+        }
+        *used = used.saturating_sub(freed);
+        total = total.saturating_sub(freed);
+    }
+    unused
 }
 
 /// Starts a sweep early when events arrive quickly.

@@ -12,7 +12,7 @@ use parking_lot::{Mutex, MutexGuard};
 use slab::Slab;
 use tokio::time::Instant;
 
-use crate::{Event, EventBatch, EventId, EventKind};
+use crate::{Event, EventBatch, EventId, EventKind, event::PublicId};
 
 /// Maximum number of events in a ring.
 pub(crate) const MAX_EVENTS: usize = 4_096;
@@ -25,6 +25,13 @@ const EVENT_OVERHEAD_BYTES: usize = 256;
 
 /// A latest value with readers is kept under memory pressure, up to this memory.
 const SMALL_VALUE_BYTES: usize = 8 << 10;
+
+/// A mirror without an owner for this long closes its subscribers, so that they try another gateway. Longer than gossip
+/// takes to detect a dead node.
+pub(crate) const MAX_INTERRUPTION: Duration = Duration::from_secs(15);
+
+/// The number of earlier epochs whose end a mirror remembers.
+const MAX_FORMER_EPOCHS: usize = 4;
 
 /// An event in a ring, with its encodings. The first subscriber that needs an encoding creates it for all.
 pub(crate) struct StoredEvent {
@@ -43,7 +50,7 @@ pub(crate) enum StartPoint {
     /// A new client gets what was published since its function was called.
     Since(Instant),
     /// A client that reconnects; `None` if its id cannot be read.
-    After(Option<EventId>),
+    After(Option<PublicId>),
 }
 
 /// A subscriber's position.
@@ -62,6 +69,8 @@ pub(crate) enum RingItem {
     Event(Arc<StoredEvent>),
     /// The next event was discarded before the subscriber read it.
     Overrun,
+    /// The mirror has not reached an owner for [`MAX_INTERRUPTION`].
+    Unreachable,
 }
 
 pub(crate) struct Ring(Mutex<RingState>);
@@ -75,8 +84,11 @@ struct RingState {
     discarded_at: Option<Instant>,
     /// Counts the batches that did not continue a mirror's events.
     generation: u64,
-    /// A mirror has failed to reach an owner, which may have had events.
-    was_interrupted: bool,
+    /// Where a mirror has left earlier epochs, the latest first. One returns if its owner was wrongly taken for dead.
+    former_epochs: Vec<EventId>,
+    /// Since when a mirror has failed to reach an owner, which may have had events.
+    interrupted_at: Option<Instant>,
+    /// An owner has released the channel, or a mirror has been interrupted for too long.
     is_closed: bool,
     last_used: Instant,
     readers: Slab<Option<Waker>>,
@@ -99,7 +111,8 @@ impl Ring {
             memory: 0,
             discarded_at: None,
             generation: 0,
-            was_interrupted: false,
+            former_epochs: Vec::new(),
+            interrupted_at: None,
             is_closed: false,
             last_used: Instant::now(),
             readers: Slab::new(),
@@ -125,8 +138,14 @@ impl Ring {
         let now = Instant::now();
         let time_of = |age| now.checked_sub(age).unwrap_or(now);
         let mut state = self.0.lock();
+        let was_interrupted = state.interrupted_at.take().is_some();
+        state.is_closed = false;
         if state.newest != Some(batch.after) {
-            let had_other_owner = state.newest.map_or(state.was_interrupted, |id| id.epoch != batch.after.epoch);
+            let had_other_owner = state.newest.map_or(was_interrupted, |id| id.epoch != batch.after.epoch);
+            if let Some(former) = state.newest.filter(|_| had_other_owner) {
+                state.former_epochs.truncate(MAX_FORMER_EPOCHS - 1);
+                state.former_epochs.insert(0, former);
+            }
             state.discard(usize::MAX);
             state.discarded_at = if had_other_owner { Some(now) } else { batch.discarded_age.map(time_of) };
             state.newest = Some(batch.after);
@@ -139,7 +158,11 @@ impl Ring {
     }
 
     pub(crate) fn set_interrupted(&self) {
-        self.0.lock().was_interrupted = true;
+        let mut state = self.0.lock();
+        if state.interrupted_at.get_or_insert_with(Instant::now).elapsed() >= MAX_INTERRUPTION {
+            state.is_closed = true;
+            wake_readers(state);
+        }
     }
 
     /// Ends the streams of the gateways that follow an owner's ring.
@@ -161,15 +184,26 @@ impl Ring {
         RingUsage { memory: state.memory, has_latest_value, unused_for }
     }
 
-    /// Discards the older half of the events. Returns whether the ring had any, or has readers.
-    pub(crate) fn halve(&self) -> bool {
-        let mut state = self.0.lock();
-        let count = state.events.len();
+    /// The time of what [`evict_oldest`](Self::evict_oldest) would free; `None` if there is nothing.
+    pub(crate) fn oldest_evictable(&self) -> Option<Instant> {
+        let state = self.0.lock();
+        let has_readers = !state.readers.is_empty();
         // The owner would not send it to a mirror again.
-        let keeps_value = state.starts_with_latest() && state.memory <= SMALL_VALUE_BYTES && !state.readers.is_empty();
-        state.discard(if keeps_value { 0 } else { count.div_ceil(2) });
-        state.events.shrink_to_fit();
-        count > 0 || !state.readers.is_empty()
+        if has_readers && state.starts_with_latest() && state.memory <= SMALL_VALUE_BYTES {
+            return None;
+        }
+        state.events.front().map(|event| event.published_at).or((!has_readers).then_some(state.last_used))
+    }
+
+    /// Discards the oldest event. Returns its memory, and whether the ring is left without events and readers.
+    pub(crate) fn evict_oldest(&self) -> (usize, bool) {
+        let mut state = self.0.lock();
+        let memory = state.memory;
+        state.discard(1);
+        if state.events.len() <= state.events.capacity() / 4 {
+            state.events.shrink_to_fit();
+        }
+        (memory - state.memory, state.events.is_empty() && state.readers.is_empty())
     }
 }
 
@@ -232,34 +266,45 @@ impl RingState {
         // A client may come from a gateway that is slightly ahead of this one.
         let known = base..=newest.sequence + MAX_EVENTS as u64;
         match start {
-            StartPoint::After(Some(id)) if id.epoch == newest.epoch && known.contains(&id.sequence) => {
+            StartPoint::After(Some(id)) if known.contains(&id.sequence) && id.is_of_epoch(newest.epoch) => {
                 Some(id.sequence)
             }
             _ if self.starts_with_latest() => Some(base),
             StartPoint::Since(since) if self.discarded_at.is_none_or(|discarded_at| discarded_at < since) => {
-                Some(base + self.events.partition_point(|event| event.published_at < since) as u64)
+                Some(self.last_before(since, newest))
             }
             StartPoint::Since(_) | StartPoint::After(_) => None,
         }
     }
 
-    fn position(&self, start: StartPoint, newest: EventId, cursor: &mut Cursor) -> RingItem {
-        let located = self.locate(start, newest);
-        // After a gap: the whole epoch, or else only the newest event. At the oldest, a slow reader would be overrun
-        // again immediately.
+    /// The sequence number of the last event before this time.
+    fn last_before(&self, time: Instant, newest: EventId) -> u64 {
+        self.base(newest) + self.events.partition_point(|event| event.published_at < time) as u64
+    }
+
+    /// Where a subscriber continues after a gap: before the whole epoch, or else before the newest event, because at the
+    /// oldest a slow reader would be overrun again. It gets no event from before its admission, and none twice.
+    fn skip_gap(&self, called_at: Instant, newest: EventId) -> u64 {
         let base = self.base(newest);
-        let after_gap = if base == 0 { 0 } else { base.max(newest.sequence - 1) };
-        let last = EventId { epoch: newest.epoch, sequence: located.unwrap_or(after_gap) };
+        let oldest = if base == 0 { 0 } else { base.max(newest.sequence - 1) };
+        let seen = self.former_epochs.iter().find(|id| id.epoch == newest.epoch).map_or(0, |id| id.sequence);
+        oldest.max(seen).max(self.last_before(called_at, newest))
+    }
+
+    fn position(&self, start: StartPoint, called_at: Instant, newest: EventId, cursor: &mut Cursor) -> RingItem {
+        let located = self.locate(start, newest);
+        let last =
+            EventId { epoch: newest.epoch, sequence: located.unwrap_or_else(|| self.skip_gap(called_at, newest)) };
         *cursor = Cursor::Reading { last, generation: self.generation };
         RingItem::Positioned { has_gap: located.is_none() }
     }
 
-    fn read(&self, cursor: &mut Cursor) -> Option<RingItem> {
+    fn read(&self, cursor: &mut Cursor, called_at: Instant) -> Option<RingItem> {
         let newest = self.newest?;
         let last = match *cursor {
-            Cursor::Starting(start) => return Some(self.position(start, newest, cursor)),
+            Cursor::Starting(start) => return Some(self.position(start, called_at, newest, cursor)),
             Cursor::Reading { last, generation } if generation != self.generation => {
-                return Some(self.position(StartPoint::After(Some(last)), newest, cursor));
+                return Some(self.position(StartPoint::After(Some(last.into())), called_at, newest, cursor));
             }
             Cursor::Reading { last, .. } => last,
         };
@@ -300,11 +345,12 @@ impl RingReader {
         Self { key: ring.0.lock().readers.insert(None), ring: Arc::clone(ring) }
     }
 
-    /// The next item for a subscriber.
-    pub(crate) fn poll_item(&self, cursor: &mut Cursor, cx: &Context<'_>) -> Poll<RingItem> {
+    /// The next item for a subscriber whose function was called at `called_at`.
+    pub(crate) fn poll_item(&self, cursor: &mut Cursor, called_at: Instant, cx: &Context<'_>) -> Poll<RingItem> {
         let mut state = self.ring.0.lock();
-        match state.read(cursor) {
+        match state.read(cursor, called_at) {
             Some(item) => Poll::Ready(item),
+            None if state.is_closed => Poll::Ready(RingItem::Unreachable),
             None => self.wait(&mut state, cx),
         }
     }

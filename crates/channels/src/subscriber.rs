@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use futures::future::BoxFuture;
 use tokio::time::{Instant, Sleep, sleep};
 
 use crate::{
@@ -29,8 +30,10 @@ pub(crate) enum Delivery {
     KeepAlive,
     /// The connection must close, because the client reads too slowly.
     Overrun,
-    /// The connection must close, because it was displaced or its node drains.
+    /// The connection must close, because it was displaced, or its node drains or cannot reach the channel's owner.
     Revoked,
+    /// The connection must close, because the credentials that admitted it are no longer valid.
+    Unauthorized,
 }
 
 /// A held client. [`EventStream`](crate::EventStream) and [`websocket`](crate::websocket) send its events.
@@ -40,18 +43,23 @@ pub struct Subscriber {
     next_channel: usize,
     has_started: bool,
     has_gap: bool,
-    /// When the function of a new client was called. Earlier resets do not concern it.
-    called_at: Option<Instant>,
+    /// When the function that admitted the client was called.
+    called_at: Instant,
+    /// Earlier resets do not concern a client that does not resume.
+    is_new: bool,
     is_idle: bool,
     keep_alive: Pin<Box<Sleep>>,
     permit: HeldPermit,
+    /// Completes when the credentials of the client are no longer valid.
+    pub(crate) unauthorized: Option<BoxFuture<'static, ()>>,
     metrics: Arc<ChannelMetrics>,
 }
 
 impl Subscriber {
     pub(crate) fn new(
         readers: impl Iterator<Item = (RingReader, StartPoint)>,
-        called_at: Option<Instant>,
+        called_at: Instant,
+        is_new: bool,
         permit: HeldPermit,
         metrics: Arc<ChannelMetrics>,
     ) -> Self {
@@ -61,9 +69,11 @@ impl Subscriber {
             has_started: false,
             has_gap: false,
             called_at,
+            is_new,
             is_idle: true,
             keep_alive: Box::pin(sleep(KEEP_ALIVE_INTERVAL)),
             permit,
+            unauthorized: None,
             metrics,
         }
     }
@@ -82,10 +92,15 @@ impl Subscriber {
         ids.collect::<Vec<_>>().join(",")
     }
 
-    /// Must not be polled after [`Delivery::Overrun`] or [`Delivery::Revoked`].
+    /// Must not be polled after a delivery that closes the connection.
     pub(crate) fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Delivery> {
         if self.permit.poll_revoked(cx).is_ready() {
             return Poll::Ready(Delivery::Revoked);
+        }
+        if let Some(unauthorized) = &mut self.unauthorized
+            && unauthorized.as_mut().poll(cx).is_ready()
+        {
+            return Poll::Ready(Delivery::Unauthorized);
         }
         let polled = if self.has_started { self.poll_channels(cx) } else { self.poll_start(cx) };
         let Poll::Ready(delivery) = polled else { return self.poll_keep_alive(cx) };
@@ -93,7 +108,7 @@ impl Subscriber {
             Delivery::Event(_) => self.metrics.delivered.increment(1),
             Delivery::Reset => self.metrics.resets.increment(1),
             Delivery::Overrun => self.metrics.closed_slow.increment(1),
-            Delivery::Started | Delivery::KeepAlive | Delivery::Revoked => {}
+            Delivery::Started | Delivery::KeepAlive | Delivery::Revoked | Delivery::Unauthorized => {}
         }
         self.is_idle = false;
         Poll::Ready(delivery)
@@ -103,7 +118,10 @@ impl Subscriber {
     fn poll_start(&mut self, cx: &Context<'_>) -> Poll<Delivery> {
         for (reader, cursor) in &mut self.channels {
             if matches!(cursor, Cursor::Starting(_)) {
-                self.has_gap |= matches!(ready!(reader.poll_item(cursor, cx)), RingItem::Positioned { has_gap: true });
+                match ready!(reader.poll_item(cursor, self.called_at, cx)) {
+                    RingItem::Unreachable => return Poll::Ready(Delivery::Revoked),
+                    item => self.has_gap |= matches!(item, RingItem::Positioned { has_gap: true }),
+                }
             }
         }
         self.has_started = true;
@@ -115,14 +133,15 @@ impl Subscriber {
         for _ in 0..count {
             self.next_channel = (self.next_channel + 1) % count;
             let (reader, cursor) = &mut self.channels[self.next_channel];
-            while let Poll::Ready(item) = reader.poll_item(cursor, cx) {
+            while let Poll::Ready(item) = reader.poll_item(cursor, self.called_at, cx) {
                 return Poll::Ready(match item {
                     RingItem::Positioned { has_gap: false } => continue,
                     RingItem::Positioned { has_gap: true } => Delivery::Reset,
                     RingItem::Event(event) if event.kind != EventKind::Reset => Delivery::Event(event),
-                    RingItem::Event(reset) if Some(reset.published_at) < self.called_at => continue,
+                    RingItem::Event(reset) if self.is_new && reset.published_at < self.called_at => continue,
                     RingItem::Event(_) => Delivery::Reset,
                     RingItem::Overrun => Delivery::Overrun,
+                    RingItem::Unreachable => Delivery::Revoked,
                 });
             }
         }

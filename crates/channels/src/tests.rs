@@ -25,7 +25,7 @@ use crate::{
     SubscribeRequest, Subscriber,
     owner::choose_owner,
     retention::{HISTORY, MAX_TABLE_BYTES},
-    ring::MAX_EVENTS,
+    ring::{MAX_EVENTS, MAX_INTERRUPTION},
 };
 
 const NODES: [NodeId; 3] = [NodeId(0), NodeId(1), NodeId(2)];
@@ -209,8 +209,8 @@ async fn a_client_that_reconnects_gets_what_it_missed_or_a_reset() {
     let resume = async |id: &str| Viewer::new(subscribe(&cluster.others[1], Some(id))).read().await;
     assert_eq!(resume(&before_any).await, ["1", "2"]);
     assert_eq!(resume(&first).await, ["2"]);
-    for foreign in ["1-1", "nonsense", &format!("{first}99999")] {
-        assert_eq!(resume(foreign).await, ["reset", "1", "2"], "{foreign}");
+    for forged in ["1-1", "nonsense", &format!("{first}99999"), &first.replace("-1", "-0")] {
+        assert_eq!(resume(forged).await, ["reset"], "{forged} shows no earlier event");
     }
     sleep(HISTORY + 5 * SECOND).await;
     assert_eq!(resume(&first).await, ["reset"]);
@@ -245,8 +245,7 @@ async fn a_slow_reader_is_closed_and_others_notice_nothing() {
 
     assert_eq!(slow.read().await, ["end"]);
     assert_eq!(cluster.others[0].held_connections(), [(function("default"), 1)]);
-    let newest = (MAX_EVENTS / 2 - 1).to_string();
-    assert_eq!(Viewer::new(subscribe(&cluster.others[0], Some(&slow.last_id))).read().await, ["reset", &newest]);
+    assert_eq!(Viewer::new(subscribe(&cluster.others[0], Some(&slow.last_id))).read().await, ["reset"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -306,6 +305,47 @@ async fn an_owner_that_was_taken_for_dead_tells_its_subscribers_of_the_gap() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_epoch_that_returns_is_not_repeated() {
+    let cluster = TestCluster::new();
+    let mut viewer = Viewer::new(subscribe(&cluster.others[0], None));
+    publish(&cluster.owner, "seen").await;
+    assert_eq!(viewer.read().await, ["seen"]);
+    cluster.exclude_owner();
+    assert_eq!(viewer.read().await, ["reset"]);
+    publish(&cluster.owner, "missed").await;
+    cluster.others.iter().for_each(|node| node.set_owner_candidates(&NODES));
+    assert_eq!(viewer.read().await, ["reset", "missed"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_gateway_that_cannot_reach_the_owner_closes_its_subscribers() {
+    let cluster = TestCluster::new();
+    let mut early = Viewer::new(subscribe(&cluster.others[0], None));
+    early.read().await;
+    cluster.kill_owner();
+    let late = Viewer::new(subscribe(&cluster.others[1], None));
+    sleep(MAX_INTERRUPTION + 2 * SECOND).await;
+    for mut viewer in [early, late] {
+        assert_eq!(viewer.read().await, ["end"]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_node_drops_only_its_oldest_values() {
+    let node = Channels::new(NodeId(0), Arc::new(NoPeers), 100);
+    let value = event(EventKind::Latest, "x".repeat(60_000));
+    for number in 0..760 {
+        node.owner().append(&channel(&format!("live/{number}")), &value).unwrap();
+        sleep(Duration::from_millis(1)).await;
+    }
+    assert!(node.owner().sweep() > MAX_TABLE_BYTES);
+    for (path, values) in [("live/0", 0), ("live/200", 1), ("live/759", 1)] {
+        let subscriber = node.subscribe(request(&function("default"), &[path])).unwrap();
+        assert_eq!(Viewer::new(subscriber).read().await.len(), values, "{path}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_idle_stream_has_keep_alives_and_a_random_retry() {
     let node = Channels::new(NodeId(0), Arc::new(NoPeers), 100);
     let next = async |stream: &mut EventStream| stream.frame().await.unwrap().unwrap().into_data().unwrap();
@@ -331,7 +371,6 @@ async fn a_namespace_that_floods_loses_only_its_own_history() {
         node.owner().append(&name, &event(EventKind::Message, "")).unwrap();
     }
     assert!(node.owner().sweep() > MAX_TABLE_BYTES);
-    node.owner().sweep();
-    assert!(node.owner().sweep() < MAX_TABLE_BYTES / 2);
+    assert!(node.owner().sweep() < MAX_TABLE_BYTES);
     assert_eq!(Viewer::new(subscribe(&node, Some(&first))).read().await, ["2"]);
 }

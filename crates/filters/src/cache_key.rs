@@ -5,11 +5,14 @@ use std::time::Duration;
 use bytesize::ByteSize;
 use http::{
     HeaderMap, HeaderName, HeaderValue, Method,
-    header::{AUTHORIZATION, CONTENT_ENCODING, CONTENT_TYPE, COOKIE, VARY},
+    header::{CONTENT_ENCODING, CONTENT_TYPE, COOKIE, VARY},
     request::Parts,
     uri::PathAndQuery,
 };
-use onrush_invoke::{Body, CacheOptions, CallTarget, CoalesceOptions, SharingKey, SharingOptions, SharingScope};
+use onrush_invoke::{
+    Body, CacheOptions, CallTarget, CoalesceOptions, SharingKey, SharingOptions, SharingScope,
+    headers::is_credential_header,
+};
 use onrush_types::Digest;
 
 use crate::{
@@ -221,8 +224,7 @@ impl SharingPlan {
             return ShareDecision::Bypass(HeaderValue::from_static("onrush; fwd=method"));
         }
         let bypass = ShareDecision::Bypass(HeaderValue::from_static("onrush; fwd=bypass"));
-        let personal = [AUTHORIZATION, COOKIE];
-        if personal.iter().any(|name| request.parts.headers.contains_key(name) && !self.varies_by(name)) {
+        if request.parts.headers.keys().any(|name| is_credential_header(name) && !self.varies_by(name)) {
             return bypass;
         }
         let Some(body) = request.body.as_whole().filter(|body| body.is_empty() || self.body) else { return bypass };

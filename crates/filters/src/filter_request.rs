@@ -13,8 +13,21 @@ pub struct FilterRequest<'a> {
     pub parts: &'a Parts,
     /// The client's address, as far as trusted proxies report it. In canonical form: IPv4, not IPv4-mapped IPv6.
     pub client: IpAddr,
+    /// Set if that address is a proxy's, and not the client's.
+    pub proxy: Option<UnknownProxy>,
     /// A random number.
     pub chance: u64,
+}
+
+/// A proxy beyond which the client's address is unknown.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum UnknownProxy {
+    /// The gateway's peer forwards the request, and is not trusted.
+    Peer,
+    /// A trusted proxy reports no valid address.
+    Silent,
+    /// The client of the trusted proxies forwards the request itself. It may be the proxy of a client's own network.
+    Remote,
 }
 
 /// The end of a request that the filters do not let through.
@@ -41,13 +54,16 @@ pub struct AnswerBody {
     /// The path of an HTML file among the function's assets, to be sent through [`Self::fill`].
     pub page: Option<String>,
     pub(crate) placeholders: Vec<(&'static str, String)>,
+    /// Appended to each page.
+    pub(crate) script: String,
 }
 
 impl AnswerBody {
-    /// A page with its placeholders replaced. One that is not UTF-8 stays as it is.
+    /// A page with its placeholders replaced. One that is not UTF-8 only gets the script.
     pub fn fill(&self, page: &[u8]) -> Bytes {
-        let Ok(text) = str::from_utf8(page) else { return Bytes::copy_from_slice(page) };
-        self.placeholders.iter().fold(text.to_owned(), |text, (name, value)| text.replace(name, value)).into()
+        let Ok(text) = str::from_utf8(page) else { return [page, self.script.as_bytes()].concat().into() };
+        let text = self.placeholders.iter().fold(text.to_owned(), |text, (name, value)| text.replace(name, value));
+        (text + &self.script).into()
     }
 }
 

@@ -28,10 +28,10 @@ pub use self::{
         waiting_room::{QueueReport, RoomDecision, RoomRequest, TicketId, TicketQueue, TicketSigner, WaitingRoom},
     },
     filter_docs::{documentation, markdown},
-    filter_request::{AnswerBody, FilterRejection, FilterRequest},
+    filter_request::{AnswerBody, FilterRejection, FilterRequest, UnknownProxy},
     gateway_count::GatewayCount,
     origin_policy::OriginPolicy,
     problem::FilterProblem,
     route_check::check_route,
-    stack::{Admitted, FilterStack, Inheritance, ReplyContext, preflight_method},
+    stack::{Admitted, FilterStack, Inheritance, ReplyContext, VerifiedCaller, preflight_method},
 };

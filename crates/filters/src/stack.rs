@@ -1,6 +1,7 @@
 //! The order of the filters, and the path of a request through them.
 
 mod admission; // the filters that can refuse a request
+mod callers; // who `auth` has admitted
 mod inheritance; // filters of other routes that apply as well
 
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use onrush_types::RouteFilter;
 use sha2::{Digest as _, Sha256};
 
 use self::inheritance::InheritedFilters;
-pub use self::{admission::Admitted, inheritance::Inheritance};
+pub use self::{admission::Admitted, callers::VerifiedCaller, inheritance::Inheritance};
 use crate::{
     FilterDoc, GatewayCount, RewrittenPaths,
     cache_key::{ShareDecision, ShareRequest, SharingPlan},
@@ -218,6 +219,16 @@ impl FilterStack {
         auths.flat_map(AuthFilter::credential_headers).any(|name| *name == AUTHORIZATION)
     }
 
+    /// Whether `cors` names this origin. `*` names none.
+    pub fn lists_origin(&self, origin: &str) -> bool {
+        self.cors.as_ref().is_some_and(|cors| cors.lists(origin))
+    }
+
+    /// Whether `ip-allow` applies.
+    pub fn checks_addresses(&self) -> bool {
+        self.with_inherited().any(|stack| stack.ip_allow.is_some())
+    }
+
     /// Whether CORS preflight requests are answered without a call.
     pub fn answers_preflight(&self) -> bool {
         self.cors.is_some()
@@ -397,7 +408,7 @@ mod tests {
         let uses: Vec<RouteFilter> = serde_json::from_value(uses).unwrap();
         let stack = FilterStack::compile(&uses, &GatewayCount::default()).unwrap();
         let (parts, ()) = Request::new(()).into_parts();
-        let passing = FilterRequest { parts: &parts, client: IpAddr::from([192, 0, 2, 1]), chance: 0 };
+        let passing = FilterRequest { parts: &parts, client: IpAddr::from([192, 0, 2, 1]), proxy: None, chance: 0 };
         let refused_by = || match stack.admit(passing) {
             Err(FilterRejection::Refused { by, .. }) => by,
             other => panic!("{other:?}"),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use http::{Method, Request, Response, request::Parts, uri::PathAndQuery};
 use onrush_async_calls::{
-    CallOptions, CallQueue, NewCall, accepted_response,
+    CallQueue, NewCall, accepted_response,
     record::{CallEnd, StoredCall},
 };
 use onrush_invoke::{Body, Deadline, FunctionPath, InvokeError};
@@ -16,6 +16,7 @@ use onrush_types::{Code, CodedError, InvocationId, Permission};
 use crate::{
     authorization::{authenticate, challenge, check_call_by_name, check_permission, remove_token},
     call_log::CallLogEntry,
+    caller::read_call_options,
     client_connection::ClientConnection,
     gateway::{ClusterContext, Gateway},
     headers,
@@ -88,11 +89,11 @@ async fn accept_call(
     let function = parse_reference(&path.reference, &client.default_namespace)?;
     check_permission(cluster, &parts.headers, &function.function.namespace)?;
     check_call_by_name(&gateway.config, cluster, &function.function)?;
-    remove_token(cluster, &mut parts.headers);
+    let token = remove_token(cluster, &mut parts.headers);
     log.set_function(&function.function);
     let inner = path.inner().map_err(|error| InvokeError::refused(Code::BadRequest, error.to_string()))?;
     let uri = FunctionUri::without_prefix(&parts.uri.path().replacen("/async-", "/", 1), inner);
-    let options = CallOptions::from_headers(&parts.headers).map_err(to_refusal)?;
+    let options = read_call_options(cluster, token.as_ref(), None, &parts.headers)?;
     headers::refuse_other_protocols(parts)?;
     headers::rewrite_request(parts, uri, client, log.client_address())?;
     let RequestBody { body, upload } =

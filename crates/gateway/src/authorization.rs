@@ -64,10 +64,18 @@ pub(crate) fn challenge(error: &InvokeError, request: &HeaderMap) -> Option<(Hea
     (error.code == Code::Unauthenticated).then_some((WWW_AUTHENTICATE, challenge))
 }
 
-/// Removes the token that was checked, because functions must not see it.
-pub(crate) fn remove_token(cluster: &ClusterContext, headers: &mut HeaderMap) {
-    if cluster.authenticator.is_some() {
-        headers.remove(AUTHORIZATION);
+/// Removes the token that was checked, because functions must not see it. `None` in a cluster without tokens.
+pub(crate) fn remove_token(cluster: &ClusterContext, headers: &mut HeaderMap) -> Option<CheckedToken> {
+    cluster.authenticator.as_ref().and_then(|_| headers.remove(AUTHORIZATION)).map(CheckedToken)
+}
+
+/// The `Authorization` header with which the cluster has admitted a request.
+#[derive(Clone)]
+pub(crate) struct CheckedToken(HeaderValue);
+
+impl CheckedToken {
+    pub(crate) fn text(&self) -> &str {
+        self.0.to_str().ok().and_then(|credentials| credentials.split_once(' ')).map_or("", |(_, token)| token)
     }
 }
 

@@ -24,12 +24,15 @@ pub(crate) use self::files::file_request;
 use self::{
     async_request::AsyncRequest,
     call_time::CallTime,
+    credentials::ConnectionCredentials,
     early_reply::{EarlyLookup, answer_early, look_up},
     files::{DOWNLOAD_LIMIT, find_file},
     hold::{HeldClient, call_and_hold},
+    socket_origin::check_socket_origin,
     upgrade::{UpgradeRequest, UpgradedConnection, call_with_upgrade},
 };
 use crate::{
+    authorization::CheckedToken,
     call_log::CallLogEntry,
     client_connection::ClientConnection,
     error::id_header,
@@ -44,9 +47,11 @@ use crate::{
 
 mod async_request; // answers before the call has ended
 mod call_time; // the timeout of a call
+mod credentials; // ends lasting connections with their tokens
 mod early_reply; // answers with a stored or shared reply, without a call
 mod files; // answers with a static file, without a call
 pub(crate) mod hold; // clients that a function hands to the gateway
+mod socket_origin; // keeps pages of other sites from using a client's cookies
 mod upgrade; // WebSockets and other protocols after an upgrade
 
 const CACHE_STATUS: HeaderName = HeaderName::from_static("cache-status");
@@ -59,6 +64,8 @@ pub(crate) struct FunctionCall<'a> {
     pub(crate) body: IncomingBody,
     /// `None` for a call by the function's name.
     pub(crate) route: Option<RouteContext<'a>>,
+    /// `None` unless the call needs a token of the cluster.
+    pub(crate) token: Option<CheckedToken>,
 }
 
 /// The route of a call, with its filters.
@@ -120,11 +127,16 @@ pub(crate) async fn call_function(
     log.set_function(&call.target.target.function);
     log.set_version(call.target.target.version);
     let time = CallTime::start(&call, gateway.mode())?;
-    let result = if call.target.with_channels.is_some() {
+    check_socket_origin(client, &call, log)?;
+    let credentials = ConnectionCredentials::of_call(&call);
+    let mut result = if call.target.with_channels.is_some() {
         onrush_invoke::box_future(|| call_and_hold(gateway, client, call, time, log)).await
     } else {
         process_call(gateway, client, call, time, log).await
     };
+    if let (Ok(reply), Some(credentials)) = (&mut result, credentials) {
+        credentials.limit_connection(gateway, reply);
+    }
     if let Err(error) = &result {
         log.set_reached(error.reached);
         if let Some(function) = log.function() {
@@ -183,7 +195,7 @@ async fn process_call(
         EarlyLookup::Miss(share) => share,
     };
     let id = log.id();
-    let FunctionCall { target, function_uri, mut parts, body, mut route } = *call;
+    let FunctionCall { target, function_uri, mut parts, body, mut route, .. } = *call;
     let CallTime { max_timeout, timeout, deadline, .. } = time;
     let body_size = body.size_hint().exact();
     let check_refusals = || gateway.refusal_cache.check(&target.target, timeout, body_size);

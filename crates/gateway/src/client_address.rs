@@ -3,6 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 use http::{HeaderMap, HeaderName, HeaderValue, header::FORWARDED};
+use onrush_filters::UnknownProxy;
 
 use crate::{Config, client_connection::ClientConnection};
 
@@ -18,23 +19,47 @@ pub(crate) fn resolve_client_address(config: &Config, client: &ClientConnection,
         return client.address;
     }
     let mut nearest = client.address;
-    let mut continues = |address: Option<IpAddr>| match address {
-        Some(address) => {
-            nearest = address;
-            config.trusts(address)
-        }
-        None => false,
-    };
-    let name = if headers.contains_key(FORWARDED_FOR) { &FORWARDED_FOR } else { &FORWARDED };
-    let parse = if *name == FORWARDED { parse_forwarded_element } else { parse_address };
-    'values: for value in headers.get_all(name).iter().rev() {
-        for element in elements(value).rev() {
-            if !continues(parse(element)) {
-                break 'values;
-            }
+    for address in reported_addresses(headers).map_while(|address| address) {
+        nearest = address;
+        if !config.trusts(address) {
+            break;
         }
     }
     nearest
+}
+
+/// Whether [`resolve_client_address`] returns the address of a proxy, as far as the headers show.
+pub(crate) fn find_unknown_proxy(
+    config: &Config,
+    client: &ClientConnection,
+    headers: &HeaderMap,
+) -> Option<UnknownProxy> {
+    let is_forwarded = headers.keys().any(|name| is_set_by_proxies(name.as_str()));
+    if !client.is_trusted {
+        return is_forwarded.then_some(UnknownProxy::Peer);
+    }
+    let mut reported = reported_addresses(headers).peekable();
+    if reported.peek().is_none() {
+        return is_forwarded.then_some(UnknownProxy::Silent);
+    }
+    match reported.find(|address| address.is_none_or(|address| !config.trusts(address)))? {
+        None => Some(UnknownProxy::Silent),
+        nearest => reported.any(|earlier| earlier != nearest).then_some(UnknownProxy::Remote),
+    }
+}
+
+/// Includes `x-real-ip`, `cf-connecting-ip` and `true-client-ip`.
+fn is_set_by_proxies(name: &str) -> bool {
+    name.contains("forwarded")
+        || name.ends_with("-ip")
+        || matches!(name, "via" | "cdn-loop" | "x-envoy-external-address")
+}
+
+/// The addresses that proxies report, the nearest first. `None` stands for an invalid one.
+fn reported_addresses(headers: &HeaderMap) -> impl Iterator<Item = Option<IpAddr>> {
+    let name = if headers.contains_key(FORWARDED_FOR) { FORWARDED_FOR } else { FORWARDED };
+    let parse = if name == FORWARDED { parse_forwarded_element } else { parse_address };
+    headers.get_all(name).into_iter().rev().flat_map(|value| elements(value).rev()).map(parse)
 }
 
 /// The elements of a comma-separated list. A quoted comma also separates, which makes the element an invalid address
@@ -63,7 +88,7 @@ mod tests {
 
     use super::*;
 
-    fn resolve(peer: &str, headers: &[(&str, &str)]) -> String {
+    fn resolve(peer: &str, headers: &[(&str, &str)]) -> (String, Option<UnknownProxy>) {
         let config = Config { trusted_proxies: vec!["10.0.0.0/8".parse().unwrap()], ..Config::default() };
         let address: IpAddr = peer.parse().unwrap();
         let client = ClientConnection::without_gateway(&config, PeerAddress(SocketAddr::new(address, 1)));
@@ -71,7 +96,26 @@ mod tests {
         for (name, value) in headers {
             map.append(HeaderName::from_bytes(name.as_bytes()).unwrap(), value.parse().unwrap());
         }
-        resolve_client_address(&config, &client, &map).to_string()
+        (resolve_client_address(&config, &client, &map).to_string(), find_unknown_proxy(&config, &client, &map))
+    }
+
+    #[test]
+    fn an_address_that_forwards_a_request_is_not_taken_for_its_client() {
+        let xff = "x-forwarded-for";
+        for (peer, headers, expected) in [
+            ("192.0.2.1", &[][..], None),
+            ("192.0.2.1", &[(xff, "192.0.2.1")], Some(UnknownProxy::Peer)),
+            ("192.0.2.1", &[("x-real-ip", "203.0.113.9")], Some(UnknownProxy::Peer)),
+            ("192.0.2.1", &[("via", "1.1 proxy")], Some(UnknownProxy::Peer)),
+            ("10.0.0.1", &[], None),
+            ("10.0.0.1", &[(xff, "10.0.0.3")], None),
+            ("10.0.0.1", &[(xff, "203.0.113.9, 203.0.113.9, 10.0.0.2")], None),
+            ("10.0.0.1", &[(xff, "unknown")], Some(UnknownProxy::Silent)),
+            ("10.0.0.1", &[("x-real-ip", "203.0.113.9")], Some(UnknownProxy::Silent)),
+            ("10.0.0.1", &[(xff, "203.0.113.9, 192.0.2.1")], Some(UnknownProxy::Remote)),
+        ] {
+            assert_eq!(resolve(peer, headers).1, expected, "{peer} {headers:?}");
+        }
     }
 
     #[test]
@@ -103,7 +147,7 @@ mod tests {
             ("an obfuscated address", "10.0.0.1", &[("forwarded", "for=203.0.113.9, for=_secret")], "10.0.0.1"),
             ("both headers", "10.0.0.1", &[("forwarded", "for=1.1.1.1"), (xff, "203.0.113.9")], "203.0.113.9"),
         ] {
-            assert_eq!(resolve(peer, headers), expected, "{case}");
+            assert_eq!(resolve(peer, headers).0, expected, "{case}");
         }
     }
 }

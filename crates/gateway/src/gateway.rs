@@ -23,6 +23,7 @@ use crate::{
     call_log::CallLogger,
     client_connection::{ClientConnection, RequestRecorders},
     error::GatewayMode,
+    event_source::{ask_to_reconnect, is_event_source},
     metrics::GatewayMetrics,
     refusal_cache::RefusalCache,
     refusal_shaper::RefusalShaper,
@@ -243,7 +244,12 @@ impl Gateway {
                 let connection = Arc::clone(&connection);
                 async move {
                     let (gateway, client) = &*connection;
-                    Ok::<_, Infallible>(answer_request(gateway, client, IncomingBody::wrap(request)).await)
+                    let is_event_source = is_event_source(&request);
+                    let mut response = answer_request(gateway, client, IncomingBody::wrap(request)).await;
+                    if is_event_source {
+                        ask_to_reconnect(&mut response);
+                    }
+                    Ok::<_, Infallible>(response)
                 }
             })
         };

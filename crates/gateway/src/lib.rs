@@ -7,11 +7,13 @@ mod async_function; // asynchronous calls by a function's name
 mod authorization; // tokens of private clusters
 mod call; // from a request to the head of its reply
 mod call_log; // failed calls, and the access log
+mod caller; // who an idempotency key belongs to
 mod client_address; // the client behind trusted proxies
 mod client_connection; // what all requests of a connection share
 mod config;
 mod error; // errors -> responses
 mod error_page; // errors for browsers
+mod event_source; // refusals after which a browser reconnects
 #[cfg(feature = "test-util")]
 pub mod fuzzing; // entry points for fuzzing
 mod gateway; // construction and serving
@@ -29,6 +31,8 @@ mod signed_url; // objects for requests without a token
 mod stack; // the path of a request, in order
 mod target; // names -> versions
 mod webhook; // signed requests of other services
+
+pub use onrush_route_table::TicketContext;
 
 pub use self::{
     call_log::call_record::{CallRecord, CallSink},

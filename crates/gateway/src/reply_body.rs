@@ -128,6 +128,11 @@ impl ReplyBody {
         Self { content: ReplyContent::Complete(bytes), _in_flight: None, log: None }
     }
 
+    /// The request is still counted and logged after the last byte.
+    pub(crate) fn replace_content(&mut self, bytes: Bytes) {
+        self.content = ReplyContent::Complete(Some(bytes));
+    }
+
     pub(crate) fn held(events: EventStream) -> Self {
         Self { content: ReplyContent::Held(Box::new(events)), _in_flight: None, log: None }
     }

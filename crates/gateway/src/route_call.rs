@@ -7,13 +7,9 @@ mod tickets; // of waiting rooms
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
-use http::{
-    HeaderMap, Response, StatusCode,
-    header::{AUTHORIZATION, COOKIE},
-    request::Parts,
-};
+use http::{HeaderMap, Response, StatusCode, header::COOKIE, request::Parts};
 use onrush_filters::{FilterRejection, FilterRequest, FilterStack, ReplyContext, preflight_method};
-use onrush_invoke::{Deadline, InvokeError};
+use onrush_invoke::{Deadline, InvokeError, headers::is_credential_header};
 use onrush_route_table::{CoveringRoute, FunctionUri, RouteChoice, RouteEntry, RouteTable};
 use onrush_seams::Entropy;
 use onrush_server::IncomingBody;
@@ -31,6 +27,7 @@ use crate::{
     authorization::{challenge, check_permission, remove_token, remove_unchecked_token},
     call::{CallReply, FunctionCall, RouteContext, call_function},
     call_log::CallLogEntry,
+    client_address::find_unknown_proxy,
     client_connection::ClientConnection,
     gateway::{ClusterContext, Gateway},
     headers,
@@ -97,8 +94,14 @@ impl MatchedRoute {
         })?;
         let client_address = log.client_address();
         let chance = onrush_seams::OsEntropy.next_u64();
-        let passed = self.check_client(cluster, client, client_address, chance, &mut parts);
-        let passing = FilterRequest { parts: &parts, client: client_address, chance };
+        let may_check_address = self.has_other_guards || self.filters.checks_addresses();
+        let proxy = may_check_address.then(|| find_unknown_proxy(&gateway.config, client, &parts.headers)).flatten();
+        let passed = self.filters.check_client(FilterRequest { parts: &parts, client: client_address, proxy, chance });
+        if let (Some(_), Err(FilterRejection::Refused { error, by: Some("ip-allow"), .. })) = (proxy, &passed) {
+            cluster.routes.warn_of_proxy(error);
+        }
+        let passed = passed.and_then(|()| self.redirect_or_queue(cluster, client, client_address, &mut parts));
+        let passing = FilterRequest { parts: &parts, client: client_address, proxy, chance };
         let admitted = match passed.and_then(|()| self.filters.reserve(passing)) {
             Ok(admitted) => admitted,
             Err(rejection) => {
@@ -120,11 +123,12 @@ impl MatchedRoute {
             passed.map_err(|rejection| self.seal_answer(rejection))?;
         }
 
-        if needs_token {
-            remove_token(cluster, &mut parts.headers);
+        let token = if needs_token {
+            remove_token(cluster, &mut parts.headers)
         } else {
             remove_unchecked_token(cluster, &mut parts.headers, &self.filters);
-        }
+            None
+        };
         self.tickets.remove_cookies(&mut parts.headers);
         if self.filters.shares_replies() {
             self.filters.drop_parts(&mut parts, &mut self.function_uri.path_and_query);
@@ -133,20 +137,19 @@ impl MatchedRoute {
         let entry = &*self.entry;
         let filters = &*self.filters;
         let route = Some(RouteContext { entry, filters, reply_context: &mut self.reply_context, admitted });
-        let call = Box::new(FunctionCall { target, function_uri: self.function_uri.clone(), parts, body, route });
+        let call =
+            Box::new(FunctionCall { target, function_uri: self.function_uri.clone(), parts, body, route, token });
         Ok(call_function(gateway, client, call, log).await?)
     }
 
-    /// Runs the filters up to `waiting-room`.
-    fn check_client(
+    /// Runs `redirect` and `waiting-room`.
+    fn redirect_or_queue(
         &mut self,
         cluster: &ClusterContext,
         connection: &ClientConnection,
         client: IpAddr,
-        chance: u64,
         parts: &mut Parts,
     ) -> Result<(), FilterRejection> {
-        self.filters.check_client(FilterRequest { parts, client, chance })?;
         let outcome = match self.redirect.take() {
             Some(response) => Err(FilterRejection::Answered(response)),
             None => self.tickets.check(cluster, connection, client, parts),
@@ -236,7 +239,7 @@ fn find_personal_header(filters: &FilterStack, request: &HeaderMap) -> Option<Pe
     if is_personal(&COOKIE) {
         return Some(PersonalHeader::Cookie);
     }
-    is_personal(&AUTHORIZATION).then_some(PersonalHeader::Authorization)
+    request.keys().any(|name| is_credential_header(name) && is_personal(name)).then_some(PersonalHeader::Authorization)
 }
 
 /// Resolves the version that the filter `canary` has chosen, if it exists, else that of the route.

@@ -2,10 +2,14 @@
 
 mod room_reports; // what gateways tell each other about waiting rooms
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, Once},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use onrush_catalog::Catalog;
+use onrush_invoke::InvokeError;
 use onrush_route_table::{RouteTable, TableContext};
 use onrush_types::{ClusterView, FunctionName};
 use tokio::sync::{Notify, watch};
@@ -40,6 +44,7 @@ pub(crate) struct RouteUpdates {
     room_reports: watch::Sender<Vec<Bytes>>,
     /// Whether any client can call a function by its name, past the guards of its routes.
     has_open_names: bool,
+    proxy_warning: Once,
 }
 
 impl RouteUpdates {
@@ -60,6 +65,7 @@ impl RouteUpdates {
             challenges: None,
             room_reports: watch::Sender::default(),
             has_open_names: !is_private && !config.routes_only,
+            proxy_warning: Once::new(),
         }
     }
 
@@ -79,6 +85,16 @@ impl RouteUpdates {
             // Outdated routes are better than none.
             Ok(Err(_)) | Err(_) => self.table.borrow().clone(),
         }
+    }
+
+    /// The table, and its later versions.
+    pub(crate) fn watch_table(&self) -> watch::Receiver<Arc<RouteTable>> {
+        self.table.subscribe()
+    }
+
+    /// Logs the first refusal of a forwarded request. Browsers get a page without the reason.
+    pub(crate) fn warn_of_proxy(&self, refusal: &InvokeError) {
+        self.proxy_warning.call_once(|| tracing::warn!(reason = refusal.message(), "forwarded request refused"));
     }
 
     /// Whether the current catalog has a route to a function. Does not wait for a rebuild.
@@ -126,6 +142,7 @@ impl RouteUpdates {
     async fn rebuild_table(&self, catalog: Arc<Catalog>) {
         let previous = self.table.borrow().clone();
         let context = self.context.clone();
+        context.tickets.load_kept_keys(&catalog);
         let kept = Arc::clone(&previous);
         let build = move || RouteTable::build(&catalog.routes, &kept, &context).with_grants(&catalog.hosts);
         match tokio::task::spawn_blocking(build).await {

@@ -30,7 +30,7 @@ use tokio::time::Instant;
 
 use crate::{
     async_function::{answer_async_function, is_async_path},
-    authorization::{challenge, check_call_by_name, check_permission, remove_token},
+    authorization::{CheckedToken, challenge, check_call_by_name, check_permission, remove_token},
     call::{FunctionCall, call_function},
     call_log::CallLogEntry,
     client_connection::ClientConnection,
@@ -51,6 +51,7 @@ use crate::{
 struct NamedFunction {
     target: ResolvedTarget,
     uri: FunctionUri,
+    token: Option<CheckedToken>,
 }
 
 pub(crate) async fn answer_request(
@@ -70,7 +71,7 @@ pub(crate) async fn answer_request(
                 return Box::pin(answer_signed_url(gateway, objects, client, parts, body)).await;
             }
             let path = parts.uri.path_and_query().cloned().unwrap_or_else(|| PathAndQuery::from_static("/"));
-            Ok(NamedFunction { target: target.clone(), uri: FunctionUri::new(path) })
+            Ok(NamedFunction { target: target.clone(), uri: FunctionUri::new(path), token: None })
         }
         ServedFunctions::Cluster(cluster) => match parts.uri.path() {
             "/healthz" => return function_host::announce(gateway, health_response(cluster.health.live(), "ok")),
@@ -82,7 +83,7 @@ pub(crate) async fn answer_request(
         },
     };
     let (in_flight, mut log) = start_request(gateway, client, &parts);
-    let NamedFunction { target, uri } = match function {
+    let NamedFunction { target, uri, token } = match function {
         Ok(function) => function,
         Err(error) => {
             let mut response = failure_response(gateway, &error, &mut log);
@@ -90,7 +91,7 @@ pub(crate) async fn answer_request(
             return track_response(response, in_flight, Some(log));
         }
     };
-    let call = Box::new(FunctionCall { target, function_uri: uri, parts, body, route: None });
+    let call = Box::new(FunctionCall { target, function_uri: uri, parts, body, route: None, token });
     match call_function(gateway, client, call, &mut log).await {
         Ok(reply) => reply.into_response(gateway, in_flight, log),
         Err(error) => track_response(failure_response(gateway, &error, &mut log), in_flight, Some(log)),
@@ -279,10 +280,10 @@ fn find_named_function(
         // First, so that unauthorized clients do not learn which functions exist.
         check_permission(cluster, headers, &reference.function.namespace)?;
         check_call_by_name(&gateway.config, cluster, &reference.function)?;
-        remove_token(cluster, headers);
+        let token = remove_token(cluster, headers);
         let target = resolve_target(&cluster.catalog.borrow(), &reference)?;
         let inner = path.inner().map_err(|error| InvokeError::refused(Code::BadRequest, error.to_string()))?;
-        Ok(NamedFunction { target, uri: FunctionUri::without_prefix(uri.path(), inner) })
+        Ok(NamedFunction { target, uri: FunctionUri::without_prefix(uri.path(), inner), token })
     };
     Some(resolve())
 }

@@ -5,8 +5,10 @@
 mod aliases;
 mod async_calls;
 mod bodies;
+mod callers;
 mod calls;
 mod crowds;
+mod event_sources;
 mod filters;
 mod harness;
 mod logs;

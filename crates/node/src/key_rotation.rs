@@ -15,13 +15,14 @@ use std::{sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use onrush_catalog::{Catalog, CatalogStore, Command, KeyRotation, NodeControl, Proposal, SecretRecord};
+use onrush_gateway::TicketContext;
 use onrush_trust::{PrivateNetwork, Secret, Vault};
-use onrush_types::{ClusterView, Code, CodedError, KeyId, NodeId, RequestId, Revision};
+use onrush_types::{ClusterView, Code, CodedError, Feature, KeyId, NodeId, RequestId, Revision, SecretValue};
 use tokio::{
     sync::watch,
     time::{Instant, timeout},
 };
-use tracing::info;
+use tracing::{info, warn};
 
 use crate::local_control::LocalControl;
 
@@ -52,6 +53,7 @@ impl KeyRotator<'_> {
         }
         let shared = self.trust.shared_keys().ok_or_else(|| failed("this node has no keys yet"))?;
         let old = self.catalog().keys.current.unwrap_or_else(|| shared.current().id());
+        self.keep_ticket_keys().await?;
         let new = Secret::random().map_err(|error| failed(error.to_string()))?;
         let key = new.id();
         // Before the announcement: nodes would wait for a key that is nowhere.
@@ -64,6 +66,25 @@ impl KeyRotator<'_> {
         secrets += self.retire(old).await?;
         info!(%key, secrets, "cluster's shared key rotated");
         Ok(KeyRotation { key, secrets })
+    }
+
+    /// Stores the keys of waiting rooms, which could not be derived from the new key.
+    async fn keep_ticket_keys(&self) -> Result<(), CodedError> {
+        let catalog = self.catalog();
+        let Some(cluster) = catalog.cluster.as_ref().filter(|_| catalog.level().supports(Feature::SafeDefaults)) else {
+            return Ok(());
+        };
+        let vault = self.trust.vault();
+        let tickets = TicketContext::new(vault.clone(), cluster.id.to_string(), self.local.clock.clone());
+        let Some((name, keys)) = tickets.keys_to_keep(&catalog) else { return Ok(()) };
+        let Ok(keys) = SecretValue::new(&keys) else {
+            // The rotation matters more.
+            warn!("too many routes have a waiting room to keep their keys, their clients get new tickets");
+            return Ok(());
+        };
+        let value = vault.seal(&name, &keys, catalog.keys.current);
+        let value = value.map_err(|error| CodedError { code: error.code(), why: error.to_string() })?;
+        self.commit(Command::SetSecret { name, value }).await.map(drop)
     }
 
     /// Stores the key on this node, for the other nodes to fetch.

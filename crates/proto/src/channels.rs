@@ -23,6 +23,9 @@ use crate::{
 /// A connection to a peer carries up to 10,000 streams. The rest are left for publications.
 const MAX_FOLLOWS_PER_CONNECTION: usize = 8_000;
 
+/// A stream keeps buffers for its largest message as long as it lives, so a batch is sent in parts of about this size.
+const PART_BYTES: usize = 8 << 10;
+
 /// Serves the channels that this node owns.
 pub struct ChannelOwnerService {
     owner: Arc<ChannelOwner>,
@@ -61,10 +64,11 @@ impl channel_owner_server::ChannelOwner for ChannelOwnerService {
         request: Request<wire::ChannelFollowRequest>,
     ) -> Result<Response<Self::FollowStream>, Status> {
         check_identity(&request, self.cluster, self.me)?;
-        let wire::ChannelFollowRequest { channel, after } = request.into_inner();
+        let wire::ChannelFollowRequest { channel, after, joins_parts } = request.into_inner();
         let batches = self.owner.follow(&decode_name(channel)?, after.map(decode_id));
         let batches = batches.map_err(|error| code_status(error.code, error.why))?;
-        Ok(Response::new(batches.map(encode_batch).map(Ok).boxed()))
+        let part_bytes = if joins_parts { PART_BYTES } else { usize::MAX };
+        Ok(Response::new(batches.flat_map(move |batch| stream::iter(encode_batch(batch, part_bytes))).map(Ok).boxed()))
     }
 }
 
@@ -112,11 +116,20 @@ impl ChannelPeers for ChannelClient {
     ) -> Result<BatchStream, CodedError> {
         let connections = self.connections_with_capacity();
         let mut client = ChannelOwnerClient::new(connections.channel(owner).map_err(|status| unsent(owner, &status))?);
-        let request = wire::ChannelFollowRequest { channel: Some(encode_name(channel)), after: after.map(encode_id) };
+        let request = wire::ChannelFollowRequest {
+            channel: Some(encode_name(channel)),
+            after: after.map(encode_id),
+            joins_parts: true,
+        };
         let batches = client.follow(request).await.map_err(|status| unsent(owner, &status))?.into_inner();
         let batches = stream::unfold((batches, connections), |(mut batches, connections)| async move {
-            let batch = decode_batch(batches.message().await.ok()??)?;
-            Some((batch, (batches, connections)))
+            let mut batch = batches.message().await.ok()??;
+            while batch.is_continued {
+                let part = batches.message().await.ok()??;
+                batch.events.extend(part.events);
+                batch.is_continued = part.is_continued;
+            }
+            Some((decode_batch(batch)?, (batches, connections)))
         });
         Ok(batches.boxed())
     }
@@ -179,12 +192,25 @@ fn decode_event(event: wire::ChannelEvent) -> Option<Event> {
     Event::new(kind, event.data).ok()
 }
 
-fn encode_batch(batch: EventBatch) -> wire::ChannelBatch {
-    wire::ChannelBatch {
+fn encode_batch(batch: EventBatch, part_bytes: usize) -> Vec<wire::ChannelBatch> {
+    let mut parts = Vec::new();
+    let mut part = wire::ChannelBatch {
         after: Some(encode_id(batch.after)),
         discarded_age_us: batch.discarded_age.map(to_micros),
-        events: batch.events.into_iter().map(|(event, age)| encode_event(event, age)).collect(),
+        ..wire::ChannelBatch::default()
+    };
+    let mut bytes = 0;
+    for (event, age) in batch.events {
+        if bytes >= part_bytes {
+            parts.push(wire::ChannelBatch { is_continued: true, ..std::mem::take(&mut part) });
+            bytes = 0;
+        }
+        let event = encode_event(event, age);
+        bytes += prost::Message::encoded_len(&event);
+        part.events.push(event);
     }
+    parts.push(part);
+    parts
 }
 
 fn decode_batch(batch: wire::ChannelBatch) -> Option<EventBatch> {
@@ -211,6 +237,9 @@ mod tests {
             discarded_age: Some(Duration::ZERO),
             events: [EventKind::Latest, EventKind::Message, EventKind::Reset].map(event).into(),
         };
-        assert_eq!(decode_batch(encode_batch(batch.clone())), Some(batch));
+        let parts = encode_batch(batch.clone(), 1);
+        let shape: Vec<_> = parts.iter().map(|part| (part.events.len(), part.is_continued)).collect();
+        assert_eq!(shape, [(1, true), (1, true), (1, false)]);
+        assert_eq!(decode_batch(encode_batch(batch.clone(), usize::MAX).remove(0)), Some(batch));
     }
 }

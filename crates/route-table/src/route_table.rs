@@ -9,6 +9,7 @@ mod function_pattern; // the paths that a route's function sees
 mod function_routes; // the routes of a function, by those paths
 mod grants; // the namespaces that may serve a host
 mod segment_tree; // patterns -> all matches of a path
+mod ticket_keys; // what signs the tickets of waiting rooms
 mod waiting_rooms; // the queues of routes
 
 use std::{
@@ -26,7 +27,8 @@ use onrush_types::{FunctionName, Label, RouteName, RouteSpec, segments};
 
 pub use self::{
     entry::RouteEntry,
-    waiting_rooms::{SharedRoom, TicketContext, WaitingRooms},
+    ticket_keys::TicketContext,
+    waiting_rooms::{SharedRoom, WaitingRooms},
 };
 pub(crate) use self::{
     function_pattern::Specificity,
@@ -182,6 +184,11 @@ impl RouteTable {
     /// Whether the choice of a route may depend on the host.
     pub(crate) fn has_hosts(&self) -> bool {
         !(self.exact_hosts.is_empty() && self.wildcard_hosts.is_empty() && self.grants.is_empty())
+    }
+
+    /// The route with this name. It is the same allocation in later tables until the route changes.
+    pub fn find_entry(&self, name: &RouteName) -> Option<&Arc<RouteEntry>> {
+        self.entries.get(name)
     }
 
     /// Whether any route calls the function.

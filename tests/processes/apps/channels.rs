@@ -165,9 +165,9 @@ async fn subscribers_outlast_a_deploy_and_learn_of_a_lost_owner() {
     for viewer in &mut viewers {
         viewer.expect("reset").await;
     }
-    publish(&cluster, survivor, "after").await;
     viewers.push(Viewer::connect(&cluster, survivor, "/live/seats", &seen).await);
     viewers[2].expect("reset").await;
+    publish(&cluster, survivor, "after").await;
     for viewer in &mut viewers {
         viewer.expect("after").await;
     }

@@ -38,7 +38,8 @@ async fn wait_in_queue(http: &reqwest::Client, gateways: &[String], number: usiz
         }
         let refresh = Duration::from_secs(header("refresh").parse().unwrap());
         if let Ok(page) = response.text().await {
-            assert!(page.strip_prefix("number ").is_some_and(|place| place.parse::<u32>().is_ok()), "{page}");
+            let place = page.strip_prefix("number ").and_then(|rest| rest.split_once("<script>"));
+            assert!(place.is_some_and(|(place, _)| place.parse::<u32>().is_ok()), "{page}");
         }
         sleep(refresh).await;
     }

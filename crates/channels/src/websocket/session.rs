@@ -33,6 +33,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 const MAX_PIECES: usize = 64;
 
 const CALL_FAILED: CloseReason = CloseReason { code: 1011, text: "the call for the message failed" };
+const UNAUTHORIZED: CloseReason = CloseReason { code: 1008, text: "the credentials are no longer valid" };
 const REVOKED: CloseReason = CloseReason { code: 1012, text: "reconnect" };
 const RESET: CloseReason = CloseReason { code: 1012, text: "reset" };
 const OVERRUN: CloseReason = CloseReason { code: 1013, text: "the client reads too slowly" };
@@ -62,6 +63,11 @@ impl WebSocket {
             output: VecDeque::new(),
             last_event: SocketEvent::Disconnect,
         }
+    }
+
+    /// Closes the connection when `unauthorized` completes.
+    pub fn close_when(&mut self, unauthorized: BoxFuture<'static, ()>) {
+        self.subscriber.unauthorized = Some(unauthorized);
     }
 
     /// Sends `initial`, and serves the connection until it ends.
@@ -168,6 +174,7 @@ impl WebSocket {
             Delivery::KeepAlive => self.send(PING, Bytes::new()),
             Delivery::Overrun => return self.close(OVERRUN),
             Delivery::Revoked => return self.close(REVOKED),
+            Delivery::Unauthorized => return self.close(UNAUTHORIZED),
         }
         Continue(())
     }

@@ -1,4 +1,4 @@
-use http::Request;
+use http::{Request, header::AUTHORIZATION};
 use onrush_types::{FunctionName, Revision, VersionNumber};
 
 use super::*;
@@ -83,8 +83,8 @@ fn the_key_depends_on_function_version_code_and_added_headers() {
 #[test]
 fn the_key_depends_on_the_name_of_a_vary_header() {
     let by = |name: &str| plan(|options| options.vary = Some(vec![name.parse().unwrap()]));
-    let parts = request("GET", "http://h/", &[("x-tenant", "a"), ("x-user", "a")]);
-    assert_ne!(key(&by("x-tenant"), &parts, &Body::empty()), key(&by("x-user"), &parts, &Body::empty()));
+    let parts = request("GET", "http://h/", &[("x-tenant", "a"), ("x-region", "a")]);
+    assert_ne!(key(&by("x-tenant"), &parts, &Body::empty()), key(&by("x-region"), &parts, &Body::empty()));
 }
 
 #[test]
@@ -97,8 +97,8 @@ fn the_key_can_ignore_the_host() {
 #[test]
 fn requests_with_credentials_share_nothing_unless_the_key_varies_by_them() {
     let plain = plan(|_| {});
-    let varying = plan(|options| options.vary = Some(vec![AUTHORIZATION, COOKIE]));
-    for header in ["authorization", "cookie"] {
+    let varying = plan(|options| options.vary = Some(vec![AUTHORIZATION, COOKIE, "x-api-key".parse().unwrap()]));
+    for header in ["authorization", "cookie", "x-api-key"] {
         let parts = request("GET", "http://h/", &[(header, "a")]);
         assert!(
             matches!(share(&plain, &parts, &Body::empty(), true), ShareDecision::Bypass(value) if value == "onrush; fwd=bypass")

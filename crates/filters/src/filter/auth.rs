@@ -15,7 +15,7 @@ use subtle::{Choice, ConstantTimeEq};
 use self::jwt::{JwtSettings, JwtVerifier};
 use super::{FieldError, Filter, FilterParameter};
 use crate::{
-    FilterRejection, GatewayCount,
+    FilterRejection, GatewayCount, VerifiedCaller,
     caller_key::CallerId,
     parameter_types::{HeaderParameter, OneOrMany},
 };
@@ -158,6 +158,14 @@ impl AuthFilter {
         let error = InvokeError::refused(Code::Unauthenticated, format!("{reason} (filter auth)"));
         let challenge = (WWW_AUTHENTICATE, HeaderValue::from_static(self.challenge(headers)));
         Err(FilterRejection::Refused { error, header: Some(Box::new(challenge)), by: None })
+    }
+
+    /// Like [`Self::authenticate`], for the few requests whose caller matters after their admission.
+    pub(crate) fn identify(&self, headers: &HeaderMap) -> Option<VerifiedCaller> {
+        if let Some(CallerId::Key(digest)) = self.find_key(headers) {
+            return Some(VerifiedCaller { name: format!("key:{}", Digest(digest)), valid_for: None });
+        }
+        self.jwt.as_ref()?.identify(bearer_token(headers)?)
     }
 
     /// How to authenticate. No scheme is registered for keys in headers of their own.

@@ -42,8 +42,8 @@ pub(crate) const VARY: FilterParameter = FilterParameter {
     name: "vary",
     form: r#"["accept-language"]"#,
     default: Some("[]"),
-    meaning: "request headers that are part of the key. Requests with `Authorization` or `Cookie` are not shared \
-        unless that header is listed here",
+    meaning: "request headers that are part of the key. Requests with credentials, such as `Authorization`, \
+        `Cookie` or `X-Api-Key`, are not shared unless that header is listed here",
 };
 pub(crate) const SCOPE: FilterParameter = FilterParameter {
     name: "scope",

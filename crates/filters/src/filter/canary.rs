@@ -181,7 +181,7 @@ mod tests {
     }
 
     fn is_chosen(canary: &CanaryFilter, parts: &Parts, client: impl Into<IpAddr>, chance: u64) -> bool {
-        canary.choose(&FilterRequest { parts, client: client.into(), chance }).is_some()
+        canary.choose(&FilterRequest { parts, client: client.into(), proxy: None, chance }).is_some()
     }
 
     #[test]

@@ -237,9 +237,14 @@ impl CorsFilter {
     /// The value of `Access-Control-Allow-Origin`; `None` if the origin is not allowed.
     fn allow_origin(&self, origin: Option<&HeaderValue>) -> Option<HeaderValue> {
         let origin = origin?;
-        let Some(allowed) = &self.origins else { return Some(HeaderValue::from_static("*")) };
-        let text = origin.to_str().ok()?;
-        allowed.iter().any(|allowed| allowed.matches(text)).then(|| origin.clone())
+        if self.origins.is_none() {
+            return Some(HeaderValue::from_static("*"));
+        }
+        self.lists(origin.to_str().ok()?).then(|| origin.clone())
+    }
+
+    pub(crate) fn lists(&self, origin: &str) -> bool {
+        self.origins.iter().flatten().any(|allowed| allowed.matches(origin))
     }
 }
 

@@ -8,7 +8,7 @@ use serde::Deserialize;
 
 use super::{FieldError, Filter, FilterParameter};
 use crate::{
-    GatewayCount,
+    GatewayCount, UnknownProxy,
     parameter_types::{IpNetwork, OneOrMany},
 };
 
@@ -32,8 +32,8 @@ pub(crate) struct IpAllow {
 
 impl Filter for IpAllow {
     const NAME: &'static str = "ip-allow";
-    const SUMMARY: &'static str = "Admits only clients with certain addresses; others get 403. Behind a proxy, the \
-        client's address is known only if the proxy is one of `trusted-proxies`.";
+    const SUMMARY: &'static str = "Admits only clients with certain addresses; others get 403. So do requests \
+        that a proxy has forwarded, unless it is one of `trusted-proxies`.";
     const EXAMPLE: &'static str = r#"{ use = "ip-allow", allow = ["10.0.0.0/8", "fd00::/8"], deny = ["10.9.0.0/16"] }"#;
     const PARAMETERS: &'static [FilterParameter] = &[
         FilterParameter {
@@ -67,11 +67,24 @@ impl Filter for IpAllow {
 }
 
 impl IpAllow {
-    pub(crate) fn check(&self, client: IpAddr) -> Result<(), InvokeError> {
+    pub(crate) fn check(&self, client: IpAddr, proxy: Option<UnknownProxy>) -> Result<(), InvokeError> {
         let is_in = |networks: &[IpNetwork]| networks.iter().any(|network| network.contains(client));
-        if !is_in(&self.deny) && (self.allow.is_empty() || is_in(&self.allow)) {
-            return Ok(());
-        }
-        Err(InvokeError::refused(Code::Forbidden, format!("{client} may not call this route (filter ip-allow)")))
+        let untrusted = || {
+            format!(
+                "{client} has forwarded this request, and the client's address is unknown (filter ip-allow): if it is \
+                 your proxy, add it to trusted-proxies in [tune.gateway]"
+            )
+        };
+        let reason = match proxy {
+            Some(UnknownProxy::Peer) => untrusted(),
+            // A site that only denies cannot list the proxies of all its clients.
+            Some(UnknownProxy::Remote) if !self.allow.is_empty() => untrusted(),
+            Some(UnknownProxy::Silent) => {
+                format!("the proxy {client} reports no client address (filter ip-allow): let it set X-Forwarded-For")
+            }
+            _ if !is_in(&self.deny) && (self.allow.is_empty() || is_in(&self.allow)) => return Ok(()),
+            _ => format!("{client} may not call this route (filter ip-allow)"),
+        };
+        Err(InvokeError::refused(Code::Forbidden, reason))
     }
 }

@@ -183,7 +183,7 @@ mod tests {
 
     fn call(limit: &RateLimit) -> Result<(), InvokeError> {
         let (parts, ()) = http::Request::new(()).into_parts();
-        limit.check(&FilterRequest { parts: &parts, client: [192, 0, 2, 1].into(), chance: 0 }, None)
+        limit.check(&FilterRequest { parts: &parts, client: [192, 0, 2, 1].into(), proxy: None, chance: 0 }, None)
     }
 
     fn count_admitted(limit: &RateLimit) -> usize {

@@ -82,7 +82,7 @@ impl FilterStack {
 
     fn check_address(&self, passing: &FilterRequest<'_>) -> Result<(), FilterRejection> {
         let Some(ip_allow) = &self.ip_allow else { return Ok(()) };
-        attribute_to::<IpAllow, _, _>(ip_allow.check(passing.client))
+        attribute_to::<IpAllow, _, _>(ip_allow.check(passing.client, passing.proxy))
     }
 
     fn check_caller(&self, passing: &FilterRequest<'_>) -> Result<(), FilterRejection> {

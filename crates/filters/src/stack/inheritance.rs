@@ -20,7 +20,7 @@ pub enum Inheritance {
 /// The part of another route's filters that applies to a request. It shares that route's counters.
 #[derive(Clone)]
 pub(crate) struct InheritedFilters {
-    route: RouteName,
+    pub(super) route: RouteName,
     pub(super) filters: FilterStack,
 }
 

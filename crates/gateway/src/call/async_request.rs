@@ -4,7 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use http::{Method, Request, Response};
-use onrush_async_calls::{CallOptions, CallQueue, NewCall, PREFERENCE_APPLIED, accepted_response, async_preference};
+use onrush_async_calls::{CallQueue, NewCall, PREFERENCE_APPLIED, accepted_response, async_preference};
 use onrush_invoke::{Body, Invocation, InvokeError, LoadReport, Reached, Reply};
 use onrush_types::{FunctionRef, InvocationId, Qualifier};
 
@@ -12,6 +12,7 @@ use super::{CallReply, CallReplyBody, CallTime, FunctionCall, RouteContext, fini
 use crate::{
     async_function::{status_path, to_refusal},
     call_log::CallLogEntry,
+    caller::read_call_options,
     client_connection::ClientConnection,
     gateway::{ClusterContext, Gateway, ServedFunctions},
     headers,
@@ -47,9 +48,9 @@ impl<'a> AsyncRequest<'a> {
         time: CallTime,
         log: &mut CallLogEntry,
     ) -> Result<CallReply, InvokeError> {
-        let FunctionCall { target, function_uri, mut parts, body, mut route } = *call;
+        let FunctionCall { target, function_uri, mut parts, body, mut route, token } = *call;
         headers::refuse_other_protocols(&parts)?;
-        let options = CallOptions::from_headers(&parts.headers).map_err(to_refusal)?;
+        let options = read_call_options(self.cluster, token.as_ref(), route.as_ref(), &parts.headers)?;
         headers::rewrite_request(&mut parts, function_uri, client, log.client_address())?;
         if let Some(route) = &route {
             route.filters.shape(&mut parts);
@@ -73,10 +74,10 @@ impl<'a> AsyncRequest<'a> {
             Some(reply) => (log.id(), Some(reply)),
             None => {
                 let new = NewCall { id: log.id(), function, request, event: None, options };
-                let accepted = self.calls.accept(new).await;
+                let accepted = self.calls.accept_with_ownership(new).await;
                 upload.check_size()?;
-                let id = accepted.map_err(to_refusal)?;
-                (id, self.wait_for_reply(id).await)
+                let (id, is_own) = accepted.map_err(to_refusal)?;
+                (id, if is_own { self.wait_for_reply(id).await } else { None })
             }
         };
         let permit = take_permit(&mut route);

@@ -27,7 +27,8 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    CallReply, CallReplyBody, CallTime, FunctionCall, add_platform_headers, finish_reply, stream_limit, take_permit,
+    CallReply, CallReplyBody, CallTime, FunctionCall, add_platform_headers, credentials::Unauthorized, finish_reply,
+    stream_limit, take_permit,
 };
 use crate::{
     call_log::CallLogEntry, client_connection::ClientConnection, gateway::Gateway, headers, reply_body::StreamLimit,
@@ -96,7 +97,8 @@ pub(super) async fn call_with_upgrade(
     head.headers.insert(CONNECTION, HeaderValue::from_static("upgrade"));
     head.headers.insert(header::UPGRADE, upgrade.protocol);
     add_platform_headers(&mut head, id, &reply.node);
-    let connection = UpgradedConnection { client: upgrade.connection, to_function, from_function, limit };
+    let unauthorized = Box::pin(std::future::pending());
+    let connection = UpgradedConnection { client: upgrade.connection, to_function, from_function, limit, unauthorized };
     Ok(CallReply { head, body: CallReplyBody::Upgraded(connection), permit })
 }
 
@@ -106,18 +108,19 @@ pub(super) struct UpgradedConnection {
     to_function: mpsc::Sender<Bytes>,
     from_function: Body,
     limit: StreamLimit,
+    pub(super) unauthorized: Unauthorized,
 }
 
 impl UpgradedConnection {
-    /// Relays bytes in both directions until the function ends the connection, the limit passes, or this node drains.
-    /// Holds the permit and the log entry of the call for as long.
+    /// Relays bytes in both directions until the function ends the connection, the limit passes, the client's
+    /// credentials end, or this node drains. Holds the permit and the log entry of the call for as long.
     pub(super) async fn relay_bytes(
         self,
         drain: CancellationToken,
         _permit: Option<ConcurrencyPermit>,
         mut log: Box<CallLogEntry>,
     ) {
-        let Self { client, to_function, mut from_function, limit } = self;
+        let Self { client, to_function, mut from_function, limit, unauthorized } = self;
         let Ok(client) = client.await else { return };
         let (mut reader, mut writer) = tokio::io::split(TokioIo::new(client));
         let last_progress = Mutex::new(Instant::now());
@@ -158,6 +161,7 @@ impl UpgradedConnection {
             () = upload => {}
             () = download => {}
             () = expiry => {}
+            () = unauthorized => {}
             () = drain.cancelled() => {}
         }
         // Either side may end an upgraded connection at any time.

@@ -24,6 +24,8 @@ impl RouteUpdates {
             let _has_rooms = tables.wait_for(|table| !table.waiting_rooms.by_name().is_empty()).await.is_ok();
             tokio::time::sleep(Duration::from_millis(TicketQueue::TICK_MS)).await;
 
+            let catalog = self.catalog.borrow().clone();
+            self.context.tickets.load_kept_keys(&catalog);
             let table = self.table.borrow().clone();
             let rooms = table.waiting_rooms.by_name();
             let reports: Vec<_> =
@@ -42,7 +44,7 @@ impl Gateway {
     #[must_use]
     pub fn with_tickets(mut self, cluster: ClusterId, vault: Vault, clock: Arc<dyn WallClock>) -> Self {
         if let ServedFunctions::Cluster(context) = &mut self.functions {
-            context.routes.context.tickets = TicketContext { vault, cluster: cluster.to_string(), clock };
+            context.routes.context.tickets = TicketContext::new(vault, cluster.to_string(), clock);
         }
         self
     }

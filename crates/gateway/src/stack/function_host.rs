@@ -48,10 +48,10 @@ pub(super) fn find_function(
     let mut resolve = || {
         check_permission(cluster, &parts.headers, &reference.function.namespace)?;
         check_call_by_name(&gateway.config, cluster, &reference.function)?;
-        remove_token(cluster, &mut parts.headers);
+        let token = remove_token(cluster, &mut parts.headers);
         let target = resolve_target(&cluster.catalog.borrow(), &reference)?;
         let path = parts.uri.path_and_query().cloned().unwrap_or_else(|| PathAndQuery::from_static("/"));
-        Ok(NamedFunction { target, uri: FunctionUri::new(path) })
+        Ok(NamedFunction { target, uri: FunctionUri::new(path), token })
     };
     Some(resolve())
 }

@@ -17,7 +17,7 @@ use super::harness::{TestGateway, TestResponse, echo, start_gateway, start_priva
 use crate::Config;
 
 /// Runs the accepted calls with the gateway's function, as long as the result is kept.
-fn run_calls(gateway: &TestGateway) -> watch::Sender<Arc<ClusterView>> {
+pub(super) fn run_calls(gateway: &TestGateway) -> watch::Sender<Arc<ClusterView>> {
     let nodes = watch::Sender::new(Arc::new(view_of_nodes(&[(1, 1, true)])));
     let queue = gateway.queue.clone().unwrap();
     let invoke = Arc::clone(&gateway.function) as Arc<dyn Invoke>;

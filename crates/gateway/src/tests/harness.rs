@@ -20,6 +20,7 @@ use hyper_util::{
 };
 use onrush_async_calls::{CallQueue, Webhooks};
 use onrush_catalog::{CatalogStore, Command, Proposal, fake::FakeStore};
+use onrush_channels::{Channels, NoPeers};
 use onrush_invoke::{
     Body, BodyError, CallTarget, Deadline, Invocation, Invoke, InvokeError, JoinFuture, LoadReport, Reply, SharingKey,
     SharingOptions,
@@ -257,6 +258,8 @@ async fn start_with_function(
     let read_secret = |_: &SecretName| SecretValue::new("It's a Secret to Everybody");
     let webhooks = Webhooks::new(queue.clone(), Arc::new(read_secret));
     let gateway = gateway.with_objects(objects).with_calls(queue.clone()).with_webhooks(webhooks).with_traces(0);
+    let channels = Channels::new(NodeId(1), Arc::new(NoPeers), 100);
+    let gateway = gateway.with_channels(channels, Arc::clone(&function) as Arc<dyn Invoke>);
     let gateway = TestGateway { health, store, view, queue: Some(queue), keys, ..serve(gateway, config, function) };
     gateway.deploy("hello", |_| {}).await;
     gateway

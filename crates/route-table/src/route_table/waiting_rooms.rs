@@ -6,31 +6,10 @@ use std::{
 };
 
 use onrush_filters::{QueueReport, RoomDecision, RoomRequest, TicketQueue, TicketSigner, WaitingRoom};
-use onrush_seams::{SystemClock, WallClock};
-use onrush_trust::Vault;
 use onrush_types::RouteName;
 use parking_lot::RwLock;
 
-use super::{RouteEntry, TableContext};
-
-const KEY_PURPOSE: &str = "waiting room";
-
-/// What tickets depend on. It must be the same on all gateways.
-#[derive(Clone)]
-pub struct TicketContext {
-    /// The source of the keys that sign tickets.
-    pub vault: Vault,
-    /// Part of each key. Under `--insecure` it is the only part that the gateway's clients do not know.
-    pub cluster: String,
-    /// The time by which tickets are admitted and expire.
-    pub clock: Arc<dyn WallClock>,
-}
-
-impl Default for TicketContext {
-    fn default() -> Self {
-        Self { vault: Vault::insecure(), cluster: String::new(), clock: Arc::new(SystemClock) }
-    }
-}
+use super::{RouteEntry, TableContext, TicketContext};
 
 /// A queue with its routes.
 pub struct SharedRoom {
@@ -67,7 +46,7 @@ impl SharedRoom {
     fn derive_keys(&self, context: &TicketContext) {
         let mut signer = TicketSigner::default();
         for route in &self.routes {
-            let keys = context.vault.derive_keys(KEY_PURPOSE, &format!("{}/{route}", context.cluster));
+            let keys = context.keys_of(route);
             signer.add_route(&route.to_string(), keys.iter().map(|key| *key.expose()).collect());
         }
         *self.signer.write() = signer;

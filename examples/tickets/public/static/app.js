@@ -67,7 +67,11 @@ function follow() {
     events.close();
     setTimeout(follow, 1000 + Math.random() * 4000);
   };
-  const load = () => loadSeats().catch(retryLater);
+  const load = () =>
+    loadSeats().catch((error) => {
+      showError(error);
+      retryLater();
+    });
   // After the subscription, so that no sale falls between the two. `reset` says that events were missed.
   events.addEventListener("open", load);
   events.addEventListener("reset", load);
@@ -75,7 +79,7 @@ function follow() {
     sold.add(JSON.parse(event.data).seat);
     render();
   });
-  // Browsers reconnect by themselves after a lost connection, but not after a refusal.
+  // Browsers reconnect by themselves after a lost connection or a temporary refusal, but not after other errors.
   events.addEventListener("error", () => {
     if (events.readyState === EventSource.CLOSED) loadSeats().catch(showError).then(retryLater);
   });

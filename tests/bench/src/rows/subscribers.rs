@@ -92,7 +92,8 @@ impl Broker<'_> {
         let request = format!("GET {PATH} HTTP/1.1\r\nhost: {}\r\naccept: text/event-stream\r\n\r\n", self.address);
         stream.write_all(request.as_bytes()).await?;
         let head = read_until(&mut stream, "\r\n\r\n").await?;
-        ensure!(head.starts_with("HTTP/1.1 200"), "{} refused a subscriber:\n{head}", self.address);
+        let is_held = head.starts_with("HTTP/1.1 200") && !head.contains("x-onrush-refusal");
+        ensure!(is_held, "{} refused a subscriber:\n{head}", self.address);
         Ok(stream)
     }
 

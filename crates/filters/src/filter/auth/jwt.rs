@@ -1,12 +1,13 @@
 //! Verification of JSON web tokens with the algorithm from the route's settings.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use onrush_jwt::{AcceptedAlgorithms, ClaimRequirements, SigningAlgorithm, TokenVerifier, VerificationKeys};
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::{
+    VerifiedCaller,
     filter::FieldError,
     parameter_types::{PositiveDuration, StringList},
 };
@@ -31,11 +32,20 @@ fn default_leeway() -> PositiveDuration {
 }
 
 #[derive(Debug)]
-pub(crate) struct JwtVerifier(TokenVerifier);
+pub(crate) struct JwtVerifier {
+    verifier: TokenVerifier,
+    /// A hash of the keys. It stands for the issuer of tokens that name none.
+    keys_hash: String,
+    leeway: Duration,
+}
 
 #[derive(Deserialize)]
 struct TokenClaims {
     sub: Option<String>,
+    iss: Option<Value>,
+    /// The verifier requires a number, and has the better message for anything else.
+    #[serde(default)]
+    exp: Value,
 }
 
 impl JwtVerifier {
@@ -52,6 +62,7 @@ impl JwtVerifier {
             FieldError::new("jwt.algorithm", reason)
         };
         let algorithm = SigningAlgorithm::named(&settings.algorithm).ok_or_else(unknown_algorithm)?;
+        let keys_hash = blake3::hash(json!([settings.key, settings.jwks]).to_string().as_bytes()).to_string();
         let keys = match (settings.key, settings.jwks) {
             (Some(key), None) => {
                 VerificationKeys::one(&key, algorithm).map_err(|error| FieldError::new("jwt.key", error.to_string()))?
@@ -68,12 +79,31 @@ impl JwtVerifier {
         };
         let issuer = settings.issuer.into_vec();
         let audience = settings.audience.into_vec();
-        Ok(Self(TokenVerifier::new(keys, &ClaimRequirements { issuer, audience, leeway: settings.leeway.0 })))
+        let leeway = settings.leeway.0;
+        Ok(Self {
+            verifier: TokenVerifier::new(keys, &ClaimRequirements { issuer, audience, leeway }),
+            keys_hash,
+            leeway,
+        })
     }
 
     /// Returns the token's subject, or the token itself if it has none.
     pub(crate) fn verify(&self, token: &str) -> Result<String, String> {
-        let claims: TokenClaims = self.0.verify(token).map_err(|error| error.to_string())?;
+        let claims: TokenClaims = self.verifier.verify(token).map_err(|error| error.to_string())?;
         Ok(claims.sub.unwrap_or_else(|| token.to_owned()))
+    }
+
+    /// The bearer of a valid token. A subject is unique only together with its issuer.
+    pub(crate) fn identify(&self, token: &str) -> Option<VerifiedCaller> {
+        let claims: TokenClaims = self.verifier.verify(token).ok()?;
+        let name = match claims.sub.filter(|subject| !subject.is_empty()) {
+            Some(subject) => format!("jwt:{}", json!([claims.iss.unwrap_or_else(|| json!(self.keys_hash)), subject])),
+            None => format!("jwt:{token}"),
+        };
+
+        let left_s = claims.exp.as_f64()? - SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs_f64();
+        // Only a token that needs the leeway gets it.
+        let left_s = if left_s > 0.0 { left_s } else { (left_s + self.leeway.as_secs_f64()).max(0.0) };
+        Some(VerifiedCaller { name, valid_for: Duration::try_from_secs_f64(left_s).ok() })
     }
 }

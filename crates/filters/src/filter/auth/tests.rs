@@ -211,3 +211,19 @@ fn public_keys_verify_signatures_of_their_private_keys() {
         assert!(refusal(&auth, &headers(&[("authorization", &confused)])).contains("another algorithm"), "{name}");
     }
 }
+
+#[test]
+fn a_caller_is_its_subject_and_issuer_until_its_token_expires() {
+    let auth = auth(&json!({ "jwt": { "algorithm": "HS256", "key": SECRET } })).unwrap();
+    let identify = |issuer: &str, subject: &str, expires: u64| {
+        let claims = json!({ "iss": issuer, "sub": subject, "exp": expires });
+        let token = token(Algorithm::HS256, &EncodingKey::from_secret(SECRET.as_bytes()), &claims);
+        auth.identify(&headers(&[("authorization", &token)])).unwrap()
+    };
+    let ann = identify("id", "ann", now() + 60);
+    assert!((50..=60).contains(&ann.valid_for.unwrap().as_secs()));
+    assert_eq!(identify("id", "ann", now() + 900).name, ann.name, "a renewed token");
+    assert_ne!(identify("id", "bob", now() + 60).name, ann.name);
+    assert_ne!(identify("other", "ann", now() + 60).name, ann.name);
+    assert!((10..=25).contains(&identify("id", "ann", now() - 5).valid_for.unwrap().as_secs()), "within the leeway");
+}

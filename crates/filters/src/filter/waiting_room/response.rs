@@ -59,7 +59,12 @@ impl WaitStatus {
             ("{{position}}", position),
             ("{{wait}}", wait),
         ];
-        let body = AnswerBody { page: page.map(str::to_owned), placeholders, ..AnswerBody::default() };
+        // At an address with a fragment, the header `Refresh` only scrolls.
+        let delay_ms = self.refresh_s * 1_000;
+        let script = format!(
+            "<script>setTimeout(() => location.href.includes('#') && location.reload(), {delay_ms})</script>\n"
+        );
+        let body = AnswerBody { page: page.map(str::to_owned), placeholders, script, ..AnswerBody::default() };
         AnswerBody { content: body.fill(PAGE), ..body }
     }
 
@@ -83,5 +88,18 @@ fn describe_wait(seconds: u64) -> String {
         90..5_400 => format!("about {} minutes", (seconds + 30) / 60),
         5_400..172_800 => format!("about {} hours", (seconds + 1_800) / 3_600),
         _ => format!("about {} days", seconds / 86_400),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_page_also_reloads_by_script() {
+        let body = WaitStatus { position: Some(7), wait_s: 9, refresh_s: 3, jitter_ms: 0 }.to_page(None);
+        for page in [body.content.clone(), body.fill(b"{{position}}"), body.fill(b"\xe4")] {
+            assert!(page.ends_with(b"location.reload(), 3000)</script>\n"), "{page:?}");
+        }
     }
 }

@@ -88,7 +88,7 @@ proptest! {
             for guard in before.into_iter().filter(|route| !route.spec.filters.is_empty()) {
                 let mut applied = choice.covering.iter().map(|other| &other.entry).chain([&choice.entry]);
                 prop_assert!(applied.any(|entry| entry.name == guard.name), "{method} {path} passes {}", guard.name);
-                let passing = FilterRequest { parts: &parts, client: [192, 0, 2, 1].into(), chance: 0 };
+                let passing = FilterRequest { parts: &parts, client: [192, 0, 2, 1].into(), proxy: None, chance: 0 };
                 prop_assert!(choice.filters.admit(passing).is_err(), "{method} {path} is admitted");
             }
         }
