@@ -1,6 +1,6 @@
 //! The catalog as the state machine of a Raft group, and as rows on disk: one for each node, function, removed name,
-//! route, host, workflow, database, application, token, secret and remembered request, and one for all single values
-//! and the few Raft groups. A batch of commands writes only the rows that it has changed.
+//! route, host, stream, workflow, database, application, token, secret and remembered request, and one for all single
+//! values and the few Raft groups. A batch of commands writes only the rows that it has changed.
 
 use std::{mem, ops::Range, sync::Arc};
 
@@ -10,7 +10,7 @@ use onrush_catalog::{AppName, Catalog, Committed, Proposal};
 use onrush_proto::{
     catalog::{
         database_row, decode_catalog, decode_stored, encode_catalog, encode_stored, fill_catalog, head_row, host_row,
-        request_row, retired_row, workflow_row,
+        request_row, retired_row, stream_row, workflow_row,
     },
     internal,
 };
@@ -30,6 +30,7 @@ const APP: u8 = b'a';
 const WORKFLOW: u8 = b'w';
 const HOST: u8 = b'o';
 const DATABASE: u8 = b'd';
+const STREAM: u8 = b'm';
 
 /// The replicated catalog. Cheap to clone.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -91,6 +92,7 @@ impl CatalogState {
                 Some(WORKFLOW) => snapshot.workflows.push(decode_row("WorkflowRow", row)?),
                 Some(DATABASE) => snapshot.databases.push(decode_row("DatabaseRow", row)?),
                 Some(HOST) => snapshot.hosts.push(decode_row("HostRow", row)?),
+                Some(STREAM) => snapshot.streams.push(decode_row("StreamRow", row)?),
                 Some(REQUEST) => {
                     let number = read_request_number(key)?;
                     let first = match &requests {
@@ -149,6 +151,10 @@ impl CatalogState {
         let host_key = |host: &String| [&[HOST], host.as_bytes()].concat();
         write_map(rows, &old.hosts, &new.hosts, host_key, |host, namespace| {
             encode_stored(version, &host_row(host, Some(namespace)))
+        });
+        let stream_key = |stream: &String| [&[STREAM], stream.as_bytes()].concat();
+        write_map(rows, &old.streams, &new.streams, stream_key, |stream, namespaces| {
+            encode_stored(version, &stream_row(stream, namespaces))
         });
         self.write_requests(previous, rows);
     }

@@ -145,9 +145,9 @@ pub struct ReleasePlan {
     pub content: ReleaseContent,
     /// Recorded with the release.
     pub origin: ReleaseOrigin,
-    /// Whether resources of the application that the content lacks are removed. Otherwise only their triggers are.
+    /// Whether resources of the application that the content lacks are removed. Otherwise only routes and triggers are.
     pub prune: bool,
-    /// Whether routes may have hosts that are not granted to the namespace.
+    /// Whether routes and triggers may have hosts and streams that are not granted to the namespace.
     pub may_use_any_host: bool,
     /// Refuse unless this is the number of the application's newest release; 0 if it has none.
     pub expected: u64,
@@ -185,11 +185,16 @@ pub struct App {
     pub name: AppName,
     /// The existing resources that its releases have defined, also those that have left the manifest.
     pub owned: BTreeSet<Resource>,
-    /// The retained releases, the oldest first.
+    /// The retained releases, the oldest first. Empty if it has only claimed its namespace.
     pub releases: Vec<Arc<AppRelease>>,
 }
 
 impl App {
+    /// An application without releases.
+    pub const fn new(name: AppName) -> Self {
+        Self { name, owned: BTreeSet::new(), releases: Vec::new() }
+    }
+
     /// The number of the newest release.
     pub fn release_number(&self) -> u64 {
         self.releases.last().map_or(0, |release| release.number)
@@ -205,6 +210,11 @@ impl Catalog {
     /// Applications of one namespace, by name.
     pub fn apps_in(&self, namespace: &Label) -> impl Iterator<Item = &Arc<App>> {
         self.apps.values().filter(move |app| app.name.namespace == *namespace)
+    }
+
+    /// The application that owns a resource.
+    pub fn owner_of_resource(&self, namespace: &Label, resource: &Resource) -> Option<&Arc<App>> {
+        self.apps_in(namespace).find(|app| app.owned.contains(resource))
     }
 
     /// Whether a resource exists.

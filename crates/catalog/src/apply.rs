@@ -19,6 +19,7 @@ mod nodes;
 mod releases;
 mod routes;
 mod secrets;
+mod streams;
 mod tokens;
 mod triggers;
 mod withheld_files;
@@ -93,7 +94,7 @@ impl Catalog {
             Command::Annotate { name, changes, expected } => self.annotate(name, changes, expected.as_ref()),
             Command::SetTriggers { name, triggers } => self.set_triggers(name, triggers, proposal.at_ms),
             Command::SetRoute { name, spec, needs_idempotence, expected } => {
-                self.set_route(name, spec, *needs_idempotence, *expected)
+                self.set_route_by_hand(name, spec, *needs_idempotence, *expected)
             }
             Command::RemoveRoute { name } => self.remove_route(name),
             Command::AddToken { name, hash, grant, life_ms, rate } => {
@@ -113,6 +114,9 @@ impl Catalog {
             Command::SetWorkflow { name, spec: None } => self.remove_workflow(name),
             Command::GrantHost { host, namespace: Some(namespace) } => self.grant_host(host, namespace),
             Command::GrantHost { host, namespace: None } => self.revoke_host(host),
+            Command::ClaimNamespace { name, is_shared } => self.claim_namespace(name, *is_shared),
+            Command::GrantStream { stream, namespace, is_granted: true } => self.grant_stream(stream, namespace),
+            Command::GrantStream { stream, namespace, is_granted: false } => self.revoke_stream(stream, namespace),
         }
     }
 
@@ -145,6 +149,9 @@ impl Catalog {
         }
         if level.supports(Feature::StorageRoles) && !now.supports(Feature::StorageRoles) {
             self.inherit_storage();
+        }
+        if level.supports(Feature::SafeDefaults) && !now.supports(Feature::SafeDefaults) {
+            self.grant_streams_in_use();
         }
         match &mut self.cluster {
             Some(cluster) if (cluster.level, cluster.held) != (Some(level), held) => {

@@ -277,6 +277,22 @@ pub enum Command {
         /// The namespace; none revokes the grant.
         namespace: Option<Label>,
     },
+    /// Records an application before its first release, so that no other one takes its namespace by default.
+    ClaimNamespace {
+        /// The application.
+        name: AppName,
+        /// Whether other applications may be in the namespace.
+        is_shared: bool,
+    },
+    /// Lets a namespace have triggers on a NATS stream, or revokes that.
+    GrantStream {
+        /// The name of the stream.
+        stream: String,
+        /// The namespace.
+        namespace: Label,
+        /// False revokes the grant, and removes the namespace's triggers on the stream.
+        is_granted: bool,
+    },
 }
 
 /// The annotations of a function whose names begin with a prefix, as a client has read them.
@@ -306,6 +322,7 @@ impl Command {
             | Self::Publish { .. }
             | Self::SetAlias { .. }
             | Self::SetRoute { .. }
+            | Self::ClaimNamespace { .. }
             | Self::SetSecret { .. } => true,
             Self::ApplyRelease(plan) => plan.origin.restores.is_none(),
             Self::SetWorkflow { spec, .. } => spec.is_some(),
@@ -336,6 +353,7 @@ impl Command {
             | Self::RetireKey { .. }
             | Self::ForgetApp { .. }
             | Self::GrantHost { .. }
+            | Self::GrantStream { .. }
             | Self::EndEra { .. } => false,
         }
     }

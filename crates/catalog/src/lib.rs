@@ -44,7 +44,7 @@ pub use self::{
     state::{
         ALIASES_PER_FUNCTION, Catalog, ClusterIdentity, DATABASES_PER_NAMESPACE, GroupRecord, HIGHEST_GROUP,
         HOSTS_IN_ALL, NodeRecord, RELEASES_KEPT, REQUESTS_REMEMBERED, ROUTES_IN_ALL, ROUTES_PER_NAMESPACE,
-        RetiredNumbers, Route, TRIGGERS_PER_NAMESPACE, VERSIONS_KEPT,
+        RetiredNumbers, Route, STREAM_GRANTS_IN_ALL, TRIGGERS_PER_NAMESPACE, VERSIONS_KEPT,
     },
     store::{CatalogStore, CommitError},
     token::{Grant, TOKENS_KEPT, TokenRecord},

@@ -4,7 +4,7 @@ mod databases;
 mod secrets;
 mod tokens;
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use imbl::{OrdMap, Vector};
 use onrush_types::{
@@ -37,6 +37,9 @@ pub const ROUTES_IN_ALL: usize = 10_000;
 
 /// Maximum number of hosts that are granted to namespaces.
 pub const HOSTS_IN_ALL: usize = 10_000;
+
+/// Maximum number of grants of NATS streams.
+pub const STREAM_GRANTS_IN_ALL: usize = 10_000;
 
 /// Maximum number of triggers in a namespace.
 pub const TRIGGERS_PER_NAMESPACE: usize = 1_000;
@@ -144,6 +147,8 @@ pub struct Catalog {
     pub routes: OrdMap<RouteName, Arc<Route>>,
     /// The namespace to which each host is granted.
     pub hosts: OrdMap<String, Label>,
+    /// The namespaces to which each NATS stream is granted; never empty.
+    pub streams: OrdMap<String, BTreeSet<Label>>,
     /// The workflows that releases have defined. They shadow definitions of the same name in the store of calls.
     pub workflows: OrdMap<WorkflowName, Arc<WorkflowSpec>>,
     /// The databases that releases have defined.

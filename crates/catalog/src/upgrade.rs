@@ -13,6 +13,7 @@ impl Command {
     /// here.
     pub fn required_version(&self) -> ClusterVersion {
         let feature = match self {
+            Self::ClaimNamespace { .. } | Self::GrantStream { .. } => Feature::SafeDefaults,
             Self::SetLevel { level, .. } => return (*level).max(Feature::AgreedVersion.since()),
             Self::SetTriggers { triggers, .. } => {
                 return triggers.values().map(TriggerSpec::required_version).fold(Feature::Triggers.since(), Ord::max);

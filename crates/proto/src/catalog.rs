@@ -6,6 +6,7 @@ mod command; // proposals and their outcomes
 mod database; // definitions of databases
 mod fields; // fields that several messages have
 mod function; // a function's record
+mod owner; // claims of namespaces, and grants of streams
 mod release; // commands for releases and aliases
 mod route; // names and specs of routes, and the command that sets one
 mod rows; // the catalog, record by record and as a snapshot
@@ -18,6 +19,7 @@ mod trigger; // triggers, and the command that sets them
 pub use self::{
     app::{host_row, workflow_row},
     database::database_row,
+    owner::stream_row,
     rows::{decode_catalog, encode_catalog, fill_catalog, head_row, request_row, retired_row},
     stored::{FORMAT, decode_stored, encode_stored},
 };

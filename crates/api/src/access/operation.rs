@@ -73,7 +73,7 @@ operations! {
     ReadDatabases => InNamespace(Read),
     /// List asynchronous calls and dead letters; see whether a queue is paused.
     ListCalls => InNamespace(Read),
-    /// List schedules and triggers.
+    /// List schedules, triggers and granted streams.
     ListTriggers => InNamespace(Read),
     /// List workflows and their runs.
     ListWorkflows => InNamespace(Read),
@@ -113,7 +113,7 @@ operations! {
     CountHeld => InCluster(Read),
     /// Set a route on any host. On a host that is granted to the namespace, `deploy` there is enough.
     SetRoute => InCluster(Deploy),
-    /// Grant a host to a namespace, and revoke it.
+    /// Grant a host or a NATS stream to a namespace, and revoke it.
     GrantHost => InCluster(Admin),
     /// Release the calls and runs that a restored cluster holds.
     ReleaseHeld => InCluster(Admin),
@@ -149,9 +149,11 @@ impl Operation {
             Command::SetRoute { .. } => (Self::SetRoute, None),
             Command::ApplyRelease(plan) if plan.may_use_any_host => (Self::SetRoute, None),
             Command::ApplyRelease(plan) => (Self::ChangeFunction, Some(&plan.namespace)),
-            Command::ForgetApp { name } => (Self::ChangeFunction, Some(&name.namespace)),
+            Command::ForgetApp { name } | Command::ClaimNamespace { name, .. } => {
+                (Self::ChangeFunction, Some(&name.namespace))
+            }
             Command::SetWorkflow { name, .. } => (Self::ChangeWorkflow, Some(&name.namespace)),
-            Command::GrantHost { .. } => (Self::GrantHost, None),
+            Command::GrantHost { .. } | Command::GrantStream { .. } => (Self::GrantHost, None),
             Command::AllocateNode { .. }
             | Command::UpdateNode { .. }
             | Command::SetCordoned { .. }

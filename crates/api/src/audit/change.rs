@@ -51,6 +51,11 @@ impl AuditedChange {
                 ("host grant", in_namespace(namespace, &host.escape_debug()))
             }
             Command::GrantHost { host, namespace: None } => ("host revoke", host.escape_debug().to_string()),
+            Command::ClaimNamespace { name, .. } => ("app claim", in_namespace(&name.namespace, &name.name)),
+            Command::GrantStream { stream, namespace, is_granted } => {
+                let what = if *is_granted { "stream grant" } else { "stream revoke" };
+                (what, in_namespace(namespace, &stream.escape_debug()))
+            }
             Command::AddToken { name, .. } => ("token create", name.to_string()),
             Command::RemoveToken { name } => ("token revoke", name.to_string()),
             Command::SetSecret { name, .. } => ("secret set", in_namespace(&name.namespace, &name.name)),

@@ -65,8 +65,7 @@ impl Catalog {
             let known = self.functions.get(&FunctionName::new(plan.namespace.clone(), function.clone()))?;
             Some((function.clone(), Arc::clone(&known.latest)))
         };
-        let empty = || App { name: name.clone(), owned: BTreeSet::new(), releases: Vec::new() };
-        let mut app = self.apps.get(&name).map_or_else(empty, |app| App::clone(app));
+        let mut app = self.apps.get(&name).map_or_else(|| App::new(name.clone()), |app| App::clone(app));
         app.owned.extend(resources);
         app.releases.push(Arc::new(AppRelease {
             number: app.release_number() + 1,
@@ -85,7 +84,7 @@ impl Catalog {
         self.retain_owned(namespace, |catalog, resource| catalog.has_resource(namespace, resource));
     }
 
-    fn retain_owned(&mut self, namespace: &Label, is_kept: impl Fn(&Self, &Resource) -> bool) {
+    pub(super) fn retain_owned(&mut self, namespace: &Label, is_kept: impl Fn(&Self, &Resource) -> bool) {
         let apps: Vec<_> = self.apps_in(namespace).cloned().collect();
         for app in apps {
             let owned: BTreeSet<_> = app.owned.iter().filter(|resource| is_kept(self, resource)).cloned().collect();
@@ -93,6 +92,29 @@ impl Catalog {
                 self.apps.insert(app.name.clone(), Arc::new(App { owned, ..App::clone(&app) }));
             }
         }
+    }
+
+    pub(super) fn claim_namespace(&mut self, name: &AppName, is_shared: bool) -> Result<Effect, CodedError> {
+        if self.apps.contains_key(name) {
+            return Ok(Effect::Unchanged(Outcome::Done));
+        }
+        if !is_shared && let Some(owner) = self.apps_in(&name.namespace).next() {
+            return Err(Self::namespace_taken(&owner.name));
+        }
+
+        self.check_app(name, None, 0)?;
+        self.apps.insert(name.clone(), Arc::new(App::new(name.clone())));
+        Ok(Effect::Changed(Outcome::Done))
+    }
+
+    /// The refusal of another project that wants the namespace of this application.
+    pub fn namespace_taken(owner: &AppName) -> CodedError {
+        let AppName { namespace, name } = owner;
+        let why = format!(
+            "namespace {namespace} belongs to the application {name}, with its secrets and data. If this project was \
+             renamed from {name}, run `onrush app forget {owner}`"
+        );
+        refuse(Code::Conflict, why)
     }
 
     pub(super) fn forget_app(&mut self, name: &AppName) -> Result<Effect, CodedError> {

@@ -2,15 +2,31 @@
 
 use std::sync::Arc;
 
-use onrush_types::{Code, CodedError, FunctionName, Qualifier, Revision, RouteName, RouteSpec};
+use onrush_types::{Code, CodedError, Feature, FunctionName, Qualifier, Revision, RouteName, RouteSpec};
 
 use super::{Effect, refuse};
-use crate::{Catalog, Outcome, ROUTES_IN_ALL, ROUTES_PER_NAMESPACE, Route};
+use crate::{Catalog, Outcome, ROUTES_IN_ALL, ROUTES_PER_NAMESPACE, Resource, ResourceKind, Route};
 
 /// Maximum number of routes that a refusal names; there may be a thousand.
 const MAX_NAMED: usize = 10;
 
 impl Catalog {
+    /// A route that is changed outside of a release no longer belongs to an application, and outlasts its manifest.
+    pub(super) fn set_route_by_hand(
+        &mut self,
+        name: &RouteName,
+        spec: &RouteSpec,
+        needs_idempotence: bool,
+        expected: Option<Revision>,
+    ) -> Result<Effect, CodedError> {
+        let effect = self.set_route(name, spec, needs_idempotence, expected)?;
+        if matches!(effect, Effect::Changed(_)) && self.level().supports(Feature::SafeDefaults) {
+            let route = Resource { kind: ResourceKind::Route, name: name.name.clone() };
+            self.retain_owned(&name.namespace, |_, resource| *resource != route);
+        }
+        Ok(effect)
+    }
+
     pub(super) fn set_route(
         &mut self,
         name: &RouteName,

@@ -9,7 +9,7 @@ use onrush_types::{
 use super::{
     app,
     fields::{cluster_id, label, level, request_id, roles, voters},
-    invalid, release, route, secret, token, trigger,
+    invalid, owner, release, route, secret, token, trigger,
 };
 use crate::{
     FormatError,
@@ -94,6 +94,12 @@ impl From<&Command> for WireCommand {
             Command::ForgetApp { name } => Self::ForgetApp(name.into()),
             Command::SetWorkflow { name, spec } => Self::SetWorkflow(app::workflow_row(name, spec.as_ref())),
             Command::GrantHost { host, namespace } => Self::GrantHost(app::host_row(host, namespace.as_ref())),
+            Command::ClaimNamespace { name, is_shared } => {
+                Self::ClaimNamespace(owner::claim_namespace(name, *is_shared))
+            }
+            Command::GrantStream { stream, namespace, is_granted } => {
+                Self::GrantStream(owner::grant_stream(stream, namespace, *is_granted))
+            }
         }
     }
 }
@@ -186,6 +192,8 @@ impl TryFrom<WireCommand> for Command {
             WireCommand::ForgetApp(forget) => forget.try_into()?,
             WireCommand::SetWorkflow(row) => row.try_into()?,
             WireCommand::GrantHost(row) => row.try_into()?,
+            WireCommand::ClaimNamespace(claim) => claim.try_into()?,
+            WireCommand::GrantStream(grant) => grant.try_into()?,
         })
     }
 }

@@ -11,7 +11,7 @@ use onrush_types::{FunctionName, NodeId, ReleaseNumber, RequestId, Revision, Ver
 use super::{
     app, database, decode_stored, encode_stored,
     fields::{cluster_id, label, level, request_id, roles, voters},
-    invalid, secret,
+    invalid, owner, secret,
 };
 use crate::{FormatError, internal};
 
@@ -31,6 +31,7 @@ pub fn encode_catalog(catalog: &Catalog) -> Vec<u8> {
     wire.workflows = catalog.workflows.iter().map(|(name, spec)| app::workflow_row(name, Some(spec))).collect();
     wire.databases = catalog.databases.iter().map(|(name, spec)| database::database_row(name, spec)).collect();
     wire.hosts = catalog.hosts.iter().map(|(host, namespace)| app::host_row(host, Some(namespace))).collect();
+    wire.streams = catalog.streams.iter().map(|(stream, namespaces)| owner::stream_row(stream, namespaces)).collect();
     wire.requests = requests.map(|(id, committed)| request_row(*id, committed)).collect();
     encode_stored(catalog.format_version(), &wire)
 }
@@ -66,6 +67,7 @@ pub fn head_row(catalog: &Catalog) -> internal::CatalogSnapshot {
         workflows: Vec::new(),
         databases: Vec::new(),
         hosts: Vec::new(),
+        streams: Vec::new(),
         keys: secret::keys_row(&catalog.keys),
         groups: catalog.groups.iter().map(|(group, record)| group_row(*group, record)).collect(),
         era: catalog.eras.current,
@@ -194,6 +196,10 @@ pub fn fill_catalog(catalog: &mut Catalog, mut rows: internal::CatalogSnapshot) 
     for row in rows.databases {
         let (name, spec) = database::read_row(row)?;
         check_unique(catalog.databases.insert(name, Arc::new(spec)).is_none(), "databases")?;
+    }
+    for row in rows.streams {
+        let namespaces = row.namespaces.iter().map(|name| label("StreamRow", name)).collect::<Result<_, _>>()?;
+        check_unique(catalog.streams.insert(row.stream, namespaces).is_none(), "streams")?;
     }
     for row in rows.requests {
         let request = request_id(&row.request).ok_or_else(|| invalid("RequestRow", "request"))?;

@@ -71,6 +71,36 @@ fn the_rows_of_dropped_requests_are_deleted() {
     assert_eq!(*open(&disk).view.borrow(), catalog);
 }
 
+#[test]
+fn claims_and_grants_of_streams_outlast_the_log_a_restart_and_a_snapshot() {
+    let disk = MemoryDisk::new();
+    let mut storage = open(&disk);
+    let grant = |stream: &str, namespace, is_granted| Command::GrantStream {
+        stream: stream.to_owned(),
+        namespace: label(namespace),
+        is_granted,
+    };
+    storage.commit(1, vec![form_cluster()]);
+    for command in [
+        Command::SetLevel { level: ClusterVersion::NEWEST, held: false },
+        Command::ClaimNamespace { name: AppName { namespace: label("live"), name: label("shop") }, is_shared: true },
+        grant("ORDERS", "live", true),
+        grant("ORDERS", "staging", true),
+        grant("MAIL", "live", true),
+        grant("MAIL", "live", false),
+    ] {
+        let proposal = propose(command);
+        assert_eq!(CatalogState::decode_command(CatalogState::encode_command(&proposal).into()).unwrap(), proposal);
+        storage.commit(1, vec![proposal]);
+    }
+
+    let catalog = storage.view.borrow().clone();
+    assert_eq!((catalog.apps.len(), catalog.streams.len(), catalog.streams["ORDERS"].len()), (1, 1, 2));
+    assert_eq!(decode_catalog(&encode_catalog(&catalog)).unwrap(), *catalog);
+    drop(storage);
+    assert_eq!(*open(&disk).view.borrow(), catalog);
+}
+
 fn commands() -> impl Strategy<Value = Command> {
     let name = (0..6_u8).prop_map(|number| label(&format!("n{number}")));
     let peer = "[a-z]{1,5}:[0-9]{1,4}";

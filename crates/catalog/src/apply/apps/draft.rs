@@ -3,7 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use onrush_types::{Code, CodedError, DatabaseName, FunctionName, FunctionSpec, Label, RouteName, WorkflowName};
+use onrush_types::{
+    Code, CodedError, DatabaseName, Feature, FunctionName, FunctionSpec, Label, RouteName, WorkflowName,
+};
 
 use crate::{
     App, Catalog, Function, ReleasePlan, ReleaseRoute, Resource, ResourceKind,
@@ -36,7 +38,11 @@ impl<'a> ReleaseDraft<'a> {
         let mut draft =
             Self { catalog: catalog.clone(), plan, at_ms, unlisted, problems: Vec::new(), is_changed: false };
         let undone = app.filter(|_| plan.origin.restores.is_some()).map(App::released_resources).unwrap_or_default();
-        let is_removed = |resource: &&Resource| plan.prune || undone.contains(resource);
+        // A route that stayed would serve the new version with its old filters.
+        let removes_routes = plan.origin.restores.is_none() && catalog.level().supports(Feature::SafeDefaults);
+        let is_removed = |resource: &&Resource| {
+            plan.prune || undone.contains(resource) || (removes_routes && resource.kind == ResourceKind::Route)
+        };
         let removed: BTreeSet<_> = draft.unlisted.iter().filter(is_removed).cloned().collect();
 
         draft.check_owners(&listed);
@@ -201,7 +207,8 @@ impl<'a> ReleaseDraft<'a> {
             }
             let function = self.function_name(name);
             let wanted = self.plan.content.bindings.triggers.get(name).unwrap_or(&none);
-            let problems = self.catalog.trigger_problems(&function, wanted);
+            let mut problems = self.catalog.trigger_problems(&function, wanted);
+            problems.extend(self.catalog.stream_problems(&function, wanted, self.plan.may_use_any_host));
             if problems.is_empty() {
                 let outcome = self.catalog.set_triggers(&function, wanted, self.at_ms);
                 self.record(outcome);

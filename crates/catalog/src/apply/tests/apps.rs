@@ -5,6 +5,7 @@ use super::*;
 use crate::{APP_RELEASES_KEPT, AppName, ReleaseContent, ReleaseOrigin, ReleasePlan, ReleaseRoute};
 
 mod databases;
+mod owners;
 
 /// A plan for the application `shop`, whose functions have the code `seed`.
 fn plan(seed: u8, functions: &[&str]) -> ReleasePlan {
