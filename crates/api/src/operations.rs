@@ -22,12 +22,14 @@ mod images;
 mod logs;
 mod migrations;
 mod node_removal;
+mod owners; // which project may use a namespace by default
 mod releases;
 mod route_stats;
 mod routes;
 mod secrets;
 mod stats;
 mod stores;
+mod streams;
 mod tokens;
 mod triggers;
 mod workflows;
@@ -48,6 +50,7 @@ pub(crate) use self::{
     databases::MigrationNames,
     deploy::{STEP_BUFFER, Step},
     images::ArchivedImages,
+    owners::NamespaceClaim,
     routes::{RouteRequest, SetRouteOutcome},
     stats::ReportCache,
     stores::{StoreKind, StoreTarget},

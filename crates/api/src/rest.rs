@@ -42,7 +42,7 @@ pub(crate) fn endpoint_groups() -> Vec<EndpointGroup> {
     vec![
         group("functions", "Functions, their code and their logs", functions::endpoints()),
         group("aliases", "Releases and aliases", aliases::endpoints()),
-        group("apps", "Applications, and the hosts of namespaces", apps::endpoints()),
+        group("apps", "Applications, and the hosts and streams of namespaces", apps::endpoints()),
         group("calls", "Synchronous calls", calls::endpoints()),
         group("async-calls", "Asynchronous calls, queues and dead letters", async_calls::endpoints()),
         group("routes", "Routes and filters", routes::endpoints()),

@@ -19,7 +19,7 @@ use utoipa::ToSchema;
 pub(crate) use self::stats::round;
 pub use self::{
     alias::{AliasSetView, AliasView, PublishedView},
-    app::{AppReleaseView, AppView, CertificateView, HostView, ReleaseChangeView, ReleaseView},
+    app::{AppReleaseView, AppView, CertificateView, HostView, ReleaseChangeView, ReleaseView, StreamView},
     async_call::{
         AsyncCallPageView, AsyncCallView, BacklogView, DeadLettersView, FailedAttemptView, HeldWorkView,
         KeyBacklogView, StoredRequestView,

@@ -4,7 +4,7 @@ use std::{collections::HashMap, sync::Arc};
 
 use futures::{StreamExt as _, stream};
 use onrush_seams::{Entropy as _, OsEntropy};
-use onrush_types::{ClusterView, Code, CodedError, NodeId, NodeInfo, mix_bits, stable_hash};
+use onrush_types::{ClusterView, Code, CodedError, Label, NodeId, NodeInfo, mix_bits, stable_hash};
 use tokio::sync::watch;
 
 use crate::{
@@ -93,6 +93,14 @@ impl ChannelOwner {
             }
         }
         with_events
+    }
+
+    /// Drops the events and latest values of a namespace. Its remaining subscribers get a reset.
+    pub fn clear_namespace(&self, namespace: &Label) {
+        let cleared: Vec<_> = self.table.rings.lock().extract_if(|name, _| name.namespace() == namespace).collect();
+        for (_, (ring, ())) in cleared {
+            ring.close();
+        }
     }
 
     /// Returns the memory of the channels.

@@ -38,7 +38,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use onrush_types::ClusterVersion;
 
 pub(crate) use self::{
-    app::{AppCommand, DownArgs, HostCommand},
+    app::{AppCommand, DownArgs, HostCommand, StreamCommand},
     async_calls::{DlqCommand, LetterArgs, QueueCommand, ResultArgs},
     audit::AuditArgs,
     backup::{BackupArgs, RecoverArgs, RestoreArgs},
@@ -238,6 +238,9 @@ pub(crate) enum CliCommand {
     /// Grant hosts to namespaces, so that their tokens can set routes
     #[command(subcommand, after_help = "Examples are in the help of each command: onrush help host grant")]
     Host(HostCommand),
+    /// Grant NATS streams to namespaces, so that their tokens can set triggers
+    #[command(subcommand, after_help = "Examples are in the help of each command: onrush help stream grant")]
+    Stream(StreamCommand),
     /// Manage routes: which requests go to which function
     #[command(subcommand, after_help = "Examples are in the help of each command: onrush help route set")]
     Route(RouteCommand),
@@ -401,6 +404,7 @@ impl Cli {
             CliCommand::Down(args) => Some(&args.client),
             CliCommand::App(command) => Some(command.client_args()),
             CliCommand::Host(command) => Some(command.client_args()),
+            CliCommand::Stream(command) => Some(command.client_args()),
             CliCommand::Dashboard(args) => Some(&args.client),
             CliCommand::Route(command) => Some(command.client_args()),
             CliCommand::Filter(command) => Some(command.client_args()),

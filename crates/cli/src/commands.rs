@@ -23,6 +23,8 @@ mod kv;
 mod login;
 mod logs;
 mod missing_function; // "did you mean ...?"
+mod namespace_claim; // keeps a project out of the environment of another
+mod namespace_users; // which functions of a namespace belong to a project
 mod new;
 mod object;
 mod recover;
@@ -34,6 +36,7 @@ mod serve;
 mod settings;
 mod signals; // how `start` and `serve` react to signals
 mod start;
+mod streams;
 mod target; // the cluster and namespace of a command
 mod token;
 mod top;
@@ -77,7 +80,9 @@ pub(crate) fn run(cli: Cli) -> Result<(), CliError> {
     // With `-o json`, a failure leaves only its JSON document on standard error.
     target.take_if(|_| context.format == OutputFormat::Table).into_iter().for_each(output::print_note);
 
-    dispatch(context.clone(), cli.command).map_err(|error| {
+    let claim = namespace_claim::NamespaceClaim::of(&context, &cli)?;
+    let claimed = claim.map_or(Ok(()), |claim| run_client(claim.send(&context)));
+    claimed.and_then(|()| dispatch(context.clone(), cli.command)).map_err(|error| {
         let error = context.connection.explain(error);
         match &function {
             Some(function) => suggest_function(&context, function, changes_cluster, error),
@@ -123,6 +128,7 @@ fn dispatch(context: CommandContext, command: CliCommand) -> Result<(), CliError
         CliCommand::Down(args) => run_client(down::run(&context, &args)),
         CliCommand::App(command) => run_client(apps::app(&context, &command)),
         CliCommand::Host(command) => run_client(apps::host(&context, &command)),
+        CliCommand::Stream(command) => run_client(streams::run(&context, &command)),
         CliCommand::Login(args) => run_client(login::login(&context, &args)),
         CliCommand::Context(command) => login::context(&command, context.format),
         CliCommand::Dashboard(args) => run_client(dashboard::run(&context, &args)),

@@ -1,6 +1,6 @@
 //! Connects this node's channels to the cluster: who owns them, and what happens to subscribers in a drain.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use onrush_catalog::Catalog;
 use onrush_channels::{Channels, owner_candidates};
@@ -29,11 +29,12 @@ pub(crate) fn build_channels(base: &NodeBase, context: &NodeContext) -> Arc<Chan
 pub(crate) fn start_channels(channels: &Arc<Channels>, context: &NodeContext, supervisor: &mut Supervisor) {
     let stop = supervisor.stop_of(Stage::Work);
     let owners = follow_members(Arc::clone(channels), context.view.clone(), context.catalog.clone());
+    let removals = clear_emptied_namespaces(Arc::clone(channels), context.catalog.clone());
     let owned = Arc::clone(channels);
     supervisor.spawn(Stage::Work, "channels", async move {
         tokio::select! {
             () = stop.cancelled() => {}
-            _ = async { tokio::join!(owners, owned.run_sweeps()) } => {}
+            _ = async { tokio::join!(owners, removals, owned.run_sweeps()) } => {}
         }
         // Ends the streams of other gateways, for which the peer listener would wait.
         owned.set_owner_candidates(&[]);
@@ -65,6 +66,23 @@ async fn follow_members(
             Ok(()) = catalog.changed() => {}
             else => return,
         }
+    }
+}
+
+/// A namespace that loses its last function loses its events too, so that the next preview of that name starts empty.
+async fn clear_emptied_namespaces(channels: Arc<Channels>, mut catalog: watch::Receiver<Arc<Catalog>>) {
+    let mut previous = Arc::clone(&catalog.borrow_and_update());
+    while catalog.changed().await.is_ok() {
+        let current = Arc::clone(&catalog.borrow_and_update());
+        if !previous.retired.ptr_eq(&current.retired) {
+            let removed = previous.functions.keys().filter(|name| !current.functions.contains_key(*name));
+            for namespace in removed.map(|name| &name.namespace).collect::<BTreeSet<_>>() {
+                if current.functions_in(namespace).next().is_none() {
+                    channels.owner().clear_namespace(namespace);
+                }
+            }
+        }
+        previous = current;
     }
 }
 

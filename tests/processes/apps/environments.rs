@@ -80,6 +80,65 @@ async fn environments_are_named_guarded_and_removed_only_if_they_are_previews() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_second_application_changes_nothing_in_the_environments_of_the_first() {
+    let cluster = Cluster::start(EXE, 1).await;
+    let run = async |line: &str| run_in(cluster.root(), &format!("{line} --api {}", cluster.members[0].api())).await;
+    let blog = SHOP.replace("shop", "blog").replace("web", "posts").replace("dev.test", "blog-dev.test");
+    fs::write(cluster.root().join(".env"), "KEY=a").unwrap();
+    write_manifest(&cluster, SHOP);
+    for line in ["secret import .env --env production", "secret import .env --env pr-5", "secret import .env", "up"] {
+        run(line).await.success();
+    }
+
+    write_manifest(&cluster, &blog);
+    let changes = ["secret import .env", "secret set key --value b", "secret remove key", "kv set a b", "up"];
+    for line in changes.map(|line| format!("{line} --env production")) {
+        let refused = run(&line).await;
+        assert!(refused.code == 1 && refused.stderr.contains("namespace = \"blog-production\""), "{line}: {refused:?}");
+    }
+    assert!(run("down --env pr-5").await.stderr.contains("namespace = \"blog-{env}\""));
+    assert!(run("secret import .env").await.stderr.contains("belongs to the function web"));
+
+    // Naming the namespace shares it, and `down` then leaves the data to the other application.
+    write_manifest(&cluster, &format!("{blog}namespace = '{{env}}'"));
+    for line in ["up --env pr-5", "down --env pr-5"] {
+        run(line).await.success();
+    }
+    assert!(run("secret list -n pr-5").await.success().contains("KEY"));
+    write_manifest(&cluster, SHOP);
+    assert_eq!(run("down --env pr-5 -o json").await.json()["secrets"], 1);
+    write_manifest(&cluster, &blog);
+    run("secret import .env --env pr-5").await.success();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_site_is_neither_replaced_by_another_project_nor_opened_by_a_deleted_route() {
+    let cluster = Cluster::start(EXE, 1).await;
+    let site = |app: &str, host: &str| {
+        format!(
+            "{app}\n[function.web]\nsource = HELLO\nenvironment.SITE = '{host}'\n\
+             [[route]]\nhost = '{host}'\nfunction = 'web'\n"
+        )
+    };
+    up(&cluster, &site("", "a.test"), &[]).await.success();
+    for app in ["", "app = 'b'"] {
+        let refused = up(&cluster, &site(app, "b.test"), &[]).await;
+        assert!(refused.code == 1 && refused.stderr.contains("--replace"), "{refused:?}");
+    }
+    up(&cluster, &site("app = 'b'", "b.test"), &["--replace"]).await.success();
+    assert!(up(&cluster, &site("", "c.test"), &[]).await.stderr.contains("belongs to the application b"));
+
+    let moved = site("app = 'b'", "c.test");
+    let admin = "[[route]]\nhost = 'c.test'\npath = '/admin'\nfunction = 'web'\n\
+                 filters = [{ use = 'ip-allow', allow = ['10.0.0.0/8'] }]";
+    up(&cluster, &format!("{moved}{admin}"), &[]).await.success();
+    assert_eq!([status_of(&cluster, "a.test").await, status_of(&cluster, "b.test").await], [200, 404]);
+    let refused = up(&cluster, &moved, &[]).await;
+    assert!(refused.code == 1 && refused.stderr.contains("c.test/admin") && refused.stderr.contains("--prune"));
+    up(&cluster, &moved, &["--prune"]).await.success();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_release_is_refused_if_another_came_during_its_build_or_if_it_is_too_large() {
     let cluster = Cluster::start_with(EXE, 1, "[tune.gateway]\nfunction-hosts = true").await;
     let newer = cluster.root().join("newer.toml");
@@ -237,6 +296,16 @@ async fn a_service_worker_gets_the_secrets_that_it_names(cluster: &Cluster) {
 
     let deployed = run("up").await;
     assert!(deployed.code == 0 && deployed.stderr.contains("gets the secret token"), "{deployed:?}");
-    let expected = json!(["A", "Cloudflare-Workers", "hidden", "hidden", ["NODE_ENV", "LINK_A", "TOKEN", "MODE"]]);
+    let expected = json!(["A", "Cloudflare-Workers", null, "hidden", ["NODE_ENV", "TOKEN", "MODE"]]);
     assert_eq!(run("invoke old").await.json(), expected);
+
+    // A second Worker gets neither the first one's secret nor the URL of a database.
+    let database = "app = 'data'\n[function.data]\nsource = HELLO\n[database.db]\nsecret = 'database-url'";
+    run("secret set database-url --value postgres://app@127.0.0.1:1/app").await.success();
+    up(cluster, database, &["-n", "listeners"]).await.success();
+    let code = "export default { fetch: (_, env) => Response.json([env.TOKEN, env.DATABASE_URL, env.UNUSED]) };";
+    fs::write(project.path().join("index.js"), code).unwrap();
+    fs::write(project.path().join("wrangler.toml"), "name = 'second'\nmain = 'index.js'").unwrap();
+    run("up").await.success();
+    assert_eq!(run("invoke second").await.json(), json!([null, null, "hidden"]));
 }

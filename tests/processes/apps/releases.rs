@@ -104,6 +104,7 @@ async fn a_restored_cluster_has_the_grants_and_the_code_of_earlier_releases() {
     up(&original, &shop(1, &billed_by("billing")), &[]).await.success();
     up(&original, &shop(2, "source = ECHO"), &["--prune"]).await.success();
     original.onrush(0, &["host", "grant", "pay.test", "-n", "default"]).await.success();
+    original.onrush(0, &["stream", "grant", "ORDERS", "-n", "default"]).await.success();
     let file = original.root().join("backup").display().to_string();
     original.onrush(0, &["backup", &file]).await.success();
 
@@ -115,6 +116,7 @@ async fn a_restored_cluster_has_the_grants_and_the_code_of_earlier_releases() {
     assert!(restored.onrush(0, &["invoke", "billing"]).await.success().contains("Hello"));
     assert!(restored.onrush(0, &["workflow", "list"]).await.success().contains("billing"));
     assert!(restored.onrush(0, &["host", "list"]).await.success().contains("pay.test"));
+    assert!(restored.onrush(0, &["stream", "list"]).await.success().contains("ORDERS"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -30,6 +30,7 @@ export const origin = (release) => [release?.author ?? "–", release?.commit &&
 export function appCard(app) {
   const name = shortName(fullName(app));
   const [newest] = app.releases;
+  if (!newest) return card(`Application ${name}`, hint("It has claimed its namespace, and has no release yet."));
   /** @type {(screen: string, names: string[]) => Child} */
   const links = (screen, names) =>
     names.length > 0 && names.map((it, index) => [index > 0 && ", ", link(`#/${screen}/${it}.${app.namespace}`, it)]);

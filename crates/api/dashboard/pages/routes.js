@@ -1,4 +1,4 @@
-// The addresses of functions, and the certificates and grants of hosts.
+// The addresses of functions, the certificates of hosts, and the grants of hosts and streams.
 
 import { get, getChosen, token } from "../api.js";
 import { h } from "../dom.js";
@@ -23,6 +23,7 @@ export function routesPage(context) {
       loaded(signal, () => readCertificates(signal), certificateTable, 10_000),
     ),
     loaded(signal, () => getChosen("hosts", signal), grants),
+    loaded(signal, () => getChosen("streams", signal), streamGrants),
   ];
 }
 
@@ -66,6 +67,21 @@ const grants = (hosts) =>
       hosts,
       [
         { title: "Host", cell: ({ host }) => host },
+        { title: "Namespace", cell: ({ namespace }) => namespace },
+      ],
+      "",
+    ),
+  );
+
+/** @param {{stream: string, namespace: string}[]} streams */
+const streamGrants = (streams) =>
+  streams.length > 0 &&
+  card(
+    "Granted streams",
+    table(
+      streams,
+      [
+        { title: "NATS stream", cell: ({ stream }) => stream },
         { title: "Namespace", cell: ({ namespace }) => namespace },
       ],
       "",

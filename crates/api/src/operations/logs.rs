@@ -2,7 +2,7 @@
 
 use futures::{Stream, StreamExt as _};
 use onrush_catalog::{LogLineStream, LogQuery};
-use onrush_types::{CodedError, FunctionName, InvocationId, LogLine};
+use onrush_types::{CodedError, FunctionName, InvocationId, LogLine, VersionNumber};
 
 use super::{acquire_permit, no_function};
 use crate::{Api, ApiError, Operation};
@@ -26,10 +26,14 @@ impl Api {
         }
         let permit = acquire_permit(&self.log_readers, "log readers")?;
         let namespace = function.namespace.clone();
+        // Lines of a removed function are not those of its successor, such as the next preview of that name.
+        let predecessor = catalog.retired.get(function).filter(|_| catalog.functions.contains_key(function));
+        let former_versions = VersionNumber(1)..=predecessor.map(|retired| retired.version).unwrap_or_default();
         query.tail = query.tail.min(self.config.max_log_tail);
         let lines = self.parts.control.logs(query).await?;
-        let lines = lines.inspect(move |_| {
+        let lines = lines.filter(move |line| {
             let _held = &permit;
+            std::future::ready(!line.as_ref().is_ok_and(|line| former_versions.contains(&line.version)))
         });
         Ok(self.stream_while_allowed(lines, Some(&namespace), Operation::ReadLogs))
     }

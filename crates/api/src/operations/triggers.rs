@@ -29,6 +29,11 @@ impl Api {
         audit::about(AuditedChange::new("triggers set", format_args!("{namespace}/{name}"), Some(request)));
         self.allow(Some(namespace), Operation::ChangeTriggers)?;
         self.check_triggers(&triggers).await?;
+        if triggers.values().any(|spec| matches!(spec.source, TriggerSource::Nats(_))) {
+            let may_deploy_everywhere = self.may(None, Operation::SetRoute);
+            let problems = self.catalog(true).await?.stream_problems(&function, &triggers, may_deploy_everywhere);
+            problems.into_iter().next().map_or(Ok(()), Err)?;
+        }
         if !triggers.is_empty() {
             self.parts.calls.prepare_triggers().await?;
         }

@@ -1,4 +1,4 @@
-//! Applications, their releases, and granted hosts.
+//! Applications, their releases, and granted hosts and streams.
 
 mod release_document;
 
@@ -24,8 +24,8 @@ use super::{
 use crate::{
     Api, ApiError, convert,
     openapi::schemas::{Errors, request_id},
-    operations::{Progress, ReleaseOptions, Released, STEP_BUFFER, Step, WARNING_STEP},
-    views::{AppView, DeployedView, HostView, ReleaseView},
+    operations::{NamespaceClaim, Progress, ReleaseOptions, Released, STEP_BUFFER, Step, WARNING_STEP},
+    views::{AppView, DeployedView, HostView, ReleaseView, StreamView},
 };
 
 endpoints! {
@@ -33,9 +33,13 @@ endpoints! {
     create_release => ChangeFunction,
     roll_back_app => ChangeFunction,
     forget_app => ChangeFunction,
+    claim_namespace => ChangeFunction,
     list_hosts => ReadRoutes,
     grant_host => GrantHost,
     revoke_host => GrantHost,
+    list_streams => ListTriggers,
+    grant_stream => GrantHost,
+    revoke_stream => GrantHost,
 }
 
 #[derive(Debug, Default, Deserialize, IntoParams)]
@@ -168,6 +172,24 @@ async fn forget_app(
     Ok(StatusCode::NO_CONTENT)
 }
 
+/// Makes an application the owner of a namespace, unless another project uses it.
+///
+/// The command line sends this before it changes an environment. Forgetting the application ends the claim.
+#[utoipa::path(
+    post, path = "/v1/namespaces/{namespace}/claims",
+    request_body = NamespaceClaim,
+    responses((status = 204), Errors<400, 409, 413, 502, 503>),
+)]
+async fn claim_namespace(
+    State(api): State<Arc<Api>>,
+    PathParams(namespace): PathParams<String>,
+    request: Request,
+) -> Result<StatusCode, ApiError> {
+    let claim = api.read_document(request).await?;
+    api.claim_namespace(convert::namespace(&namespace)?, claim).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
 /// Lists the hosts that are granted to namespaces.
 #[utoipa::path(
     get, path = "/v1/hosts",
@@ -209,6 +231,51 @@ async fn revoke_host(
     QueryParams(query): QueryParams<ChangeQuery>,
 ) -> Result<StatusCode, ApiError> {
     api.grant_host(&host, None, convert::request_id(&query.request_id)?).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Lists the NATS streams that are granted to namespaces.
+#[utoipa::path(
+    get, path = "/v1/streams",
+    params(ListQuery),
+    responses((status = 200, body = Vec<StreamView>), Errors<400>),
+)]
+async fn list_streams(
+    State(api): State<Arc<Api>>,
+    QueryParams(query): QueryParams<ListQuery>,
+) -> JsonResult<Vec<StreamView>> {
+    Ok(Json(api.granted_streams(convert::optional_namespace(&query.namespace)?.as_ref()).await?))
+}
+
+/// Lets tokens of a namespace set triggers on a NATS stream.
+#[utoipa::path(
+    put, path = "/v1/namespaces/{namespace}/streams/{stream}",
+    params(ChangeQuery),
+    responses((status = 204), Errors<400, 409, 502, 503>),
+)]
+async fn grant_stream(
+    State(api): State<Arc<Api>>,
+    PathParams((namespace, stream)): PathParams<(String, String)>,
+    QueryParams(query): QueryParams<ChangeQuery>,
+) -> Result<StatusCode, ApiError> {
+    let command = Command::GrantStream { stream, namespace: convert::namespace(&namespace)?, is_granted: true };
+    api.change(convert::request_id(&query.request_id)?, command).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Revokes the grant of a NATS stream, and removes the namespace's triggers on it.
+#[utoipa::path(
+    delete, path = "/v1/namespaces/{namespace}/streams/{stream}",
+    params(ChangeQuery),
+    responses((status = 204), Errors<400, 404, 409, 502, 503>),
+)]
+async fn revoke_stream(
+    State(api): State<Arc<Api>>,
+    PathParams((namespace, stream)): PathParams<(String, String)>,
+    QueryParams(query): QueryParams<ChangeQuery>,
+) -> Result<StatusCode, ApiError> {
+    let command = Command::GrantStream { stream, namespace: convert::namespace(&namespace)?, is_granted: false };
+    api.change(convert::request_id(&query.request_id)?, command).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -1,9 +1,9 @@
-//! The JSON documents of applications, hosts and certificates.
+//! The JSON documents of applications, grants and certificates.
 
 use std::collections::BTreeMap;
 
 use onrush_proto::v1;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::non_empty;
@@ -16,7 +16,7 @@ pub struct AppView {
     pub namespace: String,
     /// As in the manifest's `app`.
     pub name: String,
-    /// The retained releases, the newest first.
+    /// The retained releases, the newest first. Empty if it has only claimed its namespace.
     pub releases: Vec<AppReleaseView>,
     /// What it owns beyond its newest release, such as `function billing`.
     pub left: Vec<String>,
@@ -80,6 +80,16 @@ pub struct ReleaseChangeView {
 pub struct HostView {
     /// `example.com`, or `*.example.com` for one more label.
     pub host: String,
+    /// The namespace to which it is granted.
+    pub namespace: String,
+}
+
+/// A NATS stream on which a namespace may have triggers.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = StreamGrant)]
+pub struct StreamView {
+    /// The name of the stream.
+    pub stream: String,
     /// The namespace to which it is granted.
     pub namespace: String,
 }

@@ -1,4 +1,4 @@
-//! `app`, `down` and `host`.
+//! `app`, `down`, `host` and `stream`.
 
 use clap::{Args, Subcommand};
 
@@ -12,7 +12,7 @@ pub(crate) enum AppCommand {
     /// Show an application's releases with their time, author and commit
     #[command(after_help = "Examples:\n  onrush app describe shop -n staging")]
     Describe(AppArgs),
-    /// Remove an application and its releases; its functions, routes and workflows stay
+    /// Remove an application with its releases and its claim to the namespace; its functions, routes and workflows stay
     #[command(after_help = "Examples:\n  onrush app forget shop")]
     Forget(AppArgs),
 }
@@ -33,13 +33,26 @@ Examples:
     List(PlainArgs),
 }
 
+#[derive(Debug, Subcommand)]
+pub(crate) enum StreamCommand {
+    /// Let tokens of the namespace set triggers on a NATS stream
+    #[command(after_help = "Examples:\n  onrush stream grant ORDERS -n shop")]
+    Grant(StreamArgs),
+    /// Take a grant back, and remove the namespace's triggers on the stream
+    #[command(after_help = "Examples:\n  onrush stream revoke ORDERS -n shop")]
+    Revoke(StreamArgs),
+    /// List the granted streams
+    #[command(visible_alias = "ls", after_help = "Examples:\n  onrush stream list")]
+    List(PlainArgs),
+}
+
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
   onrush down --env pr-7
 
-It removes the preview's functions, routes, triggers, workflows, releases and secrets, and the keys and objects in the \
-stores of its functions. It refuses environments that do not come from a pattern such as [env.\"pr-*\"].")]
+It removes the preview's functions, routes, triggers, workflows, releases, secrets, dead letters and keys, and the \
+objects in the stores of its functions. It refuses environments that do not come from a pattern such as [env.\"pr-*\"].")]
 pub(crate) struct DownArgs {
     /// The manifest [default: onrush.toml, here or in the nearest directory above]
     #[arg(short = 'f', long, value_name = "FILE")]
@@ -71,6 +84,14 @@ pub(crate) struct HostArgs {
     client: ClientArgs,
 }
 
+#[derive(Debug, Args)]
+pub(crate) struct StreamArgs {
+    /// The name of the JetStream, as in a trigger
+    pub(crate) stream: String,
+    #[command(flatten)]
+    client: ClientArgs,
+}
+
 impl AppCommand {
     pub(super) const fn client_args(&self) -> &ClientArgs {
         match self {
@@ -81,6 +102,15 @@ impl AppCommand {
 }
 
 impl HostCommand {
+    pub(super) const fn client_args(&self) -> &ClientArgs {
+        match self {
+            Self::List(args) => &args.client,
+            Self::Grant(args) | Self::Revoke(args) => &args.client,
+        }
+    }
+}
+
+impl StreamCommand {
     pub(super) const fn client_args(&self) -> &ClientArgs {
         match self {
             Self::List(args) => &args.client,

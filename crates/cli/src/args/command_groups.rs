@@ -8,7 +8,7 @@ use clap::Command;
 pub(super) const COMMAND_GROUPS: [(&str, &[&str]); 8] = [
     ("Develop", &["dev", "serve", "new", "init", "build"]),
     ("Deploy", &["up", "deploy", "list", "describe", "remove", "publish", "alias", "rollback", "down", "app"]),
-    ("Call", &["invoke", "result", "queue", "dlq", "schedule", "trigger", "workflow", "channel"]),
+    ("Call", &["invoke", "result", "queue", "dlq", "schedule", "trigger", "stream", "workflow", "channel"]),
     ("Route requests", &["route", "filter", "host"]),
     ("Store data", &["secret", "kv", "object", "db"]),
     ("Observe", &["logs", "top", "dashboard", "doctor", "audit"]),

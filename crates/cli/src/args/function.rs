@@ -80,9 +80,12 @@ pub(crate) struct UpArgs {
     /// Check everything and print the difference, but change nothing
     #[arg(long, conflicts_with = "watch")]
     pub(crate) dry_run: bool,
-    /// Remove the functions, routes and workflows that have left the manifest; requires `app`
+    /// Remove all that has left the manifest, even if a path becomes less guarded; requires `app`
     #[arg(long, conflicts_with = "name")]
     pub(crate) prune: bool,
+    /// Replace functions even if they have routes outside of the manifest, or would lose secrets that it does not list
+    #[arg(long)]
+    pub(crate) replace: bool,
     #[command(flatten)]
     pub(crate) client: ClientArgs,
 }

@@ -2,8 +2,8 @@
 
 use super::{
     AliasCommand, AppCommand, Cli, CliCommand, ClusterCommand, DbCommand, DlqCommand, HostCommand, KvCommand,
-    NodeCommand, ObjectCommand, QueueCommand, RouteCommand, ScheduleCommand, SecretCommand, TokenCommand,
-    WorkflowCommand,
+    NodeCommand, ObjectCommand, QueueCommand, RouteCommand, ScheduleCommand, SecretCommand, StreamCommand,
+    TokenCommand, WorkflowCommand,
 };
 
 impl Cli {
@@ -36,6 +36,7 @@ impl Cli {
                 | CliCommand::Route(RouteCommand::List(_))
                 | CliCommand::Schedule(ScheduleCommand::List(_))
                 | CliCommand::Secret(SecretCommand::List(_))
+                | CliCommand::Stream(StreamCommand::List(_))
                 | CliCommand::Token(TokenCommand::List(_))
                 | CliCommand::Top(_)
                 | CliCommand::Trigger(_)

@@ -38,9 +38,9 @@ async fn list(context: &CommandContext) -> Result<(), CliError> {
             Ok(())
         }
         OutputFormat::Table => {
-            let rows = apps.iter().filter_map(|app| {
-                let [release, time, author, commit, _] = release_row(app.releases.first()?);
-                Some([app.name.clone(), app.namespace.clone(), release, time, author, commit])
+            let rows = apps.iter().map(|app| {
+                let [release, time, author, commit, _] = app.releases.first().map(release_row).unwrap_or_default();
+                [app.name.clone(), app.namespace.clone(), release, time, author, commit]
             });
             output::print_line(output::format_table(["NAME", "NAMESPACE", "RELEASE", "TIME", "AUTHOR", "COMMIT"], rows))
         }

@@ -7,8 +7,10 @@ mod function_hosts; // whether NAME.localhost works
 mod release; // a manifest as one change
 mod rollback; // restores a release
 mod script; // which function a script is
-mod unbound_variables; // secrets that a Worker reads, and does not list
+mod takeover; // functions that belong to another project
+mod unbound_variables; // variables that a script reads, and does not get
 mod uncalled_handlers; // `scheduled` without a schedule, `queue` without a sender
+mod worker_secrets; // secrets that a Worker reads, and does not list
 
 use std::path::{Path, PathBuf};
 
@@ -25,7 +27,7 @@ use serde::Serialize;
 use self::{
     code::{CodeSource, FunctionToDeploy, SourceCache},
     script::{ScriptTarget, find_script_target},
-    unbound_variables::{bind_secrets, describe_unbound_variables},
+    unbound_variables::describe_unbound_variables,
     uncalled_handlers::find_uncalled_handlers,
 };
 pub(super) use self::{
@@ -146,9 +148,7 @@ pub(super) async fn deploy_manifest(
     functions.iter().for_each(|function| warn_of_script(function, Some(manifest)));
 
     let client = context.connect().await?;
-    for function in &mut functions {
-        bind_secrets(&client, function).await?;
-    }
+    worker_secrets::bind_secrets(context, &client, manifest, &mut functions, flags.replace).await?;
     release::run(context, &client, manifest, functions, name, flags).await
 }
 

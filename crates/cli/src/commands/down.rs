@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use onrush_proto::v1::{
-    App, ForgetAppRequest, ListKeysReply, ListKeysRequest, ListRoutesRequest, ListSecretsRequest, ListStoresRequest,
+    App, CancelCallRequest, DeadLetterFilter, ForgetAppRequest, ListAppsRequest, ListCallsReply, ListCallsRequest,
+    ListKeysReply, ListKeysRequest, ListRoutesRequest, ListSecretsRequest, ListStoresRequest, PurgeRequest,
     ReleaseAppRequest, RemoveRequest, RemoveSecretRequest, Store,
 };
 use onrush_types::{Code, Label, RequestId};
@@ -46,55 +47,52 @@ pub(super) async fn run(context: &CommandContext, args: &DownArgs) -> Result<(),
     let namespace = &name.namespace;
     let client = context.connect().await?;
 
-    let app = find_app(&client, &name).await?;
-    let is_deployed = app.is_some();
+    // Without the application, the namespace may belong to another project.
+    let mut removed = RemovedPreview { namespace: namespace.to_string(), ..RemovedPreview::default() };
+    let Some(app) = find_app(&client, &name).await? else {
+        return match context.format {
+            OutputFormat::Json => output::print_json(&removed),
+            OutputFormat::Table => {
+                output::print_line(format_args!("there is no preview {name}; `onrush app list` shows those that exist"))
+            }
+        };
+    };
     let mut stores: BTreeSet<_> = manifest.functions.values().flat_map(|function| function.stores.clone()).collect();
     // The manifest may be from another branch.
     let deployed = client.list(Some(namespace.as_str())).await?;
     let function_count = deployed.len();
     stores.extend(deployed.into_iter().filter_map(|function| function.latest?.spec).flat_map(|spec| spec.stores));
 
-    let mut removed = RemovedPreview { namespace: namespace.to_string(), ..RemovedPreview::default() };
-    if let Some(app) = app {
-        let route_count = count_routes(&client, namespace).await?;
-        removed.functions = empty_app(&client, app).await?;
-        removed.routes = route_count.saturating_sub(count_routes(&client, namespace).await?);
-    }
-    if function_count > removed.functions {
+    let route_count = count_routes(&client, namespace).await?;
+    removed.functions = empty_app(&client, app).await?;
+    removed.routes = route_count.saturating_sub(count_routes(&client, namespace).await?);
+    let apps = client.apps().list(ListAppsRequest { namespace: namespace.to_string() }).await?.into_inner().apps;
+    if function_count > removed.functions || apps.len() > 1 {
         output::print_note(format_args!(
-            "note: namespace {namespace} has other functions, so its secrets and data stay; see `onrush list -n \
-             {namespace}`"
+            "note: namespace {namespace} has other functions or applications, so its secrets and data stay; see \
+             `onrush list -n {namespace}`"
         ));
     } else {
-        // Without the application, the namespace may belong to another project.
-        let mut listed: BTreeSet<_> = manifest.functions.values().flat_map(|it| it.secrets.clone()).collect();
-        listed.extend(manifest.databases.values().map(|database| database.spec.secret.to_string()));
-        removed.secrets = remove_secrets(&client, namespace, |secret| is_deployed || listed.contains(secret)).await?;
-        removed.keys = delete_keys(&client, namespace, |store| is_deployed || stores.contains(store)).await?;
+        discard_calls(&client, namespace).await?;
+        removed.secrets = remove_secrets(&client, namespace).await?;
+        removed.keys = delete_keys(&client, namespace).await?;
         removed.objects = delete_objects(&client, namespace, &stores).await?;
     }
     // Last, so that a repeated run still finds the application.
-    if is_deployed {
-        let request = ForgetAppRequest {
-            namespace: namespace.to_string(),
-            name: name.name.to_string(),
-            request_id: RequestId::new().to_string(),
-        };
-        client.apps().forget(request).await?;
-    }
+    let request = ForgetAppRequest {
+        namespace: namespace.to_string(),
+        name: name.name.to_string(),
+        request_id: RequestId::new().to_string(),
+    };
+    client.apps().forget(request).await?;
 
     if context.format == OutputFormat::Json {
         return output::print_json(&removed);
     }
-    let RemovedPreview { functions, routes, secrets, keys, objects, .. } = removed;
-    if !is_deployed && secrets + keys + objects == 0 {
-        return output::print_line(format_args!(
-            "there is no preview {name}; `onrush app list` shows those that exist"
-        ));
-    }
     if !manifest.databases.is_empty() {
         output::print_note("note: its PostgreSQL databases keep their tables and rows");
     }
+    let RemovedPreview { functions, routes, secrets, keys, objects, .. } = removed;
     output::print_line(format_args!(
         "removed preview {name} (functions: {functions}, routes: {routes}, secrets: {secrets}, keys: {keys}, objects: \
          {objects})"
@@ -133,14 +131,33 @@ async fn empty_app(client: &ApiClient, app: App) -> Result<usize, CliError> {
     Ok(count)
 }
 
-async fn remove_secrets(
-    client: &ApiClient,
-    namespace: &Label,
-    is_own: impl Fn(&str) -> bool,
-) -> Result<usize, CliError> {
+/// Cancels the waiting calls, which the next preview of this name would run, and deletes the dead letters.
+async fn discard_calls(client: &ApiClient, namespace: &Label) -> Result<(), CliError> {
+    let mut request = ListCallsRequest { namespace: namespace.to_string(), ..ListCallsRequest::default() };
+    loop {
+        let ListCallsReply { calls, next } = client.calls().list(request.clone()).await?.into_inner();
+        for call in calls {
+            match client.calls().cancel(CancelCallRequest { id: call.id }).await.map_err(CliError::from) {
+                Ok(_) | Err(CliError::Failed { code: Code::Conflict | Code::NotFound, .. }) => {}
+                // Without `invoke`, they are left to fail, because their functions are gone.
+                Err(CliError::Failed { code: Code::Forbidden, .. }) => break,
+                Err(error) => return Err(error),
+            }
+        }
+        if next.is_empty() {
+            break;
+        }
+        request.after = next;
+    }
+
+    let filter = Some(DeadLetterFilter { namespace: namespace.to_string(), ..DeadLetterFilter::default() });
+    while client.calls().purge(PurgeRequest { filter: filter.clone() }).await?.into_inner().more {}
+    Ok(())
+}
+
+async fn remove_secrets(client: &ApiClient, namespace: &Label) -> Result<usize, CliError> {
     let request = ListSecretsRequest { namespace: namespace.to_string(), fresh: true };
-    let mut secrets = client.secrets().list(request).await?.into_inner().secrets;
-    secrets.retain(|secret| is_own(&secret.name));
+    let secrets = client.secrets().list(request).await?.into_inner().secrets;
     for secret in &secrets {
         let request = RemoveSecretRequest {
             namespace: namespace.to_string(),
@@ -152,11 +169,11 @@ async fn remove_secrets(
     Ok(secrets.len())
 }
 
-async fn delete_keys(client: &ApiClient, namespace: &Label, is_own: impl Fn(&str) -> bool) -> Result<usize, CliError> {
+async fn delete_keys(client: &ApiClient, namespace: &Label) -> Result<usize, CliError> {
     let request = ListStoresRequest { namespace: namespace.to_string() };
     let stores = client.stores().list_stores(request).await?.into_inner().stores;
     let mut count = 0;
-    for Store { namespace, name, .. } in stores.into_iter().filter(|store| is_own(&store.name)) {
+    for Store { namespace, name, .. } in stores {
         let store = client.keys(&format!("{name}.{namespace}"))?;
         let mut request = ListKeysRequest { namespace, store: name, ..ListKeysRequest::default() };
         loop {

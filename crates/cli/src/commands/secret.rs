@@ -1,6 +1,7 @@
 //! `secret set|import|list|remove`.
 
 mod import; // from a .env file
+mod other_users; // secrets of other applications in the default namespace
 
 use std::io::Read;
 
@@ -59,6 +60,9 @@ async fn set(context: &CommandContext, args: &SecretSetArgs) -> Result<(), CliEr
         output::print_note(format_args!("warning: the value {oddity}; it is stored like that"));
     }
     let client = context.connect().await?;
+    if !args.name.contains('.') {
+        other_users::check_replacement(context, &client, &[&name]).await?;
+    }
     let set = send_secret(&client, &name, &value).await?;
     warn_if_insecure(&client);
     match context.format {

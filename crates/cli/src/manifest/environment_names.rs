@@ -1,7 +1,7 @@
 //! Which table `[env.KEY]` and which namespace a name of `--env` selects. A key such as `pr-*` is a pattern: each name
 //! that matches it is a preview with a namespace of its own.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use onrush_types::Label;
 use sha2::{Digest as _, Sha256};
@@ -15,9 +15,14 @@ pub(super) const PLACEHOLDER: &str = "{env}";
 /// A namespace or a label of a host has at most 63 characters, and may add text to the name.
 const MAX_PREVIEW_NAME: usize = 40;
 
-/// The keys of `[env]`, each with its namespace. A pattern's namespace contains [`PLACEHOLDER`].
+/// The keys of `[env]`.
 #[derive(Debug, Default)]
-pub(crate) struct EnvironmentNames(BTreeMap<String, String>);
+pub(crate) struct EnvironmentNames {
+    /// By key. A pattern's namespace contains [`PLACEHOLDER`].
+    namespaces: BTreeMap<String, String>,
+    /// The keys whose tables have no `namespace`.
+    defaulted: BTreeSet<String>,
+}
 
 /// The environment of `--env`.
 pub(super) struct SelectedEnvironment {
@@ -32,6 +37,7 @@ impl EnvironmentNames {
     /// Takes each key with its `namespace`.
     pub(super) fn new(tables: impl Iterator<Item = (String, Option<String>)>) -> Result<Self, String> {
         let mut namespaces = BTreeMap::new();
+        let mut defaulted = BTreeSet::new();
         for (key, namespace) in tables {
             let place = format_place(&key);
             let prefix = key.strip_suffix("-*");
@@ -39,6 +45,7 @@ impl EnvironmentNames {
                 return Err(format!("{place}: {error}; a pattern ends with -*, such as \"pr-*\""));
             }
 
+            defaulted.extend(namespace.is_none().then(|| key.clone()));
             let namespace = namespace.unwrap_or_else(|| prefix.map_or(&*key, |_| PLACEHOLDER).to_owned());
             if prefix.is_some() && namespace.matches(PLACEHOLDER).count() != 1 {
                 return Err(format!("{place}: namespace: must contain {PLACEHOLDER} once, so that previews differ"));
@@ -47,29 +54,41 @@ impl EnvironmentNames {
             sample.parse::<Label>().map_err(|error| format!("{place}: namespace: {error}"))?;
             namespaces.insert(key, namespace);
         }
-        Ok(Self(namespaces))
+        Ok(Self { namespaces, defaulted })
     }
 
     /// The table with this name, or else the longest pattern that matches it.
     pub(super) fn select(&self, wanted: &str) -> Result<SelectedEnvironment, String> {
-        let exact = self.0.get_key_value(wanted).filter(|(key, _)| !is_pattern(key));
-        let pattern = || self.0.iter().filter(|(key, _)| matches(key, wanted)).max_by_key(|(key, _)| key.len());
+        let exact = self.namespaces.get_key_value(wanted).filter(|(key, _)| !is_pattern(key));
+        let pattern =
+            || self.namespaces.iter().filter(|(key, _)| matches(key, wanted)).max_by_key(|(key, _)| key.len());
         let (key, namespace) = exact.or_else(pattern).ok_or_else(|| self.explain_unknown(wanted))?;
         let place = format_place(key);
         let name = if is_pattern(key) { to_preview_name(wanted) } else { key.clone() };
         let namespace = namespace.replace(PLACEHOLDER, &name);
 
-        if let Some((other, _)) = self.0.iter().find(|(_, own)| is_pattern(key) && **own == namespace) {
+        if let Some((other, _)) = self.namespaces.iter().find(|(_, own)| is_pattern(key) && **own == namespace) {
             return Err(format!("{place}: namespace {namespace} belongs to {}", format_place(other)));
         }
         let namespace = namespace.parse().map_err(|error| format!("{place}: namespace: {error}"))?;
         Ok(SelectedEnvironment { key: key.clone(), name, namespace })
     }
 
+    /// The lines that would give an environment another namespace, or let it share. `None` if its table names one.
+    pub(crate) fn suggest_namespace(&self, environment: &str, project: &Label) -> Option<String> {
+        let selected = self.select(environment).ok().filter(|selected| self.defaulted.contains(&selected.key))?;
+        let default = self.namespaces.get(&selected.key)?;
+        Some(format!(
+            "To get a namespace of its own, add namespace = \"{project}-{default}\" to {}; to share this one, add \
+             namespace = \"{default}\"",
+            selected.place()
+        ))
+    }
+
     /// The name for `--env` that selects this namespace.
     pub(crate) fn find_owner(&self, namespace: &str) -> Option<String> {
-        let named = self.0.iter().find(|(_, own)| *own == namespace).map(|(key, _)| key.as_str());
-        let preview = self.0.iter().find_map(|(key, own)| {
+        let named = self.namespaces.iter().find(|(_, own)| *own == namespace).map(|(key, _)| key.as_str());
+        let preview = self.namespaces.iter().find_map(|(key, own)| {
             let (before, after) = own.split_once(PLACEHOLDER)?;
             namespace.strip_prefix(before)?.strip_suffix(after).filter(|name| matches(key, name))
         });
@@ -77,7 +96,7 @@ impl EnvironmentNames {
     }
 
     fn explain_unknown(&self, name: &str) -> String {
-        let known: Vec<_> = self.0.keys().map(String::as_str).collect();
+        let known: Vec<_> = self.namespaces.keys().map(String::as_str).collect();
         match find_similar(name, known.iter().copied().filter(|key| !is_pattern(key))) {
             _ if known.is_empty() => format!("unknown environment {name:?}: the manifest has no table [env.NAME]"),
             Some(similar) => format!("unknown environment {name:?}; did you mean {similar:?}?"),

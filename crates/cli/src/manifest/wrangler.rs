@@ -128,6 +128,9 @@ impl WranglerFile {
             if let Some(schedules) = translate_crons(name, config, &mut translation.notes) {
                 table["schedule"] = schedules.into();
             }
+            if let Some(namespace) = config.get("namespace") {
+                table["namespace"] = namespace.clone();
+            }
             manifest["env"][to_label(environment)?.as_str()] = table;
         }
         translation.text = toml::to_string(&manifest).map_err(|error| error.to_string())?;
@@ -210,7 +213,7 @@ impl Translation {
                 self.missing.extend(names.map(|name| (environment.map(str::to_owned), format!("{name} ({key})"))));
             } else if matches!(key.as_str(), "route" | "routes") {
                 self.notes.push(format!("{place}{key} is not used; hosts need a [[route]] in onrush.toml"));
-            } else {
+            } else if key != "namespace" || environment.is_none() {
                 self.notes.push(format!("{place}{key} is not used"));
             }
         }

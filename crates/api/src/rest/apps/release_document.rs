@@ -49,7 +49,8 @@ pub(super) struct ReleaseDocument {
     /// The author, in a cluster without tokens.
     #[serde(default)]
     user: String,
-    /// Removes what the application owns and this release lacks. Otherwise only its triggers are removed.
+    /// Removes what the application owns and this release lacks. Otherwise only routes and triggers are removed, and
+    /// only if no path becomes less guarded.
     #[serde(default)]
     prune: bool,
     /// Refuses the release unless this is the number of the application's newest one; 0 if it has none yet.

@@ -91,3 +91,61 @@ async fn a_client_learns_what_to_upload_and_for_which_platform() {
     assert_eq!(platform["architecture"], onrush_image::host_architecture());
     assert_eq!(ask(&bench, "GET", "/v1/platform?runtime=cobol", "").await.status(), 400);
 }
+
+#[tokio::test]
+async fn a_namespace_is_refused_to_a_second_project_unless_it_is_shared() {
+    let (bench, mut document) = start().await;
+    let claim = async |namespace: &str, claim: Value| {
+        ask(&bench, "POST", &format!("/v1/namespaces/{namespace}/claims"), claim.to_string()).await.status().as_u16()
+    };
+    assert_eq!(claim("live", json!({ "app": "blog", "dry_run": true })).await, 204);
+    assert_eq!(claim("live", json!({ "app": "store" })).await, 204);
+    for second in [json!({ "app": "blog" }), json!({ "app": "blog", "dry_run": true }), json!({})] {
+        assert_eq!(claim("live", second).await, 409);
+    }
+    assert_eq!(claim("live", json!({ "app": "blog", "shared": true })).await, 204);
+    let (status, error) = post(&bench, "/v1/namespaces/live/apps/store/rollback", &json!({})).await;
+    assert!(status == 409 && error["message"].as_str().unwrap().contains("no release yet"), "{error}");
+
+    // A project without `app` is known by its functions and hosts.
+    document["app"] = Value::Null;
+    document["routes"]["home"]["host"] = json!("store.test");
+    assert_eq!(post(&bench, RELEASES, &document).await.0, 200);
+    for (function, host, status) in
+        [("posts", "store.test", 409), ("web", "blog.test", 409), ("web", "store.test", 204)]
+    {
+        assert_eq!(claim("shop", json!({ "app": "new", "functions": [function], "hosts": [host] })).await, status);
+    }
+}
+
+#[tokio::test]
+async fn triggers_that_are_set_alone_also_need_their_stream() {
+    let (bench, document) = start().await;
+    post(&bench, RELEASES, &document).await;
+    let triggers = json!({ "triggers": { "orders": { "nats": { "stream": "ORDERS" } } } }).to_string();
+    let set =
+        async || ask(&bench, "PUT", "/v1/namespaces/shop/functions/web/triggers", triggers.clone()).await.status();
+
+    assert_eq!(ask(&bench, "PUT", "/v1/namespaces/other/streams/ORDERS", "").await.status(), 204);
+    assert_eq!(set().await, 409);
+    assert_eq!(ask(&bench, "PUT", "/v1/namespaces/shop/streams/ORDERS", "").await.status(), 204);
+    assert_eq!(set().await, 200);
+    assert_eq!(ask(&bench, "DELETE", "/v1/namespaces/other/streams/ORDERS", "").await.status(), 204);
+    let (_, grants) = json_of(ask(&bench, "GET", "/v1/streams", "").await).await;
+    assert_eq!(grants, json!([{ "stream": "ORDERS", "namespace": "shop" }]));
+}
+
+#[tokio::test]
+async fn a_function_does_not_inherit_the_log_of_a_removed_one() {
+    const WEB: &str = "/v1/namespaces/shop/functions/web";
+    let (bench, document) = start().await;
+    let has_line = async || {
+        let (_, text) = crate::testing::ask(&bench, "GET", &format!("{WEB}/logs"), None).await;
+        text.contains("stdout")
+    };
+    post(&bench, RELEASES, &document).await;
+    post(&bench, RELEASES, &json!({ "app": "store", "functions": {}, "prune": true })).await;
+    assert!(has_line().await);
+    post(&bench, RELEASES, &document).await;
+    assert!(!has_line().await);
+}

@@ -34,11 +34,12 @@ use crate::{
 /// How many of the namespace's other resources a note names.
 const MAX_NAMED: usize = 10;
 
-/// `--dry-run`, `--prune`, and the state that the command started from.
+/// `--dry-run`, `--prune`, `--replace`, and the state that the command started from.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct ReleaseFlags {
     is_dry_run: bool,
     prune: bool,
+    pub(super) replace: bool,
     /// A file that was just saved may be unfinished, so migrations are only named.
     is_watching: bool,
     /// `None` if anything may be replaced.
@@ -47,7 +48,13 @@ pub(crate) struct ReleaseFlags {
 
 impl ReleaseFlags {
     pub(crate) const fn of(args: &UpArgs) -> Self {
-        Self { is_dry_run: args.dry_run, prune: args.prune, is_watching: args.watch, baseline: None }
+        Self {
+            is_dry_run: args.dry_run,
+            prune: args.prune,
+            replace: args.replace,
+            is_watching: args.watch,
+            baseline: None,
+        }
     }
 
     /// Notes what is live, so that whatever another pipeline deploys from now on is kept.
@@ -88,6 +95,9 @@ pub(super) async fn run(
     let progress = ProgressReporter::on_terminal(context.format);
     let check = client.apps().release(ReleaseAppRequest { dry_run: true, ..request.clone() }).await?.into_inner();
     let planned = follow(check, flags.is_dry_run.then_some(&progress)).await.map_err(note_no_change)?;
+    if !flags.replace {
+        super::takeover::refuse_takeover(client, &namespace, manifest, &planned).await.map_err(note_no_change)?;
+    }
     if flags.is_dry_run {
         drop(progress);
         let packages: Vec<_> = functions.iter().filter_map(FunctionToDeploy::list_package).collect();

@@ -12,7 +12,7 @@ use onrush_proto::v1::ListSecretsRequest;
 use onrush_types::{Label, SecretName, SecretValue, decode_text};
 use serde_json::json;
 
-use super::{send_secret, warn_if_insecure};
+use super::{other_users::check_replacement, send_secret, warn_if_insecure};
 use crate::{
     args::{OutputFormat, SecretImportArgs},
     client::ApiClient,
@@ -41,6 +41,7 @@ pub(super) async fn run(context: &CommandContext, args: &SecretImportArgs) -> Re
         let why = format!("namespace {namespace} would have {total} secrets; the limit is {SECRETS_PER_NAMESPACE}");
         return Err(refuse(vec![why]));
     }
+    check_replacement(context, &client, &secrets.keys().collect::<Vec<_>>()).await?;
     let mut documents = Vec::new();
     for (name, value) in &secrets {
         let revision = send_secret(&client, name, value).await?.revision;

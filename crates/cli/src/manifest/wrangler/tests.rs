@@ -113,3 +113,10 @@ fn weekdays_count_from_sunday() {
     let crons = ["0 7 1 * *", "0 7 * * 2-6/2", "0 7 * * 1,7", "0 7 * * 2#1", "0 7 * * mon"].map(name_weekdays);
     assert_eq!(crons, ["0 7 1 * *", "0 7 * * MON-FRI/2", "0 7 * * SUN,SAT", "0 7 * * MON#1", "0 7 * * mon"]);
 }
+
+#[test]
+fn an_environment_may_name_its_namespace() {
+    let text = "name = 'shop'\nmain = 'a.js'\n[env.live]\nnamespace = 'shop-live'";
+    let manifest = read("wrangler.toml", text, Some("live")).unwrap();
+    assert_eq!((manifest.namespace.unwrap().as_str(), manifest.notes.len()), ("shop-live", 0));
+}

@@ -1,0 +1,82 @@
+//! An environment's default namespace belongs to the first project that uses it.
+
+use std::sync::Arc;
+
+use onrush_catalog::{AppName, Catalog, Command, Function, Resource, ResourceKind};
+use onrush_types::{Code, Label, RequestId};
+use serde::Deserialize;
+use utoipa::ToSchema;
+
+use crate::{Api, ApiError, Operation};
+
+/// A project that is about to use a namespace.
+#[derive(Debug, Default, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+#[schema(as = ClaimNamespace)]
+pub(crate) struct NamespaceClaim {
+    /// The application. Without one, nothing is recorded.
+    #[schema(value_type = Option<String>)]
+    app: Option<Label>,
+    /// The names of its functions. With `hosts`, they identify a project that was deployed without `app`.
+    #[schema(value_type = Vec<String>)]
+    functions: Vec<Label>,
+    /// The hosts of its routes.
+    hosts: Vec<String>,
+    /// Whether other projects may be in the namespace.
+    shared: bool,
+    /// Checks the claim without recording it.
+    dry_run: bool,
+}
+
+impl Api {
+    /// Refuses a namespace that another project uses, and otherwise records the application as its owner.
+    pub(crate) async fn claim_namespace(
+        self: &Arc<Self>,
+        namespace: Label,
+        claim: NamespaceClaim,
+    ) -> Result<(), ApiError> {
+        self.allow(Some(&namespace), Operation::ChangeFunction)?;
+        let catalog = self.catalog(true).await?;
+        let name = claim.app.clone().map(|name| AppName { namespace: namespace.clone(), name });
+        if name.as_ref().is_some_and(|name| catalog.apps.contains_key(name)) {
+            return Ok(());
+        }
+
+        let is_shared = claim.shared || catalog.functions_in(&namespace).any(|it| claim.recognizes(&catalog, it));
+        if !is_shared {
+            check_unused(&catalog, &namespace)?;
+        }
+        let command = name.filter(|_| !claim.dry_run).map(|name| Command::ClaimNamespace { name, is_shared });
+        // During an upgrade, the first release makes the owner.
+        if let Some(command) = command.filter(|command| catalog.allows(command).is_ok()) {
+            self.change(RequestId::new(), command).await?;
+        }
+        Ok(())
+    }
+}
+
+impl NamespaceClaim {
+    /// Whether this project has deployed the function without an application. Many projects have a function `web`, so
+    /// it must not serve only other hosts.
+    fn recognizes(&self, catalog: &Catalog, function: &Function) -> bool {
+        let name = &function.name;
+        let resource = Resource { kind: ResourceKind::Function, name: name.name.clone() };
+        if !self.functions.contains(&name.name) || catalog.owner_of_resource(&name.namespace, &resource).is_some() {
+            return false;
+        }
+        let served: Vec<_> = catalog.routes_to(name).filter_map(|route| route.spec.host.as_ref()).collect();
+        self.hosts.is_empty() || served.is_empty() || served.into_iter().any(|host| self.hosts.contains(host))
+    }
+}
+
+fn check_unused(catalog: &Catalog, namespace: &Label) -> Result<(), ApiError> {
+    if let Some(owner) = catalog.apps_in(namespace).next() {
+        return Err(Catalog::namespace_taken(&owner.name).into());
+    }
+    let Some(function) = catalog.functions_in(namespace).next() else { return Ok(()) };
+    let why = format!(
+        "namespace {namespace} belongs to the project of the function {}, with its secrets and data",
+        function.name.name
+    );
+    Err(ApiError::new(Code::Conflict, why))
+}
