@@ -108,10 +108,12 @@ mod tests {
 
         let mut context = with_new_key();
         let first = context.keys_of(&route).remove(0);
+        let without_key = catalog.clone();
         for _ in 0..2 {
             let (name, value) = context.keys_to_keep(&catalog).unwrap();
             // A gateway that starts after the rotation.
             context = with_new_key();
+            catalog = without_key.clone();
             let value = context.vault.seal(&name, &SecretValue::new(&value).unwrap(), None).unwrap();
             let command = Command::SetSecret { name, value };
             catalog.apply(&Proposal { request: RequestId::new(), at_ms: 0, command }).accepted().unwrap();
