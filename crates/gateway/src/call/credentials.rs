@@ -76,7 +76,7 @@ impl ConnectionCredentials {
     }
 
     /// Makes a reply that holds its connection end with these credentials.
-    pub(super) fn limit_connection(self: Box<Self>, gateway: &Gateway, reply: &mut CallReply) {
+    pub(super) fn limit_connection(self, gateway: &Gateway, reply: &mut CallReply) {
         let ServedFunctions::Cluster(cluster) = &gateway.functions else { return };
         match &mut reply.body {
             CallReplyBody::Held(client) => match &mut **client {
