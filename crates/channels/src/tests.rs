@@ -374,3 +374,16 @@ async fn a_namespace_that_floods_loses_only_its_own_history() {
     assert!(node.owner().sweep() < MAX_TABLE_BYTES);
     assert_eq!(Viewer::new(subscribe(&node, Some(&first))).read().await, ["2"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_cleared_namespace_has_no_latest_value() {
+    let cluster = TestCluster::new();
+    cluster.owner.publish(&channel("live/score"), event(EventKind::Latest, "old")).await.unwrap();
+    cluster.owner.owner().clear_namespace(&"other".parse().unwrap());
+    let mut staying = Viewer::new(subscribe(&cluster.others[0], None));
+    assert_eq!(staying.read().await, ["old"]);
+
+    cluster.owner.owner().clear_namespace(&Label::default_namespace());
+    assert_eq!(staying.read().await, ["reset"]);
+    assert_eq!(Viewer::new(subscribe(&cluster.others[0], None)).read().await, [""; 0]);
+}

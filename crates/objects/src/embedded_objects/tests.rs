@@ -9,10 +9,12 @@ use onrush_blobs::{
     BlobUsage,
     fake::{FakeArtifacts, FakePeers, always_fresh, catalog_of, node_info},
 };
+use onrush_catalog::Catalog;
 use onrush_invoke::BodyError;
 use onrush_kv::{Write, fake::FakeKeyValueStore};
 use onrush_store_api::{conformance::check_object_store, fake::FakeClock};
-use onrush_types::{ClusterView, Digest};
+use onrush_types::{ClusterView, Digest, NodeId};
+use tokio::sync::watch;
 
 use super::*;
 
