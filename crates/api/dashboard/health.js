@@ -12,6 +12,9 @@ const WRONG_CLOCK_MS = 2_000;
 export const isFailing = ({ errors_per_s, last_error_ms }, stats) =>
   Boolean(errors_per_s) || stats.at_ms - (last_error_ms ?? 0) < FAILING_FOR_MS;
 
+/** A filter that refuses calls, such as `rate-limit`, only does its job. @param {CallNumbers} numbers */
+const lacksCapacity = ({ refusals_per_s, unserved_per_s }) => Boolean(refusals_per_s && unserved_per_s);
+
 /**
  * The present problems, the most serious first.
  * @param {Stats} stats
@@ -48,11 +51,11 @@ export function findProblems(stats, cluster, before) {
   }
   for (const numbers of stats.functions) {
     const subject = `Calls of ${shortName(numbers.name)}`;
-    if (numbers.refusals_per_s) add(`${subject} have been refused`, `#/functions/${numbers.name}`, numbers.name);
+    if (lacksCapacity(numbers)) add(`${subject} have been refused`, `#/functions/${numbers.name}`, numbers.name);
     else if (isFailing(numbers, stats)) add(`${subject} have been failing`, `#/logs/${numbers.name}`, numbers.name);
   }
   // Functions that the token may not read count only in the totals.
-  const { errors_per_s, refusals_per_s } = stats.cluster;
-  if (!problems.length && (errors_per_s || refusals_per_s)) add("Some calls have been failing", "#/functions");
+  const hasFailures = stats.cluster.errors_per_s || lacksCapacity(stats.cluster);
+  if (!problems.length && hasFailures) add("Some calls have been failing", "#/functions");
   return problems;
 }

@@ -27,12 +27,20 @@ interface CallNumbers {
   calls_per_s: number | null;
   errors_per_s: number | null;
   refusals_per_s: number | null;
+  unserved_per_s?: number | null;
   p50_ms: number | null;
   p99_ms: number | null;
 }
 interface FunctionStats extends CallNumbers {
   name: string;
   last_error_ms: number | null;
+  usage?: FunctionUsage;
+}
+interface FunctionUsage {
+  cores: number;
+  memory_bytes: number;
+  running_calls: number;
+  oldest_call_ms: number;
 }
 interface NodeStats extends CallNumbers {
   name: string;

@@ -55,6 +55,7 @@ const FILES: &[StaticFile] = static_files![
     "sha256.js",
     "stream.js",
     "theme.js",
+    "usage.js",
     "versions.js",
     "widgets.js",
     "pages/apps.js",

@@ -28,8 +28,8 @@ pub use self::{
     route::{FilterView, ParameterView, RouteSetView, RouteView},
     secret::{SecretSetView, SecretView},
     stats::{
-        CallNumbers, ClusterStatsView, DayView, FunctionDayView, FunctionStatsView, HeldConnectionsView, NodeStatsView,
-        RouteStatsView, RouteTotalsView, StartFailureView, StatsView,
+        CallNumbers, ClusterStatsView, DayView, FunctionDayView, FunctionStatsView, FunctionUsageView,
+        HeldConnectionsView, NodeStatsView, RouteStatsView, RouteTotalsView, StartFailureView, StatsView,
     },
     store::{KeyView, StoreView},
     trigger::TriggerView,

@@ -12,6 +12,7 @@ use onrush_seams::{SystemClock, WallClock};
 use onrush_server::{AnyListener, IncomingBody, Server, ServerSummary, Serving};
 use onrush_stats::CallStats;
 use onrush_store_api::SignedObjects;
+use onrush_system::TurnQueue;
 use onrush_trust::Authenticator;
 use onrush_types::{ClusterView, Limits};
 use tokio::sync::watch;
@@ -32,6 +33,9 @@ use crate::{
     stack::answer_request,
     target::ResolvedTarget,
 };
+
+/// How many files and stored replies are written in a row while requests pile up.
+const READY_REPLIES_PER_CORE: usize = 64;
 
 /// What the gateway of a node uses.
 pub struct GatewayDependencies {
@@ -75,6 +79,8 @@ pub struct Gateway {
     pub(crate) read_budget: ReadBudget,
     pub(crate) refusal_cache: RefusalCache,
     pub(crate) refusal_shaper: RefusalShaper,
+    /// For files and stored replies, which no worker queues.
+    pub(crate) ready_replies: TurnQueue,
     /// Set if calls have traces: one in this number of new ones is sampled.
     pub(crate) trace_one_in: Option<u32>,
     /// Tasks that outlive their request's future.
@@ -140,6 +146,7 @@ impl Gateway {
             read_budget: ReadBudget::new(config.reading_bytes),
             refusal_cache: RefusalCache::new(config.refusal_memory),
             refusal_shaper: RefusalShaper::new(&config),
+            ready_replies: TurnQueue::new(READY_REPLIES_PER_CORE),
             trace_one_in: None,
             tasks: TaskTracker::new(),
             drain: CancellationToken::new(),

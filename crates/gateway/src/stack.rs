@@ -144,7 +144,7 @@ async fn answer_other_path(
         && let Some(response) = answer_hot_file(gateway, cluster, client, route, &parts)
     {
         // Files are written in a row, like stored replies.
-        tokio::task::yield_now().await;
+        gateway.ready_replies.yield_in_turn().await;
         return response;
     }
     let route = choice.map(|choice| MatchedRoute::new(&table, choice, &parts));
@@ -197,7 +197,7 @@ async fn answer_by_route(
         route.count_sharing(cluster, response.headers());
         // A stored reply is ready at once. Written in a row with others, it shares the wake-up of its reader, and the
         // kernel's code stays in the processor's cache. Under load this saves another tenth.
-        tokio::task::yield_now().await;
+        gateway.ready_replies.yield_in_turn().await;
     }
     response
 }

@@ -105,13 +105,11 @@ impl LocalNode for LocalControl {
         let now_ms = self.clock.now_ms();
         let (functions, other) = self.calls.activity(now_ms);
         let (_, executed) = self.worker.stats().activity(now_ms);
-        let load = self.worker.load();
-        let load = f64::from(load.busy) / f64::from(load.slots.max(1));
         NodeReport {
             functions,
             other,
             executed,
-            load,
+            load: self.worker.current_load(),
             start_failures: self.worker.start_failures(),
             worker: Some(self.worker.recent_load()),
             backlogs: self.queue.backlogs(),

@@ -15,8 +15,6 @@ use http::{
     header::{CONTENT_LENGTH, TRANSFER_ENCODING},
 };
 use http_body::{Frame, SizeHint};
-use hyper::body::Incoming;
-use hyper_util::client::legacy::Error as ClientError;
 use onrush_invoke::{
     Body, BodyError, Deadline, GuardedBody, Invocation, InvokeError, ParentCall, ProcessRoute, Reached,
     SessionAffinity, SessionRoute, UPGRADE,
@@ -24,8 +22,9 @@ use onrush_invoke::{
 use onrush_types::{Code, InvocationId};
 
 use crate::{
+    http_client::{ResponseBody, SendError},
     http_port::INVOCATION_ID,
-    instance::ProcessTemplate,
+    instance::{Liveness, ProcessTemplate},
     pool::{ProcessLease, ProcessPool},
     prepared_program::{CallPermits, late_after_start},
 };
@@ -40,7 +39,8 @@ const EXIT_TIMEOUT: Duration = Duration::from_millis(100);
 const DEADLINE_TOLERANCE: Duration = Duration::from_millis(50);
 
 /// Sends a request to a server and returns its response. If the client disconnects, or the deadline passes, the
-/// connection to the server is closed. The server itself goes on, because it may have other calls.
+/// connection to the server is closed. The server itself goes on, because it may have other calls, unless its
+/// watchdog finds that it answers none.
 pub(crate) async fn send(
     pool: &Arc<ProcessPool>,
     call: Invocation,
@@ -64,36 +64,44 @@ pub(crate) async fn send(
     };
 
     let lease = lease.running(ParentCall::new(request.headers(), deadline));
-    if let Ok(id) = HeaderValue::from_str(&id.to_string()) {
+    if let Ok(id) = HeaderValue::try_from(id.to_string()) {
         request.headers_mut().insert(INVOCATION_ID, id);
     }
     let Some(port) = lease.instance().http_port.as_ref() else {
         return Err(InvokeError::refused(Code::Internal, "the program has no port"));
     };
-    let mut reply_watch = ReplyWatch { template: &pool.template, call: id, deadline, has_ended: false };
+    permits.set_needs_core(pool.is_computing());
+    let reply_watch = ReplyWatch { template: &pool.template, lease: &lease, call: id, deadline };
     let sent = match request.headers_mut().remove(UPGRADE) {
         None => deadline.bound(port.send(request)).await.map_err(late_after_start)?,
         Some(protocol) => {
             let (upgrade_request, from_client) = upgrade::to_upgrade_request(request, protocol);
-            match deadline.bound(port.send(upgrade_request)).await.map_err(late_after_start)? {
+            match Box::pin(deadline.bound(port.send(upgrade_request))).await.map_err(late_after_start)? {
                 Ok(mut reply) if reply.status() == StatusCode::SWITCHING_PROTOCOLS => {
                     tag_response(reply.headers_mut());
-                    reply_watch.has_ended = true;
+                    reply_watch.finish(true);
+                    permits.set_needs_core(false);
                     return upgrade::connect(reply, from_client, (lease, permits)).await;
                 }
                 declined => declined,
             }
         }
     };
-    reply_watch.has_ended = true;
+    reply_watch.finish(sent.is_ok());
+    permits.set_needs_core(false);
     match sent {
         Ok(mut response) => {
             remove_ignored_length(response.headers_mut());
             tag_response(response.headers_mut());
-            Ok(response.map(|body| Body::stream(GuardedBody::new(Body::stream(ServerBody(body)), (lease, permits)))))
+            if let Some(bytes) = response.body().as_whole() {
+                return Ok(response.map(|_| Body::whole(bytes)));
+            }
+            let liveness = Arc::clone(&lease.instance().liveness);
+            let response = response.map(|body| Body::stream(ServerBody { body, liveness }));
+            Ok(response.map(|body| Body::stream(GuardedBody::new(body, (lease, permits)))))
         }
         Err(error) => {
-            let failure = explain_failure(&lease, port.number(), &error).await;
+            let failure = Box::pin(explain_failure(&lease, port.number(), &error)).await;
             if is_connection_refused(&error) {
                 // Without this the server would get every call, because it fails faster than others reply.
                 lease.discard();
@@ -107,14 +115,25 @@ pub(crate) async fn send(
 /// cancels the call at that moment.
 struct ReplyWatch<'a> {
     template: &'a ProcessTemplate,
+    lease: &'a ProcessLease,
     call: InvocationId,
     deadline: Deadline,
-    has_ended: bool,
+}
+
+impl ReplyWatch<'_> {
+    /// The request has ended in time, with a response or with an error.
+    fn finish(self, has_response: bool) {
+        if has_response {
+            self.lease.record_reply();
+        }
+        std::mem::forget(self);
+    }
 }
 
 impl Drop for ReplyWatch<'_> {
     fn drop(&mut self) {
-        if !self.has_ended && self.deadline.remaining() < DEADLINE_TOLERANCE {
+        self.lease.instance().watch(self.deadline);
+        if self.deadline.remaining() < DEADLINE_TOLERANCE {
             self.template.log_call(self.call, "the call took longer than its timeout");
         }
     }
@@ -129,12 +148,11 @@ fn remove_ignored_length(headers: &mut HeaderMap) {
 
 /// Whether the server does not listen any more. Other errors do not end a process: a busy server lets clients wait,
 /// and the node itself may lack resources, such as open files.
-fn is_connection_refused(error: &ClientError) -> bool {
-    let mut io_errors = causes(error).filter_map(|cause| cause.downcast_ref::<io::Error>());
-    error.is_connect() && io_errors.any(|error| error.kind() == io::ErrorKind::ConnectionRefused)
+fn is_connection_refused(error: &SendError) -> bool {
+    matches!(error, SendError::Connect(error) if error.kind() == io::ErrorKind::ConnectionRefused)
 }
 
-async fn explain_failure(lease: &ProcessLease, port: u16, error: &ClientError) -> InvokeError {
+async fn explain_failure(lease: &ProcessLease, port: u16, error: &SendError) -> InvokeError {
     // The body from the client may have failed.
     if let Some(body) = causes(error).find_map(|cause| cause.downcast_ref::<BodyError>()) {
         return body.clone().into();
@@ -147,35 +165,45 @@ async fn explain_failure(lease: &ProcessLease, port: u16, error: &ClientError) -
         Code::FunctionFailed,
         format!("the function's server did not answer: {why} (port {port})"),
     );
-    if error.is_connect() {
+    if matches!(error, SendError::Connect(_)) {
         failure.reached = Reached::NotSent;
     }
     failure
 }
 
 /// An error and its sources.
-fn causes<'e>(error: &'e (dyn Error + 'static)) -> impl Iterator<Item = &'e (dyn Error + 'static)> {
+fn causes(error: &SendError) -> impl Iterator<Item = &(dyn Error + 'static)> {
+    let error: &(dyn Error + 'static) = match error {
+        SendError::Connect(error) => error,
+        SendError::Exchange(error) => error,
+    };
     std::iter::successors(Some(error), |error| (**error).source())
 }
 
 /// The body of a server's response.
-struct ServerBody(Incoming);
+struct ServerBody {
+    body: ResponseBody,
+    liveness: Arc<Liveness>,
+}
 
 impl http_body::Body for ServerBody {
     type Data = Bytes;
     type Error = BodyError;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
-        let frame = Pin::new(&mut self.0).poll_frame(cx);
+        let frame = Pin::new(&mut self.body).poll_frame(cx);
+        if matches!(frame, Poll::Ready(Some(Ok(_)))) {
+            self.liveness.record_output();
+        }
         let failed = |error| BodyError::new(Code::FunctionFailed, format!("the function's reply broke off: {error}"));
         frame.map(|frame| frame.map(|frame| frame.map_err(failed)))
     }
 
     fn is_end_stream(&self) -> bool {
-        self.0.is_end_stream()
+        self.body.is_end_stream()
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.0.size_hint()
+        self.body.size_hint()
     }
 }

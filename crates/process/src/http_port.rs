@@ -1,32 +1,24 @@
 //! The port of a program that is an HTTP server, and requests to it.
 
 use std::{
-    fs,
-    future::Future,
-    io,
+    fs, io,
     net::{Ipv4Addr, Ipv6Addr, UdpSocket},
     ops::Range,
-    pin::Pin,
     sync::{
         Arc,
         atomic::{AtomicU16, Ordering},
     },
-    task::{Context, Poll},
-    time::Duration,
 };
 
-use http::{HeaderName, HeaderValue, Request, Response, Uri, header, uri::PathAndQuery};
-use hyper::body::Incoming;
-use hyper_util::{
-    client::legacy::{Client, Error},
-    rt::{TokioExecutor, TokioIo, TokioTimer},
-};
+use http::{HeaderName, HeaderValue, Request, Response, Uri, header::HOST};
 use onrush_invoke::Body;
 use onrush_seams::{Entropy as _, OsEntropy};
 use tokio::net::TcpSocket;
-use tower::Service;
 
-use crate::{confine::ProgramHandle, server_connection::ServerConnection};
+use crate::{
+    confine::ProgramHandle,
+    http_client::{HttpClient, ResponseBody, SendError},
+};
 
 /// The header with the call's id, for the server's own logs.
 pub(crate) const INVOCATION_ID: HeaderName = HeaderName::from_static("x-onrush-invocation");
@@ -39,10 +31,6 @@ const FIRST_PORT: u16 = 10_000;
 
 /// With fewer ports, nodes and programs would often choose the same one.
 const MIN_PORTS: usize = 1_000;
-
-/// How long an idle connection is kept. Many servers close idle connections after a few seconds, and a request that
-/// is sent at that moment fails.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A port that no other program gets.
 pub(crate) struct ReservedPort {
@@ -92,67 +80,38 @@ fn is_free(port: u16) -> bool {
 
 /// A client for the server on a program's port.
 pub(crate) struct HttpPort {
-    connector: PortConnector,
-    client: Client<PortConnector, Body>,
+    number: AtomicU16,
+    client: HttpClient,
     _reserved: Option<ReservedPort>,
 }
 
 impl HttpPort {
     /// The client for a program that was told to listen on `port`. A sandbox has its own network, and reserves none.
     pub(crate) fn new(port: u16, reserved: Option<ReservedPort>, program: Arc<ProgramHandle>) -> Self {
-        let connector = PortConnector { port: Arc::new(AtomicU16::new(port)), program };
-        let mut client = Client::builder(TokioExecutor::new());
-        client.pool_timer(TokioTimer::new()).pool_idle_timeout(IDLE_TIMEOUT);
-        Self { client: client.build(connector.clone()), connector, _reserved: reserved }
+        Self { number: AtomicU16::new(port), client: HttpClient::new(program), _reserved: reserved }
     }
 
     pub(crate) fn number(&self) -> u16 {
-        self.connector.port.load(Ordering::Relaxed)
+        self.number.load(Ordering::Relaxed)
     }
 
     /// Sets the port that the server has chosen, before the first request.
     pub(crate) fn set_number(&self, port: u16) {
-        self.connector.port.store(port, Ordering::Relaxed);
+        self.number.store(port, Ordering::Relaxed);
     }
 
     /// Sends a request from a gateway. The server sees the host that the client named.
-    pub(crate) async fn send(&self, mut request: Request<Body>) -> Result<Response<Incoming>, Error> {
-        let host = request.uri().authority().and_then(|host| HeaderValue::from_str(host.as_str()).ok());
-        if let (Some(host), false) = (host, request.headers().contains_key(header::HOST)) {
-            request.headers_mut().insert(header::HOST, host);
-        }
-        let path = request.uri().path_and_query().cloned().unwrap_or(PathAndQuery::from_static("/"));
-        let address = format!("127.0.0.1:{}", self.number());
-        let uri = Uri::builder().scheme("http").authority(address).path_and_query(path).build();
-        // Cannot fail, because both parts are valid.
-        *request.uri_mut() = uri.unwrap_or_default();
-        self.client.request(request).await
-    }
-}
-
-/// Connects to the port of one program, in a sandbox or not.
-#[derive(Clone)]
-struct PortConnector {
-    port: Arc<AtomicU16>,
-    program: Arc<ProgramHandle>,
-}
-
-impl Service<Uri> for PortConnector {
-    type Response = TokioIo<ServerConnection>;
-    type Error = io::Error;
-    type Future = Pin<Box<dyn Future<Output = io::Result<Self::Response>> + Send>>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, _: Uri) -> Self::Future {
-        let Self { port, program } = self.clone();
-        Box::pin(async move {
-            let stream = program.connect(port.load(Ordering::Relaxed)).await?;
-            stream.set_nodelay(true)?;
-            Ok(TokioIo::new(ServerConnection::new(stream)))
-        })
+    pub(crate) fn send(
+        &self,
+        mut request: Request<Body>,
+    ) -> impl Future<Output = Result<Response<ResponseBody>, SendError>> {
+        let uri = std::mem::take(request.uri_mut()).into_parts();
+        request.headers_mut().entry(HOST).or_insert_with(|| {
+            let host = uri.authority.and_then(|host| HeaderValue::from_str(host.as_str()).ok());
+            host.unwrap_or(HeaderValue::from_static("localhost"))
+        });
+        *request.uri_mut() = uri.path_and_query.map(Uri::from).unwrap_or_default();
+        self.client.send(self.number(), request)
     }
 }
 

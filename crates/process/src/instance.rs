@@ -18,6 +18,7 @@ use tokio::{process::Child, time::Instant};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use self::output_pipe::OutputPipe;
+pub(crate) use self::watchdog::Liveness;
 use crate::{
     Config,
     confine::{ProgramHandle, RunningProgram, Sandbox},
@@ -34,11 +35,13 @@ use crate::{
     runtime_api_session::{ProcessPhase, RuntimeApiSession},
     server_ports::ServerPorts,
     start_clock::{StartClock, StartCost},
+    usage_meter::{SampledUsage, UsageMeter},
     version_files::VersionFiles,
 };
 
 mod output_pipe;
 mod start_outcome; // waits until a process is ready, and explains why it is not
+mod watchdog; // replaces a server that answers nothing any more
 
 /// Begins the reason of a process that has ended; its exit status follows.
 pub(crate) const PROCESS_ENDED: &str = "the process ended: ";
@@ -147,6 +150,8 @@ pub(crate) struct ProcessInstance {
     /// Set for an HTTP server.
     pub(crate) http_port: Option<HttpPort>,
     pub(crate) start_cost: StartCost,
+    pub(crate) liveness: Arc<Liveness>,
+    usage: Mutex<UsageMeter>,
     /// `None` while the program runs, which a pre-fork server always does.
     frozen: Mutex<Option<FrozenTree>>,
     output: [Arc<OutputPipe>; 2],
@@ -222,6 +227,8 @@ impl ProcessInstance {
             session,
             http_port,
             start_cost: StartCost::default(),
+            liveness: Arc::default(),
+            usage: Mutex::default(),
             frozen: Mutex::default(),
             output,
             group,
@@ -254,6 +261,11 @@ impl ProcessInstance {
     /// Empty after the end of the process, whose id may then belong to another one.
     fn read_tree(&self) -> ProcessTree {
         self.program.pid().filter(|_| !self.group.has_ended.is_cancelled()).map(ProcessTree::read).unwrap_or_default()
+    }
+
+    /// What the program has used since the last sample.
+    pub(crate) fn sample_usage(&self) -> SampledUsage {
+        self.usage.lock().sample(&self.read_tree())
     }
 
     pub(crate) fn memory_bytes(&self) -> u64 {
@@ -341,14 +353,18 @@ impl ProcessGroup {
         let id = child.id().and_then(|id| i32::try_from(id).ok()).and_then(Pid::from_raw);
         Self { id, has_ended: CancellationToken::new() }
     }
-}
 
-impl Drop for ProcessGroup {
-    fn drop(&mut self) {
+    fn kill(&self) {
         if let Some(id) = self.id.filter(|_| !self.has_ended.is_cancelled()) {
             // Fails if the process has just ended.
             kill_process_group(id, Signal::KILL).ok();
         }
+    }
+}
+
+impl Drop for ProcessGroup {
+    fn drop(&mut self) {
+        self.kill();
     }
 }
 

@@ -18,6 +18,7 @@ mod frozen_eviction; // when frozen processes end
 #[cfg(feature = "test-util")]
 pub mod fuzzing; // entry points for fuzzing
 mod http_call; // the path of a call to an HTTP server
+mod http_client; // requests to a server, and its idle connections
 mod http_event; // HTTP <-> function URL events, payload format 2.0
 mod http_port; // the port of an HTTP server, and requests to it
 mod http_probe; // whether a port speaks HTTP
@@ -45,6 +46,7 @@ mod state_api; // the cluster's state for a process
 mod stop_signal; // the names of `STOPSIGNAL`
 mod streamed_reply;
 mod unpack_cache; // one unpacked copy per digest
+mod usage_meter; // the processor time and memory of a running program
 mod version_files; // the package, dependencies and image of a version
 
 pub use self::{config::Config, runtime::ProcessRuntime};

@@ -3,8 +3,10 @@
 //! A call without a free process waits for the first one that becomes free or starts. So a burst for a function with
 //! no running process is served by the first processes that start.
 
+mod compute_demand; // how many calls the cores can finish in time
 mod pacing; // whether a start is worth its cost
 mod running_calls; // what the calls of a process pass on
+mod sampling; // measures what the processes use
 mod session_keys; // the processes of sessions that clients name
 mod state; // the decisions, without processes
 
@@ -26,7 +28,7 @@ use tokio::{
 };
 
 pub(crate) use self::running_calls::RunningCalls;
-use self::{session_keys::SessionKeys, state::PoolState};
+use self::{sampling::PoolUsage, session_keys::SessionKeys, state::PoolState};
 use crate::instance::{ProcessInstance, ProcessTemplate};
 
 /// How often a pool with waiting calls decides again whether to start a process.
@@ -36,8 +38,8 @@ pub(crate) struct ProcessPool {
     pub(crate) template: Arc<ProcessTemplate>,
     pub(crate) function: FunctionName,
     pub(crate) version: VersionNumber,
-    /// Maximum number of concurrent calls.
-    pub(crate) capacity: usize,
+    usage: PoolUsage,
+    /// One for each call that the configured number of processes can take.
     permits: Arc<Semaphore>,
     state: Mutex<PoolState<ProcessInstance, LeaseSender>>,
     session_keys: Mutex<SessionKeys>,
@@ -59,7 +61,7 @@ impl ProcessPool {
             template,
             function,
             version,
-            capacity,
+            usage: PoolUsage::new(capacity),
             permits,
             state,
             session_keys: Mutex::default(),
@@ -97,9 +99,9 @@ impl ProcessPool {
             lease
         };
         self.spawn_missing();
-        permit.set_awaiting_instance(true);
+        permit.set_needs_core(true);
         let lease = lease.await;
-        permit.set_awaiting_instance(false);
+        permit.set_needs_core(false);
         lease.unwrap_or_else(|_| Err(shutting_down()))
     }
 
@@ -134,7 +136,8 @@ impl ProcessPool {
     }
 
     fn lease(self: &Arc<Self>, instance: Arc<ProcessInstance>) -> ProcessLease {
-        ProcessLease { pool: Arc::clone(self), instance, is_reusable: true, call_key: None }
+        self.start_sampling();
+        ProcessLease { pool: Arc::clone(self), instance, since: Instant::now(), is_reusable: true, call_key: None }
     }
 
     /// Starts processes for waiting calls, and those that are kept warm.
@@ -161,6 +164,8 @@ impl ProcessPool {
         match started {
             Ok(instance) => {
                 let cost = instance.start_cost;
+                // The start says nothing about the calls.
+                self.usage.add(&instance.sample_usage());
                 self.state.lock().add_started(Arc::new(instance), cost);
             }
             Err(why) => {
@@ -192,6 +197,7 @@ impl ProcessPool {
         for instance in idle {
             tokio::spawn(instance.stop());
         }
+        self.start_sampling();
         self.spawn_missing();
     }
 
@@ -247,14 +253,21 @@ fn start_failed(why: &str) -> InvokeError {
 pub(crate) struct ProcessLease {
     pool: Arc<ProcessPool>,
     instance: Arc<ProcessInstance>,
+    since: Instant,
     is_reusable: bool,
     /// Set while it runs a call.
     call_key: Option<usize>,
 }
 
 impl ProcessLease {
-    pub(crate) fn instance(&self) -> &ProcessInstance {
+    pub(crate) const fn instance(&self) -> &Arc<ProcessInstance> {
         &self.instance
+    }
+
+    /// The process has answered the call, at least with a head.
+    pub(crate) fn record_reply(&self) {
+        self.instance.liveness.record_output();
+        self.pool.state.lock().demand.record_reply(self.since.elapsed());
     }
 
     /// Records the call that the process runs, until the lease is dropped.

@@ -9,9 +9,12 @@ use std::{
 use async_trait::async_trait;
 use http::{HeaderValue, header::HOST, request::Parts};
 use onrush_invoke::{Body, Deadline, DeadlineExceeded, Invocation, InvokeError, ParentCall, Reached};
-use onrush_runtime::{Permit, PrepareError, Prepared};
+use onrush_runtime::{Permit, PrepareError, Prepared, Usage};
 use onrush_types::{Code, InvocationId, Origin, aws_partition};
-use tokio::sync::{OwnedSemaphorePermit, oneshot};
+use tokio::{
+    sync::{OwnedSemaphorePermit, oneshot},
+    time::Instant,
+};
 
 use crate::{
     call_context::CallContext,
@@ -35,13 +38,26 @@ pub(crate) struct CallPermits {
 }
 
 impl CallPermits {
-    /// Waits for a process, until the call's deadline.
+    /// Waits for a process, until the call's deadline. A call that has waited for most of its time is refused if the
+    /// rest is unlikely to suffice, because it would cost the process its work, or its life.
     pub(crate) async fn acquire_process(
         &mut self,
         pool: &Arc<ProcessPool>,
         deadline: Deadline,
     ) -> Result<ProcessLease, InvokeError> {
-        deadline.bound(pool.acquire(&mut *self.worker, self.is_background)).await.map_err(late_before_start)?
+        let asked_at = Instant::now();
+        let lease = deadline.bound(pool.acquire(&mut *self.worker, self.is_background)).await;
+        let lease = lease.map_err(late_before_start)??;
+        let time_left = deadline.remaining();
+        if time_left < asked_at.elapsed() && time_left < 2 * pool.reply_time() {
+            return Err(InvokeError::refused(Code::Overloaded, "the function's processes were busy for too long"));
+        }
+        Ok(lease)
+    }
+
+    /// See [`Permit::set_needs_core`].
+    pub(crate) fn set_needs_core(&mut self, needs_core: bool) {
+        self.worker.set_needs_core(needs_core);
     }
 }
 
@@ -117,7 +133,11 @@ impl Prepared for PreparedProgram {
     }
 
     fn capacity(&self) -> usize {
-        self.pool.capacity
+        self.pool.capacity()
+    }
+
+    fn take_usage(&self) -> Usage {
+        self.pool.take_usage()
     }
 
     async fn start_one(&self) -> Result<(), PrepareError> {
@@ -253,10 +273,15 @@ async fn send_event(
         let lease = lease.running(parent.clone());
         let instance = lease.instance();
         instance.assign_output(event.id);
+        permits.set_needs_core(pool.is_computing());
         let reply = deadline.bound(instance.session.send_call(event.clone())).await;
+        permits.set_needs_core(false);
         instance.log_waiting_output();
         match reply {
-            Ok(Ok(reply)) => return Ok((lease, reply)),
+            Ok(Ok(reply)) => {
+                lease.record_reply();
+                return Ok((lease, reply));
+            }
             // The process ended before it fetched the call, so another one may run it.
             Ok(Err(_)) if instance.session.is_unfetched(event.id) && attempt < MAX_ATTEMPTS => {}
             Ok(Err(_)) => {

@@ -7,6 +7,9 @@ use rustix::process::{Pid, Signal};
 /// Maximum number of threads that are looked at.
 const MAX_THREADS: usize = 1_024;
 
+/// The unit of the times in `stat`, which is fixed for programs (`USER_HZ`).
+const CLOCK_TICK: Duration = Duration::from_millis(10);
+
 /// The processes of a program at one moment, parents before their children.
 #[derive(Default)]
 pub(crate) struct ProcessTree(Vec<TreeProcess>);
@@ -54,13 +57,25 @@ impl ProcessTree {
 
     /// The times of all threads, by their ids. Empty if the kernel does not count them.
     pub(crate) fn thread_times(&self) -> impl Iterator<Item = (u32, ThreadTimes)> {
-        let threads = self.0.iter().flat_map(|process| process.threads.iter().map(|thread| (process.pid, *thread)));
-        threads.filter_map(|(pid, thread)| {
-            let text = read_file(pid, &format!("task/{thread}/schedstat"));
-            let mut times = text.split_whitespace().filter_map(|nanos| nanos.parse().ok()).map(Duration::from_nanos);
+        self.threads().filter_map(|(pid, thread)| {
+            let (computing, run_delay) = read_schedstat(pid, thread)?;
             let is_runnable = parse_state(&read_file(pid, &format!("task/{thread}/stat"))) == Some('R');
-            Some((thread, ThreadTimes { computing: times.next()?, run_delay: times.next()?, is_runnable }))
+            Some((thread, ThreadTimes { computing, run_delay, is_runnable }))
         })
+    }
+
+    /// Only [`ThreadTimes::run_delay`], for half the cost.
+    pub(crate) fn run_delays(&self) -> impl Iterator<Item = (u32, Duration)> {
+        self.threads().filter_map(|(pid, thread)| Some((thread, read_schedstat(pid, thread)?.1)))
+    }
+
+    fn threads(&self) -> impl Iterator<Item = (Pid, u32)> {
+        self.0.iter().flat_map(|process| process.threads.iter().map(|thread| (process.pid, *thread)))
+    }
+
+    /// The processor time of all processes, and of the children that they have waited for.
+    pub(crate) fn processor_time(&self) -> Duration {
+        self.pids().filter_map(|pid| parse_processor_time(&read_file(pid, "stat"))).sum()
     }
 
     /// Whether a process has a child that runs the same executable, as the master of a pre-fork server does. Shells
@@ -132,6 +147,19 @@ pub(crate) fn is_alive(pid: Pid) -> bool {
 /// The state follows the name, which may contain anything.
 fn parse_state(stat: &str) -> Option<char> {
     stat.rsplit_once(") ")?.1.chars().next()
+}
+
+/// The sum of `utime`, `stime`, `cutime` and `cstime`.
+fn parse_processor_time(stat: &str) -> Option<Duration> {
+    let ticks = stat.rsplit_once(") ")?.1.split(' ').skip(11).take(4);
+    ticks.map(|ticks| Some(CLOCK_TICK * ticks.parse::<u32>().ok()?)).sum()
+}
+
+/// How long a thread has computed, and how long it has waited for a core.
+fn read_schedstat(pid: Pid, thread: u32) -> Option<(Duration, Duration)> {
+    let text = read_file(pid, &format!("task/{thread}/schedstat"));
+    let mut times = text.split_whitespace().filter_map(|nanos| nanos.parse().ok()).map(Duration::from_nanos);
+    times.next().zip(times.next())
 }
 
 fn folder_of(pid: Pid) -> PathBuf {

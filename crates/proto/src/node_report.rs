@@ -1,8 +1,8 @@
 //! Reports of nodes about their recent calls and their replicas.
 
 use onrush_stats::{
-    CallActivity, CallCost, DrainEstimate, Durations, FunctionActivity, FunctionBacklog, FunctionLoad, NodeReport,
-    StartFailure, WorkerLoad,
+    CallActivity, CallCost, DrainEstimate, Durations, FunctionActivity, FunctionBacklog, FunctionLoad, FunctionUsage,
+    NodeReport, StartFailure, WorkerLoad,
 };
 use onrush_types::{MemberReport, NodeId, ReplicaReport, VersionNumber};
 
@@ -113,11 +113,23 @@ fn encode_worker_load(worker: WorkerLoad) -> wire::WorkerLoad {
         concurrency: load.concurrency,
         stalled: load.is_stalled,
         has_refusals: load.has_refusals,
+        used_cores: load.usage.cores,
+        memory_bytes: load.usage.memory_bytes,
+        running_calls: load.usage.running,
+        oldest_call_ms: u64::try_from(load.usage.oldest_call.as_millis()).unwrap_or(u64::MAX),
     });
-    wire::WorkerLoad { slots: worker.slots, permits: worker.permits, functions: functions.collect() }
+    wire::WorkerLoad {
+        slots: worker.cores.ceil() as u32,
+        permits: worker.permits,
+        functions: functions.collect(),
+        cores: Some(worker.cores),
+        load: Some(worker.load),
+    }
 }
 
 fn decode_worker_load(worker: wire::WorkerLoad) -> WorkerLoad {
+    let cores = worker.cores.unwrap_or_else(|| worker.slots.max(1).into());
+    let load = worker.load.unwrap_or_else(|| worker.functions.iter().map(|load| load.computing).sum::<f64>() / cores);
     let decode_cost = |wire::CallCost { compute_seconds, run_seconds }| CallCost { compute_seconds, run_seconds };
     let functions = worker.functions.into_iter().filter_map(|load| {
         Some(FunctionLoad {
@@ -129,9 +141,15 @@ fn decode_worker_load(worker: wire::WorkerLoad) -> WorkerLoad {
             concurrency: load.concurrency,
             is_stalled: load.stalled,
             has_refusals: load.has_refusals,
+            usage: FunctionUsage {
+                cores: load.used_cores,
+                memory_bytes: load.memory_bytes,
+                running: load.running_calls,
+                oldest_call: std::time::Duration::from_millis(load.oldest_call_ms),
+            },
         })
     });
-    WorkerLoad { slots: worker.slots, permits: worker.permits, functions: functions.collect() }
+    WorkerLoad { cores, load, permits: worker.permits, functions: functions.collect() }
 }
 
 fn encode_backlog(backlog: FunctionBacklog) -> wire::FunctionBacklog {
@@ -221,6 +239,12 @@ mod tests {
             concurrency: Some(0),
             is_stalled: true,
             has_refusals: true,
+            usage: FunctionUsage {
+                cores: 0.5,
+                memory_bytes: 9,
+                running: 3,
+                oldest_call: std::time::Duration::from_secs(4),
+            },
         };
         let drain = Some(DrainEstimate { seconds: 18, exceeds_max_age: true });
         let backlog = FunctionBacklog {
@@ -232,7 +256,7 @@ mod tests {
             drain,
         };
         let report = NodeReport {
-            worker: Some(WorkerLoad { slots: 2, permits: 256, functions: vec![load] }),
+            worker: Some(WorkerLoad { cores: 1.5, load: 0.5, permits: 256, functions: vec![load] }),
             backlogs: vec![backlog],
             held_connections: vec![(name.clone(), 12)],
             start_failures: vec![failure],

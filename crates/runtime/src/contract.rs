@@ -9,6 +9,7 @@ use std::{
     path::{Path, PathBuf},
     sync::Arc,
     task::{Context, Poll},
+    time::Duration,
 };
 
 use async_trait::async_trait;
@@ -118,9 +119,17 @@ pub trait Permit: Send {
     /// Releases the compute slot to other calls, because the guest waits for I/O or yields at an epoch tick.
     fn pause(&mut self);
 
-    /// Reports whether the call waits for an instance that is busy or starting. Such a call counts as load, so that
-    /// gateways spread a burst over the nodes.
-    fn set_awaiting_instance(&mut self, _is_awaiting: bool) {}
+    /// The call starts to compute only now, although it has had its slot for some time.
+    fn start_clock(&mut self) {}
+
+    /// Whether calls of other functions run on this node.
+    fn has_rivals(&self) -> bool {
+        false
+    }
+
+    /// Reports whether the call needs a core although it has no slot: it waits for an instance that is busy or
+    /// starting, or a process computes for it. Such a call counts as load, so that gateways spread a burst.
+    fn set_needs_core(&mut self, _needs_core: bool) {}
 }
 
 /// A permit without accounting.
@@ -201,6 +210,26 @@ pub trait Runtime: Send + Sync {
     async fn shut_down(&self) {}
 }
 
+/// What the instances of a version have used.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Usage {
+    /// Processor time.
+    pub computing: Duration,
+    /// The resident memory of processes, or the linear memory of guests, now.
+    pub memory_bytes: u64,
+    /// `None` for guests inside the node's process.
+    pub processes: Option<ProcessUsage>,
+}
+
+/// What the processes of a version have used. They compute without a slot.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct ProcessUsage {
+    /// How long their threads have computed, or waited for a core.
+    pub runnable: Duration,
+    /// The processor time of a recent call.
+    pub call_cost: Duration,
+}
+
 /// A version that is ready for calls.
 #[async_trait]
 pub trait Prepared: Send + Sync {
@@ -212,8 +241,13 @@ pub trait Prepared: Send + Sync {
     /// `function_failed` for traps, `deadline_exceeded`, `overloaded` if there is no free instance.
     async fn call(&self, call: Invocation, permit: Box<dyn Permit>) -> Result<http::Response<Body>, InvokeError>;
 
-    /// The maximum number of concurrent calls.
+    /// The maximum number of concurrent calls. It may follow how much the calls compute.
     fn capacity(&self) -> usize;
+
+    /// What its instances have used since the last time that this was called.
+    fn take_usage(&self) -> Usage {
+        Usage::default()
+    }
 
     /// Prewarms an instance where a start takes much longer than a call, and waits until it can serve.
     ///

@@ -11,7 +11,7 @@ mod line_writer; // a function's output, line by line
 pub use self::{
     contract::{
         Artifact, CallPriority, CodePeers, CompiledFile, GuestLog, Inspection, Permit, PrepareError, Prepared,
-        PythonPlatform, Runtime,
+        ProcessUsage, PythonPlatform, Runtime, Usage,
     },
     line_writer::LineWriter,
 };

@@ -1,5 +1,7 @@
 //! What nodes report of the work that is asked of them.
 
+use std::time::Duration;
+
 use onrush_types::FunctionName;
 
 /// Demand is averaged over this many seconds.
@@ -8,8 +10,10 @@ pub const DEMAND_SECONDS: u64 = 10;
 /// The size of a worker, and what runs on it.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct WorkerLoad {
-    /// Calls that can compute concurrently.
-    pub slots: u32,
+    /// The cores that the node may use, or its slots if it has fewer.
+    pub cores: f64,
+    /// The mean of the node's load: 1 if those cores are full, whatever fills them.
+    pub load: f64,
     /// Calls that can run concurrently, whether they compute or wait.
     pub permits: u32,
     /// The functions that ran recently.
@@ -21,7 +25,7 @@ pub struct WorkerLoad {
 pub struct FunctionLoad {
     /// The function.
     pub name: FunctionName,
-    /// Mean number of calls that hold a slot.
+    /// Mean number of cores that its calls use or wait for.
     pub computing: f64,
     /// Mean number of calls that hold a permit.
     pub running: f64,
@@ -35,12 +39,37 @@ pub struct FunctionLoad {
     pub has_refusals: bool,
     /// Its calls time out while they wait for something, which more permits would not change.
     pub is_stalled: bool,
+    /// For people.
+    pub usage: FunctionUsage,
+}
+
+/// What a function uses now.
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+pub struct FunctionUsage {
+    /// Seconds of processor time per second.
+    pub cores: f64,
+    /// The resident memory of its processes, or the linear memory of its instances.
+    pub memory_bytes: u64,
+    /// Calls that run.
+    pub running: u64,
+    /// How long the oldest of them has run.
+    pub oldest_call: Duration,
+}
+
+impl FunctionUsage {
+    /// Adds what the function uses on another node.
+    pub fn add(&mut self, other: &Self) {
+        self.cores += other.cores;
+        self.memory_bytes = self.memory_bytes.saturating_add(other.memory_bytes);
+        self.running = self.running.saturating_add(other.running);
+        self.oldest_call = self.oldest_call.max(other.oldest_call);
+    }
 }
 
 /// What an average call takes.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct CallCost {
-    /// How long it holds a slot.
+    /// How long it computes.
     pub compute_seconds: f64,
     /// How long it holds a permit.
     pub run_seconds: f64,

@@ -23,7 +23,7 @@ mod wanted_workers; // the signal for autoscalers (pure)
 pub use self::{
     call_stats::CallStats,
     day::{DAY_INTERVAL_MS, DAY_INTERVALS, DayHistory, IntervalCounts},
-    demand::{CallCost, DEMAND_SECONDS, DrainEstimate, FunctionBacklog, FunctionLoad, WorkerLoad},
+    demand::{CallCost, DEMAND_SECONDS, DrainEstimate, FunctionBacklog, FunctionLoad, FunctionUsage, WorkerLoad},
     durations::Durations,
     report::{CallActivity, FunctionActivity, NodeReport, ReportSource, StartFailure},
     route_counter::{CacheResult, RouteCounter, STATUS_CLASSES},

@@ -71,7 +71,7 @@ pub struct NodeReport {
     pub other: CallActivity,
     /// Calls that ran on this node, whichever node has taken them.
     pub executed: CallActivity,
-    /// Busy slots of its worker in relation to all of them: more than 1 if calls wait for a slot.
+    /// How full its cores were in the last seconds, from 0 to 1.
     pub load: f64,
     /// Versions that cannot start on this node.
     pub start_failures: Vec<StartFailure>,

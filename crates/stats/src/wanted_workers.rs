@@ -1,7 +1,7 @@
 //! The signal for autoscalers: how many ephemeral workers the cluster wants beside its lasting ones. Pure.
 //!
-//! The demand of a function is what runs, plus what its refused calls and its backlog would add at its mean cost
-//! (Little's law). Slots and permits each give a number of workers, and the larger one counts.
+//! The demand is what runs, plus what the refused calls and the backlog of each function would add at its mean cost
+//! (Little's law). Cores and permits each give a number of workers, and the larger one counts.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use onrush_types::{FunctionName, NodeId};
 
 use crate::{CallCost, DEMAND_SECONDS, FunctionBacklog, FunctionLoad, NodeReport};
 
-/// How much of its slots and permits a worker should use. Below 1, because clients that wait for their replies never
+/// How much of its cores and permits a worker should use. Below 1, because clients that wait for their replies never
 /// ask for more than a full worker serves.
 const TARGET_UTILIZATION: f64 = 0.8;
 
@@ -19,30 +19,33 @@ const DRAIN_SECONDS: f64 = 60.0;
 /// An excess below this part of a worker adds none.
 const TOLERANCE: f64 = 0.05;
 
+/// The smallest quota that a control group can have.
+const MIN_CORES: f64 = 0.001;
+
 /// A worker to which calls are sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ServingWorker {
-    /// From gossip, for builds that do not report their load.
+    /// From gossip, for a worker that does not report its load.
     pub slots: u32,
     /// Whether an autoscaler owns it.
     pub is_ephemeral: bool,
 }
 
-/// Capacity or demand, in calls.
+/// Capacity or demand.
 #[derive(Debug, Clone, Copy, Default)]
 struct Resources {
-    slots: f64,
+    cores: f64,
     permits: f64,
 }
 
 impl Resources {
     /// A worker with default settings.
     fn of_slots(slots: u32) -> Self {
-        Self { slots: slots.into(), permits: (64.0 * f64::from(slots)).clamp(256.0, 2_048.0) }
+        Self { cores: slots.into(), permits: (64.0 * f64::from(slots)).clamp(256.0, 2_048.0) }
     }
 
     fn add(&mut self, other: Self, factor: f64) {
-        self.slots += other.slots * factor;
+        self.cores += other.cores * factor;
         self.permits += other.permits * factor;
     }
 }
@@ -61,14 +64,15 @@ pub fn wanted_workers(reports: &BTreeMap<NodeId, NodeReport>, workers: &BTreeMap
     let mut ephemeral = Vec::new();
     let mut demand = Resources::default();
     for (id, worker) in workers {
-        let report = reports.get(id);
-        let size = match report.and_then(|report| report.worker.as_ref()) {
-            Some(load) => Resources { slots: load.slots.into(), permits: load.permits.into() },
+        let reported = reports.get(id).and_then(|report| report.worker.as_ref());
+        let size = match reported {
+            Some(load) => Resources { cores: load.cores, permits: load.permits.into() },
             None => Resources::of_slots(worker.slots),
         };
-        // It may be too busy to report, so its silence must not remove a worker.
-        if report.is_none() {
-            demand.add(size, TARGET_UTILIZATION);
+        match reported {
+            Some(load) => demand.cores += load.load * load.cores,
+            // It may be too busy to report, so its silence must not remove a worker.
+            None => demand.add(size, TARGET_UTILIZATION),
         }
         if worker.is_ephemeral { &mut ephemeral } else { &mut lasting }.push(size);
     }
@@ -94,7 +98,7 @@ fn count_missing(demand: Resources, lasting: &[Resources], unit: Resources) -> u
     for size in lasting {
         missing.add(*size, -1.0);
     }
-    let workers = (missing.slots / unit.slots.max(1.0)).max(missing.permits / unit.permits.max(1.0));
+    let workers = (missing.cores / unit.cores.max(MIN_CORES)).max(missing.permits / unit.permits.max(1.0));
     // The cast turns negative numbers into 0.
     (workers - TOLERANCE).ceil() as u32
 }
@@ -124,10 +128,11 @@ fn group_by_function(reports: &BTreeMap<NodeId, NodeReport>) -> BTreeMap<&Functi
 }
 
 impl FunctionDemand<'_> {
+    /// The permits that it needs, and the cores beyond those that the load of the nodes includes.
     fn resources(&self) -> Resources {
         let computing: f64 = self.loads.iter().map(|load| load.computing).sum();
         let running: f64 = self.loads.iter().map(|load| load.running).sum();
-        let Some(cost) = self.cost(computing, running) else { return Resources { slots: computing, permits: running } };
+        let Some(cost) = self.cost(computing, running) else { return Resources { cores: 0.0, permits: running } };
 
         let mut wanted = running;
         if self.loads.iter().any(|load| load.has_refusals) {
@@ -142,9 +147,9 @@ impl FunctionDemand<'_> {
             wanted = wanted.min(limit.into());
         }
 
-        let slots = computing + (wanted - running) * cost.compute_seconds / cost.run_seconds;
+        let cores = (wanted - running) * cost.compute_seconds / cost.run_seconds;
         let is_stalled = self.loads.iter().any(|load| load.is_stalled);
-        Resources { slots: slots.max(0.0), permits: if is_stalled { wanted.min(running) } else { wanted } }
+        Resources { cores: cores.max(-computing), permits: if is_stalled { wanted.min(running) } else { wanted } }
     }
 
     /// Until a call has ended, calls are assumed to take as long as the window.

@@ -14,10 +14,10 @@ pub struct ControlGroup {
 }
 
 impl ControlGroup {
-    /// The groups that count memory: with both versions mounted there are two. `memberships` is `/proc/self/cgroup`,
-    /// `mounts` is `/proc/self/mountinfo`.
-    pub fn of_memory(memberships: &str, mounts: &str) -> Vec<Self> {
-        [Self::unified(memberships, mounts), Self::find(memberships, mounts, Some("memory"))]
+    /// The groups that may have a controller, such as `memory`: with both versions mounted there are two. `memberships`
+    /// is `/proc/self/cgroup`, `mounts` is `/proc/self/mountinfo`.
+    pub fn of_controller(controller: &str, memberships: &str, mounts: &str) -> Vec<Self> {
+        [Self::unified(memberships, mounts), Self::find(memberships, mounts, Some(controller))]
             .into_iter()
             .flatten()
             .collect()
@@ -105,9 +105,9 @@ mod tests {
         let own_namespace = ControlGroup::unified("0::/\n", UNIFIED).unwrap();
         assert_eq!(own_namespace, group("/sys/fs/cgroup", "/sys/fs/cgroup", true));
         let of_host = "36 32 0:33 /docker/a\\134x2d1 /sys/fs/cgroup/memory ro master:9 - cgroup cgroup rw,memory\n";
-        let found = ControlGroup::of_memory("4:memory:/docker/a\\x2d1/b\n1:cpu:/\n", of_host);
+        let found = ControlGroup::of_controller("memory", "4:memory:/docker/a\\x2d1/b\n1:cpu:/\n", of_host);
         assert_eq!(found, [group("/sys/fs/cgroup/memory", "/sys/fs/cgroup/memory/b", false)]);
-        let outside = ControlGroup::of_memory("4:memory:/elsewhere\n", of_host);
+        let outside = ControlGroup::of_controller("memory", "4:memory:/elsewhere\n", of_host);
         assert_eq!(outside, [group("/sys/fs/cgroup/memory", "/sys/fs/cgroup/memory", false)]);
         let moved_out = ControlGroup::unified("0::/../other\n", UNIFIED).unwrap();
         assert_eq!(moved_out, group("/sys/fs/cgroup", "/sys/fs/cgroup", true));
@@ -118,9 +118,9 @@ mod tests {
         let mounts = "33 32 0:30 / /sys/fs/cgroup/cpu rw - cgroup cgroup rw,cpu\n\
                       36 32 0:33 / /sys/fs/cgroup/memory rw - cgroup cgroup rw,memory\n\
                       42 32 0:39 / /sys/fs/cgroup/unified rw - cgroup2 cgroup2 rw\n";
-        let found = ControlGroup::of_memory("4:memory:/a\n1:cpu:/b\n0::/c\n", mounts);
+        let found = ControlGroup::of_controller("memory", "4:memory:/a\n1:cpu:/b\n0::/c\n", mounts);
         let unified = group("/sys/fs/cgroup/unified", "/sys/fs/cgroup/unified/c", true);
         assert_eq!(found, [unified, group("/sys/fs/cgroup/memory", "/sys/fs/cgroup/memory/a", false)]);
-        assert!(ControlGroup::of_memory("", "").is_empty());
+        assert!(ControlGroup::of_controller("memory", "", "").is_empty());
     }
 }

@@ -1,4 +1,4 @@
-//! The CPU time of a thread.
+//! The CPU time of a thread or process.
 
 use std::time::Duration;
 
@@ -8,4 +8,9 @@ use rustix::time::{ClockId, clock_gettime};
 #[inline]
 pub fn thread_cpu_time() -> Duration {
     Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default()
+}
+
+/// The CPU time that all threads of this process have used, without its children.
+pub fn process_cpu_time() -> Duration {
+    Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap_or_default()
 }

@@ -1,8 +1,10 @@
 //! The resources of the machine: memory, disk space and CPU time.
 //!
 //! Knows: control groups, `/proc` and file systems. Does not know: what uses the resources.
+mod call_activity; // whether calls compete for the cores
 mod control_group; // the control groups of this process
-mod cpu_time; // the CPU time of a thread
+mod cores; // how many cores this process may use
+mod cpu_time; // the CPU time of a thread or process
 mod deferred_work; // runs work when its thread is idle
 mod disk_reserve; // keeps bytes and inodes free for Raft
 mod log_limit; // keeps repeated log lines from filling the disk
@@ -10,10 +12,13 @@ mod memory_limit; // how much memory this process may use
 mod open_files; // the limit of open files; keeps some free for Raft
 mod replace_file; // replaces a file atomically
 mod sync_dir; // makes the names in a directory durable
+mod turn_queue; // keeps floods of cheap work out of the run queue
 
 pub use self::{
+    call_activity::{has_busy_calls, set_busy_calls},
     control_group::ControlGroup,
-    cpu_time::thread_cpu_time,
+    cores::available_cores,
+    cpu_time::{process_cpu_time, thread_cpu_time},
     deferred_work::{defer, run_with_deferred},
     disk_reserve::{DiskLevel, DiskReserve, DiskSpace, Inodes},
     log_limit::LogLimit,
@@ -21,4 +26,5 @@ pub use self::{
     open_files::{OpenFiles, open_file_limit, raise_open_file_limit},
     replace_file::replace_file,
     sync_dir::sync_dir,
+    turn_queue::TurnQueue,
 };

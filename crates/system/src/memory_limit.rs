@@ -41,7 +41,7 @@ impl MemoryLimit {
     pub fn bytes(&self) -> Option<u64> {
         let machine = self.read(Path::new("/proc/meminfo")).and_then(|text| total(&text));
         let memberships = self.read(Path::new("/proc/self/cgroup")).unwrap_or_default();
-        let groups = ControlGroup::of_memory(&memberships, &self.mounts);
+        let groups = ControlGroup::of_controller("memory", &memberships, &self.mounts);
         groups.iter().filter_map(|group| self.of_group(group)).chain(machine).min()
     }
 
@@ -52,7 +52,7 @@ impl MemoryLimit {
         });
         let memberships = self.read(Path::new("/proc/self/cgroup")).unwrap_or_default();
         let mut headrooms = Vec::from_iter(machine);
-        for group in ControlGroup::of_memory(&memberships, &self.mounts) {
+        for group in ControlGroup::of_controller("memory", &memberships, &self.mounts) {
             headrooms.extend(group.with_ancestors().filter_map(|folder| self.headroom_of(folder, group.is_unified)));
         }
         headrooms

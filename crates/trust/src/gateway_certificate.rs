@@ -17,7 +17,10 @@ use webpki::EndEntityCert;
 
 use self::pem_files::PemFiles;
 use crate::{
-    OptionalTlsListener, TlsListener, TrustError, client_network::CLIENT_SERVER_NAME, tls, tls_listener::ConfigSource,
+    OptionalTlsListener, TlsListener, TrustError,
+    client_network::CLIENT_SERVER_NAME,
+    tls,
+    tls_listener::{ConfigSource, handshake_queue},
     verify::names_host,
 };
 
@@ -66,7 +69,7 @@ impl GatewayCertificate {
 
     /// For `--insecure`: every TLS client gets the certificate, and plain text is still accepted.
     pub fn wrap_plain_listener(&self, inner: TcpListener) -> OptionalTlsListener {
-        OptionalTlsListener { inner, config: Arc::clone(&self.config) }
+        OptionalTlsListener { inner, config: Arc::clone(&self.config), handshakes: handshake_queue() }
     }
 
     /// Reloads the files until `stop` is cancelled. Open connections keep their certificate.

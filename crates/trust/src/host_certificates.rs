@@ -12,7 +12,12 @@ use rustls::{
 use tokio::net::TcpListener;
 use tracing::warn;
 
-use crate::{OptionalTlsListener, TlsListener, TrustError, crypto_provider::provider, tls, tls_listener::ConfigSource};
+use crate::{
+    OptionalTlsListener, TlsListener, TrustError,
+    crypto_provider::provider,
+    tls,
+    tls_listener::{ConfigSource, handshake_queue},
+};
 
 /// The certificates of the hosts of routes.
 #[derive(Debug, Default)]
@@ -61,8 +66,9 @@ impl HostCertificates {
         self: &Arc<Self>,
         listener: OptionalTlsListener,
     ) -> Result<OptionalTlsListener, TrustError> {
-        let OptionalTlsListener { inner, config } = listener;
-        Ok(OptionalTlsListener { inner, config: self.server_config(Some(Arc::new(move || Arc::clone(&config))))? })
+        let OptionalTlsListener { inner, config, handshakes } = listener;
+        let config = self.server_config(Some(Arc::new(move || Arc::clone(&config))))?;
+        Ok(OptionalTlsListener { inner, config, handshakes })
     }
 
     /// For `--insecure` without one: plain text is still accepted, and other names get the placeholder.
@@ -70,7 +76,7 @@ impl HostCertificates {
     /// # Errors
     /// TLS cannot be configured.
     pub fn wrap_plain_listener(self: &Arc<Self>, inner: TcpListener) -> Result<OptionalTlsListener, TrustError> {
-        Ok(OptionalTlsListener { inner, config: self.server_config(None)? })
+        Ok(OptionalTlsListener { inner, config: self.server_config(None)?, handshakes: handshake_queue() })
     }
 
     fn server_config(self: &Arc<Self>, fallback: Option<ConfigSource>) -> Result<Arc<ServerConfig>, TrustError> {

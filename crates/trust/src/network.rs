@@ -29,7 +29,7 @@ use crate::{
     join::JoinKey,
     member_keys::{KEYS_FILE, MemberKeys},
     tls,
-    tls_listener::{ConnectedNodes, TlsListener},
+    tls_listener::{ConnectedNodes, TlsListener, handshake_queue},
     verify::ServerCheck,
 };
 
@@ -215,7 +215,13 @@ impl PrivateNetwork {
     pub fn wrap_peer_listener<A: Accept>(&self, inner: A) -> TlsListener<A> {
         let membership = Arc::clone(&self.membership);
         let config = Arc::new(move || Arc::clone(&membership.load().peer_server));
-        TlsListener { inner, config, nodes: Arc::clone(&self.peers), next_connection: AtomicU64::new(0) }
+        TlsListener {
+            inner,
+            config,
+            nodes: Arc::clone(&self.peers),
+            next_connection: AtomicU64::new(0),
+            handshakes: handshake_queue(),
+        }
     }
 
     /// Encrypts the connections of a listener for clients. Until the node belongs to a cluster, its certificate is
@@ -226,7 +232,13 @@ impl PrivateNetwork {
             let membership = membership.load();
             Arc::clone(membership.client_server.as_ref().unwrap_or(&membership.peer_server))
         });
-        TlsListener { inner, config, nodes: Arc::default(), next_connection: AtomicU64::new(0) }
+        TlsListener {
+            inner,
+            config,
+            nodes: Arc::default(),
+            next_connection: AtomicU64::new(0),
+            handshakes: handshake_queue(),
+        }
     }
 
     /// The node at the other end of a connection to the peer listener, as named in its certificate.

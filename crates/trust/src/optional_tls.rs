@@ -13,6 +13,7 @@ use std::{
 
 use onrush_seams::{Connection, Stream};
 use onrush_server::{Accept, TlsFlag};
+use onrush_system::TurnQueue;
 use rustls::ServerConfig;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
@@ -28,6 +29,7 @@ const HANDSHAKE_RECORD: u8 = 22;
 pub struct OptionalTlsListener {
     pub(crate) inner: TcpListener,
     pub(crate) config: Arc<ServerConfig>,
+    pub(crate) handshakes: Arc<TurnQueue>,
 }
 
 impl Accept for OptionalTlsListener {
@@ -45,6 +47,7 @@ impl Accept for OptionalTlsListener {
             is_decided: false,
             peer,
             config: Arc::clone(&self.config),
+            handshakes: Arc::clone(&self.handshakes),
             tls_flag: TlsFlag::default(),
         };
         Ok((connection, peer))
@@ -68,6 +71,7 @@ pub struct OptionalTlsConnection {
     is_decided: bool,
     peer: SocketAddr,
     config: Arc<ServerConfig>,
+    handshakes: Arc<TurnQueue>,
     tls_flag: TlsFlag,
 }
 
@@ -81,7 +85,8 @@ impl OptionalTlsConnection {
             self.is_decided = true;
             if let Some(socket) = self.plain.take_if(|_| first == [HANDSHAKE_RECORD]) {
                 self.tls_flag.set();
-                self.tls = Some(Box::new(TlsConnection::new(socket, self.peer, Arc::clone(&self.config))));
+                let handshakes = Arc::clone(&self.handshakes);
+                self.tls = Some(Box::new(TlsConnection::new(socket, self.peer, Arc::clone(&self.config), handshakes)));
             }
         }
         Poll::Ready(self.current_stream())

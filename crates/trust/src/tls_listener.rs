@@ -1,7 +1,8 @@
 //! Listeners whose connections begin with a TLS handshake.
 //!
 //! The handshake is performed by the first read, so it runs in the connection's own task and within the server's
-//! timeout for a request head. A client that connects and stays silent does not delay others.
+//! timeout for a request head. A client that connects and stays silent does not delay others. Handshakes take
+//! turns to sign, so that a flood of them does not delay open connections or other listeners.
 
 use std::{
     collections::HashMap,
@@ -16,14 +17,23 @@ use std::{
 };
 
 use onrush_server::Accept;
+use onrush_system::TurnQueue;
 use onrush_types::NodeId;
 use parking_lot::Mutex;
-use rustls::ServerConfig;
+use rustls::{ServerConfig, server::Acceptor};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio_rustls::{TlsAcceptor, server::TlsStream};
+use tokio_rustls::{LazyConfigAcceptor, server::TlsStream};
 use webpki::EndEntityCert;
 
 use crate::authority::parse_node_hostname;
+
+/// How many handshakes sign in a row. One takes up to a millisecond.
+const HANDSHAKES_PER_CORE: usize = 8;
+
+/// The queue in which the handshakes of one listener wait.
+pub(crate) fn handshake_queue() -> Arc<TurnQueue> {
+    Arc::new(TurnQueue::new(HANDSHAKES_PER_CORE))
+}
 
 /// Returns the present configuration, so that a new certificate needs no restart.
 pub(crate) type ConfigSource = Arc<dyn Fn() -> Arc<ServerConfig> + Send + Sync>;
@@ -50,6 +60,7 @@ pub struct TlsListener<A> {
     pub(crate) config: ConfigSource,
     pub(crate) nodes: Arc<ConnectedNodes>,
     pub(crate) next_connection: AtomicU64,
+    pub(crate) handshakes: Arc<TurnQueue>,
 }
 
 impl<A: Accept + Sync> Accept for TlsListener<A> {
@@ -61,7 +72,7 @@ impl<A: Accept + Sync> Accept for TlsListener<A> {
 
     async fn accept(&self) -> io::Result<(Self::Io, SocketAddr)> {
         let (io, peer) = self.inner.accept().await?;
-        let state = TlsState::Handshake(Box::new(TlsAcceptor::from((self.config)()).accept(io)));
+        let state = TlsState::accept(io, (self.config)(), Arc::clone(&self.handshakes));
         let number = self.next_connection.fetch_add(1, Ordering::Relaxed);
         Ok((TlsConnection { state, peer, number, nodes: Arc::clone(&self.nodes) }, peer))
     }
@@ -77,18 +88,29 @@ pub struct TlsConnection<T> {
 }
 
 enum TlsState<T> {
-    Handshake(Box<tokio_rustls::Accept<T>>),
+    Handshake(Pin<Box<dyn Future<Output = io::Result<TlsStream<T>>> + Send>>),
     Open(Box<TlsStream<T>>),
     Failed,
 }
 
-impl<T: AsyncRead + AsyncWrite + Unpin> TlsConnection<T> {
-    /// A connection of a client that is not a node.
-    pub(crate) fn new(io: T, peer: SocketAddr, config: Arc<ServerConfig>) -> Self {
-        let state = TlsState::Handshake(Box::new(TlsAcceptor::from(config).accept(io)));
-        Self { state, peer, number: 0, nodes: Arc::default() }
+impl<T: AsyncRead + AsyncWrite + Unpin + Send + 'static> TlsState<T> {
+    fn accept(io: T, config: Arc<ServerConfig>, handshakes: Arc<TurnQueue>) -> Self {
+        Self::Handshake(Box::pin(async move {
+            let hello = LazyConfigAcceptor::new(Acceptor::default(), io).await?;
+            handshakes.take_turn().await;
+            hello.into_stream(config).await
+        }))
     }
+}
 
+impl<T: AsyncRead + AsyncWrite + Unpin + Send + 'static> TlsConnection<T> {
+    /// A connection of a client that is not a node.
+    pub(crate) fn new(io: T, peer: SocketAddr, config: Arc<ServerConfig>, handshakes: Arc<TurnQueue>) -> Self {
+        Self { state: TlsState::accept(io, config, handshakes), peer, number: 0, nodes: Arc::default() }
+    }
+}
+
+impl<T: AsyncRead + AsyncWrite + Unpin> TlsConnection<T> {
     fn poll_stream(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Pin<&mut TlsStream<T>>>> {
         if let TlsState::Handshake(handshake) = &mut self.state {
             match ready!(Pin::new(handshake).poll(cx)) {

@@ -20,7 +20,7 @@ use wasmtime::{Engine, Module};
 
 use crate::{
     CompilerProcess, Config,
-    background::{COMPILER_NICENESS, lower_priority, run_in_background},
+    background::{COMPILER_NICENESS, lower_priority, run_in_background, should_give_way},
     code_cache::{CodeCache, LoadedCode, remove_if_exists},
     compile_process::{compile_in_child, compile_to_file},
     engines::{Engines, InterruptMethod, World},
@@ -244,7 +244,7 @@ impl AotCompiler {
                 // `permit` is held here too, until the code is in the cache. Otherwise the next call in the queue could
                 // compile the same artifact again.
                 CompilerProcess::InProcess => {
-                    self.compile_in_thread(engine, source, &scratch, Arc::clone(&permit)).await
+                    self.compile_in_thread(engine, method, source, &scratch, Arc::clone(&permit)).await
                 }
                 CompilerProcess::Child(program) => {
                     compile_in_child(program, method, source, &scratch, &self.config).await
@@ -266,6 +266,7 @@ impl AotCompiler {
     async fn compile_in_thread(
         &self,
         engine: &Engine,
+        method: InterruptMethod,
         source: &Path,
         target: &Path,
         permit: Arc<OwnedSemaphorePermit>,
@@ -276,7 +277,9 @@ impl AotCompiler {
         let max_bytes = self.config.component_bytes;
         let (result_sender, result) = oneshot::channel();
         let work = move || {
-            lower_priority(COMPILER_NICENESS);
+            if should_give_way(method) {
+                lower_priority(COMPILER_NICENESS);
+            }
             let compiled =
                 inspect::read_artifact(&source, max_bytes).and_then(|bytes| compile_to_file(&engine, &bytes, &target));
             // Held until the work ends, even if its caller has given up: the thread cannot be stopped.

@@ -1,22 +1,29 @@
 //! Runs the preparation of new code at priorities that running calls do not feel.
 //!
 //! Guests run ten steps below the threads that serve sockets. Work at the node's own priority therefore takes nine
-//! tenths of a core from them, and validating a large component takes some hundred milliseconds.
+//! tenths of a core from them, and validating a large component takes some hundred milliseconds. Without
+//! calls the priority stays, because only other programs of the machine would gain from a lower one.
 
 use std::thread;
 
 use onrush_runtime::PrepareError;
+use onrush_system::has_busy_calls;
 use rustix::{process::setpriority_process, thread::gettid};
 use tokio::sync::oneshot;
 use tracing::debug;
 
-use crate::engines::GUEST_THREAD_STACK;
+use crate::engines::{GUEST_THREAD_STACK, InterruptMethod};
 
 /// The default niceness of guests. Work inside the node goes no lower, because it takes locks that calls need.
 const PREPARATION_NICENESS: i32 = 10;
 
 /// Beside guests that never pause, the compiler still gets a quarter of each core, so that a deploy proceeds.
 pub(crate) const COMPILER_NICENESS: i32 = 15;
+
+/// Whether a compilation gets [`COMPILER_NICENESS`]. No deploy waits for the code without epoch checks.
+pub(crate) fn should_give_way(method: InterruptMethod) -> bool {
+    method == InterruptMethod::Signals || has_busy_calls()
+}
 
 /// Lowers the priority of this thread, and so of the threads that it starts.
 pub(crate) fn lower_priority(niceness: i32) {
@@ -26,14 +33,17 @@ pub(crate) fn lower_priority(niceness: i32) {
     }
 }
 
-/// Runs `work` at the priority of guests. It gets a new thread, because a priority cannot be raised again.
+/// Runs `work`, on a busy node at the priority of guests. It gets a new thread, because a priority cannot be
+/// raised again.
 pub(crate) async fn run_in_background<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, PrepareError> {
     let (result_sender, result) = oneshot::channel();
     let thread =
         thread::Builder::new().name("wasm-prepare".to_owned()).stack_size(GUEST_THREAD_STACK).spawn(move || {
-            lower_priority(PREPARATION_NICENESS);
+            if has_busy_calls() {
+                lower_priority(PREPARATION_NICENESS);
+            }
             result_sender.send(work()).unwrap_or_else(|_| debug!("prepared after the caller gave up"));
         });
     thread.map_err(|error| PrepareError::Failed(format!("cannot start a thread: {error}")))?;

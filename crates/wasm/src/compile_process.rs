@@ -21,7 +21,7 @@ use wasmtime::Engine;
 
 use crate::{
     Config,
-    background::{COMPILER_NICENESS, lower_priority},
+    background::{COMPILER_NICENESS, lower_priority, should_give_way},
     code_cache,
     compile_clock::wait_until_used,
     engines::{InterruptMethod, World, compiler_engine},
@@ -37,6 +37,9 @@ const SIGTERM: i32 = 15;
 /// The argument that requests code without epoch checks.
 const WITHOUT_EPOCHS: &str = "bare";
 
+/// The argument that requests a low priority.
+const LOW_PRIORITY: &str = "nice";
+
 /// Compiles `source` to `target` with `PROGRAM compile-component`, see [`compile_component`].
 pub(crate) async fn compile_in_child(
     program: &Path,
@@ -51,6 +54,7 @@ pub(crate) async fn compile_in_child(
         .arg(config.compile_memory.to_string())
         .arg(cpu_seconds(config.compile_time, available_parallelism().map_or(1, usize::from)).to_string())
         .args((method == InterruptMethod::Signals).then_some(WITHOUT_EPOCHS))
+        .args(should_give_way(method).then_some(LOW_PRIORITY))
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .stderr(Stdio::piped())
@@ -104,13 +108,12 @@ fn time_limit_error(config: &Config) -> PrepareError {
     ))
 }
 
-/// The main function of the child process, with the arguments `IN OUT [BYTES OF MEMORY] [SECONDS OF CPU TIME] [bare]`.
-/// The binary calls it for its hidden subcommand `compile-component`. Returns the exit status.
+/// The main function of the child process, with the arguments `IN OUT [BYTES OF MEMORY] [SECONDS OF CPU TIME] [bare]
+/// [nice]`. The binary calls it for its hidden subcommand `compile-component`. Returns the exit status.
 ///
 /// The binary has disabled transparent huge pages, as for the node. That is left so, because they round memory up, and
 /// the compiler shares that of the node and its functions.
 pub fn compile_component(arguments: impl IntoIterator<Item = OsString>) -> u8 {
-    lower_priority(COMPILER_NICENESS);
     let (status, text) = match compile_with_arguments(arguments) {
         Ok(()) => return 0,
         Err(PrepareError::Unfit(text)) => (UNFIT, text),
@@ -124,7 +127,7 @@ pub fn compile_component(arguments: impl IntoIterator<Item = OsString>) -> u8 {
 fn compile_with_arguments(arguments: impl IntoIterator<Item = OsString>) -> Result<(), PrepareError> {
     let mut arguments = arguments.into_iter();
     let (Some(source), Some(target)) = (arguments.next(), arguments.next()) else {
-        return Err(failed("usage: compile-component IN OUT [MEMORY] [SECONDS] [bare]".to_owned()));
+        return Err(failed("usage: compile-component IN OUT [MEMORY] [SECONDS] [bare] [nice]".to_owned()));
     };
     for resource in [Resource::As, Resource::Cpu] {
         let Some(limit) = arguments.next() else { break };
@@ -133,14 +136,17 @@ fn compile_with_arguments(arguments: impl IntoIterator<Item = OsString>) -> Resu
         setrlimit(resource, Rlimit { current: Some(limit), maximum: Some(limit) })
             .map_err(|error| failed(format!("cannot limit the compiler: {error}")))?;
     }
+    let mut method = InterruptMethod::Epochs;
+    for argument in arguments {
+        match argument.to_str() {
+            Some(WITHOUT_EPOCHS) => method = InterruptMethod::Signals,
+            Some(LOW_PRIORITY) => lower_priority(COMPILER_NICENESS),
+            _ => return Err(failed("invalid last argument: expected `bare`, `nice` or none".to_owned())),
+        }
+    }
     let bytes = inspect::read_artifact(Path::new(&source), u64::MAX)?;
     // The code of an interpreter is a core module without an entry point.
     let world = if wasmparser::Parser::is_core_wasm(&bytes) { World::P2 } else { inspect::inspect(&bytes)?.world };
-    let method = match arguments.next() {
-        None => InterruptMethod::Epochs,
-        Some(argument) if argument == WITHOUT_EPOCHS => InterruptMethod::Signals,
-        Some(_) => return Err(failed("invalid last argument: expected `bare` or none".to_owned())),
-    };
     let engine = compiler_engine(world, method).map_err(|error| failed(format!("{error:#}")))?;
     compile_to_file(&engine, &bytes, &PathBuf::from(target))
 }

@@ -3,6 +3,7 @@
 //! The interpreter's code is compiled once per node. A function is a snapshot of the interpreter's memory after it has
 //! loaded the program, in a component that imports that code.
 mod call; // the entry point, and the request and response of a call
+mod heap_reserve; // a larger heap for calls that would grow their memory
 mod linking; // the component around a snapshot
 mod mapped_snapshot; // unmaps the snapshots of idle functions; unsafe
 mod message; // headers and bodies in that interface
@@ -20,6 +21,7 @@ use wasmtime::{Module, component::Linker};
 
 pub(crate) use self::{
     call::{LinkedSnapshot, SnapshotCall, SnapshotEntry},
+    heap_reserve::HeapReserve,
     mapped_snapshot::{MappedSnapshot, SnapshotUse},
 };
 use self::{
@@ -53,10 +55,11 @@ const LAYOUT_VERSION: &[u8] = b"3";
 /// | `report() -> span` | text: the reason after a trap, a warning after a discarded attempt, else the program's output |
 ///
 /// A span is an address in the upper half of an `i64`, and a length. All imports trap until the first call.
+#[derive(Clone)]
 pub struct Interpreter {
     runtime: Arc<WasmRuntime>,
     source: Arc<InterpreterSource>,
-    loaded: OnceCell<Arc<LoadedInterpreter>>,
+    loaded: Arc<OnceCell<Arc<LoadedInterpreter>>>,
 }
 
 /// The files of an [`Interpreter`].
@@ -80,7 +83,7 @@ struct LoadedInterpreter {
 impl Interpreter {
     /// Does no work until the first [`Interpreter::prepare`] or [`Interpreter::warm_up`].
     pub fn new(runtime: Arc<WasmRuntime>, source: InterpreterSource) -> Self {
-        Self { runtime, source: Arc::new(source), loaded: OnceCell::new() }
+        Self { runtime, source: Arc::new(source), loaded: Arc::default() }
     }
 
     /// Does the work that the first program would otherwise wait for.
@@ -98,12 +101,10 @@ impl Interpreter {
     /// # Errors
     /// [`PrepareError::Unfit`] has the interpreter's reason for refusing the program.
     pub async fn prepare(&self, artifact: Artifact, settings: String) -> Result<Arc<dyn Prepared>, PrepareError> {
-        let loaded = self.loaded.get_or_try_init(|| self.load()).await?;
-        let memory = artifact.spec.limits.memory.to_le_bytes();
-        let digest = hash(&[&loaded.digest.0, &artifact.digest.0, &memory, settings.as_bytes()]);
-
-        let linked = self.runtime.load_shared(digest, self.link(loaded, &artifact, settings, digest)).await?;
-        Ok(self.runtime.new_version(&artifact, linked))
+        let loaded = Arc::clone(self.loaded.get_or_try_init(|| self.load()).await?);
+        let recipe = SnapshotRecipe { interpreter: self.clone(), loaded, artifact: artifact.clone(), settings };
+        let linked = recipe.load(0).await?;
+        Ok(self.runtime.new_version(&artifact, linked, Some(HeapReserve::new(recipe))))
     }
 
     async fn load(&self) -> Result<Arc<LoadedInterpreter>, PrepareError> {
@@ -123,43 +124,6 @@ impl Interpreter {
         Ok(Arc::new(LoadedInterpreter { digest, split, code, linker, base_image: OnceCell::new() }))
     }
 
-    async fn link(
-        &self,
-        loaded: &Arc<LoadedInterpreter>,
-        artifact: &Artifact,
-        settings: String,
-        digest: Digest,
-    ) -> Result<LinkedGuest, PrepareError> {
-        let snapshot = self.make_component(loaded, artifact, settings);
-        let LoadedCode::Component(component) = self.runtime.compiler.load_generated(digest, snapshot).await? else {
-            return Err(PrepareError::Failed("bug: the snapshot is not a component".to_owned()));
-        };
-        let linked = loaded.linker.instantiate_pre(&component).and_then(LinkedSnapshot::new);
-        linked.map(LinkedGuest::Snapshot).map_err(invalid_interpreter)
-    }
-
-    async fn make_component(
-        &self,
-        loaded: &Arc<LoadedInterpreter>,
-        artifact: &Artifact,
-        settings: String,
-    ) -> Result<Vec<u8>, PrepareError> {
-        let base_image = Arc::clone(loaded.base_image.get_or_try_init(|| self.load_library(loaded)).await?);
-        let limits = self.snapshot_limits(artifact.spec.limits.memory);
-        let loaded = Arc::clone(loaded);
-        let Artifact { path, log, .. } = artifact.clone();
-
-        run_in_background(move || {
-            let program = read_artifact(&path, limits.config.component_bytes)?;
-            let input = [settings.as_bytes(), b"\n", &program].concat();
-            let snapshot = snapshot::load_program(&loaded.code, &base_image, &input, &limits)?;
-            snapshot.output.lines().for_each(|line| log.line(None, LogStream::Stdout, line));
-            snapshot.warnings.lines().for_each(|line| log.line(None, LogStream::Platform, line));
-            Ok(loaded.split.linking.component_with(&snapshot.image))
-        })
-        .await?
-    }
-
     async fn load_library(&self, loaded: &Arc<LoadedInterpreter>) -> Result<Arc<MemoryImage>, PrepareError> {
         let limits = self.snapshot_limits(u64::MAX);
         let loaded = Arc::clone(loaded);
@@ -172,6 +136,55 @@ impl Interpreter {
     fn snapshot_limits(&self, memory: u64) -> SnapshotLimits {
         let config = Arc::clone(&self.runtime.config);
         SnapshotLimits { memory, config, budget: Arc::clone(&self.runtime.memory_budget) }
+    }
+}
+
+/// All that a function's snapshot is made from.
+struct SnapshotRecipe {
+    interpreter: Interpreter,
+    loaded: Arc<LoadedInterpreter>,
+    artifact: Artifact,
+    settings: String,
+}
+
+impl SnapshotRecipe {
+    /// Loads the snapshot whose heap has `reserve` more free bytes than the interpreter leaves by itself.
+    async fn load(&self, reserve: u64) -> Result<Arc<LinkedGuest>, PrepareError> {
+        let Self { interpreter: Interpreter { runtime, .. }, loaded, artifact, settings } = self;
+        let memory = artifact.spec.limits.memory.to_le_bytes();
+        let digest =
+            hash(&[&loaded.digest.0, &artifact.digest.0, &memory, &reserve.to_le_bytes(), settings.as_bytes()]);
+        let link = async {
+            let code = runtime.compiler.load_generated(digest, self.make_component(reserve)).await?;
+            let LoadedCode::Component(component) = code else {
+                return Err(PrepareError::Failed("bug: the snapshot is not a component".to_owned()));
+            };
+            let linked = loaded.linker.instantiate_pre(&component).and_then(LinkedSnapshot::new);
+            linked.map(LinkedGuest::Snapshot).map_err(invalid_interpreter)
+        };
+        runtime.load_shared(digest, link).await
+    }
+
+    async fn make_component(&self, reserve: u64) -> Result<Vec<u8>, PrepareError> {
+        let loaded = Arc::clone(&self.loaded);
+        let base_image = loaded.base_image.get_or_try_init(|| self.interpreter.load_library(&loaded)).await?;
+        let base_image = Arc::clone(base_image);
+        let limits = self.interpreter.snapshot_limits(self.artifact.spec.limits.memory);
+        let settings = self.settings.clone();
+        let Artifact { path, log, .. } = self.artifact.clone();
+
+        run_in_background(move || {
+            let program = read_artifact(&path, limits.config.component_bytes)?;
+            let input = [settings.as_bytes(), b"\n", &program].concat();
+            let snapshot = snapshot::load_program(&loaded.code, &base_image, &input, reserve, &limits)?;
+            // A second snapshot would only repeat them.
+            if reserve == 0 {
+                snapshot.output.lines().for_each(|line| log.line(None, LogStream::Stdout, line));
+                snapshot.warnings.lines().for_each(|line| log.line(None, LogStream::Platform, line));
+            }
+            Ok(loaded.split.linking.component_with(&snapshot.image))
+        })
+        .await?
     }
 }
 

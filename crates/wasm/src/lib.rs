@@ -29,6 +29,7 @@ mod missing_import; // imports that Onrush does not provide, explained
 mod offload; // quick functions compute where the request is, others on the guest threads
 mod pool_size; // how many instances the address space has room for; unsafe
 mod prewarm; // cleanup and the next instance, after the reply
+mod run_queue; // how long tasks wait on a thread that serves sockets
 mod runtime; // implements `Runtime`
 mod spin_variables; // fermyon:spin/variables and spin:variables
 mod streamed_reply; // a body whose guest still runs

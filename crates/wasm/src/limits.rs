@@ -23,6 +23,8 @@ pub(crate) struct LinearMemoryBudget {
     read_limit: Option<ReadMemoryLimit>,
     total: AtomicU64,
     used: AtomicU64,
+    /// How often a memory has grown after it was created.
+    pub(crate) growths: AtomicU64,
     /// The instances that share the budget.
     pub(crate) instances: InstanceCount,
 }
@@ -88,6 +90,8 @@ pub(crate) enum ReachedLimit {
 pub(crate) struct InstanceLimits {
     memory: u64,
     used_memory: u64,
+    /// The part of `used_memory` that was added to existing memories.
+    grown_memory: u64,
     table_elements: usize,
     /// Maximum number of core instances, tables and memories, each.
     core_instances: usize,
@@ -101,11 +105,20 @@ impl InstanceLimits {
         Self {
             memory,
             used_memory: 0,
+            grown_memory: 0,
             table_elements: config.table_elements,
             core_instances: config.core_instances,
             budget,
             last_reached: None,
         }
+    }
+
+    pub(crate) const fn used_memory(&self) -> u64 {
+        self.used_memory
+    }
+
+    pub(crate) const fn grown_memory(&self) -> u64 {
+        self.grown_memory
     }
 
     pub(crate) const fn last_reached(&self) -> Option<ReachedLimit> {
@@ -125,6 +138,10 @@ impl ResourceLimiter for InstanceLimits {
             return Ok(false);
         }
         self.used_memory += growth;
+        if current > 0 {
+            self.grown_memory += growth;
+            self.budget.growths.fetch_add(1, Ordering::Relaxed);
+        }
         Ok(true)
     }
 

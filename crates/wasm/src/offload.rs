@@ -3,6 +3,10 @@
 //! Offloading a call to another thread, and returning its reply, costs as much as a tiny function itself. But the
 //! thread that has the request also serves connections, Raft and gossip. So only functions whose calls have been
 //! quick stay there, and a call that takes longer moves to the guest threads while it runs.
+//!
+//! If quick calls ran as soon as they were read, their backlog would wait in the kernel and in tokio, where neither the
+//! router nor the fair scheduler sees it. So a call yields while it holds its slot: the requests that are ready then
+//! find the slots taken, and are forwarded, queued or refused like those of long calls.
 
 use std::{
     future::poll_fn,
@@ -17,12 +21,15 @@ use std::{
 };
 
 use onrush_invoke::box_future;
+use onrush_runtime::{CallPriority, Permit};
 use onrush_system::thread_cpu_time;
 use tokio::{
     runtime::Handle,
-    task::{AbortHandle, JoinHandle, yield_now},
+    task::{AbortHandle, JoinHandle},
     time::Instant,
 };
+
+use crate::run_queue::{is_backlogged, is_batch_over, yield_to_others};
 
 /// The average before the first call.
 const UNKNOWN: u64 = u64::MAX;
@@ -50,15 +57,51 @@ pub(crate) struct OffloadPolicy {
     average: AtomicU64,
     /// The total of all calls that were not quick, in nanoseconds.
     long_total: AtomicU64,
+    /// The compute time of all calls since it was last taken, in nanoseconds.
+    unreported: AtomicU64,
+}
+
+/// Where a call computes, once its turn has come.
+pub(crate) struct CallTurn {
+    /// Whether it starts on the thread that has the request.
+    pub(crate) is_quick: bool,
+    pub(crate) priority: CallPriority,
 }
 
 impl OffloadPolicy {
     /// Versions whose calls compute for at most `quick_limit` on average are not offloaded.
     pub(crate) fn new(quick_limit: Duration) -> Self {
-        Self { quick_limit: as_nanos(quick_limit), average: AtomicU64::new(UNKNOWN), long_total: AtomicU64::new(0) }
+        Self {
+            quick_limit: as_nanos(quick_limit),
+            average: AtomicU64::new(UNKNOWN),
+            long_total: AtomicU64::new(0),
+            unreported: AtomicU64::new(0),
+        }
     }
 
-    /// Starts the work of a call, with `is_quick` from [`OffloadPolicy::is_quick`]. That of a quick function is
+    /// Waits for the turn of a call. It waits here and not on the guest threads, where calls that have their turn would
+    /// queue behind all that still wait.
+    pub(crate) async fn wait_for_turn(&self, permit: &mut dyn Permit) -> CallTurn {
+        let mut has_waited = false;
+        let priority = poll_fn(|cx| {
+            let turn = permit.poll_turn(cx);
+            has_waited |= turn.is_pending();
+            turn
+        })
+        .await;
+
+        // On this thread, a queue of quick calls would take the core from guests and programs, whose priority is lower.
+        let is_tiny = self.is_tiny();
+        let is_quick = self.is_quick() && (is_tiny || !has_waited || !permit.has_rivals());
+        // The queue adds too much to a tiny call, so those use it only on a thread that has no time to spare.
+        if is_quick && (!is_tiny || is_backlogged() || has_waited && is_batch_over()) {
+            yield_to_others().await;
+            permit.start_clock();
+        }
+        CallTurn { is_quick, priority }
+    }
+
+    /// Starts the work of a call, with `is_quick` from its [`CallTurn`]. That of a quick function is
     /// polled here first, which is mostly enough: a task with its wake-ups and timers costs as much as a tiny
     /// function. Returns `None` if the work is done.
     pub(crate) fn start_call<W: Future<Output = ()> + Send + 'static>(
@@ -90,7 +133,7 @@ impl OffloadPolicy {
     /// function. This delays the reply by the time that the others compute, so only tiny functions do it.
     pub(crate) async fn yield_if_tiny(&self) {
         if self.is_tiny() {
-            yield_now().await;
+            yield_to_others().await;
         }
     }
 
@@ -99,13 +142,23 @@ impl OffloadPolicy {
     }
 
     /// Whether calls start on the thread that has the request.
-    pub(crate) fn is_quick(&self) -> bool {
+    fn is_quick(&self) -> bool {
         self.quick_limit > 0 && self.average.load(Ordering::Relaxed) <= self.quick_limit
     }
 
     /// The total compute time of all calls that were not quick.
     pub(crate) fn long_compute_time(&self) -> Duration {
         Duration::from_nanos(self.long_total.load(Ordering::Relaxed))
+    }
+
+    /// The work of each call has a reference to the policy, beside that of the version.
+    pub(crate) fn running_calls(self: &Arc<Self>) -> usize {
+        Arc::strong_count(self) - 1
+    }
+
+    /// The compute time of all calls since the last time.
+    pub(crate) fn take_compute_time(&self) -> Duration {
+        Duration::from_nanos(self.unreported.swap(0, Ordering::Relaxed))
     }
 
     /// Records the compute time of a call. Of two calls that end at the same moment, one may be lost, which does no
@@ -202,6 +255,7 @@ impl<F: Future<Output = ()>> Future for MeasuredWork<F> {
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         let this = self.project();
         let (polled, nanos) = this.clock.measure(|| this.work.poll(cx));
+        this.policy.unreported.fetch_add(nanos, Ordering::Relaxed);
         *this.total = this.total.saturating_add(nanos);
         *this.longest_poll = nanos.max(*this.longest_poll);
         ready!(polled);
@@ -259,7 +313,7 @@ mod tests {
 
     use parking_lot::Mutex;
     use proptest::prelude::*;
-    use tokio::sync::oneshot;
+    use tokio::{sync::oneshot, task::yield_now};
 
     use super::*;
 
@@ -308,6 +362,56 @@ mod tests {
             policy.record_call(polls * each, each);
             assert_eq!(policy.is_quick(), expected, "{polls} polls of {each} ns");
         }
+    }
+
+    /// Waits in the queue for one poll if `is_queued`, and counts how often its clock is started after a yield.
+    #[derive(Default)]
+    struct TurnPermit {
+        is_queued: bool,
+        has_rivals: bool,
+        yields: u32,
+    }
+
+    impl Permit for TurnPermit {
+        fn poll_turn(&mut self, cx: &mut Context<'_>) -> Poll<CallPriority> {
+            cx.waker().wake_by_ref();
+            if std::mem::take(&mut self.is_queued) { Poll::Pending } else { Poll::Ready(CallPriority::Normal) }
+        }
+
+        fn poll_compute(&mut self, _: &mut Context<'_>) -> Poll<Result<(), onrush_invoke::InvokeError>> {
+            Poll::Ready(Ok(()))
+        }
+
+        fn pause(&mut self) {}
+
+        fn start_clock(&mut self) {
+            self.yields += 1;
+        }
+
+        fn has_rivals(&self) -> bool {
+            self.has_rivals
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn quick_calls_show_their_backlog_by_yielding_with_their_slot() {
+        let turn = async |nanos, is_queued, has_rivals| {
+            let policy = OffloadPolicy::new(Duration::from_nanos(QUICK_LIMIT));
+            policy.record_call(nanos, nanos);
+            let mut permit = TurnPermit { is_queued, has_rivals, yields: 0 };
+            (policy.wait_for_turn(&mut permit).await.is_quick, permit.yields)
+        };
+        assert_eq!(turn(300_000, false, true).await, (true, 1));
+        assert_eq!(turn(300_000, true, false).await, (true, 1));
+        assert_eq!(turn(300_000, true, true).await, (false, 0), "it shares the guest threads with its rivals");
+        assert_eq!(turn(900_000, false, false).await, (false, 0));
+
+        assert_eq!(turn(20_000, false, true).await, (true, 0), "the thread has time to spare");
+        assert_eq!(turn(20_000, true, true).await, (true, 0), "the batch goes on");
+        tokio::time::advance(Duration::from_millis(2)).await;
+        assert_eq!(turn(20_000, true, true).await, (true, 1), "the batch is over");
+        tokio::join!(biased; yield_to_others(), tokio::time::advance(Duration::from_millis(50)));
+        assert_eq!(turn(20_000, false, true).await, (true, 1), "the thread is backlogged");
     }
 
     /// A runtime with a single thread for guests.

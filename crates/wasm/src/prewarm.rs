@@ -91,7 +91,7 @@ impl WasmVersion {
         // One poll is enough, because quick functions do not wait as they start. An error is ignored here: the next
         // call fails in the same way and reports it.
         let instantiated =
-            pin!(self.linked.instantiate(&self.template, None)).poll(&mut Context::from_waker(Waker::noop()));
+            pin!(self.current_guest().instantiate(&self.template, None)).poll(&mut Context::from_waker(Waker::noop()));
         if let Poll::Ready(Ok(instance)) = instantiated {
             self.keep_idle(instance);
         }

@@ -37,7 +37,7 @@ use crate::{
     idle_instances::{IdleInstances, VersionInstances},
     inspect::{self, EntryPoint},
     instance::LinkedGuest,
-    interpreter::MappedSnapshot,
+    interpreter::{HeapReserve, MappedSnapshot},
     interrupt::Interrupter,
     limits::LinearMemoryBudget,
     missing_import::explain_missing_import,
@@ -185,6 +185,11 @@ impl WasmRuntime {
         self.memory_budget.used()
     }
 
+    /// How often guests have grown their memory, which takes a system call each time.
+    pub fn memory_growths(&self) -> u64 {
+        self.memory_budget.growths.load(std::sync::atomic::Ordering::Relaxed)
+    }
+
     /// The number of calls that ran on code without epoch checks.
     pub fn optimized_calls(&self) -> u64 {
         self.tiering.as_ref().map_or(0, |tiering| tiering.interrupter.call_count())
@@ -241,7 +246,12 @@ impl WasmRuntime {
         concurrency
     }
 
-    pub(crate) fn new_version(&self, artifact: &Artifact, linked: Arc<LinkedGuest>) -> Arc<WasmVersion> {
+    pub(crate) fn new_version(
+        &self,
+        artifact: &Artifact,
+        linked: Arc<LinkedGuest>,
+        heap_reserve: Option<Arc<HeapReserve>>,
+    ) -> Arc<WasmVersion> {
         let limits = &artifact.spec.limits;
         // A CGI program ends with its call.
         let reuse = if matches!(*linked, LinkedGuest::Program(_)) { 0 } else { limits.reuse };
@@ -261,6 +271,8 @@ impl WasmRuntime {
         Arc::new_cyclic(|this| WasmVersion {
             this: this.clone(),
             linked,
+            heap_reserve,
+            instance_bytes: Default::default(),
             template,
             guest_handles: self.guest_handles.clone(),
             concurrency: self.function_concurrency(&artifact.function),
@@ -291,7 +303,7 @@ impl Runtime for WasmRuntime {
 
     async fn prepare(&self, artifact: Artifact) -> Result<Arc<dyn Prepared>, PrepareError> {
         let linked = self.load_shared(artifact.digest, self.load(&artifact)).await?;
-        Ok(self.new_version(&artifact, linked))
+        Ok(self.new_version(&artifact, linked, None))
     }
 
     fn use_peers(&self, peers: Arc<dyn CodePeers>) {

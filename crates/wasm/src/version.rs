@@ -3,13 +3,16 @@
 use std::{
     future::poll_fn,
     pin::pin,
-    sync::{Arc, Weak},
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
 use async_trait::async_trait;
 use onrush_invoke::{Body, Deadline, Invocation, InvokeError, Reached};
-use onrush_runtime::{CallPriority, Permit, Prepared};
+use onrush_runtime::{Permit, Prepared, Usage};
 use onrush_types::{Code, InvocationId, LogStream};
 use tokio::{
     sync::{Semaphore, SemaphorePermit, oneshot},
@@ -25,8 +28,9 @@ use crate::{
     host::StoreTemplate,
     idle_instances::{IdleInstances, VersionInstances},
     instance::{GuestInstance, LinkedGuest, ReplySlot},
+    interpreter::HeapReserve,
     interrupt::{InterruptibleCall, InterruptibleGuest, SharedPermit},
-    offload::OffloadPolicy,
+    offload::{CallTurn, OffloadPolicy},
     prewarm::CallInterval,
     streamed_reply::{AbortOnDrop, ReplyState, StreamedBody},
     tiering::{OptimizedCode, TierState, TierUp},
@@ -37,6 +41,10 @@ use crate::{
 pub(crate) struct WasmVersion {
     pub(crate) this: Weak<Self>,
     pub(crate) linked: Arc<LinkedGuest>,
+    /// Set for snapshots.
+    pub(crate) heap_reserve: Option<Arc<HeapReserve>>,
+    /// The linear memory of the instance that last finished a call.
+    pub(crate) instance_bytes: AtomicU64,
     pub(crate) template: StoreTemplate,
     pub(crate) guest_handles: GuestHandles,
     /// Limits the function's instances, so that no function uses the whole pool. Shared by all its versions.
@@ -82,19 +90,14 @@ struct GuestCall {
 #[async_trait]
 impl Prepared for WasmVersion {
     async fn call(&self, call: Invocation, mut permit: Box<dyn Permit>) -> Result<http::Response<Body>, InvokeError> {
-        let arrived = Instant::now();
-        if call.deadline.instant() <= arrived {
+        if call.deadline.instant() <= Instant::now() {
             return Err(InvokeError::deadline(Reached::NotSent, "the call's deadline passed before it could start"));
         }
         let version = self.this.upgrade().ok_or_else(|| InvokeError::refused(Code::Internal, "the version is gone"))?;
-        let is_quick = self.offload.is_quick();
-        // A call waits for its turn here and not on the guest threads, where calls that have their turn would queue
-        // behind all that still wait.
-        let priority = if is_quick { CallPriority::Normal } else { poll_fn(|cx| permit.poll_turn(cx)).await };
+        let CallTurn { is_quick, priority } = self.offload.wait_for_turn(&mut *permit).await;
         let optimized = if is_quick { None } else { self.optimized_code() };
         let (caller, reply_receiver) = oneshot::channel();
-        // A quick call has not waited since it arrived.
-        let state = ReplyState::new(if is_quick { arrived } else { Instant::now() });
+        let state = ReplyState::new(Instant::now());
         let driver = self.new_driver(&call, caller, state.clone());
         let is_yielding = !is_quick && call.is_background();
         let yield_interval = if is_yielding { self.template.config.async_yield } else { Duration::ZERO };
@@ -131,6 +134,12 @@ impl Prepared for WasmVersion {
 
     fn capacity(&self) -> usize {
         self.template.config.function_capacity()
+    }
+
+    fn take_usage(&self) -> Usage {
+        let instances = self.offload.running_calls() + self.instances.idle_count();
+        let memory_bytes = self.instance_bytes.load(Relaxed) * instances as u64;
+        Usage { computing: self.offload.take_compute_time(), memory_bytes, processes: None }
     }
 }
 
@@ -178,6 +187,7 @@ impl WasmVersion {
             DriveEnd::TimedOut(reason) => Some(GuestFailure::Deadline(reason)),
         };
         self.report_outcome(id, driver, failure.clone());
+        instance.iter().for_each(|instance| self.record_memory(instance));
         if let Some(instance) = instance
             && failure.is_none()
             && let Some(finished) = self.keep_if_reusable(instance)
@@ -188,6 +198,22 @@ impl WasmVersion {
         // In this order, because the next call with a permit needs the concurrency permit at once.
         drop(concurrency_permit);
         drop(permit);
+    }
+
+    /// What new instances are made from.
+    pub(crate) fn current_guest(&self) -> &LinkedGuest {
+        self.heap_reserve.as_ref().and_then(|reserve| reserve.enlarged()).unwrap_or(&self.linked)
+    }
+
+    fn record_memory(&self, instance: &GuestInstance) {
+        let limits = instance.store.data().limits();
+        // Not written otherwise, so that cores do not contend for the cache line.
+        if self.instance_bytes.load(Relaxed) != limits.used_memory() {
+            self.instance_bytes.store(limits.used_memory(), Relaxed);
+        }
+        if let Some(reserve) = self.heap_reserve.as_ref().filter(|_| self.reuse <= 1) {
+            reserve.record_growth(limits.grown_memory(), &self.guest_handles.normal);
+        }
     }
 
     /// The optimized code for the next call, if there is any. Starts its compilation when that pays off.
@@ -274,7 +300,7 @@ impl WasmVersion {
             }
         }
         loop {
-            match self.linked.instantiate(&self.template, cgi_call).await {
+            match self.current_guest().instantiate(&self.template, cgi_call).await {
                 Err(error) if self.evict_for(&error) => {}
                 result => return result,
             }

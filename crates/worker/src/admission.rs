@@ -65,8 +65,8 @@ pub(crate) struct AdmissionController {
     nested_permits: NestedPermits,
     /// Calls that wait until their version is prepared.
     reserved: AtomicUsize,
-    /// Running calls that wait for an instance.
-    pub(crate) awaiting_instance: AtomicUsize,
+    /// Running calls without a slot that wait for an instance, or for which a process computes.
+    pub(crate) needing_core: AtomicUsize,
     /// Asynchronous calls in flight.
     pub(crate) background_calls: AtomicUsize,
     /// Compute time of the queued calls in nanoseconds, copied from the queue so that it can be read without the lock.
@@ -91,7 +91,7 @@ impl AdmissionController {
             counts: CallCounts::default(),
             nested_permits: NestedPermits::new(config.nested_running),
             reserved: AtomicUsize::new(0),
-            awaiting_instance: AtomicUsize::new(0),
+            needing_core: AtomicUsize::new(0),
             background_calls: AtomicUsize::new(0),
             backlog: AtomicU64::new(0),
             is_draining: AtomicBool::new(false),
@@ -262,6 +262,20 @@ impl AdmissionController {
             self.start_waiting_calls(queue, function, now);
         }
         self.notify_if_idle_at(current);
+    }
+
+    /// Starts the waiting calls that a higher concurrency cap allows. Otherwise only a new call brings the cap.
+    pub(crate) fn raise_cap(&self, function: &FunctionState, cap: usize) {
+        let cap = cap.min(self.limits.function_permits);
+        if cap > function.concurrency_cap() {
+            function.set_concurrency_cap(cap);
+            self.reuse_capacity(self.counts.snapshot(), function, 0, Instant::now());
+        }
+    }
+
+    /// Whether calls of other functions hold permits.
+    pub(crate) fn has_rivals_of(&self, function: &FunctionState) -> bool {
+        self.counts.snapshot().running() > function.running.get()
     }
 
     /// The bounds of every function's adaptive limit.

@@ -11,7 +11,7 @@ use std::{
 
 use onrush_types::{FunctionName, Label};
 
-use crate::{adaptive_limit::AdaptiveLimit, moving_average::MovingAverage};
+use crate::{adaptive_limit::AdaptiveLimit, call_ages::CallAges, moving_average::MovingAverage};
 
 /// Under contention, asynchronous calls get a twentieth of what the synchronous calls of a namespace get.
 const BACKGROUND_WEIGHT: i64 = 20;
@@ -38,6 +38,7 @@ pub(crate) struct FunctionState {
     pub(crate) slice_time: MovingAverage,
     /// How long a call holds its permit.
     pub(crate) residence_time: MovingAverage,
+    pub(crate) ages: CallAges,
 }
 
 /// The synchronous or the asynchronous calls of one namespace.
@@ -142,6 +143,7 @@ impl FunctionState {
             compute_time: MovingAverage::default(),
             slice_time: MovingAverage::default(),
             residence_time: MovingAverage::default(),
+            ages: CallAges::default(),
         })
     }
 

@@ -30,11 +30,13 @@ mod secrets;
 mod version_cache; // prepared versions
 mod version_fallback; // what runs a call while its version is being prepared
 
+mod call_ages; // when the running calls of a function started
 mod config;
-mod load_meter; // what each function uses, for autoscalers
+mod load_meter; // the node's load, and what each function uses
 mod logs; // what functions print
 mod memory_pressure;
 mod metrics;
+mod process_clock; // how much the node's own process computes
 mod reply_length; // holds replies to their content-length
 
 pub use self::{

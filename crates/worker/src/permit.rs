@@ -32,7 +32,9 @@ pub(crate) struct CallPermit {
     /// The client allowed so little time that a timeout says nothing about what the function waits for.
     has_short_deadline: bool,
     compute_time: Duration,
-    is_awaiting_instance: bool,
+    needs_core: bool,
+    /// Whether its function's [`CallAges`](crate::call_ages::CallAges) have it.
+    is_listed: bool,
     /// Set for a nested call that has started beyond the limits.
     nested_permit: Option<OwnedSemaphorePermit>,
 }
@@ -87,7 +89,8 @@ impl CallPermit {
             deadline: (!request.is_streaming).then_some(request.deadline),
             has_short_deadline: time_left < request.timeout / 2,
             compute_time: Duration::ZERO,
-            is_awaiting_instance: false,
+            needs_core: false,
+            is_listed: false,
             nested_permit: None,
         }
     }
@@ -211,15 +214,28 @@ impl Permit for CallPermit {
             let now = Instant::now();
             let uncharged = self.end_slice(began, charged, now);
             self.state = PermitState::Paused;
+            if !std::mem::replace(&mut self.is_listed, true) {
+                self.function.ages.add(self.since);
+            }
             self.admission.pause(&self.function, uncharged, now);
         }
     }
 
-    fn set_awaiting_instance(&mut self, is_awaiting: bool) {
-        let awaiting = &self.admission.awaiting_instance;
-        match (std::mem::replace(&mut self.is_awaiting_instance, is_awaiting), is_awaiting) {
-            (false, true) => drop(awaiting.fetch_add(1, Ordering::Relaxed)),
-            (true, false) => drop(awaiting.fetch_sub(1, Ordering::Relaxed)),
+    fn start_clock(&mut self) {
+        if let PermitState::Computing { began, .. } = &mut self.state {
+            *began = Instant::now();
+        }
+    }
+
+    fn has_rivals(&self) -> bool {
+        self.admission.has_rivals_of(&self.function)
+    }
+
+    fn set_needs_core(&mut self, needs_core: bool) {
+        let calls = &self.admission.needing_core;
+        match (std::mem::replace(&mut self.needs_core, needs_core), needs_core) {
+            (false, true) => drop(calls.fetch_add(1, Ordering::Relaxed)),
+            (true, false) => drop(calls.fetch_sub(1, Ordering::Relaxed)),
             (false, false) | (true, true) => {}
         }
     }
@@ -228,7 +244,10 @@ impl Permit for CallPermit {
 /// Returns what the call holds, wherever it was cancelled (P8).
 impl Drop for CallPermit {
     fn drop(&mut self) {
-        self.set_awaiting_instance(false);
+        self.set_needs_core(false);
+        if self.is_listed {
+            self.function.ages.remove(self.since);
+        }
         if self.function.namespace.is_background() {
             self.admission.background_calls.fetch_sub(1, Ordering::Relaxed);
         }

@@ -9,7 +9,7 @@ use std::{
 };
 
 use onrush_catalog::{ArtifactStore, Catalog, Function, FunctionVersion};
-use onrush_runtime::Runtime;
+use onrush_runtime::{Runtime, Usage};
 use onrush_stats::StartFailure;
 use onrush_types::{FunctionName, Revision, VersionNumber};
 use parking_lot::RwLock;
@@ -60,6 +60,27 @@ pub(crate) struct VersionCache {
     /// The catalog's revision when this node started.
     initial_revision: Revision,
     evicted: EvictedVersions,
+}
+
+impl FunctionVersions {
+    fn newest_called(&self) -> Option<Arc<CachedVersion>> {
+        let called = self.versions.iter().filter(|version| version.function_state.get().is_some());
+        called.max_by_key(|version| version.definition.number).cloned()
+    }
+
+    fn take_usage(&self) -> Usage {
+        let mut sum = Usage::default();
+        for usage in self.versions.iter().filter_map(|version| Some(version.prepared()?.take_usage())) {
+            sum.computing += usage.computing;
+            sum.memory_bytes += usage.memory_bytes;
+            if let Some(processes) = usage.processes {
+                let total = sum.processes.get_or_insert_default();
+                total.runnable += processes.runnable;
+                total.call_cost = total.call_cost.max(processes.call_cost);
+            }
+        }
+        sum
+    }
 }
 
 impl VersionCache {
@@ -148,11 +169,13 @@ impl VersionCache {
 
     /// For each function, the newest version that has had a call.
     pub(crate) fn called_versions(&self) -> Vec<Arc<CachedVersion>> {
-        let newest_called = |function: &FunctionVersions| {
-            let called = function.versions.iter().filter(|version| version.function_state.get().is_some());
-            called.max_by_key(|version| version.definition.number).cloned()
-        };
-        self.table.read().values().filter_map(newest_called).collect()
+        self.table.read().values().filter_map(FunctionVersions::newest_called).collect()
+    }
+
+    /// What all versions of each function have used since the last time, and its newest version that was called.
+    pub(crate) fn take_usage(&self) -> Vec<(FunctionName, Usage, Option<Arc<CachedVersion>>)> {
+        let table = self.table.read();
+        table.iter().map(|(name, function)| (name.clone(), function.take_usage(), function.newest_called())).collect()
     }
 
     /// The failures of the most recently deployed versions.

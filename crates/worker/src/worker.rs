@@ -145,7 +145,12 @@ impl Worker {
         self.admission.load()
     }
 
-    /// The slots and permits that each function has used in the last seconds.
+    /// How full the node's cores were in the last seconds, from 0 to 1.
+    pub fn current_load(&self) -> f64 {
+        self.load_meter.current_load()
+    }
+
+    /// The load, and the cores and permits that each function has used, as means for autoscalers.
     pub fn recent_load(&self) -> WorkerLoad {
         self.load_meter.report()
     }
@@ -294,13 +299,11 @@ impl Worker {
         prepared: &Arc<dyn Prepared>,
         buffered_bytes: Option<usize>,
     ) -> AdmissionRequest<'a> {
-        let has_cap = version.concurrency_cap().is_some();
-        let cap_share = if has_cap { self.serving_nodes.share_of(version) } else { usize::MAX };
         let limits = &version.definition.spec.limits;
         let function = version.function_state.get_or_init(|| self.admission.function(&call.target.function));
         AdmissionRequest {
             function: if call.is_background() { function.background() } else { function },
-            concurrency_cap: cap_share.min(prepared.capacity()),
+            concurrency_cap: self.concurrency_cap(version, prepared),
             body_bytes: buffered_bytes.unwrap_or(0),
             has_body: buffered_bytes != Some(0),
             deadline: call.deadline.instant(),
@@ -308,6 +311,13 @@ impl Worker {
             is_streaming: limits.streaming,
             attempt: call.attempt,
         }
+    }
+
+    /// How many calls of a version may run on this node.
+    fn concurrency_cap(&self, version: &CachedVersion, prepared: &Arc<dyn Prepared>) -> usize {
+        let has_cap = version.concurrency_cap().is_some();
+        let cap_share = if has_cap { self.serving_nodes.share_of(version) } else { usize::MAX };
+        cap_share.min(prepared.capacity())
     }
 
     /// The requested version, if this node's catalog is recent enough and contains it.

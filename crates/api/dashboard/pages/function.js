@@ -6,6 +6,7 @@ import { dayChart, readDay, tiles } from "../chart.js";
 import { h } from "../dom.js";
 import { bytes, fullName, parseName, shortName, time } from "../format.js";
 import { numbersOfFunction } from "../live.js";
+import { usageCard } from "../usage.js";
 import { deployVersion, specOf } from "../versions.js";
 import { badge, buttonLink, card, facts, field, heading, hint, loaded, table, textInput } from "../widgets.js";
 import { appCard, origin, readApp } from "./apps.js";
@@ -39,6 +40,7 @@ export function functionPage({ argument, signal }) {
       loaded(signal, () => readDay(signal, name), dayChart, 15_000),
     ),
     tiles((stats) => numbersOfFunction(name, stats)),
+    usageCard(name),
     channelCard(name),
     loaded(signal, describe, ([described, app]) => [
       described.start_failures && card("Nodes that cannot start it", startFailures(described.start_failures)),

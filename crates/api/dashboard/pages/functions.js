@@ -5,6 +5,7 @@ import { dayColumns, readDay } from "../chart.js";
 import { fill, h } from "../dom.js";
 import { fullName, time } from "../format.js";
 import { failingNames, liveBlock, numbersOfFunction } from "../live.js";
+import { usageColumns } from "../usage.js";
 import {
   badge,
   below,
@@ -94,6 +95,7 @@ const functionTable = (rows, failing, day) =>
       },
       ...dayColumns(day, fullName),
       ...numberColumns((/** @type {Named} */ row) => numbersOfFunction(fullName(row))),
+      ...usageColumns(fullName),
     ],
     "No function has such a name.",
     "numbers",

@@ -8,7 +8,7 @@ use std::{
 
 use futures::{Stream, stream};
 use onrush_catalog::Function;
-use onrush_stats::{CallActivity, DrainEstimate, NodeReport, ReportSource, wanted_workers};
+use onrush_stats::{CallActivity, DrainEstimate, FunctionUsage, NodeReport, ReportSource, wanted_workers};
 use onrush_types::{FunctionName, NodeId, RuntimeKind};
 use tokio::{
     sync::{Mutex, OwnedSemaphorePermit},
@@ -202,6 +202,15 @@ impl StatsReader {
             }
         }
         let active = functions.len();
+        let mut usages = BTreeMap::<&FunctionName, FunctionUsage>::new();
+        let loads = reports.values().flat_map(|report| &report.worker).flat_map(|worker| &worker.functions);
+        for load in loads.filter(|load| self.access.includes(&load.name.namespace)) {
+            usages.entry(&load.name).or_default().add(&load.usage);
+            // Calls are counted when they end, and none may have yet.
+            if load.usage.running > 0 {
+                functions.entry(&load.name).or_default();
+            }
+        }
         let listed = if self.selected.is_empty() {
             busiest_functions(functions)
         } else {
@@ -216,6 +225,7 @@ impl StatsReader {
             name: name.to_string(),
             calls: (&activity).into(),
             last_error_ms: activity.last_error_ms,
+            usage: usages.get(name).copied().unwrap_or_default().into(),
         });
         (views.collect(), omitted)
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use onrush_stats::{CallActivity, NodeReport};
+use onrush_stats::{CallActivity, FunctionUsage, NodeReport};
 use onrush_types::FunctionName;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -97,7 +97,7 @@ pub struct NodeStatsView {
     pub leader: bool,
     /// The version of its onrush build.
     pub version: String,
-    /// Busy slots in relation to all of them: more than 1 if calls wait.
+    /// From 0 to 1: how much of the cores that the node may use its work takes or waits for, whatever that work is.
     pub load: Option<f64>,
     /// The numbers.
     #[serde(flatten)]
@@ -115,6 +115,34 @@ pub struct FunctionStatsView {
     pub calls: CallNumbers,
     /// When a call last failed, in milliseconds since the epoch.
     pub last_error_ms: Option<u64>,
+    /// What it uses now, on all nodes.
+    #[serde(default)]
+    pub usage: FunctionUsageView,
+}
+
+/// What a function uses.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[schema(as = FunctionUsage)]
+pub struct FunctionUsageView {
+    /// Seconds of processor time per second.
+    pub cores: f64,
+    /// The resident memory of its processes, or the linear memory of its instances.
+    pub memory_bytes: u64,
+    /// Calls that are running.
+    pub running_calls: u64,
+    /// How long the oldest of them has run, in milliseconds.
+    pub oldest_call_ms: u64,
+}
+
+impl From<FunctionUsage> for FunctionUsageView {
+    fn from(usage: FunctionUsage) -> Self {
+        Self {
+            cores: round(usage.cores),
+            memory_bytes: usage.memory_bytes,
+            running_calls: usage.running,
+            oldest_call_ms: u64::try_from(usage.oldest_call.as_millis()).unwrap_or(u64::MAX),
+        }
+    }
 }
 
 /// Rates over the last seconds, and latencies of the last minute. Unknown numbers are `null`.
@@ -126,6 +154,8 @@ pub struct CallNumbers {
     pub errors_per_s: Option<f64>,
     /// Calls per second that were refused before the function ran.
     pub refusals_per_s: Option<f64>,
+    /// Those of them that were refused for lack of capacity, not by a filter such as `rate-limit`; over ten seconds.
+    pub unserved_per_s: Option<f64>,
     /// The median latency in milliseconds.
     pub p50_ms: Option<f64>,
     /// The latency in milliseconds that 99 % of the calls do not exceed.
@@ -138,6 +168,7 @@ impl From<&CallActivity> for CallNumbers {
             calls_per_s: Some(round(activity.calls_per_s)),
             errors_per_s: Some(round(activity.errors_per_s)),
             refusals_per_s: Some(round(activity.refusals_per_s)),
+            unserved_per_s: Some(round(activity.unserved_per_s)),
             p50_ms: activity.durations.quantile_ms(0.5).map(round),
             p99_ms: activity.durations.quantile_ms(0.99).map(round),
         }

@@ -46,7 +46,7 @@ pub(super) async fn find_file(
     }
 
     // Files are written in a row, like stored replies, which saves a seventh of a small one under load.
-    tokio::task::yield_now().await;
+    gateway.ready_replies.yield_in_turn().await;
     Ok(Some(Reply { response, node: Arc::clone(assets.node()), load: LoadReport::default() }))
 }
 

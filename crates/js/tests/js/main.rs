@@ -4,6 +4,7 @@
 mod calls; // requests, responses and failures
 mod deferral; // modules that each call evaluates
 mod fixture;
+mod heap_reserve; // the memory of busy functions
 mod library; // runs the tests in `tests/library`
 mod modules; // the order of modules, and links between their formats
 mod outgoing; // `fetch` to a real server

@@ -12,12 +12,14 @@ use http::{
 };
 use http_body::Frame;
 use http_body_util::BodyExt as _;
-use hyper::{body::Incoming, upgrade::Upgraded};
+use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
 use onrush_invoke::{Body, BodyError, GuardedBody, InvokeError};
 use onrush_types::Code;
 use tokio::io::{AsyncWriteExt as _, ReadHalf, WriteHalf};
 use tokio_util::task::AbortOnDropHandle;
+
+use crate::http_client::ResponseBody;
 
 type UpgradedConnection = TokioIo<Upgraded>;
 
@@ -34,7 +36,7 @@ pub(super) fn to_upgrade_request(request: Request<Body>, protocol: HeaderValue) 
 
 /// Connects the client with the server, until the server closes the connection or the response is dropped.
 pub(super) async fn connect<G: Send + 'static>(
-    mut response: Response<Incoming>,
+    mut response: Response<ResponseBody>,
     from_client: Body,
     guard: G,
 ) -> Result<Response<Body>, InvokeError> {

@@ -5,10 +5,11 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 use onrush_types::Backoff;
 use tokio::{sync::oneshot, time::Instant};
 
-use super::pacing::StartPacing;
+use super::{compute_demand::ComputeDemand, pacing::StartPacing};
 use crate::{
     instance::{ProcessInstance, ProcessTemplate},
     start_clock::StartCost,
+    usage_meter::SampledUsage,
 };
 
 pub(super) trait PooledProcess {
@@ -52,6 +53,7 @@ pub(super) struct PoolState<P, W> {
     /// Synchronous calls, then asynchronous ones.
     waiting: VecDeque<QueuedCall<W>>,
     pacing: StartPacing,
+    pub(super) demand: ComputeDemand,
     failures: StartFailures,
     /// Number of processes that are kept although they are idle.
     warm: usize,
@@ -80,6 +82,7 @@ struct PoolLimits {
     /// Processes that start at the same time.
     starts: usize,
     cores: usize,
+    call_timeout: Duration,
     idle_timeout: Duration,
     may_freeze: bool,
     backoff: Backoff,
@@ -93,6 +96,7 @@ impl PoolLimits {
             processes: config.instances.max(1),
             starts: config.starts.max(1),
             cores: std::thread::available_parallelism().map_or(1, usize::from),
+            call_timeout: template.spec.limits.timeout,
             idle_timeout: config.idle_timeout,
             may_freeze: config.freeze && template.spec.process.freeze,
             backoff: Backoff { initial: config.start_backoff, max: config.start_backoff_max },
@@ -104,6 +108,10 @@ struct PoolMember<P> {
     process: Arc<P>,
     calls: usize,
     idle_since: Instant,
+    /// How long it had calls since the last sample, until `busy_since`.
+    busy_time: Duration,
+    /// `None` without calls.
+    busy_since: Option<Instant>,
     is_reusable: bool,
     is_frozen: bool,
 }
@@ -115,10 +123,16 @@ impl<P: PooledProcess> PoolMember<P> {
 
     fn add_call(&mut self) -> Arc<P> {
         self.calls += 1;
+        self.busy_since.get_or_insert_with(Instant::now);
         if std::mem::take(&mut self.is_frozen) {
             self.process.set_frozen(false);
         }
         Arc::clone(&self.process)
+    }
+
+    fn update_busy_time(&mut self, now: Instant) {
+        let since = std::mem::replace(&mut self.busy_since, (self.calls > 0).then_some(now));
+        self.busy_time += since.map_or(Duration::ZERO, |since| now.saturating_duration_since(since));
     }
 
     /// Whether the process has had no calls for at least this time.
@@ -165,6 +179,7 @@ impl<P, W> PoolState<P, W> {
             starting: 0,
             waiting: VecDeque::new(),
             pacing: StartPacing::default(),
+            demand: ComputeDemand::default(),
             failures: StartFailures::default(),
             warm: 0,
             is_closed: false,
@@ -172,8 +187,22 @@ impl<P, W> PoolState<P, W> {
     }
 
     /// Maximum number of concurrent calls in all processes together.
-    pub(super) const fn capacity(&self) -> usize {
-        self.limits.processes.saturating_mul(self.limits.calls)
+    pub(super) fn capacity(&self) -> usize {
+        self.max_processes().saturating_mul(self.max_calls())
+    }
+
+    fn max_processes(&self) -> usize {
+        self.limits.processes.min(self.demand.max_processes(self.limits.cores))
+    }
+
+    /// For each process.
+    fn max_calls(&self) -> usize {
+        self.limits.calls.min(self.demand.max_calls(self.limits.call_timeout))
+    }
+
+    /// See [`ComputeDemand::record_sample`].
+    pub(super) fn record_sample(&mut self, processes: &[(Duration, SampledUsage)]) {
+        self.demand.record_sample(processes, self.limits.cores);
     }
 
     /// Adds a process that has started.
@@ -183,7 +212,15 @@ impl<P, W> PoolState<P, W> {
         self.pacing.record_start(cost);
         if !self.is_closed {
             let idle_since = Instant::now();
-            self.members.push(PoolMember { process, calls: 0, idle_since, is_reusable: true, is_frozen: false });
+            self.members.push(PoolMember {
+                process,
+                calls: 0,
+                idle_since,
+                busy_time: Duration::ZERO,
+                busy_since: None,
+                is_reusable: true,
+                is_frozen: false,
+            });
         }
     }
 
@@ -223,7 +260,7 @@ impl<P: PooledProcess, W: WaitingCall> PoolState<P, W> {
     /// idle and can be evicted.
     pub(super) fn acquire(&mut self) -> Option<Arc<P>> {
         self.remove_ended();
-        let max_calls = self.limits.calls;
+        let max_calls = self.max_calls();
         let free = self.members.iter_mut().filter(|member| member.is_usable() && member.calls < max_calls);
         free.min_by_key(|member| member.calls).map(PoolMember::add_call)
     }
@@ -257,12 +294,22 @@ impl<P: PooledProcess, W: WaitingCall> PoolState<P, W> {
         self.pacing.record_finished_call();
         member.calls -= 1;
         member.idle_since = now;
+        member.update_busy_time(now);
         member.is_reusable &= is_reusable && !process.has_ended();
         let was_last = !member.is_reusable && member.calls == 0;
         if was_last {
             self.members.remove(position);
         }
         was_last
+    }
+
+    /// The processes that are not frozen, with the time for which each had calls since the last sample.
+    pub(super) fn take_busy_times(&mut self, now: Instant) -> Vec<(Duration, Arc<P>)> {
+        let take = |member: &mut PoolMember<P>| {
+            member.update_busy_time(now);
+            (std::mem::take(&mut member.busy_time), Arc::clone(&member.process))
+        };
+        self.members.iter_mut().filter(|member| !member.is_frozen).map(take).collect()
     }
 
     /// How long calls are refused because starts have failed. None if a process is there or starting.
@@ -287,17 +334,18 @@ impl<P: PooledProcess, W: WaitingCall> PoolState<P, W> {
         if self.is_closed {
             return StartPlan::default();
         }
-        let PoolLimits { calls, processes, starts, cores, .. } = self.limits;
+        let PoolLimits { processes, starts, cores, .. } = self.limits;
         let usable = self.members.iter().filter(|member| member.is_usable()).count();
         let allowed =
             processes.saturating_sub(self.members.len()).min(starts).min(self.pacing.concurrent_starts(cores));
         let missing = |needed: usize| needed.min(allowed).saturating_sub(self.starting);
-        let for_calls = missing(self.waiting.len().div_ceil(calls));
+        let for_calls = missing(self.waiting.len().div_ceil(self.max_calls()));
+        let for_cores = missing(self.max_processes().saturating_sub(usable));
         let for_warm = missing(self.warm.saturating_sub(usable));
 
         let starts = match self.failures.backoff_left(now) {
             Some(_) => 0,
-            None if outlasts_start || usable == 0 => for_calls.max(for_warm),
+            None if outlasts_start || usable == 0 => for_calls.min(for_cores).max(for_warm),
             None => for_warm,
         };
         self.starting += starts;

@@ -1,7 +1,7 @@
 //! HTTP servers as functions. Most tests start this test program again as the server.
 
 use std::{
-    net::{IpAddr, Ipv4Addr},
+    net::{IpAddr, Ipv4Addr, SocketAddr},
     os::fd::AsFd as _,
     sync::Arc,
     time::Duration,
@@ -10,7 +10,7 @@ use std::{
 use axum::{
     Router,
     body::Body as Reply,
-    extract::Request,
+    extract::{ConnectInfo, Request},
     routing::{any, get},
 };
 use bytes::Bytes;
@@ -19,8 +19,12 @@ use http::StatusCode;
 use http_body_util::BodyExt as _;
 use onrush_invoke::{Body, BodyError, Reached};
 use onrush_process::Config;
+use onrush_system::thread_cpu_time;
 use onrush_types::{Code, FunctionSpec, Origin};
-use rustix::net::{Shutdown, shutdown};
+use rustix::{
+    net::{Shutdown, shutdown},
+    process::{Signal, getpid, kill_process},
+};
 
 use super::bench::{Bench, LONG, is_running, read_body, wait_until};
 
@@ -50,8 +54,16 @@ async fn program() {
         )
         .route("/sleep", get(async || std::future::pending::<()>().await))
         .route("/refuse", any(async || (StatusCode::UNAUTHORIZED, [("connection", "close")], "who are you?")))
+        .route("/peer", any(async |ConnectInfo(peer): ConnectInfo<SocketAddr>| peer.to_string()))
+        .route("/compute", get(async || compute(Duration::from_millis(200))))
+        .route("/hang", get(async || kill_process(getpid(), Signal::STOP).unwrap()))
         .route("/exit", get(async || -> String { std::process::exit(3) }));
-    axum::serve(listener, router).await.unwrap();
+    axum::serve(listener, router.into_make_service_with_connect_info::<SocketAddr>()).await.unwrap();
+}
+
+fn compute(time: Duration) {
+    let end = thread_cpu_time() + time;
+    while thread_cpu_time() < end {}
 }
 
 async fn start_server(config: Config, change_spec: impl FnOnce(&mut FunctionSpec)) -> Bench {
@@ -92,6 +104,53 @@ async fn a_server_that_stops_listening_fails_one_call_and_is_replaced() {
     assert_eq!((error.code, error.reached), (Code::FunctionFailed, Reached::NotSent));
     assert_ne!(bench.get_root().await.unwrap(), before);
     wait_until("the process to end", || !is_running(&before)).await;
+}
+
+#[tokio::test]
+async fn a_server_that_answers_nothing_after_a_missed_deadline_is_replaced() {
+    let timeout = Duration::from_secs(1);
+    let config = Config { stop_grace: Duration::from_millis(50), ..Config::default() };
+    let bench = start_server(config, |spec| spec.limits.timeout = timeout).await;
+    let before = bench.get_root().await.unwrap();
+    assert_eq!(bench.get("/hang", timeout).await.unwrap_err().code, Code::DeadlineExceeded);
+    wait_until("the process to end", || !is_running(&before)).await;
+    assert!(bench.log.contains("it is replaced"));
+    assert_ne!(bench.get_root().await.unwrap(), before);
+}
+
+#[tokio::test]
+async fn a_server_that_computes_is_measured_and_gets_fewer_calls() {
+    let bench = start_server(Config::default(), |spec| spec.limits.timeout = Duration::from_secs(3)).await;
+    let before = bench.prepared.capacity();
+    for _ in 0..5 {
+        bench.get("/compute", LONG).await.unwrap();
+    }
+    assert!(bench.prepared.capacity() < before / 8, "{}", bench.prepared.capacity());
+
+    let usage = bench.prepared.take_usage();
+    assert!(usage.computing >= Duration::from_millis(600) && usage.memory_bytes > 0, "{usage:?}");
+}
+
+#[tokio::test]
+async fn no_request_follows_one_with_a_body_on_its_connection() {
+    let bench = start_server(Config::default(), |_| ()).await;
+    let mut used = Vec::new();
+    for _ in 0..5 {
+        let upload = bench.send(http::Request::post("http://shop.example/peer"), Body::whole("unread"), LONG).await;
+        used.push(read_body(upload.unwrap()).await);
+        assert!(!used.contains(&Bytes::from(bench.get("/peer", LONG).await.unwrap())));
+    }
+}
+
+#[tokio::test]
+async fn requests_without_a_body_share_a_connection() {
+    let bench = start_server(Config::default(), |_| ()).await;
+    let mut peers = std::collections::HashSet::new();
+    for _ in 0..20 {
+        peers.insert(bench.get("/peer", LONG).await.unwrap());
+    }
+    // On a busy machine, one may have been idle for too long.
+    assert!(peers.len() < 5, "{peers:?}");
 }
 
 #[tokio::test]

@@ -1,5 +1,5 @@
 use super::*;
-use crate::{CallActivity, FunctionActivity, WorkerLoad};
+use crate::{CallActivity, FunctionActivity, FunctionUsage, WorkerLoad};
 
 fn name() -> FunctionName {
     FunctionName::new("default".parse().unwrap(), "f".parse().unwrap())
@@ -24,6 +24,7 @@ fn waiting(running: f64) -> FunctionLoad {
         concurrency: None,
         has_refusals: true,
         is_stalled: false,
+        usage: FunctionUsage::default(),
     }
 }
 
@@ -62,8 +63,10 @@ impl TestCluster {
     }
 }
 
-fn report(slots: u32, functions: Vec<FunctionLoad>) -> NodeReport {
-    NodeReport { worker: Some(WorkerLoad { slots, permits: 256, functions }), ..NodeReport::default() }
+fn report(cores: u32, functions: Vec<FunctionLoad>) -> NodeReport {
+    let cores = f64::from(cores);
+    let load = functions.iter().map(|function| function.computing).sum::<f64>() / cores;
+    NodeReport { worker: Some(WorkerLoad { cores, load, permits: 256, functions }), ..NodeReport::default() }
 }
 
 fn no_workers() -> TestCluster {
@@ -164,5 +167,18 @@ fn silent_workers_are_kept() {
     check([
         ("a silent lasting worker", no_workers().with_worker(false, None), 0),
         ("a silent ephemeral worker", one_lasting(computing(1.6)).with_worker(true, None), 1),
+    ]);
+}
+
+#[test]
+fn full_cores_want_a_worker_whatever_fills_them() {
+    let without_calls = |cores, load| {
+        let worker = Some(WorkerLoad { cores, load, permits: 256, functions: Vec::new() });
+        no_workers().with_worker(false, Some(NodeReport { worker, ..NodeReport::default() }))
+    };
+    check([
+        ("two full cores", without_calls(2.0, 1.0), 1),
+        ("a full tenth of a core", without_calls(0.1, 1.0), 1),
+        ("time to spare", without_calls(1.0, 0.7), 0),
     ]);
 }

@@ -25,7 +25,7 @@ use super::{
 /// The name under which a function's component imports the interpreter's code.
 pub(super) const CODE_IMPORT: &str = "onrush-interpreter";
 
-const REALLOC: &str = "cabi_realloc";
+pub(super) const REALLOC: &str = "cabi_realloc";
 const TABLE: &str = "table";
 const CODE_INSTANCE: &str = "code";
 

@@ -8,7 +8,10 @@ use wasmtime::{
     Instance, Linker, Memory, MemoryType, Module, Store, StoreContextMut, Trap, UpdateDeadline, WasmParams, WasmResults,
 };
 
-use super::split::{MEMORY_EXPORT, MEMORY_INSTANCE};
+use super::{
+    linking::REALLOC,
+    split::{MEMORY_EXPORT, MEMORY_INSTANCE},
+};
 use crate::{
     Config,
     limits::{InstanceLimits, LinearMemoryBudget, ReachedLimit},
@@ -65,6 +68,7 @@ pub(super) fn load_program(
     code: &Module,
     base_image: &MemoryImage,
     input: &[u8],
+    reserve: u64,
     limits: &SnapshotLimits,
 ) -> Result<ProgramSnapshot, PrepareError> {
     let mut hints = Vec::new();
@@ -75,6 +79,7 @@ pub(super) fn load_program(
         let hint: u32 = instance.call("load_program", (address, length))?;
         if hint == 0 {
             let output = instance.read_report();
+            instance.enlarge_heap(reserve)?;
             return Ok(ProgramSnapshot { image: instance.capture(base_image.start), warnings, output });
         }
         hints.push(hint);
@@ -110,6 +115,13 @@ impl<'a> OfflineInstance<'a> {
         let written = self.memory.write(&mut self.store, address as usize, input);
         written.map_err(|error| PrepareError::Failed(format!("bug: {error}")))?;
         Ok((address, length))
+    }
+
+    /// Allocates a block and shrinks it, which leaves its memory free.
+    fn enlarge_heap(&mut self, bytes: u64) -> Result<(), PrepareError> {
+        let Ok(bytes @ 1..) = u32::try_from(bytes) else { return Ok(()) };
+        let block: u32 = self.call(REALLOC, (0_u32, 0_u32, 1_u32, bytes))?;
+        self.call::<_, u32>(REALLOC, (block, bytes, 1_u32, 1_u32)).map(drop)
     }
 
     fn call<P: WasmParams, R: WasmResults>(&mut self, name: &str, arguments: P) -> Result<R, PrepareError> {

@@ -88,6 +88,17 @@ async fn a_failed_compiler_process_is_explained() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_compiler_gives_way_only_while_calls_are_busy() {
+    let (fixture, _folder) =
+        child_fixture(|folder| write_compiler(folder, "echo \"[$6]\" >&2; exit 65"), Config::default());
+    for (has_busy_calls, expected) in [(true, "[nice]"), (false, "[]")] {
+        onrush_system::set_busy_calls(has_busy_calls);
+        let error = fixture.try_prepare(fixture.artifact("hello", |_| {})).await.err().unwrap();
+        assert_eq!(error, PrepareError::Unfit(expected.to_owned()));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_missing_import_is_named() {
     let fixture = WasmFixture::new();
     let source = r#"(component

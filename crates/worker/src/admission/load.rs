@@ -18,7 +18,7 @@ impl AdmissionController {
     pub(crate) fn load(&self) -> LoadReport {
         let current = self.counts.snapshot();
         let queued = current.queued() + self.reserved.load(Ordering::Relaxed);
-        let awaiting_instance = self.awaiting_instance.load(Ordering::Relaxed);
+        let needing_core = self.needing_core.load(Ordering::Relaxed);
         let to_u32 = |calls: usize| u32::try_from(calls).unwrap_or(u32::MAX);
         LoadReport {
             in_flight: to_u32(current.running() + queued),
@@ -27,7 +27,7 @@ impl AdmissionController {
             expected_wait: self.expected_wait(current),
             // A call that waits for its version or for an instance is about to compute. Without it, a burst of first
             // calls would look like an idle node and stay here.
-            busy: to_u32(current.computing() + current.resuming() + queued + awaiting_instance),
+            busy: to_u32(current.computing() + current.resuming() + queued + needing_core),
             compute_us: to_micros_u32(self.mean_compute_time.get()),
             timing: WorkerTiming::default(),
         }

@@ -4,10 +4,14 @@
 use std::sync::Arc;
 
 use onrush_catalog::{Catalog, serving};
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::Worker;
-use crate::{memory_pressure::monitor_memory, prefetch::newest_functions};
+use crate::{
+    load_meter::SAMPLE_INTERVAL, memory_pressure::monitor_memory, prefetch::newest_functions,
+    process_clock::ProcessClock,
+};
 
 /// Why the worker's background work ended early.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -33,12 +37,29 @@ impl Worker {
             error = self.follow_view() => Err(error),
             () = monitor_memory(self.memory_share, self.memory_interval, &self.admission) => Ok(()),
             () = self.versions.free_evicted() => Ok(()),
-            () = self.load_meter.run(&self.versions) => Ok(()),
+            () = self.follow_load() => Ok(()),
             () = self.logs.keep_writing() => Ok(()),
         };
         self.versions.shut_down().await;
         self.logs.flush().await;
         outcome
+    }
+
+    /// Samples the load, and admits more calls of programs that have stopped computing. Never returns.
+    async fn follow_load(&self) {
+        let mut sampled_at = Instant::now();
+        let mut clock = ProcessClock::read();
+        loop {
+            sleep(SAMPLE_INTERVAL).await;
+            let elapsed = std::mem::replace(&mut sampled_at, Instant::now()).elapsed();
+            self.load_meter.sample_all(&self.versions, clock.advance(), elapsed);
+
+            for version in self.versions.called_versions() {
+                let Some((function, prepared)) = version.function_state.get().zip(version.prepared()) else { continue };
+                let cap = self.concurrency_cap(&version, prepared);
+                function.kinds().for_each(|kind| self.admission.raise_cap(kind, cap));
+            }
+        }
     }
 
     async fn follow_catalog(&self) -> RunError {

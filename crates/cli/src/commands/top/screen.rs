@@ -116,7 +116,7 @@ mod tests {
 
     /// The rows of a terminal of this height that shows the screen.
     fn rows(screen: &TopScreen, height: u16) -> Vec<String> {
-        let mut terminal = Terminal::new(TestBackend::new(90, height)).unwrap();
+        let mut terminal = Terminal::new(TestBackend::new(100, height)).unwrap();
         terminal.draw(|frame| screen.draw(frame)).unwrap();
         let text = terminal.backend().to_string();
         text.lines().map(|row| row.trim_matches('"').trim_end().to_owned()).collect()
@@ -137,9 +137,9 @@ mod tests {
             "       -        -         -        -        -      -  dead      0.1.0   n2",
             "     120     1.50         0     0.80     12.3    25%  ready     0.1.0   n1 (leader)",
             "",
-            " CALLS/S ERRORS/S REFUSED/S   P50 MS   P99 MS FAILED  FUNCTION",
-            "     110        0         0     0.80     12.3      -  hello.default",
-            "    10.0     1.50         0     0.80     12.3      -  cart.shop",
+            " CALLS/S ERRORS/S REFUSED/S   P50 MS   P99 MS FAILED CORES    MEMORY RUNNING OLDEST  FUNCTION",
+            "     110        0         0     0.80     12.3      -     0         -       0      -  hello.default",
+            "    10.0     1.50         0     0.80     12.3      -  1.25   3.0 MiB       4  28.1s  cart.shop",
             "",
             "sorted by calls: c e r l n   scroll: up down   quit: q",
         ];

@@ -1,12 +1,12 @@
 //! Lines of nodes and functions, for the screen and for `--once`. Names come last, because they can be long.
 
-use onrush_api::views::{CallNumbers, FunctionStatsView, NodeStatsView, StatsView};
+use onrush_api::views::{CallNumbers, FunctionStatsView, FunctionUsageView, NodeStatsView, StatsView};
 
 use crate::{args::SortKey, output};
 
 /// The most important sentence, and the numbers of the cluster.
 pub(super) fn summary_lines(stats: &StatsView) -> Vec<String> {
-    let CallNumbers { calls_per_s, errors_per_s, refusals_per_s, p50_ms, p99_ms } = stats.cluster.calls;
+    let CallNumbers { calls_per_s, errors_per_s, refusals_per_s, p50_ms, p99_ms, .. } = stats.cluster.calls;
     let numbers = format!(
         "{} calls/s, {} errors/s, {} refused/s, p50 {} ms, p99 {} ms",
         format_number(calls_per_s),
@@ -49,10 +49,18 @@ pub(super) fn node_lines(nodes: &[NodeStatsView]) -> Vec<String> {
 
 /// A head, and a line for each function.
 pub(super) fn function_lines(functions: &[FunctionStatsView]) -> Vec<String> {
-    let head = format!("{} {:>6}  FUNCTION", number_head(), "FAILED");
+    let head = format!(
+        "{} {:>6} {:>5} {:>9} {:>7} {:>6}  FUNCTION",
+        number_head(),
+        "FAILED",
+        "CORES",
+        "MEMORY",
+        "RUNNING",
+        "OLDEST"
+    );
     let rows = functions.iter().map(|function| {
         let failed = function.last_error_ms.map_or_else(|| "-".to_owned(), output::format_age);
-        format!("{} {failed:>6}  {}", number_cells(&function.calls), function.name)
+        format!("{} {failed:>6} {}  {}", number_cells(&function.calls), usage_cells(&function.usage), function.name)
     });
     std::iter::once(head).chain(rows).collect()
 }
@@ -78,7 +86,7 @@ fn number_head() -> String {
 }
 
 fn number_cells(calls: &CallNumbers) -> String {
-    let CallNumbers { calls_per_s, errors_per_s, refusals_per_s, p50_ms, p99_ms } = *calls;
+    let CallNumbers { calls_per_s, errors_per_s, refusals_per_s, p50_ms, p99_ms, .. } = *calls;
     format!(
         "{:>8} {:>8} {:>9} {:>8} {:>8}",
         format_number(calls_per_s),
@@ -87,6 +95,13 @@ fn number_cells(calls: &CallNumbers) -> String {
         format_number(p50_ms),
         format_number(p99_ms)
     )
+}
+
+fn usage_cells(usage: &FunctionUsageView) -> String {
+    let FunctionUsageView { cores, memory_bytes, running_calls, oldest_call_ms } = *usage;
+    let memory = if memory_bytes == 0 { "-".to_owned() } else { output::format_bytes(memory_bytes) };
+    let oldest = if running_calls == 0 { "-".to_owned() } else { format!("{:.1}s", oldest_call_ms as f64 / 1_000.0) };
+    format!("{:>5} {memory:>9} {running_calls:>7} {oldest:>6}", format_number(Some(cores)))
 }
 
 /// A number with about three digits, or `-`.
@@ -109,6 +124,7 @@ pub(super) mod tests {
             calls_per_s: Some(calls_per_s),
             errors_per_s: Some(errors_per_s),
             refusals_per_s: Some(0.0),
+            unserved_per_s: Some(0.0),
             p50_ms: Some(0.8),
             p99_ms: Some(12.34),
         }
@@ -125,7 +141,8 @@ pub(super) mod tests {
             load: (state == "ready").then_some(0.25),
             calls,
         };
-        let function = |name: &str, calls| FunctionStatsView { name: name.to_owned(), calls, last_error_ms: None };
+        let function =
+            |name: &str, calls| FunctionStatsView { name: name.to_owned(), calls, ..FunctionStatsView::default() };
         let mut stats = StatsView {
             nodes: vec![node(1, "ready", calls(120.0, 1.5)), node(2, "dead", CallNumbers::default())],
             functions: vec![function("hello.default", calls(110.0, 0.0)), function("cart.shop", calls(10.0, 1.5))],
@@ -133,6 +150,8 @@ pub(super) mod tests {
             ..StatsView::default()
         };
         stats.cluster.calls = calls(120.0, 1.5);
+        stats.functions[1].usage =
+            FunctionUsageView { cores: 1.25, memory_bytes: 3 << 20, running_calls: 4, oldest_call_ms: 28_100 };
         stats
     }
 

@@ -41,6 +41,7 @@ const LIMITS: PoolLimits = PoolLimits {
     processes: 4,
     starts: 3,
     cores: 4,
+    call_timeout: SECOND,
     idle_timeout: SECOND,
     may_freeze: false,
     backoff: Backoff { initial: SECOND, max: Duration::from_secs(60) },
@@ -198,4 +199,21 @@ fn the_last_process_of_the_newest_version_is_frozen_until_a_call_comes() {
     assert_eq!(pool.evict_idle(1, true, later + SECOND).len(), 0);
     assert!(!all[1].is_frozen.load(Ordering::SeqCst), "a warm process keeps running");
     assert_eq!(pool.evict_idle(0, false, later + SECOND).len(), 1, "an older version keeps none");
+}
+
+#[test]
+fn no_more_computing_processes_start_than_the_cores_can_serve() {
+    let mut pool = pool_of(&processes::<3>());
+    pool.limits.cores = 1;
+    while pool.acquire().is_some() {}
+    add_waiting(&mut pool, 10);
+
+    let later = Instant::now() + SECOND;
+    let mut sample_with = |runnable| {
+        let usage = SampledUsage { runnable, ..SampledUsage::default() };
+        pool.record_sample(&[(SECOND, usage); 3]);
+        (pool.capacity(), pool.plan_starts(later).starts)
+    };
+    assert_eq!(sample_with(SECOND), (3, 0));
+    assert_eq!(sample_with(Duration::ZERO), (8, 1));
 }

@@ -22,11 +22,14 @@ async fn slots_and_permits_are_reported_by_function_until_ten_seconds_after_thei
     let mut load = node.worker.recent_load();
     load.functions.sort_by(|a, b| a.name.cmp(&b.name));
     let [computes, waits] = &load.functions[..] else { panic!("{load:?}") };
-    assert_eq!((load.slots, load.permits), (4, 256));
-    assert!((computes.computing - 1.0).abs() < 0.05 && waits.computing < 0.05, "{load:?}");
+    assert_eq!((load.cores, load.permits), (onrush_system::available_cores().min(4.0), 256));
+    assert!(load.load >= 0.95_f64.min(0.95 / load.cores), "{load:?}");
+    assert!((computes.computing - load.cores.min(1.0)).abs() < 0.05 && waits.computing < 0.05, "{load:?}");
     assert_eq!((waits.running, waits.concurrency, waits.permit_share), (20.0, Some(50), 0.25));
     assert!((computes.cost.unwrap().compute_seconds - 0.03).abs() < 0.002, "{load:?}");
 
+    assert_eq!(waits.usage.running, 20);
+    assert!((1_000..2_100).contains(&waits.usage.oldest_call.as_millis()), "{load:?}");
     assert!(!waits.has_refusals);
     let target = CallTarget::new(waits.name.clone(), VersionNumber(1), Revision(1));
     join_all((0..500).map(|_| node.call(&target, "/sleep/2100"))).await;
