@@ -205,8 +205,11 @@ impl<P: BalancingPolicy> Simulation<'_, P> {
     /// Adds one call or one batch, and schedules the next.
     fn add_arrivals(&mut self) {
         let nodes = self.scenario.nodes;
-        let gateway =
-            if self.scenario.has_dedicated_gateway { nodes } else { self.workload_rng.random_range(0..nodes) } as u32;
+        let gateway = match self.scenario {
+            Scenario { has_dedicated_gateway: true, .. } => nodes,
+            Scenario { has_single_entry: true, .. } => 0,
+            _ => self.workload_rng.random_range(0..nodes),
+        } as u32;
         let mut count = 1;
         let mut mean_count = 1.0;
         if let ArrivalProcess::Batches(mean) = self.scenario.arrivals {
@@ -223,6 +226,7 @@ impl<P: BalancingPolicy> Simulation<'_, P> {
 
     fn add_call(&mut self, gateway: u32) {
         self.arrived_calls += 1;
+        self.cluster.add_other_work(gateway as usize, nanos(self.scenario.gateway_time));
         let is_measured = self.arrived_calls > self.scenario.warm_up;
         if is_measured && self.measured_since.is_none() {
             self.begin_measurement();
@@ -337,7 +341,8 @@ impl<P: BalancingPolicy> Simulation<'_, P> {
     fn start(&mut self, key: u32) {
         let call = self.calls.get_mut(key);
         call.started = self.cluster.now;
-        let service_time = (call.work as f64 * self.cluster.time_factor(call.node as usize)) as u64;
+        let work = call.work + self.cluster.take_other_work(call.node as usize);
+        let service_time = (work as f64 * self.cluster.time_factor(call.node as usize)) as u64;
         self.schedule(service_time.max(1), EventKind::CallCompletes, key);
     }
 

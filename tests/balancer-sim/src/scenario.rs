@@ -83,6 +83,10 @@ pub struct Scenario {
     pub arrivals: ArrivalProcess,
     /// All calls arrive at one gateway that runs none itself, instead of at every node.
     pub has_dedicated_gateway: bool,
+    /// All calls arrive at the first node, which also runs some.
+    pub has_single_entry: bool,
+    /// The processor time that a call costs the node at which it arrives, wherever it runs, in seconds.
+    pub gateway_time: f64,
     /// Network round-trip time between two nodes, in seconds.
     pub rtt: f64,
     /// How old the load that a node reports may be, in seconds.
@@ -107,6 +111,8 @@ impl Scenario {
             service: ServiceDistribution::Exponential,
             arrivals: ArrivalProcess::Poisson,
             has_dedicated_gateway: false,
+            has_single_entry: false,
+            gateway_time: 0.0,
             rtt: 300e-6,
             report_age: 0.0,
             slowdown: None,

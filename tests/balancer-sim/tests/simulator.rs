@@ -62,6 +62,18 @@ fn a_burst_at_one_gateway_spreads() {
 }
 
 #[test]
+fn a_gateway_forwards_more_short_calls_the_more_its_own_work_takes() {
+    let run = |gateway_time| {
+        let cluster = Scenario { nodes: 2, slots: 1, has_single_entry: true, ..Scenario::new(0.75, 300e-6, 60_000) };
+        let stats = PolicyKind::Onrush.run(&Scenario { gateway_time, ..cluster }, 1);
+        assert!(stats.latency_quantile(0.99) < 20e-3, "{gateway_time}: {}", stats.latency_quantile(0.99));
+        stats.forwarded_per_call()
+    };
+    let (free, costly) = (run(0.0), run(60e-6));
+    assert!(free > 0.35 && costly > free + 0.05, "{free}, {costly}");
+}
+
+#[test]
 fn a_slowed_node_loses_traffic_within_a_second() {
     let slowdown = Some(Slowdown { nodes: 1, factor: 3.0, starts_at: 0.5, duration: None });
     let cluster = Scenario { nodes: 3, slowdown, ..Scenario::new(0.6, 10e-3, 0) };

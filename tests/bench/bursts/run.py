@@ -7,11 +7,13 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 
+from call_costs import memory_calls, program_hop
 from cluster import LOAD_CORE
 from components import impatient, outgoing, probes
 from databases import sql_cost, sql_overload
 from javascript import js_density, js_first_call, js_hello, js_no_scan
 from load import Figures
+from load_matrix import floods, load_component, load_handler, load_script, load_server
 from machines import idle_nodes, many_idle_nodes, new_worker
 from programs import broken_node, from_zero, resume
 from queues import backlog, keyed
@@ -21,6 +23,7 @@ CASES: dict[str, Callable[[Path], Figures]] = {
     case.__name__.replace("_", "-"): case
     for case in [
         *(from_zero, resume, broken_node, probes, backlog, keyed, impatient, outgoing),
+        *(load_component, load_script, load_server, load_handler, floods, program_hop, memory_calls),
         *(js_hello, js_no_scan, js_first_call, js_density),
         *(new_worker, idle_nodes, many_idle_nodes),
         *(sql_overload, sql_cost),

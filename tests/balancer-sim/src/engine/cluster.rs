@@ -10,6 +10,8 @@ use crate::scenario::Scenario;
 struct SimulatedNode {
     running: usize,
     queue: VecDeque<u32>,
+    /// Work that is not a call, and that the next call therefore waits for, in nanoseconds.
+    other_work: u64,
     /// How many times longer a call takes here than on a node of speed 1.
     time_factor: f64,
     /// The moving average of service times that a worker keeps, in nanoseconds.
@@ -36,6 +38,7 @@ impl ClusterState {
         let node = |index| SimulatedNode {
             running: 0,
             queue: VecDeque::new(),
+            other_work: 0,
             time_factor: 1.0 / scenario.speed(index),
             mean_service: mean_service / scenario.speed(index),
             last_report: ReportedLoad::default(),
@@ -96,6 +99,17 @@ impl ClusterState {
             self.nodes[index].last_report = self.current_load(index);
             self.nodes[index].report_interval = interval;
         }
+    }
+
+    /// Adds work of the gateway, which goes before that of calls. It delays none while a core is free.
+    pub(crate) fn add_other_work(&mut self, index: usize, work: u64) {
+        if let Some(node) = self.nodes.get_mut(index).filter(|node| node.running == self.slots) {
+            node.other_work += work;
+        }
+    }
+
+    pub(crate) fn take_other_work(&mut self, index: usize) -> u64 {
+        std::mem::take(&mut self.nodes[index].other_work)
     }
 
     /// Counts a call that was sent to the node.
