@@ -1,6 +1,8 @@
 //! Migrations of releases and `onrush db`, against PostgreSQL.
 
-use std::fs;
+mod tools;
+
+use std::{fs, process::Stdio};
 
 use onrush_tests::{Cluster, Postgres, cluster::TIMEOUT, process::Output, wait};
 use serde_json::json;
@@ -31,8 +33,12 @@ impl Project {
     }
 
     async fn migrate(&self) -> Output {
+        self.migrate_with(&[]).await
+    }
+
+    async fn migrate_with(&self, flags: &[&str]) -> Output {
         let manifest = self.cluster.root().join("onrush.toml");
-        self.cluster.onrush(0, &["db", "migrate", "db", "-f", manifest.to_str().unwrap()]).await
+        self.cluster.onrush(0, &[&["db", "migrate", "db", "-f", manifest.to_str().unwrap()], flags].concat()).await
     }
 
     fn select(&self, sql: &str) -> String {
@@ -123,6 +129,93 @@ async fn a_history_outside_of_the_search_path_is_not_started_again_unless_the_ur
     write_manifest(&project.cluster, &MANIFEST.replace("'url'", "'tenant-url'"));
     project.migrate().await.success();
     assert_eq!(project.select("select count(*) from tenant.onrush_migrations"), "1");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tables_of_another_tool_or_namespace_are_migrated_only_after_an_adoption() {
+    let project = Project::start().await;
+    let first = "drop table if exists orders; create table orders (id int)";
+    project.select(&format!("set role app; {first}; insert into orders values (1)"));
+    project.write("1_orders.sql", first);
+    project.write("2_row.sql", "insert into orders values (2)");
+    assert_refused(&up(&project.cluster, MANIFEST, &[]).await, &["no history", "db migrate db --adopt FILE"]);
+    project.migrate_with(&["--adopt", "1_orders.sql"]).await.success();
+    assert_eq!(project.select("select id from orders"), "1");
+    up(&project.cluster, MANIFEST, &[]).await.success();
+
+    // A preview with the same URL deploys, until it has a file of its own.
+    let secret = ["secret", "set", "url", "--value", &project.server.url(), "-n", "preview"];
+    project.cluster.onrush(0, &secret).await.success();
+    up(&project.cluster, MANIFEST, &["-n", "preview"]).await.success();
+    project.write("3_row.sql", "insert into orders values (3)");
+    assert_refused(&project.migrate_with(&["-n", "preview"]).await, &["namespace default migrates it"]);
+    project.migrate_with(&["-n", "preview", "--adopt"]).await.success();
+    project.migrate_with(&["-n", "preview"]).await.success();
+    assert_eq!(project.select("select id from orders order by id"), "1\n2\n3");
+    assert_eq!(project.select("select name from onrush_migrations order by name"), "1_orders.sql\n2_row.sql");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_history_of_the_previous_release_counts_as_adopted() {
+    let project = Project::start().await;
+    write_manifest(&project.cluster, MANIFEST);
+    // That release has run this file, which is now refused.
+    let applied = "create table a (id int)";
+    project.select(&format!(
+        "set role app; {applied}; create table onrush_migrations (name text primary key, sha256 text not null, \
+         applied_at timestamptz); insert into onrush_migrations values ('1.undo.a.sql', \
+         encode(sha256('{applied}'), 'hex'), now())"
+    ));
+    project.write("1.undo.a.sql", applied);
+    project.write("2.do.b.sql", "create table b (id int)");
+    project.migrate().await.success();
+    project.write("2.undo.b.sql", "drop table b");
+    assert_refused(&project.migrate().await, &["migration 2.undo.b.sql: "]);
+    assert_eq!(project.tables(), "a b onrush_migrations");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_file_erases_the_history() {
+    let project = Project::start().await;
+    write_manifest(&project.cluster, MANIFEST);
+    project.write("1.sql", "\\restrict key\ncreate table a (id int);\n\\unrestrict key\n");
+    project.migrate().await.success();
+    for sql in [
+        "drop schema public cascade; create schema public",
+        "drop table a, onrush_migrations",
+        "drop table a; delete from onrush_migrations where name = '1.sql'",
+    ] {
+        project.write("2.sql", sql);
+        assert_refused(&project.migrate().await, &["2.sql was rolled back"]);
+        assert_eq!(project.tables(), "a onrush_migrations");
+    }
+
+    // Without a transaction, the records are written again.
+    project.write("2.sql", "-- no-transaction\ndrop table onrush_migrations; insert into a values (1)");
+    project.migrate().await.success();
+    assert!(!project.migrate().await.success().contains("applied migration"));
+    assert_eq!(project.select("select count(*) from a"), "1");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn watching_names_a_new_file_without_applying_it() {
+    let project = Project::start().await;
+    let manifest = write_manifest(&project.cluster, MANIFEST);
+    project.write("1.sql", "create table a (id int)");
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let mut watch = tokio::process::Command::new(EXE);
+    watch.args(["up", "--watch", "-f", &manifest, "--api", &project.cluster.members[0].api()]);
+    watch.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log.reopen().unwrap()).kill_on_drop(true);
+    let _watch = watch.spawn().unwrap();
+
+    let is_released = async || {
+        let output = project.cluster.onrush(0, &["describe", "web"]).await;
+        if output.code == 0 { Ok(()) } else { Err(output.stderr) }
+    };
+    wait::until("the release", TIMEOUT, is_released).await;
+    let printed = fs::read_to_string(log.path()).unwrap();
+    assert!(printed.contains("migration 1.sql is new; `onrush db migrate db"), "{printed}");
+    assert_eq!(project.tables(), "");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -52,7 +52,7 @@ pub(super) fn check_code(name: &str, has_sql_files: bool) -> Option<String> {
             "the files of {tool} are not supported; convert them and remove this one, {KEEP_THE_TOOL}"
         ));
     }
-    let is_numbered = number_prefix(name).is_some_and(|prefix| prefix.len() <= 1);
+    let is_numbered = number_prefix(name).is_some_and(|prefix| prefix.len() <= 1) && !name.ends_with("_test.go");
     (is_numbered || !has_sql_files)
         .then(|| format!("only files that end with .sql can be applied; rewrite it or move it away, {KEEP_THE_TOOL}"))
 }

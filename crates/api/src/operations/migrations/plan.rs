@@ -11,6 +11,7 @@ use sha2::{Digest as _, Sha256};
 use super::{
     folder::{FolderEntry, read_folder},
     script::MigrationScript,
+    search_path::SearchPathUse,
     sections::{Refusal, UpScript},
     statements::split_script,
     tool::{Tool, number_prefix, sort_key},
@@ -143,6 +144,7 @@ impl Migrations {
                 }
             }
         }
+        refusals.extend(find_inherited_paths(&pending));
         if !refusals.is_empty() {
             let more = refusals.len().checked_sub(MAX_NAMED).filter(|more| *more > 0);
             refusals.truncate(MAX_NAMED);
@@ -222,6 +224,25 @@ impl Migration {
         let is_shorter = |text: &String| text.len() < self.source_length && hash(text) == recorded;
         self.checksum != recorded && self.script.is_ok() && self.former_text.as_ref().is_some_and(is_shorter)
     }
+}
+
+/// A refusal for each file that its tool would run with the `search_path` of an earlier file of the same run.
+fn find_inherited_paths(pending: &[PendingMigration<'_>]) -> Vec<String> {
+    let mut refusals = Vec::new();
+    let mut changed_by = None;
+    for PendingMigration { migration, up, .. } in pending {
+        match (SearchPathUse::of(&up.sql), changed_by) {
+            (SearchPathUse::Changes, _) => changed_by = Some(&migration.name),
+            (SearchPathUse::Restores, _) => changed_by = None,
+            (SearchPathUse::Inherits, Some(earlier)) => refusals.push(format!(
+                "migration {}: the search_path that {earlier} sets does not reach this file; set it here too, or start \
+                 with `reset search_path`",
+                migration.name
+            )),
+            (SearchPathUse::Inherits | SearchPathUse::Local, _) => {}
+        }
+    }
+    refusals
 }
 
 fn hash(text: &str) -> String {

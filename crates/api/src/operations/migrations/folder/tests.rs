@@ -90,6 +90,7 @@ fn files_run_in_the_order_of_their_tool() {
     let up = |sql: &str| format!("-- Up Migration\n{sql}");
     let folders: &[&[(&str, &str)]] = &[
         &[("1_a.sql", "a"), ("9_b.SQL", "b"), ("10_scale_down.sql", "c"), ("README.md", ""), ("embed.go", "")],
+        &[("1_a.sql", "a"), ("2_b.sql", "b; c"), ("2_test.go", "")],
         &[("20251231120000_a.sql", "a"), ("20260101_b.sql", "b"), ("20260102_c.sql", "c"), ("todo.sql", "-- soon")],
         &[("1_a_up.sql", "a"), ("1_a_down.sql", "x"), ("2_b.sql", "b"), ("2_b.down.sql", "x"), ("3", "c")],
         &[("1_a.up.sql", "a"), ("1_a.down.sql", "x"), ("2_b.up.sql", "-- Up migration\nb"), ("10_c.up.sql", "c")],
@@ -110,6 +111,26 @@ fn files_run_in_the_order_of_their_tool() {
     for (metadata, expected) in [("run_in_transaction = false", "[a]"), ("", "[a]"), ("run_in_transaction = true", "a")]
     {
         assert_eq!(run(&[("1_a/up.sql", "a"), ("1_a/metadata.toml", metadata)]).unwrap(), expected);
+    }
+}
+
+#[test]
+fn a_file_that_would_inherit_a_search_path_is_refused() {
+    let set = "SET search_path TO app, public";
+    for first in [set, "set session search_path='app'", "select pg_catalog.set_config('search_path', 'app', false)"] {
+        let files = [("1.sql", first), ("2.sql", "set local search_path = b"), ("3.sql", "a")];
+        assert_refused(&files, "migration 3.sql: the search_path that 1.sql sets");
+    }
+    for (first, second) in [
+        (set, set),
+        (set, "reset search_path; a"),
+        ("set search_path = app; set search_path = default", "a"),
+        ("set local search_path = app", "a"),
+        ("set search_path = public, pg_catalog", "a"),
+        ("select pg_catalog.set_config('search_path', '', false)", "a"),
+        ("alter function f set search_path = app", "a"),
+    ] {
+        assert!(run(&[("1.sql", first), ("2.sql", second)]).is_ok(), "{first}; {second}");
     }
 }
 
