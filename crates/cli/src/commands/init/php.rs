@@ -9,7 +9,11 @@ const DOCUMENT_ROOTS: [&str; 9] = ["public", "htdocs", "web", "www", "public_htm
 /// What Apache's rules that protect files contain, in lower case.
 const ACCESS_RULES: [&str; 6] = ["deny", "require ", "[f", ",f", "403", "404"];
 
-/// Bounds the search for such rules.
+/// Files that an application reads itself, and that its server would send to any client.
+const PRIVATE_EXTENSIONS: [&str; 13] =
+    ["bak", "conf", "db", "inc", "ini", "key", "log", "pem", "sql", "sqlite", "sqlite3", "yaml", "yml"];
+
+/// Bounds the search for such rules and files.
 const MAX_FILES: usize = 100_000;
 
 const NOTE: &str = "the nodes must have `php`, and this is its server for development; for production, build an image \
@@ -19,7 +23,7 @@ pub(super) fn recognize(directory: &Path) -> Option<Project> {
     let root = DOCUMENT_ROOTS.into_iter().find(|root| directory.join(root).join("index.php").is_file())?;
     let serves_directory = root == ".";
     let has_sources = matches!(root, "." | "app" | "src");
-    if directory.join("composer.json").is_file() || (has_sources && has_access_rules(&directory.join(root))) {
+    if directory.join("composer.json").is_file() || (has_sources && has_private_files(&directory.join(root))) {
         return None;
     }
 
@@ -33,9 +37,18 @@ pub(super) fn recognize(directory: &Path) -> Option<Project> {
     Some(project.with_memory().in_container().with_note(NOTE.to_owned()))
 }
 
-/// PHP's server ignores `.htaccess`, and would publish what that protects.
-fn has_access_rules(directory: &Path) -> bool {
-    let entries = ignore::WalkBuilder::new(directory).standard_filters(false).build().flatten();
-    let mut files = entries.take(MAX_FILES).filter(|entry| entry.file_name() == ".htaccess");
-    files.any(|file| contains_any(&read_text(file.path()).to_lowercase(), &ACCESS_RULES))
+/// PHP's server publishes all files but hidden ones, and ignores `.htaccess`.
+fn has_private_files(directory: &Path) -> bool {
+    let mut walk = ignore::WalkBuilder::new(directory);
+    walk.standard_filters(false).filter_entry(|entry| {
+        let name = entry.file_name().to_string_lossy();
+        name == ".htaccess" || !name.starts_with('.')
+    });
+    walk.build().flatten().take(MAX_FILES).any(|entry| {
+        if entry.file_name() == ".htaccess" {
+            return contains_any(&read_text(entry.path()).to_lowercase(), &ACCESS_RULES);
+        }
+        let extension = entry.path().extension().unwrap_or_default();
+        PRIVATE_EXTENSIONS.iter().any(|private| extension.eq_ignore_ascii_case(private))
+    })
 }

@@ -345,6 +345,9 @@ fn php_is_served_from_the_project_itself_unless_that_publishes_protected_files()
         (&[("app/index.php", "")], "-t app"),
         (&[("app/index.php", ""), ("app/data/.htaccess", "Deny from all")], "# image ="),
         (&[index, ("data/.htaccess", "Require all denied")], "# image ="),
+        (&[index, ("data/dump.SQL", "")], "# image ="),
+        (&[index, (".github/ci.yml", "")], "-t ."),
+        (&[("public/index.php", ""), ("config.ini", "")], "-t public"),
         (&[index, ("composer.json", "{}")], "# image ="),
     ]);
 
