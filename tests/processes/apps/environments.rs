@@ -299,6 +299,15 @@ async fn a_service_worker_gets_the_secrets_that_it_names(cluster: &Cluster) {
     let expected = json!(["A", "Cloudflare-Workers", null, "hidden", ["NODE_ENV", "TOKEN", "MODE"]]);
     assert_eq!(run("invoke old").await.json(), expected);
 
+    // The live version may depend on a secret that a prefix has given it.
+    let settings = "name = 'old'\nmain = 'index.js'\nvars.MODE = 'A'";
+    fs::write(project.path().join("wrangler.toml"), format!("{settings}\nsecrets.required = ['LINK_A']")).unwrap();
+    run("up").await.success();
+    fs::write(project.path().join("wrangler.toml"), settings).unwrap();
+    let refused = run("up").await;
+    assert!(refused.code == 1 && refused.stderr.contains("does not get LINK_A"), "{refused:?}");
+    run("up --replace").await.success();
+
     // A second Worker gets neither the first one's secret nor the URL of a database.
     let database = "app = 'data'\n[function.data]\nsource = HELLO\n[database.db]\nsecret = 'database-url'";
     run("secret set database-url --value postgres://app@127.0.0.1:1/app").await.success();
@@ -308,4 +317,32 @@ async fn a_service_worker_gets_the_secrets_that_it_names(cluster: &Cluster) {
     fs::write(project.path().join("wrangler.toml"), "name = 'second'\nmain = 'index.js'").unwrap();
     run("up").await.success();
     assert_eq!(run("invoke second").await.json(), json!([null, null, "hidden"]));
+}
+
+pub(super) async fn a_preview_inherits_no_dead_letter_and_no_event(cluster: &Cluster) {
+    let project = tempfile::tempdir().unwrap();
+    let api = cluster.members[0].api();
+    let run = async |line: &str| run_in(project.path(), &format!("{line} --env pr-1 --api {api}")).await.success();
+    let manifest = "app = 'live'\n[function.web]\nsource = 'index.js'\nchannels = ['live']\n[env.'pr-*']";
+    let code = "export default { fetch: (request, env) =>
+        request.method === 'GET' ? env.LIVE.subscribe('score', request) : new Response(null, { status: 400 }) };";
+    fs::write(project.path().join("onrush.toml"), manifest).unwrap();
+    fs::write(project.path().join("index.js"), code).unwrap();
+    run("up").await;
+    run("channel publish live/score former --latest").await;
+    let id = run("invoke web --async -d body").await;
+    cluster.onrush(0, &["result", id.trim(), "--wait", "30s"]).await;
+    assert!(run("dlq list -o json").await.contains(id.trim()));
+
+    run("down").await;
+    run("up").await;
+    assert!(!run("dlq list -o json").await.contains(id.trim()));
+    let url = format!("{}/function/web.pr-1", cluster.members[0].gateway());
+    let mut events = cluster.http.get(url).timeout(TIMEOUT).send().await.unwrap();
+    run("channel publish live/score current").await;
+    let mut text = String::new();
+    while !text.contains("current") {
+        text += str::from_utf8(&events.chunk().await.unwrap().unwrap()).unwrap();
+    }
+    assert!(!text.contains("former"), "{text}");
 }

@@ -28,6 +28,7 @@ async fn a_javascript_function_uses_its_bindings() {
     only_a_schedule_reaches_scheduled(&cluster).await;
     a_clash_of_names_refuses_the_deploy(&cluster).await;
     super::environments::a_worker_deploys_from_its_wrangler_file(&cluster).await;
+    super::environments::a_preview_inherits_no_dead_letter_and_no_event(&cluster).await;
 }
 
 async fn a_file_that_is_passed_on_stays_compressed(cluster: &Cluster) {
