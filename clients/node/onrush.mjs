@@ -428,7 +428,9 @@ export class KeyStore {
    */
   async add(key, amount = 1, { ttl } = {}) {
     const query = { add: amount, ttl: duration(ttl) };
-    return Number(await (await request("POST", `${this.#url}/${segment(key)}`, { query })).text());
+    const text = await (await request("POST", `${this.#url}/${segment(key)}`, { query })).text();
+    if (Number.isSafeInteger(Number(text))) return Number(text);
+    throw new RangeError(`the counter is now ${text}, which a number cannot express; get() returns it as text`);
   }
 
   /**

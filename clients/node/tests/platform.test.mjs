@@ -50,6 +50,8 @@ test("conditions guard writes and deletes", async () => {
 test("a counter goes up and down", async () => {
   const key = randomUUID();
   assert.deepEqual([await platform.keys("notes").add(key), await platform.keys("notes").add(key, -3)], [1, -2]);
+  await platform.keys("notes").put(key, "9007199254740992");
+  await assert.rejects(platform.keys("notes").add(key), /is now 9007199254740993/);
 });
 
 test("an object is streamed, signed and deleted", async () => {

@@ -17,6 +17,9 @@ use crate::{
     step_data::StepData,
 };
 
+/// Response header of a result that stays text even if it looks like JSON.
+const NOT_JSON: &str = "x-onrush-not-json";
+
 /// The status of a step. A resumed step appears once per attempt.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StepStatus {
@@ -132,12 +135,12 @@ impl Run {
             }
         };
 
-        let answer = result.map(|data| StoredResponse {
-            status: 200,
-            headers: data.headers(),
-            body: data.body,
-            is_event_error: false,
-            node: String::new(),
+        let answer = result.map(|data| {
+            let mut headers = data.headers();
+            if self.follows_types && data.has_other_type_than_json() {
+                headers.push((NOT_JSON.to_owned(), "true".into()));
+            }
+            StoredResponse { status: 200, headers, body: data.body, is_event_error: false, node: String::new() }
         });
         let why = failure.map(|failure| failure.why).unwrap_or_default();
         let ended_ms = self.ended_ms.unwrap_or(self.started_ms);
@@ -210,6 +213,18 @@ mod tests {
         assert_eq!(failed.failure().unwrap().why, "trap");
         let finished = Run { position: 3, state: RunState::Finished, ..run() };
         assert_eq!(lines(&finished), ["1 a finished 1"]);
+    }
+
+    #[test]
+    fn a_text_result_is_marked_unless_its_workflow_keeps_the_former_rule() {
+        for (follows_types, content_type, is_marked) in
+            [(true, "text/plain", true), (true, "application/json", false), (false, "text/plain", false)]
+        {
+            let result = StepData { content_type: Some(content_type.to_owned()), ..StepData::json("7") };
+            let finished = Run { state: RunState::Finished, follows_types, ..run() };
+            let StoredCall::Ended(ended) = finished.into_call(Some(result)) else { panic!() };
+            assert_eq!(ended.answer.unwrap().headers.iter().any(|(name, _)| name == NOT_JSON), is_marked);
+        }
     }
 
     #[test]

@@ -5,7 +5,7 @@ import { equal, fails, invalid, streamOf, until } from "./support.js";
 const JSON_TYPE = "application/json";
 
 /** @param {import("./support.js").Env} env */
-export const callTests = ({ PEER: peer, ORDER: order, DOOMED: doomed }) => ({
+export const callTests = ({ PEER: peer, ORDER: order, DOOMED: doomed, ZIP: zip }) => ({
   async "a request reaches the function"() {
     const init = { method: "PUT", headers: { "content-type": "a/b" }, body: streamOf("a", "b"), duplex: "half" };
     const response = await peer.fetch(new Request("https://any.example/a%20b?c=d", init));
@@ -69,6 +69,10 @@ export const callTests = ({ PEER: peer, ORDER: order, DOOMED: doomed }) => ({
     equal(JSON.parse(Object((await reach(run, "complete")).output).body), { item: 7, payment: 12 });
     await fails(() => run.sendEvent({ type: "paid" }), "conflict");
     await fails(() => order.get("order-7"), "that create() returned");
+  },
+
+  async "an output of the type text/plain stays text"() {
+    equal((await reach(await zip.create({}), "complete")).output, "12345");
   },
 
   async "a failed run has an error, and belongs to its workflow"() {

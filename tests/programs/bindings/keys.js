@@ -58,6 +58,11 @@ export const keyTests = ({ MY_DATA: kv }) => ({
     equal([new Set(values).size, Math.min(...values), await kv.increment("counter", -5)], [400, 1, 395]);
   },
 
+  async "a sum that a number would round throws"() {
+    await kv.put("huge-counter", "9007199254740992");
+    await fails(() => kv.increment("huge-counter"), "is now 9007199254740993");
+  },
+
   async "one of many conditional writes wins"() {
     const written = await Promise.all(["a", "b", "c"].map((name) => kv.put("seat", name, { ifAbsent: true })));
     const { value, revision } = await kv.getWithMetadata("seat");

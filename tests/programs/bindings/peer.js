@@ -6,6 +6,7 @@ export default {
     const { pathname, search } = new URL(request.url);
     if (pathname === "/missing") return Response.json({ code: "not_found", message: "mine" }, { status: 404 });
     if (pathname === "/redirect") return new Response(null, { status: 302, headers: { location: "/v1/keys/my-data" } });
+    if (pathname === "/zip") return new Response("12345");
     if (pathname === "/throw") throw new Error("on purpose");
 
     const seen = {

@@ -12,6 +12,7 @@ export { equal, fails, suite } from "../../../crates/js/tests/library/harness.js
  * @property {KVNamespace & Fetcher & Queue} PEER
  * @property {Workflow} ORDER
  * @property {Workflow} DOOMED
+ * @property {Workflow} ZIP
  */
 
 /** In the order of their bytes. */

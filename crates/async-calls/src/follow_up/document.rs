@@ -58,6 +58,9 @@ struct OmittedBody {
     /// The API path that serves the body.
     #[serde(skip_serializing_if = "Option::is_none")]
     path: Option<String>,
+    /// Its content type, unless that is JSON.
+    #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
+    other_type: Option<String>,
 }
 
 impl ResultDocument {
@@ -76,7 +79,7 @@ impl ResultDocument {
         }
         if let Some(answer) = answer {
             document.set("status", &answer.status);
-            document.set_body("reply", Some(&answer.body), Some(id));
+            document.set_body("reply", Some(&answer.body), find_other_type(answer), Some(id));
         }
         document
     }
@@ -102,10 +105,10 @@ impl ResultDocument {
         document.set("version", &"1.0");
         document.set("timestamp", &humantime::format_rfc3339_millis(at).to_string());
         document.set("requestContext", &context);
-        document.set_body("requestPayload", request.map(|request| &request.body), None);
+        document.set_body("requestPayload", request.map(|request| &request.body), None, None);
         if let Some(answer) = &ended.answer {
             document.set("responseContext", &response_context(answer));
-            document.set_body("responsePayload", Some(&answer.body), Some(id));
+            document.set_body("responsePayload", Some(&answer.body), None, Some(id));
         }
         document
     }
@@ -140,15 +143,23 @@ impl ResultDocument {
     }
 
     /// `result_of` is the call whose result the body is.
-    fn set_body(&mut self, member: &str, body: Option<&StoredBody>, result_of: Option<InvocationId>) {
+    fn set_body(
+        &mut self,
+        member: &str,
+        body: Option<&StoredBody>,
+        other_type: Option<String>,
+        result_of: Option<InvocationId>,
+    ) {
         let missing = |why: &str| OmittedBody { why: why.to_owned(), ..OmittedBody::default() };
+        let is_text = other_type.is_some();
         let omitted = match body {
-            Some(StoredBody::Inline(bytes)) if self.set_bytes(member, bytes, MAX_STORED_PAYLOAD) => return,
+            Some(StoredBody::Inline(bytes)) if self.set_bytes(member, bytes, is_text, MAX_STORED_PAYLOAD) => return,
             Some(StoredBody::Object(large)) => OmittedBody {
                 why: "it is too large for this document".to_owned(),
                 bytes: Some(large.size),
                 sha256: Some(large.digest.to_string()),
                 path: result_of.map(|id| format!("/v1/calls/{id}/result")),
+                other_type,
             },
             // An inline body always fits in base64.
             Some(StoredBody::Inline(_) | StoredBody::TooLarge) => missing(RESPONSE_NOT_STORED),
@@ -159,11 +170,15 @@ impl ResultDocument {
     }
 
     /// Adds a body as JSON, as text, or in base64. Returns false if no form fits into `max_bytes`.
-    fn set_bytes(&mut self, member: &str, bytes: &[u8], max_bytes: usize) -> bool {
+    ///
+    /// Text such as `12345` stays a string. Objects and arrays are parsed even then, because receivers rely on that
+    /// for `new Response(JSON.stringify(value))`, whose type is `text/plain`.
+    fn set_bytes(&mut self, member: &str, bytes: &[u8], is_text: bool, max_bytes: usize) -> bool {
         let fits = |raw: &RawValue| raw.get().len() <= max_bytes;
         let text = std::str::from_utf8(bytes).ok();
-        let plain: Option<Box<RawValue>> =
-            text.and_then(|text| serde_json::from_str(text).or_else(|_| to_raw_value(text)).ok());
+        let json = text.filter(|text| !is_text || text.trim_start().starts_with(['{', '[']));
+        let parsed: Option<Box<RawValue>> = json.and_then(|json| serde_json::from_str(json).ok());
+        let plain = parsed.or_else(|| to_raw_value(text?).ok());
         // In a JSON text, each control character takes six bytes.
         let plain = plain.filter(|raw| fits(raw));
         let is_encoded = plain.is_none();
@@ -193,7 +208,7 @@ impl CallQueue {
                 continue;
             };
             match self.read_large_body(large, free).await {
-                Ok(bytes) if document.set_bytes(&member, &bytes, free) => {
+                Ok(bytes) if document.set_bytes(&member, &bytes, omitted.other_type.is_some(), free) => {
                     free -= document.members.get(&member).map_or(0, |raw| raw.get().len());
                 }
                 Ok(_) => drop(document.omitted.insert(member, omitted)),
@@ -216,6 +231,14 @@ impl OmittedBody {
     fn to_large_body(&self) -> Option<LargeBody> {
         Some(LargeBody { digest: self.sha256.as_ref()?.parse().ok()?, size: self.bytes? })
     }
+}
+
+/// The content type of a response, unless it has none or is JSON.
+fn find_other_type(response: &StoredResponse) -> Option<String> {
+    let (_, value) = response.headers.iter().find(|(name, _)| name == "content-type")?;
+    let essence = std::str::from_utf8(value).ok()?.split(';').next()?.trim().to_ascii_lowercase();
+    let is_json = essence.is_empty() || essence.ends_with("/json") || essence.ends_with("+json");
+    (!is_json).then_some(essence)
 }
 
 fn response_context(answer: &StoredResponse) -> Value {

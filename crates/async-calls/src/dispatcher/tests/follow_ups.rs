@@ -18,6 +18,7 @@ const ARN: &str = "arn:aws:lambda:eu-west-1:000000000000:function";
 #[derive(Default)]
 struct Recorder {
     reply: Bytes,
+    content_type: Mutex<Option<&'static str>>,
     requests: Mutex<Vec<(String, HeaderMap, Bytes)>>,
 }
 
@@ -29,7 +30,11 @@ impl Invoke for Recorder {
         let reply = if name == "mail" { self.reply.clone() } else { Bytes::new() };
         let body = body.collect(usize::MAX).await.unwrap();
         self.requests.lock().push((name, head.headers, body));
-        Ok(Reply { response: Response::new(Body::whole(reply)), node: "n1".into(), load: LoadReport::default() })
+        let mut response = Response::new(Body::whole(reply));
+        if let Some(content_type) = *self.content_type.lock() {
+            response.headers_mut().insert("content-type", content_type.parse().unwrap());
+        }
+        Ok(Reply { response, node: "n1".into(), load: LoadReport::default() })
     }
 }
 
@@ -107,6 +112,23 @@ async fn a_destination_gets_replies_of_any_size_and_kind() {
     ] {
         let (_, document) = document_for(reply).await;
         assert!(document["reply"] == expected && document["encoding"] == encoding && document["omitted"].is_null());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_destination_gets_text_that_looks_like_a_number_as_text() {
+    let large = "1".repeat(100_000);
+    for (content_type, reply, expected) in [
+        ("text/plain;charset=UTF-8", "12345", json!("12345")),
+        ("text/plain", &large, json!(large)),
+        ("text/plain", r#"{"a": 1}"#, json!({ "a": 1 })),
+        ("application/json", "12345", json!(12345)),
+    ] {
+        let (bench, recorder) = start(reply.to_owned(), "archive").await;
+        *recorder.content_type.lock() = Some(content_type);
+        bench.accept("", CallOptions::default()).await;
+        settle().await;
+        assert_eq!(serde_json::from_slice::<Value>(&recorder.archived()).unwrap()["reply"], expected);
     }
 }
 

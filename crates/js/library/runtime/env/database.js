@@ -1,7 +1,7 @@
 // A name of `databases`: statements and transactions on PostgreSQL.
 
 import { host } from "../../host.js";
-import { isBytes, readOptions } from "./input.js";
+import { isBytes, readOptions, stringifyExactly } from "./input.js";
 import { parseError } from "./platform.js";
 import { sendForText } from "./small-request.js";
 
@@ -78,22 +78,10 @@ function toJson(value) {
   if (typeof value !== "object") throw new TypeError(`invalid parameter: ${typeof value}; pass null for NULL`);
   if (Array.isArray(value)) return `[${Array.from(value, toJson)}]`;
   if (value instanceof Date) return `"${formatDate(value)}"`;
-  if (!isBytes(value)) return JSON.stringify(value, checkHasJson);
+  if (!isBytes(value)) return stringifyExactly(value);
 
   const view = ArrayBuffer.isView(value) ? value : new DataView(value);
   return `"\\\\x${new Uint8Array(view.buffer, view.byteOffset, view.byteLength).toHex()}"`;
-}
-
-/**
- * Refuses what `JSON.stringify` would turn into `{}`, such as a promise, a map or a blob.
- * @param {string} _key
- * @param {unknown} value
- */
-function checkHasJson(_key, value) {
-  if (typeof value !== "object" || value === null) return value;
-  const kind = Object.prototype.toString.call(value).slice("[object ".length, -1);
-  if (kind === "Object" || kind === "Array") return value;
-  throw new TypeError(`invalid parameter: a ${kind} has no JSON; await or convert it`);
 }
 
 /**

@@ -143,7 +143,9 @@ function toTextOrNull(status, text) {
  * @param {string} text
  */
 function toSum(status, text) {
-  return +expectText(status, text);
+  const sum = +expectText(status, text);
+  if (Number.isSafeInteger(sum)) return sum;
+  throw new RangeError(`the counter is now ${text}, which a number cannot express; get() returns it as text`);
 }
 
 /** @param {unknown} value */

@@ -98,7 +98,9 @@ async function convertStatus({ id, state, steps = [], reason, why }) {
  * @param {string} id
  */
 async function readOutput(id) {
-  const text = await (await request("GET", `calls/${id}/result`)).text();
+  const response = await request("GET", `calls/${id}/result`);
+  const text = await response.text();
+  if (response.headers.has("x-onrush-not-json")) return text || null;
   try {
     return JSON.parse(text);
   } catch {
