@@ -1,18 +1,28 @@
 //! Machines come and go without an operator, and lose files.
 
 mod burst_workers;
+mod conversion;
 mod data_directory;
 mod lasting_nodes;
 mod stores_on_disk;
 
 use std::collections::BTreeSet;
 
-use onrush_tests::{Cluster, cluster::TIMEOUT, wait};
+use onrush_tests::{Cluster, cluster::TIMEOUT, process, wait};
 use serde_json::Value;
 
 use crate::EXE;
 
 const QUICK_STOP: &str = "[tune.node]\ndrain-notice = '500ms'\n";
+
+/// The stopped nodes of a cluster that `released/record.sh` has recorded. They get other addresses than they had.
+async fn released_cluster(archive: &str, count: usize, settings: &str) -> Cluster {
+    let cluster = Cluster::new(EXE, count, settings);
+    let archive = format!("{}/../../tests/processes/released/{archive}.tar.xz", env!("CARGO_MANIFEST_DIR"));
+    let root = cluster.root().to_str().unwrap();
+    process::run("tar".as_ref(), &["-xJf", &archive, "--no-same-owner", "-C", root]).await.success();
+    cluster
+}
 
 /// Writes a key and an object whose value is their name. Repeats what an election interrupts.
 async fn put_both(cluster: &Cluster, node: usize, name: &str) {

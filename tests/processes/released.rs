@@ -11,6 +11,7 @@ use onrush_tests::{
     process::{self, Output},
     wait,
 };
+use onrush_types::ClusterVersion;
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -112,6 +113,22 @@ impl Node {
         self.assert_lists(&["workflow", "list"], &["order", "signal paid"]).await;
         assert_eq!(self.json(&["queue", "status", "later"]).await["paused"], true);
     }
+
+    async fn check_data_of_39fae0af(&self) {
+        self.check_stores_of_8bc6bc6().await;
+        self.check_calls_of_8bc6bc6().await;
+        self.assert_lists(&["list", "-n", "shop"], &["api", "site"]).await;
+        self.assert_lists(&["host", "list", "-n", "shop"], &["shop.example.com"]).await;
+        self.assert_lists(&["app", "list", "-n", "shop"], &["shop"]).await;
+    }
+
+    /// The cluster accepts changes at the oldest supported version, and rises from there.
+    async fn check_upgrade(&self) {
+        self.run(&["kv", "set", "new", "value", "--store", "later"]).await;
+        assert_eq!(self.json(&["cluster", "status"]).await["level"], ClusterVersion::OLDEST.0);
+        self.run(&["cluster", "upgrade", "--finalize"]).await;
+        assert_eq!(self.json(&["cluster", "status"]).await["level"], ClusterVersion::NEWEST.0);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -121,6 +138,7 @@ async fn the_data_directories_of_1c3e1bf_open() {
         node.use_directory(directory);
         node.start().await;
         node.check_catalog_of_1c3e1bf().await;
+        node.check_upgrade().await;
     }
 }
 
@@ -165,16 +183,31 @@ async fn a_backup_of_8bc6bc6_is_restored_and_says_what_it_lacks() {
     node.check_stores_of_8bc6bc6().await;
 }
 
-/// The archive leaves out the layer of the image `site`.
+/// The archives of this release and the next one leave out the layer of the image `site`.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_data_directory_of_39fae0af_opens_and_is_upgraded() {
     let mut node = Node::unpack("39fae0af").await;
     node.use_directory("private");
     node.start().await;
-    node.run(&["cluster", "upgrade", "--finalize"]).await;
-    node.check_stores_of_8bc6bc6().await;
-    node.check_calls_of_8bc6bc6().await;
-    node.assert_lists(&["list", "-n", "shop"], &["api", "site"]).await;
-    node.assert_lists(&["host", "list", "-n", "shop"], &["shop.example.com"]).await;
-    node.assert_lists(&["app", "list", "-n", "shop"], &["shop"]).await;
+    node.check_data_of_39fae0af().await;
+    node.check_upgrade().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_data_directory_of_b3b028b0_opens_and_is_upgraded() {
+    let mut node = Node::unpack("b3b028b0").await;
+    node.use_directory("private");
+    node.start().await;
+    node.check_data_of_39fae0af().await;
+    node.check_upgrade().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_of_b3b028b0_is_restored() {
+    let mut node = Node::unpack("b3b028b0").await;
+    let backup = node.file("private.backup");
+    let keys = node.file("private/trust.json");
+    node.offline(&["restore", text(&backup), "--name", "n1", "--keys", text(&keys)]).await;
+    node.start().await;
+    node.check_data_of_39fae0af().await;
 }

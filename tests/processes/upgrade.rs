@@ -1,8 +1,9 @@
 //! A rolling upgrade under load. Two versions of onrush work together in one cluster, and nodes can be downgraded,
 //! until the cluster version is raised. Then nodes of the old version are refused.
 //!
-//! The old version is this build, limited to the previous cluster version. `./x chaos upgrade OLD_BINARY` uses a real
-//! one.
+//! `./x chaos upgrade OLD_BINARY` uses the previous release as the old version. Otherwise it is this build, limited to
+//! the previous cluster version, which shows only that no newer format is used too early. That this build has all
+//! methods and fields of the previous one is checked by `crates/proto/tests/public_api.rs`.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -10,6 +11,7 @@ use onrush_tests::{
     Cluster, Member, balanced_load::BalancedLoad, cluster::TIMEOUT, guests, load::summary, process, wait,
 };
 use onrush_types::ClusterVersion;
+use reqwest::Method;
 use rustix::process::Signal;
 use serde_json::Value;
 use tokio::{
@@ -20,8 +22,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::EXE;
 
-/// The cluster version that nodes of the old version are limited to.
-const OLD_LEVEL: u64 = 6;
+const OLD_LEVEL: u64 = ClusterVersion::OLDEST.0 as u64;
 
 /// Long election timeouts: the test's nodes and deploys share few cores, and a busy leader must not count as dead.
 const ELECTION_SETTINGS: &str = "[tune.consensus]\nheartbeat = '250ms'\nelection-min = '1500ms'\nelection-max = '3s'\n";
@@ -35,13 +36,11 @@ struct OnrushVersion {
 
 impl OnrushVersion {
     fn old() -> Self {
-        Self::limited_to(OLD_LEVEL)
-    }
-
-    fn limited_to(level: u64) -> Self {
         #[allow(clippy::disallowed_methods, reason = "set by `./x chaos upgrade`")]
-        let exe = std::env::var_os("ONRUSH_OLD_BINARY").map_or_else(|| EXE.into(), PathBuf::from);
-        Self { exe, settings: format!("{ELECTION_SETTINGS}highest-level = {level}\n") }
+        match std::env::var_os("ONRUSH_OLD_BINARY") {
+            Some(exe) => Self { exe: exe.into(), settings: ELECTION_SETTINGS.to_owned() },
+            None => Self { exe: EXE.into(), settings: format!("{ELECTION_SETTINGS}highest-level = {OLD_LEVEL}\n") },
+        }
     }
 
     /// Raises the cluster version as soon as all nodes support it.
@@ -72,6 +71,7 @@ async fn restart_with(cluster: &mut Cluster, node: usize, version: &OnrushVersio
     for other in 0..3 {
         cluster.status_until(other, "all nodes to be ready", TIMEOUT, is_complete).await;
     }
+    check_stores(cluster, node).await;
 }
 
 /// Starts a node with the old version, after the cluster version was raised: it has to exit with one of these
@@ -88,10 +88,12 @@ async fn check_old_version_refused(cluster: &mut Cluster, node: usize, messages:
     cluster.members[node].process = None;
 }
 
-/// Deploys functions through each node in turn until `stop`. Returns the names of those that were acknowledged.
+/// Deploys functions through each node in turn until `stop`, with the old command line. Returns the names of those that
+/// were acknowledged.
 fn deploy_continuously(cluster: &Cluster, stop: CancellationToken) -> JoinHandle<Vec<String>> {
     let apis: Vec<_> = cluster.members.iter().map(Member::api).collect();
     let file = guests::component("hello").display().to_string();
+    let exe = OnrushVersion::old().exe;
     tokio::spawn(async move {
         let mut acknowledged = Vec::new();
         let mut ticks = interval(DEPLOY_INTERVAL);
@@ -101,7 +103,7 @@ fn deploy_continuously(cluster: &Cluster, stop: CancellationToken) -> JoinHandle
                 break;
             }
             let name = format!("f-{number}");
-            let deploy = process::run(EXE.as_ref(), &["--api", api, "deploy", &name, "--wasm", &file]).await;
+            let deploy = process::run(&exe, &["--api", api, "deploy", &name, "--wasm", &file]).await;
             // Deploys fail on a restarting node, and during an election.
             if deploy.code == 0 {
                 acknowledged.push(name);
@@ -119,6 +121,10 @@ async fn two_versions_work_together_until_the_cluster_version_is_raised() {
     cluster.start_all().await;
     cluster.deploy(0, "hello", "hello", &[]).await;
     cluster.status_until(0, "three voters", TIMEOUT, is_complete).await;
+    for kind in ["keys", "objects"] {
+        send(&cluster, 0, Method::PUT, &format!("{kind}/s/first"), "first").await;
+    }
+    check_stores(&cluster, 0).await;
     let gateways: Vec<_> = cluster.members.iter().map(Member::gateway).collect();
     let load = BalancedLoad::start(&cluster.http, &gateways, 50, |_| "/function/hello".to_owned());
     let stop = CancellationToken::new();
@@ -181,7 +187,7 @@ async fn two_versions_work_together_until_the_cluster_version_is_raised() {
 }
 
 /// Sends a request to a node's API, and returns the body of its successful response.
-async fn send(cluster: &Cluster, node: usize, method: reqwest::Method, path: &str, body: &str) -> String {
+async fn send(cluster: &Cluster, node: usize, method: Method, path: &str, body: &str) -> String {
     let url = format!("{}/v1/{path}", cluster.members[node].api());
     let succeeds = async || {
         let sent = cluster.http.request(method.clone(), &url).body(body.to_owned()).send().await;
@@ -193,69 +199,19 @@ async fn send(cluster: &Cluster, node: usize, method: reqwest::Method, path: &st
     wait::until(path, TIMEOUT, succeeds).await.0
 }
 
-/// At version 7, ten nodes have their groups on other nodes than the catalog's voters.
-#[tokio::test(flavor = "multi_thread")]
-async fn groups_move_to_the_voters_of_the_catalog_with_all_their_data() {
-    const NODES: usize = 10;
-    let quick_stop = "[tune.node]\ndrain-notice = '300ms'\n";
-    let [mut old, mut new] = [OnrushVersion::limited_to(7), OnrushVersion::new()];
-    old.settings += quick_stop;
-    new.settings += quick_stop;
-    let mut cluster = Cluster::new(EXE, 3, "");
-    cluster.members.iter_mut().for_each(|member| old.install(member));
-    cluster.start_all().await;
-    cluster.deploy(0, "hello", "hello", &[]).await;
-    for number in 4..=NODES {
-        let mut member = Member::new(&format!("n{number}"), cluster.root());
-        old.install(&mut member);
-        cluster.members.push(member);
-        cluster.launch(number - 1);
-    }
-    for member in &mut cluster.members[3..] {
-        member.running().ready(TIMEOUT).await;
-    }
-    cluster.onrush(0, &["queue", "pause", "hello"]).await.success();
-
-    // Each node takes a key, an object and a call before its upgrade. One returns to the old version in between.
-    let mut calls = Vec::new();
-    for node in 0..NODES {
-        for kind in ["keys", "objects"] {
-            send(&cluster, node, reqwest::Method::PUT, &format!("{kind}/s/{node}"), &format!("value {node}")).await;
-        }
-        let accepted = send(&cluster, node, reqwest::Method::POST, "calls?function=hello", "").await;
-        calls.push(serde_json::from_str::<Value>(&accepted).expect("an accepted call")["id"].clone());
-        restart_with(&mut cluster, node, &new).await;
-        if node == NODES / 2 {
-            assert!(cluster.members[3..].iter().any(|member| member.dir().join("groups/1").is_dir()));
-            restart_with(&mut cluster, node, &old).await;
-            restart_with(&mut cluster, node, &new).await;
-        }
+/// Writes a key, an object and an asynchronous call through one node, and reads them through all, with the first ones.
+async fn check_stores(cluster: &Cluster, writer: usize) {
+    let accepted = send(cluster, writer, Method::POST, "calls?function=hello", "").await;
+    let accepted: Value = serde_json::from_str(&accepted).expect("an accepted call");
+    let call = accepted["id"].as_str().expect("an id");
+    for kind in ["keys", "objects"] {
+        send(cluster, writer, Method::PUT, &format!("{kind}/s/{call}"), call).await;
     }
 
-    let has_moved = |status: &Value| {
-        let groups = status["groups"].as_array().expect("groups");
-        let follows = |group: &Value| group["voters"] == groups[0]["voters"];
-        status["level"] == ClusterVersion::NEWEST.0
-            && is_complete(status)
-            && groups.len() == 4
-            && groups.iter().all(follows)
-    };
-    cluster.status_until(0, "one membership", TIMEOUT, has_moved).await;
-    let are_deleted = async || {
-        let replicas =
-            cluster.members.iter().flat_map(|member| (1..=3).map(|group| member.dir().join(format!("groups/{group}"))));
-        let replicas: Vec<_> = replicas.filter(|dir| dir.is_dir()).collect();
-        if replicas.len() == 9 { Ok(()) } else { Err(format!("{replicas:?}")) }
-    };
-    wait::until("the former replicas to be deleted", TIMEOUT, are_deleted).await;
-
-    cluster.onrush(0, &["queue", "resume", "hello"]).await.success();
-    for (node, call) in calls.iter().enumerate() {
-        for kind in ["keys", "objects"] {
-            let value = send(&cluster, NODES - 1, reqwest::Method::GET, &format!("{kind}/s/{node}"), "").await;
-            assert_eq!(value, format!("value {node}"));
+    for reader in 0..3 {
+        for (kind, name) in [("keys", "first"), ("objects", "first"), ("keys", call), ("objects", call)] {
+            assert_eq!(send(cluster, reader, Method::GET, &format!("{kind}/s/{name}"), "").await, name);
         }
-        let result = cluster.onrush(node, &["result", call.as_str().expect("an id"), "--wait", "50s"]).await;
-        assert!(result.success().contains("Hello"));
+        assert!(cluster.onrush(reader, &["result", call, "--wait", "50s"]).await.success().contains("Hello"));
     }
 }

@@ -88,7 +88,7 @@ impl MemberTracker {
         now: Instant,
     ) -> Vec<Member> {
         self.history.retain(|id, _| catalog.nodes.contains_key(id));
-        let storage = storage_nodes(catalog, voters, view);
+        let storage = storage_nodes(catalog, voters);
         let records = catalog.nodes.values().map(|record| (record.id, record.cordoned));
         // A process without a cluster has an empty catalog.
         let only_voters = voters.iter().filter(|_| catalog.nodes.is_empty()).map(|id| (*id, false));
@@ -113,7 +113,7 @@ impl MemberTracker {
             let record = catalog.nodes.get(&id);
             let kind = if storage.contains(&id) {
                 MemberKind::Storage
-            } else if record.is_some_and(|record| record.is_ephemeral(view)) {
+            } else if record.is_some_and(|record| record.roles.ephemeral) {
                 MemberKind::Ephemeral
             } else {
                 MemberKind::Cache

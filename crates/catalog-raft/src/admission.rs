@@ -9,7 +9,7 @@ use onrush_proto::{
 };
 use onrush_seams::WallClock;
 use onrush_trust::{PrivateNetwork, Secret, is_bound_to};
-use onrush_types::{ClusterVersion, ClusterVersionRange, ClusterView, Code, CodedError, NodeId, RequestId, Roles};
+use onrush_types::{ClusterVersionRange, ClusterView, Code, CodedError, NodeId, RequestId};
 use tokio::sync::watch;
 use tonic::Status;
 use tracing::info;
@@ -36,17 +36,18 @@ impl NodeAdmission {
         let catalog = self.store.watch().borrow().clone();
         let cluster = catalog.cluster.as_ref().map(|cluster| cluster.id).ok_or_else(not_ready)?;
         let mut reply = AdmitReply { cluster: write_cluster(cluster), ..Default::default() };
-        let versions = request.levels.parse().unwrap_or(ClusterVersionRange::WITHOUT_VERSIONS);
+        catalog.check_converted(&self.view.borrow()).map_err(|why| code_status(Code::Unavailable, why))?;
+        let versions: ClusterVersionRange = request.levels.parse().map_err(|_| invalid("levels"))?;
         if let Some(why) = versions.problem(catalog.level()) {
             reply.refused = Some(RefusalMessage { code: Code::Conflict.name().to_owned(), why });
             return Ok(reply);
         }
         let request_id = read_request("AdmitRequest", &request.request)?;
         let now_ms = self.clock.now_ms();
-        let command = read_admission(&request, self.trust.is_some(), catalog.level())?;
+        let command = read_admission(&request, self.trust.is_some())?;
         if self.trust.is_some() {
             self.check_token(&request, self.clock.latest_ms())?;
-            self.check_sender(request_id, &request.public_key).await?;
+            check_sender(request_id, &request.public_key)?;
         }
         let is_ephemeral = matches!(&command, Command::AllocateNode { roles, .. } if roles.ephemeral);
         let proposal = Proposal { request: request_id, at_ms: now_ms, command };
@@ -93,7 +94,7 @@ impl NodeAdmission {
 
         let view = self.view.borrow().clone();
         let is_repeated = catalog.requests.contains_key(&proposal.request);
-        let namesake = catalog.node_named(name).filter(|known| known.is_ephemeral(&view) && !is_repeated);
+        let namesake = catalog.node_named(name).filter(|known| known.roles.ephemeral && !is_repeated);
         let Some(namesake) = namesake else { return Ok(None) };
         if view.is_alive(namesake.id) && namesake.peer != *peer {
             let why = format!(
@@ -105,7 +106,8 @@ impl NodeAdmission {
         }
 
         // A token that admits no more nodes must not remove one either.
-        let expiry = Proposal { request: RequestId::new(), at_ms: proposal.at_ms, command: namesake.expiry() };
+        let command = Command::ExpireNode { node: namesake.id };
+        let expiry = Proposal { request: RequestId::new(), at_ms: proposal.at_ms, command };
         let mut without_namesake = Catalog::clone(&catalog);
         without_namesake.apply(&expiry);
         if let Outcome::Refused(refusal) = without_namesake.apply(proposal).outcome {
@@ -128,23 +130,6 @@ impl NodeAdmission {
                 Err(refused("the token is for clients; `onrush token create --join` makes one for nodes"))
             }
         }
-    }
-
-    /// A request may be repeated, and its reply is a certificate: so it must come from the node that sent the first
-    /// one.
-    async fn check_sender(&self, request: RequestId, public_key: &[u8]) -> Result<(), Status> {
-        if is_bound_to(request.0.as_bytes(), public_key) {
-            return Ok(());
-        }
-        // The request ids of older builds are random. They are accepted once.
-        let catalog = self.store.fresh(ADMISSION_TIMEOUT).await;
-        let catalog = catalog.map_err(|error| commit_status(&error))?;
-        if catalog.requests.contains_key(&request) {
-            let why = "this request was answered already. If its node never started, remove it with `onrush node \
-                 remove`, and start again with an empty data directory";
-            return Err(code_status(Code::Unauthenticated, why));
-        }
-        Ok(())
     }
 
     /// The record of an admitted node, unless it was removed since.
@@ -177,14 +162,25 @@ impl NodeAdmission {
     }
 }
 
-fn read_admission(request: &AdmitRequest, is_private: bool, level: ClusterVersion) -> Result<Command, Status> {
-    let invalid = |field| FormatError::Field { what: "AdmitRequest", field };
-    let roles = if request.all_roles.is_empty() { &request.roles } else { &request.all_roles };
-    let roles: Roles = roles.parse().map_err(|_| invalid("roles"))?;
+/// A request may be repeated, and its reply is a certificate: so it must come from the node that sent the first one.
+fn check_sender(request: RequestId, public_key: &[u8]) -> Result<(), Status> {
+    if is_bound_to(request.0.as_bytes(), public_key) {
+        return Ok(());
+    }
+    let why = "this request belongs to another key. If its node never started, remove it with `onrush node remove`, \
+               and start again with an empty data directory";
+    Err(code_status(Code::Unauthenticated, why))
+}
+
+const fn invalid(field: &'static str) -> FormatError {
+    FormatError::Field { what: "AdmitRequest", field }
+}
+
+fn read_admission(request: &AdmitRequest, is_private: bool) -> Result<Command, Status> {
     Ok(Command::AllocateNode {
         name: request.name.parse().map_err(|_| invalid("name"))?,
         peer: request.peer.clone(),
-        roles: roles.supported_at(level),
+        roles: request.all_roles.parse().map_err(|_| invalid("roles"))?,
         token: is_private.then(|| request.token.parse().map_err(|_| invalid("token"))).transpose()?,
     })
 }
@@ -197,6 +193,7 @@ fn commit_status(error: &CommitError) -> Status {
 mod tests {
     use onrush_catalog::fake::FakeStore;
     use onrush_seams::SystemClock;
+    use onrush_types::{ClusterVersion, Roles};
 
     use super::*;
     use crate::join_messages::write_request;

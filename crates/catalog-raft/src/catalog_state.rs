@@ -53,7 +53,7 @@ impl CatalogState {
 
     /// Requests are appended at the end and dropped at the front, so the row numbers show which ones are new.
     fn write_requests(&self, previous: &Self, rows: &mut RowBatch) {
-        let version = self.catalog.row_version();
+        let version = self.catalog.level();
         for number in previous.requests.start..self.requests.start.min(previous.requests.end) {
             rows.delete(request_key(number));
         }
@@ -115,8 +115,8 @@ impl CatalogState {
     fn write_changes(&self, previous: &Self, rows: &mut RowBatch) {
         let old = &previous.catalog;
         let new = &self.catalog;
-        // The lowest version that supports the content, so that older builds can read it.
-        let version = new.row_version();
+        // Not the build's version, so that the previous release can read the rows until the version is raised.
+        let version = new.level();
         if head_row(old) != head_row(new) {
             rows.put(vec![HEAD], encode_stored(version, &head_row(new)));
         }
@@ -124,7 +124,7 @@ impl CatalogState {
             encode_stored(version, &internal::NodeRow::from(&**node))
         });
         write_map(rows, &old.functions, &new.functions, function_key, |_, function| {
-            encode_stored(version.max(function.format_version()), &internal::FunctionRow::from(&**function))
+            encode_stored(version, &internal::FunctionRow::from(&**function))
         });
         write_map(rows, &old.retired, &new.retired, retired_key, |name, retired| {
             encode_stored(version, &retired_row(name, *retired))

@@ -17,6 +17,9 @@ use crate::Consensus;
 impl CatalogStore for Consensus {
     async fn commit(&self, proposal: Proposal, timeout: Duration) -> Result<Committed, CommitError> {
         let deadline = Instant::now() + timeout.min(self.config.longest_wait);
+        if !proposal.command.is_allowed_before_conversion() {
+            self.wait_until_converted(timeout / 2).await.map_err(CommitError::Unavailable)?;
+        }
         if let Some(committed) = self.answer_locally(&proposal) {
             return Ok(committed);
         }

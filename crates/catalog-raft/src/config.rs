@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytesize::ByteSize;
+use onrush_catalog::Catalog;
 use onrush_raft::{GroupConfig, storage::StorageConfig};
 use onrush_types::{ClusterVersion, ClusterVersionRange};
 use serde::{Deserialize, Serialize};
@@ -153,6 +154,11 @@ impl Config {
     /// The cluster versions that this node supports.
     pub fn supported_versions(&self) -> ClusterVersionRange {
         ClusterVersionRange { newest: self.highest_level, ..ClusterVersionRange::SUPPORTED }
+    }
+
+    /// Why this node cannot run with a catalog. One that is too old is converted.
+    pub(crate) fn find_version_problem(&self, catalog: &Catalog) -> Option<String> {
+        self.supported_versions().problem(catalog.level().max(ClusterVersion::OLDEST))
     }
 
     /// The settings of the catalog's Raft group.

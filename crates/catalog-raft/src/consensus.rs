@@ -20,7 +20,7 @@ use tokio_util::task::TaskTracker;
 use tonic::service::{Routes, interceptor::InterceptedService};
 
 use crate::{
-    CatalogStorage, Config, DataDir, DataDirError, Handshakes, NodeIdentity, NodeRegistration,
+    CatalogStorage, Config, DataDir, DataDirError, Handshakes, NodeIdentity, NodeRegistration, OldMember,
     catalog_state::CatalogState,
     peer_network::{MemberNetwork, PeerRequestCheck},
 };
@@ -99,6 +99,9 @@ pub enum RunError {
     /// This node does not support the new cluster version.
     #[error("{0}")]
     UnsupportedVersion(String),
+    /// A member runs a build that is too old.
+    #[error(transparent)]
+    OldMember(#[from] OldMember),
     /// [`Consensus::run`] was called twice.
     #[error("the catalog's tasks are running already")]
     AlreadyRunning,
@@ -302,7 +305,7 @@ fn check_catalog(catalog: &Catalog, config: &Config, identity: &NodeIdentity) ->
     if cluster.id != identity.cluster {
         return Err(ConsensusStartError::ForeignLog { identity: identity.cluster, log: cluster.id });
     }
-    match config.supported_versions().problem(catalog.level()) {
+    match config.find_version_problem(catalog) {
         Some(problem) => Err(ConsensusStartError::UnsupportedVersion(problem)),
         None => Ok(()),
     }

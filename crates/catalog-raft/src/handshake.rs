@@ -32,7 +32,7 @@ mod process_proof;
 mod session;
 
 pub(crate) use self::process_proof::ProcessProof;
-use self::session::{PeerSession, PendingHandshake};
+use self::session::PendingHandshake;
 
 /// This process's side of handshakes, and what it knows about the processes that act as the other nodes.
 pub struct Handshakes {
@@ -42,8 +42,8 @@ pub struct Handshakes {
     network: Arc<dyn Network>,
     /// Time limit for one request.
     timeout: Duration,
-    /// The peers that accept this process and whose process this one accepts.
-    sessions: Mutex<BTreeMap<NodeId, PeerSession>>,
+    /// The peers that accept this process and whose process this one accepts, with their incarnations.
+    sessions: Mutex<BTreeMap<NodeId, Uuid>>,
     pending: Mutex<BTreeMap<NodeId, PendingHandshake>>,
     /// Those of the Raft groups that run.
     rollback_detectors: Mutex<BTreeMap<GroupId, RollbackDetector>>,
@@ -215,7 +215,7 @@ impl Handshakes {
             error!(%node, %error, "start of a peer could not be recorded");
             Status::unavailable(error.to_string())
         })?;
-        self.sessions.lock().insert(node, PeerSession::Proven(incarnation));
+        self.sessions.lock().insert(node, incarnation);
         Ok(())
     }
 }

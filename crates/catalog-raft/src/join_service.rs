@@ -19,6 +19,7 @@ use tonic::{Request, Response, Status};
 use crate::{
     DataDir, DataDirError, Handshakes, NodeIdentity,
     admission::{NodeAdmission, not_ready},
+    conversion::mark_as_converting_build,
     join_messages::write_cluster,
 };
 
@@ -171,7 +172,7 @@ pub struct JoinService {
 impl Join for JoinService {
     async fn hello(&self, request: Request<HelloRequest>) -> Result<Response<HelloReply>, Status> {
         let identity = self.context.identity.lock().clone();
-        Ok(Response::new(HelloReply {
+        let mut response = Response::new(HelloReply {
             nonce: self.context.nonce.to_vec().into(),
             seeds_hash: self.context.seeds_hash.to_vec().into(),
             cluster: identity.cluster.map(write_cluster).unwrap_or_default(),
@@ -180,7 +181,9 @@ impl Join for JoinService {
             time: self.context.time_reporter.get().map(|report| report()),
             replaced_cluster: identity.replaces.map(write_cluster).unwrap_or_default(),
             sender_removed: self.context.was_removed(NodeId(request.get_ref().node)),
-        }))
+        });
+        mark_as_converting_build(&mut response);
+        Ok(response)
     }
 
     async fn admit(&self, request: Request<AdmitRequest>) -> Result<Response<AdmitReply>, Status> {

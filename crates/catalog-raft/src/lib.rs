@@ -15,6 +15,7 @@ mod catalog_state; // the catalog as the state machine of a Raft group
 mod catalog_store; // writes and linearizable reads
 mod config;
 mod consensus; // the catalog's Raft group on one node
+mod conversion; // a cluster whose version is too old, after a full stop
 mod data_dir; // the files of a node
 #[cfg(feature = "test-util")]
 pub mod fuzzing; // entry points for fuzzing
@@ -48,6 +49,7 @@ pub use self::{
     catalog_state::CatalogState,
     config::Config,
     consensus::{Consensus, ConsensusDependencies, ConsensusStartError, RunError},
+    conversion::{OldMember, refuse_old_members},
     data_dir::{ClusterFormation, DataDir, DataDirError, NodeIdentity},
     handshake::Handshakes,
     identity_proof::{IdentityClaim, prove_identity},

@@ -27,11 +27,11 @@ impl SilentNodes {
     fn update(&mut self, catalog: &Catalog, view: &ClusterView, limit: Duration, now: Instant) -> Vec<Command> {
         let before = std::mem::take(&mut self.0);
         let mut expired = Vec::new();
-        for node in catalog.nodes.values().filter(|node| node.is_ephemeral(view) && !view.is_alive(node.id)) {
+        for node in catalog.nodes.values().filter(|node| node.roles.ephemeral && !view.is_alive(node.id)) {
             let since = before.get(&node.id).copied().unwrap_or(now);
             self.0.insert(node.id, since);
             if now.duration_since(since) >= limit {
-                expired.push(node.expiry());
+                expired.push(Command::ExpireNode { node: node.id });
             }
         }
         expired
@@ -71,10 +71,10 @@ impl Consensus {
     /// Removes this node from the cluster, if it is ephemeral. [`run`](Self::run) must still be running.
     pub async fn leave_if_ephemeral(&self) {
         let record = self.catalog.borrow().nodes.get(&self.identity.node).cloned();
-        let Some(record) = record.filter(|_| self.registration.borrow().roles.ephemeral) else { return };
+        let Some(record) = record.filter(|record| record.roles.ephemeral) else { return };
         self.is_leaving.store(true, Ordering::Relaxed);
 
-        let proposal = self.proposal(RequestId::new(), record.expiry());
+        let proposal = self.proposal(RequestId::new(), Command::ExpireNode { node: record.id });
         let left = self.group.propose(vec![proposal], Instant::now() + LEAVE_TIMEOUT).await;
         if left.is_ok() || self.catalog.borrow().was_removed(record.id) {
             info!("left the cluster");

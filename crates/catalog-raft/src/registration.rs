@@ -3,7 +3,7 @@
 use std::{convert::Infallible, time::Duration};
 
 use onrush_catalog::{Command, NodeRecord, Outcome, Proposal};
-use onrush_types::{ClusterVersion, Code, Feature, RequestId};
+use onrush_types::{Code, RequestId};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, info};
 
@@ -27,11 +27,10 @@ pub(crate) async fn run(consensus: &Consensus) -> RunError {
     }
 }
 
-/// Whether a record has all of the registration that the catalog can store at this version.
-fn is_registered(record: &NodeRecord, registration: &NodeRegistration, level: ClusterVersion) -> bool {
+fn is_registered(record: &NodeRecord, registration: &NodeRegistration) -> bool {
     record.peer == registration.peer
-        && record.roles == registration.roles.supported_at(level).replacing(record.roles)
-        && (record.zone == registration.zone || !level.supports(Feature::StorageRoles))
+        && record.roles == registration.roles.replacing(record.roles)
+        && record.zone == registration.zone
 }
 
 impl Consensus {
@@ -42,7 +41,7 @@ impl Consensus {
         let mut catalog = self.catalog.clone();
         let mut registrations = self.registration.subscribe();
         loop {
-            if let Some(problem) = self.config.supported_versions().problem(catalog.borrow().level()) {
+            if let Some(problem) = self.config.find_version_problem(&catalog.borrow()) {
                 return Err(RunError::UnsupportedVersion(problem));
             }
             if self.catalog.borrow().was_removed(self.identity.node) {
@@ -50,18 +49,13 @@ impl Consensus {
             }
             let record = catalog.borrow_and_update().nodes.get(&self.identity.node).cloned();
             let registration = registrations.borrow_and_update().clone();
-            let level = catalog.borrow().level();
-            if record.is_none() && registration.roles != registration.roles.basic() {
-                // Until its record arrives, the node does not know which of its roles the cluster version allows.
-                let _changed = timeout(CHECK_INTERVAL, catalog.changed()).await.is_ok();
-                continue;
-            }
-            let is_current = record.is_some_and(|known| is_registered(&known, &registration, level));
-            let has_quorum = self.has_quorum();
-            if !is_current && !catalog.borrow().nodes.is_empty() {
+            // A record that has not arrived yet has what the node was admitted with.
+            let is_current = record.is_none_or(|known| is_registered(&known, &registration));
+            let is_converted = catalog.borrow().is_converted();
+            if is_converted && !is_current {
                 info!(peer = %registration.peer, roles = %registration.roles, "updating the registration");
                 self.update_registration().await?;
-            } else if !has_quorum && !self.group.wait_for_quorum(CHECK_INTERVAL).await {
+            } else if is_converted && !self.has_quorum() && !self.group.wait_for_quorum(CHECK_INTERVAL).await {
                 // A removed node gets no messages, and its old log does not show the removal.
                 self.update_registration().await?;
             } else {
@@ -94,16 +88,11 @@ impl Consensus {
             voters: formation.voters,
             name: self.identity.name.clone(),
             peer: registration.peer,
-            // Further roles follow once the cluster has a version.
-            roles: registration.roles.basic(),
+            roles: registration.roles,
         };
-        let mut proposals = vec![self.proposal(formation.request, command)];
-        // There is no other member yet that might not support it. Older builds can join if this node is limited to
-        // their version.
-        let level = self.config.highest_level;
-        if level > ClusterVersion::WITHOUT_VERSIONS {
-            proposals.push(self.proposal(RequestId::new(), Command::SetLevel { level, held: false }));
-        }
+        // There is no other member yet that might not support it.
+        let set_level = Command::SetLevel { level: self.config.highest_level, held: false };
+        let proposals = vec![self.proposal(formation.request, command), self.proposal(RequestId::new(), set_level)];
         while self.catalog.borrow().cluster.is_none() {
             self.propose_registration(proposals.clone()).await?;
         }
@@ -113,11 +102,7 @@ impl Consensus {
     async fn update_registration(&self) -> Result<(), RunError> {
         let NodeRegistration { peer, roles, zone, .. } = self.registration.borrow().clone();
         let node = self.identity.node;
-        let level = self.catalog.borrow().level();
-        let mut commands = vec![Command::UpdateNode { node, peer, roles: roles.supported_at(level) }];
-        if level.supports(Feature::StorageRoles) {
-            commands.push(Command::SetZone { node, zone });
-        }
+        let commands = [Command::UpdateNode { node, peer, roles }, Command::SetZone { node, zone }];
         let proposals = commands.into_iter().map(|command| self.proposal(RequestId::new(), command));
         self.propose_registration(proposals.collect()).await
     }

@@ -36,6 +36,7 @@ impl Consensus {
             },
             never = self.expire_nodes() => match never {},
             why = self.group.wait_until_unsupported() => Err(RunError::UnsupportedVersion(why)),
+            old = self.wait_for_old_member() => Err(old.into()),
             why = self.wait_until_refused() => Err(RunError::IdentityRefused(why)),
             ended = &mut membership => Err(RunError::Stopped(format!("the membership task ended: {ended:?}"))),
             ended = &mut upgrades => Err(RunError::Stopped(format!("the task of upgrades ended: {ended:?}"))),

@@ -1,5 +1,5 @@
-//! Raises the cluster version once all members have supported a higher one for a while
-//! (docs/internals/design/consensus.md).
+//! Raises the cluster version once all members have supported a higher one for a while, and converts an old
+//! cluster without that delay (docs/internals/design/consensus.md).
 
 use std::{sync::Arc, time::Duration};
 
@@ -47,15 +47,17 @@ pub(crate) async fn run(consensus: Arc<Consensus>, stop: CancellationToken) {
 impl Consensus {
     async fn raise_version(&self, timer: &mut UpgradeTimer) {
         let catalog = self.catalog.borrow().clone();
-        let is_suspended = catalog.cluster.as_ref().is_none_or(|cluster| cluster.held);
+        let held = catalog.cluster.as_ref().is_none_or(|cluster| cluster.held);
+        let is_suspended = held && catalog.is_converted();
+        let delay = if catalog.is_converted() { self.config.rise_after } else { Duration::ZERO };
         let supported = catalog.next_level(&self.view.borrow()).ok();
         let higher = supported.filter(|version| *version > catalog.level() && !is_suspended);
         let now = Instant::now();
-        if !timer.is_due(higher, self.config.rise_after, now) {
+        if !timer.is_due(higher, delay, now) {
             return;
         }
         let Some(level) = higher else { return };
-        let proposal = self.proposal(RequestId::new(), Command::SetLevel { level, held: false });
+        let proposal = self.proposal(RequestId::new(), Command::SetLevel { level, held });
         let deadline = now + self.config.longest_wait;
         match self.group.propose_as_leader(vec![proposal], deadline).await {
             Ok(committed) if !self.group.wait_until_applied(committed.index, deadline).await => {}

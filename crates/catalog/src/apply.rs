@@ -147,7 +147,7 @@ impl Catalog {
             let why = format!("the cluster is at level {now} and never goes back to {level}");
             return Err(refuse(Code::Conflict, why));
         }
-        if level.supports(Feature::StorageRoles) && !now.supports(Feature::StorageRoles) {
+        if level >= ClusterVersion::OLDEST && now < ClusterVersion::OLDEST {
             self.inherit_storage();
         }
         if level.supports(Feature::SafeDefaults) && !now.supports(Feature::SafeDefaults) {

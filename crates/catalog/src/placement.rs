@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use onrush_types::{ClusterView, Feature, FunctionName, MembershipTarget, NodeId, NodeInfo, mix_bits, stable_hash};
+use onrush_types::{ClusterView, FunctionName, MembershipTarget, NodeId, NodeInfo, mix_bits, stable_hash};
 
 use crate::Catalog;
 
@@ -22,15 +22,10 @@ pub fn replica_nodes(catalog: &Catalog, voters: &BTreeSet<NodeId>) -> Vec<NodeId
 }
 
 /// The nodes whose copies of objects and code count. All others only cache.
-pub fn storage_nodes(catalog: &Catalog, voters: &BTreeSet<NodeId>, view: &ClusterView) -> BTreeSet<NodeId> {
-    let has_roles = catalog.level().supports(Feature::StorageRoles);
-    let mut nodes: BTreeSet<_> = replica_nodes(catalog, voters).into_iter().collect();
-    for node in catalog.nodes.values() {
-        if (node.roles.has_storage() || !has_roles) && !node.is_ephemeral(view) {
-            nodes.insert(node.id);
-        }
-    }
-    nodes
+pub fn storage_nodes(catalog: &Catalog, voters: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
+    // The conversion is going to give every member the role.
+    let holders = catalog.nodes.values().filter(|node| node.roles.has_storage() || !catalog.is_converted());
+    holders.map(|node| node.id).chain(replica_nodes(catalog, voters)).collect()
 }
 
 /// Whether calls may be sent to this node. Gossip alone is not enough: a removed node gossips until it learns of that.

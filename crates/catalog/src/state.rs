@@ -8,13 +8,11 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use imbl::{OrdMap, Vector};
 use onrush_types::{
-    ClusterId, ClusterVersion, ClusterView, DatabaseName, DatabaseSpec, FunctionName, Label, NodeId, ReleaseNumber,
-    RequestId, Revision, Roles, RouteName, RouteSpec, SecretName, VersionNumber, WorkflowName, WorkflowSpec,
+    ClusterId, ClusterVersion, DatabaseName, DatabaseSpec, FunctionName, Label, NodeId, ReleaseNumber, RequestId,
+    Revision, Roles, RouteName, RouteSpec, SecretName, VersionNumber, WorkflowName, WorkflowSpec,
 };
 
-use crate::{
-    ActiveKeys, App, AppName, Command, Committed, Eras, Function, FunctionVersion, SecretRecord, TokenRecord, Trigger,
-};
+use crate::{ActiveKeys, App, AppName, Committed, Eras, Function, FunctionVersion, SecretRecord, TokenRecord, Trigger};
 
 /// Number of requests whose outcomes are remembered, for repeated request ids. More than a cluster commits during the
 /// 9 s in which clients repeat a request, at several thousand writes a second.
@@ -78,18 +76,6 @@ pub struct NodeRecord {
     pub cordoned: bool,
     /// The failure domain that the node has registered. Voters and copies are spread over zones.
     pub zone: Option<String>,
-}
-
-impl NodeRecord {
-    /// Whether the node is ephemeral. Below cluster version 9, only gossip can say so.
-    pub fn is_ephemeral(&self, view: &ClusterView) -> bool {
-        self.roles.ephemeral || view.get(self.id).is_some_and(|info| info.roles.ephemeral)
-    }
-
-    /// The command that removes this ephemeral node and lets it join again.
-    pub const fn expiry(&self) -> Command {
-        if self.roles.ephemeral { Command::ExpireNode { node: self.id } } else { Command::RemoveNode { node: self.id } }
-    }
 }
 
 /// A Raft group beside the catalog's own.
@@ -201,11 +187,6 @@ impl Catalog {
         self.requests = OrdMap::new();
         self.request_order = Vector::new();
         self.revision = self.revision.next();
-    }
-
-    /// False while the cluster has a version below [`ClusterVersion::OLDEST`], and so accepts no changes.
-    pub fn is_converted(&self) -> bool {
-        self.level() >= ClusterVersion::OLDEST
     }
 
     /// Functions of one namespace, by name.

@@ -1,155 +1,100 @@
 //! Cluster versions and upgrades: the version that a command needs, and the one that all members support
 //! (docs/internals/design/consensus.md).
 
-use onrush_types::{
-    AsyncPolicy, ClusterVersion, ClusterView, Code, CodedError, EgressRule, Feature, FunctionSpec, Label, RuntimeKind,
-    TriggerSpec,
-};
+use onrush_types::{ClusterVersion, ClusterView, Code, CodedError, Feature, FunctionSpec, Label};
 
-use crate::{ActiveKeys, Catalog, Command, Function, Grant, ReleaseContent};
+use crate::{Catalog, Command, NodeRecord};
 
 impl Command {
-    /// The first cluster version that supports this command with all its fields. A new command or field needs an entry
-    /// here.
+    /// The first cluster version that supports this command with all its fields, or [`ClusterVersion::FIRST`] if each
+    /// version that this build runs at does. A new command or field needs an entry here.
     pub fn required_version(&self) -> ClusterVersion {
-        let feature = match self {
-            Self::ClaimNamespace { .. } | Self::GrantStream { .. } => Feature::SafeDefaults,
-            Self::SetLevel { level, .. } => return (*level).max(Feature::AgreedVersion.since()),
-            Self::SetTriggers { triggers, .. } => {
-                return triggers.values().map(TriggerSpec::required_version).fold(Feature::Triggers.since(), Ord::max);
+        match self {
+            Self::SetLevel { level, .. } => *level,
+            Self::ClaimNamespace { .. } | Self::GrantStream { .. } => Feature::SafeDefaults.since(),
+            Self::PutFunction { spec, .. } => version_of_fields(spec),
+            Self::ApplyRelease(plan) => {
+                plan.content.functions.values().map(version_of_fields).fold(ClusterVersion::FIRST, Ord::max)
             }
-            Self::PutFunction { spec, .. } if version_of_fields(spec) > ClusterVersion::FIRST => {
-                return version_of_fields(spec);
-            }
-            Self::FormCluster { roles, .. } | Self::AllocateNode { roles, .. } | Self::UpdateNode { roles, .. }
-                if *roles != roles.basic() =>
-            {
-                Feature::StorageRoles
-            }
-            Self::SetZone { .. } | Self::ExpireNode { .. } | Self::AddToken { grant: Grant::JoinEphemeral(_), .. } => {
-                Feature::StorageRoles
-            }
-            Self::SetRoute { spec, .. } if spec.has_crowd_filters() => Feature::CrowdFilters,
-            Self::ApplyRelease(plan) => return version_of_release(&plan.content),
-            Self::EndEra { .. } => Feature::ClusterTime,
-            Self::ForgetApp { .. } | Self::SetWorkflow { .. } | Self::GrantHost { .. } => Feature::Releases,
-            Self::FormGroup { .. } | Self::ConfirmGroup { .. } => Feature::Stores,
-            Self::Annotate { expected: Some(_), .. } => Feature::ConditionalAnnotations,
-            // Older builds refuse such a spec in `apply`, so their catalogs would differ.
-            Self::PutFunction { spec, .. } if spec.egress.iter().any(|entry| EgressRule::has_other_scheme(entry)) => {
-                Feature::EgressProtocols
-            }
-            Self::PutFunction { spec, .. } if !spec.secrets.is_empty() => Feature::Secrets,
-            Self::AddToken { rate: Some(_), .. }
-            | Self::SetSecret { .. }
-            | Self::RemoveSecret { .. }
-            | Self::AnnounceKey { .. }
-            | Self::ActivateKey { .. }
-            | Self::ReencryptSecret { .. }
-            | Self::RetireKey { .. } => Feature::Secrets,
-            Self::AllocateNode { token: Some(_), .. }
-            | Self::AddToken { rate: None, .. }
-            | Self::RemoveToken { .. } => Feature::Tokens,
             Self::FormCluster { .. }
-            | Self::AllocateNode { token: None, .. }
+            | Self::AllocateNode { .. }
             | Self::UpdateNode { .. }
+            | Self::SetZone { .. }
+            | Self::ExpireNode { .. }
             | Self::SetCordoned { .. }
             | Self::RemoveNode { .. }
             | Self::SetVoters { .. }
-            | Self::PutFunction { .. }
+            | Self::FormGroup { .. }
+            | Self::ConfirmGroup { .. }
             | Self::RemoveFunction { .. }
             | Self::Publish { .. }
             | Self::RemoveRelease { .. }
             | Self::SetAlias { .. }
             | Self::RemoveAlias { .. }
             | Self::SetCap { .. }
-            | Self::Annotate { expected: None, .. }
+            | Self::Annotate { .. }
+            | Self::SetTriggers { .. }
             | Self::SetRoute { .. }
-            | Self::RemoveRoute { .. } => return ClusterVersion::FIRST,
-        };
-        feature.since()
+            | Self::RemoveRoute { .. }
+            | Self::AddToken { .. }
+            | Self::RemoveToken { .. }
+            | Self::SetSecret { .. }
+            | Self::RemoveSecret { .. }
+            | Self::AnnounceKey { .. }
+            | Self::ActivateKey { .. }
+            | Self::ReencryptSecret { .. }
+            | Self::RetireKey { .. }
+            | Self::EndEra { .. }
+            | Self::ForgetApp { .. }
+            | Self::SetWorkflow { .. }
+            | Self::GrantHost { .. } => ClusterVersion::FIRST,
+        }
     }
-}
 
-impl Function {
-    /// The lowest cluster version that can read all fields of the retained versions and the triggers.
-    /// [`Catalog::row_version`] covers everything else.
-    pub fn format_version(&self) -> ClusterVersion {
-        let of_versions = self.versions.values().map(|version| version_of_fields(&version.spec));
-        let of_versions = of_versions.fold(ClusterVersion::FIRST, Ord::max);
-        self.triggers.values().map(|trigger| trigger.spec.required_version()).fold(of_versions, Ord::max)
+    /// Whether a cluster accepts it before its conversion: an operator may need a token, and remove a lost member.
+    pub const fn is_allowed_before_conversion(&self) -> bool {
+        matches!(self, Self::RemoveNode { .. } | Self::AddToken { .. } | Self::RemoveToken { .. })
     }
-}
-
-/// The first cluster version whose builds drop no part of this release.
-fn version_of_release(content: &ReleaseContent) -> ClusterVersion {
-    let feature = if !content.bindings.databases.is_empty() {
-        Feature::Databases
-    } else if content.bindings.routes.values().any(|route| route.spec.has_crowd_filters()) {
-        Feature::CrowdFilters
-    } else {
-        Feature::Releases
-    };
-    content.functions.values().map(version_of_fields).fold(feature.since(), Ord::max)
 }
 
 /// The first cluster version whose builds drop no field of this spec.
-fn version_of_fields(spec: &FunctionSpec) -> ClusterVersion {
-    let is_js = spec.runtime == RuntimeKind::Js;
-    if spec.process.scratch.is_some() {
-        Feature::SafeDefaults.since()
-    } else if spec.assets.is_some() || spec.runtime == RuntimeKind::Static {
-        Feature::Assets.since()
-    } else if !spec.channels.is_empty() {
-        Feature::Channels.since()
-    } else if !spec.databases.is_empty() {
-        Feature::Databases.since()
-    } else if !spec.warm_up.is_empty() || spec.fetch_cache {
-        Feature::SharedSetup.since()
-    } else if spec.process.has_container_settings() {
-        Feature::Containers.since()
-    } else if is_js || !spec.process.is_basic() || spec.starts_work() {
-        Feature::MoreRuntimes.since()
-    } else if !spec.async_policy.queue.is_unlimited() {
-        Feature::FairCalls.since()
-    } else if !spec.stores.is_empty() || spec.async_policy != AsyncPolicy::default() {
-        Feature::Stores.since()
-    } else {
-        ClusterVersion::FIRST
-    }
+const fn version_of_fields(spec: &FunctionSpec) -> ClusterVersion {
+    if spec.process.scratch.is_some() { Feature::SafeDefaults.since() } else { ClusterVersion::FIRST }
 }
 
 impl Catalog {
-    /// The cluster version. Every member supports it, and the log contains nothing newer.
+    /// The cluster version. Every member supports it, and the log contains nothing newer. Rows and snapshots are marked
+    /// with it.
     pub fn level(&self) -> ClusterVersion {
-        self.agreed_level().unwrap_or(ClusterVersion::WITHOUT_VERSIONS)
+        self.cluster.as_ref().and_then(|cluster| cluster.level).unwrap_or(ClusterVersion::WITHOUT_VERSIONS)
     }
 
-    /// The lowest cluster version that can read all of this catalog; snapshots are marked with it.
-    pub fn format_version(&self) -> ClusterVersion {
-        self.agreed_level().unwrap_or_else(|| {
-            let functions = self.functions.values().map(|function| function.format_version());
-            functions.fold(self.row_version(), Ord::max)
-        })
+    /// False while the cluster has a version below [`ClusterVersion::OLDEST`], and so accepts no changes.
+    pub fn is_converted(&self) -> bool {
+        self.cluster.is_none() || self.level() >= ClusterVersion::OLDEST
     }
 
-    /// The version that rows are marked with, except that the row of a function may need a higher one. So a change
-    /// does not have to look at all functions.
-    pub fn row_version(&self) -> ClusterVersion {
-        let of_content = || {
-            let has_secrets = !self.secrets.is_empty() || self.keys != ActiveKeys::default();
-            match (self.groups.is_empty(), has_secrets, self.tokens.is_empty()) {
-                (false, _, _) => Feature::Stores.since(),
-                (true, true, _) => Feature::Secrets.since(),
-                (true, false, false) => Feature::Tokens.since(),
-                (true, false, true) => ClusterVersion::FIRST,
+    /// Checks that the cluster accepts changes.
+    ///
+    /// # Errors
+    /// What its conversion waits for, as text for operators.
+    pub fn check_converted(&self, view: &ClusterView) -> Result<(), String> {
+        if self.is_converted() {
+            return Ok(());
+        }
+        let awaited = match self.next_level(view) {
+            Ok(_) => "a leader".to_owned(),
+            Err(behind) => {
+                let names: Vec<_> = behind.iter().map(Label::as_str).collect();
+                let names = names.join(", ");
+                format!("{names}: start them with this onrush, or run `onrush node remove` for those that are lost")
             }
         };
-        self.agreed_level().unwrap_or_else(of_content)
-    }
-
-    fn agreed_level(&self) -> Option<ClusterVersion> {
-        self.cluster.as_ref()?.level
+        Err(format!(
+            "the cluster accepts no changes until it is converted from level {} to {}, which waits for {awaited}",
+            self.level(),
+            ClusterVersion::OLDEST
+        ))
     }
 
     /// Checked before each proposal: commands that some members may not support must not get into the log.
@@ -185,22 +130,24 @@ impl Catalog {
     /// # Errors
     /// The members that block the upgrade: they support no newer version, or the failure detector considers them dead.
     pub fn next_level(&self, view: &ClusterView) -> Result<ClusterVersion, Vec<Label>> {
+        let running = |node: &NodeRecord| view.get(node.id).filter(|info| info.alive);
+        let lacking = |version: ClusterVersion| {
+            // An ephemeral node would return as a new one, which has to support the version.
+            let lacks =
+                |node: &NodeRecord| running(node).map_or(!node.roles.ephemeral, |info| info.levels.newest < version);
+            self.nodes.values().filter(|node| lacks(node)).map(|node| node.name.clone()).collect::<Vec<_>>()
+        };
+
         let current = self.level();
-        let mut newer = Vec::new();
-        let mut behind = Vec::new();
-        for node in self.nodes.values() {
-            match view.get(node.id).filter(|info| info.alive) {
-                Some(info) if info.levels.newest > current => newer.push(info.levels.newest),
-                // It would return as a new node, which has to support the version.
-                None if node.is_ephemeral(view) => {}
-                Some(_) | None => behind.push(node.name.clone()),
-            }
-        }
-        match newer.into_iter().min() {
-            None => Ok(current),
-            Some(next) if behind.is_empty() => Ok(next),
-            Some(_) => Err(behind),
-        }
+        let next = if self.is_converted() {
+            let supported = self.nodes.values().filter_map(|node| Some(running(node)?.levels.newest));
+            let Some(next) = supported.filter(|version| *version > current).min() else { return Ok(current) };
+            next
+        } else {
+            ClusterVersion::OLDEST
+        };
+        let behind = lacking(next);
+        if behind.is_empty() { Ok(next) } else { Err(behind) }
     }
 }
 
@@ -209,8 +156,8 @@ pub(crate) mod tests {
     use std::sync::Arc;
 
     use onrush_types::{
-        ArtifactRef, ClusterId, ClusterVersionRange, Digest, FunctionName, ImageRef, NodeAddresses, NodeId, NodeInfo,
-        RequestId, Roles, RuntimeKind,
+        ArtifactRef, ClusterId, ClusterVersionRange, Digest, FunctionName, NodeAddresses, NodeId, NodeInfo, RequestId,
+        Roles, RuntimeKind,
     };
 
     use super::*;
@@ -269,119 +216,48 @@ pub(crate) mod tests {
         Command::SetLevel { level: ClusterVersion(level), held: false }
     }
 
+    fn held_back(names: &[&str]) -> Result<ClusterVersion, Vec<Label>> {
+        Err(names.iter().map(|name| label(name)).collect())
+    }
+
     #[test]
     fn the_version_is_raised_to_what_every_member_supports() {
         let mut catalog = formed();
-        let held_back = |names: &[&str]| Err(names.iter().map(|name| label(name)).collect::<Vec<_>>());
-        assert_eq!(catalog.next_level(&view([5, 5, 0])), Ok(ClusterVersion(5)), "no node supports a newer one");
-        assert_eq!(catalog.next_level(&view([6, 5, 0])), held_back(&["b", "c"]));
-        assert_eq!(catalog.next_level(&view([7, 6, 8])), Ok(ClusterVersion(6)));
-        apply(&mut catalog, to(6)).unwrap();
-        assert_eq!(catalog.next_level(&view([7, 6, 8])), held_back(&["b"]));
-        assert_eq!(catalog.next_level(&ClusterView::empty(NodeId(1))), Ok(ClusterVersion(6)));
+        apply(&mut catalog, to(9)).unwrap();
+        assert_eq!(catalog.next_level(&view([9, 9, 0])), Ok(ClusterVersion(9)), "no node supports a newer one");
+        assert_eq!(catalog.next_level(&view([10, 9, 0])), held_back(&["b", "c"]));
+        assert_eq!(catalog.next_level(&view([11, 10, 12])), Ok(ClusterVersion(10)));
+        apply(&mut catalog, to(10)).unwrap();
+        assert_eq!(catalog.next_level(&view([11, 10, 12])), held_back(&["b"]));
+        assert_eq!(catalog.next_level(&ClusterView::empty(NodeId(1))), Ok(ClusterVersion(10)));
     }
 
     #[test]
-    fn egress_of_other_protocols_than_http_needs_version_7() {
-        let put = |entry: &str| {
-            let artifact = ArtifactRef { digest: Digest([1; 32]), size: 1 };
-            let mut spec = FunctionSpec::new(RuntimeKind::Process, artifact);
-            spec.egress = vec![entry.to_owned()];
-            let name = FunctionName::new(label("default"), label("shop"));
-            Command::PutFunction { name, spec, expected: None }
-        };
-        assert_eq!(put("https://a.example").required_version(), ClusterVersion::FIRST);
-        assert_eq!(put("postgres://a.example").required_version(), ClusterVersion(7));
-    }
-
-    #[test]
-    fn filters_for_crowds_need_version_9() {
-        for (filter, version) in [
-            (serde_json::json!({ "use": "cache", "ttl": "1s" }), 3),
-            (serde_json::json!({ "use": "cache", "cookies": "keep" }), 9),
-            (serde_json::json!({ "use": "coalesce", "drop-query": ["fbclid"] }), 9),
-            (serde_json::json!({ "use": "redirect", "to": "/a" }), 9),
-            (serde_json::json!({ "use": "waiting-room", "new-users": "1/s" }), 9),
-        ] {
-            let spec = serde_json::json!({ "path": "/", "function": "f", "filters": [filter] });
-            let spec: onrush_types::RouteSpec = serde_json::from_value(spec).unwrap();
-            let name = onrush_types::RouteName::new(label("default"), label("r"));
-            let set = Command::SetRoute { name, spec, needs_idempotence: false, expected: None };
-            assert_eq!(set.required_version(), ClusterVersion(version), "{filter}");
-        }
-    }
-
-    #[test]
-    fn javascript_needs_version_8() {
-        let spec = FunctionSpec::new(RuntimeKind::Js, ArtifactRef { digest: Digest([1; 32]), size: 1 });
-        let name = FunctionName::new(label("default"), label("shop"));
-        assert_eq!(Command::PutFunction { name, spec, expected: None }.required_version(), ClusterVersion(8));
-    }
-
-    #[test]
-    fn an_image_needs_version_8() {
-        let config = ArtifactRef { digest: Digest([1; 32]), size: 1 };
-        let mut spec = FunctionSpec::new(RuntimeKind::Process, config);
-        spec.process.image = Some(Box::new(ImageRef { reference: "nginx".to_owned(), config, layers: vec![config] }));
-        let name = FunctionName::new(label("default"), label("shop"));
-        assert_eq!(Command::PutFunction { name, spec, expected: None }.required_version(), ClusterVersion(8));
-    }
-
-    #[test]
-    fn the_version_is_never_lowered_and_older_clusters_cannot_hold_it() {
+    fn an_old_cluster_goes_straight_to_the_oldest_supported_version_once_all_members_can() {
         let mut catalog = formed();
-        let hold = |level| Command::SetLevel { level: ClusterVersion(level), held: true };
-        assert_eq!(
-            (catalog.level(), catalog.format_version()),
-            (ClusterVersion::WITHOUT_VERSIONS, ClusterVersion::FIRST)
-        );
-        let refusal = catalog.allows(&hold(5)).unwrap_err();
-        assert!(refusal.why.contains("level 6") && refusal.why.contains("cluster status"), "{refusal}");
-        assert!(catalog.allows(&Command::SetVoters { wanted: 3 }).is_ok());
-        assert!(catalog.allows(&to(6)).is_ok());
-        assert_eq!(
-            catalog.allows(&to(ClusterVersion::NEWEST.0 + 1)).unwrap_err().code,
-            Code::Conflict,
-            "it would exclude every node"
-        );
-        apply(&mut catalog, to(6)).unwrap();
-        assert!(catalog.allows(&hold(6)).is_ok());
         apply(&mut catalog, to(7)).unwrap();
-        assert_eq!((catalog.level(), catalog.format_version()), (ClusterVersion(7), ClusterVersion(7)));
-        assert_eq!(apply(&mut catalog, to(6)).unwrap_err().code, Code::Conflict);
+        assert_eq!(catalog.next_level(&view([10, 8, 0])), held_back(&["b", "c"]));
+        assert!(catalog.check_converted(&view([10, 8, 0])).unwrap_err().contains("waits for b, c: start them"));
+        assert_eq!(catalog.next_level(&view([10, 10, 10])), Ok(ClusterVersion::OLDEST));
+
+        apply(&mut catalog, to(9)).unwrap();
+        assert_eq!(catalog.check_converted(&view([10, 10, 0])), Ok(()));
     }
 
     #[test]
-    fn functions_with_stores_need_version_7() {
-        let mut catalog = formed();
-        let artifact = ArtifactRef { digest: Digest([1; 32]), size: 1 };
-        let stores = vec!["sessions".to_owned()];
-        let spec = FunctionSpec { stores, ..FunctionSpec::new(RuntimeKind::Wasm, artifact) };
+    fn a_new_field_waits_for_its_version_which_is_never_lowered() {
+        let mut spec = FunctionSpec::new(RuntimeKind::Process, ArtifactRef { digest: Digest([1; 32]), size: 1 });
+        spec.process.scratch = Some(vec![".".to_owned()]);
         let put = Command::PutFunction { name: FunctionName::new(label("default"), label("f")), spec, expected: None };
-        let refusal = catalog.allows(&put).unwrap_err();
-        assert!(refusal.why.contains("level 7"), "{refusal}");
-        apply(&mut catalog, put).unwrap();
-        assert_eq!((catalog.row_version(), catalog.format_version()), (ClusterVersion::FIRST, ClusterVersion(7)));
-    }
-
-    #[test]
-    fn webhooks_of_stripe_and_slack_need_version_8() {
-        for (format, version) in [("standard", 7), ("svix", 7), ("stripe", 8), ("slack", 8)] {
-            let spec = serde_json::from_value(serde_json::json!({ "webhook": { "secret": "key", "format": format } }));
-            let triggers = [(label("hook"), spec.unwrap())].into();
-            let set = Command::SetTriggers { name: FunctionName::new(label("default"), label("f")), triggers };
-            assert_eq!(set.required_version(), ClusterVersion(version), "{format}");
-        }
-    }
-
-    #[test]
-    fn further_groups_need_version_7() {
         let mut catalog = formed();
-        let form = Command::FormGroup { group: 1, founder: NodeId(1) };
-        for command in [&form, &Command::ConfirmGroup { group: 1, founder: NodeId(1) }] {
-            assert!(catalog.allows(command).unwrap_err().why.contains("level 7"), "{command:?}");
-        }
-        apply(&mut catalog, form).unwrap();
-        assert_eq!((catalog.row_version(), catalog.format_version()), (ClusterVersion(7), ClusterVersion(7)));
+        apply(&mut catalog, to(9)).unwrap();
+        let refusal = catalog.allows(&put).unwrap_err();
+        assert!(refusal.why.contains("level 10") && refusal.why.contains("cluster status"), "{refusal}");
+        assert!(catalog.allows(&Command::SetVoters { wanted: 3 }).is_ok() && catalog.allows(&to(10)).is_ok());
+        assert!(catalog.allows(&to(ClusterVersion::NEWEST.0 + 1)).is_err(), "it would exclude every node");
+
+        apply(&mut catalog, to(10)).unwrap();
+        assert!(catalog.allows(&put).is_ok());
+        assert_eq!(apply(&mut catalog, to(9)).unwrap_err().code, Code::Conflict);
     }
 }

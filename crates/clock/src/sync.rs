@@ -1,16 +1,11 @@
 //! Asks the members for their clocks, and steers this node's time by their replies.
 
-use std::{
-    convert::Infallible,
-    future::pending,
-    sync::{Arc, OnceLock},
-    time::Duration,
-};
+use std::{convert::Infallible, future::pending, sync::Arc, time::Duration};
 
 use futures::future::join_all;
 use onrush_catalog::Catalog;
 use onrush_seams::WallClock as _;
-use onrush_types::{ClusterView, NodeId};
+use onrush_types::NodeId;
 use parking_lot::Mutex;
 use tokio::{
     sync::watch,
@@ -37,7 +32,6 @@ pub struct ClockSync {
     config: Config,
     clock: Arc<ClusterClock>,
     catalog: watch::Receiver<Arc<Catalog>>,
-    view: OnceLock<watch::Receiver<Arc<ClusterView>>>,
     me: NodeId,
     source: Box<dyn TimeSource>,
     log: Mutex<ClockLog>,
@@ -54,13 +48,7 @@ impl ClockSync {
     ) -> Self {
         metrics::describe();
         clock.follow_catalog(&catalog.borrow());
-        Self { config, clock, catalog, view: OnceLock::new(), me, source: Box::new(source), log: Mutex::default() }
-    }
-
-    /// Adds the view of gossip, which starts after the clock. Below cluster version 9, only gossip knows which members
-    /// are ephemeral. A second call is ignored.
-    pub fn follow_view(&self, view: watch::Receiver<Arc<ClusterView>>) {
-        let _is_first = self.view.set(view).is_ok();
+        Self { config, clock, catalog, me, source: Box::new(source), log: Mutex::default() }
     }
 
     /// Asks the members once, which takes at most a second. A node does this before anything else reads the time.
@@ -133,11 +121,10 @@ impl ClockSync {
     /// catalog lacks this node: an earlier state of the cluster may have had another majority. Ephemeral nodes are not
     /// asked, since they may be most members, and all vanish at once.
     fn choose_members(&self) -> Option<Vec<TimePeer>> {
-        let view = self.view.get().map_or_else(|| Arc::new(ClusterView::empty(self.me)), |view| view.borrow().clone());
         let catalog = self.catalog.borrow();
         catalog.nodes.get(&self.me)?;
         let ring = catalog.nodes.range(self.me..).skip(1).chain(catalog.nodes.range(..self.me));
-        let ring = ring.filter(|(_, record)| !record.is_ephemeral(&view));
+        let ring = ring.filter(|(_, record)| !record.roles.ephemeral);
         let peers = ring.map(|(id, record)| TimePeer { node: Some(*id), address: record.peer.clone() });
         Some(peers.take(self.config.max_peers).collect())
     }

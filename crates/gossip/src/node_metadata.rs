@@ -44,11 +44,10 @@ const SLOTS: &str = "slots";
 const SPEED: &str = "speed";
 const ZONE: &str = "zone";
 const VERSION: &str = "version";
-/// Missing in older builds.
 const LEVELS: &str = "levels";
 /// Names separated by commas; missing if there are none.
 const LACKS: &str = "lacks";
-/// [`DISK_FULL`], [`DISK_LOW`] or `ok`. Missing in older builds.
+/// [`DISK_FULL`], [`DISK_LOW`] or `ok`.
 const DISK: &str = "disk";
 const DISK_FULL: &str = "full";
 const DISK_LOW: &str = "low";
@@ -213,10 +212,7 @@ pub(crate) fn parse_metadata(
         disk_low: matches!(metadata.value(DISK), Some(DISK_FULL | DISK_LOW)),
         disk_bytes: metadata.value(DISK_SIZE).and_then(|bytes| bytes.parse().ok()).unwrap_or_default(),
         version: text(VERSION)?.to_owned(),
-        levels: match metadata.value(LEVELS) {
-            Some(levels) => levels.parse().map_err(|_| invalid(LEVELS, levels))?,
-            None => ClusterVersionRange::WITHOUT_VERSIONS,
-        },
+        levels: text(LEVELS).and_then(|levels| levels.parse().map_err(|_| invalid(LEVELS, levels)))?,
         // Unknown layers are skipped: a newer node may know more of them than this one.
         lacks: metadata
             .value(LACKS)
@@ -294,9 +290,6 @@ pub(crate) mod tests {
         let mut newer = metadata(&node_info(7));
         newer.insert(LACKS.into(), "landlock,unknown layer".into());
         assert_eq!(parse_metadata("n7", 1, true, &newer).unwrap().lacks, [IsolationLayer::Landlock]);
-        let mut older = metadata(&node_info(7));
-        older.remove(LEVELS);
-        assert_eq!(parse_metadata("n7", 1, true, &older).unwrap().levels, ClusterVersionRange::WITHOUT_VERSIONS);
     }
 
     #[test]

@@ -36,8 +36,9 @@ impl GroupHost {
     }
 
     async fn request_formation(&self, group: GroupId, deadline: Instant) -> Result<(), StoreError> {
+        self.context.wait_until_converted(deadline.saturating_duration_since(Instant::now())).await?;
         let view = self.context.view.borrow().clone();
-        let members = self.context.with_placement(|placement| placement.replicas(group));
+        let members = self.context.with_placement(|placement| placement.replicas());
         // The group waits for its founder, and gossip may not have noticed yet that another voter is dead.
         let own_vote = self.context.voters.borrow().get(&self.context.me).copied();
         let founder = members.into_iter().min_by_key(|node| {

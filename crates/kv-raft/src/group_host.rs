@@ -283,7 +283,7 @@ impl GroupHost {
         let wanted = groups.filter(|(group, record)| {
             let is_founding = !record.is_formed && record.founder == self.context.me;
             !running.contains_key(group)
-                && (stored.open.contains_key(group) || is_founding || self.context.is_replica(*group))
+                && (stored.open.contains_key(group) || is_founding || self.context.is_replica())
         });
         wanted.map(|(group, _)| group).collect()
     }
@@ -377,8 +377,8 @@ impl GroupHost {
     pub async fn wait_until_current(&self) {
         let catalog = Arc::clone(&self.context.catalog.borrow());
         for group in catalog.groups.keys().map(|group| GroupId(*group)) {
-            if !self.context.is_replica(group) {
-                continue;
+            if !self.context.is_replica() {
+                return;
             }
             self.wait_until_running(group).await;
             if let Some(hosted) = self.hosted(group) {

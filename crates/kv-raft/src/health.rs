@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use onrush_catalog::{ClusterHealth, NodeHealth};
 use onrush_raft::{GroupId, Liveness};
-use onrush_types::{ClusterView, MemberReport, NodeId, ReplicaReport};
+use onrush_types::{MemberReport, NodeId, ReplicaReport};
 
 use self::observed_group::ObservedGroup;
 use crate::{GroupHost, placement::Placement};
@@ -19,9 +19,8 @@ impl GroupHost {
     pub fn assess(&self, reports: &MemberReports) -> ClusterHealth {
         let view = self.context.view.borrow().clone();
         let full_disks = view.alive().filter(|node| node.disk_full).map(|node| node.id).collect();
-        self.context.with_placement(|placement| {
-            ObservedCluster { placement, reports, full_disks: &full_disks, view: &view }.assess()
-        })
+        self.context
+            .with_placement(|placement| ObservedCluster { placement, reports, full_disks: &full_disks }.assess())
     }
 
     /// Whether this node leads a group, or the `catalog`, in which another voter can take over now.
@@ -41,7 +40,6 @@ struct ObservedCluster<'a> {
     reports: &'a MemberReports,
     /// The nodes whose disks are full. Their replicas go on only until the space that they have reserved is used up.
     full_disks: &'a BTreeSet<NodeId>,
-    view: &'a ClusterView,
 }
 
 impl<'a> ObservedCluster<'a> {
@@ -76,7 +74,7 @@ impl<'a> ObservedCluster<'a> {
         let mut nodes = BTreeMap::new();
         for record in catalog.nodes.values() {
             // No group depends on an ephemeral node, even without a quorum.
-            let groups = if record.is_ephemeral(self.view) { &[] } else { groups.as_slice() };
+            let groups = if record.roles.ephemeral { &[] } else { groups.as_slice() };
             nodes.insert(record.id, self.assess_node(record.id, groups));
         }
         ClusterHealth {

@@ -1,16 +1,16 @@
 //! What the replicas need from the rest of the node, and where the other replicas are.
 
-use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
+use std::{collections::BTreeSet, path::PathBuf, sync::Arc, time::Duration};
 
 use onrush_catalog::{Catalog, CatalogStore};
-use onrush_kv::Accounting;
+use onrush_kv::{Accounting, StoreError};
 use onrush_proto::stores::StoresClient;
 use onrush_raft::{GroupId, GroupRegistry, PeerNetwork, RollbackDetector};
 use onrush_seams::WallClock;
-use onrush_types::{ClusterVersionRange, ClusterView, NodeId};
-use tokio::sync::watch;
+use onrush_types::{ClusterVersionRange, ClusterView, Code, NodeId};
+use tokio::{sync::watch, time::timeout};
 
-use crate::placement::Placement;
+use crate::{former_placement::rank_nodes, placement::Placement};
 
 /// Number of nodes outside the placement that are asked for a replica: the most that version 7 places a group on.
 const FORMER_REPLICAS: usize = 9;
@@ -53,9 +53,21 @@ impl HostContext {
         read(Placement { catalog: &catalog, voters: &voters })
     }
 
-    /// Whether this node should hold a group.
-    pub(crate) fn is_replica(&self, group: GroupId) -> bool {
-        self.with_placement(|placement| placement.replicas(group).contains(&self.me))
+    /// Whether this node should hold the groups.
+    pub(crate) fn is_replica(&self) -> bool {
+        self.with_placement(|placement| placement.replicas().contains(&self.me))
+    }
+
+    /// The conversion of an old cluster takes only seconds once all members run. After `limit`, the error says what it
+    /// waits for.
+    pub(crate) async fn wait_until_converted(&self, limit: Duration) -> Result<(), StoreError> {
+        if self.catalog.borrow().is_converted() {
+            return Ok(());
+        }
+        let mut catalog = self.catalog.clone();
+        let _is_converted = timeout(limit, catalog.wait_for(|catalog| catalog.is_converted())).await.is_ok();
+        let catalog = Arc::clone(&self.catalog.borrow());
+        catalog.check_converted(&self.view.borrow()).map_err(|why| StoreError::new(Code::Unavailable, why))
     }
 
     /// The other nodes to ask for a group, those that are alive first. A group that moves is also on nodes outside its
@@ -63,9 +75,9 @@ impl HostContext {
     pub(crate) fn other_replicas(&self, group: GroupId) -> Vec<NodeId> {
         let view = Arc::clone(&self.view.borrow());
         let mut nodes = self.with_placement(|placement| {
-            let replicas = placement.replicas(group);
+            let replicas = placement.replicas();
             let is_former = |node: &NodeId| !replicas.contains(node) && view.is_alive(*node);
-            let former = placement.ranked_by_hash(group).into_iter().filter(is_former).take(FORMER_REPLICAS);
+            let former = rank_nodes(placement.catalog, group).into_iter().filter(is_former).take(FORMER_REPLICAS);
             replicas.iter().copied().chain(former).collect::<Vec<_>>()
         });
         nodes.retain(|node| *node != self.me);

@@ -80,7 +80,7 @@ impl HostedGroup {
             context.with_placement(|placement| {
                 // Others join once the catalog says who has formed the group.
                 placement.catalog.groups.get(&group.0).filter(|record| record.is_formed)?;
-                placement.target(group, members, &context.view.borrow())
+                placement.target(members)
             })
         };
         let liveness = || Liveness::of(&context.view.borrow());
@@ -98,7 +98,7 @@ impl HostedGroup {
         let is_voter = self.group.is_voter(member.node);
         if self.group.is_far_behind() {
             false
-        } else if self.context.is_replica(member.group) {
+        } else if self.context.is_replica() {
             is_voter || *self.is_current.borrow()
         } else {
             is_voter && self.group.has_quorum()

@@ -11,11 +11,11 @@ use onrush_proto::{
 };
 use onrush_raft::{FormatError, RowFormat, StateMachine};
 use onrush_table::Table;
-use onrush_types::{ClusterVersion, Feature};
+use onrush_types::ClusterVersion;
 use prost::Message;
 
-/// The first version with key-value stores, and the format of their records without stamps.
-pub(crate) const VERSION: ClusterVersion = Feature::Stores.since();
+/// The format of records without stamps and tables, such as the parts of a backup.
+pub(crate) const VERSION: ClusterVersion = ClusterVersion(7);
 
 /// The most that a write adds to its key and its value when it is encoded.
 const FIELDS_BYTES: usize = 64;
@@ -114,10 +114,11 @@ impl StateMachine for KeySpaceState {
     }
 }
 
+/// The format of a record.
 const fn version_with(has_stamps: bool, has_table: bool) -> ClusterVersion {
     match (has_stamps, has_table) {
-        (_, true) => Feature::Tables.since(),
-        (true, false) => Feature::ClusterTime.since(),
+        (_, true) => ClusterVersion(9),
+        (true, false) => ClusterVersion(8),
         (false, false) => VERSION,
     }
 }

@@ -10,6 +10,7 @@ mod backup; // a group's entries in backups
 mod config;
 mod departure_files; // what a former replica leaves on disk
 mod formation; // a group's first member
+mod former_placement; // where an old cluster has left its groups
 mod group_host; // the replicas on this node
 mod health; // quorums, and the nodes that they depend on
 mod host_context; // what replicas need from the node

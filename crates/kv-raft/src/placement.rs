@@ -1,16 +1,10 @@
-//! Which nodes hold a group. Every node knows it without asking.
-//!
-//! From cluster version 8, all groups have the catalog's voters. Before, each group is placed by rendezvous hashing
-//! over the nodes that may vote, as the builds of that version do it.
+//! Which nodes hold the groups: the catalog's voters. Every node knows it without asking.
 
 use std::collections::BTreeSet;
 
 use onrush_catalog::{Catalog, replica_nodes};
-use onrush_raft::{GroupId, MembershipTarget};
-use onrush_types::{ClusterView, Feature, NodeId, mix_bits};
-
-/// Nodes with a replica beside the voters, in the placement by hash.
-const SPARE_REPLICAS: usize = 2;
+use onrush_raft::MembershipTarget;
+use onrush_types::NodeId;
 
 /// The placement of all groups.
 #[derive(Clone, Copy)]
@@ -21,79 +15,26 @@ pub(crate) struct Placement<'a> {
 }
 
 impl Placement<'_> {
-    /// Whether the groups follow the catalog's voters.
-    pub(crate) fn follows_catalog(self) -> bool {
-        self.catalog.level().supports(Feature::OneMembership)
-    }
-
-    /// The nodes that should hold a group, the preferred ones first.
-    pub(crate) fn replicas(self, group: GroupId) -> Vec<NodeId> {
-        if !self.follows_catalog() {
-            let mut nodes = self.ranked_by_hash(group);
-            nodes.truncate(self.wanted_voters() + SPARE_REPLICAS);
-            return nodes;
-        }
-        replica_nodes(self.catalog, self.voters)
-    }
-
-    /// The nodes that may vote in a group.
-    pub(crate) fn eligible(self, group: GroupId) -> BTreeSet<NodeId> {
-        if self.follows_catalog() {
-            self.catalog_voters().collect()
-        } else {
-            self.replicas(group).into_iter().collect()
-        }
+    /// The nodes that should hold the groups, the preferred ones first. There are none before the cluster is converted,
+    /// and the groups stay where they are.
+    pub(crate) fn replicas(self) -> Vec<NodeId> {
+        if self.catalog.is_converted() { replica_nodes(self.catalog, self.voters) } else { Vec::new() }
     }
 
     /// The membership that a group with these members should have.
-    pub(crate) fn target(
-        self,
-        group: GroupId,
-        members: &BTreeSet<NodeId>,
-        view: &ClusterView,
-    ) -> Option<MembershipTarget> {
-        let eligible = self.eligible(group);
-        let mut target = MembershipTarget {
-            nodes: self.replicas(group).into_iter().collect(),
+    pub(crate) fn target(self, members: &BTreeSet<NodeId>) -> Option<MembershipTarget> {
+        let nodes: BTreeSet<_> = self.replicas().into_iter().collect();
+        let eligible: BTreeSet<_> = nodes.intersection(self.voters).copied().collect();
+        (!eligible.is_empty()).then(|| MembershipTarget {
+            nodes,
             voters: eligible.len(),
             eligible,
-            follows_other_group: self.follows_catalog(),
+            follows_other_group: true,
             removed: members.iter().copied().filter(|node| self.catalog.was_removed(*node)).collect(),
             // The catalog moves the votes of drained nodes and spreads them over zones, and the group follows.
             ..MembershipTarget::default()
-        };
-        if !self.follows_catalog() {
-            target.voters = self.wanted_voters();
-            target.drained = view.alive().filter(|node| node.is_drained()).map(|node| node.id).collect();
-        }
-        (!target.eligible.is_empty()).then_some(target)
+        })
     }
-
-    /// All nodes that may vote, with the replicas of version 7 first.
-    pub(crate) fn ranked_by_hash(self, group: GroupId) -> Vec<NodeId> {
-        let mut nodes: Vec<_> = self.control_nodes().collect();
-        nodes.sort_unstable_by_key(|node| (mix(group.0 ^ mix(node.0)), *node));
-        nodes
-    }
-
-    /// The nodes with the role `control`, the oldest first.
-    pub(crate) fn control_nodes(self) -> impl Iterator<Item = NodeId> {
-        self.catalog.nodes.values().filter(|node| node.roles.control).map(|node| node.id)
-    }
-
-    /// Without removed nodes, which vote in the catalog's group for a moment longer.
-    fn catalog_voters(self) -> impl Iterator<Item = NodeId> {
-        self.voters.iter().copied().filter(move |node| !self.catalog.was_removed(*node))
-    }
-
-    fn wanted_voters(self) -> usize {
-        self.catalog.cluster.as_ref().map_or(1, |cluster| usize::from(cluster.voters))
-    }
-}
-
-/// The first number of SplitMix64 with this seed: the same on every node, whatever build it runs.
-const fn mix(seed: u64) -> u64 {
-    mix_bits(seed.wrapping_add(0x9e37_79b9_7f4a_7c15))
 }
 
 #[cfg(test)]
@@ -128,30 +69,26 @@ pub(crate) mod tests {
         ids.iter().copied().map(NodeId).collect()
     }
 
-    fn replicas(catalog: &Catalog, voters: &[u64], group: u64) -> BTreeSet<NodeId> {
-        Placement { catalog, voters: &ids(voters) }.replicas(GroupId(group)).into_iter().collect()
-    }
-
     #[test]
-    fn all_groups_have_the_voters_of_the_catalog_however_many_nodes_join() {
-        for (nodes, group) in [(3, 1), (10, 1), (10, 3), (60, 2)] {
-            assert_eq!(replicas(&catalog(nodes, 8), &[1, 2, 3], group), ids(&[1, 2, 3]));
+    fn the_groups_have_the_voters_of_the_catalog_however_many_nodes_join() {
+        for nodes in [3, 10, 60] {
+            let replicas = Placement { catalog: &catalog(nodes, 9), voters: &ids(&[1, 2, 3]) }.replicas();
+            assert_eq!(replicas, [1, 2, 3].map(NodeId));
         }
     }
 
     #[test]
     fn a_single_voter_has_the_oldest_other_nodes_as_learners() {
-        let mut catalog = catalog(6, 8);
+        let mut catalog = catalog(6, 9);
         apply(&mut catalog, Command::RemoveNode { node: NodeId(1) });
-        let placement = Placement { catalog: &catalog, voters: &ids(&[5]) };
-        let target = placement.target(GroupId(1), &ids(&[1, 5, 9]), &ClusterView::empty(NodeId(5))).unwrap();
+        let target = Placement { catalog: &catalog, voters: &ids(&[5]) }.target(&ids(&[1, 5, 9])).unwrap();
         assert_eq!((target.nodes, target.eligible, target.voters), (ids(&[2, 3, 5]), ids(&[5]), 1));
         assert_eq!(target.removed, ids(&[1]), "node 9 is newer than this catalog");
     }
 
     #[test]
-    fn before_version_8_groups_are_where_the_released_build_expects_them() {
-        let keys = replicas(&catalog(9, 7), &[1, 2, 3], 1);
-        assert!(keys.len() == 5 && keys.is_disjoint(&ids(&[1, 2, 3])), "{keys:?}");
+    fn no_group_moves_before_the_cluster_is_converted() {
+        let placement = Placement { catalog: &catalog(5, 7), voters: &ids(&[1, 2, 3]) };
+        assert!(placement.target(&ids(&[3, 4, 5])).is_none());
     }
 }

@@ -9,13 +9,13 @@ use onrush_raft::{
     storage::{StorageConfig, StorageOpenError, read_member, reset_to_single_voter},
 };
 use onrush_system::DiskSpace;
-use onrush_types::{Feature, NodeId};
+use onrush_types::NodeId;
 
 use crate::{
     HostError, StoreGroup,
+    former_placement::was_replaced,
     group_host::{group_dir, list_groups},
     key_space_state::KeySpaceState,
-    placement::Placement,
     started_replicas,
 };
 
@@ -60,10 +60,7 @@ pub fn read_replica(
     let member = read_member::<KeySpaceState>(&group_dir(dir, group.id()), config)?;
     let Some(log_end) = member.log_end else { return Ok(None) };
 
-    // A replaced member may never get the entry that removes it. From version 8 on it deletes its replica.
-    let placement = Placement { catalog, voters: &std::collections::BTreeSet::new() };
-    let is_replaced = !placement.follows_catalog() && !placement.replicas(group.id()).contains(&node);
-    let has_left = is_replaced || !member.members.contains(&node);
+    let has_left = was_replaced(catalog, group.id(), node) || !member.members.contains(&node);
     Ok(Some(StoredReplica { state: KeySpace::clone(member.state.view()), log_end, has_left }))
 }
 
@@ -82,7 +79,7 @@ pub fn install_group(
 ) -> Result<(), HostError> {
     let path = group_dir(dir, group.id());
     let failed = |cause| HostError::Directory { path: path.clone(), cause };
-    let state = KeySpaceState::new(in_form_of(catalog, state, DiskSpace::of(dir.parent().unwrap_or(dir))));
+    let state = KeySpaceState::new(on_disk(state, DiskSpace::of(dir.parent().unwrap_or(dir))));
     let reset = || reset_to_single_voter(&path, config, node, |old: &mut KeySpaceState| *old = state.clone());
     match reset() {
         Err(StorageOpenError::Damaged { .. }) => {
@@ -102,11 +99,9 @@ pub fn install_group(
     Ok(())
 }
 
-/// A state that is stored as the catalog's cluster version says. The leader corrects the size of the disk.
-pub(crate) fn in_form_of(catalog: &Catalog, mut state: KeySpace, disk: Option<DiskSpace>) -> KeySpace {
-    if catalog.level().supports(Feature::Tables) {
-        state.disk_bytes = disk.map_or(state.disk_bytes, |disk| disk.total).max(1);
-    }
+/// A state that is stored as a table. The leader corrects the size of the disk.
+pub(crate) fn on_disk(mut state: KeySpace, disk: Option<DiskSpace>) -> KeySpace {
+    state.disk_bytes = disk.map_or(state.disk_bytes, |disk| disk.total).max(1);
     state
 }
 

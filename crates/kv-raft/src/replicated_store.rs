@@ -59,6 +59,7 @@ impl ReplicatedStore {
 
 impl Propose for GroupClient {
     async fn propose(&self, store: &StoreName, writes: Vec<Write>) -> Result<Outcome, StoreError> {
+        self.host.context.wait_until_converted(self.host.config.timeout).await?;
         let proposal = Proposal {
             request: RequestId::new(),
             at_ms: self.host.context.clock.now_ms(),

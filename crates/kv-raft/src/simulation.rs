@@ -17,7 +17,7 @@ use onrush_raft::{
 };
 use onrush_types::NodeId;
 
-use crate::{GroupHost, HostError, StoreGroup, StoredGroups, key_space_state::KeySpaceState, recovery::in_form_of};
+use crate::{GroupHost, HostError, StoreGroup, StoredGroups, key_space_state::KeySpaceState, recovery::on_disk};
 
 /// A machine's disk, with a part for each of these groups. Others are stored in files.
 #[derive(Debug, Clone)]
@@ -57,7 +57,7 @@ impl SimulatedDisk {
         catalog: &mut Catalog,
     ) -> Result<(), HostError> {
         if let Some(part) = self.part(group.id()) {
-            let state = in_form_of(catalog, state, None);
+            let state = on_disk(state, None);
             memory_disk::reset_to_single_voter(part, node, |old| *old = KeySpaceState::new(state))?;
             catalog.groups.insert(group.id().0, GroupRecord { founder: node, is_formed: false });
         }

@@ -20,7 +20,7 @@ use crate::{
     advertise::{AddressFinder, find_source_address},
     cluster_time::open_clock,
     components::build_components,
-    ephemeral::{MembershipExpired, may_join_again, prepare_directory},
+    ephemeral::{MembershipExpired, prepare_directory},
     gossip_thread::GossipThread,
     guest_threads::GuestThreads,
     health::Health,
@@ -164,8 +164,7 @@ impl Node {
         };
         let mut node = Box::pin(build_components(base, identity, &mut supervisor)).await?;
         let outcome = serve(&mut node, listeners, &mut supervisor, &stop).await;
-        let may_return =
-            node.base.settings.roles.ephemeral && may_join_again(&node.control.local.catalog.borrow(), node.control.me);
+        let may_return = node.base.settings.roles.ephemeral;
         let stopped = Box::pin(node.shut_down(&mut supervisor, outcome.is_ok())).await;
         match outcome {
             Err(error) if may_return && matches!(error.downcast_ref(), Some(RunError::Removed(_))) => {

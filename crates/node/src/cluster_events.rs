@@ -59,7 +59,7 @@ pub(crate) fn observe_members(
         Some(_) | None => MemberState::Dead,
     };
     // Ephemeral nodes are expected to vanish, so they are not reported as dead.
-    let members = catalog.nodes.values().filter(|node| view.is_alive(node.id) || !node.is_ephemeral(view));
+    let members = catalog.nodes.values().filter(|node| view.is_alive(node.id) || !node.roles.ephemeral);
     members.map(|node| (node.id, state(node.id))).collect()
 }
 

@@ -85,8 +85,8 @@ impl HealthCollector {
         let catalog = self.local.catalog.borrow().clone();
         let view = self.view.borrow().clone();
         let voters = self.local.consensus.settled_voters().borrow().clone();
-        let storage = storage_nodes(&catalog, &voters, &view);
-        let ephemeral = catalog.nodes.values().filter(|node| node.is_ephemeral(&view)).map(|node| node.id).collect();
+        let storage = storage_nodes(&catalog, &voters);
+        let ephemeral = catalog.nodes.values().filter(|node| node.roles.ephemeral).map(|node| node.id).collect();
         add_copies(&mut health, &copies, &CopyHolders { storage: &storage, ephemeral: &ephemeral });
         health.warnings.extend(find_warnings(&health, &catalog, &view, &voters));
         health
@@ -100,7 +100,7 @@ impl HealthCollector {
             |node: NodeId| view.get(node).map_or_else(|| self.local.consensus.is_voter(node), |info| info.alive);
         // Nothing depends on an ephemeral node, so no decision waits for one that is gone.
         let others = catalog.nodes.values().filter(|node| node.id != view.me);
-        let others = others.filter(|node| may_respond(node.id) || (asks_dead_nodes && !node.is_ephemeral(&view)));
+        let others = others.filter(|node| may_respond(node.id) || (asks_dead_nodes && !node.roles.ephemeral));
         let others = others.map(|node| node.id);
         let reports = others.map(|node| async move {
             let report = timeout(REPORT_TIMEOUT, self.peers.inspect(node, REPORT_TIMEOUT)).await;

@@ -43,23 +43,21 @@ pub(crate) async fn synchronize_clock(
     identity: &NodeIdentity,
     catalog: watch::Receiver<Arc<Catalog>>,
     supervisor: &mut Supervisor,
-) -> Arc<ClockSync> {
+) {
     let network: Arc<dyn Network> = match &base.trust {
         Some(trust) => NameCache::new(trust.for_time_requests()),
         None => Arc::clone(&base.network),
     };
     let source = HelloTimeSource::new(identity.cluster, network, base.settings.seeds.clone());
     let config = base.settings.tune.clock.clone();
-    let sync = Arc::new(ClockSync::new(config, Arc::clone(&base.cluster_clock), catalog, identity.node, source));
+    let sync = ClockSync::new(config, Arc::clone(&base.cluster_clock), catalog, identity.node, source);
     sync.synchronize().await;
 
     let stop = supervisor.stop_of(Stage::Membership);
-    let running = Arc::clone(&sync);
     supervisor.spawn(Stage::Membership, "cluster time", async move {
-        stop.run_until_cancelled(running.run()).await;
+        stop.run_until_cancelled(sync.run()).await;
         Ok(())
     });
-    sync
 }
 
 /// Starts the tasks that keep expired credentials expired when the time goes back, while the node runs or not.

@@ -10,7 +10,7 @@ use onrush_catalog_raft::{DataDir, DataDirError};
 use onrush_proto::control::ControlClient;
 use onrush_stats::NodeReport;
 use onrush_trust::PrivateNetwork;
-use onrush_types::{ClusterView, Feature, FunctionName, NodeId};
+use onrush_types::{ClusterView, FunctionName, NodeId};
 use tokio::time::timeout;
 use tracing::info;
 
@@ -31,12 +31,6 @@ const AUDIT_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Debug, thiserror::Error)]
 #[error("this ephemeral node is no longer a member; start it again")]
 pub struct MembershipExpired;
-
-/// Whether a removed ephemeral node tries to join again. Below cluster version 9, the cluster could not tell whether an
-/// operator has removed it. A node that has expired before its catalog arrived does not know the version.
-pub(crate) fn may_join_again(catalog: &Catalog, me: NodeId) -> bool {
-    catalog.last_node < me || catalog.level().supports(Feature::StorageRoles)
-}
 
 /// Deletes the previous membership of an ephemeral node, and refuses a directory of the other kind of node.
 pub(crate) fn prepare_directory(dir: &DataDir, is_ephemeral: bool) -> Result<(), DataDirError> {
@@ -109,36 +103,4 @@ fn audit_recipients(catalog: &Catalog, view: &ClusterView) -> Vec<NodeId> {
     nodes.sort_by_key(|node| !view.is_alive(*node));
     nodes.truncate(AUDIT_ATTEMPTS);
     nodes
-}
-
-#[cfg(test)]
-mod tests {
-    use onrush_catalog::{Command, Proposal};
-    use onrush_types::{ClusterId, RequestId, Roles};
-
-    use super::*;
-
-    fn apply(catalog: &mut Catalog, command: Command) {
-        catalog.apply(&Proposal { request: RequestId::new(), at_ms: 0, command }).accepted().unwrap();
-    }
-
-    #[test]
-    fn a_node_that_expired_before_its_catalog_arrived_joins_again() {
-        let me = NodeId(2);
-        let mut catalog = Catalog::default();
-        assert!(may_join_again(&catalog, me), "without a catalog");
-
-        let peer = "10.0.0.1:7071".to_owned();
-        let roles = Roles::default();
-        let name = "n1".parse().unwrap();
-        apply(&mut catalog, Command::FormCluster { cluster: ClusterId::new(), voters: 1, name, peer, roles });
-        assert!(may_join_again(&catalog, me), "with the start of the log");
-
-        let peer = "10.0.0.2:7071".to_owned();
-        apply(&mut catalog, Command::AllocateNode { name: "w1".parse().unwrap(), peer, roles, token: None });
-        assert!(!may_join_again(&catalog, me), "in a cluster that is known to be too old");
-
-        apply(&mut catalog, Command::SetLevel { level: Feature::StorageRoles.since(), held: false });
-        assert!(may_join_again(&catalog, me));
-    }
 }

@@ -6,9 +6,8 @@ use std::sync::Arc;
 use onrush_catalog::{Catalog, CatalogStore as _};
 use onrush_catalog_raft::{
     CatalogStorage, Consensus, ConsensusDependencies, Handshakes, IdentityClaim, NodeIdentity, NodeRegistration,
-    prove_identity,
+    prove_identity, refuse_old_members,
 };
-use onrush_clock::ClockSync;
 use onrush_gossip::{GossipHandle, NodeMetadata};
 use onrush_kv_raft::{StoredGroups, open_groups};
 use onrush_types::{ClusterView, IsolationLayer, NodeId};
@@ -24,7 +23,6 @@ use crate::{
 pub(crate) struct ProvenNode {
     storage: CatalogStorage,
     handshakes: Arc<Handshakes>,
-    clock_sync: Arc<ClockSync>,
     /// The Raft groups beside the catalog's that this node has on disk.
     pub(crate) stored_groups: StoredGroups,
 }
@@ -39,10 +37,12 @@ pub(crate) async fn prove_node(
     let NodeBase { settings, network, dir, introduction, .. } = base;
     let config = &settings.tune.consensus;
     let mut storage = dir.open_storage(config, identity).await?;
+    let stored_catalog = storage.view.borrow().clone();
+    refuse_old_members(&stored_catalog, &settings.seeds, network).await?;
     let mut stored_groups = open_groups(&data_paths(dir).groups, &settings.tune.stores.storage).await?;
     let positions = stored_groups.positions().await.map_err(anyhow::Error::msg)?;
     // Before the first connection that checks a certificate.
-    let clock_sync = synchronize_clock(base, identity, storage.view.clone(), supervisor).await;
+    synchronize_clock(base, identity, storage.view.clone(), supervisor).await;
     let claim = IdentityClaim {
         config,
         identity,
@@ -52,7 +52,7 @@ pub(crate) async fn prove_node(
         other_groups: positions.into_iter().collect(),
     };
     let handshakes = prove_identity(claim, dir, &mut storage).await?;
-    Ok(ProvenNode { storage, handshakes, clock_sync, stored_groups })
+    Ok(ProvenNode { storage, handshakes, stored_groups })
 }
 
 /// This node's entry in the catalog.
@@ -98,7 +98,6 @@ pub(crate) async fn join_raft(
     let cluster = identity.cluster;
     let name = identity.name.clone();
     let view = gossip.view();
-    proven.clock_sync.follow_view(view.clone());
     let address_book = AddressBook::new(view.clone());
     let parts = ConsensusDependencies {
         network: Arc::clone(&base.network),

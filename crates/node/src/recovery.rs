@@ -12,7 +12,6 @@ pub use onrush_catalog::Catalog;
 pub use onrush_catalog_raft::{NodeIdentity, RecoveredNode};
 use onrush_kv_raft::{StoppedGroup, StoreGroup};
 pub use onrush_trust::{AuthorityScope, SharedKeys};
-use onrush_types::{ClusterVersion, Feature};
 
 pub(crate) use self::restore::refuse_unfinished_restore;
 pub use self::{
@@ -22,9 +21,6 @@ pub use self::{
     restore::{BackupRestore, RestoreOptions, RestoreReport},
 };
 pub use crate::state_backup::{ARTIFACTS, BackupManifest, CATALOG, MANIFEST, OBJECTS, ObjectCoverage};
-
-/// The first cluster version with stores.
-const WITH_STORES: ClusterVersion = Feature::Stores.since();
 
 /// The least distance between the revisions of a lost cluster and its successor.
 const REVISION_GAP: u64 = 1 << 32;
@@ -40,10 +36,8 @@ fn continued_revision(known: u64, now_ms: u64) -> u64 {
 }
 
 /// Adds the group of keys if it is missing. The lost cluster may have created it later, and handed out its revisions.
-fn add_key_group(groups: &mut BTreeMap<StoreGroup, StoppedGroup>, catalog: &Catalog) {
-    if catalog.level() >= WITH_STORES {
-        groups.entry(StoreGroup::Keys).or_default();
-    }
+fn add_key_group(groups: &mut BTreeMap<StoreGroup, StoppedGroup>) {
+    groups.entry(StoreGroup::Keys).or_default();
 }
 
 #[cfg(test)]

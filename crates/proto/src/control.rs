@@ -262,8 +262,7 @@ impl ControlClient {
         answer.map(|reply| Revision(reply.into_inner().revision)).map_err(|status| control_error(node, &status))
     }
 
-    /// See [`LocalNode::await_ready`]. Nodes with an older build do not have this method; they count as ready once
-    /// they have the revision.
+    /// See [`LocalNode::await_ready`].
     ///
     /// # Errors
     /// The reason why the node cannot run the version, or that it cannot be reached.
@@ -277,10 +276,6 @@ impl ControlClient {
         request.set_timeout(timeout + RESPONSE_GRACE);
         match self.client(node).map_err(|error| error.why)?.await_ready(request).await {
             Ok(reply) => reply.into_inner().not_ready.map_or(Ok(()), Err),
-            Err(status) if status.code() == tonic::Code::Unimplemented => {
-                let reached = self.await_revision(node, version.revision, timeout).await.map_err(|error| error.why)?;
-                if reached >= version.revision { Ok(()) } else { Err("its catalog is behind".to_owned()) }
-            }
             Err(status) => Err(status.message().to_owned()),
         }
     }
@@ -288,7 +283,7 @@ impl ControlClient {
     /// See [`LocalNode::append_audit`].
     ///
     /// # Errors
-    /// The node cannot write the record, cannot be reached, or serves with an older build.
+    /// The node cannot write the record, or cannot be reached.
     pub async fn append_audit(&self, node: NodeId, text: String, timeout: Duration) -> Result<(), CodedError> {
         let mut request = Request::new(wire::AuditLine { text });
         request.set_timeout(timeout);
@@ -298,7 +293,7 @@ impl ControlClient {
     /// See [`LocalNode::report`].
     ///
     /// # Errors
-    /// The node does not answer in time, or its build has no statistics yet.
+    /// The node does not answer in time.
     pub async fn report(&self, node: NodeId, timeout: Duration) -> Result<NodeReport, CodedError> {
         let mut request = Request::new(wire::ReportRequest {});
         request.set_timeout(timeout);
@@ -306,13 +301,13 @@ impl ControlClient {
         answer.map(|reply| decode_report(reply.into_inner())).map_err(|status| control_error(node, &status))
     }
 
-    /// See [`LocalNode::report_day`]. None if the node does not answer, or serves with an older build.
+    /// See [`LocalNode::report_day`]. None if the node does not answer.
     pub async fn report_day(&self, node: NodeId) -> Option<DayHistory> {
         let reply = self.client(node).ok()?.report_day(wire::ReportRequest {}).await.ok()?;
         DayHistory::decode(&reply.into_inner().json)
     }
 
-    /// See [`LocalNode::report_routes`]. None if the node does not answer, or serves with an older build.
+    /// See [`LocalNode::report_routes`]. None if the node does not answer.
     pub async fn report_routes(&self, node: NodeId, query: &RouteQuery) -> Option<RouteReport> {
         let request = wire::RouteQuery { json: query.encode().into() };
         RouteReport::decode(&self.client(node).ok()?.report_routes(request).await.ok()?.into_inner().json)

@@ -314,7 +314,7 @@ fn full_catalog() -> Catalog {
     assert_eq!((function.latest.spec.stores.len(), function.triggers.len()), (2, 2));
     assert_eq!((catalog.tokens.len(), catalog.secrets.len()), (2, 2));
     assert_eq!(catalog.keys, ActiveKeys { current: Some(KeyId(u64::MAX)), next: Some(KeyId(3)), last: None });
-    assert_eq!((catalog.level(), catalog.format_version()), (ClusterVersion(7), ClusterVersion(7)));
+    assert_eq!(catalog.level(), ClusterVersion(7));
     catalog
 }
 
@@ -386,17 +386,9 @@ fn files_of_format_9_are_read() {
     let catalog = decode_catalog(&read("format-9/catalog.bin")).unwrap();
     assert_eq!(read_batch(&read("format-9/proposals.bin")).unwrap(), proposals_9());
     assert_eq!(catalog, apply(&proposals_9()));
+    assert_eq!(encode_catalog(&catalog), read("format-9/catalog.bin"), "the previous release must read it");
     assert_eq!((catalog.dismissed.len(), catalog.nodes[&NodeId(5)].zone.as_deref()), (1, Some("rack 1")));
     assert_eq!(catalog.databases.values().map(|spec| spec.connections).collect::<Vec<_>>(), [7]);
-}
-
-#[test]
-fn a_cluster_that_was_not_upgraded_writes_what_older_builds_read() {
-    for (format, proposals) in [(3, proposals_3()), (4, proposals_4()), (5, proposals_5()), (6, proposals_6())] {
-        let written = std::fs::read(golden(&format!("format-{format}/catalog.bin"))).unwrap();
-        let catalog = if format < 5 { apply_without_secrets(&proposals) } else { apply(&proposals) };
-        assert_eq!(encode_catalog(&catalog), written, "{format}");
-    }
 }
 
 /// Run it by hand, once for each new format: `cargo test -p onrush-proto --test stored_formats -- --ignored`.

@@ -12,7 +12,7 @@ use std::{
 
 use async_trait::async_trait;
 use onrush_table::catch_read_error;
-use onrush_types::{ClusterVersion, Code, Feature, NodeId};
+use onrush_types::{ClusterVersion, Code, NodeId};
 use openraft::raft::AppendEntriesResponse;
 use parking_lot::RwLock;
 use tokio::time::{Instant, sleep};
@@ -274,7 +274,6 @@ impl<S: StateMachine> GroupEndpoint for RaftGroup<S> {
         let mut receiver = SnapshotReceiver(chunks);
         let mut file = receiver.file(&meta, self.config.storage.max_snapshot.0).await?;
         if let Some(bytes) = head.table_bytes {
-            self.check_version(Feature::Tables.since().0.into())?;
             info!(
                 state = S::NAME,
                 group = self.member.group.0,

@@ -60,11 +60,6 @@ impl EgressRule {
         }
     }
 
-    /// Whether an entry has another scheme than HTTP. Builds before cluster version 7 refuse those.
-    pub fn has_other_scheme(text: &str) -> bool {
-        text.split_once("://").is_some_and(|(scheme, _)| Protocol::of_scheme(scheme) == Protocol::Other)
-    }
-
     /// Whether the entry allows an HTTP request. An IPv6 host is in brackets, as in a URL.
     pub fn allows(&self, https: bool, host: &str, port: u16) -> bool {
         let protocol = if https { Protocol::Https } else { Protocol::Http };
@@ -251,9 +246,6 @@ mod tests {
     fn webassembly_functions_have_http_only() {
         assert!(EgressRule::parse_http("https://a.example").is_ok());
         assert!(EgressRule::parse_http("redis://a.example").unwrap_err().contains("\"redis\""));
-        for (text, is_other) in [("http://a", false), ("a.example", false), ("tcp://a:1", true), ("HTTP://a", true)] {
-            assert_eq!(EgressRule::has_other_scheme(text), is_other, "{text}");
-        }
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, net::SocketAddr, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{ClusterVersionRange, Feature, IsolationLayer, Label, NodeId, Roles};
+use crate::{ClusterVersionRange, IsolationLayer, Label, NodeId, Roles};
 
 /// The addresses under which other nodes and clients reach a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -46,7 +46,7 @@ pub struct NodeInfo {
     pub disk_full: bool,
     /// Its disk has no space for stores to grow. Also set while it is full.
     pub disk_low: bool,
-    /// The size of the disk with its data directory; 0 if it is unknown, as for older builds.
+    /// The size of the disk with its data directory; 0 if it is unknown.
     pub disk_bytes: u64,
     /// The version of its onrush build.
     pub version: String,
@@ -59,8 +59,7 @@ pub struct NodeInfo {
 impl NodeInfo {
     /// Whether an operator has drained the node. It may leave for good, so its votes and copies move to other nodes.
     pub const fn is_drained(&self) -> bool {
-        // Older builds announce a shutdown in the same way.
-        self.alive && self.draining && self.ready && self.levels.newest.supports(Feature::OneMembership)
+        self.alive && self.draining && self.ready
     }
 
     /// Whether the process is shutting down. It is expected back, so it keeps its votes and copies.

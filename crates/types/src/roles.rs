@@ -4,8 +4,6 @@ use std::{fmt, str::FromStr};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{ClusterVersion, Feature};
-
 /// A set of roles; written `gateway,worker,control`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
@@ -48,16 +46,10 @@ impl Roles {
         matches!(self.storage, StorageRole::Configured | StorageRole::Inherited)
     }
 
-    /// The roles that every build can parse.
+    /// Without `storage` and `ephemeral`, which gossip carries under another key.
     #[must_use]
     pub const fn basic(self) -> Self {
         Self { storage: StorageRole::Unset, ephemeral: false, ..self }
-    }
-
-    /// The roles that the catalog can store at this cluster version.
-    #[must_use]
-    pub const fn supported_at(self, level: ClusterVersion) -> Self {
-        if level.supports(Feature::StorageRoles) { self } else { self.basic() }
     }
 
     /// The roles of a member that had `previous`, after it has registered with these.

@@ -107,16 +107,6 @@ impl RouteSpec {
     /// The path of a route that is given only a host: the whole site.
     pub const WHOLE_SITE: &str = "/{*rest}";
 
-    /// Whether it has filters or parameters that need [`Feature::CrowdFilters`](crate::Feature). Older gateways would
-    /// not serve such a route.
-    pub fn has_crowd_filters(&self) -> bool {
-        self.filters.iter().any(|used| match used.filter.as_str() {
-            "redirect" | "waiting-room" => true,
-            "cache" | "coalesce" => ["cookies", "drop-query"].iter().any(|key| used.parameters.contains_key(*key)),
-            _ => false,
-        })
-    }
-
     /// The function of a route in this namespace.
     pub fn target(&self, namespace: &Label) -> FunctionName {
         FunctionName::new(namespace.clone(), self.function.clone())

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 pub use self::document::TriggerDocument;
-use crate::{ClusterVersion, Feature, Label, Qualifier};
+use crate::{Label, Qualifier};
 
 /// Maximum number of triggers of one function.
 pub const TRIGGERS_PER_FUNCTION: usize = 100;
@@ -179,16 +179,6 @@ impl TriggerSpec {
     /// The webhook, if this is one.
     pub const fn webhook(&self) -> Option<&WebhookSpec> {
         if let TriggerSource::Webhook(webhook) = &self.source { Some(webhook) } else { None }
-    }
-
-    /// The first cluster version whose builds can decode it.
-    pub fn required_version(&self) -> ClusterVersion {
-        match self.webhook().map(|webhook| webhook.format) {
-            Some(WebhookFormat::Stripe | WebhookFormat::Slack) => Feature::TriggerStates.since(),
-            Some(WebhookFormat::Standard | WebhookFormat::Github | WebhookFormat::Hmac) | None => {
-                Feature::Triggers.since()
-            }
-        }
     }
 }
 

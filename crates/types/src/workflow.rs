@@ -200,15 +200,6 @@ impl WorkflowSpec {
         };
         self.steps.iter().enumerate().filter_map(problem).collect()
     }
-
-    /// The first cluster version whose builds can decode the steps.
-    pub fn required_version(&self) -> ClusterVersion {
-        let is_new = |step: &WorkflowStep| {
-            matches!(step, WorkflowStep::Signal { into: Some(_), .. })
-                || step.functions().iter().any(|function| function.path.is_some())
-        };
-        if self.steps.iter().any(is_new) { Feature::WorkflowInputs.since() } else { Feature::Stores.since() }
-    }
 }
 
 impl WorkflowStep {

@@ -48,8 +48,6 @@ pub(crate) struct ExpiryLedger {
     leader_changes: Vec<Duration>,
     /// When a step of the clocks may have counted as elapsed time.
     unmeasured_steps: Vec<Duration>,
-    /// The last moment at which a group of cluster version 7 had a time that a wrong clock may have set.
-    unprotected_until: Option<Duration>,
 }
 
 impl ExpiryLedger {
@@ -83,11 +81,6 @@ impl ExpiryLedger {
         }
     }
 
-    /// Keys that are written until now only have to expire at some time.
-    pub(crate) fn record_unprotected(&mut self, now: Duration) {
-        self.unprotected_until = Some(now);
-    }
-
     /// All keys, also those that have expired: they must not return.
     pub(crate) fn keys(&self) -> Vec<u64> {
         self.keys.keys().copied().collect()
@@ -114,7 +107,7 @@ impl ExpiryLedger {
     /// The first guarantee that was violated.
     pub(crate) fn find_violation(&self) -> Option<String> {
         let of_key = |key: &ObservedKey| Some(format!("a key with a ttl {}: {key:?}", self.check_key(key)?));
-        self.keys.values().filter(|key| self.is_protected(key.write)).find_map(of_key).or_else(|| self.check_locks())
+        self.keys.values().find_map(of_key).or_else(|| self.check_locks())
     }
 
     fn check_key(&self, key: &ObservedKey) -> Option<&'static str> {
@@ -134,13 +127,8 @@ impl ExpiryLedger {
         let overlaps = |first: ExpiringWrite, second: ExpiringWrite| {
             self.is_early(first, second.acknowledged_at) && self.is_early(second, first.acknowledged_at)
         };
-        let (first, second) =
-            locks.find(|(first, second)| self.is_protected(**first) && overlaps(**first, **second))?;
+        let (first, second) = locks.find(|(first, second)| overlaps(**first, **second))?;
         Some(format!("two clients held the lock at the same time: {first:?} and {second:?}"))
-    }
-
-    fn is_protected(&self, write: ExpiringWrite) -> bool {
-        Some(write.sent_at) > self.unprotected_until
     }
 
     fn is_early(&self, write: ExpiringWrite, ended_at: Duration) -> bool {

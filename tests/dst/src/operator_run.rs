@@ -48,7 +48,7 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(40);
 #[allow(clippy::struct_excessive_bools, reason = "independent choices")]
 struct RunPlan {
     nodes: usize,
-    starts_at_version_7: bool,
+    starts_at_previous_version: bool,
     has_accidents: bool,
     /// Whether most clocks may be wrong for a while.
     has_wrong_majority: bool,
@@ -58,13 +58,12 @@ struct RunPlan {
 
 impl RunPlan {
     fn draw(seed: u64, random: &mut SmallRng, nodes: Option<usize>) -> Self {
-        let starts_at_version_7 = random.random_bool(0.2);
-        // Version 7 places a group on five nodes, and so on other nodes than the catalog's voters in a larger cluster.
-        let sizes: &[usize] = if starts_at_version_7 { &[1, 3, 4, 6, 7] } else { &[1, 1, 2, 3, 3, 3, 4, 5] };
+        let starts_at_previous_version = random.random_bool(0.2);
+        let sizes: &[usize] = if starts_at_previous_version { &[1, 3, 4, 6, 7] } else { &[1, 1, 2, 3, 3, 3, 4, 5] };
         let drawn_nodes = sizes.choose(random).copied().unwrap_or(1);
         Self {
             nodes: nodes.unwrap_or(drawn_nodes),
-            starts_at_version_7,
+            starts_at_previous_version,
             has_accidents: random.random_bool(0.5),
             has_wrong_majority: random.random_bool(0.4),
             has_flood: random.random_bool(0.3),
@@ -93,8 +92,7 @@ struct OperatorRun {
     removing: BTreeSet<usize>,
     accidents: Accidents,
     flood: Option<OperatorRequest>,
-    /// Since when the cluster has version 8.
-    version_8_since: Option<Duration>,
+    has_newest_version: bool,
     /// Since when the nodes have been able to learn the true time, after most clocks were wrong.
     clocks_right_since: Option<Duration>,
     has_had_wrong_majority: bool,
@@ -126,7 +124,7 @@ pub(crate) fn run(seed: u64, nodes: Option<usize>, keep_trace: bool, dir: &Path)
         removing: BTreeSet::new(),
         accidents: Accidents::default(),
         flood: None,
-        version_8_since: (!plan.starts_at_version_7).then_some(Duration::ZERO),
+        has_newest_version: !plan.starts_at_previous_version,
         clocks_right_since: None,
         has_had_wrong_majority: false,
     };
@@ -159,9 +157,9 @@ impl OperatorRun {
     fn form_cluster(&mut self) -> anyhow::Result<()> {
         self.add_machines();
         let founders: Vec<_> = (0..self.plan.nodes).collect();
-        if self.plan.starts_at_version_7 {
+        if self.plan.starts_at_previous_version {
             // The first node forms the cluster at the highest version that it supports.
-            *self.cluster.machines[0].highest_version.lock() = ClusterVersion(7);
+            *self.cluster.machines[0].highest_version.lock() = ClusterVersion::OLDEST;
         }
         for machine in &founders {
             self.install(*machine, &founders);
@@ -170,7 +168,7 @@ impl OperatorRun {
         self.probe_any_node()?;
         self.repeat_until_done("the definition of a workflow", |node| async move { define_workflow(&node).await })?;
 
-        if self.plan.starts_at_version_7 {
+        if self.plan.starts_at_previous_version {
             *self.cluster.machines[0].highest_version.lock() = ClusterVersion::NEWEST;
             self.restart(0)?;
         }

@@ -71,7 +71,7 @@ impl TimeLedger {
         self.credentials.iter().filter(|credential| credential.expired_at.is_some()).count() as u64
     }
 
-    /// For credentials that the cluster does not have to remember: of version 7, or of the cluster before a restore.
+    /// For credentials that the cluster does not have to remember: those from before a restore.
     pub(crate) fn forget_credentials(&mut self) {
         self.credentials.clear();
     }

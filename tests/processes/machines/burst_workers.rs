@@ -118,24 +118,6 @@ async fn thirty_nodes_shrink_to_three_ten_times() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_departed_worker_does_not_block_the_upgrade_to_the_version_that_stores_its_kind() {
-    let mut cluster = Cluster::start_with(EXE, 1, &format!("{}highest-level = 8\n", settings())).await;
-    let stopped = cluster.launch_new("stopped", &["--ephemeral"]);
-    let killed = cluster.launch_new("killed", &["--ephemeral"]);
-    for node in [stopped, killed] {
-        cluster.members[node].running().ready(TIMEOUT).await;
-    }
-    let is_ready = |status: &Value| nodes(status).iter().filter(|node| node["ready"] == true).count() == 3;
-    cluster.status_until(0, "three nodes", TIMEOUT, is_ready).await;
-    put_both(&cluster, killed, "a").await;
-
-    assert_eq!(cluster.members[stopped].terminate().await, 0);
-    cluster.members[killed].kill().await;
-    cluster.status_until(0, "a single member", TIMEOUT, |status| nodes(status).len() == 1).await;
-    assert_readable(&cluster, 0, &["a".to_owned()]).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn an_ephemeral_worker_prints_the_lines_of_functions_to_standard_output() {
     let mut cluster = Cluster::new(EXE, 1, "[tune.worker.logs]\nprint = true\n");
     cluster.members[0].flags = vec!["--roles".to_owned(), "gateway,control".to_owned()];

@@ -1,6 +1,6 @@
-//! Votes and copies when lasting machines are replaced, share a zone, or are upgraded.
+//! Votes and copies when lasting machines are replaced, or share a zone.
 
-use onrush_tests::{Cluster, cluster::TIMEOUT, wait};
+use onrush_tests::{Cluster, cluster::TIMEOUT};
 use serde_json::Value;
 
 use super::{EXE, QUICK_STOP, assert_readable, names, nodes, put_both, voters, wait_until_settled};
@@ -71,38 +71,4 @@ async fn the_data_outlives_a_zone() {
     cluster.members[0].kill().await;
     cluster.members[1].kill().await;
     assert_readable(&cluster, last, &written).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_worker_keeps_its_copies_in_the_upgrade_until_its_role_is_taken_away() {
-    let settings = format!("{QUICK_STOP}[tune.objects]\ncopies = 1\n");
-    let mut cluster = Cluster::start_with(EXE, 1, &format!("{settings}[tune.consensus]\nhighest-level = 8\n")).await;
-    let worker = join_ready(&mut cluster, "w1", &["--roles", "gateway,worker"]).await;
-    // Each is only on the worker with a chance of a half.
-    let written = names("early", 24);
-    put_all(&cluster, worker, &written).await;
-
-    std::fs::write(&cluster.members[0].config, settings).unwrap();
-    for node in [worker, 0] {
-        cluster.members[node].kill().await;
-        cluster.restart(node).await;
-    }
-    let upgrade = async || {
-        let output = cluster.onrush(0, &["cluster", "upgrade", "--finalize"]).await;
-        if output.stdout.contains("level 9") { Ok(()) } else { Err(format!("{output:?}")) }
-    };
-    wait::until("the upgrade", TIMEOUT, upgrade).await;
-    let status = wait_until_settled(&cluster, 0, 1).await;
-    assert_eq!(nodes(&status)[1]["roles"], serde_json::json!(["gateway", "worker", "storage"]));
-    assert_eq!(nodes(&status)[1]["may_stop"], false, "nothing has moved");
-
-    cluster.members[worker].kill().await;
-    cluster.status_until(0, "lost objects", TIMEOUT, |status| status["objects_lost"].as_u64() > Some(0)).await;
-    cluster.members[worker].flags[1] = "gateway,worker,no-storage".to_owned();
-    cluster.restart(worker).await;
-    let is_cache = |status: &Value| nodes(status)[1]["may_stop"] == true && status["objects_missing_copies"] == 0;
-    let (status, _) = cluster.status_until(0, "the copies to move", TIMEOUT, is_cache).await;
-    assert!(status["warnings"].to_string().contains("only 1 of 2 nodes"), "{status}");
-    cluster.members[worker].kill().await;
-    assert_readable(&cluster, 0, &written).await;
 }

@@ -10,7 +10,7 @@ use onrush_tests::{
     wait,
 };
 
-use super::{EXE, QUICK_STOP, assert_readable, names, put_both};
+use super::{EXE, QUICK_STOP, assert_readable, names, put_both, released_cluster};
 
 const MIB: usize = 1 << 20;
 
@@ -89,31 +89,11 @@ async fn keys_beyond_the_quota_of_memory_reach_new_voters_a_backup_and_a_recover
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_group_moves_to_the_disk_with_the_cluster_version_although_its_nodes_are_killed() {
-    let settings = format!("{QUICK_STOP}[tune.consensus]\nhighest-level = 8\n");
-    let mut cluster = Cluster::start_with(EXE, 3, &settings).await;
-
+async fn a_full_group_of_39fae0af_moves_to_the_disk_although_its_nodes_are_killed() {
+    let mut cluster = released_cluster("full-group-39fae0af", 3, QUICK_STOP).await;
     let written = names("early", 3);
-    for name in &written {
-        put_both(&cluster, 0, name).await;
-    }
-    wait_for_voters(&cluster, "keys").await;
-    for number in 0..63 {
-        put_large(&cluster, number).await.unwrap();
-    }
-    let refusal = put_large(&cluster, 63).await.unwrap_err();
-    assert!(refusal.contains("namespace-bytes") && has_table(&cluster, 0).is_err(), "{refusal}");
-
-    std::fs::write(&cluster.members[0].config, QUICK_STOP).unwrap();
-    for node in 0..3 {
-        cluster.members[node].kill().await;
-        cluster.restart(node).await;
-    }
-    let finalize = async || {
-        let output = cluster.onrush(0, &["cluster", "upgrade", "--finalize"]).await;
-        if output.code == 0 { Ok(()) } else { Err(output.stderr) }
-    };
-    wait::until("the new cluster version", TIMEOUT, finalize).await;
+    assert!(has_table(&cluster, 0).is_err());
+    (0..3).for_each(|node| cluster.launch(node));
 
     // As soon as a node has begun to write its table.
     let group = cluster.members[0].dir().join("groups/1");

@@ -108,7 +108,6 @@ impl Bootstrap<'_> {
             request: write_request(join.request),
             name: join.name.to_string(),
             peer: registration.peer.clone(),
-            roles: registration.roles.basic().to_string(),
             all_roles: registration.roles.to_string(),
             previous_node: self.dir.previous_node(join.cluster).unwrap_or_default().0,
             levels: self.config.supported_versions().to_string(),

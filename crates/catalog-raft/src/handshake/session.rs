@@ -20,26 +20,13 @@ const PROCESS_KEY: &str = "onrush-process";
 /// Metadata of the response to a request that names other processes than the present ones.
 const UNPROVEN_KEY: &str = "onrush-unproven";
 
-/// What is known about a peer's process.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum PeerSession {
-    /// Both processes accept each other. The id is the peer's incarnation.
-    Proven(Uuid),
-    /// The peer runs an onrush without handshakes.
-    Unsupported,
-}
-
 /// A handshake that several requests wait for.
-pub(crate) type PendingHandshake = Shared<BoxFuture<'static, Result<PeerSession, Status>>>;
+pub(crate) type PendingHandshake = Shared<BoxFuture<'static, Result<Uuid, Status>>>;
 
 impl Handshakes {
-    /// The session with a peer, after a handshake if there is none. The handshake continues if the caller stops
+    /// A peer's incarnation, after a handshake if there is no session. The handshake continues if the caller stops
     /// waiting: an append has less time than a slow disk takes.
-    pub(crate) async fn session(
-        self: &Arc<Self>,
-        channels: &PeerChannels,
-        member: NodeId,
-    ) -> Result<PeerSession, Status> {
+    pub(crate) async fn session(self: &Arc<Self>, channels: &PeerChannels, member: NodeId) -> Result<Uuid, Status> {
         if let Some(session) = self.sessions.lock().get(&member) {
             return Ok(*session);
         }
@@ -62,15 +49,8 @@ impl Handshakes {
     }
 
     /// Both processes check and record each other.
-    async fn execute_handshake(&self, channels: &PeerChannels, member: NodeId) -> Result<PeerSession, Status> {
-        let reply = match self.send(channels, member, true, String::new()).await {
-            Ok(reply) => reply,
-            Err(status) if status.code() == tonic::Code::Unimplemented => {
-                self.sessions.lock().insert(member, PeerSession::Unsupported);
-                return Ok(PeerSession::Unsupported);
-            }
-            Err(status) => return Err(status),
-        };
+    async fn execute_handshake(&self, channels: &PeerChannels, member: NodeId) -> Result<Uuid, Status> {
+        let reply = self.send(channels, member, true, String::new()).await?;
         if !reply.refusal.is_empty() {
             self.refused.send_replace(Some(reply.refusal.clone()));
             return Err(Status::failed_precondition(reply.refusal));
@@ -82,18 +62,13 @@ impl Handshakes {
             return Err(Status::failed_precondition(why));
         }
         self.accept(&receiver)?;
-        Ok(PeerSession::Proven(receiver.history.newest()))
+        Ok(receiver.history.newest())
     }
 
     /// Names both processes in each request of a session.
-    pub(crate) fn request_signer(&self, session: PeerSession) -> impl Interceptor + Clone + Send + 'static + use<> {
-        let processes: Option<MetadataValue<_>> = match session {
-            PeerSession::Proven(recipient) => {
-                let sender = self.own_proof.history.newest();
-                format!("{} {sender} {recipient}", self.identity.node).parse().ok()
-            }
-            PeerSession::Unsupported => None,
-        };
+    pub(crate) fn request_signer(&self, recipient: Uuid) -> impl Interceptor + Clone + Send + 'static + use<> {
+        let sender = self.own_proof.history.newest();
+        let processes: Option<MetadataValue<_>> = format!("{} {sender} {recipient}", self.identity.node).parse().ok();
         move |mut request: Request<()>| {
             if let Some(processes) = &processes {
                 request.metadata_mut().insert(PROCESS_KEY, processes.clone());
@@ -104,9 +79,8 @@ impl Handshakes {
 
     /// Refuses a request that is for another process, or comes from one that was not accepted here.
     pub(crate) fn check_request<T>(&self, request: &Request<T>) -> Result<(), Status> {
-        // An onrush without handshakes names no processes.
-        let Some(processes) = request.metadata().get(PROCESS_KEY) else { return Ok(()) };
-        let mut words = processes.to_str().unwrap_or_default().split(' ');
+        let processes = request.metadata().get(PROCESS_KEY).and_then(|processes| processes.to_str().ok());
+        let mut words = processes.unwrap_or_default().split(' ');
         let known_sender = words.next().and_then(|node| node.parse().ok()).and_then(|node| self.store.peer(node));
         let sender: Option<Uuid> = words.next().and_then(|id| id.parse().ok());
         let recipient: Option<Uuid> = words.next().and_then(|id| id.parse().ok());
@@ -124,10 +98,8 @@ impl Handshakes {
     /// handshake.
     pub(crate) fn record_failure(&self, member: NodeId, status: &Status) {
         let is_starting = status.code() == tonic::Code::Unimplemented;
-        let mut sessions = self.sessions.lock();
-        let is_unsupported = sessions.get(&member) == Some(&PeerSession::Unsupported);
-        if status.metadata().contains_key(UNPROVEN_KEY) || is_starting || is_unsupported {
-            sessions.remove(&member);
+        if status.metadata().contains_key(UNPROVEN_KEY) || is_starting {
+            self.sessions.lock().remove(&member);
         }
     }
 }

@@ -60,7 +60,7 @@ impl FirstMember {
             request: request.to_vec().into(),
             name: name.to_owned(),
             peer: format!("{name}.example:7071"),
-            roles: Roles::default().to_string(),
+            all_roles: Roles::default().to_string(),
             levels: ClusterVersionRange::SUPPORTED.to_string(),
             ..Default::default()
         };
@@ -88,14 +88,4 @@ async fn a_repeated_request_is_answered_only_with_the_key_of_the_first_one() {
     commit(&member.store, Command::RemoveNode { node: NodeId(2) }).await;
     let late = member.admit("b", request, &own).await.unwrap();
     assert!(late.identity.is_none() && late.refused.is_some_and(|refused| refused.why.contains("removed")));
-}
-
-#[tokio::test]
-async fn a_request_of_an_older_build_is_accepted_once() {
-    let member = FirstMember::new().await;
-    let credentials = member.new_credentials();
-    let request = *RequestId::new().0.as_bytes();
-    assert!(member.admit("b", request, &credentials).await.unwrap().identity.is_some());
-    let again = member.admit("b", request, &credentials).await.unwrap_err();
-    assert!(again.message().contains("onrush node remove"), "{again}");
 }

@@ -56,7 +56,7 @@ impl<'a> ObservedGroup<'a> {
         let target = if id == GroupId::DEFAULT {
             catalog_membership(cluster.placement.catalog, &voters, cluster.draining())
         } else {
-            cluster.placement.target(id, &voters, cluster.view)
+            cluster.placement.target(&voters)
         };
         let mut liveness = cluster.liveness();
         liveness.alive.extend(leader.filter(|leader| cluster.is_up(*leader)));

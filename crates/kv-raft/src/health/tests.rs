@@ -65,8 +65,7 @@ impl TestCluster {
 
     fn health(&self) -> ClusterHealth {
         let placement = Placement { catalog: &self.catalog, voters: &self.voters };
-        let view = ClusterView::empty(NodeId(1));
-        ObservedCluster { placement, reports: &self.reports, full_disks: &self.full_disks, view: &view }.assess()
+        ObservedCluster { placement, reports: &self.reports, full_disks: &self.full_disks }.assess()
     }
 
     fn node(&self, node: u64) -> NodeHealth {

@@ -1,11 +1,13 @@
 //! Tells a group the size of its smallest voter's disk, of which its default quotas are a share. The first time, that
 //! moves the group from memory to the disk.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
+use onrush_kv::KeySpace;
 use onrush_types::{ClusterView, Feature, NodeId};
 
 use super::HostedGroup;
+use crate::HostContext;
 
 /// Smaller changes than this part are ignored: some file systems report a size that varies.
 const TOLERANCE_DIVISOR: u64 = 32;
@@ -13,12 +15,22 @@ const TOLERANCE_DIVISOR: u64 = 32;
 impl HostedGroup {
     /// The size that the leader should propose; 0 for none.
     pub(super) fn changed_disk_bytes(&self, current: u64) -> u64 {
-        if !self.context.catalog.borrow().level().supports(Feature::Tables) {
-            return 0;
-        }
         // The catalog's voters, since a new group starts with only one of them.
         changed_disk_bytes(current, &self.context.voters.borrow(), &self.context.view.borrow()).unwrap_or_default()
     }
+}
+
+/// The size that the first proposals of a new group carry, so that it starts on disk; 0 for other groups. It is the
+/// smallest known disk, since the group has nothing to copy.
+pub(super) fn first_disk_bytes(state: &KeySpace, context: &HostContext) -> u64 {
+    let is_new = state.revision == 0 && !state.is_on_disk();
+    if !is_new || !context.catalog.borrow().level().supports(Feature::SafeDefaults) {
+        return 0;
+    }
+    let voters = Arc::clone(&context.voters.borrow());
+    let view = context.view.borrow();
+    let sizes = voters.iter().filter_map(|id| view.get(*id)).map(|node| node.disk_bytes);
+    sizes.filter(|bytes| *bytes > 0).min().unwrap_or(1)
 }
 
 /// A voter that gossip does not know may have the smallest disk, so the size does not grow then. A group stays in
@@ -37,8 +49,6 @@ fn changed_disk_bytes(current: u64, voters: &BTreeSet<NodeId>, view: &ClusterVie
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use onrush_types::{ClusterVersionRange, NodeAddresses, NodeInfo, Roles};
 
     use super::*;

@@ -2,16 +2,15 @@
 
 use std::sync::Arc;
 
-use onrush_catalog::Catalog;
 use onrush_kv::{
     Consistency, Key, KeyPage, KeySpace, Outcome, Proposal, Quota, StampClock, StoreError, catch_read_error,
 };
 use onrush_proto::stores::{StoreOperation, StoreReply, StoreRequest};
 use onrush_raft::{Leadership, ProposeError, RaftGroup};
-use onrush_types::{Code, DEFAULT_NAMESPACE, Feature, Label, RequestId, StoreName};
-use tokio::{sync::watch, task::spawn_blocking, time::Instant};
+use onrush_types::{Code, DEFAULT_NAMESPACE, Label, RequestId, StoreName};
+use tokio::{task::spawn_blocking, time::Instant};
 
-use super::HostedGroup;
+use super::{HostedGroup, disk_size::first_disk_bytes};
 use crate::{Config, HostContext, key_space_state::KeySpaceState};
 
 /// Maximum number of proposals that delete expired entries in one round.
@@ -21,15 +20,17 @@ const DELETIONS_PER_ROUND: usize = 200;
 pub(super) fn stamp_proposals(group: &RaftGroup<KeySpaceState>, context: &HostContext, config: &Config) -> StampClock {
     let stamps = StampClock::new(Arc::clone(&context.clock));
     let clock = stamps.clone();
-    let catalog = context.catalog.clone();
+    let context = context.clone();
     let view = group.view();
     // A new member gets a group in memory as one snapshot, and encoding adds to its size.
     let max_bytes_in_memory = config.storage.max_snapshot.0 / 2;
     group.stamp_commands(move |proposals| {
         let state = Arc::clone(&view.borrow());
-        let stamp = uses_stamps(&state, &catalog).then(|| clock.stamp());
+        let stamp = clock.stamp();
+        let first_disk_bytes = first_disk_bytes(&state, &context);
         for proposal in proposals {
-            proposal.stamp = stamp;
+            proposal.stamp = Some(stamp);
+            proposal.disk_bytes = proposal.disk_bytes.max(first_disk_bytes);
             if !state.is_on_disk() && proposal.disk_bytes == 0 {
                 let Quota { namespace_bytes, total_bytes, content_bytes, .. } = proposal.quota;
                 proposal.quota = Quota::fixed(namespace_bytes, total_bytes.min(max_bytes_in_memory), content_bytes);
@@ -37,11 +38,6 @@ pub(super) fn stamp_proposals(group: &RaftGroup<KeySpaceState>, context: &HostCo
         }
     });
     stamps
-}
-
-/// Whether the cluster has reached version 8. The group may show that before this node's catalog does.
-fn uses_stamps(state: &KeySpace, catalog: &watch::Receiver<Arc<Catalog>>) -> bool {
-    state.timeline.is_some() || catalog.borrow().level().supports(Feature::ClusterTime)
 }
 
 impl HostedGroup {
@@ -62,16 +58,16 @@ impl HostedGroup {
 
     fn needs_empty_proposal(&self) -> bool {
         let state = Arc::clone(&self.group.view().borrow());
-        let has_expired = || match uses_stamps(&state, &self.context.catalog) {
-            true => state.needs_stamp(&self.stamps.stamp()),
-            false => state.has_expired_entries(self.context.clock.now_ms()),
-        };
+        let has_expired = || state.needs_stamp(&self.stamps.stamp());
         // A failed read stops the replica.
         self.changed_disk_bytes(state.disk_bytes) > 0 || catch_read_error(has_expired).unwrap_or(false)
     }
 
-    /// A proposal that only advances the group's time.
+    /// A proposal that only advances the group's time; none while the cluster accepts no changes.
     fn empty_proposal(&self) -> Option<Proposal> {
+        if !self.context.catalog.borrow().is_converted() {
+            return None;
+        }
         let label: Label = DEFAULT_NAMESPACE.parse().ok()?;
         Some(Proposal {
             request: RequestId::new(),
@@ -103,10 +99,6 @@ impl HostedGroup {
     ) -> Result<StoreReply, StoreError> {
         let state = self.read_view(consistency, deadline).await?;
         let now_ms = self.context.clock.now_ms();
-        if !uses_stamps(&state, &self.context.catalog) {
-            return read_state(&state, read, now_ms).await;
-        }
-
         if consistency == Consistency::Fresh {
             let reply = read_state(&state, read, state.time_ms).await?;
             if !has_expired_entry(&reply, now_ms) {

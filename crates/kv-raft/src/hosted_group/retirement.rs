@@ -30,12 +30,11 @@ impl HostedGroup {
         }
     }
 
-    /// Before version 8, a replica stays: the node may return to a build that knows no departures.
     fn is_surplus(&self) -> bool {
         let group = self.group.member().group;
         self.context.with_placement(|placement| {
             let is_formed = placement.catalog.groups.get(&group.0).is_some_and(|record| record.is_formed);
-            placement.follows_catalog() && is_formed && !placement.replicas(group).contains(&self.context.me)
+            placement.catalog.is_converted() && is_formed && !placement.replicas().contains(&self.context.me)
         })
     }
 

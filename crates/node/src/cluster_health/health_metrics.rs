@@ -4,7 +4,6 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use metrics::{Gauge, describe_gauge, gauge};
 use onrush_catalog::{Catalog, ClusterHealth};
-use onrush_types::ClusterView;
 use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
@@ -40,7 +39,7 @@ impl HealthCollector {
                 let mut current = Gauges::new();
                 if self.local.consensus.is_voter(me) {
                     let health = self.assess(Some(COPIES_AGE)).await;
-                    current = set_gauges(&health, &self.local.catalog.borrow(), &self.view.borrow());
+                    current = set_gauges(&health, &self.local.catalog.borrow());
                 }
                 // A gauge cannot be removed, and its last value would be wrong.
                 previous
@@ -69,7 +68,7 @@ fn describe() {
 }
 
 #[expect(clippy::cast_precision_loss, reason = "a gauge need not be exact beyond 2^52")]
-fn set_gauges(health: &ClusterHealth, catalog: &Catalog, view: &ClusterView) -> Gauges {
+fn set_gauges(health: &ClusterHealth, catalog: &Catalog) -> Gauges {
     let mut gauges = Gauges::new();
     let mut set = |name: &'static str, label: Option<(&'static str, &str)>, value: u64| {
         let gauge = label.map_or_else(|| gauge!(name), |(key, label)| gauge!(name, key => label.to_owned()));
@@ -90,7 +89,7 @@ fn set_gauges(health: &ClusterHealth, catalog: &Catalog, view: &ClusterView) -> 
         set(LOST_COPIES, None, lost);
     }
     for (id, node) in &health.nodes {
-        if let Some(record) = catalog.nodes.get(id).filter(|record| !record.is_ephemeral(view)) {
+        if let Some(record) = catalog.nodes.get(id).filter(|record| !record.roles.ephemeral) {
             set(MAY_STOP, Some(("member", record.name.as_str())), node.may_stop().into());
         }
     }

@@ -14,7 +14,8 @@ pub(super) fn find_warnings(
     voters: &BTreeSet<NodeId>,
 ) -> Vec<String> {
     let mut warnings = Vec::new();
-    warnings.extend(check_holders(catalog, view, voters));
+    warnings.extend(catalog.check_converted(view).err());
+    warnings.extend(check_holders(catalog, voters));
     warnings.extend(check_zones(catalog, view, voters));
     warnings.extend(check_links(health, catalog, view));
     warnings.extend(check_disks(view, voters));
@@ -22,8 +23,8 @@ pub(super) fn find_warnings(
 }
 
 /// Operators may take further machines for further copies.
-fn check_holders(catalog: &Catalog, view: &ClusterView, voters: &BTreeSet<NodeId>) -> Option<String> {
-    let holders = storage_nodes(catalog, voters, view).len();
+fn check_holders(catalog: &Catalog, voters: &BTreeSet<NodeId>) -> Option<String> {
+    let holders = storage_nodes(catalog, voters).len();
     let nodes = catalog.nodes.len();
     (holders < MIN_REPLICAS && holders < nodes).then(|| {
         format!(

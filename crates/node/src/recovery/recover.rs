@@ -158,7 +158,7 @@ impl Recovery {
         catalog.revision = Revision(continued_revision(catalog.revision.0, now_ms));
         let stopped = |(group, state): (&StoreGroup, &KeySpace)| (*group, StoppedGroup::in_memory(state.clone()));
         let mut groups = self.states.iter().map(stopped).collect();
-        super::add_key_group(&mut groups, &catalog);
+        super::add_key_group(&mut groups);
         for (group, mut stopped) in groups {
             if group == StoreGroup::Calls {
                 stopped.write(&calls_store(), restart_schedules(&stopped.state, &catalog, now_ms))?;

@@ -18,7 +18,7 @@ use onrush_objects::content_of;
 use onrush_seams::{SystemClock, TokioNetwork, WallClock as _};
 use onrush_system::sync_dir;
 use onrush_trust::{AuthorityScope, PrivateNetwork, SharedKeys};
-use onrush_types::{ClusterId, Digest, Feature, Label, RequestId, Revision};
+use onrush_types::{ClusterId, Digest, Label, RequestId, Revision};
 use onrush_workflows::{ACCOUNTING, hold_runs};
 
 use super::{
@@ -177,16 +177,12 @@ impl BackupRestore {
         let keys = (!is_insecure).then(|| inherited.map_or_else(SharedKeys::random, Ok)).transpose()?;
         encrypt_secrets(&mut catalog, &secrets, keys.as_ref())?;
 
-        add_key_group(&mut groups, &catalog);
+        add_key_group(&mut groups);
         let held = hold_work(&mut groups, &catalog, now_ms, pauses_schedules)?;
         let config = StorageConfig::default();
         // Before the node has its identity, so that an interrupted restore can be repeated.
         for (group, StoppedGroup { mut state, .. }) in groups {
             state.revision = continued_revision(state.revision, now_ms);
-            if !catalog.level().supports(Feature::ClusterTime) {
-                // Such a cluster cannot set a group's time back, so it must not inherit a time that is ahead.
-                state.time_ms = state.time_ms.min(now_ms);
-            }
             install_group(&data_paths(&dir).groups, &config, catalog.last_node.next(), group, state, &mut catalog)?;
         }
         remove_folder(&data_paths(&dir).groups.join(SCRATCH))?;
@@ -240,9 +236,6 @@ fn remove_folder(path: &Path) -> io::Result<()> {
 
 /// The addresses of the new nodes are not known yet. They are likely those of the old ones, or this machine's name.
 fn authority_scope(catalog: &Catalog, domains: &[String]) -> AuthorityScope {
-    if !catalog.level().supports(Feature::ConstrainedAuthority) {
-        return AuthorityScope::Unlimited;
-    }
     let mut peers: Vec<_> = catalog.nodes.values().take(MAX_AUTHORITY_PEERS).map(|node| node.peer.clone()).collect();
     peers.push(format!("{}:{DEFAULT_PEER_PORT}", rustix::system::uname().nodename().to_string_lossy()));
     AuthorityScope::Limited { peers, domains: domains.to_vec() }
@@ -251,7 +244,7 @@ fn authority_scope(catalog: &Catalog, domains: &[String]) -> AuthorityScope {
 /// If the time of the backup is ahead, the restore sets the cluster's time back. Signed URLs that had expired by then
 /// must stay expired, as after a step in a running cluster.
 fn keep_urls_expired(catalog: &mut Catalog, backup_ms: u64, now_ms: u64) {
-    if backup_ms > now_ms && catalog.level().supports(Feature::ClusterTime) {
+    if backup_ms > now_ms {
         let command = Command::EndEra { era: catalog.eras.current, latest_ms: backup_ms };
         catalog.apply(&Proposal { request: RequestId::new(), at_ms: now_ms, command });
     }
@@ -289,7 +282,6 @@ mod tests {
     fn what_had_expired_at_the_time_of_the_backup_stays_expired_on_an_earlier_clock() {
         for (backup_ms, expired_until_ms) in [(900, 900), (100, 0)] {
             let mut catalog = crate::formation::tests::catalog(1);
-            catalog.cluster.as_mut().unwrap().level = Some(Feature::ClusterTime.since());
             keep_urls_expired(&mut catalog, backup_ms, 500);
             assert_eq!(catalog.eras.latest_ms_since(0), expired_until_ms);
         }

@@ -33,7 +33,7 @@ pub fn encode_catalog(catalog: &Catalog) -> Vec<u8> {
     wire.hosts = catalog.hosts.iter().map(|(host, namespace)| app::host_row(host, Some(namespace))).collect();
     wire.streams = catalog.streams.iter().map(|(stream, namespaces)| owner::stream_row(stream, namespaces)).collect();
     wire.requests = requests.map(|(id, committed)| request_row(*id, committed)).collect();
-    encode_stored(catalog.format_version(), &wire)
+    encode_stored(catalog.level(), &wire)
 }
 
 /// Decodes a catalog from [`encode_catalog`].

@@ -17,8 +17,7 @@ const NUMBERED_NAMES: usize = 64;
 /// The names of a new cluster's nodes, as far as they are known when its authority is created.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AuthorityScope {
-    /// Any name, for clusters that builds before cluster version 8 may join. Those put a node's host into its
-    /// certificate in any case, and one name outside the constraints makes the whole certificate invalid.
+    /// Any name, for the self-signed certificate of a node that belongs to no cluster yet.
     Unlimited,
     /// The names of the first node, and these.
     Limited {

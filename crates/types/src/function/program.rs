@@ -125,16 +125,6 @@ impl ProcessSpec {
     /// Concurrent calls in one HTTP server, unless the function or the node sets another number.
     pub const DEFAULT_SERVER_CALLS: u32 = 80;
 
-    /// Whether it has only the fields that cluster version 7 knows.
-    pub fn is_basic(&self) -> bool {
-        *self == Self { http: self.http, calls: self.calls, warm: self.warm, ..Self::default() }
-    }
-
-    /// Whether it has a field that cluster version 8 does not know.
-    pub const fn has_container_settings(&self) -> bool {
-        self.start_timeout.is_some() || self.stop_timeout.is_some() || !self.init || self.container
-    }
-
     /// Whether other settings make sense only for an HTTP server, so that `http` need not be set.
     pub(super) fn implies_http(&self) -> bool {
         let is_server =
@@ -284,7 +274,6 @@ mod tests {
             (process(|it| it.handler = Some("app.handler".into())), "handler"),
         ] {
             assert_eq!(process.problems().iter().map(|problem| problem.field).collect::<Vec<_>>(), [field]);
-            assert!(!process.is_basic(), "{field}");
         }
     }
 }

@@ -13,7 +13,7 @@ pub(super) const VANISHED_WORKERS: &str = "workers that vanished";
 impl OperatorRun {
     /// Adds bursts to a run whose commands had none, unless all its machines are in use.
     pub(super) fn burst_until_workers_vanish(&mut self) -> anyhow::Result<()> {
-        if self.version_8_since.is_none() {
+        if !self.has_newest_version {
             self.raise_version()?;
         }
         while self.cluster.coverage().get(VANISHED_WORKERS) == 0 {

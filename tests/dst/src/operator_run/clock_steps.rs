@@ -10,8 +10,6 @@ use super::{MachineState, OperatorRun};
 const STEP_SECONDS: [i64; 7] = [4, 20, 90, 3_600, 86_400, 30 * 86_400, 365 * 86_400];
 /// How long all nodes may take to follow the majority of the clocks.
 const STEERING_TIME: Duration = Duration::from_secs(3);
-/// How long all nodes and groups may take to use a new cluster version.
-const VERSION_DELAY: Duration = Duration::from_secs(4);
 
 /// The error of a wrong clock, in milliseconds.
 pub(super) fn draw_clock_error(random: &mut SmallRng) -> i64 {
@@ -66,17 +64,12 @@ impl OperatorRun {
     pub(super) fn update_time_guarantees(&mut self) {
         let now = self.now();
         let is_time_right = self.update_is_time_right();
-        let has_version_8 = self.version_8_since.is_some_and(|since| since.is_zero() || now > since + VERSION_DELAY);
 
         let mut time_ledger = self.cluster.time_ledger();
         time_ledger.is_time_right = is_time_right;
         time_ledger.members = self.members().into_iter().map(|machine| self.node_id(machine)).collect();
         if !is_time_right {
             self.cluster.expiry_ledger().record_wrong_time(now);
-        }
-        if !has_version_8 && self.has_had_wrong_majority {
-            time_ledger.forget_credentials();
-            self.cluster.expiry_ledger().record_unprotected(now);
         }
     }
 

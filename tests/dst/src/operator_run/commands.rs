@@ -96,14 +96,14 @@ impl OperatorRun {
             24 | 25 => self.draw_minority_step()?,
             26..=28 => self.draw_majority_step()?,
             29 | 30 => (self.wrong_clock_count() > 0).then_some(OperatorCommand::CorrectClocks)?,
-            31..=35 if self.version_8_since.is_none() => OperatorCommand::RaiseVersion,
+            31..=35 if !self.has_newest_version => OperatorCommand::RaiseVersion,
             _ => return None,
         })
     }
 
     /// A command that the plan has and that has not happened yet. Drawn like the others, most runs would end before it.
     fn draw_planned(&mut self) -> Option<OperatorCommand> {
-        let is_due = |event| self.version_8_since.is_some() && self.cluster.coverage().get(event) == 0;
+        let is_due = |event| self.cluster.coverage().get(event) == 0;
         let is_flood_due = self.plan.has_flood && is_due("floods");
         let is_restore_due = self.plan.has_restore && is_due("restores");
         let is_burst_due = is_due(VANISHED_WORKERS);

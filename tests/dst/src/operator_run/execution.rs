@@ -144,7 +144,7 @@ impl OperatorRun {
         self.start_stopped_nodes()?;
         let id = RequestId::new();
         self.send_accepted("a raise of the version", OperatorRequest::new(move |node| node.raise_version(id)))?;
-        self.version_8_since = Some(self.now());
+        self.has_newest_version = true;
         self.cluster.count_event("version raises");
         Ok(())
     }

@@ -90,7 +90,7 @@ fn files_of_format_2_stay_readable() {
 fn files_of_format_6_stay_readable_and_are_written_unchanged() {
     check_golden_files(6);
     // The entries need nothing newer, so later builds write the same.
-    for (name, bytes) in current_files() {
+    for (name, bytes) in current_files().into_iter().take(LOG_ROWS.len()) {
         assert_eq!(read_golden(6, name), bytes, "{name}");
     }
 }

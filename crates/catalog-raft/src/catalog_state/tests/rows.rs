@@ -42,17 +42,14 @@ fn a_change_writes_only_its_own_rows() {
 }
 
 #[test]
-fn only_the_rows_of_functions_with_stores_need_a_newer_build() {
+fn rows_have_the_version_of_the_cluster_and_not_of_the_build() {
     let disk = MemoryDisk::new();
     let mut storage = open(&disk);
-    let mut with_stores = put_function("a", 1);
-    if let Command::PutFunction { spec, .. } = &mut with_stores.command {
-        spec.stores.push("sessions".to_owned());
-    }
-    storage.commit(1, vec![form_cluster(), with_stores, put_function("b", 1)]);
+    let set_level = propose(Command::SetLevel { level: ClusterVersion::OLDEST, held: false });
+    storage.commit(1, vec![form_cluster(), set_level, put_function("a", 1)]);
     let rows = disk.rows(Table::State).into_iter();
     let versions: Vec<_> = rows.filter(|(key, _)| key[0] == FUNCTION).map(|(_, row)| row[0]).collect();
-    assert_eq!(versions, [7, ClusterVersion::FIRST.0]);
+    assert_eq!(versions, [ClusterVersion::OLDEST.0]);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 use std::collections::BTreeSet;
 
-use onrush_types::{ClusterVersion, ClusterView, Code, Digest, NodeId, Roles};
+use onrush_types::{ClusterVersion, Code, Digest, NodeId};
 
 use super::label;
 use crate::{
@@ -22,14 +22,13 @@ fn update(node: u64, roles: &str) -> Command {
 
 fn holders(catalog: &Catalog, voters: &[u64]) -> Vec<u64> {
     let voters: BTreeSet<_> = voters.iter().copied().map(NodeId).collect();
-    storage_nodes(catalog, &voters, &ClusterView::empty(NodeId(1))).into_iter().map(|node| node.0).collect()
+    storage_nodes(catalog, &voters).into_iter().map(|node| node.0).collect()
 }
 
 #[test]
 fn members_keep_their_copies_in_the_upgrade_and_later_nodes_need_the_role() {
     let mut catalog = formed();
     apply(&mut catalog, join("old", "worker", None)).unwrap();
-    assert!(catalog.allows(&join("early", "storage", None)).unwrap_err().why.contains("level 9"));
     assert_eq!(holders(&catalog, &[1, 2, 3]), [1, 2, 3, 4]);
 
     apply(&mut catalog, RAISE).unwrap();
@@ -74,7 +73,6 @@ fn a_token_for_ephemeral_nodes_never_leads_to_another_role() {
     let mut catalog = formed();
     let grant = Grant::JoinEphemeral(1);
     let add = Command::AddToken { name: label("t"), hash: Digest([1; 32]), grant, life_ms: 100, rate: None };
-    assert!(catalog.allows(&add).is_err());
     for command in [RAISE, add] {
         apply(&mut catalog, command).unwrap();
     }
@@ -88,9 +86,10 @@ fn a_token_for_ephemeral_nodes_never_leads_to_another_role() {
 
 #[test]
 fn a_dead_ephemeral_node_does_not_block_an_upgrade() {
-    let catalog = formed();
-    let mut view = view([9, 9, 0]);
-    assert_eq!(catalog.next_level(&view), Err(vec![label("c")]));
-    std::sync::Arc::make_mut(view.nodes.get_mut(&NodeId(3)).unwrap()).roles = Roles::EPHEMERAL;
-    assert_eq!(catalog.next_level(&view), Ok(ClusterVersion(9)));
+    let mut catalog = formed();
+    for command in [RAISE, join("d", "worker,ephemeral", None)] {
+        apply(&mut catalog, command).unwrap();
+    }
+    assert_eq!(catalog.next_level(&view([10, 10, 0])), Err(vec![label("c")]));
+    assert_eq!(catalog.next_level(&view([10, 10, 10])), Ok(ClusterVersion(10)));
 }

@@ -1,4 +1,4 @@
-use onrush_types::{ClusterVersion, DatabaseSpec, EncryptedValue, KeyId, SecretName};
+use onrush_types::{DatabaseSpec, EncryptedValue, KeyId, SecretName};
 
 use super::*;
 
@@ -83,12 +83,4 @@ fn a_database_and_its_secret_stay_while_a_function_lists_it() {
     release(&mut catalog, plan(1, &["web"])).unwrap();
     catalog.apply(&remove_secret()).accepted().unwrap();
     assert!(catalog.databases.is_empty() && catalog.apps[&shop()].owned.len() == 1);
-}
-
-#[test]
-fn databases_need_cluster_version_9() {
-    let version = |plan| Command::ApplyRelease(Box::new(plan)).required_version();
-    assert_eq!(version(plan(1, &["web"])), ClusterVersion(8));
-    assert_eq!(version(plan(1, &["web"]).declaring(5)), ClusterVersion(9));
-    assert_eq!(version(plan(1, &["web"]).listing("db")), ClusterVersion(9));
 }
