@@ -56,7 +56,7 @@ help() {
                       nodes [SCENARIO... | list | all] [--rounds N] [--calls N] [--call-rate N]
                                           real nodes with process, network, disk and clock faults; needs root
                       workers [BINARY]    3 -> 30 -> 3 nodes, ten times; the workers vanish with their disks
-                      routes [--binary FILE] [--old BINARY] [--server NAME] [--requests N] [--seed N]
+                      routes [--binary FILE] [--server NAME] [--requests N] [--seed N]
                                           requests that try to get past the filters of routes, to real servers
                       crowd [--binary FILE] [--visitors N] [--viewers N] [--rate N]
                                           20,000 visitors buy tickets, through two deploys and a killed node
@@ -68,9 +68,7 @@ help() {
                                           needs root and Docker
                       service             the systemd unit: killed, short of memory, stopped; in containers
                       certificates        ten renewals by ACME while leaders are killed; takes 11 minutes
-                      upgrade OLD_BINARY  a rolling upgrade from an older onrush, under load
-                      full-stores OLD_BINARY [BINARY]
-                                          the same from 0.1.0, with keys, objects and calls at their quotas
+                      upgrade OLD_BINARY  a rolling upgrade from the previous release, and back, under load
   isolation         run the tests of process isolation in a virtual machine whose kernel has every layer
                     (takes minutes)
   fuzz [TARGET... | list] [--seconds N]
@@ -249,18 +247,9 @@ chaos() {
       exec cargo test --locked --workspace --test processes -- --ignored --nocapture ten_renewals
       ;;
     upgrade)
-      [[ $# == 1 && -x $1 ]] || die "usage: ./x chaos upgrade OLD_BINARY, an executable of an older onrush"
-      # A build without stores has no groups to move.
-      local tests=upgrade::
-      "$1" kv --help >/dev/null 2>&1 || tests=upgrade::two_versions
+      [[ $# == 1 && -x $1 ]] || die "usage: ./x chaos upgrade OLD_BINARY, the executable of the previous release"
       ONRUSH_OLD_BINARY=$(realpath "$1") exec cargo test --locked --workspace --test processes -- --nocapture \
-        --test-threads 1 "$tests"
-      ;;
-    full-stores)
-      (($# == 1 || $# == 2)) || die "usage: ./x chaos full-stores OLD_BINARY [BINARY]"
-      need_packages "to fill the stores" python3 wrk
-      (($# == 2)) || cargo build --release --locked -p onrush
-      exec python3 -B "$root/tests/full_stores/run.py" "$1" "${2:-$target/release/onrush}"
+        --test-threads 1 upgrade::
       ;;
     *) die "unknown scenario $mode: ./x help lists them" ;;
   esac

@@ -7,13 +7,11 @@ from pathlib import Path
 
 from attacks import generate
 from real_servers import SERVERS, check_servers
-from upgrade import check_upgrade
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="./x chaos routes", description=__doc__)
     parser.add_argument("--binary", type=Path, required=True, help="the onrush to check")
-    parser.add_argument("--old", type=Path, help="an older onrush: also check its routes, in a cluster of both builds")
     parser.add_argument("--server", action="append", choices=SERVERS, help="only this server (repeatable)")
     parser.add_argument("--requests", type=int, default=2000, help="requests per server and guard (default: 2000)")
     parser.add_argument("--seed", type=int, default=1)
@@ -23,8 +21,6 @@ def main() -> int:
     requests = generate(arguments.seed, arguments.requests)
     with tempfile.TemporaryDirectory() as work:
         faults = check_servers(binary, arguments.server or SERVERS, requests, Path(work))
-        if arguments.old:
-            faults += check_upgrade(binary, arguments.old.resolve(), Path(work))
     print(f"faults: {faults}")
     return 1 if faults else 0
 

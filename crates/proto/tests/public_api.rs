@@ -1,11 +1,11 @@
-//! The public protos have no breaking change since the last release: all that it declared is still declared the same.
+//! The protos have no breaking change since the last release: all that it declared is still declared the same. Clients
+//! rely on the public ones, and its nodes on the internal ones during a rolling upgrade.
 //!
-//! `golden/public-COMMIT.binpb` holds the descriptors of a release. In the folder `proto` of its commit:
-//! `protoc --include_imports --descriptor_set_out=public-COMMIT.binpb onrush/v1/*.proto`.
+//! `golden/released-COMMIT.binpb` holds the descriptors of a release. In the folder `proto` of its commit:
+//! `protoc --include_imports --descriptor_set_out=released-COMMIT.binpb onrush/v1/*.proto onrush/internal/v1/*.proto`.
 
 use std::collections::BTreeMap;
 
-use onrush_proto::PUBLIC_DESCRIPTORS;
 use prost::Message as _;
 use prost_types::{
     DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto, FileDescriptorSet,
@@ -13,7 +13,8 @@ use prost_types::{
     field_descriptor_proto::{Label, Type},
 };
 
-const RELEASED_DESCRIPTORS: &[u8] = include_bytes!("golden/public-8bc6bc6.binpb");
+const RELEASED_DESCRIPTORS: &[u8] = include_bytes!("golden/released-b3b028b0.binpb");
+const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/all.bin"));
 
 /// What clients rely on: the signature of each declaration, by its kind and full name.
 #[derive(Default)]
@@ -92,11 +93,13 @@ fn field_signature(message: &DescriptorProto, field: &FieldDescriptorProto) -> S
 }
 
 #[test]
-fn the_public_protos_have_no_breaking_change_since_the_release() {
+fn the_protos_have_no_breaking_change_since_the_release() {
     let released = Contract::decode(RELEASED_DESCRIPTORS);
-    assert!(released.signatures.contains_key("service onrush.v1.Functions"), "the stored descriptors are incomplete");
+    for service in ["service onrush.v1.Functions", "service onrush.internal.v1.NodeControl"] {
+        assert!(released.signatures.contains_key(service), "the stored descriptors lack {service}");
+    }
 
-    let breaks = released.breaks_in(&Contract::decode(PUBLIC_DESCRIPTORS));
+    let breaks = released.breaks_in(&Contract::decode(DESCRIPTORS));
     assert!(breaks.is_empty(), "breaking changes:\n{}", breaks.join("\n"));
 }
 
