@@ -57,9 +57,11 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn background_work_has_a_lower_priority_and_leaves_that_of_its_caller() {
+    async fn background_work_gives_way_to_busy_calls_and_leaves_the_priority_of_its_caller() {
         let niceness = || getpriority_process(Some(gettid())).unwrap();
         let before = niceness();
+        assert_eq!(run_in_background(niceness).await.unwrap(), niceness(), "no call is busy");
+        onrush_system::set_busy_calls(true);
         assert!(run_in_background(niceness).await.unwrap() >= PREPARATION_NICENESS);
         assert_eq!(niceness(), before);
     }

@@ -29,7 +29,7 @@ pub(crate) const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 const CURRENT_SAMPLES: usize = 2;
 
 /// Compilers give way to calls that use more than this part of the cores.
-const BUSY_SHARE: f64 = 0.1;
+const BUSY_SHARE: f64 = 0.02;
 
 pub(crate) struct LoadMeter {
     limits: AdmissionLimits,

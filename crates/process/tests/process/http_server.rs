@@ -56,9 +56,15 @@ async fn program() {
         .route("/refuse", any(async || (StatusCode::UNAUTHORIZED, [("connection", "close")], "who are you?")))
         .route("/peer", any(async |ConnectInfo(peer): ConnectInfo<SocketAddr>| peer.to_string()))
         .route("/compute", get(async || compute(Duration::from_millis(200))))
-        .route("/hang", get(async || kill_process(getpid(), Signal::STOP).unwrap()))
+        .route("/hang", get(hang))
         .route("/exit", get(async || -> String { std::process::exit(3) }));
     axum::serve(listener, router.into_make_service_with_connect_info::<SocketAddr>()).await.unwrap();
+}
+
+/// The signal may stop this thread only after it has returned from the system call.
+async fn hang() {
+    kill_process(getpid(), Signal::STOP).unwrap();
+    std::future::pending().await
 }
 
 fn compute(time: Duration) {
