@@ -35,6 +35,7 @@ impl TryFrom<internal::Proposal> for Proposal {
 }
 
 impl From<&Command> for WireCommand {
+    #[expect(clippy::too_many_lines, reason = "one arm for each command")]
     fn from(command: &Command) -> Self {
         match command {
             Command::FormCluster { cluster, voters, name, peer, roles } => {
