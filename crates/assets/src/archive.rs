@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, ops::Range};
 
 use serde::{Deserialize, Serialize};
 
-use crate::SiteOptions;
+use crate::{IgnoreFile, SiteOptions};
 
 /// The last bytes of an archive, with the version of its format.
 const MAGIC: &[u8; 16] = b"onrush-assets-1\n";
@@ -25,6 +25,9 @@ pub(crate) struct ArchiveIndex {
     pub(crate) headers: String,
     /// The text of `_redirects`.
     pub(crate) redirects: String,
+    /// Since cluster version 10.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) ignored: Vec<IgnoreFile>,
     /// By path, which starts with a slash.
     pub(crate) files: BTreeMap<String, IndexedFile>,
 }

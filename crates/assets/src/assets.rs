@@ -1,6 +1,6 @@
 //! Finds and serves the files of all functions on a node.
 
-use std::{ops::Bound, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use http::{
@@ -22,19 +22,14 @@ use crate::{
     MAX_FILES, Requester,
     archive_cache::{ArchiveCache, BLOCK_BYTES},
     file_response::{FileHead, file_head},
+    hashed_name::has_hashed_name,
     lookup::{Lookup, may_be_page},
-    media_type::{FileKind, file_kind},
     metrics::AssetMetrics,
+    other_versions,
     path_pattern::{decode_path, encode_path},
     redirect_rules::Redirect,
     site::{Site, SiteFile},
 };
-
-/// How long the pages of a version still find its scripts and pictures after the next deploy.
-const REPLACED_FILES_TIME: Duration = Duration::from_secs(24 * 3600);
-
-/// Maximum number of earlier versions, and of newer ones, that are searched for a missing file.
-const MAX_OTHER_VERSIONS: usize = 10;
 
 /// How long a request waits for the indexes of other versions.
 const OTHER_VERSIONS_TIMEOUT: Duration = Duration::from_secs(2);
@@ -164,8 +159,9 @@ impl Assets {
             }
             Lookup::File(file) | Lookup::Moved(file, _) => (file, StatusCode::OK),
             found => {
-                if matches!(file_kind(&path), Some(FileKind::Code | FileKind::Resource))
-                    && let Some(response) = Box::pin(self.search_other_versions(request, &path)).await?
+                if has_hashed_name(&path)
+                    && !site.ignored.ignores(&path)
+                    && let Some(response) = Box::pin(self.search_other_versions(request, &site, &path)).await?
                 {
                     return Ok(Some(response));
                 }
@@ -185,14 +181,20 @@ impl Assets {
     async fn search_other_versions(
         &self,
         request: FileRequest<'_>,
+        own_site: &Site,
         path: &str,
     ) -> Result<Option<Response<Body>>, ArtifactError> {
+        let catalog = Arc::clone(&self.catalog.borrow());
+        let archives =
+            other_versions::list_archives(&catalog, request.function, request.archive, path, self.clock.now_ms());
+        let is_checked_by_code = request.requester == Requester::Function && own_site.is_function_first(path);
+
         let deadline = Instant::now() + OTHER_VERSIONS_TIMEOUT;
         let mut searched_files = 0;
-        for archive in self.other_archives(request, path) {
+        for archive in archives {
             // An archive that is lost, or not downloaded yet, does not fail the requests of the current one.
             let Ok(Ok(site)) = timeout_at(deadline, self.cache.site(archive)).await else { continue };
-            let is_protected = request.requester != Requester::Function && site.is_function_first(path);
+            let is_protected = site.is_function_first(path) && !is_checked_by_code;
             if let Some(file) = site.file(path).filter(|_| !is_protected) {
                 self.metrics.files_of_other_versions.increment(1);
                 let head = file_head(&site, file, StatusCode::OK, path, request.parts);
@@ -205,37 +207,6 @@ impl Assets {
             }
         }
         Ok(None)
-    }
-
-    /// The archives of recently replaced versions, the newest first. Versions after the requested one may run beside
-    /// it, as a canary does, but may also be unreleased: they give only their code, not their pictures and data.
-    fn other_archives(&self, request: FileRequest<'_>, path: &str) -> Vec<ArtifactRef> {
-        let Some(function) = self.catalog.borrow().functions.get(request.function).cloned() else { return Vec::new() };
-        let mut versions = function.versions.values().rev();
-        let Some(own) = versions.find(|version| version.spec.assets == Some(request.archive)) else {
-            return Vec::new();
-        };
-
-        let is_code = file_kind(path) == Some(FileKind::Code);
-        let mut archives = Vec::new();
-        let mut replaced_ms = own.created_ms;
-        let now_ms = self.clock.now_ms();
-        for earlier in versions.take(MAX_OTHER_VERSIONS) {
-            // An alias may have left the previous version long after the next one was deployed.
-            let is_previous_code = is_code && archives.is_empty();
-            if !is_previous_code && Duration::from_millis(now_ms.saturating_sub(replaced_ms)) > REPLACED_FILES_TIME {
-                break;
-            }
-            archives.extend(earlier.spec.assets.filter(|archive| *archive != request.archive));
-            replaced_ms = earlier.created_ms;
-        }
-        if is_code {
-            let newer = function.versions.range((Bound::Excluded(own.number), Bound::Unbounded));
-            archives.extend(newer.take(MAX_OTHER_VERSIONS).filter_map(|(_, version)| version.spec.assets));
-        }
-        archives.retain(|archive| *archive != request.archive);
-        archives.dedup();
-        archives
     }
 
     /// The other names of the file that answers a request, so that their guards can apply.

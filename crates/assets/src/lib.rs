@@ -7,11 +7,14 @@ mod archive_cache; // indexes and content in memory
 mod assets; // finds and serves the files of all functions
 mod file_invoke; // files for calls that do not come through the gateway
 mod file_response; // encodings, conditions and ranges
+mod hashed_name; // names that a bundler has given (pure)
 mod header_rules; // `_headers`
+mod ignore_list; // what a version leaves out
 mod lookup; // path -> file or redirect (pure)
 mod media_type; // what a file's name says about it
 mod metrics;
 mod options; // the settings of a site
+mod other_versions; // which versions may answer for a missing file (pure)
 mod pack; // writes an archive
 mod path_pattern; // paths with `*` and placeholders
 mod prefetch; // downloads archives before their first request
@@ -25,6 +28,7 @@ pub use self::{
     assets::{Assets, AssetsParts, FileNames, FileRequest},
     file_invoke::{FileInvoke, forwarded_prefix},
     file_response::accepts_encoding,
+    ignore_list::{IgnoreFile, IgnoreList},
     lookup::Requester,
     options::{HtmlHandling, NotFound, SiteOptions},
     pack::{MAX_FILES, MAX_SITE_BYTES, PackError, SiteSource, SourceFile, compress_brotli, pack},

@@ -14,7 +14,7 @@ use brotli::enc::BrotliEncoderParams;
 use flate2::{Compression, write::GzEncoder};
 
 use crate::{
-    RuleError, SiteOptions,
+    IgnoreFile, RuleError, SiteOptions,
     archive::{ArchiveIndex, Extent, IndexedFile, MAX_INDEX_BYTES, append_index},
     media_type::is_compressible,
     site::Site,
@@ -44,6 +44,8 @@ pub struct SiteSource {
     pub headers: String,
     /// The text of `_redirects`.
     pub redirects: String,
+    /// What was left out, and must not be served from other versions either. Needs cluster version 10.
+    pub ignored: Vec<IgnoreFile>,
     /// Within [`MAX_FILES`] and [`MAX_SITE_BYTES`], in a stable order.
     pub files: Vec<SourceFile>,
 }
@@ -88,8 +90,8 @@ struct EncodedFile {
 /// # Errors
 /// An invalid rule or an unreadable file. The syntax of the rules is checked before any file is read.
 pub fn pack(source: SiteSource, mut on_progress: impl FnMut(usize)) -> Result<Vec<u8>, PackError> {
-    let SiteSource { options, headers, redirects, files } = source;
-    let mut index = ArchiveIndex { options, headers, redirects, ..ArchiveIndex::default() };
+    let SiteSource { options, headers, redirects, ignored, files } = source;
+    let mut index = ArchiveIndex { options, headers, redirects, ignored, ..ArchiveIndex::default() };
     Site::new(index.clone(), 0)?;
 
     let mut archive = Vec::new();

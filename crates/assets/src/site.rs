@@ -6,7 +6,7 @@ use http::{HeaderValue, StatusCode};
 use quick_cache::DefaultHashBuilder;
 
 use crate::{
-    SiteOptions,
+    IgnoreList, SiteOptions,
     archive::{ArchiveIndex, Extent, IndexedFile},
     header_rules::HeaderRules,
     media_type::content_type,
@@ -43,6 +43,7 @@ pub(crate) struct Site {
     pub(crate) options: SiteOptions,
     pub(crate) headers: HeaderRules,
     pub(crate) redirects: RedirectRules,
+    pub(crate) ignored: IgnoreList,
     function_paths: Vec<PathPattern>,
     function_exceptions: Vec<PathPattern>,
     files: HashMap<String, SiteFile, DefaultHashBuilder>,
@@ -71,6 +72,8 @@ impl Site {
         let mut site = Self {
             headers: HeaderRules::parse(&index.headers)?,
             redirects: RedirectRules::parse(&index.redirects)?,
+            ignored: IgnoreList::new(&index.ignored)
+                .map_err(|reason| RuleError { location: "ignored".to_owned(), reason })?,
             function_paths: Vec::new(),
             function_exceptions: Vec::new(),
             files: HashMap::with_capacity_and_hasher(index.files.len(), DefaultHashBuilder::default()),

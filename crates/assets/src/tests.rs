@@ -21,7 +21,8 @@ use tokio::sync::watch;
 
 use crate::{Requester::*, *};
 
-const HOUR_MS: u64 = 3_600_000;
+mod other_versions;
+
 const BROWSER: &str = "accept: text/html,application/xhtml+xml";
 
 #[derive(Default)]
@@ -80,6 +81,9 @@ fn pack_files(files: &[&str], options: &str) -> Result<Vec<u8>, PackError> {
         match entry.split_once('=').unwrap_or((entry, entry)) {
             ("_headers", text) => source.headers = text.to_owned(),
             ("_redirects", text) => source.redirects = text.to_owned(),
+            (".assetsignore", text) => {
+                source.ignored = vec![IgnoreFile { folder: "/".into(), rules: text.lines().map(Into::into).collect() }];
+            }
             (path, content) => {
                 let location = folder.path().join(number.to_string());
                 std::fs::write(&location, content).unwrap();
@@ -365,24 +369,6 @@ async fn a_large_file_is_read_in_blocks_once_for_all_clients() {
         let response = site.send(&format!("/film.mp4\nrange: bytes={start}-{}", end - 1)).await.unwrap();
         assert!(*response.body() == content[start..end], "{start}..{end}");
     }
-}
-
-#[tokio::test]
-async fn pages_of_a_replaced_version_find_its_scripts_for_a_day() {
-    let mut site = Fixture::new(&["/1.js", "/1.png", "/1.html", "/1.pdf", "/index.html"], "{}");
-    let first = site.archive;
-    site.store.now_ms.store(1_000 * HOUR_MS, Ordering::SeqCst);
-    site.deploy(&["/2.js", "/2.png", "/members/2.js"], r#"{"function-first": ["/members/*"]}"#);
-    site.deploy(&["/3.js", "/index.html"], r#"{"not-found": "single-page-application"}"#);
-    let missing = "404 Not Found";
-    let kept = [("/1.js", "200 /1.js"), ("/1.png", "200 /1.png"), ("/2.js", "200 /2.js")];
-    site.expect(&kept).await;
-    site.expect(&[("/1.html", missing), ("/1.pdf", missing), ("/members/2.js", missing)]).await;
-    site.store.now_ms.store(1_025 * HOUR_MS, Ordering::SeqCst);
-    site.expect(&[("/1.js", missing), ("/2.png", missing), ("/2.js", "200 /2.js")]).await;
-
-    site.archive = first;
-    site.expect(&[("/2.js", "200 /2.js"), ("/2.png", missing)]).await;
 }
 
 #[tokio::test]

@@ -75,7 +75,10 @@ async fn a_site_with_a_script_is_guarded_released_and_rolled_back() {
     fs::write(cluster.root().join("web.js"), SCRIPT).unwrap();
     let rules = ("_redirects", "/open/* /private/:splat 200");
     let guarded = [("admin.html", "admin"), ("private/a.txt", "private"), rules];
-    write_files(&dist, &[&[("index.html", "one"), ("app-1.js", "first"), (".env", "A=1")], &guarded[..]].concat());
+    write_files(
+        &dist,
+        &[&[("index.html", "one"), ("app-1a2b3c4d.js", "first"), (".env", "A=1")], &guarded[..]].concat(),
+    );
     up(&cluster, MANIFEST, &[]).await.success();
     let read = async |path, headers| status_and_text(get(&cluster, 0, path, headers).await).await;
 
@@ -89,18 +92,18 @@ async fn a_site_with_a_script_is_guarded_released_and_rolled_back() {
     let key = ("sec-websocket-key", "dGhlIHNhbXBsZSBub25jZQ==");
     let handshake = [("connection", "upgrade"), ("upgrade", "websocket"), ("sec-websocket-version", "13"), key];
     assert_eq!(read("/", &handshake).await, "404 from the script");
-    assert_eq!(read("/app-1.js", &[("connection", "upgrade"), ("upgrade", "h2c")]).await, "200 first");
+    assert_eq!(read("/app-1a2b3c4d.js", &[("connection", "upgrade"), ("upgrade", "h2c")]).await, "200 first");
     assert_eq!(get(&cluster, 0, "/function/web", &[BROWSER]).await.headers()["location"], "/function/web/");
-    assert_eq!(cluster.onrush(0, &["invoke", "web", "-p", "/app-1.js"]).await.success().trim(), "first");
+    assert_eq!(cluster.onrush(0, &["invoke", "web", "-p", "/app-1a2b3c4d.js"]).await.success().trim(), "first");
 
     let page = read("/api/fail", &[BROWSER]).await;
     assert!(page.starts_with("502 <!doctype html>") && !page.contains("line 30"), "{page}");
     let by_name = read("/function/web/api/fail", &[BROWSER]).await;
     assert!(by_name.starts_with("502 <!doctype html>") && !by_name.contains("<b>"), "{by_name}");
 
-    write_files(&dist, &[("index.html", "two"), ("app-2.js", "second"), ("error.html", "sorry")]);
+    write_files(&dist, &[("index.html", "two"), ("app-5e6f7a8b.js", "second"), ("error.html", "sorry")]);
     up(&cluster, MANIFEST, &[]).await.success();
-    assert_eq!(read("/app-1.js", &[]).await, "200 first");
+    assert_eq!(read("/app-1a2b3c4d.js", &[]).await, "200 first");
     assert_eq!(read("/api/fail", &[BROWSER]).await, "502 sorry");
     let tag = get(&cluster, 0, "/", &[]).await.headers()["etag"].to_str().unwrap().to_owned();
     let reload = [("if-none-match", tag.as_str())];
@@ -108,7 +111,7 @@ async fn a_site_with_a_script_is_guarded_released_and_rolled_back() {
 
     cluster.onrush(0, &["rollback", "--app", "shop"]).await.success();
     assert_eq!(read("/", &reload).await, "200 one");
-    assert_eq!(read("/app-2.js", &[]).await, "200 second");
+    assert_eq!(read("/app-5e6f7a8b.js", &[]).await, "200 second");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -213,4 +216,49 @@ async fn files_alone_outlast_a_damaged_copy_and_the_node_that_received_them() {
         status => Err(status.to_string()),
     };
     wait::until("the removal", TIMEOUT, is_gone).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn private_files_of_a_projects_own_folder_do_not_become_public() {
+    let cluster = Cluster::start(EXE, 1).await;
+    let site = cluster.root().join("site");
+    let key = format!("-----BEGIN PRIVATE KEY-----\n{}\n", "A".repeat(64));
+    write_files(
+        &site,
+        &[("index.html", "home"), ("customers.csv", "a"), ("deploy.pem", &key), (".gitignore", "*.csv")],
+    );
+    cluster.onrush(0, &["init", site.to_str().unwrap()]).await.success();
+    let manifest = site.join("onrush.toml");
+    let up = ["up", "-f", manifest.to_str().unwrap()];
+
+    let refused = cluster.onrush(0, &up).await;
+    assert!(refused.code == 1 && refused.stderr.contains("Add the line /deploy.pem"), "{refused:?}");
+    fs::write(site.join(".assetsignore"), "/deploy.pem").unwrap();
+    cluster.onrush(0, &up).await.success();
+    for (path, status) in [("", 200), ("customers.csv", 404), ("deploy.pem", 404)] {
+        assert_eq!(get(&cluster, 0, &format!("/function/site/{path}"), &[]).await.status(), status, "{path}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn files_that_are_ignored_or_removed_with_their_guard_are_withdrawn() {
+    let cluster = Cluster::start(EXE, 1).await;
+    let dist = cluster.root().join("dist");
+    fs::write(cluster.root().join("web.js"), SCRIPT).unwrap();
+    let names = ["app-1a2b3c4d.js", "export.json", "data-1a2b3c4d.json", "private/pay-1a2b3c4d.json"];
+    write_files(&dist, &[&names.map(|name| (name, "{}"))[..], &[("index.html", "one")]].concat());
+    up(&cluster, MANIFEST, &[]).await.success();
+    let read_statuses = async || {
+        let mut statuses = Vec::new();
+        for name in names {
+            statuses.push(get(&cluster, 0, &format!("/{name}"), &[]).await.status().as_u16());
+        }
+        statuses
+    };
+    assert_eq!(read_statuses().await, [200, 200, 200, 403]);
+
+    write_files(&dist, &[("index.html", "two"), (names[2], "{}"), (".assetsignore", "data-*")]);
+    let (without_guards, _) = MANIFEST.split_once("[[route]]\nname").unwrap();
+    up(&cluster, without_guards, &["--prune"]).await.success();
+    assert_eq!(read_statuses().await, [200, 404, 404, 404]);
 }

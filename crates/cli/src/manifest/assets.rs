@@ -16,6 +16,8 @@ use serde::{
 pub(crate) struct AssetFolder {
     pub(crate) directory: PathBuf,
     pub(crate) options: SiteOptions,
+    /// The folder of the manifest, or the current one.
+    pub(crate) project: PathBuf,
 }
 
 #[derive(Deserialize)]
@@ -38,12 +40,12 @@ enum FunctionFirst {
 impl AssetFolder {
     /// With the default options.
     pub(crate) fn new(directory: PathBuf) -> Self {
-        Self { directory, options: SiteOptions::default() }
+        Self { directory, options: SiteOptions::default(), project: PathBuf::from(".") }
     }
 
     /// The same folder, for a manifest in `base`.
     pub(crate) fn below(&self, base: &Path) -> Self {
-        Self { directory: base.join(&self.directory), options: self.options.clone() }
+        Self { directory: base.join(&self.directory), options: self.options.clone(), project: base.join(".") }
     }
 }
 

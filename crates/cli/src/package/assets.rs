@@ -1,15 +1,19 @@
 //! The archive of a function's static files. Everything in it becomes public, so files that belong to tools stay out.
 
+mod ignore_files; // .assetsignore, and .gitignore in a project's own folder
+mod private_files; // credentials and backups
+
 use std::{
     collections::HashSet,
     fs, io,
     path::{Component, Path, PathBuf},
 };
 
-use ignore::{DirEntry, WalkBuilder};
-use onrush_assets::{MAX_FILES, MAX_SITE_BYTES, NotFound, SiteOptions, SiteSource, SourceFile};
+use ignore::DirEntry;
+use onrush_assets::{IgnoreFile, IgnoreList, MAX_FILES, MAX_SITE_BYTES, NotFound, SiteOptions, SiteSource, SourceFile};
 use onrush_types::{Code, decode_text};
 
+use self::ignore_files::SiteWalk;
 use super::credentials::{self, CredentialPolicy};
 use crate::{artifact::LocalArtifact, error::CliError, manifest::AssetFolder, output, progress::ProgressReporter};
 
@@ -41,37 +45,47 @@ pub(crate) struct LocalSite {
     pub(crate) paths: Vec<String>,
 }
 
-/// Packs a folder. `code` is the function's own source, which is never published.
+/// The checked files of a folder, before they are packed.
+pub(crate) struct ListedSite {
+    directory: PathBuf,
+    pub(crate) source: SiteSource,
+}
+
+/// Lists a folder. `code` is the function's own source, which is never published.
 ///
 /// # Errors
-/// The folder is missing, empty or too large, or has an invalid name, link or rule. The message names it.
-pub(crate) fn read(
-    folder: &AssetFolder,
-    code: Option<&Path>,
-    progress: &ProgressReporter,
-) -> Result<LocalSite, CliError> {
-    let shown = folder.directory.display();
-    let in_folder = |code, why: String| CliError::new(code, format!("assets: {shown}: {why}"));
-    let listing =
-        FolderListing::read(&folder.directory, code).map_err(|refusal| in_folder(refusal.code, refusal.reason))?;
-    listing.check_options(&folder.options, code.is_some()).map_err(|why| in_folder(Code::BadRequest, why))?;
-    listing.print_notes(&folder.directory);
+/// The folder is missing, empty or too large, or has a private file, or an invalid name or link. The message names it.
+pub(crate) fn list(folder: &AssetFolder, code: Option<&Path>) -> Result<ListedSite, CliError> {
+    let directory = &folder.directory;
+    let listing = FolderListing::read(folder, code).map_err(|refusal| refusal.into_error(directory))?;
+    let invalid = |why: String| FolderRefusal::from(why).into_error(directory);
+    listing.check_options(&folder.options, code.is_some()).map_err(invalid)?;
+    listing.print_notes(directory);
 
-    let read_rules = |name| read_rule_file(&folder.directory, name).map_err(|why| in_folder(Code::BadRequest, why));
-    let paths: Vec<_> = listing.files.iter().map(|file| file.path.clone()).collect();
     let source = SiteSource {
         options: folder.options.clone(),
-        headers: read_rules("_headers")?,
-        redirects: read_rules("_redirects")?,
+        headers: read_rule_file(directory, "_headers").map_err(invalid)?,
+        redirects: read_rule_file(directory, "_redirects").map_err(invalid)?,
+        ignored: listing.ignore_files,
         files: listing.files,
     };
-    let packed = onrush_assets::pack(source, |done| {
-        if paths.len() >= REPORTED_FILES {
-            progress.start_part(format!("{shown}: compressing, {done} of {} files", paths.len()));
-        }
-    });
-    let bytes = packed.map_err(|error| in_folder(Code::BadRequest, error.to_string()))?;
-    Ok(LocalSite { archive: LocalArtifact::new(&folder.directory, bytes)?, paths })
+    Ok(ListedSite { directory: directory.clone(), source })
+}
+
+impl ListedSite {
+    /// # Errors
+    /// A rule is invalid, or a file cannot be read.
+    pub(crate) fn pack(self, progress: &ProgressReporter) -> Result<LocalSite, CliError> {
+        let Self { directory, source } = self;
+        let paths: Vec<_> = source.files.iter().map(|file| file.path.clone()).collect();
+        let packed = onrush_assets::pack(source, |done| {
+            if paths.len() >= REPORTED_FILES {
+                progress.start_part(format!("{}: compressing, {done} of {} files", directory.display(), paths.len()));
+            }
+        });
+        let bytes = packed.map_err(|error| FolderRefusal::from(error.to_string()).into_error(&directory))?;
+        Ok(LocalSite { archive: LocalArtifact::new(&directory, bytes)?, paths })
+    }
 }
 
 /// Empty if the file does not exist.
@@ -92,6 +106,12 @@ struct FolderRefusal {
     reason: String,
 }
 
+impl FolderRefusal {
+    fn into_error(self, directory: &Path) -> CliError {
+        CliError::new(self.code, format!("assets: {}: {}", directory.display(), self.reason))
+    }
+}
+
 impl From<String> for FolderRefusal {
     fn from(reason: String) -> Self {
         Self { code: Code::BadRequest, reason }
@@ -108,12 +128,13 @@ struct FolderListing {
     files: Vec<SourceFile>,
     bytes: u64,
     left_out: Vec<String>,
-    suspicious: Vec<String>,
+    ignored_by_git: Vec<String>,
+    ignore_files: Vec<IgnoreFile>,
 }
 
 impl FolderListing {
-    fn read(directory: &Path, code: Option<&Path>) -> Result<Self, FolderRefusal> {
-        let root = directory.canonicalize().ok().filter(|root| root.is_dir()).ok_or_else(|| {
+    fn read(folder: &AssetFolder, code: Option<&Path>) -> Result<Self, FolderRefusal> {
+        let root = folder.directory.canonicalize().ok().filter(|root| root.is_dir()).ok_or_else(|| {
             "there is no such folder. Check the path; if a command creates it, set `build` and run `onrush up`"
                 .to_owned()
         })?;
@@ -123,27 +144,46 @@ impl FolderListing {
             return Err(why.to_owned().into());
         }
 
-        let mut walk = WalkBuilder::new(&root);
-        walk.standard_filters(false).add_custom_ignore_filename(IGNORE_FILE).follow_links(true);
-        let top = root.clone();
-        walk.sort_by_file_name(Ord::cmp)
-            .filter_entry(move |entry| entry.path().strip_prefix(&top).is_ok_and(is_published));
+        let walk = SiteWalk::new(&root, &folder.project);
         let mut listing = Self { root, code, ..Self::default() };
-        for entry in walk.build().skip(1) {
-            listing.add(&entry.map_err(|error| format!("{error}; remove it, or list it in {IGNORE_FILE}"))?)?;
+        let mut visited = HashSet::from([listing.root.clone()]);
+        for entry in walk.entries() {
+            let entry = entry.map_err(|error| format!("{error}; remove it, or list it in {IGNORE_FILE}"))?;
+            listing.add(&entry)?;
+            visited.insert(entry.into_path());
         }
+        let own_rules = walk.read_own_rules(&visited)?;
+        listing.refuse_private_files(&IgnoreList::new(&own_rules)?)?;
+        listing.ignore_files = [walk.read_git_rules(&visited)?, own_rules].concat();
+        listing.ignored_by_git = walk.list_ignored_by_git(visited);
+
         if listing.files.is_empty() {
+            listing.print_notes(&folder.directory);
             return Err("the folder has no files to serve. Has the build run?".to_owned().into());
         }
         listing.check_links()?;
         Ok(listing)
     }
 
+    /// `rules` are those of [`IGNORE_FILE`].
+    fn refuse_private_files(&self, rules: &IgnoreList) -> Result<(), String> {
+        let unconfirmed = self.files.iter().filter(|file| !rules.includes_by_name(&file.path));
+        let found: Vec<_> = unconfirmed.filter_map(|file| Some((&file.path, private_files::classify(file)?))).collect();
+        let Some((first, _)) = found.first() else { return Ok(()) };
+        let names: Vec<_> = found.iter().map(|(path, kind)| format!("{} ({kind})", &path[1..])).collect();
+        let rule = ignore_files::rule_for(first);
+        Err(format!(
+            "these files would become public: {}. Add the line {rule} to {IGNORE_FILE} in this folder to leave one \
+             out, or !{rule} to publish it",
+            name_some(&names)
+        ))
+    }
+
     /// Refuses a link to a file that is not published under its own name.
     fn check_links(&self) -> Result<(), String> {
         let own_locations: HashSet<_> = self.files.iter().map(|file| self.root.join(&file.path[1..])).collect();
         match self.files.iter().find(|file| !own_locations.contains(&file.location)) {
-            Some(link) => Err(format!("{} is a link to a file that {IGNORE_FILE} lists; remove it", link.path)),
+            Some(link) => Err(format!("{} is a link to a file that is left out; remove it", link.path)),
             None => Ok(()),
         }
     }
@@ -178,13 +218,9 @@ impl FolderListing {
             return Err(refuse("is code for a server, and would be published as text"));
         }
 
-        match credentials::classify_file(target, &location) {
-            Some(CredentialPolicy::LeaveOut) => {
-                self.left_out.push(name.to_owned());
-                return Ok(());
-            }
-            Some(CredentialPolicy::Warn) => self.suspicious.push(name.to_owned()),
-            None => {}
+        if credentials::classify_file(target, &location) == Some(CredentialPolicy::LeaveOut) {
+            self.left_out.push(name.to_owned());
+            return Ok(());
         }
         self.bytes += metadata.len();
         self.files.push(SourceFile { path: format!("/{name}"), location });
@@ -225,10 +261,11 @@ impl FolderListing {
             let names = name_some(&self.left_out);
             output::print_note(format_args!("note: {shown}: not published, as they may have credentials: {names}"));
         }
-        if !self.suspicious.is_empty() {
+        if let Some(first) = self.ignored_by_git.first() {
             output::print_note(format_args!(
-                "warning: {shown}: may have credentials, and become public: {}. List them in {IGNORE_FILE}",
-                self.suspicious.join(", ")
+                "note: {shown}: not published, as Git ignores them: {}. To publish one, add a line such as !/{first} \
+                 to {IGNORE_FILE}",
+                name_some(&self.ignored_by_git)
             ));
         }
     }
@@ -267,7 +304,8 @@ mod tests {
     }
 
     fn publish(folder: &Path, code: Option<&Path>) -> Result<Vec<String>, String> {
-        let site = read(&AssetFolder::new(folder.to_owned()), code, &ProgressReporter::new(OutputFormat::Json));
+        let site = list(&AssetFolder::new(folder.to_owned()), code);
+        let site = site.and_then(|site| site.pack(&ProgressReporter::new(OutputFormat::Json)));
         site.map(|site| site.paths).map_err(|error| format!("{error:?}"))
     }
 
@@ -279,6 +317,58 @@ mod tests {
         symlink(".well-known/x", folder.path().join("link")).unwrap();
         let paths = publish(folder.path(), Some(&folder.path().join("worker.ts"))).unwrap();
         assert_eq!(paths, ["/.well-known/x", "/a/ü ?.txt", "/link"]);
+    }
+
+    #[test]
+    fn credentials_and_backups_are_refused_unless_a_rule_has_their_name() {
+        let key = format!("-----BEGIN PRIVATE KEY-----\n{}", "A".repeat(64));
+        let zip = |name: &str| {
+            let mut zip = zip::ZipWriter::new(io::Cursor::new(Vec::new()));
+            zip.start_file(name, zip::write::SimpleFileOptions::default()).unwrap();
+            zip.finish().unwrap().into_inner()
+        };
+        for (name, content) in [
+            ("deploy.pem", key.clone().into_bytes()),
+            ("app.js", format!("{}{key}", "f();\n".repeat(20_000)).into_bytes()),
+            ("Credentials.JSON", b"{}".to_vec()),
+            ("monday", zip(onrush_node::recovery::CATALOG)),
+            ("site.zip", zip("site/.env")),
+            ("shop.txt", b"--\r\n-- PostgreSQL database dump\r\n".to_vec()),
+            ("shop", b"SQLite format 3\0".to_vec()),
+            ("shop.sql.gz", Vec::new()),
+            ("Backup_2026.tar.gz", Vec::new()),
+            ("config.php.bak", Vec::new()),
+        ] {
+            let folder = folder_with(&["index.html", "a/backup.html", "a/example.sql"]);
+            fs::write(folder.path().join("a").join(name), content).unwrap();
+            let with_rule = |rule: &str| {
+                fs::write(folder.path().join(IGNORE_FILE), rule).unwrap();
+                publish(folder.path(), None).map(|paths| paths.len())
+            };
+            for rule in ["", "!*"] {
+                assert!(with_rule(rule).unwrap_err().contains(&format!("!/a/{name} to publish")), "{name}");
+            }
+            assert_eq!([with_rule(&format!("/a/{name}")), with_rule(&format!("!/a/{name}\r\n"))], [Ok(3), Ok(4)]);
+        }
+    }
+
+    #[test]
+    fn what_git_ignores_stays_out_of_the_projects_own_folder_only() {
+        let project = folder_with(&["index.html", "customers.csv", "a/b.txt", "dist/app.js", "logs/a.txt"]);
+        fs::write(project.path().join(".gitignore"), "# private\r\n*.csv\r\ndist/\r\nlogs\r\n").unwrap();
+        for folder in ["a", "dist"] {
+            fs::write(project.path().join(folder).join(".gitignore"), "*").unwrap();
+        }
+        let folder = |directory: &str| AssetFolder::new(directory.into()).below(project.path());
+        let listing = |directory| FolderListing::read(&folder(directory), None).ok().unwrap();
+        let paths = |directory| listing(directory).files.into_iter().map(|file| file.path).collect::<Vec<_>>();
+
+        assert_eq!(paths("."), ["/index.html"]);
+        assert_eq!(listing("./").ignored_by_git, ["a/b.txt", "customers.csv", "dist", "logs"]);
+        assert_eq!(listing(".").ignore_files[0].rules, ["*.csv", "dist/", "logs"]);
+        assert_eq!(paths("dist"), ["/app.js"]);
+        fs::write(project.path().join(IGNORE_FILE), "!/customers.csv").unwrap();
+        assert_eq!(paths("."), ["/customers.csv", "/index.html"]);
     }
 
     #[test]

@@ -75,7 +75,7 @@ const SERVICE_TOKENS: [(&str, usize); 5] =
 pub(super) enum CredentialPolicy {
     /// It belongs to the developer's tools.
     LeaveOut,
-    /// The program may need it, so it is packaged with a warning.
+    /// The program may need it, so it is packaged with a warning. It is refused as a static file.
     Warn,
 }
 
@@ -138,8 +138,8 @@ fn has_suspicious_name(file: &str) -> bool {
     let file = file.trim_start_matches('.');
     let is_secret_word = |word: &str| SECRET_WORDS.contains(&word);
     match file.rsplit_once('.') {
-        // The variables of Azure Functions.
-        Some(("local.settings", "json")) => true,
+        // The variables of Azure Functions, and the keys of a cluster.
+        Some(("local.settings" | "trust", "json")) => true,
         Some((_, extension)) if KEY_EXTENSIONS.contains(&extension) || is_secret_word(extension) => true,
         Some((stem, extension)) => {
             DATA_EXTENSIONS.contains(&extension) && stem.split(['.', '-', '_']).any(is_secret_word)
@@ -148,7 +148,7 @@ fn has_suspicious_name(file: &str) -> bool {
     }
 }
 
-fn classify_text(text: &str) -> Option<CredentialPolicy> {
+pub(super) fn classify_text(text: &str) -> Option<CredentialPolicy> {
     let is_token_part = |char: char| char.is_ascii_alphanumeric() || "._-".contains(char);
     let has_token = |prefix: &str, length: usize| {
         let mut tokens = text.split(prefix).skip(1).filter_map(|rest| rest.split(|char| !is_token_part(char)).next());

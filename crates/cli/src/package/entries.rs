@@ -314,6 +314,33 @@ mod tests {
     }
 
     #[test]
+    fn git_ignores_files_of_a_linked_module_but_not_of_an_installed_one() {
+        let home = tempfile::tempdir().unwrap();
+        for (name, text) in [
+            ("app/.gitignore", "lib\n"),
+            ("app/.onrushignore", "!node_modules/@a/linked/dist\n"),
+            ("app/node_modules/@a/plain.js", ""),
+            ("repository/.git/HEAD", ""),
+            ("repository/.gitignore", "*.log\n"),
+            ("repository/module/.gitignore", "customers.csv\ndist\n"),
+            ("repository/module/customers.csv", ""),
+            ("repository/module/debug.log", ""),
+            ("repository/module/dist/a.js", ""),
+            ("repository/module/lib/a.js", ""),
+            ("store/node_modules/stored/.gitignore", "*\n"),
+        ] {
+            fs::create_dir_all(home.path().join(name).parent().unwrap()).unwrap();
+            fs::write(home.path().join(name), text).unwrap();
+        }
+        for (target, name) in [("repository/module", "@a/linked"), ("store/node_modules/stored", "stored")] {
+            symlink(home.path().join(target), home.path().join("app/node_modules").join(name)).unwrap();
+        }
+        let package = PackageEntries::collect(&home.path().join("app")).unwrap();
+        assert_eq!(package.ignored, ["node_modules/@a/linked/customers.csv", "node_modules/@a/linked/debug.log"]);
+        assert!(names(&package).contains(&"node_modules/stored/.gitignore".to_owned()));
+    }
+
+    #[test]
     fn ignored_files_are_left_out_and_listed() {
         let home = tempfile::tempdir().unwrap();
         for directory in [".git", ".venv", "lib"] {

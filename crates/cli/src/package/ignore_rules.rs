@@ -50,6 +50,32 @@ struct DirectoryRules {
     gitignore: Gitignore,
     /// Whether the directory belongs to installed dependencies, to which `.gitignore` does not apply.
     is_installed: bool,
+    /// Set for a dependency that is a link to a folder with its sources, as after `npm link`.
+    linked: Option<LinkedModule>,
+}
+
+/// Git's rules for a linked module are its own and those of its repository, not those of the package.
+struct LinkedModule {
+    link: PathBuf,
+    target: PathBuf,
+    outer_rules: OuterRules,
+}
+
+impl LinkedModule {
+    /// `None` for a folder, and for a link into the store of a package manager.
+    fn read(link: &Path) -> Option<Self> {
+        let target = link.is_symlink().then(|| link.canonicalize().ok())??;
+        if has_name(link, &DEPENDENCIES) || target.ancestors().any(|folder| has_name(folder, &DEPENDENCIES)) {
+            return None;
+        }
+        Some(Self { link: link.to_owned(), outer_rules: OuterRules::read(&target), target })
+    }
+
+    fn is_listed_above(&self, path: &Path, is_directory: bool) -> bool {
+        let Ok(name) = path.strip_prefix(&self.link) else { return false };
+        let mut matches = self.outer_rules.0.iter().map(|rules| rules.matched(self.target.join(name), is_directory));
+        matches.find(|found| !found.is_none()).is_some_and(|found| found.is_ignore())
+    }
 }
 
 impl IgnoreRules {
@@ -68,7 +94,9 @@ impl IgnoreRules {
             Some(parent) => parent.is_installed || has_name(directory, &DEPENDENCIES),
             None => false,
         };
-        self.0.push(DirectoryRules { onrushignore, gitignore, is_installed });
+        let linked = if is_installed { LinkedModule::read(directory) } else { None };
+        let is_installed = is_installed && linked.is_none();
+        self.0.push(DirectoryRules { onrushignore, gitignore, is_installed, linked });
         Ok(())
     }
 
@@ -81,7 +109,7 @@ impl IgnoreRules {
         if has_name(path, &HISTORY) {
             return Some(Exclusion::Intended);
         }
-        match self.find_rule(path, is_directory, |directory| &directory.onrushignore) {
+        match self.find_own_rule(path, is_directory) {
             Match::Ignore(_) => return Some(Exclusion::Intended),
             Match::Whitelist(_) => return None,
             Match::None => {}
@@ -95,21 +123,32 @@ impl IgnoreRules {
         if is_installed || is_program || (is_directory && has_name(path, &DEPENDENCIES)) {
             return None;
         }
-        self.find_rule(path, is_directory, |directory| &directory.gitignore).is_ignore().then_some(Exclusion::Gitignore)
+        self.is_ignored_by_git(path, is_directory).then_some(Exclusion::Gitignore)
+    }
+
+    fn is_ignored_by_git(&self, path: &Path, is_directory: bool) -> bool {
+        for directory in self.0.iter().rev() {
+            let found = directory.gitignore.matched(path, is_directory);
+            if !found.is_none() {
+                return found.is_ignore();
+            }
+            if let Some(module) = &directory.linked {
+                return module.is_listed_above(path, is_directory);
+            }
+        }
+        false
     }
 
     /// How `.onrushignore` includes a file of the current directory.
     pub(super) fn inclusion(&self, path: &Path) -> Option<Inclusion> {
-        let Match::Whitelist(rule) = self.find_rule(path, false, |directory| &directory.onrushignore) else {
-            return None;
-        };
+        let Match::Whitelist(rule) = self.find_own_rule(path, false) else { return None };
         let has_wildcard = rule.original().rsplit('/').next().is_some_and(|name| name.contains('*'));
         Some(if has_wildcard { Inclusion::ByWildcard } else { Inclusion::ByName })
     }
 
-    /// The nearest file with a matching line decides.
-    fn find_rule(&self, path: &Path, is_directory: bool, rules: fn(&DirectoryRules) -> &Gitignore) -> Match<&Glob> {
-        let mut matches = self.0.iter().rev().map(|directory| rules(directory).matched(path, is_directory));
+    /// The nearest `.onrushignore` with a matching line decides.
+    fn find_own_rule(&self, path: &Path, is_directory: bool) -> Match<&Glob> {
+        let mut matches = self.0.iter().rev().map(|directory| directory.onrushignore.matched(path, is_directory));
         matches.find(|found| !found.is_none()).unwrap_or(Match::None)
     }
 

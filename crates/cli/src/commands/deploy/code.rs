@@ -68,6 +68,18 @@ fn cached<T: Clone>(
     read().inspect(|value| cache.push((key.clone(), value.clone())))
 }
 
+/// Older nodes cannot read an archive that has its ignore rules.
+async fn read_site(context: &CommandContext, folder: &AssetFolder, code: Option<&Path>) -> Result<LocalSite, CliError> {
+    let mut site = assets::list(folder, code)?;
+    if !site.source.ignored.is_empty() {
+        let level = context.connect().await?.brief_status().await?.level;
+        if level < u32::from(onrush_types::Feature::SafeDefaults.since().0) {
+            site.source.ignored.clear();
+        }
+    }
+    site.pack(&ProgressReporter::new(context.format))
+}
+
 /// A function to deploy.
 pub(super) struct FunctionToDeploy {
     pub(super) name: FunctionName,
@@ -104,8 +116,10 @@ impl FunctionToDeploy {
             CodeSource::Files { path, .. } => Some(path.clone()),
             CodeSource::Image { name, directory, .. } => Some(directory.join(name)),
         };
-        let read_site = |folder| assets::read(&folder, code.as_deref(), &ProgressReporter::new(context.format));
-        let site = assets.map(read_site).transpose()?;
+        let site = match assets {
+            Some(folder) => Some(read_site(context, &folder, code.as_deref()).await?),
+            None => None,
+        };
         let mut function = match &site {
             Some(site) if code.is_none() => {
                 let spec = settings.into_spec(RuntimeKind::Static, site.archive.id);

@@ -1,0 +1,90 @@
+//! Walks a folder of static files by its ignore files. Git's rules count only in a project's own folder, because Git
+//! also ignores the output of builds.
+
+use std::{
+    collections::HashSet,
+    path::{Path, PathBuf},
+};
+
+use ignore::{DirEntry, WalkBuilder};
+use onrush_assets::IgnoreFile;
+
+use super::{IGNORE_FILE, MANIFESTS, is_published, read_rule_file};
+
+/// The walk of one folder.
+pub(super) struct SiteWalk {
+    /// Without links.
+    root: PathBuf,
+    is_project: bool,
+}
+
+impl SiteWalk {
+    pub(super) fn new(root: &Path, project: &Path) -> Self {
+        let has_project = project.canonicalize().is_ok_and(|project| project.starts_with(root));
+        let has_marker = MANIFESTS.iter().chain(&[".git"]).any(|name| has_entry(root, name));
+        Self { root: root.to_owned(), is_project: has_project || has_marker }
+    }
+
+    /// The files and folders that no rule leaves out, sorted by name.
+    pub(super) fn entries(&self) -> impl Iterator<Item = Result<DirEntry, ignore::Error>> {
+        let mut walk = self.builder(|_| true);
+        if self.is_project {
+            let has_repository = self.root.ancestors().any(|folder| has_entry(folder, ".git"));
+            walk.git_ignore(true).git_exclude(true).git_global(has_repository);
+            walk.parents(has_repository).require_git(has_repository);
+        }
+        walk.build().skip(1)
+    }
+
+    fn builder(&self, is_wanted: impl Fn(&Path) -> bool + Send + Sync + 'static) -> WalkBuilder {
+        let root = self.root.clone();
+        let mut walk = WalkBuilder::new(&root);
+        walk.standard_filters(false).add_custom_ignore_filename(IGNORE_FILE).follow_links(true);
+        walk.sort_by_file_name(Ord::cmp).filter_entry(move |entry| {
+            entry.path().strip_prefix(&root).is_ok_and(is_published) && is_wanted(entry.path())
+        });
+        walk
+    }
+
+    /// The entries that only Git's rules have left out. `visited` has the root and [`Self::entries`].
+    pub(super) fn list_ignored_by_git(&self, visited: HashSet<PathBuf>) -> Vec<String> {
+        if !self.is_project {
+            return Vec::new();
+        }
+        let folders = visited.clone();
+        let walk = self.builder(move |path| path.parent().is_some_and(|parent| folders.contains(parent)));
+        let ignored = walk.build().flatten().filter(|entry| !visited.contains(entry.path()));
+        ignored.filter_map(|entry| Some(entry.path().strip_prefix(&self.root).ok()?.display().to_string())).collect()
+    }
+
+    pub(super) fn read_own_rules(&self, visited: &HashSet<PathBuf>) -> Result<Vec<IgnoreFile>, String> {
+        self.read_rules(IGNORE_FILE, visited)
+    }
+
+    pub(super) fn read_git_rules(&self, visited: &HashSet<PathBuf>) -> Result<Vec<IgnoreFile>, String> {
+        if self.is_project { self.read_rules(".gitignore", visited) } else { Ok(Vec::new()) }
+    }
+
+    /// The files with this name, outer ones first.
+    fn read_rules(&self, name: &str, visited: &HashSet<PathBuf>) -> Result<Vec<IgnoreFile>, String> {
+        let mut folders: Vec<_> = visited.iter().filter(|path| path.join(name).is_file()).collect();
+        folders.sort();
+        let mut files = Vec::new();
+        for folder in folders {
+            let text = read_rule_file(folder, name)?;
+            let rules = text.lines().filter(|line| !line.trim().is_empty() && !line.starts_with('#'));
+            let folder = Path::new("/").join(folder.strip_prefix(&self.root).unwrap_or(folder));
+            files.push(IgnoreFile { folder: folder.display().to_string(), rules: rules.map(str::to_owned).collect() });
+        }
+        Ok(files)
+    }
+}
+
+fn has_entry(folder: &Path, name: &str) -> bool {
+    folder.join(name).symlink_metadata().is_ok()
+}
+
+/// The rule that matches a path in the site.
+pub(super) fn rule_for(path: &str) -> String {
+    path.replace('[', "\\[").replace('{', "\\{").replace('}', "\\}")
+}
