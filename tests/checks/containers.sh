@@ -103,7 +103,7 @@ printf '[tune.process]\nidle-timeout = "200ms"\nfreeze = false\nstop-grace = "10
 start_node "$binary" --insecure --config "$work/node.toml"
 
 docker create --name "$name" --network none --volume /data --stop-signal SIGQUIT "$name" sh /as-root >/dev/null
-compare root "su runuser busybox volume 4096 3" --user root --stop-timeout 10s
+compare root "su runuser busybox volume 4096 3" --user root --scratch /data --stop-timeout 10s
 
 docker rm --volumes "$name" >/dev/null
 docker create --name "$name" --network none "$name" /bin/init >/dev/null

@@ -271,8 +271,10 @@ async fn a_managed_runtime_runs_on_its_base_image_also_when_that_cannot_be_fetch
     let cluster = Cluster::start_with(EXE, 1, &settings).await;
     let package = tempfile::tempdir().unwrap();
     let source = package.path().to_str().unwrap();
-    let command = "echo $A $(cat page) > /tmp/index.html && exec httpd -f -p $PORT -h /tmp";
+    let command =
+        "! touch new && echo $A >> a.txt && echo $(cat a.txt page) > www/index.html && httpd -f -p $PORT -h www";
     let deploy = ["deploy", "site", "--process", source, "--runtime", "nodejs", "--command", command];
+    let deploy = [&deploy[..], &["--scratch", "www", "--scratch", "a.txt"]].concat();
 
     for (text, is_replaced) in [("one", false), ("two", true)] {
         fs::write(package.path().join("page"), text).unwrap();

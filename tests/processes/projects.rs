@@ -2,6 +2,7 @@
 
 mod dependencies;
 mod hosts;
+mod scratch;
 
 use std::{
     collections::BTreeSet,
@@ -208,10 +209,7 @@ async fn only_a_container_is_isolated_on_a_node_without_isolation_and_lacks_the_
     assert_eq!(evaluate(&cluster, describe).await, "(False, True)");
     deploy_server(&cluster, &["--container", "--port", "8080"]).await.success();
     assert_eq!(evaluate(&cluster, describe).await, "(True, False)");
-    assert_eq!(
-        evaluate(&cluster, "result = open('server.py', 'a').write('#'), os.environ['PORT']").await,
-        "(1, '8080')"
-    );
+    assert_eq!(evaluate(&cluster, "result = os.access('.', os.W_OK), os.environ['PORT']").await, "(False, '8080')");
 
     let url = format!("{}/v1/platform?runtime=python", cluster.members[0].api());
     let platform: Value = cluster.http.get(url).send().await.unwrap().json().await.unwrap();

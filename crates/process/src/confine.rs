@@ -47,8 +47,9 @@ pub use self::{
     init::run_init,
     launch::{EgressListener, Launch, ProgramHandle, RunningProgram},
     sandbox::{DEPENDENCIES_ROOT, Sandbox, SandboxFiles, SandboxImage, TASK_ROOT},
+    writable_layer::{WritablePath, WritablePaths},
 };
-pub(crate) use self::{egress_addresses::PATTERN_ADDRESS, etc_files::network_files};
+pub(crate) use self::{egress_addresses::PATTERN_ADDRESS, etc_files::network_files, init::TEMPORARY_FOLDERS};
 
 /// The argument that makes the node's executable call [`run_init`] and nothing else.
 pub const INIT_ARGUMENT: &str = "confine";

@@ -33,6 +33,7 @@ use crate::{
     process_command::{build_command, port_variables},
     process_tree::{ProcessTree, is_alive},
     runtime_api_session::{ProcessPhase, RuntimeApiSession},
+    scratch::{READ_ONLY_HINT, ReadOnlyWatch},
     server_ports::ServerPorts,
     start_clock::{StartClock, StartCost},
     usage_meter::{SampledUsage, UsageMeter},
@@ -72,6 +73,11 @@ pub(crate) struct ProcessTemplate {
     pub(crate) package_ports: Option<ServerPorts>,
     /// Set while a start decides whether the version replaces another.
     pub(crate) is_trial: AtomicBool,
+    /// Set until a start on this node has written no database outside of `scratch`. The node that deploys a version
+    /// may be unable to start it.
+    pub(crate) needs_file_check: AtomicBool,
+    /// The same as `log`, if the package is read-only.
+    pub(crate) read_only_watch: Option<Arc<ReadOnlyWatch>>,
     pub(crate) options_tolerance: Arc<OptionsTolerance>,
 }
 
@@ -177,6 +183,9 @@ impl ProcessInstance {
             template.log_event("the server exited after OPTIONS *; starting it again, and asking for GET / instead");
             started = Self::try_start(template).await;
         }
+        if template.read_only_watch.as_ref().is_some_and(|watch| watch.has_failure_since(started_at)) {
+            started = started.map_err(|why| format!("{why}; {READ_ONLY_HINT}"));
+        }
         match &started {
             Ok(_) => metrics::record_start(started_at.elapsed()),
             Err(why) => {
@@ -192,8 +201,8 @@ impl ProcessInstance {
         let session = RuntimeApiSession::new(template.files.extensions());
         let mut launch = template.sandbox.prepare_launch().await?;
         let is_trial = template.is_trial.load(Ordering::Relaxed);
-        if is_trial {
-            launch.share_layer();
+        if template.needs_file_check.load(Ordering::Relaxed) {
+            launch.share_written_folders();
         }
         let LocalApi { mut variables, port: api_port, stop_guard: local_api } =
             LocalApi::start(&session, template, &mut launch).await?;

@@ -37,6 +37,7 @@ mod readiness; // when an HTTP server can take calls
 mod runtime; // the implementation of `Runtime`
 mod runtime_api; // the HTTP API that a process calls
 mod runtime_api_session; // the state behind that API: calls, their results, readiness
+mod scratch; // which files of a version may be written, and may vanish
 mod server_connection; // one connection to an HTTP server
 mod server_ports; // finds the port of a server in a sandbox
 mod stale_packages; // packages that an earlier run of the node has unpacked

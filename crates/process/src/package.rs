@@ -24,7 +24,7 @@ use tempfile::TempDir;
 use zip::{ZipArchive, read::ZipFile, result::ZipError};
 
 use self::{bytecode::PythonFiles, links::PackageLinks};
-use crate::{Config, start_warnings::is_database, version_files::delete_in_background};
+use crate::{Config, version_files::delete_in_background};
 
 /// The program that is started.
 pub(crate) const BOOTSTRAP: &str = "bootstrap";
@@ -51,7 +51,8 @@ const MAX_SHEBANG_BYTES: u64 = 256;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum PackageAccess {
     ReadOnly,
-    /// Change them in an overlay. On a node that runs as root, programs have the group of `owner`.
+    /// Change them in an overlay, as far as the mounts allow. On a node that runs as root, programs have the group of
+    /// `owner`.
     Writable {
         owner: Option<u32>,
     },
@@ -76,10 +77,7 @@ pub(crate) struct UnpackedPackage {
     folder: Option<TempDir>,
     /// The names of external extensions.
     pub(crate) extensions: Vec<String>,
-    /// The files that look like embedded databases.
-    pub(crate) databases: Vec<PathBuf>,
     pub(crate) has_java: bool,
-    pub(crate) is_writable: bool,
 }
 
 impl UnpackedPackage {
@@ -218,7 +216,6 @@ impl<'c> PackageArchive<'c> {
         let root = tempfile::Builder::new().prefix("program-").tempdir_in(parent).map_err(failed)?;
         let mut written = 0;
         let mut extensions = Vec::new();
-        let mut databases = Vec::new();
         let mut has_java = false;
         let mut python = PythonFiles::default();
         for index in 0..self.zip.len() {
@@ -237,7 +234,6 @@ impl<'c> PackageArchive<'c> {
                 create_folders(root.path(), folder, self.access).map_err(failed)?;
             }
             extensions.extend(extension_name(&path));
-            databases.extend(is_database(&path).then(|| path.clone()));
             has_java |= path.extension().is_some_and(|it| ["class", "jar", "war"].iter().any(|known| it == *known));
             python.add(&path, &entry);
             let is_executable = is_started(&path) || entry.unix_mode().unwrap_or(0) & 0o111 != 0;
@@ -253,8 +249,7 @@ impl<'c> PackageArchive<'c> {
         let links = links.create(root.path(), self.access).map_err(failed)?;
         let linked_files = links.iter().filter(|path| root.path().join(path).is_file());
         extensions.extend(linked_files.filter_map(|path| extension_name(path)));
-        let is_writable = self.access != PackageAccess::ReadOnly;
-        Ok(UnpackedPackage { folder: Some(root), extensions, databases, has_java, is_writable })
+        Ok(UnpackedPackage { folder: Some(root), extensions, has_java })
     }
 }
 

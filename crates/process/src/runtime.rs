@@ -9,7 +9,7 @@ use std::{
 
 use async_trait::async_trait;
 use onrush_egress::HostConnector;
-use onrush_runtime::{Artifact, Inspection, PrepareError, Prepared, PythonPlatform, Runtime};
+use onrush_runtime::{Artifact, GuestLog, Inspection, PrepareError, Prepared, PythonPlatform, Runtime};
 use onrush_seams::WallClock;
 use onrush_store_api::ClusterState;
 use onrush_system::MemoryLimit;
@@ -31,6 +31,7 @@ use crate::{
     package::PackageArchive,
     pool::ProcessPool,
     prepared_program::PreparedProgram,
+    scratch::ReadOnlyWatch,
     server_ports::ServerPorts,
     stale_packages, state_api,
     version_files::UnpackFolder,
@@ -187,9 +188,14 @@ impl Runtime for ProcessRuntime {
 
         let state = self.state.get();
         let egress_log = Arc::clone(&artifact.log);
+        let is_read_only = matches!(sandbox, Sandbox::Confined(_)) && files.has_read_only_package();
+        let has_scratch = artifact.spec.process.scratch.is_some();
+        let read_only_watch = (is_read_only && has_scratch).then(|| ReadOnlyWatch::new(Arc::clone(&artifact.log)));
         let template = ProcessTemplate {
             package_ports: find_package_ports(&artifact.spec, &sandbox)?,
             is_trial: AtomicBool::new(false),
+            // Without a sandbox, the package also has the files that calls have written.
+            needs_file_check: AtomicBool::new(has_scratch && matches!(sandbox, Sandbox::Confined(_))),
             options_tolerance: Arc::default(),
             config: Arc::clone(&self.config),
             files,
@@ -201,7 +207,8 @@ impl Runtime for ProcessRuntime {
             egress: ProgramEgress::new(&artifact.spec, self.connector.clone(), Arc::clone(&self.config), egress_log),
             spec: artifact.spec,
             secrets: artifact.secrets,
-            log: artifact.log,
+            log: read_only_watch.clone().map_or(artifact.log, |watch| watch as Arc<dyn GuestLog>),
+            read_only_watch,
             clock: Arc::clone(&self.clock),
             reaper: self.reaper.get_or_init(|| OrphanReaper::start(&self.folder.path)).clone(),
         };

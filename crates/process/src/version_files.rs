@@ -18,8 +18,9 @@ use tempfile::TempDir;
 
 use crate::{
     Config,
-    confine::{Confinement, SandboxFiles, SandboxImage, network_files},
+    confine::{Confinement, SandboxFiles, SandboxImage, WritablePaths, network_files},
     package::{PackageAccess, PackageArchive, UnpackedPackage},
+    scratch,
     server_ports::ServerPorts,
     stale_packages, stop_signal,
     unpack_cache::UnpackCache,
@@ -40,6 +41,8 @@ pub(crate) struct UnpackFolder {
 /// Kept until the last process of the version has ended.
 pub(crate) struct VersionFiles {
     pub(crate) package: Option<Arc<UnpackedPackage>>,
+    /// What a program may change in the package. None for a program for Lambda, which expects a read-only one.
+    pub(crate) writable: Option<WritablePaths>,
     pub(crate) dependencies: Option<Arc<UnpackedPackage>>,
     pub(crate) image: Option<UnpackedImage>,
 }
@@ -53,7 +56,7 @@ pub(crate) struct UnpackedImage {
     pub(crate) has_java: bool,
     stop_signal: Option<Signal>,
     is_server: bool,
-    root: PathBuf,
+    pub(crate) root: PathBuf,
     folder: Option<TempDir>,
     _layers: Vec<Arc<UnpackedLayer>>,
 }
@@ -75,7 +78,7 @@ impl VersionFiles {
     pub(crate) fn for_sandbox(&self) -> SandboxFiles<'_> {
         SandboxFiles {
             package: self.package.as_deref().map(UnpackedPackage::root),
-            is_package_writable: self.package.as_ref().is_some_and(|package| package.is_writable),
+            writable: self.writable.as_ref(),
             dependencies: self.dependencies.as_deref().map(UnpackedPackage::root),
             image: self.image.as_ref().map(|image| SandboxImage {
                 root: &image.root,
@@ -85,6 +88,11 @@ impl VersionFiles {
                 stop_signal: image.stop_signal.map(Signal::as_raw),
             }),
         }
+    }
+
+    /// Whether a part of the package is read-only in a sandbox.
+    pub(crate) const fn has_read_only_package(&self) -> bool {
+        self.package.is_some() && !matches!(self.writable, Some(WritablePaths::All))
     }
 
     /// The names of the package's external extensions.
@@ -147,16 +155,22 @@ impl UnpackFolder {
         };
 
         let needs_bootstrap = process.command.is_none() && process.handler.is_none();
-        // Programs for Lambda expect its read-only package.
-        let is_writable = confinement.has_sandbox() && (process.http || process.container);
+        let has_scratch = process.scratch.as_ref().is_some_and(|paths| !paths.is_empty());
+        let may_write = process.http || process.container || has_scratch;
+        let is_writable = may_write && confinement.has_sandbox();
         let access = if is_writable { PackageAccess::Writable { owner } } else { PackageAccess::ReadOnly };
         let package =
             (!artifact.spec.is_image()).then(|| unpack_zip(artifact.digest, &artifact.path, needs_bootstrap, access));
         let package = package.transpose()?;
+        let writable = package.as_ref().filter(|_| may_write).map(|package| match &process.scratch {
+            Some(paths) => scratch::find_writable(paths, package.root(), process.image.is_some()),
+            None => Ok(WritablePaths::All),
+        });
+        let writable = writable.transpose().map_err(PrepareError::Unfit)?;
         let dependencies = process
             .dependencies
             .map(|zip| unpack_zip(zip.digest, local_copy(artifact, zip)?, false, PackageAccess::ReadOnly));
-        let mut files = VersionFiles { package, dependencies: dependencies.transpose()?, image: None };
+        let mut files = VersionFiles { package, writable, dependencies: dependencies.transpose()?, image: None };
 
         if let Some(image) = &process.image {
             let unpacked = self.unpack_image(artifact, image, &files.for_sandbox().mounts(), owner);
@@ -165,6 +179,7 @@ impl UnpackFolder {
                 PrepareError::Failed(_) => error,
             })?);
         }
+        scratch::lost_data::check_deployed(&artifact.spec, &files).map_err(PrepareError::Unfit)?;
         Ok(files)
     }
 

@@ -14,7 +14,7 @@ async fn calls_go_to_the_port_with_http_and_an_image_may_be_root_and_process_1()
     let layers = [base, page_layer("page"), java];
     let image = |script: &str| {
         let ports = json!({ "2222/tcp": {}, "8069/tcp": {}, "9000/tcp": {} });
-        let run = json!({ "Cmd": ["sh", "-c", script], "ExposedPorts": ports, "Volumes": { "/data": {} } });
+        let run = json!({ "Cmd": ["sh", "-c", script], "ExposedPorts": ports, "Volumes": { "/var/cache/a": {} } });
         saved_image(&run, &layers)
     };
     let others = "nc -ll -p 2222 -e echo SSH-2.0 & nc -ll -p 9000 -e true &";
@@ -24,10 +24,9 @@ async fn calls_go_to_the_port_with_http_and_an_image_may_be_root_and_process_1()
         assert!(refused.code == 1 && refused.stderr.contains(cause), "{refused:?}");
     }
 
-    let server = image(&format!("{others} touch /data/shop.db && exec httpd -f -p 8069 -h /www"));
+    let server = image(&format!("{others} touch /var/cache/a/page && exec httpd -f -p 8069 -h /www"));
     let flags = ["--user", "root", "--no-init", "--memory", "64MiB", "--env", "JAVA_TOOL_OPTIONS=-Da=b"];
-    let deployed = deploy_archive(&cluster, "site", &server, &flags).await;
-    assert!(deployed.stderr.contains(r#"(database: "/data/shop.db"; VOLUME: "/data")"#), "{deployed:?}");
+    deploy_archive(&cluster, "site", &server, &flags).await.success();
     assert_eq!(get(&cluster, 0, "site").await.unwrap(), "page");
 
     let host = cluster.root().display();
@@ -55,4 +54,24 @@ async fn calls_go_to_the_port_with_http_and_an_image_may_be_root_and_process_1()
     wait::until("the background process", TIMEOUT, async || is_running(true).await).await;
     cluster.members[0].kill().await;
     wait::until("its end with the node", TIMEOUT, async || is_running(false).await).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn volumes_and_databases_of_an_image_are_refused_unless_scratch_covers_them() {
+    let Some(base) = base_layer().await else { return };
+    let cluster = Cluster::start_with(EXE, 1, ISOLATED).await;
+    let system = FakeLayer::default().file("var/lib/rpm/rpmdb.sqlite", "").file("usr/share/proj/proj.db", "").finish();
+    for (volume, file, setup, lost, scratch) in [
+        ("/data", "www/a", "true", "/data", "/data"),
+        ("/tmp", "usr/src/app/db.sqlite3", "true", "/usr/src/app/db.sqlite3", "."),
+        ("/tmp", "www/a", "mkdir var && touch var/shop.db", "/www/var/shop.db", "var"),
+        ("/tmp", "www/a", "touch /tmp/shop.db", "/tmp/shop.db", "/tmp"),
+    ] {
+        let command = ["sh", "-c", &format!("{setup} && exec httpd -f -p $PORT")];
+        let run = json!({ "Cmd": command, "WorkingDir": "/www", "Volumes": { volume: {} } });
+        let image = saved_image(&run, &[base.clone(), system.clone(), FakeLayer::default().file(file, "").finish()]);
+        let refused = deploy_archive(&cluster, "site", &image, &[]).await;
+        assert!(refused.code == 1 && refused.stderr.contains(&format!("scratch = [{lost:?}]")), "{refused:?}");
+        deploy_archive(&cluster, "site", &image, &["--scratch", scratch]).await.success();
+    }
 }

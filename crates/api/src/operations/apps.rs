@@ -20,7 +20,7 @@ use self::{
         warn_of_rollback,
     },
 };
-use super::{DeployRequest, Deployed, Progress, SetRouteOutcome, databases::add_applied};
+use super::{DeployRequest, Deployed, Progress, SetRouteOutcome, databases::add_applied, deploy::apply_file_rules};
 use crate::{
     Api, ApiError, Operation,
     audit::{self, AuditedChange},
@@ -192,6 +192,7 @@ impl Api {
             problems.extend(self.check_runtime(spec).err().map(|error| about_function(&name, &error)));
             if plan.origin.restores.is_none() {
                 self.assume_base_image(&before, &name, spec);
+                apply_file_rules(&before, &name, spec);
             }
         }
         for (name, route) in &plan.content.bindings.routes {
@@ -319,6 +320,7 @@ impl Api {
                 self.warn_if_unconfined(&deploy.spec, &progress);
                 if plan.origin.restores.is_none() {
                     self.add_base_image_of_release(&mut deploy, &mut base_images, &progress).await?;
+                    apply_file_rules(&catalog, &deploy.name, &mut deploy.spec);
                 }
                 if catalog.functions.get(&deploy.name).is_none_or(|known| known.latest.spec != deploy.spec) {
                     self.prepare(&deploy, &progress).await?;

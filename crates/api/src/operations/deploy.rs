@@ -7,6 +7,8 @@
 //! 5. Commit. After a refusal before this, the artifact store removes the copies.
 //! 6. Wait until the live nodes can run the version.
 
+mod file_rules; // which programs get a read-only package
+
 use std::{
     collections::{BTreeMap, VecDeque},
     sync::{Arc, Mutex, PoisonError},
@@ -21,6 +23,7 @@ use onrush_types::{
 };
 use tokio::{sync::mpsc, time::timeout};
 
+pub(super) use self::file_rules::apply_file_rules;
 use crate::{
     Api, ApiError, Operation,
     audit::{self, AuditedChange},
@@ -131,9 +134,10 @@ impl Api {
         let known = self.catalog(false).await?;
         if !known.requests.contains_key(&deploy.request) {
             // Without a quorum the commit would fail. This read fails before anything is compiled and copied.
-            self.catalog(true).await?;
+            let catalog = self.catalog(true).await?;
             self.preview_commit(&deploy)?;
             self.add_base_image(&mut deploy, &progress).await?;
+            apply_file_rules(&catalog, &deploy.name, &mut deploy.spec);
             self.prepare(&deploy, &progress).await?;
             self.secure_code(&deploy.spec, &progress).await?;
         }

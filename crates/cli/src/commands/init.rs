@@ -1,5 +1,6 @@
 //! `init`: writes a manifest for the project in a directory.
 
+mod caches; // what frameworks write while they serve
 mod fetch_handler; // projects for Workers, or with Hono
 mod go; // servers in Go
 mod node; // servers and Lambda handlers in Node.js

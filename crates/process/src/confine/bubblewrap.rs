@@ -8,7 +8,7 @@ use std::{
 };
 
 use super::{
-    Config, DEPENDENCIES_ROOT, INIT_ARGUMENT, SandboxFiles, TASK_ROOT,
+    Config, DEPENDENCIES_ROOT, INIT_ARGUMENT, SandboxFiles, TASK_ROOT, WritablePaths,
     egress_addresses::EgressAddresses,
     etc_files::{ETC_FILES, HOST_NAME},
 };
@@ -20,7 +20,10 @@ const INIT_PATH: &str = "/run/onrush";
 pub(super) const IMAGE_PATH: &str = "/run/image";
 
 /// Where it mounts the writable layer.
-pub(super) const SCRATCH_PATH: &str = "/run/scratch";
+pub(super) const LAYER_PATH: &str = "/run/scratch";
+
+/// Where it mounts the writable copy of a package of which only some paths are writable.
+pub(super) const WRITABLE_PACKAGE_PATH: &str = "/run/package";
 
 /// What the init process needs to start, before it enters an image.
 const INIT_LIBRARIES: [&str; 4] = ["/usr", "/lib", "/lib64", "/etc/ld.so.cache"];
@@ -104,9 +107,13 @@ pub(super) fn arguments(
         // The second one lets the init process drop both for good.
         all.add(["--cap-add", "CAP_NET_BIND_SERVICE", "--cap-add", "CAP_SETPCAP"]);
     }
-    if image.is_some() || content.is_some_and(|content| content.files.is_package_writable) {
+    let writable = content.and_then(|content| content.files.writable);
+    if image.is_some() || writable.is_some() {
         all.add(LAYER_CAPABILITIES.into_iter().flat_map(|capability| ["--cap-add", capability]));
-        all.add(["--dir", "/run", "--dir", SCRATCH_PATH]);
+        all.add(["--dir", "/run", "--dir", LAYER_PATH]);
+    }
+    if writable.is_some_and(WritablePaths::is_partial) {
+        all.add(["--dir", WRITABLE_PACKAGE_PATH]);
     }
     if image.is_some_and(|image| image.is_server) {
         // Images log to `/proc/1/fd/1`, so that process must be one of their user.

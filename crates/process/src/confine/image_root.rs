@@ -1,7 +1,12 @@
 //! Makes an image the root of a sandbox. Runs in the init process, which has started on the host's libraries: those of
 //! the image must not run while the process has capabilities.
 
-use std::{fs, io, os::unix::fs::symlink, path::Path};
+use std::{
+    fs::{self, File},
+    io,
+    os::unix::fs::symlink,
+    path::Path,
+};
 
 use nix::sched::{CloneFlags, unshare};
 use rustix::{
@@ -14,21 +19,18 @@ use super::{
     bubblewrap::IMAGE_PATH,
     privileges::switch_user,
     protocol::ImageRequest,
-    writable_layer::{IMAGE_CHANGES, WritableLayer, create_folder, mount_overlay, mount_package},
+    writable_layer::{WritablePaths, create_folder, mount_layer, mount_overlay, mount_package},
 };
 
 /// Mounts the image with a writable layer in memory, and enters it. `host_user` owns the files on a node that runs as
-/// root.
-pub(super) fn enter(
-    image: &ImageRequest,
-    has_writable_package: bool,
-    host_user: Option<u32>,
-) -> io::Result<WritableLayer> {
-    let layer = WritableLayer::mount(image.writable_bytes)?;
+/// root. Returns the folder with the changes to the image.
+pub(super) fn enter(image: &ImageRequest, package: Option<&WritablePaths>, host_user: Option<u32>) -> io::Result<File> {
+    mount_layer(image.writable_bytes)?;
     create_folder("root", None)?;
-    mount_overlay(IMAGE_PATH, IMAGE_CHANGES, "root", host_user)?;
-    if has_writable_package {
-        mount_package(host_user)?;
+    mount_overlay(IMAGE_PATH, "image", "root", host_user)?;
+    let changes = File::open("image")?;
+    if let Some(writable) = package {
+        mount_package(writable, host_user)?;
     }
     copy_devices(host_user)?;
     for path in &image.mounts {
@@ -41,7 +43,7 @@ pub(super) fn enter(
     pivot_root(".", ".")?;
     unmount(".", UnmountFlags::DETACH)?;
     std::env::set_current_dir("/")?;
-    Ok(layer)
+    Ok(changes)
 }
 
 /// Repeats `/dev` in the writable layer, for sockets such as `/dev/log`. Bubblewrap's own has no size limit.

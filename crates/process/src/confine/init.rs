@@ -1,7 +1,7 @@
 //! The init process of a sandbox: it prepares everything that must be done from inside, and then becomes the program.
 
 use std::{
-    fs,
+    fs::{self, File},
     io::{self, BufRead as _, BufReader, IoSlice, PipeWriter, Read, Write as _},
     net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket},
     os::{
@@ -26,6 +26,7 @@ use rustix::{
 
 use super::{
     TASK_ROOT,
+    bubblewrap::WRITABLE_PACKAGE_PATH,
     data_limit::limit_data,
     egress_addresses::UDP_PREFIX,
     first_process, image_root, landlock,
@@ -34,15 +35,14 @@ use super::{
         CONNECTED, InitRequest, NOT_CONNECTED, PortRequest, ProbeResult, ProcessLimits, ProgramCommand, VERSION,
         loopback,
     },
-    seccomp,
-    writable_layer::WritableLayer,
+    seccomp, writable_layer,
 };
 
 /// The exit status of programs such as `env` and `timeout` when they fail themselves.
 const FAILED: u8 = 125;
 
 /// Where programs without an image may write.
-const TEMPORARY_FOLDERS: [&str; 2] = ["/tmp", "/dev/shm"];
+pub(crate) const TEMPORARY_FOLDERS: [&str; 2] = ["/tmp", "/dev/shm"];
 
 /// How often the first process of a sandbox reaps orphans.
 const REAP_INTERVAL: Timespec = Timespec { tv_sec: 1, tv_nsec: 0 };
@@ -132,12 +132,12 @@ fn handle_request(mut control: BufReader<UnixStream>, result: &mut Option<PipeWr
         fs::write("/proc/self/oom_score_adj", "1000").ok();
     }
     let control = control.into_inner();
-    let layer = mount_files(&request)?;
+    let image_changes = mount_files(&request)?;
     if request.shares_layer {
-        let folder = layer.as_ref().map(|layer| layer.0.as_fd());
-        send(&control, CONNECTED, folder.as_slice()).map_err(|error| format!("cannot reach the node: {error}"))?;
+        send_written_folders(&control, image_changes.as_ref())
+            .map_err(|error| format!("cannot show its files to the node: {error}"))?;
     }
-    drop(layer);
+    drop(image_changes);
 
     let is_first_process = request.image.as_ref().is_some_and(|image| image.is_first_process);
     let forked = if is_first_process { first_process::fork_into_namespace() } else { Ok(None) };
@@ -158,28 +158,42 @@ fn handle_request(mut control: BufReader<UnixStream>, result: &mut Option<PipeWr
         .map_err(|error| format!("lost contact with the program: {error}"))
 }
 
-/// Mounts the image and the writable layer, as far as the program has them.
-fn mount_files(request: &InitRequest) -> Result<Option<WritableLayer>, String> {
+/// Mounts the image and the writable layer, as far as the program has them. Returns the changes to the image.
+fn mount_files(request: &InitRequest) -> Result<Option<File>, String> {
     if request.image.is_some() || request.package.is_some() {
         // Applies to the sandbox's own network. If it fails, only servers on low ports do not start.
         fs::write("/proc/sys/net/ipv4/ip_unprivileged_port_start", "0").ok();
     }
+    let needs = "overlayfs, and Linux 5.11 if the node is not root";
     if let Some(image) = &request.image {
-        return image_root::enter(image, request.package.is_some(), request.user).map(Some).map_err(|error| {
-            format!("cannot mount its image: {error} (images need overlayfs, and Linux 5.11 if the node is not root)")
-        });
+        let entered = image_root::enter(image, request.package.as_ref().map(|package| &package.paths), request.user);
+        return entered.map(Some).map_err(|error| format!("cannot mount its image: {error} (images need {needs})"));
     }
 
-    let Some(package) = request.package else { return Ok(None) };
-    let layer = WritableLayer::mount_for_package(package, request.user);
-    // Most servers never write to their package, and they run on hosts without overlayfs too.
-    Ok(layer.inspect_err(|error| eprintln!("onrush: {TASK_ROOT} is read-only, because overlayfs failed: {error}")).ok())
+    let Some(package) = request.package.as_ref().filter(|package| !package.paths.is_empty()) else { return Ok(None) };
+    match writable_layer::mount_for_package(package, request.user) {
+        Ok(()) => {}
+        Err(error) if package.paths.is_partial() => {
+            return Err(format!("cannot mount the paths in `scratch`: {error} (they need {needs})"));
+        }
+        // Most servers never write to their package, and they run on hosts without overlayfs too.
+        Err(error) => eprintln!("onrush: {TASK_ROOT} is read-only, because overlayfs failed: {error}"),
+    }
+    Ok(None)
+}
+
+fn send_written_folders(control: &UnixStream, image_changes: Option<&File>) -> io::Result<()> {
+    let shared_memory = File::open("/dev/shm")?;
+    let files = image_changes.map_or_else(|| File::open("/tmp"), File::try_clone)?;
+    send(control, CONNECTED, &[shared_memory.as_fd(), files.as_fd()])
 }
 
 /// Applies the limits, landlock and seccomp. Without a program, the error is the result of the probe.
 fn restrict(request: &InitRequest, scopes_signals: bool) -> Result<&ProgramCommand, String> {
     let mut writable = if request.image.is_some() { vec!["/"] } else { TEMPORARY_FOLDERS.to_vec() };
-    writable.extend(request.package.map(|_| TASK_ROOT));
+    if request.package.as_ref().is_some_and(|package| !package.paths.is_empty()) {
+        writable.extend([TASK_ROOT, WRITABLE_PACKAGE_PATH]);
+    }
     let Some(program) = &request.program else {
         let probed = ProbeResult {
             landlock: landlock::restrict(&request.readable, &writable, scopes_signals).err(),
@@ -237,7 +251,7 @@ fn give_up_privileges(request: &InitRequest) -> Result<(), String> {
         switched.map_err(|error| format!("cannot run as user {}: {error}", image.user))?;
         limit_bounding_set(kept).map_err(cannot_drop)?;
     } else if let Some(user) = request.user {
-        let group = request.package.and_then(|package| package.group);
+        let group = request.package.as_ref().and_then(|package| package.group);
         let switched = limit_bounding_set(kept).and_then(|()| switch_user(user, group));
         switched.map_err(|error| format!("cannot run as user {user}: {error}"))?;
     } else {

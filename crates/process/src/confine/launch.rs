@@ -19,7 +19,6 @@ use super::{
     init_process::{InitProcess, receive, spawn_program},
     protocol::{InitRequest, PortRequest, ProgramCommand, loopback},
     sandbox::ConfinedSandbox,
-    writable_layer::WritableLayer,
 };
 use crate::start_clock::bound_own_time;
 
@@ -56,9 +55,16 @@ pub struct RunningProgram {
 pub struct ProgramHandle {
     pid: Option<Pid>,
     stop_signal: Signal,
-    layer: Option<WritableLayer>,
+    written_folders: Vec<WrittenFolder>,
     port_access: PortAccess,
     cgroup: Option<ProgramCgroup>,
+}
+
+/// An open folder that has only files which a program has written.
+pub(crate) struct WrittenFolder {
+    pub(crate) file: OwnedFd,
+    /// Where the program sees them.
+    pub(crate) path: &'static str,
 }
 
 /// How the node connects to the ports of a program.
@@ -133,8 +139,8 @@ impl Launch {
         self.0.as_mut().map(|process| std::mem::take(&mut process.egress)).unwrap_or_default()
     }
 
-    /// Lets the node see which files the program writes ([`ProgramHandle::writable_layer`]).
-    pub(crate) fn share_layer(&mut self) {
+    /// Lets the node see which files the program writes ([`ProgramHandle::written_folders`]).
+    pub(crate) fn share_written_folders(&mut self) {
         if let Some(process) = &mut self.0 {
             process.request.shares_layer = true;
         }
@@ -152,7 +158,7 @@ impl Launch {
             let handle = ProgramHandle {
                 pid,
                 stop_signal: Signal::TERM,
-                layer: None,
+                written_folders: Vec::new(),
                 port_access: PortAccess::Host,
                 cgroup: None,
             };
@@ -169,10 +175,12 @@ impl Launch {
         let InitProcess { child, control, pid, .. } = init;
         // The message was sent before the program started.
         let message = if request.shares_layer { timeout(limit, receive(&control)).await.ok() } else { None };
-        let layer = message.and_then(|message| message.ok()?.files.pop()).map(WritableLayer);
+        let files = message.and_then(Result::ok).into_iter().flat_map(|message| message.files);
+        let paths = ["/dev/shm", if request.image.is_some() { "/" } else { "/tmp" }];
+        let written_folders = files.zip(paths).map(|(file, path)| WrittenFolder { file, path }).collect();
         let port_access =
             if is_server { PortAccess::Init(Arc::new(Mutex::new(control))) } else { PortAccess::Unavailable };
-        let handle = ProgramHandle { pid, stop_signal: request.stop_signal(), layer, port_access, cgroup };
+        let handle = ProgramHandle { pid, stop_signal: request.stop_signal(), written_folders, port_access, cgroup };
         Ok(RunningProgram { child, handle: Arc::new(handle) })
     }
 }
@@ -249,9 +257,9 @@ impl ProgramHandle {
         self.stop_signal
     }
 
-    /// None unless the layer was shared before the start.
-    pub(crate) const fn writable_layer(&self) -> Option<&WritableLayer> {
-        self.layer.as_ref()
+    /// Empty unless they were shared before the start. A package is not among them.
+    pub(crate) fn written_folders(&self) -> &[WrittenFolder] {
+        &self.written_folders
     }
 
     /// Asks the program to end, with its stop signal.

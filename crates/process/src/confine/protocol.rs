@@ -3,7 +3,8 @@
 //! 1. The init process sends one byte, with the listener of the Runtime API and the reading end of the result pipe.
 //! 2. For each address among its arguments it sends [`CONNECTED`] with a listener, or [`NOT_CONNECTED`].
 //! 3. The node sends an [`InitRequest`], one line of JSON.
-//! 4. If the request asks for it, the init process sends one byte, with the folder of the writable layer if it has one.
+//! 4. If the request asks for it, the init process sends one byte, with two folders in which the program writes:
+//!    `/dev/shm`, and `/tmp` or the changes to its image.
 //! 5. The init process writes an error to the pipe, or closes the pipe when the program runs.
 //!
 //! For HTTP servers the init process stays. The node then sends a [`PortRequest`], and gets one byte and, if it is
@@ -17,7 +18,7 @@ use std::{
 use rustix::process::Signal;
 use serde::{Deserialize, Serialize};
 
-use super::bubblewrap::SandboxUser;
+use super::{WritablePaths, bubblewrap::SandboxUser};
 
 /// A socket comes with this byte.
 pub(super) const CONNECTED: u8 = b'+';
@@ -73,7 +74,7 @@ pub(super) struct InitRequest {
     pub(super) readable: Vec<PathBuf>,
     pub(super) limits: ProcessLimits,
     pub(super) image: Option<ImageRequest>,
-    /// None if the package is read-only.
+    /// None for a program for Lambda, whose package is read-only.
     pub(super) package: Option<WritablePackage>,
     /// Whether the node wants to see which files the program writes.
     #[serde(default)]
@@ -113,8 +114,10 @@ impl InitRequest {
 }
 
 /// How the init process makes the package writable.
-#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct WritablePackage {
+    #[serde(default)]
+    pub(super) paths: WritablePaths,
     /// The size of the writable layer.
     pub(super) writable_bytes: u64,
     /// The group of the package's files, on a node that runs as root.

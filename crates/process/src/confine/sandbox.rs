@@ -14,8 +14,8 @@ use onrush_types::FunctionSpec;
 use tempfile::TempDir;
 
 use super::{
-    Confinement, Isolation, Layers, Mode,
-    bubblewrap::{self, SandboxContent, SandboxUser},
+    Confinement, Isolation, Layers, Mode, WritablePaths,
+    bubblewrap::{self, SandboxContent, SandboxUser, WRITABLE_PACKAGE_PATH},
     cgroups::CgroupLimits,
     egress_addresses::EgressAddresses,
     etc_files::write_etc,
@@ -47,8 +47,8 @@ pub enum Sandbox {
 pub struct SandboxFiles<'a> {
     /// The folder with the package.
     pub package: Option<&'a Path>,
-    /// Whether each process can change the package, in memory.
-    pub is_package_writable: bool,
+    /// What each process can change in the package. Without it, the init process gets no capability to mount.
+    pub writable: Option<&'a WritablePaths>,
     /// The folder with the dependencies.
     pub dependencies: Option<&'a Path>,
     /// The root file system, instead of the host's programs and libraries.
@@ -112,7 +112,8 @@ impl<'a> SandboxFiles<'a> {
 
     /// The paths of an image at which something is mounted.
     pub fn mounts(&self) -> Vec<&'static str> {
-        ["/proc", "/dev"].into_iter().chain(self.folders().map(|(_, path)| path)).collect()
+        let writable = self.writable.is_some_and(WritablePaths::is_partial).then_some(WRITABLE_PACKAGE_PATH);
+        ["/proc", "/dev"].into_iter().chain(self.folders().map(|(_, path)| path)).chain(writable).collect()
     }
 }
 
@@ -179,7 +180,7 @@ impl ConfinedSandbox {
         let user = if is_image { layers.image_user() } else { layers.allocate_user() };
         // The program may run as another user. The folders above these keep other users of the host out.
         files.folders().try_for_each(|(folder, _)| fs::set_permissions(folder, fs::Permissions::from_mode(0o755)))?;
-        let group = layers.shared_owner().filter(|_| files.is_package_writable);
+        let group = layers.shared_owner().filter(|_| files.writable.is_some());
         let etc = if is_image { None } else { Some(write_etc(folder, user, group, &egress)?) };
 
         let config = &layers.config;
@@ -206,7 +207,7 @@ impl ConfinedSandbox {
                 mounts: files.mounts().into_iter().map(str::to_owned).collect(),
                 is_first_process: !spec.process.init,
             }),
-            package: files.is_package_writable.then_some(WritablePackage { writable_bytes: tmp_bytes, group }),
+            package: files.writable.cloned().map(|paths| WritablePackage { paths, writable_bytes: tmp_bytes, group }),
             stop_signal: files.image.and_then(|image| image.stop_signal),
             ..InitRequest::probe(bubblewrap::readable_paths(config), user)
         };

@@ -9,7 +9,9 @@ use parking_lot::Mutex;
 use tokio::{task::JoinHandle, time::Instant};
 
 use super::{PROCESS_ENDED, ProcessInstance};
-use crate::{readiness::ReadinessCheck, server_ports::open_ports, start_clock::StartClock, start_warnings};
+use crate::{
+    readiness::ReadinessCheck, scratch::lost_data, server_ports::open_ports, start_clock::StartClock, start_warnings,
+};
 
 const HTTP_HINT: &str = "an HTTP server is deployed with `--http`, or with `http = true` in the manifest";
 
@@ -41,13 +43,23 @@ impl ProcessInstance {
         }
 
         self.start_cost = clock.sample(self.read_tree().thread_times(), Instant::now());
+        if is_trial || template.needs_file_check.load(Ordering::Relaxed) {
+            self.check_written_files().await?;
+        }
         self.remember_port();
         if is_trial {
-            let program = Arc::clone(&self.program);
-            let warnings = tokio::task::spawn_blocking(move || start_warnings::list(&template, &program));
-            warnings.await.unwrap_or_default().iter().for_each(|warning| self.template.log_event(warning));
+            start_warnings::list(&template).iter().for_each(|warning| template.log_event(warning));
         }
         Ok(self)
+    }
+
+    async fn check_written_files(&self) -> Result<(), String> {
+        let template = Arc::clone(&self.template);
+        let program = Arc::clone(&self.program);
+        let checked = tokio::task::spawn_blocking(move || lost_data::check_started(&template, &program));
+        checked.await.map_err(|error| format!("its files cannot be checked: {error}"))??;
+        self.template.needs_file_check.store(false, Ordering::Relaxed);
+        Ok(())
     }
 
     async fn wait_until_ready(&self, clock: &StartClock, node_ports: &[u16], is_trial: bool) -> Result<(), String> {

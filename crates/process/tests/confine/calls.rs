@@ -66,13 +66,51 @@ async fn a_server_has_its_own_port_and_a_small_writable_package_but_no_further_r
     assert_eq!(function.text().await, "written\n8\n0000000000000000\nno Lambda\n");
 
     let log = function.log.lines().join("\n");
-    for text in ["calls go to port 3000", "not kept", r#"database: "data/shop.db"; written at the start: "bootstrap""#]
-    {
-        assert!(log.contains(text), "{log}");
-    }
+    assert!(log.contains("calls go to port 3000"), "{log}");
     let folders = std::fs::read_dir(bench.folder.path().join("unpacked")).unwrap().flatten();
     let unpacked = folders.filter_map(|folder| std::fs::read_to_string(folder.path().join("bootstrap")).ok());
     assert_eq!(unpacked.collect::<Vec<_>>(), [WRITER], "the node's copy is unchanged");
+}
+
+/// An HTTP server that replies with the paths that it could write.
+const PROBER: &str = r#"#!/bin/bash
+for path in bootstrap new .cache/a var/cache/a var/a var/app.log /tmp/a; do
+  echo '#' >> $path && echo $path
+done > /tmp/report
+exec perl -MIO::Socket::INET -e '
+  my $server = IO::Socket::INET->new(LocalAddr => "127.0.0.1", LocalPort => $ENV{PORT}, Listen => 9) or die;
+  $/ = "\r\n\r\n";
+  while (my $client = $server->accept) { <$client> and print $client "HTTP/1.0 200 OK$/", `xargs < /tmp/report` }'
+"#;
+
+#[tokio::test]
+async fn only_the_paths_in_scratch_are_writable_and_the_log_names_that_key() {
+    for (scratch, expected) in [
+        (&[][..], "/tmp/a\n"),
+        (&[".cache", "var/cache", "var/app.log"], ".cache/a var/cache/a var/app.log /tmp/a\n"),
+        (&["bootstrap"], "bootstrap /tmp/a\n"),
+        (&["."], "bootstrap new /tmp/a\n"),
+    ] {
+        let Some(bench) = Bench::new(|_| {}).await else { return };
+        let function = SandboxedFunction::start(&bench, PROBER, |spec| {
+            spec.process.http = true;
+            spec.process.scratch = Some(scratch.iter().map(ToString::to_string).collect());
+        })
+        .await;
+        assert_eq!(function.text().await, expected);
+        let hints = function.log.lines().iter().filter(|line| line.contains("scratch = [")).count();
+        assert_eq!(hints, usize::from(scratch != ["."]), "{scratch:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_database_that_the_start_writes_is_refused_also_without_a_trial() {
+    let program = PROGRAM.replacen("api=", "touch /tmp/a.db /dev/shm/b.db /tmp/kept.db\napi=", 1);
+    let Some(bench) = Bench::new(|_| {}).await else { return };
+    let scratch = Some(vec!["/tmp/kept.db".to_owned()]);
+    let function = SandboxedFunction::start(&bench, &program, |spec| spec.process.scratch = scratch).await;
+    let error = function.call(LONG).await.unwrap_err().to_string();
+    assert!(error.contains(r#"scratch = ["/tmp/kept.db", "/dev/shm/b.db", "/tmp/a.db"]"#), "{error}");
 }
 
 #[tokio::test]

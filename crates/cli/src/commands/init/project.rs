@@ -52,9 +52,12 @@ impl Project {
         value.into_iter().fold(self, |project, value| project.with(key, value))
     }
 
+    pub(super) fn find_text(&self, key: &str) -> Option<&str> {
+        self.settings.iter().find(|(known, _)| *known == key).and_then(|(_, value)| value.as_str())
+    }
+
     pub(super) fn is_python(&self) -> bool {
-        let runtime = self.settings.iter().find(|(key, _)| *key == "runtime");
-        runtime.and_then(|(_, value)| value.as_str()).is_some_and(|name| name.starts_with("python"))
+        self.find_text("runtime").is_some_and(|name| name.starts_with("python"))
     }
 
     pub(super) fn with_memory(self) -> Self {

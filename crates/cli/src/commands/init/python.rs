@@ -11,8 +11,8 @@ use self::modules::{Application, Interface, PythonModule, read_modules};
 use super::project::{Project, contains_any, read_text};
 use crate::{error::CliError, package::python::PythonProject};
 
-const DJANGO_NOTE: &str = "Gunicorn serves static files only with WhiteNoise or similar; written files are not kept, \
-                           so SQLite cannot be the database; and a new database needs `manage.py migrate`";
+const DJANGO_NOTE: &str = "Gunicorn serves static files only with WhiteNoise or similar; the package is read-only, so \
+                           use a database server instead of SQLite; and a new database needs `manage.py migrate`";
 
 const HOSTS_NOTE: &str = "ALLOWED_HOSTS must admit \".localhost\" and the host of your route";
 

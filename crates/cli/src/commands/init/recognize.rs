@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::{
-    fetch_handler, go,
+    caches, fetch_handler, go,
     node::NodePackage,
     php,
     procfile::Procfile,
@@ -55,14 +55,14 @@ pub(super) fn list_marker_files(directory: &Path) -> Vec<&'static str> {
 /// # Errors
 /// A file of the project is invalid, or serving it as static files would publish server code.
 pub(super) fn recognize(directory: &Path) -> Result<Project, CliError> {
-    let project = recognize_kind(directory)?;
+    let mut project = recognize_kind(directory)?;
     if project.is_python()
         && let Some(list) = requirements_folder::link(directory)?
     {
         // The list decides which server is used.
-        return Ok(recognize_kind(directory)?.with_note(format!("wrote requirements.txt, which includes {list}")));
+        project = recognize_kind(directory)?.with_note(format!("wrote requirements.txt, which includes {list}"));
     }
-    Ok(project)
+    Ok(caches::add_scratch(directory, project))
 }
 
 /// What says most about how the project starts comes first.
