@@ -156,7 +156,7 @@ bench() {
     save-to-served) exec "$root/tests/bench/save-to-served.sh" "${@:2}" ;;
     bursts)
       need_packages "to generate load, pin processes to cores and run a database" \
-        hey wrk util-linux python3 postgresql pgbouncer
+        hey wrk util-linux python3 postgresql pgbouncer nginx-light nodejs openssl strace
       exec python3 -B "$root/tests/bench/bursts/run.py" "${@:2}"
       ;;
     handlers) exec "$root/tests/bench/handlers.sh" "${@:2}" ;;
