@@ -7,7 +7,7 @@ use super::statements::split_script;
 const DEFAULT_SCHEMAS: [&str; 4] = ["public", "$user", "default", "false"];
 
 /// What a script does with `search_path`.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum SearchPathUse {
     /// It takes the path of its session.
     Inherits,
@@ -29,9 +29,7 @@ impl SearchPathUse {
                 words.filter(|word| !["", "session", "to", "pg_catalog"].contains(word)).take(8).collect();
             match words[..] {
                 ["set", "local", "search_path", ..] | ["select", "set_config", "search_path", .., "true"] => {
-                    if found == Self::Inherits {
-                        found = Self::Local;
-                    }
+                    found = found.max(Self::Local);
                 }
                 ["set", "search_path" | "schema", first, ..] | ["select", "set_config", "search_path", first, ..]
                     if !DEFAULT_SCHEMAS.contains(&first) =>
