@@ -164,7 +164,7 @@ async fn an_ephemeral_node_returns_after_a_silence_but_not_after_its_removal() {
     start(&mut worker, &seeds, Some(&token));
     worker.running().ready(TIMEOUT).await;
     all_alive(&first, &admin, 2).await;
-    let has_no_key = ["trust.json", "newcomer.pem"].iter().all(|file| !worker.dir().join(file).exists());
+    let has_no_key = ["trust.json", "newcomer.pem"].iter().all(|file| !worker.dir().join(file).try_exists().unwrap());
     assert!(has_no_key && worker.dir().join("raft").is_dir());
     onrush(&worker, &admin, &["token", "create", "by-worker", "--allow", "shop:read"]).await.success();
 
@@ -179,7 +179,7 @@ async fn an_ephemeral_node_returns_after_a_silence_but_not_after_its_removal() {
 
     onrush(&first, &admin, &["node", "remove", "w1"]).await.success();
     assert_eq!(worker.running().ended(TIMEOUT).await, 1);
-    assert!(!worker.dir().join("raft").exists(), "it leaves no catalog");
+    assert!(!worker.dir().join("raft").try_exists().unwrap(), "it leaves no catalog");
     assert_refused(&mut worker, &seeds, &token, "an operator has removed it").await;
 
     first.kill().await;
