@@ -38,7 +38,6 @@ use crate::{
     listeners::ClientListeners,
     node_base::NodeBase,
     stop_handover::hand_over,
-    store_guard::largest_rewrite_bytes,
     supervisor::{Stage, Supervisor},
     telemetry,
 };
@@ -164,7 +163,8 @@ impl RunningNode {
             gossip.set_disk_full(level == DiskLevel::Full);
         };
         let host = self.data.group_host.clone();
-        let rewrite_bytes = move || largest_rewrite_bytes(&host);
+        let store_space = Arc::clone(&self.base.store_space);
+        let rewrite_bytes = move || store_space.update(&host);
         let watch = watch_disk(dir.clone(), rewrite_bytes, Arc::clone(&failed), announce, stop.clone());
         supervisor.spawn(Stage::Consensus, "free disk space", succeed(watch));
 

@@ -1,6 +1,12 @@
 //! Stops the stores from growing before they fill the voters' disks, so that deletes still succeed.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::BTreeSet,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+};
 
 use async_trait::async_trait;
 use onrush_catalog_raft::Consensus;
@@ -8,6 +14,7 @@ use onrush_kv::{
     Change, Consistency, Entry, Key, KeyPage, KeyRange, KeySpace, KeyValueStore, StoreError, StoreUsage, Write, Written,
 };
 use onrush_kv_raft::{GroupHost, StoreGroup};
+use onrush_system::DiskSpace;
 use onrush_types::{ClusterView, Code, Label, NodeId, StoreName};
 use tokio::sync::watch;
 
@@ -16,8 +23,29 @@ use crate::context::NodeContext;
 /// What one compaction of a table may write before it deletes its input.
 const COMPACTION_BYTES: u64 = 1 << 30;
 
+/// The free space that this node's stores need in order to grow. Uploads do not get it, so they are refused first.
+#[derive(Default)]
+pub(crate) struct StoreSpace {
+    rewrite_bytes: AtomicU64,
+}
+
+impl StoreSpace {
+    /// Measures the groups, and returns their [`largest_rewrite_bytes`].
+    pub(crate) fn update(&self, host: &GroupHost) -> u64 {
+        let bytes = largest_rewrite_bytes(host);
+        self.rewrite_bytes.store(bytes, Ordering::Relaxed);
+        bytes
+    }
+
+    /// The disk as uploads see it. Their own reserve comes on top.
+    pub(crate) fn subtract_from(&self, space: DiskSpace) -> DiskSpace {
+        let needed = space.store_reserve(self.rewrite_bytes.load(Ordering::Relaxed));
+        DiskSpace { free: space.free.saturating_sub(needed), ..space }
+    }
+}
+
 /// The most that a group of this node writes beside what it has: its next snapshot, or a compaction of its table.
-pub(crate) fn largest_rewrite_bytes(host: &GroupHost) -> u64 {
+fn largest_rewrite_bytes(host: &GroupHost) -> u64 {
     let states = StoreGroup::ALL.into_iter().filter_map(|group| host.local_state(group));
     let max_bytes = |state: &KeySpace| if state.table.has_base() { COMPACTION_BYTES } else { u64::MAX };
     states.map(|state| state.stored_bytes(None).min(max_bytes(&state))).max().unwrap_or_default()
@@ -101,6 +129,8 @@ mod tests {
     use onrush_async_calls::{calls_store, fake::view_of_nodes};
     use onrush_kv::fake::FakeKeyValueStore;
 
+    use onrush_system::{DiskLevel, DiskReserve};
+
     use super::*;
 
     #[tokio::test]
@@ -126,6 +156,17 @@ mod tests {
             let set = write(Change::Set { value: "v".into(), expires_ms: None }).await;
             assert_eq!(set.is_ok(), may_grow, "{low:?} {dead:?}: {set:?}");
             write(Change::Delete).await.unwrap();
+        }
+    }
+
+    #[test]
+    fn uploads_are_refused_before_keys_on_a_disk_of_any_size() {
+        let uploads = DiskReserve { bytes: 512 << 20 };
+        for (total_mib, rewrite_mib) in [(100, 0), (1_024, 38), (8_000, 1_024), (1_000_000, 1_024)] {
+            let stores = StoreSpace { rewrite_bytes: AtomicU64::new(rewrite_mib << 20) };
+            let mut disks = (0..).map(|free: u64| DiskSpace { free: free << 20, total: total_mib << 20, inodes: None });
+            let fullest = disks.find(|space| uploads.allows(Some(stores.subtract_from(*space)), 0)).unwrap();
+            assert_eq!(fullest.level(rewrite_mib << 20, DiskLevel::Low), DiskLevel::Normal, "{total_mib} MiB");
         }
     }
 }

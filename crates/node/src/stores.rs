@@ -73,6 +73,7 @@ pub(crate) fn build_store_context(
     peers: ArtifactClient,
 ) -> StoreContext {
     let dir = base.dir.path().to_owned();
+    let store_space = Arc::clone(&base.store_space);
     let catalog_store = Arc::clone(consensus);
     StoreContext {
         me: context.me,
@@ -81,7 +82,7 @@ pub(crate) fn build_store_context(
         catalog: context.catalog.clone(),
         refresh_catalog: Arc::new(move || refresh_catalog(Arc::clone(&catalog_store)).boxed()),
         peers: Arc::new(peers),
-        disk_space: Arc::new(move || DiskSpace::of(&dir)),
+        disk_space: Arc::new(move || DiskSpace::of(&dir).map(|space| store_space.subtract_from(space))),
     }
 }
 
