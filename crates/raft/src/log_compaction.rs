@@ -28,7 +28,7 @@ impl<S: StateMachine> RaftGroup<S> {
     pub(crate) async fn limit_log(&self) -> String {
         let mut ticks = interval(self.config.heartbeat);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut detector = ShrinkDetector::default();
+        let mut detector = ShrinkDetector::new(self.snapshot.table_files().map_or(0, |files| files.file_bytes()));
         loop {
             ticks.tick().await;
             if let Err(fatal) = self.cut_log().await.and(self.reclaim_space(&mut detector).await) {

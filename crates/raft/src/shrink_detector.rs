@@ -21,7 +21,7 @@ pub(crate) enum ReclaimStep {
     Compact,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct ShrinkDetector {
     /// The largest size since the last flush that this has asked for.
     peak_bytes: u64,
@@ -32,6 +32,11 @@ pub(crate) struct ShrinkDetector {
 }
 
 impl ShrinkDetector {
+    /// `file_bytes` is the table's size on disk. It stands in for the peak that an earlier process has seen.
+    pub(crate) const fn new(file_bytes: u64) -> Self {
+        Self { peak_bytes: file_bytes, recent_peak_bytes: 0, checked_at: None, has_flushed: false }
+    }
+
     /// `bytes` is the current size of the state.
     pub(crate) fn observe(&mut self, bytes: u64, now: Instant) -> Option<ReclaimStep> {
         self.peak_bytes = self.peak_bytes.max(bytes);
@@ -60,7 +65,7 @@ mod tests {
 
     /// The steps for one size in MiB at each check, with the number of the check.
     fn steps(sizes: &[u64]) -> Vec<(u32, ReclaimStep)> {
-        let mut detector = ShrinkDetector::default();
+        let mut detector = ShrinkDetector::new(0);
         let start = Instant::now();
         let observe = |(check, mib): (u32, &u64)| {
             detector.observe(mib << 20, start + CHECK_INTERVAL * check).map(|step| (check, step))

@@ -125,23 +125,36 @@ fn table_bytes(cluster: &Cluster) -> u64 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_space_of_deleted_keys_returns_without_further_writes() {
-    let cluster = Cluster::start_with(EXE, 1, QUICK_STOP).await;
+    check_space_returns(None).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_space_of_deleted_keys_returns_after_a_restart() {
+    check_space_returns(Some(0)).await;
+}
+
+async fn check_space_returns(restarted_node: Option<usize>) {
+    let mut cluster = Cluster::start_with(EXE, 1, QUICK_STOP).await;
     put_both(&cluster, 0, "kept").await;
     wait::until("a table", TIMEOUT, async || has_table(&cluster, 0)).await;
     for number in 0..40 {
         put_large(&cluster, number).await.unwrap();
     }
-    let has_size = |sizes: std::ops::Range<u64>| {
-        let mib = table_bytes(&cluster) >> 20;
+    let has_size = |cluster: &Cluster, sizes: std::ops::Range<u64>| {
+        let mib = table_bytes(cluster) >> 20;
         if sizes.contains(&mib) { Ok(()) } else { Err(format!("{mib} MiB")) }
     };
-    wait::until("a flush", TIMEOUT, async || has_size(30..u64::MAX)).await;
+    wait::until("a flush", TIMEOUT, async || has_size(&cluster, 30..u64::MAX)).await;
 
     for number in 0..40 {
         let url = format!("{}/v1/keys/large/{number}", cluster.members[0].api());
         assert!(cluster.http.delete(url).send().await.unwrap().status().is_success());
     }
-    wait::until("a compaction", TIMEOUT, async || has_size(0..1)).await;
+    if let Some(node) = restarted_node {
+        cluster.members[node].kill().await;
+        cluster.restart(node).await;
+    }
+    wait::until("a compaction", TIMEOUT, async || has_size(&cluster, 0..1)).await;
     assert_readable(&cluster, 0, &["kept".to_owned()]).await;
 }
 

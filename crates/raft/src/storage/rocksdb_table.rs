@@ -169,10 +169,13 @@ impl TableFiles for RocksDbTable {
     }
 
     fn rows(self: Arc<Self>) -> Arc<dyn BaseRows> {
-        let file_bytes = self.db().property_int_value("rocksdb.live-sst-files-size").ok().flatten();
         // Blocks are cached without compression.
-        let exceeds_cache = file_bytes.is_none_or(|bytes| to_usize(bytes) > CACHE_BYTES / 4);
+        let exceeds_cache = to_usize(self.file_bytes()) > CACHE_BYTES / 4;
         Arc::new(RocksDbRows { version: DatabaseVersion::new(self, |table| table.db().snapshot()), exceeds_cache })
+    }
+
+    fn file_bytes(&self) -> u64 {
+        self.db().property_int_value("rocksdb.live-sst-files-size").ok().flatten().unwrap_or_default()
     }
 
     fn start_compaction(self: Arc<Self>) {

@@ -45,6 +45,8 @@ pub(crate) trait TableFiles: Send + Sync {
     fn write(&self, changes: TableChanges<'_, '_>, durability: Durability) -> io::Result<()>;
     /// The rows as they are now.
     fn rows(self: Arc<Self>) -> Arc<dyn BaseRows>;
+    /// The size on disk, which includes deleted rows until their compaction.
+    fn file_bytes(&self) -> u64;
     /// Frees the space of deleted rows that no reader sees, in the background.
     fn start_compaction(self: Arc<Self>);
     /// A table that is not kept is deleted after its last reader.

@@ -91,6 +91,10 @@ impl TableFiles for MemoryTable {
         Arc::new(MemoryRows { rows, is_kept: Arc::clone(&self.is_kept), failure: self.store.failure.clone() })
     }
 
+    fn file_bytes(&self) -> u64 {
+        0
+    }
+
     /// Deleted rows take no space here.
     fn start_compaction(self: Arc<Self>) {}
 
