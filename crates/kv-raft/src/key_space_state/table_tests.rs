@@ -2,7 +2,7 @@
 
 mod members; // three replicas over a network in memory
 
-use std::{fs, path::Path};
+use std::{fs, path::Path, time::Duration};
 
 use onrush_kv::{Change, Quota, Write, catch_read_error, fake::proposal};
 use onrush_raft::storage::{
@@ -11,6 +11,7 @@ use onrush_raft::storage::{
 };
 use onrush_types::NodeId;
 use rand::{RngExt as _, SeedableRng as _, rngs::SmallRng};
+use tokio::time::{sleep, timeout};
 
 use super::*;
 
@@ -66,8 +67,8 @@ async fn a_power_cut_at_any_write_of_a_conversion_or_a_flush_loses_nothing() {
     assert_eq!(failures, 3 + 1 + 1, "a conversion has three writes, and a flush one");
 }
 
-#[tokio::test]
-async fn a_conversion_without_space_keeps_the_old_snapshot_and_succeeds_later() {
+#[tokio::test(start_paused = true)]
+async fn a_conversion_without_space_keeps_the_old_snapshot_and_waits() {
     let disk = MemoryDisk::new();
     let mut storage = open(&disk);
     storage.commit(1, vec![proposal(1, (0..100).map(|key| set(key, "x")).collect())]);
@@ -75,12 +76,15 @@ async fn a_conversion_without_space_keeps_the_old_snapshot_and_succeeds_later() 
     storage.purge_applied();
     storage.commit(1, vec![move_to_disk()]);
     disk.set_space_for_tables(Some(1_000));
-    assert!(storage.build_snapshot().await.is_err());
+    assert!(timeout(Duration::from_mins(5), storage.build_snapshot()).await.is_err(), "it neither ends nor fails");
     drop(storage);
 
-    disk.set_space_for_tables(None);
     let mut storage = open(&disk);
-    storage.build_snapshot().await.unwrap();
+    let free_space = async {
+        sleep(Duration::from_mins(5)).await;
+        disk.set_space_for_tables(None);
+    };
+    tokio::join!(storage.build_snapshot(), free_space).0.unwrap();
     let state = Arc::clone(&storage.view.borrow());
     assert!(state.table.has_base() && state.entries().count() == 100);
 }

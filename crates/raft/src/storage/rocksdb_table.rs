@@ -33,6 +33,9 @@ use super::{
 
 const PREFIX: &str = "table-";
 
+/// What a large new table leaves to the logs, which stop on a full disk.
+const MAX_HEADROOM_BYTES: u64 = 32 << 20;
+
 /// Reading ahead ends at this many deleted rows.
 const MAX_SKIPPED_AHEAD: u64 = 512;
 
@@ -72,8 +75,10 @@ impl RocksDbTables {
 
 impl TableStore for RocksDbTables {
     fn create(&self, bytes: u64) -> io::Result<Arc<dyn TableFiles>> {
-        if let Some(space) = DiskSpace::of(&self.dir).filter(|space| space.free < bytes) {
-            let why = format!("a table of {} MiB does not fit into {} MiB of free disk", bytes >> 20, space.free >> 20);
+        let needed = bytes.saturating_add(bytes.min(MAX_HEADROOM_BYTES));
+        if let Some(space) = DiskSpace::of(&self.dir).filter(|space| space.free < needed) {
+            let why =
+                format!("a table of {} MiB does not fit into {} MiB of free disk", needed >> 20, space.free >> 20);
             return Err(io::Error::new(io::ErrorKind::StorageFull, why));
         }
 

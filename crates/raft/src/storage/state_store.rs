@@ -8,15 +8,15 @@
 //! same entries are applied again. A purge is a later synced write, so no entry is deleted before its effects are on
 //! disk. A state machine without rows writes nothing here: only entries that a stored snapshot contains are purged.
 
-use std::{fmt, sync::Arc};
+use std::{fmt, io, sync::Arc, time::Duration};
 
 use onrush_table::catch_read_error;
 use openraft::{OptionalSend, RaftSnapshotBuilder, storage::RaftStateMachine};
 use tokio::{
     sync::{Mutex, watch},
-    time::Instant,
+    time::{Instant, sleep},
 };
-use tracing::{error, info};
+use tracing::{error, info, warn};
 
 use super::{
     SnapshotFile, StorageConfig, StoredSnapshot, TableStore,
@@ -35,6 +35,10 @@ use crate::{
 
 /// Entries wait for a flush once the overlay of a table has this many times the size at which a flush starts.
 const MAX_OVERLAY_FACTOR: u64 = 3;
+
+/// The backoff of a conversion that lacks space. It doubles, since an attempt may write most of the table.
+const MIN_CONVERSION_BACKOFF: Duration = Duration::from_secs(1);
+const MAX_CONVERSION_BACKOFF: Duration = Duration::from_secs(16);
 
 /// Adds what is not stored to a state.
 type Prepare<S> = Arc<dyn Fn(&mut S) + Send + Sync>;
@@ -65,6 +69,8 @@ pub(crate) struct SnapshotBuilder<S: StateMachine> {
     current: Arc<CurrentState<S>>,
     /// `None` for a state with a table, whose snapshot is a flush.
     state: Option<AppliedState<S>>,
+    /// Closed when the store is dropped.
+    applied: watch::Receiver<u64>,
 }
 
 impl<S: StateMachine> StateStore<S> {
@@ -211,7 +217,7 @@ impl<S: StateMachine> RaftStateMachine<TypeConfig<S>> for StateStore<S> {
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder<S> {
         let state = self.current.state.lock().await;
         let state = S::table(state.machine.view()).is_none().then(|| state.clone());
-        SnapshotBuilder { current: Arc::clone(&self.current), state }
+        SnapshotBuilder { current: Arc::clone(&self.current), state, applied: self.applied() }
     }
 
     async fn begin_receiving_snapshot(&mut self) -> Result<Box<SnapshotFile>, StorageError> {
@@ -266,9 +272,32 @@ impl<S: StateMachine> SnapshotBuilder<S> {
     async fn build(&self) -> Result<Snapshot<S>, StorageError> {
         let built = match &self.state {
             Some(state) => self.encode(state.clone()).await,
-            None => self.current.flush().await,
+            None => self.flush().await,
         };
         Ok(built.map_err(|fault| StorageIOError::write_snapshot(None, any_error(fault)))?)
+    }
+
+    /// A conversion waits for space, while the previous snapshot and the log hold the state. If it stopped the replica,
+    /// the next start would only try the same.
+    async fn flush(&self) -> Result<Snapshot<S>, StorageFault> {
+        let mut backoff = MIN_CONVERSION_BACKOFF;
+        loop {
+            let flushed = self.current.flush().await;
+            let is_conversion = self.current.snapshot.table_files().is_none();
+            match flushed {
+                Err(StorageFault::Io(error)) if error.kind() == io::ErrorKind::StorageFull && is_conversion => {
+                    warn!(state = S::NAME, %error, "state stays in memory until the disk has space for its table");
+                }
+                flushed => return flushed,
+            }
+
+            let mut applied = self.applied.clone();
+            tokio::select! {
+                biased;
+                _closed = applied.wait_for(|_| false) => return Err(io::Error::from(io::ErrorKind::StorageFull).into()),
+                () = sleep(backoff) => backoff = MAX_CONVERSION_BACKOFF.min(backoff * 2),
+            }
+        }
     }
 
     async fn encode(&self, state: AppliedState<S>) -> Result<Snapshot<S>, StorageFault> {
