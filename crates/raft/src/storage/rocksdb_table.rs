@@ -10,6 +10,7 @@ use std::{
         atomic::{AtomicBool, Ordering},
     },
     thread,
+    time::Duration,
 };
 
 use onrush_system::{DiskSpace, sync_dir};
@@ -35,6 +36,9 @@ const PREFIX: &str = "table-";
 
 /// What a large new table leaves to the logs, which stop on a full disk.
 const MAX_HEADROOM_BYTES: u64 = 32 << 20;
+
+/// How often a write is tried again while RocksDB's flushes are behind.
+const STALL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Reading ahead ends at this many deleted rows.
 const MAX_SKIPPED_AHEAD: u64 = 512;
@@ -139,21 +143,32 @@ impl RocksDbTable {
         self.db.as_ref().expect("it is only taken by drop")
     }
 
-    fn write_buffered(&self, changes: Vec<Change<'_>>) -> io::Result<()> {
-        let bytes = changes.iter().map(|(key, value)| key.len() + value.map_or(0, <[u8]>::len) + CHANGE_OVERHEAD);
-        let mut batch = WriteBatch::with_capacity_bytes(bytes.sum());
-        for (key, value) in changes {
-            match value {
-                Some(value) => batch.put(key, value),
-                None => batch.delete(key),
-            }
-        }
-
+    /// Waits for flushes outside of RocksDB. A writer that waits inside blocks the recovery from a flush that has failed
+    /// on a full disk, and then waits forever.
+    fn write_buffered(&self, changes: &[Change<'_>]) -> io::Result<()> {
         let mut options = WriteOptions::default();
         options.disable_wal(true);
         options.set_memtable_insert_hint_per_batch(true);
-        self.db().write_opt(batch, &options).map_err(to_io_error)
+        options.set_no_slowdown(true);
+        loop {
+            match self.db().write_opt(to_batch(changes), &options) {
+                Err(error) if error.kind() == ErrorKind::Incomplete => thread::sleep(STALL_INTERVAL),
+                written => return written.map_err(to_io_error),
+            }
+        }
     }
+}
+
+fn to_batch(changes: &[Change<'_>]) -> WriteBatch {
+    let bytes = changes.iter().map(|(key, value)| key.len() + value.map_or(0, <[u8]>::len) + CHANGE_OVERHEAD);
+    let mut batch = WriteBatch::with_capacity_bytes(bytes.sum());
+    for (key, value) in changes {
+        match value {
+            Some(value) => batch.put(key, value),
+            None => batch.delete(key),
+        }
+    }
+    batch
 }
 
 impl TableFiles for RocksDbTable {
@@ -164,7 +179,7 @@ impl TableFiles for RocksDbTable {
     fn write(&self, changes: TableChanges<'_, '_>, durability: Durability) -> io::Result<()> {
         let changes: Vec<_> = changes.collect();
         match durability {
-            Durability::Ordered => self.write_buffered(changes),
+            Durability::Ordered => self.write_buffered(&changes),
             Durability::Synced => {
                 // Also waits while compactions are far behind.
                 self.db().flush().map_err(to_io_error)?;
@@ -295,5 +310,26 @@ impl BaseRows for RocksDbRows {
         if table.is_kept.load(Ordering::SeqCst) {
             table.failure.send_replace(Some(error.to_string()));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytesize::ByteSize;
+
+    use super::*;
+
+    #[test]
+    fn writes_that_are_faster_than_the_flushes_all_arrive() {
+        let dir = tempfile::tempdir().unwrap();
+        let config = StorageConfig { write_buffer: ByteSize::kib(64), ..StorageConfig::default() };
+        let table = RocksDbTables::new(dir.path(), &config, TableAccess::ReadWrite).create(0).unwrap();
+        let value = vec![7; 128 << 10];
+        for key in 0..30_u8 {
+            table.write(&mut std::iter::once((&[key][..], Some(&value[..]))), Durability::Ordered).unwrap();
+        }
+
+        let rows = table.rows();
+        assert!((0..30).all(|key| rows.get(&[key]).unwrap().is_some()));
     }
 }
