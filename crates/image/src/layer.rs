@@ -14,13 +14,14 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use flate2::bufread::MultiGzDecoder;
+use flate2::{CrcReader, bufread::MultiGzDecoder};
 use onrush_types::Digest;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use tar::{Entry, EntryType};
 use tempfile::TempDir;
 
+use self::kept::FileChecksum;
 use crate::ImageError;
 
 /// Maximum size of an entry's headers, which the parser keeps in memory, and of the padding after the last entry.
@@ -59,6 +60,7 @@ pub struct UnpackedLayer {
     folder: TempDir,
     owner: Option<u32>,
     pub(crate) entries: Vec<LayerEntry>,
+    checksums: Vec<FileChecksum>,
     /// The sha256 of the archive without its compression.
     pub digest: Digest,
     /// The size of all files.
@@ -88,7 +90,14 @@ impl UnpackedLayer {
     /// The archive is damaged, names a file outside of its root, or exceeds a limit; or the disk fails.
     pub fn unpack(mut bytes: impl BufRead, parent: &Path, limits: LayerLimits) -> Result<Self, ImageError> {
         let folder = create_folder(parent).map_err(disk_failed)?;
-        let mut layer = Self { folder, owner: limits.owner, entries: Vec::new(), digest: Digest([0; 32]), bytes: 0 };
+        let mut layer = Self {
+            folder,
+            owner: limits.owner,
+            entries: Vec::new(),
+            checksums: Vec::new(),
+            digest: Digest([0; 32]),
+            bytes: 0,
+        };
         let decoded = Compression::detect(&mut bytes).and_then(|it| it.decode(bytes)).map_err(damaged)?;
         let allowance = Cell::new(MAX_HEADER_BYTES);
         let mut archive =
@@ -133,7 +142,9 @@ impl UnpackedLayer {
             EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
                 let number = self.entries.len();
                 let executable = if mode & 0o111 == 0 { 0 } else { 0o100 };
-                write_file(entry, &self.file_path(number), mode & 0o777 | 0o600 | executable, self.owner)?;
+                let mode = mode & 0o777 | 0o600 | executable;
+                let crc = write_file(entry, &self.file_path(number), mode, self.owner)?;
+                self.checksums.push(FileChecksum { number, bytes: entry.size(), mode, crc });
                 EntryKind::File { number }
             }
             EntryType::Symlink => {
@@ -196,9 +207,12 @@ fn create_folder(parent: &Path) -> io::Result<TempDir> {
     tempfile::Builder::new().prefix("layer-").tempdir_in(parent)
 }
 
-fn write_file(entry: &mut Entry<'_, impl Read>, path: &Path, mode: u32, owner: Option<u32>) -> Result<(), ImageError> {
+/// Returns the CRC-32 of the content.
+fn write_file(entry: &mut Entry<'_, impl Read>, path: &Path, mode: u32, owner: Option<u32>) -> Result<u32, ImageError> {
     let mut file = File::create_new(path).map_err(disk_failed)?;
-    let written = io::copy(entry, &mut file);
+    let mut content = CrcReader::new(&mut *entry);
+    let written = io::copy(&mut content, &mut file);
+    let crc = content.crc().sum();
     // Only the disk reports errors of the operating system here.
     let written = written.map_err(|it| if it.raw_os_error().is_some() { disk_failed(it) } else { damaged(it) })?;
     if written != entry.size() {
@@ -209,7 +223,8 @@ fn write_file(entry: &mut Entry<'_, impl Read>, path: &Path, mode: u32, owner: O
     let seconds = entry.header().mtime().unwrap_or_default().min(u32::MAX.into());
     file.set_modified(SystemTime::UNIX_EPOCH + Duration::from_secs(seconds)).map_err(disk_failed)?;
     file.set_permissions(Permissions::from_mode(mode)).map_err(disk_failed)?;
-    owner.map_or(Ok(()), |id| fchown(&file, Some(id), Some(id))).map_err(disk_failed)
+    owner.map_or(Ok(()), |id| fchown(&file, Some(id), Some(id))).map_err(disk_failed)?;
+    Ok(crc)
 }
 
 /// The path relative to the root, without `.` and `..`. None if it leaves the root.
