@@ -51,11 +51,7 @@ pub(crate) async fn send(
     let affinity = affinity.map(|affinity| SessionAffinity { affinity, function: &pool.function });
     let session = affinity.map(|affinity| affinity.untag_request(request.headers_mut()));
     let route = session.as_ref().and_then(|session| session.route);
-    let lease = match route.and_then(|route| pool.acquire_for_session(route)) {
-        Some(lease) => lease,
-        None => permits.acquire_process(pool, deadline).await?,
-    };
-    let lease = if let Some(SessionRoute::Key(key)) = route { pool.assign_session(key, lease) } else { lease };
+    let lease = acquire_lease(pool, route, &mut permits, deadline).await?;
     let own_route = ProcessRoute { node: pool.template.config.node, process: lease.instance().id };
     let tag_response = |headers: &mut HeaderMap| {
         if let Some((affinity, session)) = affinity.zip(session.as_ref()) {
@@ -109,6 +105,20 @@ pub(crate) async fn send(
             Err(failure)
         }
     }
+}
+
+/// The process of the call's session, or else any process.
+async fn acquire_lease(
+    pool: &Arc<ProcessPool>,
+    route: Option<SessionRoute>,
+    permits: &mut CallPermits,
+    deadline: Deadline,
+) -> Result<ProcessLease, InvokeError> {
+    let lease = match route.and_then(|route| pool.acquire_for_session(route)) {
+        Some(lease) => lease,
+        None => permits.acquire_process(pool, deadline).await?,
+    };
+    Ok(if let Some(SessionRoute::Key(key)) = route { pool.assign_session(key, lease) } else { lease })
 }
 
 /// Waits for the head of a reply. If the call's time passes first, the function's log says so, also if the caller
