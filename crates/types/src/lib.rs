@@ -74,11 +74,6 @@ pub use self::{
     stable_hash::{mix_bits, stable_hash},
     store::{STORES_PER_FUNCTION, StoreName},
     text_file::{decode_text, has_byte_order_mark, trim_token},
-    trigger::{
-        MissedTicks, NatsSpec, ObjectChange, ObjectsSpec, Overlap, ScheduleSpec, TRIGGERS_PER_FUNCTION,
-        TriggerDocument, TriggerSource, TriggerSpec, WebhookFormat, WebhookSpec,
-    },
-    workflow::{
-        ITEMS_PER_STEP, STEPS_PER_WORKFLOW, StepFunction, StoredWorkflow, WorkflowName, WorkflowSpec, WorkflowStep,
-    },
+    trigger::*,
+    workflow::*,
 };

@@ -133,6 +133,7 @@ impl Api {
         let Some(release) = app.releases.iter().find(|release| release.number == number) else {
             let oldest = app.releases.first().map_or(newest, |oldest| oldest.number);
             let why = match oldest == newest {
+                true if app.releases.is_empty() => format!("{name} has no release yet"),
                 true => format!("{name} has only release {newest}, so there is no previous one"),
                 false => format!("{name} has no release {number}; it retains {oldest} to {newest}"),
             };

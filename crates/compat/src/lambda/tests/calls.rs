@@ -133,9 +133,7 @@ async fn an_event_is_accepted_with_the_settings_of_its_function() {
     let bench = created().await;
     let config = json!({
         "MaximumRetryAttempts": 0, "MaximumEventAgeInSeconds": 60,
-        "DestinationConfig": {
-            "OnSuccess": { "Destination": ARN }, "OnFailure": { "Destination": "arn:aws:sqs:eu-west-1:1:queue" },
-        },
+        "DestinationConfig": { "OnSuccess": { "Destination": ARN }, "OnFailure": {} },
     });
     assert_eq!(ask(&bench, "PUT /2019-09-25/functions/hello/event-invoke-config", config).await.0, 200);
     let response = invoke(&bench, &[("x-amz-invocation-type", "Event")], r#"{"a":1}"#).await;
@@ -169,6 +167,7 @@ async fn a_configuration_for_events_names_only_what_exists() {
     for config in [on_failure("hello"), on_failure(&format!("{ARN}:live")), on_failure(&format!("{ARN}:1")), misspelt] {
         assert_eq!(refused(&bench, put, config.clone()).await.1, "InvalidParameterValueException", "{config}");
     }
+    assert!(refused(&bench, put, on_failure("arn:aws:sqs:eu-west-1:1:queue")).await.2.contains("only functions"));
 
     commit(&bench, Command::SetLevel { level: ClusterVersion::NEWEST, held: false }).await;
     assert!(refused(&bench, put, on_failure(&format!("{ARN}:1"))).await.2.contains("no such version"));
