@@ -53,7 +53,7 @@ def micros_per_call(pid: int, url: str, *flags: str) -> float:
 
 
 def program_hop(binary: Path) -> Figures:
-    """The node's time for a small call of a server, in turns with nginx's `proxy_pass`. The server shares wrk's core."""
+    """The node's time for a small call of a server, in turns with nginx's `proxy_pass`. Servers share wrk's core."""
     with cluster(binary, 1) as [node]:
         folder = node.directory.parent
         settings = NGINX.format(folder=folder, name="program", port="$PORT", location=HELLO, upstream="")

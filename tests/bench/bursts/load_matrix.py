@@ -106,15 +106,15 @@ def measure_runtime(binary: Path, deploy: Callable[[Node], object]) -> Figures:
             with on_all_cores():
                 wrk(pair.url(f"/function/work?us={round(speed * 10)}"), 16, 4)
             seconds_until_wanted(single, False, time.monotonic())
-            return {
-                f"{millis:g} ms: {name}": figure
-                for millis in MILLIS
-                for name, figure in measure_cell(single, pair, f"/function/work?us={round(speed * millis)}", millis).items()
-            }
+            figures: Figures = {}
+            for millis in MILLIS:
+                cell = measure_cell(single, pair, f"/function/work?us={round(speed * millis)}", millis)
+                figures |= {f"{millis:g} ms: {name}": figure for name, figure in cell.items()}
+            return figures
 
 
 def load_component(binary: Path) -> Figures:
-    """A component that computes for 0.1 to 200 ms: a second node, bystanders, ten times the capacity, `wanted_workers`."""
+    """A component that computes for 0.1 to 200 ms: a second node, bystanders, overload, `wanted_workers`."""
     return measure_runtime(binary, lambda node: node.deploy_component("work", WORK))
 
 
