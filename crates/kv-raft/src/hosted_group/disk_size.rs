@@ -4,7 +4,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use onrush_kv::KeySpace;
-use onrush_types::{ClusterView, Feature, NodeId};
+use onrush_types::{ClusterVersion, ClusterView, Feature, NodeId};
 
 use super::HostedGroup;
 use crate::HostContext;
@@ -23,12 +23,18 @@ impl HostedGroup {
 /// The size that the first proposals of a new group carry, so that it starts on disk; 0 for other groups. It is the
 /// smallest known disk, since the group has nothing to copy.
 pub(super) fn first_disk_bytes(state: &KeySpace, context: &HostContext) -> u64 {
-    let is_new = state.revision == 0 && !state.is_on_disk();
-    if !is_new || !context.catalog.borrow().level().supports(Feature::SafeDefaults) {
+    if state.revision > 0 || state.is_on_disk() {
         return 0;
     }
+    let level = context.catalog.borrow().level();
     let voters = Arc::clone(&context.voters.borrow());
-    let view = context.view.borrow();
+    disk_bytes_of_new_group(level, &voters, &context.view.borrow())
+}
+
+fn disk_bytes_of_new_group(level: ClusterVersion, voters: &BTreeSet<NodeId>, view: &ClusterView) -> u64 {
+    if !level.supports(Feature::SafeDefaults) {
+        return 0;
+    }
     let sizes = voters.iter().filter_map(|id| view.get(*id)).map(|node| node.disk_bytes);
     sizes.filter(|bytes| *bytes > 0).min().unwrap_or(1)
 }
@@ -75,6 +81,16 @@ mod tests {
             lacks: Vec::new(),
         };
         (node.id, Arc::new(node))
+    }
+
+    #[test]
+    fn from_version_10_a_new_group_starts_on_disk_whatever_is_known_of_the_voters() {
+        let mut view = ClusterView::empty(NodeId(1));
+        view.nodes.extend([node(1, 1_000, true), node(2, 0, false)]);
+        for (level, voter, expected) in [(9, 1, 0), (10, 1, 1_000), (10, 2, 1)] {
+            let voters = [voter, 3].map(NodeId).into();
+            assert_eq!(disk_bytes_of_new_group(ClusterVersion(level), &voters, &view), expected, "{level} {voter}");
+        }
     }
 
     #[test]
