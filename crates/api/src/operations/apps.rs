@@ -2,6 +2,7 @@
 
 mod changes; // the difference that a release makes (pure)
 mod databases; // migrations, between the checks and the commit
+mod lost_guards; // the paths that a removed route would open (pure)
 mod safeguards; // what a rollback restores; refusals and warnings beyond those of the catalog
 
 use std::sync::Arc;
@@ -15,6 +16,7 @@ use onrush_types::{Code, FunctionName, Label, RequestId, Revision, RouteName, Wo
 pub(crate) use self::{changes::ReleaseChange, databases::ReleaseMigrations};
 use self::{
     databases::migration_changes,
+    lost_guards::refuse_lost_guards,
     safeguards::{
         previous_release, refuse_hosts_of_others, refuse_moved_databases, refuse_pruning_of_published, warn_of_effects,
         warn_of_rollback,
@@ -209,6 +211,7 @@ impl Api {
         match self.preview_plan(before, &expected, request) {
             Ok(preview) => {
                 problems.extend(refuse_pruning_of_published(&preview.before, &preview.after, plan));
+                problems.extend(refuse_lost_guards(&preview.before, &preview.after, plan));
                 problems.extend(refuse_hosts_of_others(&preview.before, plan));
                 problems.extend(refuse_moved_databases(&preview.before, plan));
                 if problems.is_empty() {

@@ -84,11 +84,22 @@ fn routes_on_new_hosts<'a>(
 /// the token is limited to its namespace.
 pub(super) fn refuse_hosts_of_others(before: &Catalog, plan: &ReleasePlan) -> Vec<ApiError> {
     let refuse = |(name, host): (&Label, &String)| {
-        let owner = before.hosts.get(host).filter(|owner| **owner != plan.namespace)?;
-        let why = format!(
-            "route \"{name}\": {host} is granted to namespace {owner}. Replace it in `hosts` of the manifest's \
-             environment, or run `onrush host revoke {host}`"
-        );
+        let why = match before.hosts.get(host) {
+            Some(owner) if *owner == plan.namespace => return None,
+            Some(owner) => format!(
+                "route \"{name}\": {host} is granted to namespace {owner}. Replace it in `hosts` of the manifest's \
+                 environment, or run `onrush host revoke {host}`"
+            ),
+            None => {
+                let other = before.routes.values().find(|other| other.spec.host.as_ref() == Some(host))?;
+                format!(
+                    "route \"{name}\": namespace {} serves {host}. Replace it in `hosts` of the manifest's \
+                     environment, or take it over with `onrush host grant {host} -n {}`. To share it, set the first \
+                     route on it with `onrush route set`",
+                    other.name.namespace, plan.namespace
+                )
+            }
+        };
         Some(ApiError::new(Code::Conflict, why))
     };
     routes_on_new_hosts(before, plan).filter_map(refuse).collect()
@@ -117,16 +128,7 @@ pub(super) fn refuse_moved_databases(before: &Catalog, plan: &ReleasePlan) -> Ve
 pub(super) fn warn_of_effects(before: &Catalog, after: &Catalog, plan: &ReleasePlan, progress: &Progress) {
     warn_of_missing_targets(after, plan, progress);
     warn_of_owners(before, plan, progress);
-    warn_of_shared_hosts(before, plan, progress);
     warn_of_dependants(before, after, plan, progress);
-}
-
-fn warn_of_shared_hosts(before: &Catalog, plan: &ReleasePlan, progress: &Progress) {
-    for (name, host) in routes_on_new_hosts(before, plan) {
-        let Some(other) = before.routes.values().find(|other| other.spec.host.as_ref() == Some(host)) else { continue };
-        let why = format!("route \"{name}\" takes requests of {host}, which namespace {} serves", other.name.namespace);
-        progress.report(WARNING_STEP, why);
-    }
 }
 
 /// Names the functions outside of the release that still send work to one that it removes.
