@@ -31,33 +31,40 @@ use crate::{
 
 /// Large bodies in memory.
 #[derive(Default)]
-pub struct FakeBodies(Mutex<BTreeMap<BodyName, (Digest, Bytes)>>);
+pub struct FakeBodies {
+    /// Each with the time at which it expires.
+    bodies: Mutex<BTreeMap<BodyName, (Digest, Bytes, u64)>>,
+    /// Without one, no body expires.
+    clock: Option<FakeClock>,
+}
 
 impl FakeBodies {
-    /// Includes expired bodies, because the fake ignores expiry.
+    /// Includes expired bodies.
     pub fn count(&self) -> usize {
-        self.0.lock().len()
+        self.bodies.lock().len()
     }
 }
 
 #[async_trait]
 impl BodyStore for FakeBodies {
-    async fn put(&self, name: &BodyName, body: Body, max_bytes: u64, _: u64) -> Result<LargeBody, StoreError> {
+    async fn put(&self, name: &BodyName, body: Body, max_bytes: u64, expires_ms: u64) -> Result<LargeBody, StoreError> {
         let bytes = body.collect(usize::try_from(max_bytes).unwrap_or(usize::MAX)).await.map_err(to_store_error)?;
         let digest = Digest(Sha256::digest(&bytes).into());
         let size = bytes.len() as u64;
-        self.0.lock().insert(name.clone(), (digest, bytes));
+        self.bodies.lock().insert(name.clone(), (digest, bytes, expires_ms));
         Ok(LargeBody { digest, size })
     }
 
     async fn read(&self, body: &LargeBody) -> Result<Body, StoreError> {
-        let bodies = self.0.lock();
-        let found = bodies.values().find(|(digest, _)| *digest == body.digest).map(|(_, bytes)| bytes.clone());
+        let now_ms = self.clock.as_ref().map_or(0, WallClock::now_ms);
+        let bodies = self.bodies.lock();
+        let found = bodies.values().find(|(digest, _, expires_ms)| *digest == body.digest && *expires_ms >= now_ms);
+        let found = found.map(|(_, bytes, _)| bytes.clone());
         found.map(Body::whole).ok_or_else(|| StoreError::new(onrush_types::Code::NotFound, "no such body"))
     }
 
     async fn delete(&self, name: &BodyName) -> Result<(), StoreError> {
-        self.0.lock().remove(name);
+        self.bodies.lock().remove(name);
         Ok(())
     }
 }
@@ -183,7 +190,7 @@ pub fn observed_queue(
     let parts = CallQueueParts {
         keys: Arc::new(LimitedStore { keys: Arc::clone(keys), quota: config.quota() }),
         accepts: Arc::new(LimitedStore { keys: Arc::clone(keys), quota: config.accept_quota() }),
-        bodies: Some(Arc::new(FakeBodies::default())),
+        bodies: Some(Arc::new(FakeBodies { clock: Some(clock.clone()), ..FakeBodies::default() })),
         catalog,
         callbacks,
         clock: Arc::new(clock),

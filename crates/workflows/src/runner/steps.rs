@@ -60,6 +60,7 @@ impl Workflows {
                 NextAction::CleanUp => {
                     self.clean_up(&stored).await?;
                     if due.iter().any(DueRow::is_end) {
+                        self.retain_failed_input(view, &stored).await?;
                         self.report_end(&stored);
                     }
                 }
@@ -111,14 +112,42 @@ impl Workflows {
 
         // The name is the same each time, so that there is one copy per step.
         let id = run.part(stored.id, 0).call_id(run.begun_ms);
-        let name = BodyName { namespace: run.workflow.namespace.clone(), id, part: BodyPart::Request };
         let expires_ms = run.expires_ms.saturating_add(rules.retention().results_ms);
+        match self.store_again(&stored, &input, id, expires_ms).await? {
+            Some(body) => self.apply(stored, |change| change.set_input(&StepData { body, ..input })).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Stores the large input of a failed step again, for as long as the run can be resumed and then take. Bodies are
+    /// found by their digests, so the run's rows stay as they are.
+    async fn retain_failed_input(&self, view: &RunsView<'_>, stored: &StoredRun) -> Result<(), StoreError> {
+        if stored.run.state != RunState::Failed {
+            return Ok(());
+        }
+        let input = view.data(stored.id).ok().filter(|input| matches!(input.body, StoredBody::Object(_)));
+        let Some(input) = input else { return Ok(()) };
+
+        let rules = &self.parts.rules;
+        let keep_ms = rules.retention().dead_letters_ms.saturating_add(rules.max_time_ms());
+        self.store_again(stored, &input, stored.id, self.now_ms().saturating_add(keep_ms)).await.map(drop)
+    }
+
+    /// Copies an input to the name `id`. `None` if it is gone, or if the namespace has no space for it.
+    async fn store_again(
+        &self,
+        stored: &StoredRun,
+        input: &StepData,
+        id: InvocationId,
+        expires_ms: u64,
+    ) -> Result<Option<StoredBody>, StoreError> {
+        let name = BodyName { namespace: stored.run.workflow.namespace.clone(), id, part: BodyPart::Request };
         let calls = &self.parts.calls;
         match async { calls.store_body(&name, calls.read_body(&input.body).await?, expires_ms).await }.await {
-            Ok(body) => self.apply(stored, |change| change.set_input(&StepData { body, ..input })).await,
+            Ok(body) => Ok(Some(body)),
             Err(error) if matches!(error.code(), Code::NotFound | Code::TooLarge) => {
-                warn!(id = %stored.id, %error, "input of a waiting step is kept only as long as a result");
-                Ok(())
+                warn!(id = %stored.id, %error, "input of a step is kept only as long as a result");
+                Ok(None)
             }
             Err(error) => Err(error),
         }

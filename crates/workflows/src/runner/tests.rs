@@ -178,6 +178,21 @@ async fn a_failed_step_is_resumed_without_repeating_what_has_succeeded() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_large_input_of_a_failed_step_outlasts_the_result_that_it_came_from() {
+    let keep_results = Duration::from_mins(1);
+    let config = onrush_async_calls::Config { keep_results, ..onrush_async_calls::Config::default() };
+    let bench = Bench::start_with(json!(["echo", { "each": "double" }]), config, FakeClock::default()).await;
+    // The reply lacks the space, so it is another body than the run's input.
+    let id = bench.run(format!(r#" "{}""#, "x".repeat(70_000)).leak()).await;
+    let first = bench.end_of(id).await;
+    assert!(first.why.contains("array"), "{first:?}");
+
+    sleep(5 * keep_results).await;
+    bench.workflows.resume(id).await.unwrap();
+    assert_eq!(bench.end_of(id).await.why, first.why);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_reply_with_the_type_of_text_stays_text() {
     let bench = Bench::start(json!([{ "all": ["echo/text", "echo"] }])).await;
     assert_eq!(bench.result_of(bench.run("12345").await).await, r#"["12345",12345]"#);
