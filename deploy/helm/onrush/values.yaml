@@ -31,6 +31,8 @@ workers:
 # Scales the workers by `wanted_workers`. Needs KEDA, and has not been tested with it.
 keda:
   enabled: false
+  # Required. true: KEDA's operator must trust ca.pem of the Secret of tokens. false: the token is sent unverified.
+  verifyCertificate: null
   minWorkers: 0
   maxWorkers: 20
 

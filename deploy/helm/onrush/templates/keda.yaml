@@ -1,4 +1,7 @@
 {{- if .Values.keda.enabled }}
+{{- if not (kindIs "bool" .Values.keda.verifyCertificate) }}
+{{- fail "keda.verifyCertificate: set it to true once KEDA's operator trusts the cluster's ca.pem, or to false to send the stats-token without verification" }}
+{{- end }}
 apiVersion: keda.sh/v1alpha1
 kind: TriggerAuthentication
 metadata:
@@ -18,16 +21,18 @@ spec:
   minReplicaCount: {{ .Values.keda.minWorkers }}
   maxReplicaCount: {{ .Values.keda.maxWorkers }}
   pollingInterval: 5
+  # A node's certificate names its pod, not the Service. The highest value counts, so any pod can add workers.
   triggers:
+    {{- range $index := until (int .Values.control.replicas) }}
     - type: metrics-api
       # With a target of 1 for each pod, the number of pods is the value.
       metricType: AverageValue
-      authenticationRef: {name: {{ .Release.Name }}-stats}
+      authenticationRef: {name: {{ $.Release.Name }}-stats}
       metadata:
-        url: https://{{ .Release.Name }}-api.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}:7070/v1/stats
+        url: https://{{ $.Release.Name }}-control-{{ $index }}.{{ include "onrush.controlDomain" $ }}:7070/v1/stats
         valueLocation: wanted_workers
         targetValue: "1"
         authMode: bearer
-        # A node's certificate names its pod, not the Service.
-        unsafeSsl: "true"
+        unsafeSsl: {{ not $.Values.keda.verifyCertificate | quote }}
+    {{- end }}
 {{- end }}
