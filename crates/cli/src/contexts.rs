@@ -47,7 +47,7 @@ impl Contexts {
         Some(find_user_folder("XDG_CONFIG_HOME", ".config")?.join("onrush/contexts.toml"))
     }
 
-    /// Empty if there is no file.
+    /// Empty if there is no file. Refuses tokens that are open to other users.
     pub(crate) fn read() -> Result<Self, CliError> {
         let Some(path) = Self::path() else { return Ok(Self::default()) };
         let shown = path.display();
@@ -62,9 +62,6 @@ impl Contexts {
             }
             Err(error) => return Err(CliError::internal(format!("{shown}: {error}"))),
         };
-        if fs::metadata(&path)?.permissions().mode() & 0o077 != 0 {
-            crate::output::print_note(format_args!("warning: others can read your tokens; run: chmod 600 {shown}"));
-        }
         // Only the message: the parser's own display quotes the line, which may have a token.
         let damaged = |error: toml::de::Error| {
             CliError::bad_request(format!(
@@ -72,7 +69,15 @@ impl Contexts {
                 error.message()
             ))
         };
-        toml::from_str(&text).map_err(damaged)
+        let contexts: Self = toml::from_str(&text).map_err(damaged)?;
+
+        let has_tokens = contexts.saved.values().any(|context| context.token.is_some());
+        if has_tokens && fs::metadata(&path)?.permissions().mode() & 0o077 != 0 {
+            return Err(CliError::bad_request(format!(
+                "other users have access to your tokens; run: chmod 600 {shown}"
+            )));
+        }
+        Ok(contexts)
     }
 
     pub(crate) fn write(&self) -> Result<(), CliError> {

@@ -155,8 +155,17 @@ async fn a_release_names_what_it_takes_from_others() {
     assert!(pruned.stderr.contains("it still needs billing.default"), "{pruned:?}");
 
     let staging = shop(2, "[[route]]\nhost = 'pay.test'\npath = '/cart'\nfunction = 'web'");
-    let shared = up(&cluster, &staging, &["-n", "staging", "--dry-run"]).await;
-    assert!(shared.code == 0 && shared.stderr.contains("which namespace default serves"), "{shared:?}");
+    let taken = up(&cluster, &staging, &["-n", "staging"]).await;
+    assert!(taken.code == 1 && taken.stderr.contains("namespace default serves pay.test"), "{taken:?}");
+    cluster.onrush(0, &["host", "grant", "pay.test", "-n", "staging"]).await.success();
+    up(&cluster, &staging, &["-n", "staging", "--dry-run"]).await.success();
+    cluster.onrush(0, &["host", "revoke", "pay.test"]).await.success();
+
+    up(&cluster, &shop(2, ""), &["-n", "shared"]).await.success();
+    let first = ["route", "set", "a", "--host", "pay.test", "--path", "/a", "--function", "web", "-n", "shared"];
+    cluster.onrush(0, &first).await.success();
+    up(&cluster, &staging, &["-n", "shared", "--dry-run"]).await.success();
+
     cluster.onrush(0, &["host", "grant", "pay.test", "-n", "default"]).await.success();
     let granted = up(&cluster, &staging, &["-n", "staging"]).await;
     assert!(granted.code == 1 && granted.stderr.contains("is granted to namespace default"), "{granted:?}");
@@ -205,7 +214,12 @@ async fn a_token_for_staging_deploys_staging_through_a_saved_context() {
     fs::write(root.path().join(".env"), "\u{feff}# keys\r\nexport API_KEY=\"a b\"\r\n").unwrap();
     let api = node.api().replace("http://", "https://");
     user(&["login", &api, "--token", token.trim(), "--name", "shop"]).await.success();
-    assert_eq!(fs::metadata(root.path().join("onrush/contexts.toml")).unwrap().permissions().mode() & 0o777, 0o600);
+    let contexts = root.path().join("onrush/contexts.toml");
+    assert_eq!(fs::metadata(&contexts).unwrap().permissions().mode() & 0o777, 0o600);
+    fs::set_permissions(&contexts, fs::Permissions::from_mode(0o640)).unwrap();
+    let open = user(&["list", "-n", "staging"]).await;
+    assert!(open.code == 1 && open.stderr.contains("chmod 600"), "{open:?}");
+    fs::set_permissions(&contexts, fs::Permissions::from_mode(0o600)).unwrap();
     user(&["secret", "import", ".env", "-n", "staging"]).await.success();
 
     let refused = user(&["up", "--env", "staging"]).await;

@@ -12,6 +12,7 @@ mod project; // which of a project's files decide
 mod requirement; // one dependency
 mod requirements_file; // requirements.txt and what it includes
 mod scripts; // adapts scripts and bytecode to the nodes
+mod unused_lock; // compares requirements.txt with a lock beside it
 mod uv; // uv.lock, pylock.toml, sources and workspaces
 mod version; // version specifiers, and the version of Python
 

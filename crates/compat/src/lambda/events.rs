@@ -1,5 +1,4 @@
 //! Configuration of asynchronous invocations: their retries, their maximum age, and functions that get their results.
-//! Other destinations are stored for tools that write and read them, and have no effect.
 
 use std::sync::Arc;
 
@@ -110,7 +109,7 @@ async fn check_destination(api: &Api, request: &LambdaRequest, arn: &str) -> Res
     let invalid = |why: &str| LambdaError::invalid_parameter(format!("The destination ARN {arn} is invalid: {why}"));
     let is_other_service = arn.starts_with("arn:") && arn.split(':').nth(2).is_some_and(|service| service != "lambda");
     if is_other_service {
-        return Ok(());
+        return Err(invalid("only functions can be destinations. Name one that forwards the record, or remove it"));
     }
     let named = parse_function_arn(arn);
     let named = named.ok_or_else(|| invalid("expected arn:aws:lambda:REGION:ACCOUNT:function:NAME[:QUALIFIER]"))?;

@@ -15,7 +15,7 @@ use super::{
     poetry,
     requirement::{Lookup as _, Requirement, normalize, to_url},
     requirements_file::{REQUIREMENTS, RequirementsFile},
-    uv,
+    unused_lock, uv,
     version::{self, VersionPin},
 };
 use crate::{error::CliError, output};
@@ -126,11 +126,7 @@ impl PythonProject {
         locks.extend((locks.is_empty() && self.has(pdm::LOCK)).then_some(pdm::LOCK));
 
         let mut plan = match locks[..] {
-            _ if self.has(REQUIREMENTS) => {
-                locks.extend(OTHER_LOCKS.iter().map(|(lock, _)| *lock).filter(|lock| self.has(lock)));
-                locks.iter().for_each(|lock| warn_of_unused(lock, REQUIREMENTS));
-                RequirementsFile::read(&self.directory)?.into_plan()
-            }
+            _ if self.has(REQUIREMENTS) => self.plan_requirements(&locks)?,
             [] => self.plan_unlocked(target)?,
             [poetry::LOCK] => poetry::plan_locked(self, target)?,
             [pipenv::LOCK] => pipenv::plan_locked(self)?,
@@ -155,6 +151,18 @@ impl PythonProject {
             ]);
         }
         Ok(plan)
+    }
+
+    fn plan_requirements(&self, locks: &[&str]) -> Result<InstallPlan, CliError> {
+        let file = RequirementsFile::read(&self.directory)?;
+        for lock in locks {
+            let folder = if *lock == uv::LOCK { self.root() } else { self.directory.as_path() };
+            unused_lock::check_versions(&file, &folder.join(lock))?;
+        }
+        for (lock, _) in OTHER_LOCKS.iter().filter(|(lock, _)| self.has(lock)) {
+            warn_of_unused(lock, REQUIREMENTS);
+        }
+        Ok(file.into_plan())
     }
 
     fn plan_unlocked(&self, target: &PythonTarget) -> Result<InstallPlan, CliError> {
@@ -319,6 +327,27 @@ mod tests {
         ] {
             let result = plan(files);
             assert!(result.starts_with("refused") && result.contains(remedy), "{files:?}: {result}");
+        }
+    }
+
+    #[test]
+    fn requirements_beside_a_lock_need_its_versions() {
+        let packages = "package = [{name = 'a-a', version = '1.0'}, {name = 'a-a', version = '2.0'}]";
+        for lock in [
+            (uv::LOCK, packages),
+            (poetry::LOCK, packages),
+            (pdm::LOCK, packages),
+            (uv::PYLOCK, "packages = [{name = 'a-a', version = '2.0'}]"),
+            (pipenv::LOCK, r#"{"default": {"A_a": {"version": "==2.0"}}}"#),
+        ] {
+            for lines in ["a-a", "A_a>=2", "b\na.a[x]==3.0", "a-a==20"] {
+                let result = plan(&[(REQUIREMENTS, lines), lock]);
+                assert!(result.contains("Export requirements.txt from the lock"), "{lock:?}, {lines}: {result}");
+            }
+            for lines in ["A_a[x] == 2.0.0 ; os_name == 'posix'", "--no-index\na-a==2.0 \\\n --hash=sha256:0\nb"] {
+                let result = plan(&[(REQUIREMENTS, lines), lock]);
+                assert!(result.contains(r#"File("requirements.txt")"#), "{lock:?}, {lines}: {result}");
+            }
         }
     }
 

@@ -143,7 +143,7 @@ async fn an_event_is_accepted_with_the_settings_of_its_function() {
     let call = bench.calls.find(id).await.unwrap().unwrap();
     let policy = &call.record().policy;
     assert!(policy.is_event && policy.retries == 0 && policy.max_age_ms == 60_000, "{policy:?}");
-    assert_eq!((policy.on_success.as_deref(), policy.on_failure.as_deref()), (Some("hello"), None));
+    assert_eq!((policy.on_success.as_deref(), policy.on_failure.as_deref()), (Some(ARN), None));
     let deprecated = "/2014-11-13/functions/hello/invoke-async/";
     assert_eq!(send(&bench, Request::post(deprecated), "{}").await.status(), 202);
     let large = format!("\"{}\"", "1".repeat(1 << 20));
