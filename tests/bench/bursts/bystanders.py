@@ -29,7 +29,7 @@ def deploy_bystander(node: Node) -> None:
 def sample_latencies(node: Node, name: str, delay: float, seconds: float) -> list[float]:
     """Milliseconds, sorted. The connection is opened before the delay."""
     listener, method, path = REQUESTS[name]
-    connection = http.client.HTTPConnection(node.addresses[listener].removeprefix("http://"), timeout=30)
+    connection = http.client.HTTPConnection(node.address(listener), timeout=30)
     latencies = []
     start = time.monotonic() + delay
     while (sent := time.monotonic()) < start + seconds:

@@ -2,6 +2,7 @@
 
 import os
 import re
+import shutil
 import signal
 import socket
 import statistics
@@ -57,7 +58,7 @@ def program_hop(binary: Path) -> Figures:
     with cluster(binary, 1) as [node]:
         folder = node.directory.parent
         settings = NGINX.format(folder=folder, name="program", port="$PORT", location=HELLO, upstream="")
-        start = f"exec taskset -c {LOAD_CORE} nginx -c {folder}/program.conf"
+        start = f"exec taskset -c {LOAD_CORE} {shutil.which('nginx')} -c {folder}/program.conf"
         node.deploy_program("app", f"#!/bin/sh\ncat >{folder}/program.conf <<END\n{settings}END\n{start}\n", "--http")
         with nginx(folder, LOAD_CORE, HELLO) as (origin, _):
             upstream = f"upstream origin {{ server 127.0.0.1:{origin}; keepalive 256; keepalive_requests 100000000; }}"

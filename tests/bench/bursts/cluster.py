@@ -30,8 +30,12 @@ class Node(NodeProcess):
     def status(self) -> Any:
         return json.loads(self.run("cluster", "status", "-o", "json"))
 
+    def address(self, listener: str) -> str:
+        """Without a scheme. With `--insecure`, a listener that has a certificate also takes plain text."""
+        return self.addresses[listener].split("://")[-1]
+
     def url(self, path: str, listener: str = "gateway") -> str:
-        return f"http://{self.addresses[listener].removeprefix('http://')}{path}"
+        return f"http://{self.address(listener)}{path}"
 
     def metric(self, name: str) -> float:
         """The sum over all labels, unless the name includes them."""
