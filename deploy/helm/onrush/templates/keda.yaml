@@ -1,6 +1,6 @@
 {{- if .Values.keda.enabled }}
 {{- if not (kindIs "bool" .Values.keda.verifyCertificate) }}
-{{- fail "keda.verifyCertificate: set it to true once KEDA's operator trusts the cluster's ca.pem, or to false to send the stats-token without verification" }}
+{{- fail "keda.verifyCertificate: set true once KEDA trusts the cluster's ca.pem, or false to skip verification" }}
 {{- end }}
 apiVersion: keda.sh/v1alpha1
 kind: TriggerAuthentication
