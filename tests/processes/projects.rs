@@ -156,21 +156,6 @@ async fn lambda_handlers_in_python_and_node_run_unchanged() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_runtime_that_the_nodes_lack_is_refused_with_the_one_that_they_have() {
-    let Some(cluster) = start(1, "").await else { return };
-    let directory = write_project(&cluster, "job", &[("job.py", b"def run(event, context): return 1")]);
-    let deploy = async |runtime: &str| {
-        let source = directory.to_str().unwrap();
-        cluster.onrush(0, &["deploy", "job", "--process", source, "--runtime", runtime, "--handler", "job.run"]).await
-    };
-
-    let refused = deploy("python3.99").await;
-    assert!(refused.code == 1 && refused.stderr.contains("not python3.99"), "{refused:?}");
-    let (_, remedy) = refused.stderr.split_once("Set runtime = ").unwrap();
-    deploy(remedy.split('"').nth(1).unwrap()).await.success();
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn functions_of_the_lambda_api_reach_the_hosts_that_the_operator_allows_until_a_tag_forbids_it() {
     let Some(cluster) = start(1, "[tune.wasm.egress]\nallow-networks = [\"127.0.0.1/32\"]\n").await else { return };
     let url = format!("{}/readyz", cluster.members[0].gateway());

@@ -8,9 +8,7 @@ use std::collections::{HashMap, HashSet, hash_map::Entry};
 use onrush_catalog::Catalog;
 use onrush_image::{ImageError, ImageReference, SourceImage, host_architecture};
 use onrush_runtime::PythonPlatform;
-use onrush_types::{
-    Code, Digest, FunctionName, FunctionSpec, ImageRef, LAMBDA_PREFIX, Language, ManagedRuntime, RuntimeKind,
-};
+use onrush_types::{Code, Digest, FunctionName, FunctionSpec, ImageRef, Language, ManagedRuntime, RuntimeKind};
 
 pub(crate) use self::base_images::ArchivedImages;
 use self::base_images::may_be_from;
@@ -133,7 +131,16 @@ impl Api {
         let process = &mut deploy.spec.process;
         let Some(wanted) = process.managed.filter(|_| process.image.is_none()) else { return Ok(()) };
         let Some((_, name)) = self.base_image_of(wanted) else {
-            return self.use_own_interpreter(deploy, wanted, progress).await;
+            let found = self.find_interpreter(wanted).await?;
+            if wanted.version.is_none() || found == wanted {
+                progress.report("using", format!("the nodes' own {found}"));
+            } else {
+                let why =
+                    format!("{wanted} has no base image ([tune.api] base-images), so the nodes' own {found} serves");
+                tracing::warn!(function = %deploy.name, %wanted, %found, "another version of the interpreter serves");
+                progress.report(WARNING_STEP, why);
+            }
+            return Ok(());
         };
 
         let outcome = match fetched.entry(name.to_owned()) {
@@ -163,28 +170,6 @@ impl Api {
         tracing::warn!(function = %deploy.name, %error, "cannot fetch the base image, keeping the previous one");
         let why = format!("cannot fetch the base image ({error}), so the previous version's image is kept");
         progress.report(WARNING_STEP, why);
-        Ok(())
-    }
-
-    /// Refuses another version than the function names. Only Lambda's API gets it, because its clients cannot ask for
-    /// the nodes' default.
-    async fn use_own_interpreter(
-        &self,
-        deploy: &DeployRequest,
-        wanted: ManagedRuntime,
-        progress: &Progress,
-    ) -> Result<(), ApiError> {
-        let found = self.find_interpreter(wanted).await?;
-        if wanted.version.is_some() && found != wanted {
-            if !deploy.spec.annotations.contains_key(&format!("{LAMBDA_PREFIX}Runtime")) {
-                return Err(ApiError::bad_request(format!(
-                    "runtime: the nodes have {found}, not {wanted}. Set runtime = \"{found}\" to use theirs, or name \
-                     an image for {wanted} in [tune.api] base-images"
-                )));
-            }
-            tracing::warn!(function = %deploy.name, %wanted, %found, "another version of the interpreter serves");
-        }
-        progress.report("using", format!("the nodes' own {found}"));
         Ok(())
     }
 }
