@@ -94,7 +94,7 @@ impl CallQueue {
         };
 
         let path = head.uri.path_and_query().map_or("/", PathAndQuery::as_str);
-        let keyed = key.map(|key| (key, digest_request(&request, path, &qualifier)));
+        let keyed = key.map(|key| (key, digest_request(&request, path, &qualifier, &options.cookies)));
         let order = match options.order_key {
             Some(key) => Some(OrderPosition {
                 key: hash_text(&["order", &function.to_string(), &key]),
@@ -233,9 +233,12 @@ pub(crate) fn hash_text(parts: &[&str]) -> String {
     digest.iter().take(16).map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Identifies a request. Ignores the headers, which proxies change, and the host, which differs between nodes.
-fn digest_request(request: &StoredRequest, path: &str, qualifier: &Qualifier) -> Digest {
+/// Identifies a request. Ignores other headers, which proxies change, and the host, which differs between nodes.
+fn digest_request(request: &StoredRequest, path: &str, qualifier: &Qualifier, cookies: &str) -> Digest {
     let mut hash = Sha256::new();
+    if !cookies.is_empty() {
+        hash.update(hash_text(&["cookies", cookies]));
+    }
     for part in [request.method.as_str(), path, qualifier.to_string().as_str()] {
         hash.update(part.as_bytes());
         hash.update([0_u8]);

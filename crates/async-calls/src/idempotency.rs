@@ -52,7 +52,12 @@ impl IdempotencyKey {
 
     /// Whether a conflict on this row means that the key is in use.
     pub fn has_row(&self, row: &Key) -> bool {
-        self.row == *row || self.shared_row.as_ref() == Some(row)
+        self.row == *row || self.shared_row.as_ref() == Some(row) || self.owned_row().as_ref() == Some(row)
+    }
+
+    /// The row that says that the caller behind the shared row is known, and so has a row of its own.
+    fn owned_row(&self) -> Option<Key> {
+        self.shared_row.as_ref().map(|shared| idempotency_key(&hash_text(&["owned", shared.as_str()])))
     }
 }
 
@@ -94,11 +99,14 @@ impl CallQueue {
         let if_absent = |row: &Key, change| Write { key: row.clone(), condition: Condition::Absent, change };
 
         let mut writes = vec![if_absent(&key.row, set.clone())];
-        if let Some(row) = &key.shared_row {
+        if let Some((shared, owned)) = key.shared_row.as_ref().zip(key.owned_row()) {
             // A request must not run again if an earlier build has accepted it, or gets its retry. Deleting an absent
             // row only checks the condition.
-            let has_only_new_builds = self.parts.catalog.borrow().level().supports(Feature::SafeDefaults);
-            writes.push(if_absent(row, if has_only_new_builds { Change::Delete } else { set }));
+            if self.parts.catalog.borrow().level().supports(Feature::SafeDefaults) {
+                writes.push(if_absent(shared, Change::Delete));
+            } else {
+                writes.extend([if_absent(shared, set.clone()), if_absent(&owned, set)]);
+            }
         }
         writes
     }
@@ -111,15 +119,22 @@ impl CallQueue {
     /// Returns the id of the first call or run with this key.
     ///
     /// # Errors
-    /// `conflict` if the key was used for a different request.
+    /// `conflict` if the key was used for a different request, or by another caller below cluster version 10.
     pub async fn find_first(&self, key: &IdempotencyKey, request: &Digest) -> Result<InvocationId, CodedError> {
         let gone = || CodedError { code: Code::Unavailable, why: "the idempotency key expired just now".to_owned() };
         let first = self.read_key(key).await.map_err(to_coded_error)?.ok_or_else(gone)?;
-        if !request.0.starts_with(&first.digest) {
-            let why = "idempotency-key: another request was sent with this key; use a new key for each request";
+        if !request.0.starts_with(&first.digest) || self.is_of_other_caller(key).await.map_err(to_coded_error)? {
+            let why = "idempotency-key: another request was sent with this key, or the same one with other \
+                       credentials or cookies; use a new key for each request";
             return Err(CodedError { code: Code::Conflict, why: why.to_owned() });
         }
         Ok(first.id)
+    }
+
+    async fn is_of_other_caller(&self, key: &IdempotencyKey) -> Result<bool, StoreError> {
+        let Some(owned) = key.owned_row() else { return Ok(false) };
+        let found = self.parts.keys.get(&self.store, &[key.row.clone(), owned], Consistency::Fresh).await?;
+        Ok(matches!(found.as_slice(), [None, Some(_)]))
     }
 
     pub(crate) async fn read_key(&self, key: &IdempotencyKey) -> Result<Option<FirstRequest>, StoreError> {

@@ -43,6 +43,9 @@ pub struct CallOptions {
     /// Who the idempotency key belongs to. It may contain credentials, and only its hash is stored. `None` for the
     /// events of triggers.
     pub caller: Option<String>,
+    /// The cookies that may tell several visitors with the caller's credentials apart. A repeated key is refused if
+    /// they differ. Only their hash is stored.
+    pub cookies: String,
     /// Calls of the function with the same key run sequentially, in the order in which they were accepted.
     pub order_key: Option<String>,
     /// Calls of the function with the same key share its limits per key.
@@ -68,6 +71,7 @@ impl CallOptions {
         Ok(Self {
             idempotency_key: read_text(headers, &IDEMPOTENCY_KEY)?,
             caller: Some(String::new()),
+            cookies: String::new(),
             order_key: read_text(headers, &ORDER_KEY)?,
             key: read_text(headers, &FLOW_KEY)?,
             delay: delay.unwrap_or_default(),

@@ -11,6 +11,9 @@ use onrush_types::Code;
 
 use crate::{async_function::to_refusal, authorization::CheckedToken, call::RouteContext, gateway::ClusterContext};
 
+/// How the cookies of analytics, bot checks and load balancers start. They say nothing about a session.
+const UNRELATED_COOKIES: [&str; 8] = ["_ga=", "_ga_", "_gat=", "_gid=", "_fbp=", "__utm", "__cf_bm=", "AWSALB"];
+
 /// The options of an asynchronous call, with its caller. The headers are the client's, without the checked `token`.
 pub(crate) fn read_call_options(
     cluster: &ClusterContext,
@@ -37,7 +40,19 @@ pub(crate) fn read_call_options(
             unverified.remove(name);
         }
     }
-    Ok(CallOptions { caller: Some(name_caller(verified, &unverified)), ..options })
+    // A credential that the gateway has not checked may be that of a whole application.
+    let cookies = if verified.is_empty() { list_cookies(&unverified).join("\n") } else { String::new() };
+    Ok(CallOptions { caller: Some(name_caller(verified, &unverified)), cookies, ..options })
+}
+
+/// The cookies that may name a session, sorted. Over HTTP/2, each may have a field of its own.
+fn list_cookies(headers: &HeaderMap) -> Vec<String> {
+    let items = headers.get_all(COOKIE).iter().flat_map(|value| value.as_bytes().split(|byte| *byte == b';'));
+    let is_unrelated =
+        |item: &[u8]| UNRELATED_COOKIES.iter().any(|start| item.trim_ascii().starts_with(start.as_bytes()));
+    let mut cookies: Vec<_> = items.filter(|item| !is_unrelated(item)).map(|item| describe(&COOKIE, item)).collect();
+    cookies.sort_unstable();
+    cookies
 }
 
 /// Adds the credentials that the function may check itself. Signatures and cookies can change between retries, so
@@ -53,10 +68,9 @@ fn name_caller(mut parts: Vec<String>, unverified: &HeaderMap) -> String {
         credentials().filter(|(name, _)| is_stable(name)).map(|(name, value)| describe(name, value.as_bytes())),
     );
     if parts.is_empty() {
-        // Over HTTP/2, each cookie may have a field of its own.
-        for (name, value) in credentials() {
-            parts.extend(value.as_bytes().split(|byte| *byte == b';').map(|item| describe(name, item)));
-        }
+        parts = list_cookies(unverified);
+        let signatures = credentials().filter(|(name, _)| is_signature(name));
+        parts.extend(signatures.map(|(name, value)| describe(name, value.as_bytes())));
     }
     parts.sort_unstable();
     parts.join("\n")
@@ -88,6 +102,7 @@ mod tests {
     fn what_changes_between_retries_does_not() {
         assert_eq!(name(&["token:ci"], &[("cookie", "a=1"), ("x-request-id", "1")]), "token:ci");
         assert_eq!(name(&[], &[("x-api-key", "a"), ("x-signature", "1")]), name(&[], &[("x-api-key", "a")]));
+        assert_eq!(name(&[], &[("cookie", "a=1; _ga=1")]), name(&[], &[("cookie", "a=1; _ga=2")]));
         assert_eq!(name(&[], &[("cookie", "a=1; b=2")]), name(&[], &[("cookie", "b=2"), ("cookie", "a=1")]));
     }
 }

@@ -261,4 +261,50 @@ async fn files_that_are_ignored_or_removed_with_their_guard_are_withdrawn() {
     let (without_guards, _) = MANIFEST.split_once("[[route]]\nname").unwrap();
     up(&cluster, without_guards, &["--prune"]).await.success();
     assert_eq!(read_statuses().await, [200, 404, 404, 404]);
+
+    let refused = cluster.onrush(0, &["rollback", "web"]).await;
+    assert!(refused.code == 1 && refused.stderr.contains("Restore the whole release"), "{refused:?}");
+    assert_eq!(read_statuses().await, [200, 404, 404, 404]);
+    cluster.onrush(0, &["rollback", "--app", "shop"]).await.success();
+    assert_eq!(read_statuses().await, [200, 200, 200, 403]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn neither_a_moved_route_nor_a_rollback_opens_a_guarded_path() {
+    let cluster = Cluster::start(EXE, 1).await;
+    let run = async |line: &str| cluster.onrush(0, &line.split(' ').collect::<Vec<_>>()).await;
+    let deploy = async |text: &str, path: &str, flags: &[&str]| {
+        fs::write(cluster.root().join("web.js"), SCRIPT.replace("from the script", text)).unwrap();
+        let manifest: Vec<_> = MANIFEST.lines().filter(|line| !line.starts_with("assets")).collect();
+        up(&cluster, &manifest.join("\n").replace("/private/", path), flags).await
+    };
+    deploy("one", "/private/", &[]).await.success();
+    run("alias set web live 1").await.success();
+    let moved = deploy("two", "/staff/", &[]).await;
+    assert!(moved.code == 1 && moved.stderr.contains("--prune"), "{moved:?}");
+    deploy("two", "/staff/", &["--prune"]).await.success();
+    run("alias set web live 2").await.success();
+    for line in ["rollback web", "rollback web live"] {
+        let refused = run(line).await;
+        assert!(refused.code == 1 && refused.stderr.contains("/private/{*rest} without the guards"), "{refused:?}");
+    }
+    deploy("three", "/staff/", &[]).await.success();
+    run("rollback web").await.success();
+
+    // Without an application, the function remembers where its files had a guard.
+    let guard = ["--filter", "{ use = 'ip-allow', allow = ['192.0.2.0/24'] }"];
+    let set_guard = async || {
+        let route = ["route", "set", "staff", "--host", "docs.test", "--path", "/a/{*rest}", "--function", "docs"];
+        cluster.onrush(0, &[&route[..], &guard].concat()).await.success();
+    };
+    let docs = "[function.docs]\nassets = 'docs'\n[[route]]\nhost = 'docs.test'\nfunction = 'docs'";
+    write_files(&cluster.root().join("docs"), &[("index.html", "one"), ("a/b.txt", "private")]);
+    up(&cluster, docs, &[]).await.success();
+    set_guard().await;
+    write_files(&cluster.root().join("docs"), &[("index.html", "two")]);
+    up(&cluster, docs, &["--replace"]).await.success();
+    run("route remove staff").await.success();
+    assert!(run("rollback docs").await.stderr.contains("/a/{*rest} without the guards"));
+    set_guard().await;
+    run("rollback docs").await.success();
 }

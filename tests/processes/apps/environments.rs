@@ -109,6 +109,18 @@ async fn a_second_application_changes_nothing_in_the_environments_of_the_first()
     assert_eq!(run("down --env pr-5 -o json").await.json()["secrets"], 1);
     write_manifest(&cluster, &blog);
     run("secret import .env --env pr-5").await.success();
+
+    // The same holds without `app`, and before the first deploy.
+    let without_app = |name: &str| format!("[function.{name}]\nsource = HELLO\nsecrets = ['key']\n[env.test]");
+    write_manifest(&cluster, &without_app("one"));
+    run("secret import .env --env test").await.success();
+    write_manifest(&cluster, &without_app("two"));
+    let refused = run("secret import .env --env test").await;
+    assert!(refused.code == 1 && refused.stderr.contains("namespace = \"two-test\""), "{refused:?}");
+    write_manifest(&cluster, &without_app("one"));
+    run("up --env test").await.success();
+    let forgotten = run("app forget one-project.test").await;
+    assert!(forgotten.code == 0 && forgotten.stderr.contains("secret list -n test"), "{forgotten:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -13,6 +13,7 @@ use onrush_catalog::{App, AppName, Catalog, Command, Proposal, ReleaseContent, R
 use onrush_filters::check_route;
 use onrush_types::{Code, FunctionName, Label, RequestId, Revision, RouteName, WorkflowName};
 
+pub(super) use self::lost_guards::check_rollback;
 pub(crate) use self::{changes::ReleaseChange, databases::ReleaseMigrations};
 use self::{
     databases::migration_changes,

@@ -24,6 +24,7 @@ use onrush_types::{
 use tokio::{sync::mpsc, time::timeout};
 
 pub(super) use self::file_rules::apply_file_rules;
+use super::apps::check_rollback;
 use crate::{
     Api, ApiError, Operation,
     audit::{self, AuditedChange},
@@ -136,6 +137,10 @@ impl Api {
             // Without a quorum the commit would fail. This read fails before anything is compiled and copied.
             let catalog = self.catalog(true).await?;
             self.preview_commit(&deploy)?;
+            // A rollback sends a retained spec, with the revision at which it has read that.
+            if let Some(function) = catalog.functions.get(&deploy.name).filter(|_| deploy.expected.is_some()) {
+                check_rollback(&catalog, &deploy.name, &function.latest.spec, &deploy.spec)?;
+            }
             self.add_base_image(&mut deploy, &progress).await?;
             apply_file_rules(&catalog, &deploy.name, &mut deploy.spec);
             self.prepare(&deploy, &progress).await?;

@@ -14,7 +14,7 @@ use crate::{Api, ApiError, Operation};
 #[serde(default, deny_unknown_fields)]
 #[schema(as = ClaimNamespace)]
 pub(crate) struct NamespaceClaim {
-    /// The application. Without one, nothing is recorded.
+    /// The application. Without one, the owner is recorded as `FUNCTION-project`, after the first function.
     #[schema(value_type = Option<String>)]
     app: Option<Label>,
     /// The names of its functions. With `hosts`, they identify a project that was deployed without `app`.
@@ -42,26 +42,50 @@ impl Api {
             return Ok(());
         }
 
-        let is_shared = claim.shared || catalog.functions_in(&namespace).any(|it| claim.recognizes(&catalog, it));
+        let is_deployed = catalog.functions_in(&namespace).any(|it| claim.recognizes(&catalog, it));
+        let stand_ins = claim.list_stand_ins(&namespace);
+        // A function of the same name that is not recognized shows that the stand-in is another project's.
+        let has_namesake = !is_deployed && catalog.functions_in(&namespace).any(|it| claim.lists(it));
+        let is_recorded = |name: &&AppName| catalog.apps.get(*name).is_some_and(|app| app.releases.is_empty());
+        let stand_in = stand_ins.iter().find(is_recorded).filter(|_| !has_namesake);
+        let is_shared = claim.shared || is_deployed || stand_in.is_some();
         if !is_shared {
             check_unused(&catalog, &namespace)?;
         }
-        let command = name.filter(|_| !claim.dry_run).map(|name| Command::ClaimNamespace { name, is_shared });
+        if claim.dry_run || (name.is_none() && stand_in.is_some()) {
+            return Ok(());
+        }
+
+        let command =
+            name.or_else(|| stand_ins.first().cloned()).map(|name| Command::ClaimNamespace { name, is_shared });
         // During an upgrade, the first release makes the owner.
         if let Some(command) = command.filter(|command| catalog.allows(command).is_ok()) {
             self.change(RequestId::new(), command).await?;
+        }
+        if let Some(name) = stand_in {
+            self.change(RequestId::new(), Command::ForgetApp { name: name.clone() }).await?;
         }
         Ok(())
     }
 }
 
 impl NamespaceClaim {
+    /// The names of applications that stand for this project while it has no `app`: one for each function.
+    fn list_stand_ins(&self, namespace: &Label) -> Vec<AppName> {
+        let names = self.functions.iter().filter_map(|name| format!("{:.55}-project", name.as_str()).parse().ok());
+        names.map(|name| AppName { namespace: namespace.clone(), name }).collect()
+    }
+
+    fn lists(&self, function: &Function) -> bool {
+        self.functions.contains(&function.name.name)
+    }
+
     /// Whether this project has deployed the function without an application. Many projects have a function `web`, so
     /// it must not serve only other hosts.
     fn recognizes(&self, catalog: &Catalog, function: &Function) -> bool {
         let name = &function.name;
         let resource = Resource { kind: ResourceKind::Function, name: name.name.clone() };
-        if !self.functions.contains(&name.name) || catalog.owner_of_resource(&name.namespace, &resource).is_some() {
+        if !self.lists(function) || catalog.owner_of_resource(&name.namespace, &resource).is_some() {
             return false;
         }
         let served: Vec<_> = catalog.routes_to(name).filter_map(|route| route.spec.host.as_ref()).collect();

@@ -7,6 +7,7 @@ use onrush_types::{
     AliasTarget, Annotations, Code, FunctionName, Label, ReleaseNumber, RequestId, Revision, VersionNumber,
 };
 
+use super::apps::check_rollback;
 use super::is_expected;
 use crate::{Api, ApiError, Operation};
 
@@ -128,8 +129,14 @@ impl Api {
         self.allow(Some(&name.function.namespace), Operation::ChangeFunction)?;
         // Read fresh, because another node may have just set the alias, and the result depends on it.
         let alias = self.alias(&name, true).await?;
-        let is_repeated = self.catalog(false).await?.requests.contains_key(&request);
+        let catalog = self.catalog(false).await?;
+        let is_repeated = catalog.requests.contains_key(&request);
         let previous = alias.previous.filter(|previous| alias.target.only() != Some(*previous));
+        let spec_of = |number| Some(&catalog.functions.get(&name.function)?.versions.get(&number)?.spec);
+        if let Some(wanted) = previous.filter(|_| !is_repeated).and_then(spec_of) {
+            let mut live = alias.target.versions().filter_map(spec_of);
+            live.try_for_each(|live| check_rollback(&catalog, &name.function, live, wanted))?;
+        }
         let target = match previous {
             Some(previous) => AliasTarget::at(previous),
             // A repeated request returns its first outcome, whatever the target is.

@@ -14,11 +14,15 @@ use crate::{
 
 /// Without a caller, the rows are those that a build before cluster version 10 writes.
 async fn send(queue: &CallQueue, key: &str, caller: Option<&str>) -> (InvocationId, bool) {
+    try_send(queue, key, caller).await.unwrap()
+}
+
+async fn try_send(queue: &CallQueue, key: &str, caller: Option<&str>) -> Result<(InvocationId, bool), CodedError> {
     let caller = caller.map(str::to_owned);
     let options = CallOptions { idempotency_key: Some(key.to_owned()), caller, ..CallOptions::default() };
     let request = Request::post("http://mail/").body(Body::empty()).unwrap();
     let new = NewCall { id: InvocationId::new(), function: "mail".parse().unwrap(), request, event: None, options };
-    queue.accept_with_ownership(new).await.unwrap()
+    queue.accept_with_ownership(new).await
 }
 
 #[tokio::test]
@@ -37,7 +41,9 @@ async fn a_retry_across_the_upgrade_does_not_run_twice_and_shows_no_reply_of_unk
     let (of_ann, _) = send(&before, "b", Some("ann")).await;
     assert_eq!(send(&before, "b", None).await.0, of_ann, "the retry reaches an old build");
     assert_eq!(send(&after, "b", Some("ann")).await, (of_ann, true));
-    assert!(!send(&after, "b", Some("bob")).await.1);
+    for queue in [&before, &after] {
+        assert_eq!(try_send(queue, "b", Some("bob")).await.unwrap_err().code, Code::Conflict);
+    }
 
     let (of_ann, _) = send(&after, "c", Some("ann")).await;
     assert_eq!(send(&before, "c", Some("ann")).await, (of_ann, true), "a node that lags");

@@ -82,6 +82,11 @@ async fn forget(context: &CommandContext, name: &FunctionName) -> Result<(), Cli
         request_id: RequestId::new().to_string(),
     };
     let revision = context.connect().await?.apps().forget(request).await?.into_inner().revision;
+    output::print_note(format_args!(
+        "warning: the next application in namespace {namespace} gets its secrets and data. Remove what it must not \
+         have; see `onrush secret list -n {namespace}`",
+        namespace = name.namespace
+    ));
     match context.format {
         OutputFormat::Json => {
             output::print_json(&json!({ "name": name.name, "namespace": name.namespace, "revision": revision }))

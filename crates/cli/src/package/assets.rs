@@ -327,7 +327,23 @@ mod tests {
             zip.start_file(name, zip::write::SimpleFileOptions::default()).unwrap();
             zip.finish().unwrap().into_inner()
         };
+        let tar = |name: &str| {
+            let mut header = tar::Header::new_gnu();
+            header.set_size(0);
+            let mut tar = tar::Builder::new(Vec::new());
+            tar.append_data(&mut header, name, io::empty()).unwrap();
+            tar.into_inner().unwrap()
+        };
+        let gzip = |bytes: &[u8]| {
+            let mut packed = Vec::new();
+            io::copy(&mut flate2::read::GzEncoder::new(bytes, flate2::Compression::fast()), &mut packed).unwrap();
+            packed
+        };
         for (name, content) in [
+            ("site.tar", tar("site/.env")),
+            ("site.tgz", gzip(&tar(".env"))),
+            ("app.js.gz", gzip(key.as_bytes())),
+            ("config.json", br#"{"db":"postgres://u:hunter2@db/x"}"#.to_vec()),
             ("deploy.pem", key.clone().into_bytes()),
             ("app.js", format!("{}{key}", "f();\n".repeat(20_000)).into_bytes()),
             ("Credentials.JSON", b"{}".to_vec()),
@@ -341,6 +357,7 @@ mod tests {
         ] {
             let folder = folder_with(&["index.html", "a/backup.html", "a/example.sql"]);
             fs::write(folder.path().join("a").join(name), content).unwrap();
+            fs::write(folder.path().join("index.html"), gzip(&tar("README"))).unwrap();
             let with_rule = |rule: &str| {
                 fs::write(folder.path().join(IGNORE_FILE), rule).unwrap();
                 publish(folder.path(), None).map(|paths| paths.len())

@@ -101,6 +101,14 @@ async fn an_idempotency_key_belongs_to_its_caller() {
         }
     }
     assert_eq!(gateway.function.calls.lock().unwrap().len(), 4);
+
+    // Visitors who share the key of an application.
+    for (cookies, status) in [("id=ann; _ga=1", 200), ("id=bob; _ga=1", 409), ("_ga=2; id=ann", 200)] {
+        let request = gateway.request("POST", "/open").header("x-api-key", "app").header("idempotency-key", "order");
+        let request = request.header("cookie", cookies).header("prefer", "respond-async, wait=30");
+        assert_eq!(gateway.send(request.body(Full::default()).unwrap()).await.status, status, "{cookies}");
+    }
+    assert_eq!(gateway.function.calls.lock().unwrap().len(), 5);
 }
 
 #[tokio::test]

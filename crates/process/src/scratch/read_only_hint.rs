@@ -8,8 +8,9 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 pub(crate) const READ_ONLY_HINT: &str = "the package is read-only, because written files vanish whenever a process \
-                                         ends. Keep data in a database server or a store. For files that may vanish, \
-                                         use /tmp, or list their paths in the function's settings: scratch = [\"PATH\"]";
+                                         ends. So do those in /tmp: keep a database or other data in a database server \
+                                         or a store. List caches and other files that may vanish in the function's \
+                                         settings: scratch = [\"PATH\"]";
 
 /// How programs report such a write: `EROFS`, SQLite's errors, and the error of a recursive `mkdir` in Node.js.
 const SIGNS: [&str; 5] = [

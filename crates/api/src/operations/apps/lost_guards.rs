@@ -1,8 +1,11 @@
 //! Finds the paths that a release would open by removing a route. Pure, and errs on the side of refusing.
 
-use onrush_catalog::{Catalog, ReleasePlan};
+mod rollback; // the paths that an earlier version would open
+
+use onrush_catalog::{Catalog, ReleasePlan, Route};
 use onrush_types::{Code, PathSegment, RouteFilter, RouteSpec, segments};
 
+pub(in crate::operations) use self::rollback::check_rollback;
 use crate::ApiError;
 
 const GUARDS: [&str; 3] = ["auth", "ip-allow", "waiting-room"];
@@ -15,8 +18,14 @@ pub(super) fn refuse_lost_guards(before: &Catalog, after: &Catalog, plan: &Relea
     let old: Vec<_> = before.routes_in(&plan.namespace).map(|route| &route.spec).collect();
     let new: Vec<_> = after.routes_in(&plan.namespace).map(|route| &route.spec).collect();
 
+    // A route that keeps its name and gets another address leaves the old one too.
+    let has_stayed = |route: &Route| {
+        let successor = after.routes.get(&route.name);
+        successor.is_some_and(|it| plan.app.is_none() || describe(&it.spec) == describe(&route.spec))
+    };
+
     let mut problems = Vec::new();
-    for removed in before.routes_in(&plan.namespace).filter(|route| !after.routes.contains_key(&route.name)) {
+    for removed in before.routes_in(&plan.namespace).filter(|route| !has_stayed(route)) {
         let Some(open) = find_open_route(&removed.spec, &old, &new) else { continue };
         let why = format!(
             "the route for {} has left the manifest, and the one for {} lacks its guards. Put it back, or remove it \

@@ -107,7 +107,20 @@ async fn a_namespace_is_refused_to_a_second_project_unless_it_is_shared() {
     let (status, error) = post(&bench, "/v1/namespaces/live/apps/store/rollback", &json!({})).await;
     assert!(status == 409 && error["message"].as_str().unwrap().contains("no release yet"), "{error}");
 
-    // A project without `app` is known by its functions and hosts.
+    // A project without `app` owns a namespace before its first deploy, and keeps it when it grows or gets a name.
+    for (project, status) in [
+        (json!({ "functions": ["mail"] }), 204),
+        (json!({ "functions": ["posts"] }), 409),
+        (json!({ "functions": ["posts"], "app": "mail" }), 409),
+        (json!({ "functions": ["jobs", "mail"] }), 204),
+        (json!({ "functions": ["mail"], "app": "letters" }), 204),
+        (json!({ "functions": ["mail"] }), 409),
+    ] {
+        assert_eq!(claim("test", project.clone()).await, status, "{project}");
+    }
+
+    // It is known by its functions and hosts.
+    assert_eq!(claim("shop", json!({ "functions": ["web"], "hosts": ["store.test"] })).await, 204);
     document["app"] = Value::Null;
     document["routes"]["home"]["host"] = json!("store.test");
     assert_eq!(post(&bench, RELEASES, &document).await.0, 200);
