@@ -207,22 +207,28 @@ async fn a_call_that_the_stop_of_its_node_cuts_off_uses_up_no_retry() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_namespace_that_floods_loses_only_its_own_dead_letters() {
-    let mut cluster =
+async fn a_namespace_that_floods_is_refused_and_no_dead_letter_is_lost() {
+    let cluster =
         Cluster::start_with(EXE, 1, "[tune.calls]\ntotal-bytes = \"16MiB\"\nnamespace-bytes = \"8MiB\"\n").await;
     for namespace in ["shop", "lab"] {
         cluster.deploy(0, "work", "work", &["-n", namespace]).await;
     }
-    let mut letters = Vec::new();
-    for namespace in std::iter::once("shop").chain(["lab"; 130]) {
-        let target = format!("work.{namespace}?status=400&bytes=60000");
-        letters.push(id_of(&send_work(&cluster, 0, &target, vec![b'x'; 60_000]).await));
+    let send = async |namespace: &str| {
+        send_work(&cluster, 0, &format!("work.{namespace}?status=400&bytes=60000"), vec![b'x'; 60_000]).await
+    };
+    let mut letters = vec![id_of(&send("shop").await)];
+    let refusal = loop {
         wait_for_state(&cluster, 0, &letters[letters.len() - 1], "dead").await;
-    }
+        assert!(letters.len() < 200, "more was accepted than the namespace may hold");
+        match send("lab").await {
+            response if response.status() == 202 => letters.push(id_of(&response)),
+            response => break response,
+        }
+    };
 
-    wait_for_state(&cluster, 0, &letters[0], "dead").await;
-    let oldest = cluster.http.get(format!("{}/v1/calls/{}", cluster.members[0].api(), letters[1])).send().await;
-    assert_eq!(oldest.unwrap().status(), 404);
-    let log = cluster.members[0].running().log();
-    assert!(log.lines().any(|line| line.contains("out of space") && line.contains("lab")), "{log}");
+    assert_eq!(refusal.status(), 429);
+    letters.push(id_of(&send("shop").await));
+    for letter in &letters {
+        wait_for_state(&cluster, 0, letter, "dead").await;
+    }
 }

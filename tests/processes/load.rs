@@ -38,7 +38,7 @@ async fn the_first_call_of_a_function_shows_with_its_age_while_it_runs() {
     let cluster = Cluster::start(EXE, 1).await;
     cluster.deploy(0, "stuck", "hostile", &["--timeout", "10m"]).await;
     let is_listed = wait::until("a running call", TIMEOUT, async || {
-        let function = stats(&cluster).await["functions"][0].take();
+        let function = stats(&cluster).await["functions"][0].clone();
         (function["usage"]["oldest_call_ms"].as_u64() > Some(1_000))
             .then(|| function.clone())
             .ok_or_else(|| function.to_string())
