@@ -12,10 +12,12 @@ from bystanders import HELLO, beside_flood, deploy_bystander, seconds_until_want
 from cluster import ALL_CORES, LOAD_CORE, Node, cluster
 from components import WORK
 from load import Figures, wrk
+from node_process import wait_until
 
 HERE = Path(__file__).parent
 MILLIS = [0.1, 0.3, 1, 10, 200]
-TENFOLD_CLIENTS = 4000
+# Enough that a client mostly pauses, although the gateway delays refusals.
+MAX_TENFOLD_CLIENTS = 24_000
 TENFOLD_SECONDS = 8
 
 NODE_SERVER = """require("node:http").createServer((request, response) => {
@@ -64,34 +66,42 @@ def steps_per_milli(node: Node) -> float:
     return steps / (millis(steps) - millis(0))
 
 
-def tenfold(url: str, capacity: float) -> Figures:
-    pause = TENFOLD_CLIENTS / (10 * capacity) * 1000
-    command = ["wrk", "-t1", f"-c{TENFOLD_CLIENTS}", f"-d{TENFOLD_SECONDS}s", "--timeout", "60s"]
+def tenfold(url: str, capacity: float) -> tuple[int, int, int]:
+    """The calls that are served, refused, and neither."""
+    clients = min(MAX_TENFOLD_CLIENTS, round(capacity * 400))
+    pause = clients / (10 * capacity) * 1000
+    command = ["wrk", "-t1", f"-c{clients}", f"-d{TENFOLD_SECONDS}s", "--timeout", "60s"]
     command += ["-s", str(HERE / "tenfold.lua"), url, "--", str(pause)]
     output = subprocess.run(command, capture_output=True, text=True, check=True).stdout
     served, refused, failed = map(int, re.findall(r"counts\s+(\d+)\s+(\d+)\s+(\d+)", output)[0])
-    return {
-        "tenfold: answered, times the capacity": (served + refused + failed) / TENFOLD_SECONDS / capacity,
-        "tenfold: goodput, %": served / TENFOLD_SECONDS / capacity * 100,
-        "tenfold: neither served nor refused": failed,
-    }
+    return served, refused, failed
 
 
 def measure_cell(single: Node, pair: Node, path: str, millis: float) -> Figures:
-    clients, seconds = (8, 6) if millis > 10 else (64, 3)
+    """Ratios are relative to the higher of one node's rates before and after the floods."""
+    url = single.url(path)
+    clients, seconds = (8, 5) if millis > 10 else (64, 2)
     full_since = time.monotonic()
-    wrk(single.url(path), clients, 1)
-    capacity = wrk(single.url(path), clients, seconds)
-    figures = {"calls/s": capacity} | beside_flood(single, wrk_flood(single.url(path)), full_since)
+    wrk(url, clients, 1)
+    capacity = wrk(url, clients, seconds)
+    figures = beside_flood(single, wrk_flood(url), full_since)
+    counts = None
     if millis >= 1:
         # Until the calls of the flood have ended.
-        wrk(single.url(path), 1, 2)
-        figures |= tenfold(single.url(path), capacity)
+        wrk(url, 1, 1)
+        counts = tenfold(url, capacity)
+    wrk(url, 1, 1 if millis < 10 else 3)
+    capacity = max(capacity, wrk(url, clients, seconds))
+    if counts:
+        figures["tenfold: answered, times the capacity"] = sum(counts) / TENFOLD_SECONDS / capacity
+        figures["tenfold: goodput, %"] = counts[0] / TENFOLD_SECONDS / capacity * 100
+        figures["tenfold: neither served nor refused"] = counts[2]
 
     idle_since = time.monotonic()
     with on_all_cores():
-        wrk(pair.url(path), clients, 3)
-        figures["second node, times the rate"] = wrk(pair.url(path), clients, seconds) / capacity
+        wrk(pair.url(path), clients, 2)
+        rate = max(wrk(pair.url(path), clients, seconds) for _ in range(1 if millis > 10 else 2))
+    figures |= {"calls/s": capacity, "second node, times the rate": rate / capacity}
     return figures | {"none wanted after, s": seconds_until_wanted(single, False, idle_since)}
 
 
@@ -149,12 +159,13 @@ def floods(binary: Path) -> Figures:
         (site / "public/photo.jpg").write_bytes(os.urandom(16 << 10))
         (site / "onrush.toml").write_text('[function.site]\nassets = "public"\n')
         node.run("up", "-f", str(site / "onrush.toml"))
-        secure_url = node.url("/healthz").replace("http://", "https://")
+        url = node.url("/healthz").replace("http://", "https://")
         commands = {
             "hellos": wrk_flood(node.url("/function/hello")),
             "files": wrk_flood(node.url("/function/site/photo.jpg")),
-            "handshakes": ["hey", "-z", "60s", "-c", "2000", "-disable-keepalive", secure_url],
+            "handshakes": ["hey", "-z", "60s", "-c", "2000", "-disable-keepalive", "-host", "localhost", url],
         }
+        wait_until(lambda: node.metric("onrush_node_raft_term"), "the first election")
         figures: Figures = {}
         for flood, command in commands.items():
             results = beside_flood(node, command, time.monotonic())
