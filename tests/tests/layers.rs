@@ -25,6 +25,7 @@ const LAYERS: &[(&str, u8)] = &[
     ("onrush-lambda", 1),
     ("onrush-server", 1),
     ("onrush-stats", 1),
+    ("onrush-wire-error", 1),
     ("onrush-async-calls", 2),
     ("onrush-cache", 2),
     ("onrush-filters", 2),

@@ -21,7 +21,7 @@ impl BlockChecksums {
     pub(crate) fn matches(&self, offset: u64, bytes: &[u8]) -> bool {
         let first = usize::try_from(offset / BLOCK_BYTES as u64).unwrap_or(usize::MAX);
         let mut expected = self.0.get(first..).unwrap_or_default().iter();
-        bytes.chunks(BLOCK_BYTES).all(|block| expected.next() == Some(&crc32fast::hash(block)))
+        bytes.chunks(BLOCK_BYTES).all(|block| expected.next() == Some(&crc_fast::crc32_iso_hdlc(block)))
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
@@ -59,13 +59,19 @@ impl Sha256 {
 }
 
 /// Computes the digest and the checksums of a blob.
-#[derive(Default)]
 pub(crate) struct BlobHasher {
     sha256: Sha256,
     size: u64,
     complete_blocks: Vec<u32>,
-    block: crc32fast::Hasher,
+    block: crc_fast::Digest,
     block_bytes: usize,
+}
+
+impl Default for BlobHasher {
+    fn default() -> Self {
+        let block = crc_fast::Digest::new(crc_fast::CrcAlgorithm::Crc32IsoHdlc);
+        Self { sha256: Sha256::default(), size: 0, complete_blocks: Vec::new(), block, block_bytes: 0 }
+    }
 }
 
 impl BlobHasher {
@@ -77,7 +83,7 @@ impl BlobHasher {
             self.block.update(part);
             self.block_bytes += part.len();
             if self.block_bytes == BLOCK_BYTES {
-                self.complete_blocks.push(std::mem::take(&mut self.block).finalize());
+                self.complete_blocks.push(self.block.finalize_reset() as u32);
                 self.block_bytes = 0;
             }
             bytes = rest;
@@ -90,7 +96,7 @@ impl BlobHasher {
     }
 
     pub(crate) fn checksums(&self) -> BlockChecksums {
-        let last = (self.block_bytes > 0).then(|| self.block.clone().finalize());
+        let last = (self.block_bytes > 0).then(|| self.block.finalize() as u32);
         BlockChecksums(self.complete_blocks.iter().copied().chain(last).collect())
     }
 }

@@ -107,8 +107,8 @@ impl CatalogState {
             }
             Ok(())
         })?;
-        let mut catalog: Catalog = take_head(&mut snapshot).try_into().map_err(to_raft_error)?;
-        fill_catalog(&mut catalog, snapshot).map_err(to_raft_error)?;
+        let mut catalog: Catalog = take_head(&mut snapshot).try_into()?;
+        fill_catalog(&mut catalog, snapshot)?;
         Ok(Self { catalog: Arc::new(catalog), requests: requests.unwrap_or_default() })
     }
 
@@ -193,7 +193,7 @@ impl StateMachine for CatalogState {
     }
 
     fn decode_snapshot(bytes: &[u8]) -> Result<Self, FormatError> {
-        decode_catalog(bytes).map(Self::new).map_err(to_raft_error)
+        decode_catalog(bytes).map(Self::new)
     }
 
     fn required_version(proposal: &Proposal) -> ClusterVersion {
@@ -205,7 +205,7 @@ impl StateMachine for CatalogState {
     }
 
     fn decode_command(bytes: Bytes) -> Result<Proposal, FormatError> {
-        decode::<internal::Proposal>("Proposal", bytes)?.try_into().map_err(to_raft_error)
+        decode::<internal::Proposal>("Proposal", bytes)?.try_into()
     }
 
     fn encoded_len(proposal: &Proposal) -> usize {
@@ -217,7 +217,7 @@ impl StateMachine for CatalogState {
     }
 
     fn decode_outcome(bytes: Bytes) -> Result<Committed, FormatError> {
-        decode::<internal::Committed>("Committed", bytes)?.try_into().map_err(to_raft_error)
+        decode::<internal::Committed>("Committed", bytes)?.try_into()
     }
 }
 
@@ -259,15 +259,7 @@ fn decode<M: Message + Default>(what: &'static str, bytes: Bytes) -> Result<M, F
 }
 
 fn decode_row<M: Message + Default>(what: &'static str, row: &[u8]) -> Result<M, StorageFault> {
-    Ok(decode_stored(what, row).map_err(to_raft_error)?)
-}
-
-fn to_raft_error(error: onrush_proto::FormatError) -> FormatError {
-    match error {
-        onrush_proto::FormatError::Malformed { what, why } => FormatError::Malformed { what, why },
-        onrush_proto::FormatError::Field { what, field } => FormatError::Field { what, field },
-        onrush_proto::FormatError::Newer { what, found, known } => FormatError::Newer { what, found, known },
-    }
+    Ok(decode_stored(what, row)?)
 }
 
 fn unknown_key(key: &[u8]) -> StorageFault {

@@ -6,7 +6,10 @@ use http::{
     header::{AUTHORIZATION, COOKIE},
 };
 use onrush_async_calls::CallOptions;
-use onrush_invoke::{InvokeError, headers::is_credential_header};
+use onrush_invoke::{
+    InvokeError,
+    headers::{is_credential_header, split_cookies},
+};
 use onrush_types::Code;
 
 use crate::{async_function::to_refusal, authorization::CheckedToken, call::RouteContext, gateway::ClusterContext};
@@ -47,10 +50,8 @@ pub(crate) fn read_call_options(
 
 /// The cookies that may name a session, sorted. Over HTTP/2, each may have a field of its own.
 fn list_cookies(headers: &HeaderMap) -> Vec<String> {
-    let items = headers.get_all(COOKIE).iter().flat_map(|value| value.as_bytes().split(|byte| *byte == b';'));
-    let is_unrelated =
-        |item: &[u8]| UNRELATED_COOKIES.iter().any(|start| item.trim_ascii().starts_with(start.as_bytes()));
-    let mut cookies: Vec<_> = items.filter(|item| !is_unrelated(item)).map(|item| describe(&COOKIE, item)).collect();
+    let is_related = |item: &&[u8]| !UNRELATED_COOKIES.iter().any(|start| item.starts_with(start.as_bytes()));
+    let mut cookies: Vec<_> = split_cookies(headers).filter(is_related).map(|item| describe(&COOKIE, item)).collect();
     cookies.sort_unstable();
     cookies
 }

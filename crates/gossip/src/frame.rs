@@ -62,7 +62,7 @@ pub(crate) fn decode_frame(cluster: ClusterId, frame: &[u8]) -> Result<&[u8], Fr
 }
 
 fn checksum(cluster: ClusterId, payload: &[u8]) -> u32 {
-    crc32c::crc32c_append(crc32c::crc32c(cluster.0.as_bytes()), payload)
+    crc_fast::crc32_iscsi(&[cluster.0.as_bytes(), payload].concat())
 }
 
 #[cfg(test)]

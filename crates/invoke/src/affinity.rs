@@ -12,6 +12,8 @@ use http::{
 };
 use onrush_types::{Affinity, FunctionName, NodeId, stable_hash};
 
+use crate::headers::split_cookies;
+
 /// Begins a tag, which ends with [`TAG_END`].
 const TAG_START: &str = "onrush.";
 const TAG_END: char = '~';
@@ -67,12 +69,6 @@ fn split_tag(value: &str) -> Option<(ProcessRoute, &str)> {
     Some((ProcessRoute { node, process: u32::from_str_radix(process, 16).ok()? }, rest))
 }
 
-/// The cookies of a request. Values may have any bytes.
-fn cookies(headers: &HeaderMap) -> impl Iterator<Item = &[u8]> {
-    let lines = headers.get_all(COOKIE).iter();
-    lines.flat_map(|line| line.as_bytes().split(|byte| *byte == b';')).map(<[u8]>::trim_ascii)
-}
-
 /// The value of a cookie if it has this name, without an opening quote.
 fn value_of<'c>(cookie: &'c [u8], name: &str) -> Option<&'c str> {
     let value = str::from_utf8(cookie.strip_prefix(name.as_bytes())?.strip_prefix(b"=")?).ok()?;
@@ -91,7 +87,7 @@ impl SessionAffinity<'_> {
     }
 
     fn read(&self, headers: &HeaderMap) -> RequestSession {
-        let cookie = |name: &str| cookies(headers).find_map(|cookie| value_of(cookie, name));
+        let cookie = |name: &str| split_cookies(headers).find_map(|cookie| value_of(cookie, name));
         let id = match self.affinity {
             Affinity::Cookie(name) => cookie(name),
             Affinity::Header(name) => headers.get(name).and_then(|value| value.to_str().ok()),
@@ -121,7 +117,7 @@ impl SessionAffinity<'_> {
         }
 
         let own_name = self.cookie_name();
-        let kept = cookies(headers).filter(|cookie| value_of(cookie, &own_name).is_none()).map(|cookie| {
+        let kept = split_cookies(headers).filter(|cookie| value_of(cookie, &own_name).is_none()).map(|cookie| {
             let Affinity::Cookie(name) = self.affinity else { return cookie.to_vec() };
             let tagged = value_of(cookie, name).and_then(|value| Some((value, split_tag(value)?.1)));
             tagged.map_or_else(|| cookie.to_vec(), |(value, id)| replace_end(cookie, value, id))

@@ -35,6 +35,12 @@ pub const CALLER: HeaderName = HeaderName::from_static("x-onrush-caller");
 
 const FETCH_MODE: HeaderName = HeaderName::from_static("sec-fetch-mode");
 
+/// All cookies of a request, as `name=value`. Values may have any bytes.
+pub fn split_cookies(headers: &HeaderMap) -> impl Iterator<Item = &[u8]> {
+    let fields = headers.get_all(COOKIE).iter();
+    fields.flat_map(|field| field.as_bytes().split(|byte| *byte == b';')).map(<[u8]>::trim_ascii)
+}
+
 /// Turns the headers of a client's request into those that its function sees. Returns the scheme that the client used.
 ///
 /// Hop-by-hop headers end here, clients cannot set the platform's own headers, and only trusted proxies can set

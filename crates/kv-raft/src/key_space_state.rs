@@ -78,7 +78,7 @@ impl StateMachine for KeySpaceState {
     }
 
     fn decode_snapshot(bytes: &[u8]) -> Result<Self, FormatError> {
-        decode_key_space(bytes).map(Self::new).map_err(to_raft_error)
+        decode_key_space(bytes).map(Self::new)
     }
 
     fn required_version(proposal: &Proposal) -> ClusterVersion {
@@ -90,7 +90,7 @@ impl StateMachine for KeySpaceState {
     }
 
     fn decode_command(bytes: Bytes) -> Result<Proposal, FormatError> {
-        decode::<internal::StoreProposal>("StoreProposal", bytes)?.try_into().map_err(to_raft_error)
+        decode::<internal::StoreProposal>("StoreProposal", bytes)?.try_into()
     }
 
     /// A little more than the exact number, for which everything would have to be copied. Includes a stamp.
@@ -110,7 +110,7 @@ impl StateMachine for KeySpaceState {
     }
 
     fn decode_outcome(bytes: Bytes) -> Result<Outcome, FormatError> {
-        decode::<internal::StoreOutcome>("StoreOutcome", bytes)?.try_into().map_err(to_raft_error)
+        decode::<internal::StoreOutcome>("StoreOutcome", bytes)?.try_into()
     }
 }
 
@@ -125,14 +125,6 @@ const fn version_with(has_stamps: bool, has_table: bool) -> ClusterVersion {
 
 fn decode<M: Message + Default>(what: &'static str, bytes: Bytes) -> Result<M, FormatError> {
     M::decode(bytes).map_err(|error| FormatError::Malformed { what, why: error.to_string() })
-}
-
-fn to_raft_error(error: onrush_proto::FormatError) -> FormatError {
-    match error {
-        onrush_proto::FormatError::Malformed { what, why } => FormatError::Malformed { what, why },
-        onrush_proto::FormatError::Field { what, field } => FormatError::Field { what, field },
-        onrush_proto::FormatError::Newer { what, found, known } => FormatError::Newer { what, found, known },
-    }
 }
 
 #[cfg(test)]

@@ -185,7 +185,7 @@ pub(crate) fn read_evictable(index_key: &[u8], mut value: &[u8]) -> Option<Evict
 
 /// The contribution of an entry to its group's checksum, which is the sum of them all.
 pub(crate) fn checksum(row_key: &[u8], entry: &Entry) -> u64 {
-    let content = (u64::from(crc32c::crc32c(row_key)) << 32) | u64::from(crc32c::crc32c(&entry.value));
+    let content = (u64::from(crc_fast::crc32_iscsi(row_key)) << 32) | u64::from(crc_fast::crc32_iscsi(&entry.value));
     let expiry = entry.expires_ms.map_or(0, |expires_ms| !expires_ms);
     let mix = |sum: u64, field: u64| (sum ^ field).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(29);
     [content, entry.revision, expiry, entry.content_bytes, 0].into_iter().fold(0, mix)

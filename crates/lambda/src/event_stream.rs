@@ -41,10 +41,10 @@ fn event(event_type: &str, content_type: &str, payload: &[u8]) -> Bytes {
     let mut message = BytesMut::with_capacity(total);
     message.put_u32(total.try_into().unwrap_or(u32::MAX));
     message.put_u32(headers.len().try_into().unwrap_or(u32::MAX));
-    message.put_u32(crc32fast::hash(&message));
+    message.put_u32(crc_fast::crc32_iso_hdlc(&message));
     message.put_slice(&headers);
     message.put_slice(payload);
-    message.put_u32(crc32fast::hash(&message));
+    message.put_u32(crc_fast::crc32_iso_hdlc(&message));
     message.freeze()
 }
 
@@ -61,9 +61,9 @@ mod tests {
         let message = payload_chunk(b"hel");
         assert_eq!(word(&message, 0) as usize, message.len());
         let headers = word(&message, 4) as usize;
-        assert_eq!(word(&message, 8), crc32fast::hash(&message[..8]));
+        assert_eq!(word(&message, 8), crc_fast::crc32_iso_hdlc(&message[..8]));
         assert_eq!(&message[12 + headers..message.len() - 4], b"hel");
-        assert_eq!(word(&message, message.len() - 4), crc32fast::hash(&message[..message.len() - 4]));
+        assert_eq!(word(&message, message.len() - 4), crc_fast::crc32_iso_hdlc(&message[..message.len() - 4]));
         assert_eq!(&message[12..26], b"\x0b:event-type\x07\x00");
     }
 

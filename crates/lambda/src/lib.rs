@@ -18,6 +18,6 @@ pub use self::{
     name::{ACCOUNT, ClientRegion, QualifiedName, alias_label, function_label},
     operation::{LambdaOperation, ResourcePath, is_for_lambda},
     signature::{SignedRequest, is_signed, presign, verify, verify_head},
-    timestamp::format_timestamp,
+    timestamp::{format_request_time, format_timestamp},
     unsupported::UnsupportedOperation,
 };

@@ -40,7 +40,7 @@ pub(crate) fn from_request(
             "requestId": id.to_string(),
             "routeKey": "$default",
             "stage": "$default",
-            "time": format_time(now_ms),
+            "time": onrush_lambda::format_request_time(now_ms),
             "timeEpoch": now_ms,
         },
         "isBase64Encoded": false,
@@ -108,15 +108,6 @@ fn is_text(content_type: &str) -> bool {
         || ["application/json", "application/javascript", "application/xml"].contains(&kind.as_str())
         || kind.ends_with("+json")
         || kind.ends_with("+xml")
-}
-
-/// Formats a time as `17/Dec/2026:05:53:36 +0000`.
-fn format_time(now_ms: u64) -> String {
-    // The parts of `Thu, 17 Dec 2026 05:53:36 GMT` are always in this order.
-    let date = httpdate::fmt_http_date(std::time::UNIX_EPOCH + std::time::Duration::from_millis(now_ms));
-    let mut parts = date.split(' ').skip(1);
-    let mut next = || parts.next().unwrap_or_default();
-    format!("{}/{}/{}:{} +0000", next(), next(), next(), next())
 }
 
 /// Maximum number of headers in a reply. [`HeaderMap`] panics at its capacity, and gateways add headers of their own.

@@ -28,7 +28,6 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::{
     FormatError, code_status,
-    error::CODE_KEY,
     internal::{
         ArtifactChunk, ArtifactDigest, ArtifactInventory, ArtifactInventoryRequest, ArtifactRange, ArtifactSize,
         Nothing, artifact_chunk::Part, artifacts_client::ArtifactsClient, artifacts_server,
@@ -251,7 +250,7 @@ impl ArtifactClient {
             self.peers.forget(node);
         }
         // A status without an Onrush code comes from the connection, not from the other store.
-        if status.metadata().get(CODE_KEY).is_none() {
+        if !onrush_wire_error::has_code(status) {
             return ArtifactError::Unavailable(why);
         }
         match status_code(status) {

@@ -14,7 +14,6 @@ use tonic::{Request, Response, Status};
 
 use crate::{
     FormatError, code_status,
-    error::CODE_KEY,
     internal::{self as wire, channel_event::Kind, channel_owner_client::ChannelOwnerClient, channel_owner_server},
     peers::{PeerChannels, check_identity, never_connected},
     status_code,
@@ -141,7 +140,7 @@ fn unsent(owner: NodeId, status: &Status) -> CodedError {
 }
 
 fn append_error(owner: NodeId, status: &Status) -> CodedError {
-    if status.metadata().contains_key(CODE_KEY) {
+    if onrush_wire_error::has_code(status) {
         return CodedError { code: status_code(status), why: status.message().to_owned() };
     }
     // A node that is starting has no such service yet, and another node at the owner's address refuses the request.

@@ -11,7 +11,6 @@ pub mod catalog; // commands, outcomes and snapshots, in messages and on disk
 pub mod channels; // events between the owner of a channel and other nodes
 pub mod compiled_code; // compiled functions between nodes
 pub mod control; // drain, logs, audit log, keys and certificates of another node
-mod error; // error codes as gRPC statuses
 pub mod group_snapshots; // the state of a group of stores, for backups
 mod node_report; // recent calls of another node
 pub mod peers; // connections to other nodes
@@ -21,7 +20,7 @@ pub mod stores; // key-value stores, between nodes and on disk
 pub mod waiting_rooms; // their counts, between gateways
 pub mod worker; // calls between nodes
 
-pub use self::error::{FormatError, call_status, code_status, status_code};
+pub use onrush_wire_error::{FormatError, code_status, status_code};
 
 /// Generated from `proto/onrush/internal/v1`: messages between nodes, and records on their disks.
 #[allow(

@@ -1,46 +1,6 @@
-//! Why bytes cannot be decoded, why a command has no outcome, and why a group stops.
+//! Why a command has no outcome, and why a group stops.
 
 use onrush_types::Code;
-use tonic::Status;
-
-use crate::status::coded_status;
-
-/// Invalid bytes from the network or the disk.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum FormatError {
-    /// Not protobuf, or truncated.
-    #[error("{what} cannot be decoded: {why}")]
-    Malformed {
-        /// The message type.
-        what: &'static str,
-        /// The decoder's error.
-        why: String,
-    },
-    /// A required field is missing or has a value that no build writes.
-    #[error("{what}.{field} is missing or invalid")]
-    Field {
-        /// The message type.
-        what: &'static str,
-        /// The field.
-        field: &'static str,
-    },
-    /// Written by a newer build.
-    #[error("{what} has format {found}; this onrush reads formats up to {known}: start a newer onrush")]
-    Newer {
-        /// The message type.
-        what: &'static str,
-        /// Its version.
-        found: u32,
-        /// The newest version that this build reads.
-        known: u32,
-    },
-}
-
-impl From<FormatError> for Status {
-    fn from(error: FormatError) -> Self {
-        coded_status(Code::BadRequest, error.to_string())
-    }
-}
 
 /// Why a command has no outcome, or why a linearizable read failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

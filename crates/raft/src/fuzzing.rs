@@ -48,7 +48,7 @@ where
 
 /// Checks a log row. `input` is the row without its checksum, which is added.
 pub fn check_log_row<S: StateMachine>(input: &[u8]) {
-    let row = [&crc32c::crc32c(input).to_le_bytes(), input].concat();
+    let row = [&crc_fast::crc32_iscsi(input).to_le_bytes(), input].concat();
     let Ok(decoded) = decode_row::<S>(&row_key(3), &row) else { return };
     assert_eq!(decoded.entry.log_id.index, 3);
     let (encoded, _) = encode_row::<S>(&decoded.entry, decoded.link);
@@ -58,7 +58,7 @@ pub fn check_log_row<S: StateMachine>(input: &[u8]) {
 
 /// Checks a snapshot file. `input` is what follows its magic and its checksum, which are added.
 pub fn check_snapshot<S: StateMachine + PartialEq>(input: &[u8]) {
-    let file = [&b"onrsnap\n"[..], &crc32c::crc32c(input).to_le_bytes(), input].concat();
+    let file = [&b"onrsnap\n"[..], &crc_fast::crc32_iscsi(input).to_le_bytes(), input].concat();
     let Ok((_, state)) = SnapshotFile::new(file.into()).decode::<S>() else { return };
     let (_, encoded) = SnapshotFile::encode(&state);
     assert_eq!(encoded.decode::<S>().map(|(_, state)| state.machine), Ok(state.machine));
@@ -85,7 +85,7 @@ pub fn check_disk<S: StateMachine>(rows: &[StoredRow], input: &[u8]) {
         if let Some((Table::Log, _, row)) = rows.get_mut(selected)
             && let Some((crc, rest)) = row.split_first_chunk_mut::<4>()
         {
-            *crc = crc32c::crc32c(rest).to_le_bytes();
+            *crc = crc_fast::crc32_iscsi(rest).to_le_bytes();
         }
     }
     for (table, key, row) in rows {

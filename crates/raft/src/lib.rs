@@ -50,11 +50,13 @@ mod stored_format; // the version byte in front of each stored message
 
 pub use onrush_types::MembershipTarget;
 
+pub use onrush_wire_error::FormatError;
+
 pub use self::{
     catch_up::reported_caught_up,
     config::GroupConfig,
     departure::Departure,
-    error::{FormatError, GroupError, ProposeError, StartError},
+    error::{GroupError, ProposeError, StartError},
     group::{GroupId, GroupMember, RaftGroup, SnapshotSize},
     leadership::Leadership,
     membership::{Liveness, MembershipSituation, odd_voter_count},

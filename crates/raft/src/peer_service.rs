@@ -13,6 +13,7 @@ use std::{
 use async_trait::async_trait;
 use onrush_table::catch_read_error;
 use onrush_types::{ClusterVersion, Code, NodeId};
+use onrush_wire_error::code_status;
 use openraft::raft::AppendEntriesResponse;
 use parking_lot::RwLock;
 use tokio::time::{Instant, sleep};
@@ -27,7 +28,7 @@ use crate::{
     raft_types::{AppendRequest, Snapshot, SnapshotMeta, Vote, VoteRequest},
     records::{ProtobufRecord as _, read_required, read_snapshot_meta},
     snapshot_transfer::{SnapshotReceiver, invalid_chunk},
-    status::{coded_status, refusal},
+    status::refusal,
     storage::SnapshotFile,
 };
 
@@ -83,7 +84,7 @@ impl GroupRegistry {
 
     fn find(&self, group: u64) -> Result<Arc<dyn GroupEndpoint>, Status> {
         let found = self.groups.read().get(&GroupId(group)).cloned();
-        found.ok_or_else(|| coded_status(Code::Unavailable, format!("this node is not a member of Raft group {group}")))
+        found.ok_or_else(|| code_status(Code::Unavailable, format!("this node is not a member of Raft group {group}")))
     }
 }
 
@@ -176,7 +177,7 @@ impl<S: StateMachine> RaftGroup<S> {
 
     fn refuse_read(&self, failure: ReadIndexFailure) -> Status {
         match failure {
-            ReadIndexFailure::Overloaded(why) => coded_status(Code::Overloaded, why),
+            ReadIndexFailure::Overloaded(why) => code_status(Code::Overloaded, why),
             ReadIndexFailure::NotLeader => refusal(Code::Unavailable, "this node does not lead", self.leader()),
             ReadIndexFailure::Unconfirmed(why) => refusal(Code::Unavailable, &why, None),
         }
@@ -226,7 +227,7 @@ impl<S: StateMachine> GroupEndpoint for RaftGroup<S> {
         // openraft's inbox is unbounded. A leader that stops waiting sends again, while its first request is still in
         // the inbox of a follower whose disk hangs. So the permit belongs to the request, not to the caller.
         let permit = Arc::clone(&self.pending_appends).try_acquire_owned();
-        let permit = permit.map_err(|_| coded_status(Code::Unavailable, "this node's disk is behind"))?;
+        let permit = permit.map_err(|_| code_status(Code::Unavailable, "this node's disk is behind"))?;
         let raft = self.raft.clone();
         let appended = self.tasks.spawn(async move {
             let reply = raft.append_entries(request).await;
@@ -256,7 +257,7 @@ impl<S: StateMachine> GroupEndpoint for RaftGroup<S> {
         }
         // A node becomes a voter only after it has caught up. If it is asked with an empty log, it has lost one.
         if self.last_log().is_none() {
-            return Err(coded_status(Code::Unavailable, "this node has no log of the group, and so does not vote"));
+            return Err(code_status(Code::Unavailable, "this node has no log of the group, and so does not vote"));
         }
         let reply = self.answer_candidate(request).await.map_err(|error| raft_stopped(&error))?;
         Ok(reply.to_message())
@@ -324,14 +325,14 @@ impl<S: StateMachine> GroupEndpoint for RaftGroup<S> {
     async fn campaign(&self, term: u64) -> Result<(), Status> {
         // A late or repeated request must not end the term of the next leader.
         if term != self.term() || self.departure.is_some_and(|departure| departure.is_after_log(self.last_log())) {
-            return Err(coded_status(Code::Unavailable, "this node is not up to date with the sender"));
+            return Err(code_status(Code::Unavailable, "this node is not up to date with the sender"));
         }
         self.raft.trigger().elect().await.map_err(|fatal| raft_stopped(&fatal))
     }
 }
 
 fn outdated_member() -> Status {
-    coded_status(Code::Unavailable, "the sender has missed that this node left the group")
+    code_status(Code::Unavailable, "the sender has missed that this node left the group")
 }
 
 fn raft_stopped(error: &impl Display) -> Status {

@@ -9,6 +9,7 @@ use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use futures::{Stream, StreamExt as _, stream};
 use onrush_table::{BaseRows, Row, RowBytes, Table, all_keys, catch_read_error, successor};
 use onrush_types::Code;
+use onrush_wire_error::code_status;
 use tokio::time::{Instant, sleep_until, timeout};
 use tonic::{Status, Streaming};
 
@@ -18,12 +19,16 @@ use crate::{
     peer_messages::describe_snapshot,
     raft_types::{Snapshot, Vote},
     records::{ProtobufRecord as _, to_u64},
-    status::coded_status,
     storage::{IoWorker, SnapshotFile, StorageFault, TableStore, TableVersion, append_rows},
 };
 
 /// Size of the chunks of a file.
 const CHUNK_BYTES: usize = 256 << 10;
+
+/// CRC-32C.
+fn new_checksum() -> crc_fast::Digest {
+    crc_fast::Digest::new(crc_fast::CrcAlgorithm::Crc32Iscsi)
+}
 
 /// The rows of a table are sent at most at this rate, in bytes per second, which leaves disk and network to the log.
 const MAX_TRANSFER_RATE: u64 = 64 << 20;
@@ -66,7 +71,7 @@ pub(crate) fn send_snapshot<S: StateMachine>(
         rows: Arc::clone(&table.rows),
         worker,
         position: all_keys().start,
-        crc32c: 0,
+        checksum: new_checksum(),
         pacer: TransferPacer::default(),
     });
     let rows = stream::unfold(sender, |sender| async { sender?.next_part().await });
@@ -79,7 +84,7 @@ struct RowSender {
     /// The first key that is not sent yet.
     position: RowBytes,
     /// Of all chunks so far.
-    crc32c: u32,
+    checksum: crc_fast::Digest,
     pacer: TransferPacer,
 }
 
@@ -95,11 +100,11 @@ impl RowSender {
             Ok(page.rows.last().map(|(key, _)| (encode_rows(&page.rows), successor(key))))
         };
         let Some((chunk, position)) = self.worker.run(read).await.ok()? else {
-            return Some((Part::End(TableEnd { crc32c: self.crc32c }), None));
+            return Some((Part::End(TableEnd { crc32c: self.checksum.finalize() as u32 }), None));
         };
 
         self.position = position;
-        self.crc32c = crc32c::crc32c_append(self.crc32c, &chunk);
+        self.checksum.update(&chunk);
         self.pacer.pace(chunk.len()).await;
         Some((Part::Rows(chunk), Some(self)))
     }
@@ -137,7 +142,7 @@ impl SnapshotReceiver {
         if size > max_bytes {
             let why =
                 format!("a snapshot of {size} bytes; this node accepts at most {max_bytes} (storage.max-snapshot)");
-            return Err(coded_status(Code::TooLarge, why));
+            return Err(code_status(Code::TooLarge, why));
         }
 
         let mut bytes = BytesMut::new();
@@ -159,18 +164,20 @@ impl SnapshotReceiver {
         bytes: u64,
         worker: &IoWorker,
     ) -> Result<TableVersion, Status> {
-        let failed = |fault: StorageFault| coded_status(Code::Unavailable, format!("snapshot not stored: {fault}"));
+        let failed = |fault: StorageFault| code_status(Code::Unavailable, format!("snapshot not stored: {fault}"));
         let files = worker.run(move || Ok(tables.create(bytes)?)).await.map_err(failed)?;
 
-        let mut crc32c = 0;
+        let mut checksum = new_checksum();
         loop {
             let chunk = match self.next_part().await? {
                 Some(Part::Rows(chunk)) => chunk,
-                Some(Part::End(end)) if end.crc32c == crc32c => return Ok(TableVersion::new(files)),
+                Some(Part::End(end)) if u64::from(end.crc32c) == checksum.finalize() => {
+                    return Ok(TableVersion::new(files));
+                }
                 Some(Part::End(_)) => return Err(invalid_chunk("crc32c")),
                 Some(Part::Head(_) | Part::Data(_)) | None => return Err(invalid_chunk("rows")),
             };
-            crc32c = crc32c::crc32c_append(crc32c, &chunk);
+            checksum.update(&chunk);
 
             let files = Arc::clone(&files);
             let append = move || {

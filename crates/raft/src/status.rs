@@ -4,12 +4,11 @@
 use std::error::Error as _;
 
 use onrush_types::{Code, NodeId};
+use onrush_wire_error::{code_status, exact_code};
 use tonic::Status;
 
 use crate::PeerNetwork;
 
-/// The metadata key that carries the exact name of an error code; the same as in `onrush-proto`.
-const CODE_KEY: &str = "onrush-code";
 /// The metadata key by which a node that does not lead names the leader.
 const LEADER_KEY: &str = "onrush-leader";
 
@@ -41,18 +40,9 @@ impl CallFailure {
     }
 }
 
-/// A status that carries this error code.
-pub(crate) fn coded_status(code: Code, message: impl Into<String>) -> Status {
-    let mut status = Status::new(tonic::Code::from(code.properties().grpc), message);
-    if let Ok(value) = code.name().parse() {
-        status.metadata_mut().insert(CODE_KEY, value);
-    }
-    status
-}
-
 /// A refusal that names the leader.
 pub(crate) fn refusal(code: Code, why: &str, leader: Option<NodeId>) -> Status {
-    let mut status = coded_status(code, why);
+    let mut status = code_status(code, why);
     if let Some(value) = leader.and_then(|leader| leader.to_string().parse().ok()) {
         status.metadata_mut().insert(LEADER_KEY, value);
     }
@@ -74,10 +64,6 @@ pub fn describe_status(status: &Status) -> String {
     text
 }
 
-fn exact_code(status: &Status) -> Option<Code> {
-    status.metadata().get(CODE_KEY)?.to_str().ok().and_then(Code::from_name)
-}
-
 fn named_leader(status: &Status) -> Option<NodeId> {
     status.metadata().get(LEADER_KEY)?.to_str().ok()?.parse().ok()
 }
@@ -97,8 +83,8 @@ mod tests {
         for status in [
             Status::unavailable("transport error"),
             Status::deadline_exceeded("late"),
-            coded_status(Code::OutcomeUnknown, "the leader stepped down"),
-            coded_status(Code::Internal, "?"),
+            code_status(Code::OutcomeUnknown, "the leader stepped down"),
+            code_status(Code::Internal, "?"),
         ] {
             assert!(matches!(classify(&status), CallFailure::Unknown { .. }), "{status}");
         }

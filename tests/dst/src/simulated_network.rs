@@ -71,7 +71,7 @@ impl SimulatedNetwork {
 impl NetworkState {
     fn record_sent(&self, bytes: &[u8]) {
         let checksum = self.checksum.load(Ordering::Relaxed);
-        self.checksum.store(crc32c::crc32c_append(checksum, bytes), Ordering::Relaxed);
+        self.checksum.store(crc_fast::crc32_iscsi(&[&checksum.to_le_bytes(), bytes].concat()), Ordering::Relaxed);
         self.sent_bytes.fetch_add(bytes.len() as u64, Ordering::Relaxed);
     }
 }

@@ -3,7 +3,7 @@
 use http::{HeaderMap, HeaderName, HeaderValue};
 use onrush_invoke::Body;
 use onrush_proto::{
-    call_status, code_status,
+    code_status,
     v1::{HttpHeader, InvokeReply, InvokeRequest, invocations_server::Invocations},
 };
 use onrush_types::{FunctionRef, InvocationId};
@@ -23,7 +23,11 @@ impl Invocations for GrpcService {
             }
             status
         };
-        let reply = self.0.call(id, &target, call, None).await.map_err(|error| with_id(call_status(&error)))?;
+        let reply = self
+            .0
+            .call(id, &target, call, None)
+            .await
+            .map_err(|error| with_id(code_status(error.code, error.message())))?;
         let (head, body) = reply.response.into_parts();
         let body = body.collect(self.0.config.max_call_body).await;
         let body = body.map_err(|error| with_id(code_status(error.code, error.message)))?;

@@ -10,7 +10,6 @@ use tonic::{Request, Response, Status};
 use super::{StoreReply, StoreRequest};
 use crate::{
     code_status,
-    error::CODE_KEY,
     internal::{self, stores_client::StoresClient as GrpcClient, stores_server},
     peers::{PeerChannels, check_identity, never_connected},
     status_code,
@@ -97,7 +96,7 @@ impl StoresClient {
 fn failure_code(status: &Status) -> Code {
     // The identity check refuses with this status, before anything else.
     let was_not_processed = status.code() == tonic::Code::FailedPrecondition || never_connected(status);
-    match status.metadata().contains_key(CODE_KEY) {
+    match onrush_wire_error::has_code(status) {
         true => status_code(status),
         false if was_not_processed => Code::Unavailable,
         false => Code::OutcomeUnknown,

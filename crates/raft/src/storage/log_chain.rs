@@ -35,7 +35,7 @@ pub(crate) fn encode_row<S: StateMachine>(entry: &Entry<S>, previous: ChainLink)
     let mut row = vec![0; 4];
     row.extend_from_slice(&previous.0.to_le_bytes());
     append_stored(&mut row, required_version::<S>(entry), &entry.to_message());
-    let crc = crc32c::crc32c(&row[4..]);
+    let crc = crc_fast::crc32_iscsi(&row[4..]);
     row[..4].copy_from_slice(&crc.to_le_bytes());
     (row, ChainLink(crc))
 }
@@ -54,7 +54,7 @@ pub(crate) fn decode_row<S: StateMachine>(key: &[u8], row: &[u8]) -> Result<LogR
         return Err(StorageFault::damaged(format!("log entry {index} is truncated")));
     };
     let crc = u32::from_le_bytes(*crc);
-    if crc != crc32c::crc32c(rest) {
+    if crc != crc_fast::crc32_iscsi(rest) {
         return Err(StorageFault::damaged(format!("log entry {index} has changed since it was written (checksum)")));
     }
     let previous = previous.iter().rev().fold(0, |number, byte| number << 8 | u32::from(*byte));

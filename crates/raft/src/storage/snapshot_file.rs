@@ -95,7 +95,7 @@ impl SnapshotFile {
         let meta = SnapshotMeta {
             last_log_id: state.applied,
             last_membership: state.membership.clone(),
-            snapshot_id: format!("{position}-{:08x}", crc32c::crc32c(&bytes)),
+            snapshot_id: format!("{position}-{:08x}", crc_fast::crc32_iscsi(&bytes)),
         };
         let description = encode_stored(ClusterVersion::FIRST, &write_snapshot_meta(&meta));
         let length = u32::try_from(description.len()).expect("a description contains a few ids, not 4 GiB");
@@ -107,7 +107,7 @@ impl SnapshotFile {
         // In place, so that a large state is not in memory once more.
         bytes.reserve_exact(head.len());
         drop(bytes.splice(..0, head));
-        let crc = crc32c::crc32c(&bytes[12..]);
+        let crc = crc_fast::crc32_iscsi(&bytes[12..]);
         bytes[8..12].copy_from_slice(&crc.to_le_bytes());
         (meta, Self::new(bytes.into()))
     }
@@ -152,7 +152,7 @@ impl SnapshotFile {
         let (Some(crc), Some(length), Some(body)) = (word(8), word(12), bytes.get(HEADER_BYTES..)) else {
             return Err(malformed("it is truncated"));
         };
-        if crc != crc32c::crc32c(&bytes[12..]) {
+        if crc != crc_fast::crc32_iscsi(&bytes[12..]) {
             return Err(malformed("its checksum is wrong"));
         }
         let length = usize::try_from(length).map_err(|_| malformed("its description is too long"))?;
@@ -173,6 +173,6 @@ impl SnapshotFile {
 
     /// The checksum of the whole file, which detects a damaged transfer.
     pub(crate) fn crc32c(&self) -> u32 {
-        crc32c::crc32c(&self.bytes)
+        crc_fast::crc32_iscsi(&self.bytes)
     }
 }

@@ -49,7 +49,7 @@ impl Watermark {
         for (field, number) in bytes[12..60].chunks_exact_mut(8).zip(numbers) {
             field.copy_from_slice(&number.to_le_bytes());
         }
-        let crc = crc32c::crc32c(&bytes[8..]);
+        let crc = crc_fast::crc32_iscsi(&bytes[8..]);
         bytes[4..8].copy_from_slice(&crc.to_le_bytes());
         bytes
     }
@@ -63,7 +63,7 @@ impl Watermark {
     fn decode(bytes: &[u8]) -> Option<Self> {
         let word = |at: usize| Some(u32::from_le_bytes(bytes.get(at..at + 4)?.try_into().ok()?));
         let number = |n: usize| Some(u64::from_le_bytes(bytes.get(12 + 8 * n..20 + 8 * n)?.try_into().ok()?));
-        if bytes.get(..4)? != MAGIC || word(4)? != crc32c::crc32c(bytes.get(8..)?) || word(8)? >> 8 != VERSION {
+        if bytes.get(..4)? != MAGIC || word(4)? != crc_fast::crc32_iscsi(bytes.get(8..)?) || word(8)? >> 8 != VERSION {
             return None;
         }
         let flags = word(8)?;

@@ -117,24 +117,7 @@ fn header_variable(name: &HeaderName, headers: &HeaderMap) -> (String, String) {
 
 /// Removes percent-encoding, except that of NUL, which would end the variable.
 fn percent_decode(path: &str) -> String {
-    let mut bytes = Vec::with_capacity(path.len());
-    let mut rest = path.as_bytes();
-    while let [first, following @ ..] = rest {
-        let encoded =
-            if *first == b'%' { following.get(..2).and_then(|digits| str::from_utf8(digits).ok()) } else { None };
-        let byte = encoded.filter(|digits| digits.bytes().all(|digit| digit.is_ascii_hexdigit()));
-        match byte.and_then(|digits| u8::from_str_radix(digits, 16).ok()).filter(|byte| *byte != 0) {
-            Some(byte) => {
-                bytes.push(byte);
-                rest = &following[2..];
-            }
-            None => {
-                bytes.push(*first);
-                rest = following;
-            }
-        }
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
+    percent_encoding::percent_decode_str(path).decode_utf8_lossy().replace('\0', "%00")
 }
 
 #[cfg(test)]

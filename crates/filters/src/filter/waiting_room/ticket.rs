@@ -3,6 +3,7 @@
 use std::fmt;
 
 use http::{HeaderMap, HeaderValue, header::COOKIE};
+use onrush_invoke::headers::split_cookies;
 use subtle::ConstantTimeEq as _;
 
 use super::{IDLE_S, TicketId};
@@ -83,12 +84,6 @@ impl fmt::Debug for TicketSigner {
 
 fn sign(key: &[u8; 32], payload: &str) -> String {
     blake3::keyed_hash(key, payload.as_bytes()).to_hex()[..32].to_owned()
-}
-
-/// All cookies of a request, as `name=value`.
-fn split_cookies(headers: &HeaderMap) -> impl Iterator<Item = &[u8]> {
-    let fields = headers.get_all(COOKIE).into_iter();
-    fields.flat_map(|field| field.as_bytes().split(|byte| *byte == b';')).map(<[u8]>::trim_ascii)
 }
 
 impl TicketSigner {

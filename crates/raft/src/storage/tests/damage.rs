@@ -130,7 +130,7 @@ proptest::proptest! {
     fn arbitrary_rows_cause_no_panic(row in proptest::collection::vec(proptest::num::u8::ANY, 0..200)) {
         decode_row::<Counter>(&row_key(1), &row).ok();
         // With a valid checksum in front, the decoder gets the same bytes.
-        let with_checksum = [&crc32c::crc32c(&row).to_le_bytes()[..], &row].concat();
+        let with_checksum = [&crc_fast::crc32_iscsi(&row).to_le_bytes()[..], &row].concat();
         decode_row::<Counter>(&row_key(1), &with_checksum).ok();
     }
 }

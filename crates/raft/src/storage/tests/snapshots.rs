@@ -208,7 +208,7 @@ proptest::proptest! {
     fn arbitrary_snapshots_cause_no_panic(tail in proptest::collection::vec(proptest::num::u8::ANY, 0..300)) {
         SnapshotFile::new(tail.clone().into()).decode::<Counter>().ok();
         let mut file = b"onrsnap\n".to_vec();
-        file.extend_from_slice(&crc32c::crc32c(&tail).to_le_bytes());
+        file.extend_from_slice(&crc_fast::crc32_iscsi(&tail).to_le_bytes());
         file.extend_from_slice(&tail);
         SnapshotFile::new(file.into()).decode::<Counter>().ok();
     }

@@ -1,10 +1,14 @@
-//! Onrush's error codes as gRPC statuses. Several codes share a status, so the exact code travels as metadata.
+//! Errors of messages, for `onrush-proto` and `onrush-raft`.
+//!
+//! Knows: why bytes cannot be decoded, and the gRPC status of each error code. Several codes share a status, so the
+//! exact one travels as metadata.
+//! Does not know: any message.
 
 use onrush_types::Code;
 use tonic::{Code as Grpc, Status};
 
 /// The metadata key of the exact code's name.
-pub(crate) const CODE_KEY: &str = "onrush-code";
+const CODE_KEY: &str = "onrush-code";
 
 /// A message from the network or the disk that cannot be decoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -52,10 +56,19 @@ pub fn code_status(code: Code, message: impl Into<String>) -> Status {
     status
 }
 
+/// The code that a node has given to a status; none if the status comes from the transport.
+pub fn exact_code(status: &Status) -> Option<Code> {
+    status.metadata().get(CODE_KEY)?.to_str().ok().and_then(Code::from_name)
+}
+
+/// Whether a node has sent this status, even with a code that this build does not know.
+pub fn has_code(status: &Status) -> bool {
+    status.metadata().contains_key(CODE_KEY)
+}
+
 /// The code of a status. A status that does not come from Onrush gets the nearest one.
 pub fn status_code(status: &Status) -> Code {
-    let exact = status.metadata().get(CODE_KEY).and_then(|value| value.to_str().ok()).and_then(Code::from_name);
-    exact.unwrap_or_else(|| match status.code() {
+    exact_code(status).unwrap_or_else(|| match status.code() {
         Grpc::InvalidArgument | Grpc::OutOfRange | Grpc::FailedPrecondition => Code::BadRequest,
         Grpc::Unauthenticated => Code::Unauthenticated,
         Grpc::PermissionDenied => Code::Forbidden,
@@ -66,11 +79,6 @@ pub fn status_code(status: &Status) -> Code {
         Grpc::Unavailable => Code::Unavailable,
         Grpc::Ok | Grpc::Unknown | Grpc::Internal | Grpc::DataLoss | Grpc::Unimplemented => Code::Internal,
     })
-}
-
-/// The status of a failed call, for clients of the public API.
-pub fn call_status(error: &onrush_invoke::InvokeError) -> Status {
-    code_status(error.code, error.message())
 }
 
 #[cfg(test)]
