@@ -3,33 +3,27 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{
-    HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, header::CONTENT_LENGTH, request::Parts,
-};
-use hyper::body::Body as _;
-use onrush_filters::{
-    Admitted, ConcurrencyPermit, FilterStack, ReplyContext, RetryPolicy, ShareDecision, ShareRequest,
-};
+use http::{HeaderMap, HeaderValue, Response, StatusCode, header::CONTENT_LENGTH, request::Parts};
+use onrush_filters::{Admitted, ConcurrencyPermit, FilterStack, ReplyContext, ShareRequest};
 use onrush_invoke::{
-    Body, BodyError, Deadline, DeadlineExceeded, Invocation, InvokeError, Reached, Reply, TraceContext, WorkerTiming,
+    Body, BodyError, Deadline, InvokeError, Reply, TraceContext,
     headers::depth::{DEPTH, next_depth},
 };
 use onrush_route_table::{FunctionUri, RouteEntry};
 use onrush_seams::Entropy;
 use onrush_server::IncomingBody;
 use onrush_types::{Code, InvocationId};
-use tracing::Instrument;
 
 pub(crate) use self::files::file_request;
 use self::{
-    async_request::AsyncRequest,
     call_time::CallTime,
     credentials::ConnectionCredentials,
-    early_reply::{EarlyLookup, answer_early, look_up},
-    files::{DOWNLOAD_LIMIT, find_file},
+    early_reply::answer_early,
     hold::{HeldClient, call_and_hold},
+    kind::CallKind,
+    plain::call_plainly,
     socket_origin::check_socket_origin,
-    upgrade::{UpgradeRequest, UpgradedConnection, call_with_upgrade},
+    upgrade::{UpgradedConnection, call_with_upgrade},
 };
 use crate::{
     authorization::CheckedToken,
@@ -41,7 +35,6 @@ use crate::{
     metrics::InFlightRequest,
     refusal_shaper::RefusedCall,
     reply_body::{BufferedBody, ReplyBody, StreamLimit, buffer_available, track_response},
-    request_body::RequestBody,
     target::ResolvedTarget,
 };
 
@@ -51,10 +44,10 @@ mod credentials; // ends lasting connections with their tokens
 mod early_reply; // answers with a stored or shared reply, without a call
 mod files; // answers with a static file, without a call
 pub(crate) mod hold; // clients that a function hands to the gateway
+mod kind; // chooses among these
+mod plain; // the client waits for the reply of a worker
 mod socket_origin; // keeps pages of other sites from using a client's cookies
 mod upgrade; // WebSockets and other protocols after an upgrade
-
-const CACHE_STATUS: HeaderName = HeaderName::from_static("cache-status");
 
 /// A request for a function. Passed in a box, because each asynchronous function would keep a copy.
 pub(crate) struct FunctionCall<'a> {
@@ -172,6 +165,7 @@ fn prepare_head(
     Ok(())
 }
 
+/// Answers a call of any kind.
 async fn process_call(
     gateway: &Gateway,
     client: &ClientConnection,
@@ -179,68 +173,12 @@ async fn process_call(
     time: CallTime,
     log: &mut CallLogEntry,
 ) -> Result<CallReply, InvokeError> {
-    if let Some(reply) = find_file(gateway, &mut call, time).await? {
-        return answer_early(gateway, call, reply, DOWNLOAD_LIMIT, log).await;
+    match CallKind::choose(gateway, client, &mut call, time, log).await? {
+        CallKind::Ready(reply, limit) => answer_early(gateway, call, reply, limit, log).await,
+        CallKind::Upgrade(upgrade) => Box::pin(call_with_upgrade(gateway, client, call, time, upgrade, log)).await,
+        CallKind::Async(request) => Box::pin(request.answer(gateway, client, call, time, log)).await,
+        CallKind::Plain(share) => call_plainly(gateway, client, call, time, share, log).await,
     }
-    let limit = stream_limit(gateway, call.target.streaming, time.deadline);
-    if let Some(upgrade) = UpgradeRequest::take_from(&mut call) {
-        return Box::pin(call_with_upgrade(gateway, client, call, time, upgrade, log)).await;
-    }
-    if let Some(asked) = AsyncRequest::of(gateway, &call) {
-        return Box::pin(asked.answer(gateway, client, call, time, log)).await;
-    }
-    headers::refuse_other_protocols(&call.parts)?;
-    let early_share = match look_up(gateway, client, &mut call, time, log).await? {
-        EarlyLookup::Found(reply) => return answer_early(gateway, call, reply, limit, log).await,
-        EarlyLookup::Miss(share) => share,
-    };
-    let id = log.id();
-    let FunctionCall { target, function_uri, mut parts, body, mut route, .. } = *call;
-    let CallTime { max_timeout, timeout, deadline, .. } = time;
-    let body_size = body.size_hint().exact();
-    let check_refusals = || gateway.refusal_cache.check(&target.target, timeout, body_size);
-    // A repeated refusal costs least before the body is read.
-    let mut checked_demand = if route.is_none() { check_refusals()? } else { None };
-    let body_limit = route.as_ref().and_then(|route| route.admitted.body_limit);
-    prepare_head(&mut parts, function_uri, client, route.as_ref(), log)?;
-    start_trace(gateway, &mut parts.headers, log);
-    let RequestBody { body, upload } = RequestBody::read(body, gateway, body_limit, deadline).await?;
-    let is_head = parts.method == Method::HEAD;
-    let share = early_share
-        .or_else(|| Some(route.as_ref()?.filters.share(&share_request(&parts, &body, &target, max_timeout))));
-    let (sharing, cache_bypass) = share.unwrap_or(ShareDecision::Disabled).into_options();
-    let retry = route.as_ref().and_then(|route| route.filters.retry()).filter(|_| target.idempotent);
-    // Routes that share replies or retry always ask, because that may succeed even in a flood.
-    if route.is_some() && sharing.is_none() && retry.is_none() {
-        checked_demand = check_refusals()?;
-    }
-    let request = Request::from_parts(parts, body);
-    let span = tracing::debug_span!("call", invocation = %id, function = %target.target.function);
-    let invocation = Invocation { id, target: target.target, deadline, attempt: 1, sharing, event: None, request };
-    // Other connections read their requests first, so that calls run in a row while their code is in the processor's
-    // cache. Under load this saves a tenth of a small call; a single call does not wait. Most shared calls run no code.
-    if invocation.sharing.is_none() {
-        tokio::task::yield_now().await;
-    }
-    log.set_reached(Reached::MaybeRan);
-    let sent_at = log.now_if_timed();
-    let outcome = match retry {
-        None => deadline.bound(gateway.invoke.invoke(invocation).instrument(span)).await,
-        Some(retry) => deadline.bound(Box::pin(invoke_with_retries(gateway, retry, invocation)).instrument(span)).await,
-    };
-    if let Some(sent_at) = sent_at {
-        log.set_phases(time.admitted_at(), sent_at, worker_timing(&outcome));
-    }
-    upload.check_size()?;
-    if let Ok(outcome) = &outcome {
-        gateway.refusal_cache.record_outcome(checked_demand, outcome.as_ref().err());
-    }
-    let reply = time.check_outcome(outcome).map_err(|error| upload.explain_timeout(error, timeout))?;
-    log.set_node(&reply.node);
-    let permit = take_permit(&mut route);
-    let (mut head, body) = finish_reply(gateway, id, reply, is_head, route).await?;
-    head.headers.extend(cache_bypass.map(|reason| (CACHE_STATUS, reason)));
-    Ok(CallReply { head, body: CallReplyBody::Http(body, limit), permit })
 }
 
 fn share_request<'r>(
@@ -260,15 +198,6 @@ fn start_trace(gateway: &Gateway, headers: &mut HeaderMap, log: &mut CallLogEntr
     }
 }
 
-/// How long the call took on its worker, as far as that has reported it.
-fn worker_timing(outcome: &Result<Result<Reply, InvokeError>, DeadlineExceeded>) -> WorkerTiming {
-    match outcome {
-        Ok(Ok(reply)) => reply.load.timing,
-        Ok(Err(error)) => error.load.map(|load| load.timing).unwrap_or_default(),
-        Err(DeadlineExceeded) => WorkerTiming::default(),
-    }
-}
-
 /// Moves the permit of `concurrency-limit` to the reply, where it is held until the last byte.
 fn take_permit(route: &mut Option<RouteContext<'_>>) -> Option<ConcurrencyPermit> {
     route.as_mut().and_then(|route| route.admitted.permit.take())
@@ -280,38 +209,6 @@ fn stream_limit(gateway: &Gateway, streaming: bool, deadline: Deadline) -> Strea
         StreamLimit::Idle(gateway.config.stream_idle_timeout)
     } else {
         StreamLimit::Deadline(deadline.instant())
-    }
-}
-
-/// Calls an idempotent function until it succeeds or the policy ends the retries. A streamed request cannot be
-/// repeated and is sent once.
-async fn invoke_with_retries(gateway: &Gateway, retry: &RetryPolicy, first: Invocation) -> Result<Reply, InvokeError> {
-    let Invocation { id, target, deadline, mut attempt, sharing, event, request } = first;
-    let (parts, body) = request.into_parts();
-    let Some(whole_body) = body.as_whole() else {
-        let request = Request::from_parts(parts, body);
-        return gateway.invoke.invoke(Invocation { id, target, deadline, attempt, sharing, event, request }).await;
-    };
-    let mut may_have_run = false;
-    loop {
-        let invocation = Invocation {
-            id,
-            target: target.clone(),
-            deadline,
-            attempt,
-            sharing: sharing.clone(),
-            event: event.clone(),
-            request: Request::from_parts(parts.clone(), Body::whole(whole_body.clone())),
-        };
-        let outcome = gateway.invoke.invoke(invocation).await;
-        let backoff = retry.next_backoff(attempt, &outcome, onrush_seams::OsEntropy.next_u64());
-        may_have_run |= outcome.as_ref().map_or_else(|error| error.reached == Reached::MaybeRan, |_reply| true);
-        let Some(backoff) = backoff.filter(|backoff| *backoff < deadline.remaining()) else {
-            return outcome.map_err(|error| error.after_retries(may_have_run));
-        };
-        drop(outcome);
-        tokio::time::sleep(backoff).await;
-        attempt = attempt.saturating_add(1);
     }
 }
 

@@ -4,7 +4,7 @@
 //! `None` here, and takes that path, which serves files too.
 
 use http::{Method, Response, header::UPGRADE, request::Parts};
-use onrush_assets::{FileRequest, Requester};
+use onrush_assets::FileRequest;
 use onrush_route_table::RouteChoice;
 
 use crate::{
@@ -14,6 +14,7 @@ use crate::{
     headers,
     reply_body::{ReplyBody, track_response},
     stack::start_request,
+    target::resolve_files,
 };
 
 pub(crate) fn answer_hot_file(
@@ -29,19 +30,8 @@ pub(crate) fn answer_hot_file(
         return None;
     }
 
-    let catalog = cluster.catalog.borrow();
-    let function = catalog.functions.get(&entry.function).filter(|function| function.paused().is_none())?;
-    // A second choice, after a miss, would change the weights of an alias.
-    let mut is_weighted = false;
-    let version = function.resolve(entry.qualifier(), || {
-        is_weighted = true;
-        0
-    })?;
-    let archive = version.spec.assets.filter(|_| !is_weighted)?;
-    let requester = Requester::client_of(&version.spec);
-    let version = version.number;
-    drop(catalog);
-
+    let files = resolve_files(&cluster.catalog.borrow(), &entry.function, entry.qualifier());
+    let (version, archive, requester) = files?;
     if parts.headers.keys().any(|name| name == UPGRADE || name == headers::TIMEOUT) {
         return None;
     }

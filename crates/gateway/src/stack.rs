@@ -1,36 +1,30 @@
 //! The path of a request through the gateway:
 //!
-//! 1. health checks;
-//! 2. a function by its name, an asynchronous call, a webhook, an object by its signed URL, or a route with its
-//!    filters;
-//! 3. the call, unless a static file answers;
+//! 1. its [`RequestKind`];
+//! 2. on a route, the filters;
+//! 3. for a function, its `CallKind`, and the call;
 //! 4. the response.
 //!
 //! Calls by a function's name pass no filters and do not pay for them. The order of the filters is in
 //! `onrush-filters`.
 
 mod function_host; // NAME.localhost
+mod request_kind; // what a request is for
 
-use bytes::Bytes;
-use http::{
-    HeaderValue, Request, Response, StatusCode, Uri,
-    header::{CACHE_CONTROL, CONTENT_TYPE},
-    request::Parts,
-    uri::PathAndQuery,
-};
+use http::{Request, Response, StatusCode, request::Parts};
 use hyper::body::Body as _;
 use onrush_filters::{AnswerBody, FilterRejection};
-use onrush_invoke::{FunctionPath, InvokeError, Reached, box_future};
-use onrush_route_table::{FunctionUri, NoRoute, RouteEntry, choose_route};
+use onrush_invoke::{InvokeError, Reached, box_future};
+use onrush_route_table::{NoRoute, RouteEntry, choose_route};
 use onrush_seams::{Entropy, WallClock};
 use onrush_server::IncomingBody;
-use onrush_store_api::SignedObjects;
 use onrush_types::{Code, InvocationId, Origin};
 use tokio::time::Instant;
 
+use self::request_kind::{NamedFunction, RequestKind};
 use crate::{
-    async_function::{answer_async_function, is_async_path},
-    authorization::{CheckedToken, challenge, check_call_by_name, check_permission, remove_token},
+    async_function::answer_async_function,
+    authorization::challenge,
     call::{FunctionCall, call_function},
     call_log::CallLogEntry,
     client_connection::ClientConnection,
@@ -41,18 +35,10 @@ use crate::{
     hot_file::answer_hot_file,
     metrics::{InFlightRequest, count_refusal},
     reply_body::{ReplyBody, track_response},
-    route_call::{MatchedRoute, answer_challenge},
+    route_call::MatchedRoute,
     signed_url::answer_signed_url,
-    target::{ResolvedTarget, parse_reference, resolve_target},
-    webhook::{answer_webhook, find_webhook},
+    webhook::answer_webhook,
 };
-
-/// A function that is called by its name.
-struct NamedFunction {
-    target: ResolvedTarget,
-    uri: FunctionUri,
-    token: Option<CheckedToken>,
-}
 
 pub(crate) async fn answer_request(
     gateway: &Gateway,
@@ -65,23 +51,28 @@ pub(crate) async fn answer_request(
     {
         return refuse_transfer_coding(gateway, client, &parts, &error);
     }
-    let function = match &gateway.functions {
-        ServedFunctions::Standalone(target) => {
-            if let Some(objects) = find_signed_objects(gateway, &parts.uri) {
-                return Box::pin(answer_signed_url(gateway, objects, client, parts, body)).await;
-            }
-            let path = parts.uri.path_and_query().cloned().unwrap_or_else(|| PathAndQuery::from_static("/"));
-            Ok(NamedFunction { target: target.clone(), uri: FunctionUri::new(path), token: None })
+    // The rarer kinds are boxed, so that they do not enlarge the future of all requests.
+    match RequestKind::choose(gateway, client, &mut parts) {
+        RequestKind::Answered(response) => response,
+        RequestKind::Named(function) => answer_by_name(gateway, client, function, parts, body).await,
+        RequestKind::AsyncCall(cluster, calls) => {
+            Box::pin(answer_async_function(gateway, cluster, calls, client, parts, body)).await
         }
-        ServedFunctions::Cluster(cluster) => match parts.uri.path() {
-            "/healthz" => return function_host::announce(gateway, health_response(cluster.health.live(), "ok")),
-            "/readyz" => return health_response(gateway.check_readiness(cluster), "ready"),
-            _ => match find_named_function(gateway, cluster, client, &mut parts) {
-                Some(function) => function,
-                None => return answer_other_path(gateway, cluster, client, parts, body).await,
-            },
-        },
-    };
+        RequestKind::Webhook(cluster, webhook) => {
+            Box::pin(answer_webhook(gateway, cluster, &webhook, client, parts, body)).await
+        }
+        RequestKind::SignedObject(objects) => Box::pin(answer_signed_url(gateway, objects, client, parts, body)).await,
+        RequestKind::Route(cluster) => find_route_and_answer(gateway, cluster, client, parts, body).await,
+    }
+}
+
+async fn answer_by_name(
+    gateway: &Gateway,
+    client: &ClientConnection,
+    function: Result<NamedFunction, InvokeError>,
+    parts: Parts,
+    body: IncomingBody,
+) -> Response<ReplyBody> {
     let (in_flight, mut log) = start_request(gateway, client, &parts);
     let NamedFunction { target, uri, token } = match function {
         Ok(function) => function,
@@ -98,11 +89,6 @@ pub(crate) async fn answer_request(
     }
 }
 
-/// The objects, if this URL is signed for one of them.
-fn find_signed_objects<'g>(gateway: &'g Gateway, uri: &Uri) -> Option<&'g SignedObjects> {
-    gateway.objects.as_ref().filter(|_| SignedObjects::is_signed(uri))
-}
-
 /// The response to a body that cannot be decoded: 501 (RFC 9112, section 6.1).
 fn refuse_transfer_coding(
     gateway: &Gateway,
@@ -116,28 +102,13 @@ fn refuse_transfer_coding(
     track_response(response, in_flight, Some(log))
 }
 
-/// Answers a request that is not a call by a function's name. Its steps are boxed, so that they do not enlarge the
-/// future of all requests.
-async fn answer_other_path(
+async fn find_route_and_answer(
     gateway: &Gateway,
     cluster: &ClusterContext,
     client: &ClientConnection,
     parts: Parts,
     body: IncomingBody,
 ) -> Response<ReplyBody> {
-    if let Some(calls) = cluster.calls.as_ref().filter(|_| is_async_path(parts.uri.path())) {
-        return Box::pin(answer_async_function(gateway, cluster, calls, client, parts, body)).await;
-    }
-    if let Some(response) = answer_challenge(cluster, &parts) {
-        return response;
-    }
-    if let Some(webhook) = find_webhook(cluster, &parts) {
-        return Box::pin(answer_webhook(gateway, cluster, &webhook, client, parts, body)).await;
-    }
-    if let Some(objects) = find_signed_objects(gateway, &parts.uri) {
-        return Box::pin(answer_signed_url(gateway, objects, client, parts, body)).await;
-    }
-
     let table = cluster.routes.current_table().await;
     let choice = choose_route(&table, &parts);
     if let Ok(route) = &choice
@@ -263,31 +234,6 @@ pub(crate) fn failure_response(gateway: &Gateway, error: &InvokeError, log: &mut
     response
 }
 
-/// Resolves a path such as `/function/NAME/...` in the local catalog; `None` for other paths.
-fn find_named_function(
-    gateway: &Gateway,
-    cluster: &ClusterContext,
-    client: &ClientConnection,
-    parts: &mut Parts,
-) -> Option<Result<NamedFunction, InvokeError>> {
-    let Parts { uri, headers, .. } = parts;
-    let path = uri.path_and_query().map_or("/", PathAndQuery::as_str);
-    let Some(path) = FunctionPath::parse(path) else {
-        return function_host::find_function(gateway, cluster, client, parts);
-    };
-    let mut resolve = || {
-        let reference = parse_reference(&path.reference, &client.default_namespace)?;
-        // First, so that unauthorized clients do not learn which functions exist.
-        check_permission(cluster, headers, &reference.function.namespace)?;
-        check_call_by_name(&gateway.config, cluster, &reference.function)?;
-        let token = remove_token(cluster, headers);
-        let target = resolve_target(&cluster.catalog.borrow(), &reference)?;
-        let inner = path.inner().map_err(|error| InvokeError::refused(Code::BadRequest, error.to_string()))?;
-        Ok(NamedFunction { target, uri: FunctionUri::without_prefix(uri.path(), inner), token })
-    };
-    Some(resolve())
-}
-
 /// Creates a UUID of version 7. `uuid` itself would ask the operating system for random numbers each time, which is
 /// noticeable on the hot path.
 fn new_invocation_id() -> InvocationId {
@@ -296,20 +242,4 @@ fn new_invocation_id() -> InvocationId {
     random[8..].copy_from_slice(&onrush_seams::OsEntropy.next_u64().to_le_bytes()[..2]);
     let now = onrush_seams::SystemClock.now_ms();
     InvocationId(uuid::Builder::from_unix_timestamp_millis(now, &random).into_uuid())
-}
-
-/// The response to a health check; `healthy` is the status if it succeeds.
-fn health_response(result: Result<(), String>, healthy: &'static str) -> Response<ReplyBody> {
-    let (status, json) = match result {
-        Ok(()) => (StatusCode::OK, serde_json::json!({ "status": healthy })),
-        Err(reason) => {
-            let json = serde_json::json!({ "status": format!("not {healthy}"), "why": reason });
-            (StatusCode::SERVICE_UNAVAILABLE, json)
-        }
-    };
-    let mut response = Response::new(ReplyBody::complete(Bytes::from(json.to_string())));
-    *response.status_mut() = status;
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
-    response
 }

@@ -3,11 +3,12 @@
 use std::{sync::Arc, time::Duration};
 
 use onrush_assets::Requester;
-use onrush_catalog::{Catalog, FunctionVersion};
+use onrush_catalog::{Catalog, Function, FunctionVersion};
 use onrush_invoke::{CallTarget, InvokeError};
 use onrush_seams::{Entropy, OsEntropy};
 use onrush_types::{
     ArtifactRef, Code, Digest, FunctionName, FunctionRef, FunctionSpec, Label, Limits, Qualifier, RuntimeKind,
+    VersionNumber,
 };
 
 /// The version for a call, with the properties that the gateway needs.
@@ -52,12 +53,7 @@ pub(crate) fn parse_reference(reference: &str, default_namespace: &Label) -> Res
 /// Resolves the version for one call. An alias with several versions is resolved by a random choice that holds for
 /// the whole call, retries included.
 pub(crate) fn resolve_target(catalog: &Catalog, reference: &FunctionRef) -> Result<ResolvedTarget, InvokeError> {
-    let Some(function) = catalog.functions.get(&reference.function) else {
-        return Err(not_found(catalog, reference));
-    };
-    if let Some(refusal) = function.paused() {
-        return Err(InvokeError::refused(refusal.code, refusal.why));
-    }
+    let function = find_callable(catalog, &reference.function)?.ok_or_else(|| not_found(catalog, reference))?;
     let version = function.resolve(&reference.qualifier, || OsEntropy.next_u64());
     let version = version.ok_or_else(|| not_found(catalog, reference))?;
     // The name is cloned from the request, because all cores share the reference counts of the catalog's copy.
@@ -67,6 +63,34 @@ pub(crate) fn resolve_target(catalog: &Catalog, reference: &FunctionRef) -> Resu
     Ok(resolved)
 }
 
+/// The static files that every call of this name gets, without the cost of a whole target. `None` for an alias with
+/// several versions, whose weights a second choice would change.
+pub(crate) fn resolve_files(
+    catalog: &Catalog,
+    name: &FunctionName,
+    qualifier: &Qualifier,
+) -> Option<(VersionNumber, ArtifactRef, Requester)> {
+    let mut is_weighted = false;
+    let version = find_callable(catalog, name).ok()??.resolve(qualifier, || {
+        is_weighted = true;
+        0
+    })?;
+    let (archive, requester) = find_assets(&version.spec).filter(|_| !is_weighted)?;
+    Some((version.number, archive, requester))
+}
+
+fn find_callable<'c>(catalog: &'c Catalog, name: &FunctionName) -> Result<Option<&'c Function>, InvokeError> {
+    let function = catalog.functions.get(name).map(Arc::as_ref);
+    match function.and_then(Function::paused) {
+        Some(refusal) => Err(InvokeError::refused(refusal.code, refusal.why)),
+        None => Ok(function),
+    }
+}
+
+fn find_assets(spec: &FunctionSpec) -> Option<(ArtifactRef, Requester)> {
+    spec.assets.map(|archive| (archive, Requester::client_of(spec)))
+}
+
 fn from_version(function: FunctionName, version: &Arc<FunctionVersion>) -> ResolvedTarget {
     // The revision is that of the version and not of the whole catalog, so that a worker does not wait for unrelated
     // changes.
@@ -74,7 +98,7 @@ fn from_version(function: FunctionName, version: &Arc<FunctionVersion>) -> Resol
     let resolved = ResolvedTarget::new(target, &version.spec.limits);
     let FunctionSpec { runtime, idempotent, artifact, process, .. } = &version.spec;
     let accepts_upgrades = *runtime == RuntimeKind::Process && process.http;
-    let assets = version.spec.assets.map(|archive| (archive, Requester::client_of(&version.spec)));
+    let assets = find_assets(&version.spec);
     let with_channels = (!version.spec.channels.is_empty()).then(|| Arc::clone(version));
     ResolvedTarget {
         idempotent: *idempotent,

@@ -49,7 +49,6 @@ impl<'a> AsyncRequest<'a> {
         log: &mut CallLogEntry,
     ) -> Result<CallReply, InvokeError> {
         let FunctionCall { target, function_uri, mut parts, body, mut route, token } = *call;
-        headers::refuse_other_protocols(&parts)?;
         let options = read_call_options(self.cluster, token.as_ref(), route.as_ref(), &parts.headers)?;
         headers::rewrite_request(&mut parts, function_uri, client, log.client_address())?;
         if let Some(route) = &route {

@@ -5,7 +5,7 @@ use onrush_invoke::InvokeError;
 use onrush_route_table::{FunctionUri, request_authority};
 use onrush_types::FunctionRef;
 
-use super::{NamedFunction, find_signed_objects};
+use super::request_kind::{NamedFunction, find_signed_objects};
 use crate::{
     async_function::is_async_path,
     authorization::{check_call_by_name, check_permission, remove_token},

@@ -1,0 +1,56 @@
+//! Chooses how a request for a function is answered.
+
+use onrush_filters::ShareDecision;
+use onrush_invoke::{InvokeError, Reply};
+
+use super::{
+    CallTime, FunctionCall,
+    async_request::AsyncRequest,
+    early_reply::{EarlyLookup, look_up},
+    files::{DOWNLOAD_LIMIT, find_file},
+    stream_limit,
+    upgrade::UpgradeRequest,
+};
+use crate::{
+    call_log::CallLogEntry, client_connection::ClientConnection, gateway::Gateway, headers, reply_body::StreamLimit,
+};
+
+/// Holding a client for a channel is no kind: the reply of any of these can ask for it.
+pub(super) enum CallKind<'g> {
+    /// A static file, or a stored or shared reply. No code runs.
+    Ready(Reply, StreamLimit),
+    /// The connection changes to another protocol.
+    Upgrade(UpgradeRequest),
+    /// The call is stored before it runs.
+    Async(AsyncRequest<'g>),
+    /// With the filters' decision about sharing, if that needs no body.
+    Plain(Option<ShareDecision>),
+}
+
+impl<'g> CallKind<'g> {
+    /// The first kind that fits.
+    pub(super) async fn choose(
+        gateway: &'g Gateway,
+        client: &ClientConnection,
+        call: &mut FunctionCall<'_>,
+        time: CallTime,
+        log: &mut CallLogEntry,
+    ) -> Result<Self, InvokeError> {
+        if let Some(file) = find_file(gateway, call, time).await? {
+            return Ok(Self::Ready(file, DOWNLOAD_LIMIT));
+        }
+        if let Some(upgrade) = UpgradeRequest::take_from(call) {
+            return Ok(Self::Upgrade(upgrade));
+        }
+        headers::refuse_other_protocols(&call.parts)?;
+        if let Some(request) = AsyncRequest::of(gateway, call) {
+            return Ok(Self::Async(request));
+        }
+        Ok(match look_up(gateway, client, call, time, log).await? {
+            EarlyLookup::Found(reply) => {
+                Self::Ready(reply, stream_limit(gateway, call.target.streaming, time.deadline))
+            }
+            EarlyLookup::Miss(share) => Self::Plain(share),
+        })
+    }
+}
