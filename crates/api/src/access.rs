@@ -86,7 +86,7 @@ pub(crate) async fn authenticate<F: Future<Output = Response>>(
     if api.parts.authority.is_none() {
         return next(request).await;
     }
-    let is_grpc = crate::grpc::is_grpc(request.headers());
+    let is_grpc = crate::error::is_grpc(request.headers());
     let challenge = Challenge::new(request.headers());
     let mut response = match api.run_authenticated(request, next).await {
         Ok(response) => response,

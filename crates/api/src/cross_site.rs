@@ -14,7 +14,7 @@ use http::{Method, Uri, header, uri::Authority};
 use onrush_types::Code;
 use serde::{Deserialize, Serialize};
 
-use crate::{Api, ApiError, grpc::is_grpc};
+use crate::{Api, ApiError, error::is_grpc};
 
 /// The scheme, host and port of a page, such as `http://onrush.example.com:7070`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -12,9 +12,18 @@ use onrush_kv::StoreError;
 use onrush_runtime::PrepareError;
 use onrush_trust::AuthError;
 use onrush_types::{Code, CodedError};
+use serde::Serialize;
 use serde_json::{Value, json};
+use utoipa::ToSchema;
 
-use crate::openapi::schemas::ErrorDocument;
+/// The body of an error response.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct ErrorDocument<'a> {
+    /// The kind of error, for programs, such as `not_found`.
+    pub(crate) code: &'a str,
+    /// What is wrong and what to do, for people.
+    pub(crate) message: &'a str,
+}
 
 /// Why a request failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -63,6 +72,11 @@ impl ApiError {
 /// The value of `Retry-After` for a wait: whole seconds, rounded up, so that clients do not come back too early.
 pub fn retry_after_seconds(wait: Duration) -> u64 {
     (wait.as_secs() + u64::from(wait.subsec_nanos() > 0)).max(1)
+}
+
+/// Whether the client of a request expects errors as a gRPC status.
+pub(crate) fn is_grpc(headers: &http::HeaderMap) -> bool {
+    headers.get(http::header::CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
 }
 
 macro_rules! coded {

@@ -9,8 +9,8 @@ pub use onrush_store_api::verify_body;
 pub use crate::{
     api::{Frontends, SignedApi},
     audit::set_principal,
-    convert::{field as parse_field, namespace as parse_namespace, request_id as parse_request_id},
     error::retry_after_seconds,
+    parse::{field as parse_field, namespace as parse_namespace, request_id as parse_request_id},
     rest::{
         calls::{request_body, run_call},
         input::{PathParams, QueryParams, parse_document},

@@ -33,8 +33,8 @@ use onrush_types::{Code, DEFAULT_NAMESPACE, DatabaseName, EgressRule, FunctionNa
 use crate::{
     Api, ApiError,
     access::as_platform,
-    convert,
     operations::{CallOrigin, CallRequest, acquire_permit},
+    parse,
     rest::{
         async_calls::{self, StartQuery},
         calls::{request_body, run_call, run_call_from},
@@ -202,7 +202,7 @@ impl FunctionSession<'_> {
 
     /// Refuses the id of a call or a run whose function or workflow is not listed.
     async fn check_id(&self, text: &str) -> Result<(), ApiError> {
-        let id = convert::call_id(text)?;
+        let id = parse::call_id(text)?;
         match self.api.parts.calls.find(id).await? {
             Some(call) => self.check_listed("calls", &self.caller.spec.calls, &call.record().function),
             None => self.check_run(text).await.map(drop).map_err(|error| match error.code {
@@ -215,7 +215,7 @@ impl FunctionSession<'_> {
     }
 
     async fn check_run(&self, text: &str) -> Result<InvocationId, ApiError> {
-        let id = convert::call_id(text)?;
+        let id = parse::call_id(text)?;
         let workflow = self.api.parts.workflows.find(id).await?.workflow;
         self.check_listed(
             "workflows",

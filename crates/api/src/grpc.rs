@@ -4,14 +4,14 @@ mod aliases;
 mod apps;
 mod async_calls;
 mod cluster;
-pub(crate) mod functions;
+mod functions;
 mod health;
 mod invocations;
 mod progress; // streams the steps of a deploy or a release
 mod routes;
 mod secrets;
 mod stores;
-pub(crate) mod tokens;
+mod tokens;
 mod triggers;
 mod workflows;
 
@@ -42,12 +42,7 @@ struct GrpcService(Arc<Api>);
 const MESSAGE_OVERHEAD: usize = 1 << 20;
 
 /// Size of a release with the migrations of several databases.
-const MAX_RELEASE_BYTES: usize = 4 * crate::operations::MAX_MIGRATION_BYTES;
-
-/// Whether the client of a request expects errors as a gRPC status.
-pub(crate) fn is_grpc(headers: &http::HeaderMap) -> bool {
-    headers.get(http::header::CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
-}
+const MAX_RELEASE_BYTES: usize = 4 * onrush_sql::MAX_MIGRATION_BYTES;
 
 /// All gRPC services, with reflection (both versions) and health.
 pub(crate) fn routes(api: &Arc<Api>) -> Result<Routes, ApiError> {

@@ -7,17 +7,18 @@ mod access;
 mod api;
 mod audit;
 mod config;
-mod convert;
+mod convert; // results of operations -> messages, which `views` turns into JSON
 mod cross_site; // requests that pages of other sites make a browser send
 mod dashboard;
 mod error;
 pub mod frontend; // what frontends in other crates provide and use
 mod function_api; // calls and workflows for functions
 mod grpc;
-mod openapi;
 pub mod operations;
+mod parse; // text -> names and ids
 mod rest;
 mod router;
+mod spec_message;
 mod stall_detector; // when waiting for a node's handover is in vain
 #[cfg(any(test, feature = "test-util"))]
 pub mod testing;
@@ -28,9 +29,9 @@ pub use self::{
     api::{Api, ApiDependencies},
     audit::{AuditForwarder, AuditLog, LocalChange},
     config::{AuditConfig, Config},
-    convert::spec_to_wire,
     cross_site::PageOrigin,
     error::ApiError,
     operations::{BackupOptions, BackupSource, BackupStream},
+    spec_message::spec_to_wire,
     stall_detector::StallDetector,
 };

@@ -20,7 +20,6 @@ mod hosts;
 mod idle_limit; // ends uploads that stall
 mod images;
 mod logs;
-mod migrations;
 mod node_removal;
 mod owners; // which project may use a namespace by default
 mod releases;
@@ -46,6 +45,7 @@ pub(crate) use self::{
     apps::{ReleaseChange, ReleaseMigrations, ReleaseOptions, ReleaseRequest, Released},
     async_calls::CallPage,
     call::CallOrigin,
+    cluster::ClusterReport,
     code_access::UploadReceipts,
     databases::MigrationNames,
     deploy::{STEP_BUFFER, Step},
@@ -63,7 +63,6 @@ pub use self::{
     call::{CallReply, CallRequest, ResolvedVersion},
     deploy::{DeployRequest, Deployed, NotReady, Progress, WARNING_STEP},
     logs::DEFAULT_TAIL,
-    migrations::{MAX_MIGRATION_BYTES, MAX_MIGRATION_FILES, Migrations, is_migration_content},
     releases::{AliasName, AliasRequest, PublishRequest, Published, SetAliasOutcome},
     secrets::{SecretRequest, SecretWithUsers},
 };

@@ -12,6 +12,7 @@ pub(crate) mod endpoint;
 mod functions;
 pub(crate) mod input;
 mod node;
+pub(crate) mod openapi;
 mod output;
 mod paging;
 mod routes;

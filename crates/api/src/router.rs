@@ -45,7 +45,7 @@ fn build_router(api: Arc<Api>, grpc: Routes) -> Router {
             {
                 return handler.oneshot(request).await.into_response();
             }
-            if grpc::is_grpc(request.headers()) {
+            if crate::error::is_grpc(request.headers()) {
                 return grpc.oneshot(request).await.into_response();
             }
             let why = format!("unknown path {}; /openapi.json lists all paths", request.uri().path());

@@ -4,6 +4,7 @@ mod alias;
 mod app;
 mod async_call;
 mod database;
+mod enums; // the values of states and kinds, for the schemas
 mod route;
 mod secret;
 mod stats;
@@ -35,6 +36,7 @@ pub use self::{
     trigger::TriggerView,
     workflow::{WorkflowRunPageView, WorkflowRunStepView, WorkflowRunView, WorkflowView},
 };
+use crate::spec_message::{artifact_from_wire, image_from_wire, settings_from_wire};
 
 /// A function with its newest version, and with all versions if a single function was requested.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
@@ -116,10 +118,10 @@ impl From<v1::FunctionVersion> for VersionView {
             runtime: spec.runtime.clone(),
             digest: spec.digest.clone(),
             size: spec.size,
-            image: spec.image.clone().and_then(|image| crate::convert::image_from_wire(image).ok()),
-            dependencies: spec.dependencies.clone().and_then(|zip| crate::convert::artifact_from_wire(zip).ok()),
-            assets: spec.assets.clone().and_then(|archive| crate::convert::artifact_from_wire(archive).ok()),
-            settings: crate::convert::settings_from_wire(spec),
+            image: spec.image.clone().and_then(|image| image_from_wire(image).ok()),
+            dependencies: spec.dependencies.clone().and_then(|zip| artifact_from_wire(zip).ok()),
+            assets: spec.assets.clone().and_then(|archive| artifact_from_wire(archive).ok()),
+            settings: settings_from_wire(spec),
             release: Some(version.release).filter(|release| *release > 0),
         }
     }
@@ -287,6 +289,20 @@ impl NodeView {
 
     /// The most important state of the node, in one word.
     pub const fn state(&self) -> &'static str {
+        NodeFlags { alive: self.alive, ready: self.ready, cordoned: self.cordoned, draining: self.draining }.state()
+    }
+}
+
+/// What decides the state of a node.
+pub(crate) struct NodeFlags {
+    pub(crate) alive: bool,
+    pub(crate) ready: bool,
+    pub(crate) cordoned: bool,
+    pub(crate) draining: bool,
+}
+
+impl NodeFlags {
+    pub(crate) const fn state(&self) -> &'static str {
         match (self.alive, self.ready, self.cordoned, self.draining) {
             (false, ..) => "dead",
             (true, _, true, _) => "cordoned",

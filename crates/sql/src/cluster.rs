@@ -5,7 +5,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use http::HeaderValue;
 use onrush_invoke::Deadline;
-use onrush_types::{Code, DatabaseName, DatabaseSpec, Label, NodeId, SecretName, SecretValue};
+use onrush_types::{Code, CodedError, DatabaseName, DatabaseSpec, Label, NodeId, SecretName, SecretValue};
 
 use crate::{Attempt, Caller, PoolStatus, SqlError, SqlRequest};
 
@@ -16,6 +16,18 @@ pub struct Database {
     pub name: DatabaseName,
     /// Its `connections` apply unless the catalog defines the database with the same secret.
     pub spec: DatabaseSpec,
+}
+
+impl Database {
+    /// The error with the name of this database, unless it has that already.
+    pub fn name_in(&self, error: &CodedError) -> CodedError {
+        let about = format!("database {}", self.name);
+        if error.why.contains(&about) {
+            error.clone()
+        } else {
+            CodedError::new(error.code, format!("{about}: {error}"))
+        }
+    }
 }
 
 /// This node's copy of the catalog.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use fallible_iterator::FallibleIterator as _;
 use http::{HeaderValue, Response, StatusCode, header};
 use onrush_invoke::Body;
-use onrush_types::Code;
+use onrush_types::{Code, CodedError};
 use postgres_protocol::message::backend::ErrorResponseBody;
 use serde_json::{Value, json};
 
@@ -82,6 +82,14 @@ impl SqlError {
     /// PostgreSQL's code, such as `23505`.
     pub fn sqlstate(&self) -> Option<&str> {
         self.field("code")
+    }
+
+    /// The error with PostgreSQL's code, detail and hint in its text.
+    pub fn describe(&self) -> CodedError {
+        let mut why = self.message.clone();
+        why.extend(self.sqlstate().map(|code| format!(" (SQLSTATE {code})")));
+        why.extend(["detail", "hint"].into_iter().filter_map(|key| Some(format!("; {key}: {}", self.field(key)?))));
+        CodedError::new(self.code, why)
     }
 
     /// For a [session](crate::SqlRequest::session), the index of the statement that has failed.

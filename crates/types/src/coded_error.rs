@@ -11,3 +11,10 @@ pub struct CodedError {
     /// What is wrong, and what to do about it.
     pub why: String,
 }
+
+impl CodedError {
+    /// An error with this code and text.
+    pub fn new(code: Code, why: impl Into<String>) -> Self {
+        Self { code, why: why.into() }
+    }
+}

@@ -3,25 +3,19 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use onrush_acme::CertificateStatus;
-use onrush_catalog::{App, AppName, AppRelease, ReleaseContent, ReleaseRoute};
+use onrush_catalog::{App, AppRelease, ReleaseContent, ReleaseRoute};
 use onrush_filters::check_route;
 use onrush_proto::v1;
+use onrush_sql::Migrations;
 use onrush_types::{DatabaseSpec, Label};
 
-use super::{
-    field, missing, namespace, request_id, route_request, set_route_reply, spec_from_wire, triggers_request,
-    workflow_spec,
-};
+use super::{deploy_done, missing, route_request, set_route_reply, triggers_request, workflow_spec};
 use crate::{
     ApiError,
-    grpc::functions::deploy_done,
-    operations::{Migrations, ReleaseChange, ReleaseMigrations, ReleaseOptions, ReleaseRequest, Released},
+    operations::{ReleaseChange, ReleaseMigrations, ReleaseOptions, ReleaseRequest, Released},
+    parse::{database_spec, field, namespace, request_id},
+    spec_message::spec_from_wire,
 };
-
-/// Parses an application's name.
-pub(crate) fn app_name(namespace_text: &str, name: &str) -> Result<AppName, ApiError> {
-    Ok(AppName { namespace: namespace(namespace_text)?, name: field("name", name)? })
-}
 
 pub(crate) fn release_request(wire: v1::ReleaseAppRequest) -> Result<ReleaseRequest, ApiError> {
     let mut content = ReleaseContent::default();
@@ -62,12 +56,6 @@ pub(crate) fn release_request(wire: v1::ReleaseAppRequest) -> Result<ReleaseRequ
         expected: wire.expected_release,
         options: ReleaseOptions { user: wire.user, is_dry_run: wire.dry_run, request: request_id(&wire.request_id)? },
     })
-}
-
-pub(crate) fn database_spec(secret: &str, connections: Option<u32>) -> Result<DatabaseSpec, ApiError> {
-    // The message does not repeat the value, which may be the URL with its password.
-    let secret = secret.parse().map_err(|_| ApiError::bad_request("secret: expected the name of a secret"))?;
-    Ok(DatabaseSpec { secret, connections: connections.unwrap_or(DatabaseSpec::DEFAULT_CONNECTIONS) })
 }
 
 /// Adds a database and its migrations to a release.
@@ -130,7 +118,7 @@ pub(crate) fn app_to_wire(app: &App) -> v1::App {
     }
 }
 
-pub(crate) fn certificate_to_wire(status: CertificateStatus) -> v1::Certificate {
+pub(super) fn certificate_to_wire(status: CertificateStatus) -> v1::Certificate {
     let CertificateStatus { host, state, expires_ms, error, retry_ms } = status;
     let reason = error;
     // An excluded host may have the operator's own certificate, so nothing has failed.

@@ -2,15 +2,18 @@
 
 use onrush_async_calls::record::{StoredBody, StoredRequest};
 use onrush_async_calls::{
-    Backlog, FlowKey, KeyBacklog, LetterChange, LetterFilter,
+    Backlog, FlowKey, KeyBacklog, LetterFilter,
     record::{CallEnd, CallRecord, StoredCall, Target},
 };
 use onrush_proto::v1;
 use onrush_stats::DrainEstimate;
-use onrush_types::{InvocationId, Label};
+use onrush_types::InvocationId;
 
-use super::{field, namespace};
-use crate::{ApiError, operations::CallPage, views::DeadLettersView};
+use crate::{
+    ApiError,
+    operations::CallPage,
+    parse::{call_id, field, optional_namespace},
+};
 
 /// A call without its request and its reply.
 pub(crate) fn call_to_wire(id: InvocationId, call: &StoredCall) -> v1::AsyncCall {
@@ -61,16 +64,6 @@ pub(crate) fn page_to_wire(page: &CallPage) -> v1::ListCallsReply {
     v1::ListCallsReply { calls, next: page.next.clone().unwrap_or_default() }
 }
 
-/// Parses the id of a call.
-pub(crate) fn call_id(text: &str) -> Result<InvocationId, ApiError> {
-    field("id", text)
-}
-
-/// Parses the name of a namespace; an empty one stands for all.
-pub(crate) fn optional_namespace(text: &str) -> Result<Option<Label>, ApiError> {
-    (!text.is_empty()).then(|| namespace(text)).transpose()
-}
-
 /// Which dead letters a request is about.
 pub(crate) fn letter_filter(wire: &v1::DeadLetterFilter, after: String) -> Result<LetterFilter, ApiError> {
     let v1::DeadLetterFilter { namespace, function, id, reason } = wire;
@@ -89,17 +82,6 @@ pub(crate) fn letter_filter(wire: &v1::DeadLetterFilter, after: String) -> Resul
         end: (!reason.is_empty()).then(parse_end).transpose()?,
         after: Some(after).filter(|after| !after.is_empty()),
     })
-}
-
-/// What a change of dead letters has done.
-pub(crate) fn letter_change(change: LetterChange) -> DeadLettersView {
-    let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
-    DeadLettersView {
-        changed: count(change.changed),
-        skipped: count(change.skipped),
-        more: change.next.is_some(),
-        next: change.next,
-    }
 }
 
 pub(crate) const fn held_work_to_wire(held: onrush_async_calls::HeldWork) -> v1::HeldWork {

@@ -4,10 +4,10 @@ use onrush_catalog::Alias;
 use onrush_proto::v1;
 use onrush_types::{Annotations, Revision};
 
-use super::{field, function_name, request_id};
 use crate::{
     ApiError,
     operations::{AliasName, AliasRequest, PublishRequest, Published, SetAliasOutcome},
+    parse::{field, function_name, request_id},
 };
 
 /// A request to publish a function.

@@ -1,18 +1,13 @@
 //! Conversions of secrets.
 
 use onrush_proto::v1;
-use onrush_types::{SecretName, SecretValue};
+use onrush_types::SecretValue;
 
-use super::{field, namespace, request_id};
 use crate::{
     ApiError,
     operations::{SecretRequest, SecretWithUsers},
+    parse::{request_id, secret_name},
 };
-
-/// Parses the name of a secret.
-pub(crate) fn secret_name(namespace_text: &str, name: &str) -> Result<SecretName, ApiError> {
-    Ok(SecretName::new(namespace(namespace_text)?, field("name", name)?))
-}
 
 /// A request to set a secret.
 pub(crate) fn secret_request(request: &v1::SetSecretRequest) -> Result<SecretRequest, ApiError> {

@@ -1,25 +1,9 @@
 //! Conversions of key-value stores and their keys.
 
-use onrush_kv::{Condition, Consistency, Entry, Key, KeyRange, StoreUsage};
+use onrush_kv::{Condition, Entry, Key, KeyRange, StoreUsage};
 use onrush_proto::v1::{self, set_key_request};
-use onrush_types::StoreName;
 
-use super::{field, namespace};
-use crate::ApiError;
-
-/// Parses the name of a store.
-pub(crate) fn store_name(namespace_text: &str, store: &str) -> Result<StoreName, ApiError> {
-    Ok(StoreName::new(namespace(namespace_text)?, field("store", store)?))
-}
-
-/// Parses the name of a consistency; an empty one is the default.
-pub(crate) fn consistency(text: &str) -> Result<Consistency, ApiError> {
-    if text.is_empty() {
-        return Ok(Consistency::default());
-    }
-    let unknown = || ApiError::bad_request(format!("consistency: must be \"fresh\" or \"local\", not {text:?}"));
-    Consistency::from_name(text).ok_or_else(unknown)
-}
+use crate::{ApiError, parse::field};
 
 /// The condition of a write.
 pub(crate) const fn condition(wire: Option<&set_key_request::Condition>) -> Condition {

@@ -6,8 +6,11 @@ use onrush_async_calls::TriggerStatus;
 use onrush_proto::v1;
 use onrush_types::{Label, TriggerSpec};
 
-use super::{field, function_name, request_id};
-use crate::{ApiError, operations::TriggersRequest};
+use crate::{
+    ApiError,
+    operations::TriggersRequest,
+    parse::{field, function_name, request_id},
+};
 
 /// A request to replace the triggers of a function.
 pub(crate) fn triggers_request(request: v1::SetTriggersRequest) -> Result<TriggersRequest, ApiError> {

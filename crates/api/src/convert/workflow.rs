@@ -4,13 +4,7 @@ use onrush_proto::v1;
 use onrush_types::{InvocationId, WorkflowName, WorkflowSpec};
 use onrush_workflows::{Run, RunPage, StepStatus};
 
-use super::{field, namespace};
 use crate::ApiError;
-
-/// Parses a workflow's name.
-pub(crate) fn workflow_name(namespace_text: &str, name: &str) -> Result<WorkflowName, ApiError> {
-    Ok(WorkflowName::new(namespace(namespace_text)?, field("name", name)?))
-}
 
 /// Parses steps in the form of the manifest, as JSON.
 pub(crate) fn workflow_spec(steps: &str) -> Result<WorkflowSpec, ApiError> {

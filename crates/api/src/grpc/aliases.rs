@@ -7,7 +7,7 @@ use onrush_proto::v1::{
 use tonic::{Request, Response, Status};
 
 use super::GrpcService;
-use crate::{convert, operations::AliasName};
+use crate::{convert, operations::AliasName, parse};
 
 #[async_trait::async_trait]
 impl Aliases for GrpcService {
@@ -19,7 +19,7 @@ impl Aliases for GrpcService {
 
     async fn list(&self, request: Request<ListAliasesRequest>) -> Result<Response<ListAliasesReply>, Status> {
         let ListAliasesRequest { namespace, function, fresh } = request.into_inner();
-        let function = self.0.describe(&convert::function_name(&namespace, &function)?, fresh).await?;
+        let function = self.0.describe(&parse::function_name(&namespace, &function)?, fresh).await?;
         let aliases = function.aliases.iter().map(|(label, alias)| {
             let name = AliasName { function: function.name.clone(), alias: label.clone() };
             convert::alias_to_wire(&name, alias)
@@ -30,14 +30,14 @@ impl Aliases for GrpcService {
     async fn rollback(&self, request: Request<RollbackRequest>) -> Result<Response<SetAliasReply>, Status> {
         let RollbackRequest { namespace, function, name, request_id } = request.into_inner();
         let name = convert::alias_name(&namespace, &function, &name)?;
-        let set = self.0.rollback(name.clone(), convert::request_id(&request_id)?).await?;
+        let set = self.0.rollback(name.clone(), parse::request_id(&request_id)?).await?;
         Ok(Response::new(convert::set_alias_reply(&name, &set)))
     }
 
     async fn remove(&self, request: Request<RemoveAliasRequest>) -> Result<Response<RemoveAliasReply>, Status> {
         let RemoveAliasRequest { namespace, function, name, request_id } = request.into_inner();
         let name = convert::alias_name(&namespace, &function, &name)?;
-        let revision = self.0.remove_alias(name, convert::request_id(&request_id)?).await?;
+        let revision = self.0.remove_alias(name, parse::request_id(&request_id)?).await?;
         Ok(Response::new(RemoveAliasReply { revision: revision.0 }))
     }
 }

@@ -12,6 +12,7 @@ use super::{GrpcService, functions::ReplyStream, progress::stream_progress};
 use crate::{
     convert,
     operations::{ReleaseOptions, Released, Step},
+    parse,
 };
 
 #[async_trait::async_trait]
@@ -29,24 +30,24 @@ impl Apps for GrpcService {
 
     async fn rollback(&self, request: Request<RollbackAppRequest>) -> Result<Response<Self::RollbackStream>, Status> {
         let RollbackAppRequest { namespace, name, release, user, dry_run, request_id } = request.into_inner();
-        let name = convert::app_name(&namespace, &name)?;
+        let name = parse::app_name(&namespace, &name)?;
         let number = Some(release).filter(|number| *number != 0);
-        let options = ReleaseOptions { user, is_dry_run: dry_run, request: convert::request_id(&request_id)? };
+        let options = ReleaseOptions { user, is_dry_run: dry_run, request: parse::request_id(&request_id)? };
         Ok(Response::new(stream_progress(&self.0, step_event, |api, progress| async move {
             Ok(done_event(&api.roll_back_app(name, number, options, progress).await?))
         })))
     }
 
     async fn list(&self, request: Request<ListAppsRequest>) -> Result<Response<ListAppsReply>, Status> {
-        let namespace = convert::optional_namespace(&request.into_inner().namespace)?;
+        let namespace = parse::optional_namespace(&request.into_inner().namespace)?;
         let apps = self.0.apps(namespace.as_ref()).await?;
         Ok(Response::new(ListAppsReply { apps: apps.iter().map(|app| convert::app_to_wire(app)).collect() }))
     }
 
     async fn forget(&self, request: Request<ForgetAppRequest>) -> Result<Response<ForgetAppReply>, Status> {
         let ForgetAppRequest { namespace, name, request_id } = request.into_inner();
-        let command = Command::ForgetApp { name: convert::app_name(&namespace, &name)? };
-        let revision = self.0.change(convert::request_id(&request_id)?, command).await?;
+        let command = Command::ForgetApp { name: parse::app_name(&namespace, &name)? };
+        let revision = self.0.change(parse::request_id(&request_id)?, command).await?;
         Ok(Response::new(ForgetAppReply { revision: revision.0 }))
     }
 }
@@ -63,19 +64,19 @@ fn done_event(released: &Released) -> ReleaseEvent {
 impl Hosts for GrpcService {
     async fn grant(&self, request: Request<GrantHostRequest>) -> Result<Response<ChangeHostReply>, Status> {
         let GrantHostRequest { host, namespace, request_id } = request.into_inner();
-        let namespace = convert::namespace(&namespace)?;
-        let revision = self.0.grant_host(&host, Some(namespace), convert::request_id(&request_id)?).await?;
+        let namespace = parse::namespace(&namespace)?;
+        let revision = self.0.grant_host(&host, Some(namespace), parse::request_id(&request_id)?).await?;
         Ok(Response::new(ChangeHostReply { revision: revision.0 }))
     }
 
     async fn revoke(&self, request: Request<RevokeHostRequest>) -> Result<Response<ChangeHostReply>, Status> {
         let RevokeHostRequest { host, request_id } = request.into_inner();
-        let revision = self.0.grant_host(&host, None, convert::request_id(&request_id)?).await?;
+        let revision = self.0.grant_host(&host, None, parse::request_id(&request_id)?).await?;
         Ok(Response::new(ChangeHostReply { revision: revision.0 }))
     }
 
     async fn list(&self, request: Request<ListHostsRequest>) -> Result<Response<ListHostsReply>, Status> {
-        let namespace = convert::optional_namespace(&request.into_inner().namespace)?;
+        let namespace = parse::optional_namespace(&request.into_inner().namespace)?;
         let hosts = self.0.granted_hosts(namespace.as_ref()).await?.into_iter();
         let hosts = hosts.map(|(host, namespace)| HostGrant { host, namespace: namespace.into() }).collect();
         Ok(Response::new(ListHostsReply { hosts }))

@@ -17,7 +17,7 @@ use super::{
     GrpcService,
     invocations::{headers_to_wire, parse_call},
 };
-use crate::{ApiError, convert};
+use crate::{ApiError, convert, parse, views::DeadLettersView};
 
 #[async_trait::async_trait]
 impl Calls for GrpcService {
@@ -29,14 +29,14 @@ impl Calls for GrpcService {
     }
 
     async fn describe(&self, request: Request<DescribeCallRequest>) -> Result<Response<AsyncCall>, Status> {
-        let id = convert::call_id(&request.into_inner().id)?;
+        let id = parse::call_id(&request.into_inner().id)?;
         let call = self.0.find_call(id, Duration::ZERO).await?;
         Ok(Response::new(convert::call_to_wire(id, &call)))
     }
 
     async fn get_result(&self, request: Request<GetResultRequest>) -> Result<Response<GetResultReply>, Status> {
         let GetResultRequest { id, wait_ms } = request.into_inner();
-        let id = convert::call_id(&id)?;
+        let id = parse::call_id(&id)?;
         let call = self.0.find_call(id, Duration::from_millis(wait_ms).min(MAX_WAIT)).await?;
         let has_answer = call.ended().is_some_and(|ended| ended.answer.is_some());
         let reply = if has_answer {
@@ -55,8 +55,8 @@ impl Calls for GrpcService {
 
     async fn list(&self, request: Request<ListCallsRequest>) -> Result<Response<ListCallsReply>, Status> {
         let ListCallsRequest { namespace, after, limit } = request.into_inner();
-        let namespace = convert::optional_namespace(&namespace)?;
-        let after = (!after.is_empty()).then(|| convert::field("after", &after)).transpose()?;
+        let namespace = parse::optional_namespace(&namespace)?;
+        let after = (!after.is_empty()).then(|| parse::field("after", &after)).transpose()?;
         let limit = usize::try_from(limit).unwrap_or(usize::MAX);
         let page = self.0.list_calls(namespace.as_ref(), after, limit).await?;
         Ok(Response::new(convert::page_to_wire(&page)))
@@ -66,11 +66,12 @@ impl Calls for GrpcService {
         &self,
         request: Request<DescribeCallRequest>,
     ) -> Result<Response<onrush_proto::v1::StoredCallRequest>, Status> {
-        Ok(Response::new(self.0.describe_call_request(convert::call_id(&request.into_inner().id)?).await?))
+        let (stored, body) = self.0.describe_call_request(parse::call_id(&request.into_inner().id)?).await?;
+        Ok(Response::new(convert::stored_request_to_wire(stored, body)))
     }
 
     async fn cancel(&self, request: Request<CancelCallRequest>) -> Result<Response<AsyncCall>, Status> {
-        let id = convert::call_id(&request.into_inner().id)?;
+        let id = parse::call_id(&request.into_inner().id)?;
         let call = self.0.cancel_call(id).await?;
         Ok(Response::new(convert::call_to_wire(id, &call)))
     }
@@ -88,29 +89,29 @@ impl Calls for GrpcService {
         let RedriveRequest { filter, per_second } = request.into_inner();
         let filter = convert::letter_filter(&filter.unwrap_or_default(), String::new())?;
         let change = self.0.redrive(filter, Some(per_second).filter(|rate| *rate > 0)).await?;
-        Ok(Response::new(convert::letter_change(change).into()))
+        Ok(Response::new(DeadLettersView::from(change).into()))
     }
 
     async fn purge(&self, request: Request<PurgeRequest>) -> Result<Response<DeadLettersReply>, Status> {
         let filter = convert::letter_filter(&request.into_inner().filter.unwrap_or_default(), String::new())?;
-        Ok(Response::new(convert::letter_change(self.0.purge(filter).await?).into()))
+        Ok(Response::new(DeadLettersView::from(self.0.purge(filter).await?).into()))
     }
 
     async fn get_paused(&self, request: Request<GetPausedRequest>) -> Result<Response<GetPausedReply>, Status> {
         let GetPausedRequest { namespace, function } = request.into_inner();
-        let paused = self.0.are_calls_paused(&convert::function_name(&namespace, &function)?).await?;
+        let paused = self.0.are_calls_paused(&parse::function_name(&namespace, &function)?).await?;
         Ok(Response::new(GetPausedReply { paused }))
     }
 
     async fn set_paused(&self, request: Request<SetPausedRequest>) -> Result<Response<SetPausedReply>, Status> {
         let SetPausedRequest { namespace, function, paused } = request.into_inner();
-        self.0.set_calls_paused(convert::function_name(&namespace, &function)?, paused).await?;
+        self.0.set_calls_paused(parse::function_name(&namespace, &function)?, paused).await?;
         Ok(Response::new(SetPausedReply {}))
     }
 
     async fn get_backlog(&self, request: Request<GetBacklogRequest>) -> Result<Response<Backlog>, Status> {
         let GetBacklogRequest { namespace, function } = request.into_inner();
-        let backlog = self.0.backlog(&convert::function_name(&namespace, &function)?).await?;
+        let backlog = self.0.backlog(&parse::function_name(&namespace, &function)?).await?;
         Ok(Response::new(convert::backlog_to_wire(backlog)))
     }
 

@@ -11,7 +11,7 @@ use onrush_types::{CodedError, Revision};
 use tonic::{Request, Response, Status};
 
 use super::{GrpcService, functions::ReplyStream};
-use crate::{ApiError, BackupOptions, BackupStream, convert};
+use crate::{ApiError, BackupOptions, BackupStream, convert, parse};
 
 fn changed(outcome: Result<Revision, ApiError>) -> Result<Response<ChangeReply>, Status> {
     Ok(Response::new(ChangeReply { revision: outcome?.0 }))
@@ -32,20 +32,19 @@ fn backup_pieces(chunks: BackupStream) -> Response<ReplyStream<BackupPiece>> {
 #[async_trait::async_trait]
 impl Cluster for GrpcService {
     async fn status(&self, request: Request<StatusRequest>) -> Result<Response<StatusReply>, Status> {
-        if request.into_inner().brief {
-            return Ok(Response::new(self.0.brief_status()?));
-        }
-        Ok(Response::new(self.0.status_with_health().await?))
+        let is_brief = request.into_inner().brief;
+        let report = if is_brief { self.0.brief_status()? } else { self.0.status_with_health().await? };
+        Ok(Response::new(convert::report_to_wire(report)))
     }
 
     async fn set_voters(&self, request: Request<SetVotersRequest>) -> Result<Response<ChangeReply>, Status> {
         let SetVotersRequest { wanted, request_id } = request.into_inner();
-        changed(self.0.set_voters(wanted, convert::request_id(&request_id)?).await)
+        changed(self.0.set_voters(wanted, parse::request_id(&request_id)?).await)
     }
 
     async fn upgrade(&self, request: Request<UpgradeRequest>) -> Result<Response<ChangeReply>, Status> {
         let UpgradeRequest { hold, request_id } = request.into_inner();
-        changed(self.0.upgrade(hold, convert::request_id(&request_id)?).await)
+        changed(self.0.upgrade(hold, parse::request_id(&request_id)?).await)
     }
 
     async fn drain(&self, request: Request<DrainRequest>) -> Result<Response<ChangeReply>, Status> {
@@ -55,17 +54,17 @@ impl Cluster for GrpcService {
 
     async fn cordon(&self, request: Request<CordonRequest>) -> Result<Response<ChangeReply>, Status> {
         let CordonRequest { node, undo, request_id } = request.into_inner();
-        changed(self.0.cordon(&node, !undo, convert::request_id(&request_id)?).await)
+        changed(self.0.cordon(&node, !undo, parse::request_id(&request_id)?).await)
     }
 
     async fn remove_node(&self, request: Request<RemoveNodeRequest>) -> Result<Response<ChangeReply>, Status> {
         let RemoveNodeRequest { node, request_id } = request.into_inner();
-        changed(self.0.remove_node(&node, false, convert::request_id(&request_id)?).await)
+        changed(self.0.remove_node(&node, false, parse::request_id(&request_id)?).await)
     }
 
     async fn force_remove_node(&self, request: Request<RemoveNodeRequest>) -> Result<Response<ChangeReply>, Status> {
         let RemoveNodeRequest { node, request_id } = request.into_inner();
-        changed(self.0.remove_node(&node, true, convert::request_id(&request_id)?).await)
+        changed(self.0.remove_node(&node, true, parse::request_id(&request_id)?).await)
     }
 
     async fn check_node(&self, request: Request<CheckNodeRequest>) -> Result<Response<NodeCheck>, Status> {

@@ -5,10 +5,10 @@ use std::{io, pin::Pin};
 use futures::{Stream, StreamExt as _, stream};
 use onrush_catalog::{ByteStream, LogQuery};
 use onrush_proto::v1::{
-    DeployDone, DeployEvent, DeployRequest, DeployStep, DescribePlatformRequest, DescribeRequest, FindMissingReply,
-    FindMissingRequest, Function, ListReply, ListRequest, LogLine, LogsRequest, NodeNotReady, Platform, PublishReply,
-    PublishRequest, RemoveReply, RemoveRequest, UnpublishReply, UnpublishRequest, UploadReply, UploadRequest,
-    deploy_event::Event, functions_server::Functions, upload_request::Part,
+    DeployEvent, DeployRequest, DeployStep, DescribePlatformRequest, DescribeRequest, FindMissingReply,
+    FindMissingRequest, Function, ListReply, ListRequest, LogLine, LogsRequest, Platform, PublishReply, PublishRequest,
+    RemoveReply, RemoveRequest, UnpublishReply, UnpublishRequest, UploadReply, UploadRequest, deploy_event::Event,
+    functions_server::Functions, upload_request::Part,
 };
 use onrush_types::{ReleaseNumber, Revision};
 use tonic::{Request, Response, Status, Streaming};
@@ -16,7 +16,8 @@ use tonic::{Request, Response, Status, Streaming};
 use super::{GrpcService, progress::stream_progress};
 use crate::{
     ApiError, convert,
-    operations::{self, AnnouncedArtifact, DEFAULT_TAIL, Deployed, Step},
+    operations::{self, AnnouncedArtifact, DEFAULT_TAIL, Step},
+    parse, spec_message,
 };
 
 pub(super) type ReplyStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
@@ -35,7 +36,7 @@ impl Functions for GrpcService {
             sends_all: false,
             digest: match head.digest.as_str() {
                 "" => None,
-                digest => Some(convert::field("digest", digest)?),
+                digest => Some(parse::field("digest", digest)?),
             },
             size: Some(head.size).filter(|size| *size > 0),
         };
@@ -44,13 +45,22 @@ impl Functions for GrpcService {
     }
 
     async fn find_missing(&self, request: Request<FindMissingRequest>) -> Result<Response<FindMissingReply>, Status> {
-        let artifacts = request.into_inner().artifacts.into_iter().map(convert::artifact_from_wire);
+        let artifacts = request.into_inner().artifacts.into_iter().map(spec_message::artifact_from_wire);
         let missing = self.0.find_missing(artifacts.collect::<Result<_, _>>()?).await?;
-        Ok(Response::new(FindMissingReply { artifacts: missing.into_iter().map(convert::artifact_to_wire).collect() }))
+        Ok(Response::new(FindMissingReply {
+            artifacts: missing.into_iter().map(spec_message::artifact_to_wire).collect(),
+        }))
     }
 
     async fn describe_platform(&self, request: Request<DescribePlatformRequest>) -> Result<Response<Platform>, Status> {
-        Ok(Response::new(self.0.describe_platform(&request.into_inner().runtime).await?))
+        let platform = self.0.describe_platform(&request.into_inner().runtime).await?;
+        Ok(Response::new(Platform {
+            architecture: platform.architecture.to_owned(),
+            runtime: platform.runtime.map(|runtime| runtime.to_string()).unwrap_or_default(),
+            python_version: platform.python.version,
+            c_library: platform.python.c_library,
+            max_artifact_bytes: platform.max_artifact_bytes,
+        }))
     }
 
     type DeployStream = ReplyStream<DeployEvent>;
@@ -58,7 +68,7 @@ impl Functions for GrpcService {
     async fn deploy(&self, request: Request<DeployRequest>) -> Result<Response<Self::DeployStream>, Status> {
         let request = deploy_request(request.into_inner())?;
         Ok(Response::new(stream_progress(&self.0, step_event, |api, progress| async move {
-            Ok(event(Event::Done(deploy_done(&api.deploy(request, progress).await?))))
+            Ok(event(Event::Done(convert::deploy_done(&api.deploy(request, progress).await?))))
         })))
     }
 
@@ -66,7 +76,7 @@ impl Functions for GrpcService {
         let ListRequest { namespace, fresh } = request.into_inner();
         let namespace = match namespace.as_str() {
             "" => None,
-            namespace => Some(convert::namespace(namespace)?),
+            namespace => Some(parse::namespace(namespace)?),
         };
         let functions = self.0.list(namespace, fresh).await?;
         let functions = functions.iter().map(|function| convert::function_to_wire(function)).collect();
@@ -75,7 +85,7 @@ impl Functions for GrpcService {
 
     async fn describe(&self, request: Request<DescribeRequest>) -> Result<Response<Function>, Status> {
         let DescribeRequest { namespace, name, fresh } = request.into_inner();
-        let function = self.0.describe(&convert::function_name(&namespace, &name)?, fresh).await?;
+        let function = self.0.describe(&parse::function_name(&namespace, &name)?, fresh).await?;
         let failures = self.0.start_failures_of(&function).await;
         Ok(Response::new(convert::function_with_versions(&function, failures)))
     }
@@ -87,15 +97,15 @@ impl Functions for GrpcService {
 
     async fn unpublish(&self, request: Request<UnpublishRequest>) -> Result<Response<UnpublishReply>, Status> {
         let UnpublishRequest { namespace, name, release, request_id } = request.into_inner();
-        let name = convert::function_name(&namespace, &name)?;
-        let revision = self.0.unpublish(name, ReleaseNumber(release), convert::request_id(&request_id)?).await?;
+        let name = parse::function_name(&namespace, &name)?;
+        let revision = self.0.unpublish(name, ReleaseNumber(release), parse::request_id(&request_id)?).await?;
         Ok(Response::new(UnpublishReply { revision: revision.0 }))
     }
 
     async fn remove(&self, request: Request<RemoveRequest>) -> Result<Response<RemoveReply>, Status> {
         let RemoveRequest { namespace, name, request_id, with_routes } = request.into_inner();
-        let name = convert::function_name(&namespace, &name)?;
-        let (revision, routes) = self.0.remove(name, with_routes, convert::request_id(&request_id)?).await?;
+        let name = parse::function_name(&namespace, &name)?;
+        let (revision, routes) = self.0.remove(name, with_routes, parse::request_id(&request_id)?).await?;
         Ok(Response::new(RemoveReply { revision: revision.0, routes }))
     }
 
@@ -103,7 +113,7 @@ impl Functions for GrpcService {
 
     async fn logs(&self, request: Request<LogsRequest>) -> Result<Response<Self::LogsStream>, Status> {
         let LogsRequest { namespace, name, tail, follow, since_ms, grep } = request.into_inner();
-        let name = convert::function_name(&namespace, &name)?;
+        let name = parse::function_name(&namespace, &name)?;
         let tail = if tail == 0 { DEFAULT_TAIL } else { tail };
         let lines = self.0.logs(LogQuery { follow, since_ms, grep, ..LogQuery::newest(name, tail) }).await?;
         let clock = std::sync::Arc::clone(&self.0.parts.clock);
@@ -114,10 +124,10 @@ impl Functions for GrpcService {
 
 fn deploy_request(request: DeployRequest) -> Result<operations::DeployRequest, ApiError> {
     Ok(operations::DeployRequest {
-        name: convert::function_name(&request.namespace, &request.name)?,
-        spec: convert::spec_from_wire(request.spec.ok_or_else(|| convert::missing("spec"))?)?,
+        name: parse::function_name(&request.namespace, &request.name)?,
+        spec: spec_message::spec_from_wire(request.spec.ok_or_else(|| convert::missing("spec"))?)?,
         expected: request.expected_revision.map(Revision),
-        request: convert::request_id(&request.request_id)?,
+        request: parse::request_id(&request.request_id)?,
     })
 }
 
@@ -127,19 +137,6 @@ fn event(event: Event) -> DeployEvent {
 
 fn step_event(step: Step) -> DeployEvent {
     event(Event::Step(DeployStep { step: step.step.to_owned(), detail: step.detail }))
-}
-
-pub(crate) fn deploy_done(deployed: &Deployed) -> DeployDone {
-    let not_ready = deployed.not_ready.iter();
-    DeployDone {
-        function: Some(convert::function_to_wire(&deployed.function)),
-        revision: deployed.revision.0,
-        changed: deployed.changed,
-        laggards: not_ready.clone().map(|missing| missing.node.clone()).collect(),
-        not_ready: not_ready
-            .map(|missing| NodeNotReady { node: missing.node.clone(), why: missing.why.clone() })
-            .collect(),
-    }
 }
 
 /// The bytes of an upload, after its head. They end with an error unless they have the announced size.

@@ -10,7 +10,7 @@ use onrush_types::{FunctionRef, InvocationId};
 use tonic::{Request, Response, Status};
 
 use super::GrpcService;
-use crate::{ApiError, convert, operations::CallRequest};
+use crate::{ApiError, operations::CallRequest, parse};
 
 #[async_trait::async_trait]
 impl Invocations for GrpcService {
@@ -43,7 +43,7 @@ impl Invocations for GrpcService {
 
 /// The function and the request of a call.
 pub(super) fn parse_call(request: InvokeRequest, largest: usize) -> Result<(FunctionRef, CallRequest), ApiError> {
-    let namespace = convert::namespace(&request.namespace)?;
+    let namespace = parse::namespace(&request.namespace)?;
     let target = FunctionRef::parse_in(&request.function, &namespace);
     let target = target.map_err(|error| ApiError::bad_request(format!("function: {error}")))?;
     if request.body.len() > largest {
@@ -53,7 +53,7 @@ pub(super) fn parse_call(request: InvokeRequest, largest: usize) -> Result<(Func
     let method = match request.method.as_str() {
         "" if request.body.is_empty() => http::Method::GET,
         "" => http::Method::POST,
-        method => convert::field("method", method)?,
+        method => parse::field("method", method)?,
     };
     let headers = headers_from_wire(request.headers)?;
     let body = Body::whole(request.body);
@@ -63,7 +63,7 @@ pub(super) fn parse_call(request: InvokeRequest, largest: usize) -> Result<(Func
 fn headers_from_wire(wire: Vec<HttpHeader>) -> Result<HeaderMap, ApiError> {
     let mut headers = HeaderMap::with_capacity(wire.len().min(128));
     for header in wire {
-        let name: HeaderName = convert::field("headers", &header.name)?;
+        let name: HeaderName = parse::field("headers", &header.name)?;
         let value = HeaderValue::from_bytes(&header.value);
         let value = value.map_err(|error| ApiError::bad_request(format!("headers: {name}: {error}")))?;
         let appended = headers.try_append(name, value);

@@ -7,7 +7,7 @@ use onrush_proto::v1::{
 use tonic::{Request, Response, Status};
 
 use super::GrpcService;
-use crate::convert;
+use crate::{convert, parse};
 
 #[async_trait::async_trait]
 impl Routes for GrpcService {
@@ -20,7 +20,7 @@ impl Routes for GrpcService {
         let ListRoutesRequest { namespace, fresh } = request.into_inner();
         let namespace = match namespace.as_str() {
             "" => None,
-            namespace => Some(convert::namespace(namespace)?),
+            namespace => Some(parse::namespace(namespace)?),
         };
         let routes = self.0.routes(namespace, fresh).await?;
         Ok(Response::new(ListRoutesReply {
@@ -30,14 +30,14 @@ impl Routes for GrpcService {
 
     async fn describe(&self, request: Request<DescribeRouteRequest>) -> Result<Response<Route>, Status> {
         let DescribeRouteRequest { namespace, name, fresh } = request.into_inner();
-        let route = self.0.describe_route(&convert::route_name(&namespace, &name)?, fresh).await?;
+        let route = self.0.describe_route(&parse::route_name(&namespace, &name)?, fresh).await?;
         Ok(Response::new(convert::route_to_wire(&route)))
     }
 
     async fn remove(&self, request: Request<RemoveRouteRequest>) -> Result<Response<RemoveRouteReply>, Status> {
         let RemoveRouteRequest { namespace, name, request_id } = request.into_inner();
-        let name = convert::route_name(&namespace, &name)?;
-        let revision = self.0.remove_route(name, convert::request_id(&request_id)?).await?;
+        let name = parse::route_name(&namespace, &name)?;
+        let revision = self.0.remove_route(name, parse::request_id(&request_id)?).await?;
         Ok(Response::new(RemoveRouteReply { revision: revision.0 }))
     }
 

@@ -7,7 +7,7 @@ use onrush_proto::v1::{
 use tonic::{Request, Response, Status};
 
 use super::GrpcService;
-use crate::convert;
+use crate::{convert, parse};
 
 #[async_trait::async_trait]
 impl Secrets for GrpcService {
@@ -18,15 +18,15 @@ impl Secrets for GrpcService {
 
     async fn list(&self, request: Request<ListSecretsRequest>) -> Result<Response<ListSecretsReply>, Status> {
         let ListSecretsRequest { namespace, fresh } = request.into_inner();
-        let namespace = (!namespace.is_empty()).then(|| convert::namespace(&namespace)).transpose()?;
+        let namespace = (!namespace.is_empty()).then(|| parse::namespace(&namespace)).transpose()?;
         let secrets = self.0.secrets(namespace, fresh).await?.iter().map(convert::secret_to_wire).collect();
         Ok(Response::new(ListSecretsReply { secrets }))
     }
 
     async fn remove(&self, request: Request<RemoveSecretRequest>) -> Result<Response<RemoveSecretReply>, Status> {
         let RemoveSecretRequest { namespace, name, request_id } = request.into_inner();
-        let name = convert::secret_name(&namespace, &name)?;
-        let request = convert::request_id(&request_id)?;
+        let name = parse::secret_name(&namespace, &name)?;
+        let request = parse::request_id(&request_id)?;
         Ok(Response::new(RemoveSecretReply { revision: self.0.remove_secret(name, request).await?.0 }))
     }
 }

@@ -7,7 +7,7 @@ use onrush_proto::v1::{
 use tonic::{Request, Response, Status};
 
 use super::GrpcService;
-use crate::convert;
+use crate::{convert, parse};
 
 #[async_trait::async_trait]
 impl Triggers for GrpcService {
@@ -17,14 +17,14 @@ impl Triggers for GrpcService {
     }
 
     async fn list(&self, request: Request<ListTriggersRequest>) -> Result<Response<ListTriggersReply>, Status> {
-        let namespace = convert::optional_namespace(&request.into_inner().namespace)?;
+        let namespace = parse::optional_namespace(&request.into_inner().namespace)?;
         let triggers = self.0.triggers(namespace.as_ref()).await?;
         Ok(Response::new(ListTriggersReply { triggers: triggers.iter().map(convert::trigger_to_wire).collect() }))
     }
 
     async fn run_schedule(&self, request: Request<RunScheduleRequest>) -> Result<Response<RunScheduleReply>, Status> {
         let RunScheduleRequest { namespace, name } = request.into_inner();
-        let id = self.0.run_schedule(convert::namespace(&namespace)?, convert::field("name", &name)?).await?;
+        let id = self.0.run_schedule(parse::namespace(&namespace)?, parse::field("name", &name)?).await?;
         Ok(Response::new(RunScheduleReply { id: id.to_string() }))
     }
 
@@ -33,8 +33,8 @@ impl Triggers for GrpcService {
         request: Request<PauseScheduleRequest>,
     ) -> Result<Response<PauseScheduleReply>, Status> {
         let PauseScheduleRequest { namespace, name, paused } = request.into_inner();
-        let namespace = convert::namespace(&namespace)?;
-        let name = convert::field("name", &name)?;
+        let namespace = parse::namespace(&namespace)?;
+        let name = parse::field("name", &name)?;
         self.0.set_schedule_paused(namespace, name, paused).await?;
         Ok(Response::new(PauseScheduleReply {}))
     }

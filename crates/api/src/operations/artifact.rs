@@ -11,12 +11,12 @@ use std::{
 
 use futures::{StreamExt as _, stream};
 use onrush_catalog::{ArtifactError, ByteStream, Function};
-use onrush_proto::v1::Platform;
-use onrush_types::{ArtifactRef, Code, Digest};
+use onrush_runtime::PythonPlatform;
+use onrush_types::{ArtifactRef, Code, Digest, ManagedRuntime};
 use tokio::sync::{Mutex, OwnedSemaphorePermit};
 
 use super::acquire_permit;
-use crate::{Api, ApiError, Operation, convert};
+use crate::{Api, ApiError, Operation, parse};
 
 /// Maximum number of artifacts in one query.
 const MAX_QUERIED: usize = 256;
@@ -31,6 +31,15 @@ pub struct AnnouncedArtifact {
     /// Whether the sender reads no answer before it has sent all bytes, as browsers and most clients of HTTP/1.1. They
     /// are then read even if this node has them already.
     pub sends_all: bool,
+}
+
+/// What code must be built for.
+pub(crate) struct Platform {
+    pub(crate) architecture: &'static str,
+    /// The version that serves the requested runtime.
+    pub(crate) runtime: Option<ManagedRuntime>,
+    pub(crate) python: PythonPlatform,
+    pub(crate) max_artifact_bytes: u64,
 }
 
 impl Api {
@@ -96,15 +105,14 @@ impl Api {
     pub(crate) async fn describe_platform(&self, runtime: &str) -> Result<Platform, ApiError> {
         self.allow_somewhere(Operation::TransferCode)?;
         let mut platform = Platform {
-            architecture: onrush_image::host_architecture().to_owned(),
+            architecture: onrush_image::host_architecture(),
+            runtime: None,
+            python: PythonPlatform::default(),
             max_artifact_bytes: self.config.max_artifact,
-            ..Platform::default()
         };
-        if let Some(wanted) = convert::runtime(runtime)?.managed() {
-            platform.runtime = self.resolve_runtime(wanted).await?.to_string();
-            let python = self.describe_python(wanted).await?;
-            platform.python_version = python.version;
-            platform.c_library = python.c_library;
+        if let Some(wanted) = parse::runtime(runtime)?.managed() {
+            platform.runtime = Some(self.resolve_runtime(wanted).await?);
+            platform.python = self.describe_python(wanted).await?;
         }
         Ok(platform)
     }

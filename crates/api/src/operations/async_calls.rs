@@ -3,6 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use bytes::Bytes;
 use http::HeaderMap;
 use http_body_util::BodyExt as _;
 use onrush_async_calls::{
@@ -10,7 +11,6 @@ use onrush_async_calls::{
     record::{CallEnd, StoredCall, StoredRequest},
 };
 use onrush_invoke::Body;
-use onrush_proto::v1;
 use onrush_stats::DrainEstimate;
 use onrush_store_api::verify_body;
 use onrush_types::{Code, FunctionName, FunctionRef, InvocationId, Label};
@@ -101,7 +101,7 @@ impl Api {
     }
 
     /// The same with the beginning of the body, for people.
-    pub(crate) async fn describe_call_request(&self, id: InvocationId) -> Result<v1::StoredCallRequest, ApiError> {
+    pub(crate) async fn describe_call_request(&self, id: InvocationId) -> Result<(StoredRequest, Bytes), ApiError> {
         let (request, mut body) = self.find_call_request(id).await?;
         let mut shown = Vec::new();
         while shown.len() < MAX_SHOWN_BODY
@@ -111,7 +111,7 @@ impl Api {
             shown.extend(frame.into_data().unwrap_or_default());
         }
         shown.truncate(MAX_SHOWN_BODY);
-        Ok(crate::convert::stored_request_to_wire(request, shown.into()))
+        Ok((request, shown.into()))
     }
 
     /// Ends a call that has not ended.

@@ -2,15 +2,23 @@
 
 use std::sync::Arc;
 
-use onrush_catalog::{Catalog, ClusterStatus, Command, HealthAge, KeyRotation, NodeRecord};
-use onrush_proto::v1;
+use onrush_acme::CertificateStatus;
+use onrush_catalog::{Catalog, ClusterHealth, ClusterStatus, Command, HealthAge, KeyRotation, NodeRecord};
 use onrush_types::{Code, Label, NodeId, RequestId, Revision};
 
 use crate::{
     Api, ApiError, Operation,
     audit::{self, AuditedChange},
-    convert,
 };
+
+/// The state of the cluster, for people.
+pub(crate) struct ClusterReport {
+    pub(crate) status: ClusterStatus,
+    /// Of the hosts whose routes the caller may read.
+    pub(crate) certificates: Vec<CertificateStatus>,
+    /// None unless the other nodes were asked.
+    pub(crate) health: Option<ClusterHealth>,
+}
 
 impl Api {
     /// The state of the cluster as this node sees it.
@@ -20,15 +28,14 @@ impl Api {
     }
 
     /// The state of the cluster as far as it is known without asking other nodes.
-    pub(crate) fn brief_status(&self) -> Result<v1::StatusReply, ApiError> {
-        let mut status = convert::status_to_wire(&self.status()?);
-        status.certificates = self.certificates().into_iter().map(convert::certificate_to_wire).collect();
-        Ok(status)
+    pub(crate) fn brief_status(&self) -> Result<ClusterReport, ApiError> {
+        Ok(ClusterReport { status: self.status()?, certificates: self.certificates(), health: None })
     }
 
     /// The state of the cluster, with what all nodes report of their replicas and copies.
-    pub(crate) async fn status_with_health(&self) -> Result<v1::StatusReply, ApiError> {
-        Ok(convert::with_health(self.brief_status()?, &self.parts.control.health(HealthAge::Recent).await))
+    pub(crate) async fn status_with_health(&self) -> Result<ClusterReport, ApiError> {
+        let report = self.brief_status()?;
+        Ok(ClusterReport { health: Some(self.parts.control.health(HealthAge::Recent).await), ..report })
     }
 
     /// Changes the number of voters.

@@ -6,18 +6,15 @@ use bytes::Bytes;
 use futures::future::join_all;
 use onrush_catalog::Catalog;
 use onrush_invoke::Deadline;
-use onrush_sql::{Caller, Database, SqlError, SqlRequest, Statement};
+use onrush_sql::{Caller, Database, MigrationListener, Migrations, Migrator, SqlRequest, Statement};
 use onrush_types::{Code, DatabaseName, DatabaseSpec, Feature, Label};
 use tokio_util::sync::CancellationToken;
 
-use super::{
-    Progress, WARNING_STEP, acquire_permit,
-    migrations::{Migrations, Migrator},
-};
+use super::{Progress, WARNING_STEP, acquire_permit};
 use crate::{
     Api, ApiError, Operation,
     audit::{self, AuditedChange},
-    views::DatabaseView,
+    views::{DatabaseView, MigrationsView},
 };
 
 /// Time limit of an operator's statement.
@@ -48,9 +45,9 @@ impl Api {
         let database = find_database(&catalog, name)?;
         let mut view = self.view_database(&catalog, &database).await;
         view.problem = None;
-        match Box::pin(self.migrator(&catalog, &database).describe(PROBE_TIMEOUT)).await {
-            Ok(migrations) => view.migrations = Some(migrations),
-            Err(error) => view.problem = Some(describe_sql_error(&error).message),
+        match Box::pin(self.migrator(&catalog, &database).summarize(PROBE_TIMEOUT)).await {
+            Ok((applied, last)) => view.migrations = Some(MigrationsView { applied, last }),
+            Err(error) => view.problem = Some(error.describe().why),
         }
         Ok(view)
     }
@@ -77,7 +74,7 @@ impl Api {
                 Box::pin(databases.execute(&database, Caller::Operator, request, Deadline::after(QUERY_TIMEOUT)));
             let outcome = disconnected.run_until_cancelled(query).await;
             let outcome = outcome.ok_or_else(|| ApiError::new(Code::OutcomeUnknown, "the client has disconnected"))?;
-            outcome.map_err(|error| describe_sql_error(&error))
+            outcome.map_err(|error| error.describe().into())
         })
         .await
     }
@@ -96,7 +93,7 @@ impl Api {
         let database = choose_database(&catalog, name, spec.as_ref())?;
         let permit = acquire_permit(&self.queries, "queries")?;
         if is_dry_run {
-            return Box::pin(self.migrator(&catalog, &database).preview(&files, &progress)).await;
+            return Ok(Box::pin(self.migrator(&catalog, &database).preview(&files, &progress)).await?);
         }
 
         let api = Arc::clone(self);
@@ -104,7 +101,7 @@ impl Api {
             let mut applied = Vec::new();
             match Box::pin(api.migrator(&catalog, &database).apply(&files, &mut applied, &progress)).await {
                 Ok(()) => Ok(applied),
-                Err(error) => Err(add_applied(error, &[(database.name.name.clone(), applied)].into())),
+                Err(error) => Err(add_applied(error.into(), &[(database.name.name.clone(), applied)].into())),
             }
         })
         .await
@@ -128,7 +125,7 @@ impl Api {
         }
         let database = choose_database(&catalog, name, spec.as_ref())?;
         let _permit = acquire_permit(&self.queries, "queries")?;
-        Box::pin(self.migrator(&catalog, &database).adopt(files, through, is_dry_run)).await
+        Ok(Box::pin(self.migrator(&catalog, &database).adopt(files, through, is_dry_run)).await?)
     }
 
     /// Warns of a database without migrations that does not respond. The release does not depend on it.
@@ -136,12 +133,14 @@ impl Api {
         let request = SqlRequest::single(Statement::plain("select"));
         let probe = self.parts.databases.execute(database, Caller::Operator, request, Deadline::after(PROBE_TIMEOUT));
         if let Err(error) = Box::pin(probe).await {
-            progress.report(WARNING_STEP, about_database(&database.name, &describe_sql_error(&error)).message);
+            progress.report(WARNING_STEP, database.name_in(&error.describe()).why);
         }
     }
 
-    pub(super) fn migrator<'a>(&'a self, catalog: &'a Catalog, database: &'a Database) -> Migrator<'a> {
-        Migrator { databases: &self.parts.databases, catalog, database }
+    pub(super) fn migrator<'a>(&'a self, catalog: &Catalog, database: &'a Database) -> Migrator<'a> {
+        let released =
+            catalog.databases.iter().map(|(name, spec)| Database { name: name.clone(), spec: (**spec).clone() });
+        Migrator { databases: &self.parts.databases, database, released: released.collect() }
     }
 
     async fn view_database(&self, catalog: &Catalog, database: &Database) -> DatabaseView {
@@ -187,15 +186,16 @@ pub(super) fn add_applied(mut error: ApiError, applied: &MigrationNames) -> ApiE
     error
 }
 
-pub(super) fn about_database(name: &DatabaseName, error: &ApiError) -> ApiError {
-    let about = format!("database {name}");
-    if error.message.contains(&about) { error.clone() } else { ApiError::new(error.code, format!("{about}: {error}")) }
-}
+impl MigrationListener for Progress {
+    fn start_file(&self, database: &DatabaseName, file: &str) {
+        self.report("migrating", format!("{}: {file}", database.name));
+    }
 
-/// The error with PostgreSQL's code, detail and hint in its message.
-pub(super) fn describe_sql_error(error: &SqlError) -> ApiError {
-    let mut message = error.message.clone();
-    message.extend(error.sqlstate().map(|code| format!(" (SQLSTATE {code})")));
-    message.extend(["detail", "hint"].into_iter().filter_map(|key| Some(format!("; {key}: {}", error.field(key)?))));
-    ApiError::new(error.code, message)
+    fn warn(&self, why: String) {
+        self.report(WARNING_STEP, why);
+    }
+
+    fn is_gone(&self) -> bool {
+        self.is_abandoned()
+    }
 }

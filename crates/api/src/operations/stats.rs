@@ -7,7 +7,7 @@ use std::{
 };
 
 use futures::{Stream, stream};
-use onrush_catalog::Function;
+use onrush_catalog::{Function, NodeStatus};
 use onrush_stats::{CallActivity, DrainEstimate, FunctionUsage, NodeReport, ReportSource, wanted_workers};
 use onrush_types::{FunctionName, NodeId, RuntimeKind};
 use tokio::{
@@ -19,9 +19,8 @@ use super::{NotReady, acquire_permit};
 use crate::{
     Api, ApiError, Operation,
     access::ReadAccess,
-    convert,
     views::{
-        CallNumbers, ClusterStatsView, FunctionStatsView, HeldConnectionsView, NodeStatsView, NodeView,
+        CallNumbers, ClusterStatsView, FunctionStatsView, HeldConnectionsView, NodeFlags, NodeStatsView,
         StartFailureView, StatsView, round,
     },
 };
@@ -175,14 +174,15 @@ impl StatsReader {
     /// Numbers that were collected at `oldest` or later.
     async fn read(&self, oldest: Instant) -> StatsView {
         let reports = self.api.reports.get(oldest).await;
-        let status = convert::status_to_wire(&self.api.parts.control.status());
-        let nodes: Vec<_> = status.nodes.into_iter().map(|node| node_stats(node.into(), &reports)).collect();
+        let status = self.api.parts.control.status();
+        let nodes: Vec<_> = status.nodes.into_iter().map(|node| node_stats(node, &reports)).collect();
         let missing = nodes.iter().filter(|node| !reports.contains_key(&NodeId(node.id)));
         let missing_nodes = missing.map(|node| node.name.clone()).collect();
         let (functions, functions_omitted) = self.function_stats(&reports);
+        let name = status.cluster.map(|id| id.to_string()).unwrap_or_default();
         StatsView {
             at_ms: self.api.now_ms(),
-            cluster: ClusterStatsView { name: status.cluster, calls: (&sum_of_all(&reports)).into() },
+            cluster: ClusterStatsView { name, calls: (&sum_of_all(&reports)).into() },
             nodes,
             functions,
             functions_omitted,
@@ -246,15 +246,16 @@ fn busiest_functions(functions: BTreeMap<&FunctionName, CallActivity>) -> Vec<(&
     functions
 }
 
-fn node_stats(node: NodeView, reports: &Reports) -> NodeStatsView {
-    let report = reports.get(&NodeId(node.id));
+fn node_stats(node: NodeStatus, reports: &Reports) -> NodeStatsView {
+    let NodeStatus { id, alive, ready, cordoned, draining, .. } = node;
+    let report = reports.get(&id);
     NodeStatsView {
-        id: node.id,
-        state: node.state().to_owned(),
+        id: id.0,
+        state: NodeFlags { alive, ready, cordoned, draining }.state().to_owned(),
         leader: node.leader,
         load: report.map(|report| round(report.load)),
         calls: report.map(|report| CallNumbers::from(&report.executed)).unwrap_or_default(),
-        name: node.name,
+        name: node.name.to_string(),
         version: node.version,
     }
 }

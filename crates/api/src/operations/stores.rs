@@ -14,7 +14,7 @@ use super::{acquire_permit, idle_limit::limit_idle};
 use crate::{
     Api, ApiError, Operation,
     audit::{self, AuditedChange},
-    convert,
+    parse,
 };
 
 /// How long a client may take to send a value.
@@ -59,7 +59,7 @@ impl Api {
         target: StoreTarget,
         request: Request<Body>,
     ) -> Result<Response<Body>, ApiError> {
-        let namespace = convert::namespace(DEFAULT_NAMESPACE)?;
+        let namespace = parse::namespace(DEFAULT_NAMESPACE)?;
         let access = StateAccess { state: self.parts.state.clone(), namespace, scope: StoreScope::All };
         let store = access.store(&target.store)?;
         let Some(change) = target.kind.change(request.method()) else {

@@ -11,12 +11,13 @@ use onrush_types::{Annotations, ReleaseNumber, Revision};
 use super::{
     endpoint::endpoints,
     input::{AliasDocument, ChangeQuery, PathParams, QueryParams, ReadQuery},
+    openapi::schemas::Errors,
     output::{Change, JsonResult},
 };
 use crate::{
     Api, convert,
-    openapi::schemas::Errors,
     operations::{AliasName, AliasRequest, PublishRequest},
+    parse,
     views::{AliasSetView, AliasView, PublishedView},
 };
 
@@ -41,10 +42,10 @@ async fn publish_release(
     QueryParams(query): QueryParams<ChangeQuery>,
 ) -> JsonResult<PublishedView> {
     let request = PublishRequest {
-        name: convert::function_name(&namespace, &name)?,
+        name: parse::function_name(&namespace, &name)?,
         annotations: Annotations::new(),
         expected: None,
-        request: convert::request_id(&query.request_id)?,
+        request: parse::request_id(&query.request_id)?,
     };
     Ok(Json(convert::published_to_wire(api.publish(request).await?).into()))
 }
@@ -60,9 +61,9 @@ async fn remove_release(
     PathParams((namespace, name, release)): PathParams<(String, String, String)>,
     QueryParams(query): QueryParams<ChangeQuery>,
 ) -> JsonResult<Change> {
-    let name = convert::function_name(&namespace, &name)?;
-    let release: ReleaseNumber = convert::field("release", &release)?;
-    let revision = api.unpublish(name, release, convert::request_id(&query.request_id)?).await?;
+    let name = parse::function_name(&namespace, &name)?;
+    let release: ReleaseNumber = parse::field("release", &release)?;
+    let revision = api.unpublish(name, release, parse::request_id(&query.request_id)?).await?;
     Ok(Json(revision.into()))
 }
 
@@ -77,7 +78,7 @@ async fn list_aliases(
     PathParams((namespace, name)): PathParams<(String, String)>,
     QueryParams(query): QueryParams<ReadQuery>,
 ) -> JsonResult<Vec<AliasView>> {
-    let function = api.describe(&convert::function_name(&namespace, &name)?, query.fresh).await?;
+    let function = api.describe(&parse::function_name(&namespace, &name)?, query.fresh).await?;
     let aliases = function.aliases.iter().map(|(label, alias)| {
         let name = AliasName { function: function.name.clone(), alias: label.clone() };
         convert::alias_to_wire(&name, alias).into()
@@ -100,10 +101,10 @@ async fn set_alias(
     let name = convert::alias_name(&namespace, &name, &alias)?;
     let request = AliasRequest {
         name: name.clone(),
-        target: convert::field("to", &document.to)?,
+        target: parse::field("to", &document.to)?,
         annotations: None,
         expected: document.expected_revision.map(Revision),
-        request: convert::request_id(&document.request_id)?,
+        request: parse::request_id(&document.request_id)?,
     };
     Ok(Json(convert::set_alias_reply(&name, &api.set_alias(request).await?).into()))
 }
@@ -120,7 +121,7 @@ async fn roll_back_alias(
     QueryParams(query): QueryParams<ChangeQuery>,
 ) -> JsonResult<AliasSetView> {
     let name = convert::alias_name(&namespace, &name, &alias)?;
-    let set = api.rollback(name.clone(), convert::request_id(&query.request_id)?).await?;
+    let set = api.rollback(name.clone(), parse::request_id(&query.request_id)?).await?;
     Ok(Json(convert::set_alias_reply(&name, &set).into()))
 }
 
@@ -136,6 +137,6 @@ async fn remove_alias(
     QueryParams(query): QueryParams<ChangeQuery>,
 ) -> JsonResult<Change> {
     let name = convert::alias_name(&namespace, &name, &alias)?;
-    let revision = api.remove_alias(name, convert::request_id(&query.request_id)?).await?;
+    let revision = api.remove_alias(name, parse::request_id(&query.request_id)?).await?;
     Ok(Json(revision.into()))
 }

@@ -18,13 +18,14 @@ use self::release_document::ReleaseDocument;
 use super::{
     endpoint::endpoints,
     input::{ChangeQuery, PathParams, QueryParams},
+    openapi::schemas::{Errors, request_id},
     output::JsonResult,
     workflows::ListQuery,
 };
 use crate::{
     Api, ApiError, convert,
-    openapi::schemas::{Errors, request_id},
     operations::{NamespaceClaim, Progress, ReleaseOptions, Released, STEP_BUFFER, Step, WARNING_STEP},
+    parse,
     views::{AppView, DeployedView, HostView, ReleaseView, StreamView},
 };
 
@@ -88,7 +89,7 @@ async fn list_apps(
     State(api): State<Arc<Api>>,
     QueryParams(query): QueryParams<ListQuery>,
 ) -> JsonResult<Vec<AppView>> {
-    let apps = api.apps(convert::optional_namespace(&query.namespace)?.as_ref()).await?;
+    let apps = api.apps(parse::optional_namespace(&query.namespace)?.as_ref()).await?;
     Ok(Json(apps.iter().map(|app| convert::app_to_wire(app).into()).collect()))
 }
 
@@ -150,9 +151,9 @@ async fn roll_back_app(
     PathParams((namespace, name)): PathParams<(String, String)>,
     QueryParams(query): QueryParams<RollbackQuery>,
 ) -> JsonResult<ReleaseResult> {
-    let name = convert::app_name(&namespace, &name)?;
+    let name = parse::app_name(&namespace, &name)?;
     let RollbackQuery { release, dry_run, user, request_id } = query;
-    let options = ReleaseOptions { user, is_dry_run: dry_run, request: convert::request_id(&request_id)? };
+    let options = ReleaseOptions { user, is_dry_run: dry_run, request: parse::request_id(&request_id)? };
     run_release(|progress| api.roll_back_app(name, release, options, progress)).await
 }
 
@@ -167,8 +168,8 @@ async fn forget_app(
     PathParams((namespace, name)): PathParams<(String, String)>,
     QueryParams(query): QueryParams<ChangeQuery>,
 ) -> Result<StatusCode, ApiError> {
-    let command = Command::ForgetApp { name: convert::app_name(&namespace, &name)? };
-    api.change(convert::request_id(&query.request_id)?, command).await?;
+    let command = Command::ForgetApp { name: parse::app_name(&namespace, &name)? };
+    api.change(parse::request_id(&query.request_id)?, command).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -186,7 +187,7 @@ async fn claim_namespace(
     request: Request,
 ) -> Result<StatusCode, ApiError> {
     let claim = api.read_document(request).await?;
-    api.claim_namespace(convert::namespace(&namespace)?, claim).await?;
+    api.claim_namespace(parse::namespace(&namespace)?, claim).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -200,7 +201,7 @@ async fn list_hosts(
     State(api): State<Arc<Api>>,
     QueryParams(query): QueryParams<ListQuery>,
 ) -> JsonResult<Vec<HostView>> {
-    let hosts = api.granted_hosts(convert::optional_namespace(&query.namespace)?.as_ref()).await?;
+    let hosts = api.granted_hosts(parse::optional_namespace(&query.namespace)?.as_ref()).await?;
     Ok(Json(hosts.into_iter().map(|(host, namespace)| HostView { host, namespace: namespace.into() }).collect()))
 }
 
@@ -215,7 +216,7 @@ async fn grant_host(
     PathParams(host): PathParams<String>,
     QueryParams(query): QueryParams<GrantQuery>,
 ) -> Result<StatusCode, ApiError> {
-    api.grant_host(&host, Some(convert::namespace(&query.namespace)?), convert::request_id(&query.request_id)?).await?;
+    api.grant_host(&host, Some(parse::namespace(&query.namespace)?), parse::request_id(&query.request_id)?).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -230,7 +231,7 @@ async fn revoke_host(
     PathParams(host): PathParams<String>,
     QueryParams(query): QueryParams<ChangeQuery>,
 ) -> Result<StatusCode, ApiError> {
-    api.grant_host(&host, None, convert::request_id(&query.request_id)?).await?;
+    api.grant_host(&host, None, parse::request_id(&query.request_id)?).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -244,7 +245,7 @@ async fn list_streams(
     State(api): State<Arc<Api>>,
     QueryParams(query): QueryParams<ListQuery>,
 ) -> JsonResult<Vec<StreamView>> {
-    Ok(Json(api.granted_streams(convert::optional_namespace(&query.namespace)?.as_ref()).await?))
+    Ok(Json(api.granted_streams(parse::optional_namespace(&query.namespace)?.as_ref()).await?))
 }
 
 /// Lets tokens of a namespace set triggers on a NATS stream.
@@ -258,8 +259,8 @@ async fn grant_stream(
     PathParams((namespace, stream)): PathParams<(String, String)>,
     QueryParams(query): QueryParams<ChangeQuery>,
 ) -> Result<StatusCode, ApiError> {
-    let command = Command::GrantStream { stream, namespace: convert::namespace(&namespace)?, is_granted: true };
-    api.change(convert::request_id(&query.request_id)?, command).await?;
+    let command = Command::GrantStream { stream, namespace: parse::namespace(&namespace)?, is_granted: true };
+    api.change(parse::request_id(&query.request_id)?, command).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -274,8 +275,8 @@ async fn revoke_stream(
     PathParams((namespace, stream)): PathParams<(String, String)>,
     QueryParams(query): QueryParams<ChangeQuery>,
 ) -> Result<StatusCode, ApiError> {
-    let command = Command::GrantStream { stream, namespace: convert::namespace(&namespace)?, is_granted: false };
-    api.change(convert::request_id(&query.request_id)?, command).await?;
+    let command = Command::GrantStream { stream, namespace: parse::namespace(&namespace)?, is_granted: false };
+    api.change(parse::request_id(&query.request_id)?, command).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -20,12 +20,13 @@ use super::{
     calls::{forbid_scripts, request_body, stored_body_response},
     endpoint::endpoints,
     input::{PathParams, QueryParams},
+    openapi::schemas::Errors,
     output::{AcceptedCall, JsonResult, Paused},
 };
 use crate::{
     Api, ApiError, Operation, convert,
-    openapi::schemas::Errors,
     operations::CallRequest,
+    parse,
     views::{AsyncCallPageView, AsyncCallView, BacklogView, DeadLettersView, HeldWorkView, StoredRequestView},
 };
 
@@ -143,10 +144,10 @@ pub(crate) async fn start_call(
 ) -> Result<Response, ApiError> {
     api.allow_somewhere(Operation::CallFunction)?;
     let (head, body) = request.into_parts();
-    let function = FunctionRef::parse_in(&query.function, &convert::namespace(DEFAULT_NAMESPACE)?);
+    let function = FunctionRef::parse_in(&query.function, &parse::namespace(DEFAULT_NAMESPACE)?);
     let function = function.map_err(|error| ApiError::bad_request(format!("function: {error}")))?;
     let options = CallOptions::from_headers(&head.headers)?;
-    let method = convert::field("method", if query.method.is_empty() { "POST" } else { &query.method })?;
+    let method = parse::field("method", if query.method.is_empty() { "POST" } else { &query.method })?;
     let mut reserved = http::HeaderMap::new();
     if head.extensions.get::<SentByFunction>().is_some() && query.path.is_empty() && query.method.is_empty() {
         reserved.extend(http::HeaderValue::from_str(function.function.name.as_str()).ok().map(|name| (QUEUE, name)));
@@ -171,8 +172,8 @@ async fn list_calls(
     State(api): State<Arc<Api>>,
     QueryParams(query): QueryParams<ListQuery>,
 ) -> JsonResult<AsyncCallPageView> {
-    let namespace = convert::optional_namespace(&query.namespace)?;
-    let after = (!query.after.is_empty()).then(|| convert::field("after", &query.after)).transpose()?;
+    let namespace = parse::optional_namespace(&query.namespace)?;
+    let after = (!query.after.is_empty()).then(|| parse::field("after", &query.after)).transpose()?;
     let page = api.list_calls(namespace.as_ref(), after, query.limit).await?;
     Ok(Json(convert::page_to_wire(&page).into()))
 }
@@ -183,7 +184,7 @@ pub(crate) async fn describe_call(
     State(api): State<Arc<Api>>,
     PathParams(id): PathParams<String>,
 ) -> JsonResult<AsyncCallView> {
-    let id = convert::call_id(&id)?;
+    let id = parse::call_id(&id)?;
     let call = api.find_call(id, Duration::ZERO).await?;
     Ok(Json(convert::call_to_wire(id, &call).into()))
 }
@@ -194,7 +195,7 @@ pub(crate) async fn describe_call(
     responses((status = 200, body = AsyncCallView), Errors<400, 404, 409, 502, 503>),
 )]
 async fn cancel_call(State(api): State<Arc<Api>>, PathParams(id): PathParams<String>) -> JsonResult<AsyncCallView> {
-    let id = convert::call_id(&id)?;
+    let id = parse::call_id(&id)?;
     let call = api.cancel_call(id).await?;
     Ok(Json(convert::call_to_wire(id, &call).into()))
 }
@@ -213,7 +214,7 @@ pub(crate) async fn get_result(
     PathParams(id): PathParams<String>,
     QueryParams(query): QueryParams<ResultQuery>,
 ) -> Result<Response, ApiError> {
-    let id = convert::call_id(&id)?;
+    let id = parse::call_id(&id)?;
     let invalid = || ApiError::bad_request(format!("wait: expected a duration such as 30s, not {:?}", query.wait));
     let wait = if query.wait.is_empty() { Some(Duration::ZERO) } else { parse_duration(&query.wait) };
     let call = api.find_call(id, wait.ok_or_else(invalid)?.min(MAX_WAIT)).await?;
@@ -228,7 +229,8 @@ pub(crate) async fn get_result(
     responses((status = 200, body = StoredRequestView), Errors<400, 404, 503>),
 )]
 async fn get_request(State(api): State<Arc<Api>>, PathParams(id): PathParams<String>) -> JsonResult<StoredRequestView> {
-    Ok(Json(api.describe_call_request(convert::call_id(&id)?).await?.into()))
+    let (request, body) = api.describe_call_request(parse::call_id(&id)?).await?;
+    Ok(Json(convert::stored_request_to_wire(request, body).into()))
 }
 
 /// Returns the whole body of that request.
@@ -240,7 +242,7 @@ async fn get_request_body(
     State(api): State<Arc<Api>>,
     PathParams(id): PathParams<String>,
 ) -> Result<Response, ApiError> {
-    let (request, body) = api.find_call_request(convert::call_id(&id)?).await?;
+    let (request, body) = api.find_call_request(parse::call_id(&id)?).await?;
     let content_type = request.headers.iter().find(|(name, _)| name == header::CONTENT_TYPE.as_str());
     Ok(stored_body_response(content_type.map(|(_, value)| &value[..]), body))
 }
@@ -272,7 +274,7 @@ async fn redrive_dead_letters(
 ) -> JsonResult<DeadLettersView> {
     let (filter, after, per_second) = query.into_parts();
     let change = api.redrive(convert::letter_filter(&filter, after)?, per_second).await?;
-    Ok(Json(convert::letter_change(change)))
+    Ok(Json(change.into()))
 }
 
 /// Deletes dead letters.
@@ -287,7 +289,7 @@ async fn purge_dead_letters(
 ) -> JsonResult<DeadLettersView> {
     let (filter, after, _) = query.into_parts();
     let change = api.purge(convert::letter_filter(&filter, after)?).await?;
-    Ok(Json(convert::letter_change(change)))
+    Ok(Json(change.into()))
 }
 
 /// Returns whether the function's asynchronous calls are paused.
@@ -299,7 +301,7 @@ async fn is_queue_paused(
     State(api): State<Arc<Api>>,
     PathParams((namespace, name)): PathParams<(String, String)>,
 ) -> JsonResult<Paused> {
-    let paused = api.are_calls_paused(&convert::function_name(&namespace, &name)?).await?;
+    let paused = api.are_calls_paused(&parse::function_name(&namespace, &name)?).await?;
     Ok(Json(Paused { paused }))
 }
 
@@ -312,7 +314,7 @@ async fn get_backlog(
     State(api): State<Arc<Api>>,
     PathParams((namespace, name)): PathParams<(String, String)>,
 ) -> JsonResult<BacklogView> {
-    let backlog = api.backlog(&convert::function_name(&namespace, &name)?).await?;
+    let backlog = api.backlog(&parse::function_name(&namespace, &name)?).await?;
     Ok(Json(convert::backlog_to_wire(backlog).into()))
 }
 
@@ -325,7 +327,7 @@ async fn pause_queue(
     State(api): State<Arc<Api>>,
     PathParams((namespace, name)): PathParams<(String, String)>,
 ) -> JsonResult<Paused> {
-    api.set_calls_paused(convert::function_name(&namespace, &name)?, true).await?;
+    api.set_calls_paused(parse::function_name(&namespace, &name)?, true).await?;
     Ok(Json(Paused { paused: true }))
 }
 
@@ -338,7 +340,7 @@ async fn resume_queue(
     State(api): State<Arc<Api>>,
     PathParams((namespace, name)): PathParams<(String, String)>,
 ) -> JsonResult<Paused> {
-    api.set_calls_paused(convert::function_name(&namespace, &name)?, false).await?;
+    api.set_calls_paused(parse::function_name(&namespace, &name)?, false).await?;
     Ok(Json(Paused { paused: false }))
 }
 
@@ -363,7 +365,7 @@ async fn get_callback_keys(
     State(api): State<Arc<Api>>,
     PathParams(namespace): PathParams<String>,
 ) -> JsonResult<CallbackKeys> {
-    Ok(Json(CallbackKeys { keys: api.callback_keys(&convert::namespace(&namespace)?)? }))
+    Ok(Json(CallbackKeys { keys: api.callback_keys(&parse::namespace(&namespace)?)? }))
 }
 
 #[cfg(test)]

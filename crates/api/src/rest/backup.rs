@@ -20,8 +20,9 @@ use zip::{
 use super::{
     endpoint::endpoints,
     input::{QueryParams, parse_flag},
+    openapi::schemas::Errors,
 };
-use crate::{Api, ApiError, BackupOptions, BackupStream, openapi::schemas::Errors};
+use crate::{Api, ApiError, BackupOptions, BackupStream};
 
 endpoints! {
     create_backup => BackUp,

@@ -22,12 +22,13 @@ use onrush_types::{Code, FunctionRef, InvocationId};
 use super::{
     endpoint::endpoints,
     input::{CallQuery, PathParams, QueryParams},
+    openapi::schemas::Errors,
 };
 use crate::{
-    Api, ApiError, convert,
+    Api, ApiError,
     error::retry_after_seconds,
-    openapi::schemas::Errors,
     operations::{CallOrigin, CallReply, CallRequest},
+    parse,
 };
 
 endpoints! {
@@ -53,11 +54,11 @@ async fn invoke_function(
     let (head, body) = request.into_parts();
     let qualifier = if query.qualifier.is_empty() { "latest" } else { &query.qualifier };
     let target = FunctionRef {
-        function: convert::function_name(&namespace, &name)?,
-        qualifier: convert::field("qualifier", qualifier)?,
+        function: parse::function_name(&namespace, &name)?,
+        qualifier: parse::field("qualifier", qualifier)?,
     };
     let method = if query.method.is_empty() { "POST" } else { &query.method };
-    let method = convert::field("method", method)?;
+    let method = parse::field("method", method)?;
     let mut headers = head.headers;
     // The host of this API, not of the function.
     headers.remove(header::HOST);

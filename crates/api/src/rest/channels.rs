@@ -19,13 +19,13 @@ use super::{
     calls::request_body,
     endpoint::endpoints,
     input::{PathParams, QueryParams},
+    openapi::schemas::Errors,
     output::JsonResult,
 };
 use crate::{
     Api, ApiError, Operation,
     audit::{self, AuditedChange},
-    convert,
-    openapi::schemas::Errors,
+    parse,
 };
 
 /// The path of channels, in REST and below `$ONRUSH_STATE_URL`.
@@ -94,7 +94,7 @@ pub(crate) async fn answer_function(
 fn parse_channel(text: &str) -> Result<ChannelName, ApiError> {
     let (root, rest) = text.split_at(text.find('/').unwrap_or(text.len()));
     let (name, namespace) = root.split_once('.').unwrap_or((root, onrush_types::DEFAULT_NAMESPACE));
-    Ok(ChannelName::new(convert::namespace(namespace)?, &format!("{name}{rest}"))?)
+    Ok(ChannelName::new(parse::namespace(namespace)?, &format!("{name}{rest}"))?)
 }
 
 async fn read_event(request: Request) -> Result<Event, ApiError> {

@@ -19,9 +19,10 @@ use utoipa::ToSchema;
 use super::{
     endpoint::endpoints,
     input::{self, ChangeQuery, PathParams, QueryParams, UpgradeDocument, VotersDocument},
+    openapi::schemas::Errors,
     output::{Change, JsonResult},
 };
-use crate::{Api, ApiError, audit::AuditRecord, convert, openapi::schemas::Errors, views::StatusView};
+use crate::{Api, ApiError, audit::AuditRecord, convert, parse, views::StatusView};
 
 endpoints! {
     get_cluster_status => ReadCluster,
@@ -60,7 +61,7 @@ struct NodeCheck {
 /// Returns the state of the cluster as this node sees it. Needs no quorum.
 #[utoipa::path(get, path = "/v1/cluster", responses((status = 200, body = StatusView)))]
 async fn get_cluster_status(State(api): State<Arc<Api>>) -> JsonResult<StatusView> {
-    Ok(Json(api.status_with_health().await?.into()))
+    Ok(Json(convert::report_to_wire(api.status_with_health().await?).into()))
 }
 
 /// Returns the audit log of all nodes, one JSON document per line.
@@ -96,7 +97,7 @@ async fn read_audit_log(
 )]
 async fn set_voters(State(api): State<Arc<Api>>, request: Request) -> JsonResult<Change> {
     let VotersDocument { wanted, request_id } = api.read_document(request).await?;
-    Ok(Json(api.set_voters(wanted, convert::request_id(&request_id)?).await?.into()))
+    Ok(Json(api.set_voters(wanted, parse::request_id(&request_id)?).await?.into()))
 }
 
 /// Raises the cluster version now, or suspends upgrades.
@@ -107,7 +108,7 @@ async fn set_voters(State(api): State<Arc<Api>>, request: Request) -> JsonResult
 )]
 async fn upgrade_cluster(State(api): State<Arc<Api>>, request: Request) -> JsonResult<Change> {
     let UpgradeDocument { hold, request_id } = api.read_document(request).await?;
-    Ok(Json(api.upgrade(hold, convert::request_id(&request_id)?).await?.into()))
+    Ok(Json(api.upgrade(hold, parse::request_id(&request_id)?).await?.into()))
 }
 
 /// Rotates the key for gossip and secrets on all nodes.
@@ -149,7 +150,7 @@ async fn cordon_node(
     PathParams(node): PathParams<String>,
     QueryParams(query): QueryParams<ChangeQuery>,
 ) -> JsonResult<Change> {
-    Ok(Json(api.cordon(&node, true, convert::request_id(&query.request_id)?).await?.into()))
+    Ok(Json(api.cordon(&node, true, parse::request_id(&query.request_id)?).await?.into()))
 }
 
 /// Includes a node in scheduling again.
@@ -163,7 +164,7 @@ async fn uncordon_node(
     PathParams(node): PathParams<String>,
     QueryParams(query): QueryParams<ChangeQuery>,
 ) -> JsonResult<Change> {
-    Ok(Json(api.cordon(&node, false, convert::request_id(&query.request_id)?).await?.into()))
+    Ok(Json(api.cordon(&node, false, parse::request_id(&query.request_id)?).await?.into()))
 }
 
 /// Returns whether a node may be stopped now, and what it is still handing over.
@@ -184,5 +185,5 @@ async fn remove_node(
     PathParams(node): PathParams<String>,
     QueryParams(query): QueryParams<input::RemoveNodeQuery>,
 ) -> JsonResult<Change> {
-    Ok(Json(api.remove_node(&node, query.force, convert::request_id(&query.request_id)?).await?.into()))
+    Ok(Json(api.remove_node(&node, query.force, parse::request_id(&query.request_id)?).await?.into()))
 }

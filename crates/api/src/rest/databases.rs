@@ -8,6 +8,7 @@ use axum::{
     response::{IntoResponse as _, Response},
 };
 use http::header::CONTENT_TYPE;
+use onrush_sql::{MAX_MIGRATION_BYTES, Migrations};
 use onrush_types::DatabaseName;
 use serde::Deserialize;
 use utoipa::ToSchema;
@@ -16,13 +17,12 @@ use super::{
     apps::keep_warnings,
     endpoint::endpoints,
     input::{PathParams, QueryParams, parse_document, read_body},
+    openapi::schemas::Errors,
     output::JsonResult,
     workflows::ListQuery,
 };
 use crate::{
-    Api, ApiError, convert,
-    openapi::schemas::Errors,
-    operations::{MAX_MIGRATION_BYTES, Migrations},
+    Api, ApiError, parse,
     views::{DatabaseView, MigratedView},
 };
 
@@ -69,7 +69,7 @@ async fn list_databases(
     State(api): State<Arc<Api>>,
     QueryParams(query): QueryParams<ListQuery>,
 ) -> JsonResult<Vec<DatabaseView>> {
-    Ok(Json(api.databases(convert::optional_namespace(&query.namespace)?.as_ref()).await?))
+    Ok(Json(api.databases(parse::optional_namespace(&query.namespace)?.as_ref()).await?))
 }
 
 /// Describes a database, and asks its server which migrations are applied.
@@ -125,7 +125,7 @@ async fn migrate_database(
     let body = read_body(request, 2 * MAX_MIGRATION_BYTES).await?;
     let document: MigrateDocument =
         parse_document(&body).map_err(|why| ApiError::bad_request(format!("document: {why}")))?;
-    let spec = document.secret.map(|secret| convert::database_spec(&secret, None)).transpose()?;
+    let spec = document.secret.map(|secret| parse::database_spec(&secret, None)).transpose()?;
     let files = Migrations::new(document.migrations)?;
     if let Some(AdoptDocument { through }) = document.adopt {
         let applied = api.adopt_database(name, spec, &files, through.as_deref(), document.dry_run).await?;
@@ -138,5 +138,5 @@ async fn migrate_database(
 }
 
 fn database_name(namespace: &str, name: &str) -> Result<DatabaseName, ApiError> {
-    Ok(DatabaseName::new(convert::namespace(namespace)?, convert::field("name", name)?))
+    Ok(DatabaseName::new(parse::namespace(namespace)?, parse::field("name", name)?))
 }

@@ -21,14 +21,14 @@ use super::{
     calls::request_body,
     endpoint::endpoints,
     input::{DeployDocument, LogQuery, PathParams, QueryParams, ReadQuery, RemoveQuery},
+    openapi::schemas::Errors,
     output::JsonResult,
     paging::PageQuery,
 };
 use crate::{
     Api, ApiError, convert,
-    grpc::functions::deploy_done,
-    openapi::schemas::Errors,
     operations::{AnnouncedArtifact, DEFAULT_TAIL, Progress},
+    parse,
     views::{DeployedView, FunctionView, LogView},
 };
 
@@ -113,7 +113,7 @@ async fn list_functions(
 }
 
 async fn find_functions(api: &Api, namespace: Option<&str>, query: &PageQuery) -> JsonResult<Vec<FunctionView>> {
-    let namespace = namespace.map(convert::namespace).transpose()?;
+    let namespace = namespace.map(parse::namespace).transpose()?;
     let functions = api.list(namespace.clone(), query.fresh).await?;
     let functions =
         query.select(namespace.as_ref(), &functions, |function| (&function.name.namespace, &function.name.name))?;
@@ -131,7 +131,7 @@ async fn describe_function(
     PathParams((namespace, name)): PathParams<(String, String)>,
     QueryParams(query): QueryParams<ReadQuery>,
 ) -> JsonResult<FunctionView> {
-    let function = api.describe(&convert::function_name(&namespace, &name)?, query.fresh).await?;
+    let function = api.describe(&parse::function_name(&namespace, &name)?, query.fresh).await?;
     let failures = api.start_failures_of(&function).await;
     Ok(Json(convert::function_with_versions(&function, failures).into()))
 }
@@ -149,7 +149,7 @@ async fn deploy_function(
 ) -> JsonResult<DeployedView> {
     let document: DeployDocument = api.read_document(request).await?;
     let deployed = api.deploy(document.into_request(&namespace, &name)?, Progress::default()).await?;
-    Ok(Json(deploy_done(&deployed).into()))
+    Ok(Json(convert::deploy_done(&deployed).into()))
 }
 
 /// Removes a function with all its versions.
@@ -163,8 +163,8 @@ async fn remove_function(
     PathParams((namespace, name)): PathParams<(String, String)>,
     QueryParams(query): QueryParams<RemoveQuery>,
 ) -> JsonResult<Removed> {
-    let name = convert::function_name(&namespace, &name)?;
-    let (revision, routes) = api.remove(name, query.with_routes, convert::request_id(&query.request_id)?).await?;
+    let name = parse::function_name(&namespace, &name)?;
+    let (revision, routes) = api.remove(name, query.with_routes, parse::request_id(&query.request_id)?).await?;
     Ok(Json(Removed { revision: revision.0, routes }))
 }
 
@@ -179,9 +179,9 @@ async fn read_logs(
     PathParams((namespace, name)): PathParams<(String, String)>,
     QueryParams(query): QueryParams<LogQuery>,
 ) -> Result<Response, ApiError> {
-    let name = convert::function_name(&namespace, &name)?;
+    let name = parse::function_name(&namespace, &name)?;
     let LogQuery { tail, since_ms, grep, invocation, follow } = query;
-    let invocation = invocation.as_deref().map(convert::call_id).transpose()?;
+    let invocation = invocation.as_deref().map(parse::call_id).transpose()?;
     // Without a start, the lines of a call are searched only in memory.
     let since_ms = since_ms.max(u64::from(invocation.is_some()));
     let newest = onrush_catalog::LogQuery::newest(name, tail.unwrap_or(DEFAULT_TAIL));
@@ -207,7 +207,7 @@ async fn download_artifact(
     State(api): State<Arc<Api>>,
     PathParams(digest): PathParams<String>,
 ) -> Result<Response, ApiError> {
-    let (artifact, bytes) = api.download(convert::field("digest", &digest)?).await?;
+    let (artifact, bytes) = api.download(parse::field("digest", &digest)?).await?;
     let headers = [
         (header::CONTENT_TYPE, "application/octet-stream".to_owned()),
         (header::CONTENT_LENGTH, artifact.size.to_string()),
@@ -228,7 +228,7 @@ async fn upload_artifact(
 ) -> Result<(StatusCode, Json<ArtifactRef>), ApiError> {
     let (head, body) = request.into_parts();
     let size = head.headers.get(header::CONTENT_LENGTH).and_then(|size| size.to_str().ok()?.parse().ok());
-    let announced = AnnouncedArtifact { digest: Some(convert::field("digest", &digest)?), size, sends_all: true };
+    let announced = AnnouncedArtifact { digest: Some(parse::field("digest", &digest)?), size, sends_all: true };
     let body = verify_body(&head.headers, request_body(body))?;
     let bytes = body.into_data_stream().map(|chunk| chunk.map_err(io::Error::other));
     let artifact = api.upload(announced, Box::pin(bytes)).await?;
@@ -257,11 +257,12 @@ async fn describe_platform(
     QueryParams(query): QueryParams<PlatformQuery>,
 ) -> JsonResult<Platform> {
     let platform = api.describe_platform(&query.runtime).await?;
+    let known = |text: String| Some(text).filter(|text| !text.is_empty());
     Ok(Json(Platform {
-        architecture: platform.architecture,
-        runtime: Some(platform.runtime).filter(|runtime| !runtime.is_empty()),
-        python_version: Some(platform.python_version).filter(|version| !version.is_empty()),
-        c_library: Some(platform.c_library).filter(|library| !library.is_empty()),
+        architecture: platform.architecture.to_owned(),
+        runtime: platform.runtime.map(|runtime| runtime.to_string()),
+        python_version: known(platform.python.version),
+        c_library: known(platform.python.c_library),
         max_artifact_bytes: platform.max_artifact_bytes,
     }))
 }

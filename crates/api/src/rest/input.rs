@@ -17,11 +17,11 @@ use serde::{
 use serde_json::{Map, Value};
 use utoipa::{IntoParams, ToSchema};
 
+use super::openapi::schemas::{request_id, voter_count};
 use crate::{
     Api, ApiError,
-    convert::{self, RouteText},
-    openapi::schemas::{request_id, voter_count},
     operations::{DeployRequest, RouteRequest},
+    parse::{self, RouteText},
 };
 
 /// How long a client may take to send a document.
@@ -239,16 +239,16 @@ pub(super) struct AliasDocument {
 impl DeployDocument {
     /// The request that the document stands for.
     pub(super) fn into_request(self, namespace: &str, name: &str) -> Result<DeployRequest, ApiError> {
-        let artifact = ArtifactRef { digest: convert::field("digest", &self.digest)?, size: self.size };
-        let mut spec = self.settings().into_spec(convert::runtime(&self.runtime)?, artifact);
+        let artifact = ArtifactRef { digest: parse::field("digest", &self.digest)?, size: self.size };
+        let mut spec = self.settings().into_spec(parse::runtime(&self.runtime)?, artifact);
         spec.process.image = self.image.map(Box::new);
         spec.process.dependencies = self.dependencies;
         spec.assets = self.assets.or(spec.assets);
         Ok(DeployRequest {
-            name: convert::function_name(namespace, name)?,
+            name: parse::function_name(namespace, name)?,
             spec,
             expected: self.expected_revision.map(Revision),
-            request: convert::request_id(&self.request_id)?,
+            request: parse::request_id(&self.request_id)?,
         })
     }
 }
@@ -287,7 +287,7 @@ pub(super) struct RouteDocument {
 impl RouteDocument {
     /// The request that the document stands for.
     pub(super) fn into_request(self, namespace: &str, name: &str) -> Result<RouteRequest, ApiError> {
-        let name = convert::route_name(namespace, name)?;
+        let name = parse::route_name(namespace, name)?;
         let text = RouteText {
             host: self.host,
             path: self.path,
@@ -296,9 +296,9 @@ impl RouteDocument {
             qualifier: self.qualifier,
             filters: self.filters,
         };
-        let spec = convert::route_spec(&name, text)?;
+        let spec = parse::route_spec(&name, text)?;
         let expected = self.expected_revision.map(Revision);
-        Ok(RouteRequest { name, spec, expected, request: convert::request_id(&self.request_id)? })
+        Ok(RouteRequest { name, spec, expected, request: parse::request_id(&self.request_id)? })
     }
 }
 

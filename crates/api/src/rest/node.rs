@@ -7,11 +7,11 @@ use http::header;
 use onrush_types::{Code, Label};
 use serde_json::Value;
 
-use super::endpoint::endpoints;
-use crate::{
-    Api, ApiError, Operation,
+use super::{
+    endpoint::endpoints,
     openapi::schemas::{AnyJson, Errors},
 };
+use crate::{Api, ApiError, Operation};
 
 endpoints! {
     get_openapi => CheckHealth,
@@ -23,7 +23,7 @@ endpoints! {
 /// Returns the OpenAPI document.
 #[utoipa::path(get, path = "/openapi.json", responses((status = 200, body = AnyJson)))]
 async fn get_openapi(State(api): State<Arc<Api>>) -> Json<Value> {
-    Json(crate::openapi::document(api.parts.authority.is_some()))
+    Json(super::openapi::document(api.parts.authority.is_some()))
 }
 
 /// Returns the node's metrics in the text format of Prometheus.

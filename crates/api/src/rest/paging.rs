@@ -6,7 +6,7 @@ use onrush_types::Label;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use crate::{ApiError, convert};
+use crate::{ApiError, parse};
 
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[serde(default, deny_unknown_fields)]
@@ -36,7 +36,7 @@ impl PageQuery {
                 (None, Some(listed)) => (self.after.as_str(), listed.as_str()),
                 (None, None) => return Err(ApiError::bad_request("after: expected NAME.NAMESPACE")),
             };
-            let after = convert::function_name(namespace, name)?;
+            let after = parse::function_name(namespace, name)?;
             start = entries.partition_point(|entry| key(entry) <= (&after.namespace, &after.name));
         }
         let rest = &entries[start..];

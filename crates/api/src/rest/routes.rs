@@ -10,12 +10,12 @@ use axum::{
 use super::{
     endpoint::endpoints,
     input::{ChangeQuery, PathParams, QueryParams, ReadQuery, RouteDocument},
+    openapi::schemas::Errors,
     output::{Change, JsonResult},
     paging::PageQuery,
 };
 use crate::{
-    Api, convert,
-    openapi::schemas::Errors,
+    Api, convert, parse,
     views::{FilterView, RouteSetView, RouteView},
 };
 
@@ -56,7 +56,7 @@ async fn list_routes(
 }
 
 async fn find_routes(api: &Api, namespace: Option<&str>, query: &PageQuery) -> JsonResult<Vec<RouteView>> {
-    let namespace = namespace.map(convert::namespace).transpose()?;
+    let namespace = namespace.map(parse::namespace).transpose()?;
     let routes = api.routes(namespace.clone(), query.fresh).await?;
     let routes = query.select(namespace.as_ref(), &routes, |route| (&route.name.namespace, &route.name.name))?;
     Ok(Json(routes.iter().map(|route| convert::route_to_wire(route).into()).collect()))
@@ -73,7 +73,7 @@ async fn describe_route(
     PathParams((namespace, name)): PathParams<(String, String)>,
     QueryParams(query): QueryParams<ReadQuery>,
 ) -> JsonResult<RouteView> {
-    let route = api.describe_route(&convert::route_name(&namespace, &name)?, query.fresh).await?;
+    let route = api.describe_route(&parse::route_name(&namespace, &name)?, query.fresh).await?;
     Ok(Json(convert::route_to_wire(&route).into()))
 }
 
@@ -104,8 +104,8 @@ async fn remove_route(
     PathParams((namespace, name)): PathParams<(String, String)>,
     QueryParams(query): QueryParams<ChangeQuery>,
 ) -> JsonResult<Change> {
-    let name = convert::route_name(&namespace, &name)?;
-    let revision = api.remove_route(name, convert::request_id(&query.request_id)?).await?;
+    let name = parse::route_name(&namespace, &name)?;
+    let revision = api.remove_route(name, parse::request_id(&query.request_id)?).await?;
     Ok(Json(revision.into()))
 }
 

@@ -14,12 +14,12 @@ use utoipa::ToSchema;
 use super::{
     endpoint::endpoints,
     input::{ChangeQuery, PathParams, QueryParams},
+    openapi::schemas::{Errors, request_id},
     output::{Change, JsonResult},
     paging::PageQuery,
 };
 use crate::{
-    Api, Operation, convert,
-    openapi::schemas::{Errors, request_id},
+    Api, Operation, convert, parse,
     views::{SecretSetView, SecretView},
 };
 
@@ -64,7 +64,7 @@ async fn list_secrets(
     PathParams(namespace): PathParams<String>,
     query: QueryParams<PageQuery>,
 ) -> JsonResult<Vec<SecretView>> {
-    find_secrets(&api, Some(convert::namespace(&namespace)?), query).await
+    find_secrets(&api, Some(parse::namespace(&namespace)?), query).await
 }
 
 async fn find_secrets(
@@ -89,7 +89,7 @@ async fn set_secret(
     PathParams((namespace, name)): PathParams<(String, String)>,
     request: Request,
 ) -> JsonResult<SecretSetView> {
-    api.allow(Some(&convert::namespace(&namespace)?), Operation::ChangeSecret)?;
+    api.allow(Some(&parse::namespace(&namespace)?), Operation::ChangeSecret)?;
     let form = r#"{"value": TEXT}, optionally with "request_id""#;
     let SecretDocument { value, request_id } = api.read_secret_document(request, form).await?;
     let request = convert::secret_request(&v1::SetSecretRequest { namespace, name, value, request_id })?;
@@ -108,7 +108,7 @@ async fn remove_secret(
     PathParams((namespace, name)): PathParams<(String, String)>,
     QueryParams(query): QueryParams<ChangeQuery>,
 ) -> JsonResult<Change> {
-    let name = convert::secret_name(&namespace, &name)?;
-    let request = convert::request_id(&query.request_id)?;
+    let name = parse::secret_name(&namespace, &name)?;
+    let request = parse::request_id(&query.request_id)?;
     Ok(Json(api.remove_secret(name, request).await?.into()))
 }

@@ -16,10 +16,10 @@ use onrush_types::FunctionRef;
 use super::{
     endpoint::endpoints,
     input::{QueryParams, RouteStatsQuery, StatsQuery},
+    openapi::schemas::Errors,
 };
 use crate::{
-    Api, ApiError, convert,
-    openapi::schemas::Errors,
+    Api, ApiError, parse,
     views::{DayView, RouteStatsView, StatsView},
 };
 
@@ -43,7 +43,7 @@ async fn get_stats(
     QueryParams(query): QueryParams<StatsQuery>,
 ) -> Result<Response, ApiError> {
     let names = query.functions.split(',').filter(|name| !name.is_empty());
-    let selected = names.map(|name| Ok(convert::field::<FunctionRef>("functions", name)?.function));
+    let selected = names.map(|name| Ok(parse::field::<FunctionRef>("functions", name)?.function));
     let selected = selected.collect::<Result<_, ApiError>>()?;
     if !query.follow {
         return Ok(Json(api.stats(selected).await?).into_response());
@@ -75,8 +75,8 @@ async fn get_route_stats(
     State(api): State<Arc<Api>>,
     QueryParams(query): QueryParams<RouteStatsQuery>,
 ) -> Result<Json<RouteStatsView>, ApiError> {
-    let namespace = query.namespace.as_deref().map(convert::namespace).transpose()?;
-    let name = query.name.as_deref().map(|name| convert::field("name", name)).transpose()?;
+    let namespace = query.namespace.as_deref().map(parse::namespace).transpose()?;
+    let name = query.name.as_deref().map(|name| parse::field("name", name)).transpose()?;
     Ok(Json(api.route_stats(query.interval, namespace, name).await?))
 }
 

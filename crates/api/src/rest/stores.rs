@@ -21,11 +21,11 @@ use super::{
     calls::{forbid_scripts, request_body},
     endpoint::endpoints,
     input::PathParams,
+    openapi::schemas::Errors,
     output::JsonResult,
 };
 use crate::{
     Api, ApiError, convert,
-    openapi::schemas::Errors,
     operations::{StoreKind, StoreTarget},
     views::StoreView,
 };

@@ -15,13 +15,10 @@ use utoipa::ToSchema;
 use super::{
     endpoint::endpoints,
     input::{ChangeQuery, PathParams, QueryParams},
+    openapi::schemas::{Errors, request_id},
     output::{Change, JsonResult},
 };
-use crate::{
-    Api, ApiError, convert,
-    grpc::tokens::{token_request, token_to_wire},
-    openapi::schemas::{Errors, request_id},
-};
+use crate::{Api, ApiError, convert, parse};
 
 endpoints! {
     list_tokens => ManageTokens,
@@ -95,7 +92,7 @@ impl From<v1::Token> for Token {
 /// Lists the tokens by name, without their secrets.
 #[utoipa::path(get, path = "/v1/tokens", responses((status = 200, body = Vec<Token>), Errors<503>))]
 async fn list_tokens(State(api): State<Arc<Api>>) -> JsonResult<Vec<Token>> {
-    Ok(Json(api.tokens().await?.iter().map(|token| token_to_wire(token).into()).collect()))
+    Ok(Json(api.tokens().await?.iter().map(|token| convert::token_to_wire(token).into()).collect()))
 }
 
 /// Creates a token, and returns its text this one time.
@@ -113,7 +110,7 @@ async fn create_token(State(api): State<Arc<Api>>, request: Request) -> Result<i
     };
     let request =
         v1::CreateTokenRequest { name, allow, join, ephemeral, life_ms, request_id, rate: rate.unwrap_or_default() };
-    let (token, expires_ms) = api.create_token(token_request(&request)?).await?;
+    let (token, expires_ms) = api.create_token(convert::token_request(&request)?).await?;
     Ok(([(header::CACHE_CONTROL, "no-store")], Json(TokenCreated { name: request.name, token, expires_ms })))
 }
 
@@ -128,7 +125,7 @@ async fn revoke_token(
     PathParams(name): PathParams<String>,
     QueryParams(query): QueryParams<ChangeQuery>,
 ) -> JsonResult<Change> {
-    Ok(Json(api.revoke_token(convert::field("name", &name)?, convert::request_id(&query.request_id)?).await?.into()))
+    Ok(Json(api.revoke_token(parse::field("name", &name)?, parse::request_id(&query.request_id)?).await?.into()))
 }
 
 #[cfg(test)]

@@ -13,14 +13,10 @@ use utoipa::{IntoParams, ToSchema};
 use super::{
     endpoint::endpoints,
     input::{PathParams, QueryParams},
+    openapi::schemas::{Errors, request_id},
     output::{AcceptedCall, Change, JsonResult, Paused},
 };
-use crate::{
-    Api, ApiError, convert,
-    openapi::schemas::{Errors, request_id},
-    operations::TriggersRequest,
-    views::TriggerView,
-};
+use crate::{Api, ApiError, convert, operations::TriggersRequest, parse, views::TriggerView};
 
 endpoints! {
     list_triggers => ListTriggers,
@@ -61,7 +57,7 @@ async fn list_triggers(
     State(api): State<Arc<Api>>,
     QueryParams(query): QueryParams<ListQuery>,
 ) -> JsonResult<Vec<TriggerView>> {
-    let namespace = convert::optional_namespace(&query.namespace)?;
+    let namespace = parse::optional_namespace(&query.namespace)?;
     let triggers = api.triggers(namespace.as_ref()).await?;
     Ok(Json(triggers.iter().map(|trigger| convert::trigger_to_wire(trigger).into()).collect()))
 }
@@ -78,8 +74,8 @@ async fn set_triggers(
     request: Request,
 ) -> JsonResult<Change> {
     let TriggersDocument { triggers, request_id } = api.read_document(request).await?;
-    let function = convert::function_name(&namespace, &name)?;
-    let request = TriggersRequest { function, triggers, request: convert::request_id(&request_id)? };
+    let function = parse::function_name(&namespace, &name)?;
+    let request = TriggersRequest { function, triggers, request: parse::request_id(&request_id)? };
     Ok(Json(api.set_triggers(request).await?.into()))
 }
 
@@ -125,7 +121,7 @@ async fn resume_schedule(
 }
 
 fn schedule_name(namespace: &str, name: &str) -> Result<(Label, Label), ApiError> {
-    Ok((convert::namespace(namespace)?, convert::field("name", name)?))
+    Ok((parse::namespace(namespace)?, parse::field("name", name)?))
 }
 
 #[cfg(test)]

@@ -20,11 +20,11 @@ use super::{
     calls::{request_body, stored_body_response},
     endpoint::endpoints,
     input::{PathParams, QueryParams},
+    openapi::schemas::Errors,
     output::{AcceptedCall, JsonResult},
 };
 use crate::{
-    Api, ApiError, convert,
-    openapi::schemas::Errors,
+    Api, ApiError, convert, parse,
     views::{WorkflowRunPageView, WorkflowRunView, WorkflowView},
 };
 
@@ -81,7 +81,7 @@ async fn list_workflows(
     State(api): State<Arc<Api>>,
     QueryParams(query): QueryParams<ListQuery>,
 ) -> JsonResult<Vec<WorkflowView>> {
-    let namespace = convert::optional_namespace(&query.namespace)?;
+    let namespace = parse::optional_namespace(&query.namespace)?;
     let workflows = api.list_workflows(namespace.as_ref()).await?;
     Ok(Json(workflows.iter().map(|(name, spec)| convert::workflow_to_wire(name, spec).into()).collect()))
 }
@@ -97,7 +97,7 @@ async fn set_workflow(
     PathParams((namespace, name)): PathParams<(String, String)>,
     request: Request,
 ) -> JsonResult<WorkflowSet> {
-    let name = convert::workflow_name(&namespace, &name)?;
+    let name = parse::workflow_name(&namespace, &name)?;
     let spec: WorkflowSpec = api.read_document(request).await?;
     Ok(Json(WorkflowSet { changed: api.set_workflow(name, spec).await? }))
 }
@@ -111,7 +111,7 @@ async fn remove_workflow(
     State(api): State<Arc<Api>>,
     PathParams((namespace, name)): PathParams<(String, String)>,
 ) -> Result<StatusCode, ApiError> {
-    api.remove_workflow(convert::workflow_name(&namespace, &name)?).await?;
+    api.remove_workflow(parse::workflow_name(&namespace, &name)?).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -130,7 +130,7 @@ pub(crate) async fn start_run(
     let (head, body) = request.into_parts();
     let CallOptions { idempotency_key, depth, .. } = CallOptions::from_headers(&head.headers)?;
     let new = NewRun {
-        workflow: convert::workflow_name(&namespace, &name)?,
+        workflow: parse::workflow_name(&namespace, &name)?,
         content_type: content_type(&head.headers),
         body: verify_body(&head.headers, request_body(body))?,
         idempotency_key,
@@ -151,7 +151,7 @@ async fn list_runs(
     PathParams((namespace, name)): PathParams<(String, String)>,
     QueryParams(query): QueryParams<RunsQuery>,
 ) -> JsonResult<WorkflowRunPageView> {
-    let page = api.list_runs(&convert::workflow_name(&namespace, &name)?, &query.after, query.limit).await?;
+    let page = api.list_runs(&parse::workflow_name(&namespace, &name)?, &query.after, query.limit).await?;
     Ok(Json(convert::run_page_to_wire(&page).into()))
 }
 
@@ -161,7 +161,7 @@ pub(crate) async fn describe_run(
     State(api): State<Arc<Api>>,
     PathParams(id): PathParams<String>,
 ) -> JsonResult<WorkflowRunView> {
-    let id = convert::call_id(&id)?;
+    let id = parse::call_id(&id)?;
     Ok(Json(convert::run_to_wire(id, &api.find_run(id).await?).into()))
 }
 
@@ -171,7 +171,7 @@ pub(crate) async fn describe_run(
     responses((status = 200, body = WorkflowRunView), Errors<400, 404, 409, 502, 503>),
 )]
 async fn cancel_run(State(api): State<Arc<Api>>, PathParams(id): PathParams<String>) -> JsonResult<WorkflowRunView> {
-    let id = convert::call_id(&id)?;
+    let id = parse::call_id(&id)?;
     Ok(Json(convert::run_to_wire(id, &api.cancel_run(id).await?).into()))
 }
 
@@ -181,7 +181,7 @@ async fn cancel_run(State(api): State<Arc<Api>>, PathParams(id): PathParams<Stri
     responses((status = 200, body = WorkflowRunView), Errors<400, 404, 409, 502, 503>),
 )]
 async fn resume_run(State(api): State<Arc<Api>>, PathParams(id): PathParams<String>) -> JsonResult<WorkflowRunView> {
-    let id = convert::call_id(&id)?;
+    let id = parse::call_id(&id)?;
     Ok(Json(convert::run_to_wire(id, &api.resume_run(id).await?).into()))
 }
 
@@ -196,13 +196,13 @@ async fn signal_run(
     PathParams((id, name)): PathParams<(String, String)>,
     request: Request,
 ) -> Result<StatusCode, ApiError> {
-    api.signal_run(convert::call_id(&id)?, read_signal(&name, request)?).await?;
+    api.signal_run(parse::call_id(&id)?, read_signal(&name, request)?).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
 pub(crate) fn read_signal(name: &str, request: Request) -> Result<NewSignal, ApiError> {
     let (head, body) = request.into_parts();
-    let name = convert::field("name", name)?;
+    let name = parse::field("name", name)?;
     let body = verify_body(&head.headers, request_body(body))?;
     Ok(NewSignal { name, content_type: content_type(&head.headers), body })
 }
@@ -233,7 +233,7 @@ async fn get_step_output(
 
 async fn read_step(api: &Api, id: &str, number: &str, is_output: bool) -> Result<Response, ApiError> {
     api.allow_somewhere(crate::Operation::AccessRun)?;
-    let step = api.read_step(convert::call_id(id)?, convert::field("number", number)?, is_output).await?;
+    let step = api.read_step(parse::call_id(id)?, parse::field("number", number)?, is_output).await?;
     Ok(stored_body_response(step.content_type.as_ref().map(String::as_bytes), step.body))
 }
 

@@ -1,10 +1,11 @@
 //! Documents of asynchronous calls.
 
+use onrush_async_calls::LetterChange;
 use onrush_proto::v1;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::openapi::enums::{CallState, DeadLetterReason};
+use super::enums::{CallState, DeadLetterReason};
 
 /// An asynchronous call without its request and its reply.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
@@ -154,6 +155,13 @@ pub struct DeadLettersView {
     /// With `more`: the `after` of the next request, which then skips calls that have failed again.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
+}
+
+impl From<LetterChange> for DeadLettersView {
+    fn from(LetterChange { changed, skipped, next }: LetterChange) -> Self {
+        let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
+        Self { changed: count(changed), skipped: count(skipped), more: next.is_some(), next }
+    }
 }
 
 impl From<DeadLettersView> for v1::DeadLettersReply {

@@ -5,7 +5,7 @@ use serde::Serialize;
 use serde_json::{Map, Value};
 use utoipa::ToSchema;
 
-use crate::openapi::enums::{LastCallState, TriggerKind, TriggerState};
+use super::enums::{LastCallState, TriggerKind, TriggerState};
 
 /// A schedule or another trigger, with what it does next and has done.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]

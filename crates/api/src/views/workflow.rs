@@ -5,7 +5,7 @@ use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
 
-use crate::openapi::enums::{RunState, StepState};
+use super::enums::{RunState, StepState};
 
 /// A workflow.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]

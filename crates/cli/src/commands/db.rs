@@ -8,11 +8,9 @@ use std::{
 };
 
 use http::{Method, header::CONTENT_TYPE};
-use onrush_api::{
-    operations::Migrations,
-    views::{DatabaseView, MigratedView},
-};
+use onrush_api::views::{DatabaseView, MigratedView};
 use onrush_proto::v1::ReleaseDatabase;
+use onrush_sql::Migrations;
 use onrush_types::{Code, DatabaseName, Feature, Label, SecretName, decode_text};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, json};
@@ -64,7 +62,7 @@ async fn adapt_to_cluster(
     if files.is_empty() || client.brief_status().await?.level >= u32::from(needed.0) {
         return Ok(files);
     }
-    let migrations = Migrations::new(files).map_err(|error| CliError::new(error.code, error.message))?;
+    let migrations = Migrations::new(files).map_err(|error| CliError::new(error.code, error.why))?;
     migrations.for_version_9().ok_or_else(|| {
         let why =
             format!("these migrations need cluster version {needed}: `onrush cluster status` shows the older nodes");

@@ -12,7 +12,7 @@ use tower::ServiceExt as _;
 use self::grpc_requests::grpc_requests;
 use super::*;
 use crate::{
-    openapi::describe_operation,
+    rest::openapi::describe_operation,
     rest::{self, endpoint::Endpoint},
     testing::{private_bench, token},
 };

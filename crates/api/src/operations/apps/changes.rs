@@ -6,7 +6,7 @@ use onrush_catalog::{Catalog, Function, ReleasePlan, Resource, ResourceKind};
 use onrush_types::{DatabaseSpec, FunctionSpec, Label, RouteSpec, TriggerSpec, WorkflowSpec};
 use serde_json::Value;
 
-use crate::convert::{settings_from_wire, spec_to_wire};
+use crate::spec_message::settings_of;
 
 /// What a release does with one resource or migration. `onrush.v1.ReleaseChange` lists the words.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -148,7 +148,7 @@ fn describe_triggers(function: &Function) -> String {
 /// The names of what differs. Values are left out, because the output of a pipeline is often public.
 fn changed_settings(old: &FunctionSpec, new: &FunctionSpec) -> String {
     let [old_settings, new_settings] = [old, new].map(|spec| {
-        let settings = serde_json::to_value(settings_from_wire(spec_to_wire(spec)));
+        let settings = serde_json::to_value(settings_of(spec));
         if let Ok(Value::Object(settings)) = settings { settings } else { serde_json::Map::new() }
     });
     let keys: BTreeSet<_> = old_settings.keys().chain(new_settings.keys()).collect();

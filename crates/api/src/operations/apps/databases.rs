@@ -3,14 +3,14 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use onrush_catalog::{Catalog, ReleasePlan};
-use onrush_sql::Database;
+use onrush_sql::{Database, Migrations};
 use onrush_types::{DatabaseName, Label};
 
 use super::ReleaseChange;
 use crate::{
     Api, ApiError,
     operations::{
-        MigrationNames, Migrations, Progress,
+        MigrationNames, Progress,
         databases::{add_applied, database_before_release},
     },
 };
@@ -73,7 +73,7 @@ impl Api {
                         .migrator(catalog, &database)
                         .apply(files, applied.entry(name.clone()).or_default(), progress)
                         .await;
-                    outcome.map_err(|error| add_applied(error, &applied))?;
+                    outcome.map_err(|error| add_applied(error.into(), &applied))?;
                 }
                 None if plan.origin.restores.is_none() => self.probe_database(&database, progress).await,
                 None => {}

@@ -10,9 +10,12 @@ use utoipa::ToSchema;
 
 use crate::{
     ApiError, convert,
-    openapi::schemas::request_id,
     operations::{ReleaseMigrations, ReleaseOptions, ReleaseRequest},
-    rest::input::{DeployDocument, RouteDocument},
+    parse,
+    rest::{
+        input::{DeployDocument, RouteDocument},
+        openapi::schemas::request_id,
+    },
 };
 
 /// The content of a manifest. Functions and routes have no `expected_revision` or `request_id` of their own here.
@@ -107,13 +110,13 @@ impl ReleaseDocument {
         content.bindings.workflows = self.workflows;
         let mut migrations = ReleaseMigrations::new();
         for (name, database) in self.databases {
-            let spec = convert::database_spec(&database.secret, database.connections)?;
+            let spec = parse::database_spec(&database.secret, database.connections)?;
             convert::add_database(&mut content, &mut migrations, name, spec, database.migrations)?;
         }
 
-        let request = convert::request_id(&self.request_id)?;
+        let request = parse::request_id(&self.request_id)?;
         Ok(ReleaseRequest {
-            namespace: convert::namespace(namespace)?,
+            namespace: parse::namespace(namespace)?,
             app: self.app,
             content,
             migrations,

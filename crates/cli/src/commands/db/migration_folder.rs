@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use onrush_api::operations::{MAX_MIGRATION_BYTES, MAX_MIGRATION_FILES, is_migration_content};
+use onrush_sql::{MAX_MIGRATION_BYTES, MAX_MIGRATION_FILES, is_migration_content};
 use onrush_types::decode_text;
 
 use crate::{error::CliError, output};

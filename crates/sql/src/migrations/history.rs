@@ -3,7 +3,6 @@
 //! The comment of `onrush_migrations` names the namespaces that may write to it. Another namespace that adopts the
 //! database gets a table of its own, and only reads the first.
 
-use onrush_sql::Statement;
 use onrush_types::{Digest, Label};
 use serde::Deserialize;
 use sha2::{Digest as _, Sha256};
@@ -12,6 +11,7 @@ use super::{
     plan::{Checksums, Migrations},
     tool::sort_key,
 };
+use crate::Statement;
 
 pub(super) const FIRST_TABLE: &str = "onrush_migrations";
 

@@ -7,8 +7,8 @@ use super::super::{
 /// The statements that would run on an empty database. A file without transaction is in brackets.
 fn run(files: &[(&str, &str)]) -> Result<String, String> {
     let files = Migrations::new(files.iter().map(|(name, text)| ((*name).to_owned(), (*text).to_owned())).collect());
-    let files = files.map_err(|error| error.message)?;
-    let pending = files.pending(&Checksums::new(), false).map_err(|error| error.message)?;
+    let files = files.map_err(|error| error.why)?;
+    let pending = files.pending(&Checksums::new(), false).map_err(|error| error.why)?;
     let texts = pending.iter().map(|file| {
         let statements = split_script(&file.up.sql);
         let words: Vec<_> = statements.iter().map(|statement| statement.words().join("_")).collect();

@@ -1,14 +1,14 @@
 //! `/openapi.json`: the `#[utoipa::path]` of each handler, completed with what follows from its path and permission.
 
-pub(crate) mod enums; // the values of states and kinds
 pub(crate) mod schemas; // what the attributes of handlers refer to
 
 use serde_json::{Map, Value, json};
 use utoipa::PartialSchema as _;
 
-use self::schemas::{ErrorDocument, error_response, path_parameter};
+use self::schemas::{error_response, path_parameter};
 use crate::{
     access::Requirement,
+    error::ErrorDocument,
     rest::{self, endpoint::Endpoint},
 };
 

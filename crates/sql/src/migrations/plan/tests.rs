@@ -10,7 +10,7 @@ fn migrations(files: &[(&str, &str)]) -> Migrations {
 fn pending(files: &[(&str, &str)], applied: &[(&str, &str)], is_former: bool) -> Result<String, String> {
     let applied = applied.iter().map(|(name, text)| ((*name).to_owned(), hash(text))).collect();
     let files = migrations(files);
-    let pending = files.pending(&applied, is_former).map_err(|error| error.message)?;
+    let pending = files.pending(&applied, is_former).map_err(|error| error.why)?;
     Ok(pending.iter().map(|file| file.migration.name.as_str()).collect::<Vec<_>>().join(" "))
 }
 

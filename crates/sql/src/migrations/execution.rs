@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use onrush_sql::{SqlError, SqlRequest, Statement};
-use onrush_types::Code;
+use onrush_types::{Code, CodedError};
 
 use super::{
     HISTORY_TIMEOUT, Migrator,
@@ -12,7 +11,7 @@ use super::{
     script::{MigrationScript, Steps},
     sections::NO_TRANSACTION,
 };
-use crate::{ApiError, operations::databases::describe_sql_error};
+use crate::{SqlError, SqlRequest, Statement};
 
 /// Time limit of a file, which includes the wait for the lock.
 const FILE_TIMEOUT: Duration = Duration::from_mins(15);
@@ -28,7 +27,7 @@ impl Migrator<'_> {
         &self,
         file: &PendingMigration<'_>,
         history: &MigrationHistory,
-    ) -> Result<bool, ApiError> {
+    ) -> Result<bool, CodedError> {
         let Migration { name, checksum, .. } = file.migration;
         let record = |is_done| history.own.locked([history.own.insert(name, checksum, is_done)]);
         let steps = match &file.script {
@@ -70,7 +69,7 @@ impl Migrator<'_> {
         file: &PendingMigration<'_>,
         steps: &Steps,
         history: &MigrationHistory,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), CodedError> {
         if let Err(error) = self.refuse_invalid_indexes(file, steps).await {
             self.finish_steps(file, history, StepsOutcome::Repeatable).await?;
             return Err(error);
@@ -86,7 +85,7 @@ impl Migrator<'_> {
         let mut failure = describe_failure(file, offset, &error);
         let has_started = error.may_have_committed || error.sqlstate().is_some();
         let outcome = if has_started && steps.has_changes_before(failed) {
-            failure.message += &format!(". {}", self.describe_partial_file(&file.migration.name, &history.own.name));
+            failure.why += &format!(". {}", self.describe_partial_file(&file.migration.name, &history.own.name));
             StepsOutcome::Partial
         } else {
             StepsOutcome::Repeatable
@@ -102,7 +101,7 @@ impl Migrator<'_> {
         file: &PendingMigration<'_>,
         before: &MigrationHistory,
         outcome: StepsOutcome,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), CodedError> {
         let Migration { name, checksum, .. } = file.migration;
         let failed = |error| describe_failure(file, None, &error);
         let now = self.read_history(HISTORY_TIMEOUT).await.map_err(failed)?.own;
@@ -119,7 +118,7 @@ impl Migrator<'_> {
     }
 
     /// A failed `CREATE INDEX CONCURRENTLY` leaves an invalid index, which `IF NOT EXISTS` would accept.
-    async fn refuse_invalid_indexes(&self, file: &PendingMigration<'_>, steps: &Steps) -> Result<(), ApiError> {
+    async fn refuse_invalid_indexes(&self, file: &PendingMigration<'_>, steps: &Steps) -> Result<(), CodedError> {
         let sql = "select from pg_index join pg_class on oid = indexrelid where not indisvalid and lower(relname) = $1";
         for index in &steps.indexes {
             let found =
@@ -128,7 +127,7 @@ impl Migrator<'_> {
                 let name = &file.migration.name;
                 let why =
                     format!("migration {name}: a failed attempt has left the index {index} invalid; drop it first");
-                return Err(ApiError::new(Code::Conflict, why));
+                return Err(CodedError::new(Code::Conflict, why));
             }
         }
         Ok(())
@@ -158,26 +157,26 @@ fn find_position(sql: &str, error: &SqlError) -> Option<usize> {
     Some(sql.char_indices().nth(position.saturating_sub(1)).map_or(sql.len(), |(offset, _)| offset))
 }
 
-fn describe_transaction_failure(file: &PendingMigration<'_>, sql: &str, error: &SqlError) -> ApiError {
+fn describe_transaction_failure(file: &PendingMigration<'_>, sql: &str, error: &SqlError) -> CodedError {
     if error.sqlstate() == Some(HISTORY_ERASED) {
         let why = format!(
             "migration {} was rolled back, because it erases the table onrush_migrations or its rows, and so would run \
              again at each deploy; remove that statement, or dump with `pg_dump --exclude-table 'onrush_migrations*'`",
             file.migration.name
         );
-        return ApiError::new(Code::Conflict, why);
+        return CodedError::new(Code::Conflict, why);
     }
     let mut failure = describe_failure(file, find_position(sql, error), error);
     if error.sqlstate().is_some_and(|code| NEEDS_NO_TRANSACTION.contains(&code)) {
-        failure.message += &format!(". To run the file without a transaction, add the line `{NO_TRANSACTION}`");
+        failure.why += &format!(". To run the file without a transaction, add the line `{NO_TRANSACTION}`");
     } else if error.may_have_committed {
-        failure.message += ". It may have been applied: the next attempt finds out";
+        failure.why += ". It may have been applied: the next attempt finds out";
     }
     failure
 }
 
-fn describe_failure(file: &PendingMigration<'_>, offset: Option<usize>, error: &SqlError) -> ApiError {
+fn describe_failure(file: &PendingMigration<'_>, offset: Option<usize>, error: &SqlError) -> CodedError {
     let line = offset.map(|offset| format!(" in line {}", file.up.line_at(offset))).unwrap_or_default();
-    let described = describe_sql_error(error);
-    ApiError::new(described.code, format!("migration {} failed{line}: {described}", file.migration.name))
+    let described = error.describe();
+    CodedError::new(described.code, format!("migration {} failed{line}: {described}", file.migration.name))
 }

@@ -3,8 +3,7 @@
 use onrush_proto::v1;
 use onrush_types::{Affinity, ArtifactRef, ImageRef};
 
-use super::field;
-use crate::ApiError;
+use crate::{ApiError, parse::field};
 
 pub(crate) fn artifact_from_wire(wire: v1::Artifact) -> Result<ArtifactRef, ApiError> {
     Ok(ArtifactRef { digest: field("digest", &wire.digest)?, size: wire.size })

@@ -3,8 +3,7 @@
 use onrush_proto::v1;
 use onrush_types::{FlowLimits, QueueLimits, Rate};
 
-use super::field;
-use crate::ApiError;
+use crate::{ApiError, parse::field};
 
 pub(crate) fn queue_limits(wire: Option<v1::QueueLimits>) -> Result<QueueLimits, ApiError> {
     let v1::QueueLimits { rate, concurrency, rate_per_key, concurrency_per_key } = wire.unwrap_or_default();

@@ -14,10 +14,8 @@ mod tool; // the order of each tool (pure)
 
 use std::{sync::Arc, time::Duration};
 
-use onrush_catalog::Catalog;
 use onrush_invoke::Deadline;
-use onrush_sql::{Caller, Database, Databases, SqlError, SqlRequest, Statement};
-use onrush_types::Code;
+use onrush_types::{Code, CodedError, DatabaseName};
 use serde::Deserialize;
 use tokio::time::{Instant, sleep};
 
@@ -29,8 +27,7 @@ use self::{
     history::{FAILED, FIRST_TABLE, FoundTable, HistoryTable, MigrationHistory, UnfinishedFile},
     plan::{Checksums, PendingMigration},
 };
-use super::{Progress, WARNING_STEP, databases::describe_sql_error};
-use crate::{ApiError, views::MigrationsView};
+use crate::{Caller, Database, Databases, SqlError, SqlRequest, Statement};
 
 /// Time limit for reading the history, and for the wait until another deploy has finished a file without transaction.
 const HISTORY_TIMEOUT: Duration = Duration::from_mins(1);
@@ -39,44 +36,61 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 const INSUFFICIENT_PRIVILEGE: &str = "42501";
 
+/// Who waits for migrations.
+pub trait MigrationListener: Sync {
+    /// A file starts to run.
+    fn start_file(&self, database: &DatabaseName, file: &str);
+    /// Something may not be intended.
+    fn warn(&self, why: String);
+    /// Whether no further file should start.
+    fn is_gone(&self) -> bool;
+}
+
 /// The migrations of one database.
-pub(super) struct Migrator<'a> {
-    pub(super) databases: &'a Arc<Databases>,
-    pub(super) catalog: &'a Catalog,
-    pub(super) database: &'a Database,
+pub struct Migrator<'a> {
+    /// Runs the statements.
+    pub databases: &'a Arc<Databases>,
+    /// The database to migrate.
+    pub database: &'a Database,
+    /// The databases of all releases, some of which may have the same tables.
+    pub released: Vec<Database>,
 }
 
 impl Migrator<'_> {
-    pub(super) async fn describe(&self, timeout: Duration) -> Result<MigrationsView, SqlError> {
-        let (applied, last) = self.read_history(timeout).await?.summarize();
-        Ok(MigrationsView { applied, last })
+    /// The number of applied files, and the name of the last one.
+    pub async fn summarize(&self, timeout: Duration) -> Result<(usize, Option<String>), SqlError> {
+        Ok(self.read_history(timeout).await?.summarize())
     }
 
     /// The names of the files that [`Self::apply`] would apply. Changes nothing.
-    pub(super) async fn preview(&self, files: &Migrations, progress: &Progress) -> Result<Vec<String>, ApiError> {
+    pub async fn preview(
+        &self,
+        files: &Migrations,
+        listener: &dyn MigrationListener,
+    ) -> Result<Vec<String>, CodedError> {
         let history = self.settled_history().await?;
-        self.warn_of_differences(files, &history, progress);
+        self.warn_of_differences(files, &history, listener);
         Ok(self.plan(files, &history)?.iter().map(|file| file.migration.name.clone()).collect())
     }
 
     /// Applies the new files, and adds each name to `applied`, so that the caller knows them after a failure too.
-    pub(super) async fn apply(
+    pub async fn apply(
         &self,
         files: &Migrations,
         applied: &mut Vec<String>,
-        progress: &Progress,
-    ) -> Result<(), ApiError> {
+        listener: &dyn MigrationListener,
+    ) -> Result<(), CodedError> {
         let mut history = self.settled_history().await?;
-        self.warn_of_differences(files, &history, progress);
+        self.warn_of_differences(files, &history, listener);
         self.record_owners(&history).await?;
         // Each further round follows a file that another deploy has taken.
         'plan: loop {
             for file in self.plan(files, &history)? {
                 let name = &file.migration.name;
-                if progress.is_abandoned() {
-                    return Err(ApiError::new(Code::Conflict, "the client has disconnected"));
+                if listener.is_gone() {
+                    return Err(CodedError::new(Code::Conflict, "the client has disconnected"));
                 }
-                progress.report("migrating", format!("{}: {name}", self.database.name.name));
+                listener.start_file(&self.database.name, name);
                 if !Box::pin(self.apply_file(&file, &history)).await.map_err(|error| self.about_database(&error))? {
                     history = self.settled_history().await?;
                     continue 'plan;
@@ -90,12 +104,12 @@ impl Migrator<'_> {
     }
 
     /// Gives the namespace a history, and records the files up to `through` without running them. Returns their names.
-    pub(super) async fn adopt(
+    pub async fn adopt(
         &self,
         files: &Migrations,
         through: Option<&str>,
         is_dry_run: bool,
-    ) -> Result<Vec<String>, ApiError> {
+    ) -> Result<Vec<String>, CodedError> {
         let adopted = through.map(|path| files.through(path)).transpose()?;
         let history = self.read_history(HISTORY_TIMEOUT).await.map_err(|error| self.explain(&error))?;
         let mut names = Vec::new();
@@ -119,7 +133,7 @@ impl Migrator<'_> {
         &self,
         files: &'a Migrations,
         history: &MigrationHistory,
-    ) -> Result<Vec<PendingMigration<'a>>, ApiError> {
+    ) -> Result<Vec<PendingMigration<'a>>, CodedError> {
         let applied = history.applied(files);
         let first_new = files.iter().find(|file| !applied.contains_key(&file.name));
         if let Some((reason, file)) = history.adoption_reason().zip(first_new) {
@@ -130,7 +144,7 @@ impl Migrator<'_> {
                  is, set migrations = \"\"",
                 file.name
             );
-            return Err(self.about_database(&ApiError::new(Code::Conflict, why)));
+            return Err(self.about_database(&CodedError::new(Code::Conflict, why)));
         }
         files.pending(&applied, history.own.is_former).map_err(|error| self.about_database(&error))
     }
@@ -182,13 +196,8 @@ impl Migrator<'_> {
 
     /// A history that names no owners belongs to the namespaces whose releases use it, or else to this one.
     fn find_former_owners(&self) -> Vec<String> {
-        let mut owners = Vec::new();
-        for (name, spec) in &self.catalog.databases {
-            let other = Database { name: name.clone(), spec: (**spec).clone() };
-            if self.databases.has_same_tables(self.database, &other) {
-                owners.push(name.namespace.to_string());
-            }
-        }
+        let sharing = self.released.iter().filter(|other| self.databases.has_same_tables(self.database, other));
+        let mut owners: Vec<_> = sharing.map(|other| other.name.namespace.to_string()).collect();
         if owners.is_empty() {
             owners.push(self.database.name.namespace.to_string());
         }
@@ -198,7 +207,7 @@ impl Migrator<'_> {
     }
 
     /// Writes down the owners of a history that lacks them, so that later namespaces do not become owners too.
-    async fn record_owners(&self, history: &MigrationHistory) -> Result<(), ApiError> {
+    async fn record_owners(&self, history: &MigrationHistory) -> Result<(), CodedError> {
         let first = history.shared.as_ref().unwrap_or(&history.own);
         if !first.exists || first.is_claimed {
             return Ok(());
@@ -211,7 +220,7 @@ impl Migrator<'_> {
     }
 
     /// The history, once no file without transaction is running.
-    async fn settled_history(&self) -> Result<MigrationHistory, ApiError> {
+    async fn settled_history(&self) -> Result<MigrationHistory, CodedError> {
         let started = Instant::now();
         loop {
             let history = Box::pin(self.read_history(HISTORY_TIMEOUT)).await.map_err(|error| self.explain(&error))?;
@@ -219,7 +228,7 @@ impl Migrator<'_> {
             if *has_failed || started.elapsed() > HISTORY_TIMEOUT {
                 let state = if *has_failed { "has failed" } else { "is still running elsewhere, or was interrupted" };
                 let why = format!("migration {name} {state}. {}", self.describe_partial_file(name, &history.own.name));
-                return Err(self.about_database(&ApiError::new(Code::Conflict, why)));
+                return Err(self.about_database(&CodedError::new(Code::Conflict, why)));
             }
             sleep(POLL_INTERVAL).await;
         }
@@ -244,31 +253,30 @@ impl Migrator<'_> {
     }
 
     /// An older commit, or one whose migrations were squashed, may still be deployed.
-    fn warn_of_differences(&self, files: &Migrations, history: &MigrationHistory, progress: &Progress) {
+    fn warn_of_differences(&self, files: &Migrations, history: &MigrationHistory, listener: &dyn MigrationListener) {
         let database = &self.database.name;
         let missing = files.missing(&history.own.applied);
         if let Some(last) = missing.last() {
             let count = missing.len();
             let why =
                 format!("database {database} has applied migrations that the folder lacks: {count}, such as {last}");
-            progress.report(WARNING_STEP, why);
+            listener.warn(why);
         }
         for file in files.iter().filter(|_| history.own.is_former) {
             if history.own.applied.get(&file.name).is_some_and(|recorded| file.was_cut_short(recorded)) {
                 let advice = "if the database lacks the others, repeat them in a new file";
                 let name = &file.name;
-                progress
-                    .report(WARNING_STEP, format!("only the first section of migration {name} was applied; {advice}"));
+                listener.warn(format!("only the first section of migration {name} was applied; {advice}"));
             }
         }
     }
 
-    fn explain(&self, error: &SqlError) -> ApiError {
-        self.about_database(&describe_sql_error(error))
+    fn explain(&self, error: &SqlError) -> CodedError {
+        self.about_database(&error.describe())
     }
 
-    fn about_database(&self, error: &ApiError) -> ApiError {
-        super::databases::about_database(&self.database.name, error)
+    fn about_database(&self, error: &CodedError) -> CodedError {
+        self.database.name_in(error)
     }
 }
 

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use onrush_types::Code;
-use serde::Serialize;
 use serde_json::{Value, json};
 use utoipa::{
     IntoResponses, ToSchema,
@@ -11,15 +10,6 @@ use utoipa::{
 };
 
 const LABEL: &str = "[a-z0-9]([a-z0-9-]*[a-z0-9])?";
-
-/// The body of an error response.
-#[derive(Serialize, ToSchema)]
-pub(crate) struct ErrorDocument<'a> {
-    /// The kind of error, for programs, such as `not_found`.
-    pub(crate) code: &'a str,
-    /// What is wrong and what to do, for people.
-    pub(crate) message: &'a str,
-}
 
 /// Any JSON value.
 #[derive(ToSchema)]

@@ -94,7 +94,7 @@ fn the_pattern_of_request_ids_agrees_with_their_parser() {
     let pattern = Regex::new(&schemas::request_id().pattern.unwrap()).unwrap();
     let uuid = "0193f1c2-7b5e-7c3a-9d4f-0A1B2C3D4E5F";
     for text in ["", uuid, &uuid.replace('-', ""), &uuid.replacen('-', "", 1), &uuid[1..], "first", " "] {
-        assert_eq!(pattern.is_match(text), crate::convert::request_id(text).is_ok(), "{text:?}");
+        assert_eq!(pattern.is_match(text), crate::parse::request_id(text).is_ok(), "{text:?}");
     }
 }
 

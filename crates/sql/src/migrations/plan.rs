@@ -5,7 +5,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 
-use onrush_types::{Code, Digest};
+use onrush_types::{Code, CodedError, Digest};
 use sha2::{Digest as _, Sha256};
 
 use super::{
@@ -16,7 +16,6 @@ use super::{
     statements::split_script,
     tool::{Tool, number_prefix, sort_key},
 };
-use crate::ApiError;
 
 /// Maximum size of all migrations of a database.
 pub const MAX_MIGRATION_BYTES: usize = 4 << 20;
@@ -66,23 +65,30 @@ impl Migrations {
     ///
     /// # Errors
     /// If it exceeds a limit, or is not text.
-    pub fn new(mut files: BTreeMap<String, String>) -> Result<Self, ApiError> {
+    pub fn new(mut files: BTreeMap<String, String>) -> Result<Self, CodedError> {
         if files.len() > MAX_MIGRATION_FILES || files.values().map(String::len).sum::<usize>() > MAX_MIGRATION_BYTES {
             let mebibytes = MAX_MIGRATION_BYTES >> 20;
             let why = format!("migrations: a database may have {MAX_MIGRATION_FILES} files with {mebibytes} MiB");
-            return Err(ApiError::new(Code::TooLarge, why));
+            return Err(CodedError::new(Code::TooLarge, why));
         }
         for (name, text) in &mut files {
             if name.is_empty() || name.len() > MAX_NAME_BYTES || name.contains(char::is_control) {
-                return Err(ApiError::bad_request(format!("migrations: {name:?} is not the name of a file")));
+                return Err(CodedError::new(
+                    Code::BadRequest,
+                    format!("migrations: {name:?} is not the name of a file"),
+                ));
             }
             if text.contains('\0') {
-                return Err(ApiError::bad_request(format!("migration {name} contains NUL; save it in UTF-8")));
+                return Err(CodedError::new(
+                    Code::BadRequest,
+                    format!("migration {name} contains NUL; save it in UTF-8"),
+                ));
             }
             // So that the checksum is the same in a checkout on Windows.
             *text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
         }
-        let (tool, entries) = read_folder(&files).map_err(|why| ApiError::bad_request(format!("migrations: {why}")))?;
+        let (tool, entries) =
+            read_folder(&files).map_err(|why| CodedError::new(Code::BadRequest, format!("migrations: {why}")))?;
         Ok(Self { tool, files: entries.into_iter().map(Migration::new).collect() })
     }
 
@@ -109,14 +115,17 @@ impl Migrations {
     }
 
     /// The files up to the one with this name, which may also be a path to it or to its folder.
-    pub(super) fn through(&self, path: &str) -> Result<impl Iterator<Item = &Migration>, ApiError> {
+    pub(super) fn through(&self, path: &str) -> Result<impl Iterator<Item = &Migration>, CodedError> {
         let path = format!("/{}", path.trim_end_matches('/'));
         let is_named = |name: &str| path.ends_with(&format!("/{name}"));
         let is_meant =
             |file: &Migration| is_named(&file.name) || file.name.split_once('/').is_some_and(|it| is_named(it.0));
         let last = self.files.iter().rposition(is_meant).ok_or_else(|| {
             let example = self.iter().last().map(|file| format!(", such as {}", file.name)).unwrap_or_default();
-            ApiError::bad_request(format!("cannot adopt {}: expected a migration of the folder{example}", &path[1..]))
+            CodedError::new(
+                Code::BadRequest,
+                format!("cannot adopt {}: expected a migration of the folder{example}", &path[1..]),
+            )
         })?;
         Ok(self.files[..=last].iter().filter(|file| !file.is_empty))
     }
@@ -131,7 +140,11 @@ impl Migrations {
     }
 
     /// What is left to apply, or why it cannot run. `is_former` says that cluster version 9 has started the history.
-    pub(super) fn pending(&self, applied: &Checksums, is_former: bool) -> Result<Vec<PendingMigration<'_>>, ApiError> {
+    pub(super) fn pending(
+        &self,
+        applied: &Checksums,
+        is_former: bool,
+    ) -> Result<Vec<PendingMigration<'_>>, CodedError> {
         let mut pending: Vec<PendingMigration<'_>> = Vec::new();
         let mut refusals = Vec::new();
         for migration in self.iter().filter(|migration| !applied.contains_key(&migration.name)) {
@@ -149,11 +162,11 @@ impl Migrations {
             let more = refusals.len().checked_sub(MAX_NAMED).filter(|more| *more > 0);
             refusals.truncate(MAX_NAMED);
             refusals.extend(more.map(|more| format!("and {more} more")));
-            return Err(ApiError::bad_request(refusals.join("\n")));
+            return Err(CodedError::new(Code::BadRequest, refusals.join("\n")));
         }
 
         match self.find_conflict(applied, is_former) {
-            Some(why) => Err(ApiError::new(Code::Conflict, why)),
+            Some(why) => Err(CodedError::new(Code::Conflict, why)),
             None => Ok(pending),
         }
     }
