@@ -55,6 +55,7 @@ const LAYERS: &[(&str, u8)] = &[
     ("onrush-gateway", 4),
     ("onrush-js", 4),
     ("onrush-objects", 4),
+    ("onrush-project", 4),
     ("onrush-compat", 5),
     ("onrush-node", 6),
     ("onrush-cli", 7),

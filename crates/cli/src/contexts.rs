@@ -8,9 +8,10 @@ use std::{
     path::PathBuf,
 };
 
+use onrush_project::find_user_folder;
 use serde::{Deserialize, Serialize};
 
-use crate::{args::DEFAULT_API, error::CliError, temporary_file, user_folders::find_user_folder};
+use crate::{args::DEFAULT_API, error::CliError, temporary_file};
 
 /// The context that always exists: the cluster of `onrush dev`.
 pub(crate) const LOCAL: &str = "local";

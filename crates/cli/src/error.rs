@@ -3,6 +3,7 @@
 use std::io;
 
 use http::StatusCode;
+use onrush_project::ProjectError;
 use onrush_proto::peers::never_connected;
 use onrush_types::Code;
 
@@ -149,6 +150,12 @@ fn proxy_error(status: StatusCode) -> Option<CliError> {
 fn is_foreign_response(status: &tonic::Status) -> bool {
     let not_grpc = status.message().contains("protocol error") || status.message().contains("invalid compression flag");
     not_grpc || (status.code() == tonic::Code::Unimplemented && status.message().is_empty())
+}
+
+impl From<ProjectError> for CliError {
+    fn from(error: ProjectError) -> Self {
+        Self::new(error.code(), error.to_string())
+    }
 }
 
 impl From<anyhow::Error> for CliError {

@@ -1,18 +1,17 @@
 //! Finds the image that a user names: an archive, a Dockerfile, an image of the local engine, or one in a registry.
 
 use std::{
-    path::{Path, PathBuf},
+    path::Path,
     process::{Command, Stdio},
 };
 
 use onrush_image::{ImageError, SourceImage, host_architecture};
+use onrush_project::{DOCKERFILES, ScratchDirectory, find_dockerfile, package::inspection, succeeds};
 
-use crate::{error::CliError, output, package::inspection, scratch_directory::ScratchDirectory};
+use crate::{error::CliError, output};
 
 /// Programs that build and save images, with the same arguments.
 const ENGINES: [&str; 2] = ["docker", "podman"];
-
-const DOCKERFILES: [&str; 2] = ["Dockerfile", "Containerfile"];
 
 /// An image whose layers can be read.
 pub(crate) struct LocalImage {
@@ -37,11 +36,6 @@ impl From<ImageError> for CliError {
     fn from(error: ImageError) -> Self {
         Self::new(error.code(), error.to_string())
     }
-}
-
-/// The Dockerfile of a directory.
-pub(crate) fn find_dockerfile(directory: &Path) -> Option<PathBuf> {
-    DOCKERFILES.map(|name| directory.join(name)).into_iter().find(|path| path.is_file())
 }
 
 impl ImageRequest<'_> {
@@ -99,7 +93,7 @@ impl ImageRequest<'_> {
             build.arg(format!("--platform=linux/{}", self.architecture));
         }
         let context = dockerfile.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-        inspection::check_build_context(dockerfile, context);
+        inspection::check_build_context(dockerfile, context, &output::print_note);
         output::print_note(format_args!("building {shown} with {engine}"));
         run_engine(build.arg(context), &format!("{engine} cannot build {shown}"))?;
         self.save(engine, self.tag).await
@@ -116,11 +110,6 @@ impl ImageRequest<'_> {
         run_engine(save.args(["save", "--output"]).arg(&archive).arg(&name), &format!("{engine} cannot save {name}"))?;
         Ok(LocalImage { source: SourceImage::open(&archive, self.architecture).await?, _saved: Some(folder) })
     }
-}
-
-/// Whether a command exists and succeeds. Its output is dropped.
-pub(crate) fn succeeds(command: &mut Command) -> bool {
-    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).status().is_ok_and(|it| it.success())
 }
 
 /// The engine's output goes to standard error, because standard output is for the result.

@@ -9,6 +9,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+pub(crate) use onrush_project::join_names;
 use serde::Serialize;
 
 use self::terminal_text::escape_control_characters;
@@ -41,15 +42,6 @@ fn write_line(mut out: impl Write, text: impl std::fmt::Display) -> io::Result<(
 /// error is closed.
 pub(crate) fn print_note(text: impl std::fmt::Display) {
     let _closed = write_line(io::stderr().lock(), text).is_err();
-}
-
-/// Joins names for a sentence. Of a long list, it names the first ones and counts the rest.
-pub(crate) fn join_names(names: &[String]) -> String {
-    const MAX_NAMES: usize = 10;
-    match names.get(MAX_NAMES..) {
-        Some(more @ [_, ..]) => format!("{} and {} more", names[..MAX_NAMES].join(", "), more.len()),
-        Some([]) | None => names.join(", "),
-    }
 }
 
 /// Prints a JSON document, indented.
@@ -132,13 +124,5 @@ mod tests {
         let mut printed = Vec::new();
         write_line(&mut printed, "one\n\u{9b}2Jtwo").unwrap();
         assert_eq!(printed, b"one\n\\u009b2Jtwo\n");
-    }
-
-    #[test]
-    fn long_lists_of_names_are_shortened() {
-        let names: Vec<_> = (1..=12).map(|name| name.to_string()).collect();
-        assert_eq!(join_names(&names), "1, 2, 3, 4, 5, 6, 7, 8, 9, 10 and 2 more");
-        assert_eq!(join_names(&names[..10]), "1, 2, 3, 4, 5, 6, 7, 8, 9, 10");
-        assert_eq!(join_names(&names[..2]), "1, 2");
     }
 }

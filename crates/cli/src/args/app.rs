@@ -78,7 +78,7 @@ pub(crate) struct AppArgs {
 #[derive(Debug, Args)]
 pub(crate) struct HostArgs {
     /// As in a route: example.com, or *.example.com for one more label
-    #[arg(value_parser = |text: &str| Ok::<_, String>(crate::manifest::to_ascii_host(text)))]
+    #[arg(value_parser = |text: &str| Ok::<_, String>(onrush_project::manifest::to_ascii_host(text)))]
     pub(crate) host: String,
     #[command(flatten)]
     client: ClientArgs,

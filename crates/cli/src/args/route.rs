@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use onrush_project::manifest::parse_filter;
 use onrush_types::RouteFilter;
 
 use super::ClientArgs;
-use crate::manifest::parse_filter;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum RouteCommand {

@@ -7,12 +7,12 @@ use clap::{
     builder::StyledStr,
     error::{ContextKind, ContextValue, ErrorKind},
 };
+use onrush_project::find_similar;
 
 use super::{
     Cli, command_groups::group_commands, environment_flag::expand_variables, named_namespaces::list_named_namespaces,
     script_shorthand::expand_script_shorthand,
 };
-use crate::similar_name::find_similar;
 
 /// Commands that other tools have, and what does the same here.
 const EQUIVALENT_COMMANDS: [(&str, &str); 14] = [

@@ -5,12 +5,12 @@ use std::{
     process::{Command, Stdio},
 };
 
+use onrush_project::manifest::{Manifest, ManifestFunction};
 use onrush_types::{Code, Label, RuntimeKind};
 
 use crate::{
     args::{BuildArgs, OutputFormat},
     error::CliError,
-    manifest::{Manifest, ManifestFunction},
     output,
 };
 

@@ -9,6 +9,7 @@ use std::{
 
 use http::{Method, header::CONTENT_TYPE};
 use onrush_api::views::{DatabaseView, MigratedView};
+use onrush_project::manifest::{Manifest, ManifestDatabase};
 use onrush_proto::v1::ReleaseDatabase;
 use onrush_sql::Migrations;
 use onrush_types::{Code, DatabaseName, Feature, Label, SecretName, decode_text};
@@ -20,7 +21,6 @@ use crate::{
     args::{DbCommand, DbMigrateArgs, DbQueryArgs, OutputFormat},
     client::{ApiClient, parse_function_name},
     error::CliError,
-    manifest::{Manifest, ManifestDatabase},
     output,
 };
 

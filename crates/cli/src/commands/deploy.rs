@@ -20,6 +20,7 @@ use onrush_api::{
     views::{DeployedView, NotReadyView, RouteSetView},
 };
 use onrush_js_bundle::is_script;
+use onrush_project::manifest::{AssetFolder, Manifest};
 use onrush_proto::v1::{self, DeployRequest, DeployStep, DescribeRequest};
 use onrush_types::{CallDestination, Code, FunctionName, Label, RequestId, RuntimeKind, RuntimeName};
 use serde::Serialize;
@@ -39,8 +40,7 @@ use crate::{
     args::{DeployArgs, OutputFormat, UpArgs},
     client::{ApiClient, parse_function_name, parse_function_ref},
     error::CliError,
-    manifest::{AssetFolder, Manifest},
-    output,
+    manifest_file, output,
     progress::ProgressReporter,
 };
 
@@ -90,13 +90,13 @@ pub(super) async fn run(context: &CommandContext, args: &DeployArgs) -> Result<(
 
 /// `onrush deploy FILE` deploys only that file, whatever a Wrangler file says about it.
 fn find_own_manifest() -> Option<PathBuf> {
-    Manifest::find_project(None).ok().filter(|path| !crate::manifest::wrangler::is_wrangler_file(path))
+    manifest_file::find(None).ok().filter(|path| !onrush_project::manifest::is_wrangler_file(path))
 }
 
 /// The new version has only the settings of the flags, so it would silently lose its stores and secrets.
 fn warn_of_unused_manifest(name: &FunctionName) {
     let label = &name.name;
-    let manifest = Manifest::find_project(None).and_then(|path| Manifest::read_quietly(&path, None)).ok();
+    let manifest = manifest_file::read_if_present();
     if manifest.is_some_and(|manifest| manifest.functions.contains_key(label)) {
         output::print_note(format_args!(
             "warning: {name}: its settings in the manifest are not used; `onrush up {label}` deploys it with them"

@@ -13,6 +13,7 @@ use std::{
 };
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
+use onrush_project::ScratchDirectory;
 use onrush_types::Code;
 use tokio::{task::JoinSet, time::timeout};
 
@@ -28,7 +29,6 @@ use crate::{
     args::{DevArgs, OutputFormat},
     error::CliError,
     output,
-    scratch_directory::ScratchDirectory,
 };
 
 /// Time limit for the nodes to form their cluster.

@@ -1,129 +1,30 @@
 //! `init`: writes a manifest for the project in a directory.
 
-mod caches; // what frameworks write while they serve
-mod fetch_handler; // projects for Workers, or with Hono
-mod go; // servers in Go
-mod node; // servers and Lambda handlers in Node.js
-mod php; // PHP without dependencies
-mod procfile; // the `web` command
-mod project; // what a manifest has to say
-mod python; // WSGI and ASGI applications, other servers, and Lambda handlers
-mod recognize; // the order in which the kinds are tried
-mod site; // front ends and static files
-mod worker; // projects with a Wrangler file
+use std::path::Path;
 
-use std::{
-    fs,
-    io::{self, Write as _},
-    path::Path,
-};
+use onrush_project::init::{self, WrittenManifest};
 
-use onrush_types::{Code, Label};
-
-use self::{
-    project::{NewFile, Project, read_text},
-    recognize::{list_marker_files, recognize},
-};
 use crate::{
     args::{InitArgs, OutputFormat},
-    derived_name::derive_name,
     error::CliError,
-    manifest::wrangler::WranglerFile,
     output,
 };
 
-/// The end of a manifest that `onrush up` refuses until one of these lines is filled in.
-const CHOICES: &str = r#"# Fill in one of these, and uncomment it:
-# command = "..."         # starts a server that listens on $PORT; the nodes must have what it runs
-# image = "Dockerfile"    # or builds an image, so that the nodes need nothing; then remove `runtime`
-"#;
-
 pub(super) fn run(args: &InitArgs, format: OutputFormat) -> Result<(), CliError> {
     let directory = args.directory.as_deref().unwrap_or(Path::new("."));
-    let absolute = directory.canonicalize().ok().filter(|path| path.is_dir());
-    let absolute =
-        absolute.ok_or_else(|| CliError::bad_request(format!("{} is not a directory", directory.display())))?;
-    let path = directory.join("onrush.toml");
-    if path.symlink_metadata().is_ok() {
-        let why = format!("{} exists; deploy it with `onrush up`, or delete it first", path.display());
-        return Err(CliError::new(Code::Conflict, why));
-    }
+    let name = args.name.as_deref().map(str::parse).transpose();
+    let name = name.map_err(|error| CliError::bad_request(format!("--name: {error}")))?;
+    let WrittenManifest { name, kind, path, text, marker_files, is_complete, notes } =
+        init::write_manifest(directory, name)?;
 
-    let wrangler = worker::read_file(directory)?;
-    let name = match &args.name {
-        Some(name) => name.parse().map_err(|error| CliError::bad_request(format!("--name: {error}")))?,
-        None => wrangler.as_ref().and_then(WranglerFile::name).map_or_else(|| name_of(&absolute), Ok)?,
-    };
-    let (project, manifest) = match &wrangler {
-        Some(file) => worker::translate(directory, file, &name)?,
-        None => {
-            let project = recognize(directory)?.with_note(worker::describe_unused_file(directory));
-            let manifest = format_manifest(&name, &project);
-            (project, manifest)
-        }
-    };
-    if let Some(file) = &project.new_file {
-        write_new_file(directory, file)?;
-    }
-    fs::File::create_new(&path)?.write_all(manifest.as_bytes())?;
-    write_ignore_rules(directory, &project)?;
-
-    let signs = list_marker_files(directory);
-    project.notes.iter().for_each(|note| output::print_note(format_args!("note: {note}")));
+    notes.iter().for_each(output::print_note);
     if format == OutputFormat::Json {
         return output::print_json(&serde_json::json!({
-            "name": name, "kind": project.kind, "manifest": path, "found": signs, "complete": project.is_complete,
+            "name": name, "kind": kind, "manifest": path, "found": marker_files, "complete": is_complete,
         }));
     }
-    let signs = if signs.is_empty() { String::new() } else { format!(" ({})", signs.join(", ")) };
-    output::print_line(format_args!("found {}{signs}, and wrote {}:\n", project.kind, path.display()))?;
-    manifest.lines().try_for_each(|line| output::print_line(format_args!("  {line}")))?;
-    output::print_line(if project.is_complete {
-        "\ndeploy it: onrush up"
-    } else {
-        "\ncomplete it, then run: onrush up"
-    })
+    let found = if marker_files.is_empty() { String::new() } else { format!(" ({})", marker_files.join(", ")) };
+    output::print_line(format_args!("found {kind}{found}, and wrote {}:\n", path.display()))?;
+    text.lines().try_for_each(|line| output::print_line(format_args!("  {line}")))?;
+    output::print_line(if is_complete { "\ndeploy it: onrush up" } else { "\ncomplete it, then run: onrush up" })
 }
-
-/// The directory's name, with `-` for all that a function's name cannot contain.
-fn name_of(directory: &Path) -> Result<Label, CliError> {
-    derive_name(directory.file_name().unwrap_or_default(), "choose one with --name")
-}
-
-fn format_manifest(name: &Label, project: &Project) -> String {
-    let lines = project.settings.iter().map(|(key, value)| format!("{key} = {value}\n"));
-    let choices = if project.is_complete { "" } else { CHOICES };
-    format!("[function.{name}]\n{}{choices}", lines.collect::<String>())
-}
-
-/// A file from an earlier `init` stays, because its author may have changed it.
-fn write_new_file(directory: &Path, file: &NewFile) -> io::Result<()> {
-    match fs::File::create_new(directory.join(&file.path)) {
-        Ok(mut new) => new.write_all(file.text.as_bytes()),
-        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
-        Err(error) => Err(error),
-    }
-}
-
-/// Leaves out virtual environments, which work only on this machine, and a manifest that would be public.
-/// Includes the output of the build.
-fn write_ignore_rules(directory: &Path, project: &Project) -> Result<(), CliError> {
-    let entries = fs::read_dir(directory)?.flatten();
-    let environments = entries.filter(|entry| entry.path().join("pyvenv.cfg").is_file());
-    let mut rules: Vec<_> = environments.map(|entry| format!("/{}/", entry.file_name().to_string_lossy())).collect();
-    let ignored = read_text(&directory.join(".gitignore"));
-    let is_ignored = |folder: &&&str| ignored.lines().any(|line| line.trim().trim_matches(['/', '*']) == **folder);
-    rules.extend(project.build_outputs.iter().filter(is_ignored).map(|folder| format!("!/{folder}/")));
-    rules.extend(project.serves_directory.then(|| "/onrush.toml".to_owned()));
-    if rules.is_empty() {
-        return Ok(());
-    }
-
-    let mut file = fs::File::options().create(true).append(true).open(directory.join(".onrushignore"))?;
-    writeln!(file, "\n{}", rules.join("\n"))?;
-    output::print_note(format_args!("note: added to .onrushignore: {}", rules.join(" ")));
-    Ok(())
-}
-
-#[cfg(test)]
-mod tests;

@@ -25,7 +25,7 @@ use crate::{
     args::{LogsArgs, OutputFormat},
     client::{ApiClient, parse_function_name},
     error::CliError,
-    manifest::Manifest,
+    manifest_file,
     output::{self, replace_control_characters},
 };
 
@@ -93,8 +93,8 @@ async fn select_functions(
         let names = args.names.iter().map(|name| parse_function_name(name, context.namespace.as_deref()));
         return Ok(names.collect::<Result<BTreeSet<_>, _>>()?.into_iter().collect());
     }
-    if let Ok(path) = Manifest::find_project(None) {
-        let manifest = Manifest::read_environment(&path, context.environment.as_deref())?;
+    if let Ok(path) = manifest_file::find(None) {
+        let manifest = manifest_file::read(&path, context.environment.as_deref())?;
         return manifest.functions.keys().map(|name| function_name(context, name)).collect();
     }
 

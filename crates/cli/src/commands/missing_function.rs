@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use onrush_project::find_similar;
 use onrush_proto::v1::ListRequest;
 use onrush_types::{Code, DEFAULT_NAMESPACE, FunctionName, FunctionRef};
 use tokio::time::timeout;
 
 use super::{CommandContext, deploy::gateway_name};
-use crate::{client::parse_function_ref, error::CliError, similar_name::find_similar};
+use crate::{client::parse_function_ref, error::CliError};
 
 /// Time limit for the list of functions, which is needed for a hint only.
 const LIST_TIMEOUT: Duration = Duration::from_secs(2);

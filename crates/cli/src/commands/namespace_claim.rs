@@ -2,6 +2,7 @@
 //! environment first asks the cluster, so that it replaces no secret or data of another project.
 
 use http::header::CONTENT_TYPE;
+use onrush_project::manifest::Manifest;
 use onrush_types::Code;
 use serde_json::{Value, json};
 
@@ -9,7 +10,7 @@ use super::{CommandContext, routes::manifest_namespace};
 use crate::{
     args::{Cli, CliCommand, SecretCommand},
     error::CliError,
-    manifest::Manifest,
+    manifest_file,
 };
 
 pub(super) struct NamespaceClaim {
@@ -38,7 +39,7 @@ impl NamespaceClaim {
             _ => false,
         };
 
-        let manifest = Manifest::read_quietly(&Manifest::find_project(cli.manifest_file())?, Some(environment))?;
+        let manifest = Manifest::read(&manifest_file::find(cli.manifest_file())?, Some(environment))?;
         let project = manifest.app.as_ref().or_else(|| manifest.functions.keys().next());
         let advice = project.and_then(|project| manifest.environments.suggest_namespace(environment, project));
         let hosts: Vec<_> = manifest.routes.iter().filter_map(|route| route.spec.host.as_ref()).collect();

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use onrush_project::manifest::Manifest;
 use onrush_proto::v1::{ListAppsRequest, ListSecretsRequest, Secret};
 use onrush_types::Label;
 
-use crate::{client::ApiClient, error::CliError, manifest::Manifest};
+use crate::{client::ApiClient, error::CliError};
 
 pub(super) struct NamespaceUsers<'a> {
     client: &'a ApiClient,

@@ -164,8 +164,9 @@ fn fill_in(file: &str, text: &str, name: &Label) -> String {
 
 #[cfg(test)]
 mod tests {
+    use onrush_project::manifest::Manifest;
+
     use super::*;
-    use crate::manifest::Manifest;
 
     /// Both are complete projects that users copy, so each has its own copy of the allocator.
     #[test]
@@ -195,7 +196,7 @@ mod tests {
                 let text = fs::read_to_string(directory.join(file)).unwrap();
                 assert!(!text.contains("{{"), "{file}: {text}");
             }
-            let manifest = Manifest::read(&directory.join("onrush.toml")).unwrap();
+            let manifest = Manifest::read(&directory.join("onrush.toml"), None).unwrap();
             let (_, function) = manifest.select(Some("2-fast")).unwrap()[0];
             if let Ok(package) = fs::read_to_string(directory.join("Cargo.toml")) {
                 assert!(function.source.ends_with("function_2_fast.wasm"), "{:?}", function.source);

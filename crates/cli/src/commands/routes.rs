@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use onrush_api::views::{FilterView, RouteSetView, RouteView};
+use onrush_project::manifest::{Manifest, ManifestRoute, explain_foreign_pattern, to_ascii_host};
 use onrush_proto::v1::{self, ListFiltersRequest, ListRoutesRequest, RemoveRouteRequest, SetRouteRequest};
 use onrush_types::{Code, FunctionRef, Label, Qualifier, RequestId, RouteFilter, RouteName, RouteSpec};
 use serde_json::{Value, json};
@@ -12,8 +13,7 @@ use crate::{
     args::{FilterCommand, OutputFormat, RouteCommand, RouteSetArgs},
     client::{ApiClient, parse_function_ref, parse_route_name},
     error::CliError,
-    manifest::{Manifest, ManifestRoute, explain_foreign_pattern, to_ascii_host},
-    output,
+    manifest_file, output,
 };
 
 pub(super) async fn route(context: &CommandContext, command: RouteCommand) -> Result<(), CliError> {
@@ -57,7 +57,7 @@ async fn set_from_args(context: &CommandContext, args: &RouteSetArgs) -> Result<
 }
 
 async fn set_from_manifest(context: &CommandContext, file: &Path, name: Option<&str>) -> Result<(), CliError> {
-    let manifest = Manifest::read_environment(file, context.environment.as_deref())?;
+    let manifest = manifest_file::read(file, context.environment.as_deref())?;
     context.check_environment(&manifest)?;
     let selected: Vec<_> =
         manifest.routes.iter().filter(|route| name.is_none_or(|name| route.name.as_str() == name)).collect();

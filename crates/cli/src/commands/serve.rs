@@ -17,6 +17,7 @@ use onrush_node::{
     open_local_state,
     telemetry::{self, LogFormat},
 };
+use onrush_project::{ScratchDirectory, artifact, code_cache_folder};
 use onrush_runtime::{Artifact, GuestLog, Permit, PrepareError, Prepared, Runtime as _};
 use onrush_server::BoundServer;
 use onrush_store_api::{ClusterState, SignedObjects};
@@ -34,12 +35,9 @@ use tokio_util::sync::CancellationToken;
 use super::signals::SignalHandlers;
 use crate::{
     args::{CompileComponentArgs, ServeArgs},
-    artifact,
     error::CliError,
     exit::exit,
     output,
-    scratch_directory::ScratchDirectory,
-    user_folders::code_cache_folder,
 };
 
 /// Maximum number of log lines that wait for the terminal. Further lines are dropped.
@@ -111,7 +109,7 @@ fn read_code(file: &Path, scratch: &Path) -> Result<ServedCode, CliError> {
     if !onrush_js_bundle::is_script(file) {
         return Ok(ServedCode { runtime: RuntimeKind::Wasm, id: artifact::read(file)?.id, path: file.to_owned() });
     }
-    let bundle = artifact::bundle(file)?;
+    let bundle = artifact::bundle(file, &output::print_note)?;
     let path = scratch.join("bundle");
     std::fs::write(&path, &bundle.bytes)?;
     Ok(ServedCode { runtime: RuntimeKind::Js, id: bundle.id, path })

@@ -37,10 +37,10 @@ pub(super) fn run(args: StartArgs) -> Result<(), CliError> {
         CliError::Usage(problems.join("\n       "))
     })?;
     if is_dev_node {
-        settings.tune.wasm.user_cache = crate::user_folders::code_cache_folder();
+        settings.tune.wasm.user_cache = onrush_project::code_cache_folder();
         settings.tune.node.warms_up_engine = true;
     } else {
-        settings.tune.wasm.user_cache = crate::user_folders::shared_code_folder();
+        settings.tune.wasm.user_cache = onrush_project::shared_code_folder();
     }
     if settings.insecure && !is_dev_node {
         warn_of_insecure(log_format);

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use onrush_project::manifest::Manifest;
 use onrush_types::{DEFAULT_NAMESPACE, Label};
 
 use super::CommandContext;
@@ -9,8 +10,7 @@ use crate::{
     args::{Cli, CliCommand},
     client::ConnectionOptions,
     error::CliError,
-    manifest::Manifest,
-    output,
+    manifest_file, output,
 };
 
 impl CommandContext {
@@ -34,7 +34,7 @@ impl CommandContext {
 
     /// Reads the project's manifest with the overrides of `--env`.
     pub(super) fn read_manifest(&self, file: Option<&Path>) -> Result<Manifest, CliError> {
-        Manifest::read_project(file, self.environment.as_deref())
+        manifest_file::read(&manifest_file::find(file)?, self.environment.as_deref())
     }
 
     /// Refuses to put the manifest into the namespace of one of its environments without that environment's overrides.
@@ -62,13 +62,13 @@ fn find_namespace(cli: &Cli, environment: &str) -> Result<String, CliError> {
             "--env {environment}: this command does not use a manifest's environment"
         )));
     }
-    let path = Manifest::find_project(cli.manifest_file()).map_err(|_| {
+    let path = manifest_file::find(cli.manifest_file()).map_err(|_| {
         CliError::Usage(format!(
             "--env {environment}: environments are in onrush.toml, which is not in this directory or above it. Use -n \
              NAMESPACE, or write a variable as KEY=VALUE"
         ))
     })?;
-    let own = Manifest::read_quietly(&path, Some(environment))?.namespace.map(String::from).unwrap_or_default();
+    let own = Manifest::read(&path, Some(environment))?.namespace.map(String::from).unwrap_or_default();
     if let Some(other) = cli.named_namespaces.iter().find(|named| named.as_str() != own) {
         return Err(CliError::Usage(format!("the environment is in namespace {own}, but a name ends with .{other}")));
     }

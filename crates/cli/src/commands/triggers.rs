@@ -3,6 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use onrush_api::views::TriggerView;
+use onrush_project::manifest::{Manifest, ManifestTrigger};
 use onrush_proto::v1::{ListTriggersRequest, PauseScheduleRequest, RunScheduleRequest, Trigger};
 use onrush_types::{Label, TriggerSource, TriggerSpec};
 use serde_json::json;
@@ -13,7 +14,6 @@ use crate::{
     args::{OutputFormat, ScheduleCommand, TriggerCommand},
     client::{ApiClient, parse_function_name},
     error::CliError,
-    manifest::{Manifest, ManifestTrigger},
     output::{self, format_age, format_time},
 };
 

@@ -10,6 +10,7 @@ use std::{
     time::Duration,
 };
 
+use onrush_project::manifest::Manifest;
 use onrush_types::{Code, FunctionName};
 use tokio::{
     sync::{oneshot, watch},
@@ -24,8 +25,7 @@ use super::{CommandContext, build, deploy};
 use crate::{
     args::{OutputFormat, UpArgs},
     error::CliError,
-    manifest::Manifest,
-    output,
+    manifest_file, output,
 };
 
 /// The shortest pause between two scans.
@@ -47,10 +47,10 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_DEPLOY_RETRIES: usize = 5;
 
 pub(super) async fn run(context: &CommandContext, args: &UpArgs) -> Result<(), CliError> {
-    let file = Manifest::find_project(args.file.as_deref())?;
+    let file = manifest_file::find(args.file.as_deref())?;
     // A wrong path or address ends the command, because saving a file does not correct it.
     if !file.is_file() {
-        Manifest::read(&file)?;
+        Manifest::read(&file, None)?;
     }
     deploy::check_cluster(context).await?;
     let scope = WatchScope::new(std::path::absolute(&file)?);
@@ -126,7 +126,7 @@ impl ProjectWatcher<'_> {
 
     /// Reads the manifest and runs its build commands.
     async fn build(&mut self) -> Result<Arc<Manifest>, CliError> {
-        let manifest = Arc::new(Manifest::read_environment(&self.file, self.context.environment.as_deref())?);
+        let manifest = Arc::new(manifest_file::read(&self.file, self.context.environment.as_deref())?);
         self.context.check_environment(&manifest)?;
         let selected = manifest.select(self.name)?;
         let scope = self.scope.with_functions(selected.iter().map(|(_, function)| *function));

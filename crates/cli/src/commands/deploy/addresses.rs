@@ -3,16 +3,12 @@
 use std::collections::BTreeMap;
 
 use futures::future::join_all;
+use onrush_project::manifest::{Manifest, ManifestFunction};
 use onrush_proto::v1::Certificate;
 use onrush_types::{FunctionName, Label};
 
 use super::{find_gateway_url, function_hosts::FunctionHosts, gateway_name};
-use crate::{
-    client::ApiClient,
-    error::CliError,
-    manifest::{Manifest, ManifestFunction},
-    output,
-};
+use crate::{client::ApiClient, error::CliError, output};
 
 /// How clients reach the cluster.
 struct GatewayAddress {

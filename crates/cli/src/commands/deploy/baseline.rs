@@ -1,5 +1,6 @@
 //! What was live when a command started, so that a slow pipeline does not replace the work of a faster one.
 
+use onrush_project::manifest::Manifest;
 use onrush_proto::v1::{Function, ListAppsRequest, ListRequest};
 use onrush_types::{Code, Label};
 
@@ -7,7 +8,6 @@ use super::{FunctionToDeploy, function_name};
 use crate::{
     commands::{CommandContext, routes},
     error::CliError,
-    manifest::Manifest,
 };
 
 /// The state of a manifest's namespace.

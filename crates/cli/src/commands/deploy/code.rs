@@ -6,6 +6,16 @@ use std::{
 };
 
 use futures::{StreamExt as _, future::ready, stream};
+use onrush_project::{
+    artifact::{self, LocalArtifact},
+    manifest::{AssetFolder, ManifestRoute},
+    package::{
+        self,
+        assets::{self, LocalSite},
+        inspection, node_modules,
+        python::{self, PythonPlatform, PythonProject, VersionPin},
+    },
+};
 use onrush_proto::v1::{
     self, DescribePlatformRequest, FindMissingRequest, Platform, UploadHead, UploadRequest, upload_request::Part,
 };
@@ -16,19 +26,11 @@ use parking_lot::Mutex;
 use serde::Serialize;
 
 use crate::{
-    artifact::{self, LocalArtifact},
     client::ApiClient,
     commands::CommandContext,
     error::CliError,
     image::{ImageRequest, LocalImage},
-    manifest::{AssetFolder, ManifestRoute},
     output,
-    package::{
-        self,
-        assets::{self, LocalSite},
-        inspection, node_modules,
-        python::{self, PythonProject, VersionPin},
-    },
     progress::ProgressReporter,
 };
 
@@ -70,14 +72,15 @@ fn cached<T: Clone>(
 
 /// Older nodes cannot read an archive that has its ignore rules.
 async fn read_site(context: &CommandContext, folder: &AssetFolder, code: Option<&Path>) -> Result<LocalSite, CliError> {
-    let mut site = assets::list(folder, code)?;
+    let mut site = assets::list(folder, code, &output::print_note)?;
     if !site.source.ignored.is_empty() {
         let level = context.connect().await?.brief_status().await?.level;
         if level < u32::from(onrush_types::Feature::SafeDefaults.since().0) {
             site.source.ignored.clear();
         }
     }
-    site.pack(&ProgressReporter::new(context.format))
+    let progress = ProgressReporter::new(context.format);
+    Ok(site.pack(|line| progress.start_part(line))?)
 }
 
 /// A function to deploy.
@@ -170,13 +173,13 @@ impl FunctionToDeploy {
         let needs_bootstrap = settings.command.is_none() && runtime.managed().is_none();
         let key = SourceKey { path: path.to_owned(), runtime, needs_bootstrap };
         let code = cached(&mut cache.code, &key, || match runtime.kind() {
-            RuntimeKind::Wasm => artifact::read(path),
-            RuntimeKind::Js => artifact::bundle(path),
+            RuntimeKind::Wasm => Ok(artifact::read(path)?),
+            RuntimeKind::Js => Ok(artifact::bundle(path, &output::print_note)?),
             RuntimeKind::Static => Err(CliError::bad_request("runtime = \"static\" needs `assets`")),
             RuntimeKind::Process => {
-                let package = package::read(path, needs_bootstrap)?;
+                let package = package::read(path, needs_bootstrap, &output::print_note)?;
                 if runtime.managed().is_some_and(|managed| managed.language == Language::Node) {
-                    node_modules::check(path)?;
+                    node_modules::check(path, &output::print_note)?;
                 }
                 Ok(package)
             }
@@ -194,7 +197,9 @@ impl FunctionToDeploy {
             let chosen = function.spec.process.managed;
             let platform =
                 if chosen == runtime.managed() { platform } else { describe_platform(context, chosen).await? };
-            let install = || python::install_for_platform(&project, minor, &platform);
+            let Platform { architecture, python_version, c_library, .. } = &platform;
+            let platform = PythonPlatform { architecture, version: python_version, c_library };
+            let install = || Ok(python::install_for_platform(&project, minor, platform, &output::print_note)?);
             let mut dependencies = cached(&mut cache.dependencies, &key, install)?;
             if dependencies.is_none() && function.spec.process.command.is_some() {
                 dependencies = Some(python::create_launcher(minor)?);

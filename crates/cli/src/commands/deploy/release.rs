@@ -9,6 +9,7 @@ use onrush_api::{
     spec_to_wire,
     views::{DeployedView, ReleaseView, RouteSetView},
 };
+use onrush_project::manifest::{Manifest, ManifestTrigger};
 use onrush_proto::v1::{
     App, ListAppsRequest, ReleaseAppRequest, ReleaseChange, ReleaseDatabase, ReleaseDone, ReleaseEvent,
     ReleaseFunction, TriggerDefinition, Workflow, release_event::Event,
@@ -26,7 +27,6 @@ use crate::{
     client::{ApiClient, parse_function_name},
     commands::{CommandContext, db, routes, triggers},
     error::CliError,
-    manifest::{Manifest, ManifestTrigger},
     output,
     progress::ProgressReporter,
 };

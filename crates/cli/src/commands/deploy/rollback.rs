@@ -10,8 +10,7 @@ use crate::{
     client::{ApiClient, parse_function_name},
     commands::CommandContext,
     error::CliError,
-    manifest::Manifest,
-    output,
+    manifest_file, output,
     progress::ProgressReporter,
 };
 
@@ -64,7 +63,7 @@ fn find_app_name(context: &CommandContext, args: &RollbackArgs) -> Result<Functi
     let usage = |why: &str| {
         CliError::Usage(format!("{why}. Name a function to roll back only that, or an application with --app NAME"))
     };
-    let path = Manifest::find_project(args.file.as_deref()).map_err(|_| usage("there is no manifest here"))?;
+    let path = manifest_file::find(args.file.as_deref()).map_err(|_| usage("there is no manifest here"))?;
     let manifest = context.read_manifest(Some(&path)).inspect_err(|_| {
         output::print_note("note: `onrush rollback --app NAME -n NAMESPACE` needs no manifest");
     })?;

@@ -2,9 +2,10 @@
 
 use std::path::Path;
 
+use onrush_project::{derive_name, manifest::Manifest};
 use onrush_types::Label;
 
-use crate::{derived_name::derive_name, error::CliError, manifest::Manifest};
+use crate::error::CliError;
 
 pub(super) enum ScriptTarget {
     /// The project's manifest has the file as a `source`.

@@ -1,5 +1,6 @@
 //! Many projects have a function `web`. Without the same `app`, a manifest must not replace that of another site.
 
+use onrush_project::manifest::Manifest;
 use onrush_proto::v1::{ListRoutesRequest, ReleaseDone, Route};
 use onrush_types::{Code, Label};
 
@@ -7,7 +8,6 @@ use crate::{
     client::ApiClient,
     commands::namespace_users::{NamespaceUsers, empty_if_forbidden},
     error::CliError,
-    manifest::Manifest,
 };
 
 /// Refuses a plan that changes a function of another application, or one without an application that has routes

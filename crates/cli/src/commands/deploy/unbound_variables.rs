@@ -1,9 +1,10 @@
 //! What a script reads from `env` without declaring it.
 
+use onrush_project::{artifact::LocalArtifact, manifest::BINDINGS_VARIABLE};
 use onrush_types::{FunctionSpec, secret_variable};
 use serde_json::Value;
 
-use crate::{artifact::LocalArtifact, manifest::wrangler::BINDINGS_VARIABLE, output};
+use crate::output;
 
 /// The engine passes requests for the function's own host on to this server.
 const ORIGIN_VARIABLE: &str = "WORKER_ORIGIN";

@@ -1,9 +1,8 @@
 //! Handlers of a script that nothing would call.
 
 use onrush_js_bundle::Handler;
+use onrush_project::manifest::Manifest;
 use onrush_types::{Label, TriggerSource};
-
-use crate::manifest::Manifest;
 
 /// A warning for each such handler of a function. `manifest` is the one that it is deployed from, if any.
 pub(super) fn find_uncalled_handlers(name: &Label, handlers: &[Handler], manifest: Option<&Manifest>) -> Vec<String> {

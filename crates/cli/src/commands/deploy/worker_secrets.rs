@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use onrush_api::views::DatabaseView;
+use onrush_project::manifest::{BINDINGS_VARIABLE, Manifest};
 use onrush_proto::v1::Secret;
 use onrush_types::{Code, Label};
 use serde_json::Value;
@@ -13,7 +14,6 @@ use crate::{
     client::ApiClient,
     commands::{CommandContext, namespace_users::NamespaceUsers, routes::manifest_namespace},
     error::CliError,
-    manifest::{Manifest, wrangler::BINDINGS_VARIABLE},
     output,
 };
 

@@ -23,7 +23,7 @@ use super::{
     ports::NodePorts,
     postgres::{Installation, LocalPostgres},
 };
-use crate::{client::ApiClient, error::CliError, manifest::Manifest, output};
+use crate::{client::ApiClient, error::CliError, manifest_file, output};
 
 /// Longer than any secret's name.
 const MAX_REQUEST_BYTES: u64 = 256;
@@ -127,8 +127,7 @@ impl DevDatabases {
 }
 
 fn has_project_with_databases() -> bool {
-    let manifest = Manifest::find_project(None).and_then(|path| Manifest::read_quietly(&path, None));
-    manifest.is_ok_and(|manifest| !manifest.databases.is_empty())
+    manifest_file::read_if_present().is_some_and(|manifest| !manifest.databases.is_empty())
 }
 
 async fn read_request(stream: &mut UnixStream) -> Option<SecretName> {

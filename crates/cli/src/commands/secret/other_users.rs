@@ -6,7 +6,7 @@ use crate::{
     client::ApiClient,
     commands::{CommandContext, namespace_users::NamespaceUsers, routes::manifest_namespace},
     error::CliError,
-    manifest::Manifest,
+    manifest_file,
 };
 
 /// Inside a project, refuses secrets that only other applications use, unless the namespace was named.
@@ -18,7 +18,7 @@ pub(super) async fn check_replacement(
     if context.namespace.is_some() {
         return Ok(());
     }
-    let Ok(manifest) = Manifest::find_project(None).and_then(|path| Manifest::read_quietly(&path, None)) else {
+    let Some(manifest) = manifest_file::read_if_present() else {
         return Ok(());
     };
 

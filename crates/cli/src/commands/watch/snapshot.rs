@@ -7,9 +7,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use onrush_project::{manifest::ManifestFunction, package::IgnoreRules};
 use onrush_types::RuntimeKind;
-
-use crate::{manifest::ManifestFunction, package::IgnoreRules};
 
 /// The most files and folders that a scan looks at.
 pub(super) const MAX_ENTRIES: usize = 50_000;
@@ -212,8 +211,9 @@ fn is_temporary_file(name: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use onrush_project::manifest::Manifest;
+
     use super::*;
-    use crate::manifest::Manifest;
 
     fn write_files(root: &Path, names: &[&str], text: &str) {
         for name in names {

@@ -1,0 +1,179 @@
+//! Reads a function's code from disk, and refuses files that cannot run.
+
+use std::{
+    collections::BTreeSet,
+    fs::File,
+    io::{self, Read as _},
+    path::{Path, PathBuf},
+};
+
+use bytes::Bytes;
+use onrush_js_bundle::{Bundle, Handler};
+use onrush_types::{ArtifactRef, Code, Digest};
+use sha2::Digest as _;
+
+use crate::{Note, ProjectError, Report, package::inspection};
+
+/// The code of a function, ready for the upload.
+#[derive(Debug, Clone)]
+pub struct LocalArtifact {
+    /// What is uploaded.
+    pub bytes: Bytes,
+    /// The digest and size of `bytes`.
+    pub id: ArtifactRef,
+    /// The files that a bundle was made from.
+    pub sources: Vec<PathBuf>,
+    /// What a bundle exports.
+    pub handlers: Vec<Handler>,
+    /// What a bundle reads from `env`.
+    pub variables: BTreeSet<String>,
+    /// Where a bundle passes its request on to an origin server.
+    pub origin_fetch: Option<String>,
+}
+
+/// Reads a component, or a module for WASI preview 1.
+///
+/// # Errors
+/// The file does not exist, or is neither of them. The message says what to do.
+pub fn read(path: &Path) -> Result<LocalArtifact, ProjectError> {
+    let shown = path.display();
+    let bytes = read_with_magic(path, WASM).map_err(|error| match error.kind() {
+        io::ErrorKind::NotFound => ProjectError::bad_request(format!(
+            "{shown} does not exist. Check the path; if the function has a `build` command, `onrush build` runs it"
+        )),
+        io::ErrorKind::IsADirectory => ProjectError::bad_request(format!(
+            "{shown} is a directory; expected a component. Deploy a program with runtime = \"process\" or --process, \
+             and JavaScript with runtime = \"js\" or --js"
+        )),
+        _ => ProjectError::internal(format!("{shown}: {error}")),
+    })?;
+    if onrush_js_bundle::is_script(path) && !bytes.starts_with(WASM) {
+        return Err(ProjectError::bad_request(format!(
+            "{shown} is not a component; deploy it with --js or runtime = \"js\""
+        )));
+    }
+    if let Some(why) = find_problem(&bytes) {
+        return Err(ProjectError::bad_request(format!("{shown} {why}")));
+    }
+    LocalArtifact::new(path, bytes)
+}
+
+/// Bundles a JavaScript or TypeScript file with what it imports.
+///
+/// # Errors
+/// A file is missing or invalid. The message has its name and the line.
+pub fn bundle(path: &Path, report: Report<'_>) -> Result<LocalArtifact, ProjectError> {
+    let bundle = onrush_js_bundle::bundle(path).map_err(|error| ProjectError::bad_request(error.to_string()))?;
+    bundle.warnings.iter().for_each(|warning| report(Note::Warning(warning.to_string())));
+    inspection::check_imports(path, &bundle.files, report);
+    let Bundle { bytes, files, handlers, variables, origin_fetch, .. } = bundle;
+    Ok(LocalArtifact { sources: files, handlers, variables, origin_fetch, ..LocalArtifact::new(path, bytes)? })
+}
+
+impl LocalArtifact {
+    /// Computes the digest.
+    ///
+    /// # Errors
+    /// The file is larger than any node accepts.
+    pub(crate) fn new(path: &Path, bytes: Vec<u8>) -> Result<Self, ProjectError> {
+        if bytes.len() as u64 > MAX_ARTIFACT_BYTES {
+            let limit = bytesize::ByteSize(MAX_ARTIFACT_BYTES);
+            let why = format!("{} is larger than {limit}, the most that nodes accept", path.display());
+            return Err(ProjectError::new(Code::TooLarge, why));
+        }
+        let digest = Digest(sha2::Sha256::digest(&bytes).into());
+        let id = ArtifactRef { digest, size: bytes.len() as u64 };
+        Ok(Self {
+            bytes: bytes.into(),
+            id,
+            sources: Vec::new(),
+            handlers: Vec::new(),
+            variables: BTreeSet::new(),
+            origin_fetch: None,
+        })
+    }
+}
+
+/// Bounds what is read from disk: the most that a zip without extensions holds. The limit of nodes is a setting.
+pub(crate) const MAX_ARTIFACT_BYTES: u64 = (4 << 30) - 1;
+
+/// Reads a file that starts with `magic`. Of other files it reads only the first bytes, because they may be disk
+/// images or endless.
+pub(crate) fn read_with_magic(path: &Path, magic: &[u8]) -> io::Result<Vec<u8>> {
+    let mut file = File::open(path)?;
+    let mut bytes = Vec::new();
+    file.by_ref().take(magic.len() as u64).read_to_end(&mut bytes)?;
+    if bytes.starts_with(magic) {
+        file.take(MAX_ARTIFACT_BYTES + 1 - bytes.len() as u64).read_to_end(&mut bytes)?;
+    }
+    Ok(bytes)
+}
+
+const WASM: &[u8] = b"\0asm";
+const COMPONENT: &[u8] = b"\0asm\x0d\0\x01\0";
+const CORE_MODULE: &[u8] = b"\0asm\x01\0\0\0";
+
+/// Why a file cannot be a function, by its first bytes. Nodes check modules and components in detail.
+fn find_problem(bytes: &[u8]) -> Option<&'static str> {
+    if bytes.starts_with(COMPONENT) || bytes.starts_with(CORE_MODULE) {
+        return None;
+    }
+    if bytes.starts_with(WASM) {
+        return Some("is WebAssembly of an unknown version; expected a component (version 13, layer 1)");
+    }
+    if bytes.is_empty() {
+        return Some("is empty");
+    }
+    if bytes.starts_with(b"\x7fELF") || bytes.starts_with(b"#!") {
+        return Some(
+            "is a native program, not a wasm component. Build one with `cargo build --release --target \
+             wasm32-wasip2`, or deploy the program with --process",
+        );
+    }
+    if bytes.starts_with(b"(") {
+        return Some("is WebAssembly in text format; convert it with `wasm-tools parse`");
+    }
+    Some("is not a wasm component. Build one with `cargo build --release --target wasm32-wasip2`")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn files_that_cannot_run_are_refused_with_a_reason() {
+        assert_eq!((find_problem(COMPONENT), find_problem(CORE_MODULE)), (None, None));
+        for (bytes, word) in [
+            (b"\0asm\x02\0\0\0".as_slice(), "unknown version"),
+            (b"", "empty"),
+            (b"\x7fELF\x02", "native"),
+            (b"(component)", "text"),
+            (b"PK", "not a wasm"),
+        ] {
+            assert!(find_problem(bytes).unwrap().contains(word), "{bytes:?}");
+        }
+    }
+
+    #[test]
+    fn an_endless_file_is_refused_by_its_first_bytes() {
+        let message = read(Path::new("/dev/zero")).unwrap_err().to_string();
+        assert!(message.contains("not a wasm component"), "{message}");
+    }
+
+    #[test]
+    fn a_component_is_read_completely() {
+        let home = tempfile::tempdir().unwrap();
+        let path = home.path().join("a.wasm");
+        let content = [COMPONENT, &[7; 100_000]].concat();
+        std::fs::write(&path, &content).unwrap();
+        let artifact = read(&path).unwrap();
+        assert_eq!(artifact.bytes, content);
+        assert_eq!(artifact.id.size, 100_008);
+    }
+
+    #[test]
+    fn the_error_for_a_missing_file_says_how_to_build_it() {
+        let message = read(Path::new("/no/such/file.wasm")).unwrap_err().to_string();
+        assert!(message.contains("/no/such/file.wasm") && message.contains("onrush build"), "{message}");
+    }
+}

@@ -1,0 +1,85 @@
+//! The folders in which frameworks write caches and logs while they serve. Places for data, such as uploads and
+//! sessions, must never be listed.
+
+use std::path::Path;
+
+use super::{
+    node::NodePackage,
+    project::{Project, is_word, read_text},
+};
+
+/// By a file that only projects of the framework have: Rails, Laravel and Symfony.
+const BY_FILE: [(&str, &[&str]); 3] = [
+    ("bin/rails", &["log", "tmp/cache", "tmp/pids", "tmp/sockets"]),
+    ("artisan", &["bootstrap/cache", "storage/framework/cache", "storage/framework/views", "storage/logs"]),
+    ("symfony.lock", &["var/cache", "var/log"]),
+];
+
+/// By a package of Node.js. Next.js also rewrites the pages that it revalidates.
+const BY_PACKAGE: [(&str, &str); 2] = [("next", ".next"), ("@babel/register", "node_modules/.cache")];
+
+/// Adds `scratch` to a server that needs it. An image is writable without it.
+pub(super) fn add_scratch(directory: &Path, project: Project) -> Project {
+    let Some(command) = project.find_text("command") else { return project };
+    let by_file = BY_FILE.iter().filter(|(file, _)| directory.join(file).is_file()).flat_map(|(_, paths)| *paths);
+    let mut paths: Vec<String> = by_file.map(ToString::to_string).collect();
+
+    let is_node = project.find_text("runtime").is_some_and(|name| name.starts_with("nodejs"));
+    if is_node && let Ok(package) = NodePackage::read(directory) {
+        paths.extend(BY_PACKAGE.iter().filter(|(name, _)| package.depends_on(name)).map(|(_, it)| (*it).to_owned()));
+    }
+    // These commands build at each start.
+    if command.contains("nest start") {
+        paths.push("dist".to_owned());
+    }
+    if command.contains("collectstatic") {
+        paths.extend(find_static_root(directory));
+    }
+    if paths.is_empty() { project } else { project.with("scratch", paths) }
+}
+
+/// The folder in a line such as `STATIC_ROOT = BASE_DIR / "staticfiles"`, in the settings of a usual Django project.
+fn find_static_root(directory: &Path) -> Option<String> {
+    let mut folders = directory.read_dir().ok()?.flatten();
+    folders.find_map(|folder| {
+        let text = read_text(&folder.path().join("settings.py")).replace('\'', "\"");
+        let line = text.lines().find(|line| line.starts_with("STATIC_ROOT") && line.contains("BASE_DIR"))?;
+        let names: Vec<_> = line.split('"').skip(1).step_by(2).map(|name| name.trim_matches('/')).collect();
+        let is_plain = |name: &&str| is_word(name) && !name.is_empty() && !name.starts_with('.');
+        (!names.is_empty() && names.iter().all(is_plain)).then(|| names.join("/"))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use crate::init::recognize::recognize;
+
+    #[test]
+    fn scratch_has_the_caches_of_known_frameworks_and_no_place_for_data() {
+        let next = ("package.json", r#"{"scripts": {"start": "next start"}, "dependencies": {"next": "15"}}"#);
+        let express = ("package.json", r#"{"scripts": {"start": "node a.js"}, "dependencies": {"express": "4"}}"#);
+        let collect = ("Procfile", "web: python manage.py collectstatic --noinput && gunicorn shop.wsgi");
+        let settings = "MEDIA_ROOT = BASE_DIR / 'media'\nSTATIC_ROOT = os.path.join(BASE_DIR, 'var', 'static/')\n";
+        let settings = ("shop/settings.py", settings);
+        let rails = [("Procfile", "web: bundle exec puma"), ("bin/rails", "")];
+        for (files, expected) in [
+            (&[next][..], Some(r#"[".next"]"#)),
+            (&[collect, settings], Some(r#"["var/static"]"#)),
+            (&rails, Some(r#"["log", "tmp/cache", "tmp/pids", "tmp/sockets"]"#)),
+            (&[next, ("Dockerfile", "")], None),
+            (&[express, ("uploads/a", ""), ("a.db", "")], None),
+            (&[("Procfile", "web: gunicorn shop.wsgi"), settings], None),
+        ] {
+            let directory = tempfile::tempdir().unwrap();
+            for (name, text) in files {
+                fs::create_dir_all(directory.path().join(name).parent().unwrap()).unwrap();
+                fs::write(directory.path().join(name), text).unwrap();
+            }
+            let settings = recognize(directory.path()).unwrap().settings;
+            let scratch = settings.iter().find(|(key, _)| *key == "scratch").map(|(_, paths)| paths.to_string());
+            assert_eq!(scratch.as_deref(), expected, "{files:?}");
+        }
+    }
+}

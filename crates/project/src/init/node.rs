@@ -1,0 +1,191 @@
+//! Recognises servers and Lambda handlers in Node.js, with or without a `package.json`.
+
+use std::path::Path;
+
+use serde_json::Value;
+
+use super::project::{Project, contains_any, is_word, read_text};
+use crate::{
+    ProjectError,
+    package::node_modules::{find_lock, list_locks},
+};
+
+/// Entries without their extensions, the likeliest first.
+const ENTRIES: [&str; 9] =
+    ["server", "index", "app", "main", "handler", "src/server", "src/index", "src/app", "server/index"];
+
+const SERVER_CALLS: [&str; 2] = [".listen(", "createServer("];
+const HANDLER_FORMS: [&str; 3] = ["exports.handler", "export const handler", "function handler(event"];
+
+/// Commands that serve a front end's sources or files, which the gateway does better.
+const FILE_SERVERS: [&str; 17] = [
+    "react-scripts start",
+    "craco start",
+    "vite",
+    "vue-cli-service serve",
+    "ng serve",
+    "astro dev",
+    "astro preview",
+    "parcel",
+    "webpack serve",
+    "webpack-dev-server",
+    "gatsby develop",
+    "docusaurus start",
+    "eleventy",
+    "serve",
+    "sirv",
+    "http-server",
+    "live-server",
+];
+
+/// Frameworks whose build writes a server that no script starts.
+const BUILT_SERVERS: [(&str, &str); 4] = [
+    ("nuxt", "node .output/server/index.mjs"),
+    ("@sveltejs/adapter-node", "node build"),
+    ("@astrojs/node", "node dist/server/entry.mjs"),
+    ("next", "next start"),
+];
+
+const BUILD_OUTPUTS: [&str; 6] = ["dist", "build", "out", "lib", ".next", ".output"];
+
+/// A directory with its `package.json`, if it has one.
+pub(super) struct NodePackage<'a> {
+    directory: &'a Path,
+    json: Value,
+}
+
+impl<'a> NodePackage<'a> {
+    pub(super) fn read(directory: &'a Path) -> Result<Self, ProjectError> {
+        let path = directory.join("package.json");
+        let json = path.is_file().then(|| serde_json::from_str(&read_text(&path))).transpose();
+        let json =
+            json.map_err(|error| ProjectError::bad_request(format!("{} is invalid: {error}", path.display())))?;
+        Ok(Self { directory, json: json.unwrap_or_default() })
+    }
+
+    pub(super) fn exists(&self) -> bool {
+        !self.json.is_null()
+    }
+
+    pub(super) fn script(&self, name: &str) -> Option<&str> {
+        self.json["scripts"][name].as_str()
+    }
+
+    pub(super) fn depends_on(&self, name: &str) -> bool {
+        ["dependencies", "devDependencies"].iter().any(|key| self.json[key].get(name).is_some())
+    }
+
+    /// Installs the dependencies unless they are there, and runs the script `build`.
+    pub(super) fn build_command(&self) -> Option<String> {
+        let has_entries = |key: &str| self.json[key].as_object().is_some_and(|entries| !entries.is_empty());
+        let script = self.find_build_script();
+        let has_build = script.is_some();
+        let needs_modules = has_entries("dependencies") || (has_build && has_entries("devDependencies"));
+        let install = find_lock(self.directory).map_or("npm install", |lock| lock.install);
+        // The manifest must also work in a fresh checkout.
+        let guard = if self.directory.join("node_modules").is_dir() { "[ -d node_modules ] || " } else { "" };
+        let install = format!("{guard}{install}");
+        let steps = [needs_modules.then_some(install), script.map(|name| format!("npm run {name}"))];
+        Some(steps.into_iter().flatten().collect::<Vec<_>>().join(" && ")).filter(|command| !command.is_empty())
+    }
+
+    /// Heroku runs its own script instead of `build`.
+    fn find_build_script(&self) -> Option<&'static str> {
+        ["heroku-postbuild", "build"].into_iter().find(|name| self.script(name).is_some())
+    }
+
+    /// The runtime with the project's major version, or a note if the project asks for anything else.
+    fn choose_runtime(&self) -> (String, Option<String>) {
+        let pins = [".node-version", ".nvmrc"].map(|name| read_text(&self.directory.join(name)));
+        let engine = self.json["engines"]["node"].as_str();
+        let wanted = pins.iter().map(|text| text.trim()).chain(engine).find(|text| !text.is_empty());
+        let Some(wanted) = wanted else { return ("nodejs".to_owned(), None) };
+
+        let major = wanted.trim_start_matches(['v', '^', '~']).split('.').next().and_then(|it| it.parse::<u8>().ok());
+        if let Some(major) = major.filter(|major| *major > 0 && !wanted.contains([' ', '|'])) {
+            return (format!("nodejs{major}.x"), None);
+        }
+        let note = format!("the project wants Node.js {wanted:?}; for a version, set `runtime`, such as nodejs22.x");
+        ("nodejs".to_owned(), Some(note))
+    }
+
+    fn describe_several_locks(&self) -> Option<String> {
+        let locks = list_locks(self.directory);
+        let install = find_lock(self.directory).filter(|_| locks.len() > 1)?.install;
+        Some(format!("of the locks {}, `{install}` uses one; delete the others", locks.join(" and ")))
+    }
+
+    /// `web` is the command of the project's Procfile.
+    pub(super) fn recognize(&self, web: Option<&str>) -> Option<Project> {
+        let scripts = ["start:prod", "start"].into_iter().filter_map(|name| self.script(name));
+        let start = web.into_iter().chain(scripts).map(|command| self.resolve_script(command)).next();
+        let built = BUILT_SERVERS.iter().find(|(name, _)| self.depends_on(name) && self.script("build").is_some());
+        let command = start.filter(|command| !is_file_server(command)).or(built.map(|(_, command)| *command));
+        let entry = self.find_entry();
+
+        let (runtime, note) = self.choose_runtime();
+        let project = Project::new("a Node.js project").with("runtime", runtime);
+        let project = project.with_note(note).with_note(self.describe_several_locks());
+        let project = match (command, &entry) {
+            (Some(command), _) => project.with("command", with_interpreter(command)).in_container(),
+            (None, Some((name, text))) if contains_any(text, &HANDLER_FORMS) => {
+                project.with("handler", format!("{}.handler", Path::new(name).with_extension("").display()))
+            }
+            (None, Some((name, _))) => project.with("command", format!("node {name}")).in_container(),
+            (None, None) => return None,
+        };
+        let lacks_port = entry.is_some_and(|(_, text)| contains_any(&text, &SERVER_CALLS) && !text.contains("PORT"));
+        let project = project.with_note(lacks_port.then(|| "the server should listen on process.env.PORT".to_owned()));
+        let build_outputs: &[&str] = if self.find_build_script().is_some() { &BUILD_OUTPUTS } else { &[] };
+        Some(Project { build_outputs, ..project.with_optional("build", self.build_command()).with_memory() })
+    }
+
+    /// Replaces `npm start` and the like with the script, because nodes may have no package manager.
+    fn resolve_script<'s>(&'s self, mut command: &'s str) -> &'s str {
+        // Scripts may refer to each other in a cycle.
+        for _ in 0..4 {
+            let script = match command.split_whitespace().collect::<Vec<_>>().as_slice() {
+                ["npm" | "yarn" | "pnpm", "run", name] | ["npm" | "yarn" | "pnpm", name] => self.script(name),
+                _ => None,
+            };
+            command = script.unwrap_or(command);
+        }
+        command.strip_prefix("npx ").filter(|rest| !rest.starts_with('-')).unwrap_or(command)
+    }
+
+    /// The file of a server or a handler, with its text. A page's scripts have the same names, so its text decides.
+    fn find_entry(&self) -> Option<(String, String)> {
+        let usual = ENTRIES.iter().flat_map(|entry| ["js", "mjs", "cjs"].map(|ending| format!("{entry}.{ending}")));
+        let names =
+            self.json["main"].as_str().map(str::to_owned).into_iter().chain(usual).chain(self.find_only_script());
+        let files = names.filter(|name| is_word(name) && self.directory.join(name).is_file());
+        files.map(|name| (read_text(&self.directory.join(&name)), name)).find_map(|(text, name)| {
+            let is_entry =
+                name == "server.js" || contains_any(&text, &SERVER_CALLS) || contains_any(&text, &HANDLER_FORMS);
+            is_entry.then_some((name, text))
+        })
+    }
+
+    /// The directory's only script, unless it may be a tool or a part of a site.
+    fn find_only_script(&self) -> Option<String> {
+        let names = self.directory.read_dir().ok()?.flatten().filter_map(|entry| entry.file_name().into_string().ok());
+        let mut code = names.filter(|name| [".js", ".mjs", ".cjs", ".html", ".py"].iter().any(|it| name.ends_with(it)));
+        let (name, None) = (code.next()?, code.next()) else { return None };
+        (name.ends_with("js") && !self.exists()).then_some(name)
+    }
+}
+
+/// Lets Node.js run a script that a command names alone, or passes to nodemon, which would outlive its crash.
+fn with_interpreter(command: &str) -> String {
+    let script = command.strip_prefix("nodemon ").unwrap_or(command);
+    let program = script.split(' ').next().unwrap_or_default();
+    let is_script = [".js", ".mjs", ".cjs"].iter().any(|ending| program.ends_with(ending)) && !program.contains('=');
+    if is_script { format!("node {script}") } else { command.to_owned() }
+}
+
+fn is_file_server(command: &str) -> bool {
+    let last = command.rsplit("&&").next().unwrap_or_default();
+    let words = last.split_whitespace().filter(|word| !word.contains('=') && !word.starts_with('-'));
+    let line = words.filter(|word| !matches!(*word, "cross-env" | "npx")).collect::<Vec<_>>().join(" ") + " ";
+    FILE_SERVERS.iter().any(|server| line.strip_prefix(server).is_some_and(|rest| rest.starts_with(' ')))
+}

@@ -1,0 +1,270 @@
+//! Recognises Python projects, and chooses their server.
+
+mod django_settings; // the hosts that Django accepts
+mod home_page; // whether `/` can tell that an application works
+mod modules; // source files, and the applications in them
+pub(super) mod requirements_folder; // lists in `requirements/`
+
+use std::path::Path;
+
+use self::modules::{Application, Interface, PythonModule, read_modules};
+use super::project::{Project, contains_any, read_text};
+use crate::{ProjectError, package::python::PythonProject};
+
+const DJANGO_NOTE: &str = "Gunicorn serves static files only with WhiteNoise or similar; the package is read-only, so \
+                           use a database server instead of SQLite; and a new database needs `manage.py migrate`";
+
+const HOSTS_NOTE: &str = "ALLOWED_HOSTS must admit \".localhost\" and the host of your route";
+
+const RUNTIME_FILE_NOTE: &str = "runtime.txt is not read; for its version of Python, set `runtime`, such as python3.12";
+
+const READY_NOTE: &str = "a version is deployed, and a process gets calls, only once GET / succeeds; if that page is \
+                          slow or needs a login, name another in `ready`, or delete the line";
+
+const UNCHECKED_NOTE: &str = "the deploy checks only that the server responds; name a page in `ready`, so that a \
+                              version in which it fails, such as without its database's tables, is refused";
+
+const DEVELOPMENT_NOTE: &str = "this is a server for development; for production, add gunicorn to the requirements, \
+                                delete onrush.toml, and run `onrush init` again";
+
+/// Calls with which a script starts its own server.
+const SERVER_CALLS: [&str; 6] =
+    ["serve_forever(", "run_app(", "tornado.web.Application(", "cherrypy.quickstart(", "uvicorn.run(", ".launch("];
+
+/// The modules and requirements of a directory.
+pub(super) struct PythonSources {
+    /// The likeliest first.
+    modules: Vec<PythonModule>,
+    /// In lower case.
+    requirements: Vec<String>,
+    has_dependency_list: bool,
+    /// An INI file that configures an application and Waitress.
+    paste_file: Option<&'static str>,
+    runtime: String,
+    /// Whether only Heroku's `runtime.txt` names a version.
+    has_unread_version: bool,
+}
+
+impl PythonSources {
+    pub(super) fn read(directory: &Path) -> Result<Self, ProjectError> {
+        let files = PythonProject::read(directory)?;
+        let pinned = files.pinned_version()?.and_then(|pin| pin.minor);
+        Ok(Self {
+            modules: read_modules(directory),
+            requirements: files.list_dependencies()?,
+            has_dependency_list: files.has_dependency_list()?,
+            paste_file: ["production.ini", "development.ini"].into_iter().find(|name| {
+                let text = read_text(&directory.join(name));
+                text.contains("[app:main]") && text.contains("waitress")
+            }),
+            runtime: pinned.map_or_else(|| "python".to_owned(), |minor| format!("python3.{minor}")),
+            has_unread_version: pinned.is_none() && directory.join("runtime.txt").is_file(),
+        })
+    }
+
+    /// Whether nothing suggests Python. Any project may have scripts in a folder.
+    pub(super) fn is_empty(&self) -> bool {
+        self.requirements.is_empty() && self.modules.iter().all(|module| module.path.contains('/'))
+    }
+
+    pub(super) const fn has_requirements(&self) -> bool {
+        !self.requirements.is_empty()
+    }
+
+    pub(super) fn runtime(&self) -> &str {
+        &self.runtime
+    }
+
+    /// The server that the `web` command of a Procfile starts.
+    pub(super) fn serve_procfile(&self, command: &str) -> Project {
+        let project = self.serve("a Procfile for Python", command);
+        let Some(application) = self.find_application() else { return project };
+        let is_started = match application.kind {
+            "Django" => command.contains(&application.module.name) || command.contains("runserver"),
+            _ => command.contains(&format!("{}:{}", application.module.name, application.object)),
+        };
+        if is_started { self.add_checks(project, &application, command) } else { project }
+    }
+
+    /// A WSGI or ASGI application, or a Lambda handler.
+    pub(super) fn recognize_application(&self) -> Option<Project> {
+        if let Some(project) = self.recognize_paste_factory() {
+            return Some(project);
+        }
+        let Some(application) = self.find_application() else {
+            let handler = self.modules.iter().find_map(PythonModule::find_handler)?;
+            return Some(self.describe("a Lambda handler in Python", "handler", &handler));
+        };
+        Some(self.serve_application(&application))
+    }
+
+    /// An application of an unknown framework. The server in the requirements tells its interface.
+    pub(super) fn recognize_by_server(&self) -> Option<Project> {
+        let has_wsgi_server = self.lists("gunicorn") || self.lists("waitress");
+        let interface =
+            self.find_asgi_server().map(|_| Interface::Asgi).or(has_wsgi_server.then_some(Interface::Wsgi))?;
+        let application = self.modules.iter().find_map(|module| module.find_unknown_application(interface))?;
+        Some(self.serve_application(&application))
+    }
+
+    fn serve_application(&self, application: &Application<'_>) -> Project {
+        let (command, note) = match application.interface {
+            Interface::Wsgi => self.choose_wsgi_server(application),
+            Interface::Asgi => self.choose_asgi_server(application),
+        };
+        let command = application.module.with_import_path(command);
+        let project = self.serve(application.kind, &command);
+        self.add_checks(project.with_note(note), application, &command)
+    }
+
+    /// A script that starts its own server.
+    pub(super) fn recognize_script(&self) -> Option<Project> {
+        let scripts = self.modules.iter().filter(|module| module.path.matches('/').count() < 2);
+        let streamlit =
+            scripts.clone().find(|module| self.lists("streamlit") && module.text.contains("import streamlit"));
+        if let Some(PythonModule { path, .. }) = streamlit {
+            let command = format!("python3 -m streamlit run {path} --server.port $PORT --server.headless true");
+            return Some(self.serve("Streamlit", &command));
+        }
+
+        // One that only serves the directory would publish its own source.
+        let is_server = |module: &&PythonModule| {
+            let serves_files = module.text.contains("SimpleHTTPRequestHandler") && !module.text.contains("def do_");
+            contains_any(&module.text, &SERVER_CALLS) && !serves_files
+        };
+        // Another module may define the server, which the entry then starts.
+        let definitions: Vec<_> = scripts.clone().filter(|it| is_server(it) || it.creates_application()).collect();
+        let starts_server = |entry: &&PythonModule| is_server(entry) || definitions.iter().any(|it| entry.imports(it));
+        let entry = scripts.clone().filter(|module| module.is_entry()).find(starts_server);
+        let script = entry.or_else(|| scripts.clone().find(is_server)).filter(|_| !self.is_empty())?;
+        let note = (!script.text.contains("PORT")).then(|| "the server should listen on the port in $PORT".to_owned());
+        Some(self.serve("a server in Python", &format!("python3 {}", script.path)).with_note(note))
+    }
+
+    fn find_application(&self) -> Option<Application<'_>> {
+        // Django has both, and its WSGI application needs no further package.
+        let prefers_asgi = self.find_asgi_server().is_some() && !self.lists("gunicorn");
+        self.modules.iter().filter_map(PythonModule::find_application).min_by_key(|application| {
+            let is_django = application.kind == "Django";
+            (!is_django, is_django && (application.interface == Interface::Asgi) != prefers_asgi)
+        })
+    }
+
+    /// `pserve` would need the project itself installed, and would not listen on `$PORT`.
+    fn recognize_paste_factory(&self) -> Option<Project> {
+        let file = self.paste_file?;
+        let (module, factory) = self.modules.iter().find_map(|module| Some((module, module.find_paste_factory()?)))?;
+        let name = &module.name;
+        let command = format!(
+            "python3 -c \"import plaster, waitress, {name}; plaster.setup_logging('{file}'); waitress.serve(\
+             {name}.{factory}({{}}, **plaster.get_settings('{file}', 'app:main')), listen='127.0.0.1:$PORT')\""
+        );
+        Some(self.serve("Pyramid", &module.with_import_path(command)))
+    }
+
+    /// A server answers `OPTIONS *` also if each of its pages fails, so the deploy gets a page to ask for.
+    fn add_checks(&self, mut project: Project, application: &Application<'_>, command: &str) -> Project {
+        let mut has_page = home_page::exists(application, &self.modules);
+        if application.kind == "Django" {
+            project = self.add_django_hosts(project, application, command).with_note(DJANGO_NOTE.to_owned());
+            has_page &= project.new_file.is_some() || !django_settings::refuses_localhost(&self.modules);
+        }
+        if has_page {
+            project.with("ready", "/").with_note(READY_NOTE.to_owned())
+        } else {
+            project.with_note(UNCHECKED_NOTE.to_owned())
+        }
+    }
+
+    fn add_django_hosts(&self, project: Project, application: &Application<'_>, command: &str) -> Project {
+        let Some(file) = django_settings::extend(application.module, command, &self.modules) else {
+            return project.with_note(HOSTS_NOTE.to_owned());
+        };
+        let note = format!("{} adds \".localhost\" to ALLOWED_HOSTS; add the host of your route there", file.path);
+        let variables = toml::Table::from_iter([(django_settings::VARIABLE.into(), django_settings::MODULE.into())]);
+        Project { new_file: Some(file), ..project.with("environment", variables).with_note(note) }
+    }
+
+    /// A server that this command starts.
+    fn serve(&self, kind: &'static str, command: &str) -> Project {
+        self.describe(kind, "command", command).in_container()
+    }
+
+    fn describe(&self, kind: &'static str, key: &'static str, value: &str) -> Project {
+        let note = "found no list of dependencies, such as requirements.txt; without one, only the packages of the \
+                    nodes' Python can be imported";
+        let project = Project::new(kind).with("runtime", self.runtime()).with(key, value).with_memory();
+        let project = project.with_note(self.has_unread_version.then(|| RUNTIME_FILE_NOTE.to_owned()));
+        project.with_note((!self.has_dependency_list).then(|| note.to_owned()))
+    }
+
+    fn lists(&self, package: &str) -> bool {
+        let continues_name = |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '-' | '_' | '.');
+        self.requirements
+            .iter()
+            .filter_map(|line| line.strip_prefix(package))
+            .any(|rest| !rest.starts_with(continues_name))
+    }
+
+    /// The command, and what to tell about it.
+    fn choose_wsgi_server(&self, application: &Application<'_>) -> (String, Option<String>) {
+        let Application { kind, module, object, is_factory, .. } = application;
+        let name = &module.name;
+        let call = if *is_factory { format!("{object}()") } else { object.clone() };
+        // Gunicorn loads no attribute of an object.
+        if self.lists("gunicorn") && !object.contains('.') {
+            // Before version 20, its threads need Python 3.9 or older.
+            let is_old = self.requirements.iter().any(|line| line.starts_with("gunicorn==1"));
+            let threads = if is_old { "" } else { " --threads 8" };
+            // Without `--preload`, Gunicorn listens before it imports, so a broken application would be deployed.
+            return (format!("gunicorn '{name}:{call}' --bind 127.0.0.1:$PORT{threads} --preload"), None);
+        }
+        if self.lists("waitress") {
+            let flag = if *is_factory { " --call" } else { "" };
+            return (format!("python3 -m waitress --listen 127.0.0.1:$PORT{flag} {name}:{object}"), None);
+        }
+
+        let command = match *kind {
+            "Django" if module.has_manage_script => {
+                format!("python3 {}manage.py runserver 127.0.0.1:$PORT --noreload", module.root)
+            }
+            // Flask has `--app` only since version 2.2, and takes a directory with `__init__.py` for a package.
+            "Flask" if self.modules.iter().all(|module| module.path != "__init__.py") => {
+                format!("env FLASK_APP='{name}:{call}' python3 -m flask run --port $PORT")
+            }
+            _ => format!(
+                "python3 -c \"import importlib, wsgiref.simple_server as wsgi; wsgi.make_server('127.0.0.1', $PORT, \
+                 importlib.import_module('{name}').{call}).serve_forever()\""
+            ),
+        };
+        (command, Some(DEVELOPMENT_NOTE.to_owned()))
+    }
+
+    fn find_asgi_server(&self) -> Option<&'static str> {
+        let has_extra =
+            self.requirements.iter().any(|line| line.starts_with("fastapi[") || line.starts_with("litestar["));
+        let listed = ["uvicorn", "hypercorn", "daphne", "sanic"].into_iter().find(|server| self.lists(server));
+        let has_uvicorn = has_extra || self.lists("python-fasthtml");
+        // Quart depends on Hypercorn.
+        listed.or(has_uvicorn.then_some("uvicorn")).or(self.lists("quart").then_some("hypercorn"))
+    }
+
+    fn choose_asgi_server(&self, application: &Application<'_>) -> (String, Option<String>) {
+        let Application { module, object, .. } = application;
+        let target = format!("{}:{object}", module.name);
+        let (flag, call) = if application.is_factory { (" --factory", "()") } else { ("", "") };
+        let server = self.find_asgi_server();
+        let command = match server {
+            Some("hypercorn") => format!("python3 -m hypercorn '{target}{call}' --bind 127.0.0.1:$PORT"),
+            Some("daphne") if !application.is_factory => format!("daphne --port $PORT {target}"),
+            // The import starts the server. A worker that is not forked would import it again.
+            Some("sanic") if module.text.contains(&format!("\n{object}.run(")) => {
+                format!("python3 -c \"import sanic; sanic.Sanic.start_method = 'fork'; import {}\"", module.name)
+            }
+            Some("sanic") => format!("python3 -m sanic {target}{flag} --port $PORT --single-process"),
+            _ => format!("python3 -m uvicorn {target}{flag} --port $PORT"),
+        };
+        let is_missing = server.is_none() && !self.requirements.is_empty();
+        (command, is_missing.then(|| "add uvicorn to the requirements before you deploy".to_owned()))
+    }
+}

@@ -1,0 +1,28 @@
+//! A user's project on this machine: its manifest, and the packages of its code.
+//!
+//! Knows: manifests, also Spin's and Wrangler's; the usual kinds of projects; which files belong into a package.
+//! Does not know: clusters, flags, and the terminal. What users should read is a [`Note`] or a [`ProjectError`].
+#![warn(clippy::print_stderr, reason = "the caller decides where notes go")]
+pub mod artifact; // wasm files and bundles
+mod derived_name; // names of functions from names of files
+mod dockerfile; // the names of Dockerfiles
+mod error; // why a project cannot be read or packaged
+pub mod init; // writes a manifest for an existing project
+pub mod manifest; // onrush.toml, spin.toml and Wrangler's files
+mod note; // what users should know, although the work goes on
+pub mod package; // zip files of programs, and archives of static files
+mod scratch_directory; // temporary directories, and those that killed commands left
+mod similar_name; // "did you mean ...?"
+mod tool; // other programs of this machine
+mod user_folders; // caches and settings in the home directory
+
+pub use self::{
+    derived_name::derive_name,
+    dockerfile::{DOCKERFILES, find_dockerfile},
+    error::ProjectError,
+    note::{Note, Report, join_names},
+    scratch_directory::ScratchDirectory,
+    similar_name::find_similar,
+    tool::succeeds,
+    user_folders::{code_cache_folder, find_user_folder, shared_code_folder},
+};

@@ -1,0 +1,419 @@
+//! The archive of a function's static files. Everything in it becomes public, so files that belong to tools stay out.
+
+mod ignore_files; // .assetsignore, and .gitignore in a project's own folder
+mod private_files; // credentials and backups
+
+use std::{
+    collections::HashSet,
+    fs, io,
+    path::{Component, Path, PathBuf},
+};
+
+use bytesize::ByteSize;
+use ignore::DirEntry;
+use onrush_assets::{IgnoreFile, IgnoreList, MAX_FILES, MAX_SITE_BYTES, NotFound, SiteOptions, SiteSource, SourceFile};
+use onrush_types::{Code, decode_text};
+
+use self::ignore_files::SiteWalk;
+use super::credentials::{self, CredentialPolicy};
+use crate::{Note, ProjectError, Report, artifact::LocalArtifact, join_names, manifest::AssetFolder};
+
+/// Lists further files that are left out, in the syntax of `.gitignore`.
+const IGNORE_FILE: &str = ".assetsignore";
+
+/// Settings of platforms, which are left out in every folder.
+const MANIFESTS: [&str; 5] = ["onrush.toml", "spin.toml", "wrangler.json", "wrangler.jsonc", "wrangler.toml"];
+
+/// What is left out at the top of the folder: the rules, and what belongs to a project that publishes its own folder.
+const UNPUBLISHED: [&str; 5] = ["_headers", "_redirects", "_routes.json", "_worker.js", "node_modules"];
+
+/// Code that a server would run. As a file, it would be published with its passwords.
+const SERVER_EXTENSIONS: [&str; 6] = ["asp", "aspx", "cgi", "jsp", "php", "phtml"];
+
+/// Maximum size of `_headers` and of `_redirects`.
+const MAX_RULE_FILE_BYTES: u64 = 1 << 20;
+
+/// Sites with fewer files are packed too quickly for a report of progress.
+const REPORTED_FILES: usize = 5_000;
+
+/// An archive, with the paths of its files.
+#[derive(Debug, Clone)]
+pub struct LocalSite {
+    /// What is uploaded.
+    pub archive: LocalArtifact,
+    /// Each starts with `/`.
+    pub paths: Vec<String>,
+}
+
+/// The checked files of a folder, before they are packed.
+pub struct ListedSite {
+    directory: PathBuf,
+    /// What is packed.
+    pub source: SiteSource,
+}
+
+/// Lists a folder. `code` is the function's own source, which is never published.
+///
+/// # Errors
+/// The folder is missing, empty or too large, or has a private file, or an invalid name or link. The message names it.
+pub fn list(folder: &AssetFolder, code: Option<&Path>, report: Report<'_>) -> Result<ListedSite, ProjectError> {
+    let directory = &folder.directory;
+    let listing = FolderListing::read(folder, code, report).map_err(|refusal| refusal.into_error(directory))?;
+    let invalid = |why: String| FolderRefusal::from(why).into_error(directory);
+    listing.check_options(&folder.options, code.is_some()).map_err(invalid)?;
+    listing.report_omissions(directory, report);
+
+    let source = SiteSource {
+        options: folder.options.clone(),
+        headers: read_rule_file(directory, "_headers").map_err(invalid)?,
+        redirects: read_rule_file(directory, "_redirects").map_err(invalid)?,
+        ignored: listing.ignore_files,
+        files: listing.files,
+    };
+    Ok(ListedSite { directory: directory.clone(), source })
+}
+
+impl ListedSite {
+    /// Compresses the files. For a large site, `on_progress` gets a line for each step.
+    ///
+    /// # Errors
+    /// A rule is invalid, or a file cannot be read.
+    pub fn pack(self, on_progress: impl Fn(String)) -> Result<LocalSite, ProjectError> {
+        let Self { directory, source } = self;
+        let paths: Vec<_> = source.files.iter().map(|file| file.path.clone()).collect();
+        let packed = onrush_assets::pack(source, |done| {
+            if paths.len() >= REPORTED_FILES {
+                on_progress(format!("{}: compressing, {done} of {} files", directory.display(), paths.len()));
+            }
+        });
+        let bytes = packed.map_err(|error| FolderRefusal::from(error.to_string()).into_error(&directory))?;
+        Ok(LocalSite { archive: LocalArtifact::new(&directory, bytes)?, paths })
+    }
+}
+
+/// Empty if the file does not exist.
+fn read_rule_file(directory: &Path, name: &str) -> Result<String, String> {
+    let path = directory.join(name);
+    match fs::metadata(&path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(String::new()),
+        Ok(metadata) if !metadata.is_file() || metadata.len() > MAX_RULE_FILE_BYTES => {
+            Err(format!("{name} is not a file of at most {}", ByteSize(MAX_RULE_FILE_BYTES)))
+        }
+        _ => fs::read(&path).and_then(decode_text).map_err(|error| format!("{name}: {error}")),
+    }
+}
+
+/// Why a folder cannot be published.
+struct FolderRefusal {
+    code: Code,
+    reason: String,
+}
+
+impl FolderRefusal {
+    fn into_error(self, directory: &Path) -> ProjectError {
+        ProjectError::new(self.code, format!("assets: {}: {}", directory.display(), self.reason))
+    }
+}
+
+impl From<String> for FolderRefusal {
+    fn from(reason: String) -> Self {
+        Self { code: Code::BadRequest, reason }
+    }
+}
+
+/// The files of a folder that are published.
+#[derive(Default)]
+struct FolderListing {
+    /// Without links.
+    root: PathBuf,
+    /// The function's source, without links.
+    code: Option<PathBuf>,
+    files: Vec<SourceFile>,
+    bytes: u64,
+    left_out: Vec<String>,
+    ignored_by_git: Vec<String>,
+    ignore_files: Vec<IgnoreFile>,
+}
+
+impl FolderListing {
+    fn read(folder: &AssetFolder, code: Option<&Path>, report: Report<'_>) -> Result<Self, FolderRefusal> {
+        let root = folder.directory.canonicalize().ok().filter(|root| root.is_dir()).ok_or_else(|| {
+            "there is no such folder. Check the path; if a command creates it, set `build` and run `onrush up`"
+                .to_owned()
+        })?;
+        let code = code.and_then(|code| code.canonicalize().ok());
+        if code.as_ref() == Some(&root) {
+            let why = "it contains the function's code, which would become public; name a folder such as public";
+            return Err(why.to_owned().into());
+        }
+
+        let walk = SiteWalk::new(&root, &folder.project);
+        let mut listing = Self { root, code, ..Self::default() };
+        let mut visited = HashSet::from([listing.root.clone()]);
+        for entry in walk.entries() {
+            let entry = entry.map_err(|error| format!("{error}; remove it, or list it in {IGNORE_FILE}"))?;
+            listing.add(&entry)?;
+            visited.insert(entry.into_path());
+        }
+        let own_rules = walk.read_own_rules(&visited)?;
+        listing.refuse_private_files(&IgnoreList::new(&own_rules)?)?;
+        listing.ignore_files = [walk.read_git_rules(&visited)?, own_rules].concat();
+        listing.ignored_by_git = walk.list_ignored_by_git(visited);
+
+        if listing.files.is_empty() {
+            listing.report_omissions(&folder.directory, report);
+            return Err("the folder has no files to serve. Has the build run?".to_owned().into());
+        }
+        listing.check_links()?;
+        Ok(listing)
+    }
+
+    /// `rules` are those of [`IGNORE_FILE`].
+    fn refuse_private_files(&self, rules: &IgnoreList) -> Result<(), String> {
+        let unconfirmed = self.files.iter().filter(|file| !rules.includes_by_name(&file.path));
+        let found: Vec<_> = unconfirmed.filter_map(|file| Some((&file.path, private_files::classify(file)?))).collect();
+        let Some((first, _)) = found.first() else { return Ok(()) };
+        let names: Vec<_> = found.iter().map(|(path, kind)| format!("{} ({kind})", &path[1..])).collect();
+        let rule = ignore_files::rule_for(first);
+        Err(format!(
+            "these files would become public: {}. Add the line {rule} to {IGNORE_FILE} in this folder to leave one \
+             out, or !{rule} to publish it",
+            join_names(&names)
+        ))
+    }
+
+    /// Refuses a link to a file that is not published under its own name.
+    fn check_links(&self) -> Result<(), String> {
+        let own_locations: HashSet<_> = self.files.iter().map(|file| self.root.join(&file.path[1..])).collect();
+        match self.files.iter().find(|file| !own_locations.contains(&file.location)) {
+            Some(link) => Err(format!("{} is a link to a file that is left out; remove it", link.path)),
+            None => Ok(()),
+        }
+    }
+
+    fn add(&mut self, entry: &DirEntry) -> Result<(), FolderRefusal> {
+        let relative = entry.path().strip_prefix(&self.root).unwrap_or(entry.path());
+        let refuse = |why: &str| format!("{relative:?} {why}; remove it, or list it in {IGNORE_FILE}").into();
+        let name = relative.to_str().filter(|name| !name.contains(|sign: char| sign.is_control() || sign == '\\'));
+        let name = name.ok_or_else(|| refuse("has a backslash, a control character or invalid UTF-8 in its name"))?;
+        let location = entry.path().canonicalize().map_err(|error| refuse(&format!("cannot be read: {error}")))?;
+        let Some(target) = location.strip_prefix(&self.root).ok().filter(|target| is_published(target)) else {
+            return Err(refuse("is a link that leaves the published files"));
+        };
+        let metadata = fs::metadata(&location).map_err(|error| refuse(&format!("cannot be read: {error}")))?;
+        let is_code = self.code.as_ref() == Some(&location);
+        if is_code && (metadata.is_dir() || entry.depth() > 1) {
+            let why =
+                format!("{name} is the function's code, which would become public: list its folder in {IGNORE_FILE}");
+            return Err(why.into());
+        }
+        if is_code || metadata.is_dir() {
+            return Ok(());
+        }
+        if !metadata.is_file() {
+            return Err(refuse("is not a regular file"));
+        }
+        if ["_headers", "_redirects"].contains(&name.to_ascii_lowercase().trim_end_matches(".txt")) {
+            return Err(format!("{name} would be published, not applied: name it `_headers` or `_redirects`").into());
+        }
+        let extension = target.extension().unwrap_or_default().to_ascii_lowercase();
+        if SERVER_EXTENSIONS.iter().any(|known| extension == *known) {
+            return Err(refuse("is code for a server, and would be published as text"));
+        }
+
+        if credentials::classify_file(target, &location) == Some(CredentialPolicy::LeaveOut) {
+            self.left_out.push(name.to_owned());
+            return Ok(());
+        }
+        self.bytes += metadata.len();
+        self.files.push(SourceFile { path: format!("/{name}"), location });
+        self.check_size(name)
+    }
+
+    fn check_size(&self, last_file: &str) -> Result<(), FolderRefusal> {
+        let excess = if self.bytes > MAX_SITE_BYTES {
+            format!("with {last_file}, the files have more than {}", ByteSize(MAX_SITE_BYTES))
+        } else if self.files.len() > MAX_FILES {
+            format!("it has more than {MAX_FILES} files")
+        } else {
+            return Ok(());
+        };
+        let why = format!("{excess}, which is the limit. Store large collections as objects: `onrush object put`");
+        Err(FolderRefusal { code: Code::TooLarge, reason: why })
+    }
+
+    fn check_options(&self, options: &SiteOptions, has_code: bool) -> Result<(), String> {
+        let paths = || self.files.iter().map(|file| file.path.as_str());
+        let missing = match options.not_found {
+            Some(NotFound::SinglePageApplication) if !paths().any(|path| path == "/index.html") => "index.html",
+            Some(NotFound::Page) if !paths().any(|path| path.ends_with("/404.html")) => "404.html",
+            _ if !has_code && !options.function_first.is_empty() => {
+                return Err("`function-first` needs a function with code: add `source`".to_owned());
+            }
+            _ => return Ok(()),
+        };
+        Err(format!("`not-found` needs the file {missing}"))
+    }
+
+    fn report_omissions(&self, directory: &Path, report: Report<'_>) {
+        let shown = directory.display();
+        if self.code.is_none() && fs::metadata(directory.join("_worker.js")).is_ok() {
+            report(Note::Warning(format!("{shown}: _worker.js does not run unless `source` names it")));
+        }
+        if !self.left_out.is_empty() {
+            let names = join_names(&self.left_out);
+            report(Note::Info(format!("{shown}: not published, as they may have credentials: {names}")));
+        }
+        if let Some(first) = self.ignored_by_git.first() {
+            report(Note::Info(format!(
+                "{shown}: not published, as Git ignores them: {}. To publish one, add a line such as !/{first} \
+                 to {IGNORE_FILE}",
+                join_names(&self.ignored_by_git)
+            )));
+        }
+    }
+}
+
+/// Whether a path within the folder may be published, by its names alone.
+fn is_published(path: &Path) -> bool {
+    path.components().map(Component::as_os_str).enumerate().all(|(depth, name)| {
+        let name = name.to_string_lossy();
+        let is_hidden = name.starts_with('.') && name != ".well-known";
+        let is_manifest = MANIFESTS.iter().any(|manifest| manifest.eq_ignore_ascii_case(&name));
+        !(is_hidden || is_manifest || (depth == 0 && UNPUBLISHED.contains(&&*name)))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::symlink;
+
+    use super::*;
+
+    fn folder_with(files: &[&str]) -> tempfile::TempDir {
+        let folder = tempfile::tempdir().unwrap();
+        for file in files {
+            let path = folder.path().join(file);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(path, "text").unwrap();
+        }
+        folder
+    }
+
+    fn publish(folder: &Path, code: Option<&Path>) -> Result<Vec<String>, String> {
+        let site = list(&AssetFolder::new(folder.to_owned()), code, &drop);
+        let site = site.and_then(|site| site.pack(drop));
+        site.map(|site| site.paths).map_err(|error| format!("{error:?}"))
+    }
+
+    #[test]
+    fn files_of_tools_and_the_functions_source_are_not_published() {
+        let hidden = [".dev.vars", ".git/config", "a/.b", "a/onrush.toml", "node_modules/x.js", "production.env"];
+        let folder = folder_with(&[&hidden[..], &["draft.md", "worker.ts", ".well-known/x", "a/ü ?.txt"]].concat());
+        fs::write(folder.path().join(IGNORE_FILE), "*.md\r\n").unwrap();
+        symlink(".well-known/x", folder.path().join("link")).unwrap();
+        let paths = publish(folder.path(), Some(&folder.path().join("worker.ts"))).unwrap();
+        assert_eq!(paths, ["/.well-known/x", "/a/ü ?.txt", "/link"]);
+    }
+
+    #[test]
+    fn credentials_and_backups_are_refused_unless_a_rule_has_their_name() {
+        let key = format!("-----BEGIN PRIVATE KEY-----\n{}", "A".repeat(64));
+        let zip = |name: &str| {
+            let mut zip = zip::ZipWriter::new(io::Cursor::new(Vec::new()));
+            zip.start_file(name, zip::write::SimpleFileOptions::default()).unwrap();
+            zip.finish().unwrap().into_inner()
+        };
+        let tar = |name: &str| {
+            let mut header = tar::Header::new_gnu();
+            header.set_size(0);
+            let mut tar = tar::Builder::new(Vec::new());
+            tar.append_data(&mut header, name, io::empty()).unwrap();
+            tar.into_inner().unwrap()
+        };
+        let gzip = |bytes: &[u8]| {
+            let mut packed = Vec::new();
+            io::copy(&mut flate2::read::GzEncoder::new(bytes, flate2::Compression::fast()), &mut packed).unwrap();
+            packed
+        };
+        for (name, content) in [
+            ("site.tar", tar("site/.env")),
+            ("site.tgz", gzip(&tar(".env"))),
+            ("app.js.gz", gzip(key.as_bytes())),
+            ("config.json", br#"{"db":"postgres://u:hunter2@db/x"}"#.to_vec()),
+            ("deploy.pem", key.clone().into_bytes()),
+            ("app.js", format!("{}{key}", "f();\n".repeat(20_000)).into_bytes()),
+            ("Credentials.JSON", b"{}".to_vec()),
+            ("monday", zip("catalog")),
+            ("site.zip", zip("site/.env")),
+            ("shop.txt", b"--\r\n-- PostgreSQL database dump\r\n".to_vec()),
+            ("shop", b"SQLite format 3\0".to_vec()),
+            ("shop.sql.gz", Vec::new()),
+            ("Backup_2026.tar.gz", Vec::new()),
+            ("config.php.bak", Vec::new()),
+        ] {
+            let folder = folder_with(&["index.html", "a/backup.html", "a/example.sql"]);
+            fs::write(folder.path().join("a").join(name), content).unwrap();
+            fs::write(folder.path().join("index.html"), gzip(&tar("README"))).unwrap();
+            let with_rule = |rule: &str| {
+                fs::write(folder.path().join(IGNORE_FILE), rule).unwrap();
+                publish(folder.path(), None).map(|paths| paths.len())
+            };
+            for rule in ["", "!*"] {
+                assert!(with_rule(rule).unwrap_err().contains(&format!("!/a/{name} to publish")), "{name}");
+            }
+            assert_eq!([with_rule(&format!("/a/{name}")), with_rule(&format!("!/a/{name}\r\n"))], [Ok(3), Ok(4)]);
+        }
+    }
+
+    #[test]
+    fn what_git_ignores_stays_out_of_the_projects_own_folder_only() {
+        let project = folder_with(&["index.html", "customers.csv", "a/b.txt", "dist/app.js", "logs/a.txt"]);
+        fs::write(project.path().join(".gitignore"), "# private\r\n*.csv\r\ndist/\r\nlogs\r\n").unwrap();
+        for folder in ["a", "dist"] {
+            fs::write(project.path().join(folder).join(".gitignore"), "*").unwrap();
+        }
+        let folder = |directory: &str| AssetFolder::new(directory.into()).below(project.path());
+        let listing = |directory| FolderListing::read(&folder(directory), None, &drop).ok().unwrap();
+        let paths = |directory| listing(directory).files.into_iter().map(|file| file.path).collect::<Vec<_>>();
+
+        assert_eq!(paths("."), ["/index.html"]);
+        assert_eq!(listing("./").ignored_by_git, ["a/b.txt", "customers.csv", "dist", "logs"]);
+        assert_eq!(listing(".").ignore_files[0].rules, ["*.csv", "dist/", "logs"]);
+        assert_eq!(paths("dist"), ["/app.js"]);
+        fs::write(project.path().join(IGNORE_FILE), "!/customers.csv").unwrap();
+        assert_eq!(paths("."), ["/customers.csv", "/index.html"]);
+    }
+
+    #[test]
+    fn what_cannot_be_published_is_named() {
+        let refusal = |change: &dyn Fn(&Path)| {
+            let folder = folder_with(&["index.html", ".env"]);
+            change(folder.path());
+            publish(folder.path(), None).unwrap_err()
+        };
+        for target in ["..", ".env"] {
+            assert!(refusal(&|root| symlink(target, root.join("link")).unwrap()).contains("link"), "{target}");
+        }
+        assert!(refusal(&|root| fs::remove_file(root.join("index.html")).unwrap()).contains("no files"));
+        assert!(refusal(&|root| fs::write(root.join("a\nb"), "").unwrap()).contains("control character"));
+        assert!(refusal(&|root| fs::write(root.join("mail.PHP"), "").unwrap()).contains("code for a server"));
+        for name in ["_REDIRECTS", "_headers.txt"] {
+            assert!(refusal(&|root| fs::write(root.join(name), "").unwrap()).contains("not applied"), "{name}");
+        }
+        let rules = |root: &Path| fs::write(root.join("_redirects"), "\u{feff}/a /b\r\n\r\n/c").unwrap();
+        assert!(refusal(&rules).contains("_redirects, line 3"));
+        let huge = |root: &Path| fs::File::create(root.join("film.mp4")).unwrap().set_len(2 << 30).unwrap();
+        assert!(refusal(&huge).contains("with film.mp4"));
+
+        let project = folder_with(&["index.html", "src/index.ts"]);
+        let source = project.path().join("src/index.ts");
+        for code in [project.path(), &source] {
+            assert!(publish(project.path(), Some(code)).unwrap_err().contains("function's code"));
+        }
+        fs::write(project.path().join(IGNORE_FILE), "src/").unwrap();
+        assert_eq!(publish(project.path(), Some(&source)).unwrap(), ["/index.html"]);
+        symlink("src", project.path().join("link")).unwrap();
+        assert!(publish(project.path(), None).unwrap_err().contains("/link/index.ts is a link"));
+    }
+}
