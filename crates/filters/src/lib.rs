@@ -25,6 +25,7 @@ pub use self::{
         headers::is_same_variable,
         retry::RetryPolicy,
         rewrite::RewrittenPaths,
+        spin::wildcard_prefix,
         waiting_room::{QueueReport, RoomDecision, RoomRequest, TicketId, TicketQueue, TicketSigner, WaitingRoom},
     },
     filter_docs::{documentation, markdown},

@@ -84,8 +84,8 @@ impl Filter for SpinFilter {
     }
 }
 
-/// The part of a route before a final `/...` or `/*`, which mean the same; `None` for exact routes.
-fn wildcard_prefix(route: &str) -> Option<&str> {
+/// The part of Spin's route before a final `/...` or `/*`, which mean the same; `None` for exact routes.
+pub fn wildcard_prefix(route: &str) -> Option<&str> {
     route.strip_suffix("/...").or_else(|| route.strip_suffix("/*"))
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use onrush_filters::wildcard_prefix;
 use onrush_types::Label;
 use toml::{Table, Value};
 
@@ -39,11 +40,6 @@ pub(super) fn route_tables(base: &str, routes: &[(Label, String)]) -> Vec<Table>
         }
     }
     tables
-}
-
-/// The part of a pattern before a final `/...` or `/*`, which mean the same; `None` for exact patterns.
-fn wildcard_prefix(pattern: &str) -> Option<&str> {
-    pattern.strip_suffix("/...").or_else(|| pattern.strip_suffix("/*"))
 }
 
 /// Converts `/shop/:order` to `/shop/{order}`.
