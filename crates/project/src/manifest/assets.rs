@@ -7,7 +7,7 @@ use std::{
 
 use onrush_assets::{HtmlHandling, NotFound, SiteOptions};
 use serde::{
-    Deserialize, Deserializer,
+    Deserialize, Deserializer, Serialize,
     de::{self, MapAccess, Visitor, value::MapAccessDeserializer},
 };
 
@@ -32,9 +32,9 @@ struct AssetTable {
     function_first: Option<FunctionFirst>,
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, Serialize)]
 #[serde(untagged, expecting = "expected true, or a list of patterns such as [\"/api/*\"]")]
-enum FunctionFirst {
+pub(super) enum FunctionFirst {
     Always(bool),
     Paths(Vec<String>),
 }

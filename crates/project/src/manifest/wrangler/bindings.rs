@@ -5,13 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use onrush_types::{Label, SecretName};
 use serde_json::{Map, Value, json};
 
-use super::to_label;
+use super::{
+    config::{Assets, Consumer, KvNamespace, Producer, Queues, R2Bucket, Service, WorkerConfig},
+    missing_binding::{MissingBinding, MissingKind},
+    to_label,
+};
 
 /// Gives bindings the names that the code uses, and tells the JavaScript runtime that the script is a Worker.
 pub const BINDINGS_VARIABLE: &str = "WORKER_BINDINGS";
 
 /// Cloudflare's default for a consumer.
-const DEFAULT_RETRIES: u64 = 3;
+const DEFAULT_RETRIES: u32 = 3;
 
 #[derive(Default)]
 pub(super) struct WorkerBindings {
@@ -21,115 +25,104 @@ pub(super) struct WorkerBindings {
     stores: BTreeSet<Label>,
     calls: BTreeSet<Label>,
     secrets: Vec<String>,
-    retries: Option<u64>,
+    retries: Option<u32>,
     pub(super) notes: Vec<String>,
-    /// The bindings that cannot exist.
-    pub(super) missing: Vec<String>,
+    pub(super) missing: Vec<MissingBinding>,
 }
 
 impl WorkerBindings {
-    pub(super) fn read(function: &Label, config: &Value, environment: Option<&str>) -> Result<Self, String> {
-        let queues = &config["queues"];
-        let lists = ["kv_namespaces", "r2_buckets", "services"].map(|key| (key, &config[key]));
-        let mut lists = lists.into_iter().chain(["producers", "consumers"].map(|key| (key, &queues[key])));
-        if let Some((key, _)) = lists.find(|(_, list)| !list.is_null() && !list.is_array()) {
-            return Err(format!("{key}: expected a list; in TOML, write its tables with double brackets"));
-        }
-
+    pub(super) fn read(function: &Label, config: &WorkerConfig, environment: Option<&str>) -> Result<Self, String> {
         let mut bindings = Self::default();
-        for (name, value) in config["vars"].as_object().into_iter().flatten() {
+        for (name, value) in &config.vars {
             if value.is_string() {
                 bindings.variables.insert(name.clone(), value.clone());
             } else {
                 bindings.named.insert(name.clone(), json!({ "json": value }));
             }
         }
-        for variable in items(&config["secrets"]["required"]).filter_map(Value::as_str) {
+        for variable in &config.secrets.required {
             match SecretName::of_variable(variable) {
                 Some(name) => bindings.secrets.push(name.to_string()),
-                None => bindings.missing.push(format!("{variable} (a secret's name must be in upper case)")),
+                None => bindings.add_missing(variable, MissingKind::LowerCaseSecret),
             }
         }
-        bindings.add_stores(function, config)?;
-        bindings.add_services(config, environment)?;
-        bindings.add_queues(function, queues)?;
+        for KvNamespace { binding, id } in &config.kv_namespaces {
+            // Templates have placeholders instead of ids.
+            let id = id.as_deref().filter(|id| id.len() == 32 && id.bytes().all(|it| it.is_ascii_hexdigit()));
+            bindings.add_store(function, binding, "keys", id)?;
+        }
+        for R2Bucket { binding, bucket_name } in &config.r2_buckets {
+            bindings.add_store(function, binding, "objects", bucket_name.as_deref())?;
+        }
+        bindings.add_services(&config.services, environment)?;
+        bindings.add_queues(function, &config.queues)?;
         Ok(bindings)
     }
 
-    /// A store has the name that Cloudflare knows it by, so that the same Workers share it.
-    fn add_stores(&mut self, function: &Label, config: &Value) -> Result<(), String> {
-        for (key, kind) in [("kv_namespaces", "keys"), ("r2_buckets", "objects")] {
-            for entry in items(&config[key]) {
-                let binding = text(entry, key, "binding")?;
-                // Templates have placeholders instead of ids.
-                let id =
-                    entry["id"].as_str().filter(|id| id.len() == 32 && id.bytes().all(|it| it.is_ascii_hexdigit()));
-                let own = format!("{function}-{binding}");
-                let store = to_label(entry["bucket_name"].as_str().or(id).unwrap_or(&own))?;
-                self.named.insert(binding.to_owned(), json!({ kind: store }));
-                self.stores.insert(store);
-            }
-        }
+    fn add_missing(&mut self, name: &str, kind: MissingKind) {
+        self.missing.push(MissingBinding { name: name.to_owned(), kind });
+    }
+
+    /// A store has the `name` that Cloudflare knows it by, so that the same Workers share it.
+    fn add_store(&mut self, function: &Label, binding: &str, kind: &str, name: Option<&str>) -> Result<(), String> {
+        let store = to_label(name.unwrap_or(&format!("{function}-{binding}")))?;
+        self.named.insert(binding.to_owned(), json!({ kind: store }));
+        self.stores.insert(store);
         Ok(())
     }
 
-    fn add_services(&mut self, config: &Value, environment: Option<&str>) -> Result<(), String> {
-        for entry in items(&config["services"]) {
-            let binding = text(entry, "services", "binding")?;
-            if entry["entrypoint"].as_str().is_some_and(|name| name != "default") {
-                self.missing.push(format!("{binding} (a service's named entry point)"));
+    fn add_services(&mut self, services: &[Service], environment: Option<&str>) -> Result<(), String> {
+        for Service { binding, service, entrypoint } in services {
+            if entrypoint.as_deref().is_some_and(|name| name != "default") {
+                self.add_missing(binding, MissingKind::NamedEntryPoint);
                 continue;
             }
             // Wrangler appends the environment to a Worker's name, while here it is the namespace.
-            let service = text(entry, "services", "service")?;
             let plain = environment.and_then(|name| service.strip_suffix(name)?.strip_suffix('-'));
             let callee = to_label(plain.unwrap_or(service))?;
-            self.named.insert(binding.to_owned(), json!({ "service": callee }));
+            self.named.insert(binding.clone(), json!({ "service": callee }));
             self.calls.insert(callee);
         }
         Ok(())
     }
 
     /// A message is an asynchronous call of the consumer.
-    fn add_queues(&mut self, function: &Label, queues: &Value) -> Result<(), String> {
-        let consumes = |queue: &str| items(&queues["consumers"]).any(|consumer| consumer["queue"] == queue);
-        for producer in items(&queues["producers"]) {
-            let binding = text(producer, "queues.producers", "binding")?;
-            let queue = text(producer, "queues.producers", "queue")?;
-            let callee = if consumes(queue) { function.clone() } else { to_label(queue)? };
-            if !consumes(queue) {
+    fn add_queues(&mut self, function: &Label, queues: &Queues) -> Result<(), String> {
+        for Producer { binding, queue, other_keys } in &queues.producers {
+            let is_consumer = queues.consumers.iter().any(|consumer| consumer.queue == *queue);
+            let callee = if is_consumer { function.clone() } else { to_label(queue)? };
+            if !is_consumer {
                 self.notes
                     .push(format!("{binding} sends to the function {callee}; deploy its consumer under that name"));
             }
-            self.note_unused(queue, producer, &["binding", "queue", "remote"]);
-            self.named.insert(binding.to_owned(), json!({ "function": callee, "queue": queue }));
+            self.note_unused(queue, other_keys, &["remote"]);
+            self.named.insert(binding.clone(), json!({ "function": callee, "queue": queue }));
             self.calls.insert(callee);
         }
 
-        for consumer in items(&queues["consumers"]) {
-            let queue = text(consumer, "queues.consumers", "queue")?;
+        for Consumer { queue, max_retries, other_keys } in &queues.consumers {
             let address = to_label(queue)?;
-            if address != *function && items(&queues["producers"]).all(|producer| producer["queue"] != queue) {
+            if address != *function && queues.producers.iter().all(|producer| producer.queue != *queue) {
                 self.notes.push(format!(
                     "other Workers send the messages of {queue} to a function of that name; to receive them, deploy \
                      this one after `onrush init --name {address}`"
                 ));
             }
             // A batch of one message is within any limit of batches.
-            self.note_unused(queue, consumer, &["queue", "max_retries", "max_batch_size", "max_batch_timeout"]);
-            self.retries = self.retries.max(Some(consumer["max_retries"].as_u64().unwrap_or(DEFAULT_RETRIES)));
+            self.note_unused(queue, other_keys, &["max_batch_size", "max_batch_timeout"]);
+            self.retries = self.retries.max(Some(max_retries.unwrap_or(DEFAULT_RETRIES)));
         }
         Ok(())
     }
 
-    fn note_unused(&mut self, queue: &str, entry: &Value, used: &[&str]) {
-        let keys = entry.as_object().into_iter().flat_map(Map::keys).filter(|key| !used.contains(&key.as_str()));
+    fn note_unused(&mut self, queue: &str, keys: &BTreeMap<String, Value>, ignored: &[&str]) {
+        let keys = keys.keys().filter(|key| !ignored.contains(&key.as_str()));
         self.notes.extend(keys.map(|key| format!("{key} of the queue {queue} is not used")));
     }
 
     /// `ASSETS` exists anyway.
-    pub(super) fn name_assets(&mut self, assets: &Value) {
-        if let Some(name) = assets["binding"].as_str().filter(|name| *name != "ASSETS") {
+    pub(super) fn name_assets(&mut self, assets: Option<&Assets>) {
+        if let Some(name) = assets.and_then(|assets| assets.binding.as_deref()).filter(|name| *name != "ASSETS") {
             self.named.insert(name.to_owned(), json!({ "assets": true }));
         }
     }
@@ -153,12 +146,4 @@ impl WorkerBindings {
         let retries = self.retries.map(|retries| ("retries", retries.into()));
         settings.into_iter().chain(retries).map(|(key, value)| (key.to_owned(), value)).collect()
     }
-}
-
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
-}
-
-fn text<'a>(entry: &'a Value, place: &str, key: &str) -> Result<&'a str, String> {
-    entry[key].as_str().ok_or_else(|| format!("{place}: an entry lacks `{key}`"))
 }

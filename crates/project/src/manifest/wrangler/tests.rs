@@ -98,6 +98,28 @@ fn what_cannot_work_is_named() {
 }
 
 #[test]
+fn a_value_of_another_type_is_refused_with_its_key() {
+    let consumer = |retries: &str| format!("queues.consumers = [{{ queue = 'a', max_retries = {retries} }}]");
+    let read = |line: &str| read("wrangler.toml", &format!("name = 'a'\nmain = 'a.js'\n{line}"), None);
+    assert_eq!(read(&consumer("5")).unwrap().functions.values().next().unwrap().retries, Some(5));
+    for (line, key) in [
+        (&*consumer("'5'"), "queues.consumers[0].max_retries"),
+        (&*consumer("-1"), "queues.consumers[0].max_retries"),
+        ("env.live.triggers.crons = '0 7 * * *'", "env.live.triggers.crons"),
+        ("secrets.required = 'TOKEN'", "secrets.required"),
+        ("assets = 'public'", "assets"),
+        ("assets = { directory = 'public', not_found_handling = '404' }", "assets.not_found_handling"),
+        ("build = 'make'", "build"),
+        ("vars = ['A=1']", "vars"),
+        ("r2_buckets = [{ binding = 'A', bucket_name = 1 }]", "r2_buckets[0].bucket_name"),
+        ("services = [{ binding = 'A' }]", "services[0]"),
+    ] {
+        let why = read(line).unwrap_err();
+        assert!(why.contains(&format!("wrangler.toml: {key}: ")), "{line}: {why}");
+    }
+}
+
+#[test]
 fn a_separate_consumer_is_told_the_name_under_which_it_gets_messages() {
     let consumer = "main = 'a.js'\nqueues.consumers = [{ queue = 'jobs' }]\n";
     let producer = "queues.producers = [{ binding = 'JOBS', queue = 'jobs' }]";
