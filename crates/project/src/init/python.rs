@@ -9,7 +9,10 @@ use std::path::Path;
 
 use self::modules::{Application, Interface, PythonModule, read_modules};
 use super::project::{Project, contains_any, read_text};
-use crate::{ProjectError, package::python::PythonProject};
+use crate::{
+    ProjectError,
+    package::python::{PythonProject, Requirement},
+};
 
 const DJANGO_NOTE: &str = "Gunicorn serves static files only with WhiteNoise or similar; the package is read-only, so \
                            use a database server instead of SQLite; and a new database needs `manage.py migrate`";
@@ -35,8 +38,7 @@ const SERVER_CALLS: [&str; 6] =
 pub(super) struct PythonSources {
     /// The likeliest first.
     modules: Vec<PythonModule>,
-    /// In lower case.
-    requirements: Vec<String>,
+    requirements: Vec<Requirement>,
     has_dependency_list: bool,
     /// An INI file that configures an application and Waitress.
     paste_file: Option<&'static str>,
@@ -198,12 +200,12 @@ impl PythonSources {
         project.with_note((!self.has_dependency_list).then(|| note.to_owned()))
     }
 
+    fn find_requirement(&self, package: &str) -> Option<&Requirement> {
+        self.requirements.iter().find(|requirement| requirement.name == package)
+    }
+
     fn lists(&self, package: &str) -> bool {
-        let continues_name = |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '-' | '_' | '.');
-        self.requirements
-            .iter()
-            .filter_map(|line| line.strip_prefix(package))
-            .any(|rest| !rest.starts_with(continues_name))
+        self.find_requirement(package).is_some()
     }
 
     /// The command, and what to tell about it.
@@ -214,7 +216,10 @@ impl PythonSources {
         // Gunicorn loads no attribute of an object.
         if self.lists("gunicorn") && !object.contains('.') {
             // Before version 20, its threads need Python 3.9 or older.
-            let is_old = self.requirements.iter().any(|line| line.starts_with("gunicorn==1"));
+            let is_old = self
+                .find_requirement("gunicorn")
+                .and_then(Requirement::pinned_version)
+                .is_some_and(|version| version.release()[0] < 20);
             let threads = if is_old { "" } else { " --threads 8" };
             // Without `--preload`, Gunicorn listens before it imports, so a broken application would be deployed.
             return (format!("gunicorn '{name}:{call}' --bind 127.0.0.1:$PORT{threads} --preload"), None);
@@ -241,8 +246,8 @@ impl PythonSources {
     }
 
     fn find_asgi_server(&self) -> Option<&'static str> {
-        let has_extra =
-            self.requirements.iter().any(|line| line.starts_with("fastapi[") || line.starts_with("litestar["));
+        let mut frameworks = self.requirements.iter().filter(|it| matches!(&*it.name, "fastapi" | "litestar"));
+        let has_extra = frameworks.any(|requirement| !requirement.extras.is_empty());
         let listed = ["uvicorn", "hypercorn", "daphne", "sanic"].into_iter().find(|server| self.lists(server));
         let has_uvicorn = has_extra || self.lists("python-fasthtml");
         // Quart depends on Hypercorn.

@@ -18,6 +18,7 @@ mod version; // version specifiers, and the version of Python
 
 use std::{fs, path::Path};
 
+pub(crate) use self::requirement::Requirement;
 use self::{c_library::CLibrary, cache::CacheEntry, plan::InstallPlan};
 pub use self::{project::PythonProject, version::VersionPin};
 use super::{create_zip, entries::PackageEntries, inspection};

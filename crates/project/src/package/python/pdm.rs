@@ -20,12 +20,11 @@ pub(super) fn plan_locked(project: &PythonProject) -> Result<InstallPlan, Projec
     let lock = read_toml(&project.directory.join(LOCK))?;
     let mut locked = Vec::new();
     for package in lock.list("package") {
-        let mut requirement = Requirement::new(package.text("name").unwrap_or_default());
+        let name = package.text("name").unwrap_or_default();
         if SOURCE_KEYS.iter().any(|key| package.at(key).is_some()) {
-            return Err(refuse_unread(&format!("the source of {} in {LOCK}", requirement.name), EXPORT_REMEDY));
+            return Err(refuse_unread(&format!("the source of {name} in {LOCK}"), EXPORT_REMEDY));
         }
-        requirement.specifier = format!("=={}", package.text("version").unwrap_or_default());
-        locked.push(requirement);
+        locked.push(Requirement::pinned(name, package.text("version").unwrap_or_default())?);
     }
 
     let declared = project.read_standard_dependencies()?;

@@ -8,6 +8,7 @@ use super::{
     plan::{InstallPlan, LockTool},
     project::{PythonProject, read_text},
     requirement::{Lookup as _, Requirement, own_index, to_git_url, to_url},
+    version,
 };
 use crate::ProjectError;
 
@@ -64,7 +65,7 @@ fn read_entries(
 }
 
 fn read_entry(directory: &Path, name: &str, entry: &Value, sources: &[Value]) -> Result<Requirement, ProjectError> {
-    let mut requirement = Requirement::parse(name);
+    let mut requirement = Requirement::parse(name)?;
     requirement.extras.extend(entry.texts("extras"));
     requirement.hashes = entry.texts("hashes");
     requirement.markers.extend(entry.text("markers").map(str::to_owned));
@@ -81,11 +82,10 @@ fn read_entry(directory: &Path, name: &str, entry: &Value, sources: &[Value]) ->
     } else if let Some(location) = entry.text("path").or(entry.text("file")) {
         requirement.url = Some(to_url(directory, location)?);
     } else {
-        requirement.specifier = match entry.as_str().or(entry.text("version")).unwrap_or("*").trim() {
-            "*" => String::new(),
-            version if version.starts_with(|char: char| char.is_ascii_digit()) => format!("=={version}"),
-            specifier => specifier.to_owned(),
-        };
+        let specifier = entry.as_str().or(entry.text("version")).unwrap_or("*");
+        requirement.specifier = version::translate(specifier)?.ok_or_else(|| {
+            ProjectError::bad_request(format!("{PIPFILE}: {name} has alternative versions; choose one"))
+        })?;
         requirement.index = find_index(name, entry, sources)?;
     }
     Ok(requirement)

@@ -67,8 +67,8 @@ pub(super) fn plan_locked(project: &PythonProject, target: &PythonTarget) -> Res
 }
 
 fn read_locked(directory: &Path, package: &Value) -> Result<Requirement, ProjectError> {
-    let mut requirement = Requirement::new(package.text("name").unwrap_or_default());
-    requirement.specifier = format!("=={}", package.text("version").unwrap_or_default());
+    let [name, version] = ["name", "version"].map(|key| package.text(key).unwrap_or_default());
+    let mut requirement = Requirement::pinned(name, version)?;
     let url = package.text("source.url").unwrap_or_default();
     let subdirectory = package.text("source.subdirectory");
     match package.text("source.type") {
@@ -95,8 +95,7 @@ fn read_declared(project: &PythonProject, target: &PythonTarget) -> Result<Vec<R
     let mut declared = standard.clone();
     for (name, entry) in list_entries(&project.pyproject) {
         let listed = standard.iter().find(|listed| listed.name == normalize(name));
-        let is_for_target =
-            entry.text("python").is_none_or(|python| version::find_lowest_patch(python, target.minor).is_some());
+        let is_for_target = version::find_lowest_patch(entry.text("python").unwrap_or("*"), target.minor)?.is_some();
         if is_for_target && (listed.is_some() || standard.is_empty()) {
             let mut requirement = read_entry(&project.directory, name, entry)?;
             requirement.markers.extend(listed.into_iter().flat_map(|listed| listed.markers.clone()));
@@ -108,7 +107,7 @@ fn read_declared(project: &PythonProject, target: &PythonTarget) -> Result<Vec<R
 
 fn read_entry(directory: &Path, name: &str, entry: &Value) -> Result<Requirement, ProjectError> {
     let mut requirement = Requirement::new(name);
-    requirement.specifier = version::translate(specifier_of(entry)).unwrap_or_default();
+    requirement.specifier = version::translate(specifier_of(entry))?.unwrap_or_default();
     requirement.extras = entry.texts("extras");
     requirement.markers.extend(entry.text("markers").map(str::to_owned));
     requirement.markers.extend(entry.text("platform").map(|platform| format!("sys_platform == '{platform}'")));
@@ -134,7 +133,7 @@ fn to_archive_url(directory: &Path, location: &str, subdirectory: Option<&str>) 
 }
 
 fn refuse_alternatives(pyproject: &Value) -> Result<(), ProjectError> {
-    match list_entries(pyproject).into_iter().find(|(_, entry)| version::translate(specifier_of(entry)).is_none()) {
+    match list_entries(pyproject).into_iter().find(|(_, entry)| specifier_of(entry).contains('|')) {
         Some((name, _)) => Err(ProjectError::bad_request(format!(
             "{PYPROJECT}: only Poetry can choose among the alternative versions of {name}; run `poetry lock`"
         ))),

@@ -81,16 +81,20 @@ impl PythonProject {
         Ok(version.filter(|_| !self.has(REQUIREMENTS)).and_then(|version| VersionPin::parse(PIPFILE, version)))
     }
 
-    /// The direct dependencies in lower case, each starting with its name and its extras.
-    pub(crate) fn list_dependencies(&self) -> Result<Vec<String>, ProjectError> {
+    /// The direct dependencies, with at least their names and extras.
+    pub(crate) fn list_dependencies(&self) -> Result<Vec<Requirement>, ProjectError> {
+        let read =
+            |lines: Vec<String>| lines.iter().map(|line| Requirement::read_known_parts(line)).collect::<Vec<_>>();
         if self.has(REQUIREMENTS) {
-            return Ok(RequirementsFile::read(&self.directory)?.lines.iter().map(|line| line.to_lowercase()).collect());
+            return Ok(read(RequirementsFile::read(&self.directory)?.lines));
         }
-        let mut lines = self.pyproject.texts("project.dependencies");
+        let mut requirements = read(self.pyproject.texts("project.dependencies"));
         for (name, entry) in poetry::list_entries(&self.pyproject).into_iter().chain(self.pipfile.entries("packages")) {
-            lines.push(Requirement { extras: entry.texts("extras"), ..Requirement::new(name) }.to_line());
+            let mut requirement = Requirement::read_known_parts(name);
+            requirement.extras.extend(entry.texts("extras"));
+            requirements.push(requirement);
         }
-        Ok(lines.iter().map(|line| line.to_lowercase()).collect())
+        Ok(requirements)
     }
 
     /// Whether the project says what it depends on, also if that is nothing or needs its build backend.
@@ -104,12 +108,13 @@ impl PythonProject {
         let keys = ["project.requires-python", "tool.poetry.dependencies.python"];
         let specifier = keys.into_iter().find_map(|key| self.pyproject.text(key)).unwrap_or_default();
         let error = match (version::find_lowest_patch(specifier, minor), reported) {
-            (None, _) => version::refuse_range(PYPROJECT, specifier, minor),
-            (Some(lowest), Some(patch)) if patch < lowest => ProjectError::bad_request(format!(
+            (Err(error), _) => error,
+            (Ok(None), _) => version::refuse_range(PYPROJECT, specifier, minor),
+            (Ok(Some(lowest)), Some(patch)) if patch < lowest => ProjectError::bad_request(format!(
                 "{PYPROJECT} requires Python {specifier}, but the nodes have 3.{minor}.{patch}. Give them a newer one \
                  ([tune.api] base-images), or allow theirs in {PYPROJECT}"
             )),
-            (Some(lowest), _) => return Ok(reported.unwrap_or(lowest)),
+            (Ok(Some(lowest)), _) => return Ok(reported.unwrap_or(lowest)),
         };
         if !self.has(REQUIREMENTS) {
             return Err(error);
@@ -236,7 +241,8 @@ impl PythonProject {
         if !self.pyproject.at(key).is_none_or(is_list) {
             return Err(ProjectError::bad_request(format!("{PYPROJECT}: {key} must be a list such as [\"flask>=3\"]")));
         }
-        let mut requirements: Vec<_> = self.pyproject.texts(key).iter().map(|line| Requirement::parse(line)).collect();
+        let lines = self.pyproject.texts(key);
+        let mut requirements = lines.iter().map(|line| Requirement::parse(line)).collect::<Result<Vec<_>, _>>()?;
         for url in requirements.iter_mut().filter_map(|requirement| requirement.url.as_mut()) {
             // The placeholders of PDM, uv and Hatch.
             let relative = ["file:///${PROJECT_ROOT}", "file://${PROJECT_ROOT}", "${PROJECT_ROOT}", "{root:uri}"]
@@ -316,6 +322,7 @@ mod tests {
             (&[("environment.yml", "")], "Dockerfile"),
             (&[(PYPROJECT, "project.requires-python = '>=3.12'")], "Set `runtime`"),
             (&[(PYPROJECT, "project.dependencies = 'a'")], "must be a list"),
+            (&[(PYPROJECT, "project.dependencies = ['a=1']")], "invalid dependency"),
             (&[(uv::PYLOCK, "requires-python = '>=3.12'")], "Set `runtime`"),
             (&[(PYPROJECT, "[tool.poetry.dependencies]\na = '1 || 3'")], "poetry lock"),
             (&[(PYPROJECT, "[tool.poetry.dependencies]\na = {path = 'absent'}")], "does not exist"),
@@ -340,11 +347,13 @@ mod tests {
             (uv::PYLOCK, "packages = [{name = 'a-a', version = '2.0'}]"),
             (pipenv::LOCK, r#"{"default": {"A_a": {"version": "==2.0"}}}"#),
         ] {
-            for lines in ["a-a", "A_a>=2", "b\na.a[x]==3.0", "a-a==20"] {
+            for lines in ["a-a", "A_a>=2", "b\na.a[x]==3.0", "a-a==20", "a-a==2.*", "a-a==${VERSION}"] {
                 let result = plan(&[(REQUIREMENTS, lines), lock]);
                 assert!(result.contains("Export requirements.txt from the lock"), "{lock:?}, {lines}: {result}");
             }
-            for lines in ["A_a[x] == 2.0.0 ; os_name == 'posix'", "--no-index\na-a==2.0 \\\n --hash=sha256:0\nb"] {
+            for lines in
+                ["A_a[x] == 2.0.0 ; os_name == 'posix'", "a-a==v02.0", "--no-index\na-a==2.0 \\\n --hash=sha256:0\nb"]
+            {
                 let result = plan(&[(REQUIREMENTS, lines), lock]);
                 assert!(result.contains(r#"File("requirements.txt")"#), "{lock:?}, {lines}: {result}");
             }

@@ -1,7 +1,9 @@
 //! One dependency, and its line in a requirements file.
 
-use std::path::Path;
+use std::{convert::Infallible, fmt, path::Path};
 
+use pep440_rs::{Operator, Version, VersionSpecifier, VersionSpecifiers};
+use pep508_rs::{PackageName, Pep508Url, VersionOrUrl};
 use toml::Value;
 use url::Url;
 
@@ -9,12 +11,12 @@ use crate::ProjectError;
 
 /// A dependency that a project declares or locks.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Requirement {
+pub(crate) struct Requirement {
     /// Normalised.
-    pub(super) name: String,
-    pub(super) extras: Vec<String>,
-    /// In the notation of PEP 440; empty for any version.
-    pub(super) specifier: String,
+    pub(crate) name: String,
+    pub(crate) extras: Vec<String>,
+    /// Empty for any version.
+    pub(super) specifier: VersionSpecifiers,
     /// A file, a directory or a repository that takes the place of the index.
     pub(super) url: Option<String>,
     /// All must hold.
@@ -29,22 +31,44 @@ impl Requirement {
         Self { name: normalize(name), ..Self::default() }
     }
 
-    /// Parses a line of PEP 508. The installer reports mistakes in its parts.
-    pub(super) fn parse(line: &str) -> Self {
-        let (line, marker) = line.trim().split_once(';').unwrap_or((line.trim(), ""));
-        let end = line.find(|char: char| !char.is_ascii_alphanumeric() && !"._-".contains(char));
-        let (name, rest) = line.split_at(end.unwrap_or(line.len()));
-        let extras = rest.trim().strip_prefix('[').and_then(|rest| rest.split_once(']'));
-        let (extras, rest) = extras.unwrap_or(("", rest));
+    /// A package of a lock.
+    pub(super) fn pinned(name: &str, version: &str) -> Result<Self, ProjectError> {
+        let version = version.parse().map_err(|error| {
+            ProjectError::bad_request(format!("the lock has the invalid version {version:?} of {name}: {error}"))
+        })?;
+        Ok(Self { specifier: VersionSpecifier::equals_version(version).into(), ..Self::new(name) })
+    }
 
-        let mut requirement = Self::new(name);
-        requirement.extras.extend(extras.split(',').map(str::trim).filter(|it| !it.is_empty()).map(str::to_owned));
-        requirement.markers.extend(Some(marker.trim().to_owned()).filter(|marker| !marker.is_empty()));
-        match rest.trim().strip_prefix('@') {
-            Some(url) => requirement.url = Some(url.trim().to_owned()),
-            None => rest.trim_matches([' ', '(', ')']).clone_into(&mut requirement.specifier),
+    /// Parses a line of PEP 508.
+    pub(super) fn parse(line: &str) -> Result<Self, ProjectError> {
+        let refuse = |why: &dyn fmt::Display| ProjectError::bad_request(format!("invalid dependency {line:?}: {why}"));
+        if has_unfinished_name(line) {
+            return Err(refuse(&"a name must end with a letter or a digit"));
         }
-        requirement
+        let parsed = line.parse::<pep508_rs::Requirement<Location>>().map_err(|error| refuse(&error.message))?;
+        let mut requirement = Self::new(parsed.name.as_ref());
+        requirement.extras.extend(parsed.extras.iter().map(ToString::to_string));
+        requirement.markers.extend(parsed.marker.try_to_string());
+        match parsed.version_or_url {
+            Some(VersionOrUrl::VersionSpecifier(specifier)) => requirement.specifier = specifier,
+            Some(VersionOrUrl::Url(Location(url))) => requirement.url = Some(url),
+            None => {}
+        }
+        Ok(requirement)
+    }
+
+    /// As much as is known of a line that the installer reads itself, and that may have options or variables. One with
+    /// only an option or a path has no name.
+    pub(super) fn read_known_parts(line: &str) -> Self {
+        let line = line.split(" --").next().unwrap_or_default();
+        let name = line.split(['<', '>', '=', '!', '~', ';']).next().unwrap_or_default();
+        Self::parse(line).or_else(|_| Self::parse(name)).unwrap_or_default()
+    }
+
+    /// The version after `==`.
+    pub(crate) fn pinned_version(&self) -> Option<&Version> {
+        let is_pin = |clause: &&VersionSpecifier| matches!(clause.operator(), Operator::Equal | Operator::ExactEqual);
+        self.specifier.iter().find(is_pin).map(VersionSpecifier::version)
     }
 
     pub(super) fn to_line(&self) -> String {
@@ -54,7 +78,7 @@ impl Requirement {
         }
         match &self.url {
             Some(url) => line += &format!(" @ {url}"),
-            None => line += &self.specifier,
+            None => line += &self.specifier.to_string().replace(", ", ","),
         }
         if !self.markers.is_empty() {
             line += &format!(" ; ({})", self.markers.join(") and ("));
@@ -66,10 +90,35 @@ impl Requirement {
     }
 }
 
-/// The form in which names of packages are compared (PEP 503).
+/// A URL as it is written, since it may be relative or have placeholders.
+#[derive(Debug)]
+struct Location(String);
+
+impl Pep508Url for Location {
+    type Err = Infallible;
+
+    fn parse_url(url: &str, _: Option<&Path>) -> Result<Self, Infallible> {
+        Ok(Self(url.to_owned()))
+    }
+}
+
+impl fmt::Display for Location {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+/// pep508_rs 0.9 panics if the name or an extra ends with punctuation, as in `flask-==3`.
+fn has_unfinished_name(line: &str) -> bool {
+    let names = line.split(['@', ';', '<', '>', '=', '!', '~']).next().unwrap_or_default();
+    names
+        .split(|char: char| !char.is_ascii_alphanumeric() && !"._-".contains(char))
+        .any(|name| name.ends_with(['.', '_', '-']))
+}
+
+/// The form in which names of packages are compared. An invalid name stays as it is.
 pub(super) fn normalize(name: &str) -> String {
-    let words: Vec<_> = name.split(['-', '_', '.']).filter(|word| !word.is_empty()).collect();
-    words.join("-").to_lowercase()
+    name.parse::<PackageName>().map_or_else(|_| name.to_owned(), |name| name.to_string())
 }
 
 /// The URL of a path in a project's file. A URL stays as it is.
@@ -156,10 +205,24 @@ mod tests {
             ("Flask_Login", "flask-login"),
             ("a [b, c] (>=1,<2) ; os_name == 'posix'", "a[b,c]>=1,<2 ; (os_name == 'posix')"),
             ("a@git+ssh://git@example.test/a@v1", "a @ git+ssh://git@example.test/a@v1"),
+            (
+                "a @ https://example.test/a;b.whl ; os_name == 'nt'",
+                "a @ https://example.test/a;b.whl ; (os_name == 'nt')",
+            ),
+            ("a @ {root:uri}/a", "a @ {root:uri}/a"),
         ] {
-            assert_eq!(Requirement::parse(line).to_line(), expected);
+            assert_eq!(Requirement::parse(line).unwrap().to_line(), expected);
         }
         let url = to_git_url("git@example.test:team/a.git@main", Some("v1"), Some("lib"));
         assert_eq!(url, "git+ssh://git@example.test/team/a.git@v1#subdirectory=lib");
+    }
+
+    #[test]
+    fn a_mistake_in_a_line_is_named() {
+        for line in ["", "a-==1", "a[b.]", "a_ ", "a=1", "a>=é", "a; os_name", "./a"] {
+            assert!(Requirement::parse(line).unwrap_err().to_string().contains(&format!("{line:?}")), "{line}");
+        }
+        let names = ["A==${VERSION}", "a==1 --hash=sha256:0", "--pre", "./a"].map(Requirement::read_known_parts);
+        assert_eq!(names.map(|requirement| requirement.name), ["a", "a", "", ""]);
     }
 }

@@ -84,7 +84,7 @@ impl RequirementsFile {
         if is_remote_list || line.contains("${") {
             self.plan.has_unknown_inputs = true;
         }
-        if let Some(url) = Requirement::parse(location).url {
+        if let Some(url) = Requirement::read_known_parts(location).url {
             self.plan.add_source(project, &url);
         } else if is_path && !line.starts_with('-') {
             self.plan.add_source(project, location);

@@ -3,6 +3,8 @@
 
 use std::path::Path;
 
+use pep440_rs::Version;
+
 use super::{
     pipenv,
     project::{read_text, read_toml},
@@ -14,12 +16,11 @@ use crate::ProjectError;
 /// Refuses a line that allows another version of a package than the lock has.
 pub(super) fn check_versions(file: &RequirementsFile, lock: &Path) -> Result<(), ProjectError> {
     let locked = read_versions(lock)?;
-    for line in &file.lines {
-        let wanted = Requirement::parse(line.split(" --").next().unwrap_or_default());
+    for wanted in file.lines.iter().map(|line| Requirement::read_known_parts(line)) {
         let versions: Vec<_> = locked.iter().filter(|(name, _)| *name == wanted.name).map(|(_, it)| it).collect();
         let Some(first) = versions.first().filter(|_| wanted.url.is_none()) else { continue };
-        let pinned = wanted.specifier.strip_prefix("==").map(|version| version.trim_start_matches(['=', ' ']));
-        if !versions.iter().any(|version| pinned.is_some_and(|pinned| is_same_version(pinned, version))) {
+        let is_locked = |pinned: &Version| versions.iter().any(|version| version.parse().as_ref() == Ok(pinned));
+        if !wanted.pinned_version().is_some_and(is_locked) {
             let Requirement { name, specifier, .. } = &wanted;
             let lock = lock.file_name().unwrap_or_default().display();
             return Err(ProjectError::bad_request(format!(
@@ -29,10 +30,6 @@ pub(super) fn check_versions(file: &RequirementsFile, lock: &Path) -> Result<(),
         }
     }
     Ok(())
-}
-
-fn is_same_version(left: &str, right: &str) -> bool {
-    left.trim_end_matches(".0") == right.trim_end_matches(".0")
 }
 
 /// Names and versions. A lock may have several versions of a package, for different platforms.

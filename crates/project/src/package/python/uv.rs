@@ -84,7 +84,7 @@ pub(super) fn plan_pylock(
     let mut plan = InstallPlan { needs_uv: Some(origin.to_owned()), ..InstallPlan::new(origin) };
     // uv would compare it with the interpreter of this machine.
     if let Some(Value::String(versions)) = lock.as_table_mut().and_then(|lock| lock.remove("requires-python"))
-        && version::find_lowest_patch(&versions, target.minor).is_none()
+        && version::find_lowest_patch(&versions, target.minor)?.is_none()
     {
         return Err(version::refuse_range(origin, &versions, target.minor));
     }

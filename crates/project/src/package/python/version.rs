@@ -1,6 +1,8 @@
-//! Version specifiers in the notations of PEP 440 and of Poetry, and the version of Python that a project asks for.
+//! Poetry's notation of version specifiers, and the version of Python that a project asks for.
 
-use std::cmp::Ordering;
+use std::error::Error;
+
+use pep440_rs::{Version, VersionSpecifier, VersionSpecifiers};
 
 use crate::ProjectError;
 
@@ -23,7 +25,10 @@ impl VersionPin {
         let text = text.lines().map(str::trim).find(|line| !line.is_empty() && !line.starts_with('#'))?;
         let lowercase = text.to_lowercase();
         let (implementation, version) = lowercase.split_at(lowercase.find(|char: char| char.is_ascii_digit())?);
-        let minor = match (implementation.trim_end_matches(['-', '@']), &release(version)[..]) {
+        // What follows the numbers names a build, as in `3.13t` or `3.12.1-linux`.
+        let numbers = version.split(|char: char| !char.is_ascii_digit() && char != '.').next()?;
+        let version: Version = numbers.trim_end_matches('.').parse().ok()?;
+        let minor = match (implementation.trim_end_matches(['-', '@']), version.release()) {
             ("" | "python" | "cpython", [3, minor, ..]) => u8::try_from(*minor).ok(),
             ("" | "python" | "cpython", [2, ..]) | ("pypy" | "graalpy", _) => None,
             _ => return None,
@@ -42,13 +47,12 @@ impl VersionPin {
 }
 
 /// The lowest patch version of Python 3.`minor` that a specifier allows.
-pub(super) fn find_lowest_patch(specifier: &str, minor: u8) -> Option<u8> {
-    let alternatives: Vec<_> = specifier.split('|').filter(|part| !part.is_empty()).map(parse_clauses).collect();
-    (0..=MAX_PATCH).find(|patch| {
-        let version = [3, minor.into(), (*patch).into()];
-        let allows = |clauses: &Vec<Clause>| clauses.iter().all(|clause| clause.allows(&version));
-        alternatives.is_empty() || alternatives.iter().any(allows)
-    })
+pub(super) fn find_lowest_patch(specifier: &str, minor: u8) -> Result<Option<u8>, ProjectError> {
+    let alternatives = parse_alternatives(specifier)?;
+    Ok((0..=MAX_PATCH).find(|patch| {
+        let version = Version::new([3, minor, *patch].map(u64::from));
+        alternatives.iter().any(|allowed| allowed.contains(&version))
+    }))
 }
 
 /// The error for a specifier that excludes the function's Python.
@@ -59,79 +63,55 @@ pub(super) fn refuse_range(file: &str, specifier: &str, minor: u8) -> ProjectErr
     ))
 }
 
-/// A specifier of Poetry in the notation of PEP 440. None if it has alternatives, which PEP 440 lacks.
-pub(super) fn translate(specifier: &str) -> Option<String> {
-    let clauses = parse_clauses(specifier).into_iter().map(|Clause { operator, version }| operator + &version);
-    (!specifier.contains('|')).then(|| clauses.collect::<Vec<_>>().join(","))
+/// Reads a specifier of PEP 440 or of Poetry. None if it has alternatives, which PEP 440 lacks.
+pub(super) fn translate(specifier: &str) -> Result<Option<VersionSpecifiers>, ProjectError> {
+    let mut alternatives = parse_alternatives(specifier)?;
+    Ok(alternatives.pop().filter(|_| alternatives.is_empty()))
 }
 
-/// A comparison of PEP 440.
-struct Clause {
-    operator: String,
-    version: String,
+fn parse_alternatives(specifier: &str) -> Result<Vec<VersionSpecifiers>, ProjectError> {
+    let alternatives: Result<_, _> = specifier.replace("||", "|").split('|').map(parse_clauses).collect();
+    alternatives.map_err(|error| {
+        ProjectError::bad_request(format!("the project has the invalid version specifier {specifier:?}: {error}"))
+    })
 }
 
-impl Clause {
-    fn new(operator: &str, version: &str) -> Self {
-        Self { operator: operator.to_owned(), version: version.to_owned() }
-    }
-
-    fn allows(&self, version: &[u64; 3]) -> bool {
-        let mut own = release(&self.version);
-        let length = own.len();
-        own.resize(3, 0);
-        let has_prefix = |length: usize| version.iter().zip(&own).take(length).all(|(left, right)| left == right);
-        let order = version[..].cmp(&own[..]);
-        let is_equal = if self.version.ends_with('*') { has_prefix(length) } else { order == Ordering::Equal };
-        match self.operator.as_str() {
-            "==" | "===" => is_equal,
-            "!=" => !is_equal,
-            "~=" => order.is_ge() && has_prefix(length.saturating_sub(1)),
-            ">=" => order.is_ge(),
-            ">" => order.is_gt(),
-            "<=" => order.is_le(),
-            "<" => order.is_lt(),
-            _ => false,
-        }
-    }
-}
-
-fn parse_clauses(specifier: &str) -> Vec<Clause> {
+/// Poetry has further operators, and also separates clauses with spaces.
+fn parse_clauses(specifier: &str) -> Result<VersionSpecifiers, Box<dyn Error>> {
     let mut clauses = Vec::new();
     let mut operator = String::new();
     for word in specifier.split([',', ' ']) {
-        let version = word.trim_start_matches(['<', '>', '=', '!', '~', '^']);
-        operator.push_str(&word[..word.len() - version.len()]);
-        if version.is_empty() {
+        let pattern = word.trim_start_matches(['<', '>', '=', '!', '~', '^']);
+        operator.push_str(&word[..word.len() - pattern.len()]);
+        if pattern.is_empty() {
             continue;
         }
 
-        let numbers = release(version);
-        let last = numbers.len().saturating_sub(1);
+        let pattern = pattern.replace(".x", ".*");
+        // PEP 440 forbids `>=3.8.*`, but installers accept it.
+        let version = pattern.trim_end_matches(".*");
         match std::mem::take(&mut operator).as_str() {
-            _ if version == "*" => {}
-            "" | "=" => clauses.push(Clause::new("==", &version.replace(".x", ".*"))),
-            "^" => clauses.extend(range(version, numbers.iter().position(|number| *number != 0).unwrap_or(last))),
-            "~" => clauses.extend(range(version, last.min(1))),
-            other => clauses.push(Clause::new(other, version)),
+            _ if pattern == "*" => {}
+            "" | "=" | "==" => clauses.push(format!("=={pattern}").parse()?),
+            "!=" => clauses.push(format!("!={pattern}").parse()?),
+            "^" => clauses.extend(range(version.parse()?, |numbers| numbers.iter().position(|number| *number != 0))),
+            "~" => clauses.extend(range(version.parse()?, |numbers| (numbers.len() > 1).then_some(1))),
+            other => clauses.push(format!("{other}{version}").parse()?),
         }
     }
-    clauses
+    Ok(clauses.into_iter().collect())
 }
 
-/// From a version until its number at `position` changes.
-fn range(version: &str, position: usize) -> [Clause; 2] {
-    let mut end = release(version);
-    end.resize(position + 1, 0);
+/// From a version until its number at a position changes, or else its last one.
+fn range(lowest: Version, find_position: impl Fn(&[u64]) -> Option<usize>) -> [VersionSpecifier; 2] {
+    let mut end = lowest.release().to_vec();
+    let position = find_position(&end).unwrap_or(end.len() - 1);
+    end.truncate(position + 1);
     end[position] = end[position].saturating_add(1);
-    let end: Vec<_> = end.iter().map(u64::to_string).collect();
-    [Clause::new(">=", version), Clause::new("<", &end.join("."))]
-}
-
-/// The leading numbers of a version: 3 and 13 for `3.13rc1`.
-fn release(version: &str) -> Vec<u64> {
-    let mut parts = version.trim_start_matches('v').split(|char: char| !char.is_ascii_digit() && char != '.');
-    parts.next().unwrap_or_default().split('.').map_while(|number| number.parse().ok()).collect()
+    [
+        VersionSpecifier::greater_than_equal_version(lowest.without_local()),
+        VersionSpecifier::less_than_version(Version::new(end)),
+    ]
 }
 
 #[cfg(test)]
@@ -151,24 +131,27 @@ mod tests {
             ("~=1.2", "~=1.2"),
             ("1.2", "==1.2"),
             ("1.*", "==1.*"),
-            (">= 1.2, < 1.5 !=1.3", ">=1.2,<1.5,!=1.3"),
+            ("^2.1+cpu", ">=2.1,<3"),
+            (">=3.8.*", ">=3.8"),
+            (">= 1.2, < 1.5 !=1.3", ">=1.2,!=1.3,<1.5"),
             ("*", ""),
         ] {
-            assert_eq!(translate(specifier).as_deref(), Some(expected), "{specifier}");
+            assert_eq!(translate(specifier).unwrap(), Some(expected.parse().unwrap()), "{specifier}");
         }
-        assert_eq!(translate("^1 || ^3"), None);
+        assert_eq!(translate("^1 || ^3").unwrap(), None);
+        assert!(translate(">=one").unwrap_err().to_string().contains("invalid version specifier"));
     }
 
     #[test]
     fn the_lowest_patch_of_python_3_11_is_found() {
         for specifier in ["", "*", ">=3.9", "^3.8", "~3.11", "~=3.9", "==3.11.*", "3.11", "~2.7 || ^3.6", "<4,!=3.9.*"]
         {
-            assert_eq!(find_lowest_patch(specifier, 11), Some(0), "{specifier}");
+            assert_eq!(find_lowest_patch(specifier, 11).unwrap(), Some(0), "{specifier}");
         }
         for specifier in [">=3.12", "<3.11", "~3.10", "~=3.10.2", "!=3.11.*", "3.9 || 3.12"] {
-            assert_eq!(find_lowest_patch(specifier, 11), None, "{specifier}");
+            assert_eq!(find_lowest_patch(specifier, 11).unwrap(), None, "{specifier}");
         }
-        assert_eq!(find_lowest_patch(">= 3.11.4, <3.13", 11), Some(4));
+        assert_eq!(find_lowest_patch(">= 3.11.4, <3.13", 11).unwrap(), Some(4));
     }
 
     #[test]
