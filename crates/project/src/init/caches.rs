@@ -3,10 +3,7 @@
 
 use std::path::Path;
 
-use super::{
-    node::NodePackage,
-    project::{Project, is_word, read_text},
-};
+use super::{node::NodePackage, project::Project, python::django_settings::find_static_root};
 
 /// By a file that only projects of the framework have: Rails, Laravel and Symfony.
 const BY_FILE: [(&str, &[&str]); 3] = [
@@ -36,18 +33,6 @@ pub(super) fn add_scratch(directory: &Path, project: Project) -> Project {
         paths.extend(find_static_root(directory));
     }
     if paths.is_empty() { project } else { project.with("scratch", paths) }
-}
-
-/// The folder in a line such as `STATIC_ROOT = BASE_DIR / "staticfiles"`, in the settings of a usual Django project.
-fn find_static_root(directory: &Path) -> Option<String> {
-    let mut folders = directory.read_dir().ok()?.flatten();
-    folders.find_map(|folder| {
-        let text = read_text(&folder.path().join("settings.py")).replace('\'', "\"");
-        let line = text.lines().find(|line| line.starts_with("STATIC_ROOT") && line.contains("BASE_DIR"))?;
-        let names: Vec<_> = line.split('"').skip(1).step_by(2).map(|name| name.trim_matches('/')).collect();
-        let is_plain = |name: &&str| is_word(name) && !name.is_empty() && !name.starts_with('.');
-        (!names.is_empty() && names.iter().all(is_plain)).then(|| names.join("/"))
-    })
 }
 
 #[cfg(test)]

@@ -1,14 +1,21 @@
 //! Recognises Python projects, and chooses their server.
 
-mod django_settings; // the hosts that Django accepts
+mod application; // the object that a server loads
+pub(super) mod django_settings; // the hosts that Django accepts, and its folder of static files
+mod expression; // names, strings, lists and calls
 mod home_page; // whether `/` can tell that an application works
-mod modules; // source files, and the applications in them
+mod modules; // source files
+mod outline; // the statements of a file, from a parser
 pub(super) mod requirements_folder; // lists in `requirements/`
 
 use std::path::Path;
 
-use self::modules::{Application, Interface, PythonModule, read_modules};
-use super::project::{Project, contains_any, read_text};
+use self::{
+    application::{Application, Interface},
+    expression::Scope,
+    modules::{PythonModule, read_modules},
+};
+use super::project::{Project, read_text};
 use crate::{
     ProjectError,
     package::python::{PythonProject, Requirement},
@@ -29,10 +36,6 @@ const UNCHECKED_NOTE: &str = "the deploy checks only that the server responds; n
 
 const DEVELOPMENT_NOTE: &str = "this is a server for development; for production, add gunicorn to the requirements, \
                                 delete onrush.toml, and run `onrush init` again";
-
-/// Calls with which a script starts its own server.
-const SERVER_CALLS: [&str; 6] =
-    ["serve_forever(", "run_app(", "tornado.web.Application(", "cherrypy.quickstart(", "uvicorn.run(", ".launch("];
 
 /// The modules and requirements of a directory.
 pub(super) struct PythonSources {
@@ -105,7 +108,7 @@ impl PythonSources {
         let has_wsgi_server = self.lists("gunicorn") || self.lists("waitress");
         let interface =
             self.find_asgi_server().map(|_| Interface::Asgi).or(has_wsgi_server.then_some(Interface::Wsgi))?;
-        let application = self.modules.iter().find_map(|module| module.find_unknown_application(interface))?;
+        let application = self.modules.iter().find_map(|module| Application::find_unknown(module, interface))?;
         Some(self.serve_application(&application))
     }
 
@@ -122,31 +125,28 @@ impl PythonSources {
     /// A script that starts its own server.
     pub(super) fn recognize_script(&self) -> Option<Project> {
         let scripts = self.modules.iter().filter(|module| module.path.matches('/').count() < 2);
-        let streamlit =
-            scripts.clone().find(|module| self.lists("streamlit") && module.text.contains("import streamlit"));
+        let streamlit = scripts.clone().find(|module| self.lists("streamlit") && module.imports("streamlit"));
         if let Some(PythonModule { path, .. }) = streamlit {
             let command = format!("python3 -m streamlit run {path} --server.port $PORT --server.headless true");
             return Some(self.serve("Streamlit", &command));
         }
 
-        // One that only serves the directory would publish its own source.
-        let is_server = |module: &&PythonModule| {
-            let serves_files = module.text.contains("SimpleHTTPRequestHandler") && !module.text.contains("def do_");
-            contains_any(&module.text, &SERVER_CALLS) && !serves_files
-        };
+        let is_server = |module: &&PythonModule| module.starts_server();
         // Another module may define the server, which the entry then starts.
-        let definitions: Vec<_> = scripts.clone().filter(|it| is_server(it) || it.creates_application()).collect();
+        let definitions = scripts.clone().filter(|it| is_server(it) || application::is_created_in(&it.outline));
+        let definitions: Vec<_> = definitions.map(PythonModule::full_name).collect();
         let starts_server = |entry: &&PythonModule| is_server(entry) || definitions.iter().any(|it| entry.imports(it));
         let entry = scripts.clone().filter(|module| module.is_entry()).find(starts_server);
         let script = entry.or_else(|| scripts.clone().find(is_server)).filter(|_| !self.is_empty())?;
-        let note = (!script.text.contains("PORT")).then(|| "the server should listen on the port in $PORT".to_owned());
+        let note =
+            (!script.outline.mentions("PORT")).then(|| "the server should listen on the port in $PORT".to_owned());
         Some(self.serve("a server in Python", &format!("python3 {}", script.path)).with_note(note))
     }
 
     fn find_application(&self) -> Option<Application<'_>> {
         // Django has both, and its WSGI application needs no further package.
         let prefers_asgi = self.find_asgi_server().is_some() && !self.lists("gunicorn");
-        self.modules.iter().filter_map(PythonModule::find_application).min_by_key(|application| {
+        self.modules.iter().filter_map(Application::find).min_by_key(|application| {
             let is_django = application.kind == "Django";
             (!is_django, is_django && (application.interface == Interface::Asgi) != prefers_asgi)
         })
@@ -258,12 +258,15 @@ impl PythonSources {
         let Application { module, object, .. } = application;
         let target = format!("{}:{object}", module.name);
         let (flag, call) = if application.is_factory { (" --factory", "()") } else { ("", "") };
+        let run = format!("{object}.run");
+        let runs_on_import =
+            module.outline.calls.iter().any(|call| call.scope == Scope::Module && call.function == run);
         let server = self.find_asgi_server();
         let command = match server {
             Some("hypercorn") => format!("python3 -m hypercorn '{target}{call}' --bind 127.0.0.1:$PORT"),
             Some("daphne") if !application.is_factory => format!("daphne --port $PORT {target}"),
             // The import starts the server. A worker that is not forked would import it again.
-            Some("sanic") if module.text.contains(&format!("\n{object}.run(")) => {
+            Some("sanic") if runs_on_import => {
                 format!("python3 -c \"import sanic; sanic.Sanic.start_method = 'fork'; import {}\"", module.name)
             }
             Some("sanic") => format!("python3 -m sanic {target}{flag} --port $PORT --single-process"),

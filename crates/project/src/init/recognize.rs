@@ -41,8 +41,9 @@ const OTHER_SERVERS: [(&str, &str); 8] = [
 ];
 
 const NODE_PROGRAMS: [&str; 8] = ["node", "npm", "npx", "yarn", "pnpm", "next", "tsx", "ts-node"];
-const OTHER_PROGRAMS: [&str; 10] =
-    ["bundle", "ruby", "puma", "rails", "rackup", "java", "php", "mix", "dotnet", "deno"];
+const PYTHON_SERVERS: [&str; 3] = ["gunicorn", "hypercorn", "uvicorn"];
+const OTHER_PROGRAMS: [&str; 11] =
+    ["bundle", "ruby", "puma", "rails", "rackup", "unicorn", "java", "php", "mix", "dotnet", "deno"];
 
 /// The files in the directory that tell its kind.
 pub(super) fn list_marker_files(directory: &Path) -> Vec<&'static str> {
@@ -114,7 +115,7 @@ fn find_other_server(directory: &Path) -> Option<&'static str> {
 fn recognize_procfile(directory: &Path, procfile: &Procfile) -> Result<Project, ProjectError> {
     let program = procfile.program();
     let is_node = NODE_PROGRAMS.contains(&program);
-    let is_python = program.starts_with("python") || program.ends_with("corn");
+    let is_python = program.starts_with("python") || PYTHON_SERVERS.contains(&program);
     let is_other =
         OTHER_PROGRAMS.contains(&program) || (find_other_server(directory).is_some() && !is_node && !is_python);
     if !is_other {

@@ -88,6 +88,7 @@ fn the_procfile_decides() {
             "] || npm i",
         ),
         (&[package, ("Procfile", "web: bundle exec puma")], "runtime = \"process\""),
+        (&[("config.ru", ""), ("Procfile", "web: unicorn -p $PORT")], "runtime = \"process\""),
         (&[package, ("tool.py", ""), ("Procfile", "\u{feff}web : yarn live\r\n")], "command = \"node b.js\""),
     ]);
 }
@@ -175,12 +176,35 @@ fn any_wsgi_or_asgi_object_is_found() {
 }
 
 #[test]
+fn python_is_read_by_its_syntax() {
+    let nested = format!("a = {}{}\nsite = Flask(__name__)", "f(".repeat(20_000), ")".repeat(20_000));
+    let factory = "def create_app(\n  debug: bool = False,\n):\n  web = Flask(__name__)\n  return web\n";
+    for (source, line) in [
+        ("'''Such as:\napp = Flask(__name__)\n'''\n# app = FastAPI()\nhelp = 'call Bottle()'", "# command ="),
+        ("if __name__ == '__main__':\n  app = Flask(__name__)", "# command ="),
+        ("if __name__ == '__main__':\n  pass\nelse:\n  site = Flask(__name__)", "'a:site'"),
+        ("site = (\n  Flask(__name__)\n)", "'a:site'"),
+        ("from falcon import App as Web\nsite = Web()", "'a:site'"),
+        ("print 'old'\n$ = )\n\nsite = Flask(__name__)", "'a:site'"),
+        (&nested, "'a:site'"),
+        (factory, "'a:create_app()'"),
+        (&format!("{factory}site = create_app()"), "'a:site'"),
+        (&format!("{factory}def load(): return {{}}\nmapping = load()"), "'a:create_app()'"),
+        ("def app(\n  environ: dict[str, Any],\n  start_response,\n): ...", "gunicorn 'a:app'"),
+        ("def run(\n  event: dict[str, Any],\n  context,\n): ...", "handler = \"a.run\""),
+    ] {
+        assert_lines(&[(&[("a.py", source), ("requirements.txt", "gunicorn")], line)]);
+    }
+}
+
+#[test]
 fn the_script_that_starts_a_server_is_preferred_to_the_module_that_defines_it() {
     let wrapper = "class App:\n  def __init__(self):\n    self.bottle = Bottle()\ndef create_app():\n  return App()";
     let tool = ("a_tool.py", "import os\nif __name__ == '__main__': ...");
+    let main = "import web.server\nif __name__ == '__main__': ...";
     assert_lines(&[
         (&[("app.py", wrapper), ("main.py", "from app import create_app\nif __name__ == '__main__':")], "3 main.py"),
-        (&[("web/server.py", "uvicorn.run(a)"), tool, ("z.py", "import web.server\nif __name__ ==")], "3 z.py"),
+        (&[("web/server.py", "uvicorn.run(a)"), tool, ("z.py", main)], "3 z.py"),
         (&[("server.py", "httpd.serve_forever()"), tool], "python3 server.py"),
         (&[("package.json", r#"{"scripts": {"start": "server.js"}}"#)], "\"node server.js\""),
         (&[("package.json", r#"{"scripts": {"start": "nodemon a.js -v"}}"#)], "\"node a.js -v\""),
@@ -190,10 +214,10 @@ fn the_script_that_starts_a_server_is_preferred_to_the_module_that_defines_it() 
 #[test]
 fn only_a_public_home_page_becomes_the_readiness_path() {
     let django = ("shop/wsgi.py", "application = get_wsgi_application()");
-    let include = ("shop/urls.py", "    path('', include('pages.urls')),");
+    let include = ("shop/urls.py", "urlpatterns = [path('', include('pages.urls'))]");
     let blueprint = ("blog.py", "bp = Blueprint('blog', __name__)\n@bp.route('/')\ndef index():");
     let routed = ("a.py", "app = FastAPI()\napp.include_router(router)");
-    let index = ("pages/urls.py", "path('', views.index),");
+    let index = ("pages/urls.py", "urlpatterns = [path('', views.index)]");
     let flask = ("a.py", "app = Flask(__name__)\r\n@app.route('/')\r\ndef index():");
     for (files, expected) in [
         (&[flask][..], true),
@@ -209,13 +233,21 @@ fn only_a_public_home_page_becomes_the_readiness_path() {
         (&[("a.py", "app = FastAPI()\n@router.get('/')\ndef index():")], false),
         (&[("a.py", "app = Flask(__name__)\n@app.route('/')\n@login_required\ndef index():")], false),
         (&[("a.py", "app = Flask(__name__)\n@app.route('/', methods=['POST'])\ndef index():")], false),
-        (&[django, ("shop/urls.py", "    path(\"\", views.index),"), ("Procfile", "web: gunicorn shop.wsgi")], true),
-        (&[django, ("shop/urls.py", "2. Add a URL to urlpatterns:  path('', views.home)")], false),
+        (
+            &[django, ("shop/urls.py", "urls = [path(\"\", views.index)]"), ("Procfile", "web: gunicorn shop.wsgi")],
+            true,
+        ),
+        (&[django, ("shop/urls.py", "'''Add a URL:\npath('', views.home)\n'''")], false),
         (&[django, include, index], true),
         (&[django, include, index, ("shop/settings.py", "ALLOWED_HOSTS = []")], true),
         (&[django, include, index, ("shop/settings.py", "ALLOWED_HOSTS = ['shop.example', '.localhost']")], true),
         (&[django, include, index, ("shop/settings.py", "ALLOWED_HOSTS = ['shop.example', '127.0.0.1']")], false),
-        (&[django, include, ("pages/urls.py", "path('about/', views.about),")], false),
+        (&[django, include, index, ("shop/settings.py", "ALLOWED_HOSTS = [\n  'shop.example',\n]")], false),
+        (
+            &[django, include, index, ("shop/settings.py", "ALLOWED_HOSTS = ['a.example']\nALLOWED_HOSTS += ['*']")],
+            true,
+        ),
+        (&[django, include, ("pages/urls.py", "urls = [path('about/', views.about)]")], false),
     ] {
         assert_eq!(init(files).unwrap().contains("ready = \"/\""), expected, "{files:?}");
     }
@@ -251,6 +283,8 @@ fn django_gets_settings_with_local_hosts_unless_its_own_have_them_or_are_unknown
         (&usual, "ALLOWED_HOSTS = ['*']\nif LIVE:\n    ALLOWED_HOSTS = [HOST]", gunicorn, Some("shop.settings")),
         (&usual, narrow, ("requirements.txt", "django"), Some("shop.local")),
         (&usual, narrow, ("Procfile", "web: gunicorn --chdir src shop.wsgi"), Some("shop.settings")),
+        (&usual, "ALLOWED_HOSTS = []  # not ['*']", gunicorn, Some("shop.settings")),
+        (&usual, "ALLOWED_HOSTS = [\n  'shop.example',\n  '.localhost',\n]", gunicorn, None),
         (&usual, "ALLOWED_HOSTS = [\"*\"]", gunicorn, None),
         (&usual, "ALLOWED_HOSTS = ['shop.example', '.localhost']", gunicorn, None),
         (&usual, narrow, ("Procfile", "web: python src/manage.py runserver --settings shop.live"), None),

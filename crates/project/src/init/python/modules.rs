@@ -1,7 +1,8 @@
-//! The source files of a Python project, and the applications and handlers in them.
+//! The source files of a Python project, and the handlers and servers in them.
 
 use std::path::Path;
 
+use super::outline::Outline;
 use crate::init::project::{is_word, read_text};
 
 /// Modules that usually have the application, the likeliest first.
@@ -14,34 +15,9 @@ const SKIPPED_FOLDERS: [&str; 8] =
 const MAX_DEPTH: usize = 6;
 const MAX_MODULES: usize = 2_000;
 
-/// The calls that create an application, with the name of its kind.
-const CONSTRUCTORS: [(&str, &str, Interface); 19] = [
-    ("get_wsgi_application", "Django", Interface::Wsgi),
-    ("get_asgi_application", "Django", Interface::Asgi),
-    ("Flask", "Flask", Interface::Wsgi),
-    ("APIFlask", "Flask", Interface::Wsgi),
-    ("Bottle", "Bottle", Interface::Wsgi),
-    ("default_app", "Bottle", Interface::Wsgi),
-    ("falcon.App", "Falcon", Interface::Wsgi),
-    ("falcon.API", "Falcon", Interface::Wsgi),
-    ("make_wsgi_app", "Pyramid", Interface::Wsgi),
-    ("Dash", "Dash", Interface::Wsgi),
-    ("FastAPI", "FastAPI", Interface::Asgi),
-    ("Starlette", "Starlette", Interface::Asgi),
-    ("FastHTML", "FastHTML", Interface::Asgi),
-    ("fast_app", "FastHTML", Interface::Asgi),
-    ("Quart", "Quart", Interface::Asgi),
-    ("Litestar", "Litestar", Interface::Asgi),
-    ("Sanic", "Sanic", Interface::Asgi),
-    ("asgi.App", "Falcon", Interface::Asgi),
-    ("ASGIApp", "an ASGI application", Interface::Asgi),
-];
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Interface {
-    Wsgi,
-    Asgi,
-}
+/// The functions with which a script starts its own server.
+const SERVER_CALLS: [&str; 5] =
+    ["serve_forever", "run_app", "tornado.web.Application", "cherrypy.quickstart", "uvicorn.run"];
 
 /// A source file.
 pub(super) struct PythonModule {
@@ -51,19 +27,9 @@ pub(super) struct PythonModule {
     pub(super) root: String,
     /// Such as `shop.app`.
     pub(super) name: String,
-    pub(super) text: String,
+    pub(super) outline: Outline,
     /// Whether `root` has Django's `manage.py`.
     pub(super) has_manage_script: bool,
-}
-
-/// The object that a server loads.
-pub(super) struct Application<'a> {
-    pub(super) kind: &'static str,
-    pub(super) interface: Interface,
-    pub(super) module: &'a PythonModule,
-    pub(super) object: String,
-    /// Whether `object` is a function that returns the application.
-    pub(super) is_factory: bool,
 }
 
 /// The modules of the directory and of those below it, the likeliest first.
@@ -80,8 +46,7 @@ pub(super) fn read_modules(directory: &Path) -> Vec<PythonModule> {
     });
     let mut modules: Vec<_> = paths.take(MAX_MODULES).map(|path| PythonModule::read(directory, path)).collect();
     modules.sort_by_key(|module| {
-        let last = module.name.rsplit('.').next();
-        let rank = USUAL_MODULES.iter().position(|usual| Some(*usual) == last);
+        let rank = USUAL_MODULES.iter().position(|usual| *usual == module.last_name());
         (rank.is_none(), module.path.matches('/').count(), rank)
     });
     modules
@@ -89,11 +54,11 @@ pub(super) fn read_modules(directory: &Path) -> Vec<PythonModule> {
 
 impl PythonModule {
     fn read(directory: &Path, path: String) -> Self {
-        let text = read_text(&directory.join(&path));
-        let root = find_import_root(directory, &path, &text).to_owned();
+        let outline = Outline::parse(&read_text(&directory.join(&path)));
+        let root = find_import_root(directory, &path, &outline).to_owned();
         let name = to_module_name(&path[root.len()..]);
         let has_manage_script = directory.join(&root).join("manage.py").is_file();
-        Self { path, root, name, text, has_manage_script }
+        Self { path, root, name, outline, has_manage_script }
     }
 
     /// The name under which it is imported from the project's directory.
@@ -109,109 +74,47 @@ impl PythonModule {
         }
     }
 
-    pub(super) fn find_application(&self) -> Option<Application<'_>> {
-        let found = |kind, interface, object: &str, is_factory| {
-            Some(Application { kind, interface, module: self, object: object.to_owned(), is_factory })
-        };
-        let constructor = |text: &str| CONSTRUCTORS.into_iter().find(|(name, ..)| calls(text, name));
-        let direct = self.variables().find_map(|(name, value)| Some((name, constructor(value)?)));
-        if let Some((name, ("Dash", kind, interface))) = direct {
-            // The application is its attribute `server`.
-            let server = format!("{name}.server");
-            let alias = self.variables().find(|(_, value)| value.split_whitespace().next() == Some(&server));
-            return found(kind, interface, alias.map_or(&server, |(alias, _)| alias), false);
-        }
-        if let Some((name, (_, kind, interface))) = direct {
-            return found(kind, interface, name, false);
-        }
-
-        let variable = self.variables().find(|(name, _)| matches!(*name, "app" | "application"));
-        // An object that keeps the application in an attribute is not one itself.
-        let mut lines = self.text.lines().filter(|line| !line.trim_start().starts_with("self."));
-        if let Some((_, kind, interface)) = lines.find_map(constructor) {
-            // The application is created in a function.
-            let is_called = |value: &str| self.functions().any(|(function, _)| calls(value, function));
-            let variable =
-                variable.or_else(|| self.variables().find(|(name, value)| name.contains("ap") && is_called(value)));
-            let factory = self.functions().find(|(name, parameters)| {
-                let needs_no_argument = parameters.is_empty() || parameters.contains(['=', '*']);
-                needs_no_argument && (name.ends_with("_app") || name.ends_with("_application"))
-            });
-            let (object, _) = variable.or(factory)?;
-            return found(kind, interface, object, variable.is_none());
-        }
-
-        for (name, parameters) in self.functions().filter(|(name, _)| matches!(*name, "app" | "application")) {
-            match parameters.matches(',').count() {
-                1 => return found("a WSGI application", Interface::Wsgi, name, false),
-                2 => return found("an ASGI application", Interface::Asgi, name, false),
-                _ => {}
-            }
-        }
-        // These files exist only for a server, whatever creates their object.
-        let imported =
-            self.text.lines().filter(|line| line.starts_with("from ")).filter_map(|line| line.rsplit(' ').next());
-        let object = variable
-            .map(|(name, _)| name)
-            .into_iter()
-            .chain(imported)
-            .find(|name| matches!(*name, "app" | "application"))?;
-        match self.name.rsplit('.').next()? {
-            "wsgi" => found("a WSGI application", Interface::Wsgi, object, false),
-            "asgi" => found("an ASGI application", Interface::Asgi, object, false),
-            _ => None,
-        }
+    /// Such as `app` for `shop.app`.
+    pub(super) fn last_name(&self) -> &str {
+        self.name.rsplit('.').next().unwrap_or_default()
     }
 
-    /// The variable `app` or `application` of a usual module, whatever creates it.
-    pub(super) fn find_unknown_application(&self, interface: Interface) -> Option<Application<'_>> {
-        let is_usual = self.name.rsplit('.').next().is_some_and(|last| USUAL_MODULES.contains(&last));
-        let (object, _) = self.variables().find(|(name, _)| is_usual && matches!(*name, "app" | "application"))?;
-        let kind = if interface == Interface::Asgi { "an ASGI application" } else { "a WSGI application" };
-        Some(Application { kind, interface, module: self, object: object.to_owned(), is_factory: false })
-    }
-
-    pub(super) fn creates_application(&self) -> bool {
-        CONSTRUCTORS.iter().any(|(name, ..)| calls(&self.text, name))
+    pub(super) fn is_usual(&self) -> bool {
+        USUAL_MODULES.contains(&self.last_name())
     }
 
     /// Whether the module is in the project's own directory, and has code for being run as a script.
     pub(super) fn is_entry(&self) -> bool {
-        !self.path.contains('/') && self.text.lines().any(|line| line.starts_with("if __name__"))
+        !self.path.contains('/') && self.outline.has_main_guard
     }
 
-    pub(super) fn imports(&self, other: &Self) -> bool {
-        let name = other.full_name();
-        list_imports(&self.text).any(|imported| imported == name)
+    pub(super) fn imports(&self, module: &str) -> bool {
+        self.outline.imports.iter().any(|import| import.module == module)
+    }
+
+    /// A server that only serves the directory does not count, because it would publish its own source.
+    pub(super) fn starts_server(&self) -> bool {
+        let outline = &self.outline;
+        let has_handler = outline.methods().any(|method| method.name.starts_with("do_"));
+        let serves_files = outline.mentions("SimpleHTTPRequestHandler") && !has_handler;
+        // The method of Gradio's interfaces.
+        let launches = outline.calls.iter().any(|call| call.function.ends_with(".launch"));
+        (launches || SERVER_CALLS.iter().any(|name| !outline.find_calls(name).is_empty())) && !serves_files
     }
 
     pub(super) fn find_handler(&self) -> Option<String> {
-        let is_handler = |parameters: &str| parameters.starts_with("event") && parameters.contains("context");
-        let (name, _) = self.functions().find(|(_, parameters)| is_handler(parameters))?;
-        Some(format!("{}.{name}", self.full_name()))
+        let is_handler = |parameters: &[String]| match parameters {
+            [event, context, ..] => event.starts_with("event") && context.contains("context"),
+            _ => false,
+        };
+        let handler = self.outline.functions().find(|function| is_handler(&function.parameters))?;
+        Some(format!("{}.{}", self.full_name(), handler.name))
     }
 
     /// The function that creates an application from the settings in an INI file, as in Pyramid.
     pub(super) fn find_paste_factory(&self) -> Option<&str> {
-        let (name, _) = self.functions().find(|(_, parameters)| parameters.starts_with("global_conf"))?;
-        Some(name)
-    }
-
-    /// The assignments at the top level, with the first line of their values. Of a tuple, only the first name.
-    fn variables(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.text.lines().filter_map(|line| {
-            let (target, value) = line.split_once('=')?;
-            let name = target.split([':', ',']).next()?.trim_end();
-            is_identifier(name).then_some((name, value))
-        })
-    }
-
-    /// The functions at the top level, with the parameters in their first line.
-    fn functions(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.text.lines().filter_map(|line| {
-            let (name, rest) = line.trim_start_matches("async ").strip_prefix("def ")?.split_once('(')?;
-            is_identifier(name).then_some((name, rest.split(')').next()?))
-        })
+        let is_config = |name: &String| matches!(name.as_str(), "global_config" | "global_conf");
+        Some(&self.outline.functions().find(|function| function.parameters.first().is_some_and(is_config))?.name)
     }
 }
 
@@ -219,34 +122,19 @@ fn to_module_name(path: &str) -> String {
     path.trim_end_matches(".py").trim_end_matches("/__init__").replace('/', ".")
 }
 
-/// The first module of each import at the top level.
-fn list_imports(text: &str) -> impl Iterator<Item = &str> {
-    let statements = text.lines().filter_map(|line| line.strip_prefix("from ").or(line.strip_prefix("import ")));
-    statements.filter_map(|rest| rest.split([' ', ',']).next())
-}
-
-fn is_identifier(text: &str) -> bool {
-    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
-}
-
-/// Whether the text calls this name, and not only one that ends with it.
-fn calls(text: &str, name: &str) -> bool {
-    let is_whole = |index: usize| !text[..index].ends_with(|letter: char| letter.is_alphanumeric() || letter == '_');
-    text.match_indices(&format!("{name}(")).any(|(index, _)| is_whole(index))
-}
-
 /// The nearest folder above a file that has `manage.py`, or else the first with a module that the file imports by its
 /// name. Otherwise `src`, unless the file imports that as a package.
-fn find_import_root<'p>(directory: &Path, path: &'p str, text: &str) -> &'p str {
-    let packages = list_imports(text).filter_map(|name| name.split('.').next());
-    let imported: Vec<_> = packages.filter(|name| is_identifier(name)).collect();
+fn find_import_root<'p>(directory: &Path, path: &'p str, outline: &Outline) -> &'p str {
+    let packages = outline.imports.iter().filter_map(|import| import.module.split('.').next());
+    let imported: Vec<_> = packages.filter(|name| !name.is_empty()).collect();
     let is_root = |root: &&str| {
         let folder = directory.join(root);
         let has_module = |name: &&str| folder.join(format!("{name}.py")).is_file() || folder.join(name).is_dir();
         imported.iter().any(has_module)
     };
     let mut roots = [""].into_iter().chain(path.match_indices('/').map(|(index, _)| &path[..=index]));
-    let is_relative = text.contains("from .") && path.matches('/').count() == 1;
+    let is_relative =
+        outline.imports.iter().any(|import| import.module.starts_with('.')) && path.matches('/').count() == 1;
     let django = roots.clone().rfind(|root| directory.join(root).join("manage.py").is_file());
     django.or_else(|| roots.find(is_root)).unwrap_or(if path.starts_with("src/") && !is_relative { "src/" } else { "" })
 }
